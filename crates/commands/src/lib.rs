@@ -59,7 +59,7 @@ pub use command::{
     },
     spec::{CommandSpec, KeyRead},
 };
-pub use cw::{read_need, read_timeout_ms};
+pub use cw::{read_need, read_timeout_ms, transfer::DumpDetail};
 pub use draft::Draft;
 pub use execute::{RunScript, ScriptRefusal, UNKNOWN_COMMAND, apply, no_scripts, transaction::Guarded};
 pub use expiry::Expiry;

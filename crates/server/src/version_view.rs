@@ -40,10 +40,7 @@ impl Viewer<'_> {
         VersionView {
             value: bytes_of(version),
             dot: format!("[{},{}]", version.dot.actor, version.dot.counter),
-            kind: match version.kind {
-                Kind::Causal => "causal",
-                Kind::Register => "register",
-            },
+            kind: kind_name(version.kind),
             clock: clock.text(),
             clock_is_cut: clock.cut > 0,
             time: version.time.to_string(),
@@ -54,6 +51,14 @@ impl Viewer<'_> {
     /// The versions that have not expired.
     pub(crate) fn live<'a>(&self, record: &'a Record) -> Vec<&'a Version> {
         record.versions.iter().filter(|version| !version.expired(self.wall_ms)).collect()
+    }
+}
+
+/// The word for a kind in replies.
+pub(crate) fn kind_name(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Causal => "causal",
+        Kind::Register => "register",
     }
 }
 

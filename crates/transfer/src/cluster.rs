@@ -1,28 +1,68 @@
-//! The servers of a cluster that a transfer talks to.
+//! The servers of a cluster that a transfer talks to: which one coordinates a key, and which ones to avoid for a while.
+//!
+//! Every server serves every key. So the routing map only saves a hop, and one reachable server is enough.
 
-use crate::Result;
+use crate::{Error, ErrorKind, Key, Result, entry::now_ms, slot_map::SlotMap};
 use clockwise_admin::{
     Credentials,
     client::{Client, connect},
 };
-use std::time::Duration;
+use clockwise_wire::{decimal::parse_u64, resp::Reply};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    thread,
+    time::{Duration, Instant},
+};
 
 /// How long failures are retried without any success, unless set otherwise.
 pub const PATIENCE: Duration = Duration::from_secs(60);
+/// Longest wait for a connection and its login.
+const CONNECT: Duration = Duration::from_secs(3);
+/// Longest wait for a reply. A write may wait 10 s for admission before its deadline begins.
+const ANSWER: Duration = Duration::from_secs(20);
+/// How long other servers are preferred to one that has failed, ...
+pub(crate) const AVOID_FAILED: Duration = Duration::from_secs(10);
+/// ... and to one that is unlikely to work soon, such as a server behind a firewall.
+pub(crate) const AVOID_UNFIT: Duration = Duration::from_secs(600);
 
-/// A running cluster.
+/// A running cluster. Clones share what they learn about its servers.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    servers: String,
+    given: Vec<String>,
     credentials: Credentials,
+    /// Empty if the user may not ask for it.
+    id: String,
     patience: Duration,
+    known: Arc<Mutex<KnownServers>>,
+}
+
+#[derive(Default, Debug)]
+struct KnownServers {
+    map: Arc<SlotMap>,
+    avoided_until: HashMap<String, Instant>,
 }
 
 impl Cluster {
     /// Connects to one of `servers`, which are separated by commas, and learns the addresses of the others.
     pub fn connect(servers: &str, credentials: &Credentials) -> Result<Cluster> {
-        connect(servers, credentials)?;
-        Ok(Cluster { servers: servers.to_owned(), credentials: credentials.clone(), patience: PATIENCE })
+        let mut client = connect(servers, credentials)?;
+        let id = match cluster_id(&mut client) {
+            Ok(Some(id)) if id.is_empty() => {
+                let message = format!("{} belongs to no cluster yet: see `clockwise init`", client.address());
+                return Err(Error { kind: ErrorKind::NotFound, message });
+            }
+            Ok(id) => id.unwrap_or_default(),
+            Err(error) if error.reply().is_some_and(|reply| reply.starts_with("NOPERM")) => String::new(),
+            Err(error) => return Err(error),
+        };
+        let mut given: Vec<String> = servers.split(',').map(str::to_owned).collect();
+        given.sort_by_key(|server| server != client.address());
+        let (credentials, known) = (credentials.clone(), Arc::default());
+        let cluster = Cluster { given, credentials, id, patience: PATIENCE, known };
+        cluster.fetch_map(&mut client);
+        cluster.probe();
+        Ok(cluster)
     }
 
     /// Sets how long failures are retried without any success.
@@ -30,8 +70,141 @@ impl Cluster {
         Cluster { patience, ..self }
     }
 
+    pub(crate) fn patience(&self) -> Duration {
+        self.patience
+    }
+
+    /// The id of the cluster, in hex digits. Empty if the user may not run `INFO`.
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
     /// A new connection to a server that answers, for other commands.
     pub fn client(&self) -> Result<Client> {
-        connect(&self.servers, &self.credentials)
+        self.open_any(None, |address| self.open(address, 0))
     }
+
+    /// How far the cluster's clock is ahead of this machine's, in milliseconds. 0 if the user may not run `TIME`.
+    pub(crate) fn clock_offset_ms(&self) -> i64 {
+        let reply = self.client().and_then(|mut client| client.call(&[b"TIME"]));
+        let offset = |reply: Reply| {
+            let number = |at: usize| parse_u64(reply.as_elements()?.get(at)?.as_bytes()?);
+            let cluster_ms = number(0)?.checked_mul(1_000)?.checked_add(number(1)? / 1_000)?;
+            Some(i64::try_from(cluster_ms).ok()? - now_ms() as i64)
+        };
+        reply.ok().and_then(offset).unwrap_or(0)
+    }
+
+    /// The routing map as it was last fetched.
+    pub(crate) fn map(&self) -> Arc<SlotMap> {
+        Arc::clone(&self.lock().map)
+    }
+
+    /// Fetches the routing map again, if a server answers.
+    pub(crate) fn refresh(&self) {
+        // A connection that has asked for the map may get `MOVED`, so this one is not used for keys.
+        if let Ok(mut client) = self.client() {
+            self.fetch_map(&mut client);
+        }
+    }
+
+    fn fetch_map(&self, client: &mut Client) {
+        // Without an id, an address in the map could lead to another cluster unnoticed.
+        if !self.id.is_empty()
+            && let Ok(map) = SlotMap::fetch(client)
+        {
+            self.lock().map = Arc::new(map);
+        }
+    }
+
+    /// Tries all servers of the map at the same time, so that addresses without a route cost one timeout in all.
+    fn probe(&self) {
+        let map = self.map();
+        thread::scope(|scope| {
+            for address in map.servers().iter().filter(|address| !self.given.contains(address)) {
+                // A server that gets no thread is tried when it is needed.
+                let _ = thread::Builder::new().spawn_scoped(scope, || {
+                    if self.open(address, 0).is_err() {
+                        self.avoid(address, AVOID_UNFIT);
+                    }
+                });
+            }
+        });
+    }
+
+    /// Prefers other servers for a while.
+    pub(crate) fn avoid(&self, address: &str, time: Duration) {
+        let (mut known, now) = (self.lock(), Instant::now());
+        known.avoided_until.retain(|_, until| *until > now);
+        let until = known.avoided_until.entry(address.to_owned()).or_insert(now);
+        *until = (*until).max(now + time);
+    }
+
+    /// The servers that are not avoided: the key's coordinator, the given ones, and all others.
+    pub(crate) fn preferred(&self, key: Option<&Key>) -> Vec<String> {
+        let (mut servers, avoided) = self.candidates(key);
+        servers.truncate(servers.len() - avoided);
+        servers
+    }
+
+    /// All servers, the best first, and how many at the end are avoided.
+    fn candidates(&self, key: Option<&Key>) -> (Vec<String>, usize) {
+        let (known, now) = (self.lock(), Instant::now());
+        let coordinator = key.and_then(|key| known.map.servers().get(known.map.server_of(key)));
+        let mut servers: Vec<String> = Vec::new();
+        for address in coordinator.into_iter().chain(&self.given).chain(known.map.servers()) {
+            if !servers.contains(address) {
+                servers.push(address.clone());
+            }
+        }
+        let until = |address: &String| known.avoided_until.get(address).copied().filter(|until| *until > now);
+        servers.sort_by_key(until);
+        let avoided = servers.iter().filter_map(until).count();
+        (servers, avoided)
+    }
+
+    /// Tries the servers in the order of preference until `open` succeeds. The error is that of the best server.
+    pub(crate) fn open_any<T>(
+        &self,
+        key: Option<&Key>,
+        mut open: impl FnMut(&str) -> Result<T>,
+    ) -> Result<T> {
+        let (began, mut first) = (Instant::now(), None::<Error>);
+        for address in self.candidates(key).0 {
+            match open(&address) {
+                Ok(opened) => return Ok(opened),
+                Err(error) => {
+                    self.avoid(&address, AVOID_FAILED);
+                    first.get_or_insert(error);
+                }
+            }
+            if began.elapsed() > ANSWER {
+                break;
+            }
+        }
+        Err(first.expect("at least one server is given"))
+    }
+
+    /// Connects to one server of this cluster, and selects the database.
+    pub(crate) fn open(&self, address: &str, database: u8) -> Result<Client> {
+        let mut client =
+            Client::open(address, &Credentials { database, ..self.credentials.clone() }, CONNECT)?;
+        // Behind a tunnel, an address such as 127.0.0.1:7002 in the map may be a server of another cluster.
+        if !self.id.is_empty() && cluster_id(&mut client)?.as_ref() != Some(&self.id) {
+            let message = format!("{address} does not belong to cluster {}", self.id);
+            return Err(Error { kind: ErrorKind::WrongServer, message });
+        }
+        client.wait_up_to(ANSWER)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, KnownServers> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The cluster of a server: empty if it has none, and `None` for Redis and older versions.
+fn cluster_id(client: &mut Client) -> Result<Option<String>> {
+    let info = client.call(&[b"INFO", b"clockwise"])?;
+    let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
+    Ok(info.lines().find_map(|line| line.strip_prefix("cluster_id:")).map(str::to_owned))
 }

@@ -5,12 +5,17 @@ use clockwise_core::{
     limits::{CELLS, SLOTS},
     slot::Slot,
 };
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::{
+    fmt,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 pub use clockwise_core::{key::Database, version::Kind};
 
 /// Slots in each cell.
 const CELL_SLOTS: u16 = SLOTS / CELLS;
+/// Most bytes of a key in a message.
+const SHOWN_BYTES: usize = 200;
 
 /// A key in its database. Keys are ordered by [rank](Key::rank), name and database: the same order in every cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -40,6 +45,33 @@ impl Key {
     /// The position of the key's slot, from 0 to 16,383. Slots are ordered by cell, because servers list keys cell by cell.
     pub fn rank(&self) -> u16 {
         self.rank
+    }
+
+    /// The number of the key's slot.
+    pub fn slot(&self) -> u16 {
+        self.rank % CELL_SLOTS * CELLS + self.rank / CELL_SLOTS
+    }
+}
+
+/// Shows the start of the name in quotes, with escapes, and the database unless it is 0.
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (shown, rest) = self.name.split_at(self.name.len().min(SHOWN_BYTES));
+        write!(f, "{}{}", Quoted(shown), if rest.is_empty() { "" } else { "..." })?;
+        if self.database == Database::ZERO { Ok(()) } else { write!(f, " of database {}", self.database) }
+    }
+}
+
+/// Shows bytes in quotes on one line. Control characters and bytes that are not UTF-8 are escaped.
+#[derive(Clone, Copy, Debug)]
+pub struct Quoted<'a>(pub &'a [u8]);
+
+impl fmt::Display for Quoted<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match std::str::from_utf8(self.0) {
+            Ok(text) => write!(f, "{text:?}"),
+            Err(_) => write!(f, "\"{}\"", self.0.escape_ascii()),
+        }
     }
 }
 

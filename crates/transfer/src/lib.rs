@@ -4,16 +4,21 @@
 //! | module | owns |
 //! |---|---|
 //! | [`entry`] | a key with its values, and the order of keys |
-//! | [`cluster`] | the servers to talk to |
+//! | [`cluster`], `slot_map`, `pipelines` | the servers to talk to, and the connections to them |
+//! | `retry`, `error` | which failures are retried, and shared errors |
 //! | [`reader`], [`writer`] | reading and writing the entries of a cluster |
 //! | [`progress`], [`pace`] | how far a transfer is, and how fast it may go |
 #![forbid(unsafe_code)]
 
 pub mod cluster;
 pub mod entry;
+mod error;
 pub mod pace;
+mod pipelines;
 pub mod progress;
 pub mod reader;
+mod retry;
+mod slot_map;
 pub mod writer;
 
 pub use clockwise_admin::error::{Error, ErrorKind, Result};

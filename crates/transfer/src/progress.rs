@@ -19,12 +19,15 @@ pub struct ProgressView {
     pub share: Option<(u64, u64)>,
     /// The failure that is being retried, if any.
     pub obstacle: Option<String>,
+    /// What the operator should know although the transfer goes on. It outlasts its stage.
+    pub warning: Option<String>,
 }
 
 impl Progress {
     /// Begins a stage, with all counts at zero.
     pub fn begin(&self, stage: &'static str) {
-        *self.lock() = ProgressView { stage, ..ProgressView::default() };
+        let mut view = self.lock();
+        *view = ProgressView { stage, warning: view.warning.take(), ..ProgressView::default() };
     }
 
     /// Counts keys and their bytes.
@@ -42,6 +45,11 @@ impl Progress {
     /// Notes the failure that is being retried, or with `None` that the transfer goes on.
     pub fn set_obstacle(&self, obstacle: Option<String>) {
         self.lock().obstacle = obstacle;
+    }
+
+    /// Notes a warning.
+    pub fn warn(&self, warning: String) {
+        self.lock().warning = Some(warning);
     }
 
     /// The counts now.

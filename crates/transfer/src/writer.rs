@@ -1,6 +1,28 @@
-//! Writes entries into a cluster.
+//! Writes entries into a cluster, pipelined to the coordinator of each key.
+//!
+//! One plain value is one `SET`, at the cluster's write level. Any other entry takes two steps at strict quorum: the writer reads
+//! the key's context, and then replaces what the context covers. So a second attempt does not add to the siblings of the first.
+//!
+//! After a failure, the failed entry and all later ones of its connection are written again. So the last entry of a key wins.
 
-use crate::{Cluster, Entry, Error, ErrorKind, Pace, Progress, Result};
+use crate::{
+    Cluster, Entry, Key, Kind, Pace, Progress, Result, Sibling, Value,
+    entry::now_ms,
+    error::within,
+    pipelines::{Pipeline, Pipelines},
+    retry::{Retry, Setback},
+};
+use clockwise_wire::resp::Reply;
+use std::collections::{HashSet, VecDeque};
+
+/// Most weight of the entries without an acknowledgement. A `SET` weighs 1.
+const WINDOW: usize = 4_096;
+/// The weight of a causal write. Its reply is long, and all replies must fit into the buffers of a socket: the writer reads none while
+/// it sends.
+const CAUSAL_WEIGHT: usize = 16;
+/// Each time this many bytes of an entry add 1 to its weight, which limits the window to 16 MiB.
+const WEIGHT_BYTES: usize = 4 * 1024;
+const STRICT_QUORUM: [&[u8]; 3] = [b"W", b"QUORUM", b"STRICT"];
 
 /// How a writer writes.
 #[derive(Clone, Default, Debug)]
@@ -22,26 +44,224 @@ pub struct Written {
     pub expired: u64,
 }
 
+/// What an entry waits for.
+#[derive(Clone, Copy, Debug)]
+enum Awaited {
+    /// The context of its key.
+    Context,
+    /// The replies to this many writes.
+    Writes(usize),
+}
+
 /// Writes entries. Each replaces what its key holds, so a transfer can be repeated.
 #[derive(Debug)]
-pub struct Writer(Cluster, WriteOptions);
+pub struct Writer {
+    options: WriteOptions,
+    pipelines: Pipelines,
+    /// Entries to be sent, in order.
+    backlog: VecDeque<Entry>,
+    /// For each connection, its entries without an acknowledgement.
+    sent: Vec<VecDeque<(Entry, Awaited)>>,
+    sent_weight: usize,
+    /// Halved after a failure, so that an overloaded cluster gets fewer writes.
+    window: usize,
+    /// The keys of sent entries with two steps. A later entry of such a key could overtake the second step.
+    in_two_steps: HashSet<Key>,
+    retry: Retry,
+    clock_offset_ms: i64,
+    written: Written,
+}
 
 impl Writer {
     /// A writer.
     pub fn new(cluster: &Cluster, options: WriteOptions) -> Result<Writer> {
-        Ok(Writer(cluster.clone(), options))
-    }
-
-    /// Queues an entry, and blocks while the queue is full. An error may be that of an earlier entry, and ends the writer.
-    pub fn write(&mut self, _entry: Entry) -> Result<()> {
-        Err(Error {
-            kind: ErrorKind::Incompatible,
-            message: format!("not available: {:?} {:?}", self.0, self.1),
+        Ok(Writer {
+            pipelines: Pipelines::new(cluster),
+            backlog: VecDeque::new(),
+            sent: Vec::new(),
+            sent_weight: 0,
+            window: WINDOW,
+            in_two_steps: HashSet::new(),
+            retry: Retry::new(cluster, &options.progress),
+            clock_offset_ms: cluster.clock_offset_ms(),
+            written: Written::default(),
+            options,
         })
     }
 
-    /// Waits until the cluster has acknowledged all entries.
-    pub fn finish(self) -> Result<Written> {
-        Ok(Written::default())
+    /// Queues an entry, and blocks while the queue is full. An error may be that of an earlier entry, and ends the writer.
+    pub fn write(&mut self, mut entry: Entry) -> Result<()> {
+        let has_expired = |at_ms: u64| at_ms <= now_ms().saturating_add_signed(self.clock_offset_ms);
+        entry.siblings.retain(|sibling| !sibling.expires_ms.is_some_and(has_expired));
+        if entry.siblings.is_empty() {
+            self.written.expired += 1;
+            return Ok(());
+        }
+        self.options.pace.take(entry.bytes());
+        self.backlog.push_back(entry);
+        self.run(false)
     }
+
+    /// Waits until the cluster has acknowledged all entries.
+    pub fn finish(mut self) -> Result<Written> {
+        self.run(true).map(|()| self.written)
+    }
+
+    /// Sends the backlog, with retries. `to_end`: also waits for all acknowledgements.
+    fn run(&mut self, to_end: bool) -> Result<()> {
+        while let Err(setback) =
+            self.send_backlog().and_then(|()| if to_end { self.receive_down_to(0) } else { Ok(()) })
+        {
+            self.take_back(&setback);
+            self.retry.failed(setback)?;
+            self.pipelines.reset();
+        }
+        Ok(())
+    }
+
+    fn send_backlog(&mut self) -> Result<(), Setback> {
+        while let Some(entry) = self.backlog.front() {
+            if !self.in_two_steps.is_empty() && self.in_two_steps.contains(&entry.key) {
+                self.receive_down_to(0)?;
+                continue;
+            }
+            if self.sent_weight >= self.window {
+                self.receive_down_to(self.window * 3 / 4)?;
+                continue;
+            }
+            let index = self.pipelines.choose(&entry.key, entry.key.database())?;
+            let pipeline = &mut self.pipelines.open[index];
+            let awaited = if let Some(sibling) = plain_value(entry) {
+                push_write(pipeline, b"SET", &entry.key, sibling, &[])?;
+                Awaited::Writes(1)
+            } else {
+                pipeline.push(&[b"CW.DUMP", entry.key.name(), b"CONTEXT"])?;
+                self.in_two_steps.insert(entry.key.clone());
+                Awaited::Context
+            };
+            self.sent_weight += weight(entry);
+            self.sent.resize_with(self.pipelines.open.len(), VecDeque::new);
+            self.sent[index].extend(self.backlog.pop_front().map(|entry| (entry, awaited)));
+        }
+        Ok(())
+    }
+
+    /// Takes replies from the connections with the most entries, until no more than this weight is unacknowledged.
+    fn receive_down_to(&mut self, most: usize) -> Result<(), Setback> {
+        self.pipelines.flush()?;
+        while self.sent_weight > most {
+            let index = (0..self.sent.len()).max_by_key(|index| self.sent[*index].len());
+            let index = index.expect("entries with weight have a connection");
+            for _ in 0..self.sent[index].len().div_ceil(4) {
+                self.receive(index)?;
+            }
+        }
+        self.pipelines.flush()
+    }
+
+    /// Takes the replies for the oldest entry of a connection.
+    fn receive(&mut self, index: usize) -> Result<(), Setback> {
+        let (pipeline, sent) = (&mut self.pipelines.open[index], &mut self.sent[index]);
+        let (entry, awaited) = sent.front().expect("the caller has counted the entries");
+        let next = match *awaited {
+            Awaited::Context => {
+                pipeline.receive().and_then(|context| push_siblings(pipeline, entry, &context)).map(Some)
+            }
+            Awaited::Writes(count) => {
+                (0..count).try_for_each(|_| pipeline.receive().map(drop)).map(|()| None)
+            }
+        };
+        let next = next.map_err(|Setback { server, error }| Setback {
+            server,
+            error: within(format_args!("key {} could not be written", entry.key), error),
+        })?;
+        let (entry, _) = sent.pop_front().expect("the entry was just seen");
+        if let Some(count) = next {
+            sent.push_back((entry, Awaited::Writes(count)));
+            return Ok(());
+        }
+        if plain_value(&entry).is_none() {
+            self.in_two_steps.remove(&entry.key);
+        }
+        self.sent_weight -= weight(&entry);
+        self.window = (self.window + 1).min(WINDOW);
+        self.written.keys += 1;
+        self.written.bytes += entry.bytes() as u64;
+        self.options.progress.add(1, entry.bytes() as u64);
+        self.retry.succeeded();
+        Ok(())
+    }
+
+    /// Returns all unacknowledged entries to the backlog. First the connections that work are read to their end, so that no write
+    /// of this attempt is applied after those of the next.
+    fn take_back(&mut self, setback: &Setback) {
+        let is_broken = |pipeline: &Pipeline| {
+            setback.error.reply().is_none() && setback.server.as_deref() == Some(pipeline.address())
+        };
+        for pipeline in
+            self.pipelines.open.iter_mut().filter(|pipeline| setback.may_pass() && !is_broken(pipeline))
+        {
+            pipeline.drain();
+        }
+        self.pipelines.open.clear();
+        for (entry, _) in self.sent.drain(..).flatten().rev() {
+            self.backlog.push_front(entry);
+        }
+        self.in_two_steps.clear();
+        (self.sent_weight, self.window) = (0, (self.window / 2).max(1));
+    }
+}
+
+/// The value of an entry that one `SET` writes.
+fn plain_value(entry: &Entry) -> Option<&Sibling> {
+    match &entry.siblings[..] {
+        [only] if only.kind == Kind::Register => Some(only),
+        _ => None,
+    }
+}
+
+fn weight(entry: &Entry) -> usize {
+    let commands = if plain_value(entry).is_some() { 1 } else { CAUSAL_WEIGHT * entry.siblings.len() };
+    commands + entry.bytes() / WEIGHT_BYTES
+}
+
+/// Queues the writes that replace what `context` covers with the siblings, the oldest first. Returns their number.
+///
+/// A plain value that is not the oldest becomes a causal one, because `SET` would replace the older siblings.
+fn push_siblings(pipeline: &mut Pipeline, entry: &Entry, context: &Reply) -> Result<usize, Setback> {
+    let (key, name) = (&entry.key, &entry.key.name()[..]);
+    let (oldest, later) = entry.siblings.split_first().expect("entries without siblings are not queued");
+    let replacing =
+        context.as_bytes().map(|context| [&[&b"CONTEXT"[..], context][..], &STRICT_QUORUM].concat());
+    let deletes = match (&replacing, oldest.kind) {
+        (Some(_), Kind::Causal) => false,
+        (Some(options), Kind::Register) => {
+            pipeline.push(&[&[&b"CW.DEL"[..], name], &options[..]].concat()).map(|()| true)?
+        }
+        // The context is too long to be sent.
+        (None, _) => pipeline.push(&[b"DEL", name]).map(|()| true)?,
+    };
+    match oldest.kind {
+        Kind::Register => push_write(pipeline, b"SET", key, oldest, &[])?,
+        Kind::Causal => {
+            push_write(pipeline, b"CW.SET", key, oldest, replacing.as_deref().unwrap_or(&STRICT_QUORUM))?
+        }
+    }
+    later.iter().try_for_each(|sibling| push_write(pipeline, b"CW.SET", key, sibling, &STRICT_QUORUM))?;
+    Ok(usize::from(deletes) + entry.siblings.len())
+}
+
+fn push_write(
+    pipeline: &mut Pipeline,
+    command: &[u8],
+    key: &Key,
+    sibling: &Sibling,
+    options: &[&[u8]],
+) -> Result<(), Setback> {
+    let Value::String(value) = &sibling.value;
+    let expiry = sibling.expires_ms.map(|at_ms| at_ms.to_string());
+    let mut arguments = vec![command, key.name(), value];
+    arguments.extend(expiry.iter().flat_map(|at_ms| [&b"PXAT"[..], at_ms.as_bytes()]));
+    arguments.extend(options);
+    pipeline.push(&arguments)
 }

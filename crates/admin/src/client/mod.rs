@@ -1,4 +1,4 @@
-//! A small blocking Redis client: one connection, one command at a time.
+//! A small blocking Redis client: one connection, with one command at a time or a pipeline.
 //!
 //! The client never retries: only the caller knows whether a command may run twice.
 
@@ -54,7 +54,8 @@ impl Client {
         Client::open(address, &Credentials::with_password(password), timeout)
     }
 
-    fn dial(address: &str, tls: Option<&Connector>, timeout: Duration) -> Result<Client> {
+    /// Connects without a greeting or a login, for servers that are not of Clockwise.
+    pub fn dial(address: &str, tls: Option<&Connector>, timeout: Duration) -> Result<Client> {
         let socket = Socket::open(address, tls, timeout).map_err(|error| unreachable(address, &error))?;
         Ok(Client { address: address.to_owned(), socket, parser: ReplyParser::new(), input: BytesMut::new() })
     }
@@ -99,7 +100,17 @@ impl Client {
     pub fn call(&mut self, arguments: &[&[u8]]) -> Result<Reply> {
         let mut command = Vec::new();
         encode_command(&mut command, arguments);
-        self.socket.send(&command).map_err(|error| self.broken(error))?;
+        self.send(&command)?;
+        self.receive()
+    }
+
+    /// Sends encoded commands without waiting. Each needs a call of [`receive`](Client::receive).
+    pub fn send(&mut self, commands: &[u8]) -> Result<()> {
+        self.socket.send(commands).map_err(|error| self.broken(error))
+    }
+
+    /// Waits for the next answer. An error reply is [`ErrorKind::Refused`], and leaves the connection usable.
+    pub fn receive(&mut self) -> Result<Reply> {
         loop {
             if self.input.starts_with(b"HTTP/") {
                 return Err(self

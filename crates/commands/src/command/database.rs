@@ -10,7 +10,9 @@ impl Command {
     #[inline]
     #[must_use]
     pub fn enter(&mut self, database: Database) -> bool {
-        let is_unchanged = database == Database::ZERO && self.key().is_some_and(|key| !key::is_hidden(key));
+        let is_unchanged = database == Database::ZERO
+            && !matches!(self, Command::Dump { .. })
+            && self.key().is_some_and(|key| !key::is_hidden(key));
         !is_unchanged && self.store_keys(database)
     }
 
@@ -34,6 +36,7 @@ impl Command {
             | Command::CausalSet { key, .. }
             | Command::CausalDelete { key, .. }
             | Command::Explain { key } => store(key, None),
+            Command::Dump { key, database, .. } => store(key, *database),
             Command::Delete { keys }
             | Command::Exists { keys }
             | Command::MultiGet { keys }

@@ -30,6 +30,15 @@ pub enum KeyspaceCommand {
     CountKeys,
     /// `SCAN`.
     Scan(Scan),
+    /// `CW.LIST`.
+    List {
+        /// Where to begin.
+        from: Cursor,
+        /// Only keys that match this glob.
+        pattern: Option<Bytes>,
+        /// About how many keys to examine.
+        count: u64,
+    },
     /// `KEYS pattern`.
     Keys {
         /// A glob.

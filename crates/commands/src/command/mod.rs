@@ -12,13 +12,14 @@ pub(crate) mod spec;
 pub(crate) use spec::{Handler, ParseFn, ReadFn, WriteFn, wrong_arity};
 
 use crate::{
-    AdminCommand, Change, CommandSpec, ConnectionCommand, Expiry, Flag, KeyRead, Keys, KeyspaceCommand,
-    Metric, Script, ServerCommand, Steps,
+    AdminCommand, Change, CommandSpec, ConnectionCommand, DumpDetail, Expiry, Flag, KeyRead, Keys,
+    KeyspaceCommand, Metric, Script, ServerCommand, Steps,
     args::{LimitedArgs, answer},
 };
 use alloc::{boxed::Box, format, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    key::Database,
     request::{Level, Need},
     version::RetryToken,
 };
@@ -87,6 +88,13 @@ pub enum Command {
         /// `IF`: delete only if the context covers all current values.
         checked: bool,
         options: RequestOptions,
+    },
+    /// `CW.DUMP key …`.
+    Dump {
+        key: Bytes,
+        /// `None`: the database of the connection.
+        database: Option<Database>,
+        detail: DumpDetail,
     },
     /// `CW.EXPLAIN key`.
     Explain { key: Bytes },
@@ -202,6 +210,7 @@ impl Command {
             | Command::CausalGet { key, .. }
             | Command::CausalSet { key, .. }
             | Command::CausalDelete { key, .. }
+            | Command::Dump { key, .. }
             | Command::Explain { key } => Some(key),
             Command::Delete { keys } => keys.first().filter(|_| keys.len() == 1),
             Command::Exists { .. }
@@ -246,6 +255,7 @@ impl Command {
             | Command::CausalGet { .. }
             | Command::CausalSet { .. }
             | Command::CausalDelete { .. }
+            | Command::Dump { .. }
             | Command::Explain { .. }
             | Command::Eval(_)
             | Command::Steps(_)

@@ -2,6 +2,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod prove;
+pub(crate) mod transfer;
 
 use crate::{
     Command, ConnectionCommand, Expiry, RequestOptions, SessionChange,

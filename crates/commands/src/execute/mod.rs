@@ -213,6 +213,7 @@ impl Command {
             | Command::CausalGet { .. }
             | Command::CausalSet { .. }
             | Command::CausalDelete { .. }
+            | Command::Dump { .. }
             | Command::Explain { .. }
             | Command::Eval(_)
             | Command::Steps(_)

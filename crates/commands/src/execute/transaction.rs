@@ -143,6 +143,7 @@ fn may_use(command: &Command, key: &Bytes) -> bool {
         | Command::CausalGet { key: other, .. }
         | Command::CausalSet { key: other, .. }
         | Command::CausalDelete { key: other, .. }
+        | Command::Dump { key: other, .. }
         | Command::Explain { key: other } => other == key,
         Command::Delete { keys }
         | Command::Exists { keys }

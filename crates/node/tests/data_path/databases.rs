@@ -21,6 +21,7 @@ const COMMANDS: &[&str] = &[
     "BITPOS a 1",
     "COPY a c",
     "CW.DEL a",
+    "CW.DUMP a",
     "CW.EXPLAIN a",
     "CW.GET a",
     "CW.ONCE TOKEN INCR a",

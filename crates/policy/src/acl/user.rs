@@ -180,7 +180,8 @@ impl User {
         }
         match spec.name {
             "move" => self.check_database(args.get(2).unwrap_or_default()),
-            "copy" => (args.iter().zip(args.iter().skip(1)).skip(3))
+            name @ ("copy" | "cw.dump") => (args.iter().zip(args.iter().skip(1)))
+                .skip(if name == "copy" { 3 } else { 2 })
                 .filter(|(option, _)| option.eq_ignore_ascii_case(b"db"))
                 .try_for_each(|(_, number)| self.check_database(number)),
             _ => Ok(()),

@@ -32,6 +32,9 @@ use clockwise_core::{
 };
 use clockwise_wire::error::{NOT_AUTHENTICATED, WireError};
 
+const STRICT_QUORUM: RequestOptions =
+    RequestOptions { need: Some(Level::MAJORITY.need), strict: Some(true), timeout_ms: None };
+
 /// The result of executing a command.
 #[derive(Debug)]
 pub(crate) enum Step {
@@ -78,6 +81,7 @@ fn write_size(command: &Command) -> (usize, Option<u64>) {
         | Command::MultiSet { .. }
         | Command::Lcs { .. }
         | Command::CausalGet { .. }
+        | Command::Dump { .. }
         | Command::Explain { .. }
         | Command::Eval(_)
         | Command::Steps(_)
@@ -242,6 +246,9 @@ impl Handler<'_> {
             Command::CausalDelete { key, context, checked, options } => {
                 self.write_causal(key, (context, checked), options, |basis| Op::Delete { basis });
             }
+            Command::Dump { key, detail, .. } => {
+                self.start_one(key.clone(), Op::Get, Some(STRICT_QUORUM), ReplyKind::Dump(key, detail));
+            }
             Command::Explain { key } => {
                 self.start_one(key.clone(), Op::Explain, None, ReplyKind::Explanation(key))
             }
@@ -262,6 +269,11 @@ impl Handler<'_> {
         match command {
             KeyspaceCommand::CountKeys => self.count_keys(None),
             KeyspaceCommand::Scan(scan) => self.scan(scan),
+            KeyspaceCommand::List { from, pattern, count } => match self.driver.shared.allows_hidden_keys() {
+                // Otherwise the list could silently lack the databases above 0.
+                Err(text) => self.reply(|writer| writer.error(&text)),
+                Ok(()) => self.start_scan(ScanGoal::List(count), from, pattern),
+            },
             KeyspaceCommand::Keys { pattern } => self.start_scan(ScanGoal::All, Cursor::START, Some(pattern)),
             KeyspaceCommand::RandomKey => self.start_scan(ScanGoal::Random, random_cursor(), None),
             KeyspaceCommand::Delete | KeyspaceCommand::DeleteAll

@@ -13,6 +13,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::view::Traffic;
 use clockwise_commands::find;
+use clockwise_core::key::Database;
 use clockwise_policy::{KeyAccess, User};
 use clockwise_wire::resp::Args;
 use std::{net::IpAddr, sync::Arc};
@@ -279,6 +280,10 @@ impl KeyRights {
 
     pub(crate) fn may_read(&self, key: &[u8]) -> bool {
         self.0.may_use_key(key, KeyAccess::Read)
+    }
+
+    pub(crate) fn may_select(&self, database: Database) -> bool {
+        self.0.check_database(database.to_string().as_bytes()).is_ok()
     }
 
     pub(crate) fn may_write(&self, key: &[u8]) -> bool {

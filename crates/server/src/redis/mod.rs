@@ -15,6 +15,7 @@ mod cluster;
 mod config;
 mod connection;
 mod database;
+mod dump;
 mod execute;
 mod failure;
 mod fast_path;

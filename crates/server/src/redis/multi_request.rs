@@ -254,7 +254,8 @@ impl Handler<'_> {
             Err(text) => return self.reply(|writer| writer.error(&text)),
         };
         // Members of older versions have only database 0, and do not know the message that asks for all.
-        let is_all = goal == ScanGoal::DeleteAll && self.driver.shared.allows_hidden_keys().is_ok();
+        let is_all = matches!(goal, ScanGoal::DeleteAll | ScanGoal::List(_))
+            && self.driver.shared.allows_hidden_keys().is_ok();
         let database = (!is_all).then_some(self.client.session.database);
         let scan = KeyScan::new(
             goal,

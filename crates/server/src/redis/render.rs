@@ -2,6 +2,7 @@
 
 use super::{
     connection::{Pending, PendingWork, Ready},
+    dump,
     failure::Failure,
     gather::{Gather, GatherKind},
     handler::Handler,
@@ -13,7 +14,7 @@ use crate::{
     version_view::{VersionView, Viewer, bytes_of},
 };
 use bytes::Bytes;
-use clockwise_commands::{ChangeResult, Draft, KeyRead, Metric};
+use clockwise_commands::{ChangeResult, Draft, DumpDetail, KeyRead, Metric};
 use clockwise_core::{
     key::Database,
     layout::Layout,
@@ -44,6 +45,8 @@ pub(crate) enum ReplyKind {
     Context(Bytes),
     /// `CW.SET` and `CW.DEL` with `IF`.
     Checked(Bytes),
+    /// `CW.DUMP`.
+    Dump(Bytes, DumpDetail),
     /// `CW.EXPLAIN`.
     Explanation(Bytes),
 }
@@ -232,6 +235,9 @@ fn one(kind: &ReplyKind, outcome: &Outcome, cx: &RenderContext<'_>, writer: &mut
             field("written", writer);
             writer.boolean(false);
             versions(key, read, cx, writer);
+        }
+        (ReplyKind::Dump(key, detail), Outcome::Read(read)) => {
+            dump::write((key, &read.record), *detail, cx.layout, wall_ms, writer);
         }
         (ReplyKind::Explanation(key), Outcome::Explained(explanation)) => {
             explain(key, explanation, cx, writer)

@@ -1,4 +1,4 @@
-//! `SCAN`, `KEYS`, `RANDOMKEY`, `FLUSHDB` and `FLUSHALL`: go through the keys page by page, cell after cell.
+//! `SCAN`, `CW.LIST`, `KEYS`, `RANDOMKEY`, `FLUSHDB` and `FLUSHALL`: go through the keys page by page, cell after cell.
 //!
 //! Nothing is kept between two calls of `SCAN`: the cursor says where to go on, on any server. The plain port has all
 //! keys, the cluster port those in its [part](super::routing) of the slots. If the routing map has changed since
@@ -25,10 +25,10 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::Cursor;
 use clockwise_core::{
-    key::{self, Database},
+    key::{self, Database, StoredKey},
     limits::{CELLS, LIST_KEYS},
     point::Point,
-    request::{KeyPage, ListRequest, Outcome, Rejected},
+    request::{KeyPage, Level, ListRequest, Outcome, Rejected},
     slot::Slot,
 };
 use clockwise_wire::{glob::Pattern, resp::ReplyWriter};
@@ -56,6 +56,8 @@ fn first_of(cell: u16) -> Option<Point> {
 pub(super) enum ScanGoal {
     /// `SCAN`: ends after examining about this many keys.
     Some(u64),
+    /// `CW.LIST`: the same for all databases and slots, at strict quorum.
+    List(u64),
     /// `KEYS`.
     All,
     /// `RANDOMKEY`.
@@ -134,7 +136,7 @@ impl KeyScan {
     /// The cells after `cell` that will probably be needed, if each has as many `keys`.
     fn cells_after(&self, cell: u16, keys: usize) -> Vec<u16> {
         let cells = match self.goal {
-            ScanGoal::Some(_) | ScanGoal::Random => {
+            ScanGoal::Some(_) | ScanGoal::List(_) | ScanGoal::Random => {
                 self.next_count().checked_div(keys).map_or(usize::MAX, |it| it + 1)
             }
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => usize::MAX,
@@ -151,7 +153,7 @@ impl KeyScan {
             ranges,
             database: self.selection.database,
             wanted: count,
-            level: session.read,
+            level: if matches!(self.goal, ScanGoal::List(_)) { Level::MAJORITY } else { session.read },
             timeout_ms: session.timeout_ms,
         }
     }
@@ -188,7 +190,9 @@ impl KeyScan {
 
     fn is_done(&self) -> bool {
         match self.goal {
-            ScanGoal::Some(count) => self.looked >= count.min(SCAN_KEYS) || self.bytes > SCAN_BYTES,
+            ScanGoal::Some(count) | ScanGoal::List(count) => {
+                self.looked >= count.min(SCAN_KEYS) || self.bytes > SCAN_BYTES
+            }
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => false,
             ScanGoal::Random => self.looked >= RANDOM_KEYS && !self.keys.is_empty(),
         }
@@ -197,7 +201,7 @@ impl KeyScan {
     /// How many keys the next page should have.
     fn next_count(&self) -> usize {
         let left = match self.goal {
-            ScanGoal::Some(count) => count.min(SCAN_KEYS).saturating_sub(self.looked),
+            ScanGoal::Some(count) | ScanGoal::List(count) => count.min(SCAN_KEYS).saturating_sub(self.looked),
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => LIST_KEYS as u64,
             ScanGoal::Random => RANDOM_KEYS,
         };
@@ -212,14 +216,33 @@ impl KeyScan {
         if self.is_flush() {
             return writer.ok();
         }
-        if let ScanGoal::Some(_) = self.goal {
+        if let ScanGoal::Some(_) | ScanGoal::List(_) = self.goal {
             let cursor = next.map_or(0, |point| Cursor { point, part: self.part }.number());
             writer.array(2);
             writer.bulk(cursor.to_string().as_bytes());
         }
         writer.reserve(self.bytes + 16 * self.keys.len());
+        if let ScanGoal::List(_) = self.goal {
+            return self.write_with_databases(writer);
+        }
         writer.array(self.keys.len());
         self.keys.iter().for_each(|key| writer.bulk(key::name(key)));
+    }
+
+    /// Writes the database and the name of each key, for the databases that the user may select.
+    fn write_with_databases(&self, writer: &mut ReplyWriter<'_>) {
+        let allowed: Vec<bool> = Database::all().map(|it| self.selection.rights.may_select(it)).collect();
+        let keys = self.keys.iter().filter_map(|key| match StoredKey::parse(key) {
+            StoredKey::Client(database, name) if allowed[usize::from(database.number())] => {
+                Some((database, name))
+            }
+            StoredKey::Client(..) | StoredKey::Internal => None,
+        });
+        writer.array(2 * keys.clone().count());
+        for (database, name) in keys {
+            writer.integer(i64::from(database.number()));
+            writer.bulk(name);
+        }
     }
 }
 
@@ -338,6 +361,9 @@ impl KeyScan {
                 if self.progress_ms.is_some() {
                     text.push_str("; not all keys are deleted");
                 }
+                if let (ScanGoal::List(_), Some(from)) = (self.goal, self.after) {
+                    text.push_str(&format!(" slot={}", from.slot.number()));
+                }
                 return cx.reply(|writer| writer.error(&text));
             }
         };
@@ -386,7 +412,7 @@ pub(super) fn slots_of(
     from: Cursor,
 ) -> Result<(Ranges, u16), String> {
     let all = || (vec![(Slot::FIRST, Slot::LAST)], from.part);
-    if client.port == Port::Plain {
+    if client.port == Port::Plain || matches!(goal, ScanGoal::List(_)) {
         return Ok(all());
     }
     let begins = from == Cursor::START || goal == ScanGoal::Random;

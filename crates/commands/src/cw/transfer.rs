@@ -1,0 +1,74 @@
+//! `CW.LIST` and `CW.DUMP`, with which backups and exports read a cluster. Both read at strict quorum, whatever the connection's level is.
+
+use crate::{
+    Command, Cursor, KeyspaceCommand,
+    args::{LimitedArgs, Params, exclusive_option, is, syntax},
+    command::row::*,
+};
+use clockwise_wire::{error::WireError, resp::Args};
+
+/// What `CW.DUMP` answers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DumpDetail {
+    /// The digest and all values.
+    Values,
+    /// The digest and the size, but no values.
+    Digest,
+    /// Only the context that covers the values.
+    Context,
+}
+
+pub(crate) static CW_DUMP: CommandSpec = readonly("cw.dump", Group::Generic, &[], Metric::CwGet)
+    .args(-2, "key [DB number] [DIGEST|CONTEXT]")
+    .docs("0.1.0", "Answers all values of a key with their expiries and a digest, at strict quorum")
+    .not_redirected()
+    .parse(parse_dump);
+
+fn parse_dump(args: &Args) -> Result<Command, WireError> {
+    let (mut database, mut detail) = (None, None);
+    let mut params = Params::from(args, 2);
+    while let Some(word) = params.next() {
+        match word {
+            word if is(word, "db") => database = exclusive_option(database, params.database()?)?,
+            word if is(word, "digest") => detail = exclusive_option(detail, DumpDetail::Digest)?,
+            word if is(word, "context") => detail = exclusive_option(detail, DumpDetail::Context)?,
+            _ => return Err(syntax()),
+        }
+    }
+    Ok(Command::Dump { key: args.key(1)?, database, detail: detail.unwrap_or(DumpDetail::Values) })
+}
+
+/// Keys that `CW.LIST` examines without `COUNT`, ...
+const DEFAULT_COUNT: u64 = 1_000;
+/// ... and the highest `COUNT`: the reply is written in one step of the shard.
+const MOST_COUNT: u64 = 10_000;
+
+pub(crate) static CW_LIST: CommandSpec = command("cw.list", Group::Generic, &[ReadOnly])
+    .args(-2, "cursor [MATCH pattern] [COUNT count]")
+    .docs("0.1.0", "Like SCAN, for all databases and all slots, at strict quorum")
+    .complexity("O(N) for N keys")
+    .tips(&[Nondeterministic])
+    .metric(Metric::Scan)
+    .barrier()
+    .parse(parse_list);
+
+fn parse_list(args: &Args) -> Result<Command, WireError> {
+    let cursor = Cursor::parse(args.get(1).unwrap_or_default()).flatten();
+    let from = cursor.ok_or(WireError::answer("ERR invalid cursor"))?;
+    let (mut pattern, mut count) = (None, DEFAULT_COUNT);
+    let mut params = Params::from(args, 2);
+    while let Some(word) = params.next() {
+        match word {
+            word if is(word, "match") => {
+                pattern = Some(args.pattern(params.position())?);
+                params.next();
+            }
+            word if is(word, "count") => {
+                count =
+                    u64::try_from(params.integer()?).ok().filter(|count| *count > 0).ok_or_else(syntax)?;
+            }
+            _ => return Err(syntax()),
+        }
+    }
+    Ok(Command::Keyspace(KeyspaceCommand::List { from, pattern, count: count.min(MOST_COUNT) }))
+}

@@ -1,0 +1,40 @@
+//! The flags of all commands that move keys out of or into a cluster.
+
+use super::progress_line::ProgressLine;
+use crate::{flags::ServerFlags, out::CommandResult};
+use clap::Args;
+use clockwise::settings::{ByteSize, parse_ms};
+use clockwise_transfer::{Cluster, Pace};
+use std::time::Duration;
+
+/// Speed, retries and progress.
+#[derive(Args)]
+pub struct TransferFlags {
+    /// Most bytes of keys and values a second, such as 20MiB [default: no limit]
+    #[arg(long, value_name = "SIZE")]
+    pace: Option<ByteSize>,
+    /// How long to retry while the cluster fails and no key gets through
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_ms)]
+    retry_for: u64,
+    /// Show no progress
+    #[arg(long)]
+    quiet: bool,
+}
+
+impl TransferFlags {
+    /// Connects to the cluster.
+    pub fn cluster(&self, server: &ServerFlags) -> CommandResult<Cluster> {
+        let cluster = Cluster::connect(&server.server, &server.credentials()?)?;
+        Ok(cluster.with_patience(Duration::from_millis(self.retry_for)))
+    }
+
+    /// The limit of the speed.
+    pub fn pace(&self) -> Pace {
+        Pace::new(self.pace.map(|ByteSize(bytes)| bytes as u64))
+    }
+
+    /// Shows progress on standard error until the result is dropped.
+    pub fn show_progress(&self) -> ProgressLine {
+        ProgressLine::start(!self.quiet)
+    }
+}

@@ -1,0 +1,178 @@
+//! Reads keys with pipelined `CW.DUMP`s, and returns the results in the order of the keys.
+//!
+//! Only one reply is in memory. The others wait in the servers, which limit the replies of each connection.
+
+use super::ReadOptions;
+use crate::{
+    Cluster, Digest, Entry, Key, Kind, Pace, Result, Sibling, Value,
+    entry::Database,
+    error::{strange_reply, within},
+    pipelines::Pipelines,
+    retry::{Retry, Setback},
+};
+use clockwise_wire::resp::Reply;
+use std::collections::VecDeque;
+
+/// Most bytes of requests without a reply. They fit into the buffers of a socket, so sending never blocks while a server
+/// waits for its replies to be read.
+const WINDOW_BYTES: usize = 64 * 1024;
+/// Bytes of a request besides its key.
+const REQUEST_BYTES: usize = 56;
+
+/// A key that exists.
+pub(super) struct Dumped {
+    /// Without siblings if no values were asked for.
+    pub(super) entry: Entry,
+    pub(super) digest: Digest,
+    /// The size of the name and all values.
+    pub(super) bytes: usize,
+}
+
+impl Dumped {
+    fn parse(key: Key, reply: &Reply) -> Option<Dumped> {
+        let [Reply::Bulk(digest), Reply::Integer(bytes), values, ..] = reply.as_elements()? else {
+            return None;
+        };
+        let siblings = values.as_elements()?.iter().map(parse_sibling).collect::<Option<_>>()?;
+        let digest = Digest(digest[..].try_into().ok()?);
+        Some(Dumped { entry: Entry { key, siblings }, digest, bytes: usize::try_from(*bytes).ok()? })
+    }
+}
+
+fn parse_sibling(reply: &Reply) -> Option<Sibling> {
+    let [type_name, kind, expiry, content, ..] = reply.as_elements()? else { return None };
+    let value = match (type_name.as_bytes()?, content) {
+        (b"string", Reply::Bulk(bytes)) => Value::String(bytes.clone()),
+        _ => return None,
+    };
+    let kind = match kind.as_bytes()? {
+        b"register" => Kind::Register,
+        b"causal" => Kind::Causal,
+        _ => return None,
+    };
+    let expires_ms = match expiry {
+        Reply::Null => None,
+        Reply::Integer(at_ms) => Some(u64::try_from(*at_ms).ok()?),
+        _ => return None,
+    };
+    Some(Sibling { value, kind, expires_ms })
+}
+
+/// The keys of `I` that exist, with what they hold. It ends after an error.
+pub(super) struct Dumps<I> {
+    /// `None` after the last key or an error.
+    keys: Option<I>,
+    with_values: bool,
+    pipelines: Pipelines,
+    /// Keys whose requests must be sent again.
+    backlog: VecDeque<Key>,
+    /// Keys without a reply, each with its connection.
+    asked: VecDeque<(Key, usize)>,
+    asked_bytes: usize,
+    /// Halved after a failure, so that an overloaded cluster gets fewer requests.
+    window_bytes: usize,
+    retry: Retry,
+    pace: Pace,
+}
+
+impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
+    pub(super) fn new(cluster: &Cluster, options: &ReadOptions, keys: I, with_values: bool) -> Dumps<I> {
+        Dumps {
+            keys: Some(keys),
+            with_values,
+            pipelines: Pipelines::new(cluster),
+            backlog: VecDeque::new(),
+            asked: VecDeque::new(),
+            asked_bytes: 0,
+            window_bytes: WINDOW_BYTES,
+            retry: Retry::new(cluster, &options.progress),
+            pace: options.pace.clone(),
+        }
+    }
+
+    fn read(&mut self) -> Result<Option<Dumped>> {
+        loop {
+            if self.asked_bytes <= self.window_bytes / 2 {
+                self.take_keys()?;
+            }
+            if self.backlog.is_empty() && self.asked.is_empty() {
+                return Ok(None);
+            }
+            match self.ask().and_then(|()| self.receive()) {
+                Ok(None) => {}
+                Ok(found) => return Ok(found),
+                Err(setback) => {
+                    self.asked.drain(..).rev().for_each(|(key, _)| self.backlog.push_front(key));
+                    (self.asked_bytes, self.window_bytes) = (0, (self.window_bytes / 2).max(REQUEST_BYTES));
+                    self.pipelines.open.clear();
+                    self.retry.failed(setback)?;
+                    self.pipelines.reset();
+                }
+            }
+        }
+    }
+
+    /// Moves enough keys for a window into the backlog.
+    fn take_keys(&mut self) -> Result<()> {
+        while self.backlog.len() < WINDOW_BYTES / REQUEST_BYTES
+            && let Some(keys) = &mut self.keys
+        {
+            match keys.next() {
+                Some(key) => self.backlog.push_back(key?),
+                None => self.keys = None,
+            }
+        }
+        Ok(())
+    }
+
+    /// Fills the window once it is half empty, so that requests travel in batches.
+    fn ask(&mut self) -> Result<(), Setback> {
+        if self.asked_bytes > self.window_bytes / 2 {
+            return Ok(());
+        }
+        while self.asked_bytes < self.window_bytes
+            && let Some(key) = self.backlog.front()
+        {
+            let index = self.pipelines.choose(key, Database::ZERO)?;
+            let database = key.database().to_string();
+            let command = [&b"CW.DUMP"[..], key.name(), b"DB", database.as_bytes(), b"DIGEST"];
+            self.pipelines.open[index].push(&command[..command.len() - usize::from(self.with_values)])?;
+            self.asked_bytes += key.name().len() + REQUEST_BYTES;
+            self.asked.extend(self.backlog.pop_front().map(|key| (key, index)));
+        }
+        self.pipelines.flush()
+    }
+
+    /// Waits for the reply for the first key. `None`: the key does not exist.
+    fn receive(&mut self) -> Result<Option<Dumped>, Setback> {
+        let (key, index) = self.asked.front().expect("a window has room for one request");
+        let pipeline = &mut self.pipelines.open[*index];
+        let reply = pipeline.receive().map_err(|Setback { server, error }| Setback {
+            server,
+            error: within(format_args!("slot {} could not be read", key.slot()), error),
+        })?;
+        let (key, _) = self.asked.pop_front().expect("the key was just seen");
+        self.asked_bytes -= key.name().len() + REQUEST_BYTES;
+        self.window_bytes = (self.window_bytes + REQUEST_BYTES / 4).min(WINDOW_BYTES);
+        self.retry.succeeded();
+        if reply == Reply::Null {
+            return Ok(None);
+        }
+        let dumped = Dumped::parse(key, &reply).filter(|it| it.entry.siblings.is_empty() != self.with_values);
+        let dumped = dumped.ok_or_else(|| strange_reply(pipeline.address(), "CW.DUMP"))?;
+        self.pace.take(dumped.bytes);
+        Ok(Some(dumped))
+    }
+}
+
+impl<I: Iterator<Item = Result<Key>>> Iterator for Dumps<I> {
+    type Item = Result<Dumped>;
+
+    fn next(&mut self) -> Option<Result<Dumped>> {
+        let read = self.read();
+        if read.is_err() {
+            (self.keys, self.backlog, self.asked) = (None, VecDeque::new(), VecDeque::new());
+        }
+        read.transpose()
+    }
+}

@@ -1,0 +1,227 @@
+//! Lists the keys of a cluster with `CW.LIST`, and sorts them.
+//!
+//! Servers list the keys of a slot in the order of a secret hash. So a slot's keys are held back until its last page has arrived.
+//! If they need too much memory, as with one hash tag on millions of keys, the lowest are kept and the slot is listed again.
+
+use super::ReadOptions;
+use crate::{
+    Cluster, Key, Result,
+    entry::Database,
+    error::{strange_reply, within},
+    retry::{Retry, Setback},
+};
+use bytes::Bytes;
+use clockwise_admin::client::Client;
+use clockwise_wire::{decimal::parse_u64, resp::Reply};
+use std::{collections::BTreeSet, ops::Range};
+
+/// A cursor has the rank of its slot above this many bits.
+const RANK_SHIFT: u32 = 39;
+/// Keys that one call examines.
+const COUNT: &[u8] = b"4096";
+/// Most memory of the keys that are held back.
+const SORT_BYTES: usize = 32 * 1024 * 1024;
+/// Memory of a held key besides its name.
+const KEY_OVERHEAD_BYTES: usize = 96;
+
+/// One reply. `next` is `None` at the end of the cluster.
+struct ListedPage {
+    keys: Vec<Key>,
+    next: Option<u64>,
+}
+
+impl ListedPage {
+    fn parse(reply: &Reply) -> Option<ListedPage> {
+        let [cursor, keys] = reply.as_elements()? else { return None };
+        let key = |pair: &[Reply]| match pair {
+            // A copy, so that a held key does not keep the connection's buffer.
+            [Reply::Integer(database), Reply::Bulk(name)] => {
+                Some(Key::new(Database::new(*database)?, Bytes::copy_from_slice(name)))
+            }
+            _ => None,
+        };
+        let keys = keys.as_elements()?.chunks(2).map(key).collect::<Option<_>>()?;
+        Some(ListedPage { keys, next: Some(parse_u64(cursor.as_bytes()?)?).filter(|cursor| *cursor != 0) })
+    }
+}
+
+/// Turns pages into keys in order. It does no I/O.
+#[derive(Debug)]
+struct Sorter {
+    /// The next page to ask for. `None`: all are here.
+    cursor: Option<u64>,
+    end_rank: u16,
+    held: BTreeSet<Key>,
+    held_bytes: usize,
+    most_bytes: usize,
+    /// All keys below this rank have been listed, unless `dropped_from` says otherwise.
+    listed_below: u64,
+    /// This key and all higher ones were dropped for lack of memory.
+    dropped_from: Option<Key>,
+    /// Lower keys have been returned before their slot was listed again.
+    resumed_at: Option<Key>,
+}
+
+impl Sorter {
+    fn new(ranks: Range<u16>, most_bytes: usize) -> Sorter {
+        Sorter {
+            cursor: (!ranks.is_empty()).then_some(u64::from(ranks.start) << RANK_SHIFT),
+            end_rank: ranks.end,
+            held: BTreeSet::new(),
+            held_bytes: 0,
+            most_bytes,
+            listed_below: 0,
+            dropped_from: None,
+            resumed_at: None,
+        }
+    }
+
+    fn add(&mut self, page: ListedPage) {
+        for key in page.keys {
+            let is_wanted = key.rank() < self.end_rank
+                && self.resumed_at.as_ref().is_none_or(|lowest| key >= *lowest)
+                && self.dropped_from.as_ref().is_none_or(|dropped| key < *dropped);
+            let bytes = memory_bytes(&key);
+            if is_wanted && self.held.insert(key) {
+                self.held_bytes += bytes;
+            }
+            while self.held_bytes > self.most_bytes && self.held.len() > 1 {
+                self.dropped_from = self.held.pop_last();
+                self.held_bytes -= self.dropped_from.as_ref().map_or(0, memory_bytes);
+            }
+        }
+        self.listed_below = page.next.map_or(u64::MAX, |cursor| cursor >> RANK_SHIFT);
+        self.cursor = page.next.filter(|_| self.listed_below < u64::from(self.end_rank));
+    }
+
+    /// The next key. `None`: the page at the cursor is needed first, if there is a cursor.
+    fn pop(&mut self) -> Option<Key> {
+        let is_listed = |key: &Key| u64::from(key.rank()) < self.listed_below;
+        if self.held.first().is_some_and(is_listed) {
+            return self.held.pop_first().inspect(|key| self.held_bytes -= memory_bytes(key));
+        }
+        if let Some(dropped) = self.dropped_from.take_if(|key| is_listed(key)) {
+            self.listed_below = u64::from(dropped.rank());
+            self.cursor = Some(self.listed_below << RANK_SHIFT);
+            self.resumed_at = Some(dropped);
+        }
+        None
+    }
+}
+
+fn memory_bytes(key: &Key) -> usize {
+    key.name().len() + KEY_OVERHEAD_BYTES
+}
+
+/// The keys of a range of ranks, in order. It ends after an error.
+pub(super) struct Listing {
+    cluster: Cluster,
+    pattern: Option<Bytes>,
+    client: Option<Client>,
+    retry: Retry,
+    sorter: Sorter,
+}
+
+impl Listing {
+    pub(super) fn new(cluster: &Cluster, options: &ReadOptions, ranks: Range<u16>) -> Listing {
+        Listing {
+            cluster: cluster.clone(),
+            pattern: options.pattern.clone(),
+            client: None,
+            retry: Retry::new(cluster, &options.progress),
+            sorter: Sorter::new(ranks, SORT_BYTES),
+        }
+    }
+
+    fn ask(&mut self, cursor: u64) -> Result<ListedPage, Setback> {
+        let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
+        let cursor = cursor.to_string();
+        let mut command = vec![&b"CW.LIST"[..], cursor.as_bytes(), b"COUNT", COUNT];
+        command.extend(self.pattern.iter().flat_map(|pattern| [&b"MATCH"[..], pattern]));
+        let page = client
+            .call(&command)
+            .and_then(|reply| {
+                ListedPage::parse(&reply).ok_or_else(|| strange_reply(client.address(), "CW.LIST"))
+            })
+            .map_err(|error| Setback::at(client.address(), within("keys could not be listed", error)))?;
+        self.client = Some(client);
+        Ok(page)
+    }
+
+    fn connect(&self) -> Result<Client> {
+        let mut client = self.cluster.client()?;
+        // A list reads a whole slot, which may be large. Without the right to this command, the default deadline holds.
+        let _ = client.call(&[b"CW.SESSION", b"TIMEOUT", b"15000"]);
+        Ok(client)
+    }
+}
+
+impl Iterator for Listing {
+    type Item = Result<Key>;
+
+    fn next(&mut self) -> Option<Result<Key>> {
+        loop {
+            if let Some(key) = self.sorter.pop() {
+                return Some(Ok(key));
+            }
+            match self.ask(self.sorter.cursor?) {
+                Ok(page) => {
+                    self.retry.succeeded();
+                    self.sorter.add(page);
+                }
+                Err(setback) => {
+                    if let Err(error) = self.retry.failed(setback) {
+                        self.sorter = Sorter::new(0..0, 0);
+                        return Some(Err(error));
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Sorts what a server lists in pages of 7 keys, and returns the keys and the most that were held.
+    fn sorted(keys: &[Key], ranks: Range<u16>, most_bytes: usize) -> (Vec<Key>, usize) {
+        let cursor_of = |(at, key): (usize, &Key)| {
+            (u64::from(key.rank()) << RANK_SHIFT | (at as u64 * 7919 % 1009), key.clone())
+        };
+        let mut stored: Vec<(u64, Key)> = keys.iter().enumerate().map(cursor_of).collect();
+        stored.sort();
+        let (mut sorter, mut result, mut most) = (Sorter::new(ranks, most_bytes), Vec::new(), 0);
+        loop {
+            result.extend(std::iter::from_fn(|| sorter.pop()));
+            let Some(cursor) = sorter.cursor else { return (result, most) };
+            let mut rest = stored.iter().filter(|(at, _)| *at >= cursor);
+            let keys = rest.by_ref().take(7).map(|(_, key)| key.clone()).collect();
+            sorter.add(ListedPage { keys, next: rest.next().map(|(at, _)| *at) });
+            most = most.max(sorter.held.len());
+        }
+    }
+
+    #[test]
+    fn every_key_comes_once_and_in_order_with_any_memory() {
+        let key = |at: usize| {
+            let name =
+                if at.is_multiple_of(3) { format!("k{at}") } else { format!("{{{}}}{}", at % 2, at / 4) };
+            Key::new(Database::new(at % 4).unwrap(), name.into())
+        };
+        let keys: Vec<Key> = (0..600).map(key).collect();
+        for ranks in [0..16_384, 5_000..12_000, 9..9] {
+            let mut expected: Vec<Key> =
+                keys.iter().filter(|key| ranks.contains(&key.rank())).cloned().collect();
+            expected.sort();
+            for most_keys in [1, 3, 50, 1_000] {
+                let (found, held) = sorted(&keys, ranks.clone(), most_keys * KEY_OVERHEAD_BYTES);
+                assert!(
+                    found == expected && held <= most_keys,
+                    "{ranks:?}, {most_keys}: {}, {held}",
+                    found.len()
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Which failures a transfer retries, how long it pauses, and when it gives up.
+//!
+//! Retries are safe: reads change nothing, and an entry replaces whatever an earlier attempt has left.
+
+use crate::{
+    Cluster, Error, ErrorKind, Progress, Result,
+    cluster::{AVOID_FAILED, AVOID_UNFIT},
+    error::within,
+};
+use clockwise_admin::amounts::span;
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// How the replies begin after which another attempt may succeed.
+const PASSING: [&str; 10] = [
+    "BUSY ",
+    "CLUSTERDOWN",
+    "DAMAGED",
+    "ERR max number of clients",
+    "LOADING",
+    "MOVED",
+    "OVERLOADED",
+    "READTIMEOUT",
+    "TRYAGAIN",
+    "UNKNOWN",
+];
+
+/// An error, and the server that has caused it. `None`: no server could be reached.
+#[derive(Debug)]
+pub(crate) struct Setback {
+    pub(crate) server: Option<String>,
+    pub(crate) error: Error,
+}
+
+impl Setback {
+    pub(crate) fn at(server: &str, error: Error) -> Setback {
+        Setback { server: Some(server.to_owned()), error }
+    }
+
+    /// Whether another attempt may succeed.
+    pub(crate) fn may_pass(&self) -> bool {
+        match &self.error.kind {
+            ErrorKind::Unavailable | ErrorKind::WrongServer => true,
+            ErrorKind::Refused(reply) => PASSING.iter().any(|code| reply.starts_with(code)),
+            _ => false,
+        }
+    }
+}
+
+impl From<Error> for Setback {
+    fn from(error: Error) -> Setback {
+        Setback { server: None, error }
+    }
+}
+
+/// The failures of one stream of requests since its last success.
+#[derive(Debug)]
+pub(crate) struct Retry {
+    cluster: Cluster,
+    progress: Progress,
+    failing_since: Option<Instant>,
+    pause: Duration,
+}
+
+impl Retry {
+    pub(crate) fn new(cluster: &Cluster, progress: &Progress) -> Retry {
+        Retry {
+            cluster: cluster.clone(),
+            progress: progress.clone(),
+            failing_since: None,
+            pause: FIRST_PAUSE,
+        }
+    }
+
+    pub(crate) fn succeeded(&mut self) {
+        if self.failing_since.take().is_some() {
+            self.pause = FIRST_PAUSE;
+            self.progress.set_obstacle(None);
+        }
+    }
+
+    /// Prepares the next attempt, or returns the error if there is none.
+    pub(crate) fn failed(&mut self, setback: Setback) -> Result<()> {
+        let may_pass = setback.may_pass();
+        let Setback { server, error } = setback;
+        let reply = error.reply().unwrap_or_default();
+        match server {
+            Some(server) if reply.starts_with("ERR unknown command") => return self.avoid_outdated(&server),
+            _ if !may_pass => return Err(error),
+            // Other servers would pass the load on to the same owners.
+            Some(server) if !reply.starts_with("OVERLOADED") => self.cluster.avoid(&server, AVOID_FAILED),
+            _ => {}
+        }
+        let waited = self.failing_since.get_or_insert_with(Instant::now).elapsed();
+        if waited >= self.cluster.patience() {
+            return Err(within(format_args!("gave up after {}", span(waited.as_millis() as u64)), error));
+        }
+        self.progress.set_obstacle(Some(error.message));
+        thread::sleep(self.pause);
+        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        self.cluster.refresh();
+        Ok(())
+    }
+
+    /// During an upgrade, the servers that know the command serve all keys.
+    fn avoid_outdated(&self, server: &str) -> Result<()> {
+        self.cluster.avoid(server, AVOID_UNFIT);
+        if !self.cluster.preferred(None).is_empty() {
+            return Ok(());
+        }
+        let message = format!(
+            "{server} lacks CW.LIST and CW.DUMP, and no other server answers them: upgrade the servers"
+        );
+        Err(Error { kind: ErrorKind::Incompatible, message })
+    }
+}
