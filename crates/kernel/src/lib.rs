@@ -1,16 +1,15 @@
-//! Safe forms of Linux calls that need unsafe code: batched socket calls, the scheduling policy of a thread, and a look
-//! into the page cache.
+//! Safe forms of Linux calls that need unsafe code: batched socket calls, the scheduling policy of a thread, a look
+//! into the page cache, and the choice of resolvers.
 //!
-//! The system may refuse any of them, and a caller must then do without. This crate knows nothing of Clockwise.
+//! The system may refuse any of them, and a caller must then do without. On other systems all of them fail.
+//! This crate knows nothing of Clockwise.
 #![deny(unsafe_code)]
 
-#[cfg(not(target_os = "linux"))]
-compile_error!(
-    "Clockwise runs on Linux only. On other systems, build and run it in a container or a virtual machine."
-);
-
+#[cfg(target_os = "linux")]
 mod page_cache;
+#[cfg(target_os = "linux")]
 mod policy;
+mod resolver;
 #[cfg_attr(
     not(all(
         target_os = "linux",
@@ -25,7 +24,14 @@ mod policy;
     path = "without_ring.rs"
 )]
 mod sockets;
+#[cfg(not(target_os = "linux"))]
+mod without_linux;
 
+#[cfg(target_os = "linux")]
 pub use page_cache::is_in_page_cache;
+#[cfg(target_os = "linux")]
 pub use policy::Policy;
+pub use resolver::use_built_in_resolvers;
 pub use sockets::{BATCH_CALLS, Results, SocketCalls};
+#[cfg(not(target_os = "linux"))]
+pub use without_linux::{Policy, is_in_page_cache};

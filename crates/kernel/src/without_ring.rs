@@ -1,4 +1,4 @@
-//! Takes the place of `sockets.rs` on processors that the crate `io-uring` does not support. [`SocketCalls::new`] fails,
+//! Takes the place of `sockets.rs` on systems and processors that the crate `io-uring` does not support. [`SocketCalls::new`] fails,
 //! as it does where the kernel forbids io_uring, so each socket takes its own system calls.
 
 use bytes::BytesMut;
@@ -16,7 +16,10 @@ pub enum SocketCalls {}
 impl SocketCalls {
     /// Always fails.
     pub fn new() -> io::Result<SocketCalls> {
-        Err(io::Error::new(io::ErrorKind::Unsupported, "this build has no io_uring for this processor"))
+        Err(io::Error::new(
+            io::ErrorKind::Unsupported,
+            "this build has no io_uring for this system or processor",
+        ))
     }
 
     /// Cannot be called.

@@ -9,6 +9,7 @@ use tokio::net::TcpStream;
 const KEEPALIVE: Duration = Duration::from_secs(5);
 /// How long sent bytes may make no progress: because the peer's kernel does not answer, or because the peer reads
 /// nothing and its receive buffer is full. In both cases the link ends.
+#[cfg(target_os = "linux")]
 const UNANSWERED: Duration = Duration::from_secs(10);
 
 /// Turns Nagle's algorithm off, and lets the kernel detect machines that have disappeared.

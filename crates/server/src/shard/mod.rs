@@ -9,8 +9,12 @@ mod clocks;
 mod effects;
 mod gossip;
 mod listeners;
+#[cfg(all(test, target_os = "linux"))]
+mod portable_timer;
 mod receive;
 mod ticker;
+#[cfg_attr(not(target_os = "linux"), path = "portable_timer.rs")]
+mod timer;
 
 use crate::{
     driver::{Driver, DriverRef},

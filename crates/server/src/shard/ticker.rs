@@ -1,23 +1,20 @@
 //! When a shard ticks: every few milliseconds while work is in flight, rarely while the shard is idle (*rests*).
 //!
-//! The ticks come from a timerfd, which costs one wake-up and one system call per tick. Tokio's timers wake the thread
-//! up to three times per tick. [`EventLoop::rests`] decides whether the shard rests. New work ends the rest.
+//! [`EventLoop::rests`] decides whether the shard rests. New work ends the rest.
 
-use super::{EventLoop, ShardThread, clocks::judge_clocks};
-use crate::limits::{LATE_TICK_MS, PUBLISH_MS, REST_EARLY_MS, REST_MS, TICK_MS};
-use rustix::time::{
-    ClockId, Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, clock_gettime,
-    timerfd_create, timerfd_settime,
+use super::{EventLoop, ShardThread, clocks::judge_clocks, timer::Timer};
+use crate::{
+    limits::{LATE_TICK_MS, PUBLISH_MS, REST_EARLY_MS, REST_MS, TICK_MS},
+    process::monotonic_ns as now_ns,
 };
-use std::{io, os::fd::OwnedFd, rc::Rc};
-use tokio::io::{Interest, unix::AsyncFd};
+use std::{io, rc::Rc};
 
 const NS_A_MS: u64 = 1_000_000;
 
 /// The timer of a shard.
 #[derive(Debug)]
 pub(crate) struct Ticker {
-    timer: Rc<OwnedFd>,
+    timer: Timer,
     /// When the next tick is due, in nanoseconds of the kernel's monotonic clock.
     due_ns: u64,
     rests: bool,
@@ -28,20 +25,9 @@ pub(crate) struct Ticker {
 impl Ticker {
     /// The first tick is due immediately.
     pub(super) fn start() -> io::Result<Ticker> {
-        let timer =
-            timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
-        let mut ticker = Ticker { timer: Rc::new(timer), due_ns: 0, rests: false, published_ms: 0 };
+        let mut ticker = Ticker { timer: Timer::new()?, due_ns: 0, rests: false, published_ms: 0 };
         ticker.set(now_ns());
         Ok(ticker)
-    }
-
-    /// The file descriptor that becomes readable with each tick. Must be called on the shard's runtime.
-    #[expect(
-        deprecated,
-        reason = "the other function is unsafe; this one is only wrong for types that lie about their file"
-    )]
-    pub(super) fn ticks(&self) -> io::Result<AsyncFd<Rc<OwnedFd>>> {
-        AsyncFd::with_interest(Rc::clone(&self.timer), Interest::READABLE)
     }
 
     /// How long ago the last tick was due, in milliseconds. `None`: no tick is due.
@@ -59,22 +45,13 @@ impl Ticker {
 
     fn set(&mut self, due_ns: u64) {
         self.due_ns = due_ns;
-        let seconds = i64::try_from(due_ns / (1_000 * NS_A_MS)).unwrap_or(i64::MAX);
-        let at = Timespec { tv_sec: seconds, tv_nsec: (due_ns % (1_000 * NS_A_MS)) as _ };
-        let once = Itimerspec { it_interval: Timespec::default(), it_value: at };
-        timerfd_settime(&*self.timer, TimerfdTimerFlags::ABSTIME, &once)
-            .expect("the timer exists, and the time is valid");
+        self.timer.set(due_ns);
     }
-}
-
-fn now_ns() -> u64 {
-    let now = clock_gettime(ClockId::Monotonic);
-    now.tv_sec as u64 * 1_000 * NS_A_MS + now.tv_nsec as u64
 }
 
 /// Ticks whenever the timer expires.
 pub(super) async fn tick_loop(shard: Rc<ShardThread>) {
-    let ticks = match shard.ticker.borrow().ticks() {
+    let ticks = match shard.ticker.borrow().timer.expiries() {
         Ok(ticks) => ticks,
         Err(error) => {
             let why = format!("a shard's timer cannot be used: {error}");
@@ -82,8 +59,7 @@ pub(super) async fn tick_loop(shard: Rc<ShardThread>) {
         }
     };
     // The loop ends only with the runtime.
-    while let Ok(mut tick) = ticks.readable().await {
-        tick.clear_ready();
+    while ticks.next().await.is_ok() {
         let mut step = shard.step();
         step.driver.begin();
         // Another task may have set the timer again in the same wake-up.
@@ -185,13 +161,13 @@ mod tests {
 
     #[test]
     fn ticks_keep_their_distance_and_leave_out_missed_ones() {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().expect("a runtime");
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
             let mut ticker = Ticker::start().expect("a timer");
-            let ticks = ticker.ticks().expect("a runtime with I/O");
+            let ticks = ticker.timer.expiries().expect("a runtime with I/O");
             let first_ns = ticker.due_ns;
             for _ in 0..3 {
-                ticks.readable().await.expect("ticks do not end").clear_ready();
+                ticks.next().await.expect("ticks do not end");
                 assert!(now_ns() >= ticker.due_ns, "no tick comes early");
                 ticker.next(false);
             }

@@ -2,15 +2,15 @@
 //! never share one. Only the user of the process can read what it creates. It never retries a failed sync.
 
 use super::{Disk, DiskFile, Space};
-use rustix::io::{Errno, ReadWriteFlags};
 use std::{
     fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError},
     io,
-    os::{
-        fd::AsFd,
-        unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt},
-    },
+    os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
+};
+#[cfg(target_os = "linux")]
+use std::{
+    os::fd::AsFd,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
@@ -198,13 +198,21 @@ impl Disk for RealDisk {
     }
 }
 
+/// On other systems than Linux it gives no advice, reserves no space, and leaves every read to a thread that may wait.
 struct RealFile {
     file: File,
     /// The kernel or the file system has refused a read that must not wait.
+    #[cfg(target_os = "linux")]
     lacks_nowait: AtomicBool,
 }
 
 impl RealFile {
+    #[cfg(not(target_os = "linux"))]
+    fn new(file: File) -> RealFile {
+        RealFile { file }
+    }
+
+    #[cfg(target_os = "linux")]
     fn new(file: File) -> RealFile {
         // The engine knows what it reads next: large pieces for merges and scans, single blocks anywhere for lookups.
         // If the system read ahead by guessing, each cold lookup would cost several blocks. Failure does no harm.
@@ -229,7 +237,9 @@ impl DiskFile for RealFile {
         Ok(done)
     }
 
+    #[cfg(target_os = "linux")]
     fn read_cached(&self, buffer: &mut [u8], offset: u64) -> bool {
+        use rustix::io::{Errno, ReadWriteFlags};
         if self.lacks_nowait.load(Relaxed) {
             return false;
         }
@@ -249,6 +259,7 @@ impl DiskFile for RealFile {
         }
     }
 
+    #[cfg(target_os = "linux")]
     fn is_cached(&self, length: usize, offset: u64) -> Option<bool> {
         if self.lacks_nowait.load(Relaxed) {
             return None;
@@ -256,6 +267,7 @@ impl DiskFile for RealFile {
         clockwise_kernel::is_in_page_cache(self.file.as_fd(), offset, length).ok()
     }
 
+    #[cfg(target_os = "linux")]
     fn will_read(&self, length: usize, offset: u64) {
         let length = std::num::NonZeroU64::new(length as u64);
         let _only_advice = rustix::fs::fadvise(&self.file, offset, length, rustix::fs::Advice::WillNeed);
@@ -285,6 +297,7 @@ impl DiskFile for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
+        // On macOS the standard library uses `F_FULLFSYNC` here and in `sync_all`: `fsync` would leave the data in the drive's cache.
         self.file.sync_data()
     }
 }

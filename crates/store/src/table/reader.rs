@@ -95,8 +95,17 @@ pub fn open(disk: &dyn Disk, cell: u16, listed: TableInfo) -> Result<Table, Open
 /// Whether an error means that data on the disk cannot be read. File systems return these errors if a sector is bad or
 /// their own checksum is wrong.
 fn is_media_error(error: &io::Error) -> bool {
-    const OF_THE_MEDIUM: [Errno; 6] =
-        [Errno::IO, Errno::NODATA, Errno::REMOTEIO, Errno::ILSEQ, Errno::BADMSG, Errno::UCLEAN];
+    const OF_THE_MEDIUM: &[Errno] = &[
+        Errno::IO,
+        Errno::ILSEQ,
+        Errno::BADMSG,
+        #[cfg(target_os = "linux")]
+        Errno::NODATA,
+        #[cfg(target_os = "linux")]
+        Errno::REMOTEIO,
+        #[cfg(target_os = "linux")]
+        Errno::UCLEAN,
+    ];
     Errno::from_io_error(error).is_some_and(|errno| OF_THE_MEDIUM.contains(&errno))
 }
 
