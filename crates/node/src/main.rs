@@ -13,5 +13,8 @@ use std::process::ExitCode;
 static HEAP: clockwise_heap::Wiping = clockwise_heap::Wiping;
 
 fn main() -> ExitCode {
+    if cfg!(target_feature = "crt-static") {
+        clockwise::use_built_in_resolvers();
+    }
     cli::run()
 }

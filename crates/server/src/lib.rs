@@ -23,6 +23,7 @@
 //! | `shard` | one thread that owns cells, client connections and links |
 //! | [`server`] | start and stop of all threads, and the handle on a running server |
 //! | [`autoscale`] | adds and removes servers as the load demands |
+//! | [`service_manager`] | reports start, health and stop to systemd |
 #![forbid(unsafe_code)]
 
 pub mod arenas;
@@ -40,6 +41,7 @@ mod process;
 mod redis;
 mod sched_policy;
 pub mod server;
+pub mod service_manager;
 pub mod settings;
 mod shard;
 mod shared;
@@ -51,4 +53,5 @@ mod sync;
 mod transport;
 mod version_view;
 
+pub use clockwise_kernel::use_built_in_resolvers;
 pub use limits::{BACKUP_MS, DELAY_MS};

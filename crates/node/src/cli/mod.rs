@@ -1,17 +1,19 @@
 //! The command line of `clockwise`: one module for each subcommand.
 //!
 //! Answers go to standard output, everything else to standard error. Exit codes: 0 done, 1 failed, 2 wrong usage, 4 the
-//! key has no value. `check`, `status --check` and `wait` have exit codes of their own.
+//! key has no value. `check`, `status --check`, `wait` and `start --supervised` have exit codes of their own.
 
 mod autoscale;
 mod backup;
 mod check;
 mod cluster;
+mod completions;
 mod config;
 mod explain;
 mod force_complete;
 mod init;
 mod kv;
+mod man_pages;
 mod meet;
 mod progress_line;
 mod rejoin;
@@ -20,6 +22,7 @@ mod secret;
 mod start;
 mod status;
 mod status_links;
+mod supervised;
 mod transfer_flags;
 mod usage;
 mod user;
@@ -87,6 +90,14 @@ enum Command {
     Restore(restore::Restore),
     /// Check a backup, or the data folder of a stopped server, for damage
     Check(check::Check),
+    /// Print the script with which a shell completes commands and flags
+    Completions(completions::Completions),
+    /// Print the candidates for the last word of a command line
+    #[command(hide = true)]
+    Complete,
+    /// Write the man pages into a folder
+    #[command(hide = true)]
+    ManPages(man_pages::ManPages),
 }
 
 /// Runs the subcommand that the command line names.
@@ -113,6 +124,9 @@ pub fn run() -> ExitCode {
         Command::Backup(backup) => backup.run(),
         Command::Restore(restore) => restore.run(),
         Command::Check(check) => Ok(check.run()),
+        Command::Completions(completions) => completions.run(),
+        Command::Complete => completions::complete(Cli::command()),
+        Command::ManPages(pages) => pages.run(Cli::command()),
     };
     let code = done.unwrap_or_else(|error| {
         out::complain(&error.to_string());
@@ -139,7 +153,12 @@ fn parse() -> Cli {
     command.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)).unwrap_or_else(|error| {
         let words: Vec<String> =
             std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
-        usage::explained(error, &words).exit()
+        let error = usage::explained(error, &words);
+        if error.use_stderr() && supervised::is_asked_for(&words) {
+            let _nobody_reads = error.print();
+            std::process::exit(supervised::NEEDS_OPERATOR.into());
+        }
+        error.exit()
     })
 }
 

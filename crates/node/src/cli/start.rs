@@ -1,6 +1,7 @@
 //! `start`: runs one server until a stop is requested.
 
-use crate::out::CommandResult;
+use super::supervised::{NEEDS_OPERATOR, needs_operator};
+use crate::out::{self, CommandResult};
 use clap::Args;
 use clockwise::{
     autoscale,
@@ -8,7 +9,8 @@ use clockwise::{
     http::{HttpListener, Served},
     logging,
     server::{Exit, Listeners, Server, ServerHandle, StartError, check_files},
-    settings::{ByteSize, Flags, durability_text, load},
+    service_manager::ServiceManager,
+    settings::{ByteSize, Flags, Settings, SettingsError, durability_text, load},
     signals::{self, Hangup},
     stderr,
 };
@@ -34,6 +36,9 @@ pub struct Start {
     /// TOML file with settings
     #[arg(long, value_name = "FILE", env = "CLOCKWISE_CONFIG")]
     config: Option<PathBuf>,
+    /// Exit with 78 after a failure that no restart mends, such as wrong settings or a copied data folder. For service managers
+    #[arg(long)]
+    supervised: bool,
     /// Stop in order when standard input ends: `dev` starts servers so, which then never outlive it
     #[arg(long, hide = true)]
     stop_on_stdin_eof: bool,
@@ -45,6 +50,26 @@ impl Start {
     /// Serves until SIGTERM or SIGINT; a second signal ends the process immediately. `heaps` is a warning to log if the
     /// allocator's arenas could not be limited.
     pub fn run(self, heaps: Option<&'static str>) -> CommandResult {
+        let code = if self.supervised { ExitCode::from(NEEDS_OPERATOR) } else { ExitCode::FAILURE };
+        let mut manager = ServiceManager::default();
+        let (why, code) = match self.serve(heaps, &mut manager) {
+            Ok(Exit::Clean) => {
+                tracing::info!("stopped cleanly");
+                ("stopped cleanly".to_owned(), ExitCode::SUCCESS)
+            }
+            // These two are already in the log.
+            Ok(Exit::Failed(why)) => (why, ExitCode::FAILURE),
+            Ok(Exit::Retired(why)) => (why, code),
+            Err(error) => {
+                out::complain(&error.to_string());
+                (error.to_string(), if needs_operator(&*error) { code } else { ExitCode::FAILURE })
+            }
+        };
+        manager.ended(&why);
+        Ok(code)
+    }
+
+    fn serve(self, heaps: Option<&'static str>, manager: &mut ServiceManager) -> CommandResult<Exit> {
         let checked = load(self.flags, self.config.as_deref())?;
         logging::start(&checked.log)?;
         if let Some(why) = heaps {
@@ -52,7 +77,9 @@ impl Start {
         }
         checked.warnings.iter().for_each(|why| tracing::warn!("{why}"));
         let settings = checked.settings;
-        check_files()?;
+        let started: Arc<OnceLock<ServerHandle>> = Arc::default();
+        *manager = ServiceManager::connect(&started);
+        check_files().map_err(|error| SettingsError(error.to_string()))?;
         // Bind first: if a port is taken, the start fails before the data folder records a new incarnation.
         let listeners = Listeners::bind(&settings.listen)?;
         let http = TcpListener::bind(settings.listen.http).map_err(|error| StartError::Bind {
@@ -61,28 +88,11 @@ impl Start {
             error,
         })?;
         let folder = Folder::open(&settings)?;
-        tracing::info!(
-            version = env!("CARGO_PKG_VERSION"),
-            node = %folder.identity.node,
-            incarnation = folder.identity.incarnation,
-            clean_start = folder.clean_start,
-            epoch = folder.identity.epoch.0,
-            data = %settings.data_dir.display(),
-            cluster = %settings.listen.cluster,
-            plain = %settings.listen.plain,
-            http = %settings.listen.http,
-            peer = %settings.listen.peer,
-            advertised = settings.advertise.cluster,
-            durability = durability_text(settings.durability),
-            memory = %ByteSize(settings.memory_bytes),
-            shards = settings.shards,
-            "starting"
-        );
+        log_start(&settings, &folder);
         // Install the signal handlers before the HTTP listener: the server may be stopped as soon as HTTP answers.
-        let started: Arc<OnceLock<ServerHandle>> = Arc::default();
         let stop_requested = Arc::new(AtomicBool::new(false));
         let (to_stop, request_stop) = (Arc::clone(&started), Arc::clone(&stop_requested));
-        let to_reload = Arc::clone(&started);
+        let (to_reload, to_notify) = (Arc::clone(&started), manager.clone());
         let hangup = Hangup::Reloads(Box::new(move || {
             to_reload.get().into_iter().for_each(ServerHandle::reload_files)
         }));
@@ -93,6 +103,7 @@ impl Start {
                 std::process::exit(130);
             }
             tracing::info!("stopping");
+            to_notify.stopping();
             request_stop.store(true, Ordering::SeqCst);
             if let Some(server) = to_stop.get() {
                 server.shutdown();
@@ -103,6 +114,7 @@ impl Start {
         let handle = Server::start_on(listeners, settings.clone(), folder)?;
         let handle = started.get_or_init(|| handle).clone();
         autoscale::start(&settings, handle.clone())?;
+        manager.started();
         if stop_requested.load(Ordering::SeqCst) {
             handle.shutdown();
         }
@@ -111,15 +123,28 @@ impl Start {
         }
         let exit = handle.wait();
         listener.close();
-        Ok(match exit {
-            Exit::Clean => {
-                tracing::info!("stopped cleanly");
-                ExitCode::SUCCESS
-            }
-            // The failure is already in the log.
-            Exit::Failed(_) => ExitCode::FAILURE,
-        })
+        Ok(exit)
     }
+}
+
+fn log_start(settings: &Settings, folder: &Folder) {
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        node = %folder.identity.node,
+        incarnation = folder.identity.incarnation,
+        clean_start = folder.clean_start,
+        epoch = folder.identity.epoch.0,
+        data = %settings.data_dir.display(),
+        cluster = %settings.listen.cluster,
+        plain = %settings.listen.plain,
+        http = %settings.listen.http,
+        peer = %settings.listen.peer,
+        advertised = settings.advertise.cluster,
+        durability = durability_text(settings.durability),
+        memory = %ByteSize(settings.memory_bytes),
+        shards = settings.shards,
+        "starting"
+    );
 }
 
 /// Stops the server when standard input ends.

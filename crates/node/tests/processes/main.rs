@@ -51,6 +51,7 @@ mod secured;
 mod settings;
 mod slow;
 mod strangers;
+mod supervised;
 mod surroundings;
 mod tls;
 mod ttl;

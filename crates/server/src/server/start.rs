@@ -236,6 +236,7 @@ fn supervise(shared: &Arc<Shared>, threads: Threads) {
     joined(threads.policy);
     shared.control.end();
     let exit = match (shared.lifecycle.failure(), threads.control.join()) {
+        (Some(why), _) if shared.lifecycle.is_retired() => Exit::Retired(why),
         (Some(why), _) => Exit::Failed(why),
         (None, Ok(mut folder)) => match folder.stop_cleanly() {
             Ok(()) => Exit::Clean,

@@ -16,12 +16,15 @@ pub enum Exit {
     Clean,
     /// A fatal failure, with its reason.
     Failed(String),
+    /// The data folder must never serve again, for this reason.
+    Retired(String),
 }
 
 #[derive(Debug, Default)]
 struct Phase {
     stop: bool,
     failure: Option<String>,
+    is_retired: bool,
     exit: Option<Exit>,
 }
 
@@ -57,7 +60,7 @@ impl Lifecycle {
 
     /// Ends the server, because it has left the cluster.
     pub(crate) fn end_left(&self) {
-        self.fail(
+        self.retire(
             "this server has left the cluster and serves nothing any more. Keep its data folder until `clockwise status` says \
              that the others are complete"
                 .to_owned(),
@@ -66,11 +69,21 @@ impl Lifecycle {
 
     /// Stops the server, because a peer has met a later process of this server.
     pub(crate) fn end_outlived(&self) {
-        self.fail(
+        self.retire(
             "another server has met a later process of this one: the data folder is a copy, or was set back to an \
              older state. Its data must not be served again: `clockwise rejoin` makes an empty folder that the others fill"
                 .to_owned(),
         );
+    }
+
+    fn retire(&self, why: String) {
+        self.phase.lock().is_retired = true;
+        self.fail(why);
+    }
+
+    /// Whether the data folder must never serve again.
+    pub(crate) fn is_retired(&self) -> bool {
+        self.phase.lock().is_retired
     }
 
     /// Whether a stop was asked for.

@@ -1,17 +1,21 @@
 //! Runs clusters of real processes for tests.
 
 mod cluster;
+mod notify;
 mod pipe;
 mod ports;
 mod process;
 mod read;
+mod static_program;
 mod writers;
 
 pub use cluster::{SECRET, TestCluster, ok};
+pub use notify::NotifySocket;
 pub use pipe::Pipe;
 pub use ports::Ports;
 pub use process::{Finished, Process, clockwise, clockwise_in, finish, send_signal};
 pub use read::read_some;
+pub use static_program::{in_repository, static_program};
 pub use writers::{Acknowledged, Writers};
 
 use std::{
