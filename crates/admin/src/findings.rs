@@ -1,6 +1,7 @@
 //! Finds what is wrong with a cluster. Older servers report less about their health, so their metrics are read too.
 
 use crate::{
+    error::ErrorKind,
     survey::{StatusReply, Survey},
     view::{MetricGroup, StatusView},
 };
@@ -27,8 +28,91 @@ impl Grade {
     }
 }
 
+/// What is wrong.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Cause {
+    /// The server belongs to no cluster.
+    NoCluster,
+    /// The member gives no answer, with this kind of error.
+    Silent(ErrorKind),
+    /// Too few owners of some slots can serve.
+    NoQuorum,
+    /// The server does not take requests.
+    NotReady,
+    /// The server does not see this member as live.
+    Misses(String),
+    /// Slots are being rebuilt.
+    Filling,
+    /// The disk takes no more data.
+    DiskFull,
+    /// The clocks differ.
+    ClocksApart,
+    /// The certificate has expired, or its files were ignored.
+    Certificate,
+    /// The server holds writes for another one.
+    Hints,
+}
+
+impl Cause {
+    /// What helps, and the command for it if there is one.
+    pub fn remedy(&self) -> (&'static str, Option<&'static str>) {
+        const WAIT: Option<&str> = Some("clockwise wait --for healthy");
+        match self {
+            Cause::NoCluster => ("Form a cluster with `clockwise init`, or add this server to one.", None),
+            Cause::Silent(ErrorKind::WrongServer) => {
+                ("Start the member on its own data folder. If that is lost, use `clockwise rejoin`.", None)
+            }
+            Cause::Silent(ErrorKind::Invalid | ErrorKind::Refused(_) | ErrorKind::Tls) => (
+                "The server may be well, but cannot be asked: see the reason. The command line logs in by itself.",
+                Some("clockwise status"),
+            ),
+            Cause::Silent(_) => (
+                "Start the server, or check its machine and the network. If it is lost for good, replace it with \
+                 `clockwise cluster plan --replace`.",
+                None,
+            ),
+            Cause::NoQuorum => {
+                ("Mend the servers that are named. Requests succeed again as soon as enough owners do.", None)
+            }
+            Cause::NotReady => {
+                ("After a start this passes within seconds. Otherwise read the server's log.", WAIT)
+            }
+            Cause::Misses(_) => {
+                ("If this lasts, check the network between the peer ports, and the cluster secret.", None)
+            }
+            Cause::Filling => ("Keep the other owners running until the slots are filled.", WAIT),
+            Cause::DiskFull => ("Make room on the disk, or add a server.", None),
+            Cause::ClocksApart => ("Set the clocks, with a time service such as chrony.", None),
+            Cause::Certificate => {
+                ("Put a valid certificate and its key into the files. The server reads them by itself.", None)
+            }
+            Cause::Hints => ("The writes are delivered once their owner is back.", WAIT),
+        }
+    }
+}
+
+/// One thing that is wrong.
+#[derive(Clone, Debug)]
+pub struct Finding {
+    /// How bad it is.
+    pub grade: Grade,
+    /// The member at which it was found.
+    pub server: Option<String>,
+    /// What it is.
+    pub cause: Cause,
+    /// The sentence, which begins with the name of the member.
+    reason: String,
+}
+
+impl Finding {
+    /// The sentence without the name of the member.
+    pub fn message(&self) -> &str {
+        &self.reason[self.server.as_ref().map_or(0, |name| name.len() + ": ".len())..]
+    }
+}
+
 /// Everything that is wrong, worst first.
-pub struct Findings(Vec<(Grade, String)>);
+pub struct Findings(Vec<Finding>);
 
 impl Findings {
     /// Evaluates the answers of all servers.
@@ -36,34 +120,51 @@ impl Findings {
         let first = &survey.first.view;
         if first.identity.cluster.is_none() {
             let why = first.waits_for.as_deref().unwrap_or("run `clockwise init`");
-            return Findings(vec![(Grade::Unavailable, format!("the server belongs to no cluster: {why}"))]);
+            let reason = format!("the server belongs to no cluster: {why}");
+            return Findings(vec![Finding {
+                grade: Grade::Unavailable,
+                server: None,
+                cause: Cause::NoCluster,
+                reason,
+            }]);
         }
         let mut all = Vec::new();
         for server in &survey.servers {
             let name = &server.member.member;
+            let found = |grade, cause, why: &str| Finding {
+                grade,
+                server: Some(name.clone()),
+                cause,
+                reason: format!("{name}: {why}"),
+            };
             match &server.answer {
-                Err(why) => all.push((Grade::Degraded, format!("{name}: {why}"))),
+                Err(why) => all.push(found(Grade::Degraded, Cause::Silent(why.kind.clone()), &why.message)),
                 Ok(StatusReply { view, .. }) => {
                     // Clients are not sent to a server that joins.
                     let refusal = refusal(view).filter(|_| !server.joins);
-                    all.extend(refusal.map(|why| (Grade::Unavailable, format!("{name}: {why}"))));
+                    all.extend(refusal.map(|why| found(Grade::Unavailable, Cause::NoQuorum, &why)));
                     let flaws = flaws(view, server.joins, survey.changes()).into_iter();
-                    all.extend(flaws.map(|why| (Grade::Degraded, format!("{name}: {why}"))));
+                    all.extend(flaws.map(|(cause, why)| found(Grade::Degraded, cause, &why)));
                 }
             }
         }
-        all.sort_by_key(|(grade, _)| std::cmp::Reverse(*grade));
+        all.sort_by_key(|finding| std::cmp::Reverse(finding.grade));
         Findings(all)
     }
 
     /// The grade of the worst finding.
     pub fn grade(&self) -> Grade {
-        self.0.first().map_or(Grade::Healthy, |(grade, _)| *grade)
+        self.0.first().map_or(Grade::Healthy, |finding| finding.grade)
+    }
+
+    /// All findings.
+    pub fn iter(&self) -> impl Iterator<Item = &Finding> {
+        self.0.iter()
     }
 
     /// A sentence for each finding.
     pub fn reasons(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(|(_, why)| why.as_str())
+        self.0.iter().map(|finding| finding.reason.as_str())
     }
 }
 
@@ -96,20 +197,27 @@ pub fn incomplete_slots(view: &StatusView, changes: bool) -> u64 {
 }
 
 /// What needs attention at a server.
-fn flaws(view: &StatusView, joins: bool, changes: bool) -> Vec<String> {
+fn flaws(view: &StatusView, joins: bool, changes: bool) -> Vec<(Cause, String)> {
     let mut flaws = Vec::new();
     if view.quorum && !joins {
-        flaws.extend(not_ready(view).or_else(|| view.waits_for.clone()));
+        flaws.extend(not_ready(view).or_else(|| view.waits_for.clone()).map(|why| (Cause::NotReady, why)));
     }
-    let missed = view.members.iter().filter(|member| member.state() != "live");
-    flaws.extend(missed.map(|member| format!("sees {} as {}", member.member, member.state())));
+    for member in view.members.iter().filter(|member| member.state() != "live") {
+        flaws.push((
+            Cause::Misses(member.member.clone()),
+            format!("sees {} as {}", member.member, member.state()),
+        ));
+    }
     let incomplete = incomplete_slots(view, changes);
-    flaws.extend((incomplete > 0).then(|| format!("{incomplete} slots are being filled")));
-    flaws.extend(view.metrics.disk_full().then(|| "its disk is full".to_owned()));
-    flaws.extend((view.clock.state == "apart").then(|| "no majority of the clocks agrees".to_owned()));
-    flaws.extend(view.tls.iter().flat_map(|tls| tls.problems.clone()));
-    let hints = view.hints.iter().filter(|hints| hints.bytes > 0);
-    flaws.extend(hints.map(|hints| format!("holds {} bytes of writes for {}", hints.bytes, hints.member)));
+    flaws.extend((incomplete > 0).then(|| (Cause::Filling, format!("{incomplete} slots are being filled"))));
+    flaws.extend(view.metrics.disk_full().then(|| (Cause::DiskFull, "its disk is full".to_owned())));
+    if view.clock.state == "apart" {
+        flaws.push((Cause::ClocksApart, "no majority of the clocks agrees".to_owned()));
+    }
+    flaws.extend(view.tls.iter().flat_map(|tls| &tls.problems).map(|why| (Cause::Certificate, why.clone())));
+    for hints in view.hints.iter().filter(|hints| hints.bytes > 0) {
+        flaws.push((Cause::Hints, format!("holds {} bytes of writes for {}", hints.bytes, hints.member)));
+    }
     flaws
 }
 
@@ -131,8 +239,12 @@ pub fn unstable(survey: &Survey) -> Option<String> {
 
 /// Why requests may fail without the first server of the survey.
 pub fn unsafe_to_stop(survey: &Survey) -> Option<String> {
-    let first = &survey.first.view;
-    let Some(health) = &first.health else {
+    unsafe_to_stop_of(survey, &survey.first.view)
+}
+
+/// Why requests may fail without the server that has given this answer.
+pub fn unsafe_to_stop_of(survey: &Survey, server: &StatusView) -> Option<String> {
+    let Some(health) = &server.health else {
         // An older server has no such health check. A healthy cluster can do without one of three owners.
         let few = survey.record.as_ref().is_some_and(|record| record.layout().replicas() < 3);
         return if few { Some("keys have fewer than 3 replicas".to_owned()) } else { unstable(survey) };
@@ -141,8 +253,8 @@ pub fn unsafe_to_stop(survey: &Survey) -> Option<String> {
     let mut older = survey.views().filter(|(_, view)| view.health.is_none());
     let filling = older.find(|(_, view)| incomplete_slots(view, false) > 0);
     let filling = filling.map(|(name, _)| format!("{name} has slots that are being filled"));
-    // A server that has just started may reach the first server, but not yet the others.
-    let others = survey.views().filter(|(name, _)| Some(*name) != first.name());
+    // A server that has just started may reach this server, but not yet the others.
+    let others = survey.views().filter(|(name, _)| Some(*name) != server.name());
     let mut unready = others.filter_map(|(name, view)| Some(format!("{name}: {}", no_quorum(view)?)));
     health.not_safe_to_stop.clone().or(filling).or_else(|| unready.next())
 }

@@ -47,11 +47,11 @@ pub struct Surveyed {
 
 /// Asks one server, or one of a list. Also returns its address.
 pub fn ask_first(server: &str, credentials: &Credentials) -> Result<(String, StatusReply)> {
-    let client = connect(server, credentials)?.wait_up_to(FIRST_TIMEOUT)?;
-    Ok((client.address().to_owned(), read_status(client)?))
+    let mut client = connect(server, credentials)?.wait_up_to(FIRST_TIMEOUT)?;
+    Ok((client.address().to_owned(), read_status(&mut client)?))
 }
 
-fn read_status(mut client: Client) -> Result<StatusReply> {
+fn read_status(client: &mut Client) -> Result<StatusReply> {
     let json: Value = client.json(&[b"CW.STATUS"])?;
     let view = serde_json::from_value(json.clone()).map_err(|error| err!(Unavailable, "{error}"))?;
     Ok(StatusReply { json, view })
@@ -62,13 +62,12 @@ impl Survey {
     pub fn around(first: StatusReply, credentials: &Credentials) -> Survey {
         let view = &first.view;
         let record = view.identity.decode_record();
-        let is_new = |member: &&Member| view.member(&member.number.to_string()).is_none();
-        let new = record.iter().flat_map(LayoutRecord::everyone).filter(is_new);
-        let members = view.members.iter().map(|member| (member.clone(), false));
-        let members = members.chain(new.map(|member| (joining(member, &view.identity), true)));
-        let servers = members.map(|(member, joins)| {
-            let answer =
-                if member.own { Ok(first.clone()) } else { ask(&member, joins, &view.identity, credentials) };
+        let servers = everyone(view, record.as_ref()).into_iter().map(|(member, joins)| {
+            let answer = match member.own {
+                true => Ok(first.clone()),
+                false => Client::open(&member.addresses.cluster, credentials, MEMBER_TIMEOUT)
+                    .and_then(|mut client| status_of(&mut client, &member, joins, &view.identity)),
+            };
             Surveyed { member, joins, answer }
         });
         Survey { servers: servers.collect(), record, first }
@@ -86,6 +85,14 @@ impl Survey {
     }
 }
 
+/// The members as a server sees them, then the servers that a change is adding. For these the flag is true.
+pub fn everyone(view: &StatusView, record: Option<&LayoutRecord>) -> Vec<(MemberView, bool)> {
+    let is_new = |member: &&Member| view.member(&member.number.to_string()).is_none();
+    let new = record.into_iter().flat_map(LayoutRecord::everyone).filter(is_new);
+    let members = view.members.iter().map(|member| (member.clone(), false));
+    members.chain(new.map(|member| (joining(member, &view.identity), true))).collect()
+}
+
 /// A server that is being added, as the next layout names it.
 fn joining(member: &Member, first: &Identified) -> MemberView {
     MemberView {
@@ -100,14 +107,15 @@ fn joining(member: &Member, first: &Identified) -> MemberView {
     }
 }
 
-fn ask(
+/// Asks for the status, and fails unless the server is this member of the cluster of `first`.
+pub fn status_of(
+    client: &mut Client,
     member: &MemberView,
     joins: bool,
     first: &Identified,
-    credentials: &Credentials,
 ) -> Result<StatusReply> {
     let (name, address) = (&member.member, &member.addresses.cluster);
-    let reply = read_status(Client::open(address, credentials, MEMBER_TIMEOUT)?)?;
+    let reply = read_status(client)?;
     let view = &reply.view;
     let who = match view.identity.mismatch(first.cluster.as_deref().unwrap_or_default(), &member.node) {
         None => return Ok(reply),

@@ -15,6 +15,7 @@
 //! | `transport` | buffers and sockets |
 //! | `shared` | what all threads share: mailboxes, queues, metrics, the published layout |
 //! | `status` | health checks and status reports, read from `shared` |
+//! | `report` | reports about the whole cluster, for which this server asks the other members |
 //! | `disk` | the threads of the commit log and of the engine's jobs |
 //! | `control` | the thread that writes the folder's records: layouts, incarnations, clock reservations |
 //! | `policy_thread` | the thread that decides and spreads the users and settings of the cluster |
@@ -39,6 +40,7 @@ mod peer;
 mod policy_thread;
 mod process;
 mod redis;
+mod report;
 mod sched_policy;
 pub mod server;
 pub mod service_manager;

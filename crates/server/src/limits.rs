@@ -326,6 +326,30 @@ pub const HTTP_ASIDE_BYTES: usize = 256 * 1024;
 pub const HTTP_MEMORY_PART: usize = 4;
 /// HTTP connections have this long to finish their last request when the server stops, in milliseconds.
 pub const HTTP_DRAIN_MS: u64 = 1_000;
+/// A server counts its traffic in intervals of this many milliseconds.
+pub const HISTORY_STEP_MS: u64 = 5_000;
+/// The intervals that a server keeps: 15 minutes.
+pub const HISTORY_SAMPLES: usize = 180;
+/// The verdicts on members that a server keeps, and the beginnings and ends of changes.
+pub const HISTORY_EVENTS: usize = 100;
+/// The round trip of a ping is shown for this many milliseconds.
+pub const ROUND_TRIP_KEEP_MS: u64 = 10_000;
+/// Viewers share a survey of the members for this many milliseconds.
+pub const SURVEY_KEEP_MS: u64 = 900;
+/// A survey waits this many milliseconds for a member.
+pub const SURVEY_WAIT_MS: u64 = 1_500;
+/// The same for a member whose last question has failed or is still open.
+pub const SURVEY_AGAIN_WAIT_MS: u64 = 100;
+/// Time for each step of a question to a member, in milliseconds: to connect, to log in, to answer.
+pub const SURVEY_STEP_MS: u64 = 3_000;
+/// A member that has refused the login is asked again after this many milliseconds, so that its audit log stays short.
+pub const SURVEY_REFUSED_MS: u64 = 10_000;
+/// The most other members that a survey asks. Each takes a thread and a socket.
+pub const SURVEY_MEMBERS: usize = 255;
+/// The most concurrent requests over HTTP for the clients, settings or slow log of a server. Further ones wait.
+pub const LISTINGS: usize = 8;
+/// The most clients in an answer over HTTP.
+pub const LISTED_CLIENTS: usize = 1_000;
 
 /// TLS handshakes of Redis clients at a time. Further clients wait.
 pub const TLS_HANDSHAKES: usize = 256;

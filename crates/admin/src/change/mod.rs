@@ -11,6 +11,7 @@ mod progress;
 pub mod propose;
 mod recover;
 mod request;
+mod summary;
 mod target_layout;
 mod warnings;
 
@@ -22,4 +23,5 @@ pub use plan::{ChangePlan, Move, Share, plan};
 pub use progress::{ChangeProgress, MemberProgress, Obstacle};
 pub use recover::{Recovery, slot_ranges};
 pub use request::{ChangeRequest, WAITING};
+pub use summary::summary;
 pub use target_layout::TargetLayout;

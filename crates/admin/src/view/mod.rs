@@ -4,6 +4,7 @@
 
 mod change;
 mod encryption;
+mod history;
 mod identity;
 mod metrics;
 mod policy;
@@ -14,6 +15,7 @@ mod tls;
 
 pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
 pub use encryption::{EncryptionView, LinksView};
+pub use history::{Durations, EventKind, EventView, HistoryView, SampleView};
 pub(crate) use identity::Mismatch;
 pub use identity::{Capacity, Identified, ServerAddresses};
 pub use metrics::{

@@ -124,6 +124,9 @@ pub struct MemberView {
     /// How far the clock of its machine is ahead of the time that the server uses, in milliseconds; `null` if it has
     /// not answered lately.
     pub clock_off_ms: Option<i64>,
+    /// The round trip of the last ping to it, in milliseconds; `null` if it has not answered lately.
+    #[serde(default)]
+    pub round_trip_ms: Option<u64>,
     /// What gossip knows of it; `null` for the server itself.
     pub gossip: Option<GossipView>,
     /// Where it is reached.

@@ -180,6 +180,8 @@ pub enum UserCommand {
 pub enum AdminCommand {
     /// `CW.STATUS`.
     Status,
+    /// `CW.STATUS HISTORY`.
+    History,
     /// `CW.IDENTIFY`.
     Identify,
     /// `CW.POLICY`.

@@ -3,7 +3,7 @@
 use crate::{
     AdminCommand, Command, LayoutCommand, ScaleCommand,
     args::{is, not_an_integer, syntax, unhex},
-    command::row::*,
+    command::{row::*, wrong_arity},
 };
 use alloc::{string::String, vec::Vec};
 use bytes::Bytes;
@@ -15,11 +15,23 @@ use clockwise_core::{
 use clockwise_wire::{decimal, error::WireError, resp::Args};
 
 pub(crate) static CW_STATUS: CommandSpec = command("cw.status", Group::Cluster, &[Admin, Loading, Stale])
-    .docs("0.1.0", "Answers the members and their state as this server sees them")
+    .args(-1, "[HISTORY]")
+    .docs(
+        "0.1.0",
+        "Answers the members and their state as this server sees them, or its recent traffic and events",
+    )
     .categories(&[Category::Connection])
     .tips(&[Nondeterministic])
     .metric(Metric::CwStatus)
-    .parse(|_| Ok(Command::Admin(AdminCommand::Status)));
+    .parse(parse_cw_status);
+
+fn parse_cw_status(args: &Args) -> Result<Command, WireError> {
+    match args.get(1) {
+        None => Ok(Command::Admin(AdminCommand::Status)),
+        Some(word) if is(word, "history") && args.len() == 2 => Ok(Command::Admin(AdminCommand::History)),
+        Some(_) => Err(wrong_arity("cw.status")),
+    }
+}
 
 pub(crate) static CW_IDENTIFY: CommandSpec =
     command("cw.identify", Group::Cluster, &[Admin, Loading, Stale, Fast])

@@ -271,11 +271,17 @@ impl User {
         let mut words = vec![b"user".to_vec(), self.name.to_vec()];
         words.extend(self.flags(self.is_nopass(startup)));
         words.extend(self.credentials.hashes(startup).map(|hash| hash_rule(&hash)));
-        words.extend(self.key_rules());
+        words.extend(self.rights());
+        words.join(&b' ')
+    }
+
+    /// The rules about keys, channels and commands.
+    pub fn rights(&self) -> Vec<Vec<u8>> {
+        let mut words = self.key_rules();
         words.extend((!self.channels.all).then(|| Rule::AllChannels(false).shown()));
         words.extend(self.channel_rules());
         words.extend(self.commands.words());
-        words.join(&b' ')
+        words
     }
 
     /// The user's line without passwords, which a script takes along to the server that runs the script.

@@ -3,12 +3,8 @@
 //! A name alone does not identify a server: the provider may spell it differently, and an address may have passed to
 //! another server.
 
-use crate::{
-    server::ServerHandle,
-    settings::{Settings, TlsMode},
-};
+use crate::{server::ServerHandle, settings::Settings};
 use clockwise_admin::{
-    Credentials, Fallbacks,
     change::{ChangeRequest, plan, propose},
     error::{Error, ErrorKind, Result},
     hex::hex,
@@ -16,7 +12,6 @@ use clockwise_admin::{
     view::Identified,
 };
 use clockwise_core::ids::{MemberNumber, NodeId};
-use clockwise_tls::client::Connector;
 
 /// What a server is to this cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -35,26 +30,11 @@ pub(super) struct ClusterAccess {
     server: ServerHandle,
     /// The cluster port that this server advertises.
     address: String,
-    /// Without the secrets, which may change while the server runs.
-    credentials: Credentials,
 }
 
 impl ClusterAccess {
     pub(super) fn new(settings: &Settings, server: ServerHandle) -> ClusterAccess {
-        let mode = settings.client_tls.as_ref().map(|tls| tls.mode);
-        let credentials = Credentials {
-            tls: mode.map(|_| Connector::unverified()),
-            fallbacks: Fallbacks { plain_text: mode == Some(TlsMode::Optional), password: true },
-            ..Credentials::with_password(settings.password.as_deref())
-        };
-        ClusterAccess { server, address: settings.advertise.cluster.clone(), credentials }
-    }
-
-    /// The login by cluster secret. Only its proof checks a server over TLS, so without a secret TLS is not used.
-    fn credentials(&self) -> Credentials {
-        let secrets = self.server.secrets();
-        let tls = self.credentials.tls.clone().filter(|_| !secrets.is_empty());
-        Credentials { secrets, tls, ..self.credentials.clone() }
+        ClusterAccess { server, address: settings.advertise.cluster.clone() }
     }
 
     /// Connects to the members through this server's own cluster port, if the advertised address leads there.
@@ -66,7 +46,7 @@ impl ClusterAccess {
             );
             return Err(Error { kind: ErrorKind::WrongServer, message });
         }
-        Members::of(address, self.credentials())
+        Members::of(address, self.server.credentials())
     }
 
     /// Begins to add new servers and to remove members.
@@ -123,6 +103,9 @@ impl ClusterAccess {
                 Some(_) => member.map_or(Relation::Former, |member| Relation::Member(member.number)),
             }
         };
-        identify_each(addresses, &self.credentials()).into_iter().map(|server| server.map(relation)).collect()
+        identify_each(addresses, &self.server.credentials())
+            .into_iter()
+            .map(|server| server.map(relation))
+            .collect()
     }
 }

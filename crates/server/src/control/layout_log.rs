@@ -215,6 +215,9 @@ impl LayoutLogHost {
         if let Some(record) = out.enter {
             folder.save_layout_record(&record)?;
             self.entering = Some(record.epoch());
+            if let Some(before) = self.shared.record() {
+                self.shared.history.note_record(&before, &record, self.shared.clock.read().now.wall_ms);
+            }
             self.shared.set_record(Arc::clone(&record));
             self.shared.mailboxes.broadcast(|| ShardMessage::Record(Arc::clone(&record)));
         }

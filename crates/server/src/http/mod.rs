@@ -1,4 +1,4 @@
-//! HTTP: keys for clients that do not speak Redis, health, and metrics. It has its own thread and runtime, so that it
+//! HTTP: keys for clients that do not speak Redis, health, metrics, and reports about the cluster. It has its own thread and runtime, so that it
 //! answers while the shards are busy.
 //!
 //! It takes no part in replication. Requests for keys go to the shard that owns the key, and the rest is read from the
@@ -8,6 +8,7 @@ mod accept;
 mod connection;
 mod error;
 mod exposition;
+mod guard;
 mod idle;
 mod keys;
 mod link_metrics;
@@ -15,6 +16,7 @@ mod listener;
 mod metrics;
 mod plain_text;
 mod readers;
+mod reports;
 mod routes;
 mod stall;
 mod tls;
@@ -22,6 +24,7 @@ mod tls;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use crate::report::Reports;
 pub use crate::shared::{ClientTls, ResourceGuard, logins::LoginRefusal};
 pub use error::ErrorBody;
 pub use exposition::{Family, Sample, Value};
@@ -69,6 +72,10 @@ pub trait Served: Send + Sync + 'static {
     }
     /// The service for requests for keys. The error says why it is not available yet.
     fn keys(&self) -> Result<&dyn KeyService, String>;
+    /// The source of the reports about the cluster. `None` before the server has read its data.
+    fn reports(&self) -> Option<&Arc<Reports>> {
+        None
+    }
 }
 
 /// A future that a trait object can return.
@@ -82,6 +89,10 @@ pub trait KeyService: Send + Sync {
     fn request_defaults(&self) -> RequestDefaults;
     /// The policy with the users. `None`: this server's copy may be outdated.
     fn policy(&self) -> Option<Arc<ClusterPolicy>>;
+    /// This server's copy of the policy, even if it may be outdated.
+    fn known_policy(&self) -> Arc<ClusterPolicy> {
+        self.policy().unwrap_or_default()
+    }
     /// Checks a password, and audits a failure. Waits while the address has sent too many wrong ones.
     fn log_in<'a>(
         &'a self,

@@ -1,6 +1,6 @@
 //! The routes of the HTTP listener.
 
-use super::{Check, ErrorBody, Served, exposition, keys, plain_text, tls};
+use super::{Check, ErrorBody, Served, exposition, keys, plain_text, reports, tls};
 use axum::{
     Router,
     extract::{Request, State},
@@ -21,6 +21,7 @@ pub(super) fn router(served: Backend) -> Router {
         .route("/health/safe-to-stop", get(safe_to_stop))
         .route("/metrics", get(metrics))
         .merge(keys::routes())
+        .merge(reports::routes())
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
         .layer(middleware::from_fn(every_request))

@@ -88,7 +88,8 @@ impl Clients {
         driver.shared.mailboxes[usize::from(query.shard)].post(answer);
     }
 
-    fn describe_clients(&self, driver: &Driver, filter: &ClientFilter) -> Lines {
+    /// The lines of `CLIENT LIST` for this shard's connections.
+    pub(crate) fn describe_clients(&self, driver: &Driver, filter: &ClientFilter) -> Lines {
         let now_ms = driver.reading.now.mono_ms;
         let clients = self.iter().map(|(_, client)| client);
         let listed = clients.filter(|client| match filter {

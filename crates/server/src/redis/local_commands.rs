@@ -113,6 +113,7 @@ impl Handler<'_> {
                 self.client.session.login.keys().filter_errors(&mut status.metrics.traffic);
                 self.reply_json(&status);
             }
+            AdminCommand::History => self.reply_json(&self.driver.shared.history.view()),
             AdminCommand::Identify => self.reply_json(&crate::status::identify(&self.driver.shared)),
             AdminCommand::Policy => self.reply_json(&crate::status::policy(&self.driver.shared)),
             AdminCommand::Install { layout } => self.install(layout),

@@ -3,6 +3,7 @@
 use super::served::HttpMemory;
 use crate::{
     limits::PROVIDER_SEEDS,
+    report::Reports,
     shared::{
         Control, Exit, ExternalRequest, InstallError, InstallRequester, Proposal, ResourceGuard,
         ShardMessage, Shared, scaling,
@@ -29,12 +30,19 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct ServerHandle {
     pub(super) shared: Arc<Shared>,
     pub(super) http_memory: HttpMemory,
+    pub(super) reports: Arc<Reports>,
     reload: Thread,
 }
 
 impl ServerHandle {
     pub(super) fn new(shared: Arc<Shared>, reload: Thread) -> ServerHandle {
-        ServerHandle { http_memory: HttpMemory::new(shared.settings.client_memory_bytes), shared, reload }
+        let reports = Arc::new(Reports::new(Arc::clone(&shared)));
+        ServerHandle {
+            http_memory: HttpMemory::new(shared.settings.client_memory_bytes),
+            shared,
+            reports,
+            reload,
+        }
     }
 
     /// Has the files of certificates and cluster secrets read again at once. Does not wait for that.
@@ -143,9 +151,9 @@ impl ServerHandle {
         self.shared.scaling.note(text, self.now_ms());
     }
 
-    /// The current cluster secrets; none if the server has no secret.
-    pub(crate) fn secrets(&self) -> Vec<Vec<u8>> {
-        self.shared.secrets.current().non_empty()
+    /// How this server logs in at other servers.
+    pub(crate) fn credentials(&self) -> clockwise_admin::Credentials {
+        crate::shared::member_credentials(&self.shared)
     }
 
     /// The name of a data centre of the present layout.

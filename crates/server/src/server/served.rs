@@ -63,6 +63,10 @@ impl Served for OnceLock<ServerHandle> {
     fn keys(&self) -> Result<&dyn KeyService, String> {
         Ok(self.get().ok_or(RECOVERING)?)
     }
+
+    fn reports(&self) -> Option<&Arc<http::Reports>> {
+        Some(&self.get()?.reports)
+    }
 }
 
 const RECOVERING: &str = "this server is reading its data";
@@ -79,6 +83,10 @@ impl KeyService for ServerHandle {
     fn policy(&self) -> Option<Arc<ClusterPolicy>> {
         let policy = &self.shared.policy;
         policy.is_current(self.shared.clock.read().now.mono_ms).then(|| policy.current())
+    }
+
+    fn known_policy(&self) -> Arc<ClusterPolicy> {
+        self.shared.policy.current()
     }
 
     fn log_in<'a>(
@@ -206,7 +214,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let listener = HttpListener::open(listener, Arc::new(OnceLock::<ServerHandle>::new())).unwrap();
         assert!(ask(address, "GET /health/live").0.starts_with("http/1.1 200"));
-        for path in ["/health/ready", "/health/quorum", "/health/safe-to-stop", "/v1/kv/key"] {
+        for path in ["/health/ready", "/health/quorum", "/health/safe-to-stop", "/v1/kv/key", "/v1/cluster"] {
             let (head, body) = ask(address, &format!("GET {path}"));
             assert!(head.starts_with("http/1.1 503") && body.contains("reading its data"), "{head}{body}");
         }

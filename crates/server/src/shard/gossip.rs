@@ -145,6 +145,7 @@ impl GossipHost {
         }
         for &(member, verdict) in &verdicts {
             self.log_verdict(driver, member, verdict);
+            driver.shared.history.note_verdict(member, verdict, driver.reading.now.wall_ms);
             driver.shared.mailboxes.broadcast(|| ShardMessage::Verdict(member, verdict));
         }
         if !verdicts.is_empty() {

@@ -125,6 +125,10 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
             clients().with(&mut driver(), connection, |client| client.on_policy_edited(seq, result))
         }
         ShardMessage::ListClients(query) => clients().on_list_query(&mut driver(), &query),
+        ShardMessage::DescribeClients(reply) => {
+            // The receiver is gone if the HTTP client has left.
+            let _ = reply.send(clients().describe_clients(&driver(), &clockwise_commands::ClientFilter::All));
+        }
         ShardMessage::ClientLines { connection, seq, lines } => {
             clients().on_list_part(&mut driver(), connection, seq, lines)
         }

@@ -112,6 +112,7 @@ impl EventLoop<'_> {
         if driver.id == 0 {
             driver.shared.identity.confirm_alone(driver.reading.now, false);
             driver.shared.metrics.measure_rates(now_ms);
+            driver.shared.history.sample(&driver.shared.metrics, driver.reading.now);
         }
         let (up, needed) = self.links.count();
         driver.metrics.links_up.set(up);

@@ -1,7 +1,7 @@
 //! The clocks that every input of `core` carries: the monotonic clock, and the server's time as `core::timekeeper`
 //! determines it. Shard 0 updates the server's time, and all shards read it.
 
-use crate::sync::Mutex;
+use crate::{limits::ROUND_TRIP_KEEP_MS, sync::Mutex};
 use clockwise_admin::view::ClockView;
 use clockwise_core::{
     hlc::{Now, steady_ms},
@@ -9,6 +9,7 @@ use clockwise_core::{
     timekeeper::{self, Judgement, Pong, Timekeeper},
 };
 use std::{
+    collections::BTreeMap,
     sync::atomic::{AtomicI64, AtomicU64, Ordering},
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
@@ -24,6 +25,8 @@ pub(crate) struct Clock {
     latest_ms: AtomicU64,
     /// Changed by shard 0, and read for the status.
     timekeeper: Mutex<Timekeeper>,
+    /// The last answer of each member to a ping.
+    pongs: Mutex<BTreeMap<MemberNumber, Pong>>,
 }
 
 /// One reading.
@@ -43,6 +46,7 @@ impl Clock {
             ahead_ms: AtomicI64::new(timekeeper.ahead_ms()),
             latest_ms: AtomicU64::new(0),
             timekeeper: Mutex::new(timekeeper),
+            pongs: Mutex::default(),
         }
     }
 
@@ -80,11 +84,21 @@ impl Clock {
         others: Option<&[MemberNumber]>,
         now: Now,
     ) -> Option<Judgement> {
+        if !pongs.is_empty() {
+            self.pongs.lock().extend(pongs.iter().map(|pong| (pong.from, *pong)));
+        }
         let mut timekeeper = self.timekeeper.lock();
         pongs.drain(..).for_each(|pong| timekeeper.on_pong(pong));
         let news = timekeeper.on_tick(others, now);
         self.ahead_ms.store(timekeeper.ahead_ms(), Ordering::Release);
         news.then(|| timekeeper.judgement().clone())
+    }
+
+    /// The round trip of the last ping to a member in milliseconds, if the member has answered lately.
+    pub(crate) fn round_trip_ms(&self, member: MemberNumber) -> Option<u64> {
+        let pong = *self.pongs.lock().get(&member)?;
+        let is_recent = self.read().now.mono_ms < pong.heard_ms + ROUND_TRIP_KEEP_MS;
+        is_recent.then(|| pong.heard_ms.saturating_sub(pong.sent_ms))
     }
 
     /// The last judgement.

@@ -89,6 +89,8 @@ pub(crate) enum ShardMessage {
     CopyLimit,
     /// A client asks for a list of all connections.
     ListClients(Box<ClientListQuery>),
+    /// The HTTP thread asks for the lines of `CLIENT LIST`.
+    DescribeClients(oneshot::Sender<Lines>),
     /// The answer of one shard to a [`ClientListQuery`].
     ClientLines { connection: ConnectionId, seq: Seq, lines: Lines },
     /// The record of a layout is durable.

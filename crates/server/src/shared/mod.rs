@@ -11,11 +11,13 @@ pub(crate) mod clock;
 pub(crate) mod condition;
 mod control;
 mod copy_limit;
+mod credentials;
 mod crossing;
 mod crowding;
 pub(crate) mod encryption;
 mod files;
 pub(crate) mod health;
+mod history;
 mod identity;
 mod job_queue;
 mod joining;
@@ -50,6 +52,7 @@ pub use client_tls::ClientTls;
 pub(crate) use client_tls::{PlainClient, unless_displaced};
 pub use control::InstallError;
 pub(crate) use control::{Control, ControlQueue, InstallRequester, Proposal, ReplyTo};
+pub(crate) use credentials::member_credentials;
 pub(crate) use crossing::{Crossed, Crossing, wait_for_gates};
 pub use files::check_files;
 pub(crate) use files::{Files, Refused, raise_limit};
@@ -116,6 +119,7 @@ pub(crate) struct Shared {
     pub(crate) control: Arc<ControlQueue>,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) health: HealthBoard,
+    pub(crate) history: history::History,
     pub(crate) refusals: Refusals,
     pub(crate) files: Files,
     pub(crate) copy_limit: CopyLimit,
@@ -187,6 +191,7 @@ impl Shared {
             control,
             lifecycle: Lifecycle::default(),
             health: HealthBoard::new(shards),
+            history: history::History::new(clock::wall_ms()),
             refusals: Refusals::default(),
             files: Files::now(),
             run_time: run_time::RunTime::new(&settings.own),

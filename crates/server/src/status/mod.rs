@@ -8,6 +8,7 @@ mod owners;
 mod policy;
 
 pub(crate) use change::change;
+pub(crate) use owners::{SlotHealth, slot_health};
 pub(crate) use policy::policy;
 
 use crate::{settings::durability_text, shared::Shared};
@@ -173,6 +174,7 @@ fn members(shared: &Shared) -> Vec<MemberView> {
                     true => Some(shared.clock.status().off_ms),
                     false => clocks.iter().find(|(of, _)| *of == member.number).map(|(_, off_ms)| *off_ms),
                 },
+                round_trip_ms: shared.clock.round_trip_ms(member.number),
                 gossip: membership.member(member.number).cloned(),
                 addresses: announced.unwrap_or_else(|| member.addresses.clone()).into(),
                 dc: member.dc.clone(),

@@ -43,6 +43,32 @@ pub(super) enum QuorumFor {
     Stop,
 }
 
+/// How many owners of a slot can serve. The numbers are those of `/v1/ring`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SlotHealth {
+    Whole = 0,
+    /// A quorum, but not all.
+    Short = 1,
+    NoQuorum = 2,
+}
+
+/// The health of every slot, as this server sees it. Empty without a layout.
+pub(crate) fn slot_health(shared: &Shared) -> Vec<SlotHealth> {
+    let Some(record) = shared.record() else { return Vec::new() };
+    let Some(topology) = shared.topology() else {
+        return Slot::all().map(|_| SlotHealth::NoQuorum).collect();
+    };
+    let owners = Owners::now(shared, record, &topology, QuorumFor::Reads);
+    let layouts = owners.needed_layouts();
+    let lacks = |slot, need| layouts.iter().flatten().any(|layout| owners.is_short(layout, slot, need));
+    let health = |slot| match !owners.obstacles.is_empty() && lacks(slot, Need::All) {
+        false => SlotHealth::Whole,
+        true if lacks(slot, Need::Quorum) => SlotHealth::NoQuorum,
+        true => SlotHealth::Short,
+    };
+    Slot::all().map(health).collect()
+}
+
 /// The members that cannot serve for a purpose.
 #[derive(Debug)]
 pub(super) struct Owners {
@@ -85,10 +111,15 @@ impl Owners {
         self.obstacles.iter().map(|(member, obstacle)| (*member, *obstacle))
     }
 
-    /// How many slots have too few owners that can serve. In the last stage of a change, requests need the next owners too.
-    pub(super) fn slots_short_of(&self, need: Need) -> u64 {
+    /// The layouts whose owners requests need: in the last stage of a change, the next one too.
+    fn needed_layouts(&self) -> [Option<&Layout>; 2] {
         let next = self.record.next().filter(|_| self.record.stage() == Stage::Joint);
-        let layouts = [Some(&**self.record.layout()), next.map(|next| &*next.layout)];
+        [Some(&**self.record.layout()), next.map(|next| &*next.layout)]
+    }
+
+    /// How many slots have too few owners that can serve.
+    pub(super) fn slots_short_of(&self, need: Need) -> u64 {
+        let layouts = self.needed_layouts();
         let at_risk = |layout: &&Layout| {
             let spare = layout.replicas().checked_sub(need.of(layout.replicas()));
             let spare = spare.map(|spare| if need.is_by_dc() { 0 } else { spare });

@@ -165,7 +165,11 @@ fn with_headers(mut response: Response, context: Option<&str>, receipt: &Receipt
 }
 
 /// The response, which holds its memory until the body is sent.
-async fn with_guard(guard: ResourceGuard, state: &ConnectionState, response: Response) -> Response {
+pub(in crate::http) async fn with_guard(
+    guard: ResourceGuard,
+    state: &ConnectionState,
+    response: Response,
+) -> Response {
     let (head, body) = response.into_parts();
     let bytes = to_bytes(body, usize::MAX).await.expect("the body is in memory");
     // Smaller responses are not counted as memory.

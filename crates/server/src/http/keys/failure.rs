@@ -17,7 +17,7 @@ use clockwise_core::{
 
 /// An error response: status, code, and whether the write was applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Failure {
+pub(in crate::http) struct Failure {
     pub(super) status: StatusCode,
     code: &'static str,
     pub(super) message: String,
@@ -45,7 +45,7 @@ impl Failure {
         }
     }
 
-    pub(super) fn bad_request(message: impl Into<String>) -> Failure {
+    pub(in crate::http) fn bad_request(message: impl Into<String>) -> Failure {
         Failure::rejected(StatusCode::BAD_REQUEST, "bad_request", message)
     }
 
@@ -73,7 +73,7 @@ impl Failure {
         Failure::rejected(StatusCode::UNAUTHORIZED, "unauthorized", message)
     }
 
-    pub(super) fn forbidden(message: String) -> Failure {
+    pub(in crate::http) fn forbidden(message: String) -> Failure {
         Failure::rejected(StatusCode::FORBIDDEN, "forbidden", message)
     }
 
@@ -92,23 +92,27 @@ impl Failure {
         Failure::rejected(StatusCode::REQUEST_TIMEOUT, "too_slow", message)
     }
 
-    pub(super) fn not_ready(why: impl Into<String>) -> Failure {
+    pub(in crate::http) fn not_ready(why: impl Into<String>) -> Failure {
         Failure::rejected(StatusCode::SERVICE_UNAVAILABLE, "not_ready", why)
     }
 
-    pub(super) fn too_many_clients() -> Failure {
+    pub(in crate::http) fn too_many_clients() -> Failure {
         let message = "too many clients are connected (--max-connections, or open files)";
         Failure::rejected(StatusCode::SERVICE_UNAVAILABLE, "too_many_clients", message)
+    }
+
+    pub(in crate::http) fn overloaded(why: impl Into<String>) -> Failure {
+        Failure::rejected(StatusCode::SERVICE_UNAVAILABLE, "overloaded", why)
     }
 
     pub(super) fn no_memory() -> Failure {
         let message =
             "HTTP clients hold their part of the memory for clients (--client-memory); nothing was applied";
-        Failure::rejected(StatusCode::SERVICE_UNAVAILABLE, "overloaded", message)
+        Failure::overloaded(message)
     }
 
     /// The failure in an outcome that is none of the expected answers.
-    pub(super) fn of(outcome: &Outcome) -> Failure {
+    pub(in crate::http) fn of(outcome: &Outcome) -> Failure {
         match *outcome {
             Outcome::Rejected(why) => Failure::of_rejected(why),
             Outcome::Unknown { required, acked } => {

@@ -17,7 +17,7 @@ const POLICY_WAIT_MS: u64 = 1_000;
 const POLICY_POLL_MS: u64 = 10;
 
 /// The user of one request.
-pub(super) struct Login {
+pub(in crate::http) struct Login {
     user: Arc<User>,
     address: SocketAddr,
     /// The policy under which the user has logged in.
@@ -33,12 +33,22 @@ struct Authorization {
 
 impl Login {
     /// Logs in by `Authorization`, else by the client certificate, else as `default` if that user needs no password.
-    pub(super) async fn of(
+    pub(in crate::http) async fn of(
         keys: &dyn KeyService,
         head: &Parts,
         state: &ConnectionState,
     ) -> Result<Login, Failure> {
-        let (policy, address) = (current_policy(keys).await?, state.remote);
+        Login::under(current_policy(keys).await?, keys, head, state).await
+    }
+
+    /// The same with the users of a given policy.
+    pub(in crate::http) async fn under(
+        policy: Arc<ClusterPolicy>,
+        keys: &dyn KeyService,
+        head: &Parts,
+        state: &ConnectionState,
+    ) -> Result<Login, Failure> {
+        let address = state.remote;
         let header = head.headers.get(header::AUTHORIZATION);
         let user = match header.and_then(|header| Authorization::parse(header.as_bytes())) {
             Some(Authorization { name, password }) => {
@@ -63,6 +73,10 @@ impl Login {
             }
         };
         Ok(Login { user, address, policy })
+    }
+
+    pub(in crate::http) fn into_user(self) -> Arc<User> {
+        self.user
     }
 
     /// Whether the policy may have changed since the login.

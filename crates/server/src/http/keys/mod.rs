@@ -9,7 +9,7 @@ mod target;
 
 /// Reserves client memory until the result is dropped. Waits while too little is free, and meanwhile closes connections
 /// that read their responses too slowly.
-async fn reserve_memory(
+pub(super) async fn reserve_memory(
     keys: &dyn KeyService,
     state: &ConnectionState,
     bytes: usize,
@@ -30,6 +30,7 @@ mod tests;
 use super::{KeyService, Served, connection::ConnectionState};
 use crate::{limits::SLOWED_MS, shared::ResourceGuard};
 use answer::Form;
+pub(super) use answer::with_guard;
 use axum::{
     Router,
     extract::{Request, State},
@@ -44,10 +45,11 @@ use clockwise_core::{
     version::Token,
 };
 use clockwise_wire::context;
-use failure::Failure;
+pub(super) use failure::Failure;
 use input::RequestBody;
-use login::Login;
+pub(super) use login::Login;
 use std::{sync::Arc, time::Duration};
+pub(super) use target::decode;
 use target::{Target, Verb};
 use tokio::time::timeout;
 

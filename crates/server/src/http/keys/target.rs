@@ -103,7 +103,7 @@ impl Target {
 }
 
 /// Replaces each `%XX` by its byte. `None` if a `%` is followed by anything else.
-fn decode(text: &str) -> Option<Vec<u8>> {
+pub(in crate::http) fn decode(text: &str) -> Option<Vec<u8>> {
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     text.split('%').skip(1).all(is_escape).then(|| percent_decode_str(text).collect())
 }

@@ -1,0 +1,224 @@
+//! Who may use the read-only routes: the login, the right to the matching command, and the check of `Host`.
+//!
+//! A web page can point its own name at this server (DNS rebinding), and then read what needs no password. So without a
+//! password only names are served that no stranger controls.
+
+use super::{
+    ErrorBody, KeyService, Served,
+    connection::ConnectionState,
+    keys::{self, Failure, Login},
+};
+use axum::{
+    http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts},
+    response::{IntoResponse, Response},
+};
+use clockwise_policy::{DEFAULT_USER, User};
+use clockwise_wire::resp::Args;
+use serde::Serialize;
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
+};
+
+/// An error response whose 401 does not open the login dialog of a browser.
+#[derive(Debug)]
+pub(super) struct Refusal(Box<Response>);
+
+impl From<Failure> for Refusal {
+    fn from(failure: Failure) -> Refusal {
+        let mut response = failure.into_response();
+        if let Some(scheme) = response.headers_mut().get_mut(header::WWW_AUTHENTICATE) {
+            *scheme = HeaderValue::from_static("Bearer realm=\"clockwise\"");
+        }
+        Refusal(Box::new(response))
+    }
+}
+
+impl Refusal {
+    pub(super) fn new(status: StatusCode, code: &str, message: impl Into<String>) -> Refusal {
+        Refusal(Box::new(ErrorBody::rejected(code, message).with_status(status)))
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        *self.0
+    }
+}
+
+/// The user of a request to a read-only route.
+pub(super) struct Viewer<'a> {
+    service: &'a dyn KeyService,
+    state: &'a ConnectionState,
+    user: Arc<User>,
+}
+
+impl<'a> Viewer<'a> {
+    /// Logs in as a request for a key does, checks `Host`, and counts the connection as a client.
+    pub(super) async fn of(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Refusal> {
+        let (service, state) = (served.keys().map_err(Failure::not_ready)?, connection(head));
+        Viewer::admit(service, head, Login::of(service, head, state).await?)
+    }
+
+    /// Like [`Viewer::of`], but judges by this server's copy of the users even if that may be outdated, as `CW.STATUS`
+    /// does. The status is needed most when the server cannot reach the others.
+    pub(super) async fn of_status(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Refusal> {
+        let service = served.keys().map_err(Failure::not_ready)?;
+        Viewer::admit(
+            service,
+            head,
+            Login::under(service.known_policy(), service, head, connection(head)).await?,
+        )
+    }
+
+    fn admit(service: &'a dyn KeyService, head: &'a Parts, login: Login) -> Result<Viewer<'a>, Refusal> {
+        let viewer = Viewer { service, state: connection(head), user: login.into_user() };
+        // Not "without `Authorization`": a user without a password accepts any.
+        if viewer.needs_no_password() {
+            check_host(service, &head.headers)?;
+        }
+        if !viewer.state.become_client(service) {
+            return Err(Failure::too_many_clients().into());
+        }
+        Ok(viewer)
+    }
+
+    pub(super) fn user(&self) -> &Arc<User> {
+        &self.user
+    }
+
+    pub(super) fn service(&self) -> &'a dyn KeyService {
+        self.service
+    }
+
+    /// Whether anybody at the viewer's address could log in as this user.
+    pub(super) fn needs_no_password(&self) -> bool {
+        match self.user.name() == DEFAULT_USER {
+            true => is_open(self.service, self.state.remote),
+            false => self.user.is_nopass(None),
+        }
+    }
+
+    /// Whether the user may run the command with these words.
+    pub(super) fn may(&self, words: &[&[u8]]) -> bool {
+        self.user.check(&Args::from_slices(words)).is_ok()
+    }
+
+    /// Refuses and audits the request unless the user may run the command with these words.
+    pub(super) fn require(&self, words: &[&[u8]]) -> Result<(), Refusal> {
+        self.user.check(&Args::from_slices(words)).map_err(|denial| {
+            let command = String::from_utf8_lossy(words.first().copied().unwrap_or_default());
+            self.service().audit_refusal(&self.user, self.state.remote, &command, &denial);
+            Failure::forbidden(denial.explanation(self.user.name())).into()
+        })
+    }
+
+    /// Counts the `bytes` of a response as client memory until they are sent.
+    pub(super) async fn counted(&self, response: Response, bytes: usize) -> Result<Response, Refusal> {
+        let guard = keys::reserve_memory(self.service, self.state, bytes).await?;
+        Ok(keys::with_guard(guard, self.state, response).await)
+    }
+}
+
+fn connection(head: &Parts) -> &ConnectionState {
+    head.extensions.get::<Arc<ConnectionState>>().expect("every connection adds its own")
+}
+
+/// Whether a client at this address is `default` without a password.
+fn is_open(service: &dyn KeyService, address: SocketAddr) -> bool {
+    service.log_in_without_password(&service.known_policy().users, None, address).is_some()
+}
+
+/// The check of `Host` for files that need no login. A server that is reading its data has nothing to reveal yet.
+pub(super) fn refuse_host(served: &dyn Served, headers: &HeaderMap) -> Option<Response> {
+    let service = served.keys().ok().filter(|service| is_open(*service, (Ipv4Addr::LOCALHOST, 0).into()))?;
+    check_host(service, headers).err().map(IntoResponse::into_response)
+}
+
+fn check_host(service: &dyn KeyService, headers: &HeaderMap) -> Result<(), Refusal> {
+    let advertised = &service.settings().advertise.http;
+    // Browsers always send the header.
+    let hosts = headers.get_all(header::HOST).iter().map(|host| String::from_utf8_lossy(host.as_bytes()));
+    let Some(host) = hosts.into_iter().find(|host| !is_own_name(host, advertised)) else { return Ok(()) };
+    let message = format!(
+        "without a password this server does not answer under the name `{}`, because a web page could read it that way \
+         (DNS rebinding). Use localhost, an IP address or the name of --advertise-host, or set a password",
+        host_name(&host)
+    );
+    Err(Refusal::new(StatusCode::FORBIDDEN, "host_not_allowed", message))
+}
+
+/// Whether `host` is an IP address, a name that resolvers keep on the machine, or the name that the operator has chosen.
+fn is_own_name(host: &str, advertised: &str) -> bool {
+    let name = host_name(host);
+    let is_local = name == "localhost" || name.ends_with(".localhost");
+    is_local || name.parse::<IpAddr>().is_ok() || name == host_name(advertised)
+}
+
+/// `HOST[:PORT]` without the port, brackets and a final dot, in lower case.
+fn host_name(host: &str) -> String {
+    let is_port = |(_, port): &(&str, &str)| port.bytes().all(|byte| byte.is_ascii_digit());
+    let name = host.rsplit_once(':').filter(is_port).map_or(host, |(name, _)| name);
+    name.trim_start_matches('[').trim_end_matches([']', '.']).to_ascii_lowercase()
+}
+
+/// The decoded parameters of a query, in which `+` is a space. Unknown and repeated ones are refused, so that a misspelt one is not ignored.
+pub(super) fn parameters(
+    uri: &Uri,
+    known: &[&'static str],
+) -> Result<BTreeMap<&'static str, Vec<u8>>, Refusal> {
+    let mut found = BTreeMap::new();
+    for parameter in uri.query().unwrap_or_default().split('&').filter(|parameter| !parameter.is_empty()) {
+        let (name, text) = parameter.split_once('=').unwrap_or((parameter, ""));
+        let name = known.iter().find(|known| **known == name).ok_or_else(|| {
+            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+            Failure::bad_request(format!("`{name}` is not a parameter of this route; it takes {known}"))
+        })?;
+        let value = keys::decode(&text.replace('+', " ")).ok_or_else(|| {
+            Failure::bad_request(format!(
+                "a `%` in `{name}` must be followed by two hex digits: write `%25` for `%`"
+            ))
+        })?;
+        if found.insert(*name, value).is_some() {
+            return Err(Failure::bad_request(format!("`{name}` is there twice")).into());
+        }
+    }
+    Ok(found)
+}
+
+/// A response in JSON that no cache keeps.
+pub(super) fn json(value: &impl Serialize) -> Response {
+    json_text(serde_json::to_string(value).expect("strings and numbers are JSON"))
+}
+
+/// The same for text that is JSON already.
+pub(super) fn json_text(text: String) -> Response {
+    ([(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")], text).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_own_name;
+
+    #[test]
+    fn only_names_that_no_stranger_controls_are_own() {
+        let is_own = |host| is_own_name(host, "db1.example:8001");
+        for host in [
+            "localhost",
+            "LocalHost.:8001",
+            "a.localhost:1",
+            "127.0.0.1:8001",
+            "[::1]",
+            "[::1]:8",
+            "DB1.example",
+        ] {
+            assert!(is_own(host), "{host}");
+        }
+        for host in
+            ["", "example.org", "localhost.example.org:8001", "127.0.0.1.example.org", "notlocalhost", "db1"]
+        {
+            assert!(!is_own(host), "{host}");
+        }
+    }
+}

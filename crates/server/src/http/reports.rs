@@ -1,0 +1,143 @@
+//! The read-only routes about the cluster and its users. Each needs the right to the command that shows the same.
+//! `docs/http-cluster.md` is the manual.
+
+use super::{
+    Served,
+    guard::{self, Refusal, Viewer},
+    keys::Failure,
+};
+use crate::report::{self, Listing, Reports, Snapshot};
+use axum::{
+    Router,
+    extract::State,
+    http::{StatusCode, header, request::Parts},
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use clockwise_admin::error::ErrorKind;
+use clockwise_policy::Role;
+use clockwise_wire::decimal;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use tokio::task::spawn_blocking;
+
+type Backend = State<Arc<dyn Served>>;
+type Answer = Result<Response, Refusal>;
+
+const STATUS: &[&[u8]] = &[b"cw.status"];
+const CHANGE: &[&[u8]] = &[b"cw.change", b"status"];
+const USERS: &[&[u8]] = &[b"acl", b"list"];
+const POLICY: &[&[u8]] = &[b"cw.policy"];
+
+pub(super) fn routes() -> Router<Arc<dyn Served>> {
+    Router::new()
+        .route("/v1/openapi.json", get(openapi))
+        .route("/v1/whoami", get(who_am_i))
+        .route("/v1/cluster", get(|served, head| surveyed(served, head, STATUS, report::cluster)))
+        .route("/v1/servers", get(|served, head| surveyed(served, head, STATUS, report::servers)))
+        .route("/v1/events", get(|served, head| surveyed(served, head, STATUS, report::events)))
+        .route("/v1/change", get(|served, head| surveyed(served, head, CHANGE, report::change)))
+        .route("/v1/ring", get(ring))
+        .route("/v1/users", get(|served, head| of_policy(served, head, USERS, Reports::users)))
+        .route("/v1/policy", get(|served, head| of_policy(served, head, POLICY, Reports::policy)))
+        .route("/v1/clients", get(|served, head| listed(served, head, Listing::Clients)))
+        .route("/v1/settings", get(|served, head| listed(served, head, Listing::Settings)))
+        .route("/v1/slowlog", get(|served, head| listed(served, head, Listing::SlowLog)))
+}
+
+/// The description is the same on every server of a version, so it needs no login.
+async fn openapi(State(served): Backend, head: Parts) -> Response {
+    guard::refuse_host(&*served, &head.headers).unwrap_or_else(|| {
+        ([(header::CONTENT_TYPE, "application/json")], include_str!("openapi.json")).into_response()
+    })
+}
+
+async fn who_am_i(State(served): Backend, head: Parts) -> Answer {
+    let viewer = Viewer::of_status(&*served, &head).await?;
+    guard::parameters(&head.uri, &[])?;
+    let user = viewer.user();
+    Ok(guard::json(&json!({
+        "user": String::from_utf8_lossy(user.name()),
+        "role": Role::of(user).map(Role::name),
+        "has_password": !viewer.needs_no_password(),
+        "server": reports(&*served)?.own_name(),
+        "version": env!("CARGO_PKG_VERSION"),
+        "may": {
+            "cluster": viewer.may(STATUS),
+            "change": viewer.may(CHANGE),
+            "users": viewer.may(USERS),
+            "policy": viewer.may(POLICY),
+            "clients": viewer.may(Listing::Clients.command()),
+            "settings": viewer.may(Listing::Settings.command()),
+            "slowlog": viewer.may(Listing::SlowLog.command()),
+            "keys": viewer.may(&[b"scan", b"0"]),
+        },
+    })))
+}
+
+async fn surveyed(
+    State(served): Backend,
+    head: Parts,
+    right: &[&[u8]],
+    show: fn(&Snapshot) -> Value,
+) -> Answer {
+    let viewer = Viewer::of_status(&*served, &head).await?;
+    viewer.require(right)?;
+    guard::parameters(&head.uri, &[])?;
+    let snapshot = reports(&*served)?.snapshot().await.ok_or_else(stopping)?;
+    answer(&viewer, move || show(&snapshot)).await
+}
+
+async fn ring(State(served): Backend, head: Parts) -> Answer {
+    let viewer = Viewer::of_status(&*served, &head).await?;
+    viewer.require(STATUS)?;
+    let known = guard::parameters(&head.uri, &["epoch"])?.remove("epoch").map(|epoch| {
+        decimal::parse_u64(&epoch).ok_or_else(|| Failure::bad_request("`epoch` must be a number, 0 or more"))
+    });
+    let known = known.transpose()?;
+    let snapshot = reports(&*served)?.snapshot().await.ok_or_else(stopping)?;
+    answer(&viewer, move || report::ring(&snapshot, known)).await
+}
+
+async fn of_policy(
+    State(served): Backend,
+    head: Parts,
+    right: &[&[u8]],
+    show: fn(&Reports) -> Value,
+) -> Answer {
+    let viewer = Viewer::of(&*served, &head).await?;
+    viewer.require(right)?;
+    guard::parameters(&head.uri, &[])?;
+    let reports = Arc::clone(reports(&*served)?);
+    answer(&viewer, move || show(&reports)).await
+}
+
+async fn listed(State(served): Backend, head: Parts, listing: Listing) -> Answer {
+    let viewer = Viewer::of(&*served, &head).await?;
+    viewer.require(listing.command())?;
+    let named = guard::parameters(&head.uri, &["server"])?.remove("server");
+    let reports = reports(&*served)?;
+    let server = named.map(|name| String::from_utf8_lossy(&name).into_owned()).or_else(|| reports.own_name());
+    let reply = reports.list(listing, server.as_deref()).await.map_err(|error| match error.kind {
+        ErrorKind::NotFound => Refusal::new(StatusCode::NOT_FOUND, "no_such_server", error.message),
+        ErrorKind::Local => Refusal::from(Failure::overloaded(error.message)),
+        _ => Refusal::new(StatusCode::BAD_GATEWAY, "server_unavailable", error.message),
+    })?;
+    let user = Arc::clone(viewer.user());
+    answer(&viewer, move || listing.show(server, &reply, &user)).await
+}
+
+/// Builds the response on the thread for large responses, so that health checks do not wait.
+async fn answer(viewer: &Viewer<'_>, show: impl FnOnce() -> Value + Send + 'static) -> Answer {
+    let text = spawn_blocking(move || show().to_string()).await.map_err(|_| stopping())?;
+    let bytes = text.len();
+    viewer.counted(guard::json_text(text), bytes).await
+}
+
+fn reports(served: &dyn Served) -> Result<&Arc<Reports>, Failure> {
+    served.reports().ok_or_else(|| Failure::not_ready("this server is reading its data"))
+}
+
+fn stopping() -> Failure {
+    Failure::not_ready("the server is stopping")
+}

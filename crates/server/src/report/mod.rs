@@ -1,0 +1,95 @@
+//! Reports about the whole cluster, as JSON for the read-only HTTP routes. A browser may reach only one server, so that
+//! server asks the other members at their cluster ports, as `clockwise status` does.
+//!
+//! | module | owns |
+//! |---|---|
+//! | `members` | a question to another member, on a thread of its own |
+//! | `surveyor` | the one survey of all members that all viewers share |
+//! | `cluster`, `servers`, `ring`, `change`, `events`, `traffic` | the reports that are made from a survey |
+//! | `listings` | the clients, settings and slow commands of one server |
+
+mod change;
+mod cluster;
+mod events;
+mod listings;
+mod members;
+mod ring;
+mod servers;
+mod surveyor;
+mod traffic;
+
+pub(crate) use change::change;
+pub(crate) use cluster::cluster;
+pub(crate) use events::events;
+pub(crate) use listings::Listing;
+pub(crate) use ring::ring;
+pub(crate) use servers::servers;
+pub(crate) use surveyor::Snapshot;
+
+use crate::{limits::LISTINGS, shared::Shared, status};
+use clockwise_admin::error::Result;
+use clockwise_policy::{Role, User};
+use clockwise_wire::resp::Reply;
+use serde_json::{Value, json};
+use std::{fmt, sync::Arc};
+use surveyor::Surveyor;
+use tokio::sync::{Mutex, Semaphore};
+
+/// The source of the reports. Does nothing until a report is requested.
+pub struct Reports {
+    shared: Arc<Shared>,
+    /// Locked during a survey, so that further viewers wait for its result.
+    surveyor: Mutex<Surveyor>,
+    listings: Arc<Semaphore>,
+}
+
+impl fmt::Debug for Reports {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reports").finish_non_exhaustive()
+    }
+}
+
+impl Reports {
+    pub(crate) fn new(shared: Arc<Shared>) -> Reports {
+        Reports { shared, surveyor: Mutex::default(), listings: Arc::new(Semaphore::new(LISTINGS)) }
+    }
+
+    /// The name of this server, if it is a member.
+    pub(crate) fn own_name(&self) -> Option<String> {
+        Some(self.shared.record()?.by_node(self.shared.node)?.number.to_string())
+    }
+
+    /// A recent survey. `None` while the server stops.
+    pub(crate) async fn snapshot(&self) -> Option<Arc<Snapshot>> {
+        self.surveyor.lock().await.snapshot(&self.shared).await
+    }
+
+    /// What the member with this name answers to the command of a listing, without regard to the viewer's rights.
+    pub(crate) async fn list(&self, listing: Listing, server: Option<&str>) -> Result<Reply> {
+        let permit = Arc::clone(&self.listings).acquire_owned().await.expect("the semaphore is never closed");
+        match server.filter(|name| Some(*name) != self.own_name().as_deref()) {
+            None => listing.of_this_server(&self.shared).await,
+            Some(name) => listing.of_member(&self.shared, name, permit).await,
+        }
+    }
+
+    /// All users with their rights. Unlike `ACL LIST`, without the hashes of passwords.
+    pub(crate) fn users(&self) -> Value {
+        let show = |user: &Arc<User>| {
+            let is_open = user.is_nopass(self.shared.logins.startup());
+            json!({
+                "name": String::from_utf8_lossy(user.name()),
+                "enabled": user.is_enabled(),
+                "has_password": !is_open,
+                "role": Role::of(user).map(Role::name),
+                "rules": String::from_utf8_lossy(&user.rights().join(&b' ')),
+            })
+        };
+        json!({ "users": self.shared.policy.current().users.iter().map(show).collect::<Vec<_>>() })
+    }
+
+    /// The answer of `CW.POLICY`.
+    pub(crate) fn policy(&self) -> Value {
+        json!(status::policy(&self.shared))
+    }
+}
