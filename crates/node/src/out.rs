@@ -74,6 +74,11 @@ pub fn columns(rows: &[Vec<String>]) -> String {
     text
 }
 
+/// A number with its noun, such as `1 key` or `2 keys`.
+pub fn counted(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
 /// Prints a warning for each member that a command did not reach.
 pub fn not_told(failures: &[String]) {
     failures.iter().for_each(|why| complain(&format!("not told: {why}")));

@@ -7,16 +7,20 @@
 //! | [`cluster`], `slot_map`, `pipelines` | the servers to talk to, and the connections to them |
 //! | `retry`, `error` | which failures are retried, and shared errors |
 //! | [`reader`], [`writer`] | reading and writing the entries of a cluster |
+//! | [`lines`] | entries as JSON lines |
+//! | [`redis`] | copying a running Redis |
 //! | [`progress`], [`pace`] | how far a transfer is, and how fast it may go |
 #![forbid(unsafe_code)]
 
 pub mod cluster;
 pub mod entry;
 mod error;
+pub mod lines;
 pub mod pace;
 mod pipelines;
 pub mod progress;
 pub mod reader;
+pub mod redis;
 mod retry;
 mod slot_map;
 pub mod writer;

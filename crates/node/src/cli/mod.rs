@@ -1,7 +1,7 @@
 //! The command line of `clockwise`: one module for each subcommand.
 //!
 //! Answers go to standard output, everything else to standard error. Exit codes: 0 done, 1 failed, 2 wrong usage, 4 the
-//! key has no value. `check`, `status --check`, `wait` and `start --supervised` have exit codes of their own.
+//! key has no value. `check`, `import`, `status --check`, `wait` and `start --supervised` have exit codes of their own.
 
 mod autoscale;
 mod backup;
@@ -10,7 +10,9 @@ mod cluster;
 mod completions;
 mod config;
 mod explain;
+mod export;
 mod force_complete;
+mod import;
 mod init;
 mod kv;
 mod man_pages;
@@ -88,6 +90,10 @@ enum Command {
     Backup(backup::Backup),
     /// Restore a backup into the data folders of a new cluster
     Restore(restore::Restore),
+    /// Write the keys of a cluster as JSON lines
+    Export(export::Export),
+    /// Write keys from JSON lines, or from a running Redis, into a cluster
+    Import(import::Import),
     /// Check a backup, or the data folder of a stopped server, for damage
     Check(check::Check),
     /// Print the script with which a shell completes commands and flags
@@ -123,6 +129,8 @@ pub fn run() -> ExitCode {
         Command::Secret(secret) => secret.run(),
         Command::Backup(backup) => backup.run(),
         Command::Restore(restore) => restore.run(),
+        Command::Export(export) => export.run(),
+        Command::Import(import) => import.run(),
         Command::Check(check) => Ok(check.run()),
         Command::Completions(completions) => completions.run(),
         Command::Complete => completions::complete(Cli::command()),

@@ -54,6 +54,7 @@ mod strangers;
 mod supervised;
 mod surroundings;
 mod tls;
+mod transfer;
 mod ttl;
 mod tutorial;
 mod typing;

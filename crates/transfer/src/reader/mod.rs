@@ -6,7 +6,7 @@ mod dumps;
 mod hints;
 mod listing;
 
-use crate::{Cluster, Digest, Entry, Key, Pace, Progress, Result};
+use crate::{Cluster, Digest, Entry, Key, Pace, Progress, Result, entry::Database};
 use bytes::Bytes;
 use dumps::{Dumped, Dumps};
 use listing::Listing;
@@ -34,12 +34,18 @@ pub struct ReadOptions {
 pub struct Reader {
     cluster: Cluster,
     options: ReadOptions,
+    database: Option<Database>,
 }
 
 impl Reader {
     /// A reader. Nothing is sent yet.
     pub fn new(cluster: &Cluster, options: ReadOptions) -> Reader {
-        Reader { cluster: cluster.clone(), options }
+        Reader { cluster: cluster.clone(), options, database: None }
+    }
+
+    /// Limits [`entries`](Reader::entries) and [`digests`](Reader::digests) to one database. `None` is all databases.
+    pub fn only(self, database: Option<Database>) -> Reader {
+        Reader { database, ..self }
     }
 
     /// The entries whose keys have these ranks, in order.
@@ -74,7 +80,9 @@ impl Reader {
             hints::await_delivery(&cluster, &progress);
             listing
         });
-        let progress = self.options.progress.clone();
+        let (database, progress) = (self.database, self.options.progress.clone());
+        let is_other = move |key: &Key| database.is_some_and(|database| database != key.database());
+        let keys = keys.filter(move |key| !key.as_ref().is_ok_and(is_other));
         Dumps::new(&self.cluster, &self.options, keys, with_values).inspect(move |dumped| {
             if let Ok(Dumped { entry, bytes, .. }) = dumped {
                 progress.add(1, *bytes as u64);

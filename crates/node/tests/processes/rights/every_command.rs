@@ -180,7 +180,7 @@ fn keeps_reading_and_writing_apart(target: &Target, key: &str) {
     reader.expect("FLUSHALL", "OK");
     let once = format!("CW.ONCE {} SET # v", token());
     let reveal = "GET #;MGET #;GETSET # v;SET # v GET;GETDEL #;GETEX #;GETRANGE # 0 -1;DUMP #;INCR #;LCS # #;DELIFEQ # v;\
-                  COPY # b;RENAME # b;MOVE # 1;BITOP NOT b #;BITCOUNT #;SETBIT # 0 1;BITFIELD # GET u8 0;CW.GET #;\
+                  COPY # b;RENAME # b;MOVE # 1;BITOP NOT b #;BITCOUNT #;SETBIT # 0 1;BITFIELD # GET u8 0;CW.GET #;CW.DUMP #;\
                   CW.SET # v IF;CW.DEL # IF;CW.EXPLAIN #;EVAL return 1 #;EVAL_RO return 1 #";
     reveal.split(';').chain([&once[..]]).for_each(|line| writer.expect(&line.replace('#', key), NO_KEY));
     writer.expect("KEYS *", "[]");
@@ -204,8 +204,15 @@ fn plant_marks(target: &mut Target) {
 fn reveals_no_other_key(cluster: &TestCluster, target: &mut Target) {
     target.admin.expect("CONFIG SET slowlog-log-slower-than 0", "OK");
     plant_marks(target);
-    let fullest =
-        ["SLOWLOG GET -1", "ACL LOG 128", "INFO everything", "KEYS *", "SCAN 0 COUNT 9999", "CONFIG GET *"];
+    let fullest = [
+        "SLOWLOG GET -1",
+        "ACL LOG 128",
+        "INFO everything",
+        "KEYS *",
+        "SCAN 0 COUNT 9999",
+        "CW.LIST 0",
+        "CONFIG GET *",
+    ];
     let fullest = fullest.map(|line| line.split(' ').map(str::to_owned).collect());
     let examples = all_specs().map(|spec| example(spec, |place| ["own:1", "own:2"][place % 2]));
     for words in fullest.into_iter().chain(examples) {

@@ -1,0 +1,142 @@
+//! `clockwise export`: writes the keys of a cluster as JSON lines.
+
+use super::{progress_line::ProgressLine, transfer_flags::TransferFlags};
+use crate::{
+    flags::ServerFlags,
+    out::{self, CommandResult},
+};
+use bytes::Bytes;
+use clap::Args;
+use clockwise::stderr;
+use clockwise_admin::amounts::{size, span};
+use clockwise_core::key::Database;
+use clockwise_transfer::{
+    Reader,
+    lines::write_entry,
+    reader::{ALL, ReadOptions},
+};
+use serde_json::json;
+use std::{
+    error::Error,
+    ffi::OsString,
+    fs::{self, File, OpenOptions},
+    io::{self, BufWriter, IsTerminal, Write},
+    os::unix::{ffi::OsStringExt, fs::OpenOptionsExt},
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Instant,
+};
+
+const BUFFER_BYTES: usize = 64 * 1024;
+
+/// The flags of `export`.
+#[derive(Args)]
+pub struct Export {
+    /// File to write. It appears only when it is complete [default: standard output]
+    file: Option<PathBuf>,
+    /// Only keys that match this glob, such as 'cart:*'
+    #[arg(long = "match", value_name = "PATTERN")]
+    pattern: Option<OsString>,
+    /// Only this database [default: the one in the URL of --server, else all]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(..Database::COUNT as i64))]
+    db: Option<u8>,
+    /// Print the summary as JSON. Without a file it goes to standard error
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    transfer: TransferFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+}
+
+/// Keys, and the bytes of their names and values.
+type Exported = (u64, u64);
+
+impl Export {
+    /// Reads the cluster, and prints a summary.
+    pub fn run(self) -> CommandResult {
+        let began = Instant::now();
+        let file = self.file.as_deref().filter(|file| *file != Path::new("-"));
+        if file.is_some_and(|file| file.to_string_lossy().contains("://")) {
+            return Err("`export` writes a local file. Name the cluster with --server, or see `clockwise backup --to`".into());
+        }
+        let cluster = self.transfer.cluster(&self.server)?;
+        // The line would be mixed into the keys.
+        let is_hidden = file.is_none() && io::stdout().is_terminal();
+        let line = if is_hidden { ProgressLine::start(false) } else { self.transfer.show_progress() };
+        let pattern = self.pattern.clone().map(|pattern| Bytes::from(pattern.into_vec()));
+        let progress = line.progress();
+        progress.begin("exporting");
+        let reader = Reader::new(&cluster, ReadOptions { pattern, pace: self.transfer.pace(), progress });
+        let reader = reader.only(self.db.or(self.server.database).and_then(Database::new));
+        let (keys, bytes) = match file {
+            Some(file) => {
+                to_file(&reader, file).map_err(|error| named(error, &file.display().to_string()))?
+            }
+            None => match write_all(&reader, io::stdout().lock()) {
+                // The reader has enough, as `head` does.
+                Err(error) if is_broken_pipe(&*error) => return Ok(ExitCode::SUCCESS),
+                written => written.map_err(|error| named(error, "standard output"))?,
+            },
+        };
+        drop(line);
+        let elapsed_ms = began.elapsed().as_millis() as u64;
+        let summary = match self.json {
+            true => json!({ "keys": keys, "bytes": bytes, "elapsed_ms": elapsed_ms }).to_string(),
+            false => {
+                format!("Exported {} ({}) in {}.", out::counted(keys, "key"), size(bytes), span(elapsed_ms))
+            }
+        };
+        if file.is_some_and(|file| !file.starts_with("/dev")) {
+            return out::done(summary);
+        }
+        stderr::write_line(&summary);
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+fn is_broken_pipe(error: &(dyn Error + 'static)) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+}
+
+/// Adds the name of the output to an error of writing.
+fn named(error: Box<dyn Error>, output: &str) -> Box<dyn Error> {
+    if error.is::<io::Error>() { format!("{output}: {error}").into() } else { error }
+}
+
+fn write_all(reader: &Reader, output: impl Write) -> CommandResult<Exported> {
+    let (mut output, mut keys, mut bytes) = (BufWriter::with_capacity(BUFFER_BYTES, output), 0, 0);
+    for read in reader.entries(ALL) {
+        let (entry, _) = read?;
+        write_entry(&mut output, &entry)?;
+        keys += 1;
+        bytes += entry.bytes() as u64;
+    }
+    output.flush()?;
+    Ok((keys, bytes))
+}
+
+/// Writes `FILE.partial` and renames it, so that a failed export neither looks complete nor destroys an earlier one.
+fn to_file(reader: &Reader, path: &Path) -> CommandResult<Exported> {
+    // A device or a named pipe must not be replaced.
+    if path.starts_with("/dev") || fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+        return write_all(reader, OpenOptions::new().append(true).open(path)?);
+    }
+    let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let mut partial = path.clone().into_os_string();
+    partial.push(".partial");
+    if File::open(&partial).is_ok_and(|other| matches!(other.try_lock(), Err(fs::TryLockError::WouldBlock))) {
+        return Err(io::Error::other("another export is writing this file").into());
+    }
+    // What an interrupted export has left may have other permissions.
+    let _ = fs::remove_file(&partial);
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial)?;
+    // Not every file system has locks.
+    let _ = file.try_lock();
+    let written = write_all(reader, &file).and_then(|exported| {
+        file.sync_all()?;
+        fs::rename(&partial, &path)?;
+        Ok(exported)
+    });
+    written.inspect_err(|_| drop(fs::remove_file(&partial)))
+}

@@ -1,0 +1,67 @@
+//! `clockwise import`: writes keys from JSON lines or from a Redis into a cluster.
+
+mod file;
+mod redis;
+
+use super::transfer_flags::TransferFlags;
+use crate::{
+    flags::ServerFlags,
+    out::{self, CommandResult},
+};
+use bytes::Bytes;
+use clap::Args;
+use clockwise_admin::amounts::{size, span};
+use clockwise_core::key::Database;
+use clockwise_transfer::writer::Written;
+use serde_json::{Value, json};
+use std::{ffi::OsString, os::unix::ffi::OsStringExt, path::PathBuf, time::Instant};
+
+/// The flags of `import`.
+#[derive(Args)]
+#[command(after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 some keys of --from were skipped.")]
+pub struct Import {
+    /// File with JSON lines, as `export` writes them; - is standard input [default: standard input]
+    #[arg(conflicts_with = "from")]
+    file: Option<PathBuf>,
+    /// Only keys that match this glob, such as 'cart:*'
+    #[arg(long = "match", value_name = "PATTERN")]
+    pattern: Option<OsString>,
+    /// Database for lines that name none [default: the one in the URL of --server, else 0]
+    #[arg(long, value_name = "N", conflicts_with = "from")]
+    #[arg(value_parser = clap::value_parser!(u8).range(..Database::COUNT as i64))]
+    db: Option<u8>,
+    /// Print the result as JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    transfer: TransferFlags,
+    #[command(flatten)]
+    server: ServerFlags,
+    #[command(flatten)]
+    source: redis::SourceFlags,
+}
+
+impl Import {
+    /// Imports, and prints the result.
+    pub fn run(self) -> CommandResult {
+        match &self.source.from {
+            Some(url) => redis::import(&self, url),
+            None => file::import(&self),
+        }
+    }
+
+    fn pattern(&self) -> Option<Bytes> {
+        self.pattern.clone().map(|pattern| Bytes::from(pattern.into_vec()))
+    }
+}
+
+/// The result of an import as JSON, and as a sentence.
+fn summary(Written { keys, bytes, expired }: Written, began: Instant) -> (Value, String) {
+    let elapsed_ms = began.elapsed().as_millis() as u64;
+    let mut text =
+        format!("Imported {} ({}) in {}.", out::counted(keys, "key"), size(bytes), span(elapsed_ms));
+    if expired > 0 {
+        text += &format!(" Left out {} that had expired.", out::counted(expired, "key"));
+    }
+    (json!({ "keys": keys, "bytes": bytes, "expired": expired, "elapsed_ms": elapsed_ms }), text)
+}

@@ -1,0 +1,156 @@
+//! Export and import while all servers run: what arrives, the forms of files, rights, and digests.
+
+use super::*;
+use crate::harness::beside;
+use clockwise_admin::Credentials;
+use clockwise_transfer::{
+    Cluster, Reader, Result,
+    reader::{ALL, ReadOptions},
+};
+use std::{fs, os::unix::fs::PermissionsExt, time::Instant};
+
+/// What [`fill`] writes besides its numbered keys.
+const SPECIAL: &str = r#"{"v":1,"db":0,"key":"counter","type":"string","value":"2"}
+{"v":1,"db":0,"key":"session","type":"string","value":"s","expires_at_ms":4000000000000}
+{"v":1,"db":0,"key":"cart","siblings":[{"type":"string","value":"milk"},{"type":"string","value":"tea","kind":"causal","expires_at_ms":4000000000000},{"type":"string","value":"eggs","kind":"causal"}]}
+{"v":1,"db":0,"key_base64":"/+6Qeo0SlL4BAHBvbGljeQ==","type":"string","value_base64":"AP8="}
+{"v":1,"db":1,"key":"counter","type":"string","value":"one","kind":"causal"}
+{"v":1,"db":15,"key":"counter","siblings":[{"type":"string","value":"b","kind":"causal"},{"type":"string","value":"a","kind":"causal"}]}
+"#;
+
+/// Writes keys of every kind, and returns their lines.
+fn fill(cluster: &TestCluster) -> String {
+    let mut pipe = connect(cluster.plain(0));
+    let commands = "ACL SETUSER reserved;INCR counter;INCR counter;\
+                    SET session s PXAT 4000000000000;SET expired x PXAT 1;SET deleted x;DEL deleted;SET cart milk;\
+                    CW.SET cart tea PXAT 4000000000000;CW.SET cart eggs;SELECT 1;CW.SET counter one;SELECT 15;\
+                    CW.SET counter b;CW.SET counter a;SELECT 0";
+    commands.split(';').for_each(|command| drop(say(&mut pipe, command)));
+    // A client's key with the name of the reserved key of the users.
+    assert_eq!(pipe.call(&[b"SET", clockwise_core::key::POLICY, b"\0\xff"]).unwrap(), crate::harness::ok());
+    let mut pairs: Vec<_> = (0..200).map(|at| (format!("k{at}"), format!("v{at}"))).collect();
+    pairs.push(("large".to_owned(), "x".repeat(1 << 20)));
+    say(&mut pipe, &pairs.iter().fold("MSET".to_owned(), |all, (key, value)| format!("{all} {key} {value}")));
+    pairs.iter().fold(SPECIAL.to_owned(), |all, (key, value)| all + &plain_line(key, value))
+}
+
+#[test]
+fn keys_move_from_five_servers_to_one_with_siblings_expiries_and_databases() {
+    let _turn = beside();
+    let (source, target) = (TestCluster::ready(5, &FLAGS), TestCluster::ready_sharded(1, 2, &FLAGS));
+    let expected = fill(&source);
+    let file = save(&source, "all.jsonl", "an earlier export");
+    assert_eq!(json(&succeed(source.cluster(1), &["export", &file, "--json"]))["keys"], 207);
+    let exported = fs::read_to_string(&file).unwrap();
+    assert_same_lines(&exported, &expected);
+    assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+    let mut pipe = connect(target.plain(0));
+    say(&mut pipe, "CW.SET cart replaced");
+    for _ in 0..2 {
+        assert_eq!(json(&succeed(target.plain(0), &["import", &file, "--json"]))["keys"], 207);
+        assert!(succeed(target.cluster(0), &["export"]) == exported, "the same lines in the same order");
+    }
+    assert_eq!(say(&mut pipe, "GET cart").as_bytes(), Some(&b"eggs"[..]));
+    assert_eq!(say(&mut pipe, "PEXPIRETIME session"), Reply::Integer(LATER_MS as i64));
+    assert_eq!(succeed(source.plain(2), &["export", "--match", "c*"]).lines().count(), 4);
+    assert_eq!(json(&succeed(source.plain(2), &["export", "--db", "1"]))["value"], "one");
+    a_user_exports_only_its_keys(&target);
+    digests_change_with_their_keys(&source);
+}
+
+fn a_user_exports_only_its_keys(cluster: &TestCluster) {
+    let mut pipe = connect(cluster.plain(0));
+    say(&mut pipe, "ACL SETUSER shop on >pw ~counter +@read +@connection -select +select|1");
+    let as_user = |user, command: &[&str]| {
+        run(cluster.plain(0), &[command, &["--user", user, "--password", "pw"]].concat())
+    };
+    let own = as_user("shop", &["export"]);
+    assert_eq!(
+        Vec::from_iter(own.out.lines().map(|line| json(line)["value"].clone())),
+        ["2", "one"],
+        "{}",
+        own.err
+    );
+    let role = clockwise_policy::Role::Backup.commands();
+    say(&mut pipe, &format!("ACL SETUSER copier on >pw %R~* {role}"));
+    assert_eq!(as_user("copier", &["export"]).out.lines().count(), 207);
+    let refused = as_user("copier", &["import", &save(cluster, "one", plain_line("new", "1"))]);
+    assert!(
+        refused.code == Some(1) && refused.err.contains("\"new\" could not be written: NOPERM"),
+        "{refused:?}"
+    );
+    // A refused `SELECT` must not send keys to another database.
+    say(&mut pipe, "ACL SETUSER shop +set");
+    let refused =
+        as_user("shop", &["import", &save(cluster, "two", r#"{"db":2,"key":"counter","value":"9"}"#)]);
+    assert!(refused.code == Some(1) && refused.err.contains("NOPERM"), "{refused:?}");
+    assert_eq!(say(&mut pipe, "GET counter").as_bytes(), Some(&b"2"[..]));
+    say(&mut pipe, "AUTH shop pw");
+    let reply = pipe.call(&[b"CW.DUMP", b"counter", b"DIGEST", b"DB", b"15"]).unwrap();
+    assert!(matches!(&reply, Reply::Error(text) if text.starts_with(b"NOPERM")), "{reply:?}");
+}
+
+fn digests_change_with_their_keys(source: &TestCluster) {
+    let cluster = Cluster::connect(&source.plain(3).to_string(), &Credentials::default()).unwrap();
+    let reader = Reader::new(&cluster, ReadOptions::default());
+    let before: Vec<_> = reader.digests(ALL).collect::<Result<_>>().unwrap();
+    assert!(before.len() == 207 && before.is_sorted_by(|first, second| first.0 < second.0));
+    let mut pipe = connect(source.plain(4));
+    for command in
+        ["SET k1 v2", "INCR counter", "PERSIST session", "EXPIRE k2 9000", "CW.SET k3 v3", "GET k4"]
+    {
+        say(&mut pipe, command);
+    }
+    let after = reader.digests(0..8_000).chain(reader.digests(8_000..ALL.end)).map(Result::unwrap);
+    let changed: Vec<_> = after.filter(|found| !before.contains(found)).collect();
+    let mut names: Vec<_> = changed.iter().map(|(key, _)| key.name().clone()).collect();
+    names.sort();
+    assert_eq!(names, ["counter", "k1", "k2", "k3", "session"]);
+    let fetched = reader.fetch(changed.iter().map(|(key, _)| key.clone()).collect()).map(Result::unwrap);
+    assert_eq!(Vec::from_iter(fetched.map(|(entry, digest)| (entry.key, digest))), changed);
+}
+
+#[test]
+fn a_file_is_imported_as_people_save_it_and_a_bad_line_is_named() {
+    let _turn = beside();
+    let cluster = TestCluster::ready(1, &FLAGS);
+    let server = cluster.cluster(0);
+    let bad = "{\"key\":\"first\",\"value\":\"0\"}\r\n\r\n{\"key\":\"b\",\"value\":2}\r\n";
+    let refused = run(server, &["import", &save(&cluster, "bad.jsonl", bad)]);
+    assert!(refused.code == Some(1) && refused.err.contains("bad.jsonl, line 3: "), "{refused:?}");
+    assert_eq!(succeed(server, &["export"]), "", "a file is checked first");
+    let refused = end_with(spawn(server, &["import"]), bad);
+    assert!(refused.code == Some(1) && refused.err.contains("standard input, line 3: "), "{refused:?}");
+    assert_eq!(
+        succeed(server, &["export"]),
+        plain_line("first", "0"),
+        "a pipe is imported up to the bad line"
+    );
+    let lines = [
+        r#"{"key":"a1","siblings":[{"value":"x"},{"value":"y"}]}"#,
+        r#"{"key":"a1","value":"Zürich"}"#,
+        r#"{"key":"a2","value":"gone","expires_at_ms":1500000000000}"#,
+        r#"{"key":"other","value":"left out"}"#,
+    ];
+    let saved = save(&cluster, "saved.jsonl", format!("\u{feff}{}", lines.join("\r\n\r\n")));
+    let result = json(&succeed(server, &["import", &saved, "--match", "a*", "--json"]));
+    assert_eq!([&result["keys"], &result["expired"]], [2, 1]);
+    assert_same_lines(
+        &succeed(server, &["export"]),
+        &(plain_line("first", "0") + &plain_line("a1", "Zürich")),
+    );
+    for command in ["import", "export"] {
+        let refused = run(server, &[command, "redis://:sesame@127.0.0.1:1"]);
+        assert!(refused.code == Some(1) && !refused.err.contains("sesame"), "{refused:?}");
+    }
+    let began = Instant::now();
+    let paced = end_with(
+        spawn(server, &["import", "-", "--pace", "1kB"]),
+        &plain_line("k", &"v".repeat(99)).repeat(20),
+    );
+    assert!(
+        paced.out.starts_with("Imported 20 keys") && began.elapsed() > Duration::from_millis(1_800),
+        "{paced:?}"
+    );
+    assert!(paced.err.starts_with("importing: ") && paced.err.ends_with(" keys/s\n"), "{paced:?}");
+}

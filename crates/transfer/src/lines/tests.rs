@@ -1,0 +1,134 @@
+//! Tests of the format, of the forms of files, and of the messages for bad lines.
+
+use super::{split::LINE_BYTES, *};
+use crate::{Key, Kind, Sibling, Value};
+use bytes::Bytes;
+
+const GOLDEN: &str = r#"{"v":1,"db":0,"key":"greeting","type":"string","value":"Grüße 🦀\n\"x\""}
+{"v":1,"db":15,"key_base64":"/w==","type":"string","value_base64":"AAE=","expires_at_ms":1900000000000}
+{"v":1,"db":0,"key":"","type":"string","value":"","kind":"causal"}
+{"v":1,"db":2,"key":"cart","siblings":[{"type":"string","value":"milk"},{"type":"string","value":"eggs","kind":"causal","expires_at_ms":1900000000000}]}
+"#;
+
+fn golden_entries() -> Vec<Entry> {
+    let key =
+        |database: u8, name: &'static [u8]| Key::new(Database::new(database).unwrap(), Bytes::from(name));
+    let sibling = |value: &'static str, kind, expires_ms| Sibling {
+        value: Value::String(value.into()),
+        kind,
+        expires_ms,
+    };
+    let later = Some(1_900_000_000_000);
+    vec![
+        Entry::plain(key(0, b"greeting"), "Grüße 🦀\n\"x\"".into(), None),
+        Entry::plain(key(15, b"\xff"), "\0\u{1}".into(), later),
+        Entry { key: key(0, b""), siblings: vec![sibling("", Kind::Causal, None)] },
+        Entry {
+            key: key(2, b"cart"),
+            siblings: vec![sibling("milk", Kind::Register, None), sibling("eggs", Kind::Causal, later)],
+        },
+    ]
+}
+
+/// Returns one byte at a time, as a slow pipe may.
+struct Trickle<'a>(&'a [u8]);
+
+impl Read for Trickle<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        (&mut self.0).take(1).read(buffer)
+    }
+}
+
+fn read(input: impl Read) -> Result<Vec<Entry>> {
+    LineReader::new(input, Database::ZERO).collect()
+}
+
+fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    text.encode_utf16().flat_map(bytes).collect()
+}
+
+#[test]
+fn entries_keep_their_bytes() {
+    let mut written = Vec::new();
+    golden_entries().iter().for_each(|entry| write_entry(&mut written, entry).unwrap());
+    assert_eq!(String::from_utf8(written).unwrap(), GOLDEN);
+    assert_eq!(read(GOLDEN.as_bytes()).unwrap(), golden_entries());
+}
+
+#[test]
+fn files_are_read_as_people_save_them() {
+    let windows = format!("\u{feff}{}", GOLDEN.replace('\n', "\r\n"));
+    let forms = [
+        windows.clone().into_bytes(),
+        GOLDEN.replace('\n', "\r").into_bytes(),
+        GOLDEN.trim_end().into(),
+        format!("\n\n{}\u{1a}", GOLDEN.replace('\n', " \t\n\u{a0}\n  \u{feff}")).into_bytes(),
+        GOLDEN.replace("1900000000000", "1.9e12").replace("==", "").replace("\":", "\" : ").into_bytes(),
+        utf16(&windows, u16::to_le_bytes),
+        utf16(&windows, u16::to_be_bytes),
+        utf16(GOLDEN, u16::to_le_bytes),
+    ];
+    for (at, form) in forms.iter().enumerate() {
+        assert_eq!(read(&form[..]), Ok(golden_entries()), "form {at}");
+        assert_eq!(read(Trickle(form)), Ok(golden_entries()), "form {at}");
+    }
+    assert_eq!(read(&b""[..]), Ok(Vec::new()));
+}
+
+#[test]
+fn a_line_needs_only_a_key_and_a_value() {
+    let (line, database) = (r#"{"value":"1","key":"a","expires_at_ms":null}"#, Database::new(3).unwrap());
+    let found: Result<Vec<Entry>> = LineReader::new(line.as_bytes(), database).collect();
+    assert_eq!(found, Ok(vec![Entry::plain(Key::new(database, "a".into()), "1".into(), None)]));
+}
+
+#[test]
+fn a_bad_line_is_named_with_its_cause() {
+    let long =
+        |name: &str, other: &str, bytes| format!(r#"{{"{other}":"","{name}":"{}"}}"#, "x".repeat(bytes));
+    let (long_key, long_value) = (long("key", "value", 4_097), long("value", "key", (1 << 20) + 1));
+    for (line, cause) in [
+        ("key,value", "not a JSON object"),
+        (r#"[{"key":"a","value":"1"}]"#, "jq -c '.[]'"),
+        (r#"{"key":"a","val"#, "cut off"),
+        (r#"{"key":"a","value":"1"},"#, "trailing characters (column 24)"),
+        (r#"{"key":"a"}"#, "`value` is missing"),
+        (r#"{"key":"a","value":1}"#, "expected a string"),
+        (r#"{"key":"a","key":"b","value":"1"}"#, "duplicate field `key`"),
+        (r#"{"key":"a","key_base64":"","value":"1"}"#, "not both"),
+        (r#"{"key":"a","value_base64":"!"}"#, "not base64"),
+        (r#"{"key":"a","value":"1","ttl":5}"#, "unknown field `ttl`"),
+        (r#"{"key":"a","value":"1","\u001b[2J":5}"#, "unknown field `?[2J`"),
+        (r#"{"key":"a","value":"1","db":16}"#, "0 to 15"),
+        (r#"{"key":"a","value":"1","kind":"x"}"#, "`kind` must be"),
+        (r#"{"key":"a","value":"1","expires_at_ms":1900000000}"#, "looks like seconds"),
+        (r#"{"key":"a","value":"1","expires_at_ms":-1}"#, "leave it out"),
+        (r#"{"key":"a","value":"1","expires_at_ms":0}"#, "leave it out"),
+        (r#"{"v":2,"key":"a","other":1}"#, "reads version 1"),
+        (r#"{"key":"a","type":"hash","value":{"f":"1"}}"#, "the type is \"hash\""),
+        (r#"{"key":"a","siblings":[]}"#, "1 to 64"),
+        (r#"{"key":"a","value":"1","siblings":[{"value":"2"}]}"#, "into each sibling"),
+        (r#"{"key":"a","siblings":[{"key":"b","value":"2"}]}"#, "a sibling has only"),
+        (&long_key, "the key has 4097 bytes"),
+        (&long_value, "the limit is 1048576"),
+    ] {
+        let file = format!("{{\"key\":\"a\",\"value\":\"1\"}}\r\n\r\n{line}\r\n");
+        let message = read(file.as_bytes()).unwrap_err().message;
+        assert!(message.starts_with("line 3: ") && message.contains(cause), "{cause}: {message}");
+    }
+}
+
+#[test]
+fn other_encodings_and_endless_lines_are_named() {
+    let cut = utf16("\u{feff}\n{\"key\":\"🦀", u16::to_le_bytes);
+    for (file, cause) in [
+        (&b"\n{\"key\":\"Z\xfcrich\",\"value\":\"\"}"[..], "line 2: byte 10 is not UTF-8"),
+        (&cut[..cut.len() - 2], "line 2: byte 9 is not UTF-8"),
+        (b"\x1f\x8b\x08\x00", "line 1: the file is compressed"),
+    ] {
+        let message = read(file).unwrap_err().message;
+        assert!(message.starts_with(cause), "{message}");
+    }
+    let message = read(std::io::repeat(b'x')).unwrap_err().message;
+    assert_eq!(message, format!("line 1: the line is longer than {LINE_BYTES} bytes"));
+}

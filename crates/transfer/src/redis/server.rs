@@ -1,0 +1,160 @@
+//! One connection to the source: login, what the server is, and errors in the terms of the source.
+
+use crate::{Error, ErrorKind, Result, slot_map::SlotMap};
+use clockwise_admin::{Credentials, client::Client};
+use clockwise_wire::resp::Reply;
+use std::time::Duration;
+
+const CONNECT: Duration = Duration::from_secs(10);
+/// Longest wait for a reply. A Redis answers nothing while it runs a slow command of another client.
+const ANSWER: Duration = Duration::from_secs(60);
+/// Most databases with keys on one server.
+const DATABASES: usize = 65_536;
+
+/// The servers that have the keys.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Topology {
+    Single(String),
+    Cluster(SlotMap),
+}
+
+impl Topology {
+    pub(super) fn masters(&self) -> &[String] {
+        match self {
+            Topology::Single(address) => std::slice::from_ref(address),
+            Topology::Cluster(map) => map.servers(),
+        }
+    }
+}
+
+/// A connection that speaks RESP2, as every version of Redis does.
+pub(super) struct RedisServer {
+    pub(super) client: Client,
+    /// Whether the server knows `PEXPIRETIME`, as Redis does from version 7.
+    pub(super) tells_expiry_time: bool,
+    info: String,
+}
+
+impl RedisServer {
+    pub(super) fn open(address: &str, credentials: &Credentials) -> Result<RedisServer> {
+        let explained = |error| explain(address, error);
+        let dialed = Client::dial(address, credentials.tls.as_ref(), CONNECT);
+        let mut client = dialed.and_then(|client| client.wait_up_to(ANSWER)).map_err(explained)?;
+        if let Some(password) = &credentials.password {
+            let command: Vec<&String> = credentials.user.iter().chain([password]).collect();
+            let command: Vec<&str> =
+                ["AUTH"].into_iter().chain(command.into_iter().map(String::as_str)).collect();
+            client.call_words(&command).map_err(|error| match error.reply() {
+                // The reply is not shown: a server that lacks `AUTH` repeats the arguments.
+                Some(reply) if !reply.starts_with("DENIED") => unfit(
+                    address,
+                    "refuses the login: check the user and the password, and that it needs them",
+                ),
+                _ => explained(error),
+            })?;
+        }
+        let info = client.call(&[b"INFO"]).map_err(explained)?;
+        let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).into_owned();
+        // `COMMAND INFO` would need another right. In a cluster, a known command may get `MOVED` here.
+        let tells_expiry_time = match client.call(&[b"PEXPIRETIME", b""]) {
+            Ok(_) => true,
+            Err(error) => error.reply().ok_or_else(|| explained(error.clone()))?.starts_with("MOVED"),
+        };
+        let server = RedisServer { client, tells_expiry_time, info };
+        server.obstacle().map_or(Ok(server), |why| Err(unfit(address, why)))
+    }
+
+    fn field(&self, name: &str) -> Option<&str> {
+        self.info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+    }
+
+    /// Why a copy from this server would silently lack data.
+    fn obstacle(&self) -> Option<&'static str> {
+        let has = |name, value| self.field(name) == Some(value);
+        match () {
+            () if self.field("cluster_id").is_some() && self.field("epoch").is_some() => Some(
+                "is a Clockwise server: use `clockwise export | clockwise import -`, which keeps siblings",
+            ),
+            () if has("redis_mode", "sentinel") || has("server_mode", "sentinel") => {
+                Some("is a Sentinel: name the master or a replica")
+            }
+            () if has("loading", "1") => Some("is still loading its data: try again later"),
+            () if has("master_link_status", "down") && !has("cluster_enabled", "1") => Some(
+                "is a replica without a link to its master, so its data may be incomplete: name the master",
+            ),
+            () if !self.info.contains("# Keyspace") => Some("does not list its databases in INFO"),
+            () => None,
+        }
+    }
+
+    pub(super) fn topology(&mut self) -> Result<Topology> {
+        let address = self.client.address().to_owned();
+        if self.field("cluster_enabled") != Some("1") {
+            return Ok(Topology::Single(address));
+        }
+        let map = SlotMap::fetch(&mut self.client).map_err(|error| explain(&address, error))?;
+        match map.first_gap() {
+            Some(slot) => {
+                Err(unfit(&address, &format!("is in a cluster in which slot {slot} has no master")))
+            }
+            None => Ok(Topology::Cluster(map)),
+        }
+    }
+
+    /// The databases that had keys when the connection was opened, each with their number.
+    pub(super) fn databases(&self) -> Result<Vec<(u32, u64)>> {
+        let parse = |line: &str| {
+            let (number, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
+            Some((number.parse().ok()?, rest.split(',').next()?.parse().ok()?))
+        };
+        let databases: Vec<_> = self.info.lines().filter_map(parse).take(DATABASES + 1).collect();
+        if databases.len() > DATABASES {
+            return Err(unfit(self.client.address(), &format!("has more than {DATABASES} databases")));
+        }
+        Ok(databases)
+    }
+
+    pub(super) fn send(&mut self, commands: &[u8]) -> Result<()> {
+        self.client.send(commands).map_err(|error| self.explain(error))
+    }
+
+    pub(super) fn call(&mut self, command: &[&[u8]]) -> Result<Reply> {
+        self.client.call(command).map_err(|error| self.explain(error))
+    }
+
+    pub(super) fn explain(&self, error: Error) -> Error {
+        explain(self.client.address(), error)
+    }
+}
+
+fn unfit(address: &str, why: &str) -> Error {
+    Error { kind: ErrorKind::Invalid, message: format!("the source {address} {why}") }
+}
+
+pub(super) fn resharding(address: &str) -> Error {
+    let message =
+        format!("slots of the source {address} have moved during the copy: repeat it when no slot is moving");
+    Error { kind: ErrorKind::Conflict, message }
+}
+
+/// Replaces the client's advice, which is about Clockwise and its flags.
+fn explain(address: &str, error: Error) -> Error {
+    let message = match error.reply() {
+        Some(reply) if reply.starts_with("MOVED") || reply.starts_with("ASK") => return resharding(address),
+        Some(reply) if reply.starts_with("NOAUTH") => {
+            format!("the source {address} needs a password: give it with --from-password-file FILE")
+        }
+        Some(reply) => {
+            format!("the source {address} answers: {}", reply.escape_debug().to_string().replace("\\'", "'"))
+        }
+        None => {
+            let text = error.message.replace("--cacert", "--from-cacert").replace("--cert", "--from-cert");
+            let text = text.replace("--key", "--from-key");
+            match text.split_once(": it stopped, or") {
+                Some((cause, _)) => format!("the source {cause}. If it needs TLS, write rediss://"),
+                None => format!("the source {text}"),
+            }
+        }
+    };
+    Error { message, ..error }
+}
