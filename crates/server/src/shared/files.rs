@@ -112,8 +112,10 @@ impl Files {
     /// How many files the server needs back from clients, because it has opened so many itself.
     pub(crate) fn lacking(&self) -> u64 {
         let kept = self.limit() - self.own() / 2;
-        match File::open("/dev/null") {
+        // Every root has this folder, whereas a chroot may lack /dev/null.
+        match File::open("/") {
             Ok(probe) => u64::try_from(probe.as_raw_fd()).unwrap_or(0).saturating_sub(kept),
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => 0,
             Err(_) => self.own() / 2,
         }
     }
