@@ -44,6 +44,7 @@ mod providers;
 mod redis_clients;
 mod rejoin;
 mod released;
+mod reports;
 mod rights;
 mod scanning;
 mod scripts;

@@ -92,7 +92,8 @@ async fn ring(State(served): Backend, head: Parts) -> Answer {
     let viewer = Viewer::of_status(&*served, &head).await?;
     viewer.require(STATUS)?;
     let known = guard::parameters(&head.uri, &["epoch"])?.remove("epoch").map(|epoch| {
-        decimal::parse_u64(&epoch).ok_or_else(|| Failure::bad_request("`epoch` must be a number, 0 or more"))
+        let epoch = decimal::parse_i64(&epoch).and_then(|epoch| u64::try_from(epoch).ok());
+        epoch.ok_or_else(|| Failure::bad_request("`epoch` must be a number, 0 or more"))
     });
     let known = known.transpose()?;
     let snapshot = reports(&*served)?.snapshot().await.ok_or_else(stopping)?;

@@ -4,6 +4,7 @@ mod bad_input;
 mod client;
 mod client_certificates;
 mod renewal;
+mod reports;
 mod tools;
 mod traffic;
 

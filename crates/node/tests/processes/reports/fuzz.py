@@ -1,0 +1,39 @@
+"""Runs schemathesis with all its checks: `fuzz.py URL USER:PASSWORD EXAMPLES`.
+
+It sends requests only to URL, and writes no reports.
+"""
+
+import sys
+
+import schemathesis
+from schemathesis.cli import schemathesis as command_line
+from schemathesis.core.failures import Failure, ServerError
+from schemathesis.openapi.checks import AcceptedNegativeData, RejectedPositiveData
+
+
+@schemathesis.hook
+def filter_failure(
+    context: schemathesis.HookContext, failure: Failure, case: schemathesis.Case, response: schemathesis.Response
+) -> bool:
+    """Drops the failures for which no schema can say that the answer is right."""
+    if response.status_code < 400:
+        return True
+    error = response.json()
+    if isinstance(failure, AcceptedNegativeData):
+        # 413 is a refusal too.
+        return error["code"] != "too_long"
+    if isinstance(failure, RejectedPositiveData):
+        # Only a server can make a context. The number of replicas is the cluster's. Keys are limited in bytes, not characters.
+        return error["code"] not in ("bad_context", "too_long") and "keys have 3 replicas" not in error["message"]
+    if isinstance(failure, ServerError):
+        # A deadline of a few milliseconds may pass.
+        return not (response.status_code in (503, 504) and "timeout_ms" in (case.query or {}))
+    return True
+
+
+url, login, examples = sys.argv[1:]
+command_line(
+    ["--no-color", "run", url, "--auth", login, "--checks", "all", "--max-examples", examples, "--seed", "1"]
+    + ["--max-redirects", "0", "--request-timeout", "60", "--suppress-health-check", "too_slow"]
+    + ["--generation-database", "none"]
+)
