@@ -8,7 +8,7 @@ use crate::{
     settings::{
         RUN_TIME_ROWS, Settings, durability_text, rmw_text,
         run_time::{
-            Edit, Effective, Refusal, Row, START_ONLY, find_row, redis_name, suggestion, unknown_name,
+            Edit, Effective, Row, START_ONLY, SettingRefusal, find_row, redis_name, suggestion, unknown_name,
         },
     },
     shared::{Shared, run_time},
@@ -148,7 +148,7 @@ fn redis_edit(
     let failed = |name: &str, why: &str| {
         format!("ERR CONFIG SET failed (possibly related to argument '{name}') - {why}")
     };
-    let refused = |Refusal { name, why }| match find_row(&name).map_or(name, redis_name).as_str() {
+    let refused = |SettingRefusal { name, why }| match find_row(&name).map_or(name, redis_name).as_str() {
         name @ "slowlog-log-slower-than" => {
             failed(name, &format!("argument must be between -1 and {} inclusive", i64::MAX))
         }
@@ -198,7 +198,7 @@ fn unknown_option(name: &str) -> String {
     format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'{advice}")
 }
 
-fn refusal_text(Refusal { name, why }: Refusal) -> String {
+fn refusal_text(SettingRefusal { name, why }: SettingRefusal) -> String {
     if why.starts_with(&name) { why } else { format!("{name}: {why}") }
 }
 

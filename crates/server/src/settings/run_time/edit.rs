@@ -10,7 +10,7 @@ const VALUE_BYTES: usize = 1_024;
 
 /// Why a change is refused.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct SettingRefusal {
     /// The setting whose value would not be usable.
     pub(crate) name: String,
     pub(crate) why: String,
@@ -25,8 +25,8 @@ pub(crate) struct Edit {
 
 impl Edit {
     /// Adds a new value, in its standard spelling.
-    pub(crate) fn set(&mut self, row: &Row, text: &str) -> Result<(), Refusal> {
-        let refusal = |why: String| Refusal { name: row.name.to_owned(), why };
+    pub(crate) fn set(&mut self, row: &Row, text: &str) -> Result<(), SettingRefusal> {
+        let refusal = |why: String| SettingRefusal { name: row.name.to_owned(), why };
         if text.len() > VALUE_BYTES || text.trim().contains(char::is_control) {
             return Err(refusal(format!("a value is one line of at most {VALUE_BYTES} bytes")));
         }
@@ -44,7 +44,7 @@ impl Edit {
     }
 
     /// Refuses the change if a server without own values would skip a new value, or another value because of the change.
-    pub(crate) fn check(&self, stored: &Texts, replicas: Option<usize>) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, stored: &Texts, replicas: Option<usize>) -> Result<(), SettingRefusal> {
         let mut after = stored.clone();
         for (name, text) in &self.texts {
             match text {
@@ -55,7 +55,7 @@ impl Edit {
         let before = skipped(stored.clone(), replicas);
         let is_caused = |name: &String| self.texts.contains_key(name) || !before.contains_key(name);
         let caused = skipped(after, replicas).into_iter().find(|(name, _)| is_caused(name));
-        caused.map_or(Ok(()), |(name, why)| Err(Refusal { name, why }))
+        caused.map_or(Ok(()), |(name, why)| Err(SettingRefusal { name, why }))
     }
 }
 

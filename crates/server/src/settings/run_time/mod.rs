@@ -11,7 +11,7 @@ mod value;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use edit::{Edit, Refusal};
+pub(crate) use edit::{Edit, SettingRefusal};
 pub(crate) use names::{START_ONLY, find_row, is_start_only, redis_name, suggestion, unknown_name};
 pub(crate) use resolve::{Effective, Texts};
 pub(super) use value::Value;
