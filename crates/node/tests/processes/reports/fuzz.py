@@ -7,8 +7,8 @@ import sys
 
 import schemathesis
 from schemathesis.cli import schemathesis as command_line
-from schemathesis.core.failures import Failure, ServerError
-from schemathesis.openapi.checks import AcceptedNegativeData, RejectedPositiveData
+from schemathesis.core.failures import AcceptedNegativeData, Failure, ServerError
+from schemathesis.openapi.checks import RejectedPositiveData
 
 
 @schemathesis.hook
@@ -16,15 +16,12 @@ def filter_failure(
     context: schemathesis.HookContext, failure: Failure, case: schemathesis.Case, response: schemathesis.Response
 ) -> bool:
     """Drops the failures for which no schema can say that the answer is right."""
-    if response.status_code < 400:
-        return True
-    error = response.json()
-    if isinstance(failure, AcceptedNegativeData):
-        # 413 is a refusal too.
-        return error["code"] != "too_long"
+    if response.status_code in (413, 431):
+        # These are refusals too. And the limits are in bytes, while a schema counts characters.
+        return not isinstance(failure, (AcceptedNegativeData, RejectedPositiveData))
     if isinstance(failure, RejectedPositiveData):
-        # Only a server can make a context. The number of replicas is the cluster's. Keys are limited in bytes, not characters.
-        return error["code"] not in ("bad_context", "too_long") and "keys have 3 replicas" not in error["message"]
+        # Only a server can make a context, and the highest level depends on the cluster.
+        return '"bad_context"' not in response.text and "keys have 3 replicas" not in response.text
     if isinstance(failure, ServerError):
         # A deadline of a few milliseconds may pass.
         return not (response.status_code in (503, 504) and "timeout_ms" in (case.query or {}))
