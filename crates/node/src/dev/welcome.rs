@@ -1,4 +1,4 @@
-//! The text that `dev` prints when the cluster is ready: the servers, and commands to try.
+//! The text that `dev` prints when the cluster is ready: the servers, the link to the console, and commands to try.
 
 use super::{
     certificates::Certificates,
@@ -36,6 +36,7 @@ impl DevPlan {
         if !verbose {
             text.push_str(&format!("  logs: {}/server*.log\n", self.folder.display()));
         }
+        text.push_str(&format!("\nConsole: {}/ui\n", self.http_url()));
         text.push_str(&self.commands());
         if !default_is_admin {
             text.push_str(
@@ -61,21 +62,26 @@ impl DevPlan {
             .password
             .as_ref()
             .map(|(_, file)| format!("\n  export REDISCLI_AUTH=$(cat {})", quoted(&file.to_string_lossy())));
-        let (tls, scheme) =
-            (self.cacert(" --tls"), if self.certificates.is_some() { "https" } else { "http" });
+        let tls = self.cacert(" --tls");
         format!(
             "\nTry, in another terminal:\n{}\
              \n  redis-cli{tls} -p {} set a 1\
              \n  redis-cli{tls} -p {} get a\
              \n  {command} status {}\
-             \n  curl{} {scheme}://{}/metrics\n",
+             \n  curl{} {}/metrics\n",
             export.unwrap_or_default(),
             first.cluster.port(),
             last.cluster.port(),
             self.server_flags(),
             self.cacert(""),
-            first.http
+            self.http_url()
         )
+    }
+
+    /// The URL of the first server's HTTP port.
+    fn http_url(&self) -> String {
+        let scheme = if self.certificates.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}", self.members[0].listen.http)
     }
 
     /// The flags with which a `clockwise` command reaches the first server.

@@ -111,7 +111,9 @@ fn a_cluster_is_ready_in_time_and_its_data_comes_back() {
     assert_eq!(dev.call(ports[1][0], &[b"GET", b"a"]), Reply::Bulk(Bytes::from_static(b"1")));
     assert_eq!(dev.call(ports[2][1], &[b"GET", b"a"]), Reply::Bulk(Bytes::from_static(b"1")));
     assert_eq!(dev.pids().len(), 3, "{}", dev.process.out());
-    for hint in ["redis-cli -p", "clockwise status", "/metrics"] {
+    for hint in
+        ["redis-cli -p", "clockwise status", "/metrics", &format!("Console: http://{}/ui\n", ports[0][2])]
+    {
         assert!(dev.process.out().contains(hint), "{}", dev.process.out());
     }
     let (reserved, folder) = dev.stop();

@@ -15,6 +15,7 @@ mod check;
 mod clocks;
 mod cluster;
 mod command_line;
+mod console;
 mod damage;
 mod data_centres;
 mod deleted;

@@ -6,6 +6,7 @@
 
 mod accept;
 mod connection;
+mod console;
 mod error;
 mod exposition;
 mod guard;

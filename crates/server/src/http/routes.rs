@@ -1,6 +1,6 @@
 //! The routes of the HTTP listener.
 
-use super::{Check, ErrorBody, Served, exposition, keys, plain_text, reports, tls};
+use super::{Check, ErrorBody, Served, console, exposition, keys, plain_text, reports, tls};
 use axum::{
     Router,
     extract::{Request, State},
@@ -22,6 +22,7 @@ pub(super) fn router(served: Backend) -> Router {
         .route("/metrics", get(metrics))
         .merge(keys::routes())
         .merge(reports::routes())
+        .merge(console::routes())
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
         .layer(middleware::from_fn(every_request))

@@ -1,0 +1,138 @@
+//! The console: its files, and its pages in Chromium against real servers.
+
+mod browser;
+mod files;
+
+use super::harness::{Pipe, TestCluster, beside, eventually, finish, ok};
+use browser::Browser;
+use clockwise_wire::resp::Reply;
+use serde_json::{Value, json};
+use std::{thread, time::Duration};
+
+/// Part of every name that a user can choose. It has no space, which names of users and clients cannot have.
+const MARKUP: &str = r#"<b/id="injected">'&amp;</b><img/src=x>"#;
+/// The name of the hot key. A shell that got it without quotes would run commands.
+const HOT_KEY: &str = "-$(echo a) `echo b` it's <script>alert(1)</script>";
+const ROLES: [&str; 5] = ["read", "write", "monitor", "backup", "admin"];
+const PASSWORD: &str = "pass:wörd of the test";
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// One cluster and one browser for all steps, because their starts cost most. `steps.js` has the checks.
+#[test]
+#[ignore = "long: needs Chromium and playwright-core"]
+fn the_console_shows_a_cluster_through_a_failure_and_a_join() {
+    let _turn = beside();
+    let mut cluster = TestCluster::planned(5, 1, &["--durability", "periodic"]);
+    let facts = json!({
+        "url": format!("http://{}", cluster.http(0)), "markup": MARKUP, "hotKey": HOT_KEY, "password": PASSWORD,
+    });
+    let test = "the_console_shows_a_cluster_through_a_failure_and_a_join";
+    let Some(mut browser) = Browser::start(test, cluster.folder.path(), &facts) else { return };
+
+    cluster.servers.truncate(4);
+    cluster.start(0, &["--rack", MARKUP, "--slowlog-log-slower-than", "0", "--slowlog-max-len", "8"]);
+    cluster.wait_until_it_answers(0);
+    browser.step("beforeInit");
+    (1..4).for_each(|server| cluster.start(server, &["--rack", &format!("rack{server}")]));
+    cluster.init();
+    write_keys(&cluster);
+    let mut client = cluster.pipe(0);
+    assert_eq!(client.call(&[b"CLIENT", b"SETNAME", MARKUP.as_bytes()]).unwrap(), ok());
+    assert_eq!(cluster.call_when_able(0, &["ACL", "SETUSER", MARKUP, "off", &format!("~{MARKUP}")]), ok());
+
+    browser.step("allWell");
+    with_hot_key(&mut client, || browser.step("hotKey"));
+    browser.step("keys");
+    browser.step("phone");
+    browser.step("keyboard");
+
+    cluster.kill(2);
+    eventually("hints for the killed server", PATIENCE, || {
+        (0..20).for_each(|key| drop(cluster.call(0, &["SET", &format!("late:{key}"), "value"])));
+        let holds =
+            |server| status(&cluster, server)["hints"].as_array().is_some_and(|hints| !hints.is_empty());
+        [0, 1, 3].into_iter().any(holds)
+    });
+    browser.step("serverDown");
+    cluster.start(2, &[]);
+    browser.step("hintsDrained");
+
+    join(&mut cluster, &mut browser);
+
+    add_users(&cluster);
+    browser.step("logins");
+    cluster.kill(0);
+    browser.step("ownServerDown");
+    cluster.start(0, &[]);
+    browser.step("ownServerBack");
+    browser.finish();
+}
+
+fn status(cluster: &TestCluster, server: usize) -> Value {
+    let Reply::Bulk(text) = cluster.call(server, &["CW.STATUS"]) else { panic!("the status is a string") };
+    serde_json::from_slice(&text).unwrap()
+}
+
+/// Runs a command of `clockwise` on the first server, again while the cluster cannot take it.
+fn operate(cluster: &TestCluster, words: &[&str]) {
+    let server = cluster.cluster(0).to_string();
+    eventually(&words.join(" "), PATIENCE, || {
+        let done = finish(words.iter().copied().chain(["--server", &server]));
+        println!("{done:?}");
+        done.code == Some(0)
+    });
+}
+
+fn write_keys(cluster: &TestCluster) {
+    let set = |key: &str, value: &str| assert_eq!(cluster.call_when_able(0, &["SET", key, value]), ok());
+    (0..70).for_each(|key| set(&format!("cart:{key}"), "milk"));
+    set(HOT_KEY, "hot");
+    set(&"long".repeat(200), &"x".repeat(100_000));
+    set("line\nbreak\u{202e}", "value");
+    assert_eq!(cluster.pipe(0).call(&[b"SET", b"bytes:\xff\x00", b"\xfe\x01"]).unwrap(), ok());
+    // Two writes with the context of a missing key are concurrent.
+    let key = format!("conflict:{MARKUP}");
+    let read = finish(["get", &key, "--json", "--server", &cluster.cluster(0).to_string()]);
+    let read: Value = serde_json::from_str(&read.out).unwrap();
+    for value in ["first", "second"] {
+        let context = format!("--context={}", read["context"].as_str().unwrap());
+        operate(cluster, &["put", &key, &format!("{value} {MARKUP}"), &context]);
+    }
+}
+
+/// Reads the hot key again and again while `work` runs.
+fn with_hot_key(client: &mut Pipe, work: impl FnOnce() + Send) {
+    thread::scope(|scope| {
+        let worker = scope.spawn(work);
+        let reads = vec![vec![&b"GET"[..], HOT_KEY.as_bytes()]; 64];
+        while !worker.is_finished() {
+            client.send(&reads).unwrap();
+            reads.iter().for_each(|_| drop(client.receive().unwrap()));
+            thread::sleep(Duration::from_millis(200));
+        }
+    });
+}
+
+/// Adds a fifth server. The copying is paused, so that the change lasts until the browser resumes it.
+fn join(cluster: &mut TestCluster, browser: &mut Browser) {
+    cluster.servers.push(None);
+    cluster.start(4, &["--rack", "rack4"]);
+    cluster.wait_until_it_answers(4);
+    operate(cluster, &["cluster", "pause"]);
+    operate(cluster, &["cluster", "plan", "--add", &cluster.cluster(4).to_string(), "--commit"]);
+    browser.step("joining");
+    browser.step("joined");
+}
+
+/// Adds a user for each role, named after it, and switches `default` off.
+fn add_users(cluster: &TestCluster) {
+    let file = cluster.folder.path().join("password");
+    std::fs::write(&file, PASSWORD).unwrap();
+    for role in ROLES {
+        let keys: &[&str] = if role == "write" { &["--keys", "cart:1*"] } else { &[] };
+        let add =
+            ["user", "add", role, "--role", role, "--replace", "--new-password-file", file.to_str().unwrap()];
+        operate(cluster, &[&add, keys].concat());
+    }
+    assert_eq!(cluster.call_when_able(0, &["ACL", "SETUSER", "default", "off"]), ok());
+}

@@ -1,0 +1,264 @@
+// What the console must show in each state of the cluster. `mod.rs` brings these states about, in this order.
+
+const assert = require("node:assert/strict");
+
+/** @typedef {InstanceType<typeof import("./tab.js").Tab>} Tab */
+
+/** The details of a key. @param {string} key */
+function keyPlace(key) {
+  return `keys?in=0&key=${encodeURIComponent(Buffer.from(key).toString("base64"))}`;
+}
+
+/** Opens the pages whose contents do not depend on the state of the cluster. @param {Tab} tab @param {string} state */
+async function keysAndAccess(tab, state) {
+  await tab.open("keys?list=largest");
+  await tab.sees("Largest keys", "longlong", "97.7 KiB", "Scan again");
+  await tab.shoot(`${state} keys`);
+  await tab.open("access");
+  await tab.sees("Users", "default", `${tab.facts.markup} Off`, `~${tab.facts.markup}`);
+  await tab.shoot(`${state} access`);
+}
+
+/** @param {Tab} tab */
+async function beforeInit(tab) {
+  await tab.page.goto(`${tab.facts.url}/`);
+  assert.equal(tab.page.url(), `${tab.facts.url}/ui`);
+  await tab.sees("Health", "Unavailable", "clockwise init");
+  await tab.shoot("before init");
+  await tab.open("ring");
+  await tab.sees("main", "No ring yet");
+}
+
+/** @param {Tab} tab */
+async function allWell(tab) {
+  const { markup } = tab.facts;
+  await tab.open("overview");
+  await tab.sees("main", "Healthy", "4 of 4", "Whole 16,384", /Yes s1 s2 s3 s4/);
+  await tab.shoot("well overview");
+  await tab.open("servers?server=s1");
+  await tab.sees("Server s1", `Rack ${markup}`);
+  await tab.sees("Links", "All reported links are up");
+  await tab.has(".matrix td.good", 12);
+  await tab.shoot("well servers");
+  await tab.open("ring");
+  await tab.sees("main", "of the slots are whole", "No server holds writes", `dc1 / ${markup}`);
+  await tab.has(".ring .node.live", 4);
+  await tab.shoot("well ring");
+  await keysAndAccess(tab, "well");
+  await tab.open("access?list=clients");
+  await tab.sees("Clients", markup);
+  await tab.open("access?list=settings&server=s2");
+  await tab.sees("Settings", "slowlog-max-len 128 Default");
+  await tab.page.selectOption("select", "s1");
+  await tab.sees("Settings", "slowlog-max-len 8 Server");
+  await tab.open("access?list=policy");
+  await tab.sees("Changes", "default", "injected");
+}
+
+/** @param {Tab} tab */
+async function hotKey(tab) {
+  const { hotKey, markup } = tab.facts;
+  await tab.open("access?list=slowlog");
+  await tab.sees("Slow log", hotKey, markup);
+  await tab.shoot("slow log");
+  await tab.open("keys");
+  await tab.sees("tbody tr", hotKey);
+  await tab.shoot("hot keys");
+  await tab.page.click("tbody a");
+  await tab.sees("Key", hotKey, "hot");
+  assert.ok((await tab.runCommand("Show its copies")).includes(hotKey));
+}
+
+/** @param {Tab} tab */
+async function keys(tab) {
+  const { page } = tab;
+  const { markup } = tab.facts;
+  await tab.open("keys?list=siblings");
+  await tab.sees("Keys with siblings", `conflict:${markup}`, "2 siblings", "1 key has");
+  await page.click("tbody a");
+  await tab.sees("Key", `first ${markup}`, `second ${markup}`, "GET returns this");
+  await tab.has('[aria-label="Copies"] tbody tr', 3);
+  await tab.shoot("siblings");
+
+  await tab.open("keys?list=search&match=cart:*");
+  await tab.sees("Keys that match", "Go on");
+  await page.click("text=Go on");
+  await tab.has("tbody tr", 70);
+  await page.fill("[name=match]", "bytes:*");
+  await page.keyboard.press("Enter");
+  await tab.sees("tbody", "bytes:\\xff\\x00");
+  await page.click("tbody a");
+  await tab.sees("Key", "\\xfe\\x01");
+
+  await tab.open(keyPlace("line\nbreak\u202e"));
+  await tab.sees("Key", "line\\x0abreak\\xe2\\x80\\xae", "value");
+  assert.match(await tab.runCommand("Show its copies"), /key: +line\\nbreak./);
+  await tab.open(keyPlace("missing"));
+  await tab.sees("Key", "No value");
+  await tab.open("keys?in=0&key=*");
+  await tab.sees("main", "The link names no key");
+}
+
+/** @param {Tab} tab */
+async function phone(tab) {
+  const lists = ["users", "clients", "settings", "slowlog", "policy"].map((list) => `access?list=${list}`);
+  const keys = ["keys?list=largest", keyPlace("long".repeat(200)), keyPlace(`conflict:${tab.facts.markup}`)];
+  await tab.resize("phone");
+  for (const [at, place] of ["overview", "servers?server=s1", "ring", ...keys, ...lists].entries()) {
+    await tab.open(place);
+    await tab.has(".loading, .card > .meter", 0);
+    // Cards clip what is too wide, so the page's width alone would not tell.
+    const tooWide = await tab.page.evaluate(() => {
+      const boxes = [...document.querySelectorAll("html, .card, .tabs, .scroll:has(.stacks)")];
+      return boxes.filter((box) => box.scrollWidth > box.clientWidth + 1).map((box) => box.ariaLabel ?? box.className);
+    });
+    await tab.shoot(`phone ${at} ${place.slice(0, 20)}`);
+    assert.deepEqual(tooWide, [], place);
+  }
+  await tab.resize("desktop");
+}
+
+/** @param {Tab} tab */
+async function keyboard(tab) {
+  const { page } = tab;
+  const focused = () => page.evaluate(() => document.activeElement?.ariaLabel ?? document.activeElement?.textContent);
+  const press = async (/** @type {string} */ name) => {
+    for (let presses = 0; (await focused()) !== name; presses++) {
+      assert.ok(presses < 40, `Tab does not reach ${name}`);
+      await page.keyboard.press("Tab");
+    }
+    await page.keyboard.press("Enter");
+  };
+  const background = () => page.evaluate(() => getComputedStyle(document.body).backgroundColor);
+  const light = await background();
+  await page.emulateMedia({ colorScheme: "dark" });
+  const dark = await background();
+  assert.notEqual(dark, light);
+  await page.emulateMedia({ colorScheme: "light" });
+  await press("Dark theme");
+  await page.reload();
+  await tab.sees("h1", "Access");
+  assert.equal(await background(), dark);
+
+  await press("Ring");
+  await tab.sees("Shares by server", "s2");
+  await press("s2");
+  await tab.sees(".ring .centre", "of the slots are on s2");
+  await page.evaluate(() => getSelection()?.selectAllChildren(document.querySelector("tbody .number") ?? document.body));
+  const selection = () => page.evaluate(() => String(getSelection()));
+  const selected = await selection();
+  assert.match(selected, /^[\d,]+$/);
+  // The second answer comes after the first was drawn.
+  for (let refresh = 0; refresh < 2; refresh++) await page.waitForResponse(/v1\/ring/);
+  assert.deepEqual([await focused(), await selection()], ["s2", selected]);
+  await tab.shoot("dark ring");
+  await press("Light theme");
+  assert.equal(await background(), light);
+}
+
+/** @param {Tab} tab */
+async function serverDown(tab) {
+  await tab.open("overview");
+  await tab.sees("main", "Degraded", "3 of 4", "No s1 s2 s4", "s3 is down", /Short of a copy [1-9]/);
+  await tab.shoot("down overview");
+  await tab.open("servers");
+  await tab.sees("main", "s3 does not answer", /Down numbers \d+ \w+ old/, "for s3", "s3 is not reached by any other server");
+  await tab.shoot("down servers");
+  await keysAndAccess(tab, "down");
+  await tab.open("ring");
+  await tab.sees("Hints", /s3 at s.* Waiting [1-9]/);
+  await tab.has(".ring .node.down", 1);
+  for (const part of [".copy.away", ".stand-in", ".flow.held", ".health.short"])
+    assert.ok(await tab.count(`.ring ${part}`), part);
+  await tab.shoot("down ring");
+}
+
+/** The page of the last step follows by itself. @param {Tab} tab */
+async function hintsDrained(tab) {
+  await tab.sees("main", "No server holds writes", "Whole 16,384", "Healthy");
+  await tab.has(".ring :is(.away, .stand-in, .flow, .short, .down)", 0);
+}
+
+/** @param {Tab} tab */
+async function joining(tab) {
+  await tab.open("overview");
+  await tab.sees("Change of the cluster", "Add s5", "Paused");
+  await tab.shoot("join overview");
+  await tab.open("servers");
+  await tab.sees("5 servers", /s5 \S+ Joining/);
+  await tab.shoot("join servers");
+  await keysAndAccess(tab, "join");
+  await tab.open("ring");
+  await tab.sees("main", "Waits for s5", /Joining 0 → [1-9]/);
+  await tab.has(".ring .flow.moving", 4);
+  await tab.shoot("join ring");
+  await tab.runCommand("Go on copying");
+}
+
+/** @param {Tab} tab */
+async function joined(tab) {
+  await tab.sees("Earlier changes", "Add s5 Done");
+  await tab.has(".ring .node.live", 5);
+  await tab.has(".ring :is(.flow, .vacant)", 0);
+  // `default` is switched off next.
+  tab.expected = /status of 401/;
+}
+
+/** @param {Tab} tab */
+async function logins(tab) {
+  await tab.has("form [name=password]", 1);
+  await tab.logIn("admin", "wrong");
+  await tab.until("the refusal", () => tab.page.getByRole("alert").getByText("password is wrong").isVisible());
+  await tab.shoot("login");
+  const roles = { read: [0, 1, 0], write: [0, 1, 0], monitor: [1, 0, 0], backup: [1, 1, 0], admin: [1, 1, 1] };
+  for (const [role, [cluster, keys, users]] of Object.entries(roles)) {
+    await tab.logIn(role, tab.facts.password);
+    await tab.sees(".user", `${role} ${role}`);
+    await tab.open("servers");
+    await tab.sees("main", cluster ? "5 servers" : "Not allowed");
+    await tab.shoot(`role ${role}`);
+    await tab.open("keys?list=search&match=cart:?");
+    await tab.sees("main", keys ? "Scan again" : "Not allowed");
+    // The user `write` has only the keys `cart:1*`.
+    await tab.has("tbody tr", role === "write" ? 1 : 10 * keys);
+    await tab.open("access?list=users");
+    await tab.sees("main", users ? "monitor On monitor" : "Not allowed");
+    if (role === "admin") break;
+    await tab.page.click('[aria-label="Log out"]');
+    assert.equal(await tab.page.evaluate(() => sessionStorage.length), 0);
+  }
+  await tab.open("overview");
+  await tab.page.reload();
+  await tab.sees("main", "5 of 5");
+  assert.deepEqual(await tab.page.context().cookies(), []);
+  tab.expected = /net::ERR_/;
+}
+
+/** @param {Tab} tab */
+async function ownServerDown(tab) {
+  await tab.sees(".banner", "The server does not answer", /Other consoles: s2/);
+  await tab.sees("main", "Unknown", "5 of 5");
+  await tab.shoot("no answer");
+}
+
+/** @param {Tab} tab */
+async function ownServerBack(tab) {
+  await tab.has(".banner .notice, .page.outdated", 0);
+  await tab.sees(".user", "admin");
+}
+
+module.exports = {
+  beforeInit,
+  allWell,
+  hotKey,
+  keys,
+  phone,
+  keyboard,
+  serverDown,
+  hintsDrained,
+  joining,
+  joined,
+  logins,
+  ownServerDown,
+  ownServerBack,
+};

@@ -1,0 +1,107 @@
+// The console in a tab of the browser, as the steps use it.
+
+const assert = require("node:assert/strict");
+const { execFileSync } = require("node:child_process");
+const path = require("node:path");
+
+/** @typedef {{ url: string, markup: string, hotKey: string, password: string, program: string }} Facts */
+
+const PATIENCE_MS = 90000;
+const SIZES = { desktop: { width: 1440, height: 900 }, phone: { width: 360, height: 740 } };
+
+class Tab {
+  /** Errors, violations of the content security policy, dialogs, and requests that the console must not make. @type {string[]} */
+  problems = [];
+  /** The failed requests that the present step causes. @type {RegExp | null} */
+  expected = null;
+
+  /** @param {import("playwright-core").Page} page @param {Facts} facts */
+  constructor(page, facts) {
+    this.page = page;
+    this.facts = facts;
+    page.setDefaultTimeout(PATIENCE_MS);
+    page.on("pageerror", (error) => this.problems.push(String(error.stack)));
+    page.on("dialog", (dialog) => this.problems.push(`a dialog: ${dialog.message()}`));
+    page.on("console", (line) => {
+      // A server of a loaded machine may be unable to answer for a moment. The console then asks again.
+      const isExpected = /status of 503/.test(line.text()) || this.expected?.test(line.text());
+      if (["error", "warning"].includes(line.type()) && !isExpected) this.problems.push(`${line.text()} ${line.location().url}`);
+    });
+    page.on("request", (request) => {
+      const isOwnRead = request.method() === "GET" && request.url().startsWith(`${facts.url}/`);
+      if (!isOwnRead) this.problems.push(`${request.method()} ${request.url()}`);
+    });
+  }
+
+  /** @param {keyof typeof SIZES} size */
+  resize(size) {
+    return this.page.setViewportSize(SIZES[size]);
+  }
+
+  /** Goes to a page without a reload. @param {string} place */
+  async open(place) {
+    await this.page.evaluate(async (hash) => {
+      if (location.hash === hash) return;
+      location.hash = hash;
+      await new Promise((done) => addEventListener("hashchange", () => requestAnimationFrame(done), { once: true }));
+    }, `#/${place}`);
+  }
+
+  /** Waits until the text of a card, or of the element of a selector, has all the parts. White space counts as one space.
+   * @param {string} where @param {(string | RegExp)[]} parts */
+  async sees(where, ...parts) {
+    const selector = /^[A-Z]/.test(where) ? `section[aria-label="${where}"]` : where;
+    const patterns = parts.map((part) => (typeof part === "string" ? part.replace(/[^\w ]/g, "\\$&") : part.source));
+    const has = (/** @type {{ selector: string, patterns: string[] }} */ { selector, patterns }) => {
+      const element = document.querySelector(selector);
+      // biome-ignore lint/performance/useDomNodeTextContent: only the text that the user sees counts
+      const text = (element instanceof HTMLElement ? element.innerText : element?.textContent)?.replace(/\s+/g, " ");
+      return text !== undefined && patterns.every((pattern) => new RegExp(pattern).test(text));
+    };
+    await this.until(`${where} with ${parts.join(" and ")}`, () => this.page.evaluate(has, { selector, patterns }));
+    assert.equal(await this.count("#injected, main img, body script"), 0, "a user's text has become markup");
+  }
+
+  /** @param {string} selector */
+  count(selector) {
+    return this.page.evaluate((selector) => document.querySelectorAll(selector).length, selector);
+  }
+
+  /** Waits until so many elements match. @param {string} selector @param {number} count */
+  has(selector, count) {
+    return this.until(`${count} of ${selector}`, async () => (await this.count(selector)) === count);
+  }
+
+  /** @param {string} what @param {() => Promise<boolean>} holds */
+  async until(what, holds) {
+    const began = Date.now();
+    while (!(await holds())) {
+      assert.ok(Date.now() - began < PATIENCE_MS, `not seen: ${what}`);
+      await new Promise((done) => setTimeout(done, 150));
+    }
+  }
+
+  /** @param {string} user @param {string} password */
+  async logIn(user, password) {
+    await this.page.fill("[name=user]", user);
+    await this.page.fill("[name=password]", password);
+    await this.page.keyboard.press("Enter");
+  }
+
+  /** Copies a command with its button, and runs it in bash. @param {string} label */
+  async runCommand(label) {
+    await this.page.click(`button[aria-label="Copy: ${label}"]`);
+    await this.sees("main", "Copied");
+    const line = await this.page.evaluate(() => navigator.clipboard.readText());
+    const script = `clockwise() { "$0" "$@"; }; ${line}`;
+    return execFileSync("bash", ["-c", script, this.facts.program], { encoding: "utf8" });
+  }
+
+  /** Saves a screenshot if `CLOCKWISE_CONSOLE_SHOTS` names a folder. @param {string} name */
+  async shoot(name) {
+    const folder = process.env.CLOCKWISE_CONSOLE_SHOTS;
+    if (folder) await this.page.screenshot({ path: path.join(folder, `${name.replace(/\W+/g, "-")}.png`), fullPage: true });
+  }
+}
+
+module.exports = { Tab };

@@ -1,0 +1,102 @@
+// One key: its values side by side, and what each owner holds.
+
+import { h } from "../lib/dom.js";
+import { bytes, count, counted, duration, time } from "../lib/format.js";
+import { Failure, get } from "../lib/http.js";
+import { reload, source } from "../lib/live.js";
+import { linkWith } from "../lib/route.js";
+import { decode, fromBase64, keyText, valueText } from "../lib/text.js";
+import { card, empty, facts, message, notice, table, when } from "../parts/blocks.js";
+import { command, commands, connection, shellLine } from "../parts/command.js";
+import { icon } from "../parts/icons.js";
+import { badge } from "../parts/state.js";
+
+/** @import { Key, KeyCopy, Value } from "../api" */
+
+/** @param {string} base64 the name, from the URL @param {string} db */
+export function keyDetails(base64, db) {
+  const id = `key ${db} ${base64}`;
+  const load = async () => {
+    if (!/^([A-Za-z\d+/]{4})*([A-Za-z\d+/]{2}==|[A-Za-z\d+/]{3}=)?$/.test(base64))
+      throw new Failure(400, "the link names no key");
+    return get("keys/key", { key: fromBase64(base64), db });
+  };
+  const back = h("a.back", { href: linkWith({ key: null, in: null }) }, icon("back"), "Back to the list");
+  // Not on a timer: a read repairs the copies, and would hide what the user came to see.
+  const again = h("button", { type: "button", onclick: () => reload(id) }, "Read again");
+  return [h("div.toolbar", back, again), when(source(id, load, false), view)];
+}
+
+/** @param {Key} key */
+function view(key) {
+  const { values, owners } = key;
+  return [
+    card(
+      "Key",
+      values.length > 1 && badge("warn", `${values.length} siblings`),
+      h("p.key-title", h("bdi.name", keyText(key.base64))),
+      facts([
+        ["Database", key.db],
+        ["Slot", key.slot],
+        ["Size", bytes(values.reduce((sum, value) => sum + value.bytes, 0))],
+      ]),
+      key.read_error && notice("bad", "The read has failed, so these values may be old. ", message(key.read_error)),
+      values.length > 1 &&
+        notice("warn", "These values were written concurrently. Merge them, and write the result with the key's context."),
+      values.length === 0
+        ? empty("search", "No value", key.tombstone ? "The key was deleted." : "The key was never written, or has expired.")
+        : h(
+            "div.values",
+            values.map((value) => valueView(value, values.length > 1)),
+          ),
+      actions(key),
+    ),
+    owners && card("Copies", "What each owner held before this read", copies(owners)),
+  ];
+}
+
+/** @param {Value} value @param {boolean} hasSiblings */
+function valueView(value, hasSiblings) {
+  return h(
+    "article",
+    { key: value.dot },
+    h("header", h("code", value.dot), hasSiblings && value.returned_by_get && badge("plain", "GET returns this")),
+    h("pre", { tabindex: 0 }, valueText(value.base64, value.cut)),
+    value.cut && h("small", `The first ${count(fromBase64(value.base64).length)} of ${counted(value.bytes, "byte")}`),
+    facts([
+      ["Written", time(Number.parseInt(value.time, 10))],
+      ["Size", bytes(value.bytes)],
+      ["Expires in", value.ttl_ms === null ? "Never" : duration(value.ttl_ms)],
+    ]),
+  );
+}
+
+/** @param {KeyCopy[]} owners */
+function copies(owners) {
+  const digests = new Set(owners.filter(({ answered }) => answered).map(({ digest }) => digest));
+  const state = (/** @type {KeyCopy} */ { answered }) =>
+    !answered ? badge("bad", "No answer") : digests.size === 1 ? badge("good", "Same") : badge("warn", "Copies differ");
+  const held = (/** @type {KeyCopy} */ { answered, tombstone, versions }) =>
+    versions.map(({ dot }) => dot).join(" ") || (!answered ? "–" : tombstone ? "A tombstone" : "Nothing");
+  return table(owners, ({ member }) => member, [
+    ["Owner", ({ member }) => member],
+    ["State", state],
+    ["Versions", held, "wide"],
+    ["Digest", ({ digest }) => h("code", digest?.slice(0, 12) ?? "–")],
+  ]);
+}
+
+/** @param {Key} key */
+function actions({ base64, db, context, values }) {
+  const name = decode(fromBase64(base64));
+  // `clockwise` takes only names in UTF-8, and no argument of a program can hold a zero byte.
+  if (name === null || name.includes("\0")) return null;
+  const line = (/** @type {string[]} */ ...words) =>
+    shellLine(["clockwise", ...words, ...(db ? [`--db=${db}`] : []), ...connection(), "--", name]);
+  return commands(
+    command("Show its copies", line("explain")),
+    values.length > 1 &&
+      context &&
+      command("Replace the siblings with one value", `${line("put", `--context=${context}`)} VALUE`),
+  );
+}

@@ -1,0 +1,146 @@
+// Keys: which key hurts, and which keys have conflicts?
+
+import { h } from "../lib/dom.js";
+import { about, bytes, count, counted, duration, percent } from "../lib/format.js";
+import { live } from "../lib/live.js";
+import { linkTo, linkWith, route, submitted } from "../lib/route.js";
+import { keyText } from "../lib/text.js";
+import { card, empty, failed, message, meter, notice, select, table, tabs, when } from "../parts/blocks.js";
+import { action, commands } from "../parts/command.js";
+import { badge } from "../parts/state.js";
+import { keyDetails } from "./key.js";
+import { LIMIT, scan } from "./scan.js";
+
+/** @import { KeyName, Routes } from "../api" */
+/** @import { Filter, Scan } from "./scan.js" */
+
+const DATABASES = 16;
+/** A rate from fewer samples is marked as rough. */
+const FEW_SAMPLES = 10;
+const LISTS = /** @type {const} */ ([
+  { id: "hot", title: "Hot", heading: "Hot keys" },
+  { id: "largest", title: "Largest", heading: "Largest keys" },
+  { id: "siblings", title: "Siblings", heading: "Keys with siblings" },
+  { id: "search", title: "Search", heading: "Keys that match" },
+]);
+
+export function keysPage() {
+  const { list, match, db, key, in: database } = route().parameters;
+  if (database !== undefined) return keyDetails(key ?? "", database);
+  const { id, heading } = LISTS.find(({ id }) => id === list) ?? LISTS[0];
+  const filter = { match, db };
+  const links = LISTS.map((tab) => ({
+    title: tab.title,
+    href: linkTo("keys", { list: tab.id, ...filter }),
+    current: tab.id === id,
+  }));
+  const flags = [...(match ? [`--match=${match}`] : []), ...(db ? [`--db=${db}`] : [])];
+  const footer = id !== "search" && commands(action("The same in a terminal", "keys", `--${id}`, ...flags));
+  const running = id !== "hot" && scan(id, filter);
+  return [
+    h("div.toolbar", tabs("Lists of keys", links), filterForm(filter)),
+    running
+      ? card(heading, scanButton(running), scanned(running), footer)
+      : card(
+          heading,
+          "Estimated from samples of recent requests",
+          when(live("keys/hot", { ...filter, limit: LIMIT }), hot),
+          footer,
+        ),
+  ];
+}
+
+/** @param {Filter} filter */
+function filterForm({ match, db }) {
+  const onsubmit = (/** @type {SubmitEvent} */ event) => {
+    location.hash = linkWith(submitted(event));
+  };
+  const databases = [["", "All"], ...Array.from({ length: DATABASES }, (_, at) => [`${at}`, `${at}`])];
+  const pattern = h("input", { name: "match", value: match, placeholder: "cart:*", autocapitalize: "off", spellcheck: "false" });
+  return h(
+    "form",
+    { role: "search", onsubmit },
+    h("label.field.grows", h("span", "Pattern"), pattern),
+    select("Database", databases, { name: "db", value: db ?? "" }),
+    h("button", "Apply"),
+  );
+}
+
+/** @param {KeyName} key */
+function keyId({ db, base64 }) {
+  return `${db} ${base64}`;
+}
+
+/** @param {KeyName} key */
+function keyLink({ db, base64 }) {
+  return [
+    h("a.key-name", { href: linkWith({ key: base64, in: db }) }, h("bdi.name", keyText(base64))),
+    db !== 0 && h("small", `database ${db}`),
+  ];
+}
+
+/** @param {Routes["keys/hot"]} answer */
+function hot({ keys, warnings }) {
+  return [
+    warnings.map((warning) => notice("warn", "Some requests are missing: ", message(warning))),
+    keys.length === 0
+      ? empty("keys", "No hot keys", "Keys appear here while clients use them often.")
+      : table(keys, keyId, [
+          ["Key", keyLink, "wide"],
+          ["Share", ({ share }) => h("span.gauge", percent(share), meter(share)), "number"],
+          ["Requests/s", (key) => `${key.samples < FEW_SAMPLES ? "~" : ""}${about(key.requests_per_second)}`, "number"],
+          ["Reads/s", (key) => about(key.reads_per_second), "number"],
+          ["Writes/s", (key) => about(key.writes_per_second), "number"],
+          ["Owners", ({ owners }) => owners.join(", ")],
+        ]),
+  ];
+}
+
+/** @param {Scan} scan */
+function scanButton(scan) {
+  const [text, onclick] = scan.running
+    ? ["Stop", () => scan.stop()]
+    : scan.canGoOn()
+      ? ["Go on", () => scan.run()]
+      : ["Scan again", () => scan.again()];
+  return [
+    h(
+      "span",
+      { role: "status" },
+      `${counted(scan.examined, "key")} examined`,
+      scan.progress < 1 && `, ${percent(scan.progress)} of the slots`,
+    ),
+    h("button", { type: "button", onclick }, text),
+  ];
+}
+
+/** @param {Scan} scan */
+function scanned({ kind, keys, matched, missingSlots, running, progress, failure }) {
+  const largest = Math.max(1, ...keys.map((key) => key.bytes));
+  const isComplete = progress === 1 && missingSlots === 0;
+  const nothing =
+    kind === "siblings" && isComplete
+      ? empty("good", "No conflicts", "No key has concurrent values.")
+      : empty(
+          "search",
+          running ? "Scanning" : "No keys found",
+          isComplete ? "No key that you may read matches." : "Not all slots have been read.",
+        );
+  return [
+    running && meter(progress),
+    failure && failed(failure),
+    missingSlots > 0 && notice("warn", `The keys of ${counted(missingSlots, "slot")} are missing: no owner answered.`),
+    kind === "siblings" &&
+      matched > 0 &&
+      notice("warn", `${counted(matched, "key has", "keys have")} concurrent values. Open one to compare them.`),
+    keys.length === 0
+      ? !failure && nothing
+      : table(keys, keyId, [
+          ["Key", keyLink, "wide"],
+          ["Size", (key) => h("span.gauge", bytes(key.bytes), meter(key.bytes / largest)), "number"],
+          ["Values", ({ values }) => (values > 1 ? badge("warn", `${count(values)} siblings`) : values), "number"],
+          ["Expires in", ({ ttl_ms }) => duration(ttl_ms), "number"],
+          ["Owners", ({ owners }) => owners.join(", ")],
+        ]),
+  ];
+}

@@ -1,0 +1,146 @@
+// Overview: is the cluster well, and may I stop a server?
+
+import { h } from "../lib/dom.js";
+import { about, bytes, count, counted, duration, latency, time } from "../lib/format.js";
+import { live } from "../lib/live.js";
+import { linkTo } from "../lib/route.js";
+import { card, message, notice, when } from "../parts/blocks.js";
+import { chart } from "../parts/chart.js";
+import { action, command, commands, connection, shellLine } from "../parts/command.js";
+import { icon } from "../parts/icons.js";
+import { badge, capitalised, marked, serverLink, toneOf } from "../parts/state.js";
+import { changeCard } from "../ring/change.js";
+import { healthLegend, liveRing, picture } from "../ring/picture.js";
+
+/** @import { Cluster, Events, Finding, Whoami } from "../api" */
+/** @import { Child } from "../lib/dom.js" */
+/** @import { Tone } from "../parts/state.js" */
+
+const OPEN_FINDINGS = 2;
+const SHOWN_EVENTS = 8;
+const CERTIFICATE_WARNING_MS = 14 * 86400000;
+
+/** @type {Record<string, Tone>} */
+const EVENT_TONES = { down: "bad", up: "good", change_began: "busy", change_done: "good", change_aborted: "warn" };
+
+/** @param {Whoami} me */
+export function overviewPage(me) {
+  const [ring, history] = [liveRing(), live("events")];
+  const change = me.may.change ? live("change").data?.change : null;
+  return when(live("cluster"), (cluster) => {
+    if (cluster.cluster === null) return verdict(cluster);
+    return [
+      h(
+        "div.columns",
+        h("div.stack", verdict(cluster), stopping(cluster), figures(cluster)),
+        card(
+          "Slots",
+          h("a", { href: linkTo("ring") }, "Open the ring"),
+          when(ring, (ring) => [picture(ring, change), healthLegend(ring)]),
+        ),
+      ),
+      change && changeCard(change, false),
+      h("div.charts", charts(cluster)),
+      card("Recent events", null, when(history, events)),
+    ];
+  });
+}
+
+/** @param {Cluster} cluster */
+function verdict({ grade, summary, findings, default_is_admin }) {
+  const groups = [...Map.groupBy(findings, ({ remedy }) => remedy).values()].map(findingsWithOneRemedy);
+  const more = groups.slice(OPEN_FINDINGS);
+  return h(
+    `section.card.verdict.${toneOf(grade)}`,
+    { "aria-label": "Health" },
+    h("header", icon(toneOf(grade)), h("div", h("h2", capitalised(grade)), h("p", message(summary)))),
+    findings.length > 0 && h("ul", groups.slice(0, OPEN_FINDINGS)),
+    more.length > 0 && h("details", h("summary", counted(more.length, "more finding")), h("ul", more)),
+    default_is_admin && commands(action("The user default may administer the cluster. To end that:", "user", "secure")),
+  );
+}
+
+/** @param {Finding[]} findings */
+function findingsWithOneRemedy(findings) {
+  const { remedy, command: line } = findings[0];
+  const [first, ...others] = findings.map(({ server, message: text }) =>
+    h("p", server && serverLink(server), h("strong", message(text))),
+  );
+  return h(
+    "li",
+    { key: remedy },
+    h("div.alike", first, others.length > 0 && h("details", h("summary", `${others.length} more like this`), others)),
+    remedy && h("p.quiet", message(remedy)),
+    line && command(null, `${line} ${shellLine(connection())}`),
+  );
+}
+
+/** Servers whose answers differ only in numbers share a line. @param {Cluster} cluster */
+function stopping({ servers }) {
+  /** @type {Map<string, { names: string[], safe: boolean | null, reason: string }>} */
+  const answers = new Map();
+  for (const { name, safe_to_stop: safe, not_safe_to_stop } of servers) {
+    const reason = safe ? "Every slot keeps a quorum. Stop one server at a time" : (not_safe_to_stop ?? "Does not answer");
+    const kind = reason.replace(/\b\d+/g, "");
+    const { names, reason: first } = answers.get(kind) ?? { names: [], reason };
+    answers.set(kind, {
+      names: [...names, name],
+      safe,
+      reason: first === reason ? reason : reason.replace(/\b\d+ (?=slots|writes)/g, "some "),
+    });
+  }
+  const lines = [...answers].map(([key, { names, safe, reason }]) =>
+    h(
+      "li",
+      { key },
+      safe === null ? badge("plain", "Away") : safe ? badge("good", "Yes") : badge("bad", "No"),
+      h("div", h("div.servers", names.map(serverLink)), h("p.quiet", message(reason))),
+    ),
+  );
+  return card("May I stop a server?", null, h("ul.answers", lines));
+}
+
+/** @param {Cluster} cluster */
+function figures({ servers, keys, data_bytes, hints, last_backup_at_ms: backup, certificate, now_ms }) {
+  const answering = servers.filter(({ safe_to_stop }) => safe_to_stop !== null).length;
+  const left = certificate ? certificate.expires_at_ms - now_ms : 0;
+  const expiry =
+    left <= 0 ? marked("bad", "Expired") : left < CERTIFICATE_WARNING_MS ? marked("warn", duration(left)) : duration(left);
+  const answer = `${answering} of ${servers.length}`;
+  /** @type {[string, Child][]} */
+  const all = [
+    ["Servers that answer", answering < servers.length ? marked("warn", answer) : answer],
+    ["Keys, about", about(keys)],
+    ["Data on disks", bytes(data_bytes)],
+    ["Hints", count(hints)],
+    ["Last backup", backup === null ? h("span.quiet", "None") : `${duration(now_ms - backup)} ago`],
+    ["Certificate valid for", certificate ? expiry : h("span.quiet", "No TLS")],
+  ];
+  return h(
+    "dl.card.tiles",
+    all.map(([label, value]) => h("div", h("dt", label), h("dd", value))),
+  );
+}
+
+/** @param {Cluster} cluster */
+function charts(cluster) {
+  const reads = { label: "reads", tone: "first", value: (/** @type {{ reads: number }} */ { reads }) => reads };
+  return [
+    chart("Requests per second", cluster, [reads, { label: "writes", tone: "second", value: ({ writes }) => writes }], about),
+    chart("Latency", cluster, [{ label: "p99", tone: "first", value: ({ p99_us }) => p99_us }], latency),
+    chart("Errors per second", cluster, [{ label: "errors", tone: "bad", value: ({ errors }) => errors }], about),
+  ];
+}
+
+/** @param {Events} events */
+function events({ events }) {
+  if (events.length === 0) return notice("plain", "Nothing has happened since the servers started.");
+  const lines = events.map(({ time_ms, kind, message: text }) =>
+    h("li", { key: `${time_ms} ${text}` }, marked(EVENT_TONES[kind] ?? "plain", message(text)), h("time", time(time_ms))),
+  );
+  const more = lines.slice(SHOWN_EVENTS);
+  return [
+    h("ul.events", lines.slice(0, SHOWN_EVENTS)),
+    more.length > 0 && h("details", h("summary", counted(more.length, "earlier event")), h("ul.events", more)),
+  ];
+}

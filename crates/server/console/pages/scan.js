@@ -1,0 +1,102 @@
+// A scan of all keys, step by step. It reads the servers' data, so it runs once and never on a timer.
+
+import { redraw } from "../lib/dom.js";
+import { Failure, get } from "../lib/http.js";
+
+/** @import { ListedKey } from "../api" */
+/** @typedef {"largest" | "siblings" | "search"} Kind */
+/** @typedef {{ match?: string, db?: string }} Filter */
+
+/** The keys of a ranking, and those that a search adds before it waits for the user. */
+export const LIMIT = 50;
+/** A search keeps the last this many keys. */
+const MOST_FOUND = 1000;
+
+export class Scan {
+  /** @type {ListedKey[]} */
+  keys = [];
+  /** @type {string | null} */
+  cursor = null;
+  /** @type {Failure | null} */
+  failure = null;
+  progress = 0;
+  examined = 0;
+  matched = 0;
+  missingSlots = 0;
+  running = false;
+  /** Counts the runs, so that the answer to a stopped one is dropped. */
+  #runs = 0;
+
+  /** @param {Kind} kind @param {Filter} filter */
+  constructor(kind, filter) {
+    this.kind = kind;
+    this.filter = filter;
+    void this.run();
+  }
+
+  async run() {
+    const run = ++this.#runs;
+    const enough = this.kind === "search" ? this.matched + LIMIT : Infinity;
+    this.running = true;
+    this.failure = null;
+    redraw();
+    try {
+      do {
+        const page = await get(`keys/${this.kind}`, { ...this.filter, limit: LIMIT, cursor: this.cursor });
+        if (run !== this.#runs) return;
+        this.#add(page);
+      } while (this.cursor !== null && this.matched < enough);
+    } catch (error) {
+      if (run !== this.#runs) return;
+      this.failure = Failure.from(error);
+    }
+    this.stop();
+  }
+
+  /** @param {import("../api").KeyPage} page */
+  #add(page) {
+    const keys = [...this.keys, ...page.keys];
+    const siblings = (/** @type {ListedKey} */ key) => (this.kind === "siblings" ? key.values : 0);
+    this.keys =
+      this.kind === "search"
+        ? keys.slice(-MOST_FOUND)
+        : keys.sort((a, b) => siblings(b) - siblings(a) || b.bytes - a.bytes).slice(0, LIMIT);
+    this.cursor = page.cursor;
+    this.progress = page.progress;
+    this.examined += page.examined;
+    this.matched += page.matched;
+    this.missingSlots += page.missing_slots;
+    redraw();
+  }
+
+  stop() {
+    this.#runs++;
+    this.running = false;
+    redraw();
+  }
+
+  canGoOn() {
+    return this.cursor !== null;
+  }
+
+  again() {
+    last = new Scan(this.kind, this.filter);
+  }
+}
+
+/** Kept while the user looks at one of its keys. @type {Scan | null} */
+let last = null;
+
+/** The scan for a list. It begins when the list is opened. @param {Kind} kind @param {Filter} filter */
+export function scan(kind, filter) {
+  if (last?.kind !== kind || last.filter.match !== filter.match || last.filter.db !== filter.db) {
+    dropScan();
+    last = new Scan(kind, filter);
+  }
+  return last;
+}
+
+export function dropScan() {
+  last?.stop();
+  last = null;
+}
