@@ -9,7 +9,7 @@
 //! | [`members`] | requests to all members of a cluster |
 //! | [`survey`], [`findings`] | the status of all members, and what is wrong with the cluster |
 //! | [`contacts`] | connections to explicitly listed servers, and introducing them to each other |
-//! | [`init`] | the first layout |
+//! | [`init`], [`grow`] | the first layout; the steps that make all servers of a list members |
 //! | [`change`] | changes of the layout: plan, proposal, progress, recovery |
 //! | [`rejoin`] | the return of a member that has lost its disk |
 //! | [`backup`], [`restore`] | checkpoints of running servers, and the layout of a restored cluster |
@@ -28,6 +28,7 @@ pub mod contacts;
 mod credentials;
 pub mod error;
 pub mod findings;
+pub mod grow;
 pub mod hex;
 pub mod init;
 pub mod members;

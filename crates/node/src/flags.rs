@@ -60,6 +60,9 @@ struct LoginFlags {
     user: Option<String>,
     #[command(flatten)]
     password: Password,
+    /// File with the cluster secret: log in with all rights by proving it, instead of a password. Ignored if a user is named
+    #[arg(long, value_name = "FILE", env = "CLOCKWISE_LOGIN_SECRET_FILE")]
+    login_secret_file: Option<PathBuf>,
     /// Connect with TLS. rediss://, --cacert and --cert imply it
     #[arg(long, env = "CLOCKWISE_CLIENT_TLS", value_parser = BoolishValueParser::new())]
     tls: bool,
@@ -103,7 +106,15 @@ impl LoginFlags {
             let why = "a user needs a password: give --password-file FILE, or write rediss://USER:PASSWORD@HOST:PORT";
             return Err(why.into());
         }
-        Ok(Credentials { user, password, tls: self.connector()?, ..Credentials::default() })
+        let mut secrets = Vec::new();
+        if let Some(path) = self.login_secret_file.as_ref().filter(|_| user.is_none()) {
+            let secret = read_secret_file("--login-secret-file", path)?;
+            if secret.is_empty() {
+                return Err(format!("--login-secret-file {}: it is empty", path.display()).into());
+            }
+            secrets.push(secret.into_bytes());
+        }
+        Ok(Credentials { user, password, secrets, tls: self.connector()?, ..Credentials::default() })
     }
 }
 
@@ -239,11 +250,22 @@ pub struct AllServers {
 }
 
 impl AllServers {
+    /// The `HOST:PORT` of each server, and how to connect and log in.
+    pub fn read(&self) -> CommandResult<(Vec<String>, Credentials)> {
+        let all = ServerList::join(self.servers.iter().cloned().map(Ok))?;
+        let credentials = self.login.clone().overruled_by(&all).read()?;
+        Ok((all.servers, credentials))
+    }
+
+    /// How long to wait for servers.
+    pub fn timeout(&self) -> Duration {
+        Duration::from_millis(self.timeout_ms)
+    }
+
     /// Connects to each server as soon as it answers, and asks for its identity.
-    pub fn contact(self) -> CommandResult<Vec<Contact>> {
-        let all = ServerList::join(self.servers.into_iter().map(Ok))?;
-        let credentials = self.login.overruled_by(&all).read()?;
-        let (began, limit) = (Instant::now(), Duration::from_millis(self.timeout_ms));
+    pub fn contact(&self) -> CommandResult<Vec<Contact>> {
+        let (servers, credentials) = self.read()?;
+        let (began, limit) = (Instant::now(), self.timeout());
         let contact = |server: &String| {
             let mut warned = false;
             loop {
@@ -262,7 +284,7 @@ impl AllServers {
                 sleep(RETRY);
             }
         };
-        all.servers.iter().map(contact).collect()
+        servers.iter().map(contact).collect()
     }
 }
 

@@ -179,7 +179,7 @@ fn refused(reply: String) -> Error {
         // The rest of this reply is about `HELLO`, which the user has not typed.
         "NOAUTH" if reply.starts_with("NOAUTH HELLO") => format!("NOAUTH {GIVE_PASSWORD}"),
         "NOAUTH" => format!("{reply}. {GIVE_PASSWORD}"),
-        "WRONGPASS" if reply.contains("cluster secret") => format!("{reply}. See --cluster-secret-file"),
+        "WRONGPASS" if reply.contains("cluster secret") => format!("{reply}. See --cluster-secret-file or --login-secret-file"),
         "WRONGPASS" => format!("{reply} Check --user and --password-file; without --user, the user is `default`"),
         "NOPERM" if reply.ends_with("access a key") => {
             format!("{reply}. `clockwise user list` shows the keys of each user")

@@ -1,4 +1,5 @@
 //! `init`: forms a cluster of running servers that belong to none, or completes an interrupted `init`.
+//! `--grow` and `--check` serve tools that declare the servers, such as Helm and Compose.
 
 use crate::{
     flags::AllServers,
@@ -6,11 +7,23 @@ use crate::{
 };
 use clap::Args;
 use clockwise_admin::{
+    Credentials,
+    change::{ChangeRequest, follow, plan, propose},
+    contacts::Contact,
+    error::{ErrorKind, Result},
+    grow::{GrowStep, check_covered, next_step},
     hex::hex,
     init::{FirstLayout, initialise, too_few_servers, wait_until_serving},
-    names::alike,
+    names::{alike, listed},
     replicas::{Replicas, in_brackets},
 };
+use std::{
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+/// Pause after an attempt of `--grow` or `--check` that may succeed later.
+const RETRY: Duration = Duration::from_millis(500);
 
 /// Flags of `init`.
 #[derive(Args)]
@@ -24,13 +37,31 @@ pub struct Init {
     /// Do not warn of fewer servers than replicas, where each key has as many copies as there are servers
     #[arg(long)]
     accept_fewer_servers: bool,
+    /// If some of the servers have a cluster already, add the others to it. Never removes a member, and keeps the cluster's
+    /// number of replicas
+    #[arg(long)]
+    grow: bool,
+    /// Change nothing, and fail if the cluster has a member that is not among the servers. Succeeds if no member answers
+    /// within the timeout
+    #[arg(long, conflicts_with = "grow")]
+    check: bool,
 }
 
 impl Init {
     /// Makes the cluster, and waits until it serves.
     pub fn run(self) -> CommandResult {
-        let mut contacts = self.servers.contact()?;
-        let FirstLayout { layout, missing } = initialise(&mut contacts, &self.replicas)?;
+        if self.check {
+            self.check()
+        } else if self.grow {
+            self.grow()
+        } else {
+            out::done(self.create(&mut self.servers.contact()?)?)
+        }
+    }
+
+    /// Returns a sentence about the cluster.
+    fn create(&self, contacts: &mut [Contact]) -> Result<String> {
+        let FirstLayout { layout, missing } = initialise(contacts, &self.replicas)?;
         let (spec, servers) = (layout.spec(), contacts.len());
         let too_few = too_few_servers(spec).into_iter().filter(|_| !self.accept_fewer_servers);
         alike(&spec.members)
@@ -46,7 +77,81 @@ impl Init {
             n if n == servers => format!("cluster {cluster} of these {servers} servers is there already"),
             n => format!("cluster {cluster} completed: {n} of {servers} servers had its layout before"),
         };
-        wait_until_serving(&mut contacts, &format!("{made}, but it does not serve yet"))?;
-        out::done(made)
+        wait_until_serving(contacts, &format!("{made}, but it does not serve yet"))?;
+        Ok(made)
     }
+
+    /// Takes steps until all servers are members. Servers may restart or rejoin meanwhile, so a failed step is repeated.
+    fn grow(&self) -> CommandResult {
+        let (_, credentials) = self.servers.read()?;
+        let (mut last_progress, mut last_reason) = (Instant::now(), String::new());
+        loop {
+            match self.grow_by_a_step(self.servers.contact()?, &credentials) {
+                Ok((text, true)) => return out::done(text),
+                Ok((text, false)) => {
+                    out::line(text)?;
+                    last_progress = Instant::now();
+                }
+                Err(error) if may_pass(&error.kind) && last_progress.elapsed() < self.servers.timeout() => {
+                    if error.message != last_reason {
+                        out::complain(&format!("trying again: {error}"));
+                        last_reason = error.message;
+                    }
+                    sleep(RETRY);
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Returns what was done, and whether that was the last step.
+    fn grow_by_a_step(
+        &self,
+        mut contacts: Vec<Contact>,
+        credentials: &Credentials,
+    ) -> Result<(String, bool)> {
+        let text = match next_step(&mut contacts, credentials)? {
+            GrowStep::Create => self.create(&mut contacts)?,
+            GrowStep::Await(mut members) => {
+                follow(&mut members, None, |_| Result::<()>::Ok(()))?;
+                format!("the change has ended; epoch {}", members.record.epoch().0)
+            }
+            GrowStep::Add(mut members, add) => {
+                let names = listed(&add);
+                let plan = plan(&members, &ChangeRequest { add, ..ChangeRequest::default() })?;
+                plan.warnings.iter().for_each(|why| out::complain(&format!("warning: {why}")));
+                propose::begin(&mut members, &plan.target)?;
+                format!("adding {names}: see `clockwise cluster status --watch`")
+            }
+            GrowStep::Done(cluster) => {
+                let text = format!("all {} servers are members of cluster {cluster}", contacts.len());
+                wait_until_serving(&mut contacts, &format!("{text}, but it does not serve yet"))?;
+                return Ok((text, true));
+            }
+        };
+        Ok((text, false))
+    }
+
+    /// A cluster that is down must not block the deployment that repairs it, so silence is no failure.
+    fn check(&self) -> CommandResult {
+        let ((servers, credentials), began) = (self.servers.read()?, Instant::now());
+        loop {
+            match check_covered(&servers, &credentials) {
+                Ok(members) => return out::done(format!("all {members} members are among the servers")),
+                Err(error) if !matches!(error.kind, ErrorKind::Unavailable | ErrorKind::NotFound) => {
+                    return Err(error.into());
+                }
+                Err(error) if began.elapsed() >= self.servers.timeout() => {
+                    return out::done(format!("nothing was checked, because no member answers: {error}"));
+                }
+                Err(_) => sleep(RETRY),
+            }
+        }
+    }
+}
+
+/// Whether an error may end without the operator.
+fn may_pass(kind: &ErrorKind) -> bool {
+    use ErrorKind::{Conflict, NotFound, TimedOut, Unavailable, WrongServer};
+    matches!(kind, Unavailable | WrongServer | Conflict | TimedOut | NotFound)
 }

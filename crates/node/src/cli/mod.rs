@@ -19,6 +19,7 @@ mod man_pages;
 mod meet;
 mod progress_line;
 mod rejoin;
+mod rejoin_if_empty;
 mod restore;
 mod secret;
 mod start;

@@ -1,5 +1,6 @@
 //! `start`: runs one server until a stop is requested.
 
+use super::rejoin_if_empty::RejoinFlags;
 use super::supervised::{NEEDS_OPERATOR, needs_operator};
 use crate::out::{self, CommandResult};
 use clap::Args;
@@ -43,6 +44,8 @@ pub struct Start {
     #[arg(long, hide = true)]
     stop_on_stdin_eof: bool,
     #[command(flatten)]
+    rejoin: RejoinFlags,
+    #[command(flatten)]
     flags: Flags,
 }
 
@@ -80,6 +83,7 @@ impl Start {
         let started: Arc<OnceLock<ServerHandle>> = Arc::default();
         *manager = ServiceManager::connect(&started);
         check_files().map_err(|error| SettingsError(error.to_string()))?;
+        self.rejoin.prepare(&settings);
         // Bind first: if a port is taken, the start fails before the data folder records a new incarnation.
         let listeners = Listeners::bind(&settings.listen)?;
         let http = TcpListener::bind(settings.listen.http).map_err(|error| StartError::Bind {
@@ -121,9 +125,13 @@ impl Start {
         if self.stop_on_stdin_eof {
             stop_at_eof(handle.clone())?;
         }
+        let restart = self.rejoin.watch(&settings, &handle);
         let exit = handle.wait();
         listener.close();
-        Ok(exit)
+        match restart.filter(|_| !stop_requested.load(Ordering::SeqCst)) {
+            Some(restart) => Err(restart.exec()),
+            None => Ok(exit),
+        }
     }
 }
 

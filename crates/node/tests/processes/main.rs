@@ -18,6 +18,7 @@ mod command_line;
 mod console;
 mod damage;
 mod data_centres;
+mod declared;
 mod deleted;
 mod dev;
 mod disk;

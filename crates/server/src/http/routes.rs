@@ -56,11 +56,16 @@ async fn live(State(served): State<Backend>) -> Response {
     verdict(served.check(Check::Live), "not_live", r#"{"status":"live"}"#)
 }
 
-async fn ready(State(served): State<Backend>) -> Response {
+async fn ready(State(served): State<Backend>, uri: Uri) -> Response {
+    let asks_for_complete = |pair: &str| {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        name == "complete" && !matches!(value, "false" | "0")
+    };
+    let is_complete = uri.query().unwrap_or_default().split('&').any(asks_for_complete);
     // Still ready, because reads go on.
     let full = r#"{"status":"ready","writes":"refused: the disk is full"}"#;
     verdict(
-        served.check(Check::Ready),
+        served.check(if is_complete { Check::Complete } else { Check::Ready }),
         "not_ready",
         if served.disk_full() { full } else { r#"{"status":"ready"}"# },
     )

@@ -121,8 +121,13 @@ impl ServerHandle {
         self.shared.layout()
     }
 
+    /// The member that a cluster misses at the address of this empty server, and the cluster port of a server that says so.
+    pub fn awaited_member(&self) -> Option<(MemberNumber, String)> {
+        self.shared.awaited_member()
+    }
+
     /// Whether the server is stopping or has stopped.
-    pub(crate) fn is_stopping(&self) -> bool {
+    pub fn is_stopping(&self) -> bool {
         self.shared.lifecycle.stopping()
     }
 

@@ -189,10 +189,11 @@ fn misspelt(names: impl Iterator<Item = String>) -> impl Iterator<Item = String>
 }
 
 /// Variables that other commands read, and variables that one process sets for the next.
-const OTHER_VARIABLES: [&str; 10] = [
+const OTHER_VARIABLES: [&str; 11] = [
     "CLOCKWISE_CONFIG",
     "CLOCKWISE_SERVER",
     "CLOCKWISE_USER",
+    "CLOCKWISE_LOGIN_SECRET_FILE",
     "CLOCKWISE_CLIENT_TLS",
     "CLOCKWISE_CACERT",
     "CLOCKWISE_CLIENT_CERT",

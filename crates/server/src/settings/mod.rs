@@ -13,6 +13,7 @@ mod check;
 mod duration;
 mod filter;
 mod load;
+mod login;
 mod machine;
 pub(crate) mod run_time;
 mod size;

@@ -74,6 +74,11 @@ impl Shared {
         }
     }
 
+    /// The member that a cluster misses at this server's address, and the cluster port of a server that says so.
+    pub(crate) fn awaited_member(&self) -> Option<(MemberNumber, String)> {
+        self.own_address.awaited.lock().clone().map(|Awaited { member, by }| (member, by))
+    }
+
     /// Advice for the case that the data folder of a member was lost. `None` if no member is missed here.
     pub(crate) fn rejoin_advice(&self) -> Option<String> {
         let awaited = self.own_address.awaited.lock();

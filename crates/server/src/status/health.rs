@@ -3,7 +3,7 @@
 use super::owners::{Obstacle, Owners, QuorumFor};
 use crate::{
     limits::{DRAIN_MS, LAYOUT_LAG_MS, MEET_MS, SETTLE_MS, SHARD_HUNG_MS, SHARD_STALL_MS},
-    shared::{SECRETS_DIFFER, Shared},
+    shared::{SECRETS_DIFFER, Shared, condition::Condition},
 };
 use clockwise_admin::view::HealthView;
 use clockwise_core::{hlc::Hlc, ids::MemberNumber, limits::SLOTS, request::Need, timekeeper::Standing};
@@ -24,6 +24,24 @@ pub(crate) fn live(shared: &Shared) -> Result<(), String> {
 pub(crate) fn ready(shared: &Shared) -> Result<(), String> {
     ready_but_for_policy(shared)?;
     awaited_policy(shared).map_or(Ok(()), Err)
+}
+
+/// Whether this server is ready and has all its slots. Readiness also decides who gets requests, so the slots do not count if no
+/// other server could take the requests: one damaged slot must not take the whole cluster out of service.
+pub(crate) fn complete(shared: &Shared) -> Result<(), String> {
+    ready(shared)?;
+    let own = shared.health.condition(shared, shared.clock.read().now.mono_ms);
+    let slots = own.ok_or("this server has not counted its incomplete slots yet")?.incomplete.count;
+    let peers = shared.health.peers();
+    let conditions = peers.iter().filter(|peer| peer.answers).map(|peer| Condition::decode(peer.condition?));
+    let incomplete: Vec<bool> = conditions.map(|it| it.is_some_and(|it| it.incomplete.count > 0)).collect();
+    // A server that reaches nobody must assume that the others are complete.
+    let is_needed = peers.is_empty() || (!incomplete.is_empty() && !incomplete.contains(&false));
+    if slots == 0 || is_needed {
+        Ok(())
+    } else {
+        Err(format!("{slots} slots of this server are being filled"))
+    }
 }
 
 fn awaited_policy(shared: &Shared) -> Option<String> {

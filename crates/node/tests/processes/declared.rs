@@ -1,0 +1,106 @@
+//! What tools need that declare servers and have no operator: `init --grow`, `init --check`, `start --rejoin-if-empty`,
+//! `/health/ready?complete` and the login by cluster secret.
+
+use super::harness::{Finished, TestCluster, beside, eventually, finish, ok};
+use clockwise_wire::resp::Reply;
+use std::{
+    fs,
+    io::{Read, Write},
+    net::TcpStream,
+    time::Duration,
+};
+
+const LIMIT: Duration = Duration::from_secs(90);
+const FLAGS: [&str; 3] = ["--rejoin-if-empty", "--disk-reserve", "16MiB"];
+
+/// Runs `init` with some of the servers, logged in by the cluster secret.
+fn init(cluster: &TestCluster, servers: &[usize], more: &[&str]) -> Finished {
+    let servers = Vec::from_iter(servers.iter().map(|server| cluster.cluster(*server).to_string())).join(",");
+    let secret = cluster.folder.path().join("secret");
+    finish([&["init", "--server", &servers, "--login-secret-file", secret.to_str().unwrap()], more].concat())
+}
+
+#[track_caller]
+fn assert_ends(done: &Finished, code: i32, text: &str) {
+    assert!(done.code == Some(code) && (done.out.contains(text) || done.err.contains(text)), "{done:?}");
+}
+
+/// The whole answer of a server to a `GET`; empty if the server does not listen.
+fn get(cluster: &TestCluster, server: usize, path: &str) -> String {
+    let mut answer = String::new();
+    let _is_down = TcpStream::connect(cluster.http(server)).and_then(|mut stream| {
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
+        stream.read_to_string(&mut answer)
+    });
+    answer
+}
+
+fn is_yes(cluster: &TestCluster, server: usize, path: &str) -> bool {
+    get(cluster, server, path).starts_with("HTTP/1.1 200")
+}
+
+fn lose_folder(cluster: &mut TestCluster, server: usize) {
+    cluster.kill(server);
+    fs::remove_dir_all(cluster.data(server)).unwrap();
+}
+
+#[test]
+fn init_grows_a_cluster_and_names_members_that_are_left_out() {
+    let _turn = beside();
+    let cluster = TestCluster::servers(3, &[&FLAGS[..], &["--password", "not known to init"]].concat());
+    let grow = ["--grow", "--timeout-ms", "60s", "--replicas", "1"];
+    assert_ends(&init(&cluster, &[0], &["--check", "--timeout-ms", "100"]), 0, "nothing was checked");
+    assert_ends(&init(&cluster, &[0], &grow), 0, "made of 1 servers");
+    assert_ends(&init(&cluster, &[0, 1], &grow), 0, "all 2 servers are members");
+    let again = init(&cluster, &[0], &["--grow", "--replicas", "3"]);
+    assert!(again.code == Some(0) && !again.out.contains("adding"), "{again:?}");
+
+    assert_ends(&init(&cluster, &[0, 1, 2], &["--check"]), 0, "all 2 members are among");
+    assert_ends(&init(&cluster, &[0], &["--check"]), 1, "cluster plan --remove s2 --commit");
+    assert_ends(&init(&cluster, &[0, 1], &["--check", "--user", "default"]), 1, "NOAUTH");
+    assert_ends(&init(&cluster, &[2], &grow), 0, "made of 1 servers");
+    assert_ends(&init(&cluster, &[0, 1, 2], &grow), 1, "data of two clusters is not merged");
+}
+
+#[test]
+fn an_empty_server_neither_accepts_a_loss_nor_joins_as_a_new_member() {
+    let _turn = beside();
+    let mut cluster = TestCluster::servers(2, &FLAGS);
+    assert_ends(&init(&cluster, &[0, 1], &["--replicas", "1"]), 0, "made of 2 servers");
+    lose_folder(&mut cluster, 1);
+    cluster.start(1, &[]);
+    eventually("the server says why it waits", LIMIT, || {
+        cluster.log(1).contains("slots have no other owner")
+    });
+    assert_ends(&init(&cluster, &[0, 1], &["--grow", "--timeout-ms", "1s"]), 1, "has the address of s2");
+    assert!(!is_yes(&cluster, 1, "/health/ready"));
+    cluster.stop(1);
+}
+
+#[test]
+#[ignore = "long: waits for a rebuild"]
+fn an_empty_server_rejoins_and_is_complete_only_with_all_its_slots() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(4, &FLAGS);
+    assert_eq!(cluster.call_when_able(0, &["SET", "key", "value"]), ok());
+    // Only one of the three other members runs.
+    cluster.kill(1);
+    cluster.kill(2);
+    lose_folder(&mut cluster, 3);
+    cluster.start(3, &[]);
+    eventually("the server says why it waits", LIMIT, || cluster.log(3).contains("more than half must"));
+
+    // Two are enough to rejoin, but not to fill the slots that the third owns.
+    cluster.start(1, &[]);
+    eventually("the server is ready, but not complete", LIMIT, || {
+        is_yes(&cluster, 3, "/health/ready")
+            && get(&cluster, 3, "/health/ready?complete").contains("slots of this server are being filled")
+    });
+    assert!(cluster.log(3).contains("rejoined as s4"), "{}", cluster.log(3));
+    eventually("the parameter can be off", LIMIT, || is_yes(&cluster, 3, "/health/ready?complete=false"));
+    cluster.start(2, &[]);
+    eventually("the server is complete", LIMIT, || is_yes(&cluster, 3, "/health/ready?a=b&complete=true"));
+    assert_eq!(cluster.metric(3, "clockwise_incomplete_slots"), 0.0);
+    assert_eq!(cluster.call_when_able(3, &["GET", "key"]), Reply::Bulk("value".into()));
+    cluster.stop(3);
+}
