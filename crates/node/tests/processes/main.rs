@@ -16,6 +16,7 @@ mod clocks;
 mod cluster;
 mod command_line;
 mod console;
+mod containers;
 mod damage;
 mod data_centres;
 mod declared;

@@ -7,7 +7,10 @@ use super::proxy::Direction;
 use std::{
     net::Ipv4Addr,
     process::{Command, Stdio},
-    sync::Mutex,
+    sync::{
+        Mutex,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
 };
 
 /// Namespaces and a bridge, which are removed when this is dropped.
@@ -26,8 +29,9 @@ pub struct Namespaces {
 impl Namespaces {
     /// Creates the namespaces and the bridge. The error says why that is not possible here.
     pub fn new(count: usize) -> Result<Namespaces, String> {
-        let tag = std::process::id() % 10_000;
-        // A network of its own for each run of this program.
+        static MADE: AtomicU32 = AtomicU32::new(0);
+        // A network of its own for each test in each run of this program. Runs that begin together have nearby ids.
+        let tag = (std::process::id() + 1_237 * MADE.fetch_add(1, Relaxed)) % 10_000;
         let net = |host: usize| Ipv4Addr::new(10, 100 + (tag % 100) as u8, (tag / 100) as u8, host as u8);
         let made = Namespaces {
             names: (0..count).map(|server| format!("cw{tag}n{server}")).collect(),

@@ -1,0 +1,127 @@
+//! Renders the Helm chart, and checks what needs no cluster.
+
+use super::{has_tools, output, packaged, run, text, tool};
+use crate::harness::{Finished, beside};
+use serde_json::{Value, json};
+use std::{fs, path::Path};
+
+pub const RELEASE: &str = "shop";
+pub const NAMESPACE: &str = "data";
+
+/// Values that switch every option on.
+pub fn all_options() -> Value {
+    json!({
+        "image": { "repository": "registry.example/clockwise", "tag": "1", "pullPolicy": "Always", "pullSecrets": ["pull"] },
+        "servers": 5,
+        "existingSecret": "secrets",
+        "settings": { "memory": "512MiB", "down-after-ms": 5_000, "hints": 2_000_000_000, "io-uring": false },
+        "storage": { "size": "1Ti", "className": "fast" },
+        "tls": { "existingSecret": "tls", "authClients": "yes", "clientSecret": "client" },
+        "service": { "type": "LoadBalancer", "annotations": { "a": "b" } },
+        "spreadOverNodes": "preferred",
+        "nodeSelector": { "disk": "ssd" },
+        "tolerations": [{ "key": "database", "operator": "Exists" }],
+        "priorityClassName": "high",
+        "podLabels": { "team": "shop" },
+        "podAnnotations": { "a": "b" },
+        "backup": {
+            "enabled": true, "to": "s3://bucket/shop", "pace": "20MiB", "keySecret": "key", "serviceAccountName": "backup",
+            "user": "nightly", "passwordSecret": "nightly",
+            "s3": { "endpoint": "https://s3.example", "region": "here", "existingSecret": "s3" },
+        },
+        "serviceMonitor": { "enabled": true, "labels": { "release": "prometheus" } },
+        "prometheusRule": { "enabled": true, "labels": { "release": "prometheus" } },
+    })
+}
+
+/// Runs `helm` with the chart and these values.
+pub fn helm(home: &Path, words: &[&str], values: &Value) -> Finished {
+    let mut helm = tool("helm", home);
+    helm.args(words).arg(packaged("helm/clockwise")).args(["--namespace", NAMESPACE, "--values", "-"]);
+    run(helm.arg("--kubeconfig").arg(home.join("kubeconfig")), &values.to_string())
+}
+
+/// The objects of the chart.
+pub struct Manifests(Vec<Value>);
+
+impl Manifests {
+    pub fn render(home: &Path, values: &Value) -> Manifests {
+        fs::write(home.join("kubeconfig"), "").unwrap();
+        let yaml = output(helm(home, &["template", RELEASE], values));
+        // This converts the YAML, and contacts no server.
+        let convert = ["patch", "--local", "--type=merge", "--patch={}", "--filename=-", "--output=json"];
+        let json = output(run(tool("kubectl", home).args(convert), &yaml));
+        Manifests(serde_json::Deserializer::from_str(&json).into_iter().map(Result::unwrap).collect())
+    }
+
+    /// The object of this kind and component.
+    #[track_caller]
+    pub fn get(&self, kind: &str, component: &str) -> &Value {
+        let is_it = |object: &&Value| {
+            object["kind"] == kind && object["metadata"]["labels"]["app.kubernetes.io/component"] == component
+        };
+        self.0.iter().find(is_it).unwrap_or_else(|| panic!("no {kind} for {component}"))
+    }
+}
+
+/// Whether a pod has all labels of a selector.
+fn selects(selector: &Value, labels: &Value) -> bool {
+    selector.as_object().unwrap().iter().all(|(name, value)| labels[name] == *value)
+}
+
+#[test]
+#[ignore = "long: needs helm and kubectl"]
+fn the_chart_passes_lint_and_refuses_bad_values() {
+    let _turn = beside();
+    if !has_tools("the values of the chart", &["helm", "kubectl", "promtool"]) {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let home = folder.path();
+    let all = Manifests::render(home, &all_options());
+    for values in [json!({}), all_options()] {
+        output(helm(home, &["lint", "--strict"], &values));
+    }
+    for (values, reason) in [
+        (json!({ "replicas": 5 }), "replicas"),
+        (json!({ "servers": 0 }), "servers"),
+        (json!({ "settings": { "password": "visible" } }), "password"),
+        (json!({ "tls": { "authClients": "yes" } }), "set tls.existingSecret"),
+        (json!({ "backup": { "enabled": true } }), "set backup.to or backup.existingClaim"),
+        (json!({ "prometheusRule": { "enabled": true } }), "set serviceMonitor.enabled"),
+    ] {
+        let refused = helm(home, &["template", RELEASE], &values);
+        assert!(refused.code == Some(1) && refused.err.contains(reason), "{values}: {refused:?}");
+    }
+
+    let set = all.get("StatefulSet", "server");
+    assert_eq!(set["metadata"]["labels"]["app.kubernetes.io/version"], env!("CARGO_PKG_VERSION"));
+    assert!(set.to_string().contains(r#""value":"2000000000""#), "large numbers keep their digits");
+    let labels = |object: &Value| object["spec"]["template"]["metadata"]["labels"].clone();
+    let jobs = [
+        all.get("Job", "init"),
+        all.get("Job", "guard"),
+        &all.get("CronJob", "backup")["spec"]["jobTemplate"],
+    ];
+    for selector in [
+        &all.get("Service", "server")["spec"]["selector"],
+        &all.get("Service", "clients")["spec"]["selector"],
+        &all.get("PodDisruptionBudget", "server")["spec"]["selector"]["matchLabels"],
+    ] {
+        assert!(selects(selector, &labels(set)) && !jobs.iter().any(|job| selects(selector, &labels(job))));
+    }
+    assert!(jobs[0]["metadata"]["annotations"].is_null(), "init is no hook");
+
+    let monitor = &all.get("ServiceMonitor", "monitoring")["spec"];
+    let is_scraped = |component| {
+        selects(&monitor["selector"]["matchLabels"], &all.get("Service", component)["metadata"]["labels"])
+    };
+    assert!(is_scraped("server") && !is_scraped("clients"));
+    let job = format!("job=\"{}\"", text(&monitor["endpoints"][0]["relabelings"][0]["replacement"]));
+    let rules = &all.get("PrometheusRule", "monitoring")["spec"];
+    for rule in rules["groups"][0]["rules"].as_array().unwrap() {
+        assert!(text(&rule["expr"]).contains(&job) && !text(&rule["expr"]).contains("job=~"), "{rule}");
+    }
+    fs::write(home.join("rules.json"), rules.to_string()).unwrap();
+    output(run(tool("promtool", home).args(["check", "rules"]).arg(home.join("rules.json")), ""));
+}

@@ -1,0 +1,103 @@
+//! The image, the Compose file, the Helm chart, the alert rules and the board.
+//!
+//! No container engine and no kubelet runs. `runtime` does their part: it runs the files of the image as the rendered
+//! manifests say, in bubblewrap and in network namespaces.
+
+mod api_server;
+mod chart;
+mod compose;
+mod image;
+mod monitoring;
+mod pods;
+mod runtime;
+
+use crate::harness::{Finished, in_repository, skipped};
+use serde_json::Value;
+use std::{
+    env,
+    io::Write,
+    path::Path,
+    process::{Command, Stdio},
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+/// Longer than anything takes, even on a busy machine.
+const LIMIT: Duration = Duration::from_secs(180);
+
+/// Whether all programs are on the `PATH`. If not, the test is reported as skipped.
+fn has_tools(test: &str, tools: &[&str]) -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let is_missing = |tool: &&&str| !env::split_paths(&path).any(|folder| folder.join(tool).is_file());
+    tools.iter().find(is_missing).inspect(|tool| skipped(test, &format!("{tool} is not installed"))).is_none()
+}
+
+/// A tool that sees no variables and no configuration of the user, and so no cluster or engine of the user either.
+fn tool(program: &str, home: &Path) -> Command {
+    let mut command = Command::new(program);
+    command.env_clear().env("PATH", env::var_os("PATH").unwrap_or_default()).env("HOME", home);
+    command.env("KUBECONFIG", home.join("kubeconfig"));
+    command.env("DOCKER_HOST", format!("unix://{}/no-engine", home.display()));
+    command
+}
+
+/// Runs a command to its end.
+fn run(command: &mut Command, input: &str) -> Finished {
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut stdin = child.stdin.take().unwrap();
+    let output = std::thread::scope(|scope| {
+        // A program that fails does not read its input.
+        scope.spawn(move || drop(stdin.write_all(input.as_bytes())));
+        child.wait_with_output().unwrap()
+    });
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    Finished { code: output.status.code(), out: text(&output.stdout), err: text(&output.stderr) }
+}
+
+/// The output of a command that must have succeeded.
+#[track_caller]
+fn output(done: Finished) -> String {
+    assert_eq!(done.code, Some(0), "{}\n{}", done.out, done.err);
+    done.out
+}
+
+/// Repeats an attempt until it succeeds. Attempts start processes, so the pauses are long.
+#[track_caller]
+fn retry<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(why) => assert!(began.elapsed() < LIMIT, "not within {LIMIT:?}: {what}: {why}"),
+        }
+        sleep(Duration::from_millis(500));
+    }
+}
+
+/// The body of a successful answer, or else what went wrong.
+fn curl(arguments: &[&str]) -> Result<String, String> {
+    let flags =
+        ["--disable", "--silent", "--show-error", "--fail-with-body", "--noproxy", "*", "--max-time", "10"];
+    let done = run(Command::new("curl").args(flags).args(arguments), "");
+    if done.code == Some(0) { Ok(done.out) } else { Err(done.err + &done.out) }
+}
+
+/// A path in `packaging`.
+fn packaged(path: &str) -> String {
+    in_repository("packaging").join(path).canonicalize().unwrap().to_str().unwrap().to_owned()
+}
+
+/// The elements of a list, which may be absent.
+fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+#[track_caller]
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_else(|| panic!("{value} is no text"))
+}
+
+fn texts(value: &Value) -> Vec<String> {
+    list(value).iter().map(|word| text(word).to_owned()).collect()
+}

@@ -1,0 +1,146 @@
+{{/* The name of the StatefulSet. Short enough for the suffixes of jobs and their pods. */}}
+{{- define "clockwise.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-clockwise" .Release.Name) (contains "clockwise" .Release.Name) -}}
+{{- if gt (len $name) 45 -}}
+{{- fail (printf "the name %s has more than 45 characters: choose a shorter name for the release" $name) -}}
+{{- end -}}
+{{- $name -}}
+{{- end -}}
+
+{{/* The domain of the pods, which is the name of the headless service. */}}
+{{- define "clockwise.domain" -}}
+{{ include "clockwise.name" . }}-servers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end -}}
+
+{{/* The cluster ports of all servers, separated by commas. */}}
+{{- define "clockwise.servers" -}}
+{{- range $at := until (int .Values.servers) -}}
+{{ if $at }},{{ end }}{{ include "clockwise.name" $ }}-{{ $at }}.{{ include "clockwise.domain" $ }}:7001
+{{- end -}}
+{{- end -}}
+
+{{- define "clockwise.secret" -}}
+{{ .Values.existingSecret | default (include "clockwise.name" .) }}
+{{- end -}}
+
+{{/* The label `job` in Prometheus. */}}
+{{- define "clockwise.job" -}}
+{{ .Release.Namespace }}/{{ include "clockwise.name" . }}
+{{- end -}}
+
+{{/* The labels that select the pods of one component. Takes the root and the component. */}}
+{{- define "clockwise.selector" -}}
+app.kubernetes.io/name: clockwise
+app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
+app.kubernetes.io/component: {{ last . }}
+{{- end -}}
+
+{{/* Namespace and labels of an object. Takes the root and the component. */}}
+{{- define "clockwise.metadata" -}}
+{{- $root := first . -}}
+namespace: {{ $root.Release.Namespace | quote }}
+labels:
+  {{- include "clockwise.selector" . | nindent 2 }}
+  app.kubernetes.io/version: {{ $root.Chart.AppVersion | quote }}
+  app.kubernetes.io/managed-by: {{ $root.Release.Service }}
+{{- end -}}
+
+{{/* The metadata of a pod. Takes the root and the component. */}}
+{{- define "clockwise.podMetadata" -}}
+{{- $values := (first .).Values -}}
+labels:
+  {{- merge (include "clockwise.selector" . | fromYaml) $values.podLabels | toYaml | nindent 2 }}
+{{- with $values.podAnnotations }}
+annotations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{/* What the specs of all pods share. */}}
+{{- define "clockwise.pod" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext:
+  {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
+{{/* What all containers share. */}}
+{{- define "clockwise.container" -}}
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+{{- end -}}
+
+{{/* A volume with some keys of a secret. Takes the volume's name, the secret's name and the keys. */}}
+{{- define "clockwise.secretVolume" -}}
+- name: {{ first . }}
+  secret:
+    secretName: {{ index . 1 | quote }}
+    defaultMode: 288 # 0440
+    {{- with slice . 2 }}
+    items:
+      {{- range . }}
+      - { key: {{ . }}, path: {{ . }} }
+      {{- end }}
+    {{- end }}
+{{- end -}}
+
+{{/* The pod of a job that runs `clockwise init` with all servers. Takes the root, the component and further arguments. */}}
+{{- define "clockwise.initPod" -}}
+{{- $root := first . -}}
+{{- $tls := $root.Values.tls.existingSecret -}}
+metadata:
+  {{- include "clockwise.podMetadata" (slice . 0 2) | nindent 2 }}
+spec:
+  {{- include "clockwise.pod" $root | nindent 2 }}
+  restartPolicy: Never
+  containers:
+    - name: {{ index . 1 }}
+      {{- include "clockwise.container" $root | nindent 6 }}
+      args: {{ concat (list "init") (slice . 2) (list "--server" (include "clockwise.servers" $root)) | toJson }}
+      env:
+        # This login works at new servers too, and does not depend on the cluster's users.
+        - { name: CLOCKWISE_LOGIN_SECRET_FILE, value: /etc/clockwise/secrets/cluster-secret }
+        {{- if $tls }}
+        - { name: CLOCKWISE_CACERT, value: /etc/clockwise/tls/ca.crt }
+        {{- end }}
+      resources:
+        {{- toYaml $root.Values.jobResources | nindent 8 }}
+      volumeMounts:
+        - { name: secrets, mountPath: /etc/clockwise/secrets, readOnly: true }
+        {{- if $tls }}
+        - { name: tls, mountPath: /etc/clockwise/tls, readOnly: true }
+        {{- end }}
+  volumes:
+    {{- include "clockwise.secretVolume" (list "secrets" (include "clockwise.secret" $root) "cluster-secret") | nindent 4 }}
+    {{- if $tls }}
+    {{- include "clockwise.secretVolume" (list "tls" $tls "ca.crt") | nindent 4 }}
+    {{- end }}
+{{- end -}}
+
+{{/* The secret with the client certificate of the backup and of Prometheus. Empty if they show none. */}}
+{{- define "clockwise.clientSecret" -}}
+{{- if and .Values.tls.existingSecret (eq .Values.tls.authClients "yes") -}}
+{{ required "tls.authClients is \"yes\", so the backup and Prometheus need a certificate: set tls.clientSecret" .Values.tls.clientSecret }}
+{{- else if .Values.tls.existingSecret -}}
+{{ .Values.tls.clientSecret }}
+{{- end -}}
+{{- end -}}

@@ -1,0 +1,138 @@
+{{- $name := include "clockwise.name" . -}}
+{{- $server := list . "server" -}}
+{{- $tls := .Values.tls -}}
+{{- /* With fewer than three copies no server is ever safe to stop. */ -}}
+{{- $wait := ternary (int .Values.safeStopSeconds) 0 (ge (min .Values.servers .Values.copies) 3) -}}
+{{- if and (not $tls.existingSecret) (ne $tls.authClients "no") -}}
+{{- fail "tls.authClients needs a certificate for the servers: set tls.existingSecret" -}}
+{{- end -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  {{- include "clockwise.metadata" $server | nindent 2 }}
+spec:
+  serviceName: {{ $name }}-servers
+  replicas: {{ int .Values.servers }}
+  # No server is ready before `init`, and `init` needs all of them.
+  podManagementPolicy: Parallel
+  updateStrategy: { type: RollingUpdate }
+  # Time for the other servers to learn that a server is back.
+  minReadySeconds: 10
+  selector:
+    matchLabels:
+      {{- include "clockwise.selector" $server | nindent 6 }}
+  template:
+    metadata:
+      {{- include "clockwise.podMetadata" $server | nindent 6 }}
+    spec:
+      {{- include "clockwise.pod" . | nindent 6 }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
+      terminationGracePeriodSeconds: {{ add (int .Values.safeStopSeconds) 30 }}
+      {{- $pods := dict "matchLabels" (include "clockwise.selector" $server | fromYaml) }}
+      {{- $onOneNode := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $pods }}
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.spreadOverNodes "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            {{- list $onOneNode | toYaml | nindent 12 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- list (dict "weight" 100 "podAffinityTerm" $onOneNode) | toYaml | nindent 12 }}
+          {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            {{- toYaml $pods | nindent 12 }}
+      containers:
+        - name: clockwise
+          {{- include "clockwise.container" . | nindent 10 }}
+          args: [start, --rejoin-if-empty]
+          env:
+            - name: POD_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - { name: CLOCKWISE_ADVERTISE_HOST, value: "$(POD_NAME).{{ include "clockwise.domain" . }}" }
+            - { name: CLOCKWISE_CLUSTER_SECRET_FILE, value: /etc/clockwise/secrets/cluster-secret }
+            - { name: CLOCKWISE_CLUSTER_SECRET_EXTRA_FILE, value: /etc/clockwise/secrets/cluster-secret-extra }
+            - { name: CLOCKWISE_PASSWORD_FILE, value: /etc/clockwise/secrets/password }
+            # For the wait before a stop, and for `kubectl exec`.
+            - { name: CLOCKWISE_SERVER, value: "$(CLOCKWISE_ADVERTISE_HOST):7001" }
+            - { name: CLOCKWISE_LOGIN_SECRET_FILE, value: /etc/clockwise/secrets/cluster-secret }
+            {{- if $tls.existingSecret }}
+            - { name: CLOCKWISE_CACERT, value: /etc/clockwise/tls/ca.crt }
+            - { name: CLOCKWISE_TLS, value: {{ $tls.mode }} }
+            - { name: CLOCKWISE_TLS_CERT_FILE, value: /etc/clockwise/tls/tls.crt }
+            - { name: CLOCKWISE_TLS_KEY_FILE, value: /etc/clockwise/tls/tls.key }
+            {{- if ne $tls.authClients "no" }}
+            - { name: CLOCKWISE_TLS_CA_CERT_FILE, value: /etc/clockwise/tls/ca.crt }
+            - { name: CLOCKWISE_TLS_AUTH_CLIENTS, value: {{ quote $tls.authClients }} }
+            {{- end }}
+            {{- end }}
+            {{- range $flag, $value := .Values.settings }}
+            - name: CLOCKWISE_{{ $flag | upper | replace "-" "_" }}
+              {{- /* `quote` alone would write large numbers with an exponent. */}}
+              value: {{ ternary $value (toJson $value) (kindIs "string" $value) | quote }}
+            {{- end }}
+          ports:
+            - { name: plain, containerPort: 6001 }
+            - { name: cluster, containerPort: 7001 }
+            - { name: http, containerPort: 8001 }
+            - { name: peer, containerPort: 9001 }
+          # This check also passes while the server reads its data, so no startup probe is needed.
+          livenessProbe:
+            httpGet: { path: /health/live, port: http }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: "/health/ready?complete", port: http }
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          {{- if $wait }}
+          lifecycle:
+            preStop:
+              exec:
+                command: [clockwise, wait, --for, safe-to-stop, --timeout, {{ $wait }}s]
+          {{- end }}
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            - { name: secrets, mountPath: /etc/clockwise/secrets, readOnly: true }
+            {{- if $tls.existingSecret }}
+            - { name: tls, mountPath: /etc/clockwise/tls, readOnly: true }
+            {{- end }}
+      volumes:
+        {{- include "clockwise.secretVolume" (list "secrets" (include "clockwise.secret" .)) | nindent 8 }}
+        {{- if $tls.existingSecret }}
+        {{- include "clockwise.secretVolume" (list "tls" $tls.existingSecret "tls.crt" "tls.key" "ca.crt") | nindent 8 }}
+        {{- end }}
+  volumeClaimTemplates:
+    # Without labels: the template is immutable, and the version in the labels changes.
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: { storage: {{ quote .Values.storage.size }} }
+{{- if .Values.disruptionBudget.enabled }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+  {{- include "clockwise.metadata" $server | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      {{- include "clockwise.selector" $server | nindent 6 }}
+{{- end }}

@@ -1,0 +1,121 @@
+# The manual of this chart is docs/kubernetes.md.
+
+image:
+  # No image is published: build one from packaging/container, and push it to a registry of yours.
+  repository: localhost/clockwise
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of secrets.
+  pullSecrets: []
+
+# Number of pods. New pods become members. Remove a member before you lower the number.
+servers: 3
+# Copies of every key. Counts only when the cluster is created.
+copies: 3
+
+# An existing secret with the keys `cluster-secret` and `password`, and `cluster-secret-extra` during a rotation.
+# Default: the name of the StatefulSet.
+existingSecret: ""
+
+# Settings of the servers, by the flags of docs/settings.md: { memory: 2GiB, log-format: json }.
+settings:
+  # Equal pods get equal shares, whatever the size of their nodes.
+  weight: 1
+
+# The default settings take up to 640 MiB. Raise the limit together with `settings.memory`.
+resources:
+  requests: { cpu: 500m, memory: 1Gi }
+  limits: { memory: 1Gi }
+
+# Kubernetes does not let an upgrade change these two.
+storage:
+  size: 10Gi
+  # Default: the default class of the Kubernetes cluster.
+  className: ""
+
+tls:
+  # An existing secret with `tls.crt`, `tls.key` and `ca.crt`. Empty: clients use plain text.
+  existingSecret: ""
+  # `optional` serves clients without TLS too.
+  mode: required
+  # Whether clients must show a certificate from `ca.crt`: "no", "optional" or "yes".
+  authClients: "no"
+  # An existing secret with the `tls.crt` and `tls.key` that the backup and Prometheus show.
+  clientSecret: ""
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+# The DNS domain of the Kubernetes cluster.
+clusterDomain: cluster.local
+
+# `required`: at most one server on each node. `preferred` also runs on fewer nodes than servers.
+spreadOverNodes: required
+# These two also hold for the jobs.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+
+# For all pods. On OpenShift, set the three ids to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  # Otherwise each start would open the data folder to the group again.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+
+# How long a pod that is deleted waits until the others can do without it. 0: not at all.
+safeStopSeconds: 120
+
+# Lets a drain take one server at a time.
+disruptionBudget:
+  enabled: true
+
+# Refuses an upgrade or a rollback that would leave a member without a pod.
+guard:
+  enabled: true
+
+jobResources:
+  requests: { cpu: 50m, memory: 64Mi }
+  limits: { memory: 256Mi }
+
+backup:
+  enabled: false
+  schedule: "17 3 * * *"
+  # s3://bucket/prefix, or else the name of an existing volume claim in `existingClaim`.
+  to: ""
+  existingClaim: ""
+  keepDaily: 7
+  keepWeekly: 4
+  # Most bytes to read in a second, such as 20MiB.
+  pace: ""
+  s3:
+    endpoint: ""
+    region: ""
+    # An existing secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    existingSecret: ""
+  # An existing service account, for a web identity instead of `s3.existingSecret`.
+  serviceAccountName: ""
+  # An existing secret whose key `key` encrypts the backups.
+  keySecret: ""
+  # A user with the role `backup`, and an existing secret with that user's `password`. Default: the user `default`.
+  user: ""
+  passwordSecret: ""
+  resources:
+    requests: { cpu: 200m, memory: 256Mi }
+    limits: { memory: 512Mi }
+
+# Both need the Prometheus Operator. `labels` are those by which your Prometheus selects.
+serviceMonitor:
+  enabled: false
+  interval: 15s
+  labels: {}
+prometheusRule:
+  enabled: false
+  labels: {}

@@ -1,0 +1,1 @@
+../helm/clockwise/files/alerts.yml
