@@ -52,6 +52,7 @@ pub use command::{
         ClientCommand, ClientFilter, ClientKill, ConnectionCommand, Hello, ReplyMode, SecretProof,
         SessionChange,
     },
+    key_query::{KeyCursor, KeyQuery, KeyReport},
     keyspace::{Cursor, KeyspaceCommand, Scan},
     server::{
         AdminCommand, ClusterCommand, CommandQuery, ConfigCommand, LayoutCommand, ListFilter, ScaleCommand,

@@ -6,6 +6,7 @@ mod change;
 mod encryption;
 mod history;
 mod identity;
+mod keys;
 mod metrics;
 mod policy;
 mod scale;
@@ -18,6 +19,7 @@ pub use encryption::{EncryptionView, LinksView};
 pub use history::{Durations, EventKind, EventView, HistoryView, SampleView};
 pub(crate) use identity::Mismatch;
 pub use identity::{Capacity, Identified, ServerAddresses};
+pub use keys::{FoundKeyView, FoundKeysView, HotKeyView, HotKeysView, KeyName, PlacedKey, Unanswered};
 pub use metrics::{
     AuditCounts, CommandCounts, HistogramSnapshot, MetricGroup, MetricsSnapshot, Numbers, Rates,
     ShardNumbers, Traffic,

@@ -12,6 +12,8 @@
 //!
 //! Cursor 0 starts a scan. In a reply, it ends the scan.
 
+use super::key_query::KeyQuery;
+use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::{
     limits::{CELLS, SLOTS},
@@ -46,6 +48,13 @@ pub enum KeyspaceCommand {
     },
     /// `RANDOMKEY`.
     RandomKey,
+    /// `CW.KEYS HOT`, `LARGEST`, `SIBLINGS` and `SEARCH`.
+    Report(Box<KeyQuery>),
+    /// `CW.KEYS LOCAL question`.
+    LocalReport {
+        /// JSON that another server has written.
+        question: Bytes,
+    },
 }
 
 /// The arguments of `SCAN`.

@@ -4,6 +4,7 @@
 pub(crate) mod attributes;
 pub(crate) mod connection;
 mod database;
+pub(crate) mod key_query;
 pub(crate) mod keyspace;
 pub(crate) mod row;
 pub(crate) mod server;

@@ -54,6 +54,7 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &cw::CW_GET,
     &admin::CW_IDENTIFY,
     &admin::CW_INSTALL,
+    &cw::key_reports::CW_KEYS,
     &cw::transfer::CW_LIST,
     &admin::CW_MEET,
     &once::CW_ONCE,

@@ -14,6 +14,7 @@ mod export;
 mod force_complete;
 mod import;
 mod init;
+mod keys;
 mod kv;
 mod man_pages;
 mod meet;
@@ -79,6 +80,8 @@ enum Command {
     Del(kv::Del),
     /// Show where a key lives, and who holds which version of it
     Explain(explain::Explain),
+    /// Show the hottest keys, the largest keys, or keys with siblings
+    Keys(keys::Keys),
     /// Accept damaged data as it is, when no other server has a copy to repair it from
     ForceComplete(force_complete::ForceComplete),
     /// Prepare a new data folder for a member that has lost its disk
@@ -124,6 +127,7 @@ pub fn run() -> ExitCode {
         Command::Put(put) => put.run(),
         Command::Del(del) => del.run(),
         Command::Explain(explain) => explain.run(),
+        Command::Keys(keys) => keys.run(),
         Command::ForceComplete(force) => force.run(),
         Command::Rejoin(rejoin) => rejoin.run(),
         Command::Meet(meet) => meet.run(),

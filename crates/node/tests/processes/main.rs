@@ -29,6 +29,7 @@ mod health;
 mod hints;
 mod identity;
 mod idle;
+mod key_reports;
 mod kill_all;
 mod kill_one;
 mod levels;

@@ -131,7 +131,7 @@ impl Driver {
         self.store.engine.on_job_done(done, &mut loaded);
         self.store.touch();
         if let Some(core) = &mut self.core {
-            for loaded in loaded {
+            for loaded in loaded.into_iter().filter_map(|loaded| self.report_pages.deliver(loaded)) {
                 core.on_loaded(loaded, self.reading.now, &mut self.store, &mut self.outbox);
             }
         }
@@ -178,6 +178,7 @@ impl Driver {
     /// Does the engine's periodic work and publishes the gauges. Called once a second.
     pub(crate) fn publish_gauges(&mut self) {
         let Some(core) = &self.core else { return };
+        self.sampler.forget_old(self.reading.now.mono_ms);
         self.store.engine.tick();
         self.store.touch();
         let mut engine = self.store.engine.stats();

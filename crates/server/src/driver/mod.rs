@@ -9,6 +9,7 @@ mod arena;
 mod effects;
 mod engine;
 mod external;
+mod key_reports;
 mod layout;
 mod pace;
 mod peers;
@@ -21,7 +22,9 @@ pub(crate) use arena::Arena;
 pub(crate) use requests::{RequestPart, Requester};
 pub(crate) use store::ReplySize;
 
-use crate::shared::{Crossing, ShardMessage, Shared, clock::Reading, metrics::ShardMetrics};
+use crate::shared::{
+    Crossing, ShardMessage, Shared, clock::Reading, hot_keys::Sampler, metrics::ShardMetrics,
+};
 use admission::AdmissionControl;
 use clockwise_core::{
     ids::{Epoch, MemberNumber},
@@ -76,6 +79,8 @@ pub(crate) struct Driver {
     /// The newest layout epoch that this shard has applied durably.
     entered: Epoch,
     engine_work: EngineWork,
+    sampler: Sampler,
+    report_pages: key_reports::ReportPages,
 }
 
 impl Driver {
@@ -97,6 +102,9 @@ impl Driver {
             proposers_map: None,
             entered: Epoch(0),
             engine_work: EngineWork::default(),
+            // Any seed will do.
+            sampler: shared.hot_keys.sampler(id, getrandom::u64().unwrap_or(1)),
+            report_pages: Default::default(),
             shared,
         }
     }

@@ -67,6 +67,7 @@ impl Driver {
                 let is_small = request.op.is_write() && !request.op.is_decided();
                 self.store.take_found();
                 if owner == self.id {
+                    self.count_for_hot_keys(&request.key, &request.op);
                     let core = self.core.as_mut().expect("checked above");
                     core.on_request(
                         (ticket, detail),
@@ -98,6 +99,7 @@ impl Driver {
             self.core.as_mut()?.read_from_memory(key, level, now, &mut self.store, &mut self.outbox)?;
         self.admission.ended(false, 0, now.mono_ms);
         self.admission.pace.ended(0);
+        self.count_for_hot_keys(key, &Op::Get);
         Some(answer)
     }
 
@@ -119,6 +121,7 @@ impl Driver {
         )?;
         self.admission.ended(false, 0, now.mono_ms);
         self.admission.pace.ended(0);
+        self.count_for_hot_keys(key, &Op::Get);
         Some(value)
     }
 

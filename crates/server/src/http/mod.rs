@@ -11,6 +11,7 @@ mod error;
 mod exposition;
 mod guard;
 mod idle;
+mod key_reports;
 mod keys;
 mod link_metrics;
 mod listener;
@@ -25,6 +26,7 @@ mod tls;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use crate::key_reports::KeyReports;
 pub use crate::report::Reports;
 pub use crate::shared::{ClientTls, ResourceGuard, logins::LoginRefusal};
 pub use error::ErrorBody;
@@ -71,6 +73,10 @@ pub trait Served: Send + Sync + 'static {
     fn count_slow_client(&self);
     /// The certificates in use. `None` without TLS, and before the server has read its data.
     fn client_tls(&self) -> Option<Arc<ClientTls>> {
+        None
+    }
+    /// Makes the reports under `/v1/keys`. `None` before the server has read its data.
+    fn key_reports(&self) -> Option<KeyReports> {
         None
     }
     /// The service for requests for keys. The error says why it is not available yet.

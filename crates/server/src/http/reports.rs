@@ -70,7 +70,7 @@ async fn who_am_i(State(served): Backend, head: Parts) -> Answer {
             "clients": viewer.may(Listing::Clients.command()),
             "settings": viewer.may(Listing::Settings.command()),
             "slowlog": viewer.may(Listing::SlowLog.command()),
-            "keys": viewer.may(&[b"scan", b"0"]),
+            "keys": viewer.may(&[b"cw.keys", b"search"]),
         },
     })))
 }

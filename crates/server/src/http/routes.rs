@@ -23,6 +23,7 @@ pub(super) fn router(served: Backend) -> Router {
         .merge(keys::routes())
         .merge(reports::routes())
         .merge(console::routes())
+        .merge(super::key_reports::routes())
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
         .layer(middleware::from_fn(every_request))

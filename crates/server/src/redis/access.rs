@@ -141,7 +141,7 @@ pub(super) fn check_again(client: &Connection, driver: &Driver, args: &Args) -> 
     Err(WireError::Answer(text.into()))
 }
 
-fn record(
+pub(super) fn record(
     client: &Connection,
     shared: &Shared,
     (spec, denial): (&CommandSpec, &Denial),

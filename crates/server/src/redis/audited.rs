@@ -14,7 +14,7 @@ use clockwise_policy::Rules;
 use clockwise_wire::resp::Args;
 
 /// Administration commands that change nothing and show no secret. Tools poll them, which would drown the log.
-const QUERIES: [&str; 16] = [
+const QUERIES: [&str; 17] = [
     "acl|dryrun",
     "acl|users",
     "client|list",
@@ -24,6 +24,7 @@ const QUERIES: [&str; 16] = [
     "lastsave",
     "cw.config|show",
     "cw.identify",
+    "cw.keys|local",
     "cw.policy",
     "cw.scale|status",
     "cw.status",

@@ -276,6 +276,8 @@ impl Handler<'_> {
             },
             KeyspaceCommand::Keys { pattern } => self.start_scan(ScanGoal::All, Cursor::START, Some(pattern)),
             KeyspaceCommand::RandomKey => self.start_scan(ScanGoal::Random, random_cursor(), None),
+            KeyspaceCommand::Report(query) => super::key_reports::report(self, *query),
+            KeyspaceCommand::LocalReport { question } => super::key_reports::local_report(self, question),
             KeyspaceCommand::Delete | KeyspaceCommand::DeleteAll
                 if self.refuses_level(self.client.session.write) => {}
             KeyspaceCommand::Delete => self.start_scan(ScanGoal::Delete, Cursor::START, None),

@@ -25,6 +25,7 @@ mod handshake_places;
 mod held;
 mod info;
 mod input;
+mod key_reports;
 mod local_commands;
 mod login;
 mod look_ahead;

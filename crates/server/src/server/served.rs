@@ -61,6 +61,10 @@ impl Served for OnceLock<ServerHandle> {
         self.get()?.shared.tls.clone()
     }
 
+    fn key_reports(&self) -> Option<http::KeyReports> {
+        Some(http::KeyReports::new(&self.get()?.shared))
+    }
+
     fn keys(&self) -> Result<&dyn KeyService, String> {
         Ok(self.get().ok_or(RECOVERING)?)
     }

@@ -8,6 +8,7 @@ use crate::{
     shared::{ShardMessage, run_time},
 };
 use clockwise_core::{
+    ids::MemberNumber,
     layout_log::LayoutRecord,
     request::{Detail, Request},
     shard::{LinkState, Shard},
@@ -85,13 +86,9 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Reply { ticket, outcome } => driver().on_reply(ticket, outcome),
         ShardMessage::FastReply { ticket, outcome } => driver().on_fast_reply(ticket, outcome),
         ShardMessage::External(request) => driver().on_external(*request),
+        ShardMessage::CopyRead(read) => driver().on_copy_read(*read),
         ShardMessage::Crossing(crossing) => driver().on_crossing(crossing),
-        // Requests that wait for the peer stop waiting, as after the loss of a link of this shard.
-        ShardMessage::LinkLost(peer) if shard.links.borrow_mut().is_up(peer) => {
-            driver().on_link(peer, LinkState::Down);
-            driver().on_link(peer, LinkState::Up);
-        }
-        ShardMessage::LinkLost(_) => {}
+        ShardMessage::LinkLost(peer) => on_link_lost(shard, peer),
         ShardMessage::ForceComplete(slots) => driver().on_force_complete(slots.as_deref()),
         ShardMessage::Durable(lsn) => driver().on_durable(lsn),
         ShardMessage::Written(lsn) => driver().on_written(lsn),
@@ -156,6 +153,15 @@ fn changes_links(message: &ShardMessage) -> bool {
             | ShardMessage::Reported(..)
             | ShardMessage::Ready(_)
     )
+}
+
+/// Requests that wait for the peer stop waiting, as after the loss of a link of this shard.
+fn on_link_lost(shard: &ShardThread, peer: MemberNumber) {
+    if shard.links.borrow_mut().is_up(peer) {
+        let mut driver = shard.driver.borrow_mut();
+        driver.on_link(peer, LinkState::Down);
+        driver.on_link(peer, LinkState::Up);
+    }
 }
 
 /// Skips admission: an overloaded server must still be able to revoke a user.

@@ -49,6 +49,8 @@ pub(crate) enum ShardMessage {
     Reply { ticket: Ticket, outcome: Outcome },
     /// A thread that is not a shard asks for a key of this shard.
     External(Box<ExternalRequest>),
+    /// A report about keys reads slots of this shard.
+    CopyRead(Box<super::copy_reads::CopyRead>),
     /// Messages from peers that arrived on links of another shard.
     Crossing(Crossing),
     /// Another shard lost a link to this peer that carried messages for this shard.

@@ -11,6 +11,7 @@ pub(crate) mod clock;
 pub(crate) mod condition;
 mod control;
 mod copy_limit;
+pub(crate) mod copy_reads;
 mod credentials;
 mod crossing;
 mod crowding;
@@ -18,6 +19,7 @@ pub(crate) mod encryption;
 mod files;
 pub(crate) mod health;
 mod history;
+pub(crate) mod hot_keys;
 mod identity;
 mod job_queue;
 mod joining;
@@ -120,6 +122,8 @@ pub(crate) struct Shared {
     pub(crate) lifecycle: Lifecycle,
     pub(crate) health: HealthBoard,
     pub(crate) history: history::History,
+    pub(crate) hot_keys: hot_keys::HotKeys,
+    pub(crate) report_permits: copy_reads::ReportPermits,
     pub(crate) refusals: Refusals,
     pub(crate) files: Files,
     pub(crate) copy_limit: CopyLimit,
@@ -192,6 +196,8 @@ impl Shared {
             lifecycle: Lifecycle::default(),
             health: HealthBoard::new(shards),
             history: history::History::new(clock::wall_ms()),
+            hot_keys: hot_keys::HotKeys::new(shards),
+            report_permits: Default::default(),
             refusals: Refusals::default(),
             files: Files::now(),
             run_time: run_time::RunTime::new(&settings.own),

@@ -20,7 +20,7 @@ use clockwise_core::{
 pub(in crate::http) struct Failure {
     pub(super) status: StatusCode,
     code: &'static str,
-    pub(super) message: String,
+    pub(in crate::http) message: String,
     /// Whether a write may have been applied.
     maybe_applied: bool,
     required: Option<u8>,
@@ -61,7 +61,7 @@ impl Failure {
     }
 
     /// `why` is the error for Redis clients.
-    pub(super) fn no_hidden_keys(why: String) -> Failure {
+    pub(in crate::http) fn no_hidden_keys(why: String) -> Failure {
         match why.split_once(' ') {
             Some(("ERR", message)) => Failure::rejected(StatusCode::BAD_REQUEST, "old_version", message),
             Some((_, message)) => Failure::not_ready(message),

@@ -1,0 +1,63 @@
+//! A user sees only the names of keys that the user may read, also those on other servers.
+
+use super::{FLAGS, PATIENCE, get_as, keys_command, names, parts, send_lines};
+use crate::harness::{TestCluster, beside, eventually};
+use clockwise_policy::Role;
+use clockwise_wire::resp::Reply;
+
+#[test]
+fn reports_show_only_keys_and_databases_that_the_user_may_read() {
+    let _turn = beside();
+    let cluster = TestCluster::ready(2, &FLAGS);
+    let (http, mut admin) = (cluster.http(0), cluster.pipe(0));
+    let users = [
+        ("shop", Role::Read.rules(&["cart:*"]).join(" ")),
+        ("watcher", Role::Monitor.rules(&["*"]).join(" ")),
+        ("first", "%R~cart:* %W~* +cw.keys +cw.get".to_owned()),
+    ];
+    send_lines(
+        &mut admin,
+        users.map(|(name, rules)| format!("ACL SETUSER {name} on >{name}-password {rules}")),
+    );
+    send_lines(&mut admin, ["CW.SESSION W all", "SELECT 1", "SET cart:1 v", "SELECT 0"]);
+    let keys = (0..8).flat_map(|number| [format!("cart:{number}"), format!("secret:{number}")]);
+    send_lines(&mut admin, keys.flat_map(|key| [format!("CW.SET {key} a"), format!("CW.SET {key} b")]));
+    let carts: Vec<String> = (0..8).map(|number| format!("0/cart:{number}")).collect();
+
+    for report in ["largest", "siblings", "search"] {
+        // The limit counts only readable keys.
+        let path = format!("/v1/keys/{report}?limit=8");
+        assert_eq!(names(&parts(http, Some("first"), &path)), carts, "{report}");
+        assert_eq!(get_as(http, Some("watcher"), &path).0, 403);
+        assert_eq!(get_as(http, Some("first"), &format!("{path}&db=1")).0, 403);
+    }
+    assert_eq!(names(&parts(http, Some("shop"), "/v1/keys/search?db=1")), ["1/cart:1"]);
+    eventually("both keys are hot at the other server", PATIENCE, || {
+        let lines = (0..1_000).map(|number| ["GET cart:0", "GET secret:0"][number % 2]);
+        send_lines(&mut cluster.pipe(1), ["CW.SESSION R 1"].into_iter().chain(lines));
+        let hot = |user| names(&[get_as(http, user, "/v1/keys/hot?match=*:0").1]);
+        hot(Some("shop")) == ["0/cart:0"] && hot(None) == ["0/cart:0", "0/secret:0"]
+    });
+    assert_eq!(get_as(http, Some("watcher"), "/v1/keys/hot").0, 403);
+
+    for (user, query, status) in
+        [("shop", "key=secret:1", 403), ("watcher", "key=cart:1", 403), ("first", "key=cart:1&db=1", 403)]
+    {
+        assert_eq!(get_as(http, Some(user), &format!("/v1/keys/key?{query}")).0, status, "{user} {query}");
+    }
+    let has_owners = |user| get_as(http, Some(user), "/v1/keys/key?key=cart:1").1["owners"].is_array();
+    assert_eq!([has_owners("shop"), has_owners("first")], [true, false], "`owners` needs CW.EXPLAIN");
+
+    let shown = keys_command(&cluster, 0, "--siblings --user shop --password shop-password");
+    assert!(shown.out.contains("with siblings: 8") && !shown.out.contains("secret"), "{shown:?}");
+    for flags in
+        ["--user watcher --password watcher-password", "--db 1 --user first --password first-password"]
+    {
+        let refused = keys_command(&cluster, 0, &format!("--largest {flags}"));
+        assert!(refused.code == Some(1) && refused.err.contains("NOPERM"), "{refused:?}");
+    }
+    let mut shop = cluster.pipe(0);
+    send_lines(&mut shop, ["AUTH shop shop-password"]);
+    let reply = shop.call(&[b"CW.KEYS", b"LOCAL", b"{}"]).unwrap();
+    assert!(matches!(&reply, Reply::Error(text) if text.starts_with(b"NOPERM")), "{reply:?}");
+}

@@ -1,0 +1,75 @@
+//! `/v1/keys/…`: hot keys, largest keys, keys with siblings, a search, and one key in detail. `docs/keys.md` is the manual.
+
+mod one_key;
+
+use super::{
+    KeyReports, Served,
+    guard::{self, Refusal, Viewer},
+    keys::Failure,
+};
+use crate::key_reports::ReportRefusal;
+use axum::{
+    Router,
+    extract::State,
+    http::request::Parts,
+    response::Response,
+    routing::{MethodRouter, get},
+};
+use clockwise_commands::{KeyQuery, KeyReport};
+use clockwise_core::{
+    key::Database,
+    request::{Outcome, Rejected},
+};
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+pub(super) fn routes() -> Router<Arc<dyn Served>> {
+    Router::new()
+        .route("/v1/keys/hot", route_of(KeyReport::Hot))
+        .route("/v1/keys/largest", route_of(KeyReport::Largest))
+        .route("/v1/keys/siblings", route_of(KeyReport::Siblings))
+        .route("/v1/keys/search", route_of(KeyReport::Search))
+        .route("/v1/keys/key", get(one_key::serve))
+}
+
+fn route_of(report: KeyReport) -> MethodRouter<Arc<dyn Served>> {
+    get(move |State(served): State<Arc<dyn Served>>, head: Parts| async move {
+        serve(&*served, &head, report).await
+    })
+}
+
+async fn serve(served: &dyn Served, head: &Parts, report: KeyReport) -> Result<Response, Refusal> {
+    let viewer = Viewer::of(served, head).await?;
+    viewer.require(&[b"cw.keys", report.name().as_bytes()])?;
+    let mut query = KeyQuery::new(report);
+    for (name, value) in guard::parameters(&head.uri, report.options())? {
+        query.set(name, &value).map_err(|why| Failure::bad_request(format!("`{name}`: {why}")))?;
+    }
+    require_database(&viewer, query.database.unwrap_or_default())?;
+    let (done, json) = oneshot::channel();
+    // The client may have gone.
+    let done = move |json: String| drop(done.send(json));
+    reports(served)?.begin(query, Arc::clone(viewer.user()), done).map_err(failure_of)?;
+    let json = json.await.map_err(|_| failure_of(ReportRefusal::NotReady))?;
+    let bytes = json.len();
+    viewer.counted(guard::json_text(json), bytes).await
+}
+
+fn reports(served: &dyn Served) -> Result<KeyReports, Failure> {
+    served.key_reports().ok_or_else(|| failure_of(ReportRefusal::NotReady))
+}
+
+/// Every user begins in database 0. Any other database needs the right to select it.
+fn require_database(viewer: &Viewer<'_>, database: Database) -> Result<(), Refusal> {
+    match database {
+        Database::ZERO => Ok(()),
+        _ => viewer.require(&[b"select", database.to_string().as_bytes()]),
+    }
+}
+
+fn failure_of(refusal: ReportRefusal) -> Failure {
+    Failure::of(&Outcome::Rejected(match refusal {
+        ReportRefusal::NotReady => Rejected::NotReady,
+        ReportRefusal::Busy => Rejected::Overloaded,
+    }))
+}

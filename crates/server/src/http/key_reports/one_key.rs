@@ -1,0 +1,234 @@
+//! `/v1/keys/key`: the values of one key side by side, and what each owner holds.
+
+use super::{failure_of, reports, require_database};
+use crate::{
+    http::{
+        KeyService, Served,
+        guard::{self, Refusal, Viewer},
+        keys::Failure,
+    },
+    version_view::{self, VersionView},
+};
+use axum::{extract::State, http::request::Parts, response::Response};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use clockwise_admin::view::KeyName;
+use clockwise_core::{
+    key::{self, Database},
+    layout::Layout,
+    limits::KEY_BYTES,
+    request::{Holding, Op, Outcome, Request},
+    slot::Slot,
+    version::{Record, Version},
+};
+use clockwise_wire::{context, decimal};
+use serde::Serialize;
+use std::sync::Arc;
+
+/// How much of each value an answer has, unless the client says otherwise.
+const VALUE_BYTES: u64 = 4 * 1024;
+const MOST_VALUE_BYTES: u64 = 64 * 1024;
+/// The most bytes of all siblings together, so that the HTTP thread builds an answer quickly.
+const ALL_VALUES_BYTES: usize = 256 * 1024;
+
+#[derive(Serialize)]
+struct KeyDetail<'a> {
+    #[serde(flatten)]
+    name: KeyName,
+    slot: u16,
+    epoch: u64,
+    tombstone: bool,
+    /// Why the read has failed. The values are then those of the owners that have answered.
+    read_error: Option<String>,
+    context: Option<String>,
+    values: Vec<ValueDetail<'a>>,
+    /// `None` for a user without the right to `CW.EXPLAIN`.
+    owners: Option<Vec<OwnerDetail>>,
+}
+
+#[derive(Serialize)]
+struct ValueDetail<'a> {
+    value: Option<&'a str>,
+    base64: String,
+    cut: bool,
+    returned_by_get: bool,
+    #[serde(flatten)]
+    version: VersionDetail,
+}
+
+#[derive(Serialize)]
+struct VersionDetail {
+    bytes: usize,
+    expired: bool,
+    dot: String,
+    kind: &'static str,
+    clock: String,
+    time: String,
+    ttl_ms: Option<u64>,
+}
+
+/// The fields of `CW.EXPLAIN`.
+#[derive(Serialize)]
+struct OwnerDetail {
+    member: String,
+    answered: bool,
+    tombstone: bool,
+    digest: Option<String>,
+    versions: Vec<VersionDetail>,
+    memtable: bool,
+    bloom_skips: u16,
+    tables_read: u16,
+    disk_reads: u16,
+}
+
+/// The parameters of a request.
+struct Target {
+    database: Database,
+    name: Bytes,
+    value_bytes: usize,
+}
+
+impl Target {
+    fn of(head: &Parts) -> Result<Target, Refusal> {
+        let mut parameters = guard::parameters(&head.uri, &["key", "db", "value_bytes"])?;
+        let name = parameters.remove("key").ok_or_else(|| Failure::bad_request("`key` is missing"))?;
+        if name.len() > KEY_BYTES {
+            return Err(Failure::bad_request(format!("`key`: expected at most {KEY_BYTES} bytes")).into());
+        }
+        let number = |option: &str, default: u64, most: u64| {
+            let number = parameters.get(option).map_or(Some(default), |text| decimal::parse_u64(text));
+            let wrong = || Failure::bad_request(format!("`{option}`: expected a number from 0 to {most}"));
+            number.filter(|number| *number <= most).ok_or_else(wrong)
+        };
+        let database = Database::new(number("db", 0, Database::COUNT as u64 - 1)?).unwrap_or_default();
+        let value_bytes = number("value_bytes", VALUE_BYTES, MOST_VALUE_BYTES)? as usize;
+        Ok(Target { database, name: name.into(), value_bytes })
+    }
+}
+
+pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<Response, Refusal> {
+    let viewer = Viewer::of(&*served, &head).await?;
+    let (keys, target) = (viewer.service(), Target::of(&head)?);
+    require_database(&viewer, target.database)?;
+    viewer.require(&[b"cw.get", &target.name])?;
+    let may_explain = viewer.may(&[b"cw.explain", &target.name]);
+    let key = key::stored(target.database, target.name.clone());
+    if key::is_hidden(&key) {
+        keys.allows_hidden_keys().map_err(Failure::no_hidden_keys)?;
+    }
+    let layout = keys.layout().ok_or_else(|| Failure::not_ready("this server is in no cluster yet"))?;
+    // The records of all owners are in memory until the answer is built.
+    let _permit = reports(&*served)?.permit().map_err(failure_of)?;
+    // The owners are asked first, because the read repairs their differences.
+    let holdings = match may_explain {
+        false => None,
+        true => match request(keys, &key, Op::Explain).await {
+            Outcome::Explained(explanation) => Some(explanation.holdings),
+            other => return Err(Failure::of(&other).into()),
+        },
+    };
+    let (record, read_error) = match (request(keys, &key, Op::Get).await, &holdings) {
+        (Outcome::Read(read), _) => (read.record, None),
+        (other, Some(holdings)) => (joined(holdings), Some(Failure::of(&other).message)),
+        (other, None) => return Err(Failure::of(&other).into()),
+    };
+    let (clock_threshold, wall_ms) = (keys.settings().clock_threshold, keys.wall_ms());
+    let versions = version_view::Viewer { layout: Some(&layout), clock_threshold, wall_ms };
+    let sealed = record.token().seal(&layout.spec().token_key, &key).ok().filter(|_| read_error.is_none());
+    let values = values(&record, target.value_bytes, &versions);
+    let owner = |holding| owner(holding, &key, &layout, &versions);
+    let detail = KeyDetail {
+        name: KeyName::new(target.database.number(), &target.name),
+        slot: Slot::of(&key).number(),
+        epoch: layout.epoch().0,
+        tombstone: values.is_empty() && !record.is_empty(),
+        read_error,
+        context: sealed.map(|sealed| context::to_text(&sealed)),
+        values,
+        owners: holdings.as_ref().map(|holdings| holdings.iter().map(owner).collect()),
+    };
+    let json = serde_json::to_string(&detail).expect("strings and numbers are JSON");
+    let bytes = json.len();
+    viewer.counted(guard::json_text(json), bytes).await
+}
+
+async fn request(keys: &dyn KeyService, key: &Bytes, op: Op) -> Outcome {
+    let defaults = keys.request_defaults();
+    let request = Request { key: key.clone(), op, level: defaults.read, timeout_ms: defaults.timeout_ms };
+    keys.request(request, None, None).await
+}
+
+fn joined(holdings: &[Holding]) -> Record {
+    let mut joined = Record::default();
+    holdings.iter().filter_map(|holding| holding.record.as_ref()).for_each(|record| joined.join(record));
+    joined
+}
+
+fn values<'a>(
+    record: &'a Record,
+    value_bytes: usize,
+    viewer: &version_view::Viewer<'_>,
+) -> Vec<ValueDetail<'a>> {
+    let (live, returned) = (viewer.live(record), record.plain(viewer.wall_ms).map(|version| version.dot));
+    let limit = value_bytes.min(ALL_VALUES_BYTES / live.len().max(1));
+    let detail = |version: &'a Version| {
+        let whole = version_view::bytes_of(version).unwrap_or_default();
+        let (value, bytes) = beginning(whole, limit);
+        ValueDetail {
+            value,
+            base64: STANDARD.encode(bytes),
+            cut: bytes.len() < whole.len(),
+            returned_by_get: Some(version.dot) == returned,
+            version: version_detail(version, viewer),
+        }
+    };
+    live.into_iter().map(detail).collect()
+}
+
+/// At most `limit` bytes of a value, also as text if they are UTF-8. Text is not cut inside a character.
+fn beginning(value: &[u8], limit: usize) -> (Option<&str>, &[u8]) {
+    let mut bytes = &value[..limit.min(value.len())];
+    if let Err(error) = std::str::from_utf8(bytes)
+        && error.error_len().is_none()
+        && bytes.len() < value.len()
+    {
+        bytes = &bytes[..error.valid_up_to()];
+    }
+    (std::str::from_utf8(bytes).ok(), bytes)
+}
+
+fn version_detail(version: &Version, viewer: &version_view::Viewer<'_>) -> VersionDetail {
+    let VersionView { value, dot, kind, clock, time, ttl_ms, .. } = viewer.show(version);
+    let (bytes, expired) = (value.map_or(0, <[u8]>::len), version.expired(viewer.wall_ms));
+    VersionDetail { bytes, expired, dot, kind, clock, time, ttl_ms }
+}
+
+fn owner(holding: &Holding, key: &[u8], layout: &Layout, viewer: &version_view::Viewer<'_>) -> OwnerDetail {
+    let (record, probe) = (holding.record.as_ref(), holding.probe);
+    let digest = record.map(|record| layout.spec().digest_key.digest(Slot::of(key), key, record));
+    let versions = record.iter().flat_map(|record| &record.versions);
+    OwnerDetail {
+        member: holding.member.to_string(),
+        answered: record.is_some(),
+        tombstone: record.is_some_and(Record::is_tombstone),
+        digest: digest.map(|digest| format!("{digest:032x}")),
+        versions: versions.map(|version| version_detail(version, viewer)).collect(),
+        memtable: probe.memtable,
+        bloom_skips: probe.bloom_skips,
+        tables_read: probe.tables_read,
+        disk_reads: probe.disk_reads,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::beginning;
+
+    #[test]
+    fn text_stays_text_when_it_is_cut() {
+        assert_eq!(beginning("aé".as_bytes(), 2), (Some("a"), &b"a"[..]));
+        assert_eq!(beginning("aé".as_bytes(), 9), (Some("aé"), "aé".as_bytes()));
+        assert_eq!(beginning(b"a\xc3", 9), (None, &b"a\xc3"[..]));
+        assert_eq!(beginning(b"\xffab", 2), (None, &b"\xffa"[..]));
+    }
+}

@@ -1,0 +1,126 @@
+//! Reports about the keys of the whole cluster: hot keys, largest keys, keys with siblings, and a search. `docs/keys.md` is the
+//! manual.
+//!
+//! A report has a thread of its own, which may block. It sends a [`Question`] to each member, with `CW.KEYS LOCAL` on the member's
+//! cluster port, and merges the answers. Members filter the keys themselves, so no value travels, and no name that the user may not
+//! read. Nothing is kept between two reports.
+
+mod hot;
+mod local_scan;
+mod members;
+mod question;
+mod ranking;
+mod scan;
+
+use crate::shared::Shared;
+use bytes::Bytes;
+use clockwise_admin::view::{KeyName, PlacedKey};
+use clockwise_commands::{KeyQuery, KeyReport};
+use clockwise_core::{key::Database, layout::Layout, slot::Slot};
+use clockwise_policy::User;
+use members::MemberClients;
+use question::Question;
+use serde::Serialize;
+use std::{sync::Arc, thread};
+use tokio::sync::OwnedSemaphorePermit;
+
+/// Why a report does not begin.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ReportRefusal {
+    /// The server is in no cluster, or stops.
+    NotReady,
+    /// The server makes as many reports as it may.
+    Busy,
+}
+
+/// Makes reports on a running server.
+#[derive(Clone, Debug)]
+pub struct KeyReports(Arc<Shared>);
+
+impl KeyReports {
+    pub(crate) fn new(shared: &Arc<Shared>) -> KeyReports {
+        KeyReports(Arc::clone(shared))
+    }
+
+    /// Counts as one report until the result is dropped.
+    pub(crate) fn permit(&self) -> Result<OwnedSemaphorePermit, ReportRefusal> {
+        self.0.report_permits.take().ok_or(ReportRefusal::Busy)
+    }
+
+    /// Begins a report about the keys that `user` may read. `done` gets its JSON, on the report's thread.
+    pub(crate) fn begin(
+        &self,
+        query: KeyQuery,
+        user: Arc<User>,
+        done: impl FnOnce(String) + Send + 'static,
+    ) -> Result<(), ReportRefusal> {
+        let make = move |shared: &Shared, layout: Arc<Layout>| {
+            let (question, members) = (Question::new(&query, &user), MemberClients::new(shared, layout));
+            match query.report {
+                KeyReport::Hot => json(&hot::report(&query, question, members)),
+                _ => json(&scan::report(&query, question, members)),
+            }
+        };
+        self.spawn(make, done)
+    }
+
+    /// Begins to answer the question of another server, which has logged in as `user`.
+    pub(crate) fn begin_local(
+        &self,
+        question: Bytes,
+        user: Arc<User>,
+        done: impl FnOnce(Result<String, String>) + Send + 'static,
+    ) -> Result<(), ReportRefusal> {
+        let make = move |shared: &Shared, layout: Arc<Layout>| {
+            let question: Question = serde_json::from_slice(&question).map_err(|_| question::INVALID)?;
+            answer(shared, &layout, &question, Some(user))
+        };
+        self.spawn(make, done)
+    }
+
+    fn spawn<T>(
+        &self,
+        make: impl FnOnce(&Shared, Arc<Layout>) -> T + Send + 'static,
+        done: impl FnOnce(T) + Send + 'static,
+    ) -> Result<(), ReportRefusal> {
+        let layout =
+            self.0.layout().filter(|_| !self.0.lifecycle.stopping()).ok_or(ReportRefusal::NotReady)?;
+        let (shared, permit) = (Arc::clone(&self.0), self.permit()?);
+        let run = move || {
+            let _guard = shared.panic_guard("a report about keys");
+            let report = make(&shared, layout);
+            // A client that has its answer may ask again at once.
+            drop(permit);
+            done(report);
+        };
+        thread::Builder::new().name("keys".to_owned()).spawn(run).map(drop).map_err(|_| ReportRefusal::Busy)
+    }
+}
+
+/// This server's answer to a question, as JSON. The rights of `caller` apply besides those in the question.
+fn answer(
+    shared: &Shared,
+    layout: &Layout,
+    question: &Question,
+    caller: Option<Arc<User>>,
+) -> Result<String, String> {
+    if question.node != shared.node.to_string() {
+        return Err("another server has the address of this member".to_owned());
+    }
+    let filter = question.filter(caller).ok_or(question::INVALID)?;
+    match question.report().ok_or(question::INVALID)? {
+        KeyReport::Hot => Ok(json(&hot::local(shared, question.limit, &filter))),
+        report => local_scan::run(shared, layout, report, question, &filter).map(|found| json(&found)),
+    }
+}
+
+fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("strings and numbers are JSON")
+}
+
+/// A key of a client with its slot and owners.
+pub(crate) fn placed(layout: &Layout, database: Database, name: &[u8]) -> PlacedKey {
+    let slot = Slot::of_client(name);
+    let owners = layout.owners(slot).iter().map(ToString::to_string).collect();
+    PlacedKey { name: KeyName::new(database.number(), name), slot: slot.number(), owners }
+}

@@ -1,0 +1,131 @@
+//! Scans the cluster from a cursor on, until the budget is used: for the largest keys, keys with siblings, or a search.
+//!
+//! A scan goes through the slots in *rounds*. In a round, each of the next slots is read by one of its owners, so each key is seen
+//! once. A slot that its owner cannot read goes to the next owner.
+
+use super::{
+    local_scan::{LocalKeys, SCAN_TIMEOUT},
+    members::MemberClients,
+    question::{QUESTION_SLOTS, Question},
+    ranking::Ranking,
+};
+use clockwise_admin::view::{FoundKeyView, FoundKeysView};
+use clockwise_commands::{KeyCursor, KeyQuery, KeyReport};
+use clockwise_core::{ids::MemberNumber, limits::SLOTS, slot::Slot};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+/// The slots of the first round. Nothing is known yet about their size.
+const FIRST_SLOTS: usize = 16;
+/// Rounds grow or shrink until they take about this long. So a scan overruns its budget by little.
+const ROUND_TIME: Duration = Duration::from_millis(250);
+/// The wait for a member. It is longer than the member tries, so that the member's reason arrives.
+const ANSWER_TIMEOUT: Duration = SCAN_TIMEOUT.saturating_add(Duration::from_secs(2));
+
+struct ClusterScan<'a> {
+    question: Question,
+    members: MemberClients<'a>,
+    ranking: Ranking<FoundKeyView>,
+    examined: u64,
+    matched: u64,
+    /// The slots that no owner could read.
+    missing: Vec<Slot>,
+}
+
+pub(super) fn report(query: &KeyQuery, question: Question, members: MemberClients<'_>) -> FoundKeysView {
+    let (until, is_search) =
+        (Instant::now() + Duration::from_millis(query.budget_ms), query.report == KeyReport::Search);
+    let ranking = Ranking::new(query.limit);
+    let mut scan = ClusterScan { question, members, ranking, examined: 0, matched: 0, missing: Vec::new() };
+    let (mut next, mut slots) = (query.from.slot.number(), FIRST_SLOTS);
+    let cursor = loop {
+        let (began, end) = (Instant::now(), SLOTS.min(next + slots as u16));
+        scan.round((next..end).filter_map(Slot::new));
+        (next, slots) = (end, next_size(slots, began.elapsed()));
+        if let Some((slot, hash)) = scan.ranking.cut().filter(|_| is_search) {
+            break u16::try_from(slot).ok().and_then(Slot::new).map(|slot| KeyCursor { slot, hash });
+        }
+        // After a change of the layout, the next request finds the new owners.
+        let has_moved =
+            scan.members.shared.layout().is_some_and(|it| it.epoch() != scan.members.layout.epoch());
+        if next == SLOTS || Instant::now() >= until || has_moved {
+            break Slot::new(next).map(KeyCursor::first);
+        }
+    };
+    let end = cursor.map_or(SLOTS, |cursor| cursor.slot.number());
+    let keys: Vec<FoundKeyView> = scan.ranking.into_entries().map(|(_, key)| key).collect();
+    FoundKeysView {
+        cursor: cursor.map(KeyCursor::text),
+        progress: f64::from(end) / f64::from(SLOTS),
+        examined: scan.examined,
+        matched: if is_search { keys.len() as u64 } else { scan.matched },
+        missing_slots: scan.missing.iter().filter(|slot| slot.number() < end).count() as u32,
+        unanswered: scan.members.unanswered(),
+        keys,
+    }
+}
+
+/// The number of slots for the next round, if a round of `slots` has taken this long.
+fn next_size(slots: usize, took: Duration) -> usize {
+    let fitting = slots as u128 * ROUND_TIME.as_micros() / took.as_micros().max(1);
+    // Slots differ in size, so a round grows by steps. With far members, even the smallest round takes long.
+    (fitting.min(4 * slots as u128) as usize).clamp(FIRST_SLOTS, QUESTION_SLOTS)
+}
+
+impl ClusterScan<'_> {
+    fn round(&mut self, slots: impl Iterator<Item = Slot>) {
+        // Each slot with the owners that were asked for it.
+        let mut open: BTreeMap<Slot, Vec<MemberNumber>> = slots.map(|slot| (slot, Vec::new())).collect();
+        while !open.is_empty() {
+            let mut questions = BTreeMap::new();
+            open.retain(|slot, asked| {
+                let Some(owner) = self.next_owner(*slot, asked) else {
+                    self.missing.push(*slot);
+                    return false;
+                };
+                asked.push(owner);
+                questions.entry(owner).or_insert_with(|| self.question.clone()).slots.push(slot.number());
+                true
+            });
+            let answers = self.members.ask::<LocalKeys>(questions.into_iter().collect(), ANSWER_TIMEOUT);
+            open.retain(|slot, asked| {
+                let answer = asked.last().and_then(|owner| answers.get(owner));
+                answer.is_none_or(|answer| answer.lacking.contains(&slot.number()))
+            });
+            answers.into_values().for_each(|answer| self.merge(answer));
+        }
+    }
+
+    /// The first owner that is left. Owners in this server's data centre come first.
+    fn next_owner(&self, slot: Slot, asked: &[MemberNumber]) -> Option<MemberNumber> {
+        let (layout, own_dc) = (&self.members.layout, &self.members.shared.settings.dc);
+        let owners = layout.owners(slot).iter().copied();
+        let left = owners.filter(|owner| !asked.contains(owner) && !self.members.has_failed(*owner));
+        left.min_by_key(|owner| layout.member(*owner).is_none_or(|member| member.dc != *own_dc))
+    }
+
+    fn merge(&mut self, answer: LocalKeys) {
+        self.examined = self.examined.saturating_add(answer.examined);
+        self.matched = self.matched.saturating_add(answer.matched);
+        if let Some(cut) = answer.cut {
+            self.ranking.cut_at(cut);
+        }
+        for (rank, key) in answer.keys {
+            self.ranking.offer(rank, key.key.name.bytes().len(), || key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_grow_by_steps_and_shrink_at_once() {
+        let after = |slots, took_ms| next_size(slots, Duration::from_millis(took_ms));
+        assert_eq!([after(16, 0), after(64, 125), after(1_024, 1)], [64, 128, QUESTION_SLOTS]);
+        assert_eq!([after(2_048, 4_000), after(16, 20_000)], [128, FIRST_SLOTS]);
+    }
+}

@@ -1,0 +1,44 @@
+//! Requests with which another thread reads this server's copies of slots, and the limit on such threads.
+
+use bytes::Bytes;
+use clockwise_core::{key::Database, slot::Slot, storage::Page};
+use std::sync::{Arc, mpsc::Sender};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// The most reports about keys, and parts of other servers' reports, that a server makes at a time.
+pub(crate) const KEY_REPORTS: usize = 16;
+
+/// A request to the shard that owns the slots. A shard that cannot answer drops `reply`.
+#[derive(Debug)]
+pub(crate) enum CopyRead {
+    /// What this server has of each slot. `database`: `None` means all.
+    States { slots: Vec<Slot>, database: Option<Database>, reply: Sender<Vec<(Slot, CopyState)>> },
+    /// The records of a slot after a key.
+    Page { slot: Slot, after: Option<Bytes>, reply: Sender<Page> },
+}
+
+/// What a server has of a slot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum CopyState {
+    /// The server does not own the slot, or its copy is not complete.
+    Lacking,
+    Empty,
+    MayHaveKeys,
+}
+
+/// Counts the reports that are being made.
+#[derive(Debug)]
+pub(crate) struct ReportPermits(Arc<Semaphore>);
+
+impl Default for ReportPermits {
+    fn default() -> ReportPermits {
+        ReportPermits(Arc::new(Semaphore::new(KEY_REPORTS)))
+    }
+}
+
+impl ReportPermits {
+    /// `None`: too many reports are being made.
+    pub(crate) fn take(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.0).try_acquire_owned().ok()
+    }
+}
