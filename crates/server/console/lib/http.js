@@ -4,6 +4,8 @@
 /** @typedef {Record<string, string | number | Uint8Array | null | undefined>} Query */
 
 const TIMEOUT_MS = 6000;
+/** Reports about keys read the disks of all servers. */
+const KEYS_TIMEOUT_MS = 30000;
 const LOGIN = "clockwise-login";
 
 /** A request that has failed. `status` is 0 if the server did not answer. */
@@ -69,7 +71,7 @@ export async function get(route, query = {}, header = authorization) {
     headers: header ? { authorization: header } : {},
     // Browsers send a client certificate only with credentials.
     credentials: "same-origin",
-    signal: AbortSignal.timeout(TIMEOUT_MS),
+    signal: AbortSignal.timeout(route.startsWith("keys/") ? KEYS_TIMEOUT_MS : TIMEOUT_MS),
   });
   if (response.ok) return response.json();
   const body = await response.json().catch(() => null);

@@ -19,7 +19,7 @@ const sources = new Map();
 let paused = false;
 
 /**
- * The data that `load` returns. `load` gets its last result.
+ * The data that `load` returns. `load` gets its last result. Without `repeats` it runs until it has succeeded once.
  * @template T
  * @param {string} id @param {(last: T | null) => Promise<T>} load @returns {Live<T>}
  */
@@ -95,7 +95,7 @@ export function togglePause() {
 
 function refreshAll() {
   if (paused || document.hidden) return;
-  for (const source of sources.values()) if (source.repeats && !isRefused(source)) void refresh(source);
+  for (const source of sources.values()) if ((source.repeats || !source.data) && !isRefused(source)) void refresh(source);
 }
 
 setInterval(refreshAll, REFRESH_MS);

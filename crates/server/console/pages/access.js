@@ -54,7 +54,7 @@ function users({ users }) {
       ["User", (user) => name(user.name)],
       ["State", ({ enabled }) => (enabled ? badge("good", "On") : badge("plain", "Off"))],
       ["Role", ({ role }) => role ?? "own rules"],
-      ["Password", ({ has_password }) => (has_password ? "Yes" : "None")],
+      ["Password", ({ has_password }) => (has_password ? "Needed" : "Not needed")],
       ["Rules", ({ rules }) => name(rules), "wide"],
     ]),
     commands(
@@ -71,7 +71,7 @@ function clients({ total, clients }) {
     total > clients.length && notice("plain", `These are ${count(clients.length)} of ${counted(total, "client")}.`),
     table(clients, ({ id }) => id, [
       ["Address", ({ address }) => name(address)],
-      ["Name", (client) => name(client.name)],
+      ["Name", (client) => name(client.name), "wide"],
       ["User", ({ user }) => name(user)],
       ["Library", ({ library }) => name(library)],
       ["Last command", ({ command }) => name(command)],
@@ -103,7 +103,7 @@ function slowLog({ entries }) {
     ["Took", ({ took_us }) => latency(took_us), "number"],
     ["Command", ({ command }) => name(command)],
     ["Key", ({ key, redacted }) => (redacted ? h("span.quiet", "Hidden") : name(key)), "wide"],
-    ["Client", ({ address, client }) => [name(address), client && h("small", name(client))]],
+    ["Client", ({ address, client }) => [name(address), client && h("small", name(client))], "wide"],
   ]);
 }
 

@@ -32,14 +32,13 @@ export function overviewPage(me) {
     return [
       h(
         "div.columns",
-        h("div.stack", verdict(cluster), stopping(cluster), figures(cluster)),
+        h("div.stack", verdict(cluster), change && changeCard(change, false), stopping(cluster), figures(cluster)),
         card(
           "Slots",
           h("a", { href: linkTo("ring") }, "Open the ring"),
           when(ring, (ring) => [picture(ring, change), healthLegend(ring)]),
         ),
       ),
-      change && changeCard(change, false),
       h("div.charts", charts(cluster)),
       card("Recent events", null, when(history, events)),
     ];
@@ -47,8 +46,11 @@ export function overviewPage(me) {
 }
 
 /** @param {Cluster} cluster */
-function verdict({ grade, summary, findings, default_is_admin }) {
-  const groups = [...Map.groupBy(findings, ({ remedy }) => remedy).values()].map(findingsWithOneRemedy);
+function verdict({ grade, summary, findings, servers, default_is_admin }) {
+  // A server that does not answer is the likely cause of the other findings.
+  const isSilent = (/** @type {Finding} */ { server }) => servers.some((it) => it.name === server && it.safe_to_stop === null);
+  const ordered = findings.toSorted((a, b) => Number(isSilent(b)) - Number(isSilent(a)));
+  const groups = [...Map.groupBy(ordered, ({ remedy }) => remedy).values()].map(findingsWithOneRemedy);
   const more = groups.slice(OPEN_FINDINGS);
   return h(
     `section.card.verdict.${toneOf(grade)}`,
@@ -77,26 +79,20 @@ function findingsWithOneRemedy(findings) {
 
 /** Servers whose answers differ only in numbers share a line. @param {Cluster} cluster */
 function stopping({ servers }) {
-  /** @type {Map<string, { names: string[], safe: boolean | null, reason: string }>} */
-  const answers = new Map();
-  for (const { name, safe_to_stop: safe, not_safe_to_stop } of servers) {
-    const reason = safe ? "Every slot keeps a quorum. Stop one server at a time" : (not_safe_to_stop ?? "Does not answer");
-    const kind = reason.replace(/\b\d+/g, "");
-    const { names, reason: first } = answers.get(kind) ?? { names: [], reason };
-    answers.set(kind, {
-      names: [...names, name],
-      safe,
-      reason: first === reason ? reason : reason.replace(/\b\d+ (?=slots|writes)/g, "some "),
-    });
-  }
-  const lines = [...answers].map(([key, { names, safe, reason }]) =>
-    h(
+  const answering = servers.filter(({ safe_to_stop }) => safe_to_stop !== null);
+  const answers = Map.groupBy(answering, ({ not_safe_to_stop }) => not_safe_to_stop?.replace(/\b\d+/g, "") ?? "");
+  const lines = [...answers].map(([key, alike]) => {
+    const reason = alike[0].not_safe_to_stop ?? "Every slot keeps a quorum. Stop one server at a time";
+    const differ = alike.some(({ not_safe_to_stop }) => not_safe_to_stop !== alike[0].not_safe_to_stop);
+    const text = differ ? reason.replace(/\b\d+ (?=slots|writes)/g, "some ") : reason;
+    const names = alike.map(({ name }) => serverLink(name));
+    return h(
       "li",
       { key },
-      safe === null ? badge("plain", "Away") : safe ? badge("good", "Yes") : badge("bad", "No"),
-      h("div", h("div.servers", names.map(serverLink)), h("p.quiet", message(reason))),
-    ),
-  );
+      alike[0].safe_to_stop ? badge("good", "Yes") : badge("bad", "No"),
+      h("div", h("div.servers", names), h("p.quiet", message(text))),
+    );
+  });
   return card("May I stop a server?", null, h("ul.answers", lines));
 }
 

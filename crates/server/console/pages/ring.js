@@ -127,7 +127,7 @@ function racks(ring) {
     "Shares by rack",
     null,
     table([...racks.values()], ({ name }) => name, [
-      ["Data centre / rack", ({ dc, rack }) => [name(dc), " / ", name(rack)]],
+      ["Data centre / rack", ({ dc, rack }) => [name(dc), " / ", name(rack)], "wide"],
       ["Servers", ({ servers }) => servers, "number"],
       ...slotColumns([...racks.values()]),
     ]),

@@ -26,8 +26,13 @@ export function serversPage() {
     const troubled = servers
       .toSorted((a, b) => Number(a.answers) - Number(b.answers))
       .flatMap((server) => troubles(server, servers).map((text) => ({ server, text })));
-    const lines = troubled.map(({ server, text }) =>
-      notice(server.state === "down" ? "bad" : "warn", serverLink(server.name), " ", text),
+    const lines = [...Map.groupBy(troubled, ({ text }) => text)].map(([text, alike]) =>
+      notice(
+        alike[0].server.state === "down" ? "bad" : "warn",
+        alike.map(({ server }) => serverLink(server.name)),
+        ": ",
+        text,
+      ),
     );
     return [
       chosen && details(chosen),
@@ -54,20 +59,22 @@ function isSlow(server, servers, field) {
   return (server.numbers?.[field] ?? 0) > Math.max(SLOW_FLOOR_US, SLOW_FACTOR * median);
 }
 
-/** What is wrong with a server, as phrases that follow its name. @param {Server} server @param {Server[]} servers @returns {Child[]} */
+/** What is wrong with a server. @param {Server} server @param {Server[]} servers */
 function troubles(server, servers) {
   const { answers, error, numbers } = server;
-  if (!answers || !numbers) return [["does not answer. ", error && message(error)]];
-  const disk = diskShare(numbers) ?? 0;
+  if (!answers || !numbers) return [`no answer. ${error ?? ""}`];
+  const isNearlyFull = (diskShare(numbers) ?? 0) > HIGH_SHARE;
   return [
-    server.state !== "joining" && numbers.not_ready && ["is not ready. ", message(numbers.not_ready)],
-    numbers.disk_full ? "has a full disk, and refuses writes." : disk > HIGH_SHARE && `has a disk that is ${percent(disk)} full.`,
-    (numbers.cpu_permille ?? 0) > HIGH_SHARE * 1000 && "uses nearly all of its CPU.",
-    ["wrong", "apart"].includes(numbers.clock.state) && "has a clock that differs from the others.",
-    numbers.incomplete_slots > 0 && `is rebuilding ${counted(numbers.incomplete_slots, "slot")}.`,
-    isSlow(server, servers, "p99_us") && "answers much more slowly than the others.",
-    isSlow(server, servers, "sync_p99_us") && "syncs its log much more slowly than the others.",
-  ].filter(Boolean);
+    server.state !== "joining" && numbers.not_ready && `not ready: ${numbers.not_ready}`,
+    numbers.disk_full
+      ? "the disk is full, so writes are refused."
+      : isNearlyFull && `the disk is over ${percent(HIGH_SHARE)} full.`,
+    (numbers.cpu_permille ?? 0) > HIGH_SHARE * 1000 && `the CPU is over ${percent(HIGH_SHARE)} busy.`,
+    ["wrong", "apart"].includes(numbers.clock.state) && "the clock differs from the others.",
+    numbers.incomplete_slots > 0 && `rebuilding ${counted(numbers.incomplete_slots, "slot")}.`,
+    isSlow(server, servers, "p99_us") && "requests are much slower than at the others.",
+    isSlow(server, servers, "sync_p99_us") && "syncs of the log are much slower than at the others.",
+  ].flatMap((text) => text || []);
 }
 
 /** @param {number | null} share */

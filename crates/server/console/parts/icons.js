@@ -9,7 +9,7 @@ const PATHS = {
   warn: "M10 3l7.8 13.5H2.2zM10 8.2v3.6M10 14.1v.1",
   bad: "M7 2.5h6L17.5 7v6L13 17.5H7L2.5 13V7zM7.5 7.5l5 5M12.5 7.5l-5 5",
   busy: "M16.5 10a6.5 6.5 0 1 1-2.2-4.9M15 2v3.6h-3.6",
-  plain: `${CIRCLE}M7 10h6`,
+  plain: `${CIRCLE}M10 9.5v4M10 6.6v.1`,
   overview: "M3 3h5.5v7H3zM11.5 3H17v4h-5.5zM11.5 10H17v7h-5.5zM3 13h5.5v4H3z",
   servers: "M3 3.5h14V9H3zM3 11h14v5.5H3zM6 6.2h.1M6 13.8h.1",
   ring: `${CIRCLE}M10 6.5a3.5 3.5 0 1 0 0 7a3.5 3.5 0 1 0 0-7v-4M13 11.8l3.5 2M7 11.8l-3.5 2`,

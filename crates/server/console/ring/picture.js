@@ -25,7 +25,10 @@ const MOST_LABELS = 6;
 /** The layout is large, so it is fetched once for each epoch. @returns {Live<PlacedRing>} */
 export function liveRing() {
   return source("ring", async (/** @type {PlacedRing | null} */ last) => {
-    const ring = await get("ring", { epoch: last?.layout ? last.epoch : null });
+    const shares = (/** @type {Ring} */ { epoch, members }) => `${epoch} ${sorted(members).map(({ slots }) => slots)}`;
+    let ring = await get("ring", { epoch: last?.layout ? last.epoch : null });
+    // A new cluster at the same address may have the same epoch.
+    if (last && !ring.layout && shares(ring) !== shares(last)) ring = await get("ring");
     const layout = ring.layout ?? (ring.epoch === last?.epoch ? last.layout : null);
     const members = sorted(ring.members);
     return { ...ring, layout, members, sectors: layout ? sectors(members, layout, ring.health) : [] };

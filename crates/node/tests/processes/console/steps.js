@@ -159,17 +159,17 @@ async function keyboard(tab) {
 /** @param {Tab} tab */
 async function serverDown(tab) {
   await tab.open("overview");
-  await tab.sees("main", "Degraded", "3 of 4", "No s1 s2 s4", "s3 is down", /Short of a copy [1-9]/);
+  await tab.sees("main", "Degraded", "3 of 4", /attention\. s3/, "No s1 s2 s4", "s3 is down", /Short of a copy [1-9]/);
   await tab.shoot("down overview");
   await tab.open("servers");
-  await tab.sees("main", "s3 does not answer", /Down numbers \d+ \w+ old/, "for s3", "s3 is not reached by any other server");
+  await tab.sees("main", /s3 ?: no answer/, /Down numbers \d+ \w+ old/, "for s3", "s3 is not reached by any other server");
   await tab.shoot("down servers");
   await keysAndAccess(tab, "down");
   await tab.open("ring");
   await tab.sees("Hints", /s3 at s.* Waiting [1-9]/);
   await tab.has(".ring .node.down", 1);
   for (const part of [".copy.away", ".stand-in", ".flow.held", ".health.short"])
-    assert.ok(await tab.count(`.ring ${part}`), part);
+    await tab.until(part, async () => (await tab.count(`.ring ${part}`)) > 0);
   await tab.shoot("down ring");
 }
 

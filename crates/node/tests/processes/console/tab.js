@@ -50,7 +50,7 @@ class Tab {
   /** Waits until the text of a card, or of the element of a selector, has all the parts. White space counts as one space.
    * @param {string} where @param {(string | RegExp)[]} parts */
   async sees(where, ...parts) {
-    const selector = /^[A-Z]/.test(where) ? `section[aria-label="${where}"]` : where;
+    const selector = /^[A-Z\d]/.test(where) ? `section[aria-label="${where}"]` : where;
     const patterns = parts.map((part) => (typeof part === "string" ? part.replace(/[^\w ]/g, "\\$&") : part.source));
     const has = (/** @type {{ selector: string, patterns: string[] }} */ { selector, patterns }) => {
       const element = document.querySelector(selector);
