@@ -25,6 +25,8 @@ const ANSWER: Duration = Duration::from_secs(20);
 pub(crate) const AVOID_FAILED: Duration = Duration::from_secs(10);
 /// ... and to one that is unlikely to work soon, such as a server behind a firewall.
 pub(crate) const AVOID_UNFIT: Duration = Duration::from_secs(600);
+/// Most servers that are remembered.
+const KNOWN_SERVERS: usize = 256;
 
 /// A running cluster. Clones share what they learn about its servers.
 #[derive(Clone, Debug)]
@@ -40,6 +42,8 @@ pub struct Cluster {
 #[derive(Default, Debug)]
 struct KnownServers {
     map: Arc<SlotMap>,
+    /// The servers of this map and of earlier ones. The map of a server that is cut off lacks the others.
+    servers: Vec<String>,
     avoided_until: HashMap<String, Instant>,
 }
 
@@ -47,7 +51,7 @@ impl Cluster {
     /// Connects to one of `servers`, which are separated by commas, and learns the addresses of the others.
     pub fn connect(servers: &str, credentials: &Credentials) -> Result<Cluster> {
         let mut client = connect(servers, credentials)?;
-        let id = match cluster_id(&mut client) {
+        let id = match info_field(&mut client, "cluster_id") {
             Ok(Some(id)) if id.is_empty() => {
                 let message = format!("{} belongs to no cluster yet: see `clockwise init`", client.address());
                 return Err(Error { kind: ErrorKind::NotFound, message });
@@ -110,11 +114,31 @@ impl Cluster {
 
     fn fetch_map(&self, client: &mut Client) {
         // Without an id, an address in the map could lead to another cluster unnoticed.
-        if !self.id.is_empty()
-            && let Ok(map) = SlotMap::fetch(client)
-        {
-            self.lock().map = Arc::new(map);
+        if self.id.is_empty() {
+            return;
         }
+        let map = match SlotMap::fetch(client) {
+            Err(error) if error.reply().is_some_and(|reply| reply.starts_with("ERR")) => {
+                self.map_of_cluster_port(client)
+            }
+            fetched => fetched.ok(),
+        };
+        let Some(map) = map else { return };
+        let mut known = self.lock();
+        known.servers.retain(|server| !map.servers().contains(server));
+        known.servers.splice(..0, map.servers().iter().cloned());
+        known.servers.truncate(KNOWN_SERVERS);
+        known.map = Arc::new(map);
+    }
+
+    /// The plain port has no routing map, but tells the address of its server's cluster port.
+    fn map_of_cluster_port(&self, plain: &mut Client) -> Option<SlotMap> {
+        let address = info_field(plain, "cluster_address").ok()??;
+        if self.lock().avoided_until.get(&address).is_some_and(|until| *until > Instant::now()) {
+            return None;
+        }
+        let mut client = self.open(&address, 0).inspect_err(|_| self.avoid(&address, AVOID_UNFIT)).ok()?;
+        SlotMap::fetch(&mut client).ok()
     }
 
     /// Tries all servers of the map at the same time, so that addresses without a route cost one timeout in all.
@@ -152,7 +176,7 @@ impl Cluster {
         let (known, now) = (self.lock(), Instant::now());
         let coordinator = key.and_then(|key| known.map.servers().get(known.map.server_of(key)));
         let mut servers: Vec<String> = Vec::new();
-        for address in coordinator.into_iter().chain(&self.given).chain(known.map.servers()) {
+        for address in coordinator.into_iter().chain(&self.given).chain(&known.servers) {
             if !servers.contains(address) {
                 servers.push(address.clone());
             }
@@ -190,7 +214,7 @@ impl Cluster {
         let mut client =
             Client::open(address, &Credentials { database, ..self.credentials.clone() }, CONNECT)?;
         // Behind a tunnel, an address such as 127.0.0.1:7002 in the map may be a server of another cluster.
-        if !self.id.is_empty() && cluster_id(&mut client)?.as_ref() != Some(&self.id) {
+        if !self.id.is_empty() && info_field(&mut client, "cluster_id")?.as_ref() != Some(&self.id) {
             let message = format!("{address} does not belong to cluster {}", self.id);
             return Err(Error { kind: ErrorKind::WrongServer, message });
         }
@@ -202,9 +226,9 @@ impl Cluster {
     }
 }
 
-/// The cluster of a server: empty if it has none, and `None` for Redis and older versions.
-fn cluster_id(client: &mut Client) -> Result<Option<String>> {
+/// A field of `INFO clockwise`. Redis and older versions lack it.
+fn info_field(client: &mut Client, name: &str) -> Result<Option<String>> {
     let info = client.call(&[b"INFO", b"clockwise"])?;
     let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
-    Ok(info.lines().find_map(|line| line.strip_prefix("cluster_id:")).map(str::to_owned))
+    Ok(info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::to_owned))
 }

@@ -13,7 +13,10 @@ use crate::{
     retry::{Retry, Setback},
 };
 use clockwise_wire::resp::Reply;
-use std::collections::{HashSet, VecDeque};
+use std::{
+    collections::{HashSet, VecDeque},
+    time::{Duration, Instant},
+};
 
 /// Most weight of the entries without an acknowledgement. A `SET` weighs 1.
 const WINDOW: usize = 4_096;
@@ -22,6 +25,8 @@ const WINDOW: usize = 4_096;
 const CAUSAL_WEIGHT: usize = 16;
 /// Each time this many bytes of an entry add 1 to its weight, which limits the window to 16 MiB.
 const WEIGHT_BYTES: usize = 4 * 1024;
+/// If entries come too slowly to fill the window, they are sent and acknowledged this often.
+const SETTLE: Duration = Duration::from_millis(500);
 const STRICT_QUORUM: [&[u8]; 3] = [b"W", b"QUORUM", b"STRICT"];
 
 /// How a writer writes.
@@ -67,6 +72,8 @@ pub struct Writer {
     window: usize,
     /// The keys of sent entries with two steps. A later entry of such a key could overtake the second step.
     in_two_steps: HashSet<Key>,
+    /// When replies were last taken.
+    received_at: Instant,
     retry: Retry,
     clock_offset_ms: i64,
     written: Written,
@@ -82,6 +89,7 @@ impl Writer {
             sent_weight: 0,
             window: WINDOW,
             in_two_steps: HashSet::new(),
+            received_at: Instant::now(),
             retry: Retry::new(cluster, &options.progress),
             clock_offset_ms: cluster.clock_offset_ms(),
             written: Written::default(),
@@ -99,7 +107,7 @@ impl Writer {
         }
         self.options.pace.take(entry.bytes());
         self.backlog.push_back(entry);
-        self.run(false)
+        self.run(self.received_at.elapsed() > SETTLE)
     }
 
     /// Waits until the cluster has acknowledged all entries.
@@ -156,6 +164,7 @@ impl Writer {
                 self.receive(index)?;
             }
         }
+        self.received_at = Instant::now();
         self.pipelines.flush()
     }
 

@@ -127,7 +127,8 @@ impl RedisSource {
             databases.retain(|(number, _)| selection.database.is_none_or(|selected| selected == *number));
             masters.push((master.clone(), databases));
         }
-        Ok(RedisSource { address: address.to_owned(), credentials, topology, masters, selection })
+        let source = RedisSource { address: address.to_owned(), credentials, topology, masters, selection };
+        source.check_slots().map(|()| source)
     }
 
     /// Passes all strings to `writer`, and all other keys to `skip`.
@@ -179,12 +180,18 @@ impl RedisSource {
                 }
             }
         }
-        // A slot that has moved to a master after that master was read would be missing.
-        if matches!(self.topology, Topology::Cluster(_))
-            && RedisServer::open(&self.address, &self.credentials)?.topology()? != self.topology
-        {
-            return Err(server::resharding(&self.address));
+        self.check_slots()
+    }
+
+    /// Fails if slots of a cluster are moving or have moved: a key that has gone to a master which was read before is missing.
+    fn check_slots(&self) -> Result<()> {
+        let Topology::Cluster(map) = &self.topology else { return Ok(()) };
+        for master in map.servers() {
+            if RedisServer::open(master, &self.credentials)?.is_migrating()? {
+                return Err(server::resharding(master));
+            }
         }
-        Ok(())
+        let is_same = RedisServer::open(&self.address, &self.credentials)?.topology()? == self.topology;
+        if is_same { Ok(()) } else { Err(server::resharding(&self.address)) }
     }
 }

@@ -101,6 +101,12 @@ impl RedisServer {
         }
     }
 
+    /// Whether this master is handing a slot to another one. Then keys move although the slot map stays the same.
+    pub(super) fn is_migrating(&mut self) -> Result<bool> {
+        let nodes = self.call(&[b"CLUSTER", b"NODES"])?;
+        Ok(String::from_utf8_lossy(nodes.as_bytes().unwrap_or_default()).contains("->-"))
+    }
+
     /// The databases that had keys when the connection was opened, each with their number.
     pub(super) fn databases(&self) -> Result<Vec<(u32, u64)>> {
         let parse = |line: &str| {
@@ -132,8 +138,9 @@ fn unfit(address: &str, why: &str) -> Error {
 }
 
 pub(super) fn resharding(address: &str) -> Error {
-    let message =
-        format!("slots of the source {address} have moved during the copy: repeat it when no slot is moving");
+    let message = format!(
+        "slots of the source {address} are moving or have moved: repeat the copy when no slot is moving"
+    );
     Error { kind: ErrorKind::Conflict, message }
 }
 

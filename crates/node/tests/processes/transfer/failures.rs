@@ -4,8 +4,8 @@ use super::*;
 use crate::harness::{Writers, beside};
 use std::io::{BufRead, BufReader, Read};
 
-/// More than the windows of reader and writer and the buffers of pipes hold, so that a kill comes in the middle.
-const KEYS: usize = 7_000;
+/// More than the reader's window and the buffers of pipes hold, so that a kill comes in the middle.
+const KEYS: usize = 2_500;
 
 /// Every 50th key has siblings.
 fn line(at: usize) -> String {
@@ -16,7 +16,7 @@ fn line(at: usize) -> String {
             sibling("a"),
             sibling("b")
         ),
-        _ => plain_line(&format!("k{at}"), &format!("{at:050}")),
+        _ => plain_line(&format!("k{at}"), &format!("{at:0200}")),
     }
 }
 
@@ -44,7 +44,7 @@ fn import_and_export_go_on_when_the_given_server_is_killed() {
     assert_eq!(end_with(spawn(cluster.cluster(0), &["import"]), &siblings).code, Some(0));
 
     let writers = Writers::resting("w", 1, &[cluster.plain(2)], Duration::from_millis(50));
-    let mut export = spawn(cluster.cluster(1), &["export"]);
+    let mut export = spawn(cluster.plain(1), &["export"]);
     let (mut output, mut exported) = (BufReader::new(export.stdout.take().unwrap()), String::new());
     output.read_line(&mut exported).unwrap();
     cluster.kill(1);

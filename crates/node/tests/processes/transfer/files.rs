@@ -4,8 +4,10 @@ use super::*;
 use crate::harness::beside;
 use clockwise_admin::Credentials;
 use clockwise_transfer::{
-    Cluster, Reader, Result,
+    Cluster, Entry, Key, Reader, Result, Writer,
+    entry::Database,
     reader::{ALL, ReadOptions},
+    writer::WriteOptions,
 };
 use std::{fs, os::unix::fs::PermissionsExt, time::Instant};
 
@@ -153,4 +155,25 @@ fn a_file_is_imported_as_people_save_it_and_a_bad_line_is_named() {
         "{paced:?}"
     );
     assert!(paced.err.starts_with("importing: ") && paced.err.ends_with(" keys/s\n"), "{paced:?}");
+}
+
+#[test]
+#[ignore = "long: starts two clusters"]
+fn an_address_in_the_map_that_leads_to_another_cluster_is_not_used() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(3, &FLAGS);
+    let mut other = TestCluster::planned(1, 1, &FLAGS);
+    let target = Cluster::connect(&cluster.cluster(0).to_string(), &Credentials::default()).unwrap();
+    cluster.kill(2);
+    other.start(0, &["--port", &cluster.cluster(2).port().to_string()]);
+    succeed(cluster.cluster(2), &["init", "--accept-fewer-servers", "--timeout-ms", "60s"]);
+    let mut writer = Writer::new(&target, WriteOptions::default()).unwrap();
+    for at in 0..100 {
+        writer
+            .write(Entry::plain(Key::new(Database::ZERO, format!("k{at}").into()), "v".into(), None))
+            .unwrap();
+    }
+    assert_eq!(writer.finish().unwrap().keys, 100);
+    assert_eq!(Reader::new(&target, ReadOptions::default()).entries(ALL).map(Result::unwrap).count(), 100);
+    assert_eq!(succeed(cluster.cluster(2), &["export"]), "");
 }

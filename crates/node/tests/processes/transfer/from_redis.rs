@@ -171,4 +171,11 @@ fn all_masters_of_a_redis_cluster_are_copied() {
         &succeed(cluster.cluster(0), &["export"]),
         &(0..300).map(|at| numbered(at).1).collect::<String>(),
     );
+    let id = say(&mut second.pipe, "CLUSTER MYID");
+    say(
+        &mut first.pipe,
+        &format!("CLUSTER SETSLOT 0 MIGRATING {}", String::from_utf8_lossy(id.as_bytes().unwrap())),
+    );
+    let refused = run(cluster.cluster(0), &import);
+    assert!(refused.code == Some(1) && refused.err.contains("are moving"), "{refused:?}");
 }

@@ -80,19 +80,34 @@ fn by_hand_a_million_keys_of_a_redis_arrive_equal_and_fast() {
 }
 
 #[test]
-#[ignore = "long: moves 150 MiB three times"]
-fn memory_does_not_grow_with_large_values() {
+#[ignore = "moves 600 MiB three times: needs an optimised program"]
+fn by_hand_memory_does_not_grow_with_large_values() {
+    copy_large_values("by_hand_memory_does_not_grow", 600, |server, file| {
+        measure(server, &["export", file]);
+        assert!(fs::metadata(file).unwrap().len() > 600 << 20);
+        measure(server, &["import", file]);
+    });
+}
+
+#[test]
+#[ignore = "long: needs redis-server"]
+fn a_copy_of_large_values_needs_less_memory_than_they_have() {
+    copy_large_values("a_copy_of_large_values", 130, |server, _| {
+        assert_eq!(say(&mut connect(server), "DBSIZE"), Reply::Integer(130));
+    });
+}
+
+/// Copies values of 1 MiB from a Redis to one server. `then` gets the server and the path of an empty file.
+fn copy_large_values(test: &str, count: usize, then: impl FnOnce(SocketAddr, &str)) {
     let _turn = crate::harness::beside();
     let ports = Ports::reserve();
-    let Some(mut redis) = SourceRedis::start("memory_does_not_grow", ports.of(0)[0], &[]) else { return };
+    let Some(mut redis) = SourceRedis::start(test, ports.of(0)[0], &[]) else { return };
     let value = "x".repeat(1 << 20);
-    (0..150).for_each(|at| {
+    (0..count).for_each(|at| {
         drop(redis.pipe.call(&[b"SET", format!("k{at}").as_bytes(), value.as_bytes()]).unwrap())
     });
     let cluster = TestCluster::ready(1, &[&FLAGS[..], &["--durability", "periodic"]].concat());
     let (server, file) = (cluster.cluster(0), save(&cluster, "all.jsonl", ""));
     measure(server, &["import", "--from", &format!("redis://{}", redis.address)]);
-    measure(server, &["export", &file]);
-    assert!(fs::metadata(&file).unwrap().len() > 150 << 20);
-    measure(server, &["import", &file]);
+    then(server, &file);
 }

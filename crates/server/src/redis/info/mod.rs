@@ -189,6 +189,7 @@ fn clockwise(driver: &Driver) -> Lines {
     vec![
         ("node_id", driver.shared.node.to_string()),
         ("cluster_id", layout.as_ref().map(|layout| hex(&layout.spec().cluster)).unwrap_or_default()),
+        ("cluster_address", driver.shared.settings.advertise.cluster.clone()),
         ("epoch", epoch.to_string()),
         ("members", members.to_string()),
         ("live_members", driver.shared.topology().map_or(0, |topology| topology.live.len()).to_string()),
