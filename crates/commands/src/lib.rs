@@ -46,7 +46,7 @@ pub use change::{
     Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Script, ScriptDenial, SetReply,
 };
 pub use command::{
-    Call, Command, Eval, Lcs, PipelineOrder, RequestOptions, Source,
+    Call, Command, DumpDetail, Eval, Lcs, PipelineOrder, RequestOptions, Source,
     attributes::{Category, Flag, Group, KeyFlag, Tip},
     connection::{
         ClientCommand, ClientFilter, ClientKill, ConnectionCommand, Hello, ReplyMode, SecretProof,
@@ -60,7 +60,7 @@ pub use command::{
     },
     spec::{CommandSpec, KeyRead},
 };
-pub use cw::{read_need, read_timeout_ms, transfer::DumpDetail};
+pub use cw::{read_need, read_timeout_ms};
 pub use draft::Draft;
 pub use execute::{RunScript, ScriptRefusal, UNKNOWN_COMMAND, apply, no_scripts, transaction::Guarded};
 pub use expiry::Expiry;

@@ -13,8 +13,8 @@ pub(crate) mod spec;
 pub(crate) use spec::{Handler, ParseFn, ReadFn, WriteFn, wrong_arity};
 
 use crate::{
-    AdminCommand, Change, CommandSpec, ConnectionCommand, DumpDetail, Expiry, Flag, KeyRead, Keys,
-    KeyspaceCommand, Metric, Script, ServerCommand, Steps,
+    AdminCommand, Change, CommandSpec, ConnectionCommand, Expiry, Flag, KeyRead, Keys, KeyspaceCommand,
+    Metric, Script, ServerCommand, Steps,
     args::{LimitedArgs, answer},
 };
 use alloc::{boxed::Box, format, sync::Arc, vec::Vec};
@@ -291,6 +291,17 @@ impl RequestOptions {
     pub fn level(&self, default: Level) -> Level {
         Level { need: self.need.unwrap_or(default.need), strict: self.strict.unwrap_or(default.strict) }
     }
+}
+
+/// What `CW.DUMP` answers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DumpDetail {
+    /// The digest and all values.
+    Values,
+    /// The digest and the size, but no values.
+    Digest,
+    /// Only the context that covers the values.
+    Context,
 }
 
 /// The options of `LCS`.

@@ -1,22 +1,11 @@
 //! `CW.LIST` and `CW.DUMP`, with which backups and exports read a cluster. Both read at strict quorum, whatever the connection's level is.
 
 use crate::{
-    Command, Cursor, KeyspaceCommand,
+    Command, Cursor, DumpDetail, KeyspaceCommand,
     args::{LimitedArgs, Params, exclusive_option, is, syntax},
     command::row::*,
 };
 use clockwise_wire::{error::WireError, resp::Args};
-
-/// What `CW.DUMP` answers.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum DumpDetail {
-    /// The digest and all values.
-    Values,
-    /// The digest and the size, but no values.
-    Digest,
-    /// Only the context that covers the values.
-    Context,
-}
 
 pub(crate) static CW_DUMP: CommandSpec = readonly("cw.dump", Group::Generic, &[], Metric::CwGet)
     .args(-2, "key [DB number] [DIGEST|CONTEXT]")
