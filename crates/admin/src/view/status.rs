@@ -58,6 +58,9 @@ pub struct StatusView {
     /// The rights of the user `default`; `null` for an older server.
     #[serde(default)]
     pub default_user: Option<DefaultUserView>,
+    /// When the server was last told of a good backup, in milliseconds since 1970; `null` if never.
+    #[serde(default)]
+    pub last_backup_ms: Option<u64>,
     /// All metrics.
     pub metrics: MetricsSnapshot,
 }

@@ -200,6 +200,10 @@ pub enum AdminCommand {
         /// Delete the last backup instead of making a new one.
         release: bool,
     },
+    /// `CW.BACKUP POLICY`: the users, with the hashes of their passwords, and the settings.
+    BackupPolicy,
+    /// `CW.BACKUP DONE`: a backup of the cluster is complete.
+    BackupDone,
     /// `CW.MEET address …`.
     Meet {
         /// `host:port` of other servers' peer ports.

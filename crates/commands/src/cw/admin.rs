@@ -187,8 +187,8 @@ pub(crate) static CW_SCALE: CommandSpec = command("cw.scale", Group::Cluster, AD
     ]);
 
 pub(crate) static CW_BACKUP: CommandSpec = command("cw.backup", Group::Server, ADMIN)
-    .args(-1, "[RELEASE]")
-    .docs("0.1.0", "Keeps the server's data as of now in a folder beside it, until it is released")
+    .args(-1, "[RELEASE|POLICY|DONE]")
+    .docs("0.1.0", "Keeps the server's data in a folder until RELEASE; answers the users; notes a backup")
     .complexity("O(N) for N tables")
     .parse(parse_cw_backup);
 
@@ -198,6 +198,8 @@ fn parse_cw_backup(args: &Args) -> Result<Command, WireError> {
         (Some(word), None) if is(word, "release") => {
             Ok(Command::Admin(AdminCommand::Backup { release: true }))
         }
+        (Some(word), None) if is(word, "policy") => Ok(Command::Admin(AdminCommand::BackupPolicy)),
+        (Some(word), None) if is(word, "done") => Ok(Command::Admin(AdminCommand::BackupDone)),
         _ => Err(syntax()),
     }
 }

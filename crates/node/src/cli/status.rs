@@ -13,6 +13,7 @@ use clockwise_admin::{
     survey::{StatusReply, Survey, Surveyed, ask_first},
     view::{HintsView, MemberView, MetricGroup, StatusView},
 };
+use clockwise_tls::{format_time, now_s};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, process::ExitCode};
 
@@ -104,8 +105,22 @@ fn page(server: &str, survey: &Survey) -> String {
             text.push_str(&format!("\n{}: {why}", server.member.member));
         }
     }
+    text.push_str(&last_backup(survey));
     text.push_str(default_user(survey));
     text.trim_end().to_owned() + "\n"
+}
+
+/// A server that was down during a backup knows only an earlier one.
+fn last_backup(survey: &Survey) -> String {
+    let newest_ms = survey.views().filter_map(|(_, view)| view.last_backup_ms).max();
+    let line = |time_ms| {
+        format!(
+            "\nlast backup: {}, {} ago",
+            format_time((time_ms / 1_000) as i64),
+            span((now_s() as u64 * 1_000).saturating_sub(time_ms))
+        )
+    };
+    newest_ms.map(line).unwrap_or_default()
 }
 
 /// The reminder of `user secure`. A cluster with older servers cannot have users yet, and one for development needs none.

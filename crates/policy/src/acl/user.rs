@@ -266,6 +266,21 @@ impl User {
         words
     }
 
+    /// The rules of `ACL SETUSER` that make a user of another cluster like this one. If this user logs in as in a new
+    /// cluster, the other user's passwords stay.
+    pub fn restoring_rules(&self) -> Vec<Vec<u8>> {
+        let (mut rules, as_new) =
+            (self.stored_rules(), Rule::Startup(StartupPassword::AcceptedOrNoPass).shown());
+        let passwords =
+            (rules.extract_if(.., |rule| *rule == as_new).count() == 0).then_some(Rule::ResetPasswords);
+        let resets = passwords.into_iter().chain([
+            Rule::AllKeys(false),
+            Rule::AllChannels(false),
+            Rule::AllCommands(false),
+        ]);
+        resets.map(|rule| rule.shown()).chain(rules).collect()
+    }
+
     /// The user's line in `ACL LIST`.
     pub fn line(&self, startup: Option<&PasswordHash>) -> Vec<u8> {
         let mut words = vec![b"user".to_vec(), self.name.to_vec()];

@@ -10,6 +10,7 @@ use crate::{
     folder::{
         Folder,
         kept::{self, BACKUP},
+        last_backup,
     },
     limits::BACKUP_MS,
     shared::{Control, ReplyTo, ShardMessage, Shared},
@@ -114,6 +115,12 @@ impl Backups {
         let text = result.map(|made| made.to_string());
         to.send(shared, text.map_err(|error| format!("the backup could not be made: {error}")));
     }
+}
+
+/// `CW.BACKUP DONE`: notes the time, for the metric and the status.
+pub(super) fn on_done(shared: &Shared, to: ReplyTo) {
+    let noted = last_backup::note(&shared.settings.data_dir).map(|()| "{}".to_owned());
+    to.send(shared, noted.map_err(|error| format!("the time of the backup cannot be noted: {error}")));
 }
 
 /// Has every shard preserve its data as of now. Returns the number of bytes.

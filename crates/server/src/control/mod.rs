@@ -109,6 +109,7 @@ impl Control {
             Control::Layout { .. }
             | Control::Backup { .. }
             | Control::BackupMade { .. }
+            | Control::BackupDone { .. }
             | Control::Outlived
             | Control::End => None,
         }
@@ -168,6 +169,7 @@ impl ControlThread {
             Control::Backup { release, to } => {
                 return self.backups.on_request(&self.shared, &self.folder, release, to);
             }
+            Control::BackupDone { to } => return backup::on_done(&self.shared, to),
             Control::BackupMade { result, to } => {
                 return self.backups.on_made(&self.shared, &self.folder, result, to);
             }

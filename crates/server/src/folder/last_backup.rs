@@ -1,5 +1,6 @@
 //! When the last good backup of a server was made: the modification time of an empty file in its data folder. Only
-//! `clockwise backup` knows that a copy is whole, so that command writes the file, and the server reads it for a metric.
+//! `clockwise backup` knows that a copy is whole, so that command writes the file or sends `CW.BACKUP DONE`. The server
+//! reads the time for a metric and its status.
 
 use std::{
     fs::{self, File},

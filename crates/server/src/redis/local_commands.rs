@@ -19,7 +19,10 @@ use clockwise_commands::{
     AdminCommand, ClusterCommand, ConnectionCommand, LayoutCommand, ScaleCommand, ServerCommand,
     SessionChange, write_help,
 };
-use clockwise_core::request::{Level, Rejected};
+use clockwise_core::{
+    key::Database,
+    request::{Level, Rejected},
+};
 use clockwise_policy::{EditResult, PolicyEdit};
 use clockwise_wire::resp::ReplyWriter;
 use std::{
@@ -120,6 +123,8 @@ impl Handler<'_> {
             AdminCommand::Layout(command) => self.change_layout(command),
             AdminCommand::Scale(command) => self.scale(command),
             AdminCommand::Backup { release } => self.back_up(release),
+            AdminCommand::BackupPolicy => self.policy_for_backup(),
+            AdminCommand::BackupDone => self.ask_control(|to| Control::BackupDone { to }),
             AdminCommand::Meet { addresses } => {
                 self.driver.shared.book.add_given(&addresses);
                 self.driver.shared.store_addresses();
@@ -230,6 +235,19 @@ impl Handler<'_> {
     /// `CW.BACKUP`: answered when the backup is complete, or removed.
     fn back_up(&mut self, release: bool) {
         self.ask_control(|to| Control::Backup { release, to });
+    }
+
+    /// `CW.BACKUP POLICY`, the first step of a backup. Listings leave out what a user may not read, so a backup by a user with
+    /// fewer rights would lack keys without an error.
+    fn policy_for_backup(&mut self) {
+        let rights = self.client.session.login.keys();
+        if !rights.reads_all() || !Database::all().all(|database| rights.may_select(database)) {
+            return self.reply(|writer| {
+                writer.error("NOPERM a backup needs the right to read all keys in all databases")
+            });
+        }
+        let policy = self.driver.shared.policy.current();
+        self.reply_json(&serde_json::json!({ "users": policy.users, "settings": policy.settings }));
     }
 
     /// Passes a command to the control thread, which answers later.

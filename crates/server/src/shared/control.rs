@@ -71,6 +71,8 @@ pub(crate) enum Control {
     Backup { release: bool, to: ReplyTo },
     /// All shards have preserved their data for a backup, or have failed to. The result is the number of bytes.
     BackupMade { result: io::Result<u64>, to: ReplyTo },
+    /// Note that a backup of the cluster is complete.
+    BackupDone { to: ReplyTo },
     /// Reserve the clock.
     ReserveClock(Hlc),
     /// End the thread, which returns the folder.

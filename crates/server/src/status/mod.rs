@@ -11,7 +11,7 @@ pub(crate) use change::change;
 pub(crate) use owners::{SlotHealth, slot_health};
 pub(crate) use policy::policy;
 
-use crate::{settings::durability_text, shared::Shared};
+use crate::{folder::last_backup, settings::durability_text, shared::Shared};
 use capacity::capacity;
 use clockwise_admin::{
     hex::hex,
@@ -98,6 +98,7 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         policy_version: shared.policy.current().version.number,
         policy: shared.policy.counts(shared.clock.read().now.mono_ms),
         default_user: Some(default_user(shared)),
+        last_backup_ms: last_backup::time(&shared.settings.data_dir).map(|time| time.as_millis() as u64),
         metrics: snapshot(shared),
     }
 }
