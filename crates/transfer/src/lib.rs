@@ -10,8 +10,10 @@
 //! | [`lines`] | entries as JSON lines |
 //! | [`redis`] | copying a running Redis |
 //! | [`progress`], [`pace`] | how far a transfer is, and how fast it may go |
+//! | [`backup`], [`storage`], [`utc`] | backups of a cluster; folders and S3; times as text |
 #![forbid(unsafe_code)]
 
+pub mod backup;
 pub mod cluster;
 pub mod entry;
 mod error;
@@ -23,6 +25,8 @@ pub mod reader;
 pub mod redis;
 mod retry;
 mod slot_map;
+pub mod storage;
+pub mod utc;
 pub mod writer;
 
 pub use clockwise_admin::error::{Error, ErrorKind, Result};

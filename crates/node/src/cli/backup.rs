@@ -1,6 +1,10 @@
-//! `backup`: copies a point-in-time snapshot of each running server into a folder, and verifies the copies.
+//! `backup DIR`: copies a point-in-time snapshot of each running server into a folder, and verifies the copies. `backup --to`
+//! is in `backups`.
 
-use super::restore::{local_folder, restorable};
+use super::{
+    backups::BackupTo,
+    restore::{local_folder, restorable},
+};
 use crate::{
     flags::ServerFlags,
     out::{self, CommandResult},
@@ -31,29 +35,53 @@ const BACKUP_ATTEMPTS: u32 = 10;
 /// Flags of `backup`.
 #[derive(Args)]
 #[command(
-    mut_arg("server", |arg| arg.help("Cluster or plain port of the server to back up; with --all, of any member")),
-    after_help = "Run it on the server's machine: it reads the server's data folder. The copy has every write that the server \
+    override_usage = "clockwise backup [OPTIONS] --to <LOCATION>\n       clockwise backup [OPTIONS] <DIR>",
+    mut_arg("server", |arg| arg.help("Cluster or plain port of any member; with DIR and without --all, of the server to copy")),
+    mut_arg("pace", |arg| arg.env("CLOCKWISE_BACKUP_PACE")),
+    after_help = "--to backs up the whole cluster from any machine: each key once, and after the first time only what has changed. \
+                  `clockwise restore --from` writes it into a running cluster of any size. Credentials for S3 come from the \
+                  AWS_* variables. Exit codes: 0 done, 1 no backup was made or pruning has failed.\n\n\
+                  DIR makes a local copy of data folders. Run it on the server's machine: it reads the server's data folder. The copy has every write that the server \
                   had when the command began, and is read again to verify it. A cluster needs the copies of all its servers \
                   in one DIR: `clockwise check DIR` says whether they can be restored, and `clockwise restore DIR` makes a \
                   cluster of them. Exit codes: 0 done, 1 a copy is missing or damaged, or with --all the copies cannot be restored."
 )]
 pub struct Backup {
     /// A folder on this machine. Each server's copy goes into a new folder in it with the member's name, such as `s1`
-    #[arg(value_name = "DIR")]
-    to: PathBuf,
-    /// Back up all members of the cluster. They must all run on this machine
-    #[arg(long)]
+    #[arg(value_name = "DIR", required_unless_present = "to", conflicts_with_all = BackupTo::FLAGS)]
+    dir: Option<PathBuf>,
+    /// With DIR: copy all members of the cluster. They must all run on this machine
+    #[arg(long, conflicts_with = "to")]
     all: bool,
     #[command(flatten)]
+    whole: BackupTo,
+    #[command(flatten)]
+    server: ServerFlags,
+}
+
+impl Backup {
+    /// Backs up the cluster, or copies data folders.
+    pub fn run(self) -> CommandResult {
+        match self.dir {
+            Some(to) => LocalBackup { to, all: self.all, server: self.server }.run(),
+            None => self.whole.run(&self.server),
+        }
+    }
+}
+
+/// `backup DIR`.
+struct LocalBackup {
+    to: PathBuf,
+    all: bool,
     server: ServerFlags,
 }
 
 /// A server, and its snapshot or why there is none.
 type Taken = (BackupSource, CommandResult<Snapshot>);
 
-impl Backup {
+impl LocalBackup {
     /// Backs up one server, or all.
-    pub fn run(self) -> CommandResult {
+    fn run(self) -> CommandResult {
         local_folder(&self.to)?;
         let credentials = self.server.credentials()?;
         let taken = match self.all {

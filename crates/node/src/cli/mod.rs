@@ -5,6 +5,7 @@
 
 mod autoscale;
 mod backup;
+mod backups;
 mod check;
 mod cluster;
 mod completions;
@@ -90,10 +91,12 @@ enum Command {
     Meet(meet::Meet),
     /// Make a cluster secret
     Secret(secret::Secret),
-    /// Back up running servers into a folder
-    Backup(backup::Backup),
-    /// Restore a backup into the data folders of a new cluster
-    Restore(restore::Restore),
+    /// Back up a cluster to a folder or to S3
+    Backup(Box<backup::Backup>),
+    /// List, verify and prune backups
+    Backups(backups::Backups),
+    /// Restore a backup into a running cluster, or copies into new data folders
+    Restore(Box<restore::Restore>),
     /// Write the keys of a cluster as JSON lines
     Export(export::Export),
     /// Write keys from JSON lines, or from a running Redis, into a cluster
@@ -133,6 +136,7 @@ pub fn run() -> ExitCode {
         Command::Meet(meet) => meet.run(),
         Command::Secret(secret) => secret.run(),
         Command::Backup(backup) => backup.run(),
+        Command::Backups(backups) => backups.run(),
         Command::Restore(restore) => restore.run(),
         Command::Export(export) => export.run(),
         Command::Import(import) => import.run(),

@@ -1,10 +1,11 @@
-//! `restore`: makes the data folders of a new cluster from copies of another cluster's servers.
+//! `restore COPY…`: makes the data folders of a new cluster from copies of another cluster's servers.
 //!
 //! The new cluster has the same members, ring positions and token keys, but its own cluster id and node ids, so that
 //! servers of one cluster never take part in the other. The copies may be from different moments: once the servers run,
 //! owners compare their slots and fetch what they are missing (`core::rebuild::set_back`). Copies that are damaged, or that
 //! may lack acknowledged writes because the layout changed between them, are refused.
 
+use super::backups::RestoreFrom;
 use crate::out::{self, CommandResult};
 use clap::Args;
 use clockwise::folder::{Copied, NewFolder, damage, is_unfinished};
@@ -21,34 +22,59 @@ use std::{
 /// Flags of `restore`.
 #[derive(Args)]
 #[command(
-    after_help = "A copy is a folder that `clockwise backup` made, or the data folder of a server that is stopped. Every copy is \
+    override_usage = "clockwise restore [OPTIONS] --from <LOCATION>\n       clockwise restore [OPTIONS] --data <DIR> <COPY>...",
+    after_help = "--from writes a backup of `clockwise backup --to` into a running cluster of any size. It checks all objects \
+                  first. After an interruption, run the same command again.\n\n\
+                  COPY makes the data folders of a new cluster. A copy is a folder that `clockwise backup DIR` made, or the data folder of a server that is stopped. Every copy is \
                   verified. The new cluster has every write that a majority had acknowledged before the first copy was taken; \
                   if the copies cannot show that, they are refused. If the copy of a member is lost, restore the others with \
                   --as, start them, and make its folder with `clockwise rejoin`."
 )]
 pub struct Restore {
     /// Backups of the servers of one cluster, or folders with such backups in them
-    #[arg(value_name = "COPY", required = true)]
+    #[arg(value_name = "COPY", required_unless_present = "from", conflicts_with_all = RestoreFrom::FLAGS)]
     copies: Vec<PathBuf>,
     /// Where the data folders go: each into a new folder in it that has the member's name, such as `s1`
-    #[arg(long, value_name = "DIR")]
-    data: PathBuf,
+    #[arg(long, value_name = "DIR", required_unless_present = "from", conflicts_with = "from")]
+    data: Option<PathBuf>,
     /// Restore only some members. The id of the new cluster is computed from NAME, so folders that are restored with the
     /// same NAME on several machines form one cluster
-    #[arg(long = "as", value_name = "NAME")]
+    #[arg(long = "as", value_name = "NAME", conflicts_with = "from")]
     name: Option<String>,
     /// The cluster port that a member will have, if not the old one; its other ports move along
-    #[arg(long = "address", value_name = "MEMBER=HOST:PORT")]
+    #[arg(long = "address", value_name = "MEMBER=HOST:PORT", conflicts_with = "from")]
     addresses: Vec<NewAddress>,
     /// Also restore copies that are damaged or do not fit together. Acknowledged writes may be missing then, and deleted
     /// values may come back
-    #[arg(long)]
+    #[arg(long, conflicts_with = "from")]
     accept_loss: bool,
+    #[command(flatten)]
+    whole: RestoreFrom,
 }
 
 impl Restore {
-    /// Makes the data folders.
+    /// Writes a backup into a cluster, or makes data folders.
     pub fn run(self) -> CommandResult {
+        let Restore { copies, data, name, addresses, accept_loss, whole } = self;
+        match data {
+            Some(data) => LocalRestore { copies, data, name, addresses, accept_loss }.run(),
+            None => whole.run(),
+        }
+    }
+}
+
+/// `restore COPY…`.
+struct LocalRestore {
+    copies: Vec<PathBuf>,
+    data: PathBuf,
+    name: Option<String>,
+    addresses: Vec<NewAddress>,
+    accept_loss: bool,
+}
+
+impl LocalRestore {
+    /// Makes the data folders.
+    fn run(self) -> CommandResult {
         local_folder(&self.data)?;
         let request = RestoreRequest {
             name: self.name.as_deref(),
@@ -155,8 +181,8 @@ pub(super) fn restorable(folder: &Path) -> Result<(), String> {
 pub(super) fn local_folder(path: &Path) -> Result<(), String> {
     match path.components().next() {
         Some(Component::Normal(first)) if first.as_encoded_bytes().ends_with(b":") => Err(format!(
-            "`{}//…` is no folder on this machine, and Clockwise reaches no remote storage. Name a local folder, and move \
-             it with another tool",
+            "`{}//…` is no folder on this machine. For S3, use `clockwise backup --to s3://…` and \
+             `clockwise restore --from s3://…`",
             first.display()
         )),
         _ => Ok(()),

@@ -3,6 +3,8 @@
 mod damage;
 mod layouts;
 mod others;
+mod s3;
+mod whole;
 
 use super::harness::{Finished, TestCluster, Writers, beside, finish, ok};
 use clockwise_wire::resp::Reply;

@@ -1,0 +1,95 @@
+//! `backup --to`: backs up the whole cluster, reports that to the servers, and prunes.
+
+use super::{
+    flags::{LocationFlags, RetentionFlags},
+    pages,
+};
+use crate::{
+    cli::transfer_flags::TransferFlags,
+    flags::ServerFlags,
+    out::{self, CommandResult},
+};
+use clap::Args;
+use clockwise_admin::amounts::{size, span};
+use clockwise_transfer::backup::{self, BackupOptions, Created, PruneOptions};
+use serde_json::json;
+use std::process::ExitCode;
+
+/// The flags of `backup` that go with `--to`.
+#[derive(Args)]
+pub struct BackupTo {
+    /// Back up the whole cluster into this folder, or to s3://BUCKET/PREFIX
+    #[arg(long, value_name = "LOCATION", env = "CLOCKWISE_BACKUP_TO")]
+    to: Option<String>,
+    /// Store all keys, not only those that have changed. Every seventh backup does so anyway
+    #[arg(long)]
+    full: bool,
+    #[command(flatten)]
+    retention: RetentionFlags,
+    #[command(flatten)]
+    location: LocationFlags,
+    #[command(flatten)]
+    transfer: TransferFlags,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+impl BackupTo {
+    /// The ids of the flags that `backup DIR` refuses.
+    pub const FLAGS: [&str; 7] = ["to", "full", "keep_daily", "keep_weekly", "key_file", "pace", "json"];
+
+    /// Makes the backup.
+    pub fn run(self, server: &ServerFlags) -> CommandResult {
+        let location = self.location.open(self.to.as_deref().unwrap_or_default())?;
+        let (cluster, credentials) = (self.transfer.cluster(server)?, server.credentials()?);
+        let line = self.transfer.show_progress();
+        let options =
+            BackupOptions { full: self.full, pace: self.transfer.pace(), progress: line.progress() };
+        let created = backup::back_up(&cluster, &location, &options)
+            .map_err(|why| format!("no backup was made: {why}"))?;
+        let not_told = backup::report(&cluster, credentials);
+        let pruned = self.retention.retention().map(|retention| {
+            let (cluster, progress) = (Some(created.summary.cluster.clone()), options.progress);
+            backup::prune(
+                &*location.storage,
+                &PruneOptions { retention: Some(retention), cluster, dry_run: false, progress },
+            )
+        });
+        drop(line);
+
+        if let Some(damage) = &created.damage {
+            out::complain(&format!("warning: this is a full backup, because {damage}"));
+        }
+        not_told.iter().for_each(|why| {
+            out::complain(&format!("warning: a server's metrics will not show this backup: {why}"))
+        });
+        let good_pruning = pruned.as_ref().and_then(|pruned| pruned.as_ref().ok());
+        if self.json {
+            let mut json = pages::summary_json(&created.summary);
+            json["stored_bytes"] = json!(created.stored_bytes);
+            json["pruned"] = json!(good_pruning);
+            out::line(format!("{json:#}"))?;
+        } else {
+            out::line(page(&created, &location.storage.to_string()))?;
+            good_pruning.map_or(Ok(()), |pruned| out::line(pages::pruned(pruned, false)))?;
+        }
+        pruned.transpose().map_err(|why| format!("the backup is complete, but pruning has failed: {why}"))?;
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+fn page(Created { summary, stored_bytes, .. }: &Created, location: &str) -> String {
+    let changes = match summary.builds_on.is_empty() {
+        true => String::new(),
+        false => format!(", {} changed, {} deleted", summary.changed_keys, summary.deleted_keys),
+    };
+    format!(
+        "Backup {} ({}) is in {location}: {} keys{changes}; {} stored in {}",
+        summary.id,
+        pages::kind(summary),
+        summary.keys,
+        size(*stored_bytes),
+        span(summary.finished_ms.saturating_sub(summary.started_ms))
+    )
+}

@@ -1,0 +1,70 @@
+//! Flags that the commands on backups share: storage, key and retention.
+
+use crate::out::CommandResult;
+use clap::Args;
+use clockwise_transfer::{
+    backup::{BackupKey, Location, Retention},
+    storage::{self, S3Options, Storage},
+};
+use std::path::PathBuf;
+
+/// How to reach S3.
+#[derive(Args)]
+pub struct StorageFlags {
+    /// URL of S3-compatible storage, such as `https://HOST:9000` [default: AWS_ENDPOINT_URL, else that of AWS]
+    #[arg(long, value_name = "URL", env = "CLOCKWISE_S3_ENDPOINT", hide_env_values = true)]
+    s3_endpoint: Option<String>,
+    /// Region of the bucket [default: AWS_REGION, else us-east-1]
+    #[arg(long, value_name = "NAME", env = "CLOCKWISE_S3_REGION")]
+    s3_region: Option<String>,
+    /// Certificates of the CAs to trust for S3, as PEM [default: those of the system]
+    #[arg(long, value_name = "FILE", env = "CLOCKWISE_S3_CA_FILE")]
+    s3_ca_file: Option<PathBuf>,
+}
+
+impl StorageFlags {
+    /// Opens a folder or a bucket.
+    pub fn open(&self, location: &str) -> Result<Box<dyn Storage>, String> {
+        let (endpoint, region, ca_file) =
+            (self.s3_endpoint.clone(), self.s3_region.clone(), self.s3_ca_file.clone());
+        storage::open(location, &S3Options { endpoint, region, ca_file })
+    }
+}
+
+/// The storage, and the key of the backups.
+#[derive(Args)]
+pub struct LocationFlags {
+    /// File with the key that encrypts the backups. `clockwise secret new FILE` makes one
+    #[arg(long, value_name = "FILE", env = "CLOCKWISE_BACKUP_KEY_FILE")]
+    key_file: Option<PathBuf>,
+    #[command(flatten)]
+    storage: StorageFlags,
+}
+
+impl LocationFlags {
+    /// Opens a folder or a bucket, and reads the key.
+    pub fn open(&self, location: &str) -> CommandResult<Location> {
+        let key = self.key_file.as_deref().map(BackupKey::read).transpose()?;
+        Ok(Location { storage: self.storage.open(location)?, key })
+    }
+}
+
+/// Which backups to keep.
+#[derive(Args)]
+pub struct RetentionFlags {
+    /// Prune, and keep the last backup of each of the last N days that have one
+    #[arg(long, value_name = "N", env = "CLOCKWISE_BACKUP_KEEP_DAILY")]
+    keep_daily: Option<u32>,
+    /// Prune, and keep the last backup of each of the last N weeks that have one
+    #[arg(long, value_name = "N", env = "CLOCKWISE_BACKUP_KEEP_WEEKLY")]
+    keep_weekly: Option<u32>,
+}
+
+impl RetentionFlags {
+    /// `None` without the flags.
+    pub fn retention(&self) -> Option<Retention> {
+        let retention =
+            Retention { daily: self.keep_daily.unwrap_or(0), weekly: self.keep_weekly.unwrap_or(0) };
+        self.keep_daily.or(self.keep_weekly).map(|_| retention)
+    }
+}

@@ -1,0 +1,138 @@
+//! `backups`: lists, verifies and prunes the backups in a folder or a bucket. Also `backup --to` and `restore --from`.
+
+mod create;
+mod flags;
+mod pages;
+mod restore;
+
+pub(super) use create::BackupTo;
+pub(super) use restore::RestoreFrom;
+
+use super::progress_line::ProgressLine;
+use crate::out::{self, CommandResult};
+use clap::{Args, Subcommand};
+use clockwise_transfer::backup::{self, Catalog, PruneOptions, Verdict};
+use flags::{LocationFlags, RetentionFlags, StorageFlags};
+use serde_json::json;
+use std::process::ExitCode;
+
+/// Flags of `backups`.
+#[derive(Args)]
+pub struct Backups {
+    #[command(subcommand)]
+    command: BackupsCommand,
+}
+
+#[derive(Args)]
+struct Place {
+    /// The folder or the s3://BUCKET/PREFIX of `backup --to`
+    #[arg(value_name = "LOCATION", env = "CLOCKWISE_BACKUP_TO")]
+    location: String,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Subcommand)]
+enum BackupsCommand {
+    /// Show the backups, oldest first
+    List {
+        #[command(flatten)]
+        place: Place,
+        #[command(flatten)]
+        storage: StorageFlags,
+    },
+    /// Read every object, and check it. Exit code 1 if a backup cannot be restored
+    Verify {
+        #[command(flatten)]
+        place: Place,
+        /// Only this backup, and those that it builds on
+        #[arg(long)]
+        id: Option<String>,
+        #[command(flatten)]
+        location: LocationFlags,
+        /// Show no progress
+        #[arg(long)]
+        quiet: bool,
+    },
+    /// Remove old backups, and what killed backups have left. The newest backup of each cluster always stays
+    Prune {
+        #[command(flatten)]
+        place: Place,
+        #[command(flatten)]
+        retention: RetentionFlags,
+        /// Only backups of the cluster whose id begins so
+        #[arg(long, value_name = "ID")]
+        cluster: Option<String>,
+        /// Show what would be removed, and remove nothing
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        storage: StorageFlags,
+        /// Show no progress
+        #[arg(long)]
+        quiet: bool,
+    },
+}
+
+impl Backups {
+    /// Runs the subcommand. It contacts no server of the cluster.
+    pub fn run(self) -> CommandResult {
+        match self.command {
+            BackupsCommand::List { place, storage } => {
+                let storage = storage.open(&place.location)?;
+                let Catalog { backups, .. } = Catalog::read(&*storage)?;
+                out::done(match place.json {
+                    true => format!(
+                        "{:#}",
+                        json!({ "backups": Vec::from_iter(backups.iter().map(pages::listing_json)) })
+                    ),
+                    false if backups.is_empty() => format!("{storage} has no backup"),
+                    false => pages::list(&backups).trim_end().to_owned(),
+                })
+            }
+            BackupsCommand::Verify { place, id, location, quiet } => {
+                let (location, line) = (location.open(&place.location)?, ProgressLine::start(!quiet));
+                let verdicts = backup::verify(&location, id.as_deref(), &line.progress())?;
+                drop(line);
+                print_verdicts(&verdicts, place.json, location.key.is_some())
+            }
+            BackupsCommand::Prune { place, retention, cluster, dry_run, storage, quiet } => {
+                let (storage, line) = (storage.open(&place.location)?, ProgressLine::start(!quiet));
+                let options = PruneOptions {
+                    retention: retention.retention(),
+                    cluster,
+                    dry_run,
+                    progress: line.progress(),
+                };
+                let pruned = backup::prune(&*storage, &options)?;
+                drop(line);
+                out::done(if place.json {
+                    format!("{:#}", json!(pruned))
+                } else {
+                    pages::pruned(&pruned, dry_run)
+                })
+            }
+        }
+    }
+}
+
+fn print_verdicts(verdicts: &[Verdict], as_json: bool, has_key: bool) -> CommandResult {
+    let bad = verdicts.iter().filter(|verdict| !verdict.problems.is_empty()).count();
+    if as_json {
+        out::line(format!("{:#}", json!({ "good": bad == 0, "backups": verdicts })))?;
+    }
+    for Verdict { id, encrypted, problems } in verdicts.iter().filter(|_| !as_json) {
+        if problems.is_empty() {
+            out::line(format!(
+                "{id}: good{}",
+                if has_key && !encrypted { ", but not encrypted" } else { "" }
+            ))?;
+        }
+        problems.iter().try_for_each(|why| out::line(format!("{id}: {why}")))?;
+    }
+    match verdicts.iter().find_map(|verdict| verdict.problems.first()) {
+        None => Ok(ExitCode::SUCCESS),
+        Some(first) => Err(format!("{bad} of {} backups cannot be restored: {first}", verdicts.len()).into()),
+    }
+}

@@ -1,0 +1,94 @@
+//! `restore --from`: writes a backup into a running cluster.
+
+use super::{flags::LocationFlags, pages};
+use crate::{
+    cli::transfer_flags::TransferFlags,
+    flags::ServerFlags,
+    out::{self, CommandResult},
+};
+use clap::Args;
+use clockwise_admin::amounts::size;
+use clockwise_transfer::{
+    backup::{self, Choice, RestoreOptions, Restored},
+    utc,
+};
+use serde_json::json;
+use std::ffi::OsString;
+
+/// The flags of `restore` that go with `--from`.
+#[derive(Args)]
+pub struct RestoreFrom {
+    /// Restore into the running cluster of --server, from this folder or from s3://BUCKET/PREFIX
+    #[arg(long, value_name = "LOCATION")]
+    from: Option<String>,
+    /// The newest backup that began at this time or before, such as 2031-05-17 or 2031-05-17T08:00, in UTC [default: the newest]
+    #[arg(long, value_name = "TIME", value_parser = utc::parse)]
+    at: Option<u64>,
+    /// The backup with this id
+    #[arg(long, conflicts_with_all = ["at", "cluster"])]
+    id: Option<String>,
+    /// If the location has backups of several clusters: the id of one, or its beginning
+    #[arg(long, value_name = "ID")]
+    cluster: Option<String>,
+    /// Only keys that match this pattern, such as 'cart:*'
+    #[arg(long = "match", value_name = "PATTERN")]
+    pattern: Option<OsString>,
+    /// Also into a cluster that has keys. Those of the backup replace keys of the same name, and the others stay
+    #[arg(long)]
+    merge: bool,
+    /// Also restore the users, with their passwords, and the settings of the cluster
+    #[arg(long)]
+    with_users: bool,
+    #[command(flatten)]
+    location: LocationFlags,
+    #[command(flatten)]
+    transfer: TransferFlags,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    server: ServerFlags,
+}
+
+impl RestoreFrom {
+    /// The ids of the flags that `restore COPY` refuses.
+    pub const FLAGS: [&str; 10] =
+        ["from", "at", "id", "cluster", "pattern", "merge", "with_users", "key_file", "pace", "json"];
+
+    /// Checks the backup, and writes it.
+    pub fn run(self) -> CommandResult {
+        let location = self.location.open(self.from.as_deref().unwrap_or_default())?;
+        let cluster = self.transfer.cluster(&self.server)?;
+        let line = self.transfer.show_progress();
+        let options = RestoreOptions {
+            choice: Choice { id: self.id, cluster: self.cluster, at_ms: self.at },
+            pattern: self.pattern.map(|pattern| pattern.into_encoded_bytes().into()),
+            merge: self.merge,
+            with_users: self.with_users,
+            pace: self.transfer.pace(),
+            progress: line.progress(),
+        };
+        let Restored { summary, written, users, settings } = backup::restore(&location, &cluster, &options)?;
+        drop(line);
+        if self.json {
+            let json = json!({
+                "backup": pages::summary_json(&summary),
+                "keys": written.keys,
+                "bytes": written.bytes,
+                "expired": written.expired,
+                "users": users,
+                "settings": settings,
+            });
+            return out::done(format!("{json:#}"));
+        }
+        let mut text =
+            format!("Restored {} keys ({}) from backup {}", written.keys, size(written.bytes), summary.id);
+        if written.expired > 0 {
+            text += &format!("; {} had expired", written.expired);
+        }
+        if self.with_users {
+            text += &format!("; {users} users and {settings} settings");
+        }
+        out::done(text)
+    }
+}

@@ -1,0 +1,39 @@
+//! Backups of a whole cluster. The format is described in `docs/formats/backup.md`.
+//!
+//! A *chain* is a full backup and the incremental backups that build on it. Each backup has two streams of records in the order
+//! of their keys: the *data*, and the *index* with the digests, which the next backup compares with the cluster.
+//!
+//! | module | owns |
+//! |---|---|
+//! | `record`, `object`, `manifest`, `key` | the bytes, and their encryption |
+//! | `stream` | records in objects of bounded size, and the merge of a chain's streams |
+//! | `catalog` | what a location holds |
+//! | `claim` | the marker of a running backup |
+//! | `create`, `restore`, `verify`, `prune`, `users` | the operations |
+
+mod catalog;
+mod claim;
+mod create;
+mod error;
+mod key;
+mod manifest;
+mod object;
+mod prune;
+mod record;
+mod restore;
+mod stream;
+mod users;
+mod verify;
+
+#[cfg(test)]
+mod tests;
+
+pub use catalog::{BackupState, Catalog, Choice, Listing};
+pub use create::{BackupOptions, Created, back_up, report};
+pub use error::BackupError;
+pub use key::BackupKey;
+pub use manifest::Summary;
+pub use object::Location;
+pub use prune::{PruneOptions, Pruned, Retention, prune};
+pub use restore::{RestoreOptions, Restored, restore};
+pub use verify::{Verdict, verify};

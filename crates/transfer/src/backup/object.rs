@@ -1,0 +1,154 @@
+//! Writes and reads one object of a backup: compressed, perhaps encrypted, and checked against the manifest.
+
+use super::{
+    error::{BackupError, Result},
+    key::BackupKey,
+};
+use crate::storage::Storage;
+use clockwise_admin::{hex::hex, random::os_random};
+use ring::{
+    aead::{Aad, Nonce},
+    digest,
+};
+use serde::{Deserialize, Serialize};
+
+/// `CWBK` and the version of the format.
+const MAGIC: &[u8; 5] = b"CWBK\x01";
+const UNCOMPRESSED: u8 = 0;
+const ZSTD: u8 = 1;
+const HEADER_BYTES: usize = MAGIC.len() + 6;
+const SALT_BYTES: usize = 32;
+/// The largest object, as stored.
+const OBJECT_BYTES: u64 = 64 * 1024 * 1024;
+/// The largest content. The rest is for header, salt and tag.
+const CONTENT_BYTES: usize = OBJECT_BYTES as usize - 1024;
+
+/// Where backups are, and the key for them.
+pub struct Location {
+    /// The folder or the bucket.
+    pub storage: Box<dyn Storage>,
+    /// Encrypts new backups, and opens encrypted ones.
+    pub key: Option<BackupKey>,
+}
+
+/// What a manifest says about an object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ObjectFacts {
+    pub(super) bytes: u64,
+    pub(super) records: u64,
+    pub(super) sha256: String,
+}
+
+/// The objects of one backup.
+#[derive(Clone, Copy)]
+pub(super) struct Objects<'a> {
+    pub(super) storage: &'a dyn Storage,
+    pub(super) id: &'a str,
+    /// `None` if the backup is not encrypted.
+    pub(super) key: Option<&'a BackupKey>,
+}
+
+impl Objects<'_> {
+    pub(super) fn write(&self, file: &str, content: &[u8], records: u64) -> Result<ObjectFacts> {
+        if content.len() > CONTENT_BYTES {
+            return Err(format!(
+                "a key has {} bytes with its siblings, more than a backup takes",
+                content.len()
+            )
+            .into());
+        }
+        let compressed = compress(content).filter(|compressed| compressed.len() < content.len());
+        let mut object = MAGIC.to_vec();
+        object.extend([if compressed.is_some() { ZSTD } else { UNCOMPRESSED }, u8::from(self.key.is_some())]);
+        object.extend((content.len() as u32).to_le_bytes());
+        let mut salt = [0; SALT_BYTES];
+        if self.key.is_some() {
+            os_random(&mut salt)?;
+            object.extend(salt);
+        }
+        let body_at = object.len();
+        object.extend_from_slice(compressed.as_deref().unwrap_or(content));
+        if let Some(key) = self.key {
+            let (head, body) = object.split_at_mut(body_at);
+            let key = key.for_object(&salt, &format!("{}/{file}", self.id));
+            let tag = key.seal_in_place_separate_tag(only_nonce(), Aad::from(&head[..HEADER_BYTES]), body);
+            object.extend_from_slice(tag.expect("an object is far below the limit of GCM").as_ref());
+        }
+        self.storage.put(self.id, file, &object)?;
+        Ok(ObjectFacts { bytes: object.len() as u64, records, sha256: sha256(&object) })
+    }
+
+    pub(super) fn read(&self, file: &str, facts: &ObjectFacts) -> Result<Vec<u8>> {
+        let damaged = |why: &str| self.damaged(file, why);
+        let object = self.storage.get(self.id, file, facts.bytes.min(OBJECT_BYTES))?;
+        let mut object = object.ok_or_else(|| damaged("is missing"))?;
+        if sha256(&object) != facts.sha256 {
+            return Err(damaged("is changed: its SHA-256 is not the one in the manifest"));
+        }
+        let malformed = || damaged("is no object of this backup");
+        let (header, rest) = object.split_first_chunk_mut::<HEADER_BYTES>().ok_or_else(malformed)?;
+        let [magic @ .., codec, cipher, a, b, c, d] = *header;
+        let length = u32::from_le_bytes([a, b, c, d]) as usize;
+        if magic != *MAGIC || cipher != u8::from(self.key.is_some()) || length > CONTENT_BYTES {
+            return Err(malformed());
+        }
+        let body = match self.key {
+            None => rest,
+            Some(key) => {
+                let (salt, sealed) = rest.split_at_mut_checked(SALT_BYTES).ok_or_else(malformed)?;
+                let key = key.for_object(salt, &format!("{}/{file}", self.id));
+                key.open_in_place(only_nonce(), Aad::from(*header), sealed).map_err(|_| malformed())?
+            }
+        };
+        let content = match codec {
+            UNCOMPRESSED => Some(body.to_vec()),
+            ZSTD => decompress(body, length)?,
+            _ => return Err(BackupError::TooNew(self.place(file))),
+        };
+        content.filter(|content| content.len() == length).ok_or_else(malformed)
+    }
+
+    pub(super) fn place(&self, file: &str) -> String {
+        format!("{}/{}/{file}", self.storage, self.id)
+    }
+
+    pub(super) fn damaged(&self, file: &str, why: &str) -> BackupError {
+        BackupError::Damaged(format!("{} {why}", self.place(file)))
+    }
+}
+
+/// Each object has a key of its own.
+fn only_nonce() -> Nonce {
+    Nonce::assume_unique_for_key([0; 12])
+}
+
+pub(super) fn sha256(bytes: &[u8]) -> String {
+    hex(digest::digest(&digest::SHA256, bytes).as_ref())
+}
+
+#[cfg(feature = "zstd")]
+fn compress(content: &[u8]) -> Option<Vec<u8>> {
+    const LEVEL: i32 = 1;
+    let mut out = vec![0; zstd_safe::compress_bound(content.len())];
+    let length = zstd_safe::compress(&mut out[..], content, LEVEL).ok()?;
+    out.truncate(length);
+    Some(out)
+}
+
+#[cfg(feature = "zstd")]
+fn decompress(body: &[u8], length: usize) -> Result<Option<Vec<u8>>> {
+    let mut out = vec![0; length];
+    Ok((zstd_safe::decompress(&mut out[..], body) == Ok(length)).then_some(out))
+}
+
+#[cfg(not(feature = "zstd"))]
+fn compress(_: &[u8]) -> Option<Vec<u8>> {
+    None
+}
+
+#[cfg(not(feature = "zstd"))]
+fn decompress(_: &[u8], _: usize) -> Result<Option<Vec<u8>>> {
+    Err("the backup is compressed with Zstandard, and this program was built without the feature `zstd`"
+        .to_owned()
+        .into())
+}

@@ -1,0 +1,143 @@
+//! Removes old chains, and what killed backups have left.
+
+use super::{
+    catalog::{BackupState, Catalog, Files, PRUNED, RUNNING, is_own},
+    claim::{ABANDONED_MS, Claim},
+    error::{BackupError, Result},
+    manifest::{MANIFEST, StoredManifest, Summary},
+};
+use crate::{Progress, entry::now_ms, storage::Storage, utc::DAY_MS};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Which backups of a cluster are kept, besides the newest. Days and weeks without a backup do not count.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Retention {
+    /// The last backup of each of this many days, in UTC.
+    pub daily: u32,
+    /// The last backup of each of this many weeks, from Monday to Sunday.
+    pub weekly: u32,
+}
+
+/// What to prune.
+#[derive(Clone, Debug, Default)]
+pub struct PruneOptions {
+    /// `None` keeps all backups, and removes only what killed backups have left.
+    pub retention: Option<Retention>,
+    /// Only backups of the cluster whose id begins so.
+    pub cluster: Option<String>,
+    /// Removes nothing, and reports what would be removed.
+    pub dry_run: bool,
+    /// Gets the share of the backups that are removed.
+    pub progress: Progress,
+}
+
+/// What was pruned.
+#[derive(Clone, Debug, Default, serde::Serialize)]
+pub struct Pruned {
+    /// The ids of the removed backups, unfinished ones included.
+    pub removed: Vec<String>,
+    /// Their size.
+    pub freed_bytes: u64,
+    /// How many complete backups the location still has.
+    pub kept: u64,
+}
+
+/// Removes each chain that has no backup to keep and on which no running backup builds.
+pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
+    options.progress.begin("pruning");
+    let catalog = Catalog::read(storage)?;
+    for listing in &catalog.backups {
+        // It may build on any chain.
+        if let BackupState::Unusable(error @ BackupError::TooNew(_)) = &listing.state {
+            return Err(error.clone());
+        }
+    }
+    let (claims, mut doomed) = unfinished(storage, &catalog)?;
+    if let Some(retention) = options.retention {
+        for cluster in catalog.clusters(options.cluster.as_deref()) {
+            let backups = catalog.of_cluster(cluster);
+            let kept = retention.chains(&backups);
+            let is_needed =
+                |chain: &String| kept.contains(chain) || claims.iter().any(|it| it.covers(cluster, chain));
+            // Newest first, so that an interruption leaves no backup without those that it builds on.
+            doomed
+                .extend(backups.iter().filter(|(it, _)| !is_needed(it.full())).map(|(it, _)| it.id.clone()));
+        }
+        // A backup without a readable manifest goes when it is older than all that stay.
+        let oldest = catalog.backups.iter().position(|it| it.summary.is_some() && !doomed.contains(&it.id));
+        let older = catalog.backups[..oldest.unwrap_or(0)].iter();
+        doomed.extend(
+            older
+                .filter(|it| it.summary.is_none() && it.state != BackupState::Unfinished)
+                .map(|it| it.id.clone()),
+        );
+    }
+    for (done, id) in (0..).zip(doomed.iter().filter(|_| !options.dry_run)) {
+        options.progress.set_share(done, doomed.len() as u64);
+        remove(storage, id)?;
+    }
+    let (gone, kept): (Vec<_>, Vec<_>) = catalog.backups.iter().partition(|it| doomed.contains(&it.id));
+    Ok(Pruned {
+        removed: gone.iter().map(|it| it.id.clone()).collect(),
+        freed_bytes: gone.iter().map(|it| it.stored_bytes).sum(),
+        kept: kept.iter().filter(|it| it.state == BackupState::Complete).count() as u64,
+    })
+}
+
+/// Lists the location again. Returns the claims of the backups that the catalog does not know as finished, and the ids of
+/// those that are abandoned.
+fn unfinished(storage: &dyn Storage, catalog: &Catalog) -> Result<(Vec<Claim>, Vec<String>)> {
+    let known: BTreeMap<_, _> = catalog.backups.iter().map(|it| (&it.id, &it.state)).collect();
+    let (mut claims, mut abandoned) = (Vec::new(), Vec::new());
+    for (id, files) in Files::list(storage, None)? {
+        let state = known.get(&id);
+        if state.is_some_and(|state| **state != BackupState::Unfinished) {
+            continue;
+        }
+        if state.is_some() && (files.is_pruned || now_ms().saturating_sub(files.modified_ms) > ABANDONED_MS) {
+            abandoned.push(id);
+        } else if let Some(claim) = Claim::read(storage, &id)? {
+            claims.push(claim);
+        } else {
+            // The backup has ended since, or it has failed and removed its objects.
+            match StoredManifest::read(storage, &id).map(|stored| stored.manifest.summary) {
+                Ok(summary) => {
+                    claims.push(Claim { chain: Some(summary.full().clone()), cluster: Some(summary.cluster) })
+                }
+                Err(BackupError::Damaged(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok((claims, abandoned))
+}
+
+impl Retention {
+    /// The chains to keep, by the ids of their full backups. `backups` are those of one cluster, newest first.
+    fn chains<'a>(self, backups: &[(&'a Summary, bool)]) -> BTreeSet<&'a String> {
+        let complete = || backups.iter().filter(|(_, is_complete)| *is_complete).map(|(summary, _)| *summary);
+        let newest = backups.first().map(|(summary, _)| *summary);
+        let mut kept: BTreeSet<_> = newest.into_iter().chain(complete().take(1)).map(Summary::full).collect();
+        // The first day of 1970 was a Thursday.
+        for (count, days, shift) in [(self.daily, 1, 0), (self.weekly, 7, 3)] {
+            let mut periods = BTreeSet::new();
+            let last_of_period =
+                complete().filter(|it| periods.insert((it.started_ms / DAY_MS + shift) / days));
+            kept.extend(last_of_period.take(count as usize).map(Summary::full));
+        }
+        kept
+    }
+}
+
+/// Removes the manifest first and the markers last, so that what an interruption leaves is an unfinished backup.
+pub(super) fn remove(storage: &dyn Storage, id: &str) -> Result<()> {
+    let mut files = Vec::new();
+    storage.list(Some(id), &mut |object| files.push(object.file))?;
+    files.retain(|file| is_own(file.trim_end_matches(".part")));
+    // A full disk must not keep backups from being pruned.
+    if files.iter().any(|file| file == MANIFEST) && storage.put(id, PRUNED, b"pruned\n").is_ok() {
+        files.push(PRUNED.to_owned());
+    }
+    files.sort_by_key(|file| (file != MANIFEST, file == RUNNING || file == PRUNED));
+    Ok(files.iter().try_for_each(|file| storage.delete(id, file))?)
+}

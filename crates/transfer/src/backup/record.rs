@@ -1,0 +1,105 @@
+//! The records of the data and of the index, and their bytes.
+
+use crate::{Digest, Key, Kind, Sibling, Value, entry::Database};
+use bytes::{Buf, BufMut, Bytes};
+
+const DELETED: u8 = 0;
+const DIGEST: u8 = 1;
+const SIBLINGS: u8 = 2;
+/// The type of a value.
+const STRING: u8 = 0;
+/// The flags of a sibling.
+const CAUSAL: u8 = 1;
+const EXPIRES: u8 = 2;
+
+/// What a record says about its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Content {
+    /// An earlier backup of the chain has the key, and the cluster does not.
+    Deleted,
+    Digest(Digest),
+    Siblings(Vec<Sibling>),
+}
+
+/// Why bytes are no record.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum BadRecord {
+    Malformed,
+    /// A kind, a type or a flag that this release does not have.
+    Unknown,
+}
+
+impl From<bytes::TryGetError> for BadRecord {
+    fn from(_: bytes::TryGetError) -> BadRecord {
+        BadRecord::Malformed
+    }
+}
+
+pub(super) fn encode(out: &mut Vec<u8>, key: &Key, content: &Content) {
+    out.put_u8(key.database().number());
+    put_bytes(out, key.name());
+    match content {
+        Content::Deleted => out.put_u8(DELETED),
+        Content::Digest(digest) => {
+            out.put_u8(DIGEST);
+            out.put_slice(&digest.0);
+        }
+        Content::Siblings(siblings) => {
+            out.put_u8(SIBLINGS);
+            out.put_u32_le(siblings.len() as u32);
+            siblings.iter().for_each(|sibling| put_sibling(out, sibling));
+        }
+    }
+}
+
+fn put_sibling(out: &mut Vec<u8>, Sibling { value, kind, expires_ms }: &Sibling) {
+    out.put_u8(if *kind == Kind::Causal { CAUSAL } else { 0 } | expires_ms.map_or(0, |_| EXPIRES));
+    expires_ms.iter().for_each(|time_ms| out.put_u64_le(*time_ms));
+    match value {
+        Value::String(bytes) => {
+            out.put_u8(STRING);
+            put_bytes(out, bytes);
+        }
+    }
+}
+
+fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    out.put_u32_le(bytes.len() as u32);
+    out.put_slice(bytes);
+}
+
+pub(super) fn decode(input: &mut Bytes) -> Result<(Key, Content), BadRecord> {
+    let database = Database::new(input.try_get_u8()?).ok_or(BadRecord::Unknown)?;
+    let key = Key::new(database, get_bytes(input)?);
+    let content = match input.try_get_u8()? {
+        DELETED => Content::Deleted,
+        DIGEST => Content::Digest(Digest(input.try_get_u128()?.to_be_bytes())),
+        SIBLINGS => match input.try_get_u32_le()? {
+            0 => return Err(BadRecord::Malformed),
+            count => Content::Siblings((0..count).map(|_| get_sibling(input)).collect::<Result<_, _>>()?),
+        },
+        _ => return Err(BadRecord::Unknown),
+    };
+    Ok((key, content))
+}
+
+fn get_sibling(input: &mut Bytes) -> Result<Sibling, BadRecord> {
+    let flags = input.try_get_u8()?;
+    if flags & !(CAUSAL | EXPIRES) != 0 {
+        return Err(BadRecord::Unknown);
+    }
+    let expires_ms = (flags & EXPIRES != 0).then(|| input.try_get_u64_le()).transpose()?;
+    let value = match input.try_get_u8()? {
+        STRING => Value::String(get_bytes(input)?),
+        _ => return Err(BadRecord::Unknown),
+    };
+    Ok(Sibling { value, kind: if flags & CAUSAL != 0 { Kind::Causal } else { Kind::Register }, expires_ms })
+}
+
+/// Copies, because a slice would keep the whole object in memory while a write waits.
+fn get_bytes(input: &mut Bytes) -> Result<Bytes, BadRecord> {
+    let length = input.try_get_u32_le()? as usize;
+    let bytes = Bytes::copy_from_slice(input.get(..length).ok_or(BadRecord::Malformed)?);
+    input.advance(length);
+    Ok(bytes)
+}

@@ -1,0 +1,172 @@
+//! Records in the order of their keys, cut into objects; and the merge of the streams of a chain. A stream holds one object
+//! in memory.
+
+use super::{
+    error::{BackupError, Result},
+    manifest::Manifest,
+    object::{Location, ObjectFacts, Objects},
+    record::{self, BadRecord, Content},
+};
+use crate::Key;
+use bytes::Bytes;
+
+/// An object has at most this many bytes of records, or one larger record.
+const TARGET_BYTES: usize = if cfg!(test) { 16 * 1024 } else { 8 * 1024 * 1024 };
+
+/// The two streams of a backup.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Part {
+    Data,
+    Index,
+}
+
+impl Part {
+    pub(super) const ALL: [Part; 2] = [Part::Data, Part::Index];
+
+    pub(super) fn prefix(self) -> &'static str {
+        if self == Part::Data { "data-" } else { "index-" }
+    }
+
+    pub(super) fn file(self, number: usize) -> String {
+        format!("{}{number:06}", self.prefix())
+    }
+
+    pub(super) fn of(self, manifest: &Manifest) -> &[ObjectFacts] {
+        if self == Part::Data { &manifest.data } else { &manifest.index }
+    }
+}
+
+pub(super) struct StreamWriter<'a> {
+    objects: Objects<'a>,
+    part: Part,
+    buffer: Vec<u8>,
+    records: u64,
+    written: Vec<ObjectFacts>,
+}
+
+impl<'a> StreamWriter<'a> {
+    pub(super) fn new(objects: Objects<'a>, part: Part) -> StreamWriter<'a> {
+        StreamWriter { objects, part, buffer: Vec::new(), records: 0, written: Vec::new() }
+    }
+
+    pub(super) fn push(&mut self, key: &Key, content: &Content) -> Result<()> {
+        let before = self.buffer.len();
+        record::encode(&mut self.buffer, key, content);
+        if self.buffer.len() > TARGET_BYTES {
+            self.store(before)?;
+        }
+        self.records += 1;
+        Ok(())
+    }
+
+    fn store(&mut self, bytes: usize) -> Result<()> {
+        if bytes > 0 {
+            let file = self.part.file(self.written.len());
+            self.written.push(self.objects.write(
+                &file,
+                &self.buffer[..bytes],
+                std::mem::take(&mut self.records),
+            )?);
+            self.buffer.drain(..bytes);
+        }
+        Ok(())
+    }
+
+    pub(super) fn finish(mut self) -> Result<Vec<ObjectFacts>> {
+        self.store(self.buffer.len())?;
+        Ok(self.written)
+    }
+}
+
+/// Reads one object's records, and checks their kind and number.
+pub(super) struct ObjectRecords<'a> {
+    objects: Objects<'a>,
+    part: Part,
+    number: usize,
+    content: Bytes,
+    left: u64,
+}
+
+impl<'a> ObjectRecords<'a> {
+    pub(super) fn read(objects: Objects<'a>, part: Part, number: usize, facts: &ObjectFacts) -> Result<Self> {
+        let content = objects.read(&part.file(number), facts)?.into();
+        Ok(ObjectRecords { objects, part, number, content, left: facts.records })
+    }
+
+    pub(super) fn next_record(&mut self) -> Result<Option<(Key, Content)>> {
+        if self.left == 0 {
+            return if self.content.is_empty() { Ok(None) } else { Err(self.malformed()) };
+        }
+        self.left -= 1;
+        match (record::decode(&mut self.content), self.part) {
+            (Err(BadRecord::Unknown), _) => {
+                Err(BackupError::TooNew(self.objects.place(&self.part.file(self.number))))
+            }
+            (Err(_), _)
+            | (Ok((_, Content::Digest(_))), Part::Data)
+            | (Ok((_, Content::Siblings(_))), Part::Index) => Err(self.malformed()),
+            (Ok(record), _) => Ok(Some(record)),
+        }
+    }
+
+    fn malformed(&self) -> BackupError {
+        self.objects
+            .damaged(&self.part.file(self.number), "does not hold the records that the manifest names")
+    }
+}
+
+/// The position in one backup's stream.
+struct Cursor<'a> {
+    objects: Objects<'a>,
+    part: Part,
+    unread: std::iter::Enumerate<std::slice::Iter<'a, ObjectFacts>>,
+    current: Option<ObjectRecords<'a>>,
+    head: Option<(Key, Content)>,
+}
+
+impl Cursor<'_> {
+    /// Returns the head, and reads the next one.
+    fn advance(&mut self) -> Result<Option<(Key, Content)>> {
+        loop {
+            if let Some(current) = &mut self.current
+                && let Some(next) = current.next_record()?
+            {
+                let is_in_order = self.head.as_ref().is_none_or(|(key, _)| *key < next.0);
+                return if is_in_order { Ok(self.head.replace(next)) } else { Err(current.malformed()) };
+            }
+            self.current = None;
+            let Some((number, facts)) = self.unread.next() else { return Ok(self.head.take()) };
+            self.current = Some(ObjectRecords::read(self.objects, self.part, number, facts)?);
+        }
+    }
+}
+
+/// The keys of the last backup of a chain, each with its newest record. Deleted keys are left out.
+pub(super) struct Merge<'a>(Vec<Cursor<'a>>);
+
+impl<'a> Merge<'a> {
+    pub(super) fn new(location: &'a Location, chain: &'a [Manifest], part: Part) -> Result<Merge<'a>> {
+        let cursor = |manifest: &'a Manifest| {
+            let (objects, unread) = (manifest.objects(location), part.of(manifest).iter().enumerate());
+            let mut cursor = Cursor { objects, part, unread, current: None, head: None };
+            cursor.advance().map(|_| cursor)
+        };
+        chain.iter().map(cursor).collect::<Result<_>>().map(Merge)
+    }
+
+    pub(super) fn next_record(&mut self) -> Result<Option<(Key, Content)>> {
+        loop {
+            let keys = self.0.iter().filter_map(|cursor| Some(&cursor.head.as_ref()?.0));
+            let Some(first) = keys.min().cloned() else { return Ok(None) };
+            let mut newest = None;
+            for cursor in &mut self.0 {
+                if cursor.head.as_ref().is_some_and(|(key, _)| *key == first) {
+                    newest = cursor.advance()?;
+                }
+            }
+            if !matches!(newest, Some((_, Content::Deleted))) {
+                return Ok(newest);
+            }
+        }
+    }
+}

@@ -1,0 +1,403 @@
+//! Chains in a folder, made from a model of a cluster. Objects are small here, so that each stream has several.
+#![allow(clippy::unwrap_used, reason = "all of this is test code")]
+
+use super::{
+    claim::Lease,
+    create::{Origin, create},
+    error::Result,
+    manifest::{MANIFEST, Manifest},
+    record::{self, BadRecord, Content},
+    restore::Restorable,
+    *,
+};
+use crate::{
+    Digest, Entry, Key, Kind, Progress, Sibling, Value,
+    entry::{Database, now_ms},
+    reader::Stream,
+    storage,
+    utc::{self, DAY_MS},
+};
+use clockwise_admin::hex::{hex, unhex};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime},
+};
+use tempfile::tempdir;
+
+const SECRET: &str = "0123456789abcdef0123456789abcdef";
+
+#[derive(Default)]
+struct Model {
+    id: &'static str,
+    entries: BTreeMap<Key, (Entry, Digest)>,
+    /// Listed, but deleted before they are fetched.
+    vanishing: Vec<Key>,
+    writes: u64,
+    /// Runs when a backup begins to compare.
+    meanwhile: Option<Box<dyn Fn()>>,
+}
+
+fn key(number: u64) -> Key {
+    Key::new(Database::new(number % 2).unwrap(), format!("cart:{}", number / 2).into())
+}
+
+impl Model {
+    fn new(id: &'static str, keys: u64) -> Model {
+        let mut model = Model { id, ..Model::default() };
+        (0..keys).for_each(|number| model.set(number));
+        model
+    }
+
+    fn set(&mut self, number: u64) {
+        self.writes += 1;
+        let digest =
+            Digest(unhex(&object::sha256(&self.writes.to_le_bytes())).unwrap()[..16].try_into().unwrap());
+        let entry = Entry::plain(key(number), self.writes.to_string().into(), None);
+        self.entries.insert(key(number), (entry, digest));
+    }
+
+    fn state(&self) -> Vec<Entry> {
+        self.entries.values().map(|(entry, _)| entry.clone()).collect()
+    }
+
+    fn back_up(&self, location: &Location, full: bool, time_ms: u64) -> Result<Created> {
+        create(self, location, &BackupOptions { full, ..BackupOptions::default() }, time_ms)
+    }
+}
+
+fn stream<T: Send + 'static>(items: impl Iterator<Item = T>) -> Stream<T> {
+    Box::new(Vec::from_iter(items).into_iter().map(Ok))
+}
+
+impl Origin for Model {
+    fn id(&self) -> &str {
+        self.id
+    }
+
+    fn policy(&self) -> Result<Vec<u8>> {
+        Ok(br#"{"users":{"default":"on nopass ~* +@all"},"settings":{}}"#.to_vec())
+    }
+
+    fn entries(&self) -> Stream<(Entry, Digest)> {
+        stream(self.entries.values().cloned())
+    }
+
+    fn digests(&self) -> Stream<(Key, Digest)> {
+        self.meanwhile.iter().for_each(|act| act());
+        let listed = self.entries.iter().map(|(key, (_, digest))| (key.clone(), *digest));
+        let vanishing = self.vanishing.iter().map(|key| (key.clone(), Digest([0; 16])));
+        stream(BTreeMap::from_iter(listed.chain(vanishing)).into_iter())
+    }
+
+    fn fetch(&self, keys: Vec<Key>) -> Stream<(Entry, Digest)> {
+        stream(keys.iter().filter_map(|key| self.entries.get(key).cloned()))
+    }
+}
+
+fn at(folder: &Path, secret: Option<&str>) -> Location {
+    let storage = storage::open(folder.to_str().unwrap(), &Default::default()).unwrap();
+    Location { storage, key: secret.map(|secret| BackupKey::new(secret.as_bytes()).unwrap()) }
+}
+
+fn restored(location: &Location, choice: &Choice) -> Result<Vec<Entry>> {
+    let (backup, mut entries) = (Restorable::open(location, choice)?, Vec::new());
+    backup.check(stream([].into_iter()), &Progress::default())?;
+    backup.each(&Progress::default(), |entry| {
+        entries.push(entry);
+        Ok(())
+    })?;
+    Ok(entries)
+}
+
+fn newest(location: &Location) -> Result<Vec<Entry>> {
+    restored(location, &Choice::default())
+}
+
+fn problems(location: &Location) -> String {
+    let verdicts = verify(location, None, &Progress::default()).unwrap();
+    Vec::from_iter(verdicts.into_iter().flat_map(|verdict| verdict.problems)).join("\n")
+}
+
+fn pruned(location: &Location, daily: u32, weekly: u32) -> Vec<String> {
+    let options = PruneOptions { retention: Some(Retention { daily, weekly }), ..PruneOptions::default() };
+    prune(&*location.storage, &options).unwrap().removed
+}
+
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let entries = |folder: &Path| fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    entries(folder).flat_map(|backup| entries(&backup)).collect()
+}
+
+#[test]
+fn each_backup_of_a_chain_restores_the_state_of_its_time() {
+    let folder = tempdir().unwrap();
+    let (location, mut model, mut states) = (at(folder.path(), None), Model::new("a", 1_500), Vec::new());
+    for round in 0..9 {
+        let Created { summary, .. } = model.back_up(&location, false, 1_000 + round).unwrap();
+        assert_eq!((summary.builds_on.len() as u64, summary.keys), (round % 7, model.entries.len() as u64));
+        states.push(model.state());
+        // Keys are deleted, come back, and appear at both ends of the order.
+        (0..60).for_each(|step| drop(model.entries.remove(&key(step * 7 + round))));
+        (0..60).for_each(|step| model.set(step * 31 + round));
+        let edge = if round % 2 == 0 { model.entries.pop_last() } else { model.entries.pop_first() };
+        model.vanishing = vec![edge.unwrap().0, key(9_000 + round)];
+    }
+    for (at_ms, state) in (1_000..).zip(states) {
+        assert!(
+            restored(&location, &Choice { at_ms: Some(at_ms), ..Choice::default() }).unwrap() == state,
+            "{at_ms}"
+        );
+    }
+    let too_early = restored(&location, &Choice { at_ms: Some(999), ..Choice::default() });
+    assert!(too_early.unwrap_err().to_string().contains("no backup from that time"));
+    // A clock that is set back does not hide the newest backup.
+    model.back_up(&location, false, 5).unwrap();
+    assert!(newest(&location).unwrap() == model.state());
+    assert_eq!(problems(&location), "");
+}
+
+#[test]
+fn a_change_of_one_percent_of_tiny_values_stores_under_five_percent() {
+    let folder = tempdir().unwrap();
+    let (location, mut model) = (at(folder.path(), Some(SECRET)), Model::new("a", 5_000));
+    let full = model.back_up(&location, false, 1).unwrap();
+    (0..50).for_each(|step| model.set(step * 100));
+    let next = model.back_up(&location, false, 2).unwrap();
+    assert!(
+        next.summary.changed_keys == 50 && next.stored_bytes * 20 < full.stored_bytes,
+        "{next:?} {full:?}"
+    );
+    let on_disk: u64 = files(folder.path()).iter().map(|file| file.metadata().unwrap().len()).sum();
+    assert_eq!(on_disk, full.stored_bytes + next.stored_bytes);
+}
+
+#[test]
+fn every_missing_or_changed_object_is_found_and_refused() {
+    let folder = tempdir().unwrap();
+    let (location, mut model) = (at(folder.path(), None), Model::new("a", 700));
+    model.back_up(&location, false, 1).unwrap();
+    model.set(1);
+    model.back_up(&location, false, 2).unwrap();
+    assert_eq!(files(folder.path()).len(), 10);
+    for file in files(folder.path()) {
+        let good = fs::read(&file).unwrap();
+        let mut flipped = good.clone();
+        flipped[good.len() / 2] ^= 1;
+        for bad in
+            [None, Some(flipped), Some(good[..good.len() - 1].to_vec()), Some([&good[..], b"\n"].concat())]
+        {
+            bad.map_or_else(|| fs::remove_file(&file), |bad| fs::write(&file, bad)).unwrap();
+            let name = file.to_str().unwrap();
+            assert!(problems(&location).contains(name), "{name}");
+            assert!(
+                matches!(newest(&location), Err(BackupError::Damaged(why)) if why.contains(name)),
+                "{name}"
+            );
+        }
+        fs::write(&file, good).unwrap();
+    }
+    assert!(newest(&location).unwrap() == model.state());
+}
+
+#[test]
+fn a_damaged_chain_is_not_continued() {
+    let folder = tempdir().unwrap();
+    let (location, model) = (at(folder.path(), None), Model::new("a", 10));
+    let mut last = folder.path().join(model.back_up(&location, false, 0).unwrap().summary.id);
+    for (time_ms, file) in [(1, "data-000000"), (2, "index-000000")] {
+        let size = last.join(file).metadata().unwrap().len() as usize;
+        fs::write(last.join(file), vec![0; if time_ms == 1 { 3 } else { size }]).unwrap();
+        let next = model.back_up(&location, false, time_ms).unwrap();
+        assert!(next.summary.builds_on.is_empty() && next.damage.is_some(), "{next:?}");
+        assert_eq!(newest(&location).unwrap(), model.state());
+        last = folder.path().join(next.summary.id);
+    }
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 3, "the attempts that failed are removed");
+}
+
+#[test]
+fn an_encrypted_backup_needs_its_key_and_cannot_be_rearranged() {
+    let folder = tempdir().unwrap();
+    let (plain, location, model) =
+        (at(folder.path(), None), at(folder.path(), Some(SECRET)), Model::new("a", 3));
+    model.back_up(&plain, false, 1).unwrap();
+    assert!(newest(&location).unwrap_err().to_string().contains("is not encrypted"));
+    let id = model.back_up(&location, false, 2).unwrap().summary.id;
+    for file in files(folder.path()).iter().filter(|file| file.starts_with(folder.path().join(&id))) {
+        let text = fs::read(file).unwrap().escape_ascii().to_string();
+        assert!(!text.contains("cart:") && !text.contains("nopass"), "{text}");
+    }
+    assert_eq!(newest(&at(folder.path(), Some(&format!("\u{feff}{SECRET}\r\n")))).unwrap(), model.state());
+    assert!(BackupKey::new(b"a short password\n").is_err());
+    for (other, why) in [(&plain, "missing key"), (&at(folder.path(), Some(&SECRET.repeat(2))), "wrong key")]
+    {
+        assert!(newest(other).unwrap_err().to_string().starts_with(why) && problems(other).starts_with(why));
+        assert!(model.back_up(other, false, 3).unwrap_err().to_string().starts_with(why));
+    }
+
+    // An object of another backup with the same key and the same content, and a manifest that lists it.
+    let other = model.back_up(&location, true, 4).unwrap().summary.id;
+    let manifest = Manifest {
+        data: Manifest::open(&location, &id).unwrap().data,
+        ..Manifest::open(&location, &other).unwrap()
+    };
+    let data = |id: &str| folder.path().join(id).join("data-000000");
+    fs::copy(data(&id), data(&other)).unwrap();
+    for (secret, why) in
+        [(SECRET.repeat(2), "by someone without the key"), (SECRET.into(), "is no object of this backup")]
+    {
+        let bytes = manifest.encode(Some(&BackupKey::new(secret.as_bytes()).unwrap()));
+        location.storage.put(&other, MANIFEST, &bytes).unwrap();
+        assert!(
+            newest(&location).unwrap_err().to_string().contains(why) && problems(&location).contains(why)
+        );
+    }
+}
+
+#[test]
+fn only_a_cluster_with_a_part_of_the_backup_is_not_refused() {
+    let folder = tempdir().unwrap();
+    let (location, model) = (at(folder.path(), None), Model::new("a", 40));
+    model.back_up(&location, false, 1).unwrap();
+    let backup = Restorable::open(&location, &Choice::default()).unwrap();
+    let passes = |cluster: &Model| backup.check(cluster.entries(), &Progress::default()).is_ok();
+    assert!(passes(&Model::new("b", 17)) && passes(&model));
+    for number in 0..200 {
+        let mut cluster = Model::new("b", 17);
+        cluster.writes = 1_000;
+        cluster.set(number);
+        assert!(!passes(&cluster), "{number}");
+    }
+}
+
+#[test]
+fn pruning_keeps_whole_chains_for_each_cluster() {
+    let folder = tempdir().unwrap();
+    let (location, mut model, other) = (at(folder.path(), None), Model::new("aa", 5), Model::new("bb", 9));
+    let monday = utc::parse("2031-05-05").unwrap();
+    let mut ids = Vec::new();
+    for day in 0..16 {
+        model.set(day);
+        ids.push(model.back_up(&location, day % 2 == 0, monday + day * DAY_MS).unwrap().summary.id);
+        if day < 2 {
+            assert_eq!(
+                other.back_up(&location, false, monday + day * DAY_MS).unwrap().summary.builds_on.len()
+                    as u64,
+                day
+            );
+        }
+    }
+    let foreign = [folder.path().join("2031/data-000000"), folder.path().join(&ids[0]).join("notes.txt")];
+    fs::create_dir(folder.path().join("2031")).unwrap();
+    foreign.iter().for_each(|file| fs::write(file, "x").unwrap());
+    assert_eq!(prune(&*location.storage, &PruneOptions::default()).unwrap().kept, 18);
+    // Days 13 to 15 stay, and the Sundays 6 and 13, each with the other day of its chain.
+    assert_eq!(pruned(&location, 3, 3), [&ids[..6], &ids[8..12]].concat());
+    assert_eq!(problems(&location), "");
+    // The newest chain is damaged, so the one before it stays too.
+    fs::remove_file(folder.path().join(&ids[14]).join("data-000000")).unwrap();
+    fs::remove_file(folder.path().join(&ids[6]).join(MANIFEST)).unwrap();
+    // Without its manifest, a backup may be of the other cluster, whose backups are older.
+    assert_eq!(pruned(&location, 0, 0), ids[7..8]);
+    assert!(foreign.iter().all(|file| file.exists()));
+    assert!(newest(&location).unwrap_err().to_string().contains("choose one of aa, bb with --cluster"));
+    assert_eq!(
+        restored(&location, &Choice { cluster: Some("b".into()), ..Choice::default() }).unwrap(),
+        other.state()
+    );
+    other.back_up(&location, true, monday + 16 * DAY_MS).unwrap();
+    assert!(pruned(&location, 0, 0).contains(&ids[6]));
+}
+
+#[test]
+fn pruning_spares_a_running_backup_and_removes_a_killed_one() {
+    let folder = tempdir().unwrap();
+    let (location, mut model) = (at(folder.path(), None), Model::new("a", 5));
+    let ids = [1, 2].map(|time_ms| model.back_up(&location, true, time_ms).unwrap().summary.id);
+    let (path, oldest) = (folder.path().to_owned(), ids[0].clone());
+    model.meanwhile = Some(Box::new(move || {
+        Model::new("a", 5).back_up(&at(&path, None), true, 4).unwrap();
+        assert_eq!(pruned(&at(&path, None), 0, 0), [oldest.as_str()]);
+    }));
+    model.set(7);
+    let id = Some(model.back_up(&location, false, 3).unwrap().summary.id);
+    assert_eq!(restored(&location, &Choice { id, ..Choice::default() }).unwrap(), model.state());
+
+    // Killed before it has chosen a chain.
+    let killed = manifest::new_id(now_ms()).unwrap();
+    Lease::take(&*location.storage, &killed, "a").unwrap();
+    fs::write(folder.path().join(&killed).join("policy.part"), "x").unwrap();
+    model.back_up(&location, true, 5).unwrap();
+    assert!(pruned(&location, 0, 0).is_empty() && problems(&location).is_empty());
+    for file in files(folder.path()) {
+        fs::File::open(file).unwrap().set_modified(SystemTime::now() - Duration::from_secs(3_700)).unwrap();
+    }
+    assert_eq!(pruned(&location, 0, 0).len(), 4);
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+}
+
+fn golden_entry() -> Entry {
+    let sibling = |text: &'static str, kind, expires_ms| Sibling {
+        value: Value::String(text.into()),
+        kind,
+        expires_ms,
+    };
+    let siblings = vec![sibling("a", Kind::Register, None), sibling("bc", Kind::Causal, Some(0x0102))];
+    Entry { key: Key::new(Database::new(3).unwrap(), "k".into()), siblings }
+}
+
+#[test]
+fn records_have_their_golden_bytes() {
+    let Entry { key, siblings } = golden_entry();
+    for (content, golden) in [
+        (Content::Deleted, "03010000006b00"),
+        (Content::Digest(Digest(*b"0123456789abcdef")), "03010000006b0130313233343536373839616263646566"),
+        (Content::Siblings(siblings), "03010000006b02020000000000010000006103020100000000000000020000006263"),
+    ] {
+        let mut bytes = Vec::new();
+        record::encode(&mut bytes, &key, &content);
+        assert_eq!(hex(&bytes), golden);
+        for cut in 0..bytes.len() {
+            assert_eq!(record::decode(&mut bytes[..cut].to_vec().into()), Err(BadRecord::Malformed));
+        }
+        assert_eq!(record::decode(&mut bytes.into()), Ok((key.clone(), content)));
+    }
+    let of_another_type = unhex("03010000006b020100000000010100000061").unwrap();
+    assert_eq!(record::decode(&mut of_another_type.into()), Err(BadRecord::Unknown));
+}
+
+/// Each line has an object's name and its bytes: the manifest as text, the others in hex.
+const GOLDEN: &str = include_str!("golden.txt");
+
+#[test]
+#[cfg(feature = "zstd")]
+fn the_golden_chain_is_restored_and_a_later_version_is_named() {
+    let folder = tempdir().unwrap();
+    let location = at(folder.path(), Some(SECRET));
+    let mut model = Model::new("a", 12);
+    model.entries.insert(golden_entry().key, (golden_entry(), Digest([7; 16])));
+    model.entries.remove(&key(4));
+    model.set(5);
+    let mut last = "";
+    for (name, text) in GOLDEN.lines().filter_map(|line| line.split_once(' ')) {
+        let (id, file) = name.split_once('/').unwrap();
+        location
+            .storage
+            .put(id, file, &unhex(text).unwrap_or_else(|| text.replace('|', "\n").into()))
+            .unwrap();
+        last = id;
+    }
+    assert_eq!(newest(&location).unwrap(), model.state());
+    let written = Manifest::open(&location, last).unwrap().encode(location.key.as_ref());
+    assert_eq!(written, fs::read(folder.path().join(last).join(MANIFEST)).unwrap());
+
+    let later = "clockwise-backup 2\nanything\n";
+    location
+        .storage
+        .put(last, MANIFEST, format!("{later}{}\n", object::sha256(later.as_bytes())).as_bytes())
+        .unwrap();
+    assert!(newest(&location).unwrap_err().to_string().contains("upgrade this program"));
+    assert!(matches!(prune(&*location.storage, &PruneOptions::default()), Err(BackupError::TooNew(_))));
+}

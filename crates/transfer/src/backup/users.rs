@@ -1,0 +1,71 @@
+//! The users and settings of a cluster in a backup.
+
+use super::error::{BackupError, Result};
+use crate::Cluster;
+use clockwise_policy::{DEFAULT_USER, Users};
+use serde::Deserialize;
+use std::{collections::BTreeMap, time::Duration};
+
+/// An edit of the policy takes up to 15 s.
+const EDIT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Asks a server for the content of the object `policy`.
+pub(super) fn read(cluster: &Cluster) -> Result<Vec<u8>> {
+    let mut client = cluster.client()?;
+    let address = client.address().to_owned();
+    match client.call(&[b"CW.BACKUP", b"POLICY"]) {
+        Ok(reply) => {
+            Ok(reply.as_bytes().ok_or_else(|| format!("{address} gave no users and settings"))?.to_vec())
+        }
+        Err(error) if error.reply() == Some("ERR syntax error") => {
+            Err(format!("{address} runs a release without `backup --to`: upgrade it").into())
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+#[derive(Deserialize)]
+pub(super) struct Policy {
+    users: Users,
+    settings: BTreeMap<String, String>,
+}
+
+impl Policy {
+    /// The cause of a failure is left out, because it could quote a hash.
+    pub(super) fn decode(json: &[u8]) -> Result<Policy> {
+        serde_json::from_slice(json).map_err(|_| BackupError::TooNew("a user in the backup".to_owned()))
+    }
+
+    /// Sets the settings and the users one by one; those that only the cluster has stay. Returns the numbers of users and settings.
+    pub(super) fn apply(&self, cluster: &Cluster) -> Result<(usize, usize)> {
+        let mut client = cluster.client()?.wait_up_to(EDIT_TIMEOUT)?;
+        if !self.settings.is_empty() {
+            let words = self.settings.iter().flat_map(|(name, value)| [name.as_str(), value]);
+            let set = client.call_words(&["CW.CONFIG", "SET"].into_iter().chain(words).collect::<Vec<_>>());
+            set.map_err(|error| format!("the settings and users are not: {error}"))?;
+        }
+        let own = client.call(&[b"ACL", b"WHOAMI"])?;
+        let mut users: Vec<_> = self.users.iter().collect();
+        // The cluster keeps an administrator at each step, and this connection keeps its rights until the last step.
+        users.sort_by_key(|user| {
+            (
+                own.as_bytes().is_some_and(|own| own[..] == user.name()[..]),
+                user.name() == DEFAULT_USER,
+                !user.is_administrator(),
+            )
+        });
+        for user in &users {
+            let rules = user.restoring_rules();
+            let words =
+                [b"ACL", &b"SETUSER"[..], user.name()].into_iter().chain(rules.iter().map(Vec::as_slice));
+            client.call(&words.collect::<Vec<_>>()).map_err(|error| {
+                let advice = match error.message.contains("started without a password") {
+                    true => ". The servers of the backup had a --password: start these with one too",
+                    false => "",
+                };
+                format!("the user `{}` is not: {error}{advice}", user.name().escape_ascii())
+            })?;
+        }
+        Ok((users.len(), self.settings.len()))
+    }
+}

@@ -1,0 +1,204 @@
+//! Objects in a bucket of S3-compatible storage: `PutObject`, `GetObject`, `ListObjectsV2` and `DeleteObject`.
+
+mod credentials;
+mod http;
+mod sign;
+mod xml;
+
+#[cfg(test)]
+mod tests;
+
+use super::{Listed, Storage};
+use crate::{entry::now_ms, utc};
+use credentials::{KeySource, Variables};
+use http::{Endpoint, HttpClient, Request, Response};
+use sign::encode;
+use std::{fmt, path::PathBuf};
+
+/// The longest page of a listing. A page has at most 1,000 objects.
+const PAGE_BYTES: u64 = 8 * 1024 * 1024;
+
+/// How to reach S3. What is not given comes from the usual `AWS_*` variables.
+#[derive(Clone, Debug, Default)]
+pub struct S3Options {
+    /// The URL of storage other than that of AWS.
+    pub endpoint: Option<String>,
+    /// The region of the bucket.
+    pub region: Option<String>,
+    /// Certificates of the CAs to trust instead of those of the system.
+    pub ca_file: Option<PathBuf>,
+}
+
+pub(super) struct Bucket {
+    client: HttpClient,
+    keys: KeySource,
+    region: String,
+    name: String,
+    /// The path of the bucket at the endpoint: empty if the host names the bucket.
+    path: String,
+    /// Empty, or ends with a slash.
+    prefix: String,
+}
+
+impl Bucket {
+    /// `location` is `bucket/prefix`.
+    pub(super) fn open(
+        location: &str,
+        options: &S3Options,
+        variable: Variables<'_>,
+    ) -> Result<Bucket, String> {
+        let variable =
+            &|name: &str| variable(name).map(|text| text.trim().to_owned()).filter(|text| !text.is_empty());
+        let given = |flag: &Option<String>, names: [&str; 2]| {
+            flag.clone().filter(|text| !text.is_empty()).or_else(|| names.into_iter().find_map(variable))
+        };
+        let is_name = |text: &str| {
+            !text.is_empty()
+                && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+        };
+        let (name, prefix) = location.split_once('/').unwrap_or((location, ""));
+        let parts = || prefix.split('/').filter(|part| !part.is_empty());
+        if !is_name(name) || parts().chain([name]).any(|part| matches!(part, "." | "..")) {
+            return Err("expected s3://BUCKET/PREFIX. The host goes into --s3-endpoint, and credentials into AWS_* variables".into());
+        }
+        let region = given(&options.region, ["AWS_REGION", "AWS_DEFAULT_REGION"])
+            .unwrap_or_else(|| "us-east-1".into());
+        if !is_name(&region) {
+            return Err("--s3-region is no name of a region, such as eu-central-1".to_owned());
+        }
+        let domain = format!("{region}.amazonaws.com{}", if region.starts_with("cn-") { ".cn" } else { "" });
+        let (url, path) = match given(&options.endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]) {
+            Some(url) => (url, format!("/{name}")),
+            // The certificate of AWS does not cover a host whose bucket has a dot.
+            None if name.contains('.') => (format!("https://s3.{domain}"), format!("/{name}")),
+            None => (format!("https://{name}.s3.{domain}"), String::new()),
+        };
+        let endpoint = Endpoint::parse(&url).ok_or("--s3-endpoint is no URL like https://HOST:PORT")?;
+        let ca_file = options.ca_file.clone().or_else(|| variable("AWS_CA_BUNDLE").map(PathBuf::from));
+        Ok(Bucket {
+            keys: KeySource::find(variable, format!("https://sts.{domain}"), ca_file.as_deref())?,
+            path: format!("{}{path}", endpoint.path),
+            client: HttpClient::new(endpoint, ca_file.as_deref())?,
+            region,
+            name: name.to_owned(),
+            prefix: parts().map(|part| format!("{part}/")).collect(),
+        })
+    }
+
+    fn send(&self, request: &Request<'_>) -> Result<Response, String> {
+        let host = &self.client.endpoint.authority;
+        self.client
+            .send(request, &|| Ok(sign::headers(request, host, &self.region, &self.keys.key()?, now_ms())))
+    }
+
+    /// A request about one object. `None`: there is no such object.
+    fn call(
+        &self,
+        method: &str,
+        [group, file]: [&str; 2],
+        body: &[u8],
+        most_bytes: u64,
+    ) -> Result<Option<Vec<u8>>, String> {
+        let key = format!("{}{group}/{file}", self.prefix);
+        let path = format!("{}/{}", self.path, key.split('/').map(encode).collect::<Vec<_>>().join("/"));
+        let result =
+            self.send(&Request { method, path: &path, query: "", body, most_bytes }).and_then(|response| {
+                match response.status {
+                    200..300 => Ok(Some(response.body)),
+                    404 if method != "PUT" && xml::refusal(404, &response.body).0 != "NoSuchBucket" => {
+                        Ok(None)
+                    }
+                    _ => Err(self.refusal(&response)),
+                }
+            });
+        result.map_err(|why| format!("{method} s3://{}/{key} failed: {why}", self.name))
+    }
+
+    fn refusal(&self, response: &Response) -> String {
+        let (code, shown) = xml::refusal(response.status, &response.body);
+        let advice = match (code.as_str(), response.status) {
+            ("NoSuchBucket", _) => "Create the bucket first".to_owned(),
+            ("RequestTimeTooSkewed", _) => "Set the clock of this machine".to_owned(),
+            ("AuthorizationHeaderMalformed", _) | (_, 301 | 307) => {
+                format!(
+                    "The bucket may be in another region than {}: see --s3-region and --s3-endpoint",
+                    self.region
+                )
+            }
+            ("AccessDenied", _) => {
+                "The credentials need the rights to put, get, list and delete objects there".to_owned()
+            }
+            (_, 401 | 403) => "Check the credentials".to_owned(),
+            _ => return shown,
+        };
+        format!("{shown}. {advice}")
+    }
+
+    /// Visits one page of a listing. Returns the token of the next page.
+    fn list_page(
+        &self,
+        prefix: &str,
+        token: Option<&str>,
+        visit: &mut dyn FnMut(Listed),
+    ) -> Result<Option<String>, String> {
+        const STRANGE: &str = "the answer is no listing of S3: see --s3-endpoint";
+        let after = token.map(|token| format!("continuation-token={}&", encode(token))).unwrap_or_default();
+        let query = format!("{after}list-type=2&prefix={}", encode(prefix));
+        let path = if self.path.is_empty() { "/" } else { &self.path };
+        let response =
+            self.send(&Request { method: "GET", path, query: &query, body: &[], most_bytes: PAGE_BYTES })?;
+        if response.status != 200 {
+            return Err(self.refusal(&response));
+        }
+        let elements = xml::elements(&response.body).ok_or(STRANGE)?;
+        xml::find(&elements, "ListBucketResult").ok_or(STRANGE)?;
+        for fields in elements.split_inclusive(|(name, _)| *name == "Contents") {
+            let name =
+                xml::find(fields, "Key").and_then(|key| key.strip_prefix(&self.prefix)?.split_once('/'));
+            let Some((group, file)) = name.filter(|(_, file)| !file.is_empty() && !file.contains('/')) else {
+                continue;
+            };
+            let bytes = xml::find(fields, "Size").and_then(|size| size.parse().ok()).ok_or(STRANGE)?;
+            let modified_ms =
+                xml::find(fields, "LastModified").and_then(|time| utc::parse(time).ok()).ok_or(STRANGE)?;
+            visit(Listed { group: group.to_owned(), file: file.to_owned(), bytes, modified_ms });
+        }
+        if xml::find(&elements, "IsTruncated") != Some("true") {
+            return Ok(None);
+        }
+        let next = xml::find(&elements, "NextContinuationToken").filter(|next| Some(*next) != token);
+        Ok(Some(next.ok_or(STRANGE)?.to_owned()))
+    }
+}
+
+impl fmt::Display for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(format!("s3://{}/{}", self.name, self.prefix).trim_end_matches('/'))
+    }
+}
+
+impl Storage for Bucket {
+    fn put(&self, group: &str, file: &str, bytes: &[u8]) -> Result<(), String> {
+        self.call("PUT", [group, file], bytes, 0).map(drop)
+    }
+
+    fn get(&self, group: &str, file: &str, most_bytes: u64) -> Result<Option<Vec<u8>>, String> {
+        self.call("GET", [group, file], &[], most_bytes)
+    }
+
+    fn list(&self, group: Option<&str>, visit: &mut dyn FnMut(Listed)) -> Result<(), String> {
+        let prefix = group.map_or_else(|| self.prefix.clone(), |group| format!("{}{group}/", self.prefix));
+        let mut token = None;
+        loop {
+            let page = self.list_page(&prefix, token.as_deref(), visit);
+            token = page.map_err(|why| format!("{self} cannot be listed: {why}"))?;
+            if token.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    fn delete(&self, group: &str, file: &str) -> Result<(), String> {
+        self.call("DELETE", [group, file], &[], 0).map(drop)
+    }
+}
