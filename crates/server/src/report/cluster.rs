@@ -38,7 +38,7 @@ pub(crate) fn cluster(snapshot: &Snapshot) -> Value {
         "data_bytes": known().map(|(_, view)| servers::data_bytes(view)).sum::<u64>(),
         "hints": survey.views().flat_map(|(_, view)| &view.hints).map(|hints| hints.hints).sum::<u64>(),
         "traffic": traffic::series(snapshot),
-        "last_backup_at_ms": known().filter_map(|(_, view)| servers::last_backup_ms(view)).max(),
+        "last_backup_at_ms": known().filter_map(|(_, view)| view.last_backup_ms).max(),
         "certificate": expiry.map(|(time_ms, name)| json!({ "server": name, "expires_at_ms": time_ms })),
         "default_is_admin": own.default_user.is_some_and(|user| user.is_admin && !user.is_local_and_open),
     })

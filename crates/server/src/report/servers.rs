@@ -70,10 +70,6 @@ pub(super) fn certificate_expiry_ms(view: &StatusView) -> Option<i64> {
     view.tls.as_ref().map(|tls| tls.expires_s.saturating_mul(1_000))
 }
 
-pub(super) fn last_backup_ms(_: &StatusView) -> Option<u64> {
-    None
-}
-
 fn numbers(answer: &MemberAnswer, changes: bool) -> Value {
     let (view, recent) = (&answer.status, Throughput::recent(&answer.history.samples));
     let disk = view.identity.capacity.filter(|capacity| capacity.disk_bytes > 0);
@@ -101,7 +97,7 @@ fn numbers(answer: &MemberAnswer, changes: bool) -> Value {
         "repair_lag_ms": view.metrics.oldest_unreplicated_ms,
         "incomplete_slots": incomplete_slots(view, changes),
         "certificate_expires_at_ms": certificate_expiry_ms(view),
-        "last_backup_at_ms": last_backup_ms(view),
+        "last_backup_at_ms": view.last_backup_ms,
         "links": others.map(|member| link(view, member)).collect::<Vec<_>>(),
     })
 }
