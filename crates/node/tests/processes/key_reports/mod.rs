@@ -1,5 +1,6 @@
 //! Hot keys, largest keys and keys with siblings: `/v1/keys`, `CW.KEYS` and `clockwise keys`.
 
+mod hot;
 mod rights;
 mod scans;
 
