@@ -87,7 +87,7 @@ impl Export {
                 format!("Exported {} ({}) in {}.", out::counted(keys, "key"), size(bytes), span(elapsed_ms))
             }
         };
-        if file.is_some_and(|file| !file.starts_with("/dev")) {
+        if file.is_some_and(|file| !is_stream(file)) {
             return out::done(summary);
         }
         stderr::write_line(&summary);
@@ -116,10 +116,15 @@ fn write_all(reader: &Reader, output: impl Write) -> CommandResult<Exported> {
     Ok((keys, bytes))
 }
 
+/// Whether a path is a device, a named pipe or an open descriptor. These must not be replaced, and may be standard output.
+fn is_stream(path: &Path) -> bool {
+    ["/dev/stdout", "/dev/fd", "/proc/self/fd"].iter().any(|descriptor| path.starts_with(descriptor))
+        || fs::metadata(path).is_ok_and(|found| !found.is_file())
+}
+
 /// Writes `FILE.partial` and renames it, so that a failed export neither looks complete nor destroys an earlier one.
 fn to_file(reader: &Reader, path: &Path) -> CommandResult<Exported> {
-    // A device or a named pipe must not be replaced.
-    if path.starts_with("/dev") || fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+    if is_stream(path) {
         return write_all(reader, OpenOptions::new().append(true).open(path)?);
     }
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
