@@ -40,6 +40,7 @@ mod membership;
 mod migrating;
 mod moving;
 mod outside;
+mod packages;
 mod passwords;
 mod paused;
 mod peers;

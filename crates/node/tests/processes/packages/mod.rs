@@ -1,0 +1,103 @@
+//! The packages that `packaging/build` makes of the program under test. `packaging/README.md` says what these tests need.
+
+mod debian;
+mod files;
+mod root;
+mod unit;
+
+use super::harness::{Pipe, Ports, Process, eventually, in_repository, ok, skipped, static_program};
+use clockwise_wire::resp::Reply;
+use std::{
+    env, fs,
+    io::{Read, Write},
+    net::TcpStream,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    sync::LazyLock,
+    time::Duration,
+};
+
+const LIMIT: Duration = Duration::from_secs(120);
+
+/// The folder with the packages. They are built once.
+static PACKAGES: LazyLock<PathBuf> = LazyLock::new(|| {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("packages");
+    let mut build = Command::new(in_repository("packaging/build"));
+    // The usual compression takes many seconds.
+    build.env("DPKG_DEB_COMPRESSOR_TYPE", "gzip").env("DPKG_DEB_COMPRESSOR_LEVEL", "1");
+    build.env("DEBFULLNAME", "Tests of Clockwise").env("DEBEMAIL", "tests@example.org");
+    run(build.arg("--program").arg(static_program()).arg(&folder));
+    folder
+});
+
+/// The package whose name ends like this.
+fn package(ending: &str) -> PathBuf {
+    let mut paths = fs::read_dir(&*PACKAGES).unwrap().map(|entry| entry.unwrap().path());
+    paths.find(|path| path.to_str().unwrap().ends_with(ending)).unwrap_or_else(|| panic!("no {ending}"))
+}
+
+/// Whether the packages can be built and these tools are here. Reports the skip if not.
+fn has_tools(test: &str, tools: &[&str]) -> bool {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let is_missing = |tool: &&&str| !env::split_paths(&path).any(|folder| folder.join(tool).exists());
+    let missing = tools.iter().chain(&["jq", "dpkg-deb"]).find(is_missing);
+    missing.inspect(|tool| skipped(test, &format!("{tool} is not installed"))).is_none()
+}
+
+fn is_root(test: &str) -> bool {
+    let is_root = rustix::process::geteuid().is_root();
+    if !is_root {
+        skipped(test, "only root can change the root folder");
+    }
+    is_root
+}
+
+/// Runs a command that must succeed. Returns its standard output, and then its standard error.
+fn run(command: &mut Command) -> String {
+    let output = command.stdin(Stdio::null()).output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success(), "{command:?}: {}\n{text}", output.status);
+    text
+}
+
+/// What a new user does first: `dev`, `SET`, `GET` and the console. `clockwise` runs in a folder that it may write.
+fn try_dev(clockwise: &mut Command, log: &Path) {
+    let ports = Ports::reserve();
+    let mut dev = Process::start(clockwise.args(["dev", "--port", &ports.base.to_string()]), log);
+    eventually("dev says that it is ready", LIMIT, || {
+        assert!(dev.is_running(), "{}{}", dev.out(), dev.err());
+        dev.out().contains("Ctrl-C stops")
+    });
+    let call =
+        |server: usize, words: &[&[u8]]| Pipe::connect(ports.of(server)[1]).unwrap().call(words).unwrap();
+    eventually("SET", LIMIT, || call(0, &[b"SET", b"greeting", b"hello"]) == ok());
+    eventually("GET", LIMIT, || call(1, &[b"GET", b"greeting"]) == Reply::Bulk("hello".into()));
+    let http = ports.of(0)[2];
+    assert!(dev.out().contains(&format!("http://{http}/ui")), "{}", dev.out());
+    let mut stream = TcpStream::connect(http).unwrap();
+    write!(stream, "GET /ui HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n\r\n").unwrap();
+    let mut page = String::new();
+    stream.read_to_string(&mut page).unwrap();
+    assert!(page.starts_with("HTTP/1.1 200") && page.contains("<title>"), "{page}");
+    dev.signal("-TERM");
+    assert!(dev.wait(LIMIT).success(), "{}", dev.err());
+}
+
+#[test]
+#[ignore = "compiles the last commit and all its dependencies"]
+fn by_hand_cargo_install_from_git_gives_a_program_that_works() {
+    let folder = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", in_repository("").canonicalize().unwrap().display());
+    let mut install = Command::new(env!("CARGO"));
+    run(install.current_dir(&folder).args([
+        "install",
+        "--locked",
+        "--root",
+        ".",
+        "--git",
+        &url,
+        "clockwise-node",
+    ]));
+    let mut clockwise = Command::new(folder.path().join("bin/clockwise"));
+    try_dev(clockwise.current_dir(&folder).env_clear(), &folder.path().join("dev.log"));
+}
