@@ -2,6 +2,12 @@
 //! `/health/ready?complete` and the login by cluster secret.
 
 use super::harness::{Finished, TestCluster, beside, eventually, finish, ok};
+use clockwise_admin::{client::Client, hex::hex};
+use clockwise_core::{
+    ids::{Epoch, MemberNumber, NodeId},
+    layout::{Layout, LayoutSpec, Member},
+    version::{DigestKey, TokenKey},
+};
 use clockwise_wire::resp::Reply;
 use std::{
     fs,
@@ -52,6 +58,9 @@ fn init_grows_a_cluster_and_names_members_that_are_left_out() {
     assert_ends(&init(&cluster, &[0], &["--check", "--timeout-ms", "100"]), 0, "nothing was checked");
     assert_ends(&init(&cluster, &[0], &grow), 0, "made of 1 servers");
     assert_ends(&init(&cluster, &[0, 1], &grow), 0, "all 2 servers are members");
+    eventually("a server without incomplete slots is complete", LIMIT, || {
+        is_yes(&cluster, 1, "/health/ready?complete")
+    });
     let again = init(&cluster, &[0], &["--grow", "--replicas", "3"]);
     assert!(again.code == Some(0) && !again.out.contains("adding"), "{again:?}");
 
@@ -60,6 +69,40 @@ fn init_grows_a_cluster_and_names_members_that_are_left_out() {
     assert_ends(&init(&cluster, &[0, 1], &["--check", "--user", "default"]), 1, "NOAUTH");
     assert_ends(&init(&cluster, &[2], &grow), 0, "made of 1 servers");
     assert_ends(&init(&cluster, &[0, 1, 2], &grow), 1, "data of two clusters is not merged");
+}
+
+#[test]
+fn growing_completes_an_interrupted_init_first() {
+    let _turn = beside();
+    let cluster = TestCluster::servers(3, &FLAGS);
+    let member = |server: usize| {
+        cluster.wait_until_it_answers(server);
+        let it =
+            Client::connect(&cluster.cluster(server).to_string(), None, LIMIT).unwrap().identify().unwrap();
+        let (number, node) = (MemberNumber(server as u32 + 1), NodeId::parse(&it.node).unwrap());
+        Member {
+            number,
+            node,
+            token_seed: server as u64,
+            weight: 1,
+            dc: it.dc,
+            rack: it.rack,
+            addresses: it.addresses.into(),
+        }
+    };
+    let spec = LayoutSpec {
+        cluster: [1; 16],
+        epoch: Epoch(1),
+        replicas: 1,
+        replicas_by_dc: Default::default(),
+        token_key: TokenKey([2; 16]),
+        digest_key: DigestKey([3; 16]),
+        members: vec![member(0), member(1)],
+    };
+    assert_eq!(cluster.call(0, &["CW.INSTALL", &hex(&Layout::new(spec).unwrap().encode())]), ok());
+    let done = init(&cluster, &[0, 1, 2], &["--grow", "--timeout-ms", "60s", "--replicas", "1"]);
+    assert_ends(&done, 0, "completed: 1 of 2 servers");
+    assert_ends(&done, 0, &format!("all 3 servers are members of cluster {}", hex(&[1; 16])));
 }
 
 #[test]

@@ -237,6 +237,7 @@ fn a_locked_chart_grows_rejoins_backs_up_and_keeps_its_members() {
         serde_json::from_str(&release.exec(&["user", "add", "nightly", "--role", "backup", "--json"]))
             .unwrap();
     release.secrets.insert(("nightly", "password"), text(&added["password"]).to_owned());
+    release.back_up();
 
     let grown = Manifests::render(release.runtime.folder.path(), &values(4));
     let before = std::mem::replace(&mut release.manifests, grown);
