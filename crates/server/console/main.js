@@ -51,7 +51,7 @@ function view() {
   if (isRefused) logOut();
   if (!me || needsLogin || page.id !== "keys") dropScan();
   document.title = `${needsLogin ? "Log in" : page.title} · Clockwise`;
-  if (needsLogin) return loginPage();
+  if (needsLogin) return loginPage(!isRefused);
   if (!me)
     return h(
       "main.login",

@@ -30,12 +30,7 @@ export function shell(pages, page, me, content) {
   const { failure } = live("whoami");
   const cluster = me.may.cluster ? live("cluster").data : null;
   const links = pages.map(({ id, title, may }) =>
-    h(
-      "a",
-      { href: linkTo(id), "aria-current": id === page.id && "page", class: !may(me) && "locked" },
-      icon(may(me) ? id : "lock"),
-      title,
-    ),
+    h("a", { href: linkTo(id), "aria-current": id === page.id && "page" }, icon(may(me) ? id : "lock"), title),
   );
   const state = failure ? badge("plain", "Unknown") : cluster && stateBadge(cluster.grade);
   return h(

@@ -5,8 +5,8 @@ import { queryText } from "./http.js";
 /** @import { Query } from "./http.js" */
 
 export function route() {
-  const [path, query] = location.hash.replace(/^#\/?/, "").split("?");
-  return { page: path, parameters: Object.fromEntries(new URLSearchParams(query)) };
+  const [path, ...query] = location.hash.replace(/^#\/?/, "").split("?");
+  return { page: path, parameters: Object.fromEntries(new URLSearchParams(query.join("?"))) };
 }
 
 /** @param {string} page @param {Query} parameters */

@@ -97,6 +97,6 @@ function actions({ base64, db, context, values }) {
     command("Show its copies", line("explain")),
     values.length > 1 &&
       context &&
-      command("Replace the siblings with one value", `${line("put", `--context=${context}`)} VALUE`),
+      command("Replace the siblings with the contents of a file", `${line("put", `--context=${context}`)} < FILE`),
   );
 }

@@ -28,7 +28,8 @@ async function onsubmit(event) {
   redraw();
 }
 
-export function loginPage() {
+/** @param {boolean} isOptional the console also works without a login */
+export function loginPage(isOptional) {
   const user = { name: "user", placeholder: "default", autocomplete: "username", autocapitalize: "off", spellcheck: "false" };
   return h(
     "main.login",
@@ -46,6 +47,7 @@ export function loginPage() {
       ),
       h("div", { role: "alert" }, problem && notice("bad", message(problem))),
       h("button.primary", busy ? "Logging in…" : "Log in"),
+      isOptional && h("a", { href: "#/" }, "Back to the console"),
       !isSecureContext && notice("warn", "This connection has no TLS, so the password travels in plain text."),
     ),
   );

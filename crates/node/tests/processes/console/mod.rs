@@ -42,8 +42,8 @@ fn the_console_shows_a_cluster_through_a_failure_and_a_join() {
 
     browser.step("allWell");
     with_hot_key(&mut client, || browser.step("hotKey"));
-    browser.step("keys");
     browser.step("phone");
+    browser.step("keys");
     browser.step("keyboard");
 
     cluster.kill(2);
@@ -85,7 +85,8 @@ fn operate(cluster: &TestCluster, words: &[&str]) {
 
 fn write_keys(cluster: &TestCluster) {
     let set = |key: &str, value: &str| assert_eq!(cluster.call_when_able(0, &["SET", key, value]), ok());
-    (0..70).for_each(|key| set(&format!("cart:{key}"), "milk"));
+    // A search waits for the user after 50 to 99 keys.
+    (0..100).for_each(|key| set(&format!("cart:{key}"), "milk"));
     set(HOT_KEY, "hot");
     set(&"long".repeat(200), &"x".repeat(100_000));
     set("line\nbreak\u{202e}", "value");

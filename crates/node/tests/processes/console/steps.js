@@ -79,11 +79,16 @@ async function keys(tab) {
   await tab.sees("Key", `first ${markup}`, `second ${markup}`, "GET returns this");
   await tab.has('[aria-label="Copies"] tbody tr', 3);
   await tab.shoot("siblings");
+  // The context in the command must cover both siblings.
+  await tab.runCommand("Replace the siblings with the contents of a file", "merged");
+  await page.click("text=Read again");
+  await tab.sees(".values", "merged");
+  await tab.has(".values article", 1);
 
   await tab.open("keys?list=search&match=cart:*");
   await tab.sees("Keys that match", "Go on");
   await page.click("text=Go on");
-  await tab.has("tbody tr", 70);
+  await tab.has("tbody tr", 100);
   await page.fill("[name=match]", "bytes:*");
   await page.keyboard.press("Enter");
   await tab.sees("tbody", "bytes:\\xff\\x00");
@@ -137,7 +142,7 @@ async function keyboard(tab) {
   await page.emulateMedia({ colorScheme: "light" });
   await press("Dark theme");
   await page.reload();
-  await tab.sees("h1", "Access");
+  await tab.has("main h1", 1);
   assert.equal(await background(), dark);
 
   await press("Ring");

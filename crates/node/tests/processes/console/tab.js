@@ -88,13 +88,13 @@ class Tab {
     await this.page.keyboard.press("Enter");
   }
 
-  /** Copies a command with its button, and runs it in bash. @param {string} label */
-  async runCommand(label) {
+  /** Copies a command with its button, and runs it in bash. Its `FILE` has the text `input`. @param {string} label */
+  async runCommand(label, input = "") {
     await this.page.click(`button[aria-label="Copy: ${label}"]`);
     await this.sees("main", "Copied");
     const line = await this.page.evaluate(() => navigator.clipboard.readText());
-    const script = `clockwise() { "$0" "$@"; }; ${line}`;
-    return execFileSync("bash", ["-c", script, this.facts.program], { encoding: "utf8" });
+    const script = `clockwise() { "$0" "$@"; }; ${line.replace(/ < FILE$/, "")}`;
+    return execFileSync("bash", ["-c", script, this.facts.program], { encoding: "utf8", input });
   }
 
   /** Saves a screenshot if `CLOCKWISE_CONSOLE_SHOTS` names a folder. @param {string} name */
