@@ -14,6 +14,8 @@ use std::{fs, net::TcpStream, process::Command, time::Duration};
 use tempfile::TempDir;
 
 const KEYS: usize = 2_000;
+/// After this time rclone sees a file that a test has changed. With no time at all, rclone keeps a core busy.
+const CACHE_TIME: Duration = Duration::from_millis(200);
 
 struct S3Server {
     _process: Process,
@@ -97,12 +99,15 @@ fn a_backup_under_writes_and_a_kill_is_restored_into_one_server_and_into_five() 
     assert!(backup.wait(LIMIT).success(), "{}", backup.err());
     during.finish();
     assert!(source.metric(1, "clockwise_last_backup_timestamp_seconds") > 1e9, "{}", backup.err());
+    source.kill(1);
+    refused(s3.place.back_up(&source, &["--retry-for", "1s"]), "no backup was made");
     drop(source);
 
-    let keys = good(s3.place.backups("list", &[]))["backups"][0]["keys"].clone();
+    let backups = good(s3.place.backups("list", &[]))["backups"].take();
+    assert_eq!(backups.as_array().unwrap().len(), 1, "the backup without a quorum has left nothing");
     for servers in [1, 5] {
         let target = TestCluster::ready(servers, &FLAGS);
-        assert_eq!(good(s3.place.restore(&target, &[]))["keys"], keys);
+        assert_eq!(good(s3.place.restore(&target, &[]))["keys"], backups[0]["keys"]);
         before.iter().for_each(|history| history.check(&mut target.pipe(servers - 1)).unwrap());
         check_special_keys(&target, servers - 1);
         assert_eq!(
@@ -116,8 +121,9 @@ fn a_backup_under_writes_and_a_kill_is_restored_into_one_server_and_into_five() 
 #[ignore = "long: needs rclone"]
 fn encrypted_increments_over_tls_are_small_verified_and_pruned() {
     let (_turn, pki) = (beside(), Pki::new());
-    // Without its cache the server sees the files that the test changes.
-    let Some(mut s3) = S3Server::start("backup::s3 increments", Some(&pki), &["--dir-cache-time", "0s"])
+    let cache_time = format!("{}ms", CACHE_TIME.as_millis());
+    let Some(mut s3) =
+        S3Server::start("backup::s3 increments", Some(&pki), &["--dir-cache-time", &cache_time])
     else {
         return;
     };
@@ -144,7 +150,9 @@ fn encrypted_increments_over_tls_are_small_verified_and_pruned() {
     assert!(
         ["cart:", "+@all"].iter().all(|word| memchr::memmem::find(&full_bytes, word.as_bytes()).is_none())
     );
-    [&full_files[0], &next_files[2]].iter().for_each(|object| check_damage(place, object, &target));
+    [&full_files[0], &next_files[2]]
+        .iter()
+        .for_each(|object| check_damage(place, object, &target, CACHE_TIME * 2));
 
     good(place.restore(&target, &[]));
     assert_eq!(target.call(0, &["DBSIZE"]), Reply::Integer(KEYS as i64));

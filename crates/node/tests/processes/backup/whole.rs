@@ -8,6 +8,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
+    thread::sleep,
     time::Duration,
 };
 
@@ -145,18 +146,20 @@ pub(super) fn get(cluster: &TestCluster, key: &str) -> Option<String> {
         .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
 }
 
-/// Removes and changes an object. `verify` must name it, and `restore` must write nothing.
-pub(super) fn check_damage(place: &Place, object: &Path, empty: &TestCluster) {
+/// Removes and changes an object. `verify` must name it, and `restore` must write nothing. The storage shows a change after `delay`.
+pub(super) fn check_damage(place: &Place, object: &Path, empty: &TestCluster, delay: Duration) {
     let (whole, name) = (fs::read(object).unwrap(), text(object.strip_prefix(&place.files).unwrap()));
     let mut changed = whole.clone();
     changed[whole.len() / 2] ^= 1;
     for (bytes, how) in [(None, "is missing"), (Some(changed), "is changed")] {
         bytes.map_or_else(|| fs::remove_file(object), |bytes| fs::write(object, bytes)).unwrap();
+        sleep(delay);
         refused(place.backups("verify", &[]), &format!("{name} {how}"));
         refused(place.restore(empty, &[]), &format!("{name} {how}"));
     }
     assert_eq!(empty.call_when_able(0, &["DBSIZE"]), Reply::Integer(0));
     fs::write(object, whole).unwrap();
+    sleep(delay);
 }
 
 #[test]
@@ -180,7 +183,7 @@ fn a_chain_in_a_folder_is_restored_whole_by_pattern_and_after_an_interruption() 
         json!([[full["id"]], 304, 2, 1])
     );
     let full_id = full["id"].as_str().unwrap();
-    check_damage(&place, &place.files.join(full_id).join("data-000000"), &target);
+    check_damage(&place, &place.files.join(full_id).join("data-000000"), &target, Duration::ZERO);
 
     // A restore of some keys leaves the cluster as an interrupted one does.
     assert_eq!(good(place.restore(&target, &["--match", "cart:?"]))["keys"], 9);

@@ -129,6 +129,7 @@ impl Bucket {
                 "The credentials need the rights to put, get, list and delete objects there".to_owned()
             }
             (_, 401 | 403) => "Check the credentials".to_owned(),
+            ("", 400..500) => "This may be no S3 server: see --s3-endpoint".to_owned(),
             _ => return shown,
         };
         format!("{shown}. {advice}")
