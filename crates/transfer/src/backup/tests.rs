@@ -296,17 +296,17 @@ fn pruning_keeps_whole_chains_for_each_cluster() {
     // Days 13 to 15 stay, and the Sundays 6 and 13, each with the other day of its chain.
     assert_eq!(pruned(&location, 3, 3), [&ids[..6], &ids[8..12]].concat());
     assert_eq!(problems(&location), "");
+    assert!(newest(&location).unwrap_err().to_string().contains("choose one of aa, bb with --cluster"));
+    assert_eq!(
+        restored(&location, &Choice { cluster: Some("b".into()), ..Choice::default() }).unwrap(),
+        other.state()
+    );
     // The newest chain is damaged, so the one before it stays too.
     fs::remove_file(folder.path().join(&ids[14]).join("data-000000")).unwrap();
     fs::remove_file(folder.path().join(&ids[6]).join(MANIFEST)).unwrap();
     // Without its manifest, a backup may be of the other cluster, whose backups are older.
     assert_eq!(pruned(&location, 0, 0), ids[7..8]);
     assert!(foreign.iter().all(|file| file.exists()));
-    assert!(newest(&location).unwrap_err().to_string().contains("choose one of aa, bb with --cluster"));
-    assert_eq!(
-        restored(&location, &Choice { cluster: Some("b".into()), ..Choice::default() }).unwrap(),
-        other.state()
-    );
     other.back_up(&location, true, monday + 16 * DAY_MS).unwrap();
     assert!(pruned(&location, 0, 0).contains(&ids[6]));
 }

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 /// How to reach S3.
 #[derive(Args)]
 pub struct StorageFlags {
-    /// URL of S3-compatible storage, such as `https://HOST:9000` [default: AWS_ENDPOINT_URL, else that of AWS]
+    /// URL of S3-compatible storage, with http or https [default: AWS_ENDPOINT_URL, else that of AWS]
     #[arg(long, value_name = "URL", env = "CLOCKWISE_S3_ENDPOINT", hide_env_values = true)]
     s3_endpoint: Option<String>,
     /// Region of the bucket [default: AWS_REGION, else us-east-1]
