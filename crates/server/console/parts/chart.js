@@ -27,7 +27,8 @@ function roundUp(value) {
 export function chart(title, { traffic: { points, step_ms }, now_ms }, series, format) {
   const end = points.at(-1)?.time_ms ?? now_ms;
   const span = Math.max(SHORTEST_SPAN_MS, end - (points[0]?.time_ms ?? end));
-  const top = roundUp(Math.max(1, ...series.flatMap(({ value }) => points.map((point) => value(point) ?? 0))));
+  const values = series.flatMap(({ value }) => points.flatMap((point) => value(point) ?? []));
+  const top = roundUp(Math.max(1, ...values));
   const x = (/** @type {number} */ ms) => (100 - ((end - ms) / span) * 100).toFixed(2);
   const at = points.findIndex((point) => point.time_ms === picked);
   const shown = points.at(at);
@@ -80,7 +81,7 @@ export function chart(title, { traffic: { points, step_ms }, now_ms }, series, f
     h(
       "div.scale",
       { "aria-hidden": "true" },
-      [top, top / 2, 0].map((value) => h("span", value ? format(value) : "0")),
+      values.length > 0 && [top, top / 2, 0].map((value) => h("span", value ? format(value) : "0")),
     ),
     h("div.plot", { tabindex: 0, role: "group", "aria-label": `${title}: arrow keys pick a time`, ...listeners }, plot),
     h("div.times", h("span", time(end - span)), h("span", time(end))),

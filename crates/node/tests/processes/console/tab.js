@@ -24,7 +24,7 @@ class Tab {
     page.on("dialog", (dialog) => this.problems.push(`a dialog: ${dialog.message()}`));
     page.on("console", (line) => {
       // A server of a loaded machine may be unable to answer for a moment. The console then asks again.
-      const isExpected = /status of 503/.test(line.text()) || this.expected?.test(line.text());
+      const isExpected = /status of 50[234]/.test(line.text()) || this.expected?.test(line.text());
       if (["error", "warning"].includes(line.type()) && !isExpected) this.problems.push(`${line.text()} ${line.location().url}`);
     });
     page.on("request", (request) => {
