@@ -23,6 +23,7 @@ const fn report(name: &'static str, options: &'static str, summary: &'static str
 }
 
 pub(crate) static CW_KEYS: CommandSpec = container("cw.keys", Group::Generic)
+    .add_flags(&[ReadOnly])
     .docs("0.1.0", "Finds hot keys, large keys and keys with siblings in the whole cluster")
     .subcommands(&[
         report(
