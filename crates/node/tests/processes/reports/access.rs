@@ -191,3 +191,20 @@ fn servers_without_a_secret_ask_each_other_only_while_default_lets_them() {
     assert_eq!(servers["servers"][1]["answers"], false);
     assert_eq!(get("/v1/clients").status, 200);
 }
+
+#[test]
+fn a_server_that_starts_alone_reports_before_it_knows_the_current_users() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(3, &FLAGS);
+    let monitor = add_user(&cluster, "monitor", &Role::Monitor.rules(&[""; 0]));
+    assert_eq!(cluster.call_when_able(0, &["ACL", "SETUSER", "default", "off"]), ok());
+    (0..3).for_each(|server| cluster.kill(server));
+    cluster.start(0, &[]);
+    cluster.wait_until_it_answers(0);
+    let get = |path: &str| until(|| send(cluster.http(0), &format!("GET {path}"), &[&monitor]), |_| true);
+    assert_eq!(get("/v1/cluster")["grade"], "unavailable");
+    let servers = &get("/v1/servers")["servers"];
+    assert_eq!(column(servers, "answers"), json!([true, false, false]));
+    assert!(servers[1]["numbers"].is_null() && servers[1]["age_ms"].is_null(), "{servers}");
+    assert_eq!(send(cluster.http(0), "GET /v1/cluster", &[]).status, 401);
+}

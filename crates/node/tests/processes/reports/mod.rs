@@ -63,10 +63,18 @@ pub fn exchange(stream: &mut (impl Read + Write), request: &str, headers: &[&str
     answer
 }
 
+/// Repeats a request to `/v1` after a 503, which a busy machine causes at any time.
 fn send(address: SocketAddr, request: &str, headers: &[&str]) -> HttpAnswer {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(LIMIT)).unwrap();
-    exchange(&mut stream, request, headers)
+    let began = Instant::now();
+    loop {
+        let mut stream = TcpStream::connect(address).unwrap();
+        stream.set_read_timeout(Some(LIMIT)).unwrap();
+        let answer = exchange(&mut stream, request, headers);
+        if answer.status != 503 || !request.contains(" /v1/") || began.elapsed() > LIMIT {
+            return answer;
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
 }
 
 /// The header that logs a user in.

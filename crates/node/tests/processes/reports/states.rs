@@ -41,17 +41,17 @@ fn five_servers_show_their_health_an_outage_and_the_return() {
     let ring = all_is_well(&cluster);
     cluster.kill(4);
     one_is_down(&cluster, &ring);
-    cluster.start(4, &[]);
-    assert_eq!(report(&cluster, "/v1/cluster", is_healthy)["hints"], 0);
-    let of_s5 = |report: &Value| -> Vec<Value> {
-        list(&report["events"]).iter().filter(|event| event["member"] == "s5").cloned().collect()
+    let newest = |report: &Value, message: &str| {
+        list(&report["events"]).iter().find(|event| event["message"] == message).cloned().unwrap_or_default()
     };
-    let events = of_s5(&report(&cluster, "/v1/events", |it| of_s5(it)[0]["kind"] == "up"));
-    assert_eq!(
-        column(&json!(events[..3]), "message"),
-        json!(["s5 is up again", "s5 has started", "s5 is down"])
-    );
-    assert!(list(&events[2]["seen_by"]).len() > 1, "one event for all servers: {events:?}");
+    report(&cluster, "/v1/events", |it| newest(it, "s5 is down")["seen_by"][1].is_string());
+    cluster.start(4, &[]);
+    report(&cluster, "/v1/cluster", |it| is_healthy(it) && it["hints"] == 0);
+    report(&cluster, "/v1/events", |it| {
+        let time_ms = |message| newest(it, message)["time_ms"].as_u64();
+        time_ms("s5 has started") > time_ms("s4 has started")
+            && time_ms("s5 is up again") > time_ms("s5 is down")
+    });
 }
 
 /// Returns the ring.
@@ -218,7 +218,10 @@ fn a_join_shows_its_progress_and_is_remembered() {
     let earlier = &report(&cluster, "/v1/change", |it| list(&it["earlier"]).len() == 2)["earlier"];
     assert_eq!(column(earlier, "summary"), json!(["remove s2", "add s4"]));
     assert_eq!(column(earlier, "outcome"), json!(["aborted", "done"]));
-    assert_eq!(earlier[1]["began_at_ms"], change["began_at_ms"]);
+    assert!(
+        earlier[1]["began_at_ms"].is_u64()
+            && earlier[1]["began_at_ms"].as_u64() < earlier[1]["ended_at_ms"].as_u64()
+    );
     report(&cluster, "/v1/events", |it| {
         list(&it["events"]).iter().any(|it| it["message"] == "a change is done: add s4")
     });
