@@ -197,6 +197,7 @@ fn a_server_that_starts_alone_reports_before_it_knows_the_current_users() {
     let _turn = beside();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     let monitor = add_user(&cluster, "monitor", &Role::Monitor.rules(&[""; 0]));
+    add_user(&cluster, "admin", &["+@all"]);
     assert_eq!(cluster.call_when_able(0, &["ACL", "SETUSER", "default", "off"]), ok());
     (0..3).for_each(|server| cluster.kill(server));
     cluster.start(0, &[]);

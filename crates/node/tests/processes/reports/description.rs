@@ -82,10 +82,10 @@ fn schemathesis_finds_nothing() {
         || send(cluster.http(0), "GET /v1/cluster", &[&login("", "password")]),
         |it| it["grade"] == "healthy",
     );
-    let examples = std::env::var("CLOCKWISE_SCHEMATHESIS_EXAMPLES").unwrap_or_else(|_| "5".to_owned());
     let output = Command::new(&python)
         .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/reports/fuzz.py"))
-        .args([&format!("http://{}/v1/openapi.json", cluster.http(0)), "default:password", &examples])
+        .args([&format!("http://{}/v1/openapi.json", cluster.http(0)), "default:password"])
+        .args(std::env::var("CLOCKWISE_SCHEMATHESIS_EXAMPLES").ok())
         .current_dir(cluster.folder.path())
         .envs([("NO_PROXY", "*"), ("no_proxy", "*")])
         .stdin(Stdio::null())
@@ -95,5 +95,6 @@ fn schemathesis_finds_nothing() {
     let operations = DESCRIPTION["paths"].as_object().unwrap().values();
     let operations =
         operations.flat_map(|path| path.as_object().unwrap().values()).filter(|it| it.is_object()).count();
-    assert!(output.status.success() && text.contains(&format!("Tested: {operations}\n")), "{text}");
+    // schemathesis leaves out the route from which it has loaded the description.
+    assert!(output.status.success() && text.contains(&format!("Tested: {}\n", operations - 1)), "{text}");
 }

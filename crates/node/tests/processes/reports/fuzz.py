@@ -1,6 +1,7 @@
-"""Runs schemathesis with all its checks: `fuzz.py URL USER:PASSWORD EXAMPLES`.
+"""Runs schemathesis with all its checks: `fuzz.py URL USER:PASSWORD [EXAMPLES]`.
 
-It sends requests only to URL, and writes no reports.
+With EXAMPLES it also tries all boundary values, which takes three times as long. It sends requests only to URL, and writes
+no reports.
 """
 
 import sys
@@ -28,9 +29,10 @@ def filter_failure(
     return True
 
 
-url, login, examples = sys.argv[1:]
+url, login, *examples = sys.argv[1:]
+effort = ["--max-examples", *examples] if examples else ["--max-examples", "8", "--phases", "examples,fuzzing"]
 command_line(
-    ["--no-color", "run", url, "--auth", login, "--checks", "all", "--max-examples", examples, "--seed", "1"]
+    ["--no-color", "run", url, "--auth", login, "--checks", "all", "--seed", "1", *effort]
     + ["--max-redirects", "0", "--request-timeout", "60", "--suppress-health-check", "too_slow"]
     + ["--generation-database", "none"]
 )
