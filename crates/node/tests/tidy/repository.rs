@@ -97,6 +97,9 @@ fn walk(folder: &Path, prefix: &str, files: &mut BTreeMap<String, String>) {
             walk(&entry.path(), &format!("{path}/"), files);
         } else if let Ok(text) = fs::read_to_string(entry.path()) {
             files.insert(path, text);
+        } else if name.ends_with(".png") {
+            // A picture has no text to check, but pages link to it.
+            files.insert(path, String::new());
         }
     }
 }
