@@ -143,7 +143,7 @@ fn check_host(service: &dyn KeyService, headers: &HeaderMap) -> Result<(), Refus
     let Some(host) = hosts.into_iter().find(|host| !is_own_name(host, advertised)) else { return Ok(()) };
     let message = format!(
         "without a password this server does not answer under the name `{}`, because a web page could read it that way \
-         (DNS rebinding). Use localhost, an IP address or the name of --advertise-host, or set a password",
+         (DNS rebinding). Use localhost, an IP address or the name of --advertise-host, or give the user `default` a password",
         host_name(&host)
     );
     Err(Refusal::new(StatusCode::FORBIDDEN, "host_not_allowed", message))

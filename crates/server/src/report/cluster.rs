@@ -14,7 +14,9 @@ pub(crate) fn cluster(snapshot: &Snapshot) -> Value {
     let known = || snapshot.answers.iter().map(|(name, answer)| (name, &answer.status));
     let expiry = known().filter_map(|(name, view)| Some((servers::certificate_expiry_ms(view)?, name))).min();
     let server = |server: &Surveyed| {
-        let reason = server.answer.as_ref().ok().map(|reply| unsafe_to_stop_of(survey, &reply.view));
+        let hanging = || Some(format!("{} has just stopped answering", snapshot.hanging.as_ref()?));
+        let reason =
+            server.answer.as_ref().ok().map(|reply| unsafe_to_stop_of(survey, &reply.view).or_else(hanging));
         json!({
             "name": server.member.member,
             "state": servers::state(survey, server),

@@ -24,6 +24,9 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
+/// The failure of an older question says nothing about a live member.
+const ERROR_AGE: Duration = Duration::from_secs(10);
+
 /// What one server has answered.
 pub(super) struct MemberAnswer {
     /// When the answer arrived.
@@ -45,6 +48,8 @@ pub(crate) struct Snapshot {
     pub(super) answers: BTreeMap<String, Arc<MemberAnswer>>,
     /// For each slot; empty without a layout.
     pub(super) slots: Vec<SlotHealth>,
+    /// A member that has not answered in time, but was live when the others gave their answers.
+    pub(super) hanging: Option<String>,
 }
 
 /// The last survey, and the contacts to the other members by their names.
@@ -62,6 +67,8 @@ struct Contact {
     error: Option<Error>,
     /// Whether the member's link answered at the time of the last question.
     was_live: bool,
+    /// When the last question was sent.
+    asked_at: Option<Instant>,
     /// After a refused login: when to try again.
     retry_at: Option<Instant>,
 }
@@ -85,6 +92,11 @@ impl Surveyor {
         for contact in self.contacts.values_mut() {
             contact.wait(began).await;
         }
+        let hangs = |member: &&MemberView| {
+            member.live && self.contacts.get(&member.member).is_some_and(|contact| contact.pending.is_some())
+        };
+        let hanging =
+            members.iter().map(|(member, _)| member).find(hangs).map(|member| member.member.clone());
         let (mut servers, mut answers) = (Vec::new(), BTreeMap::new());
         for (member, joins) in members {
             let (last, error) = match self.contacts.get(&member.member) {
@@ -101,7 +113,7 @@ impl Surveyor {
             servers.push(Surveyed { member, joins, answer });
         }
         let survey = Survey { first: reply(&own.status), record, servers };
-        let snapshot = Arc::new(Snapshot { now_ms, survey, answers, slots });
+        let snapshot = Arc::new(Snapshot { now_ms, survey, answers, slots, hanging });
         self.last = Some((Instant::now(), Arc::clone(&snapshot)));
         Some(snapshot)
     }
@@ -135,8 +147,9 @@ impl Contact {
         if self.retry_at.is_some_and(|retry_at| Instant::now() < retry_at) {
             return;
         }
-        // The error may be hours old. A member that is back gets the full time.
-        if member.live && !self.was_live {
+        // The error may be hours old. A member that is back, or was not asked for long, gets the full time.
+        let is_outdated = self.asked_at.replace(Instant::now()).is_some_and(|at| at.elapsed() > ERROR_AGE);
+        if member.live && (!self.was_live || is_outdated) {
             self.error = None;
         }
         self.was_live = member.live;

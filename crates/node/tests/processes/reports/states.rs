@@ -134,6 +134,9 @@ fn a_paused_server_is_asked_once_and_two_leave_no_quorum() {
     let cluster = TestCluster::ready(3, &FLAGS);
     report(&cluster, "/v1/cluster", is_healthy);
     cluster.process(2).signal("-STOP");
+    // The first survey after the stop begins before the others have noticed it.
+    let overview = report(&cluster, "/v1/cluster", |it| it["servers"][2]["safe_to_stop"].is_null());
+    assert_eq!(overview["servers"][0]["safe_to_stop"], false, "{overview}");
     let servers = report(&cluster, "/v1/servers", |it| it["servers"][2]["state"] == "down");
     assert!(servers["servers"][2]["numbers"]["version"].is_string(), "{servers}");
     // Viewers share surveys, and do not wait for the server that hangs.
