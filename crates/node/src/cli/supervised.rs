@@ -19,7 +19,10 @@ pub(super) fn is_asked_for(words: &[String]) -> bool {
 
 /// Whether the next start would fail in the same way. A port or a lock may become free, an address may appear, and a disk may recover.
 pub(super) fn needs_operator(error: &(dyn Error + 'static)) -> bool {
-    let is_denied = |error: &io::Error| error.kind() == io::ErrorKind::PermissionDenied;
+    // A folder that the unit does not list as writable is on a read-only file system.
+    let is_denied = |error: &io::Error| {
+        matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem)
+    };
     if let Some(error) = error.downcast_ref::<BootError>() {
         return match &error.problem {
             Problem::InUse => false,
@@ -35,5 +38,17 @@ pub(super) fn needs_operator(error: &(dyn Error + 'static)) -> bool {
         ) => is_denied(error),
         Some(StartError::Open(_)) => true,
         None => error.is::<SettingsError>(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_only_folder_needs_the_operator_and_a_full_disk_does_not() {
+        let needs = |kind: io::ErrorKind| needs_operator(&StartError::Open(OpenError::Io(kind.into())));
+        assert!(needs(io::ErrorKind::ReadOnlyFilesystem) && needs(io::ErrorKind::PermissionDenied));
+        assert!(!needs(io::ErrorKind::StorageFull));
     }
 }

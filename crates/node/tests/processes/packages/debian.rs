@@ -65,7 +65,7 @@ impl<'a> Server<'a> {
         let (systemd, trace) =
             (NotifySocket::bind(&root.path(&socket)), root.path(&format!("/tmp/{name}.trace")));
         root.shell(&format!("chown clockwise {socket}"));
-        let mut command = unit.command("ExecStart", &trace);
+        let mut command = unit.command(0, &trace);
         let process = Process::start(command.env("NOTIFY_SOCKET", socket), &trace.with_extension("log"));
         systemd.until("READY=1");
         Server { unit, process, systemd, trace }
@@ -104,9 +104,9 @@ fn install(root: &Root) {
 
 fn back_up(root: &Root) {
     let unit = Unit::new(root, "clockwise-backup");
-    for key in ["ExecStartPre", "ExecStart"] {
-        let trace = root.path(&format!("/tmp/{key}.trace"));
-        run(&mut unit.command(key, &trace));
+    for line in 0..2 {
+        let trace = root.path(&format!("/tmp/backup{line}.trace"));
+        run(&mut unit.command(line, &trace));
         unit.assert_allows(&trace);
     }
     root.shell("clockwise backups verify /var/backups/clockwise");

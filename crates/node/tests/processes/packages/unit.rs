@@ -19,8 +19,8 @@ impl<'a> Unit<'a> {
         self.text.lines().filter_map(|line| line.strip_prefix(key)?.strip_prefix('=')).collect()
     }
 
-    /// The command of a key such as `ExecStart`. Its system calls are appended to the file `trace`.
-    pub fn command(&self, key: &str, trace: &Path) -> Command {
+    /// The command of one line `ExecStart=`, counted from 0. Its system calls are appended to the file `trace`.
+    pub fn command(&self, line: usize, trace: &Path) -> Command {
         let (user, credentials) = (self.values("User")[0], format!("/run/credentials/{}", self.name));
         for credential in self.values("LoadCredential") {
             let (name, file) = credential.split_once(':').unwrap();
@@ -29,8 +29,9 @@ impl<'a> Unit<'a> {
         // With -D the traced program remains the child that gets the test's signals.
         let strace = ["strace", "-D", "-f", "-qq", "-e", "verbose=none", "-A", "-o", trace.to_str().unwrap()];
         let mut command = self.root.command(&strace, user, "/");
-        let line =
-            self.values(key)[0].trim_start_matches('-').replace("${CREDENTIALS_DIRECTORY}", &credentials);
+        let line = self.values("ExecStart")[line]
+            .trim_start_matches('-')
+            .replace("${CREDENTIALS_DIRECTORY}", &credentials);
         command.args(line.split(' '));
         for file in self.values("EnvironmentFile") {
             let text = self.root.read(file);
