@@ -82,6 +82,11 @@ type Taken = (BackupSource, CommandResult<Snapshot>);
 impl LocalBackup {
     /// Backs up one server, or all.
     fn run(self) -> CommandResult {
+        if std::env::var_os("CLOCKWISE_BACKUP_KEY_FILE").is_some() {
+            out::complain(
+                "warning: a local copy is not encrypted: CLOCKWISE_BACKUP_KEY_FILE is only for --to",
+            );
+        }
         local_folder(&self.to)?;
         let credentials = self.server.credentials()?;
         let taken = match self.all {

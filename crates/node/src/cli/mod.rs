@@ -162,12 +162,19 @@ fn parse() -> Cli {
         name.and_then(|name| std::env::var(name).ok()).is_some_and(|value| value.contains("://"))
     };
     let without = |arg: Arg| if of_a_service(&arg) { arg.env(None) } else { arg };
-    let mut command = Cli::command();
-    let names: Vec<String> = command.get_subcommands().map(|sub| sub.get_name().to_owned()).collect();
-    for name in names {
-        command = command.mut_subcommand(name, |sub| sub.mut_args(without));
-    }
-    command.try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)).unwrap_or_else(|error| {
+    let command = || {
+        let mut command = Cli::command();
+        let names: Vec<String> = command.get_subcommands().map(|sub| sub.get_name().to_owned()).collect();
+        for name in names {
+            command = command.mut_subcommand(name, |sub| sub.mut_args(without));
+        }
+        command
+    };
+    let matches = command().try_get_matches().or_else(|error| match error.kind() {
+        clap::error::ErrorKind::ArgumentConflict => backups::without_variables(command()).try_get_matches(),
+        _ => Err(error),
+    });
+    matches.and_then(|matches| Cli::from_arg_matches(&matches)).unwrap_or_else(|error| {
         let words: Vec<String> =
             std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
         let error = usage::explained(error, &words);

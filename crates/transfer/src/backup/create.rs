@@ -55,7 +55,7 @@ pub(super) trait Origin {
     fn fetch(&self, keys: Vec<Key>) -> Stream<(Entry, Digest)>;
 }
 
-struct RunningCluster<'a>(&'a Cluster, Reader);
+struct RunningCluster<'a>(&'a Cluster, Reader, &'a Progress);
 
 impl Origin for RunningCluster<'_> {
     fn id(&self) -> &str {
@@ -63,7 +63,7 @@ impl Origin for RunningCluster<'_> {
     }
 
     fn policy(&self) -> Result<Vec<u8>> {
-        users::read(self.0)
+        users::read(self.0, self.2)
     }
 
     fn entries(&self) -> Stream<(Entry, Digest)> {
@@ -91,7 +91,12 @@ pub fn back_up(cluster: &Cluster, location: &Location, options: &BackupOptions) 
         progress: options.progress.clone(),
         ..ReadOptions::default()
     };
-    create(&RunningCluster(cluster, Reader::new(cluster, reading)), location, options, now_ms())
+    create(
+        &RunningCluster(cluster, Reader::new(cluster, reading), &options.progress),
+        location,
+        options,
+        now_ms(),
+    )
 }
 
 /// Tells all members that a backup is complete, for their metrics and status. Returns why some were not told.
@@ -171,8 +176,11 @@ fn write_objects(
         run.store_changes(Merge::new(location, &chain, Part::Index)?)?;
     }
     let (data, index) = (run.data.finish()?, run.index.finish()?);
+    let mut warnings = Vec::from_iter(options.progress.view().warning);
+    // The manifest is not encrypted, and other warnings name keys.
+    warnings.retain(|warning| warning.ends_with("may be missing"));
     let manifest =
-        Manifest { summary: Summary { finished_ms: now_ms(), ..run.summary }, policy, data, index };
+        Manifest { summary: Summary { finished_ms: now_ms(), warnings, ..run.summary }, policy, data, index };
     for needed in chain.iter().chain([&manifest]) {
         if !Files::are_there(storage, &needed.summary.id, needed.totals())? {
             return Err(BackupError::Damaged(format!(

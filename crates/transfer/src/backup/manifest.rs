@@ -46,6 +46,9 @@ pub struct Summary {
     pub deleted_keys: u64,
     /// The public name of the key that encrypts it.
     pub key_id: Option<String>,
+    /// Why it may lack acknowledged writes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 impl Summary {

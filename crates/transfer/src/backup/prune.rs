@@ -4,7 +4,7 @@ use super::{
     catalog::{BackupState, Catalog, Files, PRUNED, RUNNING, is_own},
     claim::{ABANDONED_MS, Claim},
     error::{BackupError, Result},
-    manifest::{MANIFEST, StoredManifest, Summary},
+    manifest::{MANIFEST, StoredManifest, Summary, id_time},
 };
 use crate::{Progress, entry::now_ms, storage::Storage, utc::DAY_MS};
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,14 +63,7 @@ pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
             doomed
                 .extend(backups.iter().filter(|(it, _)| !is_needed(it.full())).map(|(it, _)| it.id.clone()));
         }
-        // A backup without a readable manifest goes when it is older than all that stay.
-        let oldest = catalog.backups.iter().position(|it| it.summary.is_some() && !doomed.contains(&it.id));
-        let older = catalog.backups[..oldest.unwrap_or(0)].iter();
-        doomed.extend(
-            older
-                .filter(|it| it.summary.is_none() && it.state != BackupState::Unfinished)
-                .map(|it| it.id.clone()),
-        );
+        doomed.extend(retention.expired_without_manifest(&catalog, &doomed));
     }
     for (done, id) in (0..).zip(doomed.iter().filter(|_| !options.dry_run)) {
         options.progress.set_share(done, doomed.len() as u64);
@@ -115,17 +108,37 @@ fn unfinished(storage: &dyn Storage, catalog: &Catalog) -> Result<(Vec<Claim>, V
 impl Retention {
     /// The chains to keep, by the ids of their full backups. `backups` are those of one cluster, newest first.
     fn chains<'a>(self, backups: &[(&'a Summary, bool)]) -> BTreeSet<&'a String> {
-        let complete = || backups.iter().filter(|(_, is_complete)| *is_complete).map(|(summary, _)| *summary);
-        let newest = backups.first().map(|(summary, _)| *summary);
-        let mut kept: BTreeSet<_> = newest.into_iter().chain(complete().take(1)).map(Summary::full).collect();
+        let newest_complete =
+            backups.iter().position(|(_, is_complete)| *is_complete).unwrap_or(backups.len());
+        let mut kept: BTreeSet<_> =
+            backups.iter().take(newest_complete + 1).map(|(it, _)| it.full()).collect();
         // The first day of 1970 was a Thursday.
         for (count, days, shift) in [(self.daily, 1, 0), (self.weekly, 7, 3)] {
             let mut periods = BTreeSet::new();
-            let last_of_period =
-                complete().filter(|it| periods.insert((it.started_ms / DAY_MS + shift) / days));
-            kept.extend(last_of_period.take(count as usize).map(Summary::full));
+            for (summary, is_complete) in backups {
+                let period = (summary.started_ms / DAY_MS + shift) / days;
+                let is_within = periods.len() < count as usize || periods.contains(&period);
+                // An incomplete backup uses up no period, and stays because its missing objects may be copied back.
+                if is_within && (!is_complete || periods.insert(period)) {
+                    kept.insert(summary.full());
+                }
+            }
         }
         kept
+    }
+
+    /// The backups without a readable manifest that are older than the retention and than all chains that stay.
+    fn expired_without_manifest(self, catalog: &Catalog, doomed: &[String]) -> Vec<String> {
+        let staying = || {
+            catalog.backups.iter().filter_map(|it| it.summary.as_ref()).filter(|it| !doomed.contains(&it.id))
+        };
+        let Some(oldest) = staying().flat_map(Summary::chain).min() else { return Vec::new() };
+        let newest_ms = staying().map(|it| it.started_ms).max().unwrap_or(0);
+        let days = u64::from(self.daily).max(u64::from(self.weekly) * 7);
+        let end = id_time(newest_ms.saturating_sub(days * DAY_MS)).min(oldest.clone());
+        let lost =
+            catalog.backups.iter().filter(|it| it.summary.is_none() && it.state != BackupState::Unfinished);
+        lost.filter(|it| it.id < end).map(|it| it.id.clone()).collect()
     }
 }
 

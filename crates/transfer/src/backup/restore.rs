@@ -48,10 +48,17 @@ pub struct Restored {
     pub settings: usize,
 }
 
-/// Restores a backup. Nothing is written unless all its objects are good.
-pub fn restore(location: &Location, cluster: &Cluster, options: &RestoreOptions) -> Result<Restored> {
+/// Restores a backup. Nothing is written unless all its objects are good. `announce` gets the backup as soon as it is chosen.
+pub fn restore(
+    location: &Location,
+    cluster: &Cluster,
+    options: &RestoreOptions,
+    announce: impl FnOnce(&Summary),
+) -> Result<Restored> {
     let RestoreOptions { progress, pace, .. } = options;
     let backup = Restorable::open(location, &options.choice)?;
+    let summary = &backup.last().summary;
+    announce(summary);
     let policy = options.with_users.then(|| backup.policy()).transpose()?;
     let present: Stream<_> = match options.merge {
         true => Box::new(std::iter::empty()),
@@ -62,7 +69,8 @@ pub fn restore(location: &Location, cluster: &Cluster, options: &RestoreOptions)
     progress.begin("writing");
     let mut writer = Writer::new(cluster, WriteOptions { pace: pace.clone(), progress: progress.clone() })?;
     let pattern = options.pattern.clone().map(Pattern::new);
-    let repeat = |error| format!("{error}. The restore is incomplete: run the same command again");
+    // Without the id, a repeat could choose a newer backup, even one of the half-filled cluster.
+    let repeat = |error| format!("{error}. The restore is incomplete: run it again with --id {}", summary.id);
     let is_wanted = |entry: &Entry| pattern.as_ref().is_none_or(|pattern| pattern.matches(entry.key.name()));
     backup
         .each(progress, |entry| if is_wanted(&entry) { Ok(writer.write(entry)?) } else { Ok(()) })
@@ -71,7 +79,7 @@ pub fn restore(location: &Location, cluster: &Cluster, options: &RestoreOptions)
     let applied = policy.map(|policy| policy.apply(cluster)).transpose();
     let (users, settings) =
         applied.map_err(|why| format!("the keys are restored, but {why}"))?.unwrap_or_default();
-    Ok(Restored { summary: backup.last().summary.clone(), written, users, settings })
+    Ok(Restored { summary: summary.clone(), written, users, settings })
 }
 
 /// A backup with the manifests of its chain.
@@ -123,8 +131,8 @@ impl<'a> Restorable<'a> {
     /// needs no state. `present` are the cluster's entries.
     pub(super) fn check(&self, mut present: Stream<(Entry, Digest)>, progress: &Progress) -> Result<()> {
         let occupied = || {
-            let why = "the cluster has keys or values that are not from this backup. With --merge, the keys of the backup \
-                       replace those of the same name, and the others stay";
+            let why = "the cluster has keys or values that are not from this backup. To continue an interrupted restore, \
+                       name its backup with --id. With --merge, the keys of the backup replace those of the same name, and the others stay";
             Err(why.to_owned().into())
         };
         progress.begin("checking");

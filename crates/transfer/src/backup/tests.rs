@@ -338,6 +338,74 @@ fn pruning_spares_a_running_backup_and_removes_a_killed_one() {
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
 }
 
+#[test]
+fn pruning_keeps_a_damaged_chain_for_the_time_of_the_retention() {
+    for lost in ["policy", MANIFEST] {
+        let folder = tempdir().unwrap();
+        let (location, model) = (at(folder.path(), None), Model::new("a", 5));
+        let on = |day: u64| model.back_up(&location, false, day * DAY_MS).unwrap().summary.id;
+        let ids = [10, 11, 12].map(on);
+        let (file, aside) = (folder.path().join(&ids[0]).join(lost), folder.path().join("aside"));
+        fs::rename(&file, &aside).unwrap();
+        assert!(pruned(&location, 0, 0).is_empty(), "the newest backup builds on the damaged one");
+        for day in [13, 14] {
+            on(day);
+            assert!(pruned(&location, 3, 0).is_empty(), "{lost} {day}");
+        }
+        fs::rename(&aside, &file).unwrap();
+        assert_eq!(problems(&location), "");
+        fs::remove_file(&file).unwrap();
+        on(15);
+        assert_eq!(pruned(&location, 3, 0), ids);
+    }
+}
+
+#[test]
+fn the_manifest_keeps_a_warning_of_missing_writes_but_none_that_names_a_key() {
+    let folder = tempdir().unwrap();
+    let (location, options) = (at(folder.path(), None), BackupOptions::default());
+    options.progress.warn("key secret has too many siblings".into());
+    options.progress.warn("writes may be missing".into());
+    let id = create(&Model::new("a", 1), &location, &options, 1).unwrap().summary.id;
+    assert_eq!(Manifest::open(&location, &id).unwrap().summary.warnings, ["writes may be missing"]);
+}
+
+#[test]
+fn root_leaves_nothing_in_the_location_of_another_user() {
+    let folder = tempdir().unwrap();
+    // Only root can give a folder away. Any other user makes a backup into a folder of its own.
+    let is_root = std::os::unix::fs::chown(folder.path(), Some(54_321), None).is_ok();
+    let made = Model::new("a", 1).back_up(&at(folder.path(), None), false, 1);
+    assert_eq!(made.is_err_and(|why| why.to_string().contains("sudo -u '#54321'")), is_root);
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), usize::from(!is_root));
+}
+
+#[test]
+fn the_request_for_the_users_is_repeated_while_a_server_loads() {
+    use std::io::{BufRead, BufReader, Write};
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let answers = std::sync::Arc::new(std::sync::Mutex::new(vec!["$2\r\n{}\r\n", "-LOADING wait\r\n"]));
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let answers = std::sync::Arc::clone(&answers);
+            std::thread::spawn(move || {
+                let mut lines = BufReader::new(&stream).lines().map_while(std::io::Result::ok);
+                while let Some(count) = lines.next().and_then(|line| line[1..].parse::<usize>().ok()) {
+                    let answer = match Vec::from_iter(lines.by_ref().take(count * 2))[1].as_str() {
+                        "CW.BACKUP" => answers.lock().unwrap().pop().unwrap(),
+                        "INFO" => "$0\r\n\r\n",
+                        _ => "+OK\r\n",
+                    };
+                    (&stream).write_all(answer.as_bytes()).unwrap();
+                }
+            });
+        }
+    });
+    let cluster = crate::Cluster::connect(&address, &Default::default()).unwrap();
+    assert_eq!(users::read(&cluster, &Progress::default()).unwrap(), b"{}");
+}
+
 fn golden_entry() -> Entry {
     let sibling = |text: &'static str, kind, expires_ms| Sibling {
         value: Value::String(text.into()),

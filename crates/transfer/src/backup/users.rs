@@ -1,7 +1,10 @@
 //! The users and settings of a cluster in a backup.
 
 use super::error::{BackupError, Result};
-use crate::Cluster;
+use crate::{
+    Cluster, Progress,
+    retry::{Retry, Setback},
+};
 use clockwise_policy::{DEFAULT_USER, Users};
 use serde::Deserialize;
 use std::{collections::BTreeMap, time::Duration};
@@ -10,17 +13,28 @@ use std::{collections::BTreeMap, time::Duration};
 const EDIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Asks a server for the content of the object `policy`.
-pub(super) fn read(cluster: &Cluster) -> Result<Vec<u8>> {
-    let mut client = cluster.client()?;
-    let address = client.address().to_owned();
-    match client.call(&[b"CW.BACKUP", b"POLICY"]) {
-        Ok(reply) => {
-            Ok(reply.as_bytes().ok_or_else(|| format!("{address} gave no users and settings"))?.to_vec())
+pub(super) fn read(cluster: &Cluster, progress: &Progress) -> Result<Vec<u8>> {
+    let mut retry = Retry::new(cluster, progress);
+    loop {
+        let answer = cluster.client().map_err(Setback::from).and_then(|mut client| {
+            let address = client.address().to_owned();
+            let reply =
+                client.call(&[b"CW.BACKUP", b"POLICY"]).map_err(|error| Setback::at(&address, error))?;
+            Ok((address, reply))
+        });
+        match answer {
+            Ok((address, reply)) => {
+                retry.succeeded();
+                return Ok(reply
+                    .as_bytes()
+                    .ok_or_else(|| format!("{address} gave no users and settings"))?
+                    .to_vec());
+            }
+            Err(Setback { server: Some(address), error }) if error.reply() == Some("ERR syntax error") => {
+                return Err(format!("{address} runs a release without `backup --to`: upgrade it").into());
+            }
+            Err(setback) => retry.failed(setback)?,
         }
-        Err(error) if error.reply() == Some("ERR syntax error") => {
-            Err(format!("{address} runs a release without `backup --to`: upgrade it").into())
-        }
-        Err(error) => Err(error.into()),
     }
 }
 

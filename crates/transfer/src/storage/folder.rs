@@ -17,6 +17,24 @@ impl Folder {
         Folder(path.to_path_buf())
     }
 
+    /// A folder of root in the location of another user would make all later backups of that user fail.
+    fn create_group(&self, folder: &Path) -> io::Result<()> {
+        use std::os::unix::fs::MetadataExt;
+        if folder.is_dir() {
+            return Ok(());
+        }
+        create_folder(folder)?;
+        // The new folder shows who writes: a network file system may map root to another user.
+        let owner = fs::metadata(&self.0)?.uid();
+        if owner == 0 || fs::metadata(folder)?.uid() != 0 {
+            return Ok(());
+        }
+        fs::remove_dir(folder)?;
+        Err(io::Error::other(format!(
+            "{self} belongs to user {owner}, who could not read a backup of root. Run the command as that user: sudo -u '#{owner}'"
+        )))
+    }
+
     fn list_group(&self, group: &str, visit: &mut dyn FnMut(Listed)) -> io::Result<()> {
         for entry in fs::read_dir(self.0.join(group))? {
             let entry = entry?;
@@ -41,7 +59,8 @@ impl Storage for Folder {
     fn put(&self, group: &str, file: &str, bytes: &[u8]) -> Result<(), String> {
         let folder = self.0.join(group);
         let (path, part) = (folder.join(file), folder.join(format!("{file}.part")));
-        let written = create_folder(&folder)
+        let written = self
+            .create_group(&folder)
             .and_then(|()| write_synced(&part, bytes))
             .and_then(|()| fs::rename(&part, &path))
             .and_then(|()| sync_folder(&folder));
@@ -90,7 +109,13 @@ impl Storage for Folder {
 }
 
 fn failure(path: &Path, verb: &str, error: &io::Error) -> String {
-    format!("{} cannot be {verb}: {error}", path.display())
+    let advice = match error.kind() {
+        ErrorKind::PermissionDenied => {
+            ". One user must own the whole location: run the command as that user, or use chown -R"
+        }
+        _ => "",
+    };
+    format!("{} cannot be {verb}: {error}{advice}", path.display())
 }
 
 fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {

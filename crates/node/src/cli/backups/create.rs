@@ -85,11 +85,12 @@ fn page(Created { summary, stored_bytes, .. }: &Created, location: &str) -> Stri
         false => format!(", {} changed, {} deleted", summary.changed_keys, summary.deleted_keys),
     };
     format!(
-        "Backup {} ({}) is in {location}: {} keys{changes}; {} stored in {}",
+        "Backup {} ({}) is in {location}: {} keys{changes}; {} stored in {}{}",
         summary.id,
         pages::kind(summary),
         summary.keys,
         size(*stored_bytes),
-        span(summary.finished_ms.saturating_sub(summary.started_ms))
+        span(summary.finished_ms.saturating_sub(summary.started_ms)),
+        if summary.warnings.is_empty() { "" } else { "; writes may be missing: see the warning" }
     )
 }

@@ -10,11 +10,23 @@ pub(super) use restore::RestoreFrom;
 
 use super::progress_line::ProgressLine;
 use crate::out::{self, CommandResult};
-use clap::{Args, Subcommand};
+use clap::{Arg, Args, Command, Subcommand};
 use clockwise_transfer::backup::{self, Catalog, PruneOptions, Verdict};
 use flags::{LocationFlags, RetentionFlags, StorageFlags};
 use serde_json::json;
 use std::process::ExitCode;
+
+/// The command line without the variables `CLOCKWISE_BACKUP_*`. clap counts a variable as a conflict with `backup DIR` and
+/// `restore COPY`, but only a flag that was typed is one.
+pub(super) fn without_variables(command: Command) -> Command {
+    let without = |arg: Arg| match arg.get_env().and_then(|name| name.to_str()) {
+        Some(name) if name.starts_with("CLOCKWISE_BACKUP_") => arg.env(None),
+        _ => arg,
+    };
+    command
+        .mut_subcommand("backup", |sub| sub.mut_args(without))
+        .mut_subcommand("restore", |sub| sub.mut_args(without))
+}
 
 /// Flags of `backups`.
 #[derive(Args)]

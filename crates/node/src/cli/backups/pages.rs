@@ -28,7 +28,16 @@ pub(super) fn summary_json(summary: &Summary) -> Value {
         "keys": summary.keys,
         "changed_keys": summary.changed_keys,
         "deleted_keys": summary.deleted_keys,
+        "warnings": summary.warnings,
     })
+}
+
+/// One line for each warning. The text comes from the storage, so control characters are replaced.
+pub(super) fn warnings(summary: &Summary) -> impl Iterator<Item = String> {
+    summary
+        .warnings
+        .iter()
+        .map(|text| format!("backup {}: {}", summary.id, text.replace(char::is_control, "?")))
 }
 
 fn state(listing: &Listing) -> (&'static str, Option<String>) {
@@ -60,7 +69,9 @@ pub(super) fn list(backups: &[Listing]) -> String {
         rows.push(row);
     }
     let problems = backups.iter().filter_map(|listing| Some(state(listing).1? + "\n"));
-    std::iter::once(columns(&rows)).chain(problems).collect()
+    let warned =
+        backups.iter().flat_map(|listing| &listing.summary).flat_map(warnings).map(|line| line + "\n");
+    std::iter::once(columns(&rows)).chain(problems).chain(warned).collect()
 }
 
 pub(super) fn pruned(Pruned { removed, freed_bytes, kept }: &Pruned, is_dry_run: bool) -> String {

@@ -9,7 +9,7 @@ use crate::{
 use clap::Args;
 use clockwise_admin::amounts::size;
 use clockwise_transfer::{
-    backup::{self, Choice, RestoreOptions, Restored},
+    backup::{self, Choice, RestoreOptions, Restored, Summary},
     utc,
 };
 use serde_json::json;
@@ -24,7 +24,7 @@ pub struct RestoreFrom {
     /// The newest backup that began at this time or before, such as 2031-05-17 or 2031-05-17T08:00, in UTC [default: the newest]
     #[arg(long, value_name = "TIME", value_parser = utc::parse)]
     at: Option<u64>,
-    /// The backup with this id
+    /// The backup with this id. Give it to continue an interrupted restore
     #[arg(long, conflicts_with_all = ["at", "cluster"])]
     id: Option<String>,
     /// If the location has backups of several clusters: the id of one, or its beginning
@@ -68,7 +68,8 @@ impl RestoreFrom {
             pace: self.transfer.pace(),
             progress: line.progress(),
         };
-        let Restored { summary, written, users, settings } = backup::restore(&location, &cluster, &options)?;
+        let Restored { summary, written, users, settings } =
+            backup::restore(&location, &cluster, &options, |chosen| line.suspend(|| announce(chosen)))?;
         drop(line);
         if self.json {
             let json = json!({
@@ -91,4 +92,14 @@ impl RestoreFrom {
         }
         out::done(text)
     }
+}
+
+/// Names the backup before anything is written, because a run that is killed prints no error.
+fn announce(summary: &Summary) {
+    let Summary { id, keys, started_ms, .. } = summary;
+    let began = utc::format(*started_ms);
+    out::complain(&format!(
+        "restoring backup {id} of {began}, with {keys} keys. After an interruption, repeat with --id {id}"
+    ));
+    pages::warnings(summary).for_each(|warning| out::complain(&warning));
 }

@@ -284,3 +284,31 @@ fn wrong_locations_and_mixed_flags_are_refused() {
     }
     assert!(names(folder.path()).is_empty());
 }
+
+#[test]
+fn the_variables_of_whole_backups_do_not_disturb_local_copies_and_a_restore_names_its_backup() {
+    let _turn = beside();
+    let cluster = TestCluster::ready(1, &FLAGS);
+    let [whole, copy, data] = ["whole", "copy", "data"].map(|name| cluster.folder.path().join(name));
+    let variables = [("TO", text(&whole)), ("KEEP_DAILY", "7"), ("KEY_FILE", "key"), ("PACE", "1MiB")];
+    let server = cluster.cluster(0).to_string();
+    for (words, code, why) in [
+        (&["backup", text(&copy), "--all", "--server", &server][..], 0, "is not encrypted"),
+        (&["restore", text(&copy), "--data", text(&data)], 0, ""),
+        (&["backup", text(&copy), "--keep-weekly", "1", "--server", &server], 2, "--keep-weekly"),
+    ] {
+        let variables = variables.map(|(name, value)| (format!("CLOCKWISE_BACKUP_{name}"), value));
+        let done = clockwise().args(words).envs(variables).output().unwrap();
+        assert!(
+            done.status.code() == Some(code) && String::from_utf8_lossy(&done.stderr).contains(why),
+            "{done:?}"
+        );
+    }
+    assert!(!whole.exists());
+
+    let place = Place::folder(whole);
+    let made = good(place.back_up(&cluster, &[]));
+    assert_eq!(made["warnings"], json!([]));
+    let done = place.restore(&cluster, &[]);
+    assert!(done.err.contains(&format!("--id {}", made["id"].as_str().unwrap())), "{done:?}");
+}

@@ -2,6 +2,7 @@
 
 use super::http::{Headers, Request};
 use crate::utc;
+use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_admin::hex::hex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::{digest, hmac};
@@ -33,8 +34,12 @@ pub(super) fn headers(
     key: &AccessKey,
     now_ms: u64,
 ) -> Headers {
-    let (time, payload) = (utc::format_compact(now_ms), sha256(request.body));
-    let mut headers = vec![("x-amz-content-sha256", payload.clone()), ("x-amz-date", time.clone())];
+    let hash = digest::digest(&digest::SHA256, request.body);
+    let (time, payload) = (utc::format_compact(now_ms), hex(hash.as_ref()));
+    // The names must be in order. A bucket with Object Lock refuses an upload without a checksum.
+    let checksum = (request.method == "PUT").then(|| ("x-amz-checksum-sha256", STANDARD.encode(hash)));
+    let mut headers = Vec::from_iter(checksum);
+    headers.extend([("x-amz-content-sha256", payload.clone()), ("x-amz-date", time.clone())]);
     headers.extend(key.session_token.clone().map(|token| ("x-amz-security-token", token)));
     let (mut names, mut lines) = ("host".to_owned(), format!("host:{host}\n"));
     for (name, value) in &headers {

@@ -146,7 +146,7 @@ fn the_signature_is_that_of_another_implementation() {
         Request { method: "PUT", path: "/b/a%20b/x", query: "a=%2F&b=2", body: b"body", most_bytes: 0 };
     let headers = sign::headers(&request, "127.0.0.1:9000", "eu-west-1", &key, 1_700_000_000_000);
     assert!(
-        headers[3].1.ends_with("Signature=82c1ab52a25ef367b56c977652779fe1dca310042cd9e038ead7ceb191311766"),
+        headers[4].1.ends_with("Signature=6e0d83c8b5469f8e7440c5fed78ea7a4cd72cdbaf2668de6609d447a54e691ff"),
         "{headers:?}"
     );
 }
