@@ -20,14 +20,20 @@ pub enum GrowStep {
     Await(Members),
     /// Add these servers.
     Add(Members, Vec<String>),
-    /// All servers are members of the cluster with this id.
-    Done(String),
+    /// All servers are members of one cluster.
+    Done {
+        /// The id of the cluster.
+        cluster: String,
+        /// Its other members, each with its address.
+        left_out: Vec<String>,
+    },
 }
 
 /// Finds the next step. For an interrupted `init`, removes the contacts that were no part of it.
 pub fn next_step(contacts: &mut Vec<Contact>, credentials: &Credentials) -> Result<GrowStep> {
     let in_cluster = contacts.iter().filter(|contact| contact.identified.cluster.is_some());
     let Some(newest) = in_cluster.max_by_key(|contact| contact.identified.epoch) else {
+        check_not_missed(contacts)?;
         return Ok(GrowStep::Create);
     };
     let mut members = Members::of(&newest.server, credentials.clone())?;
@@ -66,7 +72,27 @@ pub fn next_step(contacts: &mut Vec<Contact>, credentials: &Credentials) -> Resu
         }
         new.push(server.clone());
     }
-    Ok(if new.is_empty() { GrowStep::Done(cluster) } else { GrowStep::Add(members, new) })
+    if !new.is_empty() {
+        return Ok(GrowStep::Add(members, new));
+    }
+    let is_listed =
+        |node| contacts.iter().any(|contact| NodeId::parse(&contact.identified.node) == Some(node));
+    let left_out = record.layout().spec().members.iter().filter(|member| !is_listed(member.node));
+    let left_out = left_out.map(|member| format!("{} at {}", member.number, members.address(member.number)));
+    Ok(GrowStep::Done { cluster, left_out: left_out.collect() })
+}
+
+/// Fails if a cluster misses a member at one of these empty servers: a second cluster would take the writes of its clients.
+fn check_not_missed(contacts: &[Contact]) -> Result<()> {
+    for Contact { server, identified, .. } in contacts {
+        if let Some(member) = &identified.missed_member {
+            bail!(
+                Unavailable,
+                "a cluster misses {member} at {server}, so no new cluster is created: bring the data folder back, or see the log of {server}"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Fails with `Invalid` if the cluster has a member whose advertised cluster port is not among `servers`. A member counts until the

@@ -43,6 +43,8 @@ pub struct LostMember {
     pub starts: u32,
     /// Slots that have no other owner. Their data is gone.
     pub sole_slots: usize,
+    /// Its slots that no other owner is known to have: the others do not answer, or have incomplete slots. Includes `sole_slots`.
+    pub unconfirmed_slots: usize,
     /// The current addresses of the members, which may differ from those in the layout.
     pub addresses: BTreeMap<MemberNumber, Addresses>,
 }
@@ -78,6 +80,7 @@ impl LostMember {
             number,
             starts: starts.unwrap_or(0),
             sole_slots: Slot::all().filter(|slot| record.holders(*slot) == [number]).count(),
+            unconfirmed_slots: unconfirmed_slots(&record, number, &answers),
             addresses: addresses.collect(),
             members,
         })
@@ -105,6 +108,16 @@ fn resolve(members: &Members, text: &str) -> Result<MemberNumber> {
         [number] => Ok(number),
         _ => bail!(Invalid, "{} have the address {text}: give the name of one", names.join(" and ")),
     }
+}
+
+/// Counts the slots of `lost` without another owner that answers and is complete. A future owner may not have the slot yet.
+fn unconfirmed_slots(record: &LayoutRecord, lost: MemberNumber, answers: &Answers<StatusView>) -> usize {
+    let is_complete = |owner: &MemberNumber| {
+        let health = answers.get(owner).and_then(|answer| answer.as_ref().ok()?.health.as_ref());
+        health.is_some_and(|health| health.incomplete_slots == 0)
+    };
+    let held = Slot::all().filter(|slot| record.holders(*slot).contains(&lost));
+    held.filter(|slot| !record.layout().owners(*slot).iter().any(is_complete)).count()
 }
 
 /// Whether any other member sees the named member as live.

@@ -50,6 +50,9 @@ pub struct Identified {
     /// For a new server that waits to be added: the cluster port of a member of the cluster that it will join.
     #[serde(default)]
     pub joins: Option<String>,
+    /// For a server of no cluster: the member that a cluster misses at its address, such as `s2`.
+    #[serde(default)]
+    pub missed_member: Option<String>,
     /// Why others cannot resolve the host name that the server advertises; `null` if they can.
     pub unresolved: Option<String>,
 }

@@ -123,7 +123,13 @@ impl Init {
                 propose::begin(&mut members, &plan.target)?;
                 format!("adding {names}: see `clockwise cluster status --watch`")
             }
-            GrowStep::Done(cluster) => {
+            GrowStep::Done { cluster, left_out } => {
+                if !left_out.is_empty() {
+                    out::complain(&format!(
+                        "warning: these members are not among the servers: {}",
+                        listed(&left_out)
+                    ));
+                }
                 let text = format!("all {} servers are members of cluster {cluster}", contacts.len());
                 wait_until_serving(&mut contacts, &format!("{text}, but it does not serve yet"))?;
                 return Ok((text, true));

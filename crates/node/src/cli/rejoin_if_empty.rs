@@ -73,16 +73,26 @@ impl RejoinFlags {
     }
 }
 
-/// Asks the other members. Fails where `rejoin` needs `--accept-loss`.
+/// Asks the other members. The old folder never serves again after a rejoin, so this fails if that folder may still be needed.
 fn find(settings: &Settings, member: &str, server: &str) -> CommandResult<LostMember> {
     let lost = LostMember::find(server, settings.login(vec![settings.cluster_secret.clone()]), member)?;
-    match lost.sole_slots {
-        0 => Ok(lost),
-        slots => Err(format!(
+    // An outdated answer of the DNS can lead the members to another server than the one that they miss.
+    let own = &settings.advertise.cluster;
+    let missed = lost.addresses.get(&lost.number).map_or("an unknown address", |it| &it.cluster);
+    let why = match (lost.sole_slots, lost.unconfirmed_slots) {
+        _ if !missed.eq_ignore_ascii_case(own) => {
+            format!("{member} is at {missed}, but this server advertises {own}")
+        }
+        (0, 0) => return Ok(lost),
+        (0, slots) => format!(
+            "{slots} slots have no other owner that answers and has all its data. Start the other members, bring the data \
+             folder back, or run `clockwise rejoin`"
+        ),
+        (slots, _) => format!(
             "{slots} slots have no other owner. Bring the data folder back, or run `clockwise rejoin --accept-loss`"
-        )
-        .into()),
-    }
+        ),
+    };
+    Err(why.into())
 }
 
 impl Restart {

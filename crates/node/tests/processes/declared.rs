@@ -63,6 +63,7 @@ fn init_grows_a_cluster_and_names_members_that_are_left_out() {
     });
     let again = init(&cluster, &[0], &["--grow", "--replicas", "3"]);
     assert!(again.code == Some(0) && !again.out.contains("adding"), "{again:?}");
+    assert_ends(&again, 0, "warning: these members are not among the servers: s2 at");
 
     assert_ends(&init(&cluster, &[0, 1, 2], &["--check"]), 0, "all 2 members are among");
     assert_ends(&init(&cluster, &[0], &["--check"]), 1, "cluster plan --remove s2 --commit");
@@ -116,8 +117,41 @@ fn an_empty_server_neither_accepts_a_loss_nor_joins_as_a_new_member() {
         cluster.log(1).contains("slots have no other owner")
     });
     assert_ends(&init(&cluster, &[0, 1], &["--grow", "--timeout-ms", "1s"]), 1, "has the address of s2");
+    assert_ends(&init(&cluster, &[1], &["--grow", "--timeout-ms", "100"]), 1, "a cluster misses s2 at");
     assert!(!is_yes(&cluster, 1, "/health/ready"));
     cluster.stop(1);
+}
+
+/// Waits until an empty server has either rejoined or given this reason to wait, and fails if it has rejoined.
+#[track_caller]
+fn assert_waits(cluster: &TestCluster, server: usize, reason: &str) {
+    let rejoins = || cluster.log(server).contains("restarting to rejoin");
+    eventually("the server decides", LIMIT, || rejoins() || cluster.log(server).contains(reason));
+    assert!(!rejoins(), "{}", cluster.log(server));
+}
+
+#[test]
+fn an_empty_server_does_not_become_a_member_that_has_another_name() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready(2, &FLAGS);
+    lose_folder(&mut cluster, 1);
+    // The address of s2 leads to this server, as after an outdated answer of the DNS.
+    cluster.start(1, &["--advertise-host", "localhost"]);
+    assert_waits(&cluster, 1, "but this server advertises localhost:");
+}
+
+#[test]
+fn an_empty_server_waits_while_no_other_owner_of_a_slot_answers() {
+    let _turn = beside();
+    let mut cluster = TestCluster::servers(4, &FLAGS);
+    assert_ends(&init(&cluster, &[0, 1, 2, 3], &["--replicas", "2"]), 0, "made of 4 servers");
+    cluster.wait_until_all_meet();
+    cluster.kill(2);
+    lose_folder(&mut cluster, 3);
+    cluster.start(3, &[]);
+    assert_waits(&cluster, 3, "no other owner that answers and has all its data");
+    cluster.start(2, &[]);
+    eventually("the server rejoins", LIMIT, || cluster.log(3).contains("rejoined as s4"));
 }
 
 #[test]

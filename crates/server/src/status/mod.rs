@@ -50,6 +50,10 @@ pub(crate) fn identify(shared: &Shared) -> Identified {
         },
         record: shared.record().map(|record| hex(&record.encode())),
         joins: shared.joins(),
+        missed_member: shared
+            .awaited_member()
+            .filter(|_| layout.is_none())
+            .map(|(member, _)| member.to_string()),
         unresolved: shared.unresolved(),
     }
 }
