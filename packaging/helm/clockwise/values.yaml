@@ -11,7 +11,7 @@ image:
 
 # Number of pods. New pods become members. Remove a member before you lower the number.
 servers: 3
-# Copies of every key. Counts only when the cluster is created.
+# Copies of every key in a new cluster. Keep it equal to the cluster's number: below 3, pods stop without waiting.
 copies: 3
 
 # An existing secret with the keys `cluster-secret` and `password`, and `cluster-secret-extra` during a rotation.
@@ -88,6 +88,8 @@ jobResources:
 backup:
   enabled: false
   schedule: "17 3 * * *"
+  # A job fails after this time, also if its pod never starts. No other backup starts while a job runs.
+  deadlineSeconds: 82800
   # s3://bucket/prefix, or else the name of an existing volume claim in `existingClaim`.
   to: ""
   existingClaim: ""

@@ -19,6 +19,7 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 3
+      activeDeadlineSeconds: {{ int $backup.deadlineSeconds }}
       template:
         metadata:
           {{- include "clockwise.podMetadata" (list . "backup") | nindent 10 }}

@@ -111,6 +111,7 @@ fn the_chart_passes_lint_and_refuses_bad_values() {
         assert!(selects(selector, &labels(set)) && !jobs.iter().any(|job| selects(selector, &labels(job))));
     }
     assert!(jobs[0]["metadata"]["annotations"].is_null(), "init is no hook");
+    assert_eq!(jobs[2]["spec"]["activeDeadlineSeconds"], 23 * 3600, "a stuck backup blocks the next ones");
 
     let monitor = &all.get("ServiceMonitor", "monitoring")["spec"];
     let is_scraped = |component| {
