@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use clockwise_core::{
-    limits::{CELLS, SLOTS},
+    limits::{CELLS, RECORD_BYTES, SIBLINGS, SLOTS},
     slot::Slot,
 };
 use std::{
@@ -14,6 +14,8 @@ pub use clockwise_core::{key::Database, version::Kind};
 
 /// Slots in each cell.
 const CELL_SLOTS: u16 = SLOTS / CELLS;
+/// Upper estimate of the bytes that a sibling takes in a record besides its value.
+const SIBLING_OVERHEAD_BYTES: usize = 128;
 /// Most bytes of a key in a message.
 const SHOWN_BYTES: usize = 200;
 
@@ -125,6 +127,19 @@ impl Entry {
             key,
             siblings: vec![Sibling { value: Value::String(value), kind: Kind::Register, expires_ms }],
         }
+    }
+
+    /// How many of the oldest siblings must go so that the others can be written. Replicas that have taken writes apart from each
+    /// other can hold more together than a write may leave.
+    pub fn excess_siblings(&self) -> usize {
+        let mut bytes = self.key.name.len();
+        let fits = |sibling: &&Sibling| {
+            bytes += sibling.value.bytes() + SIBLING_OVERHEAD_BYTES;
+            bytes <= RECORD_BYTES
+        };
+        self.siblings
+            .len()
+            .saturating_sub(self.siblings.iter().rev().take(SIBLINGS).take_while(fits).count().max(1))
     }
 
     /// The size of the name and all values.

@@ -1,10 +1,17 @@
-//! How far a transfer is. The transfer counts, and another thread shows the counts.
+//! How far a transfer is, and its warnings. The transfer counts, and another thread shows the counts.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+/// Most warnings that are kept. Further ones are only counted.
+const WARNINGS: usize = 1_000;
+
 /// The progress of a transfer. Clones share the counts.
 #[derive(Clone, Default, Debug)]
-pub struct Progress(Arc<Mutex<ProgressView>>);
+pub struct Progress {
+    view: Arc<Mutex<ProgressView>>,
+    /// The first warnings, and the number of the others.
+    warnings: Arc<Mutex<(Vec<String>, u64)>>,
+}
 
 /// The progress at one moment.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -19,15 +26,12 @@ pub struct ProgressView {
     pub share: Option<(u64, u64)>,
     /// The failure that is being retried, if any.
     pub obstacle: Option<String>,
-    /// What the operator should know although the transfer goes on. It outlasts its stage.
-    pub warning: Option<String>,
 }
 
 impl Progress {
     /// Begins a stage, with all counts at zero.
     pub fn begin(&self, stage: &'static str) {
-        let mut view = self.lock();
-        *view = ProgressView { stage, warning: view.warning.take(), ..ProgressView::default() };
+        *self.lock() = ProgressView { stage, ..ProgressView::default() };
     }
 
     /// Counts keys and their bytes.
@@ -47,9 +51,16 @@ impl Progress {
         self.lock().obstacle = obstacle;
     }
 
-    /// Notes a warning.
+    /// Notes what the operator should know although the transfer goes on.
     pub fn warn(&self, warning: String) {
-        self.lock().warning = Some(warning);
+        let (kept, more) = &mut *self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        if kept.len() < WARNINGS { kept.push(warning) } else { *more += 1 }
+    }
+
+    /// The warnings of all stages.
+    pub fn warnings(&self) -> Vec<String> {
+        let (kept, more) = &*self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        kept.iter().cloned().chain((*more > 0).then(|| format!("and {more} more warnings"))).collect()
     }
 
     /// The counts now.
@@ -58,6 +69,6 @@ impl Progress {
     }
 
     fn lock(&self) -> MutexGuard<'_, ProgressView> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.view.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -47,6 +47,8 @@ pub struct Written {
     pub bytes: u64,
     /// Keys that were left out because all their values had expired.
     pub expired: u64,
+    /// Keys that were written without their [oldest siblings](Entry::excess_siblings). A warning names each.
+    pub trimmed: u64,
 }
 
 /// What an entry waits for.
@@ -104,6 +106,14 @@ impl Writer {
         if entry.siblings.is_empty() {
             self.written.expired += 1;
             return Ok(());
+        }
+        if let excess @ 1.. = entry.excess_siblings() {
+            let (key, all) = (&entry.key, entry.siblings.len());
+            self.options
+                .progress
+                .warn(format!("key {key} has too many siblings: the oldest {excess} of {all} were left out"));
+            entry.siblings.drain(..excess);
+            self.written.trimmed += 1;
         }
         self.options.pace.take(entry.bytes());
         self.backlog.push_back(entry);

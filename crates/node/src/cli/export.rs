@@ -79,10 +79,12 @@ impl Export {
                 written => written.map_err(|error| named(error, "standard output"))?,
             },
         };
+        let warnings = line.progress().warnings();
         drop(line);
         let elapsed_ms = began.elapsed().as_millis() as u64;
         let summary = match self.json {
-            true => json!({ "keys": keys, "bytes": bytes, "elapsed_ms": elapsed_ms }).to_string(),
+            true => json!({ "keys": keys, "bytes": bytes, "elapsed_ms": elapsed_ms, "warnings": warnings })
+                .to_string(),
             false => {
                 format!("Exported {} ({}) in {}.", out::counted(keys, "key"), size(bytes), span(elapsed_ms))
             }

@@ -22,7 +22,7 @@ const COLUMNS: usize = 79;
 /// Returns to the start of the line, and clears it.
 const CLEAR: &str = "\r\x1b[K";
 
-/// Shows progress until it is dropped. Then it prints the transfer's warning, if there is one.
+/// Shows progress until it is dropped. Then it prints the transfer's warnings.
 pub struct ProgressLine {
     progress: Progress,
     /// Whether a line is on the terminal.
@@ -63,7 +63,7 @@ impl Drop for ProgressLine {
             drop(stop);
             let _ = thread.join();
         }
-        self.suspend(|| self.progress.view().warning.inspect(|warning| out::complain(warning)));
+        self.suspend(|| self.progress.warnings().iter().for_each(|warning| out::complain(warning)));
     }
 }
 

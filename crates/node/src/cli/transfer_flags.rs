@@ -4,8 +4,16 @@ use super::progress_line::ProgressLine;
 use crate::{flags::ServerFlags, out::CommandResult};
 use clap::Args;
 use clockwise::settings::{ByteSize, parse_ms};
-use clockwise_transfer::{Cluster, Pace};
-use std::time::Duration;
+use clockwise_transfer::{Cluster, Pace, writer::Written};
+use std::{process::ExitCode, time::Duration};
+
+/// The exit code if all is written except for the keys that were named.
+pub const INCOMPLETE: u8 = 3;
+
+/// The exit code of a command whose writer has finished.
+pub fn exit_code(written: &Written) -> ExitCode {
+    if written.trimmed == 0 { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) }
+}
 
 /// Speed, retries and progress.
 #[derive(Args)]

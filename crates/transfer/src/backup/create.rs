@@ -176,7 +176,7 @@ fn write_objects(
         run.store_changes(Merge::new(location, &chain, Part::Index)?)?;
     }
     let (data, index) = (run.data.finish()?, run.index.finish()?);
-    let mut warnings = Vec::from_iter(options.progress.view().warning);
+    let mut warnings = options.progress.warnings();
     // The manifest is not encrypted, and other warnings name keys.
     warnings.retain(|warning| warning.ends_with("may be missing"));
     let manifest =

@@ -1,6 +1,6 @@
 //! Parses one line, and checks it against the limits of a cluster.
 
-use super::VERSION;
+use super::{TargetDatabase, VERSION};
 use crate::{
     Entry, Key, Kind, Sibling, Value,
     entry::{Database, Quoted},
@@ -10,10 +10,10 @@ use base64::{
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
 use bytes::Bytes;
-use clockwise_core::limits::{KEY_BYTES, RECORD_BYTES, SIBLINGS, VALUE_BYTES};
-use serde::Deserialize;
+use clockwise_core::limits::{KEY_BYTES, REPLICAS, SIBLINGS, VALUE_BYTES};
+use serde::{Deserialize, Deserializer, de};
 use serde_json::{Number, error::Category};
-use std::ops::Range;
+use std::{fmt, ops::Range};
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
@@ -23,6 +23,9 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 const PROBABLY_SECONDS: Range<u64> = 1_000_000_000..100_000_000_000;
 /// Most characters of a message of the JSON parser, which quotes its input.
 const MESSAGE_CHARACTERS: usize = 300;
+
+/// Most siblings of a line: each replica may have taken its own.
+const LINE_SIBLINGS: usize = REPLICAS * SIBLINGS;
 
 /// The fields of a line, or of one of its siblings. An unknown field is an error, because a misspelt expiry would be lost silently.
 #[derive(Deserialize, Default, PartialEq)]
@@ -38,7 +41,41 @@ struct LineFields {
     value_base64: Option<String>,
     kind: Option<String>,
     expires_at_ms: Option<Number>,
-    siblings: Option<Vec<LineFields>>,
+    siblings: Option<SiblingList>,
+}
+
+/// The siblings of a line. Their number is checked during parsing, because each takes far more memory than its text.
+#[derive(Default, PartialEq)]
+struct SiblingList(Vec<LineFields>);
+
+impl<'de> Deserialize<'de> for SiblingList {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<SiblingList, D::Error> {
+        input.deserialize_seq(SiblingList::default())
+    }
+}
+
+impl<'de> de::Visitor<'de> for SiblingList {
+    type Value = SiblingList;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "1 to {LINE_SIBLINGS} siblings")
+    }
+
+    fn visit_seq<A: de::SeqAccess<'de>>(mut self, mut elements: A) -> Result<SiblingList, A::Error> {
+        while let Some(sibling) = elements.next_element::<LineFields>()? {
+            if sibling.siblings.is_some() {
+                return Err(de::Error::custom("a sibling has no siblings of its own"));
+            }
+            self.0.push(sibling);
+            if self.0.len() > LINE_SIBLINGS {
+                break;
+            }
+        }
+        match self.0.len() {
+            1..=LINE_SIBLINGS => Ok(self),
+            length => Err(de::Error::invalid_length(length, &self)),
+        }
+    }
 }
 
 /// The fields that explain why a line of a later version has other fields.
@@ -49,7 +86,7 @@ struct LineHead {
     type_name: Option<String>,
 }
 
-pub(super) fn parse_entry(line: &str, database: Database) -> Result<Entry, String> {
+pub(super) fn parse_entry(line: &str, target: &mut TargetDatabase) -> Result<Entry, String> {
     if !line.starts_with('{') {
         return Err(if line.starts_with('[') {
             "this is a JSON array, but each line must be one object: convert the file with `jq -c '.[]'`"
@@ -60,12 +97,11 @@ pub(super) fn parse_entry(line: &str, database: Database) -> Result<Entry, Strin
     }
     let mut fields: LineFields = serde_json::from_str(line).map_err(|error| explain(line, &error))?;
     check_version(fields.v.take())?;
-    let database = match fields.db.take() {
-        Some(number) => whole(&number)
-            .and_then(Database::new)
-            .ok_or_else(|| format!("`db` is {number}, but databases are numbered from 0 to 15"))?,
-        None => database,
-    };
+    let named = fields.db.take().map(|number| {
+        let database = whole(&number).and_then(Database::new);
+        database.ok_or_else(|| format!("`db` is {number}, but databases are numbered from 0 to 15"))
+    });
+    let database = target.place(named.transpose()?)?;
     let name = bytes_of("key", fields.key.take(), fields.key_base64.take(), KEY_BYTES)?;
     let siblings = match fields.siblings.take() {
         None => vec![parse_sibling(fields)?],
@@ -74,16 +110,9 @@ pub(super) fn parse_entry(line: &str, database: Database) -> Result<Entry, Strin
                 "with `siblings`, the type, value, kind and expiry belong into each sibling".to_owned()
             );
         }
-        Some(siblings) if !(1..=SIBLINGS).contains(&siblings.len()) => {
-            return Err(format!("`siblings` must have 1 to {SIBLINGS} elements"));
-        }
-        Some(siblings) => siblings.into_iter().map(parse_sibling).collect::<Result<_, _>>()?,
+        Some(SiblingList(siblings)) => siblings.into_iter().map(parse_sibling).collect::<Result<_, _>>()?,
     };
-    let entry = Entry { key: Key::new(database, name), siblings };
-    if entry.bytes() > RECORD_BYTES {
-        return Err(format!("the siblings have more than {RECORD_BYTES} bytes together"));
-    }
-    Ok(entry)
+    Ok(Entry { key: Key::new(database, name), siblings })
 }
 
 fn parse_sibling(mut fields: LineFields) -> Result<Sibling, String> {

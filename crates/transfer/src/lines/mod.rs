@@ -20,16 +20,51 @@ use std::io::Read;
 /// The version of the format.
 const VERSION: u64 = 1;
 
+/// The database into which lines go.
+#[derive(Clone, Copy, Debug)]
+pub enum TargetDatabase {
+    /// The one that the line names, else 0.
+    AsNamed,
+    /// This one. A line that names another one is an error.
+    Only(Database),
+    /// All lines of one database go into another one. Lines of several databases are an error, because their keys could collide.
+    Moved {
+        /// The database that the lines name. `None` until a line names one.
+        from: Option<Database>,
+        /// Where they go.
+        to: Database,
+    },
+}
+
+impl TargetDatabase {
+    fn place(&mut self, named: Option<Database>) -> Result<Database, String> {
+        match (self, named) {
+            (TargetDatabase::AsNamed, _) => Ok(named.unwrap_or_default()),
+            (TargetDatabase::Only(only), Some(named)) if named != *only => Err(format!(
+                "`db` is {named}, but --server names database {only}: leave that out, or move the keys with --db {only}"
+            )),
+            (TargetDatabase::Only(only), _) => Ok(*only),
+            (TargetDatabase::Moved { from: Some(from), .. }, Some(named)) if named != *from => {
+                Err(format!("`db` is {named} after {from}, but --db takes the lines of one database only"))
+            }
+            (TargetDatabase::Moved { from, to }, _) => {
+                *from = from.or(named);
+                Ok(*to)
+            }
+        }
+    }
+}
+
 /// The entries of a file. An error names its line.
 pub struct LineReader<R> {
     lines: LineSplitter<R>,
-    database: Database,
+    target: TargetDatabase,
 }
 
 impl<R: Read> LineReader<R> {
-    /// `database` is that of lines which name none.
-    pub fn new(input: R, database: Database) -> LineReader<R> {
-        LineReader { lines: LineSplitter::new(input), database }
+    /// A reader at the first line.
+    pub fn new(input: R, target: TargetDatabase) -> LineReader<R> {
+        LineReader { lines: LineSplitter::new(input), target }
     }
 
     /// The number of the last line that was read, from 1.
@@ -38,7 +73,7 @@ impl<R: Read> LineReader<R> {
     }
 
     fn read(&mut self) -> Result<Option<Entry>, String> {
-        self.lines.next_line()?.map(|line| decode::parse_entry(line, self.database)).transpose()
+        self.lines.next_line()?.map(|line| decode::parse_entry(line, &mut self.target)).transpose()
     }
 }
 

@@ -40,7 +40,7 @@ impl Read for Trickle<'_> {
 }
 
 fn read(input: impl Read) -> Result<Vec<Entry>> {
-    LineReader::new(input, Database::ZERO).collect()
+    LineReader::new(input, TargetDatabase::AsNamed).collect()
 }
 
 fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -78,7 +78,8 @@ fn files_are_read_as_people_save_them() {
 #[test]
 fn a_line_needs_only_a_key_and_a_value() {
     let (line, database) = (r#"{"value":"1","key":"a","expires_at_ms":null}"#, Database::new(3).unwrap());
-    let found: Result<Vec<Entry>> = LineReader::new(line.as_bytes(), database).collect();
+    let found: Result<Vec<Entry>> =
+        LineReader::new(line.as_bytes(), TargetDatabase::Only(database)).collect();
     assert_eq!(found, Ok(vec![Entry::plain(Key::new(database, "a".into()), "1".into(), None)]));
 }
 
@@ -106,7 +107,7 @@ fn a_bad_line_is_named_with_its_cause() {
         (r#"{"key":"a","value":"1","expires_at_ms":0}"#, "leave it out"),
         (r#"{"v":2,"key":"a","other":1}"#, "reads version 1"),
         (r#"{"key":"a","type":"hash","value":{"f":"1"}}"#, "the type is \"hash\""),
-        (r#"{"key":"a","siblings":[]}"#, "1 to 64"),
+        (r#"{"key":"a","siblings":[]}"#, "1 to 1024"),
         (r#"{"key":"a","value":"1","siblings":[{"value":"2"}]}"#, "into each sibling"),
         (r#"{"key":"a","siblings":[{"key":"b","value":"2"}]}"#, "a sibling has only"),
         (&long_key, "the key has 4097 bytes"),
@@ -131,4 +132,30 @@ fn other_encodings_and_endless_lines_are_named() {
     }
     let message = read(std::io::repeat(b'x')).unwrap_err().message;
     assert_eq!(message, format!("line 1: the line is longer than {LINE_BYTES} bytes"));
+}
+
+#[test]
+fn a_given_database_is_never_ignored() {
+    let five = Database::new(5).unwrap();
+    let read = |file: &str, target| {
+        let entries =
+            LineReader::new(file.as_bytes(), target).map(|entry| entry.map(|entry| entry.key.database()));
+        entries.collect::<Result<Vec<_>>>().map_err(|error| error.message)
+    };
+    let (first, moved) = (GOLDEN.lines().next().unwrap(), TargetDatabase::Moved { from: None, to: five });
+    assert_eq!(read(first, moved), Ok(vec![five]));
+    assert!(read(GOLDEN, moved).unwrap_err().starts_with("line 2: `db` is 15 after 0"));
+    assert!(read(first, TargetDatabase::Only(five)).unwrap_err().starts_with("line 1: `db` is 0, but"));
+}
+
+#[test]
+fn siblings_beyond_the_limits_of_a_write_are_read_and_counted() {
+    let line = |count, bytes| {
+        let sibling = format!(r#"{{"value":"{}"}}"#, "x".repeat(bytes));
+        format!(r#"{{"key":"a","siblings":[{}]}}"#, vec![sibling; count].join(","))
+    };
+    for (count, bytes, excess) in [(64, 1, 0), (80, 1, 16), (7, 1 << 20, 0), (9, 1 << 20, 2)] {
+        assert_eq!(read(line(count, bytes).as_bytes()).unwrap()[0].excess_siblings(), excess);
+    }
+    assert!(read(line(1_025, 0).as_bytes()).unwrap_err().message.contains("1 to 1024 siblings"));
 }

@@ -4,7 +4,7 @@
 
 use super::ReadOptions;
 use crate::{
-    Cluster, Digest, Entry, Key, Kind, Pace, Result, Sibling, Value,
+    Cluster, Digest, Entry, Key, Kind, Pace, Progress, Result, Sibling, Value,
     entry::Database,
     error::{strange_reply, within},
     pipelines::Pipelines,
@@ -73,6 +73,7 @@ pub(super) struct Dumps<I> {
     window_bytes: usize,
     retry: Retry,
     pace: Pace,
+    progress: Progress,
 }
 
 impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
@@ -87,6 +88,7 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
             window_bytes: WINDOW_BYTES,
             retry: Retry::new(cluster, &options.progress),
             pace: options.pace.clone(),
+            progress: options.progress.clone(),
         }
     }
 
@@ -160,6 +162,12 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
         }
         let dumped = Dumped::parse(key, &reply).filter(|it| it.entry.siblings.is_empty() != self.with_values);
         let dumped = dumped.ok_or_else(|| strange_reply(pipeline.address(), "CW.DUMP"))?;
+        if dumped.entry.excess_siblings() > 0 {
+            let key = &dumped.entry.key;
+            self.progress.warn(format!(
+                "key {key} has more siblings than an import or a restore can write: merge them"
+            ));
+        }
         self.pace.take(dumped.bytes);
         Ok(Some(dumped))
     }

@@ -2,7 +2,7 @@
 
 use super::{flags::LocationFlags, pages};
 use crate::{
-    cli::transfer_flags::TransferFlags,
+    cli::transfer_flags::{TransferFlags, exit_code},
     flags::ServerFlags,
     out::{self, CommandResult},
 };
@@ -71,26 +71,32 @@ impl RestoreFrom {
         let Restored { summary, written, users, settings } =
             backup::restore(&location, &cluster, &options, |chosen| line.suspend(|| announce(chosen)))?;
         drop(line);
+        let code = exit_code(&written);
         if self.json {
             let json = json!({
                 "backup": pages::summary_json(&summary),
                 "keys": written.keys,
                 "bytes": written.bytes,
                 "expired": written.expired,
+                "trimmed": written.trimmed,
+                "warnings": options.progress.warnings(),
                 "users": users,
                 "settings": settings,
             });
-            return out::done(format!("{json:#}"));
+            return out::done(format!("{json:#}")).map(|_| code);
         }
         let mut text =
             format!("Restored {} keys ({}) from backup {}", written.keys, size(written.bytes), summary.id);
         if written.expired > 0 {
             text += &format!("; {} had expired", written.expired);
         }
+        if written.trimmed > 0 {
+            text += &format!("; {} lost siblings", written.trimmed);
+        }
         if self.with_users {
             text += &format!("; {users} users and {settings} settings");
         }
-        out::done(text)
+        out::done(text).map(|_| code)
     }
 }
 

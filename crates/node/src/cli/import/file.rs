@@ -1,9 +1,16 @@
 //! Imports JSON lines. A file is checked completely before a key is written; a pipe can be read only once.
 
 use super::{Import, summary};
-use crate::out::{self, CommandResult};
+use crate::{
+    cli::transfer_flags::exit_code,
+    out::{self, CommandResult},
+};
 use clockwise_core::key::Database;
-use clockwise_transfer::{Progress, Writer, lines::LineReader, writer::WriteOptions};
+use clockwise_transfer::{
+    Progress, Writer,
+    lines::{LineReader, TargetDatabase},
+    writer::WriteOptions,
+};
 use clockwise_wire::glob::Pattern;
 use std::{
     fs::File,
@@ -57,7 +64,11 @@ pub(super) fn import(flags: &Import) -> CommandResult {
     let began = Instant::now();
     let (file, name) = open(flags.file.as_deref())?;
     let cluster = flags.transfer.cluster(&flags.server)?;
-    let database = flags.db.or(flags.server.database).and_then(Database::new).unwrap_or_default();
+    let database = match (flags.db.and_then(Database::new), flags.server.database.and_then(Database::new)) {
+        (Some(to), _) => TargetDatabase::Moved { from: None, to },
+        (None, Some(only)) => TargetDatabase::Only(only),
+        (None, None) => TargetDatabase::AsNamed,
+    };
     let line = flags.transfer.show_progress();
     let progress = line.progress();
     let metadata = file.metadata()?;
@@ -90,7 +101,9 @@ pub(super) fn import(flags: &Import) -> CommandResult {
             }
         }
     }
-    let (json, text) = summary(writer.finish()?, began);
+    let written = writer.finish()?;
     drop(line);
-    out::done(if flags.json { json.to_string() } else { text })
+    let (json, text) = summary(written, &progress, began);
+    out::line(if flags.json { json.to_string() } else { text })?;
+    Ok(exit_code(&written))
 }

@@ -12,13 +12,15 @@ use bytes::Bytes;
 use clap::Args;
 use clockwise_admin::amounts::{size, span};
 use clockwise_core::key::Database;
-use clockwise_transfer::writer::Written;
+use clockwise_transfer::{Progress, writer::Written};
 use serde_json::{Value, json};
 use std::{ffi::OsString, os::unix::ffi::OsStringExt, path::PathBuf, time::Instant};
 
 /// The flags of `import`.
 #[derive(Args)]
-#[command(after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 some keys of --from were skipped.")]
+#[command(
+    after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 done, except for the keys that are named."
+)]
 pub struct Import {
     /// File with JSON lines, as `export` writes them; - is standard input [default: standard input]
     #[arg(conflicts_with = "from")]
@@ -26,7 +28,7 @@ pub struct Import {
     /// Only keys that match this glob, such as 'cart:*'
     #[arg(long = "match", value_name = "PATTERN")]
     pattern: Option<OsString>,
-    /// Database for lines that name none [default: the one in the URL of --server, else 0]
+    /// Put all keys into this database. The lines must be of one database [default: the one that each line names]
     #[arg(long, value_name = "N", conflicts_with = "from")]
     #[arg(value_parser = clap::value_parser!(u8).range(..Database::COUNT as i64))]
     db: Option<u8>,
@@ -56,12 +58,27 @@ impl Import {
 }
 
 /// The result of an import as JSON, and as a sentence.
-fn summary(Written { keys, bytes, expired }: Written, began: Instant) -> (Value, String) {
+fn summary(
+    Written { keys, bytes, expired, trimmed }: Written,
+    progress: &Progress,
+    began: Instant,
+) -> (Value, String) {
     let elapsed_ms = began.elapsed().as_millis() as u64;
     let mut text =
         format!("Imported {} ({}) in {}.", out::counted(keys, "key"), size(bytes), span(elapsed_ms));
     if expired > 0 {
         text += &format!(" Left out {} that had expired.", out::counted(expired, "key"));
     }
-    (json!({ "keys": keys, "bytes": bytes, "expired": expired, "elapsed_ms": elapsed_ms }), text)
+    if trimmed > 0 {
+        text += &format!(" Left out siblings of {}.", out::counted(trimmed, "key"));
+    }
+    let json = json!({
+        "keys": keys,
+        "bytes": bytes,
+        "expired": expired,
+        "trimmed": trimmed,
+        "elapsed_ms": elapsed_ms,
+        "warnings": progress.warnings(),
+    });
+    (json, text)
 }

@@ -2,6 +2,7 @@
 
 use super::{Import, summary};
 use crate::{
+    cli::transfer_flags::INCOMPLETE,
     flags::read_secret_file,
     out::{self, CommandResult},
 };
@@ -15,8 +16,6 @@ use clockwise_transfer::{
 };
 use std::{io, path::PathBuf, process::ExitCode, time::Instant};
 
-/// The exit code if the copy is complete except for the keys that were named.
-const SKIPPED_KEYS: u8 = 3;
 const REDIS_PORT: u16 = 6379;
 /// The variable for the password of the source. It has no flag, because others on a machine can see flags.
 const PASSWORD_VARIABLE: &str = "CLOCKWISE_FROM_PASSWORD";
@@ -125,14 +124,14 @@ pub(super) fn import(flags: &Import, url: &str) -> CommandResult {
     {
         report.close_json(serde_json::json!({ "error": error.message }))?;
     }
-    match (summary(written?, began), report.count) {
+    match (summary(written?, &progress, began), report.count) {
         ((json, _), _) if flags.json => report.close_json(json)?,
         ((_, text), 0) => out::line(text)?,
         ((_, text), count) => {
             out::line(format!("{text} Skipped {}, named above.", out::counted(count, "key")))?
         }
     }
-    Ok(if report.count == 0 { ExitCode::SUCCESS } else { ExitCode::from(SKIPPED_KEYS) })
+    Ok(if report.count == 0 { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) })
 }
 
 #[cfg(test)]

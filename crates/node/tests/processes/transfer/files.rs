@@ -56,6 +56,9 @@ fn keys_move_from_five_servers_to_one_with_siblings_expiries_and_databases() {
     assert_eq!(say(&mut pipe, "PEXPIRETIME session"), Reply::Integer(LATER_MS as i64));
     assert_eq!(succeed(source.plain(2), &["export", "--match", "c*"]).lines().count(), 4);
     assert_eq!(json(&succeed(source.plain(2), &["export", "--db", "1"]))["value"], "one");
+    say(&mut connect(source.plain(0)), "ACL SETUSER blind on >pw ~* +@read +@connection -cw.status");
+    let blind = ["export", &file, "--match", "cart", "--json", "--user", "blind", "--password", "pw"];
+    assert!(json(&succeed(source.plain(0), &blind))["warnings"].to_string().contains("CW.STATUS"));
     a_user_exports_only_its_keys(&target);
     digests_change_with_their_keys(&source);
 }
@@ -141,6 +144,15 @@ fn a_file_is_imported_as_people_save_it_and_a_bad_line_is_named() {
         &succeed(server, &["export"]),
         &(plain_line("first", "0") + &plain_line("a1", "Zürich")),
     );
+    let siblings =
+        Vec::from_iter((0..70).map(|at| format!(r#"{{"value":"{at}","kind":"causal"}}"#))).join(",");
+    let crowded =
+        format!("{{\"db\":0,\"key\":\"first\",\"siblings\":[{siblings}]}}\n") + &plain_line("after", "1");
+    let done = run(server, &["import", &save(&cluster, "crowded", crowded), "--db", "5"]);
+    assert!(done.code == Some(3) && done.err.contains("\"first\" of database 5 has too many"), "{done:?}");
+    let moved = json(&succeed(server, &["export", "--db", "5", "--match", "first"]));
+    assert_eq!([&moved["siblings"][0]["value"], &moved["siblings"][63]["value"]], ["6", "69"]);
+    assert_eq!(json(&succeed(server, &["export", "--match", "after"]))["db"], 5);
     for command in ["import", "export"] {
         let refused = run(server, &[command, "redis://:sesame@127.0.0.1:1"]);
         assert!(refused.code == Some(1) && !refused.err.contains("sesame"), "{refused:?}");
