@@ -3,7 +3,7 @@
 import { h } from "./lib/dom.js";
 import { time } from "./lib/format.js";
 import { hasLogin, logOut } from "./lib/http.js";
-import { dropAll, isPaused, live, togglePause } from "./lib/live.js";
+import { dropAll, isOutdated, isPaused, live, togglePause } from "./lib/live.js";
 import { linkTo } from "./lib/route.js";
 import { isDark, switchTheme } from "./lib/theme.js";
 import { message, name, notice } from "./parts/blocks.js";
@@ -28,11 +28,12 @@ const OTHER_CONSOLES = 5;
 /** @param {Page[]} pages @param {Page} page @param {Whoami} me @param {Child} content */
 export function shell(pages, page, me, content) {
   const { failure } = live("whoami");
-  const cluster = me.may.cluster ? live("cluster").data : null;
+  const cluster = me.may.cluster ? live("cluster") : null;
   const links = pages.map(({ id, title, may }) =>
     h("a", { href: linkTo(id), "aria-current": id === page.id && "page" }, icon(may(me) ? id : "lock"), title),
   );
-  const state = failure ? badge("plain", "Unknown") : cluster && stateBadge(cluster.grade);
+  const isUnknown = failure || (cluster && isOutdated(cluster));
+  const state = isUnknown ? badge("plain", "Unknown") : cluster?.data && stateBadge(cluster.data.grade);
   return h(
     "div.shell",
     h("button.skip", { type: "button", onclick: () => document.querySelector("main")?.focus() }, "Skip to the content"),

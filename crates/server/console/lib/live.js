@@ -8,11 +8,13 @@ import { Failure, get, queryText } from "./http.js";
 /**
  * The last answer, and the failure since. Both are null until the first request ends.
  * @template T
- * @typedef {{ data: T | null, failure: Failure | null, answeredAt: number }} Live
+ * @typedef {{ data: T | null, failure: Failure | null, answeredAt: number, repeats: boolean }} Live
  */
-/** @typedef {Live<unknown> & { load: () => Promise<unknown>, repeats: boolean, busy: boolean, used: boolean }} Source */
+/** @typedef {Live<unknown> & { load: () => Promise<unknown>, busy: boolean, used: boolean }} Source */
 
 const REFRESH_MS = 2000;
+/** An older answer is outdated even without a failure: a hidden tab or a sleeping computer asks nothing. */
+const CURRENT_MS = 8000;
 
 /** @type {Map<string, Source>} */
 const sources = new Map();
@@ -42,6 +44,11 @@ export function source(id, load, repeats = true) {
  */
 export function live(route, query = {}) {
   return source(route + queryText(query), () => get(route, query));
+}
+
+/** Whether the last answer must not be taken for the present state. A pause has its own mark. @param {Live<unknown>} source */
+export function isOutdated({ data, failure, answeredAt, repeats }) {
+  return failure !== null || (data !== null && repeats && !paused && Date.now() - answeredAt > CURRENT_MS);
 }
 
 /** @param {Source} source */
@@ -95,6 +102,8 @@ export function togglePause() {
 
 function refreshAll() {
   if (paused || document.hidden) return;
+  // The mark must not wait for the answers.
+  if ([...sources.values()].some(isOutdated)) redraw();
   for (const source of sources.values()) if ((source.repeats || !source.data) && !isRefused(source)) void refresh(source);
 }
 

@@ -9,7 +9,7 @@ import { card, empty, failed, message, meter, notice, select, table, tabs, when 
 import { action, commands } from "../parts/command.js";
 import { badge } from "../parts/state.js";
 import { keyDetails } from "./key.js";
-import { LIMIT, scan } from "./scan.js";
+import { dropScan, LIMIT, scan, stopScan } from "./scan.js";
 
 /** @import { KeyName, Routes } from "../api" */
 /** @import { Filter, Scan } from "./scan.js" */
@@ -26,7 +26,11 @@ const LISTS = /** @type {const} */ ([
 
 export function keysPage() {
   const { list, match, db, key, in: database } = route().parameters;
-  if (database !== undefined) return keyDetails(key ?? "", database);
+  // A scan runs only while its progress and its button Stop are shown.
+  if (database !== undefined) {
+    stopScan();
+    return keyDetails(key ?? "", database);
+  }
   const { id, heading } = LISTS.find(({ id }) => id === list) ?? LISTS[0];
   const filter = { match, db };
   const links = LISTS.map((tab) => ({
@@ -36,6 +40,7 @@ export function keysPage() {
   }));
   const flags = [...(match ? [`--match=${match}`] : []), ...(db ? [`--db=${db}`] : [])];
   const footer = id !== "search" && commands(action("The same in a terminal", "keys", `--${id}`, ...flags));
+  if (id === "hot") dropScan();
   const running = id !== "hot" && scan(id, filter);
   return [
     h("div.toolbar", tabs("Lists of keys", links), filterForm(filter)),
@@ -115,12 +120,12 @@ function scanButton(scan) {
 }
 
 /** @param {Scan} scan */
-function scanned({ kind, keys, matched, missingSlots, running, progress, failure }) {
+function scanned({ kind, keys, matched, missingSlots, warnings, running, progress, failure }) {
   const largest = Math.max(1, ...keys.map((key) => key.bytes));
   const isComplete = progress === 1 && missingSlots === 0;
   const nothing =
     kind === "siblings" && isComplete
-      ? empty("good", "No conflicts", "No key has concurrent values.")
+      ? empty("good", "No conflicts found", "No key that matches and that you may read has concurrent values.")
       : empty(
           "search",
           running ? "Scanning" : "No keys found",
@@ -130,6 +135,7 @@ function scanned({ kind, keys, matched, missingSlots, running, progress, failure
     running && meter(progress),
     failure && failed(failure),
     missingSlots > 0 && notice("warn", `The keys of ${counted(missingSlots, "slot")} are missing: no owner answered.`),
+    warnings.map((warning) => notice("warn", "A server was skipped: ", message(warning))),
     kind === "siblings" &&
       matched > 0 &&
       notice("warn", `${counted(matched, "key has", "keys have")} concurrent values. Open one to compare them.`),

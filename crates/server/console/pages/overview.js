@@ -2,7 +2,7 @@
 
 import { h } from "../lib/dom.js";
 import { about, bytes, count, counted, duration, latency, time } from "../lib/format.js";
-import { live } from "../lib/live.js";
+import { isOutdated, live } from "../lib/live.js";
 import { linkTo } from "../lib/route.js";
 import { card, message, notice, when } from "../parts/blocks.js";
 import { chart } from "../parts/chart.js";
@@ -79,6 +79,9 @@ function findingsWithOneRemedy(findings) {
 
 /** Servers whose answers differ only in numbers share a line. @param {Cluster} cluster */
 function stopping({ servers }) {
+  const title = "May I stop a server?";
+  if (live("whoami").failure || isOutdated(live("cluster")))
+    return card(title, null, notice("warn", "Not known without a current report."));
   const answering = servers.filter(({ safe_to_stop }) => safe_to_stop !== null);
   const answers = Map.groupBy(answering, ({ not_safe_to_stop }) => not_safe_to_stop?.replace(/\b\d+/g, "") ?? "");
   const lines = [...answers].map(([key, alike]) => {
@@ -93,7 +96,7 @@ function stopping({ servers }) {
       h("div", h("div.servers", names), h("p.quiet", message(text))),
     );
   });
-  return card("May I stop a server?", null, h("ul.answers", lines));
+  return card(title, null, h("ul.answers", lines));
 }
 
 /** @param {Cluster} cluster */

@@ -11,6 +11,7 @@ import { Failure, get } from "../lib/http.js";
 export const LIMIT = 50;
 /** A search keeps the last this many keys. */
 const MOST_FOUND = 1000;
+const MOST_WARNINGS = 20;
 
 export class Scan {
   /** @type {ListedKey[]} */
@@ -19,6 +20,8 @@ export class Scan {
   cursor = null;
   /** @type {Failure | null} */
   failure = null;
+  /** Why members were skipped. @type {string[]} */
+  warnings = [];
   progress = 0;
   examined = 0;
   matched = 0;
@@ -66,6 +69,7 @@ export class Scan {
     this.examined += page.examined;
     this.matched += page.matched;
     this.missingSlots += page.missing_slots;
+    this.warnings = [...new Set([...this.warnings, ...page.warnings])].slice(0, MOST_WARNINGS);
     redraw();
   }
 
@@ -96,7 +100,12 @@ export function scan(kind, filter) {
   return last;
 }
 
+/** Keeps what was found, so that the user can go on. */
+export function stopScan() {
+  if (last?.running) last.stop();
+}
+
 export function dropScan() {
-  last?.stop();
+  stopScan();
   last = null;
 }

@@ -1,7 +1,8 @@
 // What pages are made of: cards, tables, tabs, and the states of data that is not there.
 
 import { h } from "../lib/dom.js";
-import { sentence } from "../lib/format.js";
+import { sentence, time } from "../lib/format.js";
+import { isOutdated, live } from "../lib/live.js";
 import { visible } from "../lib/text.js";
 import { icon } from "./icons.js";
 
@@ -52,10 +53,17 @@ export function failed(failure) {
  * @template T
  * @param {Live<T>} source @param {(data: T) => Child} view @returns {Child}
  */
-export function when({ data, failure }, view) {
-  // The shell has a banner for a server that does not answer.
-  if (data) return [!!failure?.status && notice("warn", "Not up to date. ", message(failure.message)), view(data)];
+export function when(source, view) {
+  const { data, failure } = source;
+  // The shell has a banner for a server that does not answer at all.
+  if (data) return [isOutdated(source) && !live("whoami").failure && outdatedMark(source), view(data)];
   return failure ? failed(failure) : h("div.loading", { role: "status", "aria-label": "Loading" }, h("i"), h("i"), h("i"));
+}
+
+/** The style sheet greys what follows the mark. @param {Live<unknown>} source */
+function outdatedMark({ failure, answeredAt }) {
+  const text = h("div", `Not up to date: this is from ${time(answeredAt)}. `, failure && message(failure.message));
+  return h("div.notice.warn.outdated", icon("warn"), text);
 }
 
 /** A bar for a share from 0 to 1. It repeats a number that stands beside it. @param {number} share */
