@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[ignore = "long: needs Chromium and playwright-core"]
 fn the_console_shows_a_cluster_through_a_failure_and_a_join() {
     let _turn = beside();
-    let mut cluster = TestCluster::planned(5, 1, &["--durability", "periodic"]);
+    let mut cluster = TestCluster::planned(5, 1, &["--durability", "periodic", "--timeout-ms", "10000"]);
     let facts = json!({
         "url": format!("http://{}", cluster.http(0)), "markup": MARKUP, "hotKey": HOT_KEY, "password": PASSWORD,
     });
@@ -45,6 +45,8 @@ fn the_console_shows_a_cluster_through_a_failure_and_a_join() {
     browser.step("phone");
     browser.step("keys");
     browser.step("keyboard");
+    browser.step("endlessScan");
+    browser.step("outdated");
 
     cluster.kill(2);
     eventually("hints for the killed server", PATIENCE, || {

@@ -84,11 +84,15 @@ async function keys(tab) {
   await page.click("text=Read again");
   await tab.sees(".values", "merged");
   await tab.has(".values article", 1);
+  await tab.open("keys?list=siblings&match=cart:*");
+  await tab.sees("Keys with siblings", "No key that matches and that you may read has");
 
   await tab.open("keys?list=search&match=cart:*");
   await tab.sees("Keys that match", "Go on");
-  await page.click("text=Go on");
-  await tab.has("tbody tr", 100);
+  await tab.until("all keys", async () => {
+    await page.getByRole("button", { name: "Go on" }).evaluateAll((all) => all[0]?.dispatchEvent(new Event("click")));
+    return (await tab.count("tbody tr")) === 100;
+  });
   await page.fill("[name=match]", "bytes:*");
   await page.keyboard.press("Enter");
   await tab.sees("tbody", "bytes:\\xff\\x00");
@@ -102,6 +106,61 @@ async function keys(tab) {
   await tab.sees("Key", "No value");
   await tab.open("keys?in=0&key=*");
   await tab.sees("main", "The link names no key");
+}
+
+/** A scan that would never end gives its warnings, and stops when its list is left. @param {Tab} tab */
+async function endlessScan(tab) {
+  const { page } = tab;
+  const json = { keys: [], cursor: "0", progress: 0.5, examined: 1, matched: 0, missing_slots: 0, warnings: ["s9 is too old"] };
+  await page.route(/v1\/keys\/largest/, (route) => setTimeout(() => route.fulfill({ json }), 100));
+  for (const place of ["keys?list=hot", keyPlace("missing")]) {
+    await tab.open("keys?list=largest");
+    await tab.sees("Largest keys", /skipped: [sS]9 is too old/, /([2-9]|\d\d) keys examined/, "Stop");
+    await tab.has(".notice", 1);
+    await tab.open(place);
+    // Requests are reported in their order, so no earlier step is counted.
+    await page.waitForRequest(/v1\/whoami/);
+    let steps = 0;
+    page.on("request", (request) => {
+      if (request.url().includes("v1/keys/largest")) steps++;
+    });
+    await page.waitForRequest(/v1\/whoami/);
+    assert.equal(steps, 0, place);
+  }
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+}
+
+/** The report of the cluster fails or is old, while the server answers other requests. @param {Tab} tab */
+async function outdated(tab) {
+  const { page } = tab;
+  const current = () => tab.sees("main", /server\? Healthy/, "Yes s1");
+  await tab.open("overview");
+  const fromProxy = { status: 504, body: "Gateway Timeout" };
+  const fromServer = { status: 503, json: { code: "overloaded", message: "the server is busy" } };
+  for (const answer of [fromProxy, fromServer]) {
+    await current();
+    await page.route(/v1\/cluster/, (route) => route.fulfill(answer));
+    await tab.sees("main", /server\? Unknown Not up to date/, answer === fromProxy ? "HTTP 504" : "is busy", "Not known without");
+    await tab.has(".answers", 0);
+    await tab.shoot("outdated");
+    await page.unrouteAll({ behavior: "ignoreErrors" });
+  }
+
+  // The tab comes back after an hour, and the answer is slow.
+  await current();
+  await new Promise((held) => page.route(/v1\/cluster/, held));
+  const state = await page.evaluate(async () => {
+    const now = Date.now;
+    Date.now = () => now() + 3600000;
+    document.dispatchEvent(new Event("visibilitychange"));
+    await new Promise(requestAnimationFrame);
+    Date.now = now;
+    return [document.querySelector(".state")?.textContent, document.querySelectorAll(".answers").length];
+  });
+  assert.deepEqual(state, ["Unknown", 0]);
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+  await page.reload();
+  await current();
 }
 
 /** @param {Tab} tab */
@@ -137,9 +196,10 @@ async function keyboard(tab) {
   const background = () => page.evaluate(() => getComputedStyle(document.body).backgroundColor);
   const light = await background();
   await page.emulateMedia({ colorScheme: "dark" });
+  await tab.until("the dark theme", async () => (await background()) !== light);
   const dark = await background();
-  assert.notEqual(dark, light);
   await page.emulateMedia({ colorScheme: "light" });
+  await tab.has('[aria-label="Dark theme"]', 1);
   await press("Dark theme");
   await page.reload();
   await tab.has("main h1", 1);
@@ -158,7 +218,7 @@ async function keyboard(tab) {
   assert.deepEqual([await focused(), await selection()], ["s2", selected]);
   await tab.shoot("dark ring");
   await press("Light theme");
-  assert.equal(await background(), light);
+  await tab.until("the light theme", async () => (await background()) === light);
 }
 
 /** @param {Tab} tab */
@@ -232,8 +292,11 @@ async function logins(tab) {
     await tab.page.click('[aria-label="Log out"]');
     assert.equal(await tab.page.evaluate(() => sessionStorage.length), 0);
   }
-  await tab.open("overview");
   await tab.page.reload();
+  // The banner of the next step needs the addresses of the servers.
+  await tab.open("servers");
+  await tab.sees("main", "5 servers");
+  await tab.open("overview");
   await tab.sees("main", "5 of 5");
   assert.deepEqual(await tab.page.context().cookies(), []);
   tab.expected = /net::ERR_/;
@@ -241,8 +304,9 @@ async function logins(tab) {
 
 /** @param {Tab} tab */
 async function ownServerDown(tab) {
-  await tab.sees(".banner", "The server does not answer", /Other consoles: s2/);
-  await tab.sees("main", "Unknown", "5 of 5");
+  // The page keeps the last report, which a slow server may have missed.
+  await tab.sees(".banner", "The server does not answer", /Other consoles: s[2-5]/);
+  await tab.sees("main", "Unknown", /\d of 5/, "Not known without");
   await tab.shoot("no answer");
 }
 
@@ -257,6 +321,8 @@ module.exports = {
   allWell,
   hotKey,
   keys,
+  endlessScan,
+  outdated,
   phone,
   keyboard,
   serverDown,

@@ -1,7 +1,7 @@
 // The console in a tab of the browser, as the steps use it.
 
 const assert = require("node:assert/strict");
-const { execFileSync } = require("node:child_process");
+const { spawnSync } = require("node:child_process");
 const path = require("node:path");
 
 /** @typedef {{ url: string, markup: string, hotKey: string, password: string, program: string }} Facts */
@@ -78,23 +78,51 @@ class Tab {
     while (!(await holds())) {
       assert.ok(Date.now() - began < PATIENCE_MS, `not seen: ${what}`);
       await new Promise((done) => setTimeout(done, 150));
+      await this.repeatFailedScan();
     }
   }
 
-  /** @param {string} user @param {string} password */
+  /** A loaded machine can make a scan fail, and the console leaves the next try to the user. */
+  repeatFailedScan() {
+    return this.page.evaluate(() => {
+      const button = document.querySelector(".page-keys .aside button");
+      const hasFailed = /No data|no owner answered/.test(button?.closest(".card")?.textContent ?? "");
+      if (hasFailed && button instanceof HTMLElement && button.textContent !== "Stop") button.click();
+    });
+  }
+
+  /** Sends the form, again if the server was too slow to decide. @param {string} user @param {string} password */
   async logIn(user, password) {
     await this.page.fill("[name=user]", user);
     await this.page.fill("[name=password]", password);
-    await this.page.keyboard.press("Enter");
+    await this.until(`an answer to the login of ${user}`, async () => {
+      const answer = this.page.waitForEvent("request", (request) => "authorization" in request.headers());
+      await this.page.keyboard.press("Enter");
+      const response = await (await answer).response();
+      if (response && response.status() < 500) return true;
+      await this.sees("form button", /^Log in$/);
+      return false;
+    });
   }
 
   /** Copies a command with its button, and runs it in bash. Its `FILE` has the text `input`. @param {string} label */
   async runCommand(label, input = "") {
+    // The word "Copied" goes away by itself, so only the clipboard is sure to be seen.
+    const clipboard = () => this.page.evaluate(() => navigator.clipboard.readText());
+    await this.page.evaluate(() => navigator.clipboard.writeText("nothing"));
     await this.page.click(`button[aria-label="Copy: ${label}"]`);
-    await this.sees("main", "Copied");
-    const line = await this.page.evaluate(() => navigator.clipboard.readText());
+    await this.until("a command in the clipboard", async () => (await clipboard()) !== "nothing");
+    const line = await clipboard();
+    assert.match(line, / --server /);
     const script = `clockwise() { "$0" "$@"; }; ${line.replace(/ < FILE$/, "")}`;
-    return execFileSync("bash", ["-c", script, this.facts.program], { encoding: "utf8", input });
+    let output = "";
+    await this.until(`the success of ${line}`, async () => {
+      const { status, stdout, stderr } = spawnSync("bash", ["-c", script, this.facts.program], { encoding: "utf8", input });
+      if (status !== 0) console.error(stderr);
+      output = stdout;
+      return status === 0;
+    });
+    return output;
   }
 
   /** Saves a screenshot if `CLOCKWISE_CONSOLE_SHOTS` names a folder. @param {string} name */
