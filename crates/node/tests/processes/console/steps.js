@@ -21,7 +21,7 @@ async function keysAndAccess(tab, state) {
 
 /** @param {Tab} tab */
 async function beforeInit(tab) {
-  await tab.page.goto(`${tab.facts.url}/`);
+  await tab.load(`${tab.facts.url}/`);
   assert.equal(tab.page.url(), `${tab.facts.url}/ui`);
   await tab.sees("Health", "Unavailable", "clockwise init");
   await tab.shoot("before init");
@@ -159,7 +159,7 @@ async function outdated(tab) {
   });
   assert.deepEqual(state, ["Unknown", 0]);
   await page.unrouteAll({ behavior: "ignoreErrors" });
-  await page.reload();
+  await tab.load();
   await current();
 }
 
@@ -201,7 +201,7 @@ async function keyboard(tab) {
   await page.emulateMedia({ colorScheme: "light" });
   await tab.has('[aria-label="Dark theme"]', 1);
   await press("Dark theme");
-  await page.reload();
+  await tab.load();
   await tab.has("main h1", 1);
   assert.equal(await background(), dark);
 
@@ -292,7 +292,7 @@ async function logins(tab) {
     await tab.page.click('[aria-label="Log out"]');
     assert.equal(await tab.page.evaluate(() => sessionStorage.length), 0);
   }
-  await tab.page.reload();
+  await tab.load();
   // The banner of the next step needs the addresses of the servers.
   await tab.open("servers");
   await tab.sees("main", "5 servers");

@@ -14,6 +14,8 @@ class Tab {
   problems = [];
   /** The failed requests that the present step causes. @type {RegExp | null} */
   expected = null;
+  /** Chromium ends open requests when an interface of the machine changes, as in tests with network namespaces. */
+  networkChanges = 0;
 
   /** @param {import("playwright-core").Page} page @param {Facts} facts */
   constructor(page, facts) {
@@ -22,9 +24,12 @@ class Tab {
     page.setDefaultTimeout(PATIENCE_MS);
     page.on("pageerror", (error) => this.problems.push(String(error.stack)));
     page.on("dialog", (dialog) => this.problems.push(`a dialog: ${dialog.message()}`));
+    page.on("requestfailed", (request) => {
+      if (request.failure()?.errorText.includes("ERR_NETWORK_CHANGED")) this.networkChanges++;
+    });
     page.on("console", (line) => {
       // A server of a loaded machine may be unable to answer for a moment. The console then asks again.
-      const isExpected = /status of 50[234]/.test(line.text()) || this.expected?.test(line.text());
+      const isExpected = /status of 50[234]|ERR_NETWORK_CHANGED/.test(line.text()) || this.expected?.test(line.text());
       if (["error", "warning"].includes(line.type()) && !isExpected) this.problems.push(`${line.text()} ${line.location().url}`);
     });
     page.on("request", (request) => {
@@ -36,6 +41,18 @@ class Tab {
   /** @param {keyof typeof SIZES} size */
   resize(size) {
     return this.page.setViewportSize(SIZES[size]);
+  }
+
+  /** Loads a URL, or the present one, until no change of the network has cut a file off. @param {string} [url] */
+  load(url) {
+    return this.until("all files of the console", async () => {
+      const changes = this.networkChanges;
+      await (url ? this.page.goto(url) : this.page.reload()).catch((error) => {
+        assert.match(String(error), /ERR_NETWORK_CHANGED/);
+        this.networkChanges++;
+      });
+      return this.networkChanges === changes;
+    });
   }
 
   /** Goes to a page without a reload. @param {string} place */
