@@ -4,6 +4,7 @@
 //! Needs root, `ip` and `nft`, and `tc` for narrow links. Filters can only drop packets, not delay or throttle them.
 
 use super::proxy::Direction;
+use crate::harness::lock_interfaces;
 use std::{
     net::Ipv4Addr,
     process::{Command, Stdio},
@@ -40,6 +41,8 @@ impl Namespaces {
             outside: (0..count).map(|server| format!("cw{tag}v{server}")).collect(),
             dropped: Mutex::new(vec![vec![false; count]; count]),
         };
+        // Declared after `made`, so that an error frees the lock before `drop` takes it.
+        let _interfaces = lock_interfaces();
         run("ip", &["link", "add", &made.bridge, "type", "bridge"])?;
         run("ip", &["addr", "add", &format!("{}/24", net(254)), "dev", &made.bridge])?;
         run("ip", &["link", "set", &made.bridge, "up"])?;
@@ -116,6 +119,7 @@ impl Namespaces {
 
 impl Drop for Namespaces {
     fn drop(&mut self) {
+        let _interfaces = lock_interfaces();
         for name in &self.names {
             let _ = run("ip", &["netns", "del", name]);
         }

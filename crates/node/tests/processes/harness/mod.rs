@@ -20,7 +20,7 @@ pub use writers::{Acknowledged, Writers};
 
 use std::{
     io::Write,
-    sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
     time::{Duration, Instant},
 };
 
@@ -35,6 +35,12 @@ static TURN: RwLock<()> = RwLock::new(());
 /// For tests that measure no time: they run at the same time as each other, but not beside one that calls [`alone`].
 pub fn beside() -> RwLockReadGuard<'static, ()> {
     TURN.read().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Held to change the machine's network interfaces, or to keep other tests from that: Chromium aborts its requests at each change.
+pub fn lock_interfaces() -> MutexGuard<'static, ()> {
+    static INTERFACES: Mutex<()> = Mutex::new(());
+    INTERFACES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Repeats a question until the answer is yes. Panics with `what` if that takes too long.
