@@ -90,7 +90,7 @@ pub struct FoundKeysView {
     pub cursor: Option<String>,
     /// The share of all slots that lies before the cursor, from 0 to 1.
     pub progress: f64,
-    /// The live keys that were read.
+    /// The live keys that were read. A search also reads keys behind its cursor, which the next part counts again.
     pub examined: u64,
     /// The keys that fit the query, also those beyond its limit. In a search, only those of this part.
     pub matched: u64,

@@ -16,6 +16,7 @@ use std::{
     ffi::OsString,
     io::{self, IsTerminal, Write},
     process::ExitCode,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -23,6 +24,8 @@ use std::{
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time between two lines of progress, if standard error is no terminal.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+/// The wait after a part that has read no slot, because an owner was busy.
+const BUSY_PAUSE: Duration = Duration::from_millis(200);
 /// An estimate from fewer samples is marked as rough.
 const ROUGH_SAMPLES: u64 = 10;
 
@@ -107,7 +110,10 @@ impl Keys {
             let budget_ms = left_ms().clamp(1, 1_000).to_string();
             let mut more = vec![b"BUDGET", budget_ms.as_bytes()];
             more.extend(all.cursor.iter().flat_map(|cursor| [b"CURSOR", cursor.as_bytes()]));
-            let part = self.ask(client, &more)?;
+            let part: FoundKeysView = self.ask(client, &more)?;
+            if part.cursor.is_some() && part.progress <= all.progress {
+                thread::sleep(BUSY_PAUSE);
+            }
             self.merge(&mut all, part);
             if all.cursor.is_none() || left_ms() == 0 {
                 return Ok(all);

@@ -179,6 +179,9 @@ impl User {
             }
         }
         match spec.name {
+            // These commands list names. Their categories must not give them to a user from whom `SCAN` was taken.
+            "cw.list" | "cw.keys|hot" | "cw.keys|largest" | "cw.keys|local" | "cw.keys|search"
+            | "cw.keys|siblings" => find(b"scan").map_or(Ok(()), |scan| self.check_command(scan)),
             "move" => self.check_database(args.get(2).unwrap_or_default()),
             name @ ("copy" | "cw.dump") => (args.iter().zip(args.iter().skip(1)))
                 .skip(if name == "copy" { 3 } else { 2 })

@@ -112,7 +112,8 @@ function scanButton(scan) {
     h(
       "span",
       { role: "status" },
-      `${counted(scan.examined, "key")} examined`,
+      // The pages of a search examine some keys again, so their sum is no number of keys.
+      scan.kind === "search" ? `${counted(scan.matched, "key")} found` : `${counted(scan.examined, "key")} examined`,
       scan.progress < 1 && `, ${percent(scan.progress)} of the slots`,
     ),
     h("button", { type: "button", onclick }, text),

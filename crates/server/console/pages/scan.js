@@ -12,6 +12,8 @@ export const LIMIT = 50;
 /** A search keeps the last this many keys. */
 const MOST_FOUND = 1000;
 const MOST_WARNINGS = 20;
+/** The wait after a page that has read nothing, because an owner was busy. */
+const BUSY_PAUSE_MS = 200;
 
 export class Scan {
   /** @type {ListedKey[]} */
@@ -46,6 +48,9 @@ export class Scan {
     try {
       do {
         const page = await get(`keys/${this.kind}`, { ...this.filter, limit: LIMIT, cursor: this.cursor });
+        if (page.cursor !== null && page.cursor === this.cursor) {
+          await new Promise((resolve) => setTimeout(resolve, BUSY_PAUSE_MS));
+        }
         if (run !== this.#runs) return;
         this.#add(page);
       } while (this.cursor !== null && this.matched < enough);

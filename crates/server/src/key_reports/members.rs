@@ -1,7 +1,7 @@
 //! Asks the members for their parts of one report, many at a time, and remembers who has failed.
 
 use super::{answer, json, question::Question};
-use crate::shared::{Shared, member_credentials};
+use crate::shared::{Shared, connect_to_member};
 use clockwise_admin::{client::Client, error::Error, view::Unanswered};
 use clockwise_core::{ids::MemberNumber, layout::Layout};
 use serde::de::DeserializeOwned;
@@ -11,6 +11,8 @@ use std::{collections::BTreeMap, sync::Arc, thread, time::Duration};
 const CONNECTIONS: usize = 32;
 /// The wait for each step of connecting and logging in.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The reason of a member that has answered `OVERLOADED`.
+const BUSY: &str = "is busy with other reports";
 
 /// The connections of one report. A member that has failed once is not asked again.
 pub(super) struct MemberClients<'a> {
@@ -32,6 +34,21 @@ impl<'a> MemberClients<'a> {
 
     pub(super) fn has_failed(&self, member: MemberNumber) -> bool {
         self.failed.contains_key(&member)
+    }
+
+    /// Whether the member has failed only because it makes as many reports as it may.
+    pub(super) fn is_busy(&self, member: MemberNumber) -> bool {
+        self.failed.get(&member).is_some_and(|why| why == BUSY)
+    }
+
+    /// Takes the busy members out of [`Self::unanswered`].
+    pub(super) fn forget_busy(&mut self) {
+        self.failed.retain(|_, why| why != BUSY);
+    }
+
+    /// Whether this server has got a new layout since the beginning of the report.
+    pub(super) fn has_new_layout(&self) -> bool {
+        self.shared.layout().is_some_and(|layout| layout.epoch() != self.layout.epoch())
     }
 
     /// Asks each member its question. Returns the answers that have come within `timeout`.
@@ -105,7 +122,7 @@ fn ask_one<T: DeserializeOwned>(
     }
     let connect = || {
         let addresses = shared.book.addresses(number).unwrap_or_else(|| member.addresses.clone());
-        Client::open(&addresses.cluster, &member_credentials(shared), CONNECT_TIMEOUT)?.wait_up_to(timeout)
+        connect_to_member(shared, &addresses.cluster, CONNECT_TIMEOUT)?.wait_up_to(timeout)
     };
     let mut client = client.map_or_else(connect, Ok).map_err(|error| reason(&error))?;
     let answer = client.json(&[b"CW.KEYS", b"LOCAL", json(&question).as_bytes()]);
@@ -118,6 +135,8 @@ fn reason(error: &Error) -> String {
         Some(reply) if reply.starts_with("ERR unknown command") => {
             "runs a version that has no reports about keys: upgrade it".to_owned()
         }
+        Some(reply) if reply.starts_with("OVERLOADED") => BUSY.to_owned(),
+        None if error.message.starts_with("not asked") => format!("was {error}"),
         _ => format!("did not answer: {error}"),
     }
 }

@@ -61,7 +61,7 @@ impl KeyReports {
                 _ => json(&scan::report(&query, question, members)),
             }
         };
-        self.spawn(make, done)
+        self.spawn(self.permit()?, make, done)
     }
 
     /// Begins to answer the question of another server, which has logged in as `user`.
@@ -75,17 +75,18 @@ impl KeyReports {
             let question: Question = serde_json::from_slice(&question).map_err(|_| question::INVALID)?;
             answer(shared, &layout, &question, Some(user))
         };
-        self.spawn(make, done)
+        self.spawn(self.0.report_permits.take_for_part().ok_or(ReportRefusal::Busy)?, make, done)
     }
 
     fn spawn<T>(
         &self,
+        permit: OwnedSemaphorePermit,
         make: impl FnOnce(&Shared, Arc<Layout>) -> T + Send + 'static,
         done: impl FnOnce(T) + Send + 'static,
     ) -> Result<(), ReportRefusal> {
         let layout =
             self.0.layout().filter(|_| !self.0.lifecycle.stopping()).ok_or(ReportRefusal::NotReady)?;
-        let (shared, permit) = (Arc::clone(&self.0), self.permit()?);
+        let shared = Arc::clone(&self.0);
         let run = move || {
             let _guard = shared.panic_guard("a report about keys");
             let report = make(&shared, layout);

@@ -1,7 +1,8 @@
 //! Scans the cluster from a cursor on, until the budget is used: for the largest keys, keys with siblings, or a search.
 //!
 //! A scan goes through the slots in *rounds*. In a round, each of the next slots is read by one of its owners, so each key is seen
-//! once. A slot that its owner cannot read goes to the next owner.
+//! once. A slot that its owner cannot read goes to the next owner. If no owner is left, but one was only busy or the
+//! layout has changed, the round is dropped, and the cursor stays at its beginning.
 
 use super::{
     local_scan::{LocalKeys, SCAN_TIMEOUT},
@@ -42,15 +43,18 @@ pub(super) fn report(query: &KeyQuery, question: Question, members: MemberClient
     let (mut next, mut slots) = (query.from.slot.number(), FIRST_SLOTS);
     let cursor = loop {
         let (began, end) = (Instant::now(), SLOTS.min(next + slots as u16));
-        scan.round((next..end).filter_map(Slot::new));
+        if !scan.round((next..end).filter_map(Slot::new)) {
+            // The next request asks these members again, so nothing of theirs is missing.
+            scan.members.forget_busy();
+            let is_first = next == query.from.slot.number();
+            break if is_first { Some(query.from) } else { Slot::new(next).map(KeyCursor::first) };
+        }
         (next, slots) = (end, next_size(slots, began.elapsed()));
         if let Some((slot, hash)) = scan.ranking.cut().filter(|_| is_search) {
             break u16::try_from(slot).ok().and_then(Slot::new).map(|slot| KeyCursor { slot, hash });
         }
         // After a change of the layout, the next request finds the new owners.
-        let has_moved =
-            scan.members.shared.layout().is_some_and(|it| it.epoch() != scan.members.layout.epoch());
-        if next == SLOTS || Instant::now() >= until || has_moved {
+        if next == SLOTS || Instant::now() >= until || scan.members.has_new_layout() {
             break Slot::new(next).map(KeyCursor::first);
         }
     };
@@ -75,27 +79,42 @@ fn next_size(slots: usize, took: Duration) -> usize {
 }
 
 impl ClusterScan<'_> {
-    fn round(&mut self, slots: impl Iterator<Item = Slot>) {
+    /// Reads the slots. `false`: the round has added nothing, and a later request must repeat it.
+    fn round(&mut self, slots: impl Iterator<Item = Slot>) -> bool {
+        let (mut found, mut missing) = (Vec::new(), Vec::new());
         // Each slot with the owners that were asked for it.
         let mut open: BTreeMap<Slot, Vec<MemberNumber>> = slots.map(|slot| (slot, Vec::new())).collect();
         while !open.is_empty() {
             let mut questions = BTreeMap::new();
             open.retain(|slot, asked| {
                 let Some(owner) = self.next_owner(*slot, asked) else {
-                    self.missing.push(*slot);
+                    missing.push(*slot);
                     return false;
                 };
                 asked.push(owner);
                 questions.entry(owner).or_insert_with(|| self.question.clone()).slots.push(slot.number());
                 true
             });
+            if self.may_be_read_later(&missing) {
+                return false;
+            }
             let answers = self.members.ask::<LocalKeys>(questions.into_iter().collect(), ANSWER_TIMEOUT);
             open.retain(|slot, asked| {
                 let answer = asked.last().and_then(|owner| answers.get(owner));
                 answer.is_none_or(|answer| answer.lacking.contains(&slot.number()))
             });
-            answers.into_values().for_each(|answer| self.merge(answer));
+            found.extend(answers.into_values());
         }
+        self.missing.append(&mut missing);
+        found.into_iter().for_each(|answer| self.merge(answer));
+        true
+    }
+
+    /// Whether another request may find an owner for one of these slots.
+    fn may_be_read_later(&self, missing: &[Slot]) -> bool {
+        let mut owners = missing.iter().flat_map(|slot| self.members.layout.owners(*slot));
+        !missing.is_empty() && self.members.has_new_layout()
+            || owners.any(|owner| self.members.is_busy(*owner))
     }
 
     /// The first owner that is left. Owners in this server's data centre come first.

@@ -39,6 +39,12 @@ impl Default for ReportPermits {
 impl ReportPermits {
     /// `None`: too many reports are being made.
     pub(crate) fn take(&self) -> Option<OwnedSemaphorePermit> {
+        // Otherwise servers that are full of their own reports would refuse each other's parts, and no scan would move on.
+        self.take_for_part().filter(|_| self.0.available_permits() >= KEY_REPORTS / 2)
+    }
+
+    /// Like [`Self::take`], for a part of another server's report. Half of the permits are only for parts.
+    pub(crate) fn take_for_part(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.0).try_acquire_owned().ok()
     }
 }

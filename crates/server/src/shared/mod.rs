@@ -54,7 +54,7 @@ pub use client_tls::ClientTls;
 pub(crate) use client_tls::{PlainClient, unless_displaced};
 pub use control::InstallError;
 pub(crate) use control::{Control, ControlQueue, InstallRequester, Proposal, ReplyTo};
-pub(crate) use credentials::member_credentials;
+pub(crate) use credentials::{connect_to_member, member_credentials};
 pub(crate) use crossing::{Crossed, Crossing, wait_for_gates};
 pub use files::check_files;
 pub(crate) use files::{Files, Refused, raise_limit};

@@ -1,7 +1,7 @@
 //! A user sees only the names of keys that the user may read, also those on other servers.
 
 use super::{FLAGS, PATIENCE, get_as, keys_command, names, parts, send_lines};
-use crate::harness::{TestCluster, beside, eventually};
+use crate::harness::{Process, TestCluster, beside, clockwise, eventually};
 use clockwise_policy::Role;
 use clockwise_wire::resp::Reply;
 
@@ -13,7 +13,7 @@ fn reports_show_only_keys_and_databases_that_the_user_may_read() {
     let users = [
         ("shop", Role::Read.rules(&["cart:*"]).join(" ")),
         ("watcher", Role::Monitor.rules(&["*"]).join(" ")),
-        ("first", "%R~cart:* %W~* +cw.keys +cw.get".to_owned()),
+        ("first", "%R~cart:* %W~* +cw.keys +scan +cw.get".to_owned()),
     ];
     send_lines(
         &mut admin,
@@ -60,4 +60,51 @@ fn reports_show_only_keys_and_databases_that_the_user_may_read() {
     send_lines(&mut shop, ["AUTH shop shop-password"]);
     let reply = shop.call(&[b"CW.KEYS", b"LOCAL", b"{}"]).unwrap();
     assert!(matches!(&reply, Reply::Error(text) if text.starts_with(b"NOPERM")), "{reply:?}");
+}
+
+#[test]
+fn a_user_without_scan_lists_no_names() {
+    let _turn = beside();
+    let cluster = TestCluster::ready(1, &FLAGS);
+    let (http, mut pipe) = (cluster.http(0), cluster.pipe(0));
+    let user = "ACL SETUSER tokens on >tokens-password ~* +@all -keys -scan -randomkey";
+    send_lines(&mut pipe, ["SET token v", user, "AUTH tokens tokens-password"]);
+    let mut lines = vec!["CW.KEYS LOCAL {}".to_owned(), "CW.LIST 0".to_owned()];
+    for report in ["hot", "largest", "siblings", "search"] {
+        assert_eq!(get_as(http, Some("tokens"), &format!("/v1/keys/{report}")).0, 403, "{report}");
+        lines.push(format!("CW.KEYS {report}"));
+    }
+    let refusal = Reply::Error("NOPERM User tokens has no permissions to run the 'scan' command".into());
+    for line in lines {
+        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        assert_eq!(pipe.call(&words).unwrap(), refusal, "{line}");
+    }
+    assert_eq!(get_as(http, Some("tokens"), "/v1/whoami").1["may"]["keys"], false);
+    assert_eq!(get_as(http, Some("tokens"), "/v1/keys/key?key=token").0, 200);
+}
+
+#[test]
+fn a_server_without_a_secret_tries_no_login_that_must_fail() {
+    let _turn = beside();
+    let mut cluster = TestCluster::planned(2, 1, &[]);
+    for server in 0..2 {
+        let mut command = clockwise();
+        command.args(["start", "--stop-on-stdin-eof", "--shards", "1", "--data"]).arg(cluster.data(server));
+        command.args(["--port", &cluster.cluster(server).port().to_string()]).args(FLAGS);
+        let log = cluster.folder.path().join(format!("server{server}.log"));
+        cluster.servers[server] = Some(Process::start(&mut command, &log));
+    }
+    cluster.init();
+    let warnings = |user| get_as(cluster.http(0), user, "/v1/keys/hot").1["warnings"].to_string();
+    eventually("`default` lets the servers ask each other", PATIENCE, || warnings(None) == "[]");
+    send_lines(
+        &mut cluster.pipe(0),
+        ["ACL SETUSER admin on >admin-password ~* +@all", "ACL SETUSER default >other"],
+    );
+    let mut shown = String::new();
+    eventually("the other server is left out", PATIENCE, || {
+        shown = warnings(Some("admin"));
+        shown.contains("s2 ") && !shown.contains("is down")
+    });
+    assert!(shown.contains("s2 was not asked") && shown.contains("--cluster-secret-file"), "{shown}");
 }

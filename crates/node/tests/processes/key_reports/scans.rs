@@ -1,9 +1,10 @@
 //! Largest keys, keys with siblings, the search and one key, with more servers than copies and with servers down.
 
 use super::{FLAGS, PATIENCE, get, get_as, keys_command, keys_of, names, parts, send_all, send_lines};
-use crate::harness::{TestCluster, beside, eventually};
+use crate::harness::{TestCluster, beside, eventually, finish};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
+use std::{net::SocketAddr, thread};
 
 const SMALL_KEYS: usize = 600;
 /// Keys in one slot, which fill more than one page.
@@ -130,6 +131,40 @@ fn scans_find_each_key_once_while_servers_are_down() {
         let (status, key) = get_as(cluster.http(0), None, &format!("/v1/keys/key?key={key}"));
         status == 200 && key["read_error"].is_string() && key["values"][0]["value"] == "v"
     });
+}
+
+/// The parts of a search in the last 1,024 slots, by a client that asks again if it is refused.
+fn patient_search(http: SocketAddr) -> Vec<Value> {
+    let (mut parts, mut cursor) = (Vec::new(), Some("&cursor=3c000000000000000000".to_owned()));
+    eventually("the search ends", PATIENCE, || {
+        let (status, part) = get_as(http, None, &format!("/v1/keys/search?db=0{}", cursor.as_ref().unwrap()));
+        if status != 503 {
+            cursor = part["cursor"].as_str().map(|cursor| format!("&cursor={cursor}"));
+            parts.push(part);
+        }
+        cursor.is_none()
+    });
+    parts
+}
+
+#[test]
+#[ignore = "long: many scans at a time"]
+fn a_busy_owner_delays_a_scan_and_loses_no_slot() {
+    let _turn = beside();
+    let cluster = TestCluster::servers(2, &FLAGS);
+    let done = finish(cluster.init_command().into_iter().chain(["--replicas".to_owned(), "1".to_owned()]));
+    assert_eq!(done.code, Some(0), "{done:?}");
+    cluster.wait_until_ready();
+    cluster.wait_until_all_meet();
+    send_lines(&mut cluster.pipe(0), (0..200).map(|number| format!("SET {number} v")));
+    let expected = names(&patient_search(cluster.http(0)));
+    assert!(!expected.is_empty());
+    // Each server gets more scans than it makes at a time, and parts of the other server's scans besides.
+    let addresses = (0..40).map(|client| cluster.http(client % 2));
+    let scans: Vec<_> = addresses.map(|http| thread::spawn(move || patient_search(http))).collect();
+    for parts in scans.into_iter().map(|scan| scan.join().unwrap()) {
+        assert_eq!((sum(&parts, "missing_slots"), &names(&parts)), (0, &expected), "{parts:?}");
+    }
 }
 
 #[test]
