@@ -16,6 +16,8 @@ use rustls::{
 };
 use std::{fmt, io, net::TcpStream, path::Path, sync::Arc};
 
+const NO_ROOTS: &str = "this system has no root certificates: name the server's CA with --cacert FILE";
+
 /// An encrypted connection whose handshake is done.
 pub type Stream = StreamOwned<ClientConnection, TcpStream>;
 
@@ -38,22 +40,10 @@ impl Connector {
     /// Trusts the certificates in the file `ca`, or else those of the system. `identity`: the files with the client's
     /// certificate and key.
     pub fn new(ca: Option<&Path>, identity: Option<(&Path, &Path)>) -> Result<Connector, String> {
-        let (roots, trusted) = match ca {
-            Some(path) => {
-                let read =
-                    PemFile::read(path).and_then(|file| Ok((file.authorities()?, file.certificates()?)));
-                read.map_err(|why| format!("--cacert {why}"))?
-            }
-            None => {
-                let (mut roots, trusted) =
-                    (RootCertStore::empty(), rustls_native_certs::load_native_certs().certs);
-                roots.add_parsable_certificates(trusted.iter().cloned());
-                (roots, trusted)
-            }
-        };
+        let (trusted, mut roots) = (trusted_certificates(ca)?, RootCertStore::empty());
+        roots.add_parsable_certificates(trusted.iter().cloned());
         let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
-        let chains = chains
-            .map_err(|_| "this system has no root certificates: name the server's CA with --cacert FILE")?;
+        let chains = chains.map_err(|_| NO_ROOTS)?;
         let pair = identity.map(|(certificate, key)| CertifiedPair::read(certificate, key)).transpose();
         let identity = pair.map_err(|why| format!("--cert and --key: {why}"))?.map(|pair| pair.resolver());
         Ok(Connector {
@@ -99,6 +89,17 @@ impl Connector {
         }
         Ok(StreamOwned::new(connection, socket))
     }
+}
+
+/// The certificates in the file `ca`, or else those of the system. There is at least one.
+pub fn trusted_certificates(ca: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, String> {
+    let Some(path) = ca else {
+        let trusted = rustls_native_certs::load_native_certs().certs;
+        return if trusted.is_empty() { Err(NO_ROOTS.to_owned()) } else { Ok(trusted) };
+    };
+    // `authorities` refuses a file with a certificate that cannot be a root.
+    let read = PemFile::read(path).and_then(|file| file.authorities().and_then(|_| file.certificates()));
+    read.map_err(|why| format!("--cacert {why}"))
 }
 
 /// The value that only the two ends of this connection know (RFC 9266).

@@ -61,6 +61,9 @@ impl S3Server {
             ),
             ("AWS_ACCESS_KEY_ID", "dummy-id".to_owned()),
             ("AWS_SECRET_ACCESS_KEY", "dummy-secret".to_owned()),
+            // Nothing listens on this reserved port, so a request for loopback fails if it goes to the proxy.
+            ("ALL_PROXY", format!("http://{}", ports.of(0)[1])),
+            ("NO_PROXY", "none.invalid".to_owned()),
         ];
         variables.extend(pki.map(|pki| ("CLOCKWISE_S3_CA_FILE", pki.path("ca.pem"))));
         let place = Place {

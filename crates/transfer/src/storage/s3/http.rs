@@ -1,15 +1,23 @@
-//! Blocking HTTP/1.1 to one endpoint, over one connection, with the TLS of the command line. Requests are retried, so
-//! they must be idempotent. Redirects are not followed.
+//! Requests to one endpoint with `ureq`: its configuration, retries, and errors in the terms of S3. Requests are retried, so
+//! they must be idempotent.
 
-use clockwise_tls::client::{Connector, explain};
+use clockwise_tls::{
+    client::{explain, trusted_certificates},
+    provider,
+};
 use std::{
-    cell::RefCell,
+    cell::Cell,
     fmt,
-    io::{self, BufRead, BufReader, ErrorKind, Read, Write},
-    net::{TcpStream, ToSocketAddrs},
+    io::{self, ErrorKind, Read},
+    net::IpAddr,
     path::Path,
     thread::sleep,
     time::Duration,
+};
+use ureq::{
+    Agent, Error, Proxy,
+    http::{self, Uri},
+    tls::{Certificate, RootCerts, TlsConfig},
 };
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,8 +27,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSES_MS: [u64; 8] = [0, 200, 400, 800, 1_600, 3_200, 8_000, 16_000];
 /// The attempts for an endpoint that has never answered, which is most likely a wrong one.
 const FIRST_ATTEMPTS: usize = 4;
-const HEAD_BYTES: u64 = 64 * 1024;
-const HEADERS: usize = 128;
 /// How much of the body of an error is read.
 const ERROR_BYTES: u64 = 64 * 1024;
 
@@ -28,8 +34,7 @@ const ERROR_BYTES: u64 = 64 * 1024;
 #[derive(Clone, Debug)]
 pub(super) struct Endpoint {
     is_tls: bool,
-    host: String,
-    port: u16,
+    is_loopback: bool,
     /// Host and port, as in the header `Host`.
     pub(super) authority: String,
     /// Empty, or a path without a slash at its end.
@@ -38,22 +43,25 @@ pub(super) struct Endpoint {
 
 impl Endpoint {
     pub(super) fn parse(url: &str) -> Option<Endpoint> {
-        let (scheme, rest) = url.trim().split_once("://")?;
-        let is_tls = scheme.eq_ignore_ascii_case("https");
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~:/[]".contains(&byte);
-        ((is_tls || scheme.eq_ignore_ascii_case("http")) && rest.bytes().all(is_plain)).then_some(())?;
-        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let usual_port = if is_tls { 443 } else { 80 };
-        let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
-            Some((host, port)) => (host, port.parse().ok()?),
-            None => (authority, usual_port),
+        let uri: Uri = url.trim().parse().ok()?;
+        let (is_tls, usual_port) = match uri.scheme_str()? {
+            "https" => (true, 443),
+            "http" => (false, 80),
+            _ => return None,
         };
-        (!host.is_empty()).then(|| Endpoint {
+        let (host, port) = (uri.host()?, uri.port_u16());
+        let given = port.map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
+        // A password, a port that is no number and a query would be dropped unnoticed.
+        if host.is_empty() || uri.authority()?.as_str() != given || uri.query().is_some() {
+            return None;
+        }
+        let name = host.trim_matches(['[', ']']).trim_end_matches('.').to_ascii_lowercase();
+        Some(Endpoint {
             is_tls,
-            host: host.trim_matches(['[', ']']).to_owned(),
-            port,
-            authority: if port == usual_port { host } else { authority }.to_owned(),
-            path: path.trim_end_matches('/').to_owned(),
+            is_loopback: name.rsplit('.').next() == Some("localhost")
+                || name.parse::<IpAddr>().is_ok_and(|address| address.to_canonical().is_loopback()),
+            authority: if port == Some(usual_port) { host.to_owned() } else { given },
+            path: uri.path().trim_end_matches('/').to_owned(),
         })
     }
 }
@@ -82,22 +90,32 @@ pub(super) struct Response {
 
 pub(super) type Headers = Vec<(&'static str, String)>;
 
-trait Stream: Read + Write {}
-impl<T: Read + Write> Stream for T {}
-type Connection = BufReader<Box<dyn Stream>>;
-
 pub(super) struct HttpClient {
     pub(super) endpoint: Endpoint,
-    tls: Option<Connector>,
-    idle: RefCell<Option<Connection>>,
-    has_answered: std::cell::Cell<bool>,
+    agent: Agent,
+    has_answered: Cell<bool>,
 }
 
 impl HttpClient {
     pub(super) fn new(endpoint: Endpoint, ca_file: Option<&Path>) -> Result<HttpClient, String> {
-        let tls =
-            endpoint.is_tls.then(|| Connector::new(ca_file, None)).transpose().map_err(in_terms_of_s3)?;
-        Ok(HttpClient { endpoint, tls, idle: RefCell::new(None), has_answered: false.into() })
+        let proxy = Proxy::try_from_env().filter(|_| !endpoint.is_loopback);
+        let trusted = match endpoint.is_tls {
+            true => trusted_certificates(ca_file).map_err(in_terms_of_s3)?,
+            false => Vec::new(),
+        };
+        let roots = RootCerts::from(trusted.iter().map(|der| Certificate::from_der(der).to_owned()));
+        let config = Agent::config_builder()
+            .tls_config(
+                TlsConfig::builder().root_certs(roots).unversioned_rustls_crypto_provider(provider()).build(),
+            )
+            .proxy(proxy)
+            .max_redirects(0)
+            .http_status_as_error(false)
+            .user_agent(concat!("clockwise/", env!("CARGO_PKG_VERSION")))
+            .timeout_connect(Some(CONNECT_TIMEOUT))
+            .timeout_per_read(Some(IDLE_TIMEOUT))
+            .timeout_per_write(Some(IDLE_TIMEOUT));
+        Ok(HttpClient { endpoint, agent: config.build().new_agent(), has_answered: false.into() })
     }
 
     /// Sends a request until it gets an answer that another attempt would not change. `headers` is called for each attempt.
@@ -112,71 +130,62 @@ impl HttpClient {
             let result = self.attempt(request, &headers()?);
             let is_final = match &result {
                 Ok(response) => !is_temporary(response),
-                Err(error) => error.kind() == ErrorKind::InvalidData,
+                Err(Error::Io(error)) => error.kind() == ErrorKind::InvalidData,
+                Err(error) => matches!(
+                    error,
+                    Error::Http(_)
+                        | Error::Protocol(_)
+                        | Error::LargeResponseHeader(..)
+                        | Error::Rustls(_)
+                        | Error::Tls(_)
+                ),
             };
             match pauses_ms.next() {
                 Some(pause_ms) if !is_final => sleep(Duration::from_millis(*pause_ms)),
-                _ => return result.map_err(|error| self.explained(&error)),
+                _ => return result.map_err(|error| format!("{}: {}", self.endpoint, cause(error))),
             }
         }
     }
 
-    fn explained(&self, error: &io::Error) -> String {
-        let why = match (explain(error), error.kind()) {
-            (Some(why), _) if why.contains("does not speak TLS") => {
-                "this port does not speak TLS: write http://".into()
-            }
-            (Some(why), _) => in_terms_of_s3(why),
-            (None, ErrorKind::WouldBlock | ErrorKind::TimedOut) => "no answer in time".to_owned(),
-            (None, ErrorKind::UnexpectedEof) => "the server hung up".to_owned(),
-            (None, _) => error.to_string(),
-        };
-        format!("{}: {why}", self.endpoint)
-    }
-
-    fn attempt(&self, request: &Request<'_>, headers: &Headers) -> io::Result<Response> {
-        let Request { method, path, query, body, most_bytes } = request;
+    fn attempt(&self, request: &Request<'_>, headers: &Headers) -> Result<Response, Error> {
+        let Request { method, path, query, body, most_bytes } = *request;
         let mark = if query.is_empty() { "" } else { "?" };
-        let mut head =
-            format!("{method} {path}{mark}{query} HTTP/1.1\r\nhost: {}\r\n", self.endpoint.authority);
-        head += concat!("user-agent: clockwise/", env!("CARGO_PKG_VERSION"), "\r\n");
-        if matches!(*method, "PUT" | "POST") {
-            head += &format!("content-length: {}\r\n", body.len());
-        }
-        head.extend(headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")));
-        head += "\r\n";
-        let mut connection = self.idle.take().map_or_else(|| self.connect(), Ok)?;
-        let stream = connection.get_mut();
-        let sent = stream
-            .write_all(head.as_bytes())
-            .and_then(|()| stream.write_all(body))
-            .and_then(|()| stream.flush());
-        // A server that refuses an upload may answer and hang up before it has read the body.
-        let (response, is_reusable) = match (read_response(&mut connection, *most_bytes), sent) {
-            (Ok((response, _)), Err(_)) if response.status >= 400 => (response, false),
-            (_, Err(error)) | (Err(error), _) => return Err(error),
-            (Ok(answer), Ok(())) => answer,
+        let head =
+            http::Request::builder().method(method).uri(format!("{}{path}{mark}{query}", self.endpoint));
+        let head = headers.iter().fold(head, |head, (name, value)| head.header(*name, value));
+        let response = match method {
+            "PUT" | "POST" => self.agent.run(head.body(body)?)?,
+            _ => self.agent.run(head.body(())?)?,
         };
+        let (status, mut body) = (response.status().as_u16(), Vec::new());
+        let room = if status < 300 { most_bytes + 1 } else { ERROR_BYTES };
+        response.into_body().into_reader().take(room).read_to_end(&mut body)?;
         self.has_answered.set(true);
-        self.idle.replace(is_reusable.then_some(connection));
-        Ok(response)
+        Ok(Response { status, body })
     }
+}
 
-    fn connect(&self) -> io::Result<Connection> {
-        let Endpoint { host, port, .. } = &self.endpoint;
-        let mut socket = Err(io::Error::other("the host has no address"));
-        for address in (host.as_str(), *port).to_socket_addrs()? {
-            socket = socket.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT));
+fn cause(error: Error) -> String {
+    let error = match error {
+        Error::Io(error) => error,
+        Error::Rustls(error) => io::Error::other(error),
+        Error::Timeout(_) => ErrorKind::TimedOut.into(),
+        Error::Protocol(_) | Error::LargeResponseHeader(..) => {
+            return "the answer is not HTTP/1.1: is this the endpoint, and http:// or https://?".to_owned();
         }
-        let socket = socket?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(IDLE_TIMEOUT))?;
-        socket.set_write_timeout(Some(IDLE_TIMEOUT))?;
-        let stream: Box<dyn Stream> = match &self.tls {
-            Some(tls) => Box::new(tls.connect(host, socket)?),
-            None => Box::new(socket),
-        };
-        Ok(BufReader::new(stream))
+        other => return other.to_string(),
+    };
+    match (explain(&error), error.kind()) {
+        (Some(why), _) if why.contains("does not speak TLS") => {
+            "this port does not speak TLS: write http://".into()
+        }
+        (Some(why), _) if why.contains("certificate of a CA as its own") => {
+            "the server shows the certificate of a CA as its own: give it one with CA:FALSE".into()
+        }
+        (Some(why), _) => in_terms_of_s3(why),
+        (None, ErrorKind::WouldBlock | ErrorKind::TimedOut) => "no answer in time".to_owned(),
+        (None, ErrorKind::UnexpectedEof) => "the server hung up".to_owned(),
+        (None, _) => error.to_string(),
     }
 }
 
@@ -195,120 +204,62 @@ fn is_temporary(response: &Response) -> bool {
         || response.status == 400 && String::from_utf8_lossy(&response.body).contains(">RequestTimeout<")
 }
 
-fn not_http() -> io::Error {
-    io::Error::new(
-        ErrorKind::InvalidData,
-        "the answer is not HTTP/1.1: is this the endpoint, and http:// or https://?",
-    )
-}
-
-/// Appends one line. All lines in `text` together have at most [`HEAD_BYTES`]. Returns whether the line is empty.
-fn read_line(input: &mut impl BufRead, text: &mut Vec<u8>) -> io::Result<bool> {
-    let start = text.len();
-    input.take(HEAD_BYTES - start as u64).read_until(b'\n', text)?;
-    match &text[start..] {
-        line @ [.., b'\n'] => Ok(line.trim_ascii().is_empty()),
-        _ if text.len() as u64 == HEAD_BYTES => Err(not_http()),
-        _ => Err(ErrorKind::UnexpectedEof.into()),
-    }
-}
-
-/// Returns the response, and whether the connection can carry another request.
-fn read_response(input: &mut impl BufRead, most_bytes: u64) -> io::Result<(Response, bool)> {
-    let mut head = Vec::new();
-    while !read_line(input, &mut head)? {
-        if !head.starts_with(b"HTTP/") {
-            return Err(not_http());
-        }
-    }
-    let mut headers = [httparse::EMPTY_HEADER; HEADERS];
-    let mut parsed = httparse::Response::new(&mut headers);
-    parsed.parse(&head).map_err(|_| not_http())?;
-    let status = parsed.code.filter(|status| *status >= 200).ok_or_else(not_http)?;
-    let header = |name: &str| {
-        let found = parsed.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
-        Some(String::from_utf8_lossy(found.value).trim().to_ascii_lowercase())
-    };
-    let room = if status < 300 { most_bytes + 1 } else { ERROR_BYTES };
-    let mut body = Vec::new();
-    let is_whole = match (header("transfer-encoding"), header("content-length")) {
-        _ if matches!(status, 204 | 304) => true,
-        (Some(coding), _) if coding == "chunked" => read_chunks(input, &mut body, room)?,
-        (Some(_), _) => return Err(not_http()),
-        (None, Some(length)) => {
-            read_exactly(input, &mut body, length.parse().map_err(|_| not_http())?, room)?
-        }
-        (None, None) => input.take(room).read_to_end(&mut body).map(|_| false)?,
-    };
-    let stays_open = parsed.version == Some(1) && header("connection").as_deref() != Some("close");
-    Ok((Response { status, body }, is_whole && stays_open))
-}
-
-/// Appends `length` bytes. Returns false if the body has reached `room` before.
-fn read_exactly(input: &mut impl BufRead, body: &mut Vec<u8>, length: u64, room: u64) -> io::Result<bool> {
-    let wanted = length.min(room - body.len() as u64);
-    match input.take(wanted).read_to_end(body)? as u64 == wanted {
-        true => Ok(wanted == length),
-        false => Err(ErrorKind::UnexpectedEof.into()),
-    }
-}
-
-fn read_chunks(input: &mut impl BufRead, body: &mut Vec<u8>, room: u64) -> io::Result<bool> {
-    loop {
-        let mut lines = Vec::new();
-        read_line(input, &mut lines)?;
-        let Ok(httparse::Status::Complete((_, length))) = httparse::parse_chunk_size(&lines) else {
-            return Err(not_http());
-        };
-        if !read_exactly(input, body, length, room)? {
-            return Ok(false);
-        }
-        // An empty line ends each chunk. The last chunk may have trailers before that line.
-        while !read_line(input, &mut lines)? {}
-        if length == 0 {
-            return Ok(true);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::{
+        io::{BufRead, BufReader, Write},
+        net::TcpListener,
+        thread,
+    };
 
-    fn read(text: &str, most_bytes: u64) -> Result<(String, bool), ErrorKind> {
-        let (response, is_reusable) =
-            read_response(&mut text.as_bytes(), most_bytes).map_err(|error| error.kind())?;
-        Ok((String::from_utf8(response.body).expect("the input is text"), is_reusable))
+    /// One attempt at a server that answers with this text and hangs up.
+    fn read(text: &str, most_bytes: u64) -> Result<(u16, String), String> {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+        let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+        let client = HttpClient::new(Endpoint::parse(&url).expect("it is a URL"), None)?;
+        thread::scope(|scope| {
+            scope.spawn(move || {
+                let (mut stream, _) = listener.accept()?;
+                BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+                stream.write_all(text.as_bytes())
+            });
+            let request = Request { method: "GET", path: "/", query: "", body: &[], most_bytes };
+            let response = client.attempt(&request, &Vec::new()).map_err(cause)?;
+            Ok((response.status, String::from_utf8_lossy(&response.body).into_owned()))
+        })
     }
 
     #[test]
-    fn bodies_are_read_in_each_framing_and_up_to_the_limit() {
+    fn bodies_are_bounded_and_whole_and_redirects_are_not_followed() {
         let sized = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello";
-        let chunked =
-            "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2;x\r\nhe\r\n3\r\nllo\r\n0\r\nA: b\r\n\r\n";
+        let chunked = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n";
         for text in [sized, chunked] {
-            assert_eq!(read(text, 5), Ok(("hello".into(), true)));
-            assert_eq!(read(text, 2), Ok(("hel".into(), false)));
-            for cut in 0..text.len() {
-                assert_eq!(read(&text[..cut], 5), Err(ErrorKind::UnexpectedEof), "{cut}");
-            }
+            assert_eq!(read(text, 5), Ok((200, "hello".into())));
+            assert_eq!(read(text, 2), Ok((200, "hel".into())));
+            let cut = text.rfind("lo").expect("the body has these letters");
+            assert_eq!(read(&text[..cut], 5), Err("the server hung up".into()));
         }
-        assert_eq!(read("HTTP/1.0 200 OK\r\n\r\nhello", 9), Ok(("hello".into(), false)));
-        assert_eq!(read("HTTP/1.1 204 No Content\r\n\r\n", 9), Ok((String::new(), true)));
-        assert_eq!(read("-ERR unknown command\r\n", 9), Err(ErrorKind::InvalidData));
-        assert_eq!(
-            read(&format!("HTTP/1.1 200 OK\r\n{}", "A: b\r\n".repeat(20_000)), 9),
-            Err(ErrorKind::InvalidData)
-        );
+        let moved = "HTTP/1.1 307 X\r\nLocation: /other\r\nContent-Length: 1\r\n\r\nx";
+        assert_eq!(read(moved, 0), Ok((307, "x".into())));
+        assert!(read("-ERR unknown command\r\n", 9).is_err_and(|why| why.contains("not HTTP")));
     }
 
     #[test]
     fn endpoints_are_urls() {
-        let parts = |url| Endpoint::parse(url).map(|it| format!("{it} {} {} {}", it.host, it.port, it.path));
-        assert_eq!(parts("https://s3.example:443/").as_deref(), Some("https://s3.example s3.example 443 "));
-        assert_eq!(parts("HTTP://[::1]:9000/s3/").as_deref(), Some("http://[::1]:9000 ::1 9000 /s3"));
-        for bad in ["s3.example", "ftp://a", "http://", "http://a:b", "http://user:secret@a", "http://a\r\nb"]
-        {
+        let parts = |url| Endpoint::parse(url).map(|it| format!("{it} {} {}", it.is_loopback, it.path));
+        assert_eq!(parts("https://s3.example:443/").as_deref(), Some("https://s3.example false "));
+        assert_eq!(parts("HTTP://[::1]:9000/s3/").as_deref(), Some("http://[::1]:9000 true /s3"));
+        assert_eq!(parts("http://LocalHost").as_deref(), Some("http://LocalHost true "));
+        for bad in [
+            "s3.example",
+            "ftp://a",
+            "http://",
+            "http://a:b",
+            "http://user:secret@a",
+            "http://a\r\nb",
+            "http://a?b",
+        ] {
             assert_eq!(parts(bad), None, "{bad}");
         }
     }
