@@ -233,6 +233,18 @@ fn an_owner_that_stops_waits_until_it_has_answered() {
     assert!(is_drained(&mut scene));
 }
 
+#[test]
+fn an_owner_that_stops_does_not_accept_the_proposal_for_a_new_key() {
+    let (mut scene, [_, b, _]) = Scene::three(Bug::None);
+    scene.cluster.with(b, |shard, now, store, out| shard.begin_stop(now, store, out));
+    scene.cluster.settle();
+    let ticket = scene.first("+1");
+    let messages = scene.messages();
+    let count = |kind: &str| messages.iter().filter(|it| *it == kind).count();
+    assert_eq!([count("Attached"), count("AttachedAck")], [2, 1]);
+    assert_eq!(scene.reply(ticket), "1");
+}
+
 /// The first owner stops while it does not know what became of its proposal. Meanwhile the second owner makes a proposal that is never
 /// committed, and the third owner adopts that proposal.
 #[test]

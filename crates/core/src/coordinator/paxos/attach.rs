@@ -30,6 +30,8 @@ use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 /// After one owner has accepted, the proposer waits this long for the other before it votes itself, in milliseconds.
 const SECOND_OWNER_MS: u64 = 5;
+/// A digest that no record has. Not 0: that is the digest of the empty record.
+const UNMATCHED_DIGEST: u128 = u128::MAX;
 /// After such a wait was in vain, the proposer votes without waiting for this long, in milliseconds.
 const VOTE_AT_ONCE_MS: u64 = 100;
 
@@ -106,7 +108,12 @@ pub(super) fn show_to_stopping(op: OpId, slot: Slot, write: &Write, left_ms: u32
     let stopping: Members = cx.counted_owners(slot).iter().copied().filter(stops).collect();
     if !stopping.is_empty() && cx.all_speak(ProtocolLevel::V7) {
         let (watermarks, write) = (Watermarks::default(), cx.encode_attached(write));
-        cx.send_all(stopping, Some(slot), left_ms, Body::Attached { op, watermarks, digest: 0, write });
+        cx.send_all(
+            stopping,
+            Some(slot),
+            left_ms,
+            Body::Attached { op, watermarks, digest: UNMATCHED_DIGEST, write },
+        );
     }
 }
 
