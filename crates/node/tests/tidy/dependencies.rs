@@ -21,7 +21,11 @@ const ALLOWED: [(&str, &[&str], Outside); 14] = [
     ("policy", &["core", "wire", "commands"], Outside::Except(NETWORK)),
     ("sim", &["core", "wire", "commands", "store"], Outside::Except(NETWORK)),
     ("admin", &["core", "wire", "tls"], Outside::Except(&["tokio", "clap"])),
-    ("transfer", &["core", "wire", "policy", "tls", "admin"], Outside::Except(&["tokio", "clap"])),
+    (
+        "transfer",
+        &["core", "wire", "commands", "policy", "tls", "admin"],
+        Outside::Except(&["tokio", "clap"]),
+    ),
     (
         "server",
         &["core", "wire", "commands", "store", "script", "policy", "tls", "admin", "heap", "kernel"],
