@@ -72,7 +72,7 @@ fn config(at: usize) -> ShardConfig {
         anti_entropy: false,
         gc: false,
         rmw: Rmw::Linearizable,
-        apply: |change, old, wall_ms| apply(change, old, wall_ms, no_scripts),
+        apply: |change, old, conditions| apply(change, old, conditions, no_scripts),
         bug: Bug::None,
     }
 }
@@ -271,7 +271,7 @@ impl Server {
                 let mut writer = ReplyWriter::new(&mut self.replies, Protocol::Resp2);
                 match outcome.kind {
                     FastKind::Written => writer.ok(),
-                    FastKind::Read(_) => writer.optional(outcome.into_value().as_deref()),
+                    FastKind::Read(_) | FastKind::Typed => writer.optional(outcome.into_value().as_deref()),
                 }
             }
             self.out.actions.clear();

@@ -1,5 +1,6 @@
 //! Reads the arguments of a command, with the errors of Redis.
 
+use crate::collection::Score;
 use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
@@ -82,6 +83,10 @@ pub(crate) fn not_an_integer() -> WireError {
 
 pub(crate) fn integer_at(args: &Args, index: usize) -> Result<i64, WireError> {
     args.get(index).and_then(decimal::parse_i64).ok_or_else(not_an_integer)
+}
+
+pub(crate) fn score_at(args: &Args, index: usize) -> Result<f64, WireError> {
+    args.get(index).and_then(Score::parse).ok_or(WireError::answer("ERR value is not a valid float"))
 }
 
 /// The arguments from this index on, sharing the buffer.

@@ -1,12 +1,17 @@
 //! The value of one key while commands read and change it, one after another. Nothing is stored here.
 
-use crate::{limits::DRAFT_BYTES, reply::error};
+use crate::{
+    collection::{Collection, ValueType, wrong_type},
+    limits::{COPIED_BYTES_PER_WORK, DRAFT_BYTES},
+    reply::error,
+};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
     change::{Effect, Entry},
     limits::VALUE_BYTES,
 };
-use clockwise_wire::resp::Reply;
+use clockwise_wire::{error::WireError, resp::Reply};
+use core::cell::Cell;
 
 /// The value of one key as a command sees and changes it. Nothing is stored before [`Draft::effect`].
 #[derive(Clone, Debug, Default)]
@@ -16,6 +21,9 @@ pub struct Draft {
     changed: bool,
     /// Bytes that the commands have written or copied. Limits the time that one change takes.
     work: usize,
+    /// Items of collections that the commands may have passed. Counts as work.
+    scanned: Cell<usize>,
+    random: Cell<u64>,
     wall_ms: u64,
     age_ms: u64,
 }
@@ -24,7 +32,23 @@ impl Draft {
     /// Begins with the stored value. `wall_ms`: the time at which all commands take effect, in wall-clock milliseconds.
     #[inline]
     pub fn new(stored: Option<Entry>, wall_ms: u64) -> Draft {
-        Draft { existed: stored.is_some(), entry: stored, changed: false, work: 0, wall_ms, age_ms: 0 }
+        Draft { existed: stored.is_some(), entry: stored, wall_ms, ..Draft::default() }
+    }
+
+    /// Makes random picks differ from those of other reads in the same millisecond.
+    pub fn with_seed(self, seed: u64) -> Draft {
+        Draft { random: Cell::new(seed), ..self }
+    }
+
+    /// The next random number. In a change the numbers depend only on the time and the value.
+    pub(crate) fn random(&self) -> u64 {
+        let length = self.entry().map_or(0, |entry| entry.bytes.len() as u64);
+        // SplitMix64.
+        self.random.set(self.random.get().wrapping_add(0x9e37_79b9_7f4a_7c15));
+        let mut bits = self.random.get() ^ self.wall_ms.rotate_left(21) ^ length;
+        bits = (bits ^ bits >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+        bits ^ bits >> 31
     }
 
     /// Sets how long ago the value was written. Only a standalone read knows the age: scripts see 0.
@@ -37,9 +61,42 @@ impl Draft {
         self.entry.as_ref()
     }
 
-    /// The value. `None`: the key does not exist.
+    /// Whether the key has a value of any type.
+    pub(crate) fn exists(&self) -> bool {
+        self.entry.is_some()
+    }
+
+    /// The string. `None`: the key does not exist, or holds a collection.
     pub(crate) fn value(&self) -> Option<&Bytes> {
-        self.entry().map(|entry| &entry.bytes)
+        self.string().ok()?
+    }
+
+    /// The string, or `WRONGTYPE`. `None`: the key does not exist.
+    #[inline]
+    pub(crate) fn string(&self) -> Result<Option<&Bytes>, WireError> {
+        match self.entry() {
+            Some(entry) if entry.typed => Err(wrong_type()),
+            entry => Ok(entry.map(|entry| &entry.bytes)),
+        }
+    }
+
+    /// The collection of this type, or `WRONGTYPE`. A missing key counts as empty.
+    #[inline]
+    pub(crate) fn collection(&self, kind: ValueType) -> Result<Collection, WireError> {
+        let Some(entry) = self.entry() else { return Ok(Collection::empty(kind)) };
+        let collection = Collection::of(entry).filter(|found| found.kind() == kind).ok_or_else(wrong_type)?;
+        self.scanned.set(self.scanned.get() + collection.len());
+        Ok(collection)
+    }
+
+    /// Replaces the value and keeps the expiry. An empty collection deletes the key.
+    pub(crate) fn store(&mut self, collection: Collection) {
+        self.work += collection.stored_bytes() / COPIED_BYTES_PER_WORK;
+        if collection.is_empty() {
+            self.delete();
+        } else {
+            self.replace(collection.into_entry(self.expires_ms()));
+        }
     }
 
     /// `None`: the key does not exist, or does not expire.
@@ -57,13 +114,18 @@ impl Draft {
 
     /// Whether the commands together have written too much. If so, none of their writes may be stored.
     pub(crate) fn is_too_large(&self) -> bool {
-        self.work > DRAFT_BYTES
+        self.work + self.scanned.get() > DRAFT_BYTES
     }
 
     /// Replaces the value and its expiry.
     pub(crate) fn set(&mut self, bytes: Bytes, expires_ms: Option<u64>) {
-        self.work += bytes.len();
-        self.replace(Entry { bytes, expires_ms });
+        self.put(Entry::string(bytes, expires_ms));
+    }
+
+    /// Like [`Draft::set`], for a value of any type.
+    pub(crate) fn put(&mut self, entry: Entry) {
+        self.work += entry.bytes.len();
+        self.replace(entry);
     }
 
     /// Changes the expiry of a key that exists.
@@ -110,7 +172,7 @@ impl Draft {
         let changed = differs || growth > 0;
         self.work += growth.max(written_bytes);
         self.changed |= changed;
-        self.entry = (existed || changed).then(|| Entry { bytes: bytes.freeze(), expires_ms });
+        self.entry = (existed || changed).then(|| Entry::string(bytes.freeze(), expires_ms));
         reply
     }
 

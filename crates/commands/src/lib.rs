@@ -10,6 +10,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`limits`], `args`, `reply`, `expiry`, `metric` | limits, reading arguments, making replies, labels of the metrics |
+//! | [`collection`] | the stored form of hashes, sets, sorted sets and lists |
 //! | `draft` | the value of one key while commands work on it |
 //! | `change` | read-modify-writes of one key and their results, as they travel between servers |
 //! | `steps` | commands that need several requests, and `WATCH` |
@@ -27,6 +28,7 @@ extern crate std;
 mod args;
 mod bits;
 mod change;
+pub mod collection;
 mod command;
 mod cw;
 mod draft;

@@ -7,6 +7,8 @@ use clockwise_wire::limits::CHANGE_BYTES;
 pub const CHANGES: usize = 10_000;
 /// The maximum number of bytes that the commands of a transaction or a script write in total.
 pub const DRAFT_BYTES: usize = 16 * 1024 * 1024;
+/// A command on a collection counts against [`DRAFT_BYTES`] with one byte for each item, and one for this many bytes that it copies.
+pub(crate) const COPIED_BYTES_PER_WORK: usize = 32;
 /// The maximum number of `BITCOUNT`s and `BITPOS`s in one change. Each may read a whole value, which blocks the proposer.
 pub(crate) const SCANS: usize = DRAFT_BYTES / VALUE_BYTES;
 /// Upper limit for the encoding of one change or result without its strings, in bytes.

@@ -95,6 +95,14 @@ metrics! {
     Script "script",
     Connection "connection",
     Unparsable "unparsable",
+    HashRead "hash.read" Read,
+    HashWrite "hash.write" Write,
+    SetRead "set.read" Read,
+    SetWrite "set.write" Write,
+    SortedSetRead "zset.read" Read,
+    SortedSetWrite "zset.write" Write,
+    ListRead "list.read" Read,
+    ListWrite "list.write" Write,
 }
 
 impl Metric {

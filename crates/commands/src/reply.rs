@@ -1,5 +1,6 @@
 //! Short forms for the replies that commands make.
 
+use crate::collection::Score;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_wire::resp::Reply;
@@ -33,4 +34,9 @@ pub(crate) fn empty_array() -> Reply {
 /// A length, a time, or a truth value as 1 or 0.
 pub(crate) fn integer(number: impl TryInto<i64>) -> Reply {
     Reply::Integer(number.try_into().unwrap_or(i64::MAX))
+}
+
+/// The score of a member.
+pub(crate) fn score(score: f64) -> Reply {
+    Reply::Double(Score::text(score).into())
 }

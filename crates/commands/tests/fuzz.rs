@@ -25,7 +25,11 @@ fn check(input: &[u8], rng: &mut Rng) {
     };
     let spec = find(args.get(0).unwrap_or_default()).expect("a parsed command is in the table");
     assert!(spec.takes(args.len()) && spec.keys(&args, 0).len() <= args.len(), "{command:?}");
-    let old = rng.bool().then(|| Entry { bytes: "12".into(), expires_ms: rng.bool().then_some(5_000) });
+    let old = rng.bool().then(|| Entry {
+        bytes: "12".into(),
+        expires_ms: rng.bool().then_some(5_000),
+        typed: false,
+    });
     match command {
         Command::Server(ServerCommand::Command(query)) => one_reply(|writer| query.write(writer)),
         Command::Server(ServerCommand::Help(spec)) => one_reply(|writer| write_help(spec, writer)),
@@ -36,7 +40,12 @@ fn check(input: &[u8], rng: &mut Rng) {
             let mut encoded = change.encode().to_vec();
             assert_eq!(Change::decode(&encoded.clone().into()), Some(change));
             for _ in 0..3 {
-                let changed = apply(&Bytes::copy_from_slice(&encoded), old.as_ref(), 1_000, no_scripts);
+                let changed = apply(
+                    &Bytes::copy_from_slice(&encoded),
+                    old.as_ref(),
+                    clockwise_core::change::Conditions::at(1_000),
+                    no_scripts,
+                );
                 one_reply(|writer| ChangeResult::decode(&changed.reply).expect("a result").write(writer));
                 mutate::mutate(&mut encoded, input, rng);
             }

@@ -3,6 +3,7 @@
 //! This crate does not know what the encoded operation, the *change*, means. The program that runs the shards passes in a function that
 //! applies a change. That function must give the same result on every server.
 
+use crate::gossip::ProtocolLevel;
 use bytes::Bytes;
 use core::hash::Hasher;
 use siphasher::sip128::{Hasher128, SipHasher24};
@@ -14,13 +15,22 @@ pub struct Entry {
     pub bytes: Bytes,
     /// When the value expires, in wall-clock milliseconds; `None`: never.
     pub expires_ms: Option<u64>,
+    /// The value is no string: its first byte names its type. This crate only carries the bit.
+    pub typed: bool,
 }
 
 impl Entry {
+    /// A string.
+    #[inline]
+    pub fn string(bytes: Bytes, expires_ms: Option<u64>) -> Entry {
+        Entry { bytes, expires_ms, typed: false }
+    }
+
     /// A 128-bit hash of the value and its expiry.
     pub fn digest(&self) -> u128 {
         let mut hasher = SipHasher24::new();
-        hasher.write_u64(self.expires_ms.unwrap_or(0));
+        // No expiry reaches the highest bit. Servers of all releases compare the digests of strings.
+        hasher.write_u64(self.expires_ms.unwrap_or(0) ^ u64::from(self.typed) << 63);
         hasher.write(&self.bytes);
         hasher.finish128().as_u128()
     }
@@ -46,10 +56,26 @@ pub struct Changed {
     pub reply: Bytes,
 }
 
-/// Applies a change to a value; `None` if the key does not exist. The last argument is the wall clock in milliseconds.
-pub type Apply = fn(&Bytes, Option<&Entry>, u64) -> Changed;
+/// What a change may depend on besides the value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Conditions {
+    /// The wall clock in milliseconds.
+    pub wall_ms: u64,
+    /// No member is known to be below this level.
+    pub level: ProtocolLevel,
+}
+
+impl Conditions {
+    /// This time, in a cluster in which all members run this build.
+    pub fn at(wall_ms: u64) -> Conditions {
+        Conditions { wall_ms, level: ProtocolLevel::CURRENT }
+    }
+}
+
+/// Applies a change to a value; `None` if the key does not exist.
+pub type Apply = fn(&Bytes, Option<&Entry>, Conditions) -> Changed;
 
 /// An `Apply` that changes nothing, for programs without read-modify-writes.
-pub fn nothing(_: &Bytes, _: Option<&Entry>, _: u64) -> Changed {
+pub fn nothing(_: &Bytes, _: Option<&Entry>, _: Conditions) -> Changed {
     Changed { effect: Effect::None, reply: Bytes::new() }
 }

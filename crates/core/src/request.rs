@@ -1,6 +1,7 @@
 //! Requests of clients to a shard, and the replies.
 
 use crate::{
+    change::Entry,
     counts::DatabaseCounts,
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
@@ -8,7 +9,7 @@ use crate::{
     point::Point,
     slot::Slot,
     storage::Probe,
-    version::{Record, RetryToken, Token, Write},
+    version::{Record, RetryToken, Token, ValueView, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::{Buf, Bytes};
@@ -398,18 +399,27 @@ pub struct FastOutcome {
 /// What a request with a [`FastOutcome`] has done.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FastKind {
-    /// A read, with the position of the value in the record if there is one.
+    /// A read, with the position of the string in the record if there is one.
     Read(Option<Range<usize>>),
+    /// A read that has found a typed value.
+    Typed,
     /// A write.
     Written,
 }
 
 impl FastOutcome {
-    /// The value that a read has found.
+    /// The string that a read has found.
     #[inline]
     pub fn into_value(self) -> Option<Bytes> {
         let FastKind::Read(value) = self.kind else { return None };
         Some(narrow(self.record, value?))
+    }
+
+    /// The value of any type that a read has found, with its expiry.
+    pub fn into_entry(self) -> Option<Entry> {
+        let has_value = matches!(self.kind, FastKind::Read(Some(_)) | FastKind::Typed);
+        let ValueView { value, expires_ms, typed } = Record::glance(&self.record).filter(|_| has_value)?;
+        Some(Entry { bytes: narrow(self.record, value?), expires_ms, typed })
     }
 }
 

@@ -38,7 +38,7 @@ fn put_long(out: &mut Vec<u8>, value: u64) {
 
 /// The LEB128 integer at the front of `bytes`, and its length. `None` if it is cut off or does not fit 64 bits.
 #[inline(never)]
-pub(crate) fn front_u64(bytes: &[u8]) -> Option<(u64, usize)> {
+pub fn front_u64(bytes: &[u8]) -> Option<(u64, usize)> {
     let Some(word) = bytes.first_chunk().map(|word| u64::from_le_bytes(*word)) else {
         let length = bytes.iter().position(|byte| *byte < 0x80)? + 1;
         return Some((

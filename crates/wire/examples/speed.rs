@@ -135,7 +135,7 @@ fn main() {
         cmark: None,
         time: Hlc::from_wall_ms(1_700_000_000_000),
         kind: Kind::Register,
-        payload: Payload::Value { bytes: Bytes::from(vec![b'v'; 100]), expires_ms: None },
+        payload: Payload::Value { bytes: Bytes::from(vec![b'v'; 100]), expires_ms: None, typed: false },
         epoch: Epoch(1),
         retries: None,
     };

@@ -11,7 +11,7 @@ pub fn to_json(reply: &Reply) -> Value {
         Reply::Error(bytes) => json!({ "error": text(bytes) }),
         Reply::Integer(number) => json!(number),
         Reply::Boolean(yes) => json!(yes),
-        Reply::Null => Value::Null,
+        Reply::Null | Reply::NullArray => Value::Null,
         Reply::Double(digits) | Reply::BigNumber(digits) => {
             serde_json::from_slice(digits).unwrap_or_else(|_| text(digits))
         }
@@ -19,6 +19,7 @@ pub fn to_json(reply: &Reply) -> Value {
         Reply::Map(pairs) => {
             pairs.iter().map(|(name, value)| (label(name), to_json(value))).collect::<Map<_, _>>().into()
         }
+        Reply::Pairs(pairs) => pairs.iter().map(|(a, b)| json!([to_json(a), to_json(b)])).collect(),
         Reply::Attributed { reply, .. } => to_json(reply),
     }
 }

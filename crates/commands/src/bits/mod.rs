@@ -23,7 +23,7 @@ pub(crate) static GETBIT: CommandSpec = readonly("getbit", Group::Bitmap, &[Fast
 
 fn get_bit(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let offset = bit_offset(args)?;
-    let byte = draft.value().and_then(|value| value.get(offset as usize / 8)).copied().unwrap_or(0);
+    let byte = draft.string()?.and_then(|value| value.get(offset as usize / 8)).copied().unwrap_or(0);
     Ok(integer(byte >> (7 - offset % 8) & 1))
 }
 
@@ -70,7 +70,7 @@ fn bit_count(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
         _ => BitSpan::parse(args, 2)?,
     };
     // A reversed span selects nothing, even if both ends would be clamped to the first byte.
-    let value: &[u8] = draft.value().filter(|_| !span.is_reversed()).map_or(&[], |value| value);
+    let value: &[u8] = draft.string()?.filter(|_| !span.is_reversed()).map_or(&[], |value| value);
     let bytes = masked_bytes(value, span.within(value.len()));
     Ok(integer(bytes.map(|(_, byte, mask)| u64::from((byte & mask).count_ones())).sum::<u64>()))
 }
@@ -94,7 +94,7 @@ fn bit_pos(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     }
     let span = if args.len() > 3 { BitSpan::parse(args, 3)? } else { BitSpan::ALL };
     // A key that does not exist is an endless row of zeros.
-    let Some(value) = draft.value() else { return Ok(Reply::Integer(if bit { -1 } else { 0 })) };
+    let Some(value) = draft.string()? else { return Ok(Reply::Integer(if bit { -1 } else { 0 })) };
     let part = span.within(value.len());
     let matching = |byte: u8, mask: u8| (if bit { byte } else { !byte }) & mask;
     let found = masked_bytes(value, part.clone()).find(|(_, byte, mask)| matching(*byte, *mask) != 0);

@@ -8,6 +8,7 @@ use crate::{
 use alloc::{string::ToString, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    change::Entry,
     limits::VALUE_BYTES,
     varint::{Reader, put_bytes, put_u64},
     version::RetryToken,
@@ -165,6 +166,10 @@ impl Encoder {
                 self.byte(5).bytes(value).expiry(*expiry).byte(*keeps_expiry);
                 self.option(*only_if, Self::byte).variant(&SET_REPLIES, *reply)
             }
+            Change::Put { entry, only_if, reply } => {
+                self.byte(20).bytes(&entry.bytes).byte(entry.typed).option(entry.expires_ms, Self::varint);
+                self.option(*only_if, Self::byte).variant(&SET_REPLIES, *reply)
+            }
             Change::GetDel => self.byte(6),
             Change::GetEx { expiry } => self.byte(7).expiry(*expiry),
             Change::Expire { ms, from_now, only_if } => {
@@ -218,6 +223,8 @@ impl Encoder {
             ChangeResult::Reply(Reply::Simple(word)) if word == "OK" => self.byte(3),
             ChangeResult::Reply(Reply::Error(text)) => self.byte(4).bytes(text),
             ChangeResult::Reply(Reply::Simple(word)) => self.byte(5).bytes(word),
+            ChangeResult::Reply(Reply::NullArray) => self.byte(10),
+            ChangeResult::Pairs(bytes) => self.byte(11).bytes(bytes),
             ChangeResult::Reply(other) => self.result(&ChangeResult::resp3(other)),
             ChangeResult::Transaction(results) => self.byte(6).list(results.iter(), Self::result),
             ChangeResult::Resp3(bytes) => self.byte(7).bytes(bytes),
@@ -335,6 +342,15 @@ impl Decoder {
                 change: self.change(Within::Once)?.into(),
             },
             17 => Change::Error { error: self.value()? },
+            20 => Change::Put {
+                entry: Entry {
+                    bytes: self.value()?,
+                    typed: self.bool()?,
+                    expires_ms: self.option(|input| input.0.u64().ok())?,
+                },
+                only_if: self.option(Self::bool)?,
+                reply: self.variant(&SET_REPLIES)?,
+            },
             COMMAND_CODE => {
                 let args = self.list(ARGUMENTS, Self::long_bytes)?;
                 Change::Command(Args::from_slices(&args.iter().map(|arg| &arg[..]).collect::<Vec<_>>()))
@@ -384,6 +400,8 @@ impl Decoder {
             }
             7 => ChangeResult::Resp3(self.long_bytes()?),
             8 => ChangeResult::Conflict,
+            10 => ChangeResult::Reply(Reply::NullArray),
+            11 => ChangeResult::Pairs(self.long_bytes()?),
             9 if within != Within::Denied => {
                 let denial = ScriptDenial { command: self.value()?, key: self.option(Self::value)? };
                 ChangeResult::Denied((denial, self.result(Within::Denied)?).into())
@@ -442,7 +460,12 @@ mod tests {
             rights: None,
         };
         let limited = Script { rights: Some(Arc::new("r".into())), ..script.clone() };
-        let changes: [(Change, &[u8]); 20] = [
+        let entry = Entry { bytes: "\x04\x01\x00".into(), expires_ms: Some(300), typed: true };
+        let changes: [(Change, &[u8]); _] = [
+            (
+                Change::Put { entry, only_if: None, reply: SetReply::Busy },
+                b"\x14\x03\x04\x01\x00\x01\x01\xac\x02\x00\x03",
+            ),
             (Change::IncrBy { by: -2 }, b"\x00\xfe\xff\xff\xff\xff\xff\xff\xff"),
             (Change::IncrByFloat { by: "1.5".into() }, b"\x01\x031.5"),
             (Change::Append { bytes: "ab".into() }, b"\x02\x02ab"),
@@ -491,7 +514,9 @@ mod tests {
     #[test]
     fn the_bytes_of_results_are_golden() {
         let denial = ScriptDenial { command: "get".into(), key: Some("k".into()) };
-        let results: [(ChangeResult, &[u8]); 10] = [
+        let results: [(ChangeResult, &[u8]); _] = [
+            (Reply::NullArray.into(), b"\x0a"),
+            (Reply::Pairs(vec![(Reply::Null, Reply::Null)]).into(), b"\x0b\x0a%1\r\n_\r\n_\r\n"),
             (ChangeResult::Denied((denial, Reply::Null.into()).into()), b"\x09\x03get\x01\x01k\x02"),
             (ChangeResult::Reply(Reply::Integer(1)), b"\x00\x01\x00\x00\x00\x00\x00\x00\x00"),
             (ChangeResult::Reply(Reply::Bulk("ab".into())), b"\x01\x02ab"),

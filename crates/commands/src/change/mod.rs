@@ -8,7 +8,7 @@ mod codec;
 use crate::{expiry::Expiry, limits::ENCODING_BYTES};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{limits::VALUE_BYTES, version::RetryToken};
+use clockwise_core::{change::Entry, limits::VALUE_BYTES, version::RetryToken};
 use clockwise_wire::resp::{Args, Protocol, Reply, ReplyParser, ReplyWriter};
 
 /// A read-modify-write of one key. A new command needs no variant: it travels as [`Change::Command`]. The other variants
@@ -58,6 +58,8 @@ pub enum Change {
         /// Which reply the command gives.
         reply: SetReply,
     },
+    /// Like `Set`, for a value of any type with its expiry: `COPY`, `RENAME` and `RESTORE` of a collection.
+    Put { entry: Entry, only_if: Option<bool>, reply: SetReply },
     /// `GETDEL`.
     GetDel,
     /// `GETEX` with an option.
@@ -200,6 +202,7 @@ impl Change {
             | Change::Append { bytes }
             | Change::SetRange { bytes, .. }
             | Change::Error { error: bytes }
+            | Change::Put { entry: Entry { bytes, .. }, .. }
             | Change::Set { value: bytes, .. } => bytes.len(),
             Change::Transaction(changes) => changes.iter().map(Change::value_bytes).sum(),
             Change::Once { change, .. } => change.value_bytes(),
@@ -220,6 +223,23 @@ impl Change {
             | Change::IfUnchanged { .. }
             | Change::BitField(_) => 0,
         }
+    }
+
+    /// Whether the change fails with `WRONGTYPE` on a collection. Commands that travel as arguments check for themselves.
+    #[inline]
+    pub(crate) fn needs_string(&self) -> bool {
+        matches!(
+            self,
+            Change::IncrBy { .. }
+                | Change::IncrByFloat { .. }
+                | Change::Append { .. }
+                | Change::SetRange { .. }
+                | Change::SetBit { .. }
+                | Change::BitField(_)
+                | Change::Set { reply: SetReply::Old, .. }
+                | Change::GetDel
+                | Change::GetEx { .. }
+        )
     }
 
     /// Whether the reply certainly contains no value.
@@ -255,6 +275,8 @@ pub enum ChangeResult {
     Reply(Reply),
     /// Any other reply, and every reply of a script, in RESP3.
     Resp3(Bytes),
+    /// [`Reply::Pairs`], as the RESP3 of a map.
+    Pairs(Bytes),
     /// The results of the commands of a transaction.
     Transaction(Vec<ChangeResult>),
     /// Nothing was done, because a watched value has changed.
@@ -268,11 +290,14 @@ impl From<Reply> for ChangeResult {
     #[inline]
     fn from(reply: Reply) -> ChangeResult {
         match &reply {
-            Reply::Integer(_) | Reply::Null => ChangeResult::Reply(reply),
+            Reply::Integer(_) | Reply::Null | Reply::NullArray => ChangeResult::Reply(reply),
             Reply::Bulk(bytes) | Reply::Simple(bytes) | Reply::Error(bytes) if bytes.len() <= VALUE_BYTES => {
                 ChangeResult::Reply(reply)
             }
-            _ => ChangeResult::resp3(&reply),
+            _ => match reply {
+                Reply::Pairs(pairs) => ChangeResult::Pairs(resp3_bytes(&Reply::Map(pairs))),
+                reply => ChangeResult::resp3(&reply),
+            },
         }
     }
 }
@@ -280,9 +305,7 @@ impl From<Reply> for ChangeResult {
 impl ChangeResult {
     /// Encodes any reply as RESP3.
     pub fn resp3(reply: &Reply) -> ChangeResult {
-        let mut bytes = Vec::new();
-        ReplyWriter::new(&mut bytes, Protocol::Resp3).reply(reply);
-        ChangeResult::Resp3(bytes.into())
+        ChangeResult::Resp3(resp3_bytes(reply))
     }
 
     /// An error: nothing was changed. `text` starts with the error code.
@@ -304,6 +327,7 @@ impl ChangeResult {
     pub(crate) fn value_bytes(&self) -> usize {
         match self {
             ChangeResult::Reply(Reply::Bulk(bytes) | Reply::Error(bytes) | Reply::Simple(bytes))
+            | ChangeResult::Pairs(bytes)
             | ChangeResult::Resp3(bytes) => bytes.len(),
             ChangeResult::Denied(denied) => {
                 let (ScriptDenial { command, key }, result) = &**denied;
@@ -333,6 +357,7 @@ impl ChangeResult {
                 Some(reply) => writer.reply(&reply),
                 None => writer.error("ERR internal: the answer of a script is malformed"),
             },
+            ChangeResult::Pairs(bytes) => writer.reply(&parse_pairs(bytes)),
             ChangeResult::Transaction(results) => {
                 writer.array(results.len());
                 results.iter().for_each(|result| result.write(writer));
@@ -347,12 +372,26 @@ impl ChangeResult {
         match self {
             ChangeResult::Reply(reply) => reply,
             ChangeResult::Resp3(bytes) => parse_resp3(&bytes).unwrap_or(Reply::Null),
+            ChangeResult::Pairs(bytes) => parse_pairs(&bytes),
             ChangeResult::Transaction(results) => {
                 Reply::Array(results.into_iter().map(ChangeResult::into_reply).collect())
             }
             ChangeResult::Conflict => Reply::Null,
             ChangeResult::Denied(denied) => denied.1.into_reply(),
         }
+    }
+}
+
+fn resp3_bytes(reply: &Reply) -> Bytes {
+    let mut bytes = Vec::new();
+    ReplyWriter::new(&mut bytes, Protocol::Resp3).reply(reply);
+    bytes.into()
+}
+
+fn parse_pairs(bytes: &Bytes) -> Reply {
+    match parse_resp3(bytes) {
+        Some(Reply::Map(pairs)) => Reply::Pairs(pairs),
+        _ => Reply::Error("ERR internal: the answer of the proposer is malformed".into()),
     }
 }
 

@@ -24,7 +24,8 @@ macro_rules! named_enum {
 named_enum! {
     /// A flag of a command. `COMMAND INFO` lists flags in this order.
     Flag {
-        Write = "write", ReadOnly = "readonly", DenyOom = "denyoom", Admin = "admin", NoScript = "noscript",
+        Write = "write", ReadOnly = "readonly", DenyOom = "denyoom", Admin = "admin", PubSub = "pubsub",
+        NoScript = "noscript", Blocking = "blocking",
         Loading = "loading", Stale = "stale", SkipMonitor = "skip_monitor", SkipSlowLog = "skip_slowlog",
         Asking = "asking", Fast = "fast", NoAuth = "no_auth", NoMandatoryKeys = "no_mandatory_keys",
         AllowBusy = "allow_busy", MovableKeys = "movablekeys",
@@ -56,6 +57,7 @@ named_enum! {
     Group {
         String = "string", Bitmap = "bitmap", Generic = "generic", Connection = "connection",
         Transactions = "transactions", Scripting = "scripting", Server = "server", Cluster = "cluster",
+        Hash = "hash", Set = "set", SortedSet = "sorted-set", List = "list", PubSub = "pubsub",
     }
 }
 

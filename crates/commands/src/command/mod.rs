@@ -197,7 +197,10 @@ impl Call {
 impl Command {
     /// A read of the key in argument `at`.
     pub(crate) fn read(args: &Args, at: usize, function: ReadFn) -> Result<Command, WireError> {
-        Ok(Command::Read { key: args.key(at)?, read: Box::new(KeyRead { function, args: args.clone() }) })
+        Ok(Command::Read {
+            key: args.key(at)?,
+            read: Box::new(KeyRead { function, args: args.clone(), reads_age: false }),
+        })
     }
 
     /// The key of a command that is a single request. `None`: it has no key, or makes several requests.

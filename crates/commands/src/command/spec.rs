@@ -101,11 +101,21 @@ impl CommandSpec {
             Category::Read => self.has_flag(Flag::ReadOnly) && self.group != Group::Scripting,
             Category::Write => self.has_flag(Flag::Write),
             Category::Admin | Category::Dangerous => self.has_flag(Flag::Admin),
+            Category::PubSub => self.has_flag(Flag::PubSub),
+            Category::Blocking => self.has_flag(Flag::Blocking),
             Category::Fast => self.has_flag(Flag::Fast),
             Category::Slow => !self.has_flag(Flag::Fast),
             _ => false,
         };
         implied || self.own_categories.contains(&category)
+    }
+
+    /// Whether the command is refused until all members have protocol level V8.
+    #[inline]
+    pub fn needs_collections(&self) -> bool {
+        // `SORT` is a generic command in the categories of the types that it sorts.
+        matches!(self.group, Group::Hash | Group::Set | Group::SortedSet | Group::List | Group::PubSub)
+            || self.group == Group::Generic && self.own_categories.contains(&Category::List)
     }
 
     /// Whether the command may have keys.
@@ -172,9 +182,15 @@ pub(crate) type ParseFn = fn(&Args) -> Result<Command, WireError>;
 pub struct KeyRead {
     pub(crate) function: ReadFn,
     pub(crate) args: Args,
+    pub(crate) reads_age: bool,
 }
 
 impl KeyRead {
+    /// Whether the reply depends on when the value was written.
+    pub fn reads_age(&self) -> bool {
+        self.reads_age
+    }
+
     /// The reply for this value of the key.
     pub fn reply(&self, draft: &Draft) -> Reply {
         (self.function)(&self.args, draft).unwrap_or_else(|error| Reply::from(&error))

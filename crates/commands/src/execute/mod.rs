@@ -8,17 +8,19 @@ mod tests;
 use crate::{
     Change, ChangeResult, Command, ConnectionCommand, Draft, Script, ServerCommand,
     bits::{self, fields},
+    collection::WRONG_TYPE,
     command::Handler,
     keys::expire,
     limits::{DRAFT_BYTES, ENCODING_BYTES},
-    reply::{integer, ok},
+    reply::{error, integer, ok},
     strings::{self, numbers, ranges},
     table::resolve,
 };
 use alloc::{format, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Changed, Effect, Entry},
+    change::{Changed, Conditions, Effect, Entry},
+    gossip::ProtocolLevel,
     key::Database,
 };
 use clockwise_wire::{
@@ -33,11 +35,15 @@ pub type RunScript = fn(&Script, Option<&Entry>, u64) -> (ChangeResult, Effect);
 pub const UNKNOWN_COMMAND: &str = "ERR the server that changes this key does not know the command";
 
 /// Applies an encoded change, for [`ShardConfig::apply`](clockwise_core::shard::ShardConfig).
-pub fn apply(change: &Bytes, old: Option<&Entry>, wall_ms: u64, run: RunScript) -> Changed {
-    let (result, effect) = match Change::decode(change) {
-        Some(change) => change.apply(old, wall_ms, run),
+pub fn apply(change: &Bytes, old: Option<&Entry>, conditions: Conditions, run: RunScript) -> Changed {
+    let (mut result, mut effect) = match Change::decode(change) {
+        Some(change) => change.apply(old, conditions.wall_ms, run),
         None => Abort::UnknownCommand.outcome(),
     };
+    // The client's server cannot know what a script writes.
+    if conditions.level < ProtocolLevel::V8 && matches!(effect, Effect::Set(Entry { typed: true, .. })) {
+        (result, effect) = Abort::OlderMember.outcome();
+    }
     Changed { effect, reply: result.encode() }
 }
 
@@ -53,6 +59,10 @@ enum Abort {
     UnknownCommand,
     /// A transaction writes or answers more than the limits allow.
     TooLarge,
+    /// One command answers more than a result may hold.
+    ReplyTooLarge,
+    /// The change writes a collection, which some member would take for damage.
+    OlderMember,
 }
 
 impl Abort {
@@ -65,6 +75,12 @@ impl Abort {
                 "ERR the transaction writes or answers too many bytes (it may write {writes} MiB and answer \
                  {answers} MiB); nothing was applied"
             ),
+            Abort::ReplyTooLarge => {
+                format!("ERR the reply of a write may have at most {answers} MiB; nothing was applied")
+            }
+            Abort::OlderMember => {
+                "ERR a server runs a version that does not know collections: upgrade it first".into()
+            }
         };
         (ChangeResult::error(text), Effect::None)
     }
@@ -75,6 +91,11 @@ impl Change {
     pub(crate) fn apply(self, old: Option<&Entry>, wall_ms: u64, run: RunScript) -> (ChangeResult, Effect) {
         let mut draft = Draft::new(old.cloned(), wall_ms);
         match self.execute(&mut draft, run) {
+            Ok(ChangeResult::Resp3(bytes) | ChangeResult::Pairs(bytes))
+                if bytes.len() + ENCODING_BYTES > CHANGE_BYTES =>
+            {
+                Abort::ReplyTooLarge.outcome()
+            }
             Ok(result) => (result, draft.effect()),
             Err(abort) => abort.outcome(),
         }
@@ -82,6 +103,8 @@ impl Change {
 
     fn execute(self, draft: &mut Draft, run: RunScript) -> Result<ChangeResult, Abort> {
         let reply = match self {
+            _ if draft.string().is_err() && self.needs_string() => error(WRONG_TYPE),
+            Change::Put { entry, only_if, reply } => strings::set(entry, only_if, reply, draft),
             Change::Command(args) => execute_args(&args, draft).ok_or(Abort::UnknownCommand)?,
             Change::IncrBy { by } => numbers::incr_by(by, draft),
             Change::IncrByFloat { by } => numbers::incr_by_float(&by, draft),
@@ -92,7 +115,7 @@ impl Change {
             Change::Set { value, expiry, keeps_expiry, only_if, reply } => {
                 let kept_ms = draft.expires_ms().filter(|_| keeps_expiry);
                 let expires_ms = expiry.map(|expiry| expiry.at_ms(draft.wall_ms())).or(kept_ms);
-                strings::set(value, expires_ms, only_if, reply, draft)
+                strings::set(Entry::string(value, expires_ms), only_if, reply, draft)
             }
             Change::GetDel => strings::get_del(draft),
             Change::GetEx { expiry } => strings::get_ex(expiry, draft),
@@ -186,11 +209,14 @@ impl Command {
             Command::Read { key, read } => return check(&key).map(|()| read.reply(draft)),
             Command::MultiGet { keys } => {
                 keys.iter().try_for_each(check)?;
-                return Ok(Reply::Array(vec![strings::get(draft); keys.len()]));
+                return Ok(Reply::Array(vec![
+                    draft.value().cloned().map_or(Reply::Null, Reply::Bulk);
+                    keys.len()
+                ]));
             }
             Command::Exists { keys } => {
                 keys.iter().try_for_each(check)?;
-                return Ok(integer(draft.value().map_or(0, |_| keys.len())));
+                return Ok(integer(draft.entry().map_or(0, |_| keys.len())));
             }
             Command::Reply(reply) => return Ok(reply),
             // As in Redis, the connection keeps its database. A script without a key has nothing that depends on one.

@@ -6,7 +6,7 @@ use alloc::{string::String, vec};
 use clockwise_core::limits::VALUE_BYTES;
 
 fn entry(text: &str, expires_ms: Option<u64>) -> Entry {
-    Entry { bytes: Bytes::copy_from_slice(text.as_bytes()), expires_ms }
+    Entry { bytes: Bytes::copy_from_slice(text.as_bytes()), expires_ms, typed: false }
 }
 
 /// The answer and the new value, as text.
@@ -24,8 +24,8 @@ fn run(change: Change, old: Option<&Entry>) -> (String, String) {
     let effect = match effect {
         Effect::None => "stays".into(),
         Effect::Delete => "deleted".into(),
-        Effect::Set(Entry { bytes, expires_ms: None }) => text(&bytes),
-        Effect::Set(Entry { bytes, expires_ms: Some(at) }) => format!("{} until {at}", text(&bytes)),
+        Effect::Set(Entry { bytes, expires_ms: None, .. }) => text(&bytes),
+        Effect::Set(Entry { bytes, expires_ms: Some(at), .. }) => format!("{} until {at}", text(&bytes)),
     };
     (result, effect)
 }
@@ -160,7 +160,7 @@ fn reads_that_would_make_a_change_too_large_stay_apart() {
 
 #[test]
 fn the_dump_of_the_longest_value_fits_a_result() {
-    let old = Entry { bytes: vec![b'x'; VALUE_BYTES].into(), expires_ms: None };
+    let old = Entry { bytes: vec![b'x'; VALUE_BYTES].into(), expires_ms: None, typed: false };
     let (result, _) = command("dump k").apply(Some(&old), 1_000, no_scripts);
     let reply = ChangeResult::decode(&result.encode()).unwrap().into_reply();
     assert!(matches!(reply, Reply::Bulk(bytes) if bytes.len() > VALUE_BYTES));
@@ -175,12 +175,13 @@ fn a_proposer_applies_nothing_of_a_change_with_an_unknown_command() {
             assert_eq!(change.apply(None, 1_000, no_scripts), (refusal.clone(), Effect::None), "{line}");
         }
     }
-    let changed = apply(&Bytes::from_static(b"\x13"), None, 1_000, no_scripts);
+    let changed =
+        apply(&Bytes::from_static(b"\x13"), None, clockwise_core::change::Conditions::at(1_000), no_scripts);
     assert_eq!((ChangeResult::decode(&changed.reply), changed.effect), (Some(refusal), Effect::None));
 }
 
 fn lasting(text: &'static str) -> Entry {
-    Entry { bytes: text.into(), expires_ms: None }
+    Entry { bytes: text.into(), expires_ms: None, typed: false }
 }
 
 #[test]
@@ -239,7 +240,7 @@ fn nothing_is_done_if_a_watched_value_has_changed() {
 
 #[test]
 fn many_small_changes_of_a_long_value_do_what_they_do_one_by_one() {
-    let old = Entry { bytes: vec![0; 1_000_000].into(), expires_ms: Some(9_000) };
+    let old = Entry { bytes: vec![0; 1_000_000].into(), expires_ms: Some(9_000), typed: false };
     let add =
         FieldStep { offset: 77, width: 9, signed: false, op: FieldOp::Add(3), overflow: Overflow::Wrap };
     let round = |at: u32| {
@@ -275,7 +276,7 @@ fn many_small_changes_of_a_long_value_do_what_they_do_one_by_one() {
 #[test]
 fn what_would_take_too_long_is_refused_as_a_whole() {
     let long = Bytes::from(vec![b'x'; 900_000]);
-    let old = Entry { bytes: long.clone(), expires_ms: None };
+    let old = Entry { bytes: long.clone(), expires_ms: None, typed: false };
     let reads = vec![Change::get(); 5];
     let anew = [Change::Delete, Change::SetBit { offset: 8_000_000, bit: true }];
     for changes in [reads, anew.iter().cycle().take(40).cloned().collect()] {

@@ -82,7 +82,7 @@ pub(crate) fn expire(ms: i64, from_now: bool, only_if: Option<ExpireIf>, draft: 
     let base = if from_now { i64::try_from(draft.wall_ms()).unwrap_or(i64::MAX) } else { 0 };
     let at_ms = u64::try_from(base.saturating_add(ms)).unwrap_or(0);
     let holds = match (only_if, draft.expires_ms()) {
-        _ if draft.value().is_none() => false,
+        _ if !draft.exists() => false,
         (None, _) | (Some(ExpireIf::None | ExpireIf::Earlier), None) | (Some(ExpireIf::Some), Some(_)) => {
             true
         }
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn the_time_to_live_is_rounded_as_in_redis() {
-        let until = |expires_ms| Draft::new(Some(Entry { bytes: "v".into(), expires_ms }), 0);
+        let until = |expires_ms| Draft::new(Some(Entry { bytes: "v".into(), expires_ms, typed: false }), 0);
         assert_eq!(time_to_live(&Draft::default(), 0, 1_000), Reply::Integer(-2));
         assert_eq!(time_to_live(&until(None), 0, 1), Reply::Integer(-1));
         assert_eq!(time_to_live(&until(Some(1_499)), 0, 1_000), Reply::Integer(1));

@@ -10,6 +10,7 @@ pub(crate) mod keyspace;
 use crate::{
     Command, Rename, Steps,
     args::{LimitedArgs, Params, is, syntax},
+    collection::ValueType,
     command::row::*,
     reply::{bulk, error, integer, simple},
     steps::SAME_KEY,
@@ -66,7 +67,7 @@ pub(crate) static TOUCH: CommandSpec = readonly("touch", Group::Generic, &[Fast]
 
 fn parse_exists(args: &Args) -> Result<Command, WireError> {
     match args.len() {
-        2 => Command::read(args, 1, |_, draft| Ok(integer(draft.value().is_some()))),
+        2 => Command::read(args, 1, |_, draft| Ok(integer(draft.exists()))),
         _ => Ok(Command::Exists { keys: args.keys()? }),
     }
 }
@@ -75,7 +76,7 @@ pub(crate) static TYPE: CommandSpec = readonly("type", Group::Generic, &[Fast], 
     .args(2, "key")
     .docs("1.0.0", "Answers string, or none without the key")
     .key_flags(&[Ro])
-    .read(|_, draft| Ok(simple(if draft.value().is_some() { "string" } else { "none" })));
+    .read(|_, draft| Ok(simple(draft.entry().map_or("none", |entry| ValueType::of(entry).name()))));
 
 pub(crate) static COPY: CommandSpec = write("copy", Group::Generic, &[DenyOom], Metric::Copy)
     .args(-3, "source destination [DB destination-db] [REPLACE]")

@@ -7,8 +7,8 @@ pub(crate) mod rename;
 pub(crate) mod watched;
 
 use crate::{
-    Change, ChangeResult, Expiry, Keys, Rename, SetReply, Watch, Watched, steps::watched::Observation,
-    watched_bytes,
+    Change, ChangeResult, Expiry, Keys, Rename, SetReply, Watch, Watched, collection::WRONG_TYPE,
+    reply::error, steps::watched::Observation, watched_bytes,
 };
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
@@ -154,6 +154,9 @@ impl Steps {
             Steps::Combine { operation, to, from, read, result } => {
                 match answer {
                     StepOutcome::Begun | StepOutcome::Observed(_) => {}
+                    StepOutcome::Value(Some(Entry { typed: true, .. })) => {
+                        return Step::Reply(error(WRONG_TYPE));
+                    }
                     StepOutcome::Value(value) => {
                         let bytes = value.map(|value| value.bytes).unwrap_or_default();
                         *result = Some(operation.combine(result.take(), &bytes));
@@ -170,7 +173,7 @@ impl Steps {
                 let bytes = result.as_ref().map(|result| Bytes::copy_from_slice(result)).unwrap_or_default();
                 let change = match bytes.is_empty() {
                     true => Change::Delete,
-                    false => set_entry(Entry { bytes, expires_ms: None }, None),
+                    false => set_entry(Entry { bytes, expires_ms: None, typed: false }, None),
                 };
                 Step::Change(to.clone(), change)
             }
@@ -202,7 +205,10 @@ impl Steps {
 }
 
 /// Writes a value with its expiry. The result is 1 if it was written.
-fn set_entry(value: Entry, only_if: Option<bool>) -> Change {
+pub(crate) fn set_entry(value: Entry, only_if: Option<bool>) -> Change {
+    if value.typed {
+        return Change::Put { entry: value, only_if, reply: SetReply::Number };
+    }
     let expiry = value.expires_ms.map(Expiry::AtMs);
     Change::Set { value: value.bytes, expiry, keeps_expiry: false, only_if, reply: SetReply::Number }
 }
@@ -298,7 +304,7 @@ impl SetNew {
 }
 
 fn persistent(value: &Bytes) -> Entry {
-    Entry { bytes: value.clone(), expires_ms: None }
+    Entry { bytes: value.clone(), expires_ms: None, typed: false }
 }
 
 #[cfg(test)]
@@ -343,7 +349,7 @@ mod tests {
     }
 
     fn keys(pairs: &[(&'static str, &'static str)]) -> Keys {
-        let entry = |text: &'static str| Entry { bytes: text.into(), expires_ms: Some(5_000) };
+        let entry = |text: &'static str| Entry { bytes: text.into(), expires_ms: Some(5_000), typed: false };
         pairs.iter().map(|(key, value)| (Bytes::from(*key), entry(value))).collect()
     }
 

@@ -16,6 +16,7 @@ use crate::{
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
+use clockwise_core::change::Entry;
 use clockwise_wire::{
     decimal,
     error::WireError,
@@ -29,7 +30,9 @@ pub(crate) static GET: CommandSpec = readonly("get", Group::String, &[Fast], Met
 
 /// The value, or null.
 pub(crate) fn get(draft: &Draft) -> Reply {
-    draft.value().cloned().map_or(Reply::Null, Reply::Bulk)
+    draft
+        .string()
+        .map_or_else(|error| (&error).into(), |value| value.cloned().map_or(Reply::Null, Reply::Bulk))
 }
 
 pub(crate) static SET: CommandSpec = write("set", Group::String, &[DenyOom], Metric::Set)
@@ -93,14 +96,8 @@ fn set_options(args: &Args) -> Result<SetOptions, WireError> {
 pub(crate) const BUSY: &str = "BUSYKEY Target key name already exists.";
 
 /// `only_if`: true if the key must exist, false if it must not.
-pub(crate) fn set(
-    value: Bytes,
-    expires_ms: Option<u64>,
-    only_if: Option<bool>,
-    reply: SetReply,
-    draft: &mut Draft,
-) -> Reply {
-    let sets = only_if.is_none_or(|exists| exists == draft.value().is_some());
+pub(crate) fn set(entry: Entry, only_if: Option<bool>, reply: SetReply, draft: &mut Draft) -> Reply {
+    let sets = only_if.is_none_or(|exists| exists == draft.exists());
     let reply = match reply {
         SetReply::Status | SetReply::Busy if sets => ok(),
         SetReply::Status => Reply::Null,
@@ -109,7 +106,7 @@ pub(crate) fn set(
         SetReply::Number => integer(sets),
     };
     if sets {
-        draft.set(value, expires_ms);
+        draft.put(entry);
     }
     reply
 }
@@ -183,7 +180,7 @@ fn parse_getex(args: &Args) -> Result<Command, WireError> {
         Ok(expiry) => Ok(Command::Modify { key, change: Change::GetEx { expiry } }),
         // Redis reports a wrong expiry, which is the last argument, only if the key exists.
         Err(_) => Command::read(args, 1, |args, draft| {
-            Ok(match (draft.value(), args.get(args.len() - 1).and_then(decimal::parse_i64)) {
+            Ok(match (draft.string()?, args.get(args.len() - 1).and_then(decimal::parse_i64)) {
                 (None, _) => Reply::Null,
                 (Some(_), Some(_)) => error("ERR invalid expire time in 'getex' command"),
                 (Some(_), None) => error(NOT_AN_INTEGER),
@@ -209,7 +206,7 @@ pub(crate) static DELIFEQ: CommandSpec = write("delifeq", Group::String, &[Fast]
     .modify(del_if_eq);
 
 fn del_if_eq(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
-    Ok(integer(draft.value() == Some(&args.value(2)?) && draft.delete()))
+    Ok(integer(draft.string()? == Some(&args.value(2)?) && draft.delete()))
 }
 
 pub(crate) static MGET: CommandSpec = readonly("mget", Group::String, &[Fast], Metric::Mget)

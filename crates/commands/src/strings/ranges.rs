@@ -20,7 +20,7 @@ pub(crate) static STRLEN: CommandSpec = readonly("strlen", Group::String, &[Fast
     .read(strlen);
 
 fn strlen(_: &Args, draft: &Draft) -> Result<Reply, WireError> {
-    Ok(integer(draft.value().map_or(0, Bytes::len)))
+    Ok(integer(draft.string()?.map_or(0, Bytes::len)))
 }
 
 pub(crate) static GETRANGE: CommandSpec = readonly("getrange", Group::String, &[], Metric::Getrange)
@@ -62,7 +62,7 @@ impl ByteSpan {
 fn get_range(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let mut numbers = Params::from(args, 2);
     let span = ByteSpan { start: numbers.integer()?, end: numbers.integer()? };
-    Ok(Reply::Bulk(draft.value().map(|value| value.slice(span.within(value.len()))).unwrap_or_default()))
+    Ok(Reply::Bulk(draft.string()?.map(|value| value.slice(span.within(value.len()))).unwrap_or_default()))
 }
 
 pub(crate) static APPEND: CommandSpec = write("append", Group::String, &[DenyOom, Fast], Metric::Append)

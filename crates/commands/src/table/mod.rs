@@ -11,7 +11,7 @@ mod reply_tests;
 pub(crate) mod tests;
 
 use crate::{
-    Call, Change, Command, CommandSpec, Draft, ServerCommand,
+    Call, Change, Command, CommandSpec, Draft, KeyRead, ServerCommand,
     args::{LimitedArgs, is, too_long},
     bits::{self, fields},
     command::Handler,
@@ -202,7 +202,8 @@ impl Call {
             Handler::Parse(parse) => parse(args)?,
             Handler::Read(function) => {
                 function(args, &Draft::default())?;
-                Command::read(args, spec.first as usize, function)?
+                let read = KeyRead { function, args: args.clone(), reads_age: spec.reads_age };
+                Command::Read { key: args.key(spec.first as usize)?, read: read.into() }
             }
             Handler::Write(function) => {
                 function(args, &mut Draft::default())?;

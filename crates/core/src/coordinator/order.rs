@@ -48,7 +48,8 @@ impl Coordinator {
             let OperationKind::Write(write) = operation.kind else { unreachable!("{IN_FLIGHT}") };
             self.read_phase.forget(&operation.key, op);
             let op = match write.payload {
-                Payload::Value { bytes, expires_ms } => {
+                // Only a change writes a typed value, and such a write has results.
+                Payload::Value { bytes, expires_ms, .. } => {
                     Op::Set { basis: write.basis, value: bytes, expires_ms }
                 }
                 Payload::Delete => Op::Delete { basis: write.basis },

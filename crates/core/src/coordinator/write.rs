@@ -43,7 +43,9 @@ impl Coordinator {
     ) -> OpId {
         let Request { key, op, level, timeout_ms } = request;
         let (basis, payload) = match op {
-            Op::Set { basis, value, expires_ms } => (basis, Payload::Value { bytes: value, expires_ms }),
+            Op::Set { basis, value, expires_ms } => {
+                (basis, Payload::Value { bytes: value, expires_ms, typed: false })
+            }
             Op::Delete { basis } => (basis, Payload::Delete),
             Op::Get | Op::Explain | Op::Rmw { .. } | Op::Once { .. } => {
                 unreachable!("only `SET` and `DEL` are begun as writes")

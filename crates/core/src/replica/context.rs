@@ -147,6 +147,11 @@ impl Context<'_> {
         self.protocol.at_least >= level
     }
 
+    /// The conditions under which a change is applied in this step.
+    pub(crate) fn conditions(&self) -> crate::change::Conditions {
+        crate::change::Conditions { wall_ms: self.now.wall_ms, level: self.protocol.at_most }
+    }
+
     /// Sends a message. `deadline_ms` is how much time the request behind it has left; 0 if there is no request.
     pub(crate) fn send(&mut self, to: MemberNumber, slot: Option<Slot>, deadline_ms: u32, body: Body) {
         self.send_all(smallvec![to], slot, deadline_ms, body);

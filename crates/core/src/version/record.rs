@@ -6,7 +6,7 @@
 //! difference, so a record depends only on which writes it includes.
 
 use super::{COUNTER_MAX, DotRange, DotSet, Retries, Token, Write};
-use crate::{hlc::Hlc, ids::Dot};
+use crate::{change::Entry, hlc::Hlc, ids::Dot};
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 
@@ -50,9 +50,18 @@ pub struct Version {
     pub cmark: Option<Mark>,
     /// Its value.
     pub value: Value,
+    /// As in [`Entry`]. The bit stays when the value is freed.
+    pub typed: bool,
 }
 
 impl Version {
+    /// The value with its expiry, unless its bytes were freed.
+    #[inline]
+    pub fn entry(&self) -> Option<Entry> {
+        let Value::Bytes(bytes) = &self.value else { return None };
+        Some(Entry { bytes: bytes.clone(), expires_ms: self.expires_ms, typed: self.typed })
+    }
+
     /// Whether the version has expired at `wall_ms`.
     pub fn expired(&self, wall_ms: u64) -> bool {
         self.expires_ms.is_some_and(|at| at <= wall_ms) || self.value == Value::Freed

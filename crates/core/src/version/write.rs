@@ -5,6 +5,7 @@
 
 use super::{DotSet, Kind, Mark, Record, Retries, Token, Value, Version, record::rank};
 use crate::{
+    change::Entry,
     hlc::Hlc,
     ids::{Dot, Epoch},
 };
@@ -20,9 +21,18 @@ pub enum Payload {
         bytes: Bytes,
         /// When the value expires, in wall-clock milliseconds; `None`: never.
         expires_ms: Option<u64>,
+        /// As in [`Entry`].
+        typed: bool,
     },
     /// Deletes versions.
     Delete,
+}
+
+impl From<Entry> for Payload {
+    #[inline]
+    fn from(Entry { bytes, expires_ms, typed }: Entry) -> Payload {
+        Payload::Value { bytes, expires_ms, typed }
+    }
 }
 
 /// A write. It is created once and sent as often as needed. A replica accepts or refuses it as a whole.
@@ -106,7 +116,7 @@ impl Write {
 
     /// The version that it creates, if it writes a value.
     pub(super) fn version(&self) -> Option<Version> {
-        let Payload::Value { bytes, expires_ms } = &self.payload else { return None };
+        let Payload::Value { bytes, expires_ms, typed } = &self.payload else { return None };
         Some(Version {
             dot: self.dot,
             ctx: self.ctx.clone(),
@@ -115,6 +125,7 @@ impl Write {
             kind: self.kind,
             cmark: (self.kind == Kind::Causal || self.dot.actor.decides()).then_some(self.cmark),
             value: Value::Bytes(bytes.clone()),
+            typed: *typed,
         })
     }
 
@@ -180,7 +191,7 @@ impl Write {
     /// The write that created this version of a key. Unlike the original, it has the given epoch, which no replica checks, and claims no
     /// counters below its own. `None`: the value was freed, or it is not known which plain writes the writer had seen.
     pub fn again(key: &Bytes, version: &Version, epoch: Epoch) -> Option<Write> {
-        let Value::Bytes(bytes) = &version.value else { return None };
+        let payload = version.entry()?.into();
         let cmark = match version.kind {
             // The writer's mark is not needed: the write's own time and dot are above it.
             Kind::Register if !version.dot.actor.decides() => None,
@@ -188,7 +199,6 @@ impl Write {
             Kind::Causal if version.ctx.is_empty() => None,
             Kind::Register | Kind::Causal => version.cmark?,
         };
-        let payload = Payload::Value { bytes: bytes.clone(), expires_ms: version.expires_ms };
         Some(Write {
             key: key.clone(),
             dot: version.dot,

@@ -10,7 +10,7 @@ pub use memory::Memory;
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    change::{Changed, Effect, Entry},
+    change::{Changed, Conditions, Effect, Entry},
     hints::HintBudget,
     hlc::{Hlc, Now},
     ids::{Epoch, MemberNumber, NodeId},
@@ -94,7 +94,7 @@ fn first(layout: Arc<Layout>) -> Arc<LayoutRecord> {
 
 /// Changes for tests: `+` adds a number, `?` sets a value if there is none, `=` only reads. Each returns the value after
 /// it.
-fn apply(change: &Bytes, old: Option<&Entry>, _: u64) -> Changed {
+fn apply(change: &Bytes, old: Option<&Entry>, _: Conditions) -> Changed {
     let old = old.map(|old| old.bytes.clone());
     let number = |bytes: &[u8]| {
         std::str::from_utf8(bytes).ok().and_then(|text| text.parse::<i64>().ok()).expect("a number")
@@ -104,7 +104,10 @@ fn apply(change: &Bytes, old: Option<&Entry>, _: u64) -> Changed {
         (b'?', None) => change.slice(1..),
         _ => return Changed { effect: Effect::None, reply: old.unwrap_or_default() },
     };
-    Changed { reply: Bytes::clone(&new), effect: Effect::Set(Entry { bytes: new, expires_ms: None }) }
+    Changed {
+        reply: Bytes::clone(&new),
+        effect: Effect::Set(Entry { bytes: new, expires_ms: None, typed: false }),
+    }
 }
 
 fn config(number: u32, bug: Bug) -> ShardConfig {

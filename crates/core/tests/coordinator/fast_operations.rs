@@ -81,7 +81,7 @@ fn take_replies(cluster: &mut Cluster) -> Vec<String> {
     for (ticket, fast) in std::mem::take(&mut cluster.fast_replies) {
         let record = Record::decode(fast.record).expect("a record");
         replies.push(match fast.kind {
-            FastKind::Read(_) => format!("{ticket:?} {:?} {record:?}", fast.acks),
+            FastKind::Read(_) | FastKind::Typed => format!("{ticket:?} {:?} {record:?}", fast.acks),
             FastKind::Written => format!("{ticket:?} {:?} {:?}", fast.acks, record.token()),
         });
     }

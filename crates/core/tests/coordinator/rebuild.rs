@@ -90,7 +90,7 @@ fn a_write(key: &'static [u8], time: Hlc) -> Write {
         cmark: None,
         time,
         kind: Kind::Causal,
-        payload: Payload::Value { bytes: Bytes::from_static(b"late"), expires_ms: None },
+        payload: Payload::Value { bytes: Bytes::from_static(b"late"), expires_ms: None, typed: false },
         epoch: Epoch(1),
         retries: None,
     }

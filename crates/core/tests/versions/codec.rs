@@ -71,6 +71,7 @@ fn some_version(rng: &mut fastrand::Rng, seen: &DotSet) -> Version {
     let dot = some_dot(rng);
     let kind = if rng.bool() { Kind::Causal } else { Kind::Register };
     Version {
+        typed: rng.bool(),
         dot,
         ctx: if rng.bool() { seen.without(dot) } else { some_set(rng) },
         time: Hlc(rng.u64(..)),
@@ -85,7 +86,11 @@ fn some_write(rng: &mut fastrand::Rng) -> Write {
     let dot = some_dot(rng);
     let payload = match rng.bool() {
         true => Payload::Delete,
-        false => Payload::Value { bytes: some_bytes(rng), expires_ms: rng.bool().then(|| rng.u64(..)) },
+        false => Payload::Value {
+            bytes: some_bytes(rng),
+            expires_ms: rng.bool().then(|| rng.u64(..)),
+            typed: false,
+        },
     };
     Write {
         key: some_bytes(rng),
@@ -174,6 +179,7 @@ fn only_version() -> Record {
     let seen = dots(&[(1, 1, 9), (2, 1, 5), (3, 1, 7)]);
     let dot = Dot { actor: actor(2), counter: 5 };
     let version = Version {
+        typed: false,
         dot,
         ctx: seen.without(dot),
         time: Hlc(1 << 57),
@@ -302,13 +308,13 @@ fn keys_and_values_of_a_write_are_bounded() {
     let mut rng = fastrand::Rng::with_seed(7);
     let mut write = some_write(&mut rng);
     let zeros = |length: usize| Bytes::from(std::vec![0; length]);
-    write.payload = Payload::Value { bytes: zeros(VALUE_BYTES), expires_ms: None };
+    write.payload = Payload::Value { bytes: zeros(VALUE_BYTES), expires_ms: None, typed: false };
     write.key = zeros(STORED_KEY_BYTES);
     assert!(read_write(&of_write(&write)).is_ok());
     write.key = zeros(STORED_KEY_BYTES + 1);
     assert!(read_write(&of_write(&write)).is_err());
     write.key = zeros(STORED_KEY_BYTES);
-    write.payload = Payload::Value { bytes: zeros(VALUE_BYTES + 1), expires_ms: None };
+    write.payload = Payload::Value { bytes: zeros(VALUE_BYTES + 1), expires_ms: None, typed: false };
     assert!(read_write(&of_write(&write)).is_err());
 }
 

@@ -165,11 +165,11 @@ impl Server {
 }
 
 fn value(name: u8) -> Payload {
-    Payload::Value { bytes: Bytes::from(vec![name]), expires_ms: None }
+    Payload::Value { bytes: Bytes::from(vec![name]), expires_ms: None, typed: false }
 }
 
 fn expiring(name: u8, expires_ms: u64) -> Payload {
-    Payload::Value { bytes: Bytes::from(vec![name]), expires_ms: Some(expires_ms) }
+    Payload::Value { bytes: Bytes::from(vec![name]), expires_ms: Some(expires_ms), typed: false }
 }
 
 /// The names of the values, sorted, without freed ones.

@@ -139,7 +139,8 @@ impl ReplyBuilder<'_> {
             return Ok(Some(Reply::Simple(self.line(&text)?)));
         }
         if let Some(number) = number::of(&table.raw_get(&names.double)?) {
-            return Ok(Some(Reply::Double(self.text(number.to_string().as_bytes())?)));
+            let text = if number.is_nan() { "nan".into() } else { number.to_string() };
+            return Ok(Some(Reply::Double(self.text(text.as_bytes())?)));
         }
         if let Value::String(text) = table.raw_get(&names.big_number)? {
             return Ok(Some(Reply::BigNumber(self.line(&text)?)));

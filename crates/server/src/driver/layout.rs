@@ -41,10 +41,10 @@ impl Driver {
                     anti_entropy: true,
                     gc: true,
                     rmw: self.shared.settings.rmw,
-                    apply: |change, old, wall_ms| {
+                    apply: |change, old, conditions| {
                         // A step of the shard reads the clock once, so `wall_ms` identifies the step.
-                        clockwise_script::begin_in(wall_ms);
-                        clockwise_commands::apply(change, old, wall_ms, clockwise_script::run)
+                        clockwise_script::begin_in(conditions.wall_ms);
+                        clockwise_commands::apply(change, old, conditions, clockwise_script::run)
                     },
                     bug: bug(),
                 };

@@ -37,6 +37,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::{Metric, SessionChange, Watched, watched_bytes};
 use clockwise_core::{
+    change::Entry,
     copies::detached,
     key::Database,
     request::{Level, Outcome},
@@ -158,6 +159,8 @@ pub(crate) enum Ready {
     One(Pending, Box<Outcome>),
     /// The value for a `GET`.
     Value(Pending, Option<Bytes>),
+    /// Any other read on the fast path, with the value of its key.
+    Entry(Pending, Option<Box<Entry>>),
     /// A `SET` is done.
     Done(Pending),
     /// An `EXPIRE` is done, as a part of the `SET` before it.
@@ -173,6 +176,7 @@ impl Ready {
     fn detach(&mut self) {
         match self {
             Ready::Value(_, Some(value)) => *value = detached(value),
+            Ready::Entry(_, Some(entry)) => entry.bytes = detached(&entry.bytes),
             Ready::One(_, outcome) => {
                 let Outcome::Read(read) = &mut **outcome else { return };
                 for version in &mut read.record.versions {
@@ -191,6 +195,7 @@ impl Ready {
             Ready::One(_, outcome) => outcome_bytes(outcome),
             Ready::Many(Pending { work: PendingWork::Many(gather), .. }) => gather.value_bytes(),
             Ready::Value(_, value) => value.as_ref().map_or(0, Bytes::len),
+            Ready::Entry(_, entry) => entry.as_ref().map_or(0, |entry| entry.bytes.len()),
             Ready::Many(_) | Ready::Done(_) | Ready::ExpirySet(_) => 0,
             Ready::Bytes(bytes) => bytes.len(),
         }

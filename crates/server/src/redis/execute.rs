@@ -148,6 +148,10 @@ impl Handler<'_> {
             self.reply(|writer| writer.error(NOT_AUTHENTICATED));
             return Step::Taken;
         }
+        if call.spec.needs_collections() && self.refuses_command(ProtocolLevel::V8) {
+            self.abort_transaction();
+            return Step::Taken;
+        }
         if self.client.session.transaction.is_some() && call.spec.queued {
             return Step::Queued(call);
         }

@@ -20,6 +20,7 @@ use crate::{
 use bytes::{Bytes, BytesMut};
 use clockwise_commands::{Call, Change, Command, Metric};
 use clockwise_core::{
+    gossip::ProtocolLevel,
     key::{self, Database},
     request::{Basis, FastKind, FastOutcome, Level, Op, Request},
 };
@@ -129,6 +130,9 @@ impl Handler<'_> {
     #[inline(never)]
     fn try_other(&mut self, call: Call, args: &Args) -> Option<Call> {
         let (key, demand) = match &call.command {
+            _ if call.spec.needs_collections() && self.lacking_level(ProtocolLevel::V8).is_some() => {
+                return Some(call);
+            }
             Command::Modify { change: Change::Once { .. }, .. } => return Some(call),
             Command::Modify { key, change } if self.lacking_level(protocol_level(change)).is_none() => {
                 let has_small_reply = change.has_small_reply();
@@ -266,6 +270,10 @@ impl Handler<'_> {
                 self.driver.metrics.traffic.looked_up(value.is_some());
                 (outcome.record.len(), Some(outcome))
             }
+            FastKind::Typed => {
+                self.driver.metrics.traffic.looked_up(true);
+                (outcome.record.len(), Some(outcome))
+            }
             FastKind::Written => {
                 self.client.written.acknowledged(outcome.acks.len());
                 if part == set_expire::PART {
@@ -275,7 +283,15 @@ impl Handler<'_> {
             }
         };
         let next = self.client.finish(seq, bytes, |pending| match read {
-            Some(read) => Ready::Value(pending, read.into_value()),
+            Some(read)
+                if matches!(
+                    (&read.kind, &pending.work),
+                    (FastKind::Read(_), PendingWork::One(ReplyKind::Value))
+                ) =>
+            {
+                Ready::Value(pending, read.into_value())
+            }
+            Some(read) => Ready::Entry(pending, read.into_entry().map(Box::new)),
             None => Ready::Done(pending),
         });
         self.render(next);

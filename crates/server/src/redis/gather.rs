@@ -268,7 +268,9 @@ impl Gather {
         }
         match outcome {
             Outcome::Read(read) => match read.record.plain(wall_ms) {
-                Some(version) if self.kind.keeps_values() => self.keep(part, &version.value),
+                Some(version) if self.kind.keeps_values() && !version.typed => {
+                    self.keep(part, &version.value)
+                }
                 found => self.count += u64::from(found.is_some()),
             },
             Outcome::Written(written) => {

@@ -14,8 +14,9 @@ use crate::{
     version_view::{VersionView, Viewer, bytes_of},
 };
 use bytes::Bytes;
-use clockwise_commands::{ChangeResult, Draft, DumpDetail, KeyRead, Metric};
+use clockwise_commands::{ChangeResult, Draft, DumpDetail, KeyRead, Metric, collection::WRONG_TYPE};
 use clockwise_core::{
+    change::Entry,
     key::Database,
     layout::Layout,
     request::{Detail, Explanation, Holding, Outcome, ReadAnswer, Receipt, WriteAnswer},
@@ -23,6 +24,7 @@ use clockwise_core::{
     version::{Record, Version},
 };
 use clockwise_wire::{context, resp::ReplyWriter};
+use std::cell::Cell;
 
 /// The part of the outcome that a command returns.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -55,7 +57,11 @@ impl ReplyKind {
     /// How much of the outcome the reply needs.
     #[inline]
     pub(super) fn detail(&self) -> Detail {
-        if matches!(self, ReplyKind::Value | ReplyKind::Done) { Detail::ValueOnly } else { Detail::Full }
+        match self {
+            ReplyKind::Value | ReplyKind::Done => Detail::ValueOnly,
+            ReplyKind::Read(read) if !read.reads_age() => Detail::ValueOnly,
+            _ => Detail::Full,
+        }
     }
 }
 
@@ -100,6 +106,10 @@ impl Handler<'_> {
             let counted = match &ready {
                 Ready::Value(pending, value) => {
                     writer.optional(value.as_deref());
+                    Some((pending, Verdict::Done))
+                }
+                Ready::Entry(pending, entry) => {
+                    entry_reply(pending, entry.as_deref(), &cx.reading, writer);
                     Some((pending, Verdict::Done))
                 }
                 Ready::Done(pending) => {
@@ -188,6 +198,20 @@ fn fail(failure: Failure, writer: &mut ReplyWriter<'_>) -> Verdict {
     }
 }
 
+/// Writes the reply to a read on the fast path: to a `GET` that has found a collection, or to any other command.
+#[inline(never)]
+fn entry_reply(pending: &Pending, entry: Option<&Entry>, reading: &Reading, writer: &mut ReplyWriter<'_>) {
+    let PendingWork::One(ReplyKind::Read(read)) = &pending.work else { return writer.error(WRONG_TYPE) };
+    writer.reply(&read.reply(&draft_for_read(entry.cloned(), reading)));
+}
+
+fn draft_for_read(entry: Option<Entry>, reading: &Reading) -> Draft {
+    // The reads of a pipeline share a reading of the clock, and must not share their random picks.
+    thread_local!(static SEED: Cell<u64> = Cell::new(super::scan::random()));
+    SEED.set(SEED.get().wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
+    Draft::new(entry, reading.now.wall_ms).with_seed(SEED.get())
+}
+
 /// Writes the reply to a command with one request.
 fn one(kind: &ReplyKind, outcome: &Outcome, cx: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) -> Verdict {
     if let Some(failure) = Failure::of(outcome) {
@@ -195,9 +219,10 @@ fn one(kind: &ReplyKind, outcome: &Outcome, cx: &RenderContext<'_>, writer: &mut
     }
     let wall_ms = cx.reading.now.wall_ms;
     match (kind, outcome) {
-        (ReplyKind::Value, Outcome::Read(read)) => {
-            writer.optional(read.record.plain(wall_ms).and_then(bytes_of));
-        }
+        (ReplyKind::Value, Outcome::Read(read)) => match read.record.plain(wall_ms) {
+            Some(version) if version.typed => writer.error(WRONG_TYPE),
+            version => writer.optional(version.and_then(bytes_of)),
+        },
         (ReplyKind::Done, Outcome::Written(_)) => writer.ok(),
         (ReplyKind::Number, Outcome::Written(written)) => writer.integer(i64::from(written.existed)),
         (ReplyKind::Count(database), Outcome::Counted(keys)) => {
@@ -213,7 +238,9 @@ fn one(kind: &ReplyKind, outcome: &Outcome, cx: &RenderContext<'_>, writer: &mut
                 .plain(wall_ms)
                 .map_or(0, |version| wall_ms.saturating_sub(version.time.wall_ms()));
             writer.reply(
-                &command.reply(&Draft::new(live_entry(&read.record, wall_ms), wall_ms).with_age_ms(age_ms)),
+                &command.reply(
+                    &draft_for_read(live_entry(&read.record, wall_ms), &cx.reading).with_age_ms(age_ms),
+                ),
             );
         }
         (ReplyKind::Versions(key), Outcome::Read(read)) => {
@@ -272,6 +299,10 @@ fn many(gather: &Gather, writer: &mut ReplyWriter<'_>) -> Verdict {
             writer.reserve(gather.value_bytes() + 32 * gather.values().len());
             writer.array(gather.values().len());
             gather.values().iter().for_each(|value| writer.optional(value.as_deref()));
+        }
+        // The keys that hold collections are counted.
+        GatherKind::Lcs(_) if gather.count() > 0 => {
+            writer.error("ERR The specified keys must contain string values")
         }
         GatherKind::Lcs(options) => {
             let value = |at: usize| gather.values().get(at).cloned().flatten().unwrap_or_default();

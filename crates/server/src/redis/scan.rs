@@ -253,7 +253,7 @@ fn part_of(ranges: &[(Slot, Slot)]) -> u16 {
 }
 
 /// Without a source of random numbers the choice is always the same, which is allowed.
-fn random() -> u64 {
+pub(super) fn random() -> u64 {
     getrandom::u64().unwrap_or(0)
 }
 

@@ -16,16 +16,14 @@ use clockwise_core::{
     change::Entry,
     request::{Level, Need, Op, Outcome, Request},
     shard::Rmw,
-    version::{Record, Value},
+    version::Record,
 };
 use std::time::Duration;
 use tokio::{sync::oneshot, time::sleep};
 
 /// The value that `GET` returns.
 pub(super) fn live_entry(record: &Record, wall_ms: u64) -> Option<Entry> {
-    let version = record.plain(wall_ms)?;
-    let Value::Bytes(bytes) = &version.value else { return None };
-    Some(Entry { bytes: bytes.clone(), expires_ms: version.expires_ms })
+    record.plain(wall_ms)?.entry()
 }
 
 /// What a read has found. Its times are in wall-clock milliseconds.

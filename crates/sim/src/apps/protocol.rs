@@ -5,7 +5,7 @@ use crate::history::{list_in, value_of};
 use bytes::Bytes;
 use clockwise_commands::{Change, ChangeResult, SetReply, no_scripts};
 use clockwise_core::{
-    change::{Changed, Entry},
+    change::{Changed, Conditions, Entry},
     request::{Basis, Op, Outcome, Receipt},
     version::{self, RetryToken},
 };
@@ -15,8 +15,8 @@ use clockwise_wire::resp::Reply::{Bulk, Integer, Null};
 const LONG_MS: i64 = 24 * 3_600_000;
 
 /// Applies a read-modify-write, for [`ShardConfig`](clockwise_core::shard::ShardConfig).
-pub fn apply(change: &Bytes, old: Option<&Entry>, wall_ms: u64) -> Changed {
-    clockwise_commands::apply(change, old, wall_ms, no_scripts)
+pub fn apply(change: &Bytes, old: Option<&Entry>, conditions: Conditions) -> Changed {
+    clockwise_commands::apply(change, old, conditions, no_scripts)
 }
 
 /// The request for the command of a call. `padding`: how many bytes its value has after the number of the call.
@@ -58,7 +58,9 @@ fn since(watched: &Value) -> Change {
         Value::Number(number) => Some(Bytes::from(number.to_string())),
         Value::List(list) => Some(list.iter().flat_map(|call| value_of(*call, 0)).collect()),
     };
-    Change::IfUnchanged { digest: bytes.map(|bytes| Entry { bytes, expires_ms: None }.digest()) }
+    Change::IfUnchanged {
+        digest: bytes.map(|bytes| Entry { bytes, expires_ms: None, typed: false }.digest()),
+    }
 }
 
 /// The reply to a command, and whether a stand-in is in its receipt. An error if the outcome does not fit the command.

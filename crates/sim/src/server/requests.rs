@@ -7,7 +7,7 @@ use clockwise_core::{
     request::{Detail, FastKind, Op, Outcome, ReadAnswer, Receipt, Request, Ticket, WriteAnswer},
     shard::Shard,
     storage::Storage,
-    version::{Record, Value},
+    version::{Record, Version},
 };
 
 /// One of this many requests asks for its full outcome, as requests over HTTP do.
@@ -26,7 +26,7 @@ pub fn begin(
     if request.op == Op::Get {
         let value = shard.value_from_memory(slot, key, level, now, store, out);
         if let Some(answer) = shard.read_from_memory(key, level, now, store, out) {
-            value.inspect(|value| check_value(value.as_deref(), &answer.record, now));
+            value.inspect(|value| check_string(value.as_deref(), &answer.record, now));
             return out.replies.push((ticket, Outcome::Read(answer)));
         }
     }
@@ -41,8 +41,10 @@ pub fn complete_replies(epoch: Epoch, now: Now, out: &mut Outbox) {
         let record = Record::decode(bare.record.clone()).expect("an owner has stored it");
         let receipt = Receipt { epoch, required: 2, acks: bare.acks.into_iter().collect() };
         let outcome = match bare.kind {
-            FastKind::Read(_) => {
-                check_value(bare.into_value().as_deref(), &record, now);
+            FastKind::Read(_) | FastKind::Typed => {
+                check_string(bare.clone().into_value().as_deref(), &record, now);
+                let entry = record.plain(now.wall_ms).and_then(Version::entry);
+                assert_eq!(bare.into_entry(), entry, "both paths read the same value");
                 Outcome::Read(ReadAnswer { record, receipt })
             }
             FastKind::Written => Outcome::Written(WriteAnswer {
@@ -56,8 +58,7 @@ pub fn complete_replies(epoch: Epoch, now: Now, out: &mut Outbox) {
     }
 }
 
-fn check_value(value: Option<&[u8]>, record: &Record, now: Now) {
-    let value = value.map(|value| Value::Bytes(value.to_vec().into()));
-    let plain = record.plain(now.wall_ms).map(|version| &version.value);
-    assert_eq!(value.as_ref(), plain, "GET and CW.GET have the same value");
+fn check_string(found: Option<&[u8]>, record: &Record, now: Now) {
+    let string = record.plain(now.wall_ms).and_then(Version::entry).filter(|entry| !entry.typed);
+    assert_eq!(found, string.as_ref().map(|entry| &entry.bytes[..]), "GET and CW.GET have the same value");
 }

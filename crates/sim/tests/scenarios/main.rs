@@ -234,6 +234,7 @@ fn plain() -> Op {
 /// The vector clock of a version as clients see it.
 fn clock(seen: &Seen, threshold: usize) -> PrintedClock {
     let version = Version {
+        typed: false,
         dot: seen.dot,
         ctx: seen.ctx.clone(),
         time: seen.time,

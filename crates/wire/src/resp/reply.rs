@@ -17,6 +17,10 @@ pub enum Reply {
     Bulk(Bytes),
     /// `_`, or `$-1`, or `*-1`.
     Null,
+    /// Null as `*-1` in RESP2. The parser gives [`Reply::Null`] for it.
+    NullArray,
+    /// An array of arrays of two, which is flat in RESP2: members with their scores. The parser never gives it.
+    Pairs(Vec<(Reply, Reply)>),
     /// `*n`.
     Array(Vec<Reply>),
     /// `%n`.

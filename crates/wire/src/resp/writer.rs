@@ -193,10 +193,20 @@ impl<'a> ReplyWriter<'a> {
                     self.reply(value);
                 }
             }
-            Reply::Double(text) => match core::str::from_utf8(text).ok().and_then(|text| text.parse().ok()) {
-                Some(value) => self.double(value),
-                None => self.null(),
-            },
+            Reply::Pairs(pairs) => {
+                let is_flat = self.protocol == Protocol::Resp2;
+                self.array(if is_flat { 2 * pairs.len() } else { pairs.len() });
+                for (first, second) in pairs {
+                    if !is_flat {
+                        self.array(2);
+                    }
+                    self.reply(first);
+                    self.reply(second);
+                }
+            }
+            Reply::Double(text) if self.protocol == Protocol::Resp2 => self.bulk(text),
+            Reply::Double(text) => self.line(b',', &String::from_utf8_lossy(text)),
+            Reply::NullArray => self.null_array(),
             Reply::Null | Reply::Push(_) | Reply::Attributed { .. } => self.null(),
         }
     }

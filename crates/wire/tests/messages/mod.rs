@@ -321,8 +321,8 @@ fn write(rng: &mut Rng) -> Write {
     }
     let payload = match rng.u8(..3) {
         0 => Payload::Delete,
-        1 => Payload::Value { bytes: bytes(rng, 200), expires_ms: None },
-        _ => Payload::Value { bytes: bytes(rng, 200), expires_ms: Some(number(rng) >> 1) },
+        1 => Payload::Value { bytes: bytes(rng, 200), expires_ms: None, typed: false },
+        _ => Payload::Value { bytes: bytes(rng, 200), expires_ms: Some(number(rng) >> 1), typed: false },
     };
     Write {
         key: key(rng),

@@ -109,7 +109,7 @@ impl Coordinator {
         Some(ReadAnswer { record, receipt: Receipt { epoch: cx.layout.epoch(), required: 1, acks } })
     }
 
-    /// Like [`Self::read_from_memory`], for the value of a key without siblings. The inner `None`: there is no value.
+    /// Like [`Self::read_from_memory`], for the string of a key without siblings. The inner `None`: there is no value.
     pub(crate) fn value_from_memory(
         &mut self,
         slot: Slot,
@@ -118,8 +118,8 @@ impl Coordinator {
         cx: &mut Context<'_>,
     ) -> Option<Option<Bytes>> {
         let stored = self.local_record(slot, key, level, cx)?;
-        let value = Record::value_at(&stored, cx.now.wall_ms, || cx.slot_meta(slot).watermark)?;
-        Some(value.map(|value| narrow(stored, value)))
+        let view = Record::value_at(&stored, cx.now.wall_ms, || cx.slot_meta(slot).watermark)?;
+        (!view.typed).then(|| view.value.map(|value| narrow(stored, value)))
     }
 
     /// The stored record for a read that needs one answer.
@@ -239,7 +239,7 @@ fn mint_overwrite(
     let clock = time_of_write(SpaceUse::Data, cx).or(Err(SlowReason::Backpressure))?;
     let (me, meta, epoch) = (cx.actor(), cx.slot_meta(slot), cx.layout.epoch());
     let intent = Intent::Plain { learned: &Token::EMPTY };
-    let payload = Payload::Value { bytes: value.clone(), expires_ms: *expires_ms };
+    let payload = Payload::Value { bytes: value.clone(), expires_ms: *expires_ms, typed: false };
     let input = MintInput { key: &request.key, me, meta: &meta, clock, intent, payload, epoch };
     let write = before.mint(input).ok_or(SlowReason::Record)?;
     let shares = cx.all_speak(ProtocolLevel::V2) && cx.has_one_dc();

@@ -156,10 +156,11 @@ impl Operations {
             return false;
         }
         let watermark = || stamp.watermark.max(theirs.watermark);
-        let Some(value) = Record::value_at(&fast.record, cx.now.wall_ms, watermark) else { return false };
+        let Some(view) = Record::value_at(&fast.record, cx.now.wall_ms, watermark) else { return false };
         let acks = [fast.me, from].map(|member| Ack { member, owner: true, durable: false });
         let record = core::mem::take(&mut fast.record);
-        cx.out.fast_replies.push((ticket, FastOutcome { record, acks, kind: FastKind::Read(value) }));
+        let kind = if view.typed { FastKind::Typed } else { FastKind::Read(view.value) };
+        cx.out.fast_replies.push((ticket, FastOutcome { record, acks, kind }));
         self.remove(op);
         true
     }

@@ -21,7 +21,7 @@ use crate::{
     replica::{Context, RecordUse, Replaced, decision},
     request::{Reply, WriteAnswer, narrow},
     task::{Members, Proposal},
-    version::{Payload, Record, RecordHeader, Write},
+    version::{Payload, Record, RecordHeader, ValueView, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
@@ -207,13 +207,16 @@ fn apply_to_stored(
     let exists = header.has_value(cx.now.wall_ms);
     match request {
         RmwRequest::Apply(change) if !change.is_empty() => {
-            let value = Record::glance(stored)?.value.filter(|_| exists);
-            let old = value
-                .map(|value| Entry { bytes: narrow(stored.clone(), value), expires_ms: header.expires_ms });
-            let Changed { effect, reply } = (cx.config.apply)(change, old.as_ref(), cx.now.wall_ms);
+            let ValueView { value, expires_ms, typed } = Record::glance(stored)?;
+            let old = value.filter(|_| exists).map(|value| Entry {
+                bytes: narrow(stored.clone(), value),
+                expires_ms,
+                typed,
+            });
+            let Changed { effect, reply } = (cx.config.apply)(change, old.as_ref(), cx.conditions());
             let payload = match effect {
                 Effect::None => None,
-                Effect::Set(Entry { bytes, expires_ms }) => Some(Payload::Value { bytes, expires_ms }),
+                Effect::Set(entry) => Some(entry.into()),
                 Effect::Delete => Some(Payload::Delete),
             };
             Some((RmwResult::Reply(reply), payload, Hlc::ZERO))

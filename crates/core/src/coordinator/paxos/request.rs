@@ -10,8 +10,8 @@ use crate::{
     replica::Context,
     request::{Basis, Op, Outcome, Reply, RmwAnswer, WriteAnswer},
     version::{
-        Kind, Payload, Record, Repeated, Retries, RetryOutcome, RetryStatus, RetryToken, Token, Value,
-        Version, Write,
+        Kind, Payload, Record, Repeated, Retries, RetryOutcome, RetryStatus, RetryToken, Token, Version,
+        Write,
     },
 };
 use alloc::{sync::Arc, vec, vec::Vec};
@@ -37,7 +37,7 @@ impl RmwRequest {
             Op::Rmw { change } => Some(RmwRequest::Apply(change)),
             Op::Once { token, change } => Some(RmwRequest::Once(token, change)),
             Op::Set { basis: Basis::Checked(token), value, expires_ms } => {
-                Some(RmwRequest::Replace(token, Payload::Value { bytes: value, expires_ms }))
+                Some(RmwRequest::Replace(token, Payload::Value { bytes: value, expires_ms, typed: false }))
             }
             Op::Delete { basis: Basis::Checked(token) } => Some(RmwRequest::Replace(token, Payload::Delete)),
             _ => None,
@@ -61,7 +61,7 @@ impl RmwRequest {
         match self {
             RmwRequest::Apply(change) => Op::Rmw { change },
             RmwRequest::Once(token, change) => Op::Once { token, change },
-            RmwRequest::Replace(token, Payload::Value { bytes, expires_ms }) => {
+            RmwRequest::Replace(token, Payload::Value { bytes, expires_ms, .. }) => {
                 Op::Set { basis: Basis::Checked(token), value: bytes, expires_ms }
             }
             RmwRequest::Replace(token, Payload::Delete) => Op::Delete { basis: Basis::Checked(token) },
@@ -176,7 +176,7 @@ pub(super) fn apply(
 
 fn apply_each(requests: &[(OpId, RmwRequest)], base: &Record, watermark: Hlc, cx: &Context<'_>) -> Applied {
     let wall_ms = cx.now.wall_ms;
-    let mut value = base.plain(wall_ms).and_then(entry_of);
+    let mut value = base.plain(wall_ms).and_then(Version::entry);
     let mut retries = base.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
     let (mut changed, mut has_new_token) = (false, false);
     let mut results = Vec::with_capacity(requests.len());
@@ -212,7 +212,7 @@ fn apply_each(requests: &[(OpId, RmwRequest)], base: &Record, watermark: Hlc, cx
                 };
             }
         };
-        let result = (cx.config.apply)(change, value.as_ref(), wall_ms);
+        let result = (cx.config.apply)(change, value.as_ref(), cx.conditions());
         if let RmwRequest::Once(token, _) = request {
             let retries = Arc::make_mut(retries.get_or_insert_default());
             let floor = retries.floor;
@@ -255,25 +255,15 @@ fn look_up_token(retries: Option<&Retries>, token: RetryToken, watermark: Hlc) -
 
 /// The payload that repeats the value that `GET` returns.
 pub(super) fn present(base: &Record, cx: &Context<'_>) -> Payload {
-    payload(base.plain(cx.now.wall_ms).and_then(entry_of))
+    payload(base.plain(cx.now.wall_ms).and_then(Version::entry))
 }
 
 /// The payload that repeats the plain value, ignoring causal versions.
 pub(super) fn register(base: &Record, cx: &Context<'_>) -> Payload {
     let is_there = |it: &&Version| it.kind == Kind::Register && !it.expired(cx.now.wall_ms);
-    payload(base.versions.iter().find(is_there).and_then(entry_of))
-}
-
-fn entry_of(version: &Version) -> Option<Entry> {
-    match &version.value {
-        Value::Bytes(bytes) => Some(Entry { bytes: bytes.clone(), expires_ms: version.expires_ms }),
-        Value::Freed => None,
-    }
+    payload(base.versions.iter().find(is_there).and_then(Version::entry))
 }
 
 fn payload(value: Option<Entry>) -> Payload {
-    match value {
-        Some(Entry { bytes, expires_ms }) => Payload::Value { bytes, expires_ms },
-        None => Payload::Delete,
-    }
+    value.map_or(Payload::Delete, Payload::from)
 }

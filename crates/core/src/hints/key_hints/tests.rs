@@ -19,7 +19,7 @@ fn minted(record: &mut Record, intent: Intent<'_>, time: u64) -> Write {
         meta: &SlotMeta::default(),
         clock: Hlc(time),
         intent,
-        payload: Payload::Value { bytes: Bytes::from_static(b"value"), expires_ms: None },
+        payload: Payload::Value { bytes: Bytes::from_static(b"value"), expires_ms: None, typed: false },
         epoch: Epoch(1),
     };
     mint(record, input).expect("it can be minted")
@@ -96,7 +96,7 @@ proptest! {
 fn bytes_are_golden() {
     let mut held = KeyHints::default();
     let dot = Dot { actor: ME, counter: 7 };
-    let payload = Payload::Value { bytes: Bytes::from_static(b"v"), expires_ms: None };
+    let payload = Payload::Value { bytes: Bytes::from_static(b"v"), expires_ms: None, typed: false };
     let write = Write {
         key: Bytes::from_static(b"k"),
         dot,

@@ -2,7 +2,7 @@
 
 use super::{
     FIRST_INCARNATION,
-    record::{EXPIRES, FORMAT, FREED, MARKED, REST_OF_SEEN},
+    record::{EXPIRES, FORMAT, FREED, MARKED, REST_OF_SEEN, TYPED},
 };
 use crate::{
     hlc::Hlc,
@@ -100,6 +100,8 @@ pub struct ValueView {
     pub value: Option<Range<usize>>,
     /// The instant from which the value is hidden, in wall-clock milliseconds.
     pub expires_ms: Option<u64>,
+    /// The first byte of the value names its type.
+    pub typed: bool,
 }
 
 impl RecordHeader {
@@ -129,25 +131,24 @@ impl RecordHeader {
 }
 
 impl Record {
-    /// The position, in a stored record, of the value that a read returns at `wall_ms`. `Some(None)`: there is no value. `None`: the record
-    /// must be decoded.
+    /// The value in a stored record that a read returns at `wall_ms`. `None`: the record must be decoded.
     #[inline]
     pub(crate) fn value_at(
         stored: &[u8],
         wall_ms: u64,
         watermark: impl FnOnce() -> Hlc,
-    ) -> Option<Option<Range<usize>>> {
-        let ValueView { value, expires_ms } = Record::glance(stored)?;
-        if let Some(expires_ms) = expires_ms {
+    ) -> Option<ValueView> {
+        let view = Record::glance(stored)?;
+        if let Some(expires_ms) = view.expires_ms {
             if expires_ms <= wall_ms {
-                return Some(None);
+                return Some(ValueView::default());
             }
             // Other owners may have collected the record already, if this server's clock is behind.
             if expires_ms <= watermark().wall_ms() {
                 return None;
             }
         }
-        Some(value)
+        Some(view)
     }
 
     /// Locates the value in a stored record. `None`: the record has several versions or retry tokens, or is malformed.
@@ -179,7 +180,7 @@ impl Record {
         }
         let length = usize::try_from(rest.u64()?).ok()?;
         let value = Some(stored.len().checked_sub(length)?..stored.len());
-        (rest.0.len() == length).then_some(ValueView { value, expires_ms })
+        (rest.0.len() == length).then_some(ValueView { value, expires_ms, typed: flags & TYPED != 0 })
     }
 }
 

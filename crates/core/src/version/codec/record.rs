@@ -31,7 +31,9 @@ pub(super) const REST_OF_SEEN: u8 = 1 << 3;
 /// The version includes the mark that its writer knew. Set for causal and decided versions, except for causal versions that an older
 /// release of Clockwise has stored.
 pub(super) const MARKED: u8 = 1 << 4;
-const FLAGS: u8 = REGISTER | EXPIRES | FREED | REST_OF_SEEN | MARKED;
+/// The first byte of the value names its type.
+pub(super) const TYPED: u8 = 1 << 5;
+const FLAGS: u8 = REGISTER | EXPIRES | FREED | REST_OF_SEEN | MARKED | TYPED;
 
 /// Usually enough for everything in a version except its value.
 const VERSION_BYTES: usize = 48;
@@ -124,7 +126,7 @@ impl Write {
     /// Appends the stored form of a record that holds only this plain write of a value, and has seen `seen`: the context of
     /// the write and the counters that it claims, none of which is in the context.
     pub(crate) fn encode_alone(&self, seen: &DotSet, out: &mut Vec<u8>) {
-        let Payload::Value { bytes, expires_ms } = &self.payload else {
+        let Payload::Value { bytes, expires_ms, typed } = &self.payload else {
             unreachable!("a delete takes the slow path")
         };
         out.reserve(2 * VERSION_BYTES + bytes.len());
@@ -134,7 +136,7 @@ impl Write {
         put_mark(out, Some((self.time, self.dot)), self.time);
         out.push(1);
         let rest_of_seen = if self.lo == self.dot.counter { REST_OF_SEEN } else { 0 };
-        out.push(REGISTER | rest_of_seen | if expires_ms.is_some() { EXPIRES } else { 0 });
+        out.push(REGISTER | rest_of_seen | value_flags(*expires_ms, *typed));
         put_dot(out, self.dot);
         put_time_below(out, self.time, self.time);
         if let Some(expires_ms) = expires_ms {
@@ -154,10 +156,10 @@ impl Write {
         put_time(out, self.time);
         seen.encode(out);
         put_mark(out, Some(self.rank()), self.time);
-        let Payload::Value { bytes, expires_ms } = &self.payload else { return out.push(0) };
+        let Payload::Value { bytes, expires_ms, typed } = &self.payload else { return out.push(0) };
         let is_rest_of_seen = self.lo == self.dot.counter;
         let flags = REGISTER | MARKED | if is_rest_of_seen { REST_OF_SEEN } else { 0 };
-        out.extend_from_slice(&[1, flags | if expires_ms.is_some() { EXPIRES } else { 0 }]);
+        out.extend_from_slice(&[1, flags | value_flags(*expires_ms, *typed)]);
         put_dot(out, self.dot);
         put_time_below(out, self.time, self.time);
         if let Some(expires_ms) = expires_ms {
@@ -169,6 +171,11 @@ impl Write {
         put_mark(out, self.cmark, self.time);
         put_bytes(out, bytes);
     }
+}
+
+#[inline]
+fn value_flags(expires_ms: Option<u64>, typed: bool) -> u8 {
+    u8::from(expires_ms.is_some()) * EXPIRES + u8::from(typed) * TYPED
 }
 
 fn value_bytes(version: &Version) -> usize {
@@ -187,10 +194,9 @@ fn is_rest_of_seen(version: &Version, seen: &DotSet) -> bool {
 
 fn put_version(out: &mut Vec<u8>, version: &Version, record: &Record) {
     let rest_of_seen = record.versions.len() == 1 && is_rest_of_seen(version, &record.seen);
-    let mut flags = 0;
+    let mut flags = value_flags(version.expires_ms, version.typed);
     for (flag, is_set) in [
         (REGISTER, version.kind == Kind::Register),
-        (EXPIRES, version.expires_ms.is_some()),
         (FREED, matches!(version.value, Value::Freed)),
         (REST_OF_SEEN, rest_of_seen),
         (MARKED, version.cmark.is_some()),
@@ -230,7 +236,7 @@ fn get_version(reader: &mut Reader, seen: &DotSet, hi: Hlc, only: bool) -> Resul
     let ctx = if rest_of_seen { seen.without(dot) } else { DotSet::decode(reader)? };
     let cmark = if flags & MARKED != 0 { Some(get_mark(reader, hi)?) } else { None };
     let value = if flags & FREED != 0 { Value::Freed } else { Value::Bytes(get_bytes(reader, usize::MAX)?) };
-    let version = Version { dot, ctx, time, expires_ms, kind, cmark, value };
+    let version = Version { dot, ctx, time, expires_ms, kind, cmark, value, typed: flags & TYPED != 0 };
     if !rest_of_seen && only && is_rest_of_seen(&version, seen) {
         return Err(Malformed);
     }

@@ -17,6 +17,7 @@ const REGISTER: u8 = 1;
 const EXPIRES: u8 = 1 << 1;
 const DELETE: u8 = 1 << 2;
 const RETRIES: u8 = 1 << 3;
+const TYPED: u8 = 1 << 4;
 
 impl Write {
     /// Appends the encoded write.
@@ -24,8 +25,9 @@ impl Write {
         let register = if self.kind == Kind::Register { REGISTER } else { 0 };
         let payload = match &self.payload {
             Payload::Delete => DELETE,
-            Payload::Value { expires_ms: Some(_), .. } => EXPIRES,
-            Payload::Value { expires_ms: None, .. } => 0,
+            Payload::Value { expires_ms, typed, .. } => {
+                u8::from(expires_ms.is_some()) * EXPIRES + u8::from(*typed) * TYPED
+            }
         };
         out.push(FORMAT);
         let retries = if self.retries.is_some() { RETRIES } else { 0 };
@@ -37,7 +39,7 @@ impl Write {
         put_u64(out, self.epoch.0);
         self.ctx.encode(out);
         put_mark(out, self.cmark, self.time);
-        if let Payload::Value { bytes, expires_ms } = &self.payload {
+        if let Payload::Value { bytes, expires_ms, .. } = &self.payload {
             if let Some(expires_ms) = expires_ms {
                 put_u64(out, *expires_ms);
             }
@@ -77,12 +79,15 @@ impl Write {
         let ctx = DotSet::decode(reader)?;
         let cmark = get_mark(reader, time)?;
         let payload = match flags & !(REGISTER | RETRIES) {
-            0 => Payload::Value { expires_ms: None, bytes: get_bytes(reader, VALUE_BYTES)? },
-            EXPIRES => {
-                let expires_ms = Some(minimal_u64(reader)?);
-                Payload::Value { expires_ms, bytes: get_bytes(reader, VALUE_BYTES)? }
-            }
             DELETE => Payload::Delete,
+            flags if flags & !(EXPIRES | TYPED) == 0 => {
+                let expires_ms = if flags & EXPIRES != 0 { Some(minimal_u64(reader)?) } else { None };
+                Payload::Value {
+                    expires_ms,
+                    bytes: get_bytes(reader, VALUE_BYTES)?,
+                    typed: flags & TYPED != 0,
+                }
+            }
             _ => return Err(Malformed),
         };
         let retries = match flags & RETRIES {

@@ -71,9 +71,10 @@ impl World {
 
     fn version(&self, index: usize, freed: Ghost) -> Option<Version> {
         let write = &self.writes[index].write;
-        let Payload::Value { bytes, expires_ms } = &write.payload else { return None };
+        let Payload::Value { bytes, expires_ms, typed: false } = &write.payload else { return None };
         let is_freed = freed >> index & 1 == 1;
         Some(Version {
+            typed: false,
             dot: write.dot,
             ctx: write.ctx.clone(),
             time: write.time,

@@ -37,8 +37,10 @@ impl World {
         let bytes = Bytes::from(vec![self.writes.len() as u8]);
         match self.rng.u8(..10) {
             0..3 => Payload::Delete,
-            3..6 => Payload::Value { bytes, expires_ms: Some(self.wall_ms + self.rng.u64(1..30)) },
-            _ => Payload::Value { bytes, expires_ms: None },
+            3..6 => {
+                Payload::Value { bytes, expires_ms: Some(self.wall_ms + self.rng.u64(1..30)), typed: false }
+            }
+            _ => Payload::Value { bytes, expires_ms: None, typed: false },
         }
     }
 

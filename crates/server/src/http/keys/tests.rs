@@ -229,6 +229,7 @@ fn found(values: &[&'static [u8]]) -> Outcome {
         let dot = Dot { actor, counter: 1 };
         record.seen.add(dot);
         record.versions.push(Version {
+            typed: false,
             dot,
             ctx: DotSet::EMPTY,
             time: Hlc::from_wall_ms(9),

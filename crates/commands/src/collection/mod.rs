@@ -1,0 +1,59 @@
+//! Hashes, sets, sorted sets and lists as stored values. The commands on them are in the modules of their families.
+
+mod order;
+mod packed;
+
+pub use order::{Score, member_order, score_order};
+pub use packed::{Collection, Item, Items};
+
+use clockwise_core::change::Entry;
+use clockwise_wire::error::WireError;
+
+/// The error of a command on a key of another type.
+pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
+
+#[cold]
+pub(crate) fn wrong_type() -> WireError {
+    WireError::answer(WRONG_TYPE)
+}
+
+/// The type of a value. The number of a collection type is the first byte of the stored value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ValueType {
+    /// Any bytes. A string is stored without a type byte.
+    String = 0,
+    /// Fields with values.
+    Hash = 1,
+    /// Distinct members.
+    Set = 2,
+    /// Distinct members with scores.
+    SortedSet = 3,
+    /// A sequence of elements.
+    List = 4,
+}
+
+impl ValueType {
+    /// All types, by their numbers.
+    pub const ALL: [ValueType; 5] =
+        [ValueType::String, ValueType::Hash, ValueType::Set, ValueType::SortedSet, ValueType::List];
+
+    /// The type of a value.
+    #[inline]
+    pub fn of(entry: &Entry) -> ValueType {
+        let number = entry.bytes.first().filter(|_| entry.typed);
+        number
+            .and_then(|number| ValueType::ALL.get(usize::from(*number)))
+            .copied()
+            .unwrap_or(ValueType::String)
+    }
+
+    /// The name that `TYPE` answers.
+    pub fn name(self) -> &'static str {
+        ["string", "hash", "set", "zset", "list"][self as usize]
+    }
+
+    /// The type with this name, in any case.
+    pub fn from_name(name: &[u8]) -> Option<ValueType> {
+        ValueType::ALL.into_iter().find(|kind| name.eq_ignore_ascii_case(kind.name().as_bytes()))
+    }
+}

@@ -1,0 +1,308 @@
+//! The stored form of a collection: `type · count · item …`; see `docs/formats/collections.md`. Items are searched from the front.
+
+use super::{Score, ValueType, member_order, score_order};
+use crate::args::answer;
+use alloc::{format, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::{
+    change::Entry,
+    limits::VALUE_BYTES,
+    varint::{front_u64, put_bytes, put_u64},
+};
+use clockwise_wire::{error::WireError, resp::Reply};
+use core::ops::Range;
+
+/// The type byte, and a count of up to three bytes.
+const HEAD_BYTES: usize = 4;
+
+/// One field of a hash, one member of a set or sorted set, or one element of a list.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Item<'a> {
+    /// The field, member or element.
+    pub key: &'a [u8],
+    /// The value of a field, or the [`Score`] of a member. Otherwise empty.
+    pub value: &'a [u8],
+}
+
+impl<'a> Item<'a> {
+    /// A member of a set, or an element of a list.
+    pub fn member(key: &'a [u8]) -> Item<'a> {
+        Item { key, value: &[] }
+    }
+
+    /// A member of a sorted set.
+    pub fn scored(key: &'a [u8], score: &'a Score) -> Item<'a> {
+        Item { key, value: &score.0 }
+    }
+
+    /// The score of a member of a sorted set. A member of a set counts as 1, as in `ZUNION`.
+    #[inline]
+    pub fn score(&self) -> f64 {
+        self.value.try_into().map_or(1.0, f64::from_le_bytes)
+    }
+
+    fn put(&self, kind: ValueType, out: &mut Vec<u8>) {
+        put_bytes(out, self.key);
+        match kind {
+            ValueType::Hash => put_bytes(out, self.value),
+            ValueType::SortedSet => out.extend_from_slice(&self.score().to_le_bytes()),
+            ValueType::Set | ValueType::List | ValueType::String => {}
+        }
+    }
+}
+
+/// The items of a collection, in its order. Malformed bytes end the iteration.
+#[derive(Clone, Debug)]
+pub struct Items<'a> {
+    kind: ValueType,
+    rest: &'a [u8],
+}
+
+impl<'a> Items<'a> {
+    #[inline(always)]
+    fn bytes(&mut self) -> Option<&'a [u8]> {
+        let (length, head) = match *self.rest {
+            [short @ ..0x80, ..] => (u64::from(short), 1),
+            _ => front_u64(self.rest)?,
+        };
+        self.rest = self.rest.get(head..)?;
+        self.rest.split_off(..usize::try_from(length).ok()?)
+    }
+}
+
+impl<'a> Iterator for Items<'a> {
+    type Item = Item<'a>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Item<'a>> {
+        let key = self.bytes()?;
+        let value = match self.kind {
+            ValueType::Hash => self.bytes()?,
+            ValueType::SortedSet => self.rest.split_off(..size_of::<Score>())?,
+            ValueType::Set | ValueType::List | ValueType::String => &[],
+        };
+        Some(Item { key, value })
+    }
+}
+
+/// A hash, set, sorted set or list. Clones share the bytes; a change makes a new collection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Collection {
+    kind: ValueType,
+    len: usize,
+    /// The whole stored value.
+    bytes: Bytes,
+    /// Where the first item begins.
+    start: usize,
+}
+
+impl Collection {
+    /// What a missing key counts as. An empty collection is never stored.
+    pub fn empty(kind: ValueType) -> Collection {
+        Collection { kind, len: 0, bytes: Bytes::new(), start: 0 }
+    }
+
+    /// The collection in a value. `None`: the value is a string.
+    #[inline]
+    pub fn of(entry: &Entry) -> Option<Collection> {
+        let kind = Some(ValueType::of(entry)).filter(|kind| *kind != ValueType::String)?;
+        let (len, head) = front_u64(entry.bytes.get(1..)?)?;
+        // Callers reserve memory by the count, and each item takes at least one byte.
+        let len = usize::try_from(len).ok()?.min(entry.bytes.len());
+        Some(Collection { kind, len, bytes: entry.bytes.clone(), start: 1 + head })
+    }
+
+    /// A collection of items that are in the order of its type, and distinct unless they form a list.
+    pub fn pack<'a>(
+        kind: ValueType,
+        items: impl IntoIterator<Item = Item<'a>>,
+    ) -> Result<Collection, WireError> {
+        Collection::empty(kind).splice(0..0, items)
+    }
+
+    /// A collection of items from outside. Sorts them, and refuses duplicates and NaN.
+    pub fn from_unordered(kind: ValueType, mut items: Vec<Item<'_>>) -> Result<Collection, WireError> {
+        if kind == ValueType::SortedSet && items.iter().any(|item| item.score().is_nan()) {
+            return Err(WireError::answer("ERR a score is not a number (NaN)"));
+        }
+        if kind != ValueType::List {
+            let mut keys: Vec<&[u8]> = items.iter().map(|item| item.key).collect();
+            keys.sort_unstable();
+            if keys.windows(2).any(|pair| pair[0] == pair[1]) {
+                return Err(answer(format!("ERR the {} has a field or member twice", kind.name())));
+            }
+        }
+        match kind {
+            ValueType::Set => items.sort_unstable_by(|a, b| member_order(a.key, b.key)),
+            ValueType::SortedSet => items.sort_unstable_by(score_order),
+            ValueType::Hash | ValueType::List | ValueType::String => {}
+        }
+        Collection::pack(kind, items)
+    }
+
+    /// The type.
+    pub fn kind(&self) -> ValueType {
+        self.kind
+    }
+
+    /// The number of items.
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Whether there is no item.
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// The length of the stored value.
+    pub fn stored_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// The items in order.
+    #[inline]
+    pub fn iter(&self) -> Items<'_> {
+        Items { kind: self.kind, rest: &self.bytes[self.start..] }
+    }
+
+    /// The first item with this key, and its rank.
+    #[inline]
+    pub fn find(&self, key: &[u8]) -> Option<(usize, Item<'_>)> {
+        self.iter().enumerate().find(|(_, item)| item.key == key)
+    }
+
+    /// A reply with these bytes. A part of this collection is not copied.
+    #[inline]
+    pub fn bulk(&self, part: &[u8]) -> Reply {
+        let is_own = self.bytes.as_ptr_range().contains(&part.as_ptr());
+        Reply::Bulk(if is_own { self.bytes.slice_ref(part) } else { Bytes::copy_from_slice(part) })
+    }
+
+    /// The collection with `items` in place of the items with these ranks. The caller keeps the order of the type.
+    pub fn splice<'a>(
+        &self,
+        ranks: Range<usize>,
+        items: impl IntoIterator<Item = Item<'a>>,
+    ) -> Result<Collection, WireError> {
+        let ranks = ranks.start.min(self.len)..ranks.end.max(ranks.start).min(self.len);
+        let (before, after) = self.around(&ranks);
+        // The head is written last, directly before the items, because its length depends on the count.
+        let mut out = Vec::with_capacity(HEAD_BYTES + before.len() + after.len() + 128);
+        out.extend_from_slice(&[0; HEAD_BYTES]);
+        out.extend_from_slice(before);
+        let mut len = self.len - ranks.len();
+        for item in items {
+            item.put(self.kind, &mut out);
+            len += 1;
+            if out.len() > HEAD_BYTES + VALUE_BYTES {
+                return Err(too_large(self.kind));
+            }
+        }
+        out.extend_from_slice(after);
+        let end = out.len();
+        out.push(self.kind as u8);
+        put_u64(&mut out, len as u64);
+        let start = out.len() - end;
+        if start > HEAD_BYTES || start + end - HEAD_BYTES > VALUE_BYTES {
+            return Err(too_large(self.kind));
+        }
+        out.copy_within(end.., HEAD_BYTES - start);
+        Ok(Collection { kind: self.kind, len, bytes: Bytes::from(out).slice(HEAD_BYTES - start..end), start })
+    }
+
+    /// The bytes of the items before and after these ranks.
+    fn around(&self, ranks: &Range<usize>) -> (&[u8], &[u8]) {
+        let mut items = self.iter();
+        let all = items.rest;
+        if ranks.start == self.len {
+            return (all, &[]);
+        }
+        items.by_ref().take(ranks.start).for_each(drop);
+        let before = &all[..all.len() - items.rest.len()];
+        if ranks.end == self.len {
+            return (before, &[]);
+        }
+        items.by_ref().take(ranks.len()).for_each(drop);
+        (before, items.rest)
+    }
+
+    /// The value to store. The collection must not be empty.
+    pub fn into_entry(self, expires_ms: Option<u64>) -> Entry {
+        Entry { bytes: self.bytes, expires_ms, typed: true }
+    }
+}
+
+impl<'a> IntoIterator for &'a Collection {
+    type Item = Item<'a>;
+    type IntoIter = Items<'a>;
+
+    fn into_iter(self) -> Items<'a> {
+        self.iter()
+    }
+}
+
+#[cold]
+fn too_large(kind: ValueType) -> WireError {
+    let (name, most) =
+        (if kind == ValueType::SortedSet { "sorted set" } else { kind.name() }, VALUE_BYTES >> 20);
+    answer(format!(
+        "ERR the {name} would exceed the limit of {most} MiB for a collection; nothing was applied"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::vec;
+
+    #[test]
+    fn the_bytes_of_collections_are_golden() {
+        let (low, high) = (Score::new(-2.0), Score::new(1.5));
+        let members = || vec![Item::member(b"b"), Item::member(b"10"), Item::member(b"9")];
+        let cases: [(_, _, &[u8]); 4] = [
+            (ValueType::Hash, vec![Item { key: b"f", value: b"vw" }], b"\x01\x01\x01f\x02vw"),
+            (ValueType::Set, members(), b"\x02\x03\x019\x0210\x01b"),
+            (
+                ValueType::SortedSet,
+                vec![Item::scored(b"a", &high), Item::scored(b"b", &low)],
+                b"\x03\x02\x01b\0\0\0\0\0\0\0\xc0\x01a\0\0\0\0\0\0\xf8\x3f",
+            ),
+            (ValueType::List, members(), b"\x04\x03\x01b\x0210\x019"),
+        ];
+        for (kind, items, bytes) in cases {
+            let collection = Collection::from_unordered(kind, items).unwrap();
+            let entry = collection.clone().into_entry(None);
+            assert_eq!(entry.bytes, bytes);
+            assert_eq!(Collection::of(&entry), Some(collection));
+        }
+    }
+
+    #[test]
+    fn splices_agree_with_a_vector() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let (mut model, mut list) = (Vec::<Vec<u8>>::new(), Collection::empty(ValueType::List));
+        for _ in 0..500 {
+            let start = random.usize(..=model.len());
+            let ranks = start..random.usize(start..=model.len().min(start + 2));
+            let new: Vec<_> =
+                (0..random.usize(..4)).map(|_| vec![random.u8(..); random.usize(..200)]).collect();
+            list = list.splice(ranks.clone(), new.iter().map(|key| Item::member(key))).unwrap();
+            model.splice(ranks, new);
+            list = Collection::of(&list.into_entry(None)).unwrap();
+            assert_eq!(list.len(), model.len());
+            assert!(list.iter().map(|item| item.key).eq(model.iter().map(Vec::as_slice)));
+        }
+    }
+
+    #[test]
+    fn the_limit_is_exact() {
+        // The type, the count, and a length of three bytes.
+        let element = vec![0; VALUE_BYTES - 5];
+        let full = Collection::pack(ValueType::List, [Item::member(&element)]).unwrap();
+        assert_eq!(full.stored_bytes(), VALUE_BYTES);
+        for rank in [0, 1] {
+            assert!(full.splice(rank..rank, [Item::member(b"")]).unwrap_err().text().contains("1 MiB"));
+        }
+    }
+}
