@@ -190,6 +190,8 @@ pub enum Bug {
     ProposerVotesFirst,
     /// A proposer prepares again without remembering that an owner may hold its attached proposal.
     AttachedForgotten,
+    /// The proposer does not wake the servers whose clients wait for a key.
+    WakeNotSent,
     /// On the fast path, a replica stores the coordinator's record although its own record differs from the overwritten one.
     OverwriteNotCompared,
     /// On the fast path, a replica answers a read with "same digest" without comparing the digests.

@@ -272,6 +272,11 @@ pub const OPERATIONS: usize = 16_384;
 /// Most operations in flight per shard. This includes reads that writes need, and reads that are answered but not yet
 /// compared with all replicas. Further requests are refused before anything is applied.
 pub const ALL_OPERATIONS: usize = 2 * OPERATIONS;
+
+/// A proposer remembers for this long that a server waits for a key, and at most twice as long, in milliseconds (rule R46).
+pub const WAKE_NOTE_MS: u64 = 30_000;
+/// A shard remembers this many of the latest waiting servers with their keys, and at most twice as many.
+pub const WAKE_NOTES: usize = 32_768;
 /// Most read-modify-writes of a key that are batched into one proposal.
 pub const RMW_BATCH: usize = 128;
 /// With so many owners a proposer and any other owner are a majority, so a proposal can be attached to its prepare.

@@ -31,6 +31,8 @@ pub enum Action {
     Script(Bytes),
     /// Pass this message of a peer to the keeper of the server's policy.
     Policy(MemberNumber, Bytes),
+    /// This key, for which clients of this server may wait, has a new value.
+    Wake(Bytes),
     /// This peer works under a newer layout: notify the server's [`LayoutLog`](crate::layout_log::LayoutLog).
     PeerHasNewer(MemberNumber),
     /// This shard has done its part of the layout change in this epoch. When all shards have, notify the other members.

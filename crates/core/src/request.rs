@@ -122,6 +122,12 @@ pub enum Op {
         /// What [`Apply`](crate::change::Apply) gets.
         change: Bytes,
     },
+    /// A read-modify-write whose client may go on to wait for a value. The proposer answers the next value of the key with
+    /// [`Action::Wake`](crate::outbox::Action::Wake) at the client's server (rule R46). Needs protocol level V8.
+    Await {
+        /// What [`Apply`](crate::change::Apply) gets.
+        change: Bytes,
+    },
     /// What each owner holds of the key.
     Explain,
 }
@@ -141,7 +147,7 @@ impl Op {
     /// Whether it depends on the old value, so that a majority of the owners decides on it.
     pub fn is_decided(&self) -> bool {
         match self {
-            Op::Rmw { .. } | Op::Once { .. } => true,
+            Op::Rmw { .. } | Op::Once { .. } | Op::Await { .. } => true,
             Op::Set { basis, .. } | Op::Delete { basis } => matches!(basis, Basis::Checked(_)),
             Op::Get | Op::Explain => false,
         }

@@ -252,7 +252,9 @@ impl Coordinator {
         }
         match &request.op {
             Op::Set { value, .. } if value.len() > VALUE_BYTES => Err(Rejected::BadRequest),
-            Op::Rmw { change } | Op::Once { change, .. } if change.len() > CHANGE_BYTES => {
+            Op::Rmw { change } | Op::Once { change, .. } | Op::Await { change }
+                if change.len() > CHANGE_BYTES =>
+            {
                 Err(Rejected::BadRequest)
             }
             // A token from the future would keep the record from being collected.

@@ -47,7 +47,7 @@ impl Coordinator {
                 (basis, Payload::Value { bytes: value, expires_ms, typed: false })
             }
             Op::Delete { basis } => (basis, Payload::Delete),
-            Op::Get | Op::Explain | Op::Rmw { .. } | Op::Once { .. } => {
+            Op::Get | Op::Explain | Op::Rmw { .. } | Op::Once { .. } | Op::Await { .. } => {
                 unreachable!("only `SET` and `DEL` are begun as writes")
             }
         };

@@ -121,6 +121,7 @@ impl Message {
                 | Body::AttachedAck { .. }
                 | Body::Decided { .. }
                 | Body::NotHeld { .. }
+                | Body::Wake { .. }
                 | Body::Pong { .. }
                 | Body::Drained
         ) || matches!(&self.body, Body::Exchange(exchange) if exchange.is_answer())
@@ -484,6 +485,11 @@ pub enum Body {
     },
     /// The answer to [`Body::Decided`] of an owner that lacks the proposal. Valid under any layout.
     NotHeld {
+        /// The key.
+        key: Bytes,
+    },
+    /// The key of an [`Op::Await`](crate::request::Op::Await) of the receiver has a new value. Not acknowledged, and valid under any layout.
+    Wake {
         /// The key.
         key: Bytes,
     },

@@ -51,6 +51,7 @@ pub(crate) use decision::Replaced;
 pub(crate) use fast::{RecordUse, Replacement};
 pub(crate) use observed::Fate;
 pub(crate) use reader::{Cursor, Progress};
+pub(crate) use recent::hash as key_hash;
 pub(crate) use record::Current;
 pub(crate) use slot_meta::Partial;
 pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};

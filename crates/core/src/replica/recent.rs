@@ -13,7 +13,7 @@ const PI: [u64; 3] = [0x243f_6a88_85a3_08d3, 0x1319_8a2e_0370_7344, 0xa409_3822_
 
 /// The hash of a key. Clients cannot choose keys that collide, because they do not know the cluster's digest key.
 #[inline]
-pub(super) fn hash(digest_key: &DigestKey, key: &[u8]) -> u64 {
+pub(crate) fn hash(digest_key: &DigestKey, key: &[u8]) -> u64 {
     let seed = u128::from_le_bytes(digest_key.0);
     let (first, second) = (seed as u64 ^ PI[0], (seed >> 64) as u64 ^ PI[1]);
     let absorb = |state: u64, block: &[u8; 16]| {

@@ -350,6 +350,7 @@ impl Machines {
                 decision::decided(from, (message.slot, key), dot, digest, cx);
             }
             Body::NotHeld { key } => decision::not_held(from, (message.slot, key), cx),
+            Body::Wake { key } => cx.out.actions.push(Action::Wake(key)),
             Body::AttachedAck { op, number } => self.coordinator.voted(op, from, number, Vote::Accepted, cx),
             Body::ProbeAck { op, record, probe } => {
                 let record = record.and_then(|bytes| Record::decode(bytes).ok());

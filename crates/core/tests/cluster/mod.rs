@@ -210,7 +210,7 @@ impl Cluster {
                 Action::Ready(epoch) => {
                     self.ready.insert((number, epoch.0));
                 }
-                Action::LayoutLog(..) | Action::Script(_) | Action::Policy(..) => {}
+                Action::LayoutLog(..) | Action::Wake(_) | Action::Script(_) | Action::Policy(..) => {}
             }
         }
         self.asked_for_layouts += newer.len();

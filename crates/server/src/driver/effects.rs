@@ -91,6 +91,7 @@ impl Driver {
                     self.shared.policy.on_peer(from, Some(message));
                     continue;
                 }
+                Action::Wake(_) => continue,
                 Action::Ready(epoch) => {
                     self.shared.layouts.shard_is_ready(self.id, epoch);
                     continue;

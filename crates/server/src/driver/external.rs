@@ -21,7 +21,10 @@ impl Driver {
     /// Starts a request, or queues it for admission.
     pub(crate) fn on_external(&mut self, external: ExternalRequest) {
         let bytes = match &external.request.op {
-            Op::Set { value, .. } | Op::Rmw { change: value } | Op::Once { change: value, .. } => value.len(),
+            Op::Set { value, .. }
+            | Op::Rmw { change: value }
+            | Op::Once { change: value, .. }
+            | Op::Await { change: value } => value.len(),
             Op::Delete { .. } => 0,
             Op::Get | Op::Explain => return self.start_external(external, 0),
         };

@@ -88,6 +88,7 @@ variants! {
         42 => AttachedAck { op: OpId, number: u64 },
         46 => Decided { number: u64, digest: u128, key: Key },
         47 => NotHeld { key: Key },
+        52 => Wake { key: Key },
         60 => DatabasesAck { op: OpId, keys: DatabaseCounts },
         61 => ListDatabase {
             op: OpId,

@@ -23,6 +23,7 @@ variants! {
         3 => Explain,
         4 => Rmw { change: Prefixed<CHANGE_BYTES> },
         5 => Once { token: RetryToken, change: Prefixed<CHANGE_BYTES> },
+        6 => Await { change: Prefixed<CHANGE_BYTES> },
     }
 }
 

@@ -39,6 +39,20 @@ fn frames_of_every_kind_keep_their_bytes() {
 }
 
 #[test]
+fn golden_waiting() {
+    let op = Op::Await { change: "c".into() };
+    let request = Request { key: "ab".into(), level: Level::MAJORITY, timeout_ms: 5, op };
+    let forward = Message { body: Body::Forward { op: OpId(1), request: request.into() }, ..ping() };
+    let wake = Message { body: Body::Wake { key: "ab".into() }, ..ping() };
+    assert_eq!(frame(&wake)[5], 52);
+    for (message, end) in [(forward, &[2, b'a', b'b', 5, 0, 5, 6, 1, b'c'][..]), (wake, &[2, b'a', b'b'])] {
+        let bytes = frame(&message);
+        assert!(bytes[..bytes.len() - 4].ends_with(end), "{bytes:?}");
+        assert_eq!(feed([&bytes[..]]).0, [message]);
+    }
+}
+
+#[test]
 fn levels_keep_their_bytes() {
     let needs = [
         (Need::Count(3), [0, 3]),

@@ -357,6 +357,7 @@ impl Proposer<'_> {
             unreachable!("the phase was just checked")
         };
         let Accept { proposal: Proposal { write, .. }, base, results, accepted: voters, .. } = *accept;
+        self.paxos.wake_notes.written(&write, cx);
         let (dot, time, existed) = (write.dot, write.time, base.record.plain(cx.now.wall_ms).is_some());
         let receipt = operation.receipt(voters.iter().map(|&member| accepted(member, cx)).collect());
         let answer = WriteAnswer { reply: Reply::To(write), time, existed, receipt };
@@ -385,6 +386,7 @@ impl Proposer<'_> {
         let Phase::Accept(accept) = core::mem::replace(&mut rmw.phase, Phase::Queued) else {
             unreachable!("the caller has checked the phase")
         };
+        self.paxos.wake_notes.written(&accept.proposal.write, cx);
         let existed = accept.base.record.plain(cx.now.wall_ms).is_some();
         let payload = accept.proposal.write.payload.clone();
         let first_acks = accept.accepted.iter().map(|&member| accepted(member, cx)).collect();

@@ -58,6 +58,9 @@ impl Coordinator {
         request: Request,
         cx: &mut Context<'_>,
     ) {
+        if let Op::Await { .. } = request.op {
+            self.paxos.wake_notes.note(origin, &request.key, cx);
+        }
         // Two versions of the policy under one number would give servers different users.
         let needs_majority = matches!(origin, Origin::NoClient) || request.key == crate::key::POLICY;
         if cx.config.rmw == Rmw::Available && !needs_majority {
@@ -238,6 +241,7 @@ impl Coordinator {
             Ok(minted) => minted,
             Err(reason) => return self.finish(op, Outcome::Rejected(reason), cx),
         };
+        self.paxos.wake_notes.written(&minted.write, cx);
         self.operations.in_flight(op).kind =
             OperationKind::Write(Box::new(final_write(payload, epoch, results)));
         self.offer(op, minted, existed, None, cx);

@@ -184,6 +184,7 @@ impl Proposer<'_> {
             cx.fast_record(slot, key, RecordUse::Local).is_ok_and(|stored| stored == fast.stored);
         (is_unchanged && decision::commit_early(slot, &fast.write, operation.level, Some(fast.replaced), cx))
             .then_some(())?;
+        self.paxos.wake_notes.written(&fast.write, cx);
         let (result, existed) = (core::mem::replace(&mut fast.result, RmwResult::Done), fast.existed);
         let (dot, time, reply) = (fast.write.dot, fast.write.time, Reply::To(Arc::clone(&fast.write)));
         let receipt = operation.receipt([first, from].map(|owner| accepted(owner, cx)).into_iter().collect());

@@ -24,6 +24,7 @@
 //! | `hot` | requests that need no prepare, and deletes that need no vote |
 //! | `retry` | what follows a failed round, a new layout, or the deadline |
 //! | `attempts` | whether a proposal without a majority has taken effect all the same |
+//! | `wake` | the servers whose clients wait for a value |
 
 mod accept;
 mod attach;
@@ -38,6 +39,7 @@ mod queues;
 mod request;
 mod retry;
 mod roles;
+mod wake;
 
 pub use attach::AttachedStats;
 pub(crate) use commit::BatchReply;
@@ -67,6 +69,7 @@ use fast::FastAccept;
 use hot::HotKeys;
 use queues::RmwQueues;
 use request::RmwRequest;
+use wake::WakeNotes;
 
 /// The proposer's state in one shard.
 #[derive(Debug, Default)]
@@ -80,6 +83,7 @@ pub(crate) struct Paxos {
     arrivals: u64,
     hot: HotKeys,
     deferred_votes: DeferredVotes,
+    wake_notes: WakeNotes,
     pub(super) attached: AttachedStats,
 }
 

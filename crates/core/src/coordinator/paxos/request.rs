@@ -34,7 +34,7 @@ impl RmwRequest {
     /// `None` if the operation needs no Paxos.
     pub(super) fn of(op: Op) -> Option<RmwRequest> {
         match op {
-            Op::Rmw { change } => Some(RmwRequest::Apply(change)),
+            Op::Rmw { change } | Op::Await { change } => Some(RmwRequest::Apply(change)),
             Op::Once { token, change } => Some(RmwRequest::Once(token, change)),
             Op::Set { basis: Basis::Checked(token), value, expires_ms } => {
                 Some(RmwRequest::Replace(token, Payload::Value { bytes: value, expires_ms, typed: false }))

@@ -167,6 +167,7 @@ impl Proposer<'_> {
     /// Begins the rounds whose backoff has ended, and gives up rounds that take too long.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         self.cast_deferred_votes(cx);
+        self.paxos.wake_notes.tick(cx);
         let mut timers = core::mem::take(&mut self.paxos.timers);
         timers.sort_unstable();
         timers.dedup();
