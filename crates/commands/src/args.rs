@@ -89,6 +89,37 @@ pub(crate) fn score_at(args: &Args, index: usize) -> Result<f64, WireError> {
     args.get(index).and_then(Score::parse).ok_or(WireError::answer("ERR value is not a valid float"))
 }
 
+/// An integer that can be negated.
+pub(crate) fn negatable_at(args: &Args, index: usize) -> Result<i64, WireError> {
+    let text = "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
+    Some(integer_at(args, index)?).filter(|number| *number != i64::MIN).ok_or(WireError::answer(text))
+}
+
+/// An integer from 0 on. `error` answers anything else, also text that is no integer.
+pub(crate) fn not_negative_at(args: &Args, index: usize, error: &'static str) -> Result<usize, WireError> {
+    let number = args.get(index).and_then(decimal::parse_i64);
+    number.and_then(|number| usize::try_from(number).ok()).ok_or(WireError::answer(error))
+}
+
+/// How many items a pop takes.
+pub(crate) fn count_at(args: &Args, index: usize) -> Result<usize, WireError> {
+    not_negative_at(args, index, "ERR value is out of range, must be positive")
+}
+
+/// Reads a number as `strtoul` in C does, which Redis uses for cursors: with a sign, leading zeros, or no digit at all.
+pub(crate) fn loose_u64(text: &[u8]) -> Option<u64> {
+    let (is_negative, digits) = match text {
+        [b'-', digits @ ..] if !digits.is_empty() => (true, digits),
+        [b'+', digits @ ..] if !digits.is_empty() => (false, digits),
+        _ => (false, text),
+    };
+    let number = digits.iter().try_fold(0u64, |number, byte| {
+        let digit = char::from(*byte).to_digit(10)?;
+        number.checked_mul(10)?.checked_add(u64::from(digit))
+    })?;
+    Some(if is_negative { number.wrapping_neg() } else { number })
+}
+
 /// The arguments from this index on, sharing the buffer.
 pub(crate) fn bytes_from(args: &Args, first: usize) -> Vec<Bytes> {
     (first..args.len()).filter_map(|index| args.bytes(index)).collect()

@@ -12,10 +12,11 @@
 //! | [`limits`], `args`, `reply`, `expiry`, `metric` | limits, reading arguments, making replies, labels of the metrics |
 //! | [`collection`] | the stored form of hashes, sets, sorted sets and lists |
 //! | `draft` | the value of one key while commands work on it |
+//! | `items` | what the commands on collections share: lookups, scans, random picks |
 //! | `change` | read-modify-writes of one key and their results, as they travel between servers |
 //! | `steps` | commands that need several requests, and `WATCH` |
 //! | `command` | [`CommandSpec`] and its builders, [`Call`], and the forms of parsed commands |
-//! | `strings`, `bits`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
+//! | `strings`, `bits`, `hashes`, `lists`, `sets`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
 //! | `table` | all commands by name, parsing, and the commands about other commands |
 //! | `execute` | applies changes at the proposer, in transactions and in scripts |
 #![no_std]
@@ -34,11 +35,15 @@ mod cw;
 mod draft;
 mod execute;
 mod expiry;
+mod hashes;
+mod items;
 mod keys;
 pub mod limits;
+mod lists;
 mod metric;
 mod reply;
 mod server;
+mod sets;
 mod steps;
 mod strings;
 mod table;
@@ -74,6 +79,7 @@ pub use server::{
 pub use steps::{
     BitOperation, SetNew, Step, StepOutcome, Steps,
     rename::Rename,
+    sort::{Sort, options::sort_has_key_patterns},
     watched::{Observation, Watch, Watched, watched_bytes},
 };
-pub use table::{COMMANDS, all_specs, describe::write_help, find, resolve};
+pub use table::{COMMANDS, all_specs, describe::write_help, find, resolve, unsupported};

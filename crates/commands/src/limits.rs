@@ -15,5 +15,9 @@ pub(crate) const SCANS: usize = DRAFT_BYTES / VALUE_BYTES;
 pub(crate) const ENCODING_BYTES: usize = 64;
 /// The maximum product of the lengths of the two values of `LCS`. That much work takes a few milliseconds.
 pub(crate) const LCS_CELLS: usize = 4 * 1024 * 1024;
+/// The maximum size of a reply that repeats items of a collection, as that of `HMGET` and `SRANDMEMBER` may.
+pub(crate) const ITEMS_REPLY_BYTES: usize = CHANGE_BYTES;
+/// The maximum number of keys that the patterns of one `SORT` name. Each is a read of its own.
+pub(crate) const SORT_READS: usize = 50_000;
 
 const _: () = assert!(CHANGE_BYTES > VALUE_BYTES + ENCODING_BYTES * CHANGES);

@@ -13,6 +13,7 @@
 //! Cursor 0 starts a scan. In a reply, it ends the scan.
 
 use super::key_query::KeyQuery;
+use crate::args::loose_u64;
 use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::{
@@ -95,7 +96,7 @@ impl Cursor {
 
     /// Parses a cursor. `None`: not a number. `Some(None)`: no server can have issued this number, so the scan is over.
     pub(crate) fn parse(text: &[u8]) -> Option<Option<Cursor>> {
-        let number = parse_loosely(text)?;
+        let number = loose_u64(text)?;
         let hash = (number >> PART_BITS) as u32 & ((1 << POINT_HASH_BITS) - 1);
         let place = number >> (PART_BITS + POINT_HASH_BITS);
         let slot = u16::try_from(place).ok().filter(|place| *place < SLOTS);
@@ -110,20 +111,6 @@ impl Cursor {
         let place = u64::from(slot.cell()) * u64::from(CELL_SLOTS) + u64::from(slot.number() / CELLS);
         place << (POINT_HASH_BITS + PART_BITS) | u64::from(hash) << PART_BITS | u64::from(self.part)
     }
-}
-
-/// Reads a number as `strtoul` in C does, which Redis uses for cursors: with a sign, leading zeros, or no digit at all.
-fn parse_loosely(text: &[u8]) -> Option<u64> {
-    let (is_negative, digits) = match text {
-        [b'-', digits @ ..] if !digits.is_empty() => (true, digits),
-        [b'+', digits @ ..] if !digits.is_empty() => (false, digits),
-        _ => (false, text),
-    };
-    let number = digits.iter().try_fold(0u64, |number, byte| {
-        let digit = char::from(*byte).to_digit(10)?;
-        number.checked_mul(10)?.checked_add(u64::from(digit))
-    })?;
-    Some(if is_negative { number.wrapping_neg() } else { number })
 }
 
 #[cfg(test)]

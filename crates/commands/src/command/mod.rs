@@ -164,6 +164,8 @@ impl Call {
         match &self.command {
             // `GETEX` without options.
             Command::Get { .. } => Metric::Get,
+            // `SORT` without `STORE`.
+            Command::Read { .. } if self.spec.metric == Metric::ListWrite => Metric::ListRead,
             // A write with invalid arguments, which reads its key only to choose the error.
             Command::Read { .. } if self.spec.metric.is_write() => Metric::Unparsable,
             command if command.is_local() && self.spec.metric != Metric::Ping => Metric::Connection,

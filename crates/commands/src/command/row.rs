@@ -6,7 +6,10 @@
 pub(crate) use super::attributes::{Category, Flag::*, Group, KeyFlag::*, Tip::*};
 pub(crate) use crate::{CommandSpec, Metric};
 
-use super::{Handler, ParseFn, ReadFn, WriteFn, spec::KeyFlagsFn};
+use super::{
+    Handler, ParseFn, ReadFn, WriteFn,
+    spec::{KeyFlagsFn, KeyIndexFn},
+};
 use crate::{Flag, KeyFlag, Tip, args::syntax};
 
 /// The flags of most commands for operators.
@@ -22,6 +25,7 @@ pub(crate) const fn command(name: &'static str, group: Group, flags: &[Flag]) ->
         last: 0,
         step: 0,
         counted_keys: None,
+        trailing_key: None,
         own_categories: match group {
             Group::String => &[Category::String],
             Group::Bitmap => &[Category::Bitmap],
@@ -101,6 +105,7 @@ impl CommandSpec {
         complexity(complexity: &'static str) { complexity }
         key_range(first: i64, last: i64, step: i64) { first, last, step }
         counted_keys(index: usize) { counted_keys: Some(index) }
+        trailing_key(function: KeyIndexFn) { trailing_key: Some(function) }
         key_flags(key_flags: &'static [KeyFlag]) { key_flags }
         /// The flags of the key in one argument, if they are not always `key_flags`. Access rules follow them.
         flags_by_key(function: KeyFlagsFn) { flags_by_key: Some(function) }

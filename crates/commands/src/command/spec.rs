@@ -26,6 +26,8 @@ pub struct CommandSpec {
     pub step: i64,
     /// The index of the argument with the number of keys that follow.
     pub counted_keys: Option<usize>,
+    /// Finds a key that an option names, as `STORE` of `SORT` does.
+    pub(crate) trailing_key: Option<KeyIndexFn>,
     /// The ACL categories that do not follow from the flags.
     pub(crate) own_categories: &'static [Category],
     /// Tips for clients that send a command to several servers.
@@ -143,7 +145,8 @@ impl CommandSpec {
         let last = if self.last < 0 { arguments as i64 + self.last } else { self.last };
         let (first, last) = counted.unwrap_or((self.first, last));
         let indices = (first..=last.min(arguments as i64 - 1)).step_by(self.step.max(1) as usize);
-        indices.filter(move |_| first > 0).map(move |index| at + index as usize)
+        let trailing = self.trailing_key.and_then(|find| find(args, at));
+        indices.filter(move |_| first > 0).map(move |index| at + index as usize).chain(trailing)
     }
 }
 
@@ -175,6 +178,7 @@ pub(crate) enum Handler {
 pub(crate) type ReadFn = fn(&Args, &Draft) -> Result<Reply, WireError>;
 pub(crate) type WriteFn = fn(&Args, &mut Draft) -> Result<Reply, WireError>;
 pub(crate) type KeyFlagsFn = fn(&Args, usize) -> &'static [KeyFlag];
+pub(crate) type KeyIndexFn = fn(&Args, usize) -> Option<usize>;
 pub(crate) type ParseFn = fn(&Args) -> Result<Command, WireError>;
 
 /// A read of one key with its arguments.

@@ -6,6 +6,7 @@
 pub(crate) mod dump;
 pub(crate) mod expire;
 pub(crate) mod keyspace;
+pub(crate) mod sort;
 
 use crate::{
     Command, Rename, Steps,

@@ -4,13 +4,14 @@
 //! writes. This module only chooses the next request; the server sends it.
 
 pub(crate) mod rename;
+pub(crate) mod sort;
 pub(crate) mod watched;
 
 use crate::{
     Change, ChangeResult, Expiry, Keys, Rename, SetReply, Watch, Watched, collection::WRONG_TYPE,
     reply::error, steps::watched::Observation, watched_bytes,
 };
-use alloc::{collections::BTreeMap, vec, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{change::Entry, key::Database};
 use clockwise_wire::resp::Reply;
@@ -49,6 +50,8 @@ pub enum Steps {
     },
     /// `MSETNX`.
     SetNew(SetNew),
+    /// `SORT` with patterns or `STORE`.
+    Sort(Box<sort::Sort>),
     /// `WATCH`.
     Watch {
         /// The keys.
@@ -103,6 +106,7 @@ impl Steps {
             Steps::Rename(rename) => rename.uses(key),
             Steps::Combine { to, from, .. } => to == key || from.contains(key),
             Steps::SetNew(new) => new.uses(key),
+            Steps::Sort(sort) => sort.uses(key),
             Steps::Watch { keys, .. } => keys.contains(key),
             Steps::Compare { watched } => watched.contains_key(key),
         }
@@ -118,6 +122,7 @@ impl Steps {
             Steps::Rename(rename) => rename.for_each_key(visit),
             Steps::Combine { to, from, .. } => from.iter_mut().chain([to]).for_each(|key| visit(key, None)),
             Steps::SetNew(new) => new.pairs.iter_mut().for_each(|(key, _)| visit(key, None)),
+            Steps::Sort(sort) => sort.for_each_key(visit),
             Steps::Watch { keys, .. } => keys.iter_mut().for_each(|key| visit(key, None)),
             // No client sends this command. Its keys come from `WATCH`.
             Steps::Compare { .. } => {}
@@ -131,6 +136,7 @@ impl Steps {
             Steps::Watch { watched, .. } | Steps::Compare { watched, .. } => watched_bytes(watched),
             Steps::Rename(rename) => rename.memory_bytes(),
             Steps::SetNew(new) => new.memory_bytes(),
+            Steps::Sort(sort) => sort.memory_bytes(),
             Steps::Copy { .. } => 0,
         }
     }
@@ -178,6 +184,7 @@ impl Steps {
                 Step::Change(to.clone(), change)
             }
             Steps::SetNew(new) => new.next(answer),
+            Steps::Sort(sort) => sort.next(answer),
             Steps::Watch { keys, read, watched } => {
                 if let (StepOutcome::Observed(first), Some(key)) = (answer, keys.get(*read)) {
                     // Copy the key: a slice would keep the command's whole input buffer alive.
@@ -311,7 +318,6 @@ fn persistent(value: &Bytes) -> Entry {
 mod tests {
     use super::*;
     use crate::reply::ok;
-    use alloc::boxed::Box;
     use clockwise_core::change::Effect;
 
     type Keys = BTreeMap<Bytes, Entry>;

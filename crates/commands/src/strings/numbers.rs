@@ -69,10 +69,9 @@ pub(crate) fn incr_by(by: i64, draft: &mut Draft) -> Reply {
 
 pub(crate) fn incr_by_float(by: &[u8], draft: &mut Draft) -> Reply {
     let old: &[u8] = draft.value().map_or(b"0", |old| old);
-    let sum = parse_decimal(old).zip(parse_decimal(by)).and_then(|(number, by)| number.checked_add(by));
-    match sum {
+    match add_decimals(old, by) {
         Some(sum) => {
-            draft.set(decimal_text(sum).into(), draft.expires_ms());
+            draft.set(sum.into(), draft.expires_ms());
             get(draft)
         }
         None if is_decimal(old) && is_decimal(by) => error("ERR increment would produce NaN or Infinity"),
@@ -80,8 +79,18 @@ pub(crate) fn incr_by_float(by: &[u8], draft: &mut Draft) -> Reply {
     }
 }
 
+/// The text of the sum. `None`: a text is no number, or a number is too large.
+pub(crate) fn add_decimals(a: &[u8], b: &[u8]) -> Option<String> {
+    parse_decimal(a)?.checked_add(parse_decimal(b)?).map(decimal_text)
+}
+
+/// Whether a text that [`is_decimal`] accepts is `inf` or `infinity`.
+pub(crate) fn is_infinite(text: &[u8]) -> bool {
+    !text.iter().any(u8::is_ascii_digit)
+}
+
 /// Whether Redis accepts the text as a number.
-fn is_decimal(text: &[u8]) -> bool {
+pub(crate) fn is_decimal(text: &[u8]) -> bool {
     parse_decimal(text).is_some() || is_too_large(text)
 }
 

@@ -16,9 +16,12 @@ use crate::{
     bits::{self, fields},
     command::Handler,
     cw::{self, admin},
+    hashes,
     keys::{self, dump, expire, keyspace},
     limits::ENCODING_BYTES,
+    lists,
     server::{self, client, connection, diagnostics, scripts},
+    sets,
     strings::{self, lcs, numbers, ranges},
 };
 use alloc::format;
@@ -92,7 +95,23 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &strings::GETEX,
     &ranges::GETRANGE,
     &strings::GETSET,
+    &hashes::writes::HDEL,
     &connection::HELLO,
+    &hashes::reads::HEXISTS,
+    &hashes::reads::HGET,
+    &hashes::reads::HGETALL,
+    &hashes::writes::HINCRBY,
+    &hashes::writes::HINCRBYFLOAT,
+    &hashes::reads::HKEYS,
+    &hashes::reads::HLEN,
+    &hashes::reads::HMGET,
+    &hashes::writes::HMSET,
+    &hashes::reads::HRANDFIELD,
+    &hashes::reads::HSCAN,
+    &hashes::writes::HSET,
+    &hashes::writes::HSETNX,
+    &hashes::reads::HSTRLEN,
+    &hashes::reads::HVALS,
     &numbers::INCR,
     &numbers::INCRBY,
     &numbers::INCRBYFLOAT,
@@ -101,7 +120,19 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &server::LASTSAVE,
     &diagnostics::LATENCY,
     &lcs::LCS,
+    &lists::reads::LINDEX,
+    &lists::writes::LINSERT,
+    &lists::reads::LLEN,
+    &lists::writes::LMOVE,
     &server::LOLWUT,
+    &lists::writes::LPOP,
+    &lists::reads::LPOS,
+    &lists::writes::LPUSH,
+    &lists::writes::LPUSHX,
+    &lists::reads::LRANGE,
+    &lists::writes::LREM,
+    &lists::writes::LSET,
+    &lists::writes::LTRIM,
     &diagnostics::MEMORY,
     &strings::MGET,
     &server::MODULE,
@@ -127,7 +158,13 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &dump::RESTORE,
     &dump::RESTORE_ASKING,
     &server::ROLE,
+    &lists::writes::RPOP,
+    &lists::writes::RPOPLPUSH,
+    &lists::writes::RPUSH,
+    &lists::writes::RPUSHX,
+    &sets::SADD,
     &keyspace::SCAN,
+    &sets::SCARD,
     &scripts::SCRIPT,
     &connection::SELECT,
     &strings::SET,
@@ -135,7 +172,17 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &strings::SETEX,
     &strings::SETNX,
     &ranges::SETRANGE,
+    &sets::SISMEMBER,
     &diagnostics::SLOWLOG,
+    &sets::SMEMBERS,
+    &sets::SMISMEMBER,
+    &sets::SMOVE,
+    &keys::sort::SORT,
+    &keys::sort::SORT_RO,
+    &sets::SPOP,
+    &sets::SRANDMEMBER,
+    &sets::SREM,
+    &sets::SSCAN,
     &ranges::STRLEN,
     &ranges::SUBSTR,
     &server::TIME,
@@ -231,11 +278,25 @@ pub fn resolve(args: &Args) -> Result<&'static CommandSpec, WireError> {
     }
 }
 
+const STREAM_COMMANDS: &str = "xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup \
+                               xrevrange xsetid xtrim";
+
+/// The error for a command of Redis that is missing on purpose, with the reason.
+#[cold]
+pub fn unsupported(name: &[u8]) -> Option<&'static str> {
+    if is(name, "swapdb") {
+        return Some(
+            "ERR SWAPDB is not supported: the database is part of every stored key. MOVE moves single keys",
+        );
+    }
+    let is_stream_command = STREAM_COMMANDS.split(' ').any(|command| is(name, command));
+    is_stream_command
+        .then_some("ERR streams are not supported: use a list as a queue, or publish and subscribe")
+}
+
 #[cold]
 fn unknown_command(args: &Args) -> WireError {
-    if args.get(0).is_some_and(|name| is(name, "swapdb")) {
-        let text =
-            "ERR SWAPDB is not supported: the database is part of every stored key. MOVE moves single keys";
+    if let Some(text) = args.get(0).and_then(unsupported) {
         return WireError::Refuse(Text::Owned(text.into()));
     }
     let mut text = format!(

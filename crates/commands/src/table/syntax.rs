@@ -23,7 +23,7 @@ struct Argument {
 }
 
 /// Names of integer arguments. Every other name in lower case is a key, a pattern, a time or a string.
-const INTEGERS: [&str; 21] = [
+const INTEGERS: [&str; 25] = [
     "bit",
     "bytes",
     "count",
@@ -33,17 +33,21 @@ const INTEGERS: [&str; 21] = [
     "epoch",
     "id",
     "index",
+    "len",
     "milliseconds",
     "min-match-len",
     "ms",
     "n",
+    "num-matches",
     "number",
     "offset",
     "protover",
+    "rank",
     "replicas",
     "seconds",
     "slot",
     "start",
+    "stop",
     "timeout-ms",
 ];
 

@@ -282,7 +282,8 @@ fn errors_are_those_of_redis() {
         ("getrange a x 1", integer),
         ("foo a b", "ERR unknown command 'foo', with args beginning with: 'a' 'b' "),
         ("foo", "ERR unknown command 'foo', with args beginning with: "),
-        ("LPUSH k v", "ERR unknown command 'LPUSH', with args beginning with: 'k' 'v' "),
+        ("PFADD k v", "ERR unknown command 'PFADD', with args beginning with: 'k' 'v' "),
+        ("XADD k * f v", "ERR streams are not supported: use a list as a queue, or publish and subscribe"),
         ("client", "ERR wrong number of arguments for 'client' command"),
         ("client foo", "ERR unknown subcommand 'foo'. Try CLIENT HELP."),
         (

@@ -177,6 +177,8 @@ impl RedisServer {
         let [address, ..] = free_addresses();
         let process = Command::new("redis-server")
             .args(["--port", &address.port().to_string(), "--bind", "127.0.0.1", "--save", ""])
+            // `SORT … ALPHA` follows the locale.
+            .env("LC_ALL", "C")
             .arg("--dir")
             .arg(folder.path())
             .stdout(Stdio::null())

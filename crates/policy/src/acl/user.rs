@@ -11,7 +11,7 @@ use super::{
     rule::Rule,
 };
 use bytes::Bytes;
-use clockwise_commands::{CommandSpec, Flag, find, resolve};
+use clockwise_commands::{CommandSpec, Flag, find, resolve, sort_has_key_patterns};
 use clockwise_wire::resp::{Args, ReplyWriter};
 
 /// The user of a connection that has not logged in, and of `AUTH` without a name.
@@ -182,6 +182,10 @@ impl User {
             // These commands list names. Their categories must not give them to a user from whom `SCAN` was taken.
             "cw.list" | "cw.keys|hot" | "cw.keys|largest" | "cw.keys|local" | "cw.keys|search"
             | "cw.keys|siblings" => find(b"scan").map_or(Ok(()), |scan| self.check_command(scan)),
+            // The elements choose the keys that a pattern reads.
+            "sort" | "sort_ro" if !self.may_read_all_keys() && sort_has_key_patterns(args) => {
+                Err(Denial::Key(Bytes::from_static(b"*")))
+            }
             "move" => self.check_database(args.get(2).unwrap_or_default()),
             name @ ("copy" | "cw.dump") => (args.iter().zip(args.iter().skip(1)))
                 .skip(if name == "copy" { 3 } else { 2 })

@@ -3,7 +3,7 @@
 use super::{State, budget::Excess, convert::to_lua, native::raised, number};
 use crate::limits::STRING_BYTES;
 use bytes::Bytes;
-use clockwise_commands::{Call, Draft, Flag, ScriptDenial, ScriptRefusal, find, resolve};
+use clockwise_commands::{Call, Draft, Flag, ScriptDenial, ScriptRefusal, find, resolve, unsupported};
 use clockwise_core::{key::Database, limits::KEY_BYTES};
 use clockwise_policy::{Denial, User};
 use clockwise_wire::resp::{Args, Reply};
@@ -111,7 +111,9 @@ impl Running {
             return refuse(b"ERR Please specify at least one argument for this redis lib call");
         };
         let Some(spec) = find(name) else {
-            return refuse(b"ERR Unknown Redis command called from script");
+            return refuse(
+                unsupported(name).unwrap_or("ERR Unknown Redis command called from script").as_bytes(),
+            );
         };
         if !spec.takes(arguments.len()) {
             return refuse(b"ERR Wrong number of args calling Redis command from script");

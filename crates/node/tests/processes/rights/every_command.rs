@@ -167,9 +167,10 @@ fn refuses_every_key(target: &Target, key: &str) {
 
 fn keeps_reading_and_writing_apart(target: &Target, key: &str) {
     let (mut reader, mut writer) = (target.log_in("reader"), target.log_in("writer"));
-    // `BITFIELD` without a step only reads.
-    let writes =
-        |spec: &&CommandSpec| spec.has_flag(Flag::Write) && spec.first > 0 && spec.name != "bitfield";
+    // `BITFIELD` without a step and `SORT` without `STORE` only read.
+    let writes = |spec: &&CommandSpec| {
+        spec.has_flag(Flag::Write) && spec.first > 0 && !["bitfield", "sort"].contains(&spec.name)
+    };
     for spec in all_specs().filter(writes) {
         assert_eq!(reader.call_words(&example(spec, |_| key)), NO_KEY, "{}", spec.name);
     }

@@ -1,0 +1,134 @@
+//! Commands that change a hash.
+
+use crate::{
+    Draft,
+    args::integer_at,
+    collection::{Collection, Item, ValueType},
+    command::{row::*, wrong_arity},
+    items::lookup::remove_all,
+    reply::{error, integer, ok},
+    strings::numbers::{add_decimals, is_decimal, is_infinite},
+};
+use alloc::{collections::BTreeMap, vec::Vec};
+use clockwise_wire::{
+    decimal,
+    error::WireError,
+    resp::{Args, Reply},
+};
+
+const fn row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
+    write(name, Group::Hash, flags, Metric::HashWrite).complexity("O(N) for N fields in the hash")
+}
+
+pub(crate) static HSET: CommandSpec = row("hset", &[DenyOom, Fast])
+    .args(-4, "key field value [field value ...]")
+    .docs("2.0.0", "Sets fields of a hash, and answers how many are new")
+    .key_flags(&[Rw, Update])
+    .modify(|args, draft| set_fields("hset", args, draft).map(integer));
+
+pub(crate) static HMSET: CommandSpec = row("hmset", &[DenyOom, Fast])
+    .args(-4, "key field value [field value ...]")
+    .docs("2.0.0", "Sets fields of a hash")
+    .key_flags(&[Rw, Update])
+    .modify(|args, draft| set_fields("hmset", args, draft).map(|_| ok()));
+
+/// Returns the number of new fields.
+fn set_fields(name: &str, args: &Args, draft: &mut Draft) -> Result<usize, WireError> {
+    if !args.len().is_multiple_of(2) {
+        return Err(wrong_arity(name));
+    }
+    let old = draft.collection(ValueType::Hash)?;
+    let new = if args.len() == 4 {
+        let given = pair_at(args, 2);
+        with_field(&old, old.find(given.key).map(|(rank, _)| rank), given)?
+    } else {
+        let given = (2..args.len()).step_by(2).map(|index| pair_at(args, index));
+        // A repeated field gets its last value, at the place of its first.
+        let mut values = BTreeMap::new();
+        values.extend(given.clone().map(|item| (item.key, item.value)));
+        let mut items = Vec::with_capacity(old.len() + values.len());
+        items.extend(
+            old.iter().map(|item| Item { value: values.remove(item.key).unwrap_or(item.value), ..item }),
+        );
+        items.extend(given.filter_map(|item| Some(Item { value: values.remove(item.key)?, ..item })));
+        Collection::pack(ValueType::Hash, items)?
+    };
+    let added = new.len() - old.len();
+    draft.store(new);
+    Ok(added)
+}
+
+fn pair_at(args: &Args, index: usize) -> Item<'_> {
+    Item { key: args.get(index).unwrap_or_default(), value: args.get(index + 1).unwrap_or_default() }
+}
+
+/// The hash with `item` in place of the field at `rank`, or at the end.
+fn with_field(hash: &Collection, rank: Option<usize>, item: Item<'_>) -> Result<Collection, WireError> {
+    hash.splice(rank.map_or(hash.len()..hash.len(), |rank| rank..rank + 1), [item])
+}
+
+pub(crate) static HSETNX: CommandSpec = row("hsetnx", &[DenyOom, Fast])
+    .args(4, "key field value")
+    .docs("2.0.0", "Sets a field that does not exist; answers 1 if it did")
+    .key_flags(&[Rw, Insert])
+    .modify(|args, draft| {
+        let (hash, given) = (draft.collection(ValueType::Hash)?, pair_at(args, 2));
+        let is_new = hash.find(given.key).is_none();
+        if is_new {
+            draft.store(with_field(&hash, None, given)?);
+        }
+        Ok(integer(is_new))
+    });
+
+pub(crate) static HDEL: CommandSpec = row("hdel", &[Fast])
+    .args(-3, "key field [field ...]")
+    .docs("2.0.0", "Deletes fields of a hash, and answers how many existed")
+    .key_flags(&[Rw, Delete])
+    .modify(|args, draft| remove_all(args, draft, ValueType::Hash));
+
+pub(crate) static HINCRBY: CommandSpec = row("hincrby", &[DenyOom, Fast])
+    .args(4, "key field increment")
+    .docs("2.0.0", "Adds to the number in a field, and answers the new number")
+    .modify(incr_by);
+
+fn incr_by(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
+    let by = integer_at(args, 3)?;
+    let (hash, field) = (draft.collection(ValueType::Hash)?, pair_at(args, 2).key);
+    let old = hash.find(field);
+    let Some(number) = old.map_or(Some(0), |(_, item)| decimal::parse_i64(item.value)) else {
+        return Ok(error("ERR hash value is not an integer"));
+    };
+    let Some(sum) = number.checked_add(by) else {
+        return Ok(error("ERR increment or decrement would overflow"));
+    };
+    let mut text = Vec::new();
+    decimal::push_i64(&mut text, sum);
+    draft.store(with_field(&hash, old.map(|(rank, _)| rank), Item { key: field, value: &text })?);
+    Ok(Reply::Integer(sum))
+}
+
+pub(crate) static HINCRBYFLOAT: CommandSpec = row("hincrbyfloat", &[DenyOom, Fast])
+    .args(4, "key field increment")
+    .docs("2.6.0", "Adds to the number in a field, which may have a fraction, and answers the new number")
+    .modify(incr_by_float);
+
+fn incr_by_float(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
+    let Item { key: field, value: by } = pair_at(args, 2);
+    if !is_decimal(by) {
+        return Err(WireError::answer("ERR value is not a valid float"));
+    }
+    if is_infinite(by) {
+        return Err(WireError::answer("ERR value is NaN or Infinity"));
+    }
+    let hash = draft.collection(ValueType::Hash)?;
+    let old = hash.find(field);
+    let number = old.map_or(&b"0"[..], |(_, item)| item.value);
+    if !is_decimal(number) {
+        return Ok(error("ERR hash value is not a float"));
+    }
+    let Some(sum) = add_decimals(number, by) else {
+        return Ok(error("ERR increment would produce NaN or Infinity"));
+    };
+    draft.store(with_field(&hash, old.map(|(rank, _)| rank), Item { key: field, value: sum.as_bytes() })?);
+    Ok(Reply::Bulk(sum.into()))
+}

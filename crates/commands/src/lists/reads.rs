@@ -1,0 +1,93 @@
+//! Commands that read a list.
+
+use super::rank_of;
+use crate::{
+    Draft,
+    args::{integer_at, is, negatable_at, not_negative_at, syntax},
+    collection::ValueType,
+    command::row::*,
+    items::lookup::rank_range,
+    reply::integer,
+};
+use alloc::vec::Vec;
+use clockwise_wire::{
+    error::WireError,
+    resp::{Args, Reply},
+};
+
+const fn row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
+    readonly(name, Group::List, flags, Metric::ListRead).complexity("O(N) for N elements in the list")
+}
+
+pub(crate) static LLEN: CommandSpec = row("llen", &[Fast])
+    .args(2, "key")
+    .docs("1.0.0", "Answers the number of elements in a list")
+    .key_flags(&[Ro])
+    .read(|_, draft| Ok(integer(draft.collection(ValueType::List)?.len())));
+
+pub(crate) static LINDEX: CommandSpec = row("lindex", &[])
+    .args(3, "key index")
+    .docs("1.0.0", "Answers the element at an index; a negative index counts from the end")
+    .read(|args, draft| {
+        let list = draft.collection(ValueType::List)?;
+        // Redis reads the index only if the key exists.
+        if list.is_empty() {
+            return Ok(Reply::Null);
+        }
+        let item = rank_of(integer_at(args, 2)?, &list).and_then(|rank| list.iter().nth(rank));
+        Ok(item.map_or(Reply::Null, |item| list.bulk(item.key)))
+    });
+
+pub(crate) static LRANGE: CommandSpec = row("lrange", &[])
+    .args(4, "key start stop")
+    .docs("1.0.0", "Answers the elements between two indices, both included")
+    .read(|args, draft| {
+        let (start, stop) = (integer_at(args, 2)?, integer_at(args, 3)?);
+        let list = draft.collection(ValueType::List)?;
+        let ranks = rank_range(start, stop, list.len());
+        Ok(Reply::Array(
+            list.iter().take(ranks.end).skip(ranks.start).map(|item| list.bulk(item.key)).collect(),
+        ))
+    });
+
+pub(crate) static LPOS: CommandSpec = row("lpos", &[])
+    .args(-3, "key element [RANK rank] [COUNT num-matches] [MAXLEN len]")
+    .docs("6.0.6", "Answers the indices at which a list has an element")
+    .read(positions);
+
+const ZERO_RANK: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use \
+                         negative to start from the end of the list";
+
+fn positions(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
+    let (mut rank, mut count, mut max_length) = (1, None, 0);
+    for index in (4..=args.len()).step_by(2) {
+        match args.get(index - 1).filter(|_| index < args.len()).ok_or_else(syntax)? {
+            word if is(word, "rank") => rank = negatable_at(args, index)?,
+            word if is(word, "count") => {
+                count = Some(not_negative_at(args, index, "ERR COUNT can't be negative")?)
+            }
+            word if is(word, "maxlen") => {
+                max_length = not_negative_at(args, index, "ERR MAXLEN can't be negative")?
+            }
+            _ => return Err(syntax()),
+        }
+        if rank == 0 {
+            return Err(WireError::answer(ZERO_RANK));
+        }
+    }
+    let (list, element) = (draft.collection(ValueType::List)?, args.get(2).unwrap_or_default());
+    let searched = if max_length == 0 { list.len() } else { max_length.min(list.len()) };
+    let first = if rank < 0 { list.len() - searched } else { 0 };
+    let items = list.iter().enumerate().skip(first).take(searched);
+    let mut found: Vec<usize> = items.filter(|(_, item)| item.key == element).map(|(at, _)| at).collect();
+    if rank < 0 {
+        found.reverse();
+    }
+    let skipped = usize::try_from(rank.unsigned_abs() - 1).unwrap_or(usize::MAX);
+    let mut found = found.into_iter().skip(skipped).map(integer);
+    Ok(match count {
+        None => found.next().unwrap_or(Reply::Null),
+        Some(0) => Reply::Array(found.collect()),
+        Some(count) => Reply::Array(found.take(count).collect()),
+    })
+}

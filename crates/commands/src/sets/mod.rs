@@ -1,0 +1,152 @@
+//! Commands on one set. Members are kept in the order of [`member_order`].
+
+use crate::{
+    Draft,
+    args::{count_at, syntax},
+    collection::{Collection, Item, ValueType, member_order},
+    command::row::*,
+    items::{
+        lookup::{find_all, remove_all},
+        moves::require_same_key,
+        random::{random_below, random_items},
+        scan::scan,
+    },
+    reply::integer,
+};
+use alloc::vec::Vec;
+use clockwise_wire::{
+    error::WireError,
+    resp::{Args, Reply},
+};
+
+const COMPLEXITY: &str = "O(N) for N members in the set";
+
+const fn read_row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
+    readonly(name, Group::Set, flags, Metric::SetRead).complexity(COMPLEXITY)
+}
+
+const fn write_row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
+    write(name, Group::Set, flags, Metric::SetWrite).complexity(COMPLEXITY)
+}
+
+pub(crate) static SADD: CommandSpec = write_row("sadd", &[DenyOom, Fast])
+    .args(-3, "key member [member ...]")
+    .docs("1.0.0", "Adds members to a set, and answers how many are new")
+    .key_flags(&[Rw, Insert])
+    .modify(add);
+
+fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
+    let old = draft.collection(ValueType::Set)?;
+    let new = if args.len() == 3 {
+        let member = args.get(2).unwrap_or_default();
+        let next = old.iter().enumerate().find(|(_, item)| member_order(item.key, member).is_ge());
+        let rank = match next {
+            Some((_, item)) if item.key == member => return Ok(integer(0)),
+            Some((rank, _)) => rank,
+            None => old.len(),
+        };
+        old.splice(rank..rank, [Item::member(member)])?
+    } else {
+        let mut members: Vec<&[u8]> = old.iter().map(|item| item.key).chain(args.iter().skip(2)).collect();
+        // The stable sort finds that the old members are in order, and merges the new ones in.
+        members.sort_by(|a, b| member_order(a, b));
+        members.dedup();
+        Collection::pack(ValueType::Set, members.into_iter().map(Item::member))?
+    };
+    let added = new.len() - old.len();
+    if added > 0 {
+        draft.store(new);
+    }
+    Ok(integer(added))
+}
+
+pub(crate) static SREM: CommandSpec = write_row("srem", &[Fast])
+    .args(-3, "key member [member ...]")
+    .docs("1.0.0", "Removes members from a set, and answers how many existed")
+    .key_flags(&[Rw, Delete])
+    .modify(|args, draft| remove_all(args, draft, ValueType::Set));
+
+pub(crate) static SPOP: CommandSpec = write_row("spop", &[Fast])
+    .args(-2, "key [count]")
+    .docs("1.0.0", "Removes and answers random members of a set")
+    .key_flags(&[Rw, Access, Delete])
+    .tips(&[Nondeterministic])
+    .modify(|args, draft| match args.len() {
+        2 => Ok(pop(draft, 1)?.pop().unwrap_or(Reply::Null)),
+        3 => pop(draft, count_at(args, 2)?).map(Reply::Set),
+        _ => Err(syntax()),
+    });
+
+/// Selection sampling: each member is taken with the probability "still wanted / still to come".
+fn pop(draft: &mut Draft, count: usize) -> Result<Vec<Reply>, WireError> {
+    let set = draft.collection(ValueType::Set)?;
+    let count = count.min(set.len());
+    if count == 0 {
+        return Ok(Vec::new());
+    }
+    let (mut taken, mut to_come) = (Vec::with_capacity(count), set.len());
+    let stays = |item: &Item<'_>| {
+        let is_taken = random_below(to_come, draft) < count - taken.len();
+        to_come -= 1;
+        if is_taken {
+            taken.push(set.bulk(item.key));
+        }
+        !is_taken
+    };
+    let rest = Collection::pack(ValueType::Set, set.iter().filter(stays))?;
+    draft.store(rest);
+    Ok(taken)
+}
+
+pub(crate) static SMOVE: CommandSpec = write_row("smove", &[Fast])
+    .args(4, "source destination member")
+    .docs("1.0.0", "Answers 1 if a set has a member; both keys must be the same, so nothing moves")
+    .key_range(1, 2, 1)
+    .key_flags(&[Rw, Access, Delete])
+    .flags_by_key(|_, index| if index == 1 { &[Rw, Access, Delete] } else { &[Rw, Insert] })
+    .modify(|args, draft| require_same_key(args).and_then(|()| has_member(args, 3, draft)));
+
+pub(crate) static SISMEMBER: CommandSpec = read_row("sismember", &[Fast])
+    .args(3, "key member")
+    .docs("1.0.0", "Answers 1 if a set has a member")
+    .key_flags(&[Ro])
+    .read(|args, draft| has_member(args, 2, draft));
+
+fn has_member(args: &Args, index: usize, draft: &Draft) -> Result<Reply, WireError> {
+    Ok(integer(draft.collection(ValueType::Set)?.find(args.get(index).unwrap_or_default()).is_some()))
+}
+
+pub(crate) static SMISMEMBER: CommandSpec = read_row("smismember", &[Fast])
+    .args(-3, "key member [member ...]")
+    .docs("6.2.0", "Answers for each of several members whether a set has it")
+    .read(|args, draft| {
+        let set = draft.collection(ValueType::Set)?;
+        Ok(Reply::Array(find_all(&set, args, 2).iter().map(|item| integer(item.is_some())).collect()))
+    });
+
+pub(crate) static SCARD: CommandSpec = read_row("scard", &[Fast])
+    .args(2, "key")
+    .docs("1.0.0", "Answers the number of members in a set")
+    .key_flags(&[Ro])
+    .read(|_, draft| Ok(integer(draft.collection(ValueType::Set)?.len())));
+
+pub(crate) static SMEMBERS: CommandSpec = read_row("smembers", &[])
+    .args(2, "key")
+    .docs("1.0.0", "Answers all members of a set")
+    .tips(&[Unordered])
+    .read(|_, draft| {
+        let set = draft.collection(ValueType::Set)?;
+        Ok(Reply::Set(set.iter().map(|item| set.bulk(item.key)).collect()))
+    });
+
+pub(crate) static SRANDMEMBER: CommandSpec = read_row("srandmember", &[])
+    .args(-2, "key [count]")
+    .docs("1.0.0", "Answers random members of a set; a negative count allows repetitions")
+    .tips(&[Nondeterministic])
+    .read(|args, draft| random_items(args, draft, ValueType::Set, None, |_, _| Reply::Null));
+
+pub(crate) static SSCAN: CommandSpec = read_row("sscan", &[])
+    .args(-3, "key cursor [MATCH pattern] [COUNT count]")
+    .docs("2.8.0", "Answers the members that match a pattern, all at once")
+    .tips(&[Nondeterministic])
+    .read(|args, draft| scan(args, draft, ValueType::Set, |_, _| None));
