@@ -112,6 +112,11 @@ impl Draft {
         self.age_ms
     }
 
+    /// Counts work that no other method of the draft sees.
+    pub(crate) fn charge(&mut self, work: usize) {
+        self.work += work;
+    }
+
     /// Whether the commands together have written too much. If so, none of their writes may be stored.
     pub(crate) fn is_too_large(&self) -> bool {
         self.work + self.scanned.get() > DRAFT_BYTES

@@ -17,6 +17,7 @@
 //! | `steps` | commands that need several requests, and `WATCH` |
 //! | `command` | [`CommandSpec`] and its builders, [`Call`], and the forms of parsed commands |
 //! | `strings`, `bits`, `hashes`, `lists`, `sets`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
+//! | `sorted_sets`, `combinations` | the same for one sorted set, and for commands on several sets or sorted sets |
 //! | `table` | all commands by name, parsing, and the commands about other commands |
 //! | `execute` | applies changes at the proposer, in transactions and in scripts |
 #![no_std]
@@ -30,6 +31,7 @@ mod args;
 mod bits;
 mod change;
 pub mod collection;
+mod combinations;
 mod command;
 mod cw;
 mod draft;
@@ -44,6 +46,7 @@ mod metric;
 mod reply;
 mod server;
 mod sets;
+mod sorted_sets;
 mod steps;
 mod strings;
 mod table;
@@ -78,6 +81,7 @@ pub use server::{
 };
 pub use steps::{
     BitOperation, SetNew, Step, StepOutcome, Steps,
+    derivation::Derivation,
     rename::Rename,
     sort::{Sort, options::sort_has_key_patterns},
     watched::{Observation, Watch, Watched, watched_bytes},

@@ -19,5 +19,15 @@ pub(crate) const LCS_CELLS: usize = 4 * 1024 * 1024;
 pub(crate) const ITEMS_REPLY_BYTES: usize = CHANGE_BYTES;
 /// The maximum number of keys that the patterns of one `SORT` name. Each is a read of its own.
 pub(crate) const SORT_READS: usize = 50_000;
+/// A command on several collections combines the sources that it has read once they have this many bytes.
+pub(crate) const HELD_SOURCE_BYTES: usize = 8 * 1024 * 1024;
+/// The work that such a command does before it lets other clients run, in comparisons of members: about 2 milliseconds.
+pub(crate) const PORTION_WORK: usize = 160_000;
+/// The maximum number of members in the reply of `SUNION` or `ZUNION`.
+pub(crate) const UNION_MEMBERS: usize = 300_000;
+/// The maximum length of these members together, in bytes.
+pub(crate) const UNION_BYTES: usize = 16 * 1024 * 1024;
+/// In a script, a command with steps cannot pause. Each byte that it reads counts this many times against [`DRAFT_BYTES`].
+pub(crate) const SCRIPT_STEP_WORK: usize = 4;
 
 const _: () = assert!(CHANGE_BYTES > VALUE_BYTES + ENCODING_BYTES * CHANGES);

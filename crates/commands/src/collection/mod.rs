@@ -4,6 +4,7 @@ mod order;
 mod packed;
 
 pub use order::{Score, member_order, score_order};
+pub(crate) use packed::too_large;
 pub use packed::{Collection, Item, Items};
 
 use clockwise_core::change::Entry;

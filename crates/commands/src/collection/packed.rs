@@ -243,7 +243,7 @@ impl<'a> IntoIterator for &'a Collection {
 }
 
 #[cold]
-fn too_large(kind: ValueType) -> WireError {
+pub(crate) fn too_large(kind: ValueType) -> WireError {
     let (name, most) =
         (if kind == ValueType::SortedSet { "sorted set" } else { kind.name() }, VALUE_BYTES >> 20);
     answer(format!(

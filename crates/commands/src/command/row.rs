@@ -41,6 +41,7 @@ pub(crate) const fn command(name: &'static str, group: Group, flags: &[Flag]) ->
         },
         tips: &[],
         key_flags: &[],
+        destination_flags: &[],
         flags_by_key: None,
         summary: "",
         syntax: "",
@@ -107,6 +108,8 @@ impl CommandSpec {
         counted_keys(index: usize) { counted_keys: Some(index) }
         trailing_key(function: KeyIndexFn) { trailing_key: Some(function) }
         key_flags(key_flags: &'static [KeyFlag]) { key_flags }
+        /// The first argument is the key for the result, with these flags. The sources follow.
+        destination(destination_flags: &'static [KeyFlag]) { destination_flags }
         /// The flags of the key in one argument, if they are not always `key_flags`. Access rules follow them.
         flags_by_key(function: KeyFlagsFn) { flags_by_key: Some(function) }
         /// Replaces the category of the group. Categories that follow from flags stay.

@@ -34,6 +34,8 @@ pub struct CommandSpec {
     pub tips: &'static [Tip],
     /// How the command uses its keys; empty if it has none.
     pub key_flags: &'static [KeyFlag],
+    /// How the command uses its first argument, if that is the key for a result. `key_flags` are then those of the sources.
+    pub(crate) destination_flags: &'static [KeyFlag],
     /// For a command whose use of a key depends on the key's position or on other arguments.
     pub(crate) flags_by_key: Option<KeyFlagsFn>,
     /// One line for people.
@@ -132,7 +134,12 @@ impl CommandSpec {
 
     /// How the command in `args` uses the key in argument `index`.
     pub fn flags_of_key(&self, args: &Args, index: usize) -> &'static [KeyFlag] {
-        self.flags_by_key.map_or(self.key_flags, |flags| flags(args, index))
+        self.flags_by_key.map_or(self.usual_key_flags(index == 1), |flags| flags(args, index))
+    }
+
+    /// How the command uses its first key or a later one, whatever its options.
+    pub(crate) fn usual_key_flags(&self, is_first: bool) -> &'static [KeyFlag] {
+        if is_first && !self.destination_flags.is_empty() { self.destination_flags } else { self.key_flags }
     }
 
     /// The indices in `args` of the keys of the command that begins with argument `at`.
@@ -143,10 +150,15 @@ impl CommandSpec {
             (index as i64 + 1, (index as i64).saturating_add(count))
         });
         let last = if self.last < 0 { arguments as i64 + self.last } else { self.last };
+        // Counted keys follow the destination, if there is one.
+        let destination = counted.filter(|_| !self.destination_flags.is_empty()).map(|_| at + 1);
         let (first, last) = counted.unwrap_or((self.first, last));
         let indices = (first..=last.min(arguments as i64 - 1)).step_by(self.step.max(1) as usize);
         let trailing = self.trailing_key.and_then(|find| find(args, at));
-        indices.filter(move |_| first > 0).map(move |index| at + index as usize).chain(trailing)
+        destination
+            .into_iter()
+            .chain(indices.filter(move |_| first > 0).map(move |index| at + index as usize))
+            .chain(trailing)
     }
 }
 

@@ -6,12 +6,12 @@ pub(crate) mod transaction;
 mod tests;
 
 use crate::{
-    Change, ChangeResult, Command, ConnectionCommand, Draft, Script, ServerCommand,
+    Change, ChangeResult, Command, ConnectionCommand, Draft, Script, ServerCommand, Step, StepOutcome, Steps,
     bits::{self, fields},
     collection::WRONG_TYPE,
     command::Handler,
     keys::expire,
-    limits::{DRAFT_BYTES, ENCODING_BYTES},
+    limits::{DRAFT_BYTES, ENCODING_BYTES, SCRIPT_STEP_WORK},
     reply::{error, integer, ok},
     strings::{self, numbers, ranges},
     table::resolve,
@@ -218,6 +218,7 @@ impl Command {
                 keys.iter().try_for_each(check)?;
                 return Ok(integer(draft.entry().map_or(0, |_| keys.len())));
             }
+            Command::Steps(steps) if steps.runs_in_scripts() => return execute_steps(steps, check, draft),
             Command::Reply(reply) => return Ok(reply),
             // As in Redis, the connection keeps its database. A script without a key has nothing that depends on one.
             Command::Connection(ConnectionCommand::Select(selected)) => {
@@ -252,4 +253,30 @@ impl Command {
         let result = change.execute(draft, no_scripts).expect("this version has parsed the one command");
         if draft.is_too_large() { Err(ScriptRefusal::TooLarge) } else { Ok(result.into_reply()) }
     }
+}
+
+/// Runs all steps of a script's command on the draft. `check` refuses every key but that of the script.
+fn execute_steps(
+    mut steps: Steps,
+    check: impl Fn(&Bytes) -> Result<(), ScriptRefusal>,
+    draft: &mut Draft,
+) -> Result<Reply, ScriptRefusal> {
+    let mut outcome = StepOutcome::Begun;
+    while !draft.is_too_large() {
+        outcome = match steps.next(outcome) {
+            Step::Read(key) => {
+                check(&key)?;
+                draft.charge(SCRIPT_STEP_WORK * draft.entry().map_or(0, |entry| entry.bytes.len()));
+                StepOutcome::Value(draft.entry().cloned())
+            }
+            Step::Change(key, change) => {
+                check(&key)?;
+                StepOutcome::Changed(change.execute(draft, no_scripts).map_err(|_| ScriptRefusal::TooLarge)?)
+            }
+            Step::Pause => StepOutcome::Begun,
+            Step::Reply(reply) => return Ok(reply),
+            Step::Observe(_) | Step::Watch(_) | Step::Begin(_) => return Err(ScriptRefusal::NotAllowed),
+        };
+    }
+    Err(ScriptRefusal::TooLarge)
 }

@@ -3,12 +3,14 @@
 //! Nothing locks the keys, so other clients may see intermediate states. Each command documents how it handles concurrent
 //! writes. This module only chooses the next request; the server sends it.
 
+pub(crate) mod algebra;
+pub(crate) mod derivation;
 pub(crate) mod rename;
 pub(crate) mod sort;
 pub(crate) mod watched;
 
 use crate::{
-    Change, ChangeResult, Expiry, Keys, Rename, SetReply, Watch, Watched, collection::WRONG_TYPE,
+    Change, ChangeResult, Derivation, Expiry, Keys, Rename, SetReply, Watch, Watched, collection::WRONG_TYPE,
     reply::error, steps::watched::Observation, watched_bytes,
 };
 use alloc::{boxed::Box, collections::BTreeMap, vec, vec::Vec};
@@ -48,6 +50,8 @@ pub enum Steps {
         /// The result for the keys read so far.
         result: Option<Vec<u8>>,
     },
+    /// `SINTER`, `ZUNIONSTORE`, `ZRANGESTORE` and their relatives.
+    Derive(Box<Derivation>),
     /// `MSETNX`.
     SetNew(SetNew),
     /// `SORT` with patterns or `STORE`.
@@ -77,6 +81,8 @@ pub enum Step {
     Observe(Bytes),
     /// Run a read-modify-write on a key.
     Change(Bytes, Change),
+    /// Let other clients run, then go on with [`StepOutcome::Begun`].
+    Pause,
     /// Finished, with this reply.
     Reply(Reply),
     /// Finished: the connection watches these keys.
@@ -88,7 +94,7 @@ pub enum Step {
 /// The outcome of the last step.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StepOutcome {
-    /// No step has run yet.
+    /// No step has run yet, or a pause has ended.
     Begun,
     /// The value of the key.
     Value(Option<Entry>),
@@ -105,11 +111,26 @@ impl Steps {
             Steps::Copy { from, to, .. } => from == key || to == key,
             Steps::Rename(rename) => rename.uses(key),
             Steps::Combine { to, from, .. } => to == key || from.contains(key),
+            Steps::Derive(derivation) => derivation.uses(key),
             Steps::SetNew(new) => new.uses(key),
             Steps::Sort(sort) => sort.uses(key),
             Steps::Watch { keys, .. } => keys.contains(key),
             Steps::Compare { watched } => watched.contains_key(key),
         }
+    }
+
+    /// Whether the command may write a key.
+    pub fn writes(&self) -> bool {
+        match self {
+            Steps::Derive(derivation) => derivation.writes(),
+            Steps::Watch { .. } | Steps::Compare { .. } => false,
+            _ => true,
+        }
+    }
+
+    /// Whether a script may run the command on its own key. Such a command writes only in its last step.
+    pub(crate) fn runs_in_scripts(&self) -> bool {
+        matches!(self, Steps::Derive(_))
     }
 
     /// Visits the keys of a command that has not begun, each with the database that the command names for the key.
@@ -121,6 +142,7 @@ impl Steps {
             }
             Steps::Rename(rename) => rename.for_each_key(visit),
             Steps::Combine { to, from, .. } => from.iter_mut().chain([to]).for_each(|key| visit(key, None)),
+            Steps::Derive(derivation) => derivation.keys_mut().for_each(|key| visit(key, None)),
             Steps::SetNew(new) => new.pairs.iter_mut().for_each(|(key, _)| visit(key, None)),
             Steps::Sort(sort) => sort.for_each_key(visit),
             Steps::Watch { keys, .. } => keys.iter_mut().for_each(|key| visit(key, None)),
@@ -135,6 +157,7 @@ impl Steps {
             Steps::Combine { result, .. } => result.as_ref().map_or(0, Vec::len),
             Steps::Watch { watched, .. } | Steps::Compare { watched, .. } => watched_bytes(watched),
             Steps::Rename(rename) => rename.memory_bytes(),
+            Steps::Derive(derivation) => derivation.memory_bytes(),
             Steps::SetNew(new) => new.memory_bytes(),
             Steps::Sort(sort) => sort.memory_bytes(),
             Steps::Copy { .. } => 0,
@@ -183,6 +206,7 @@ impl Steps {
                 };
                 Step::Change(to.clone(), change)
             }
+            Steps::Derive(derivation) => derivation.next(answer),
             Steps::SetNew(new) => new.next(answer),
             Steps::Sort(sort) => sort.next(answer),
             Steps::Watch { keys, read, watched } => {

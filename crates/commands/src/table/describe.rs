@@ -1,8 +1,8 @@
 //! `COMMAND` and the `HELP` of other commands: descriptions made from the table, with the structure of Redis 7.
 
 use crate::{
-    COMMANDS, Command, CommandQuery, Flag, ListFilter, all_specs,
-    args::{Params, bytes_from, is, syntax},
+    COMMANDS, Command, CommandQuery, Flag, KeyFlag, ListFilter, all_specs,
+    args::{Params, bytes_from, integer_at, is, syntax},
     command::row::*,
     find,
     table::{find_full, once::CW_ONCE, syntax::write_arguments},
@@ -102,6 +102,12 @@ fn keys_of(args: &Args) -> Result<(Vec<Bytes>, &'static CommandSpec), WireError>
     if !spec.takes(args.len() - 2) {
         return Err(WireError::answer("ERR Invalid number of arguments specified for command"));
     }
+    if let Some(index) = spec.counted_keys.filter(|_| !spec.has_flag(Flag::NoMandatoryKeys))
+        && !integer_at(args, 2 + index)
+            .is_ok_and(|count| (1..(args.len() - 2 - index) as i64).contains(&count))
+    {
+        return Err(WireError::answer("ERR Invalid arguments specified for command"));
+    }
     // The keys of `CW.ONCE` are the keys of its inner command.
     let inner = args.get(4).and_then(find).filter(|inner| *spec == CW_ONCE && *inner != spec);
     Ok((inner.map_or_else(|| spec.keys(args, 2), |inner| inner.keys(args, 4)), spec))
@@ -123,10 +129,10 @@ impl CommandQuery {
             }
             CommandQuery::GetKeysAndFlags(keys, spec) => {
                 writer.array(keys.len());
-                for key in keys {
+                for (position, key) in keys.iter().enumerate() {
                     writer.array(2);
                     writer.bulk(key);
-                    write_key_flags(spec, writer);
+                    write_key_flags(spec.usual_key_flags(position == 0), writer);
                 }
             }
         }
@@ -168,28 +174,42 @@ fn write_info(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
     spec.subcommands.iter().for_each(|spec| write_info(spec, writer));
 }
 
-fn write_key_flags(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
-    writer.set(spec.key_flags.len());
-    spec.key_flags.iter().for_each(|flag| writer.simple(flag.name()));
+fn write_key_flags(flags: &[KeyFlag], writer: &mut ReplyWriter<'_>) {
+    writer.set(flags.len());
+    flags.iter().for_each(|flag| writer.simple(flag.name()));
 }
 
 fn write_key_specs(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
     if !spec.has_keys() {
         return writer.set(0);
     }
-    writer.set(1);
+    let has_destination = !spec.destination_flags.is_empty();
+    writer.set(1 + usize::from(has_destination));
+    if has_destination {
+        write_key_spec(spec.destination_flags, 1, Some((0, 1)), writer);
+    }
+    if let Some(index) = spec.counted_keys {
+        return write_key_spec(spec.key_flags, index as i64, None, writer);
+    }
+    let first = spec.first + i64::from(has_destination);
+    let last = if spec.last < 0 { spec.last } else { spec.last - first };
+    write_key_spec(spec.key_flags, first, Some((last, spec.step)), writer);
+}
+
+/// `range`: the last key, counted from `begin`, and the step. `None`: argument `begin` is the number of keys.
+fn write_key_spec(flags: &[KeyFlag], begin: i64, range: Option<(i64, i64)>, writer: &mut ReplyWriter<'_>) {
     writer.map(3);
     writer.bulk(b"flags");
-    write_key_flags(spec, writer);
+    write_key_flags(flags, writer);
     writer.bulk(b"begin_search");
-    let begin = spec.counted_keys.map_or(spec.first, |index| index as i64);
     write_spec("index", &[("index", begin)], writer);
     writer.bulk(b"find_keys");
-    if spec.counted_keys.is_some() {
-        return write_spec("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)], writer);
+    match range {
+        Some((last, step)) => {
+            write_spec("range", &[("lastkey", last), ("keystep", step), ("limit", 0)], writer)
+        }
+        None => write_spec("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)], writer),
     }
-    let last = if spec.last < 0 { spec.last } else { spec.last - spec.first };
-    write_spec("range", &[("lastkey", last), ("keystep", spec.step), ("limit", 0)], writer);
 }
 
 fn write_spec(kind: &str, fields: &[(&str, i64)], writer: &mut ReplyWriter<'_>) {

@@ -56,7 +56,7 @@ impl Argument {
         let is_token = word.bytes().any(|byte| byte.is_ascii_uppercase());
         let kind = match word {
             _ if is_token => "pure-token",
-            "key" | "key1" | "key2" => "key",
+            "destination" | "key" | "key1" | "key2" => "key",
             "pattern" => "pattern",
             "unix-seconds" | "unix-milliseconds" => "unix-time",
             word if INTEGERS.contains(&word) => "integer",

@@ -6,6 +6,7 @@ mod administration;
 mod batches;
 mod bursts;
 mod changes;
+mod combinations;
 mod connections;
 mod databases;
 mod failures;

@@ -58,7 +58,7 @@ pub(super) struct Queues {
     pub(super) ended: Vec<(Metric, u64)>,
     /// Connections that wait in `WAIT`, with the places of their replies.
     pub(super) waits: Vec<(ConnectionId, Seq)>,
-    /// Commands that overload has held up until the next tick; at most one for each connection.
+    /// Commands that overload or their own pause has held up until the next tick; at most one for each connection.
     pub(super) retries: Vec<(ConnectionId, Seq)>,
     /// Connections whose command waits for the end of a pause.
     pub(super) paused: Vec<ConnectionId>,

@@ -27,7 +27,7 @@ pub(crate) struct PendingSteps {
     wrote: bool,
     /// For `EXEC`: what is executed if no watched key was written.
     transaction: Option<Box<Transaction>>,
-    /// The request of the present step.
+    /// The request of the present step. `None` during a pause, which lasts until the next tick.
     request: Option<StepRequest>,
 }
 
@@ -105,8 +105,7 @@ impl PendingSteps {
 impl Handler<'_> {
     /// Starts a command with several steps. `transaction`: for `EXEC`.
     pub(super) fn start_steps(&mut self, steps: Steps, transaction: Option<Box<Transaction>>) {
-        let (level, writes) =
-            (self.client.session.write, !matches!(steps, Steps::Watch { .. } | Steps::Compare { .. }));
+        let (level, writes) = (self.client.session.write, steps.writes());
         if let Steps::Watch { keys, .. } = &steps {
             if self.client.session.transaction.is_some() {
                 return self.reply(|writer| writer.error("ERR WATCH inside MULTI is not allowed"));
@@ -179,6 +178,11 @@ impl Handler<'_> {
             Step::Read(key) => (key, Op::Get, StepKind::Value),
             Step::Observe(key) => (key, Op::Get, StepKind::Watch),
             Step::Change(key, change) => (key, Op::Rmw { change: change.encode() }, StepKind::Value),
+            Step::Pause => {
+                pending.request = None;
+                self.queues.retries.push((self.connection, seq));
+                return self.account();
+            }
             Step::Reply(reply) => {
                 return self.finish_with(seq, Counted::DoneWithTime, |writer| writer.reply(&reply));
             }
@@ -206,12 +210,14 @@ impl Handler<'_> {
         self.send_step(seq);
     }
 
-    /// Sends the request of the present step.
+    /// Sends the request of the present step, or ends a pause.
     pub(super) fn send_step(&mut self, seq: Seq) {
         let Some(Pending { work: PendingWork::Steps(pending), .. }) = self.client.replies.get(seq) else {
             return;
         };
-        let Some(StepRequest { key, op, kind, .. }) = pending.request.clone() else { return };
+        let Some(StepRequest { key, op, kind, .. }) = pending.request.clone() else {
+            return self.step(seq, StepOutcome::Begun);
+        };
         let (session, writes) = (&self.client.session, op.is_write());
         let level = match kind {
             _ if writes => session.write,

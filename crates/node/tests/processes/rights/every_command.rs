@@ -17,7 +17,8 @@ const ABORTED: &str = "EXECABORT Transaction discarded because of previous error
 /// The indices of the keys in the example of a command.
 fn key_places(spec: &CommandSpec) -> Vec<usize> {
     match (spec.counted_keys, spec.first) {
-        (Some(count), _) => vec![count + 1],
+        (Some(count), 0) => vec![count + 1],
+        (Some(count), first) => vec![first as usize, count + 1],
         (None, 0) => Vec::new(),
         (None, first) if spec.last == first => vec![first as usize],
         (None, first) => vec![first as usize, (first + spec.step) as usize],

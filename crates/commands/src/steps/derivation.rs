@@ -1,0 +1,172 @@
+//! The steps of commands that derive a collection from others: `SINTER`, `ZUNIONSTORE`, `ZRANGESTORE` and their relatives.
+//!
+//! The sources are read one after another. Then the result is answered, or written to the destination. If the destination
+//! is also a source, the write requires the value that was read, and the command starts again if another client has changed
+//! that value. Otherwise `SUNIONSTORE all all new` would drop members that were added in between.
+
+use super::{
+    algebra::{Combination, Formula, Progress},
+    set_entry,
+};
+use crate::{
+    Change, ChangeResult, Draft, Keys, Step, StepOutcome,
+    collection::{Collection, ValueType, wrong_type},
+    reply::integer,
+};
+use alloc::vec;
+use bytes::Bytes;
+use clockwise_core::change::Entry;
+use clockwise_wire::{
+    error::WireError,
+    resp::{Args, Reply},
+};
+
+/// The maximum number of attempts while other clients keep changing a destination that is also a source.
+const ATTEMPTS: usize = 32;
+
+/// How the result follows from the sources.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum Recipe {
+    Combine(Formula),
+    Select(Selection),
+    /// A command on sorted sets with wrong options. Redis reports a source of the wrong type first.
+    Invalid(WireError),
+}
+
+/// A part of the only source.
+#[derive(Clone, Debug)]
+pub(crate) struct Selection {
+    pub(crate) function: fn(&Args, &Draft) -> Result<Collection, WireError>,
+    pub(crate) args: Args,
+}
+
+impl PartialEq for Selection {
+    /// The arguments begin with the name, which determines the function.
+    fn eq(&self, other: &Selection) -> bool {
+        self.args == other.args
+    }
+}
+
+/// A command that derives a collection from others, with its progress.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Derivation {
+    sources: Keys,
+    destination: Option<Bytes>,
+    recipe: Recipe,
+    attempt: Attempt,
+    failed_attempts: usize,
+}
+
+/// No weight or score is NaN.
+impl Eq for Derivation {}
+
+#[derive(Clone, PartialEq, Debug, Default)]
+struct Attempt {
+    /// How many sources have been read.
+    read: usize,
+    combination: Combination,
+    /// The condition for the write, once the destination has been read as a source.
+    guard: Option<Change>,
+    /// The number of members that the write stores.
+    stored: usize,
+}
+
+impl Derivation {
+    pub(crate) fn new(sources: Keys, destination: Option<Bytes>, recipe: Recipe) -> Derivation {
+        Derivation { sources, destination, recipe, attempt: Attempt::default(), failed_attempts: 0 }
+    }
+
+    pub(crate) fn keys_mut(&mut self) -> impl Iterator<Item = &mut Bytes> {
+        self.sources.iter_mut().chain(&mut self.destination)
+    }
+
+    pub(crate) fn uses(&self, key: &Bytes) -> bool {
+        self.sources.contains(key) || self.destination.as_ref() == Some(key)
+    }
+
+    pub(crate) fn writes(&self) -> bool {
+        self.destination.is_some()
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.sources.len() * size_of::<Bytes>() + self.attempt.combination.memory_bytes()
+    }
+
+    pub(crate) fn next(&mut self, outcome: StepOutcome) -> Step {
+        self.try_next(outcome).unwrap_or_else(|error| Step::Reply(Reply::from(&error)))
+    }
+
+    fn try_next(&mut self, outcome: StepOutcome) -> Result<Step, WireError> {
+        match outcome {
+            StepOutcome::Begun | StepOutcome::Observed(_) => {}
+            StepOutcome::Value(value) => {
+                self.guard(value.as_ref());
+                match &self.recipe {
+                    Recipe::Select(Selection { function, args }) => {
+                        let result = function(args, &Draft::new(value, 0))?;
+                        return Ok(self.store(result));
+                    }
+                    Recipe::Combine(formula) => {
+                        let weight = formula.weights.get(self.attempt.read).copied().unwrap_or(1.0);
+                        self.attempt.combination.add(source(value, formula.kind)?, weight);
+                    }
+                    Recipe::Invalid(_) => _ = source(value, ValueType::SortedSet)?,
+                }
+                self.attempt.read += 1;
+            }
+            StepOutcome::Changed(ChangeResult::Conflict) => {
+                (self.attempt, self.failed_attempts) = (Attempt::default(), self.failed_attempts + 1);
+                if self.failed_attempts == ATTEMPTS {
+                    return Err(WireError::answer(
+                        "TRYAGAIN other clients write the destination all the time; nothing was applied",
+                    ));
+                }
+            }
+            StepOutcome::Changed(_) => return Ok(Step::Reply(integer(self.attempt.stored))),
+        }
+        let has_all = self.attempt.read == self.sources.len();
+        let progress = match &self.recipe {
+            Recipe::Combine(formula) => self.attempt.combination.advance(formula, has_all)?,
+            Recipe::Invalid(error) if has_all => return Err(error.clone()),
+            Recipe::Invalid(_) | Recipe::Select(_) => Progress::NeedsSource,
+        };
+        Ok(match progress {
+            Progress::NeedsSource => Step::Read(self.sources[self.attempt.read].clone()),
+            Progress::Paused => Step::Pause,
+            Progress::Reply(reply) => Step::Reply(reply),
+            Progress::Collection(result) => self.store(result),
+        })
+    }
+
+    /// Notes the value of the source that was read last, if that source is the destination.
+    fn guard(&mut self, value: Option<&Entry>) {
+        if self.sources.get(self.attempt.read) == self.destination.as_ref() {
+            self.attempt
+                .guard
+                .get_or_insert_with(|| Change::IfUnchanged { digest: value.map(Entry::digest) });
+        }
+    }
+
+    /// Replaces the destination, whatever its type and expiry. An empty result deletes the destination.
+    fn store(&mut self, result: Collection) -> Step {
+        let guard = self.attempt.guard.take();
+        self.attempt = Attempt { stored: result.len(), ..Attempt::default() };
+        let write = if result.is_empty() { Change::Delete } else { set_entry(result.into_entry(None), None) };
+        let change = match guard {
+            Some(guard) => Change::Transaction(vec![guard, write]),
+            None => write,
+        };
+        Step::Change(
+            self.destination.clone().expect("only commands with a destination make a collection"),
+            change,
+        )
+    }
+}
+
+/// A source for a result of this type. Commands on sorted sets also take sets, and a missing key counts as empty.
+fn source(value: Option<Entry>, kind: ValueType) -> Result<Collection, WireError> {
+    let Some(entry) = value else { return Ok(Collection::empty(kind)) };
+    Collection::of(&entry)
+        .filter(|found| [kind, ValueType::Set].contains(&found.kind()))
+        .ok_or_else(wrong_type)
+}
