@@ -11,6 +11,7 @@
 //! |---|---|
 //! | [`limits`], `args`, `reply`, `expiry`, `metric` | limits, reading arguments, making replies, labels of the metrics |
 //! | [`collection`] | the stored form of hashes, sets, sorted sets and lists |
+//! | [`rdb`] | the payloads of `DUMP` and `RESTORE` |
 //! | `draft` | the value of one key while commands work on it |
 //! | `items` | what the commands on collections share: lookups, scans, random picks |
 //! | `change` | read-modify-writes of one key and their results, as they travel between servers |
@@ -43,6 +44,7 @@ mod keys;
 pub mod limits;
 mod lists;
 mod metric;
+pub mod rdb;
 mod reply;
 mod server;
 mod sets;

@@ -8,7 +8,6 @@ use crate::{
 use alloc::{string::ToString, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::Entry,
     limits::VALUE_BYTES,
     varint::{Reader, put_bytes, put_u64},
     version::RetryToken,
@@ -71,6 +70,17 @@ impl Change {
             Change::Command(args) => read_form(args).is_none(),
             Change::Transaction(changes) => changes.iter().any(Change::needs_command_code),
             Change::Once { change, .. } => change.needs_command_code(),
+            _ => false,
+        }
+    }
+
+    /// Whether the change carries a collection, which only servers with protocol level V8 can decode.
+    #[inline]
+    pub fn carries_collection(&self) -> bool {
+        match self {
+            Change::Put { .. } => true,
+            Change::Transaction(changes) => changes.iter().any(Change::carries_collection),
+            Change::Once { change, .. } => change.carries_collection(),
             _ => false,
         }
     }
@@ -166,8 +176,8 @@ impl Encoder {
                 self.byte(5).bytes(value).expiry(*expiry).byte(*keeps_expiry);
                 self.option(*only_if, Self::byte).variant(&SET_REPLIES, *reply)
             }
-            Change::Put { entry, only_if, reply } => {
-                self.byte(20).bytes(&entry.bytes).byte(entry.typed).option(entry.expires_ms, Self::varint);
+            Change::Put { value, expiry, only_if, reply } => {
+                self.byte(20).bytes(value).expiry(*expiry);
                 self.option(*only_if, Self::byte).variant(&SET_REPLIES, *reply)
             }
             Change::GetDel => self.byte(6),
@@ -343,11 +353,8 @@ impl Decoder {
             },
             17 => Change::Error { error: self.value()? },
             20 => Change::Put {
-                entry: Entry {
-                    bytes: self.value()?,
-                    typed: self.bool()?,
-                    expires_ms: self.option(|input| input.0.u64().ok())?,
-                },
+                value: self.value()?,
+                expiry: self.expiry()?,
                 only_if: self.option(Self::bool)?,
                 reply: self.variant(&SET_REPLIES)?,
             },
@@ -460,10 +467,10 @@ mod tests {
             rights: None,
         };
         let limited = Script { rights: Some(Arc::new("r".into())), ..script.clone() };
-        let entry = Entry { bytes: "\x04\x01\x00".into(), expires_ms: Some(300), typed: true };
+        let (value, expiry) = ("\x04\x01\x00".into(), Some(Expiry::AtMs(300)));
         let changes: [(Change, &[u8]); _] = [
             (
-                Change::Put { entry, only_if: None, reply: SetReply::Busy },
+                Change::Put { value, expiry, only_if: None, reply: SetReply::Busy },
                 b"\x14\x03\x04\x01\x00\x01\x01\xac\x02\x00\x03",
             ),
             (Change::IncrBy { by: -2 }, b"\x00\xfe\xff\xff\xff\xff\xff\xff\xff"),

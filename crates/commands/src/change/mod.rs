@@ -8,7 +8,7 @@ mod codec;
 use crate::{expiry::Expiry, limits::ENCODING_BYTES};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{change::Entry, limits::VALUE_BYTES, version::RetryToken};
+use clockwise_core::{limits::VALUE_BYTES, version::RetryToken};
 use clockwise_wire::resp::{Args, Protocol, Reply, ReplyParser, ReplyWriter};
 
 /// A read-modify-write of one key. A new command needs no variant: it travels as [`Change::Command`]. The other variants
@@ -58,8 +58,8 @@ pub enum Change {
         /// Which reply the command gives.
         reply: SetReply,
     },
-    /// Like `Set`, for a value of any type with its expiry: `COPY`, `RENAME` and `RESTORE` of a collection.
-    Put { entry: Entry, only_if: Option<bool>, reply: SetReply },
+    /// Like `Set`, for the stored form of a collection: `COPY`, `RENAME` and `RESTORE`.
+    Put { value: Bytes, expiry: Option<Expiry>, only_if: Option<bool>, reply: SetReply },
     /// `GETDEL`.
     GetDel,
     /// `GETEX` with an option.
@@ -202,7 +202,7 @@ impl Change {
             | Change::Append { bytes }
             | Change::SetRange { bytes, .. }
             | Change::Error { error: bytes }
-            | Change::Put { entry: Entry { bytes, .. }, .. }
+            | Change::Put { value: bytes, .. }
             | Change::Set { value: bytes, .. } => bytes.len(),
             Change::Transaction(changes) => changes.iter().map(Change::value_bytes).sum(),
             Change::Once { change, .. } => change.value_bytes(),

@@ -104,7 +104,10 @@ impl Change {
     fn execute(self, draft: &mut Draft, run: RunScript) -> Result<ChangeResult, Abort> {
         let reply = match self {
             _ if draft.string().is_err() && self.needs_string() => error(WRONG_TYPE),
-            Change::Put { entry, only_if, reply } => strings::set(entry, only_if, reply, draft),
+            Change::Put { value, expiry, only_if, reply } => {
+                let expires_ms = expiry.map(|expiry| expiry.at_ms(draft.wall_ms()));
+                strings::set(Entry { bytes: value, expires_ms, typed: true }, only_if, reply, draft)
+            }
             Change::Command(args) => execute_args(&args, draft).ok_or(Abort::UnknownCommand)?,
             Change::IncrBy { by } => numbers::incr_by(by, draft),
             Change::IncrByFloat { by } => numbers::incr_by_float(&by, draft),

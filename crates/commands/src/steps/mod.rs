@@ -237,10 +237,10 @@ impl Steps {
 
 /// Writes a value with its expiry. The result is 1 if it was written.
 pub(crate) fn set_entry(value: Entry, only_if: Option<bool>) -> Change {
-    if value.typed {
-        return Change::Put { entry: value, only_if, reply: SetReply::Number };
-    }
     let expiry = value.expires_ms.map(Expiry::AtMs);
+    if value.typed {
+        return Change::Put { value: value.bytes, expiry, only_if, reply: SetReply::Number };
+    }
     Change::Set { value: value.bytes, expiry, keeps_expiry: false, only_if, reply: SetReply::Number }
 }
 

@@ -47,7 +47,7 @@ fn is_error(reply: &Reply, part: &str) -> bool {
     matches!(reply, Reply::Error(text) if String::from_utf8_lossy(text).contains(part))
 }
 
-/// Moves a value of each form that Redis has for strings, and tries what must be refused.
+/// Moves a value of each form that Redis has for strings and one of each other type, and tries what must be refused.
 fn moves(source: &mut Pipe, target: &mut Pipe, address: SocketAddr) {
     let mut random = fastrand::Rng::with_seed(1);
     let noise: String = (0..1 << 20).map(|_| random.alphanumeric()).collect();
@@ -74,9 +74,19 @@ fn moves(source: &mut Pipe, target: &mut Pipe, address: SocketAddr) {
         assert_eq!(call(target, &["SELECT", database]), ok());
         assert_eq!(call(target, &["EXISTS", "third"]), Reply::Integer(found), "database {database}");
     }
-    call(source, &["RPUSH", "list", "a"]);
+    for (write, kind) in [("HSET", "hash"), ("SADD", "set"), ("ZADD", "zset"), ("RPUSH", "list")] {
+        call(source, &[write, kind, "1", "a"]);
+        call(source, &["EXPIRE", kind, "1000"]);
+        assert_eq!(migrate(source, address, &auth, &[kind]), ok());
+        assert_eq!(call(target, &["TYPE", kind]).as_bytes(), Some(kind.as_bytes()));
+        assert!(matches!(call(target, &["TTL", kind]), Reply::Integer(800..=1_000)), "{kind}");
+    }
+    call(source, &["XADD", "stream", "*", "f", "v"]);
+    call(source, &["RPUSH", "large", &compressible, "a"]);
     call(source, &["SET", "long", &compressible.repeat(3)]);
-    for (key, why) in [("list", "only strings"), ("long", "value is too long")] {
+    for (key, why) in
+        [("stream", "is a stream"), ("large", "value is too long"), ("long", "value is too long")]
+    {
         let reply = migrate(source, address, &auth, &[key]);
         assert!(is_error(&reply, why), "{reply:?}");
         assert_eq!(call(source, &["EXISTS", key]), Reply::Integer(1), "Redis keeps what was refused");
@@ -85,11 +95,11 @@ fn moves(source: &mut Pipe, target: &mut Pipe, address: SocketAddr) {
 
 #[test]
 #[ignore = "long: needs redis-server"]
-fn redis_migrates_its_strings_to_either_port() {
+fn redis_migrates_its_keys_to_either_port() {
     let _turn = beside();
     let program = std::env::var("CLOCKWISE_TEST_REDIS").unwrap_or_else(|_| "redis-server".to_owned());
     if !is_here(&program) {
-        return skipped("redis_migrates_its_strings_to_either_port", "redis-server is not installed");
+        return skipped("redis_migrates_its_keys_to_either_port", "redis-server is not installed");
     }
     let mut cluster = TestCluster::planned(1, 1, &[]);
     let password = cluster.folder.path().join("password");

@@ -105,7 +105,11 @@ fn returns_value(command: &Command) -> bool {
 
 /// The protocol level that all members need for a change.
 pub(super) fn protocol_level(change: &Change) -> ProtocolLevel {
-    if change.needs_command_code() { ProtocolLevel::V4 } else { ProtocolLevel::V2 }
+    match change {
+        _ if change.carries_collection() => ProtocolLevel::V8,
+        _ if change.needs_command_code() => ProtocolLevel::V4,
+        _ => ProtocolLevel::V2,
+    }
 }
 
 /// Whether the answer depends on the routing map.

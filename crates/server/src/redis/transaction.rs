@@ -6,7 +6,7 @@
 //! After `WATCH`, `EXEC` first reads the watched keys again: that finds every write that the client can have seen. If only one
 //! key is watched, the commands on that key also compare its value, in the same step in which they take effect.
 
-use super::{access::check_again, handler::Handler, scripts::ScriptRunner};
+use super::{access::check_again, execute::protocol_level, handler::Handler, scripts::ScriptRunner};
 use crate::limits::TRANSACTION_BYTES;
 use bytes::Bytes;
 use clockwise_commands::{
@@ -168,8 +168,8 @@ impl Handler<'_> {
                 Some("ERR Command not allowed inside a transaction".to_owned())
             }
             // A command that some member does not know aborts the whole transaction, like one that this server does not know.
-            Command::Modify { change, .. } if change.needs_command_code() => {
-                self.lacking_level(ProtocolLevel::V4)
+            Command::Modify { change, .. } if protocol_level(change) > ProtocolLevel::V2 => {
+                self.lacking_level(protocol_level(change))
             }
             _ => None,
         };

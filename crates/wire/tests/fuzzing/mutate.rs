@@ -1,6 +1,8 @@
 //! Small random changes to an input that tend to reveal errors in parsers.
 
 use fastrand::Rng;
+// Crates without the standard prelude include this file too.
+use std::vec::Vec;
 
 const WORDS: [&[u8]; 22] = [
     b"\r\n",

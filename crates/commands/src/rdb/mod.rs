@@ -1,0 +1,158 @@
+//! Payloads of `DUMP` and `RESTORE`: one value in the format of a Redis snapshot (RDB). See `docs/formats/dump.md`.
+//!
+//! Values are written in the plain encodings, which every Redis and Valkey reads. All encodings of the five types are read.
+//! The version of a payload is ignored: a type byte has never changed its meaning.
+
+mod crc64;
+mod input;
+mod items;
+mod packed;
+mod read;
+
+#[cfg(test)]
+mod tests;
+
+pub use items::{ItemBuffer, ItemsError};
+
+use crate::collection::{Collection, ValueType};
+use alloc::vec::Vec;
+use clockwise_core::{change::Entry, limits::VALUE_BYTES};
+use clockwise_wire::decimal;
+use core::fmt;
+use crc64::crc64;
+
+/// The version of the format in Redis 7.0.
+const VERSION: u16 = 10;
+/// The type bytes of the plain encodings.
+const STRING: u8 = 0;
+const LIST: u8 = 1;
+const SET: u8 = 2;
+const HASH: u8 = 4;
+const SORTED_SET: u8 = 5;
+/// The length of the longest text that is dumped as an integer.
+const INTEGER_BYTES: usize = 11;
+/// Bytes of the version and the checksum after the value.
+const FOOTER_BYTES: usize = 10;
+
+/// Why a payload cannot be restored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PayloadError {
+    /// The payload does not match its checksum.
+    Checksum,
+    /// The value breaks the rules of its encoding, is empty, or has a field or member twice.
+    Malformed,
+    /// The value would have more than [`VALUE_BYTES`].
+    TooLarge,
+    /// The value is a stream.
+    Stream,
+    /// The value has the type of a module.
+    Module,
+    /// The value is a hash, and at least one of its fields expires.
+    FieldExpiry,
+    /// The type byte is unknown.
+    UnknownType(u8),
+}
+
+impl From<ItemsError> for PayloadError {
+    fn from(error: ItemsError) -> PayloadError {
+        if error == ItemsError::TooLarge { PayloadError::TooLarge } else { PayloadError::Malformed }
+    }
+}
+
+/// The first two texts are those of Redis.
+impl fmt::Display for PayloadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            PayloadError::Checksum => f.write_str("DUMP payload version or checksum are wrong"),
+            PayloadError::Malformed => f.write_str("Bad data format"),
+            PayloadError::TooLarge => write!(f, "value is too long (at most {VALUE_BYTES} bytes)"),
+            PayloadError::Stream => f.write_str("the value is a stream, and Clockwise has no streams"),
+            PayloadError::Module => {
+                f.write_str("the value has the type of a module, and Clockwise has no modules")
+            }
+            PayloadError::FieldExpiry => {
+                f.write_str("the hash has fields that expire, and in Clockwise only whole keys expire")
+            }
+            PayloadError::UnknownType(number) => {
+                write!(f, "the value has the type or encoding {number}, which Clockwise does not know")
+            }
+        }
+    }
+}
+
+/// The value in a payload, without an expiry.
+pub fn decode(payload: &[u8]) -> Result<Entry, PayloadError> {
+    let end = payload.len().checked_sub(FOOTER_BYTES).ok_or(PayloadError::Checksum)?;
+    let (signed, sum) = payload.split_at(end + size_of_val(&VERSION));
+    if sum != crc64(signed).to_le_bytes() {
+        return Err(PayloadError::Checksum);
+    }
+    read::value(&payload[..end])
+}
+
+/// The payload of a string. A short one has the same bytes as in Redis; a long one is not compressed.
+pub(crate) fn encode_string(value: &[u8]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(value.len() + 16);
+    out.push(STRING);
+    let integer = if value.len() <= INTEGER_BYTES { decimal::parse_i64(value) } else { None };
+    match integer {
+        Some(it) if i8::try_from(it).is_ok() => out.extend_from_slice(&[0xc0, it as u8]),
+        Some(it) if i16::try_from(it).is_ok() => {
+            out.push(0xc1);
+            out.extend_from_slice(&(it as i16).to_le_bytes());
+        }
+        Some(it) if i32::try_from(it).is_ok() => {
+            out.push(0xc2);
+            out.extend_from_slice(&(it as i32).to_le_bytes());
+        }
+        _ => put_string(&mut out, value),
+    }
+    signed(out)
+}
+
+/// The payload of a collection, with the items in its order.
+pub fn encode_collection(collection: &Collection) -> Vec<u8> {
+    let kind = collection.kind();
+    // A length of 64 or more may take one byte more than in the stored value.
+    let mut out = Vec::with_capacity(collection.stored_bytes() * 65 / 64 + 16);
+    out.push(match kind {
+        ValueType::Hash => HASH,
+        ValueType::Set => SET,
+        ValueType::SortedSet => SORTED_SET,
+        ValueType::List | ValueType::String => LIST,
+    });
+    put_length(&mut out, collection.len());
+    for item in collection {
+        put_string(&mut out, item.key);
+        match kind {
+            ValueType::Hash => put_string(&mut out, item.value),
+            ValueType::SortedSet => out.extend_from_slice(&item.score().to_le_bytes()),
+            ValueType::Set | ValueType::List | ValueType::String => {}
+        }
+    }
+    signed(out)
+}
+
+fn put_length(out: &mut Vec<u8>, length: usize) {
+    match length {
+        0..64 => out.push(length as u8),
+        64..16_384 => out.extend_from_slice(&(0x4000 | length as u16).to_be_bytes()),
+        _ => {
+            out.push(0x80);
+            out.extend_from_slice(&(length as u32).to_be_bytes());
+        }
+    }
+}
+
+fn put_string(out: &mut Vec<u8>, string: &[u8]) {
+    put_length(out, string.len());
+    out.extend_from_slice(string);
+}
+
+/// Appends the version and the checksum to a value.
+fn signed(mut out: Vec<u8>) -> Vec<u8> {
+    out.extend_from_slice(&VERSION.to_le_bytes());
+    let sum = crc64(&out);
+    out.extend_from_slice(&sum.to_le_bytes());
+    out
+}

@@ -1,0 +1,134 @@
+//! Reads the value of a payload, by its type byte.
+
+use super::{
+    ItemBuffer,
+    PayloadError::{self, FieldExpiry, Malformed, Module, Stream, UnknownType},
+    input::{Element, Input},
+    packed::Packing::{self, Intset, Listpack, Ziplist},
+};
+use crate::collection::ValueType::{self, Hash, List, Set, SortedSet};
+use bytes::Bytes;
+use clockwise_core::{change::Entry, limits::VALUE_BYTES};
+
+/// The longest listpack, ziplist or intset whose elements may fit into a value. A score takes up to 26 bytes there, and 8 here.
+const PACKED_BYTES: usize = 4 * VALUE_BYTES;
+/// The kinds of nodes of a quicklist 2: one large element, or a listpack.
+const PLAIN_NODE: usize = 1;
+const PACKED_NODE: usize = 2;
+
+/// How the elements of a collection follow its type byte.
+#[derive(Clone, Copy)]
+enum Encoding {
+    /// A count, then each string. Scores have 8 bytes.
+    Plain,
+    /// The same with scores as text.
+    TextScores,
+    /// One string.
+    Packed(Packing),
+    /// A count, then each ziplist.
+    Quicklist,
+    /// A count, then each node with its kind.
+    Quicklist2,
+    /// A time, then a listpack with an expiry after each value. Redis keeps this encoding when the last expiry is removed.
+    ListpackWithExpiries,
+}
+
+/// Reads the type byte and the value, which must be all of `bytes`.
+pub(super) fn value(bytes: &[u8]) -> Result<Entry, PayloadError> {
+    let mut input = Input::new(bytes);
+    let type_byte = input.byte()?;
+    if type_byte == super::STRING {
+        let bytes = Bytes::copy_from_slice(&input.string(VALUE_BYTES)?.into_bytes());
+        return input.end().map(|()| Entry { bytes, expires_ms: None, typed: false });
+    }
+    let (kind, encoding) = meaning(type_byte)?;
+    let mut items = ItemBuffer::new(kind);
+    match encoding {
+        Encoding::Plain | Encoding::TextScores => plain(&mut input, encoding, &mut items)?,
+        Encoding::Packed(packing) => packed(&mut input, packing, &mut items)?,
+        Encoding::Quicklist => {
+            (0..input.length()?).try_for_each(|_| packed(&mut input, Ziplist, &mut items))?
+        }
+        Encoding::Quicklist2 => (0..input.length()?).try_for_each(|_| match input.length()? {
+            PLAIN_NODE => push(input.string(VALUE_BYTES)?, &mut items),
+            PACKED_NODE => packed(&mut input, Listpack, &mut items),
+            _ => Err(Malformed),
+        })?,
+        Encoding::ListpackWithExpiries => without_expiries(&mut input, &mut items)?,
+    }
+    input.end()?;
+    Ok(items.finish()?.into_entry(None))
+}
+
+/// Up to 21, Redis and Valkey give each number the same meaning.
+fn meaning(type_byte: u8) -> Result<(ValueType, Encoding), PayloadError> {
+    Ok(match type_byte {
+        super::LIST => (List, Encoding::Plain),
+        super::SET => (Set, Encoding::Plain),
+        3 => (SortedSet, Encoding::TextScores),
+        super::HASH => (Hash, Encoding::Plain),
+        super::SORTED_SET => (SortedSet, Encoding::Plain),
+        10 => (List, Encoding::Packed(Ziplist)),
+        11 => (Set, Encoding::Packed(Intset)),
+        12 => (SortedSet, Encoding::Packed(Ziplist)),
+        13 => (Hash, Encoding::Packed(Ziplist)),
+        14 => (List, Encoding::Quicklist),
+        16 => (Hash, Encoding::Packed(Listpack)),
+        17 => (SortedSet, Encoding::Packed(Listpack)),
+        18 => (List, Encoding::Quicklist2),
+        20 => (Set, Encoding::Packed(Listpack)),
+        25 => (Hash, Encoding::ListpackWithExpiries),
+        6 | 7 => return Err(Module),
+        15 | 19 | 21 | 26 | 27 => return Err(Stream),
+        22..=24 => return Err(FieldExpiry),
+        other => return Err(UnknownType(other)),
+    })
+}
+
+fn plain(input: &mut Input<'_>, encoding: Encoding, items: &mut ItemBuffer) -> Result<(), PayloadError> {
+    for _ in 0..input.length()? {
+        push(input.string(VALUE_BYTES)?, items)?;
+        match (items.kind(), encoding) {
+            (Hash, _) => push(input.string(VALUE_BYTES)?, items)?,
+            (SortedSet, Encoding::Plain) => items.push_score(f64::from_le_bytes(input.array()?))?,
+            (SortedSet, _) => match input.byte()? {
+                253 => return Err(Malformed),
+                254 => items.push_score(f64::INFINITY)?,
+                255 => items.push_score(f64::NEG_INFINITY)?,
+                length => push(input.text(length.into())?, items)?,
+            },
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn packed(input: &mut Input<'_>, packing: Packing, items: &mut ItemBuffer) -> Result<(), PayloadError> {
+    packing.each(&input.string(PACKED_BYTES)?.into_bytes(), |element| push(element, items))
+}
+
+fn without_expiries(input: &mut Input<'_>, items: &mut ItemBuffer) -> Result<(), PayloadError> {
+    input.take(8)?;
+    let mut count = 0_usize;
+    Listpack.each(&input.string(PACKED_BYTES)?.into_bytes(), |element| {
+        count += 1;
+        match (count % 3, element) {
+            (0, Element::Integer(0)) => Ok(()),
+            (0, _) => Err(FieldExpiry),
+            (_, element) => push(element, items),
+        }
+    })?;
+    if count.is_multiple_of(3) { Ok(()) } else { Err(Malformed) }
+}
+
+/// Adds a string, or a score where one is due.
+fn push(element: Element<'_>, items: &mut ItemBuffer) -> Result<(), PayloadError> {
+    Ok(match (element, items.awaits_score()) {
+        (Element::Text(text), false) => items.push(&text),
+        (Element::Integer(number), false) => items.push_integer(number),
+        (Element::Text(text), true) => {
+            items.push_score(str::from_utf8(&text).ok().and_then(|text| text.parse().ok()).ok_or(Malformed)?)
+        }
+        (Element::Integer(number), true) => items.push_score(number as f64),
+    }?)
+}
