@@ -1,6 +1,7 @@
 //! A key with all its values, independent of any cluster, and the order in which keys are read.
 
 use bytes::Bytes;
+use clockwise_commands::{collection::Collection, rdb};
 use clockwise_core::{
     limits::{CELLS, RECORD_BYTES, SIBLINGS, SLOTS},
     slot::Slot,
@@ -82,13 +83,26 @@ impl fmt::Display for Quoted<'_> {
 pub enum Value {
     /// A string of bytes.
     String(Bytes),
+    /// A hash, set, sorted set or list. Its sibling is never causal.
+    Collection(Collection),
 }
 
 impl Value {
+    /// The value in a payload of `DUMP`.
+    pub(crate) fn from_payload(payload: &[u8]) -> Result<Value, rdb::PayloadError> {
+        let entry = rdb::decode(payload)?;
+        Ok(Collection::of(&entry).map_or(Value::String(entry.bytes), Value::Collection))
+    }
+
+    pub(crate) fn is_collection(&self) -> bool {
+        matches!(self, Value::Collection(_))
+    }
+
     /// The name of the type, as `TYPE` answers it.
     pub fn type_name(&self) -> &'static str {
         match self {
             Value::String(_) => "string",
+            Value::Collection(collection) => collection.kind().name(),
         }
     }
 
@@ -96,6 +110,7 @@ impl Value {
     pub fn bytes(&self) -> usize {
         match self {
             Value::String(bytes) => bytes.len(),
+            Value::Collection(collection) => collection.stored_bytes(),
         }
     }
 }
@@ -123,23 +138,26 @@ pub struct Entry {
 impl Entry {
     /// A key with one string, as `SET` writes it.
     pub fn plain(key: Key, value: Bytes, expires_ms: Option<u64>) -> Entry {
-        Entry {
-            key,
-            siblings: vec![Sibling { value: Value::String(value), kind: Kind::Register, expires_ms }],
-        }
+        Entry::single(key, Value::String(value), expires_ms)
+    }
+
+    /// A key with one plain value of any type.
+    pub fn single(key: Key, value: Value, expires_ms: Option<u64>) -> Entry {
+        Entry { key, siblings: vec![Sibling { value, kind: Kind::Register, expires_ms }] }
     }
 
     /// How many of the oldest siblings must go so that the others can be written. Replicas that have taken writes apart from each
-    /// other can hold more together than a write may leave.
+    /// other can hold more together than a write may leave. They can also hold a collection beside older siblings, which the
+    /// write of a collection replaces.
     pub fn excess_siblings(&self) -> usize {
         let mut bytes = self.key.name.len();
         let fits = |sibling: &&Sibling| {
             bytes += sibling.value.bytes() + SIBLING_OVERHEAD_BYTES;
             bytes <= RECORD_BYTES
         };
-        self.siblings
-            .len()
-            .saturating_sub(self.siblings.iter().rev().take(SIBLINGS).take_while(fits).count().max(1))
+        let kept = self.siblings.iter().rev().take(SIBLINGS).take_while(fits).count().max(1);
+        let before_collection = self.siblings.iter().rposition(|sibling| sibling.value.is_collection());
+        self.siblings.len().saturating_sub(kept).max(before_collection.unwrap_or(0))
     }
 
     /// The size of the name and all values.

@@ -1,17 +1,18 @@
 //! Writes entries into a cluster, pipelined to the coordinator of each key.
 //!
-//! One plain value is one `SET`, at the cluster's write level. Any other entry takes two steps at strict quorum: the writer reads
+//! One plain string is one `SET`, at the cluster's write level, and one collection is one `RESTORE`. Any other entry takes two steps at strict quorum: the writer reads
 //! the key's context, and then replaces what the context covers. So a second attempt does not add to the siblings of the first.
 //!
 //! After a failure, the failed entry and all later ones of its connection are written again. So the last entry of a key wins.
 
 use crate::{
-    Cluster, Entry, Key, Kind, Pace, Progress, Result, Sibling, Value,
+    Cluster, Entry, Error, Key, Kind, Pace, Progress, Result, Sibling, Value,
     entry::now_ms,
     error::within,
     pipelines::{Pipeline, Pipelines},
     retry::{Retry, Setback},
 };
+use clockwise_commands::rdb;
 use clockwise_wire::resp::Reply;
 use std::{
     collections::{HashSet, VecDeque},
@@ -23,6 +24,8 @@ const WINDOW: usize = 4_096;
 /// The weight of a causal write. Its reply is long, and all replies must fit into the buffers of a socket: the writer reads none while
 /// it sends.
 const CAUSAL_WEIGHT: usize = 16;
+/// The weight of a `RESTORE`. A change costs a server several times as much as a `SET`.
+const COLLECTION_WEIGHT: usize = 8;
 /// Each time this many bytes of an entry add 1 to its weight, which limits the window to 16 MiB.
 const WEIGHT_BYTES: usize = 4 * 1024;
 /// If entries come too slowly to fill the window, they are sent and acknowledged this often.
@@ -109,9 +112,13 @@ impl Writer {
         }
         if let excess @ 1.. = entry.excess_siblings() {
             let (key, all) = (&entry.key, entry.siblings.len());
+            let cause = match entry.siblings[excess].value {
+                Value::Collection(_) => "siblings that are older than its collection",
+                Value::String(_) => "too many siblings",
+            };
             self.options
                 .progress
-                .warn(format!("key {key} has too many siblings: the oldest {excess} of {all} were left out"));
+                .warn(format!("key {key} has {cause}: the oldest {excess} of {all} were left out"));
             entry.siblings.drain(..excess);
             self.written.trimmed += 1;
         }
@@ -192,7 +199,7 @@ impl Writer {
         };
         let next = next.map_err(|Setback { server, error }| Setback {
             server,
-            error: within(format_args!("key {} could not be written", entry.key), error),
+            error: within(format_args!("key {} could not be written", entry.key), with_advice(error)),
         })?;
         let (entry, _) = sent.pop_front().expect("the entry was just seen");
         if let Some(count) = next {
@@ -231,7 +238,15 @@ impl Writer {
     }
 }
 
-/// The value of an entry that one `SET` writes.
+/// Adds what to do to the refusal of a server from before collections.
+fn with_advice(mut error: Error) -> Error {
+    if error.reply().is_some_and(|reply| reply.starts_with("ERR only strings can be restored")) {
+        error.message += ". For hashes, sets, sorted sets and lists, upgrade all servers";
+    }
+    error
+}
+
+/// The value of an entry that one command writes.
 fn plain_value(entry: &Entry) -> Option<&Sibling> {
     match &entry.siblings[..] {
         [only] if only.kind == Kind::Register => Some(only),
@@ -240,13 +255,18 @@ fn plain_value(entry: &Entry) -> Option<&Sibling> {
 }
 
 fn weight(entry: &Entry) -> usize {
-    let commands = if plain_value(entry).is_some() { 1 } else { CAUSAL_WEIGHT * entry.siblings.len() };
+    let commands = match plain_value(entry) {
+        Some(only) if only.value.is_collection() => COLLECTION_WEIGHT,
+        Some(_) => 1,
+        None => CAUSAL_WEIGHT * entry.siblings.len(),
+    };
     commands + entry.bytes() / WEIGHT_BYTES
 }
 
 /// Queues the writes that replace what `context` covers with the siblings, the oldest first. Returns their number.
 ///
-/// A plain value that is not the oldest becomes a causal one, because `SET` would replace the older siblings.
+/// A plain value that is not the oldest becomes a causal one, because `SET` would replace the older siblings. Only the
+/// oldest can be a collection: see [`Entry::excess_siblings`].
 fn push_siblings(pipeline: &mut Pipeline, entry: &Entry, context: &Reply) -> Result<usize, Setback> {
     let (key, name) = (&entry.key, &entry.key.name()[..]);
     let (oldest, later) = entry.siblings.split_first().expect("entries without siblings are not queued");
@@ -270,6 +290,7 @@ fn push_siblings(pipeline: &mut Pipeline, entry: &Entry, context: &Reply) -> Res
     Ok(usize::from(deletes) + entry.siblings.len())
 }
 
+/// Queues the write of a sibling. `command` and `options` are those for a string.
 fn push_write(
     pipeline: &mut Pipeline,
     command: &[u8],
@@ -277,8 +298,21 @@ fn push_write(
     sibling: &Sibling,
     options: &[&[u8]],
 ) -> Result<(), Setback> {
-    let Value::String(value) = &sibling.value;
     let expiry = sibling.expires_ms.map(|at_ms| at_ms.to_string());
+    let value = match &sibling.value {
+        Value::String(value) => value,
+        Value::Collection(collection) => {
+            let (at_ms, payload) = (expiry.as_deref().unwrap_or("0"), rdb::encode_collection(collection));
+            return pipeline.push(&[
+                b"RESTORE",
+                key.name(),
+                at_ms.as_bytes(),
+                &payload,
+                b"REPLACE",
+                b"ABSTTL",
+            ]);
+        }
+    };
     let mut arguments = vec![command, key.name(), value];
     arguments.extend(expiry.iter().flat_map(|at_ms| [&b"PXAT"[..], at_ms.as_bytes()]));
     arguments.extend(options);

@@ -1,7 +1,7 @@
 //! The reply to `CW.DUMP`: what a backup keeps of a key.
 
 use crate::version_view::{bytes_of, kind_name};
-use clockwise_commands::DumpDetail;
+use clockwise_commands::{DumpDetail, collection::Collection, rdb};
 use clockwise_core::{
     key,
     layout::Layout,
@@ -32,6 +32,9 @@ pub(super) fn write(
     // `GET` answers the last one.
     live.sort_unstable_by_key(|version| (version.time, version.dot));
     let value_bytes: usize = live.iter().filter_map(|version| bytes_of(version)).map(<[u8]>::len).sum();
+    if live.iter().any(|version| version.typed && collection_in(version).is_none()) {
+        return writer.error("ERR the key has a value of a type that this server does not know");
+    }
     writer.array(3);
     writer.bulk(&digest(&live));
     writer.integer((key::name(key).len() + value_bytes) as i64);
@@ -40,15 +43,23 @@ pub(super) fn write(
     }
     writer.array(live.len());
     for version in live {
+        let collection = collection_in(version);
         writer.array(4);
-        writer.bulk(b"string");
+        writer.bulk(collection.as_ref().map_or("string", |it| it.kind().name()).as_bytes());
         writer.bulk(kind_name(version.kind).as_bytes());
         match version.expires_ms {
             Some(at_ms) => writer.integer(i64::try_from(at_ms).unwrap_or(i64::MAX)),
             None => writer.null(),
         }
-        writer.optional(bytes_of(version));
+        match collection {
+            Some(collection) => writer.bulk(&rdb::encode_collection(&collection)),
+            None => writer.optional(bytes_of(version)),
+        }
     }
+}
+
+fn collection_in(version: &Version) -> Option<Collection> {
+    Collection::of(&version.entry()?)
 }
 
 /// A dot names one write of a key, and so its value. The values are not hashed, because 8 MiB would hold up the shard. The times

@@ -2,12 +2,14 @@
 
 use crate::{Digest, Key, Kind, Sibling, Value, entry::Database};
 use bytes::{Buf, BufMut, Bytes};
+use clockwise_commands::rdb::{self, PayloadError};
 
 const DELETED: u8 = 0;
 const DIGEST: u8 = 1;
 const SIBLINGS: u8 = 2;
-/// The type of a value.
+/// The types of a value. A collection is kept as a payload of `DUMP`, which says what type it has.
 const STRING: u8 = 0;
+const COLLECTION: u8 = 1;
 /// The flags of a sibling.
 const CAUSAL: u8 = 1;
 const EXPIRES: u8 = 2;
@@ -60,6 +62,10 @@ fn put_sibling(out: &mut Vec<u8>, Sibling { value, kind, expires_ms }: &Sibling)
             out.put_u8(STRING);
             put_bytes(out, bytes);
         }
+        Value::Collection(collection) => {
+            out.put_u8(COLLECTION);
+            put_bytes(out, &rdb::encode_collection(collection));
+        }
     }
 }
 
@@ -91,6 +97,13 @@ fn get_sibling(input: &mut Bytes) -> Result<Sibling, BadRecord> {
     let expires_ms = (flags & EXPIRES != 0).then(|| input.try_get_u64_le()).transpose()?;
     let value = match input.try_get_u8()? {
         STRING => Value::String(get_bytes(input)?),
+        COLLECTION => match Value::from_payload(&get_bytes(input)?) {
+            Ok(value) if value.is_collection() && flags & CAUSAL == 0 => value,
+            Ok(_) | Err(PayloadError::Checksum | PayloadError::Malformed) => {
+                return Err(BadRecord::Malformed);
+            }
+            Err(_) => return Err(BadRecord::Unknown),
+        },
         _ => return Err(BadRecord::Unknown),
     };
     Ok(Sibling { value, kind: if flags & CAUSAL != 0 { Kind::Causal } else { Kind::Register }, expires_ms })

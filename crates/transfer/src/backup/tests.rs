@@ -18,6 +18,7 @@ use crate::{
     utc::{self, DAY_MS},
 };
 use clockwise_admin::hex::{hex, unhex};
+use clockwise_commands::collection::{Collection, Item, ValueType};
 use std::{
     collections::BTreeMap,
     fs,
@@ -419,10 +420,13 @@ fn golden_entry() -> Entry {
 #[test]
 fn records_have_their_golden_bytes() {
     let Entry { key, siblings } = golden_entry();
+    let hash = Collection::pack(ValueType::Hash, [Item { key: b"f", value: b"vw" }]).unwrap();
+    let of_hash = "03010000006b0201000000000111000000040101660276770a003b7fedadeecb9d24";
     for (content, golden) in [
         (Content::Deleted, "03010000006b00"),
         (Content::Digest(Digest(*b"0123456789abcdef")), "03010000006b0130313233343536373839616263646566"),
         (Content::Siblings(siblings), "03010000006b02020000000000010000006103020100000000000000020000006263"),
+        (Content::Siblings(Entry::single(key.clone(), Value::Collection(hash), None).siblings), of_hash),
     ] {
         let mut bytes = Vec::new();
         record::encode(&mut bytes, &key, &content);
@@ -432,7 +436,9 @@ fn records_have_their_golden_bytes() {
         }
         assert_eq!(record::decode(&mut bytes.into()), Ok((key.clone(), content)));
     }
-    let of_another_type = unhex("03010000006b020100000000010100000061").unwrap();
+    let causal_hash = unhex(&of_hash.replace("000000000111", "000000010111")).unwrap();
+    assert_eq!(record::decode(&mut causal_hash.into()), Err(BadRecord::Malformed));
+    let of_another_type = unhex("03010000006b020100000000020100000061").unwrap();
     assert_eq!(record::decode(&mut of_another_type.into()), Err(BadRecord::Unknown));
 }
 

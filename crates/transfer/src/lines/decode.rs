@@ -1,28 +1,20 @@
 //! Parses one line, and checks it against the limits of a cluster.
 
-use super::{TargetDatabase, VERSION};
+use super::{BASE64, TargetDatabase, VERSION, cause, collection::parse_collection};
 use crate::{
     Entry, Key, Kind, Sibling, Value,
     entry::{Database, Quoted},
 };
-use base64::{
-    Engine, alphabet,
-    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
-};
+use base64::Engine;
 use bytes::Bytes;
+use clockwise_commands::collection::ValueType;
 use clockwise_core::limits::{KEY_BYTES, REPLICAS, SIBLINGS, VALUE_BYTES};
 use serde::{Deserialize, Deserializer, de};
-use serde_json::{Number, error::Category};
+use serde_json::{Number, error::Category, value::RawValue};
 use std::{fmt, ops::Range};
 
-const BASE64: GeneralPurpose = GeneralPurpose::new(
-    &alphabet::STANDARD,
-    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
-);
 /// As milliseconds these times are before 1974, as seconds between 2001 and 5138.
 const PROBABLY_SECONDS: Range<u64> = 1_000_000_000..100_000_000_000;
-/// Most characters of a message of the JSON parser, which quotes its input.
-const MESSAGE_CHARACTERS: usize = 300;
 
 /// Most siblings of a line: each replica may have taken its own.
 const LINE_SIBLINGS: usize = REPLICAS * SIBLINGS;
@@ -37,11 +29,22 @@ struct LineFields {
     key_base64: Option<String>,
     #[serde(rename = "type")]
     type_name: Option<String>,
-    value: Option<String>,
-    value_base64: Option<String>,
+    value: Option<UnparsedJson>,
+    value_base64: Option<UnparsedJson>,
     kind: Option<String>,
     expires_at_ms: Option<Number>,
     siblings: Option<SiblingList>,
+}
+
+/// A value. How it is parsed depends on `type`, which may come later in the line.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct UnparsedJson(Box<RawValue>);
+
+impl PartialEq for UnparsedJson {
+    fn eq(&self, other: &UnparsedJson) -> bool {
+        self.0.get() == other.0.get()
+    }
 }
 
 /// The siblings of a line. Their number is checked during parsing, because each takes far more memory than its text.
@@ -102,7 +105,7 @@ pub(super) fn parse_entry(line: &str, target: &mut TargetDatabase) -> Result<Ent
         database.ok_or_else(|| format!("`db` is {number}, but databases are numbered from 0 to 15"))
     });
     let database = target.place(named.transpose()?)?;
-    let name = bytes_of("key", fields.key.take(), fields.key_base64.take(), KEY_BYTES)?;
+    let name = bytes_of("key", either("key", fields.key.take(), fields.key_base64.take())?, KEY_BYTES)?;
     let siblings = match fields.siblings.take() {
         None => vec![parse_sibling(fields)?],
         Some(_) if fields != LineFields::default() => {
@@ -116,10 +119,11 @@ pub(super) fn parse_entry(line: &str, target: &mut TargetDatabase) -> Result<Ent
 }
 
 fn parse_sibling(mut fields: LineFields) -> Result<Sibling, String> {
-    check_type(fields.type_name.take())?;
-    let value = bytes_of("value", fields.value.take(), fields.value_base64.take(), VALUE_BYTES)?;
+    let value_type = parse_type(fields.type_name.take())?;
+    let value = parse_value(value_type, fields.value.take(), fields.value_base64.take())?;
     let kind = match fields.kind.take().as_deref() {
         None | Some("register") => Kind::Register,
+        Some("causal") if value.is_collection() => return Err("only a string can be causal".to_owned()),
         Some("causal") => Kind::Causal,
         Some(_) => return Err("`kind` must be \"register\" or \"causal\"".to_owned()),
     };
@@ -127,7 +131,24 @@ fn parse_sibling(mut fields: LineFields) -> Result<Sibling, String> {
     if fields != LineFields::default() {
         return Err("a sibling has only a type, a value, a kind and an expiry".to_owned());
     }
-    Ok(Sibling { value: Value::String(value), kind, expires_ms })
+    Ok(Sibling { value, kind, expires_ms })
+}
+
+fn parse_value(
+    value_type: ValueType,
+    text: Option<UnparsedJson>,
+    base64: Option<UnparsedJson>,
+) -> Result<Value, String> {
+    let (UnparsedJson(json), is_base64) = either("value", text, base64)?;
+    if value_type != ValueType::String {
+        return parse_collection(value_type, json.get(), is_base64).map(Value::Collection);
+    }
+    if json.get().starts_with(['{', '[']) {
+        return Err("the value is no string: give its `type` as hash, set, zset or list".to_owned());
+    }
+    let string =
+        serde_json::from_str(json.get()).map_err(|error| format!("in the value: {}", cause(&error)))?;
+    bytes_of("value", (string, is_base64), VALUE_BYTES).map(Value::String)
 }
 
 fn parse_expiry(number: &Number) -> Result<u64, String> {
@@ -157,25 +178,32 @@ fn check_version(version: Option<Number>) -> Result<(), String> {
     }
 }
 
-fn check_type(name: Option<String>) -> Result<(), String> {
-    match name.filter(|name| name != "string") {
-        Some(name) => {
-            let start: String = name.chars().take(20).collect();
-            Err(format!("the type is {}, but this version stores only strings", Quoted(start.as_bytes())))
-        }
-        None => Ok(()),
+fn parse_type(name: Option<String>) -> Result<ValueType, String> {
+    let Some(name) = name else { return Ok(ValueType::String) };
+    ValueType::from_name(name.as_bytes()).ok_or_else(|| {
+        let start: String = name.chars().take(20).collect();
+        format!(
+            "the type is {}, but this version stores only string, hash, set, zset and list",
+            Quoted(start.as_bytes())
+        )
+    })
+}
+
+/// The field `name` or `name_base64`, and whether it is the second.
+fn either<T>(name: &str, text: Option<T>, base64: Option<T>) -> Result<(T, bool), String> {
+    match (text, base64) {
+        (Some(text), None) => Ok((text, false)),
+        (None, Some(base64)) => Ok((base64, true)),
+        (None, None) => Err(format!("`{name}` is missing")),
+        (Some(_), Some(_)) => Err(format!("give `{name}` or `{name}_base64`, not both")),
     }
 }
 
 /// The bytes of the field `name` or `name_base64`.
-fn bytes_of(name: &str, text: Option<String>, base64: Option<String>, most: usize) -> Result<Bytes, String> {
-    let bytes = match (text, base64) {
-        (Some(text), None) => text.into_bytes(),
-        (None, Some(base64)) => {
-            BASE64.decode(base64).map_err(|error| format!("`{name}_base64` is not base64: {error}"))?
-        }
-        (None, None) => return Err(format!("`{name}` is missing")),
-        (Some(_), Some(_)) => return Err(format!("give `{name}` or `{name}_base64`, not both")),
+fn bytes_of(name: &str, (string, is_base64): (String, bool), most: usize) -> Result<Bytes, String> {
+    let bytes = match is_base64 {
+        true => BASE64.decode(string).map_err(|error| format!("`{name}_base64` is not base64: {error}"))?,
+        false => string.into_bytes(),
     };
     if bytes.len() > most {
         return Err(format!("the {name} has {} bytes, and the limit is {most}", bytes.len()));
@@ -185,17 +213,12 @@ fn bytes_of(name: &str, text: Option<String>, base64: Option<String>, most: usiz
 
 fn explain(line: &str, error: &serde_json::Error) -> String {
     if let Ok(LineHead { v, type_name }) = serde_json::from_str(line)
-        && let Err(why) = check_version(v).and_then(|()| check_type(type_name))
+        && let Err(why) = check_version(v).and_then(|()| parse_type(type_name))
     {
         return why;
     }
     if error.classify() == Category::Eof {
         return "the object does not end on this line: the file is cut off, or needs `jq -c .`".to_owned();
     }
-    // The parser counts lines too, but has seen only this one.
-    let text = error.to_string();
-    let why = text.rsplit_once(" at line ").map_or(&text[..], |(why, _)| why);
-    let why: String =
-        why.chars().map(|c| if c.is_control() { '?' } else { c }).take(MESSAGE_CHARACTERS).collect();
-    format!("{why} (column {})", error.column())
+    format!("{} (column {})", cause(error), error.column())
 }

@@ -3,6 +3,7 @@
 use super::VERSION;
 use crate::{Entry, Kind, Sibling, Value};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use clockwise_commands::collection::{Collection, Score, ValueType};
 use std::io::{self, Write};
 
 /// Writes the line of an entry, with its line feed.
@@ -28,6 +29,7 @@ fn write_sibling(out: &mut impl Write, sibling: &Sibling) -> io::Result<()> {
     write!(out, "\"type\":\"{}\",", sibling.value.type_name())?;
     match &sibling.value {
         Value::String(bytes) => write_bytes(out, "value", bytes)?,
+        Value::Collection(collection) => write_collection(out, collection)?,
     }
     if sibling.kind == Kind::Causal {
         out.write_all(b",\"kind\":\"causal\"")?;
@@ -35,15 +37,50 @@ fn write_sibling(out: &mut impl Write, sibling: &Sibling) -> io::Result<()> {
     sibling.expires_ms.map_or(Ok(()), |at_ms| write!(out, ",\"expires_at_ms\":{at_ms}"))
 }
 
+/// Writes `"value":…`, or `"value_base64":…` with all strings in base64 if one of them is no text.
+fn write_collection(out: &mut impl Write, collection: &Collection) -> io::Result<()> {
+    let kind = collection.kind();
+    let is_hash = kind == ValueType::Hash;
+    let as_text = collection.iter().all(|item| is_text(item.key) && (!is_hash || is_text(item.value)));
+    write!(out, "\"value{}\":{}", if as_text { "" } else { "_base64" }, if is_hash { '{' } else { '[' })?;
+    for (at, item) in collection.iter().enumerate() {
+        if at > 0 {
+            out.write_all(b",")?;
+        }
+        if kind == ValueType::SortedSet {
+            out.write_all(b"{\"member\":")?;
+        }
+        write_string(out, item.key, as_text)?;
+        if is_hash {
+            out.write_all(b":")?;
+            write_string(out, item.value, as_text)?;
+        } else if kind == ValueType::SortedSet {
+            // JSON has no infinite numbers.
+            let quote = if item.score().is_finite() { "" } else { "\"" };
+            write!(out, ",\"score\":{quote}{}{quote}}}", Score::text(item.score()))?;
+        }
+    }
+    out.write_all(if is_hash { b"}" } else { b"]" })
+}
+
 /// Writes `"name":"text"`, or `"name_base64":"…"` for other bytes.
 pub(crate) fn write_bytes(out: &mut impl Write, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let as_text = is_text(bytes);
+    write!(out, "\"{name}{}\":", if as_text { "" } else { "_base64" })?;
+    write_string(out, bytes, as_text)
+}
+
+/// Writes a JSON string: the text itself, or base64.
+fn write_string(out: &mut impl Write, bytes: &[u8], as_text: bool) -> io::Result<()> {
+    match as_text {
+        true => Ok(serde_json::to_writer(out, std::str::from_utf8(bytes).map_err(io::Error::other)?)?),
+        false => write!(out, "\"{}\"", STANDARD.encode(bytes)),
+    }
+}
+
+/// Whether the bytes need no base64.
+fn is_text(bytes: &[u8]) -> bool {
     // Escapes of control characters would take six bytes each, and some would reach a terminal unescaped.
     let is_binary = |c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r');
-    match std::str::from_utf8(bytes).ok().filter(|text| !text.contains(is_binary)) {
-        Some(text) => {
-            write!(out, "\"{name}\":")?;
-            Ok(serde_json::to_writer(out, text)?)
-        }
-        None => write!(out, "\"{name}_base64\":\"{}\"", STANDARD.encode(bytes)),
-    }
+    std::str::from_utf8(bytes).is_ok_and(|text| !text.contains(is_binary))
 }

@@ -2,6 +2,7 @@
 //!
 //! Each line is complete and carries the version, so files can be filtered, split and joined with the usual tools.
 
+mod collection;
 mod decode;
 mod encode;
 mod split;
@@ -14,11 +15,29 @@ pub(crate) use encode::write_bytes;
 pub use encode::write_entry;
 
 use crate::{Entry, Error, ErrorKind, Result, entry::Database};
+use base64::{
+    alphabet,
+    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
+};
 use split::LineSplitter;
 use std::io::Read;
 
 /// The version of the format.
 const VERSION: u64 = 1;
+/// Reads base64 with or without padding.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
+/// Most characters of a message of the JSON parser, which quotes its input.
+const MESSAGE_CHARACTERS: usize = 300;
+
+/// The message of the JSON parser without its position: the parser counts lines too, but has seen only one.
+fn cause(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    let why = text.rsplit_once(" at line ").map_or(&text[..], |(why, _)| why);
+    why.chars().map(|c| if c.is_control() { '?' } else { c }).take(MESSAGE_CHARACTERS).collect()
+}
 
 /// The database into which lines go.
 #[derive(Clone, Copy, Debug)]

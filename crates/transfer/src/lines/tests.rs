@@ -3,12 +3,22 @@
 use super::{split::LINE_BYTES, *};
 use crate::{Key, Kind, Sibling, Value};
 use bytes::Bytes;
+use clockwise_commands::collection::{Collection, Item, Score, ValueType};
 
 const GOLDEN: &str = r#"{"v":1,"db":0,"key":"greeting","type":"string","value":"Grüße 🦀\n\"x\""}
 {"v":1,"db":15,"key_base64":"/w==","type":"string","value_base64":"AAE=","expires_at_ms":1900000000000}
 {"v":1,"db":0,"key":"","type":"string","value":"","kind":"causal"}
 {"v":1,"db":2,"key":"cart","siblings":[{"type":"string","value":"milk"},{"type":"string","value":"eggs","kind":"causal","expires_at_ms":1900000000000}]}
+{"v":1,"db":0,"key":"user","type":"hash","value":{"name":"a\"b","7":""},"expires_at_ms":1900000000000}
+{"v":1,"db":0,"key":"photo","type":"hash","value_base64":{"anBn":"/w=="}}
+{"v":1,"db":0,"key":"tags","type":"set","value":["9","10","a"]}
+{"v":1,"db":0,"key":"ranks","type":"zset","value":[{"member":"b","score":"-inf"},{"member":"c","score":2},{"member":"a","score":1.5e+300}]}
+{"v":1,"db":0,"key":"jobs","siblings":[{"type":"list","value":["b","a","b"]},{"type":"string","value":"x","kind":"causal"}]}
 "#;
+
+fn collection(kind: ValueType, items: &[Item<'_>]) -> Value {
+    Value::Collection(Collection::from_unordered(kind, items.to_vec()).unwrap())
+}
 
 fn golden_entries() -> Vec<Entry> {
     let key =
@@ -19,6 +29,13 @@ fn golden_entries() -> Vec<Entry> {
         expires_ms,
     };
     let later = Some(1_900_000_000_000);
+    let members = |strings: [&'static str; 3]| strings.map(|string| Item::member(string.as_bytes()));
+    let fields = [Item { key: b"name", value: b"a\"b" }, Item { key: b"7", value: b"" }];
+    let [a, b, c] = [1.5e300, f64::NEG_INFINITY, 2.0].map(Score::new);
+    let scored = [Item::scored(b"a", &a), Item::scored(b"b", &b), Item::scored(b"c", &c)];
+    let mut jobs =
+        Entry::single(key(0, b"jobs"), collection(ValueType::List, &members(["b", "a", "b"])), None);
+    jobs.siblings.push(sibling("x", Kind::Causal, None));
     vec![
         Entry::plain(key(0, b"greeting"), "Grüße 🦀\n\"x\"".into(), None),
         Entry::plain(key(15, b"\xff"), "\0\u{1}".into(), later),
@@ -27,6 +44,15 @@ fn golden_entries() -> Vec<Entry> {
             key: key(2, b"cart"),
             siblings: vec![sibling("milk", Kind::Register, None), sibling("eggs", Kind::Causal, later)],
         },
+        Entry::single(key(0, b"user"), collection(ValueType::Hash, &fields), later),
+        Entry::single(
+            key(0, b"photo"),
+            collection(ValueType::Hash, &[Item { key: b"jpg", value: b"\xff" }]),
+            None,
+        ),
+        Entry::single(key(0, b"tags"), collection(ValueType::Set, &members(["a", "10", "9"])), None),
+        Entry::single(key(0, b"ranks"), collection(ValueType::SortedSet, &scored), None),
+        jobs,
     ]
 }
 
@@ -106,7 +132,7 @@ fn a_bad_line_is_named_with_its_cause() {
         (r#"{"key":"a","value":"1","expires_at_ms":-1}"#, "leave it out"),
         (r#"{"key":"a","value":"1","expires_at_ms":0}"#, "leave it out"),
         (r#"{"v":2,"key":"a","other":1}"#, "reads version 1"),
-        (r#"{"key":"a","type":"hash","value":{"f":"1"}}"#, "the type is \"hash\""),
+        (r#"{"key":"a","type":"stream","value":{"f":"1"}}"#, "the type is \"stream\""),
         (r#"{"key":"a","siblings":[]}"#, "1 to 1024"),
         (r#"{"key":"a","value":"1","siblings":[{"value":"2"}]}"#, "into each sibling"),
         (r#"{"key":"a","siblings":[{"key":"b","value":"2"}]}"#, "a sibling has only"),
@@ -116,6 +142,52 @@ fn a_bad_line_is_named_with_its_cause() {
         let file = format!("{{\"key\":\"a\",\"value\":\"1\"}}\r\n\r\n{line}\r\n");
         let message = read(file.as_bytes()).unwrap_err().message;
         assert!(message.starts_with("line 3: ") && message.contains(cause), "{cause}: {message}");
+    }
+}
+
+#[test]
+fn a_collection_may_be_in_any_order_and_its_scores_are_exact() {
+    let line = r#"{"value": [ {"score": "+Infinity", "member": "a"}, {"member": "b", "score": 1.0 } ], "type": "ZSET", "key": "k"}"#;
+    let [a, b] = [f64::INFINITY, 1.0].map(Score::new);
+    let expected = collection(ValueType::SortedSet, &[Item::scored(b"a", &a), Item::scored(b"b", &b)]);
+    assert_eq!(read(line.as_bytes()).unwrap()[0].siblings[0].value, expected);
+
+    let numbers =
+        (0..2_000_u64).map(|at| f64::from_bits(at.wrapping_mul(0x9e37_79b9_7f4a_7c15))).chain([-0.0]);
+    let scores =
+        Vec::from_iter(numbers.filter(|it| !it.is_nan()).map(|it| (format!("{it:e}"), Score::new(it))));
+    let items = Vec::from_iter(scores.iter().map(|(member, score)| Item::scored(member.as_bytes(), score)));
+    let entry =
+        Entry::single(Key::new(Database::ZERO, "k".into()), collection(ValueType::SortedSet, &items), None);
+    let mut written = Vec::new();
+    write_entry(&mut written, &entry).unwrap();
+    assert!(read(&written[..]) == Ok(vec![entry]));
+}
+
+#[test]
+fn a_bad_collection_is_named_with_its_cause() {
+    let long = format!(r#""type":"list","value":["{0}","{0}"]"#, "x".repeat(1 << 19));
+    for (fields, cause) in [
+        (r#""value":["a"]"#, "give its `type`"),
+        (
+            r#""type":"hash","value":"a""#,
+            r#"in the hash: invalid type: string "a", expected an object such as"#,
+        ),
+        (r#""type":"hash","value":{"f":1}"#, "expected a string"),
+        (r#""type":"hash","value":{"f":"1","f":"2"}"#, "twice"),
+        (r#""type":"set","value":["a","a"]"#, "twice"),
+        (r#""type":"set","value":[]"#, "leave the line out"),
+        (r#""type":"list","value_base64":["!"]"#, "not base64"),
+        (r#""type":"list","value":["a"],"kind":"causal""#, "only a string can be causal"),
+        (r#""type":"zset","value":{"a":1}"#, r#"[{"member":"a","score":1.5}]"#),
+        (r#""type":"zset","value":[{"member":"a"}]"#, "missing field `score`"),
+        (r#""type":"zset","value":[{"member":"a","score":"nan"}]"#, "a score must be"),
+        (r#""type":"zset","value":[{"member":"a","score":null}]"#, "a score must be"),
+        (r#""type":"zset","value":[{"member":"a","score":1e999}]"#, "a score must be"),
+        (&long, "the limit of 1048576 bytes"),
+    ] {
+        let message = read(format!(r#"{{"key":"a",{fields}}}"#).as_bytes()).unwrap_err().message;
+        assert!(message.starts_with("line 1: ") && message.contains(cause), "{cause}: {message}");
     }
 }
 

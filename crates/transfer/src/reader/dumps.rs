@@ -43,11 +43,14 @@ fn parse_sibling(reply: &Reply) -> Option<Sibling> {
     let [type_name, kind, expiry, content, ..] = reply.as_elements()? else { return None };
     let value = match (type_name.as_bytes()?, content) {
         (b"string", Reply::Bulk(bytes)) => Value::String(bytes.clone()),
+        (name, Reply::Bulk(payload)) => {
+            Value::from_payload(payload).ok().filter(|value| value.type_name().as_bytes() == name)?
+        }
         _ => return None,
     };
     let kind = match kind.as_bytes()? {
         b"register" => Kind::Register,
-        b"causal" => Kind::Causal,
+        b"causal" if !value.is_collection() => Kind::Causal,
         _ => return None,
     };
     let expires_ms = match expiry {

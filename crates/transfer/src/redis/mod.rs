@@ -8,6 +8,7 @@ mod server;
 use crate::{Entry, Error, ErrorKind, Progress, Result, Writer, entry::Quoted, lines::write_bytes};
 use bytes::Bytes;
 use clockwise_admin::Credentials;
+use clockwise_commands::rdb::PayloadError;
 use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
 use server::{RedisServer, Topology};
 use std::{fmt, io, sync::mpsc, thread};
@@ -18,12 +19,23 @@ const QUEUED_BATCHES: usize = 2;
 /// Why a key of the source cannot be copied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SkipReason {
-    /// The value has this type, and not `string`.
+    /// The value has this type, which Clockwise lacks.
     Type(String),
     /// The name has too many bytes.
     KeyTooLong,
     /// The value has this many bytes.
     ValueTooLong(u64),
+    /// The collection has too many bytes.
+    CollectionTooLarge {
+        /// Its type.
+        type_name: &'static str,
+        /// The number of its fields, members or elements.
+        items: u64,
+    },
+    /// The hash has fields that expire.
+    FieldExpiry,
+    /// The answer to `DUMP` cannot be read.
+    Encoding(PayloadError),
     /// Clockwise has no database with this number.
     Database,
     /// The user of the source may not read the key.
@@ -36,7 +48,9 @@ impl SkipReason {
         match self {
             SkipReason::Type(_) => "type",
             SkipReason::KeyTooLong => "key_too_long",
-            SkipReason::ValueTooLong(_) => "value_too_long",
+            SkipReason::ValueTooLong(_) | SkipReason::CollectionTooLarge { .. } => "value_too_long",
+            SkipReason::FieldExpiry => "field_expiry",
+            SkipReason::Encoding(_) => "encoding",
             SkipReason::Database => "database",
             SkipReason::NoPermission => "no_permission",
         }
@@ -47,12 +61,19 @@ impl fmt::Display for SkipReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             SkipReason::Type(name) => {
-                write!(f, "its type is {}, and only strings are stored", name.escape_debug())
+                write!(f, "its type is {}, which Clockwise does not have", name.escape_debug())
             }
             SkipReason::KeyTooLong => write!(f, "its name has more than {KEY_BYTES} bytes"),
             SkipReason::ValueTooLong(bytes) => {
                 write!(f, "its value has {bytes} bytes, and the limit is {VALUE_BYTES}")
             }
+            SkipReason::CollectionTooLarge { type_name, items } => {
+                write!(f, "its {type_name} of length {items} exceeds the limit of {VALUE_BYTES} bytes")
+            }
+            SkipReason::FieldExpiry => {
+                f.write_str("it has fields that expire, and in Clockwise only whole keys do")
+            }
+            SkipReason::Encoding(error) => write!(f, "its DUMP cannot be read: {error}"),
             SkipReason::Database => f.write_str("databases are numbered from 0 to 15"),
             SkipReason::NoPermission => f.write_str("the user of the source may not read it"),
         }
@@ -131,7 +152,7 @@ impl RedisSource {
         source.check_slots().map(|()| source)
     }
 
-    /// Passes all strings to `writer`, and all other keys to `skip`.
+    /// Passes all keys that Clockwise can store to `writer`, and the others to `skip`.
     pub fn copy(
         &self,
         writer: &mut Writer,

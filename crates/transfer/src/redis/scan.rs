@@ -1,14 +1,15 @@
-//! Reads one database of the source: `SCAN`, then the length of each value, then values and expiries.
+//! Reads one database of the source: `SCAN`, then the size of each value, then values and expiries.
 //!
-//! Redis buffers the replies of a whole pipeline. The lengths keep each pipeline of `GET`s small, and values above the limit unread.
+//! Redis buffers the replies of a whole pipeline. The sizes keep each pipeline of `GET`s and `DUMP`s small, and huge values unread.
 
 use super::{SkipReason, SkippedKey, SourceBatch, server::RedisServer};
 use crate::{
-    Entry, Key, Result,
+    Entry, Key, Result, Value,
     entry::{Database, now_ms},
     error::strange_reply,
 };
 use bytes::Bytes;
+use clockwise_commands::{collection::ValueType, rdb::PayloadError};
 use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
 use clockwise_wire::resp::{Reply, encode_command};
 use std::collections::VecDeque;
@@ -17,6 +18,43 @@ use std::collections::VecDeque;
 const COUNT: &[u8] = b"1000";
 /// Most bytes of the values of one batch, besides its last value.
 const BATCH_BYTES: u64 = 2 * 1024 * 1024;
+/// A collection that takes more memory in the source cannot fit into a value. One that fits has at most 280,000 fields or
+/// members, and Redis takes less than 100 bytes more for each.
+const SOURCE_BYTES: u64 = 32 * VALUE_BYTES as u64;
+
+/// A key whose value has not been read.
+struct Measured {
+    key: Key,
+    kind: ValueType,
+    /// The number of items of a collection.
+    items: u64,
+    /// The length of a string, or the memory of a collection.
+    bytes: u64,
+}
+
+impl Measured {
+    /// The command that reads the value. `DUMP` reads a collection at one instant, and shows whether fields expire.
+    fn command(&self) -> &'static str {
+        if self.kind == ValueType::String { "GET" } else { "DUMP" }
+    }
+
+    /// The value in the reply to the command.
+    fn value(&self, read: Bytes) -> Result<Value, SkipReason> {
+        match self.kind {
+            ValueType::String if read.len() > VALUE_BYTES => Err(SkipReason::ValueTooLong(read.len() as u64)),
+            ValueType::String => Ok(Value::String(read)),
+            _ => Value::from_payload(&read).map_err(|error| match error {
+                PayloadError::TooLarge => self.too_large(),
+                PayloadError::FieldExpiry => SkipReason::FieldExpiry,
+                error => SkipReason::Encoding(error),
+            }),
+        }
+    }
+
+    fn too_large(&self) -> SkipReason {
+        SkipReason::CollectionTooLarge { type_name: self.kind.name(), items: self.items }
+    }
+}
 
 /// The answer to a command on a key.
 enum KeyAnswer {
@@ -31,8 +69,10 @@ pub(super) struct DatabaseScan<'a> {
     pattern: Option<Bytes>,
     /// `None` after the last page.
     cursor: Option<Bytes>,
-    /// Strings of the last page that are not read yet, with their lengths.
-    unread: VecDeque<(Key, u64)>,
+    /// Keys of the last page that are not read yet.
+    unread: VecDeque<Measured>,
+    /// Keys of the last page that got another type between two commands. They are measured again.
+    retyped: Vec<Key>,
     batch: SourceBatch,
 }
 
@@ -42,15 +82,18 @@ impl<'a> DatabaseScan<'a> {
         if database != 0 {
             server.call(&[b"SELECT", database.to_string().as_bytes()])?;
         }
-        let (cursor, unread) = (Some(Bytes::from_static(b"0")), VecDeque::new());
-        Ok(DatabaseScan { server, database, pattern, cursor, unread, batch: SourceBatch::default() })
+        let (cursor, unread, retyped) = (Some(Bytes::from_static(b"0")), VecDeque::new(), Vec::new());
+        Ok(DatabaseScan { server, database, pattern, cursor, unread, retyped, batch: SourceBatch::default() })
     }
 
     /// The next keys, which may be none. `None` at the end of the database.
     pub(super) fn next_batch(&mut self) -> Result<Option<SourceBatch>> {
         if self.unread.is_empty() {
-            let Some(cursor) = self.cursor.take() else { return Ok(None) };
-            let keys = self.list(&cursor)?;
+            let mut keys = std::mem::take(&mut self.retyped);
+            if keys.is_empty() {
+                let Some(cursor) = self.cursor.take() else { return Ok(None) };
+                keys = self.list(&cursor)?;
+            }
             self.measure(keys)?;
         }
         self.read_values()?;
@@ -78,59 +121,37 @@ impl<'a> DatabaseScan<'a> {
         Ok(keys)
     }
 
-    /// Adds the strings that are short enough to `unread`.
+    /// Adds the keys whose values may fit to `unread`. Most keys are strings, and take one command.
     fn measure(&mut self, keys: Vec<Key>) -> Result<()> {
-        self.ask(&[b"STRLEN"], &keys)?;
+        self.ask(keys.iter().map(|key| [b"STRLEN", &key.name()[..]]))?;
         let mut others = Vec::new();
         for key in keys {
             match self.answer()? {
                 KeyAnswer::Reply(Reply::Integer(length @ 0..)) if length as u64 > VALUE_BYTES as u64 => {
                     self.skip(key.name(), SkipReason::ValueTooLong(length as u64));
                 }
-                KeyAnswer::Reply(Reply::Integer(length @ 0..)) => self.unread.push_back((key, length as u64)),
+                KeyAnswer::Reply(Reply::Integer(length @ 0..)) => {
+                    self.unread.push_back(Measured {
+                        key,
+                        kind: ValueType::String,
+                        items: 0,
+                        bytes: length as u64,
+                    });
+                }
                 KeyAnswer::Reply(_) => return Err(self.strange("STRLEN")),
                 KeyAnswer::WrongType => others.push(key),
                 KeyAnswer::NoPermission => self.skip(key.name(), SkipReason::NoPermission),
             }
         }
-        self.skip_by_type(others)
+        let collections = self.find_collections(others)?;
+        let counted = self.count_items(collections)?;
+        self.weigh(counted)
     }
 
-    fn read_values(&mut self) -> Result<()> {
-        let (mut keys, mut bytes, mut others) = (Vec::new(), 0, Vec::new());
-        while bytes < BATCH_BYTES
-            && let Some((key, length)) = self.unread.pop_front()
-        {
-            keys.push(key);
-            bytes += length;
-        }
-        let (is_absolute, asked_ms) = (self.server.tells_expiry_time, now_ms());
-        self.ask(&[b"GET", if is_absolute { b"PEXPIRETIME" } else { b"PTTL" }], &keys)?;
-        for key in keys {
-            match (self.answer()?, self.answer()?) {
-                (KeyAnswer::WrongType, _) => others.push(key),
-                (KeyAnswer::NoPermission, _) | (_, KeyAnswer::NoPermission) => {
-                    self.skip(key.name(), SkipReason::NoPermission);
-                }
-                // The key was deleted or has expired since it was listed.
-                (KeyAnswer::Reply(Reply::Null), _) | (_, KeyAnswer::Reply(Reply::Integer(-2))) => {}
-                (KeyAnswer::Reply(Reply::Bulk(value)), _) if value.len() > VALUE_BYTES => {
-                    self.skip(key.name(), SkipReason::ValueTooLong(value.len() as u64));
-                }
-                (KeyAnswer::Reply(Reply::Bulk(value)), KeyAnswer::Reply(Reply::Integer(expiry @ -1..))) => {
-                    let base_ms = if is_absolute { 0 } else { asked_ms };
-                    let expires_ms = u64::try_from(expiry).ok().map(|ms| (base_ms + ms).min(i64::MAX as u64));
-                    self.batch.entries.push(Entry::plain(key, value, expires_ms));
-                }
-                _ => return Err(self.strange("GET")),
-            }
-        }
-        self.skip_by_type(others)
-    }
-
-    /// Skips keys that were no strings, with the name of their type.
-    fn skip_by_type(&mut self, keys: Vec<Key>) -> Result<()> {
-        self.ask(&[b"TYPE"], &keys)?;
+    /// The collections among keys that were no strings. Skips keys of other types.
+    fn find_collections(&mut self, keys: Vec<Key>) -> Result<Vec<(Key, ValueType)>> {
+        self.ask(keys.iter().map(|key| [b"TYPE", &key.name()[..]]))?;
+        let mut collections = Vec::new();
         for key in keys {
             let name = match self.answer()? {
                 KeyAnswer::Reply(reply) => {
@@ -138,22 +159,104 @@ impl<'a> DatabaseScan<'a> {
                 }
                 KeyAnswer::WrongType | KeyAnswer::NoPermission => "unknown".to_owned(),
             };
-            match &name[..] {
-                // The key was deleted, or replaced by a string, since it was read.
-                "none" => {}
-                "string" => self.unread.push_back((key, VALUE_BYTES as u64)),
-                _ => self.skip(key.name(), SkipReason::Type(name)),
+            match ValueType::from_name(name.as_bytes()) {
+                Some(ValueType::String) => self.retyped.push(key),
+                Some(kind) => collections.push((key, kind)),
+                // The key was deleted since it was read.
+                None if name == "none" => {}
+                None => self.skip(key.name(), SkipReason::Type(name)),
+            }
+        }
+        Ok(collections)
+    }
+
+    /// Skips collections with too many items, which the source would take long to weigh.
+    fn count_items(&mut self, collections: Vec<(Key, ValueType)>) -> Result<Vec<Measured>> {
+        let command = |kind: &ValueType| match kind {
+            ValueType::Hash => "HLEN",
+            ValueType::Set => "SCARD",
+            ValueType::SortedSet => "ZCARD",
+            ValueType::List | ValueType::String => "LLEN",
+        };
+        self.ask(collections.iter().map(|(key, kind)| [command(kind).as_bytes(), key.name()]))?;
+        let mut counted = Vec::new();
+        for (key, kind) in collections {
+            match self.answer()? {
+                KeyAnswer::Reply(Reply::Integer(items @ 0..)) => {
+                    let measured = Measured { key, kind, items: items as u64, bytes: BATCH_BYTES };
+                    // A stored item takes at least one byte.
+                    if measured.items > VALUE_BYTES as u64 {
+                        self.skip(measured.key.name(), measured.too_large());
+                    } else {
+                        counted.push(measured);
+                    }
+                }
+                KeyAnswer::Reply(_) => return Err(self.strange(command(&kind))),
+                KeyAnswer::WrongType => self.retyped.push(key),
+                KeyAnswer::NoPermission => self.skip(key.name(), SkipReason::NoPermission),
+            }
+        }
+        Ok(counted)
+    }
+
+    /// Adds collections to `unread`, unless their memory in the source shows that they cannot fit.
+    fn weigh(&mut self, collections: Vec<Measured>) -> Result<()> {
+        self.ask(collections.iter().map(|it| [b"MEMORY", &b"USAGE"[..], it.key.name(), b"SAMPLES", b"0"]))?;
+        for mut measured in collections {
+            match self.server.client.receive() {
+                Ok(Reply::Integer(bytes @ 0..)) => measured.bytes = bytes as u64,
+                Err(error) if error.reply().is_none() => return Err(self.server.explain(error)),
+                // The key is gone, or the source lacks the command. Then the collection counts as a whole batch.
+                _ => {}
+            }
+            if measured.bytes > SOURCE_BYTES {
+                self.skip(measured.key.name(), measured.too_large());
+            } else {
+                self.unread.push_back(measured);
             }
         }
         Ok(())
     }
 
-    /// Sends each of the commands for each key.
-    fn ask(&mut self, commands: &[&[u8]], keys: &[Key]) -> Result<()> {
-        let mut pipeline = Vec::new();
-        for key in keys {
-            commands.iter().for_each(|command| encode_command(&mut pipeline, &[command, key.name()]));
+    fn read_values(&mut self) -> Result<()> {
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        while bytes < BATCH_BYTES
+            && let Some(measured) = self.unread.pop_front()
+        {
+            bytes += measured.bytes;
+            keys.push(measured);
         }
+        let (is_absolute, asked_ms) = (self.server.tells_expiry_time, now_ms());
+        let expiry = if is_absolute { "PEXPIRETIME" } else { "PTTL" };
+        self.ask(
+            keys.iter().flat_map(|it| [it.command(), expiry].map(|name| [name.as_bytes(), it.key.name()])),
+        )?;
+        for measured in keys {
+            match (self.answer()?, self.answer()?) {
+                (KeyAnswer::WrongType, _) => self.retyped.push(measured.key),
+                (KeyAnswer::NoPermission, _) | (_, KeyAnswer::NoPermission) => {
+                    self.skip(measured.key.name(), SkipReason::NoPermission);
+                }
+                // The key was deleted or has expired since it was listed.
+                (KeyAnswer::Reply(Reply::Null), _) | (_, KeyAnswer::Reply(Reply::Integer(-2))) => {}
+                (KeyAnswer::Reply(Reply::Bulk(read)), KeyAnswer::Reply(Reply::Integer(expiry @ -1..))) => {
+                    let base_ms = if is_absolute { 0 } else { asked_ms };
+                    let expires_ms = u64::try_from(expiry).ok().map(|ms| (base_ms + ms).min(i64::MAX as u64));
+                    match measured.value(read) {
+                        Ok(value) => self.batch.entries.push(Entry::single(measured.key, value, expires_ms)),
+                        Err(reason) => self.skip(measured.key.name(), reason),
+                    }
+                }
+                _ => return Err(self.strange(measured.command())),
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the commands in one pipeline.
+    fn ask<'k, const N: usize>(&mut self, commands: impl Iterator<Item = [&'k [u8]; N]>) -> Result<()> {
+        let mut pipeline = Vec::new();
+        commands.for_each(|command| encode_command(&mut pipeline, &command));
         self.server.send(&pipeline)
     }
 

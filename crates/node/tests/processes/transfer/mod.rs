@@ -1,5 +1,6 @@
 //! `clockwise export` and `import`, and the reader and writer below them.
 
+mod collections;
 mod failures;
 mod files;
 mod from_redis;
@@ -16,8 +17,8 @@ use std::{
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// A loaded machine must not turn a reply into a timeout.
-const FLAGS: [&str; 2] = ["--timeout-ms", "15000"];
+/// A loaded machine must not turn a reply into a timeout, and its disk may be nearly full.
+const FLAGS: [&str; 4] = ["--timeout-ms", "15000", "--disk-reserve", "16MiB"];
 /// An expiry in the year 2096.
 const LATER_MS: u64 = 4_000_000_000_000;
 

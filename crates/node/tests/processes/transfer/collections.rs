@@ -1,0 +1,234 @@
+//! Hashes, sets, sorted sets and lists in exports, backups and copies of a Redis. Only `DUMP` and `RESTORE` touch them.
+
+use super::{from_redis::SourceRedis, *};
+use crate::harness::{Ports, beside, ok};
+use std::{collections::BTreeMap, process::Command};
+
+/// Each type, with binary strings, infinite scores, an expiry, another database, and beside a later causal value.
+const LINES: &str = r#"{"v":1,"db":0,"key":"user","type":"hash","value":{"z":"1","a":"","7":"Grüße"},"expires_at_ms":4000000000000}
+{"v":1,"db":0,"key":"tags","type":"set","value":["-1","9","10","a"]}
+{"v":1,"db":3,"key":"ranks","type":"zset","value":[{"member":"c","score":"-inf"},{"member":"b","score":0.30000000000000004},{"member":"a","score":"inf"}]}
+{"v":1,"db":0,"key":"jobs","type":"list","value_base64":["/w==","YQ==","/w=="]}
+{"v":1,"db":0,"key":"both","siblings":[{"type":"list","value":["a"]},{"type":"string","value":"later","kind":"causal"}]}
+{"v":1,"db":0,"key":"plain","type":"string","value":"v"}
+"#;
+const CHANGED: &str =
+    "{\"v\":1,\"db\":0,\"key\":\"tags\",\"type\":\"list\",\"value\":[\"-1\",\"9\",\"10\",\"a\"]}\n";
+
+fn import(cluster: &TestCluster, lines: &str) {
+    succeed(cluster.cluster(0), &["import", &save(cluster, "import.jsonl", lines)]);
+}
+
+fn export(cluster: &TestCluster) -> String {
+    succeed(cluster.cluster(0), &["export"])
+}
+
+fn path(cluster: &TestCluster, name: &str) -> String {
+    cluster.folder.path().join(name).to_str().unwrap().to_owned()
+}
+
+fn payload(pipe: &mut Pipe, key: &str) -> Vec<u8> {
+    say(pipe, &format!("DUMP {key}")).as_bytes().unwrap().to_vec()
+}
+
+#[test]
+fn collections_keep_their_types_in_exports_and_backups() {
+    let _turn = beside();
+    let (source, target) = (TestCluster::ready(3, &FLAGS), TestCluster::ready(1, &FLAGS));
+    let mut pipe = connect(source.plain(1));
+    for command in ["CW.SET user a", "CW.SET user b", "SET both old"] {
+        say(&mut pipe, command);
+    }
+    for _ in 0..2 {
+        import(&source, LINES);
+        assert_same_lines(&export(&source), LINES);
+    }
+    assert_eq!(say(&mut pipe, "TYPE user").as_bytes(), Some(&b"hash"[..]));
+
+    let location = path(&source, "backups");
+    let back_up = || json(&succeed(source.cluster(2), &["backup", "--to", &location, "--json"]));
+    let restore = |more: &[&str]| run(target.cluster(0), &[&["restore", "--from", &location], more].concat());
+    back_up();
+    // The second run finds its own keys.
+    assert_eq!([restore(&[]).code, restore(&[]).code], [Some(0); 2]);
+    assert_same_lines(&export(&target), LINES);
+    // The same items as another type are another value.
+    import(&source, CHANGED);
+    assert_eq!(back_up()["changed_keys"], 1);
+    assert_eq!(finish(["backups", "verify", &location]).code, Some(0));
+    assert!(restore(&[]).err.contains("With --merge"));
+    assert_eq!(restore(&["--merge"]).code, Some(0));
+    assert_eq!(export(&target), export(&source));
+
+    a_local_copy_has_the_same_keys(&target);
+    restore_keeps_the_rules_of_redis(&source);
+    older_siblings_of_a_collection_are_named(&target);
+}
+
+fn a_local_copy_has_the_same_keys(cluster: &TestCluster) {
+    let (mut restored, copy) = (TestCluster::planned(1, 1, &FLAGS), path(cluster, "copy"));
+    succeed(cluster.cluster(0), &["backup", &copy]);
+    let (data, address) = (path(&restored, "restored"), format!("--address=s1={}", restored.cluster(0)));
+    for command in [&["check", &copy][..], &["restore", &copy, "--data", &data, &address]] {
+        let done = finish(command);
+        assert_eq!(done.code, Some(0), "{done:?}");
+    }
+    std::fs::rename(format!("{data}/s1"), restored.data(0)).unwrap();
+    restored.start(0, &[]);
+    restored.wait_until_ready();
+    assert_eq!(export(&restored), export(cluster));
+}
+
+fn restore_keeps_the_rules_of_redis(cluster: &TestCluster) {
+    let mut pipe = connect(cluster.plain(0));
+    let hash = payload(&mut pipe, "user");
+    let mut call = |line: &str| {
+        let words = line.split(' ').map(|word| if word == "HASH" { &hash[..] } else { word.as_bytes() });
+        pipe.call(&Vec::from_iter(words)).unwrap()
+    };
+    assert_eq!(call("RESTORE new 900000 HASH"), ok());
+    assert!(matches!(call("PTTL new"), Reply::Integer(600_000..=900_000)));
+    for line in ["RESTORE new 0 HASH", "RESTORE plain 0 HASH", "RESTORE new 0 damaged"] {
+        assert!(matches!(call(line), Reply::Error(text) if text.starts_with(b"BUSYKEY")), "{line}");
+    }
+    for line in ["MULTI", "RESTORE plain 0 HASH REPLACE", "DUMP plain"] {
+        call(line);
+    }
+    assert_eq!(call("EXEC"), Reply::Array(vec![ok(), Reply::Bulk(hash.clone().into())]));
+    assert_eq!(call("EVAL return(redis.call('RESTORE',KEYS[1],0,ARGV[1])) 1 scripted HASH"), ok());
+    assert_eq!(call("DUMP scripted").as_bytes(), Some(&hash[..]));
+    assert_eq!(call("RESTORE new 1 HASH REPLACE ABSTTL"), ok());
+    assert_eq!(call("EXISTS new"), Reply::Integer(0));
+}
+
+fn older_siblings_of_a_collection_are_named(cluster: &TestCluster) {
+    let line = r#"{"key":"late","siblings":[{"value":"old","kind":"causal"},{"type":"set","value":["a"]}]}"#;
+    let done = run(cluster.cluster(0), &["import", &save(cluster, "late.jsonl", line)]);
+    assert!(done.code == Some(3) && done.err.contains("\"late\" has siblings that are older"), "{done:?}");
+    assert_eq!(json(&succeed(cluster.cluster(0), &["export", "--match", "late"]))["type"], "set");
+}
+
+/// Writes each type small and large, so that Redis uses each of its encodings. Returns the command that reads each key.
+fn fill(redis: &mut Pipe) -> BTreeMap<String, String> {
+    let mut reads = BTreeMap::new();
+    for count in [5, 2_000] {
+        let words = |word: fn(i64) -> String| Vec::from_iter((0..count).map(word)).join(" ");
+        for (write, name, words, read) in [
+            ("HSET", "hash", words(|at| format!("f{at} {}", at.pow(5) - 99)), "HGETALL #"),
+            ("SADD", "set", words(|at| format!("member:{at}")), "SMEMBERS #"),
+            ("SADD", "integers", words(|at| (at * 70_001 - 5).to_string()), "SMEMBERS #"),
+            ("ZADD", "zset", words(|at| format!("{} m{at}", 1.0 / at as f64)), "ZRANGE # 0 -1 WITHSCORES"),
+            ("RPUSH", "list", words(|at| "é".repeat(at as usize % 90)), "LRANGE # 0 -1"),
+        ] {
+            let key = format!("{name}:{count}");
+            say(redis, &format!("{write} {key} {words}"));
+            reads.insert(key.clone(), read.replace('#', &key));
+        }
+    }
+    say(redis, &format!("PEXPIREAT hash:5 {LATER_MS}"));
+    reads
+}
+
+/// The items that a command reads, in an order that does not depend on the encoding.
+fn items(redis: &mut Pipe, read: &str) -> Vec<Vec<Vec<u8>>> {
+    let reply = say(redis, read);
+    let strings =
+        Vec::from_iter(reply.as_elements().unwrap().iter().map(|it| it.as_bytes().unwrap().to_vec()));
+    let mut items =
+        Vec::from_iter(strings.chunks(if read.starts_with('H') { 2 } else { 1 }).map(<[_]>::to_vec));
+    if read.starts_with(['H', 'S']) {
+        items.sort();
+    }
+    items
+}
+
+#[test]
+#[ignore = "long: needs redis-server"]
+fn collections_come_from_a_redis_and_go_back_unchanged() {
+    let _turn = beside();
+    let ports = Ports::reserve();
+    let test = "collections_come_from_a_redis_and_go_back_unchanged";
+    let Some(SourceRedis { address, pipe: redis, .. }) = &mut SourceRedis::start(test, ports.of(0)[0], &[])
+    else {
+        return;
+    };
+    let reads = fill(redis);
+    let long = "x".repeat(600_000);
+    let many = "for i=1,263 do redis.call('RPUSH',KEYS[1],unpack(ARGV)) end";
+    redis.call(&[vec![&b"EVAL"[..], many.as_bytes(), b"1", b"many"], vec![b"1"; 4_000]].concat()).unwrap();
+    say(redis, &format!("HSET large a {long} b {long}"));
+    say(redis, "XADD stream * f v");
+    say(redis, "HSET fields f v");
+    // From Redis 7.4 and Valkey 9.
+    let fields_expire = redis.call(&[b"HEXPIRE", b"fields", b"9000", b"FIELDS", b"1", b"f"]).unwrap();
+    let fields_expire = !matches!(fields_expire, Reply::Error(_));
+    say(redis, "ACL SETUSER copier on >pw ~* +@read +info +select");
+    say(redis, "ACL SETUSER limited on >pw ~* +@read +info +select -memory");
+
+    let cluster = TestCluster::ready(1, &FLAGS);
+    let mut pipe = connect(cluster.plain(0));
+    for user in ["limited", "copier"] {
+        say(&mut pipe, "FLUSHALL");
+        let done =
+            run(cluster.cluster(0), &["import", "--json", "--from", &format!("redis://{user}:pw@{address}")]);
+        assert_eq!(done.code, Some(3), "{done:?}");
+        let result = json(&done.out);
+        let skipped = result["skipped_keys"].as_array().unwrap().iter();
+        let skipped: String =
+            skipped.map(|it| format!("{} {}\n", it["key"], it["reason"]).replace('"', "")).collect();
+        let last = if fields_expire { "fields field_expiry" } else { "" };
+        assert_same_lines(
+            &skipped,
+            &format!("many value_too_long\nlarge value_too_long\nstream type\n{last}"),
+        );
+        assert_eq!(result["keys"], reads.len() + usize::from(!fields_expire));
+    }
+    assert_eq!(say(&mut pipe, "PEXPIRETIME hash:5"), Reply::Integer(LATER_MS as i64));
+    for (key, read) in &reads {
+        let (before, copied) = (items(redis, read), payload(&mut pipe, key));
+        assert_eq!(
+            pipe.call(&[b"RESTORE", b"direct", b"0", &payload(redis, key), b"REPLACE"]).unwrap(),
+            ok()
+        );
+        for dumped in [copied, payload(&mut pipe, "direct")] {
+            assert_eq!(redis.call(&[b"RESTORE", key.as_bytes(), b"0", &dumped, b"REPLACE"]).unwrap(), ok());
+            assert!(items(redis, read) == before, "{key}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs a program with backups but without collections, whose path is in RELEASED_CLOCKWISE"]
+fn by_hand_an_older_program_fails_where_it_would_lose_a_type() {
+    let _turn = beside();
+    let released = std::env::var_os("RELEASED_CLOCKWISE").expect("RELEASED_CLOCKWISE names the program");
+    let (source, target) = (TestCluster::ready(1, &FLAGS), TestCluster::ready(1, &FLAGS));
+    let older = |arguments: &[&str], why: Option<&str>| {
+        let done = Command::new(&released).args(arguments).output().unwrap();
+        let said = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
+        let is_expected = done.status.success() == why.is_none() && said.contains(why.unwrap_or_default());
+        assert!(is_expected, "{arguments:?}: {said}");
+    };
+    let [from, to] = [&source, &target].map(|cluster| format!("--server={}", cluster.cluster(0)));
+    let [location, file, copy] = ["backups", "all.jsonl", "copy"].map(|name| path(&source, name));
+    import(&source, &plain_line("old", "v"));
+    older(&["backup", "--to", &location, &from], None);
+    import(&source, LINES);
+    for command in
+        [&["export", &file][..], &["backup", "--to", &location], &["backup", "--to", &location, "--full"]]
+    {
+        older(&[command, &[&from]].concat(), Some("this version does not understand"));
+    }
+    succeed(source.cluster(0), &["backup", "--to", &location]);
+    succeed(source.cluster(0), &["backup", &copy]);
+    older(&["backups", "verify", &location], Some("upgrade this program"));
+    older(&["restore", "--from", &location, &to], Some("upgrade this program"));
+    older(&["restore", &copy, "--data", &path(&target, "restored")], Some("format"));
+    for line in LINES.lines().filter(|line| !line.contains("\"plain\"")) {
+        older(&["import", &save(&source, "line.jsonl", line), &to], Some("Nothing was imported"));
+    }
+    assert_eq!(export(&target), "");
+    // The chain that the older program began.
+    succeed(target.cluster(0), &["restore", "--from", &location]);
+    assert_eq!(export(&target), export(&source));
+}
