@@ -16,6 +16,7 @@ mod harness;
 mod held;
 mod http;
 mod http_users;
+mod items;
 mod keys;
 mod layouts;
 mod leaving;

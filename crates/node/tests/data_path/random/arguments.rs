@@ -1,5 +1,7 @@
 //! Makes the arguments of random commands.
 
+use super::collections::Family;
+
 /// A command with its arguments.
 pub type Words = Vec<Vec<u8>>;
 
@@ -82,13 +84,24 @@ const LONG: &[u8] =
 pub struct Draft {
     pub random: fastrand::Rng,
     pub words: Words,
+    /// What most commands of the sequence are about.
+    pub focus: Family,
+    /// All members are numbers, so that `SORT` needs no `ALPHA`.
+    pub has_numeric_members: bool,
     /// Times that were used: which of two that are alike is the later one would depend on the server.
     times: Vec<u64>,
 }
 
 impl Draft {
-    pub fn new(seed: u64) -> Draft {
-        Draft { random: fastrand::Rng::with_seed(seed), words: Words::new(), times: Vec::new() }
+    pub fn new(seed: u64, focus: Family) -> Draft {
+        let mut random = fastrand::Rng::with_seed(seed);
+        Draft {
+            has_numeric_members: random.u8(..3) == 0,
+            random,
+            words: Words::new(),
+            focus,
+            times: Vec::new(),
+        }
     }
 
     /// Begins a command.
@@ -141,6 +154,9 @@ impl Draft {
     }
 
     pub fn key(&mut self) -> &mut Draft {
+        if self.focus != Family::String && self.once_in(2) {
+            return self.home_key(self.focus);
+        }
         // The first ones come more often.
         let at = self.random.usize(..KEYS.len()).min(self.random.usize(..KEYS.len()));
         self.add(KEYS[at])

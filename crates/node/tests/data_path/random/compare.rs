@@ -2,7 +2,12 @@
 //!
 //! The exceptions are replies that depend on the clock or on the server, and the differences in `docs/commands.md`.
 
-use super::arguments::Words;
+use super::{
+    arguments::Words,
+    collections::{unwrapped, with_context},
+    compare_collections::{self, is_permutation},
+    pair::length,
+};
 use clockwise_wire::resp::{Reply, ReplyParser};
 
 /// How far apart times may be that both servers compute from now. The times in the commands are 100 s apart.
@@ -17,24 +22,49 @@ pub enum Verdict {
     Apart,
 }
 
-/// Compares the replies to a command. `queued`: the commands that an `EXEC` has executed.
-pub fn compare(words: &Words, queued: &[&Words], ours: &[u8], theirs: &[u8]) -> Verdict {
+/// A command with our reply.
+pub type Answered<'a> = (&'a Words, &'a [u8]);
+
+/// Compares the replies to a command. `queued`: the commands that an `EXEC` has executed. `before`: the command before.
+pub fn compare(
+    words: &Words,
+    queued: &[&Words],
+    before: Option<Answered<'_>>,
+    ours: &[u8],
+    theirs: &[u8],
+) -> Verdict {
     if ours == theirs {
         return Verdict::Same;
     }
-    let [ours, theirs] = [ours, theirs].map(|bytes| ReplyParser::new().next(&mut bytes.into()));
-    match (ours, theirs) {
-        (Ok(Some(Reply::Array(ours))), Ok(Some(Reply::Array(theirs)))) if !queued.is_empty() => {
-            if [ours.len(), theirs.len()] != [queued.len(); 2] {
-                return Verdict::Different;
-            }
-            let verdicts = queued.iter().zip(ours.iter().zip(&theirs));
-            let verdicts = verdicts.map(|(words, (ours, theirs))| judge(words, ours, theirs));
-            verdicts.reduce(worse).unwrap_or(Verdict::Same)
-        }
-        (Ok(Some(ours)), Ok(Some(theirs))) => judge(words, &ours, &theirs),
-        _ => Verdict::Different,
+    if let (Some(ours), Some(theirs)) = (elements(ours, queued.len()), elements(theirs, queued.len())) {
+        let verdicts = (0..queued.len()).map(|at| {
+            let before = at.checked_sub(1).map(|before| (queued[before], ours[before]));
+            compare(queued[at], &[], before, ours[at], theirs[at])
+        });
+        return verdicts.reduce(worse).unwrap_or(Verdict::Same);
     }
+    let parse = |bytes: &[u8]| ReplyParser::new().next(&mut bytes.into()).ok().flatten();
+    // The parser does not tell the two nulls of RESP2 apart.
+    let Some((ours, theirs)) = parse(ours).zip(parse(theirs)).filter(|(ours, theirs)| ours != theirs) else {
+        return Verdict::Different;
+    };
+    let context = before.filter(|(before, _)| with_context(words.clone())[0] == **before);
+    let (inner, context) = (unwrapped(words), context.and_then(|(_, reply)| parse(reply)));
+    // A script returns a map in the order of a Lua table.
+    if inner.len() < words.len()
+        && inner[0].eq_ignore_ascii_case(b"hgetall")
+        && is_permutation(&ours, &theirs, 2)
+    {
+        return Verdict::Same;
+    }
+    compare_collections::judge(inner, context.as_ref(), &ours, &theirs)
+        .unwrap_or_else(|| judge(inner, &ours, &theirs))
+}
+
+/// The encoded elements of an array that has `count` of them.
+fn elements(array: &[u8], count: usize) -> Option<Vec<&[u8]>> {
+    let mut rest = array.strip_prefix(format!("*{count}\r\n").as_bytes()).filter(|_| count > 0)?;
+    (0..count).map(|_| rest.split_off(..length(rest)?)).collect()
 }
 
 fn worse(a: Verdict, b: Verdict) -> Verdict {
@@ -46,15 +76,12 @@ fn worse(a: Verdict, b: Verdict) -> Verdict {
     }
 }
 
-fn judge(words: &Words, ours: &Reply, theirs: &Reply) -> Verdict {
-    if ours == theirs {
-        return Verdict::Same;
-    }
+fn judge(words: &[Vec<u8>], ours: &Reply, theirs: &Reply) -> Verdict {
     let names = words.iter().take(2).map(|word| String::from_utf8_lossy(word).to_ascii_lowercase());
     let names: Vec<String> = names.collect();
     let second = names.get(1).map_or("", String::as_str);
     let is_same = match (names[0].as_str(), ours, theirs) {
-        ("incrbyfloat", _, Reply::Bulk(theirs)) => {
+        ("incrbyfloat" | "hincrbyfloat", _, Reply::Bulk(theirs)) => {
             return if is_close(ours, theirs) { Verdict::Apart } else { Verdict::Different };
         }
         ("ttl" | "expiretime", Reply::Integer(ours @ 1..), Reply::Integer(theirs @ 1..)) => {
@@ -75,7 +102,7 @@ fn judge(words: &Words, ours: &Reply, theirs: &Reply) -> Verdict {
         // Expired keys count until they are removed.
         ("dbsize", Reply::Integer(_), Reply::Integer(_)) => true,
         // Redis compresses values, and remembers how a value came about.
-        ("dump", Reply::Bulk(_), Reply::Bulk(theirs)) => theirs.starts_with(&[0, 0xc3]),
+        ("dump", Reply::Bulk(_), Reply::Bulk(theirs)) => theirs.starts_with(&[0, 0xc3]) || theirs[0] != 0,
         ("object", Reply::Bulk(_), Reply::Bulk(_)) => second == "encoding",
         ("object", Reply::Integer(_), Reply::Integer(_)) => second != "encoding",
         // Redis before 7.2 looks at the key first, and at wrong arguments only if there is one.
@@ -113,9 +140,11 @@ fn sorted(keys: &[Reply]) -> Vec<&[u8]> {
 #[test]
 fn only_what_may_differ_is_overlooked() {
     let words = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Words>();
-    let verdict =
-        |line: &str, ours: &str, theirs: &str| compare(&words(line), &[], ours.as_bytes(), theirs.as_bytes());
+    let verdict = |line: &str, ours: &str, theirs: &str| {
+        compare(&words(line), &[], None, ours.as_bytes(), theirs.as_bytes())
+    };
     assert_eq!(verdict("GET a", "$1\r\n1\r\n", "$1\r\n2\r\n"), Verdict::Different);
+    assert_eq!(verdict("LPOP a 1", "$-1\r\n", "*-1\r\n"), Verdict::Different);
     assert_eq!(verdict("TTL a", ":100\r\n", ":99\r\n"), Verdict::Same);
     assert_eq!(verdict("TTL a", ":100\r\n", ":200\r\n"), Verdict::Different);
     assert_eq!(verdict("TTL a", ":1\r\n", ":-1\r\n"), Verdict::Different);
@@ -127,8 +156,9 @@ fn only_what_may_differ_is_overlooked() {
         Verdict::Apart
     );
     let (get, ttl) = (words("GET a"), words("TTL a"));
-    let exec =
-        |ours: &str, theirs: &str| compare(&words("EXEC"), &[&get, &ttl], ours.as_bytes(), theirs.as_bytes());
+    let exec = |ours: &str, theirs: &str| {
+        compare(&words("EXEC"), &[&get, &ttl], None, ours.as_bytes(), theirs.as_bytes())
+    };
     assert_eq!(exec("*2\r\n+x\r\n:5\r\n", "*2\r\n+x\r\n:6\r\n"), Verdict::Same);
     assert_eq!(exec("*2\r\n+x\r\n:5\r\n", "*2\r\n+y\r\n:6\r\n"), Verdict::Different);
 }

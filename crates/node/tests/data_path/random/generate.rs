@@ -2,15 +2,32 @@
 //!
 //! A seed always gives the same commands, on any day: no argument depends on the clock.
 
-use super::arguments::{Draft, Fill, PATTERNS, SCRIPTS, Words};
+use super::{
+    arguments::{Draft, Fill, PATTERNS, SCRIPTS, Words},
+    collections::{self, Family, with_context},
+};
 use clockwise_commands::{Call, Command, ConnectionCommand, Steps};
 use clockwise_wire::resp::Args;
 
 /// Few databases, so that commands meet, and one that does not exist.
 const DATABASES: [&str; 7] = ["0", "0", "0", "1", "1", "15", "16"];
 
-/// The commands that are made: the name as in `COMMAND`, how often it is chosen, and its arguments.
-pub const MADE: &[(&str, u32, Fill)] = &[
+/// A command that is made: the name as in `COMMAND`, how often it is chosen, and its arguments.
+pub type Made = (&'static str, u32, Fill);
+
+/// All commands that are made, with the family in whose sequences they come most often.
+pub const TABLES: &[(Family, &[Made])] = &[
+    (Family::String, MADE),
+    (Family::Hash, collections::HASHES),
+    (Family::List, collections::LISTS),
+    (Family::List, collections::SORTS),
+    (Family::Set, collections::SETS),
+    (Family::Set, collections::SORTS),
+    (Family::SortedSet, collections::SORTS),
+];
+
+/// The commands on strings and on keys of any type.
+const MADE: &[Made] = &[
     ("get", 8, |it| it.key()),
     ("set", 14, |it| it.key().value().set_options()),
     ("setnx", 3, |it| it.key().value()),
@@ -99,8 +116,8 @@ enum State {
 }
 
 /// Makes a sequence of commands from a seed.
-pub fn sequence(seed: u64, length: usize) -> Vec<Words> {
-    let mut draft = Draft::new(seed);
+pub fn sequence(seed: u64, focus: Family, length: usize) -> Vec<Words> {
+    let mut draft = Draft::new(seed, focus);
     let mut state = State::Free;
     let mut commands = Vec::with_capacity(length);
     while commands.len() < length {
@@ -118,7 +135,7 @@ pub fn sequence(seed: u64, length: usize) -> Vec<Words> {
             Err(_) if words[0].eq_ignore_ascii_case(b"exec") => State::Free,
             _ => state,
         };
-        commands.push(words);
+        commands.extend(with_context(words));
     }
     commands
 }
@@ -131,16 +148,29 @@ fn next(it: &mut Draft, state: State) -> Words {
         State::Queuing if roll < 12 => return begin("exec"),
         State::Queuing if roll < 14 => return begin("nosuch"),
         State::Watching if roll < 50 => return begin("multi"),
+        State::Watching if roll < 60 && it.focus != Family::String => return made(it, it.focus),
         State::Watching if roll < 70 => return it.begin(begin("set")).key().value().take(),
         State::Watching if roll < 80 => return begin("unwatch"),
         State::Watching if roll < 85 => return it.begin(begin("watch")).keys().take(),
         State::Watching if roll < 92 => return it.begin(begin("select")).one_of(&DATABASES).take(),
         State::Watching => return it.begin(begin("mget")).keys().take(),
+        State::Free if roll < 3 && it.focus != Family::String => return begin("multi"),
         State::Free | State::Queuing => {}
     }
-    let all: u32 = MADE.iter().map(|(_, weight, _)| weight).sum();
-    let mut at = it.random.u32(..all);
-    let chosen = MADE.iter().find(|(_, weight, _)| {
+    let family = match it.random.u32(..20) {
+        0 => Family::ALL[it.random.usize(..Family::ALL.len())],
+        1..5 => Family::String,
+        _ => it.focus,
+    };
+    let words = made(it, family);
+    if family != Family::String && it.once_in(8) { it.in_script(words) } else { words }
+}
+
+/// Makes a command of a family.
+fn made(it: &mut Draft, family: Family) -> Words {
+    let rows = || TABLES.iter().filter(|(other, _)| *other == family).flat_map(|(_, rows)| *rows);
+    let mut at = it.random.u32(..rows().map(|(_, weight, _)| weight).sum::<u32>());
+    let chosen = rows().find(|(_, weight, _)| {
         let is_here = at < *weight;
         at = at.saturating_sub(*weight);
         is_here

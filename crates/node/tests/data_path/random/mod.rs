@@ -4,26 +4,34 @@
 //! |---|---|
 //! | `generate` | which commands are made, and in which order |
 //! | `arguments` | their arguments |
-//! | `compare` | which replies count as the same |
+//! | `collections` | commands on hashes, lists and sets, and arguments for all collections |
+//! | `compare`, `compare_collections` | which replies count as the same |
 //! | `pair` | both servers, and the search for a short sequence that shows a difference |
 //!
-//! `CLOCKWISE_REDIS_COMMANDS` makes the run longer, and `CLOCKWISE_REDIS_SEED` begins with another seed.
+//! The run lasts until `CLOCKWISE_REDIS_COMMANDS` replies are compared and `CLOCKWISE_REDIS_SECONDS` have passed.
+//! `CLOCKWISE_REDIS_SEED` begins with another seed, and `CLOCKWISE_REDIS_FOCUS` runs only the seeds of one [`Family`].
 
 mod arguments;
+mod collections;
 mod compare;
+mod compare_collections;
 mod generate;
 mod pair;
 
 use crate::harness::{Cluster, RedisServer};
 use clockwise_commands::all_specs;
 use clockwise_core::shard::Durability;
-use generate::{MADE, sequence};
+use collections::Family;
+use generate::{TABLES, sequence};
 use pair::Pair;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Instant,
+};
 
 /// How many commands each seed gives.
 const LENGTH: usize = 100;
-/// How many commands are sent in every run of the tests.
+/// How many replies are compared in every run of the tests.
 const USUAL: u64 = 20_000;
 /// The run ends early after differences in so many commands.
 const DIFFERENCES: usize = 12;
@@ -53,6 +61,10 @@ fn setting(name: &str, usual: u64) -> u64 {
     std::env::var(name).map_or(usual, |text| text.parse().unwrap_or_else(|_| panic!("{name} is no number")))
 }
 
+fn made_names() -> impl Iterator<Item = &'static str> {
+    TABLES.iter().flat_map(|(_, rows)| *rows).map(|(name, ..)| *name)
+}
+
 #[test]
 #[ignore = "long: needs redis-server"]
 fn random_commands_are_answered_as_by_redis() {
@@ -63,8 +75,25 @@ fn random_commands_are_answered_as_by_redis() {
     let first = setting("CLOCKWISE_REDIS_SEED", 1);
     let mut differences = BTreeMap::new();
     let mut answered = BTreeSet::new();
-    for seed in first..first + commands.div_ceil(LENGTH as u64) {
-        let commands = sequence(seed, LENGTH);
+    let (seconds, started) = (setting("CLOCKWISE_REDIS_SECONDS", 0), Instant::now());
+    let only = std::env::var("CLOCKWISE_REDIS_FOCUS").ok().map(|name| {
+        let family = Family::ALL.into_iter().find(|family| format!("{family:?}").eq_ignore_ascii_case(&name));
+        family.unwrap_or_else(|| panic!("CLOCKWISE_REDIS_FOCUS is none of {:?}", Family::ALL))
+    });
+    for seed in first.. {
+        let focus = Family::ALL[seed as usize / 2 % Family::ALL.len()];
+        if pair.compared >= commands && started.elapsed().as_secs() >= seconds {
+            println!(
+                "{} replies compared in {:.0?}, seeds {first} to {}",
+                pair.compared,
+                started.elapsed(),
+                seed - 1
+            );
+            break;
+        } else if only.is_some_and(|only| only != focus) {
+            continue;
+        }
+        let commands = sequence(seed, focus, LENGTH);
         let protocol = if seed % 2 == 0 { "2" } else { "3" };
         if let Some(difference) = pair.run(protocol, &commands, &mut answered)
             && !differences.contains_key(&difference.name)
@@ -79,14 +108,13 @@ fn random_commands_are_answered_as_by_redis() {
     let shown: Vec<String> = differences.into_values().collect();
     assert!(shown.is_empty(), "{}", shown.join("\n"));
     // A command that only ever gets errors is not tested.
-    let made = MADE.iter().map(|(name, ..)| *name);
-    let unanswered: Vec<&str> = made.filter(|name| !answered.contains(*name)).collect();
-    assert!(commands < USUAL || unanswered.is_empty(), "only errors from {unanswered:?}");
+    let unanswered: Vec<&str> = made_names().filter(|name| !answered.contains(*name)).collect();
+    assert!(commands < USUAL || only.is_some() || unanswered.is_empty(), "only errors from {unanswered:?}");
 }
 
 #[test]
 fn every_command_is_compared_with_redis_or_has_a_reason() {
-    let is_made = |name: &str| MADE.iter().any(|(made, ..)| *made == name);
+    let is_made = |name: &str| made_names().any(|made| made == name);
     for row in all_specs() {
         let is_left_out = LEFT_OUT.iter().any(|(name, _)| *name == row.name)
             || GROUPS_LEFT_OUT.iter().any(|(group, _)| *group == row.group.name())
@@ -97,5 +125,5 @@ fn every_command_is_compared_with_redis_or_has_a_reason() {
     }
     let known =
         |name: &str| clockwise_commands::find(name.split('|').next().unwrap_or(name).as_bytes()).is_some();
-    assert!(MADE.iter().all(|(name, ..)| known(name)) && LEFT_OUT.iter().all(|(name, _)| known(name)));
+    assert!(made_names().all(known) && LEFT_OUT.iter().all(|(name, _)| known(name)));
 }

@@ -16,6 +16,8 @@ use std::{
 pub struct Pair {
     ours: Side,
     theirs: Side,
+    /// How many replies have been compared.
+    pub compared: u64,
 }
 
 struct Side {
@@ -35,7 +37,7 @@ pub struct Difference {
 }
 
 /// The length of the first reply, if all of it is there.
-fn length(bytes: &[u8]) -> Option<usize> {
+pub fn length(bytes: &[u8]) -> Option<usize> {
     let header = bytes.windows(2).position(|pair| pair == b"\r\n")? + 2;
     let number = || String::from_utf8_lossy(&bytes[1..header - 2]).parse::<i64>().expect("a length");
     let parts = match bytes[0] {
@@ -81,7 +83,12 @@ impl Side {
 
 impl Pair {
     pub fn connect(ours: SocketAddr, theirs: SocketAddr) -> Pair {
-        Pair { ours: Side::connect(ours), theirs: Side::connect(theirs) }
+        let mut theirs = Side::connect(theirs);
+        // Redis keeps the order of fields only in its compact form of a hash.
+        let config = "CONFIG SET hash-max-listpack-value 65536".split(' ').map(Into::into).collect();
+        theirs.send(&[config]);
+        assert_eq!(theirs.reply(), b"+OK\r\n");
+        Pair { ours: Side::connect(ours), theirs, compared: 0 }
     }
 
     /// Runs a sequence on empty servers, up to the first difference. `answered` gets the commands that Redis has answered
@@ -102,16 +109,20 @@ impl Pair {
         let replies = commands.iter().map(|_| (self.ours.reply(), self.theirs.reply()));
         let replies: Vec<(Vec<u8>, Vec<u8>)> = replies.collect();
         let mut queued: Vec<&Words> = Vec::new();
-        for (at, (words, (ours, theirs))) in commands.iter().zip(replies).enumerate() {
+        for (at, (words, (ours, theirs))) in commands.iter().zip(&replies).enumerate() {
             let name = name(words);
             let executed = if name == "exec" { &queued[..] } else { &[] };
-            if name == "exec" && knows_more_scripts(executed, &theirs) {
+            if name == "exec" && knows_more_scripts(executed, theirs) {
                 return None;
             }
-            match compare(words, executed, &ours, &theirs) {
+            let before = at.checked_sub(1).map(|before| (&commands[before], &replies[before].0[..]));
+            self.compared += 1;
+            match compare(words, executed, before, ours, theirs) {
                 Verdict::Same => {}
                 Verdict::Apart => return None,
-                Verdict::Different => return Some(Difference { name, at, ours, theirs }),
+                Verdict::Different => {
+                    return Some(Difference { name, at, ours: ours.clone(), theirs: theirs.clone() });
+                }
             }
             if theirs == b"+QUEUED\r\n" {
                 queued.push(words);

@@ -1,0 +1,196 @@
+//! Hashes, lists, sets and `SORT`, where the comparison with Redis in `random` cannot judge: limits, moves, rights and
+//! the distribution of random picks.
+
+use crate::harness::{Client, Cluster, text};
+use clockwise_core::{limits::VALUE_BYTES, shard::Durability};
+use std::collections::BTreeMap;
+
+fn start(shards: &[usize]) -> (Cluster, Client) {
+    let cluster = Cluster::start_with(shards, |settings| settings.durability = Durability::Periodic);
+    let client = cluster.servers[0].plain_client();
+    (cluster, client)
+}
+
+/// Each step is `command => start of the reply`.
+#[track_caller]
+fn converse(client: &mut Client, steps: &[&str]) {
+    for step in steps {
+        let (line, expected) = step.split_once(" => ").unwrap();
+        let reply = client.text(line);
+        let is_expected = if expected.ends_with('…') {
+            reply.starts_with(expected.trim_end_matches('…'))
+        } else {
+            reply == expected
+        };
+        assert!(is_expected, "{line:.80}: {reply:.200}");
+    }
+}
+
+fn numbers(count: usize) -> String {
+    (0..count).map(|number| (number * 7_919 % count).to_string()).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_write_beyond_the_size_limit_names_it_and_applies_nothing() {
+    let (_cluster, mut client) = start(&[1, 2, 1]);
+    let (most, more) = ("x".repeat(VALUE_BYTES - 100), "y".repeat(100));
+    for (kind, fill, length, writes) in [
+        (
+            "hash",
+            "HSET k f",
+            "HLEN k",
+            &["HSET k a 1 b #", "HMSET k # 1", "HSETNX k a #", "HINCRBY k # 1", "HINCRBYFLOAT k # 1"][..],
+        ),
+        ("list", "RPUSH k", "LLEN k", &["LPUSH k a #", "RPUSHX k #", "LSET k 0 @#", "LINSERT k AFTER @ #"]),
+        ("set", "SADD k", "SCARD k", &["SADD k #", "SADD k a #"]),
+    ] {
+        assert_eq!(client.text(&format!("{fill} {most}")), "1");
+        let refusal =
+            format!("ERR the {kind} would exceed the limit of 1 MiB for a collection; nothing was applied");
+        for write in writes {
+            assert_eq!(client.text(&write.replace('#', &more).replace('@', &most)), refusal, "{write}");
+            assert_eq!(client.text(length), "1", "{write}");
+        }
+        assert_eq!(client.text("DEL k"), "1");
+        assert_eq!(client.text(&format!("{fill} {most}{more}")), refusal);
+        assert_eq!(client.text("EXISTS k"), "0");
+    }
+    assert_eq!(client.text(&format!("RPUSH k {most}")), "1");
+    converse(
+        &mut client,
+        &["SORT k ALPHA GET # GET # STORE to => ERR the list would exceed…", "EXISTS to => 0"],
+    );
+}
+
+#[test]
+fn replies_that_repeat_items_have_a_limit() {
+    let (_cluster, mut client) = start(&[1]);
+    assert_eq!(client.text(&format!("HSET h f {}", "x".repeat(900_000))), "1");
+    converse(
+        &mut client,
+        &[
+            "SADD s a => 1",
+            "SRANDMEMBER s -9999999999 => ERR the reply would be larger than 4 MiB…",
+            "SRANDMEMBER s 9999999999 => a",
+            "HRANDFIELD h -5 => f f f f f",
+            "HRANDFIELD h -5 WITHVALUES => ERR the reply would be larger than 4 MiB…",
+            "HMGET h f f f f => xxx…",
+            "HMGET h f f f f f => ERR the reply would be larger than 4 MiB…",
+            "RPUSH l h h h h h => 5",
+            "SORT l BY nosort GET *->f => ERR the weights or results of SORT exceed 4 MiB",
+        ],
+    );
+}
+
+/// In quadratic time these commands would take minutes, and the client would give up.
+#[test]
+#[ignore = "long: large commands"]
+fn commands_take_a_hundred_thousand_arguments() {
+    let (_cluster, mut client) = start(&[1]);
+    let all = numbers(100_000);
+    let mut ask = |line: &str| client.text(&line.replace('#', &all));
+    assert_eq!([ask("SADD s #"), ask("HSET h #"), ask("LPUSH l #")], ["100000", "50000", "100000"]);
+    assert_eq!(ask("SMISMEMBER s #"), ["1"; 100_000].join(" "));
+    assert_eq!(ask("HMGET h #").matches("(nil)").count(), 50_000);
+    assert_eq!(ask("SORT l DESC LIMIT 0 2"), "99999 99998");
+    assert_eq!(ask("SORT l BY weight:*"), "ERR the patterns of SORT may name at most 50000 keys");
+    assert_eq!(ask("SORT s LIMIT 5 1 GET weight:*"), "(nil)");
+    assert_eq!([ask("SREM s #"), ask("HDEL h #"), ask("EXISTS s h")], ["100000", "50000", "0"]);
+}
+
+#[test]
+fn a_move_between_two_keys_is_refused_with_its_transaction() {
+    let (_cluster, mut client) = start(&[1]);
+    converse(
+        &mut client,
+        &[
+            "RPUSH {q}a 1 2 3 => 3",
+            "SADD {q}s m => 1",
+            "LMOVE {q}a other LEFT RIGHT => CROSSSLOT source and destination must be the same key…",
+            "RPOPLPUSH {q}a {q}b => ERR source and destination must be the same key…",
+            "SMOVE {q}s other m => CROSSSLOT source…",
+            "SMOVE {q}s {q}t m => ERR source…",
+            "MULTI => OK",
+            "LPOP {q}a => QUEUED",
+            "RPOPLPUSH {q}a other => CROSSSLOT…",
+            "EXEC => EXECABORT…",
+            "EXISTS other {q}b {q}t => 0",
+            "RPOPLPUSH {q}a {q}a => 3",
+            "LRANGE {q}a 0 -1 => 3 1 2",
+            "SMEMBERS {q}s => m",
+            "XADD events * f v => ERR streams are not supported…",
+            "xgroup CREATE events g $ => ERR streams are not supported…",
+            "EVAL return(redis.call('xlen',KEYS[1])) 1 events => ERR streams are not supported…",
+        ],
+    );
+}
+
+#[test]
+fn sort_reads_keys_of_other_servers_in_the_database_of_the_connection() {
+    let (_cluster, mut client) = start(&[1, 2, 1, 1]);
+    converse(
+        &mut client,
+        &[
+            "MSET w:a 1 w:b 2 w:c 3 => OK",
+            "SELECT 3 => OK",
+            "MSET w:a 3 w:b 1 w:c 2 => OK",
+            "HSET user:a name first age 30 => 2",
+            "HSET user:c name third => 1",
+            "SADD ids a b c => 3",
+            "SORT ids BY w:* GET # GET user:*->name GET user:*->age => b (nil) (nil) c third (nil) a first 30",
+            "SET sorted old EX 1000 => OK",
+            "SORT ids BY w:* DESC STORE sorted => 3",
+            "LRANGE sorted 0 -1 => a c b",
+            "TTL sorted => -1",
+            "SORT nothing STORE sorted => 0",
+            "EXISTS sorted => 0",
+            "COMMAND GETKEYS SORT ids STORE first GET store LIMIT 0 1 STORE last => ids last",
+        ],
+    );
+}
+
+#[test]
+fn sort_needs_the_right_to_its_destination_and_for_patterns_to_all_keys() {
+    let cluster = Cluster::start_with(&[1], |settings| settings.password = Some("open".to_owned()));
+    converse(
+        &mut cluster.servers[0].plain_client(),
+        &[
+            "AUTH open => OK",
+            "RPUSH own:l 2 1 => 2",
+            "SET secret:1 hidden => OK",
+            "ACL SETUSER shop on >word ~own:* +@all => OK",
+            "ACL SETUSER reader on >word %R~* +@all => OK",
+            "ACL DRYRUN shop SORT own:l BY own:* => User shop has no permissions to access the '*' key",
+            "AUTH shop word => OK",
+            "SORT own:l GET secret:* => NOPERM…",
+            "SORT_RO own:l LIMIT 0 9 by secret:* ALPHA => NOPERM…",
+            "SORT own:l STORE own:m STORE secret:1 => NOPERM…",
+            "SORT own:l BY nosort GET # STORE own:m => 2",
+            "AUTH reader word => OK",
+            "SORT own:l GET secret:* => hidden (nil)",
+            "SORT own:l STORE own:m => NOPERM…",
+            "LRANGE own:m 0 -1 => 2 1",
+        ],
+    );
+}
+
+#[test]
+fn random_picks_reach_all_items_alike() {
+    let (_cluster, mut client) = start(&[1]);
+    converse(&mut client, &["SADD s a b c d => 4", "HSET h a 1 b 1 c 1 d 1 => 4"]);
+    for (pick, refill) in
+        [("SRANDMEMBER s", false), ("HRANDFIELD h 2", false), ("SRANDMEMBER s -3", false), ("SPOP s", true)]
+    {
+        // One pipeline, so that many picks happen in the same millisecond.
+        let lines = (0..600).flat_map(|_| [pick].into_iter().chain(refill.then_some("SADD s a b c d")));
+        let lines: Vec<String> = lines.map(str::to_owned).collect();
+        client.send(&lines);
+        let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+        for reply in lines.iter().map(|_| text(&client.reply())).filter(|reply| reply != "1") {
+            reply.split(' ').for_each(|item| *counts.entry(item.to_owned()).or_default() += 1);
+        }
+        // Half of the expected share is seven standard deviations away.
+        let least = counts.values().sum::<usize>() / 8;
+        assert!(counts.len() == 4 && counts.values().all(|count| *count > least), "{pick}: {counts:?}");
+    }
+}
