@@ -19,6 +19,7 @@
 //! | `command` | [`CommandSpec`] and its builders, [`Call`], and the forms of parsed commands |
 //! | `strings`, `bits`, `hashes`, `lists`, `sets`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
 //! | `sorted_sets`, `combinations` | the same for one sorted set, and for commands on several sets or sorted sets |
+//! | `blocking` | pops that try several keys or wait, and the [`WaitList`] of a server |
 //! | `table` | all commands by name, parsing, and the commands about other commands |
 //! | `execute` | applies changes at the proposer, in transactions and in scripts |
 #![no_std]
@@ -30,6 +31,7 @@ extern crate std;
 
 mod args;
 mod bits;
+mod blocking;
 mod change;
 pub mod collection;
 mod combinations;
@@ -54,6 +56,7 @@ mod strings;
 mod table;
 
 pub use args::Keys;
+pub use blocking::{Finding, Notice, WaitList, WaiterId};
 pub use change::{
     Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Script, ScriptDenial, SetReply,
 };
@@ -84,6 +87,7 @@ pub use server::{
 pub use steps::{
     BitOperation, SetNew, Step, StepOutcome, Steps,
     derivation::Derivation,
+    pop::{Pop, PopTimeout},
     rename::Rename,
     sort::{Sort, options::sort_has_key_patterns},
     watched::{Observation, Watch, Watched, watched_bytes},

@@ -31,3 +31,6 @@ pub(crate) const UNION_BYTES: usize = 16 * 1024 * 1024;
 pub(crate) const SCRIPT_STEP_WORK: usize = 4;
 
 const _: () = assert!(CHANGE_BYTES > VALUE_BYTES + ENCODING_BYTES * CHANGES);
+
+/// The most keys of one pop. Each step of a blocked client visits the queues of all its keys.
+pub const POP_KEYS: usize = 1_024;

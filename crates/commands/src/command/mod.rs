@@ -249,6 +249,7 @@ impl Command {
         let change = match self {
             Command::Set { value, expiry, .. } => Change::set(value.clone(), *expiry),
             Command::Delete { .. } => Change::Delete,
+            Command::Steps(Steps::Pop(pop)) => return pop.as_write(),
             // The retry token is checked before anything is applied, so `CW.ONCE` cannot be part of another change.
             Command::Modify { change: Change::Once { .. }, .. } => return None,
             Command::Modify { change, .. } => change.clone(),

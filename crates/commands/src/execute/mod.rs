@@ -8,6 +8,7 @@ mod tests;
 use crate::{
     Change, ChangeResult, Command, ConnectionCommand, Draft, Script, ServerCommand, Step, StepOutcome, Steps,
     bits::{self, fields},
+    blocking,
     collection::WRONG_TYPE,
     command::Handler,
     keys::expire,
@@ -151,6 +152,7 @@ fn execute_args(args: &Args, draft: &mut Draft) -> Option<Reply> {
         Handler::Parse(parse) => match parse(args).ok()? {
             Command::Get { .. } => return Some(strings::get(draft)),
             Command::Read { read, .. } => Ok(read.reply(draft)),
+            Command::Steps(Steps::Pop(pop)) => blocking::apply(&pop, draft),
             _ => return None,
         },
     };
@@ -234,6 +236,7 @@ impl Command {
             }
             Command::Set { key, value, expiry } => check(&key).map(|()| Change::set(value, expiry))?,
             Command::Delete { keys } => keys.iter().try_for_each(check).map(|()| Change::Delete)?,
+            Command::Steps(Steps::Pop(pop)) => pop.keys.iter().try_for_each(check).map(|()| pop.change(0))?,
             Command::MultiSet { mut pairs } => {
                 pairs.iter().try_for_each(|(key, _)| check(key))?;
                 Change::set(pairs.pop().expect("MSET has a pair").1, None)

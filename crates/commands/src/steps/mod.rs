@@ -5,6 +5,7 @@
 
 pub(crate) mod algebra;
 pub(crate) mod derivation;
+pub(crate) mod pop;
 pub(crate) mod rename;
 pub(crate) mod sort;
 pub(crate) mod watched;
@@ -56,6 +57,8 @@ pub enum Steps {
     SetNew(SetNew),
     /// `SORT` with patterns or `STORE`.
     Sort(Box<sort::Sort>),
+    /// `LMPOP`, `ZMPOP` and the blocking pops. The server runs a pop that may wait in another way.
+    Pop(Box<pop::Pop>),
     /// `WATCH`.
     Watch {
         /// The keys.
@@ -114,6 +117,7 @@ impl Steps {
             Steps::Derive(derivation) => derivation.uses(key),
             Steps::SetNew(new) => new.uses(key),
             Steps::Sort(sort) => sort.uses(key),
+            Steps::Pop(pop) => pop.keys.contains(key),
             Steps::Watch { keys, .. } => keys.contains(key),
             Steps::Compare { watched } => watched.contains_key(key),
         }
@@ -146,6 +150,7 @@ impl Steps {
             Steps::SetNew(new) => new.pairs.iter_mut().for_each(|(key, _)| visit(key, None)),
             Steps::Sort(sort) => sort.for_each_key(visit),
             Steps::Watch { keys, .. } => keys.iter_mut().for_each(|key| visit(key, None)),
+            Steps::Pop(pop) => pop.keys.iter_mut().for_each(|key| visit(key, None)),
             // No client sends this command. Its keys come from `WATCH`.
             Steps::Compare { .. } => {}
         }
@@ -160,6 +165,7 @@ impl Steps {
             Steps::Derive(derivation) => derivation.memory_bytes(),
             Steps::SetNew(new) => new.memory_bytes(),
             Steps::Sort(sort) => sort.memory_bytes(),
+            Steps::Pop(pop) => pop.memory_bytes(),
             Steps::Copy { .. } => 0,
         }
     }
@@ -209,6 +215,7 @@ impl Steps {
             Steps::Derive(derivation) => derivation.next(answer),
             Steps::SetNew(new) => new.next(answer),
             Steps::Sort(sort) => sort.next(answer),
+            Steps::Pop(pop) => pop.next(answer),
             Steps::Watch { keys, read, watched } => {
                 if let (StepOutcome::Observed(first), Some(key)) = (answer, keys.get(*read)) {
                     // Copy the key: a slice would keep the command's whole input buffer alive.

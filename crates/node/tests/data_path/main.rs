@@ -4,6 +4,7 @@
 
 mod administration;
 mod batches;
+mod blocking;
 mod bursts;
 mod changes;
 mod combinations;

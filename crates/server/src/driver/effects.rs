@@ -91,7 +91,10 @@ impl Driver {
                     self.shared.policy.on_peer(from, Some(message));
                     continue;
                 }
-                Action::Wake(_) => continue,
+                Action::Wake(key) => {
+                    self.shared.admin.blocked.update(&self.shared.mailboxes, |list| list.wake(&key));
+                    continue;
+                }
                 Action::Ready(epoch) => {
                     self.shared.layouts.shard_is_ready(self.id, epoch);
                     continue;

@@ -34,6 +34,8 @@ pub(crate) enum Requester {
     External(ExternalReply),
     /// The policy thread. Its requests do not count as commands of clients.
     Policy,
+    /// The wait list, which probes this key.
+    Probe(Box<Bytes>),
 }
 
 /// A request without an outcome.
@@ -175,6 +177,11 @@ impl Driver {
                     self.outgoing[usize::from(from)].answers.push(ShardMessage::Reply { ticket, outcome })
                 }
                 Some(Requester::External(reply_to)) => self.answer_external(reply_to, outcome),
+                Some(Requester::Probe(key)) => self
+                    .shared
+                    .admin
+                    .blocked
+                    .update(&self.shared.mailboxes, |list| list.end_probe(*key, &outcome)),
                 Some(Requester::Policy) => self.shared.policy.send(PolicyEvent::Outcome(Box::new(outcome))),
                 None => {}
             }
@@ -197,8 +204,8 @@ impl Driver {
                 Some(Requester::Shard(from, ticket)) => {
                     self.outgoing[usize::from(from)].answers.push(ShardMessage::FastReply { ticket, outcome })
                 }
-                Some(Requester::External(_) | Requester::Policy) => {
-                    unreachable!("threads ask for whole outcomes")
+                Some(Requester::External(_) | Requester::Probe(_) | Requester::Policy) => {
+                    unreachable!("only clients and shards ask for the short form")
                 }
                 None => {}
             }

@@ -6,7 +6,7 @@
 //! because clients' parsers expect every field.
 
 use super::{
-    Clients,
+    Clients, blocking,
     connection::{Connection, Pending, PendingWork},
     handler::Counted,
 };
@@ -15,8 +15,10 @@ use crate::{
     shared::{ClientListQuery, ConnectionId, Lines, Purpose, Seq, ShardMessage, clock::wall_ms},
 };
 use clockwise_commands::{ClientFilter, ClientKill};
-use clockwise_wire::resp::ReplyWriter;
+use clockwise_wire::resp::{Reply, ReplyWriter};
 use std::fmt::Write;
+
+const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
 /// A `CLIENT LIST`, `KILL` or `UNBLOCK` that is collecting the answers of all shards.
 #[derive(Debug)]
@@ -45,7 +47,13 @@ pub(super) fn describe(client: &Connection, now_ms: u64) -> String {
         text(&session.name),
         wall_ms().saturating_sub(client.connected_ms) / 1000,
         now_ms.saturating_sub(client.active_ms) / 1000,
-        if commands < 0 { "N" } else { "x" },
+        if blocking::is_blocked(client) {
+            "b"
+        } else if commands < 0 {
+            "N"
+        } else {
+            "x"
+        },
         session.database.number(),
     );
     write!(
@@ -132,8 +140,13 @@ impl Clients {
         closed
     }
 
-    /// Ends a blocked `WAIT` early. Returns `id` if that connection belongs to this shard and was waiting.
+    /// Ends a `WAIT` or a blocking pop early. Returns `id` if that connection belongs to this shard and was waiting.
     fn unblock(&mut self, driver: &mut Driver, id: u64, error: bool) -> Vec<u64> {
+        let popping = self.iter().find(|(_, client)| client.id == id && blocking::pop_of(client).is_some());
+        if let Some(mut handler) = popping.map(|(key, _)| key).and_then(|key| self.handler(driver, key)) {
+            let reply = if error { Reply::Error(UNBLOCKED.into()) } else { Reply::NullArray };
+            return blocking::interrupt(&mut handler, reply).then_some(id).into_iter().collect();
+        }
         let is_meant = |(connection, _): &&(ConnectionId, Seq)| {
             self.connections.get(*connection).is_some_and(|client| client.id == id && !client.broken)
         };
@@ -143,7 +156,7 @@ impl Clients {
         self.with(driver, connection, |handler| {
             let replicas = handler.client.written.replicas(&handler.driver.shared);
             handler.finish_with(seq, Counted::Done, |writer| match error {
-                true => writer.error("UNBLOCKED client unblocked via CLIENT UNBLOCK"),
+                true => writer.error(UNBLOCKED),
                 false => writer.integer(replicas as i64),
             });
         });

@@ -58,6 +58,8 @@ pub(super) struct Queues {
     pub(super) ended: Vec<(Metric, u64)>,
     /// Connections that wait in `WAIT`, with the places of their replies.
     pub(super) waits: Vec<(ConnectionId, Seq)>,
+    /// How many connections have a blocking pop.
+    pub(super) pops: usize,
     /// Commands that overload or their own pause has held up until the next tick; at most one for each connection.
     pub(super) retries: Vec<(ConnectionId, Seq)>,
     /// Connections whose command waits for the end of a pause.
@@ -165,6 +167,9 @@ impl Clients {
     /// Resumes what waits for a tick: `WAIT`s, retries, closing connections, and commands that wait for a pause or a map.
     pub(crate) fn on_tick(&mut self, driver: &mut Driver) {
         self.poll_waits(driver);
+        if self.queues.pops > 0 {
+            super::blocking::on_tick(driver);
+        }
         for (connection, seq) in std::mem::take(&mut self.queues.retries) {
             self.with(driver, connection, |handler| handler.retry(seq));
         }
@@ -220,6 +225,7 @@ impl Clients {
         [waits, retries].iter().all(|queue| queue.is_empty())
             && [paused, logins, map_waits, leaving].iter().all(|queue| queue.is_empty())
             && large_gathers.is_empty()
+            && self.queues.pops == 0
             && driver.shared.client_memory.held() == 0
     }
 

@@ -10,6 +10,7 @@
 
 use super::{
     audited::AuditedCommands,
+    blocking::PendingPop,
     client_control::ClientList,
     gather::Gather,
     held::HeldCommands,
@@ -138,6 +139,8 @@ pub(crate) enum PendingWork {
     KeyScan(Box<KeyScan>),
     /// Several requests, one after another.
     Steps(Box<PendingSteps>),
+    /// `BLPOP` and its relatives.
+    Pop(Box<PendingPop>),
 }
 
 impl PendingWork {
@@ -147,7 +150,10 @@ impl PendingWork {
             PendingWork::Many(gather) => Some(gather),
             PendingWork::Wait(waiter) => waiter.reads.as_mut().map(|(_, gather)| gather),
             PendingWork::KeyScan(scan) => scan.deletes.as_mut(),
-            PendingWork::One(_) | PendingWork::ClientList(_) | PendingWork::Steps(_) => None,
+            PendingWork::One(_)
+            | PendingWork::ClientList(_)
+            | PendingWork::Steps(_)
+            | PendingWork::Pop(_) => None,
         }
     }
 }
@@ -382,6 +388,7 @@ impl Connection {
                 PendingWork::Many(gather) => gather.memory_bytes(),
                 PendingWork::KeyScan(scan) => scan.memory_bytes(),
                 PendingWork::Steps(steps) => steps.memory_bytes(),
+                PendingWork::Pop(pop) => pop.memory_bytes(),
                 _ => 0,
             });
         let queued = [&self.session.transaction, &self.due].into_iter().flatten();
@@ -427,7 +434,7 @@ impl Connection {
         let writes = |pending: &Pending| match &pending.work {
             PendingWork::Many(_) => pending.metric.is_write(),
             PendingWork::KeyScan(scan) => scan.is_flush(),
-            PendingWork::Steps(_) => true,
+            PendingWork::Steps(_) | PendingWork::Pop(_) => true,
             PendingWork::One(_) | PendingWork::ClientList(_) | PendingWork::Wait(_) => false,
         };
         self.due.is_some()
@@ -488,10 +495,11 @@ impl Connection {
         self.replies.is_empty() && self.output.waiting() == 0
     }
 
-    /// Whether a connection that is to be closed stays open for a reply. It does not for `WAIT`, which may never end.
+    /// Whether a connection that is to be closed stays open for a reply. It does not for `WAIT` or a blocking pop, which may never end.
     pub(super) fn owes_last_reply(&self) -> bool {
         let barrier = self.barrier.and_then(|seq| self.replies.get(seq));
-        let waits = barrier.is_some_and(|pending| matches!(pending.work, PendingWork::Wait(_)));
+        let waits =
+            barrier.is_some_and(|pending| matches!(pending.work, PendingWork::Wait(_) | PendingWork::Pop(_)));
         !self.broken && (self.output.waiting() > 0 || !self.replies.is_empty() && !waits)
     }
 

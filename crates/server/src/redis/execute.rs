@@ -8,6 +8,7 @@
 
 use super::{
     authentication::waits_for_login,
+    blocking,
     connection::{Connection, Pending, PendingWork, Ready, outcome_bytes},
     gather::{GatherKind, KeysLeft},
     handler::Handler,
@@ -21,7 +22,7 @@ use crate::driver::{Admission, WriteIntent};
 use bytes::Bytes;
 use clockwise_commands::{
     Call, Change, ClusterCommand, Command, ConnectionCommand, Cursor, Expiry, KeyspaceCommand, Metric,
-    PipelineOrder, RequestOptions, ServerCommand,
+    PipelineOrder, PopTimeout, RequestOptions, ServerCommand, Steps,
 };
 use clockwise_core::{
     gossip::ProtocolLevel,
@@ -50,11 +51,11 @@ pub(crate) enum Step {
 
 /// Whether `MULTI`, `EXEC`, `DISCARD`, `UNWATCH` or `SELECT` must wait. A `WATCH` or a scan of the database may still be
 /// running, and `EXEC` compares the watched keys only after all earlier commands have finished. Other
-/// commands wait only for an edit of the policy, which may change their rights or their reply.
+/// commands wait only for an edit of the policy, which may change their rights or their reply, and for a blocking pop.
 fn waits_for_barrier(command: &Command, client: &Connection) -> bool {
     use ConnectionCommand::{Discard, Exec, Multi, Select, Unwatch};
     let Command::Connection(command @ (Multi | Exec | Discard | Unwatch | Select(_))) = command else {
-        return client.edits_policy();
+        return client.edits_policy() || blocking::pop_of(client).is_some();
     };
     let compares = *command == Exec && !client.session.watched.is_empty();
     client.barrier.is_some() || compares && !client.replies.is_empty()
@@ -262,6 +263,9 @@ impl Handler<'_> {
             }
             Command::Eval(_) => {
                 unreachable!("a script is queued, refused, or has become a change or a reply")
+            }
+            Command::Steps(Steps::Pop(pop)) if pop.timeout != PopTimeout::NoWait => {
+                blocking::begin(self, *pop)
             }
             Command::Steps(steps) => self.start_steps(steps, None),
             Command::Reply(reply) => self.reply(|writer| writer.reply(&reply)),

@@ -47,6 +47,11 @@ impl ClientInput {
         self.buffer.len() + self.ahead_bytes
     }
 
+    /// Whether the client has closed its side.
+    pub(super) fn has_ended(&self) -> bool {
+        self.ended
+    }
+
     /// Appends bytes to the buffer: input that was read ahead, or else new input, at most `most` bytes. Returns how
     /// many new bytes arrived, or `None` at the end of the input. `at_command_start`: see [`ReadRequest`].
     pub(super) async fn next(

@@ -9,6 +9,7 @@ mod accept;
 mod access;
 mod audited;
 mod authentication;
+pub(crate) mod blocking;
 mod client_control;
 mod clients;
 mod cluster;

@@ -4,6 +4,7 @@
 //! commands is a barrier: later commands of the connection wait until it is finished.
 
 use super::{
+    blocking,
     connection::{Pending, PendingWork, Ready, outcome_bytes},
     gather::{EXPIRING_PARTS, Gather, GatherKind, KeysLeft, Requests},
     handler::{Counted, Handler},
@@ -50,6 +51,7 @@ impl Handler<'_> {
                 return self.advance_scan(seq, |scan, cx| scan.on_listed(cx, part, outcome));
             }
             Some(PendingWork::Steps(_)) => return self.on_step(seq, outcome),
+            Some(PendingWork::Pop(_)) => return blocking::on_outcome(self, seq, outcome),
             Some(work) => work.gather(),
         };
         let Some(gather) = gather else {
@@ -87,6 +89,7 @@ impl Handler<'_> {
         let Some(pending) = self.client.replies.get_mut(seq) else { return };
         match &mut pending.work {
             PendingWork::Steps(_) => self.send_step(seq),
+            PendingWork::Pop(_) => blocking::push_back(self, seq),
             PendingWork::KeyScan(scan) if scan.deletes.is_none() => self.advance_scan(seq, KeyScan::resume),
             work => {
                 let Some(gather) = work.gather() else { return };
@@ -165,7 +168,10 @@ impl Handler<'_> {
             }
             PendingWork::KeyScan(_) => return self.advance_scan(seq, KeyScan::on_deleted),
             PendingWork::Many(gather) => gather,
-            PendingWork::One(_) | PendingWork::ClientList(_) | PendingWork::Steps(_) => {
+            PendingWork::One(_)
+            | PendingWork::ClientList(_)
+            | PendingWork::Steps(_)
+            | PendingWork::Pop(_) => {
                 unreachable!("these have no gather")
             }
         };

@@ -5,7 +5,7 @@
 //! does not write to the socket. It outlives its client until a command of several steps is finished.
 
 use super::{
-    ClientsRef,
+    ClientsRef, blocking,
     connection::{Connection, Session},
     handler::Handler,
     input::ClientInput,
@@ -97,6 +97,7 @@ impl ConnectionTask {
 
     async fn serve(self, mut input: ClientInput, _plain_client: Option<PlainClient>) {
         self.execute_all(&mut input).await;
+        self.with(blocking::abandon);
         input.forget();
         self.note_input(0);
         while self.with(|handler| handler.client.is_writing()) {
@@ -165,12 +166,18 @@ impl ConnectionTask {
     }
 
     /// Waits until the connection may go on. If the client reads nothing for a moment, its input is read meanwhile: the
-    /// client may start to read only after it has sent everything.
+    /// client may start to read only after it has sent everything. Behind a blocking pop the input is read too, to notice its end.
     async fn wait(&self, input: &mut ClientInput) -> io::Result<()> {
-        let sends_ahead = self.with(|handler| handler.client.may_send_ahead());
+        let (sends_ahead, pops) = self
+            .with(|handler| (handler.client.may_send_ahead(), blocking::pop_of(handler.client).is_some()));
         let read_ahead = async {
-            sleep(Duration::from_millis(READ_AHEAD_AFTER_MS)).await;
+            if !pops {
+                sleep(Duration::from_millis(READ_AHEAD_AFTER_MS)).await;
+            }
             loop {
+                if pops && input.has_ended() {
+                    return io::ErrorKind::UnexpectedEof.into();
+                }
                 match input.read_ahead().await {
                     Err(error) => return error,
                     Ok(bytes) => self.shard.driver.borrow().metrics.client_bytes_in.add(bytes as u64),
@@ -185,7 +192,7 @@ impl ConnectionTask {
         tokio::select! {
             biased;
             () = self.resumed() => {}
-            error = read_ahead, if sends_ahead => return Err(error),
+            error = read_ahead, if sends_ahead || pops => return Err(error),
         }
         self.begin();
         Ok(())

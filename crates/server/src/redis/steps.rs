@@ -159,7 +159,8 @@ impl Handler<'_> {
                 StepOutcome::Observed(observation(&read.record, request.since_ms, wall_ms, is_sloppy))
             }
             Outcome::Changed(changed) => {
-                pending.wrote = true;
+                // A pop goes on only after a step that has changed nothing.
+                pending.wrote = !matches!(pending.steps, Steps::Pop(_));
                 let result = ChangeResult::decode(&changed.reply).unwrap_or(Reply::Null.into());
                 self.client.audit_scripts(self.driver, &result);
                 StepOutcome::Changed(result)

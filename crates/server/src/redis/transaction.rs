@@ -10,7 +10,7 @@ use super::{access::check_again, execute::protocol_level, handler::Handler, scri
 use crate::limits::TRANSACTION_BYTES;
 use bytes::Bytes;
 use clockwise_commands::{
-    Call, Change, ChangeResult, ClientCommand, Command, ConnectionCommand, Guarded, Steps,
+    Call, Change, ChangeResult, ClientCommand, Command, ConnectionCommand, Guarded, PopTimeout, Steps,
 };
 use clockwise_core::{gossip::ProtocolLevel, key::Database};
 use clockwise_wire::{error::WireError, resp::Args};
@@ -161,6 +161,9 @@ impl Handler<'_> {
         if let Command::Connection(ConnectionCommand::Wait { timeout_ms, .. }) = &mut call.command {
             // In a transaction `WAIT` does not block, as in Redis.
             *timeout_ms = 1;
+        }
+        if let Command::Steps(Steps::Pop(pop)) = &mut call.command {
+            pop.timeout = PopTimeout::NoWait;
         }
         let refusal = match &call.command {
             // `CLIENT REPLY` would change the number of replies.

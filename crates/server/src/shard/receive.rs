@@ -115,6 +115,10 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Answer { connection, seq, result } => {
             clients().with(&mut driver(), connection, |client| client.on_answer(seq, result))
         }
+        ShardMessage::PopNotice { connection, seq, notice } => {
+            clients()
+                .with(&mut driver(), connection, |client| redis::blocking::on_notice(client, seq, notice))
+        }
         ShardMessage::PolicyMessages(sends) => driver().send_policy_messages(sends),
         ShardMessage::PolicyRequest(request) => on_policy_request(shard, *request),
         ShardMessage::PolicyChanged => on_policy_changed(shard),
@@ -135,6 +139,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Stop => {
             driver().stop();
             clients().stop();
+            redis::blocking::stop(&mut clients(), &mut driver());
         }
     }
     if changes_links {

@@ -79,6 +79,8 @@ pub(crate) enum ShardMessage {
     Checkpoint(std::sync::mpsc::Sender<std::io::Result<clockwise_store::checkpoint::Part>>),
     /// The answer to a command of a client that another thread has worked on, or why nothing was done.
     Answer { connection: ConnectionId, seq: Seq, result: Result<String, String> },
+    /// The wait list has a notice for a blocking pop.
+    PopNotice { connection: ConnectionId, seq: Seq, notice: clockwise_commands::Notice },
     /// This server has a newer policy, or its copy of the policy is current again.
     PolicyChanged,
     /// A client's edit of the policy has ended.

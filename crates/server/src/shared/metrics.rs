@@ -142,6 +142,11 @@ pub(crate) struct ShardMetrics {
     pub(crate) writes: Histogram,
     pub(crate) clients: Counter,
     pub(crate) slow_clients: Counter,
+    /// Connections that wait in a blocking pop.
+    pub(crate) blocked_pops: Counter,
+    /// Pops of clients that had gone, by whether their elements were pushed back.
+    pub(crate) pushed_back: Counter,
+    pub(crate) not_pushed_back: Counter,
     pub(crate) client_bytes_in: Counter,
     pub(crate) client_bytes_out: Counter,
     pub(crate) peer_bytes_in: Counter,

@@ -3,6 +3,7 @@
 mod addresses;
 mod admin;
 pub(crate) mod audit;
+pub(crate) mod blocked;
 mod book;
 mod cache_parts;
 mod client_memory;

@@ -38,6 +38,8 @@ fn example<'a>(spec: &CommandSpec, key: impl Fn(usize) -> &'a str) -> Vec<String
     words.resize(words.len().max(length).max(spec.arity.unsigned_abs() as usize), filler.to_owned());
     places.iter().for_each(|&place| words[place] = key(place).to_owned());
     match spec.name {
+        // The last argument is a timeout.
+        _ if spec.last == -2 => words.push("0.01".to_owned()),
         "bitop" => words[1] = "OR".to_owned(),
         "cw.once" => (words[1], words[2]) = (token(), "incr".to_owned()),
         "eval" | "eval_ro" => words[1] = "return redis.call('get', KEYS[1])".to_owned(),

@@ -110,6 +110,12 @@ numbers! {
         "late_ticks" counters.late_ticks.get();
         "slow_clients" counters.slow_clients.get()
             => counter("slow_clients", "Clients disconnected because they did not read their replies");
+        "blocked_clients" counters.blocked_pops.get() + counters.traffic.blocked.get()
+            => gauge("blocked_clients", "Clients that wait in a blocking pop or in WAIT");
+        "pops_pushed_back" counters.pushed_back.get()
+            => counter("pops_pushed_back", "Blocking pops whose elements were pushed back because the client had gone");
+        "pops_not_pushed_back" counters.not_pushed_back.get()
+            => counter("pops_not_pushed_back", "Blocking pops whose client had gone, and whose elements may be lost");
         "paused_ms" counters.paused_ms.get()
             => counter("paused_ms", "Milliseconds that writing connections were made to wait, all added up"),
                counter("paused", "Time that writing connections were made to wait, all added up").seconds();

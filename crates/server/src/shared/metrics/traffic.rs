@@ -103,6 +103,7 @@ impl Metrics {
             rates: last.rates,
             ..Traffic::default()
         };
+        all.blocked = self.shards.iter().map(|shard| shard.blocked_pops.get()).sum();
         for shard in self.shards.iter().map(|shard| &shard.traffic) {
             all.blocked += shard.blocked.get();
             all.hits += shard.hits.get();

@@ -1,0 +1,424 @@
+//! The clients of one server that wait in blocking pops. The list decides who pops from which key, and when; the server sends the pops.
+//!
+//! Each key has a queue for each type. A client joins the queues of its keys one by one: the next after a pop that began after the client
+//! had joined has found nothing. That pop may be another client's, so a new client does not overtake those that wait.
+
+use crate::{
+    Change, ChangeResult,
+    collection::{ValueType, WRONG_TYPE},
+};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use bytes::Bytes;
+use clockwise_core::request::{Op, Outcome, Rejected};
+use clockwise_wire::resp::{Args, Reply};
+
+/// Time between two probes of a key, in milliseconds.
+const PROBE_MS: u64 = 1_000;
+/// Time from a failed pop to the next probe of its key, in milliseconds.
+const RETRY_MS: u64 = 100;
+/// The most probes of all keys in a millisecond.
+const PROBES_PER_MS: u64 = 2;
+/// The most probes that one tick starts.
+const TICK_PROBES: u64 = 64;
+/// The most clients that one tick times out, or that one pop moves on to their next keys. Keeps each step short.
+const STEP_CLIENTS: usize = 256;
+/// After this many pops in a row have got elements, clients pop in parallel, and their order is no longer exact.
+const SERIAL_POPS: usize = 16;
+/// The most clients that have a turn at one key.
+const PARALLEL_POPS: usize = 64;
+
+/// Names a waiting client. A lower number has waited longer.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct WaiterId(u64);
+
+/// What the server must do for a client.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Notice {
+    /// Pop from the key with this index, and report the result to [`WaitList::end_turn`].
+    Turn(usize),
+    /// No key has elements: from now on the client counts as blocked.
+    Blocked,
+    /// Answer that the timeout has passed. The client has left the list.
+    TimedOut,
+    /// Answer `WRONGTYPE`. The client has left the list.
+    WrongType,
+}
+
+/// The result of a turn.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Finding {
+    /// The pop has got elements.
+    Elements,
+    /// The key does not exist.
+    Nothing,
+    /// The key has another type. Only a client that has just come gets an error for that, as in Redis.
+    OtherType,
+    /// The pop was certainly not applied, and a later one may succeed.
+    Refused,
+    /// The client gets an error. The pop may have been applied, or would fail again.
+    Failed,
+}
+
+impl Finding {
+    /// What the outcome of a pop means.
+    pub fn of(outcome: &Outcome) -> Finding {
+        match outcome {
+            Outcome::Changed(changed) => match ChangeResult::decode(&changed.reply) {
+                Some(result) if result.is_null() => Finding::Nothing,
+                Some(ChangeResult::Reply(Reply::Error(text))) if text == WRONG_TYPE => Finding::OtherType,
+                Some(result) if !result.is_error() => Finding::Elements,
+                _ => Finding::Failed,
+            },
+            Outcome::Rejected(Rejected::NoQuorum { .. } | Rejected::Overloaded | Rejected::NotReady) => {
+                Finding::Refused
+            }
+            _ => Finding::Failed,
+        }
+    }
+
+    /// Whether the outcome is the client's reply.
+    pub fn is_final(self) -> bool {
+        matches!(self, Finding::Elements | Finding::Failed)
+    }
+}
+
+/// A key, and the number of a type.
+type QueueId = (Bytes, u8);
+
+/// The position of an event among all events of the list.
+type Moment = u64;
+
+#[derive(Debug)]
+struct Waiter<A> {
+    address: A,
+    queues: Vec<QueueId>,
+    /// How many keys were found without elements. The client is in their queues, and in the queue of the next key.
+    checked: usize,
+    /// Since when the client waits for a pop of that next key.
+    asked: Moment,
+    turn: Option<Turn>,
+    /// In monotonic milliseconds.
+    deadline_ms: Option<u64>,
+    is_expired: bool,
+}
+
+impl<A> Waiter<A> {
+    fn joined(&self) -> &[QueueId] {
+        &self.queues[..self.queues.len().min(self.checked + 1)]
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Turn {
+    key: usize,
+    began: Moment,
+    /// Nobody waited for the key when the client came, so the client has not queued.
+    is_direct: bool,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    /// How many clients have joined.
+    members: usize,
+    /// The members that have no turn at any key.
+    idle: BTreeSet<WaiterId>,
+    /// The idle members for which the key is not checked yet.
+    unchecked: BTreeSet<(Moment, WaiterId)>,
+    turns: usize,
+    direct_turns: usize,
+    /// The key may have elements that a pop from before this moment has not seen.
+    woken: Option<Moment>,
+    /// How many pops in a row have got elements.
+    streak: usize,
+    /// How many pops in a row were refused.
+    refusals: usize,
+    /// When the key is probed next, in monotonic milliseconds.
+    probe_ms: u64,
+}
+
+impl Queue {
+    /// The client that gets a turn now.
+    fn next(&self) -> Option<WaiterId> {
+        let most_turns = self.streak.saturating_sub(SERIAL_POPS).clamp(1, PARALLEL_POPS);
+        let is_due = (self.woken.is_some() || !self.unchecked.is_empty()) && self.turns < most_turns;
+        // The level of one client may be out of reach while that of the next is not.
+        let skipped = self.refusals.saturating_sub(1).checked_rem(self.idle.len()).filter(|_| is_due)?;
+        self.idle.iter().nth(skipped).copied()
+    }
+}
+
+/// See the module. `A` is the address of a client, which comes back with each [`Notice`].
+#[derive(Debug)]
+pub struct WaitList<A> {
+    waiters: BTreeMap<WaiterId, Waiter<A>>,
+    queues: BTreeMap<QueueId, Queue>,
+    deadlines: BTreeSet<(u64, WaiterId)>,
+    probes: BTreeSet<(u64, QueueId)>,
+    /// When probes were last started, in monotonic milliseconds.
+    probed_ms: u64,
+    moment: Moment,
+    notices: Vec<(A, Notice)>,
+}
+
+impl<A> Default for WaitList<A> {
+    fn default() -> WaitList<A> {
+        WaitList {
+            waiters: BTreeMap::new(),
+            queues: BTreeMap::new(),
+            deadlines: BTreeSet::new(),
+            probes: BTreeSet::new(),
+            probed_ms: 0,
+            moment: 0,
+            notices: Vec::new(),
+        }
+    }
+}
+
+const JOINED: &str = "a queue exists while it has members";
+const WAITS: &str = "a client leaves its queues before it leaves the list";
+
+impl<A: Copy> WaitList<A> {
+    /// Adds a client that waits for a value of this type in one of these distinct keys. Times are monotonic.
+    pub fn add(
+        &mut self,
+        address: A,
+        (kind, keys): (ValueType, &[Bytes]),
+        deadline_ms: Option<u64>,
+        now_ms: u64,
+    ) -> WaiterId {
+        let id = WaiterId(self.next_moment());
+        let queues = keys.iter().map(|key| (key.clone(), kind as u8)).collect();
+        let waiter =
+            Waiter { address, queues, checked: 0, asked: 0, turn: None, deadline_ms, is_expired: false };
+        self.waiters.insert(id, waiter);
+        self.deadlines.extend(deadline_ms.map(|deadline_ms| (deadline_ms, id)));
+        self.join_next(id, now_ms);
+        id
+    }
+
+    /// Removes a client, unless it has left already. A turn that it has not used goes to the next client.
+    pub fn remove(&mut self, id: WaiterId) {
+        if self.waiters.contains_key(&id) {
+            if self.take_turn(id).is_none() {
+                self.set_busy(id);
+            }
+            self.leave(id, None);
+        }
+    }
+
+    /// The pop of a client's turn has ended. After a [final](Finding::is_final) finding the client has left the list.
+    pub fn end_turn(&mut self, id: WaiterId, finding: Finding, now_ms: u64) {
+        let Some(Turn { key, began, .. }) = self.take_turn(id) else { return };
+        let waiter = &self.waiters[&id];
+        let (queue_id, was_unchecked) = (waiter.queues[key].clone(), key == waiter.checked);
+        let queue = self.queues.get_mut(&queue_id).expect(JOINED);
+        queue.refusals = if finding == Finding::Refused { queue.refusals + 1 } else { 0 };
+        if finding == Finding::Elements {
+            queue.streak += 1;
+            queue.woken.get_or_insert(began);
+            return self.leave(id, None);
+        }
+        queue.streak = 0;
+        queue.woken.take_if(|woken| *woken <= began);
+        let earlier = queue.unchecked.iter().take_while(|(asked, _)| *asked < began);
+        let checked: Vec<WaiterId> = earlier.take(STEP_CLIENTS).map(|(_, other)| *other).collect();
+        if matches!(finding, Finding::Refused | Finding::Failed) {
+            // After a failure the next client could get `UNKNOWN` too, so a probe goes first.
+            let probe_ms = queue.probe_ms.min(now_ms + RETRY_MS);
+            self.schedule_probe(&queue_id, probe_ms);
+        }
+        checked.iter().for_each(|other| self.set_busy(*other));
+        match finding {
+            Finding::Failed => self.leave(id, None),
+            _ if was_unchecked => self.key_checked(id, finding, now_ms),
+            _ => self.set_idle(id),
+        }
+        checked.into_iter().for_each(|other| self.key_checked(other, finding, now_ms));
+        self.give_turns(&queue_id);
+    }
+
+    /// A key has a new value.
+    pub fn wake(&mut self, key: &Bytes) {
+        for kind in [ValueType::List, ValueType::SortedSet] {
+            self.wake_queue(&(key.clone(), kind as u8));
+        }
+    }
+
+    /// The operation that asks for the type of a key, and for a wake-up.
+    pub fn probe() -> Op {
+        Op::Await { change: Change::Command(Args::from_slices(&[b"type", b""])).encode() }
+    }
+
+    /// A [probe](WaitList::probe) has ended.
+    pub fn end_probe(&mut self, key: Bytes, outcome: &Outcome) {
+        if let Outcome::Changed(changed) = outcome
+            && let Some(ChangeResult::Reply(Reply::Simple(name))) = ChangeResult::decode(&changed.reply)
+            && let Some(kind) = ValueType::from_name(&name)
+        {
+            self.wake_queue(&(key, kind as u8));
+        }
+    }
+
+    /// Times out the clients whose deadline has passed. A client first finishes its turn, and has each of its keys checked.
+    pub fn expire(&mut self, now_ms: u64) {
+        for _ in 0..STEP_CLIENTS {
+            // The clock is rounded down, so only a later millisecond proves that the whole timeout has passed.
+            let Some(&(_, id)) = self.deadlines.first().filter(|(at_ms, _)| *at_ms < now_ms) else { return };
+            self.deadlines.pop_first();
+            let waiter = self.waiters.get_mut(&id).expect(WAITS);
+            waiter.is_expired = true;
+            if waiter.turn.is_none() && waiter.checked == waiter.queues.len() {
+                self.set_busy(id);
+                self.leave(id, Some(Notice::TimedOut));
+            }
+        }
+    }
+
+    /// The keys to [probe](WaitList::probe) now.
+    pub fn due_probes(&mut self, now_ms: u64) -> Vec<Bytes> {
+        let most = (now_ms.saturating_sub(self.probed_ms) * PROBES_PER_MS).min(TICK_PROBES);
+        self.probed_ms = self.probed_ms.max(now_ms);
+        let due = self.probes.iter().take_while(|(at_ms, _)| *at_ms <= now_ms).take(most as usize);
+        let due: Vec<QueueId> = due.map(|(_, queue_id)| queue_id.clone()).collect();
+        due.iter().for_each(|queue_id| self.schedule_probe(queue_id, now_ms + PROBE_MS));
+        due.into_iter().map(|(key, _)| key).collect()
+    }
+
+    /// What the server must do, in order.
+    pub fn take_notices(&mut self) -> Vec<(A, Notice)> {
+        core::mem::take(&mut self.notices)
+    }
+
+    /// Whether the list holds nothing.
+    pub fn is_empty(&self) -> bool {
+        self.waiters.is_empty()
+            && self.queues.is_empty()
+            && self.deadlines.is_empty()
+            && self.probes.is_empty()
+    }
+
+    fn next_moment(&mut self) -> Moment {
+        self.moment += 1;
+        self.moment
+    }
+
+    fn schedule_probe(&mut self, queue_id: &QueueId, at_ms: u64) {
+        let queue = self.queues.get_mut(queue_id).expect(JOINED);
+        self.probes.remove(&(core::mem::replace(&mut queue.probe_ms, at_ms), queue_id.clone()));
+        self.probes.insert((at_ms, queue_id.clone()));
+    }
+
+    fn wake_queue(&mut self, queue_id: &QueueId) {
+        let moment = self.next_moment();
+        if let Some(queue) = self.queues.get_mut(queue_id) {
+            queue.woken = Some(moment);
+            self.give_turns(queue_id);
+        }
+    }
+
+    /// A pop has not got elements from the next key of a busy client.
+    fn key_checked(&mut self, id: WaiterId, finding: Finding, now_ms: u64) {
+        if finding == Finding::OtherType {
+            return self.leave(id, Some(Notice::WrongType));
+        }
+        self.waiters.get_mut(&id).expect(WAITS).checked += 1;
+        self.join_next(id, now_ms);
+    }
+
+    /// Lets a busy client join the queue of its next key, if it has one.
+    fn join_next(&mut self, id: WaiterId, now_ms: u64) {
+        let waiter = &self.waiters[&id];
+        let key = waiter.checked;
+        let Some(queue_id) = waiter.queues.get(key).cloned() else {
+            self.notices.push((waiter.address, Notice::Blocked));
+            return self.set_idle(id);
+        };
+        let queue = self.queues.entry(queue_id.clone()).or_default();
+        let is_direct = queue.members == queue.direct_turns;
+        queue.members += 1;
+        if queue.members == 1 {
+            self.schedule_probe(&queue_id, now_ms + PROBE_MS);
+        }
+        if is_direct { self.begin_turn(id, key, true) } else { self.set_idle(id) }
+    }
+
+    /// Makes a busy client available for turns, unless it has timed out.
+    fn set_idle(&mut self, id: WaiterId) {
+        let moment = self.next_moment();
+        let waiter = self.waiters.get_mut(&id).expect(WAITS);
+        let unchecked = waiter.queues.get(waiter.checked).cloned();
+        if waiter.is_expired && unchecked.is_none() {
+            return self.leave(id, Some(Notice::TimedOut));
+        }
+        waiter.asked = moment;
+        let joined = waiter.joined().to_vec();
+        for queue_id in &joined {
+            self.queues.get_mut(queue_id).expect(JOINED).idle.insert(id);
+        }
+        // The unchecked key goes first, so that turns at earlier keys cannot keep the client from its later keys.
+        if let Some(queue_id) = unchecked {
+            self.queues.get_mut(&queue_id).expect(JOINED).unchecked.insert((moment, id));
+            self.give_turns(&queue_id);
+        }
+        joined.iter().for_each(|queue_id| self.give_turns(queue_id));
+    }
+
+    /// Makes an idle client unavailable for turns.
+    fn set_busy(&mut self, id: WaiterId) {
+        let waiter = &self.waiters[&id];
+        for queue_id in waiter.joined() {
+            let queue = self.queues.get_mut(queue_id).expect(JOINED);
+            queue.idle.remove(&id);
+            queue.unchecked.remove(&(waiter.asked, id));
+        }
+    }
+
+    fn give_turns(&mut self, queue_id: &QueueId) {
+        while let Some(id) = self.queues.get(queue_id).and_then(Queue::next) {
+            let key = self.waiters[&id].queues.iter().position(|own| own == queue_id).expect(JOINED);
+            self.set_busy(id);
+            self.begin_turn(id, key, false);
+        }
+    }
+
+    fn begin_turn(&mut self, id: WaiterId, key: usize, is_direct: bool) {
+        let began = self.next_moment();
+        let waiter = self.waiters.get_mut(&id).expect(WAITS);
+        waiter.turn = Some(Turn { key, began, is_direct });
+        let queue = self.queues.get_mut(&waiter.queues[key]).expect(JOINED);
+        queue.turns += 1;
+        queue.direct_turns += usize::from(is_direct);
+        self.notices.push((waiter.address, Notice::Turn(key)));
+    }
+
+    /// Ends the turn of a client, which stays busy.
+    fn take_turn(&mut self, id: WaiterId) -> Option<Turn> {
+        let waiter = self.waiters.get_mut(&id)?;
+        let turn = waiter.turn.take()?;
+        let queue = self.queues.get_mut(&waiter.queues[turn.key]).expect(JOINED);
+        queue.turns -= 1;
+        queue.direct_turns -= usize::from(turn.is_direct);
+        Some(turn)
+    }
+
+    /// Removes a busy client.
+    fn leave(&mut self, id: WaiterId, notice: Option<Notice>) {
+        let waiter = self.waiters.remove(&id).expect(WAITS);
+        self.notices.extend(notice.map(|notice| (waiter.address, notice)));
+        if let Some(deadline_ms) = waiter.deadline_ms {
+            self.deadlines.remove(&(deadline_ms, id));
+        }
+        for queue_id in waiter.joined() {
+            let queue = self.queues.get_mut(queue_id).expect(JOINED);
+            queue.members -= 1;
+            if queue.members == 0 {
+                self.probes.remove(&(queue.probe_ms, queue_id.clone()));
+                self.queues.remove(queue_id);
+            }
+            self.give_turns(queue_id);
+        }
+    }
+}

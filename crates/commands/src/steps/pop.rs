@@ -1,0 +1,168 @@
+//! Pops from the first of several keys that has elements: `LMPOP`, `ZMPOP`, and the blocking commands.
+//!
+//! Each key gets a change of its own, which is the same command with that key alone. The family `blocking` applies it.
+
+use super::{Step, StepOutcome};
+use crate::{Change, ChangeResult, Keys, collection::ValueType};
+use alloc::{collections::BTreeSet, vec, vec::Vec};
+use bytes::Bytes;
+use clockwise_wire::resp::{Args, Reply};
+use core::ops::Range;
+
+/// Where a pop takes its elements.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Side {
+    /// The head of a list.
+    Left,
+    /// The tail of a list.
+    Right,
+    /// The lowest scores of a sorted set.
+    Lowest,
+    /// The highest scores of a sorted set.
+    Highest,
+}
+
+/// What a pop does with the elements.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Take {
+    /// Answers the key and one element.
+    One,
+    /// Answers the key and an array of at most this many elements.
+    Many(usize),
+    /// Pushes one element to this side of the same list, and answers the element.
+    Rotate(Side),
+}
+
+/// How long a pop waits for elements.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PopTimeout {
+    /// The pop tries each key once.
+    NoWait,
+    /// This many milliseconds.
+    AfterMs(u64),
+    /// Without a limit.
+    Never,
+}
+
+/// A pop with its progress.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Pop {
+    args: Args,
+    /// The arguments that are keys.
+    key_args: Range<usize>,
+    /// The distinct keys as the client names them.
+    pub(crate) names: Keys,
+    /// The same keys, which become stored keys.
+    pub(crate) keys: Keys,
+    pub(crate) side: Side,
+    pub(crate) take: Take,
+    /// How long the pop waits. A transaction sets [`PopTimeout::NoWait`].
+    pub timeout: PopTimeout,
+    /// How many keys a pop that does not wait has tried.
+    tried: usize,
+}
+
+impl Pop {
+    pub(crate) fn new(
+        args: &Args,
+        key_args: Range<usize>,
+        side: Side,
+        take: Take,
+        timeout: PopTimeout,
+    ) -> Pop {
+        // A slice would keep the connection's whole input buffer alive while the client waits.
+        let args = Args::from_slices(&args.iter().collect::<Vec<_>>());
+        let mut seen = BTreeSet::new();
+        let names: Keys = key_args
+            .clone()
+            .filter_map(|index| args.bytes(index))
+            .filter(|key| seen.insert(key.clone()))
+            .collect();
+        Pop { args, key_args, keys: names.clone(), names, side, take, timeout, tried: 0 }
+    }
+
+    /// The command as the client has sent it.
+    pub fn args(&self) -> &Args {
+        &self.args
+    }
+
+    /// The distinct keys, in the order in which they are tried.
+    pub fn keys(&self) -> &[Bytes] {
+        &self.keys
+    }
+
+    /// The type that the keys must have.
+    pub fn kind(&self) -> ValueType {
+        match self.side {
+            Side::Left | Side::Right => ValueType::List,
+            Side::Lowest | Side::Highest => ValueType::SortedSet,
+        }
+    }
+
+    /// About how much memory the pop holds, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        self.args.frame_bytes()
+            + self.keys.iter().map(|key| key.len() + 2 * size_of::<Bytes>()).sum::<usize>()
+    }
+
+    /// The change that pops from one of the [keys](Pop::keys).
+    pub fn change(&self, key: usize) -> Change {
+        let mut args: Vec<&[u8]> = self.args.iter().take(self.key_args.start).collect();
+        if let (Take::Many(_), Some(count)) = (self.take, args.last_mut()) {
+            *count = b"1";
+        }
+        args.push(&self.names[key]);
+        args.extend(self.args.iter().skip(self.key_args.end));
+        Change::Command(Args::from_slices(&args))
+    }
+
+    /// The key and the change of a pop that needs a single request.
+    pub(crate) fn as_write(&self) -> Option<(&Bytes, Change)> {
+        (self.timeout == PopTimeout::NoWait && self.keys.len() == 1).then(|| (&self.keys[0], self.change(0)))
+    }
+
+    /// The change that puts the elements of a reply back where they were. `None`: the reply has removed no element.
+    pub fn push_back(&self, reply: Reply) -> Option<Change> {
+        let Reply::Array(parts) = reply else { return None };
+        // The key, and then the elements with the outermost first. A member is followed by its score.
+        let mut texts = Vec::new();
+        flatten(&parts, &mut texts);
+        let (key, elements) = texts.split_first()?;
+        let mut args: Vec<&[u8]> = match self.side {
+            Side::Left => vec![b"lpush", key],
+            Side::Right => vec![b"rpush", key],
+            // A member that was added again keeps its new score.
+            Side::Lowest | Side::Highest => vec![b"zadd", key, b"nx"],
+        };
+        args.extend(elements.iter().rev());
+        Some(Change::Command(Args::from_slices(&args)))
+    }
+
+    /// The next step of a pop that does not wait.
+    pub(super) fn next(&mut self, answer: StepOutcome) -> Step {
+        if let StepOutcome::Changed(result) = answer {
+            self.tried += 1;
+            if !result.is_null() || self.tried == self.keys.len() {
+                return Step::Reply(result.into_reply());
+            }
+        }
+        Step::Change(self.keys[self.tried].clone(), self.change(self.tried))
+    }
+}
+
+fn flatten<'a>(replies: &'a [Reply], texts: &mut Vec<&'a [u8]>) {
+    for reply in replies {
+        match reply {
+            Reply::Array(parts) => flatten(parts, texts),
+            Reply::Bulk(text) | Reply::Double(text) => texts.push(text),
+            _ => {}
+        }
+    }
+}
+
+impl ChangeResult {
+    /// Whether a pop has found no element.
+    pub(crate) fn is_null(&self) -> bool {
+        matches!(self, ChangeResult::Reply(Reply::Null | Reply::NullArray))
+    }
+}

@@ -1,0 +1,279 @@
+//! Blocking pops. The server's [`WaitList`] says when a client pops, and this module sends the pop and the reply.
+//!
+//! A pop that is under way is never given up. Whatever ends the wait meanwhile takes effect only if the pop gets nothing, and elements
+//! for a client that has gone are pushed back.
+
+use super::{
+    Clients, access,
+    connection::{Connection, Pending, PendingWork, Ready, outcome_bytes},
+    failure::Failure,
+    handler::{Counted, Handler},
+    render::ReplyKind,
+    resend::may_keep_retrying,
+};
+use crate::{
+    driver::{Driver, Requester},
+    shared::{Seq, blocked::PopAddress},
+};
+use clockwise_commands::{
+    Change, ChangeResult, Finding, Notice, Pop, PopTimeout, WaitList, WaiterId, collection::WRONG_TYPE,
+};
+use clockwise_core::{
+    limits::DEFAULT_TIMEOUT_MS,
+    request::{Detail, Op, Outcome, Rejected, Request},
+};
+use clockwise_wire::resp::Reply;
+
+/// About how much memory the wait list needs for one key of a client, in bytes.
+const QUEUE_BYTES: usize = 512;
+
+/// A blocking pop that has no reply yet.
+#[derive(Debug)]
+pub(crate) struct PendingPop {
+    pop: Pop,
+    waiter: WaiterId,
+    /// The revision of the login that has allowed the command.
+    revision: u64,
+    state: PopState,
+    /// No key has had elements.
+    is_blocked: bool,
+}
+
+#[derive(Debug)]
+enum PopState {
+    Waiting,
+    /// A pop of the key with this index is under way. If it gets nothing, the wait ends with `ending`.
+    Popping {
+        key: usize,
+        ending: Option<Reply>,
+    },
+    /// The elements go back to the key with this index. `since_ms`: when that began, in wall-clock milliseconds.
+    PushingBack {
+        key: usize,
+        change: Change,
+        since_ms: u64,
+    },
+}
+
+impl PendingPop {
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.pop.memory_bytes() + self.pop.keys().len() * QUEUE_BYTES
+    }
+}
+
+/// The blocking pop of a connection.
+pub(super) fn pop_of(client: &Connection) -> Option<&PendingPop> {
+    match &client.replies.get(client.barrier?)?.work {
+        PendingWork::Pop(pending) => Some(pending),
+        _ => None,
+    }
+}
+
+/// Whether a connection waits because none of its keys has elements.
+pub(super) fn is_blocked(client: &Connection) -> bool {
+    pop_of(client).is_some_and(|pending| pending.is_blocked)
+}
+
+fn pop_at(client: &mut Connection, seq: Seq) -> Option<&mut PendingPop> {
+    match &mut client.replies.get_mut(seq)?.work {
+        PendingWork::Pop(pending) => Some(pending),
+        _ => None,
+    }
+}
+
+fn update<T>(driver: &Driver, input: impl FnOnce(&mut WaitList<PopAddress>) -> T) -> T {
+    driver.shared.admin.blocked.update(&driver.shared.mailboxes, input)
+}
+
+/// Starts a blocking pop. All commands before it are finished.
+pub(super) fn begin(handler: &mut Handler<'_>, pop: Pop) {
+    if handler.refuses_level(handler.client.session.write) {
+        return;
+    }
+    if handler.driver.is_stopping() || handler.driver.core().is_none() {
+        return handler.refuse(Rejected::NotReady);
+    }
+    let (now_ms, seq) = (handler.driver.reading.now.mono_ms, handler.client.replies.next_seq());
+    let deadline_ms =
+        if let PopTimeout::AfterMs(timeout_ms) = pop.timeout { now_ms.checked_add(timeout_ms) } else { None };
+    let address = PopAddress { shard: handler.driver.id, connection: handler.connection, seq };
+    let waiter =
+        update(handler.driver, |list| list.add(address, (pop.kind(), pop.keys()), deadline_ms, now_ms));
+    let revision = handler.client.session.login.revision();
+    let pending = PendingPop { pop, waiter, revision, state: PopState::Waiting, is_blocked: false };
+    handler.begin_barrier(PendingWork::Pop(Box::new(pending)));
+    handler.queues.pops += 1;
+    handler.account();
+    // The flush ends the rest of the shard, whose ticks bring the timeout.
+    handler.driver.flush_later();
+}
+
+/// Carries out a notice of the wait list. The pop may have ended since.
+pub(crate) fn on_notice(handler: &mut Handler<'_>, seq: Seq, notice: Notice) {
+    let Some(pending) = pop_at(handler.client, seq).filter(|it| matches!(it.state, PopState::Waiting)) else {
+        return;
+    };
+    match notice {
+        Notice::Turn(key) => take_turn(handler, seq, key),
+        Notice::Blocked => {
+            pending.is_blocked = true;
+            handler.driver.metrics.blocked_pops.one();
+        }
+        Notice::TimedOut => answer(handler, seq, &Reply::NullArray),
+        Notice::WrongType => answer(handler, seq, &Reply::Error(WRONG_TYPE.into())),
+    }
+}
+
+fn take_turn(handler: &mut Handler<'_>, seq: Seq, key: usize) {
+    access::follow_policy(handler);
+    let (client, reading) = (&*handler.client, handler.driver.reading);
+    let pending = pop_of(client).expect("the caller has found the pop");
+    let allowed = match () {
+        () if client.broken || client.ended => return answer(handler, seq, &Reply::NullArray),
+        () if client.session.login.revision() == pending.revision => Ok(()),
+        () => access::check_held(client, handler.driver, pending.pop.args()),
+    };
+    if let Err(text) = allowed {
+        return answer(handler, seq, &Reply::Error(text.into()));
+    }
+    if handler.driver.shared.admin.pause.holds(true, reading.now.mono_ms) {
+        return update(handler.driver, |list| {
+            list.end_turn(pending.waiter, Finding::Refused, reading.now.mono_ms)
+        });
+    }
+    let op = Op::Await { change: pending.pop.change(key).encode() };
+    // Latency metrics and the slow log count the last pop, and not the wait.
+    handler.client.replies.get_mut(seq).expect("the caller has found the pop").started_us = reading.mono_us;
+    send(handler, seq, key, op, PopState::Popping { key, ending: None });
+}
+
+/// Sends a request for the key with this index, and enters a state.
+fn send(handler: &mut Handler<'_>, seq: Seq, key: usize, op: Op, state: PopState) {
+    let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
+    pending.state = state;
+    let key = pending.pop.keys()[key].clone();
+    let (level, timeout_ms) = (handler.client.session.write, handler.client.session.timeout_ms);
+    handler.submit(Detail::Full, seq, 0, Request { key, op, level, timeout_ms });
+}
+
+/// The request of the pop at `seq` has ended.
+pub(super) fn on_outcome(handler: &mut Handler<'_>, seq: Seq, outcome: Outcome) {
+    let (now, finding) = (handler.driver.reading.now, Finding::of(&outcome));
+    let is_gone = handler.client.broken || handler.client.ended;
+    let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
+    let (key, ending) = match &mut pending.state {
+        PopState::Popping { key, ending } => (*key, ending.take()),
+        PopState::PushingBack { since_ms, .. } => {
+            if finding == Finding::Refused && may_keep_retrying(*since_ms, None, now.wall_ms) {
+                return handler.queues.retries.push((handler.connection, seq));
+            }
+            return pushed_back(handler, seq, &outcome, finding);
+        }
+        PopState::Waiting => unreachable!("a waiting client has no request"),
+    };
+    pending.state = PopState::Waiting;
+    update(handler.driver, |list| list.end_turn(pending.waiter, finding, now.mono_ms));
+    if let (true, Finding::Elements, Outcome::Changed(changed)) = (is_gone, finding, &outcome)
+        && let Some(change) =
+            ChangeResult::decode(&changed.reply).and_then(|result| pending.pop.push_back(result.into_reply()))
+    {
+        pending.state = PopState::PushingBack { key, change, since_ms: now.wall_ms };
+        return push_back(handler, seq);
+    }
+    if finding.is_final() {
+        let key = pending.pop.keys()[key].clone();
+        forget(handler, seq);
+        handler.client.barrier = None;
+        let next = handler.client.finish(seq, outcome_bytes(&outcome), |pending| {
+            Ready::One(
+                Pending { key, work: PendingWork::One(ReplyKind::Change), ..pending },
+                Box::new(outcome),
+            )
+        });
+        handler.render(next);
+    } else if let Some(reply) = ending {
+        answer(handler, seq, &reply);
+    }
+}
+
+/// Sends the change that puts back the elements of a client that has gone.
+pub(super) fn push_back(handler: &mut Handler<'_>, seq: Seq) {
+    let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
+    let state = std::mem::replace(&mut pending.state, PopState::Waiting);
+    let PopState::PushingBack { key, change, .. } = &state else { unreachable!("only a push is retried") };
+    send(handler, seq, *key, Op::Rmw { change: change.encode() }, state);
+}
+
+fn pushed_back(handler: &mut Handler<'_>, seq: Seq, outcome: &Outcome, finding: Finding) {
+    if finding == Finding::Elements {
+        handler.driver.metrics.pushed_back.one();
+    } else {
+        handler.driver.metrics.not_pushed_back.one();
+        let why =
+            Failure::of(outcome).map_or_else(|| "the key is full or has another type".into(), Failure::text);
+        tracing::warn!(
+            remote = %handler.client.remote,
+            why,
+            "a client has gone during its blocking pop, and pushing its elements back has failed"
+        );
+    }
+    answer(handler, seq, &Reply::NullArray);
+}
+
+/// Ends the wait of a connection with this reply, unless a pop that is under way gets elements. Returns whether the connection waited.
+pub(super) fn interrupt(handler: &mut Handler<'_>, reply: Reply) -> bool {
+    let Some(seq) = handler.client.barrier else { return false };
+    let Some(pending) = pop_at(handler.client, seq) else { return false };
+    match &mut pending.state {
+        PopState::Waiting => answer(handler, seq, &reply),
+        PopState::Popping { ending, .. } => _ = ending.get_or_insert(reply),
+        PopState::PushingBack { .. } => return false,
+    }
+    true
+}
+
+/// The input of a connection has ended. A client that waits counts as gone, also if it has closed only its sending side.
+pub(super) fn abandon(handler: &mut Handler<'_>) {
+    if pop_of(handler.client).is_some() {
+        handler.disconnect();
+        interrupt(handler, Reply::NullArray);
+    }
+}
+
+/// Finishes a pop that has got no elements.
+fn answer(handler: &mut Handler<'_>, seq: Seq, reply: &Reply) {
+    forget(handler, seq);
+    handler.finish_with(seq, Counted::Done, |writer| writer.reply(reply));
+}
+
+/// Takes a pop out of the wait list and of the counts.
+fn forget(handler: &mut Handler<'_>, seq: Seq) {
+    let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
+    update(handler.driver, |list| list.remove(pending.waiter));
+    let blocked = &handler.driver.metrics.blocked_pops;
+    blocked.set(blocked.get() - u64::from(pending.is_blocked));
+    handler.queues.pops -= 1;
+}
+
+/// Time passed, in a shard that has blocking pops: times out clients, and probes keys.
+pub(super) fn on_tick(driver: &mut Driver) {
+    let now_ms = driver.reading.now.mono_ms;
+    let is_paused = driver.shared.admin.pause.holds(true, now_ms);
+    let keys = update(driver, |list| {
+        list.expire(now_ms);
+        if is_paused { Vec::new() } else { list.due_probes(now_ms) }
+    });
+    let level = driver.shared.run_time.requests().write;
+    for key in keys {
+        let (requester, op) = (Requester::Probe(Box::new(key.clone())), WaitList::<PopAddress>::probe());
+        driver.submit(Detail::Full, requester, Request { key, op, level, timeout_ms: DEFAULT_TIMEOUT_MS });
+    }
+}
+
+/// The server stops: its blocked clients must go to another one.
+pub(crate) fn stop(clients: &mut Clients, driver: &mut Driver) {
+    let reply = Reply::Error(Failure::Rejected(Rejected::NotReady).text().into());
+    for connection in clients.connections.keys() {
+        clients.with(driver, connection, |handler| _ = interrupt(handler, reply.clone()));
+    }
+}
