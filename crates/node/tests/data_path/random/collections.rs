@@ -215,20 +215,20 @@ impl Draft {
         self
     }
 
-    /// The command as a script, if its first argument is its only key.
+    /// The command as a script, if it has only one key.
     pub fn in_script(&mut self, words: Words) -> Words {
         let slices: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
         let args = clockwise_wire::resp::Args::from_slices(&slices);
-        let (Some(spec), Some(key)) = (clockwise_commands::find(&words[0]), words.get(1)) else {
-            return words;
-        };
-        let has_other_keys = spec.keys(&args, 0).iter().any(|other| other != key)
+        let Some(spec) = clockwise_commands::find(&words[0]) else { return words };
+        let keys = spec.keys(&args, 0);
+        let Some(key) = keys.first() else { return words };
+        let has_other_keys = keys.iter().any(|other| other != key)
             || spec.name.starts_with("sort") && clockwise_commands::sort_has_key_patterns(&args);
-        if has_other_keys || spec.first != 1 || spec.counted_keys.is_some() {
+        if has_other_keys {
             return words;
         }
         let script = WRAPPERS[self.random.usize(..WRAPPERS.len())];
-        [b"eval".to_vec(), script.into(), b"1".to_vec(), key.clone()].into_iter().chain(words).collect()
+        [b"eval".to_vec(), script.into(), b"1".to_vec(), key.to_vec()].into_iter().chain(words).collect()
     }
 }
 
@@ -247,7 +247,8 @@ pub fn with_context(words: Words) -> Vec<Words> {
         b"srandmember" => (&["smembers #"], &[]),
         b"zrandmember" => (&["zrange # 0 -1 withscores"], &[]),
         b"spop" => (&["smembers #"], &["scard #", "del #"]),
-        b"sort" | b"sort_ro" => (&["type #"], &[]),
+        // `SORT` gives a sorted set of Redis the form of a large one. Storing the set again makes it compact.
+        b"sort" | b"sort_ro" => (&["type #"], &["zrangestore # # 0 -1"]),
         _ => (&[], &[]),
     };
     let command = |line: &&str| {

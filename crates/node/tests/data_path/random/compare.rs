@@ -7,6 +7,7 @@ use super::{
     collections::{unwrapped, with_context},
     compare_collections::{self, is_permutation},
     pair::length,
+    sorted_sets::with_short_scores,
 };
 use clockwise_wire::resp::{Reply, ReplyParser};
 
@@ -33,6 +34,8 @@ pub fn compare(
     ours: &[u8],
     theirs: &[u8],
 ) -> Verdict {
+    let has_scores = matches!(unwrapped(words)[0][..], [b'z' | b'Z', ..] | [b'b' | b'B', b'z' | b'Z', ..]);
+    let theirs = &if has_scores { with_short_scores(theirs) } else { theirs.to_vec() }[..];
     if ours == theirs {
         return Verdict::Same;
     }
@@ -107,6 +110,10 @@ fn judge(words: &[Vec<u8>], ours: &Reply, theirs: &Reply) -> Verdict {
         ("object", Reply::Integer(_), Reply::Integer(_)) => second != "encoding",
         // Redis before 7.2 looks at the key first, and at wrong arguments only if there is one.
         ("bitcount" | "bitpos", Reply::Error(_), Reply::Integer(-1 | 0)) => true,
+        // `WITHSCORE` of Redis 7.2 changes the arity, and so the error that a script gets for an argument too many.
+        ("zrank" | "zrevrank", Reply::Error(ours), Reply::Error(theirs)) => {
+            ours.starts_with(b"ERR wrong number of arg") && theirs.starts_with(b"ERR Wrong number of arg")
+        }
         ("lcs", Reply::Error(text), _) => text.starts_with(b"ERR the values are too long for LCS"),
         // Texts of errors are UTF-8 without control characters here, whatever they quote.
         (_, Reply::Error(ours), Reply::Error(theirs)) => {

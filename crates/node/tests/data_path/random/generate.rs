@@ -5,6 +5,7 @@
 use super::{
     arguments::{Draft, Fill, PATTERNS, SCRIPTS, Words},
     collections::{self, Family, with_context},
+    sorted_sets,
 };
 use clockwise_commands::{Call, Command, ConnectionCommand, Steps};
 use clockwise_wire::resp::Args;
@@ -23,6 +24,8 @@ pub const TABLES: &[(Family, &[Made])] = &[
     (Family::List, collections::SORTS),
     (Family::Set, collections::SETS),
     (Family::Set, collections::SORTS),
+    (Family::Set, sorted_sets::SEVERAL_SETS),
+    (Family::SortedSet, sorted_sets::SORTED_SETS),
     (Family::SortedSet, collections::SORTS),
 ];
 

@@ -5,6 +5,7 @@
 //! | `generate` | which commands are made, and in which order |
 //! | `arguments` | their arguments |
 //! | `collections` | commands on hashes, lists and sets, and arguments for all collections |
+//! | `sorted_sets` | commands on sorted sets, and on several sets |
 //! | `compare`, `compare_collections` | which replies count as the same |
 //! | `pair` | both servers, and the search for a short sequence that shows a difference |
 //!
@@ -17,6 +18,7 @@ mod compare;
 mod compare_collections;
 mod generate;
 mod pair;
+mod sorted_sets;
 
 use crate::harness::{Cluster, RedisServer};
 use clockwise_commands::all_specs;

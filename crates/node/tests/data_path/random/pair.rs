@@ -84,8 +84,12 @@ impl Side {
 impl Pair {
     pub fn connect(ours: SocketAddr, theirs: SocketAddr) -> Pair {
         let mut theirs = Side::connect(theirs);
-        // Redis keeps the order of fields only in its compact form of a hash.
-        let config = "CONFIG SET hash-max-listpack-value 65536".split(' ').map(Into::into).collect();
+        // Redis keeps the order of fields only in its compact form of a hash. A large sorted set differs in −0, and in
+        // ranges of members whose scores are not equal.
+        let config = "CONFIG SET hash-max-listpack-value 65536 zset-max-listpack-value 65536"
+            .split(' ')
+            .map(Into::into)
+            .collect();
         theirs.send(&[config]);
         assert_eq!(theirs.reply(), b"+OK\r\n");
         Pair { ours: Side::connect(ours), theirs, compared: 0 }
