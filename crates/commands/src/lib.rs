@@ -58,7 +58,7 @@ mod table;
 pub use args::Keys;
 pub use blocking::{Finding, Notice, WaitList, WaiterId};
 pub use change::{
-    Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Script, ScriptDenial, SetReply,
+    Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Publication, Script, ScriptDenial, SetReply,
 };
 pub use command::{
     Call, Command, DumpDetail, Eval, Lcs, PipelineOrder, RequestOptions, Source,
@@ -69,6 +69,7 @@ pub use command::{
     },
     key_query::{KeyCursor, KeyQuery, KeyReport},
     keyspace::{Cursor, KeyspaceCommand, Scan},
+    pubsub::{PubSubCommand, PubSubQuery, Topic},
     server::{
         AdminCommand, ClusterCommand, CommandQuery, ConfigCommand, LayoutCommand, ListFilter, ScaleCommand,
         ScriptCommand, ServerCommand, SlowLogCommand, UserCommand,

@@ -11,6 +11,10 @@ pub const DRAFT_BYTES: usize = 16 * 1024 * 1024;
 pub(crate) const COPIED_BYTES_PER_WORK: usize = 32;
 /// The maximum number of `BITCOUNT`s and `BITPOS`s in one change. Each may read a whole value, which blocks the proposer.
 pub(crate) const SCANS: usize = DRAFT_BYTES / VALUE_BYTES;
+/// The longest pattern over channels, in bytes.
+pub const CHANNEL_PATTERN_BYTES: usize = 1_024;
+/// The most messages that one script may publish.
+pub const SCRIPT_MESSAGES: usize = 10_000;
 /// Upper limit for the encoding of one change or result without its strings, in bytes.
 pub(crate) const ENCODING_BYTES: usize = 64;
 /// The maximum product of the lengths of the two values of `LCS`. That much work takes a few milliseconds.

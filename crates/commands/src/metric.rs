@@ -93,6 +93,7 @@ metrics! {
     Flushall "flushall" Write,
     Watch "watch",
     Script "script",
+    Publish "publish",
     Connection "connection",
     Unparsable "unparsable",
     HashRead "hash.read" Read,

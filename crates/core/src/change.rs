@@ -54,6 +54,8 @@ pub struct Changed {
     pub effect: Effect,
     /// The answer for the client, in a form that only the program knows.
     pub reply: Bytes,
+    /// How many bytes at the start of `reply` belong to this answer alone. A retry token keeps only the rest.
+    pub unstored_bytes: usize,
 }
 
 /// What a change may depend on besides the value.
@@ -72,10 +74,18 @@ impl Conditions {
     }
 }
 
+impl Changed {
+    /// A result whose whole answer is repeated for a retry token.
+    #[inline]
+    pub fn new(effect: Effect, reply: Bytes) -> Changed {
+        Changed { effect, reply, unstored_bytes: 0 }
+    }
+}
+
 /// Applies a change to a value; `None` if the key does not exist.
 pub type Apply = fn(&Bytes, Option<&Entry>, Conditions) -> Changed;
 
 /// An `Apply` that changes nothing, for programs without read-modify-writes.
 pub fn nothing(_: &Bytes, _: Option<&Entry>, _: Conditions) -> Changed {
-    Changed { effect: Effect::None, reply: Bytes::new() }
+    Changed::new(Effect::None, Bytes::new())
 }

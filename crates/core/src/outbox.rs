@@ -7,6 +7,7 @@ use crate::{
     ids::{Epoch, MemberNumber},
     message::{LayoutMessage, Message},
     request::{FastOutcome, Outcome, Ticket},
+    slot::Slot,
     timekeeper::Pong,
 };
 use alloc::vec::Vec;
@@ -33,6 +34,8 @@ pub enum Action {
     Policy(MemberNumber, Bytes),
     /// This key, for which clients of this server may wait, has a new value.
     Wake(Bytes),
+    /// Pass this message of a peer, with its slot, to publish and subscribe.
+    PubSub(MemberNumber, Slot, Bytes),
     /// This peer works under a newer layout: notify the server's [`LayoutLog`](crate::layout_log::LayoutLog).
     PeerHasNewer(MemberNumber),
     /// This shard has done its part of the layout change in this epoch. When all shards have, notify the other members.

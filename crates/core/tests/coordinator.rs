@@ -50,6 +50,8 @@ mod open_proposals;
 mod overtaken;
 #[path = "coordinator/paxos.rs"]
 mod paxos;
+#[path = "coordinator/pubsub.rs"]
+mod pubsub;
 #[path = "coordinator/read_phase.rs"]
 mod read_phase;
 #[path = "coordinator/rebuild.rs"]

@@ -18,6 +18,8 @@ pub(crate) const STRING_BYTES: usize = 16 * MIB;
 pub(crate) const ANSWER_VALUES: usize = 100_000;
 /// ... and most bytes of text.
 pub(crate) const ANSWER_BYTES: usize = CHANGE_BYTES / 2;
+/// Most bytes that a script may publish: more than the largest message, and less than its answer leaves of a result.
+pub(crate) const PUBLISHED_BYTES: usize = MIB + MIB / 4;
 /// Longest text of an error, in characters.
 pub(crate) const ERROR_CHARS: usize = 1_000;
 /// Longest message of `redis.log`, in characters.

@@ -125,6 +125,27 @@ pub const GATHER_FIRST: usize = 4;
 pub const INPUT_LARGE_BYTES: usize = 1024 * 1024;
 /// How often such a command checks whether it may go on, in milliseconds.
 pub const INPUT_POLL_MS: u64 = 5;
+/// Unread messages at which a subscriber is closed, in bytes, as in Redis.
+pub const SUBSCRIBER_OUTPUT_BYTES: usize = 32 * 1024 * 1024;
+/// Most steps of matching and copying that the patterns of one subscriber may take for one message: about 2 ms.
+pub const SUBSCRIBER_STEPS: usize = 1_000_000;
+/// The subscriptions of one connection may take the memory limit of all clients divided by this.
+pub const SUBSCRIPTIONS_SHARE: usize = 4;
+/// Most messages in a batch of published messages, ...
+pub const PUBLISHED_BATCH_MESSAGES: usize = 1_024;
+/// ... and most bytes, unless it has only one message.
+pub const PUBLISHED_BATCH_BYTES: usize = 64 * 1024;
+/// Memory of this server's published messages that wait for shards, from which on `PUBLISH` waits.
+pub const PUBLISHERS_WAIT_BYTES: usize = 8 * 1024 * 1024;
+/// Memory of published messages that wait for shards, from which on those of scripts are dropped. Those of other servers have a
+/// limit of their own of the same size.
+pub const PUBLISHED_BYTES: usize = 32 * 1024 * 1024;
+/// Frames of publish and subscribe that may wait for one link to a peer, in bytes. Further ones are dropped.
+pub const LINK_PUBSUB_BYTES: usize = 32 * 1024 * 1024;
+/// How long `PUBSUB` waits for other servers, in milliseconds, ...
+pub const PUBSUB_ANSWER_MS: u64 = 2_000;
+/// ... and how many of their questions may wait in a shard.
+pub const PUBSUB_QUESTIONS: usize = 1_024;
 /// File descriptors that are reserved for links to peers.
 pub const PEER_FILES: usize = 1_024;
 /// Lowest limit on open files with which a server can work. Half of them are then reserved for the server itself, which

@@ -272,7 +272,7 @@ pub fn append(change: &Bytes, old: Option<&Entry>, _: Conditions) -> Changed {
     let mut bytes = old.map(|old| old.bytes.to_vec()).unwrap_or_default();
     bytes.extend_from_slice(change);
     let bytes = Bytes::from(bytes);
-    Changed { reply: bytes.clone(), effect: Effect::Set(Entry { bytes, expires_ms: None, typed: false }) }
+    Changed::new(Effect::Set(Entry::string(bytes.clone(), None)), bytes)
 }
 
 /// What a client sees of a record.

@@ -31,9 +31,19 @@ impl Pattern {
 
     /// Whether the whole text matches the whole pattern.
     pub fn matches(&self, text: &[u8]) -> bool {
+        self.match_counting(text, |_| {})
+    }
+
+    /// Like [`Self::matches`], with the number of steps that it took. A step is about one comparison of bytes or words.
+    pub fn matches_with_steps(&self, text: &[u8]) -> (bool, usize) {
+        let mut steps = 0;
+        (self.match_counting(text, |more| steps += more), steps)
+    }
+
+    fn match_counting(&self, text: &[u8], count: impl FnMut(usize)) -> bool {
         match &self.0 {
-            Prepared::Short(pattern) => matches(pattern, text, false),
-            Prepared::Long(automaton) => automaton.matches(text),
+            Prepared::Short(pattern) => backtrack(pattern, text, false, count),
+            Prepared::Long(automaton) => automaton.matches(text, count),
         }
     }
 
@@ -83,7 +93,7 @@ impl Automaton {
         Automaton { accepts, stars, elements }
     }
 
-    fn matches(&self, text: &[u8]) -> bool {
+    fn matches(&self, text: &[u8], mut count: impl FnMut(usize)) -> bool {
         if text.len() < self.elements {
             return false;
         }
@@ -91,6 +101,7 @@ impl Automaton {
         let mut states = vec![0u64; words];
         states[0] = 1;
         for &byte in text {
+            count(words + 1);
             let accepts = &self.accepts[usize::from(byte) * words..][..words];
             let (mut carry, mut any) = (0, 0);
             for ((state, accepts), stars) in states.iter_mut().zip(accepts).zip(&self.stars) {
@@ -108,10 +119,17 @@ impl Automaton {
 
 /// Whether the whole text matches the whole pattern. Bytes, not characters; `fold` ignores ASCII case.
 pub fn matches(pattern: &[u8], text: &[u8], fold: bool) -> bool {
+    backtrack(pattern, text, fold, |_| {})
+}
+
+/// `count` gets the steps.
+#[inline]
+fn backtrack(pattern: &[u8], text: &[u8], fold: bool, mut count: impl FnMut(usize)) -> bool {
     let (mut p, mut t) = (0, 0);
     // Where to continue after a mismatch: the pattern after the last star, and the text after what that star matches.
     let mut retry: Option<(usize, usize)> = None;
     loop {
+        count(if pattern.get(p) == Some(&b'[') { pattern.len() - p } else { 1 });
         if pattern.get(p) == Some(&b'*') {
             p += 1;
             if p == pattern.len() {
@@ -227,7 +245,7 @@ mod tests {
         for (pattern, text, expected) in cases {
             assert_eq!(matches(pattern.as_bytes(), text.as_bytes(), false), expected, "{pattern} {text}");
             assert_eq!(
-                Automaton::new(pattern.as_bytes()).matches(text.as_bytes()),
+                Automaton::new(pattern.as_bytes()).matches(text.as_bytes(), |_| {}),
                 expected,
                 "{pattern} {text}"
             );

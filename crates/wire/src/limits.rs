@@ -59,6 +59,8 @@ pub const RECEIPT_ACKS: usize = 4 * REPLICAS;
 pub const CHANGE_BYTES: usize = core_limits::CHANGE_BYTES;
 /// The longest message about the policy: a document, which is a value, and a header.
 pub const POLICY_MESSAGE_BYTES: usize = core_limits::VALUE_BYTES + 1024;
+/// The longest message of publish and subscribe, in bytes. Only a list of channels gets that long.
+pub const PUBSUB_MESSAGE_BYTES: usize = 8 * 1024 * 1024;
 /// Most slot ranges in a `Count` message.
 pub const COUNT_RANGES: usize = 16_384;
 /// Most keys in one server's reply to a `List` message.

@@ -237,6 +237,8 @@ pub struct AuditCounts {
     pub refused_commands: u64,
     /// Commands on a key that the user may not use.
     pub refused_keys: u64,
+    /// Commands on a channel that the user may not use.
+    pub refused_channels: u64,
     /// Administration commands that the audit log lacks.
     pub lost_commands: u64,
     /// Failed logins that the audit log lacks.

@@ -2,8 +2,11 @@
 //! releases exchange it, and results are stored with retry tokens. A new command needs no edit here.
 
 use crate::{
-    Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Overflow, Script, ScriptDenial, SetReply,
-    args::is, limits::CHANGES, reply::ok,
+    Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Overflow, Publication, Script, ScriptDenial,
+    SetReply,
+    args::is,
+    limits::{CHANGES, SCRIPT_MESSAGES},
+    reply::ok,
 };
 use alloc::{string::ToString, sync::Arc, vec::Vec};
 use bytes::Bytes;
@@ -24,6 +27,8 @@ const HEAD_BYTES: usize = 24;
 const COMMAND_CODE: u8 = 18;
 /// The code of a script that carries the rights of its user.
 const LIMITED_SCRIPT_CODE: u8 = 19;
+/// The code of the result of a script with messages.
+const PUBLISHED_CODE: u8 = 12;
 /// The code of the reads that have a compact encoding of their own.
 const READ_CODE: u8 = 10;
 /// The reads with `READ_CODE`, each with the bytes after the code. Decoding yields the first matching name and an empty key.
@@ -98,6 +103,13 @@ impl ChangeResult {
         });
         out.result(self);
         out.0.into()
+    }
+
+    /// How many bytes at the start of the encoding are messages. The rest is the encoding of the result without them.
+    #[inline]
+    pub(crate) fn published_bytes(&self) -> usize {
+        let ChangeResult::Published(published) = self else { return 0 };
+        Encoder(Vec::new()).published(&published.0).0.len()
     }
 
     /// Decodes a result. `None`: the bytes are malformed, or from a later release.
@@ -225,6 +237,13 @@ impl Encoder {
         self.variant(&OVERFLOWS, step.overflow)
     }
 
+    fn published(&mut self, messages: &[Publication]) -> &mut Self {
+        self.byte(PUBLISHED_CODE).list(messages.iter(), |out, message| {
+            message.encode(&mut out.0);
+            out
+        })
+    }
+
     fn result(&mut self, result: &ChangeResult) -> &mut Self {
         match result {
             ChangeResult::Reply(Reply::Integer(number)) => self.byte(0).signed(*number),
@@ -238,6 +257,7 @@ impl Encoder {
             ChangeResult::Reply(other) => self.result(&ChangeResult::resp3(other)),
             ChangeResult::Transaction(results) => self.byte(6).list(results.iter(), Self::result),
             ChangeResult::Resp3(bytes) => self.byte(7).bytes(bytes),
+            ChangeResult::Published(published) => self.published(&published.0).result(&published.1),
             ChangeResult::Conflict => self.byte(8),
             ChangeResult::Denied(denied) => {
                 let (ScriptDenial { command, key }, result) = &**denied;
@@ -254,6 +274,7 @@ enum Within {
     Once,
     Transaction,
     Denied,
+    Published,
 }
 
 /// Every method returns `None` for malformed input, and for input over a limit.
@@ -409,6 +430,10 @@ impl Decoder {
             8 => ChangeResult::Conflict,
             10 => ChangeResult::Reply(Reply::NullArray),
             11 => ChangeResult::Pairs(self.long_bytes()?),
+            PUBLISHED_CODE if matches!(within, Within::Request | Within::Transaction) => {
+                let messages = self.list(SCRIPT_MESSAGES, |input| Publication::decode(&mut input.0))?;
+                ChangeResult::Published((messages, self.result(Within::Published)?).into())
+            }
             9 if within != Within::Denied => {
                 let denial = ScriptDenial { command: self.value()?, key: self.option(Self::value)? };
                 ChangeResult::Denied((denial, self.result(Within::Denied)?).into())
@@ -425,6 +450,17 @@ mod tests {
 
     fn command(words: &[&[u8]]) -> Change {
         Change::Command(Args::from_slices(words))
+    }
+
+    #[test]
+    fn messages_come_before_the_result_of_their_script_so_that_a_retry_token_can_leave_them_out() {
+        let message = Publication { is_sharded: true, channel: "c".into(), message: "hi".into() };
+        let result = ChangeResult::Published((vec![message], Reply::Null.into()).into());
+        let bytes = result.encode();
+        assert_eq!(bytes, &b"\x0c\x01\x01\x01c\x02hi\x02"[..]);
+        assert_eq!(ChangeResult::decode(&bytes.slice(result.published_bytes()..)), Some(Reply::Null.into()));
+        assert_eq!(ChangeResult::decode(&bytes), Some(result));
+        assert_eq!(ChangeResult::decode(&Bytes::from_static(b"\x0c\x00\x0c\x00\x02")), None, "no nesting");
     }
 
     #[test]

@@ -4,6 +4,9 @@
 //! therefore depend only on the change, the old value and the time. The module `execute` applies changes.
 
 mod codec;
+mod publication;
+
+pub use publication::Publication;
 
 use crate::{expiry::Expiry, limits::ENCODING_BYTES};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
@@ -124,7 +127,7 @@ pub struct Script {
 pub struct ScriptDenial {
     /// The name of the command.
     pub command: Bytes,
-    /// The key, if the user may run the command but not on this key.
+    /// The key or channel, if the user may run the command but not on that.
     pub key: Option<Bytes>,
 }
 
@@ -284,6 +287,8 @@ pub enum ChangeResult {
     /// The result of a script with its first refused command, which the client's server logs. A script can catch the error, so
     /// the reply alone does not show the refusal.
     Denied(Box<(ScriptDenial, ChangeResult)>),
+    /// The result of a script with the messages that it has published. The client's server sends them.
+    Published(Box<(Vec<Publication>, ChangeResult)>),
 }
 
 impl From<Reply> for ChangeResult {
@@ -318,14 +323,19 @@ impl ChangeResult {
     pub fn is_error(&self) -> bool {
         match self {
             ChangeResult::Denied(denied) => matches!(denied.1, ChangeResult::Reply(Reply::Error(_))),
+            ChangeResult::Published(published) => published.1.is_error(),
             result => matches!(result, ChangeResult::Reply(Reply::Error(_))),
         }
     }
 
     /// About how many bytes of strings the result of one command carries.
     #[inline]
-    pub(crate) fn value_bytes(&self) -> usize {
+    pub fn value_bytes(&self) -> usize {
         match self {
+            ChangeResult::Published(published) => {
+                let messages = published.0.iter().map(Publication::encoded_bytes).sum::<usize>();
+                messages + ENCODING_BYTES + published.1.value_bytes()
+            }
             ChangeResult::Reply(Reply::Bulk(bytes) | Reply::Error(bytes) | Reply::Simple(bytes))
             | ChangeResult::Pairs(bytes)
             | ChangeResult::Resp3(bytes) => bytes.len(),
@@ -337,16 +347,44 @@ impl ChangeResult {
         }
     }
 
+    /// This result, or those of the commands of a transaction.
+    fn parts(&self) -> &[ChangeResult] {
+        match self {
+            ChangeResult::Transaction(results) => results,
+            result => core::slice::from_ref(result),
+        }
+    }
+
+    /// Whether a script has published messages.
+    pub fn publishes(&self) -> bool {
+        self.parts().iter().any(|result| matches!(result, ChangeResult::Published(_)))
+    }
+
     /// The refusals in the result of a script, or of the scripts of a transaction.
     pub fn denials(&self) -> impl Iterator<Item = &ScriptDenial> {
-        let results = match self {
-            ChangeResult::Transaction(results) => &results[..],
-            result => core::slice::from_ref(result),
-        };
-        results.iter().filter_map(|result| match result {
+        self.parts().iter().filter_map(ChangeResult::denial)
+    }
+
+    fn denial(&self) -> Option<&ScriptDenial> {
+        match self {
             ChangeResult::Denied(denied) => Some(&denied.0),
+            ChangeResult::Published(published) => published.1.denial(),
             _ => None,
-        })
+        }
+    }
+
+    /// Moves the messages of a script, or of the scripts of a transaction, to the end of `messages`.
+    #[inline]
+    pub fn take_publications(&mut self, messages: &mut Vec<Publication>) {
+        let results = match self {
+            ChangeResult::Transaction(results) => &mut results[..],
+            result => core::slice::from_mut(result),
+        };
+        for result in results {
+            if let ChangeResult::Published(published) = result {
+                messages.append(&mut published.0);
+            }
+        }
     }
 
     /// Writes the reply in the protocol of a connection.
@@ -364,6 +402,7 @@ impl ChangeResult {
             }
             ChangeResult::Conflict => writer.null_array(),
             ChangeResult::Denied(denied) => denied.1.write(writer),
+            ChangeResult::Published(published) => published.1.write(writer),
         }
     }
 
@@ -378,6 +417,7 @@ impl ChangeResult {
             }
             ChangeResult::Conflict => Reply::Null,
             ChangeResult::Denied(denied) => denied.1.into_reply(),
+            ChangeResult::Published(published) => published.1.into_reply(),
         }
     }
 }

@@ -37,6 +37,7 @@ named_enum! {
     KeyFlag {
         Ro = "RO", Rw = "RW", Ow = "OW", Rm = "RM",
         Access = "access", Update = "update", Insert = "insert", Delete = "delete", Variable = "variable_flags",
+        NotKey = "not_key",
     }
 }
 

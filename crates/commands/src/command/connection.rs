@@ -129,9 +129,11 @@ pub enum ReplyMode {
 pub enum ClientFilter {
     /// All.
     All,
-    /// Normal connections: all, because there is no other type.
+    /// Connections without subscriptions.
     Normal,
-    /// A type that does not exist here (replica, pub/sub): none.
+    /// Connections with subscriptions.
+    Subscribers,
+    /// A type that does not exist here (master, replica): none.
     Nobody,
     /// The connections with these ids.
     Ids(Vec<u64>),
@@ -148,8 +150,8 @@ pub struct ClientKill {
     pub local: Option<Bytes>,
     /// Connections of this user.
     pub user: Option<Bytes>,
-    /// Matches no connection, because `TYPE` names a type that does not exist here.
-    pub nobody: bool,
+    /// Connections of this type.
+    pub kind: ClientFilter,
     /// `SKIPME`: never close the connection that sent the command.
     pub spare_me: bool,
     /// Reply with the number of closed connections. False for the old syntax, which replies OK, or an error if none matched.

@@ -46,6 +46,7 @@ impl Command {
             Command::Steps(steps) => steps.for_each_key(store),
             Command::Connection(ConnectionCommand::Select(selected)) => return *selected != Database::ZERO,
             Command::Reply(_)
+            | Command::PubSub(_)
             | Command::Keyspace(_)
             | Command::Connection(_)
             | Command::Server(_)

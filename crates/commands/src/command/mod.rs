@@ -6,6 +6,7 @@ pub(crate) mod connection;
 mod database;
 pub(crate) mod key_query;
 pub(crate) mod keyspace;
+pub(crate) mod pubsub;
 pub(crate) mod row;
 pub(crate) mod server;
 pub(crate) mod spec;
@@ -105,6 +106,8 @@ pub enum Command {
     Steps(Steps),
     /// A command whose reply is known after parsing, such as `PING`.
     Reply(Reply),
+    /// A command of publish and subscribe.
+    PubSub(pubsub::PubSubCommand),
     /// A command about all keys.
     Keyspace(KeyspaceCommand),
     /// A command that uses or changes the state of its connection.
@@ -226,6 +229,7 @@ impl Command {
             | Command::Eval(_)
             | Command::Steps(_)
             | Command::Reply(_)
+            | Command::PubSub(_)
             | Command::Keyspace(_)
             | Command::Connection(_)
             | Command::Server(_)
@@ -267,6 +271,7 @@ impl Command {
             | Command::Eval(_)
             | Command::Steps(_)
             | Command::Reply(_)
+            | Command::PubSub(_)
             | Command::Keyspace(_)
             | Command::Connection(_)
             | Command::Server(_)

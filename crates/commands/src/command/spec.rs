@@ -127,6 +127,11 @@ impl CommandSpec {
         self.first > 0 || self.counted_keys.is_some()
     }
 
+    /// Whether the row's positions of keys are those of shard channels, by which cluster clients choose a server.
+    pub fn names_channels(&self) -> bool {
+        self.group == Group::PubSub
+    }
+
     /// The keys of the command that begins with argument `at`.
     pub fn keys(&self, args: &Args, at: usize) -> Vec<Bytes> {
         self.key_indices(args, at).filter_map(|index| args.bytes(index)).collect()
@@ -154,10 +159,11 @@ impl CommandSpec {
         let destination = counted.filter(|_| !self.destination_flags.is_empty()).map(|_| at + 1);
         let (first, last) = counted.unwrap_or((self.first, last));
         let indices = (first..=last.min(arguments as i64 - 1)).step_by(self.step.max(1) as usize);
+        let has_keys = first > 0 && !self.names_channels();
         let trailing = self.trailing_key.and_then(|find| find(args, at));
         destination
             .into_iter()
-            .chain(indices.filter(move |_| first > 0).map(move |index| at + index as usize))
+            .chain(indices.filter(move |_| has_keys).map(move |index| at + index as usize))
             .chain(trailing)
     }
 }

@@ -41,11 +41,13 @@ pub fn apply(change: &Bytes, old: Option<&Entry>, conditions: Conditions, run: R
         Some(change) => change.apply(old, conditions.wall_ms, run),
         None => Abort::UnknownCommand.outcome(),
     };
-    // The client's server cannot know what a script writes.
-    if conditions.level < ProtocolLevel::V8 && matches!(effect, Effect::Set(Entry { typed: true, .. })) {
+    // The client's server cannot know what a script writes or publishes.
+    if conditions.level < ProtocolLevel::V8
+        && (matches!(effect, Effect::Set(Entry { typed: true, .. })) || result.publishes())
+    {
         (result, effect) = Abort::OlderMember.outcome();
     }
-    Changed { effect, reply: result.encode() }
+    Changed { effect, reply: result.encode(), unstored_bytes: result.published_bytes() }
 }
 
 /// Refuses all scripts. For programs that run none.
@@ -62,7 +64,7 @@ enum Abort {
     TooLarge,
     /// One command answers more than a result may hold.
     ReplyTooLarge,
-    /// The change writes a collection, which some member would take for damage.
+    /// The change writes a collection, which some member would take for damage, or publishes.
     OlderMember,
 }
 
@@ -80,7 +82,8 @@ impl Abort {
                 format!("ERR the reply of a write may have at most {answers} MiB; nothing was applied")
             }
             Abort::OlderMember => {
-                "ERR a server runs a version that does not know collections: upgrade it first".into()
+                "ERR a server runs a version that does not know collections and PUBLISH: upgrade it first"
+                    .into()
             }
         };
         (ChangeResult::error(text), Effect::None)
@@ -250,6 +253,7 @@ impl Command {
             | Command::Explain { .. }
             | Command::Eval(_)
             | Command::Steps(_)
+            | Command::PubSub(_)
             | Command::Keyspace(_)
             | Command::Connection(_)
             | Command::Server(_)

@@ -121,6 +121,21 @@ impl Guarded {
         (!positions.is_empty()).then(|| (Guarded { key: key.clone(), positions }, change))
     }
 
+    /// For a transaction without a watch that publishes, and whose other commands are several on one key: that key, and
+    /// those commands as one change. So a `PUBLISH` does not cost a transaction its atomicity.
+    pub fn before_publishing(calls: &[Call]) -> Option<(Bytes, Guarded, Change)> {
+        let (mut only_key, mut positions, mut changes) = (None, Vec::new(), Vec::new());
+        for (position, call) in calls.iter().enumerate().filter(|(_, call)| !call.command.publishes()) {
+            let (_, change) =
+                call.as_change(true).filter(|(key, _)| *only_key.get_or_insert(*key) == *key)?;
+            positions.push(position);
+            changes.push(change);
+        }
+        let (key, count, change) = (only_key?.clone(), changes.len(), Change::Transaction(changes));
+        (count > 1 && fits(&change, count, calls.iter()))
+            .then(|| (key.clone(), Guarded { key, positions }, change))
+    }
+
     /// After the change has taken effect, replaces its commands in `calls` with their replies.
     pub fn fill_in(self, calls: &mut [Call], results: Vec<ChangeResult>) {
         for (position, result) in self.positions.into_iter().zip(results) {
@@ -128,7 +143,7 @@ impl Guarded {
                 Command::MultiSet { pairs } if pairs.iter().any(|(key, _)| *key != self.key) => {
                     pairs.retain(|(key, _)| *key != self.key);
                 }
-                command => *command = Command::Reply(result.into_reply()),
+                command => *command = Command::of_result(result),
             }
         }
     }
@@ -154,6 +169,10 @@ fn may_use(command: &Command, key: &Bytes) -> bool {
         Command::Steps(steps) => steps.uses(key),
         // A session's settings apply to the commands after them.
         Command::Keyspace(_) | Command::Connection(ConnectionCommand::Session(_)) => true,
-        Command::Reply(_) | Command::Connection(_) | Command::Server(_) | Command::Admin(_) => false,
+        Command::Reply(_)
+        | Command::PubSub(_)
+        | Command::Connection(_)
+        | Command::Server(_)
+        | Command::Admin(_) => false,
     }
 }

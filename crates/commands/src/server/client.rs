@@ -185,9 +185,8 @@ fn parse_list(args: &Args) -> Result<Command, WireError> {
 fn client_type(word: &[u8]) -> Result<ClientFilter, WireError> {
     match word {
         word if is(word, "normal") => Ok(ClientFilter::Normal),
-        word if ["master", "replica", "slave", "pubsub"].iter().any(|kind| is(word, kind)) => {
-            Ok(ClientFilter::Nobody)
-        }
+        word if is(word, "pubsub") => Ok(ClientFilter::Subscribers),
+        word if ["master", "replica", "slave"].iter().any(|kind| is(word, kind)) => Ok(ClientFilter::Nobody),
         other => Err(answer(format!("ERR Unknown client type '{}'", echo(other)))),
     }
 }
@@ -198,7 +197,7 @@ fn parse_kill(args: &Args) -> Result<Command, WireError> {
         address: None,
         local: None,
         user: None,
-        nobody: false,
+        kind: ClientFilter::All,
         spare_me: true,
         counted: true,
     };
@@ -214,7 +213,7 @@ fn parse_kill(args: &Args) -> Result<Command, WireError> {
                 kill.id = Some(id.ok_or(WireError::answer("ERR client-id should be greater than 0"))?);
             }
             word if is(word, "type") => {
-                kill.nobody |= client_type(params.value()?)? == ClientFilter::Nobody;
+                kill.kind = client_type(params.value()?)?;
             }
             word if is(word, "addr") => kill.address = Some(params.bytes()?),
             word if is(word, "laddr") => kill.local = Some(params.bytes()?),

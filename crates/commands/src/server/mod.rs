@@ -7,6 +7,7 @@
 pub(crate) mod client;
 pub(crate) mod connection;
 pub(crate) mod diagnostics;
+pub(crate) mod pubsub;
 pub(crate) mod scripts;
 
 use crate::{

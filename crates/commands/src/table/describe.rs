@@ -96,7 +96,7 @@ fn keys_of(args: &Args) -> Result<(Vec<Bytes>, &'static CommandSpec), WireError>
     let spec =
         find(args.get(2).unwrap_or_default()).ok_or(WireError::answer("ERR Invalid command specified"))?;
     let spec = args.get(3).and_then(|word| spec.subcommand(word)).unwrap_or(spec);
-    if !spec.has_keys() {
+    if !spec.has_keys() || spec.names_channels() {
         return Err(WireError::answer("ERR The command has no key arguments"));
     }
     if !spec.takes(args.len() - 2) {

@@ -526,4 +526,7 @@ pub enum Body {
     Script(Bytes),
     /// A message about the users and settings of the cluster, which the crate `policy` encodes. Valid under any layout.
     Policy(Bytes),
+    /// Published messages, or a question or an answer about subscriptions, which the crate `server` encodes. The slot stands
+    /// for the shard that has published or asked. Valid under any layout.
+    PubSub(Bytes),
 }

@@ -409,6 +409,9 @@ impl Machines {
             }
             Body::Script(text) if message.slot.is_none() => cx.out.actions.push(Action::Script(text)),
             Body::Policy(bytes) if message.slot.is_none() => cx.out.actions.push(Action::Policy(from, bytes)),
+            Body::PubSub(bytes) => {
+                cx.out.actions.extend(message.slot.map(|slot| Action::PubSub(from, slot, bytes)))
+            }
             _ => {}
         }
     }

@@ -450,6 +450,23 @@ impl Shard {
         });
     }
 
+    /// Sends a message of publish and subscribe, once. All members must have [`ProtocolLevel::V8`](crate::gossip::ProtocolLevel::V8).
+    pub fn send_pubsub(
+        &mut self,
+        (to, slot): (&[MemberNumber], Slot),
+        bytes: Bytes,
+        now: Now,
+        store: &mut dyn Storage,
+        out: &mut Outbox,
+    ) {
+        self.input(now, store, out, |_, cx| cx.send_all(to.into(), Some(slot), 0, Body::PubSub(bytes)));
+    }
+
+    /// The peers whose links are up.
+    pub fn linked(&self) -> impl Iterator<Item = MemberNumber> + '_ {
+        self.env.liveness.linked()
+    }
+
     /// Sends messages about the policy, to those of their receivers that have a link.
     pub fn send_policy_messages(
         &mut self,

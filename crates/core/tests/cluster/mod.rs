@@ -52,6 +52,8 @@ pub struct Cluster {
     pub replies: BTreeMap<Ticket, Outcome>,
     pub fast_replies: BTreeMap<Ticket, FastOutcome>,
     pub events: Vec<(MemberNumber, Event)>,
+    /// The messages of publish and subscribe that have arrived, each with its receiver and its sender.
+    pub published: Vec<(u32, u32, clockwise_core::slot::Slot, Bytes)>,
     /// Links that lose every message, as (from, to).
     pub cut: Vec<(u32, u32)>,
     /// Which messages the network loses, on all links.
@@ -102,12 +104,11 @@ fn apply(change: &Bytes, old: Option<&Entry>, _: Conditions) -> Changed {
     let new = match (change[0], &old) {
         (b'+', _) => (number(old.as_deref().unwrap_or(b"0")) + number(&change[1..])).to_string().into(),
         (b'?', None) => change.slice(1..),
-        _ => return Changed { effect: Effect::None, reply: old.unwrap_or_default() },
+        // The answer is the change itself, and a retry token keeps all but its first byte.
+        (b'!', _) => return Changed { effect: Effect::None, reply: change.clone(), unstored_bytes: 1 },
+        _ => return Changed::new(Effect::None, old.unwrap_or_default()),
     };
-    Changed {
-        reply: Bytes::clone(&new),
-        effect: Effect::Set(Entry { bytes: new, expires_ms: None, typed: false }),
-    }
+    Changed::new(Effect::Set(Entry::string(Bytes::clone(&new), None)), new)
 }
 
 fn config(number: u32, bug: Bug) -> ShardConfig {
@@ -155,6 +156,7 @@ impl Cluster {
             replies: BTreeMap::new(),
             fast_replies: BTreeMap::new(),
             events: Vec::new(),
+            published: Vec::new(),
             cut: Vec::new(),
             lost: None,
             ready: BTreeSet::new(),
@@ -211,6 +213,7 @@ impl Cluster {
                     self.ready.insert((number, epoch.0));
                 }
                 Action::LayoutLog(..) | Action::Wake(_) | Action::Script(_) | Action::Policy(..) => {}
+                Action::PubSub(from, slot, bytes) => self.published.push((number, from.0, slot, bytes)),
             }
         }
         self.asked_for_layouts += newer.len();

@@ -44,6 +44,14 @@ fn value(cluster: &mut Cluster) -> Vec<String> {
 }
 
 #[test]
+fn only_the_first_answer_has_the_part_that_is_not_stored() {
+    let mut cluster = Cluster::new(5, 3, Bug::None);
+    cluster.pass(100);
+    let answers: Vec<_> = (1..=5).filter_map(|at| run(&mut cluster, at, 1, "!x")).collect();
+    assert_eq!(answers, ["!x", "x", "x", "x", "x"]);
+}
+
+#[test]
 fn a_repeated_change_takes_effect_once() {
     let mut cluster = Cluster::new(5, 3, Bug::None);
     cluster.pass(100);

@@ -25,6 +25,7 @@ mod levels;
 mod old_maps;
 mod ordering;
 mod protocol;
+mod pubsub;
 mod random;
 #[path = "../processes/harness/read.rs"]
 mod read;

@@ -46,6 +46,7 @@ mod paused;
 mod peers;
 mod policy;
 mod providers;
+mod pubsub;
 mod redis_clients;
 mod rejoin;
 mod released;

@@ -10,6 +10,8 @@ pub enum Denial {
     Command(&'static str),
     /// The right to use this key as the command does.
     Key(Bytes),
+    /// The right to use this channel or pattern.
+    Channel(Bytes),
 }
 
 impl Denial {
@@ -18,6 +20,7 @@ impl Denial {
         match self {
             Denial::Command(_) => format!("NOPERM {}", self.explanation(user)),
             Denial::Key(_) => "NOPERM No permissions to access a key".to_owned(),
+            Denial::Channel(_) => "NOPERM No permissions to access a channel".to_owned(),
         }
     }
 
@@ -27,6 +30,9 @@ impl Denial {
         match self {
             Denial::Command(name) => format!("User {user} has no permissions to run the '{name}' command"),
             Denial::Key(key) => format!("User {user} has no permissions to access the '{}' key", echo(key)),
+            Denial::Channel(name) => {
+                format!("User {user} has no permissions to access the '{}' channel", echo(name))
+            }
         }
     }
 
@@ -35,14 +41,15 @@ impl Denial {
         match self {
             Denial::Command(_) => "command",
             Denial::Key(_) => "key",
+            Denial::Channel(_) => "channel",
         }
     }
 
-    /// The field `object` of `ACL LOG`: the command or the key.
+    /// The field `object` of `ACL LOG`: the command, the key or the channel.
     pub fn object(&self) -> &[u8] {
         match self {
             Denial::Command(name) => name.as_bytes(),
-            Denial::Key(key) => key,
+            Denial::Key(name) | Denial::Channel(name) => name,
         }
     }
 }

@@ -11,7 +11,7 @@ use super::{
     rule::Rule,
 };
 use bytes::Bytes;
-use clockwise_commands::{CommandSpec, Flag, find, resolve, sort_has_key_patterns};
+use clockwise_commands::{CommandSpec, Flag, Topic, find, resolve, sort_has_key_patterns};
 use clockwise_wire::resp::{Args, ReplyWriter};
 
 /// The user of a connection that has not logged in, and of `AUTH` without a name.
@@ -104,7 +104,7 @@ impl User {
         self.keys.allows_all(KeyAccess::Read)
     }
 
-    /// Whether no check can fail: the user may run every command on every key.
+    /// Whether the user may run every command on every key. Channels may be limited.
     pub fn is_unrestricted(&self) -> bool {
         self.may_use_all_keys() && self.commands.allows_all()
     }
@@ -113,6 +113,34 @@ impl User {
     #[inline]
     pub fn may_use_key(&self, key: &[u8], access: KeyAccess) -> bool {
         self.keys.allows(key, access)
+    }
+
+    /// Whether the user may use every channel.
+    pub fn may_use_all_channels(&self) -> bool {
+        self.channels.all
+    }
+
+    /// Whether the user may publish or subscribe to a channel. A pattern must be one of the user's own, as in Redis.
+    pub fn may_use_channel(&self, topic: Topic, name: &[u8]) -> bool {
+        match topic {
+            Topic::Pattern => self.channels.all || self.channels.list.iter().any(|(own, _)| own == name),
+            Topic::Channel | Topic::ShardChannel => self.channels.allows(name, KeyAccess::ReadWrite),
+        }
+    }
+
+    /// Whether the user has every rule about channels that `other` has.
+    pub fn has_channels_of(&self, other: &User) -> bool {
+        let (own, other) = (&self.channels, &other.channels);
+        own.all || own == other || !other.all && other.list.iter().all(|pattern| own.list.contains(pattern))
+    }
+
+    fn check_channels<'a>(
+        &self,
+        topic: Topic,
+        mut names: impl Iterator<Item = &'a [u8]>,
+    ) -> Result<(), Denial> {
+        let refused = names.find(|name| !self.may_use_channel(topic, name));
+        refused.map_or(Ok(()), |name| Err(Denial::Channel(Bytes::copy_from_slice(name))))
     }
 
     /// Like [`Self::may_use_key`], with the denial.
@@ -154,7 +182,7 @@ impl User {
         }
     }
 
-    /// Checks a whole command: its name, its keys, the database that it names, and the command inside `CW.ONCE`. An
+    /// Checks a whole command: its name, its keys or channels, the database that it names, and the command inside `CW.ONCE`. An
     /// unknown command and a wrong number of arguments pass, because the parser refuses them.
     pub fn check(&self, args: &Args) -> Result<(), Denial> {
         let Ok(spec) = resolve(args) else { return Ok(()) };
@@ -186,6 +214,9 @@ impl User {
             "sort" | "sort_ro" if !self.may_read_all_keys() && sort_has_key_patterns(args) => {
                 Err(Denial::Key(Bytes::from_static(b"*")))
             }
+            "publish" | "spublish" => self.check_channels(Topic::Channel, args.get(1).into_iter()),
+            "subscribe" | "ssubscribe" => self.check_channels(Topic::Channel, args.iter().skip(1)),
+            "psubscribe" => self.check_channels(Topic::Pattern, args.iter().skip(1)),
             "move" => self.check_database(args.get(2).unwrap_or_default()),
             name @ ("copy" | "cw.dump") => (args.iter().zip(args.iter().skip(1)))
                 .skip(if name == "copy" { 3 } else { 2 })
@@ -308,8 +339,7 @@ impl User {
 
     /// The user's line without passwords, which a script takes along to the server that runs the script.
     pub fn rights_line(&self) -> Vec<u8> {
-        let without_secrets =
-            User { credentials: Credentials::default(), channels: Patterns::default(), ..self.clone() };
+        let without_secrets = User { credentials: Credentials::default(), ..self.clone() };
         [vec![b"user".to_vec(), self.name.to_vec()], without_secrets.stored_rules()].concat().join(&b' ')
     }
 

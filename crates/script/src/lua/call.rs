@@ -1,9 +1,12 @@
 //! `redis.call` and `redis.pcall`: commands on the key of the script.
 
 use super::{State, budget::Excess, convert::to_lua, native::raised, number};
-use crate::limits::STRING_BYTES;
+use crate::limits::{PUBLISHED_BYTES, STRING_BYTES};
 use bytes::Bytes;
-use clockwise_commands::{Call, Draft, Flag, ScriptDenial, ScriptRefusal, find, resolve, unsupported};
+use clockwise_commands::{
+    Call, Command, Draft, Flag, PubSubCommand, Publication, ScriptDenial, ScriptRefusal, find,
+    limits::SCRIPT_MESSAGES, resolve, unsupported,
+};
 use clockwise_core::{key::Database, limits::KEY_BYTES};
 use clockwise_policy::{Denial, User};
 use clockwise_wire::resp::{Args, Reply};
@@ -13,6 +16,7 @@ use std::rc::Rc;
 /// The significant digits of a number that is passed as an argument, as in Redis.
 const DIGITS: i32 = 17;
 const NOT_ALLOWED: &[u8] = b"ERR This Redis command is not allowed from script";
+const READS_ONLY: &[u8] = b"ERR Write commands are not allowed from read-only scripts.";
 
 /// The state of a script that is running.
 pub(crate) struct Running {
@@ -24,6 +28,8 @@ pub(crate) struct Running {
     pub(crate) user: Option<Rc<User>>,
     /// The first command that was refused for lack of a right.
     pub(crate) denial: Option<ScriptDenial>,
+    /// The messages that the script has published, and their bytes.
+    pub(crate) published: (Vec<Publication>, usize),
     pub(crate) resp3: bool,
     /// The source has only one line.
     pub(crate) is_one_line: bool,
@@ -99,11 +105,28 @@ impl Running {
         let error = denial.error(user.name()).replacen("NOPERM", "ERR ACL failure in script:", 1);
         self.denial.get_or_insert_with(|| match denial {
             Denial::Command(name) => ScriptDenial { command: name.into(), key: None },
-            Denial::Key(key) => {
+            Denial::Key(key) | Denial::Channel(key) => {
                 ScriptDenial { command: name.into(), key: Some(key.slice(..key.len().min(KEY_BYTES))) }
             }
         });
         Err(Refusal::Error(error.into()))
+    }
+
+    /// Keeps a message until the script has ended. Who will receive it is not known here, so the reply is 0.
+    fn publish(&mut self, message: Publication) -> std::result::Result<Reply, Refusal> {
+        let (messages, bytes) = &mut self.published;
+        if self.reads_only {
+            return refuse(READS_ONLY);
+        }
+        if messages.len() == SCRIPT_MESSAGES || *bytes + message.encoded_bytes() > PUBLISHED_BYTES {
+            let text = format!(
+                "ERR a script may publish at most {SCRIPT_MESSAGES} messages and {PUBLISHED_BYTES} bytes"
+            );
+            return Err(Refusal::Error(text.into()));
+        }
+        *bytes += message.encoded_bytes();
+        messages.push(message);
+        Ok(Reply::Integer(0))
     }
 
     fn command(&mut self, arguments: &Args) -> std::result::Result<Reply, Refusal> {
@@ -123,9 +146,12 @@ impl Running {
         }
         self.check_rights(spec.name, arguments)?;
         if self.reads_only && spec.has_flag(Flag::Write) {
-            return refuse(b"ERR Write commands are not allowed from read-only scripts.");
+            return refuse(READS_ONLY);
         }
         let call = Call::parse(arguments).map_err(|error| Refusal::Error(error.text().to_owned().into()))?;
+        if let Command::PubSub(PubSubCommand::Publish(message)) = call.command {
+            return self.publish(*message);
+        }
         call.command.execute_in_script(self.key.as_ref(), &mut self.draft).or_else(|refusal| match refusal {
             ScriptRefusal::NotAllowed => refuse(NOT_ALLOWED),
             ScriptRefusal::OtherKey => {

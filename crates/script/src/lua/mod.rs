@@ -45,6 +45,7 @@ use call::Running;
 use clockwise_commands::{ChangeResult, Draft, Script};
 use clockwise_core::change::{Effect, Entry};
 use clockwise_policy::User;
+use clockwise_wire::limits::CHANGE_BYTES;
 use header::Header;
 use mlua::{
     Error, FromLuaMulti, Function, IntoLuaMulti, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value,
@@ -295,6 +296,7 @@ impl Interpreter {
         self.state.running.replace(Some(Running {
             user,
             denial: None,
+            published: (Vec::new(), 0),
             draft: Draft::new(old.cloned(), wall_ms),
             key: script.client_key(),
             reads_only: Header::reads_only(header, script.reads_only)?,
@@ -314,6 +316,14 @@ impl Interpreter {
         let mut result = result.map_err(|error| self.broken(&error))?;
         if let Some(denial) = running.denial {
             result = ChangeResult::Denied((denial, result).into());
+        }
+        if let (messages, 1..) = running.published {
+            result = ChangeResult::Published((messages, result).into());
+            if result.value_bytes() > CHANGE_BYTES {
+                return Err(
+                    "ERR the answer and the messages of the script are too large; nothing was applied".into(),
+                );
+            }
         }
         Ok((result, running.draft.effect()))
     }

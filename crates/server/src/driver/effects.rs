@@ -1,10 +1,10 @@
 //! What leaves the driver with each flush: messages for peers and for other shards, and state that the control thread must persist.
 
 use super::Driver;
-use crate::shared::{Control, ShardMessage};
+use crate::shared::{Control, ShardMessage, pubsub};
 use clockwise_core::{
     ids::MemberNumber,
-    message::Message,
+    message::{Body, Message},
     outbox::{Action, Send},
     request::{Outcome, Rejected},
 };
@@ -67,6 +67,7 @@ impl Driver {
     /// A link has refused a message: because it `is_full`, or because it is down.
     pub(crate) fn on_unsent(&mut self, peer: MemberNumber, message: &Message, is_full: bool) {
         self.metrics.send_failures.one();
+        self.metrics.pubsub.dropped.add(u64::from(matches!(message.body, Body::PubSub(_))));
         let core = self.core.as_mut().expect("only core sends messages");
         let (now, store, out) = (self.reading.now, &mut self.store, &mut self.outbox);
         if is_full {
@@ -93,6 +94,15 @@ impl Driver {
                 }
                 Action::Wake(key) => {
                     self.shared.admin.blocked.update(&self.shared.mailboxes, |list| list.wake(&key));
+                    continue;
+                }
+                Action::PubSub(from, cell, bytes) => {
+                    if bytes.first() != Some(&pubsub::BATCH) {
+                        self.shared.mailboxes[usize::from(self.id)]
+                            .post(ShardMessage::PubSubQuery(from, cell, bytes));
+                    } else if !pubsub::post_foreign(&self.shared, from, cell, &bytes) {
+                        self.metrics.pubsub.dropped.one();
+                    }
                     continue;
                 }
                 Action::Ready(epoch) => {

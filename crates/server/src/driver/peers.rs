@@ -6,7 +6,7 @@ use super::Driver;
 use crate::shared::{Crossed, Crossing, ShardMessage};
 use bytes::Bytes;
 use clockwise_core::{
-    gossip::{Gossip, GossipOut},
+    gossip::{Gossip, GossipOut, ProtocolLevel},
     ids::MemberNumber,
     message::{BodyRef, LayoutMessage, Message, MessageRef},
     shard::LinkState,
@@ -118,6 +118,32 @@ impl Driver {
         self.shared.admin.scripts.shared(&text);
         if let Some(core) = &mut self.core {
             core.share_script(text, self.reading.now, &mut self.store, &mut self.outbox);
+            self.flush_later();
+        }
+    }
+
+    /// The peers to which this shard has its links, except those that are known to lack publish and subscribe.
+    pub(crate) fn linked_peers(&self) -> Vec<MemberNumber> {
+        let membership = self.shared.membership();
+        let may_know =
+            |peer: &MemberNumber| membership.level(*peer).is_none_or(|level| level >= ProtocolLevel::V8);
+        self.core.iter().flat_map(|core| core.linked()).filter(may_know).collect()
+    }
+
+    /// The peers that answer.
+    pub(crate) fn live_peers(&self) -> Vec<MemberNumber> {
+        self.core.iter().flat_map(|core| core.linked().filter(|peer| core.is_live(*peer))).collect()
+    }
+
+    /// A slot of this shard. Messages with this slot keep to one link, and their answers return to this shard.
+    pub(crate) fn own_cell(&self) -> Slot {
+        Slot::of_cell(self.id).next().expect("every cell has slots")
+    }
+
+    /// Sends a message of publish and subscribe.
+    pub(crate) fn send_pubsub(&mut self, to: &[MemberNumber], cell: Slot, bytes: Bytes) {
+        if let Some(core) = self.core.as_mut().filter(|_| !to.is_empty()) {
+            core.send_pubsub((to, cell), bytes, self.reading.now, &mut self.store, &mut self.outbox);
             self.flush_later();
         }
     }

@@ -137,20 +137,27 @@ fn server(numbers: &MetricsSnapshot) -> Vec<Family> {
 }
 
 fn audit(counts: &AuditCounts) -> [Family; 2] {
-    let by = |label, counts: [(&str, u64); 3]| {
-        counts.map(|(name, count)| Sample::new([(label, name)], Value::Counter(count)))
+    let by = |label, counts: &[(&str, u64)]| {
+        counts
+            .iter()
+            .map(|&(name, count)| Sample::new([(label, name)], Value::Counter(count)))
+            .collect::<Vec<_>>()
     };
-    let denied =
-        [("auth", counts.failed_logins), ("command", counts.refused_commands), ("key", counts.refused_keys)];
+    let denied = [
+        ("auth", counts.failed_logins),
+        ("command", counts.refused_commands),
+        ("key", counts.refused_keys),
+        ("channel", counts.refused_channels),
+    ];
     let lost =
         [("command", counts.lost_commands), ("login", counts.lost_logins), ("refusal", counts.lost_refusals)];
     [
         Family::new(
             "access_denied",
             "Failed logins, and requests refused for lack of a right",
-            by("reason", denied),
+            by("reason", &denied),
         ),
-        Family::new("audit_lost_lines", "Events that the audit log lacks", by("event", lost)),
+        Family::new("audit_lost_lines", "Events that the audit log lacks", by("event", &lost)),
     ]
 }
 

@@ -4,7 +4,7 @@ use super::rotation::Trust;
 use crate::{
     limits::{
         BATCHES_AFTER_CHECKS, KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES,
-        LINK_LARGE_BYTES, LINK_NEXT_BYTES, LINK_PATIENCE,
+        LINK_LARGE_BYTES, LINK_NEXT_BYTES, LINK_PATIENCE, LINK_PUBSUB_BYTES,
     },
     transport::{Output, WriteResult},
 };
@@ -29,6 +29,9 @@ pub(super) struct Link {
     /// a frame.
     large: VecDeque<Bytes>,
     pub(super) large_bytes: usize,
+    /// Frames of publish and subscribe, large and small in their order. They wait for all other messages.
+    pubsub: VecDeque<Bytes>,
+    pubsub_bytes: usize,
     /// Writes since the last large frame went into the output.
     writes: u8,
     /// Set as soon as the connection is adopted.
@@ -88,6 +91,8 @@ impl Link {
             session,
             large: VecDeque::new(),
             large_bytes: 0,
+            pubsub: VecDeque::new(),
+            pubsub_bytes: 0,
             writes: 0,
             trust: None,
         }
@@ -108,7 +113,10 @@ impl Link {
     pub(super) fn write(&mut self) -> (WriteResult, usize) {
         let (mut result, mut bytes) = self.output().write();
         // One by one, so that new messages wait behind one large frame only.
-        while result != WriteResult::Broken && self.next_large() && result == WriteResult::Done {
+        while result != WriteResult::Broken
+            && (self.next_large() || self.next_pubsub())
+            && result == WriteResult::Done
+        {
             let (next, more) = self.output.write();
             (result, bytes) = (next, bytes + more);
         }
@@ -172,6 +180,29 @@ impl Link {
             }
         }
         Ok(())
+    }
+
+    /// Queues a frame of publish and subscribe. Such frames have a limit of their own, so that they never fill the link.
+    #[inline(never)]
+    pub(super) fn append_pubsub(&mut self, frame: &Encoded) -> Result<(), Unsent> {
+        if self.pubsub_bytes >= LINK_PUBSUB_BYTES {
+            return Err(Unsent::Full);
+        }
+        let frame = frame.large.clone().unwrap_or_else(|| Bytes::copy_from_slice(&frame.small));
+        self.pubsub_bytes += frame.len();
+        self.pubsub.push_back(frame);
+        Ok(())
+    }
+
+    /// Moves frames of publish and subscribe into the output while little waits there.
+    fn next_pubsub(&mut self) -> bool {
+        let before = self.pubsub_bytes;
+        while !self.pubsub.is_empty() && self.output.waiting() < LINK_NEXT_BYTES {
+            let frame = self.pubsub.pop_front().expect("it is not empty");
+            self.pubsub_bytes -= frame.len();
+            self.output().buffer().extend_from_slice(&frame);
+        }
+        self.pubsub_bytes < before
     }
 
     /// Moves the next large frame into the output if it is its turn.

@@ -13,7 +13,12 @@ use crate::{
     driver::DriverRef,
     transport::{Output, WriteResult},
 };
-use clockwise_core::{gossip::ProtocolLevel, ids::MemberNumber, message::Message, shard::LinkState};
+use clockwise_core::{
+    gossip::ProtocolLevel,
+    ids::MemberNumber,
+    message::{Body, Message},
+    shard::LinkState,
+};
 use clockwise_wire::peer::batchable;
 use std::{
     cell::{RefCell, RefMut},
@@ -299,6 +304,9 @@ impl Links {
             let link = remote.and_then(|remote| remote.link.as_mut()).ok_or(Unsent::Missing)?;
             match batchable(message).filter(|message| link.takes_batched(message)) {
                 Some(batched) => link.push(&batched, message.is_answer(), self.cluster_tag)?,
+                None if matches!(message.body, Body::PubSub(_)) => {
+                    link.append_pubsub(self.frame.fill(message, self.cluster_tag)?)?
+                }
                 None => link.append(self.frame.fill(message, self.cluster_tag)?, message.is_answer())?,
             }
             if link.mark() {

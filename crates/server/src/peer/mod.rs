@@ -4,7 +4,8 @@
 //! directions, and the server with the lower node id dials it ([`dial`]). Before the first frame both sides prove that
 //! they know the cluster's secret ([`handshake`]). Messages are collected in the link's output and written by the
 //! shard's flush. A link that is down or full refuses messages immediately; nothing here retries them. Large frames wait
-//! separately and enter the output one by one, so that a small message waits behind at most one of them.
+//! separately and enter the output one by one, so that a small message waits behind at most one of them. Published messages
+//! wait separately too, and come last.
 //!
 //! **Encryption.** A link is inside TLS unless both servers are on loopback or one is too old ([`channel`]). It outlasts a
 //! change of the secret ([`rotation`]).

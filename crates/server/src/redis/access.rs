@@ -49,7 +49,7 @@ fn update_login(handler: &mut Handler<'_>, now_ms: u64) {
     let client = &mut *handler.client;
     client.wake();
     if client.session.login.update(&handler.driver.shared, now_ms) {
-        return;
+        return super::pubsub::follow_rights(handler);
     }
     if client.is_idle() || client.output.blocked {
         return handler.disconnect();
@@ -133,6 +133,7 @@ pub(super) fn check_again(client: &Connection, driver: &Driver, args: &Args) -> 
     let why = match denial {
         Denial::Command(_) => "no permission to execute the command or subcommand",
         Denial::Key(_) => "no permission to touch the specified keys",
+        Denial::Channel(_) => "no permission to access one of the channels used as arguments",
     };
     let text = format!(
         "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is \
@@ -150,7 +151,7 @@ pub(super) fn record(
 ) {
     let (command, key) = match denial {
         Denial::Command(name) => (*name, None),
-        Denial::Key(key) => (spec.name, Some(key.to_vec())),
+        Denial::Key(key) | Denial::Channel(key) => (spec.name, Some(key.to_vec())),
     };
     let actor = client.actor(client.session.login.name(), now_ms);
     shared.audit.record(actor, AuditEvent::Refusal { command: command.to_owned(), key, context });

@@ -2,7 +2,7 @@
 //! all connections in the same way.
 //!
 //! Every shard describes its own connections, and the shard that was asked joins the lines. Features that do not exist
-//! here (subscriptions, tracking redirections) are shown as Redis shows them for a connection that does not use them,
+//! here (tracking redirections) are shown as Redis shows them for a connection that does not use them,
 //! because clients' parsers expect every field.
 
 use super::{
@@ -14,7 +14,7 @@ use crate::{
     driver::Driver,
     shared::{ClientListQuery, ConnectionId, Lines, Purpose, Seq, ShardMessage, clock::wall_ms},
 };
-use clockwise_commands::{ClientFilter, ClientKill};
+use clockwise_commands::{ClientFilter, ClientKill, Topic};
 use clockwise_wire::resp::{Reply, ReplyWriter};
 use std::fmt::Write;
 
@@ -38,8 +38,12 @@ pub(super) fn describe(client: &Connection, now_ms: u64) -> String {
     let waiting = client.output.waiting();
     let queued = session.transaction.as_ref().map(|transaction| transaction.len());
     let commands = queued.map_or(-1, |commands| i64::try_from(commands).unwrap_or(i64::MAX));
+    let [channels, patterns, shard_channels] =
+        [Topic::Channel, Topic::Pattern, Topic::ShardChannel].map(|topic| client.count_subscriptions(topic));
+    let flags = [(client.is_subscribed(), "P"), (queued.is_some(), "x"), (blocking::is_blocked(client), "b")];
+    let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
     let mut line = format!(
-        "id={} addr={} laddr={local} fd={} name={} age={} idle={} flags={} db={} sub=0 psub=0 ssub=0 \
+        "id={} addr={} laddr={local} fd={} name={} age={} idle={} flags={} db={} sub={channels} psub={patterns} ssub={shard_channels} \
          multi={commands}",
         client.id,
         client.remote,
@@ -47,13 +51,7 @@ pub(super) fn describe(client: &Connection, now_ms: u64) -> String {
         text(&session.name),
         wall_ms().saturating_sub(client.connected_ms) / 1000,
         now_ms.saturating_sub(client.active_ms) / 1000,
-        if blocking::is_blocked(client) {
-            "b"
-        } else if commands < 0 {
-            "N"
-        } else {
-            "x"
-        },
+        if flags.is_empty() { "N" } else { &flags },
         session.database.number(),
     );
     write!(
@@ -75,6 +73,16 @@ pub(super) fn describe(client: &Connection, now_ms: u64) -> String {
     .expect("writing to a string cannot fail");
     line.push('\n');
     line
+}
+
+fn passes(client: &Connection, filter: &ClientFilter) -> bool {
+    match filter {
+        ClientFilter::All => true,
+        ClientFilter::Normal => !client.is_subscribed(),
+        ClientFilter::Subscribers => client.is_subscribed(),
+        ClientFilter::Nobody => false,
+        ClientFilter::Ids(ids) => ids.contains(&client.id),
+    }
 }
 
 impl ClientList {
@@ -100,11 +108,7 @@ impl Clients {
     pub(crate) fn describe_clients(&self, driver: &Driver, filter: &ClientFilter) -> Lines {
         let now_ms = driver.reading.now.mono_ms;
         let clients = self.iter().map(|(_, client)| client);
-        let listed = clients.filter(|client| match filter {
-            ClientFilter::All | ClientFilter::Normal => true,
-            ClientFilter::Nobody => false,
-            ClientFilter::Ids(ids) => ids.contains(&client.id),
-        });
+        let listed = clients.filter(|client| passes(client, filter));
         listed.map(|client| (client.id, describe(client, now_ms))).collect()
     }
 
@@ -116,7 +120,7 @@ impl Clients {
             let local = || client.output.transport().local_address().map(|local| local.to_string());
             !client.broken
                 && !client.ended
-                && !kill.nobody
+                && passes(client, &kill.kind)
                 && kill.id.is_none_or(|id| id == client.id)
                 && kill.user.as_ref().is_none_or(|user| user == client.session.login.name())
                 && kill.address.as_ref().is_none_or(|address| **address == *remote.as_bytes())

@@ -62,7 +62,7 @@ pub(super) struct Queues {
     pub(super) pops: usize,
     /// Commands that overload or their own pause has held up until the next tick; at most one for each connection.
     pub(super) retries: Vec<(ConnectionId, Seq)>,
-    /// Connections whose command waits for the end of a pause.
+    /// Connections whose command waits for the end of a pause, or for room among the published messages.
     pub(super) paused: Vec<ConnectionId>,
     /// Connections whose login waits for its turn.
     pub(super) logins: Vec<ConnectionId>,
@@ -71,6 +71,7 @@ pub(super) struct Queues {
     /// Connections that are to be closed once their last reply is sent.
     pub(super) leaving: Vec<ConnectionId>,
     pub(super) large_gathers: LargeGathers,
+    pub(super) pubsub: super::pubsub::ShardPubSub,
     /// The largest recent reply, in bytes; halved every second.
     pub(super) large_reply: usize,
     /// Up to this time, in monotonic microseconds, the commands of unauthenticated clients have used up their share of

@@ -15,6 +15,7 @@ use super::{
     gather::Gather,
     held::HeldCommands,
     login::Login,
+    pubsub::Subscriber,
     reads::Reader,
     render::ReplyKind,
     replies::ReplyQueue,
@@ -280,6 +281,10 @@ pub(crate) struct Connection {
     /// The name of the latest command.
     pub(crate) last_command: &'static str,
     pub(super) audited: AuditedCommands,
+    /// Set while the connection has subscriptions, or a command about them.
+    pub(super) subscriber: Option<Box<Subscriber>>,
+    /// How many places in `replies` are those of unanswered `PUBLISH` commands.
+    pub(super) publishing: usize,
     /// The largest recent reply, in bytes: the estimate for replies of unknown size.
     largest_reply: usize,
 }
@@ -322,6 +327,8 @@ impl Connection {
             active_ms: 0,
             last_command: "NULL",
             audited: AuditedCommands::default(),
+            subscriber: None,
+            publishing: 0,
             largest_reply: 0,
         }
     }
@@ -400,6 +407,7 @@ impl Connection {
             + gathered
             + queued
             + watched
+            + self.subscriber.as_ref().map_or(0, |subscriber| subscriber.memory_bytes())
             + self.input
     }
 
@@ -411,14 +419,14 @@ impl Connection {
         )
     }
 
-    /// Whether an edit of the policy has no reply yet. No other barrier is a single request.
-    pub(super) fn edits_policy(&self) -> bool {
+    /// Whether an edit of the policy or a command about subscriptions has no reply yet. No other barrier is a single request.
+    pub(super) fn holds_all_commands(&self) -> bool {
         let pending = self.barrier.and_then(|seq| self.replies.get(seq));
         pending.is_some_and(|pending| matches!(pending.work, PendingWork::One(_)))
     }
 
     /// Whether a transaction has begun and has commands that have not started.
-    fn is_executing(&self) -> bool {
+    pub(super) fn is_executing(&self) -> bool {
         self.due.is_some() || self.compares()
     }
 

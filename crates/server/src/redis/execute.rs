@@ -12,6 +12,7 @@ use super::{
     connection::{Connection, Pending, PendingWork, Ready, outcome_bytes},
     gather::{GatherKind, KeysLeft},
     handler::Handler,
+    pubsub,
     render::ReplyKind,
     replies::Access,
     scan::{ScanGoal, random_cursor},
@@ -51,14 +52,21 @@ pub(crate) enum Step {
 
 /// Whether `MULTI`, `EXEC`, `DISCARD`, `UNWATCH` or `SELECT` must wait. A `WATCH` or a scan of the database may still be
 /// running, and `EXEC` compares the watched keys only after all earlier commands have finished. Other
-/// commands wait only for an edit of the policy, which may change their rights or their reply, and for a blocking pop.
+/// commands wait only for an edit of the policy or a change of subscriptions, which may change their rights or their reply, and
+/// for a blocking pop.
 fn waits_for_barrier(command: &Command, client: &Connection) -> bool {
     use ConnectionCommand::{Discard, Exec, Multi, Select, Unwatch};
     let Command::Connection(command @ (Multi | Exec | Discard | Unwatch | Select(_))) = command else {
-        return client.edits_policy() || blocking::pop_of(client).is_some();
+        return client.holds_all_commands() || blocking::pop_of(client).is_some();
     };
-    let compares = *command == Exec && !client.session.watched.is_empty();
-    client.barrier.is_some() || compares && !client.replies.is_empty()
+    client.barrier.is_some() || *command == Exec && exec_makes_requests(client) && !client.replies.is_empty()
+}
+
+/// Whether `EXEC` itself may read and change a key: after `WATCH`, and before it publishes.
+fn exec_makes_requests(client: &Connection) -> bool {
+    let session = &client.session;
+    !session.watched.is_empty()
+        || session.transaction.as_ref().is_some_and(|transaction| transaction.publishes)
 }
 
 /// Whether a command may change the login, begin a pause or kill the connection. That must not affect earlier commands.
@@ -87,6 +95,7 @@ fn write_size(command: &Command) -> (usize, Option<u64>) {
         | Command::Eval(_)
         | Command::Steps(_)
         | Command::Reply(_)
+        | Command::PubSub(_)
         | Command::Keyspace(_)
         | Command::Connection(_)
         | Command::Server(_)
@@ -196,6 +205,9 @@ impl Handler<'_> {
 
     /// Whether a command must wait for earlier ones of its connection, or for the shard's limit on requests.
     fn waits_in_pipeline(&mut self, call: &Call) -> bool {
+        if call.command.publishes() {
+            return pubsub::must_wait(self);
+        }
         let (client, replies) = (&*self.client, &self.client.replies);
         let conflicts = match call.order() {
             PipelineOrder::Free if !client.held.is_empty() && affects_held(call) => return true,
@@ -268,7 +280,8 @@ impl Handler<'_> {
                 blocking::begin(self, *pop)
             }
             Command::Steps(steps) => self.start_steps(steps, None),
-            Command::Reply(reply) => self.reply(|writer| writer.reply(&reply)),
+            Command::Reply(reply) => pubsub::reply(self, &reply),
+            Command::PubSub(command) => pubsub::execute(self, command),
             Command::Keyspace(command) => self.keyspace_command(command),
             Command::Connection(command) => return self.connection_command(command),
             Command::Server(command) => self.server_command(command),
@@ -402,10 +415,10 @@ impl Handler<'_> {
 
     /// Whether a command must wait for the end of a pause. `CLIENT` itself never does, so that a pause can be ended.
     pub(super) fn is_paused(&mut self, command: &Command) -> bool {
-        // After `WATCH`, `EXEC` itself may change the watched key.
         let is_write = self.metric.is_write()
+            || command.publishes()
             || matches!(command, Command::Connection(ConnectionCommand::Exec))
-                && !self.client.session.watched.is_empty();
+                && exec_makes_requests(self.client);
         let holds = !matches!(command, Command::Connection(ConnectionCommand::Client(_)))
             && self.driver.shared.admin.pause.holds(is_write, self.driver.reading.now.mono_ms);
         if holds {

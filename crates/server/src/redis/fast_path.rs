@@ -53,7 +53,7 @@ impl Handler<'_> {
         let (session, replies) = (&client.session, &client.replies);
         require(session.login.is_authenticated(), SlowReason::Unauthenticated)?;
         require(session.transaction.is_none() && session.watched.is_empty(), SlowReason::Transaction)?;
-        require(session.silence == Silence::Nothing, SlowReason::ReplyMode)?;
+        require(session.silence == Silence::Nothing && client.subscriber.is_none(), SlowReason::ReplyMode)?;
         require(!session.read.need.is_by_dc() && !session.write.need.is_by_dc(), SlowReason::DcLevel)?;
         require(!client.broken && !client.ended && client.spare.is_none(), SlowReason::Closing)?;
         require(client.barrier.is_none() && !client.held.is_paused(), SlowReason::Ordering)?;

@@ -164,6 +164,9 @@ impl Handler<'_> {
         if next.is_some() {
             self.render(next);
         }
+        if self.client.subscriber.is_some() {
+            super::pubsub::settle(self);
+        }
         self.account();
     }
 

@@ -53,6 +53,7 @@ impl Handler<'_> {
                 return Step::Close;
             }
             ConnectionCommand::Reset => {
+                super::pubsub::leave(self);
                 self.client.session = Session::new(&self.driver.shared, self.client.remote);
                 self.client
                     .session

@@ -181,7 +181,8 @@ impl Login {
         (self.may_get, self.may_set) = (may(b"get"), may(b"set"));
         self.is_authenticated = is_authenticated;
         self.is_unrestricted = is_ready && user.is_unrestricted();
-        self.script_rights = (!user.is_unrestricted()).then(|| Arc::new(user.rights_line().into()));
+        self.script_rights = (!user.is_unrestricted() || !user.may_use_all_channels())
+            .then(|| Arc::new(user.rights_line().into()));
         self.revision += 1;
     }
 
@@ -207,10 +208,15 @@ impl Login {
         self.is_authenticated
     }
 
-    /// Whether no command needs a check.
+    /// Whether no command needs a check, except for its channels.
     #[inline]
     pub(super) fn is_unrestricted(&self) -> bool {
         self.is_unrestricted
+    }
+
+    /// Whether only the channels of commands need a check.
+    pub(super) fn lacks_only_channels(&self) -> bool {
+        self.is_unrestricted && !self.user.may_use_all_channels()
     }
 
     /// Whether the connection may `GET` this key of a client now.

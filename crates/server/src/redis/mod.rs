@@ -34,6 +34,7 @@ mod memory;
 mod multi_request;
 mod pipeline;
 mod prove;
+mod pubsub;
 mod reads;
 mod render;
 mod replies;
@@ -55,6 +56,7 @@ mod watch;
 
 pub(crate) use accept::accept;
 pub(crate) use clients::{Clients, ClientsRef};
+pub(crate) use pubsub::{on_delivered, on_peer_query, on_published, pubsub_loop, send_published};
 pub(crate) use serve::welcome;
 pub(crate) use tls_accept::accept_with_tls;
 pub(crate) use watch::watch_loop;

@@ -4,6 +4,7 @@ use super::{
     access::{self, Clearance, follow_policy},
     execute::Step,
     handler::Handler,
+    pubsub,
     transaction::Due,
 };
 use crate::{
@@ -193,17 +194,29 @@ pub(super) fn run_commands(
 #[inline(always)]
 fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Option<WireError>> {
     if !handler.client.session.login.is_unrestricted() {
-        match access::check(handler, args) {
-            Clearance::Allowed => {}
-            Clearance::Wait => return Err(None),
-            Clearance::Refused(error) => return Err(Some(error)),
-        }
+        check_rights(handler, args)?;
+    }
+    if handler.client.subscriber.is_some() {
+        pubsub::check_command(handler, args)?;
     }
     let (client, shared) = (&*handler.client, &handler.driver.shared);
     let mut call =
         Call::parse(args).inspect_err(|error| client.audit_failure(&shared.audit, args, error.text()))?;
     client.session.enter_database(shared, &mut call)?;
+    // Channels are checked apart, so that a user who lacks only channels needs no check for other commands.
+    if matches!(call.command, Command::PubSub(_)) && client.session.login.lacks_only_channels() {
+        check_rights(handler, args)?;
+    }
     Ok(call)
+}
+
+#[inline(always)]
+fn check_rights(handler: &mut Handler<'_>, args: &Args) -> Result<(), Option<WireError>> {
+    match access::check(handler, args) {
+        Clearance::Allowed => Ok(()),
+        Clearance::Wait => Err(None),
+        Clearance::Refused(error) => Err(Some(error)),
+    }
 }
 
 /// Executes a command. The reply of an administration command goes to the audit log too.

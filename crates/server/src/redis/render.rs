@@ -14,7 +14,9 @@ use crate::{
     version_view::{VersionView, Viewer, bytes_of},
 };
 use bytes::Bytes;
-use clockwise_commands::{ChangeResult, Draft, DumpDetail, KeyRead, Metric, collection::WRONG_TYPE};
+use clockwise_commands::{
+    ChangeResult, Draft, DumpDetail, KeyRead, Metric, Publication, collection::WRONG_TYPE,
+};
 use clockwise_core::{
     change::Entry,
     key::Database,
@@ -121,7 +123,10 @@ impl Handler<'_> {
                     Some((pending, Verdict::Done))
                 }
                 Ready::One(pending @ Pending { work: PendingWork::One(kind), .. }, outcome) => {
-                    Some((pending, one(kind, outcome, &cx, writer)))
+                    let mut published = Vec::new();
+                    let verdict = one(kind, outcome, &cx, &mut published, writer);
+                    self.queues.pubsub.outgoing.push_all(self.driver, &published);
+                    Some((pending, verdict))
                 }
                 Ready::Many(pending @ Pending { work: PendingWork::Many(gather), .. }) => {
                     parts = gather.started().max(1);
@@ -212,8 +217,14 @@ fn draft_for_read(entry: Option<Entry>, reading: &Reading) -> Draft {
     Draft::new(entry, reading.now.wall_ms).with_seed(SEED.get())
 }
 
-/// Writes the reply to a command with one request.
-fn one(kind: &ReplyKind, outcome: &Outcome, cx: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) -> Verdict {
+/// Writes the reply to a command with one request. `published` gets the messages of its scripts.
+fn one(
+    kind: &ReplyKind,
+    outcome: &Outcome,
+    cx: &RenderContext<'_>,
+    published: &mut Vec<Publication>,
+    writer: &mut ReplyWriter<'_>,
+) -> Verdict {
     if let Some(failure) = Failure::of(outcome) {
         return fail(failure, writer);
     }
@@ -228,7 +239,9 @@ fn one(kind: &ReplyKind, outcome: &Outcome, cx: &RenderContext<'_>, writer: &mut
         (ReplyKind::Count(database), Outcome::Counted(keys)) => {
             writer.integer(i64::try_from(keys[*database]).unwrap_or(i64::MAX))
         }
-        (ReplyKind::Change, Outcome::Changed(changed)) => return change_result(&changed.reply, writer),
+        (ReplyKind::Change, Outcome::Changed(changed)) => {
+            return change_result(&changed.reply, published, writer);
+        }
         (ReplyKind::Change, Outcome::Written(_)) => {
             writer.error("APPLIED the command took effect before, and its answer is not known any more");
         }
@@ -275,11 +288,12 @@ fn one(kind: &ReplyKind, outcome: &Outcome, cx: &RenderContext<'_>, writer: &mut
 }
 
 /// Writes the result of a read-modify-write. An error counts as rejected, because nothing was changed.
-fn change_result(bytes: &Bytes, writer: &mut ReplyWriter<'_>) -> Verdict {
-    let Some(result) = ChangeResult::decode(bytes) else {
+fn change_result(bytes: &Bytes, published: &mut Vec<Publication>, writer: &mut ReplyWriter<'_>) -> Verdict {
+    let Some(mut result) = ChangeResult::decode(bytes) else {
         writer.error("ERR internal: a change has no answer");
         return Verdict::Done;
     };
+    result.take_publications(published);
     result.write(writer);
     if result.is_error() { Verdict::Rejected } else { Verdict::Done }
 }

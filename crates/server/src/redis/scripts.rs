@@ -54,7 +54,14 @@ impl<'a> ScriptRunner<'a> {
         if script.keys == 0 {
             let (result, _no_key) = clockwise_script::run(&script, None, self.wall_ms);
             self.client.audit_scripts(self.driver, &result);
-            return Command::Reply(result.into_reply());
+            let refusal = || match once {
+                Some(_) => Some("ERR CW.ONCE needs a key to remember that a script has published".to_owned()),
+                None => self.shared.membership().require(ProtocolLevel::V8, "does not know PUBLISH").err(),
+            };
+            return match result.publishes().then(refusal).flatten() {
+                Some(refusal) => Command::Reply(Reply::Error(refusal.into())),
+                None => Command::of_result(result),
+            };
         }
         let (key, change) = (script.key.clone(), Change::Eval(script));
         let change = match once {

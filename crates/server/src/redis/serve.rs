@@ -10,6 +10,7 @@ use super::{
     handler::Handler,
     input::ClientInput,
     pipeline::{NextStep, Turn, run_commands},
+    pubsub,
 };
 use crate::{
     limits::{
@@ -98,12 +99,15 @@ impl ConnectionTask {
     async fn serve(self, mut input: ClientInput, _plain_client: Option<PlainClient>) {
         self.execute_all(&mut input).await;
         self.with(blocking::abandon);
+        self.with(pubsub::leave);
         input.forget();
         self.note_input(0);
         while self.with(|handler| handler.client.is_writing()) {
             self.resumed().await;
         }
         self.linger(&mut input).await;
+        // A `SUBSCRIBE` may have gone on meanwhile.
+        self.with(pubsub::leave);
         let (driver, mut clients) = (self.shard.driver.borrow(), self.shard.borrow_mut());
         let mut client =
             clients.connections.remove(self.connection).expect("only its own task removes a connection");

@@ -69,7 +69,8 @@ impl PendingSteps {
     /// The next step. A transaction may begin with a read-modify-write of its watched key.
     fn next(&mut self, answer: StepOutcome) -> Step {
         let Some(transaction) = &mut self.transaction else { return self.steps.next(answer) };
-        let has_majority = self.request.as_ref().is_some_and(|request| request.kind == StepKind::Watch);
+        // Without a watch there has been no request.
+        let has_majority = self.request.as_ref().is_none_or(|request| request.kind == StepKind::Watch);
         match (std::mem::take(&mut transaction.form), answer) {
             (Form::Guarding(guarded), StepOutcome::Changed(ChangeResult::Transaction(answers))) => {
                 transaction.fill_in(guarded, answers);

@@ -32,6 +32,8 @@ pub(crate) struct Transaction {
     bytes: usize,
     /// A command was refused, so none will be executed.
     aborted: bool,
+    /// One of the commands is `PUBLISH` or `SPUBLISH`.
+    pub(super) publishes: bool,
     /// The database of the last queued `SELECT`.
     pub(super) selected: Option<Database>,
     /// How the commands are executed if no watched key was written.
@@ -46,7 +48,7 @@ pub(super) enum Form {
     OneByOne,
     /// They have become one command, whose answer is that of the transaction.
     Atomic,
-    /// The commands on the watched key form this read-modify-write, which has not started. The other commands follow one by one.
+    /// The commands on the watched key, or on the only key beside `PUBLISH`, form this read-modify-write, which has not started. The other commands follow one by one.
     Guarded(Bytes, Guarded, Change),
     /// The read-modify-write of `Guarded` is in flight.
     Guarding(Guarded),
@@ -83,6 +85,7 @@ impl Transaction {
             if let Command::Connection(ConnectionCommand::Select(database)) = call.command {
                 self.selected = Some(database);
             }
+            self.publishes |= call.command.publishes();
             self.bytes += bytes;
             self.commands.push_back(call);
             self.arguments.push_back(args);
@@ -206,7 +209,8 @@ impl Handler<'_> {
             let text = "EXECABORT Transaction discarded because of previous errors.";
             return self.reply(|writer| writer.error(text));
         }
-        if !self.client.session.login.is_unrestricted()
+        let login = &self.client.session.login;
+        if (!login.is_unrestricted() || login.lacks_only_channels())
             && let Err(error) = transaction.refuse(|args| check_again(self.client, self.driver, args))
         {
             let text = format!("EXECABORT Transaction discarded because of: {error}");
@@ -227,7 +231,16 @@ impl Handler<'_> {
         match Call::atomic(transaction.commands.iter(), &watched, has_command_code) {
             Some(Ok(call)) => (transaction.commands, transaction.form) = ([call].into(), Form::Atomic),
             Some(Err(error)) => return self.reply(|writer| writer.error(error.text())),
-            None if watched.is_empty() => self.reply(|writer| writer.array(transaction.commands.len())),
+            None if watched.is_empty() => {
+                match transaction
+                    .publishes
+                    .then(|| Guarded::before_publishing(transaction.commands.make_contiguous()))
+                    .flatten()
+                {
+                    Some((key, guarded, change)) => transaction.form = Form::Guarded(key, guarded, change),
+                    None => self.reply(|writer| writer.array(transaction.commands.len())),
+                }
+            }
             None => {
                 if let Some((key, watch)) = watched.first_key_value().filter(|_| watched.len() == 1)
                     && let Some((guarded, change)) = Guarded::plan(
@@ -242,7 +255,7 @@ impl Handler<'_> {
                 }
             }
         }
-        if !watched.is_empty() {
+        if !watched.is_empty() || matches!(transaction.form, Form::Guarded(..)) {
             return self.start_steps(Steps::Compare { watched }, Some(transaction));
         }
         self.client.due = Some(transaction);
@@ -256,7 +269,9 @@ impl Handler<'_> {
         match self.client.due.as_mut().and_then(|transaction| transaction.pop()) {
             Some((call, args)) => Due::Next(call, args),
             None => {
-                self.client.due = None;
+                if self.client.due.take().is_some() {
+                    super::pubsub::on_transaction_end(self);
+                }
                 Due::Nothing
             }
         }

@@ -39,10 +39,8 @@ pub(super) fn execute(handler: &mut Handler<'_>, command: UserCommand) {
             handler.reply(|writer| dry_run(users, &name, &command, writer))
         }
         UserCommand::Log(count) => {
-            let (shared, keys) = (Arc::clone(shared), handler.client.session.login.keys());
-            handler.reply(|writer| {
-                shared.audit.acl_log.write(count, wall_ms(), |key| keys.may_read(key), writer)
-            });
+            let (shared, user) = (Arc::clone(shared), Arc::clone(handler.client.session.login.user()));
+            handler.reply(|writer| shared.audit.acl_log.write(count, wall_ms(), &user, writer));
         }
         UserCommand::ResetLog => {
             shared.audit.acl_log.reset();

@@ -117,7 +117,7 @@ impl KeyService for ServerHandle {
     fn audit_refusal(&self, user: &User, address: SocketAddr, command: &str, denial: &Denial) {
         let (command, key) = match denial {
             Denial::Command(denied) => (*denied, None),
-            Denial::Key(key) => (command, Some(key.to_vec())),
+            Denial::Key(key) | Denial::Channel(key) => (command, Some(key.to_vec())),
         };
         let event = AuditEvent::Refusal { command: command.to_owned(), key, context: AuditContext::TopLevel };
         self.shared.audit.record(Actor::http(user.name(), address), event);

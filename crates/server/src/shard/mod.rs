@@ -19,7 +19,7 @@ mod timer;
 use crate::{
     driver::{Driver, DriverRef},
     peer::{Links, LinksRef},
-    redis::{Clients, ClientsRef, watch_loop},
+    redis::{Clients, ClientsRef, pubsub_loop, watch_loop},
     sched_policy::ThreadPolicy,
     shared::{ConnectionId, Shared},
     transport::Ring,
@@ -138,6 +138,7 @@ pub(crate) fn start_shard(
 async fn run(shard: Rc<ShardThread>, listeners: Option<Listeners>) {
     spawn_local(read_loop(Rc::clone(&shard)));
     spawn_local(watch_loop(shard.clients.clone()));
+    spawn_local(pubsub_loop(shard.clients.clone()));
     spawn_local(effects::flush_loop(Rc::clone(&shard)));
     spawn_local(ticker::tick_loop(Rc::clone(&shard)));
     if let Some(listeners) = listeners {

@@ -97,6 +97,11 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Checkpoint(to) => driver().on_checkpoint(to),
         ShardMessage::LayoutLog(sends) => driver().send_layout_messages(sends),
         ShardMessage::Script(text) => driver().share_script(text),
+        ShardMessage::Published(batch) => redis::on_published(&mut clients(), batch),
+        ShardMessage::Delivered(batch) => redis::on_delivered(&mut clients(), &mut driver(), &batch),
+        ShardMessage::PubSubQuery(from, cell, bytes) => {
+            redis::on_peer_query(&mut clients(), &mut driver(), from, cell, bytes)
+        }
         ShardMessage::CopyLimit => driver().limit_copies(),
         ShardMessage::Record(record) => on_record(shard, record, false),
         ShardMessage::Joined(record) => on_record(shard, record, true),

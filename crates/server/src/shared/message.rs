@@ -1,6 +1,6 @@
 //! The messages that other threads send to a shard, and the values in them.
 
-use super::{control::InstallError, crossing::Crossing};
+use super::{control::InstallError, crossing::Crossing, pubsub::MessageBatch};
 use crate::transport::Detached;
 use bytes::{Bytes, BytesMut};
 use clockwise_commands::{ClientFilter, ClientKill};
@@ -111,6 +111,12 @@ pub(crate) enum ShardMessage {
     LayoutLog(Vec<(MemberNumber, LayoutMessage)>),
     /// A client has sent a new script, which the other servers should know.
     Script(Bytes),
+    /// Published messages for the subscribers of this shard.
+    Published(Arc<MessageBatch>),
+    /// All shards have delivered these messages of this shard's clients.
+    Delivered(Arc<MessageBatch>),
+    /// A question or an answer of `PUBSUB` from another server, with the slot of its message.
+    PubSubQuery(MemberNumber, Slot, Bytes),
     /// An incarnation is durable.
     Incarnation(u32),
     /// The shard may create writes.

@@ -98,7 +98,7 @@ pub(crate) enum SlowReason {
     Unauthenticated,
     /// After `MULTI` or `WATCH`.
     Transaction,
-    /// After `CLIENT REPLY OFF` or `SKIP`.
+    /// After `CLIENT REPLY OFF` or `SKIP`, and for a subscriber.
     ReplyMode,
     /// The connection has a level that counts data centres.
     DcLevel,
@@ -134,6 +134,17 @@ impl SlowReason {
     ];
 }
 
+/// The numbers of publish and subscribe in one shard.
+#[derive(Debug, Default)]
+pub(crate) struct PubSubMetrics {
+    pub(crate) subscribers: Counter,
+    pub(crate) subscriptions: Counter,
+    pub(crate) published: Counter,
+    pub(crate) delivered: Counter,
+    pub(crate) dropped: Counter,
+    pub(crate) closed: Counter,
+}
+
 /// Counters of one shard; its thread is the only writer.
 #[derive(Debug, Default)]
 pub(crate) struct ShardMetrics {
@@ -147,6 +158,7 @@ pub(crate) struct ShardMetrics {
     /// Pops of clients that had gone, by whether their elements were pushed back.
     pub(crate) pushed_back: Counter,
     pub(crate) not_pushed_back: Counter,
+    pub(crate) pubsub: PubSubMetrics,
     pub(crate) client_bytes_in: Counter,
     pub(crate) client_bytes_out: Counter,
     pub(crate) peer_bytes_in: Counter,

@@ -37,6 +37,7 @@ mod message;
 pub(crate) mod metrics;
 mod own_load;
 pub(crate) mod policy;
+pub(crate) mod pubsub;
 mod resolve;
 pub(crate) mod run_time;
 pub(crate) mod scaling;
@@ -141,6 +142,7 @@ pub(crate) struct Shared {
     pub(crate) logins: logins::Logins,
     pub(crate) audit: audit::Audit,
     pub(crate) policy: policy::PolicyCopy,
+    pub(crate) pubsub: pubsub::PubSub,
     topology: Published<Option<Arc<Topology>>>,
     maps: AtomicU64,
     membership: Published<Arc<MembershipView>>,
@@ -210,6 +212,7 @@ impl Shared {
             admin: Admin::default(),
             logins: logins::Logins::new(&settings),
             audit: audit::Audit::default(),
+            pubsub: pubsub::PubSub::default(),
             topology: Published::default(),
             maps: AtomicU64::new(0),
             membership: Published::default(),

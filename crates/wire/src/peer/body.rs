@@ -9,7 +9,8 @@ use super::{
     parts::{Boxed, EncodedRecord, Fixed, Key, LastRecord, List, Rest, Shared, Stamped},
 };
 use crate::limits::{
-    CHANGE_BYTES, COUNT_RANGES, LIST_KEYS, LIST_SLOTS, POLICY_MESSAGE_BYTES, REPAIR_RECORDS, ROUND_STEPS,
+    CHANGE_BYTES, COUNT_RANGES, LIST_KEYS, LIST_SLOTS, POLICY_MESSAGE_BYTES, PUBSUB_MESSAGE_BYTES,
+    REPAIR_RECORDS, ROUND_STEPS,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
@@ -88,6 +89,7 @@ variants! {
         42 => AttachedAck { op: OpId, number: u64 },
         46 => Decided { number: u64, digest: u128, key: Key },
         47 => NotHeld { key: Key },
+        48 => PubSub(message: Rest<PUBSUB_MESSAGE_BYTES>),
         52 => Wake { key: Key },
         60 => DatabasesAck { op: OpId, keys: DatabaseCounts },
         61 => ListDatabase {

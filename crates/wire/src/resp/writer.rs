@@ -128,6 +128,14 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
+    /// `count` elements follow that answer no command; an array in RESP2.
+    pub fn push(&mut self, count: usize) {
+        match self.protocol {
+            Protocol::Resp2 => self.header(b'*', count),
+            Protocol::Resp3 => self.header(b'>', count),
+        }
+    }
+
     /// A floating-point number.
     pub fn double(&mut self, value: f64) {
         let text = if value.is_nan() { "nan".into() } else { format!("{value}") };
@@ -165,7 +173,7 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// A whole reply. Pushes and attributes, which Clockwise never sends, become null.
+    /// A whole reply. Pushes and attributes, which are no replies, become null.
     pub fn reply(&mut self, reply: &Reply) {
         match reply {
             Reply::Simple(text) => self.simple(&String::from_utf8_lossy(text)),

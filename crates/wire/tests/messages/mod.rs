@@ -30,7 +30,7 @@ use clockwise_wire::peer::{Handshake, Hello, LinkPurpose, MAC_BYTES};
 use fastrand::Rng;
 
 /// How many kinds of bodies there are.
-pub const KINDS: u8 = 42;
+pub const KINDS: u8 = 43;
 
 /// A message of this kind, below [`KINDS`].
 pub fn message(rng: &mut Rng, kind: u8) -> Message {
@@ -123,7 +123,7 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
             Body::SharedWrite { op, pass_to, write: write(rng).into() }
         }
         25 => Body::PassedWrite { op, coordinator: member(rng), write: write(rng).into() },
-        26..=41 => later_body(rng, op, kind),
+        26..=42 => later_body(rng, op, kind),
         _ => Body::Gossip(gossip::gossip(rng)),
     }
 }
@@ -135,6 +135,7 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             let watermarks = Watermarks { fence: hlc(rng), watermark: hlc(rng) };
             Body::Attached { op, watermarks, digest: rng.u128(..), write: bytes(rng, 200) }
         }
+        42 => Body::PubSub(bytes(rng, 200)),
         41 => Body::AttachedAck { op, number: number(rng) },
         38 => Body::DatabasesAck { op, keys: DatabaseCounts::new(&[number(rng), 0, number(rng)]) },
         39 => Body::ListDatabase {

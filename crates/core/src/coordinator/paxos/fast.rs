@@ -214,7 +214,7 @@ fn apply_to_stored(
                 expires_ms,
                 typed,
             });
-            let Changed { effect, reply } = (cx.config.apply)(change, old.as_ref(), cx.conditions());
+            let Changed { effect, reply, .. } = (cx.config.apply)(change, old.as_ref(), cx.conditions());
             let payload = match effect {
                 Effect::None => None,
                 Effect::Set(entry) => Some(entry.into()),

@@ -217,7 +217,7 @@ fn apply_each(requests: &[(OpId, RmwRequest)], base: &Record, watermark: Hlc, cx
             let retries = Arc::make_mut(retries.get_or_insert_default());
             let floor = retries.floor;
             retries.by_use |= cx.all_speak(ProtocolLevel::V3);
-            retries.note(*token, &result.reply, wall_ms);
+            retries.note(*token, &result.reply.slice(result.unstored_bytes..), wall_ms);
             if cx.config.bug.is(Bug::RetryFloorStays) {
                 retries.floor = floor;
             }

@@ -64,6 +64,10 @@ struct Add {
     /// Limit the role `read` or `write` to keys that match, such as 'cart:*'. Repeat the flag for more [default: all keys]
     #[arg(long, value_name = "PATTERN", value_parser = parse_pattern)]
     keys: Vec<String>,
+    /// Channels on which the role `write` may publish and subscribe, such as 'news:*' or '*'. Repeat the flag for more
+    /// [default: none; with --replace, those that the user has]
+    #[arg(long, value_name = "PATTERN", value_parser = parse_channels)]
+    channels: Vec<String>,
     /// If the user exists, replace role and keys. The passwords stay, unless a flag gives another or none
     #[arg(long)]
     replace: bool,
@@ -125,6 +129,19 @@ fn parse_pattern(text: &str) -> Result<String, &'static str> {
     Ok(text.to_owned())
 }
 
+fn parse_channels(text: &str) -> Result<String, &'static str> {
+    match text.is_empty()
+        || text.contains(char::is_whitespace)
+        || text.starts_with('&')
+        || text.contains("*,")
+    {
+        true => Err(
+            "write one pattern alone and without spaces, such as 'news:*', and repeat --channels for several",
+        ),
+        false => Ok(text.to_owned()),
+    }
+}
+
 impl UserCommands {
     /// Runs the command.
     pub fn run(self) -> CommandResult {
@@ -149,11 +166,15 @@ impl UserCommands {
 
 impl Add {
     fn run(self) -> CommandResult<()> {
-        let Add { role, keys, replace, certificate_only, source, target: Named { name, report } } = self;
+        let Add { role, keys, channels, replace, certificate_only, source, target: Named { name, report } } =
+            self;
         if !keys.is_empty() && !role.takes_keys() {
             return Err(
                 format!("--keys is for the roles `read` and `write`, not for `{}`", role.name()).into()
             );
+        }
+        if !channels.is_empty() && role != Role::Write {
+            return Err(format!("--channels is for the role `write`, not for `{}`", role.name()).into());
         }
         let mut accounts = Accounts::new(report.server.connect()?);
         let exists = accounts.find(&name)?.is_some();
@@ -166,6 +187,15 @@ impl Add {
         let wants_password = !certificate_only && (!exists || source.is_given());
         let password = wants_password.then(|| source.read()).transpose()?;
         let mut rules = role.rules(&keys);
+        rules.extend((!channels.is_empty()).then(|| "resetchannels".to_owned()));
+        // No pattern may follow `*`.
+        let has_all = channels.iter().any(|pattern| pattern == "*");
+        rules.extend(
+            channels
+                .iter()
+                .filter(|pattern| !has_all || *pattern == "*")
+                .map(|pattern| format!("&{pattern}")),
+        );
         rules.extend((!exists).then(|| "on".to_owned()));
         rules.extend((exists && (certificate_only || wants_password)).then(|| "resetpass".to_owned()));
         rules.extend(password.iter().map(|password| password.rule()));

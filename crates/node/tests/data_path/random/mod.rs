@@ -39,7 +39,8 @@ const USUAL: u64 = 20_000;
 const DIFFERENCES: usize = 12;
 
 /// Groups of commands that are not made, and why.
-const GROUPS_LEFT_OUT: [(&str, &str); 3] = [
+const GROUPS_LEFT_OUT: [(&str, &str); 4] = [
+    ("pubsub", "they need several connections, and `pubsub::against_redis` compares them"),
     ("connection", "they are about the connection, and `same_as_redis.txt` has them"),
     (
         "server",

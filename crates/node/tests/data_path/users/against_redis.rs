@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 const CHANGES: u64 = 150;
 const KEYS: &[&str] = &["a", "b:1", "b:22", "c", "0"];
 const FIXED_RULES: &str = "on off nopass resetpass >x >y <x reset allkeys resetkeys resetkeys ~* ~a ~b:* %R~b:? %W~b:* \
-    %RW~[ac] %r~c %W~c %R~* %W~0 &news allchannels resetchannels allcommands +@all +@all nocommands +select|0 -select \
+    %RW~[ac] %r~c %W~c %R~* %W~0 &news &a &b:* &c allchannels resetchannels allcommands +@all +@all nocommands +select|0 -select \
     +select|1 +get|A +hget -xinfo|stream +debug|sleep +client|help -object|help";
 const WRONG_RULES: &str =
     "+nosuch -@nosuch +config|nosuch -get|a +config|get|a +get|a|b +select| %X~a maybe #12 !zz +";
@@ -29,6 +29,12 @@ const SPECIAL: &[&str] = &[
     "evalsha s 2 KEY KEY v",
     "eval_ro s 1 KEY",
     "evalsha_ro s 0 KEY",
+    "publish KEY v",
+    "spublish KEY v",
+    "subscribe KEY KEY",
+    "ssubscribe KEY KEY",
+    "psubscribe KEY",
+    "psubscribe b:*",
     "move KEY 0",
     "select 1",
     "client help",

@@ -17,6 +17,7 @@ const ABORTED: &str = "EXECABORT Transaction discarded because of previous error
 /// The indices of the keys in the example of a command.
 fn key_places(spec: &CommandSpec) -> Vec<usize> {
     match (spec.counted_keys, spec.first) {
+        _ if spec.names_channels() => Vec::new(),
         (Some(count), 0) => vec![count + 1],
         (Some(count), first) => vec![first as usize, count + 1],
         (None, 0) => Vec::new(),
@@ -105,7 +106,7 @@ fn no_command_passes_without_its_right_or_reveals_another_key() {
     for (name, rules) in [
         ("nobody", "~*"),
         ("wrapper", "~* +multi +exec +cw.once +eval"),
-        ("shop", "~own:* +@all -acl|setuser -acl|deluser"),
+        ("shop", "~own:* &* +@all -acl|setuser -acl|deluser"),
         ("reader", "%R~* +@all"),
         ("writer", "%W~* +@all"),
     ] {

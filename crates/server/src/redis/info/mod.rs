@@ -64,7 +64,7 @@ fn push_section(
         "clients" => clients(driver, metrics),
         "memory" => memory(),
         "persistence" => persistence(driver, metrics),
-        "stats" => statistics::totals(metrics, since),
+        "stats" => statistics::totals(metrics, since, &driver.shared.pubsub),
         "replication" => replication(driver),
         "cpu" => cpu(),
         "cluster" => vec![("cluster_enabled", u8::from(port == Port::Cluster).to_string())],
@@ -118,6 +118,10 @@ fn clients(driver: &Driver, metrics: &MetricsSnapshot) -> Lines {
         ("maxclients", driver.shared.run_time.max_connections().to_string()),
         ("blocked_clients", metrics.traffic.blocked.to_string()),
         ("tracking_clients", "0".to_owned()),
+        (
+            "pubsub_clients",
+            metrics.total(clockwise_admin::view::MetricGroup::Own, "pubsub_clients").to_string(),
+        ),
     ]
 }
 

@@ -1,11 +1,13 @@
 //! The sections of `INFO` with totals over all shards, since the start or the last `CONFIG RESETSTAT`.
 
 use super::Lines;
+use crate::shared::pubsub::PubSub;
 use clockwise_admin::view::{CommandCounts, MetricGroup, MetricsSnapshot};
+use clockwise_commands::Topic;
 use std::fmt::Write;
 
 /// The section `stats`. `since` is the baseline that is subtracted from the counters.
-pub(super) fn totals(metrics: &MetricsSnapshot, since: &MetricsSnapshot) -> Lines {
+pub(super) fn totals(metrics: &MetricsSnapshot, since: &MetricsSnapshot, pubsub: &PubSub) -> Lines {
     let total = |part: MetricGroup, name: &str| {
         metrics.total(part, name).saturating_sub(since.total(part, name)).to_string()
     };
@@ -27,14 +29,15 @@ pub(super) fn totals(metrics: &MetricsSnapshot, since: &MetricsSnapshot) -> Line
         ("evicted_keys", "0".to_owned()),
         ("keyspace_hits", less(traffic.hits, before.hits)),
         ("keyspace_misses", less(traffic.misses, before.misses)),
-        ("pubsub_channels", "0".to_owned()),
-        ("pubsub_patterns", "0".to_owned()),
+        ("pubsub_channels", pubsub.count_names(Topic::Channel).to_string()),
+        ("pubsub_patterns", pubsub.count_names(Topic::Pattern).to_string()),
+        ("pubsubshard_channels", pubsub.count_names(Topic::ShardChannel).to_string()),
         ("latest_fork_usec", "0".to_owned()),
         ("total_error_replies", less(errors(metrics), errors(since))),
         ("acl_access_denied_auth", less(metrics.audit.failed_logins, since.audit.failed_logins)),
         ("acl_access_denied_cmd", less(metrics.audit.refused_commands, since.audit.refused_commands)),
         ("acl_access_denied_key", less(metrics.audit.refused_keys, since.audit.refused_keys)),
-        ("acl_access_denied_channel", "0".to_owned()),
+        ("acl_access_denied_channel", less(metrics.audit.refused_channels, since.audit.refused_channels)),
     ]
 }
 

@@ -2,13 +2,16 @@
 
 use super::{Actor, AuditContext};
 use crate::sync::Mutex;
+use clockwise_commands::Topic;
 use clockwise_core::limits::KEY_BYTES;
+use clockwise_policy::{KeyAccess, User};
 use clockwise_wire::resp::ReplyWriter;
 use std::collections::VecDeque;
 
 pub(super) const AUTH: &str = "auth";
 pub(super) const COMMAND: &str = "command";
 pub(super) const KEY: &str = "key";
+pub(super) const CHANNEL: &str = "channel";
 
 /// An event joins an equal entry that was updated within this time, in milliseconds.
 const GROUP_MS: u64 = 60_000;
@@ -80,19 +83,17 @@ impl AclLog {
         self.0.lock().entries.clear();
     }
 
-    /// `ACL LOG count`. Keys for which `may_see` is false are redacted.
-    pub(crate) fn write(
-        &self,
-        count: usize,
-        now_ms: u64,
-        may_see: impl Fn(&[u8]) -> bool,
-        writer: &mut ReplyWriter<'_>,
-    ) {
+    /// `ACL LOG count`. Keys that `reader` may not read are redacted, and so are channels that it may not use.
+    pub(crate) fn write(&self, count: usize, now_ms: u64, reader: &User, writer: &mut ReplyWriter<'_>) {
         // Copied, so that no other shard waits while patterns are matched.
         let entries: Vec<DenialEntry> = self.0.lock().entries.iter().take(count).cloned().collect();
         writer.array(entries.len());
         for entry in entries {
-            let is_hidden = entry.reason == KEY && !may_see(&entry.object);
+            let is_hidden = match entry.reason {
+                KEY => !reader.may_use_key(&entry.object, KeyAccess::Read),
+                CHANNEL => !reader.may_use_channel(Topic::Channel, &entry.object),
+                _ => false,
+            };
             let number = |name: &str, value: u64, writer: &mut ReplyWriter<'_>| {
                 writer.bulk(name.as_bytes());
                 writer.integer(i64::try_from(value).unwrap_or(i64::MAX));

@@ -74,6 +74,8 @@ struct AuditLine<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    channel: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     context: Option<&'static str>,
     outcome: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -153,7 +155,8 @@ fn line(actor: &Actor, event: &AuditEvent) -> (usize, Vec<u8>) {
         }
         AuditEvent::Refusal { command, key, context } => {
             (line.command, line.context) = (Some(command.as_str()), Some(context.name()));
-            line.key = key.as_deref().map(text);
+            *(if super::names_channels(command) { &mut line.channel } else { &mut line.key }) =
+                key.as_deref().map(text);
             2
         }
     };

@@ -58,7 +58,7 @@ impl AuditContext {
 pub(crate) enum AuditEvent {
     /// A wrong name or password. The file names only users that exist: any other name may be a misplaced password.
     FailedLogin { user_exists: bool },
-    /// The user lacks the right to the command, or to this key of the command.
+    /// The user lacks the right to the command, or to this key or channel of the command.
     Refusal { command: String, key: Option<Vec<u8>>, context: AuditContext },
     /// An administration command has ended. The arguments must hold no value and no password.
     Command { command: &'static str, arguments: Vec<String>, outcome: AuditOutcome },
@@ -82,6 +82,7 @@ pub(crate) struct Audit {
     failed_logins: AtomicU64,
     refused_commands: AtomicU64,
     refused_keys: AtomicU64,
+    refused_channels: AtomicU64,
 }
 
 impl Audit {
@@ -94,6 +95,9 @@ impl Audit {
             }
             AuditEvent::Refusal { command, key: None, context } => {
                 (&self.refused_commands, acl_log::COMMAND, context, command.into_bytes())
+            }
+            AuditEvent::Refusal { command, key: Some(channel), context } if names_channels(&command) => {
+                (&self.refused_channels, acl_log::CHANNEL, context, channel)
             }
             AuditEvent::Refusal { key: Some(key), context, .. } => {
                 (&self.refused_keys, acl_log::KEY, context, key)
@@ -109,11 +113,17 @@ impl Audit {
             failed_logins: self.failed_logins.load(Relaxed),
             refused_commands: self.refused_commands.load(Relaxed),
             refused_keys: self.refused_keys.load(Relaxed),
+            refused_channels: self.refused_channels.load(Relaxed),
             lost_commands,
             lost_logins,
             lost_refusals,
         }
     }
+}
+
+/// Whether the name in a refusal of this command is a channel and no key.
+fn names_channels(command: &str) -> bool {
+    clockwise_commands::find(command.as_bytes()).is_some_and(|spec| spec.names_channels())
 }
 
 /// A client's bytes as text of limited length.

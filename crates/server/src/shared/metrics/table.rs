@@ -116,6 +116,17 @@ numbers! {
             => counter("pops_pushed_back", "Blocking pops whose elements were pushed back because the client had gone");
         "pops_not_pushed_back" counters.not_pushed_back.get()
             => counter("pops_not_pushed_back", "Blocking pops whose client had gone, and whose elements may be lost");
+        "pubsub_clients" counters.pubsub.subscribers.get() => gauge("pubsub_clients", "Connections with subscriptions");
+        "pubsub_subscriptions" counters.pubsub.subscriptions.get()
+            => gauge("pubsub_subscriptions", "Subscriptions to channels and patterns");
+        "pubsub_published" counters.pubsub.published.get()
+            => counter("pubsub_published", "Messages that clients of this server have published");
+        "pubsub_delivered" counters.pubsub.delivered.get()
+            => counter("pubsub_delivered", "Messages for subscribers of this server; each subscription counts");
+        "pubsub_dropped_batches" counters.pubsub.dropped.get()
+            => counter("pubsub_dropped_batches", "Batches of published messages, and questions of PUBSUB, that a full queue or a broken link has refused");
+        "pubsub_closed_clients" counters.pubsub.closed.get()
+            => counter("pubsub_closed_clients", "Subscribers disconnected because they did not read, had too slow patterns, or lost a right");
         "paused_ms" counters.paused_ms.get()
             => counter("paused_ms", "Milliseconds that writing connections were made to wait, all added up"),
                counter("paused", "Time that writing connections were made to wait, all added up").seconds();

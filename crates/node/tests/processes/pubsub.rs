@@ -1,0 +1,100 @@
+//! Publish and subscribe while servers fail.
+
+use crate::harness::{Pipe, TestCluster, beside, eventually};
+use clockwise_wire::resp::Reply;
+use std::time::Duration;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn connect(cluster: &TestCluster, server: usize) -> Pipe {
+    let pipe = Pipe::connect(cluster.plain(server)).unwrap();
+    pipe.set_patience(PATIENCE).unwrap();
+    pipe
+}
+
+/// A connection that receives numbers.
+struct Listener {
+    pipe: Pipe,
+    received: Vec<usize>,
+}
+
+impl Listener {
+    fn new(cluster: &TestCluster, server: usize) -> Listener {
+        let mut pipe = connect(cluster, server);
+        assert!(pipe.call(&[b"SUBSCRIBE", b"c"]).unwrap().as_elements().is_some());
+        Listener { pipe, received: Vec::new() }
+    }
+
+    fn read_up_to(&mut self, last: usize) -> &[usize] {
+        while self.received.last() < Some(&last) {
+            let message = self.pipe.receive().unwrap();
+            let text = String::from_utf8_lossy(message.as_elements().unwrap()[2].as_bytes().unwrap());
+            self.received.push(text.parse().unwrap());
+        }
+        &self.received
+    }
+}
+
+fn publish(pipe: &mut Pipe, numbers: std::ops::Range<usize>) {
+    let texts: Vec<String> = numbers.map(|number| number.to_string()).collect();
+    pipe.send(&texts.iter().map(|text| vec![&b"PUBLISH"[..], b"c", text.as_bytes()]).collect::<Vec<_>>())
+        .unwrap();
+}
+
+fn subscribers(cluster: &TestCluster, server: usize) -> Reply {
+    connect(cluster, server).call(&[b"PUBSUB", b"NUMSUB", b"c"]).unwrap().as_elements().unwrap()[1].clone()
+}
+
+#[test]
+fn a_killed_server_costs_the_others_no_message_and_gets_new_ones_when_it_is_back() {
+    let _turn = beside();
+    let mut cluster = TestCluster::ready_sharded(3, 2, &[]);
+    let mut listeners = [0, 1, 2].map(|server| Listener::new(&cluster, server));
+    let mut publisher = connect(&cluster, 0);
+    publish(&mut publisher, 0..1_000);
+    assert!(listeners[2].read_up_to(100).iter().copied().eq(0..=100));
+    cluster.kill(2);
+    publish(&mut publisher, 1_000..2_000);
+    assert_eq!(subscribers(&cluster, 1), Reply::Integer(2));
+    cluster.start(2, &[]);
+    cluster.wait_until_ready();
+    cluster.wait_until_all_meet();
+    listeners[2] = Listener::new(&cluster, 2);
+    publish(&mut publisher, 2_000..2_100);
+    assert!(listeners[2].read_up_to(2_099).iter().copied().eq(2_000..2_100), "nothing is stored or repeated");
+    for listener in &mut listeners[..2] {
+        assert!(listener.read_up_to(2_099).iter().copied().eq(0..2_100));
+    }
+
+    // The batches of a new process are numbered anew. It has never heard of the server that is down.
+    cluster.kill(2);
+    cluster.kill(0);
+    cluster.start(0, &[]);
+    cluster.wait_until_it_answers(0);
+    eventually("the two meet", PATIENCE, || subscribers(&cluster, 0) == Reply::Integer(1));
+    publish(&mut connect(&cluster, 0), 2_100..2_101);
+    assert_eq!(listeners[1].read_up_to(2_100).len(), 2_101);
+}
+
+#[test]
+fn a_flood_for_a_paused_server_is_dropped_and_leaves_its_link_to_replication() {
+    let _turn = beside();
+    let cluster = TestCluster::ready(3, &["--timeout-ms", "30000"]);
+    let (mut listener, mut publisher) = (Listener::new(&cluster, 2), connect(&cluster, 0));
+    cluster.process(2).signal("STOP");
+    let message = vec![b'x'; 1024 * 1024];
+    eventually("the link's queue is full", PATIENCE, || {
+        (0..8).for_each(|_| {
+            assert_eq!(publisher.call(&[b"PUBLISH", b"flood", &message]).unwrap(), Reply::Integer(0))
+        });
+        cluster.metric(0, "clockwise_pubsub_dropped_batches_total") > 0.0
+    });
+    assert_eq!(cluster.call_when_able(0, &["INCR", "n"]), Reply::Integer(1));
+    assert_eq!(subscribers(&cluster, 0), Reply::Integer(0), "a server that does not answer is left out");
+    cluster.process(2).signal("CONT");
+    cluster.wait_until_all_meet();
+    // A question waits behind the flood.
+    eventually("the flood has passed", PATIENCE, || subscribers(&cluster, 0) == Reply::Integer(1));
+    publish(&mut publisher, 7..8);
+    assert_eq!(listener.read_up_to(7), [7]);
+}

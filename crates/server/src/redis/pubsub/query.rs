@@ -1,0 +1,352 @@
+//! `PUBSUB`. Each server answers a question from its own subscriptions, and the client's server merges the answers. On the
+//! plain port all live servers are asked. On the cluster port none is, because cluster clients ask each server themselves.
+//!
+//! Questions and answers stay in their encoded form (`docs/formats/peer.md`), and are read one name at a time.
+
+use super::TimeSlice;
+use crate::{
+    driver::Driver,
+    limits::{GATHER_BYTES, PUBSUB_ANSWER_MS, PUBSUB_QUESTIONS},
+    redis::{Clients, handler::Handler},
+    shared::{
+        ConnectionId, Port,
+        pubsub::{ANSWER, PubSub, QUESTION},
+    },
+};
+use bytes::Bytes;
+use clockwise_commands::{PubSubQuery, Topic, limits::CHANNEL_PATTERN_BYTES};
+use clockwise_core::{
+    ids::MemberNumber,
+    slot::Slot,
+    varint::{Reader, put_bytes, put_u64},
+};
+use clockwise_wire::{glob::Pattern, limits::PUBSUB_MESSAGE_BYTES, resp::ReplyWriter};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The kind of a message, the number of its question, and one byte: the kind of question, or whether the answer is whole.
+const HEAD_BYTES: usize = 10;
+const TOO_LARGE: &str = "TOOLARGE too many channels match: give a narrower pattern";
+
+/// What a question asks for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Asked {
+    Subscribers(Topic),
+    Names(Topic),
+    Patterns,
+}
+
+/// The code of a kind of question is its index.
+const ASKED: [Asked; 5] = [
+    Asked::Subscribers(Topic::Channel),
+    Asked::Subscribers(Topic::ShardChannel),
+    Asked::Names(Topic::Channel),
+    Asked::Names(Topic::ShardChannel),
+    Asked::Patterns,
+];
+
+fn encode_question(number: u64, query: &PubSubQuery) -> Bytes {
+    let (asked, names) = match query {
+        PubSubQuery::Subscribers(topic, names) => (Asked::Subscribers(*topic), &names[..]),
+        PubSubQuery::Names(topic, pattern) => (Asked::Names(*topic), std::slice::from_ref(pattern)),
+        PubSubQuery::Patterns => (Asked::Patterns, &[][..]),
+    };
+    let code = ASKED.iter().position(|other| *other == asked).expect("no question is about a pattern");
+    let mut out = [&[QUESTION], &number.to_le_bytes()[..], &[code as u8]].concat();
+    names.iter().for_each(|name| put_bytes(&mut out, name));
+    out.into()
+}
+
+/// This server's answer to a question, while it is being made.
+#[derive(Debug)]
+struct LocalAnswer {
+    asked: Asked,
+    names: Reader,
+    /// For a list: the pattern, and the latest name that was tried.
+    listing: Option<(Pattern, Option<Bytes>)>,
+    encoded: Vec<u8>,
+}
+
+impl LocalAnswer {
+    /// `None`: the question is malformed.
+    fn new(question: &Bytes) -> Option<LocalAnswer> {
+        let asked = *ASKED.get(usize::from(*question.get(HEAD_BYTES - 1)?))?;
+        let mut names = Reader::new(question.slice(HEAD_BYTES..));
+        let listing = match asked {
+            Asked::Names(_) => {
+                Some(names.bytes().ok().filter(|pattern| pattern.len() <= CHANNEL_PATTERN_BYTES)?)
+            }
+            _ => None,
+        };
+        let encoded = [&[ANSWER], &question[1..HEAD_BYTES - 1], &[1]].concat();
+        Some(LocalAnswer { asked, names, listing: listing.map(|it| (Pattern::new(it), None)), encoded })
+    }
+
+    /// Returns whether the answer is finished.
+    fn advance(&mut self, pubsub: &PubSub, slice: &mut TimeSlice) -> bool {
+        while !slice.is_over() {
+            slice.spend(TimeSlice::NAME);
+            match (self.asked, &mut self.listing) {
+                (Asked::Subscribers(topic), _) => {
+                    let Ok(name) = self.names.bytes() else { return true };
+                    put_u64(&mut self.encoded, pubsub.subscribers(topic, &name) as u64);
+                }
+                (Asked::Names(topic), Some((pattern, latest))) => {
+                    let Some(name) = pubsub.name_after(topic, latest.as_ref()) else { return true };
+                    let (matches, steps) = pattern.matches_with_steps(&name);
+                    slice.spend(2 * steps + name.len());
+                    if matches {
+                        put_bytes(&mut self.encoded, &name);
+                    }
+                    *latest = Some(name);
+                }
+                _ => {
+                    put_u64(&mut self.encoded, pubsub.count_names(Topic::Pattern) as u64);
+                    return true;
+                }
+            }
+            if self.encoded.len() > PUBSUB_MESSAGE_BYTES {
+                self.encoded = [&self.encoded[..HEAD_BYTES - 1], &[0]].concat();
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// A shard's questions to other servers, and their questions to the shard.
+#[derive(Default)]
+pub(super) struct Questions {
+    /// By number: the connection, and until when it waits for answers, in monotonic milliseconds.
+    asked: BTreeMap<u64, (ConnectionId, u64)>,
+    latest: u64,
+    /// With the server that has asked, and the cell that stands for its shard.
+    received: VecDeque<(MemberNumber, Slot, Bytes)>,
+    /// The answer to the first of `received`.
+    answer: Option<LocalAnswer>,
+}
+
+impl Questions {
+    pub(super) fn awaits_answers(&self) -> bool {
+        !self.asked.is_empty()
+    }
+
+    pub(super) fn owes_answers(&self) -> bool {
+        !self.received.is_empty()
+    }
+
+    /// Answers the questions of other servers until the time slice ends.
+    pub(super) fn answer(&mut self, driver: &mut Driver, mut slice: TimeSlice) {
+        while let Some((from, cell, question)) = self.received.front() {
+            self.answer = self.answer.take().or_else(|| LocalAnswer::new(question));
+            if self.answer.as_mut().is_some_and(|answer| !answer.advance(&driver.shared.pubsub, &mut slice)) {
+                return;
+            }
+            if let Some(answer) = self.answer.take() {
+                driver.send_pubsub(&[*from], *cell, answer.encoded.into());
+            }
+            self.received.pop_front();
+        }
+    }
+}
+
+/// A question or an answer of another server has arrived.
+pub(crate) fn on_peer_query(
+    clients: &mut Clients,
+    driver: &mut Driver,
+    from: MemberNumber,
+    cell: Slot,
+    bytes: Bytes,
+) {
+    let pubsub = &mut clients.queues.pubsub;
+    pubsub.has_work.notify_one();
+    let Some(&[kind, number @ .., _]) = bytes.first_chunk::<HEAD_BYTES>() else { return };
+    if kind == QUESTION {
+        let received = &mut pubsub.questions.received;
+        let waiting_bytes: usize = received.iter().map(|(.., question)| question.len()).sum();
+        match received.len() < PUBSUB_QUESTIONS && waiting_bytes < PUBSUB_MESSAGE_BYTES {
+            true => received.push_back((from, cell, Bytes::copy_from_slice(&bytes))),
+            false => driver.metrics.pubsub.dropped.one(),
+        }
+    } else if let Some(&(connection, _)) = pubsub.questions.asked.get(&u64::from_le_bytes(number)) {
+        with_query(clients, driver, connection, |query| {
+            if query.awaited.extract_if(.., |member| *member == from).count() > 0 {
+                query.add_answer(bytes);
+            }
+        });
+    }
+}
+
+/// Lets the commands go on that have waited too long, without the servers that have not answered.
+pub(super) fn end_late_waits(clients: &mut Clients, driver: &mut Driver) {
+    let (asked, now_ms) = (&mut clients.queues.pubsub.questions.asked, driver.reading.now.mono_ms);
+    // All wait equally long, so the earliest question ends first.
+    let next = || asked.first_entry().filter(|first| first.get().1 <= now_ms).map(|first| first.remove().0);
+    for connection in std::iter::from_fn(next).collect::<Vec<_>>() {
+        with_query(clients, driver, connection, |query| query.awaited.clear());
+    }
+}
+
+/// Changes the waiting command of a connection, and schedules the command if it waits for nobody any more.
+fn with_query(
+    clients: &mut Clients,
+    driver: &mut Driver,
+    connection: ConnectionId,
+    change: impl FnOnce(&mut RunningQuery),
+) {
+    clients.with(driver, connection, |handler| {
+        let command = handler.client.subscriber.as_mut().and_then(|it| it.command.as_mut());
+        let Some(query) = command.and_then(|command| command.query()) else { return };
+        change(query);
+        if query.awaited.is_empty() {
+            handler.queues.pubsub.questions.asked.remove(&query.number);
+            handler.queues.pubsub.busy.push_back(connection);
+        }
+        handler.account();
+    });
+}
+
+/// A `PUBSUB` command that is not finished.
+#[derive(Debug)]
+pub(super) struct RunningQuery {
+    number: u64,
+    asked: Asked,
+    /// The channels to count.
+    names: Reader,
+    awaited: Vec<MemberNumber>,
+    local: Option<LocalAnswer>,
+    /// What is left of each answer. For a list, the first name is apart.
+    answers: Vec<(Option<Bytes>, Reader)>,
+    is_too_large: bool,
+    /// The elements of the reply so far, and their number.
+    elements: (Vec<u8>, usize),
+}
+
+impl RunningQuery {
+    /// Sends the question to the other servers, if they are to be asked.
+    pub(super) fn begin(handler: &mut Handler<'_>, query: &PubSubQuery) -> RunningQuery {
+        let (driver, questions) = (&mut *handler.driver, &mut handler.queues.pubsub.questions);
+        // The clock keeps an answer to the previous process from being taken for one to this.
+        questions.latest = (questions.latest + 1).max(driver.reading.now.wall_ms << 16);
+        let (number, question) = (questions.latest, encode_question(questions.latest, query));
+        let awaited = if handler.client.port == Port::Plain { driver.live_peers() } else { Vec::new() };
+        if !awaited.is_empty() {
+            driver.send_pubsub(&awaited, driver.own_cell(), question.clone());
+            questions
+                .asked
+                .insert(number, (handler.connection, driver.reading.now.mono_ms + PUBSUB_ANSWER_MS));
+        }
+        let local = LocalAnswer::new(&question).expect("the question was just encoded");
+        RunningQuery {
+            number,
+            asked: local.asked,
+            names: Reader::new(question.slice(HEAD_BYTES..)),
+            awaited,
+            local: Some(local),
+            answers: Vec::new(),
+            is_too_large: false,
+            elements: (Vec::new(), 0),
+        }
+    }
+
+    pub(super) fn waits(&self) -> bool {
+        !self.awaited.is_empty()
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        let answers: usize = self.answers.iter().map(|(_, answer)| answer.remaining()).sum();
+        let local = self.local.as_ref().map_or(0, |local| local.encoded.capacity());
+        self.names.remaining() + answers + local + self.elements.0.capacity()
+    }
+
+    fn add_answer(&mut self, bytes: Bytes) {
+        self.is_too_large |= bytes[HEAD_BYTES - 1] != 1;
+        let mut answer = Reader::new(bytes.slice(HEAD_BYTES..));
+        let first = if matches!(self.asked, Asked::Names(_)) { answer.bytes().ok() } else { None };
+        self.answers.push((first, answer));
+    }
+
+    /// Returns whether the command goes on. If not, `reply` has its reply.
+    pub(super) fn step(&mut self, handler: &Handler<'_>, slice: &mut TimeSlice, reply: &mut Vec<u8>) -> bool {
+        if let Some(local) = self.local.take_if(|local| local.advance(&handler.driver.shared.pubsub, slice)) {
+            self.add_answer(local.encoded.into());
+        }
+        if self.local.is_some() {
+            return true;
+        }
+        let (protocol, (elements, count)) = (handler.client.session.protocol, &mut self.elements);
+        if self.is_too_large || elements.len() > GATHER_BYTES {
+            ReplyWriter::new(reply, protocol).error(TOO_LARGE);
+            return false;
+        }
+        let sum = |answers: &mut [(Option<Bytes>, Reader)]| {
+            let counts = answers.iter_mut().filter_map(|(_, answer)| answer.u32().ok());
+            counts.map(i64::from).sum::<i64>()
+        };
+        let name = match self.asked {
+            Asked::Subscribers(_) => self.names.bytes().ok(),
+            // Each answer is sorted.
+            Asked::Names(_) => self.answers.iter().filter_map(|(first, _)| first.as_ref()).min().cloned(),
+            Asked::Patterns => {
+                ReplyWriter::new(reply, protocol).integer(sum(&mut self.answers));
+                return false;
+            }
+        };
+        let Some(name) = name else {
+            ReplyWriter::new(reply, protocol).array(*count);
+            reply.extend_from_slice(elements);
+            return false;
+        };
+        slice.spend(TimeSlice::NAME + self.answers.len() * (name.len() + 32));
+        let writer = &mut ReplyWriter::new(elements, protocol);
+        if let Asked::Names(topic) = self.asked {
+            for (first, answer) in self.answers.iter_mut().filter(|(first, _)| first.as_ref() == Some(&name))
+            {
+                *first = answer.bytes().ok();
+            }
+            if handler.client.session.login.user().may_use_channel(topic, &name) {
+                writer.bulk(&name);
+                *count += 1;
+            }
+        } else {
+            writer.bulk(&name);
+            writer.integer(sum(&mut self.answers));
+            *count += 2;
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn questions_and_answers_have_golden_bytes() {
+        let pubsub = PubSub::default();
+        for (topic, name) in
+            [(Topic::Channel, "b"), (Topic::Channel, "ab"), (Topic::Channel, "b"), (Topic::Pattern, "*")]
+        {
+            pubsub.add_subscriber(topic, &name.into());
+        }
+        let cases: [(PubSubQuery, &[u8], &[u8]); 4] = [
+            (
+                PubSubQuery::Subscribers(Topic::Channel, vec!["b".into(), "c".into()]),
+                b"\x00\x01b\x01c",
+                b"\x01\x02\x00",
+            ),
+            (PubSubQuery::Names(Topic::Channel, "*b".into()), b"\x02\x02*b", b"\x01\x02ab\x01b"),
+            (PubSubQuery::Names(Topic::ShardChannel, "*".into()), b"\x03\x01*", b"\x01"),
+            (PubSubQuery::Patterns, b"\x04", b"\x01\x01"),
+        ];
+        for (query, question, answer) in cases {
+            let encoded = encode_question(7, &query);
+            assert_eq!(encoded, [b"\x01\x07\0\0\0\0\0\0\0", question].concat());
+            let mut local = LocalAnswer::new(&encoded).expect("it is whole");
+            while !local.advance(&pubsub, &mut TimeSlice(1)) {}
+            assert_eq!(local.encoded, [b"\x02\x07\0\0\0\0\0\0\0", answer].concat());
+        }
+        for malformed in [&b""[..], b"\x05", b"\x02", b"\x02\x09*"] {
+            assert!(LocalAnswer::new(&[b"\x01\x07\0\0\0\0\0\0\0", malformed].concat().into()).is_none());
+        }
+    }
+}

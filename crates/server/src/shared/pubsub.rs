@@ -1,0 +1,239 @@
+//! What the shards share for publish and subscribe: the names that have subscribers, and the messages on their way to
+//! the shards. `docs/pubsub.md` has the rule, R47.
+//!
+//! A shard collects the messages of its clients in batches. The same bytes go to the other servers, and decoded to every
+//! shard that has subscribers. Batches that wait for shards have two limits, one for each origin, so that a flood from
+//! another server does not stop the publishers of this one.
+
+use super::{ConnectionId, Seq, ShardMessage, Shared};
+use crate::{
+    limits::{PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES},
+    sync::Mutex,
+};
+use bytes::Bytes;
+use clockwise_commands::{Publication, Topic};
+use clockwise_core::{ids::MemberNumber, slot::Slot, varint::Reader};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    ops::Bound::{Excluded, Unbounded},
+    sync::{
+        Arc,
+        atomic::{AtomicU16, AtomicUsize, Ordering::SeqCst},
+    },
+};
+
+const _: () = assert!(crate::limits::SHARDS <= u16::BITS as usize);
+
+/// The first byte of a message between servers: a batch of published messages, ...
+pub(crate) const BATCH: u8 = 0;
+/// ... a question of `PUBSUB`, ...
+pub(crate) const QUESTION: u8 = 1;
+/// ... or its answer.
+pub(crate) const ANSWER: u8 = 2;
+
+/// Where a batch stands among those of its shard. It begins the encoding.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct BatchNumber {
+    /// Chosen at random when the shard starts.
+    pub(crate) stream: u64,
+    pub(crate) number: u64,
+}
+
+impl BatchNumber {
+    pub(crate) fn encode(self) -> Vec<u8> {
+        [&[BATCH][..], &self.stream.to_le_bytes(), &self.number.to_le_bytes()].concat()
+    }
+}
+
+/// `None`: the bytes are malformed.
+fn decode(bytes: Bytes) -> Option<(BatchNumber, Vec<Publication>)> {
+    let mut input = Reader::new(bytes);
+    input.u8().ok().filter(|kind| *kind == BATCH)?;
+    let mut word = || input.array().ok().map(u64::from_le_bytes);
+    let number = BatchNumber { stream: word()?, number: word()? };
+    let mut messages = Vec::new();
+    while input.remaining() > 0 && messages.len() < PUBLISHED_BATCH_MESSAGES {
+        messages.push(Publication::decode(&mut input)?);
+    }
+    input.end().ok().map(|()| (number, messages))
+}
+
+/// The `PUBLISH` commands that wait for a batch.
+#[derive(Debug)]
+pub(crate) struct Publishers {
+    pub(crate) shard: u16,
+    /// The index of the message, and the place of the reply.
+    pub(crate) places: Vec<(usize, ConnectionId, Seq)>,
+}
+
+/// Messages on their way to the subscribers of this server.
+#[derive(Debug)]
+pub(crate) struct MessageBatch {
+    /// Each with the number of subscriptions that it has reached.
+    pub(crate) messages: Vec<(Publication, AtomicUsize)>,
+    /// `None`: the batch comes from another server.
+    pub(crate) publishers: Option<Publishers>,
+    shards_left: AtomicUsize,
+    memory_bytes: usize,
+}
+
+/// The state of publish and subscribe that all shards share.
+#[derive(Debug, Default)]
+pub(crate) struct PubSub {
+    /// For each [`Topic`], the number of subscribers by name.
+    names: Mutex<[BTreeMap<Bytes, usize>; 3]>,
+    /// A bit for each shard that has subscribers.
+    listening: AtomicU16,
+    /// The memory of the batches that wait for shards, in bytes: those of other servers, and those of this one.
+    waiting_bytes: [AtomicUsize; 2],
+    /// The latest batch from each shard of each other server.
+    latest: Mutex<BTreeMap<(MemberNumber, u16), BatchNumber>>,
+}
+
+impl PubSub {
+    pub(crate) fn add_subscriber(&self, topic: Topic, name: &Bytes) {
+        *self.names.lock()[topic as usize].entry(name.clone()).or_default() += 1;
+    }
+
+    pub(crate) fn remove_subscriber(&self, topic: Topic, name: Bytes) {
+        let mut names = self.names.lock();
+        let Entry::Occupied(mut entry) = names[topic as usize].entry(name) else {
+            unreachable!("every subscription is counted")
+        };
+        *entry.get_mut() -= 1;
+        if *entry.get() == 0 {
+            entry.remove();
+        }
+    }
+
+    pub(crate) fn subscribers(&self, topic: Topic, name: &[u8]) -> usize {
+        self.names.lock()[topic as usize].get(name).copied().unwrap_or(0)
+    }
+
+    /// How many names of this kind have subscribers.
+    pub(crate) fn count_names(&self, topic: Topic) -> usize {
+        self.names.lock()[topic as usize].len()
+    }
+
+    /// The first name with subscribers after `name`, or the first of all.
+    pub(crate) fn name_after(&self, topic: Topic, name: Option<&Bytes>) -> Option<Bytes> {
+        let names = self.names.lock();
+        let mut later =
+            names[topic as usize].range::<Bytes, _>((name.map_or(Unbounded, Excluded), Unbounded));
+        later.next().map(|(name, _)| name.clone())
+    }
+
+    /// Notes whether a shard has subscribers, and so needs the messages.
+    pub(crate) fn set_listening(&self, shard: u16, listens: bool) {
+        match listens {
+            true => self.listening.fetch_or(1 << shard, SeqCst),
+            false => self.listening.fetch_and(!(1 << shard), SeqCst),
+        };
+    }
+
+    /// The memory of this server's own batches that wait for shards, in bytes.
+    pub(crate) fn own_bytes(&self) -> usize {
+        self.waiting_bytes[1].load(SeqCst)
+    }
+
+    /// Whether a batch follows the latest one of its sender. While links change, a batch can be overtaken.
+    fn is_in_order(&self, sender: (MemberNumber, u16), batch: BatchNumber) -> bool {
+        let mut latest = self.latest.lock();
+        let is_late =
+            latest.get(&sender).is_some_and(|it| it.stream == batch.stream && it.number >= batch.number);
+        if !is_late {
+            latest.insert(sender, batch);
+        }
+        !is_late
+    }
+}
+
+/// Passes a batch of this server to the shards with subscribers. Its publishers get it back in any case.
+pub(crate) fn post_own(shared: &Shared, bytes: Bytes, publishers: Publishers) {
+    let length = bytes.len();
+    let (_, messages) = decode(bytes).expect("this shard has encoded the batch");
+    post(shared, messages, length, Some(publishers));
+}
+
+/// Passes a batch of another server to the shards with subscribers. `cell` stands for the shard that has sent it. False: the
+/// batch is dropped.
+pub(crate) fn post_foreign(shared: &Shared, from: MemberNumber, cell: Slot, bytes: &Bytes) -> bool {
+    let pubsub = &shared.pubsub;
+    if pubsub.listening.load(SeqCst) == 0 {
+        return true;
+    }
+    if pubsub.waiting_bytes[0].load(SeqCst) >= PUBLISHED_BYTES {
+        return false;
+    }
+    // A copy, because a small batch would keep the whole buffer of its link in memory.
+    let decoded = decode(Bytes::copy_from_slice(bytes));
+    let Some((_, messages)) = decoded.filter(|(number, _)| pubsub.is_in_order((from, cell.cell()), *number))
+    else {
+        return false;
+    };
+    post(shared, messages, bytes.len(), None);
+    true
+}
+
+fn post(shared: &Shared, messages: Vec<Publication>, bytes: usize, publishers: Option<Publishers>) {
+    let listening = shared.pubsub.listening.load(SeqCst);
+    let messages: Vec<_> = messages.into_iter().map(|message| (message, AtomicUsize::new(0))).collect();
+    let memory_bytes =
+        bytes + size_of_val(&messages[..]) + size_of::<MessageBatch>() + size_of::<ShardMessage>();
+    shared.pubsub.waiting_bytes[usize::from(publishers.is_some())].fetch_add(memory_bytes, SeqCst);
+    // The caller counts as one more shard, so that a batch for no shard ends too.
+    let shards_left = AtomicUsize::new(listening.count_ones() as usize + 1);
+    let batch = Arc::new(MessageBatch { messages, publishers, shards_left, memory_bytes });
+    for (_, mailbox) in shared.mailboxes.iter().enumerate().filter(|(shard, _)| listening & 1 << shard != 0) {
+        mailbox.post(ShardMessage::Published(Arc::clone(&batch)));
+    }
+    note_delivered(shared, batch);
+}
+
+/// A shard has delivered a batch. After the last shard, the batch returns to its publishers.
+pub(crate) fn note_delivered(shared: &Shared, batch: Arc<MessageBatch>) {
+    if batch.shards_left.fetch_sub(1, SeqCst) > 1 {
+        return;
+    }
+    shared.pubsub.waiting_bytes[usize::from(batch.publishers.is_some())]
+        .fetch_sub(batch.memory_bytes, SeqCst);
+    if let Some(shard) = batch.publishers.as_ref().filter(|it| !it.places.is_empty()).map(|it| it.shard) {
+        shared.mailboxes[usize::from(shard)].post(ShardMessage::Delivered(batch));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOLDEN: &[u8] = b"\x00\x07\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x00\x02ch\x03one\x01\x01s\x00";
+
+    #[test]
+    fn a_batch_has_golden_bytes_and_malformed_ones_are_refused() {
+        let number = BatchNumber { stream: 7, number: 2 };
+        let messages = vec![
+            Publication { is_sharded: false, channel: "ch".into(), message: "one".into() },
+            Publication { is_sharded: true, channel: "s".into(), message: "".into() },
+        ];
+        let mut bytes = number.encode();
+        messages.iter().for_each(|message| message.encode(&mut bytes));
+        assert_eq!(bytes, GOLDEN);
+        assert_eq!(decode(bytes.into()), Some((number, messages)));
+        let whole = (0..GOLDEN.len()).filter(|end| decode(Bytes::from_static(&GOLDEN[..*end])).is_some());
+        assert_eq!(whole.collect::<Vec<_>>(), [17, 25], "only between two messages");
+        assert_eq!(decode([&GOLDEN[..17], b"\x02\0\0"].concat().into()), None);
+        let too_many = [&GOLDEN[..17], &[0; 3 * (PUBLISHED_BATCH_MESSAGES + 1)]].concat();
+        assert_eq!(decode(too_many.into()), None);
+    }
+
+    #[test]
+    fn late_and_repeated_batches_are_dropped_and_a_restart_begins_anew() {
+        let pubsub = PubSub::default();
+        let takes = |shard, stream, number| {
+            pubsub.is_in_order((MemberNumber(2), shard), BatchNumber { stream, number })
+        };
+        assert!(takes(0, 9, 1) && takes(0, 9, 3));
+        assert!(!takes(0, 9, 2) && !takes(0, 9, 3));
+        assert!(takes(1, 8, 1) && takes(0, 9, 4) && takes(0, 5, 1));
+    }
+}
