@@ -6,9 +6,11 @@
 //! |---|---|
 //! | `program`, `keys` | what a client does next, and with which key |
 //! | `protocol` | the request for a command, and the reply for an outcome |
+//! | `collections` | the same commands for keys that hold hashes, sets, sorted sets and lists |
 //! | [`history`], [`checkers`] | what clients saw, and checks of what they were promised |
 
 pub mod checkers;
+mod collections;
 pub mod history;
 mod keys;
 mod program;
@@ -29,6 +31,7 @@ use clockwise_core::{
     request::{Level, Need, Request},
     version::RetryToken,
 };
+use collections::Form;
 use fastrand::Rng;
 use history::{Call, Command, Handed, Health, History, Reply};
 use keys::KeyPools;
@@ -184,7 +187,7 @@ impl Applications {
         let is_hurried = self.workload.health == Health::Faults && chance(&mut who.rng, 200);
         let request = Request {
             key: self.keys.all[key].name.clone(),
-            op: protocol::op(&command, number, padding, token),
+            op: protocol::op(&command, Form::of(key, self.keys.all[key].used_as), number, padding, token),
             level: Level { need: Need::Quorum, strict },
             timeout_ms: if is_hurried { who.rng.u64(100..700) } else { DEFAULT_TIMEOUT_MS },
         };
@@ -239,9 +242,12 @@ impl Applications {
         let (number, count, again) = (attempt.call, attempt.count, attempt.again.take());
         let call = &mut self.calls[number as usize];
         let (reply, by_stand_in) = match answer {
-            Some(ClientAnswer::Outcome { outcome, wall_ms }) => {
-                protocol::reply(&call.command, &outcome, wall_ms)?
-            }
+            Some(ClientAnswer::Outcome { outcome, wall_ms }) => protocol::reply(
+                &call.command,
+                Form::of(call.key, self.keys.all[call.key].used_as),
+                &outcome,
+                wall_ms,
+            )?,
             Some(ClientAnswer::Refused) => (Reply::Rejected, false),
             _ => (Reply::Missing, false),
         };

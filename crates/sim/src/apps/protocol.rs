@@ -1,13 +1,16 @@
 //! Turns commands into requests and outcomes into replies, as the real server does. Read-modify-writes come from the crate `commands`.
 
-use super::history::{Command, Reply, Value};
+use super::{
+    collections::Form,
+    history::{Command, Reply, Value},
+};
 use crate::history::{list_in, value_of};
 use bytes::Bytes;
 use clockwise_commands::{Change, ChangeResult, SetReply, no_scripts};
 use clockwise_core::{
     change::{Changed, Conditions, Entry},
     request::{Basis, Op, Outcome, Receipt},
-    version::{self, RetryToken},
+    version::{RetryToken, Version},
 };
 use clockwise_wire::resp::Reply::{Bulk, Integer, Null};
 
@@ -20,10 +23,11 @@ pub fn apply(change: &Bytes, old: Option<&Entry>, conditions: Conditions) -> Cha
 }
 
 /// The request for the command of a call. `padding`: how many bytes its value has after the number of the call.
-pub fn op(command: &Command, call: u64, padding: usize, token: Option<RetryToken>) -> Op {
+pub fn op(command: &Command, form: Form, call: u64, padding: usize, token: Option<RetryToken>) -> Op {
     let value = value_of(call, padding);
     let set =
         |value, only_if, reply| Change::Set { value, expiry: None, keeps_expiry: false, only_if, reply };
+    let typed = form.change(command, &value);
     let change = match command {
         Command::Get => return Op::Get,
         Command::Set => return Op::Set { basis: Basis::Plain, value, expires_ms: None },
@@ -40,6 +44,7 @@ pub fn op(command: &Command, call: u64, padding: usize, token: Option<RetryToken
         }
         Command::DelIf(watched) => Change::Transaction(vec![since(watched), Change::Delete]),
     };
+    let change = typed.unwrap_or(change);
     match token {
         Some(token) => Op::Once { token, change: change.encode() },
         None => Op::Rmw { change: change.encode() },
@@ -48,7 +53,7 @@ pub fn op(command: &Command, call: u64, padding: usize, token: Option<RetryToken
 
 /// Whether a connection may have several such commands of one key in flight.
 pub fn may_overlap(command: &Command) -> bool {
-    op(command, 0, 0, None).may_overlap()
+    op(command, Form::String, 0, 0, None).may_overlap()
 }
 
 /// The condition of a transaction. Values that are watched have no padding and no expiry.
@@ -64,17 +69,19 @@ fn since(watched: &Value) -> Change {
 }
 
 /// The reply to a command, and whether a stand-in is in its receipt. An error if the outcome does not fit the command.
-pub fn reply(command: &Command, outcome: &Outcome, wall_ms: u64) -> Result<(Reply, bool), String> {
+pub fn reply(
+    command: &Command,
+    form: Form,
+    outcome: &Outcome,
+    wall_ms: u64,
+) -> Result<(Reply, bool), String> {
     let by_stand_in = |receipt: &Receipt| receipt.acks.iter().any(|ack| !ack.owner);
     let fitting = match (command, outcome) {
         (_, Outcome::Rejected(_)) => Some((Reply::Rejected, false)),
         (_, Outcome::Unknown { .. }) => Some((Reply::Unknown, false)),
         (Command::Get, Outcome::Read(read)) => {
-            let value = match read.record.plain(wall_ms).map(|version| &version.value) {
-                Some(version::Value::Bytes(bytes)) => Some(value_in(bytes)),
-                Some(version::Value::Freed) => None,
-                None => Some(Value::Absent),
-            };
+            let entry = read.record.plain(wall_ms).map(Version::entry);
+            let value = entry.map_or(Some(Value::Absent), |entry| Some(value_in(&Form::text_of(&entry?))));
             value.map(|value| (Reply::Value(value), by_stand_in(&read.receipt)))
         }
         (Command::Del, Outcome::Written(it)) => Some((Reply::Flag(it.existed), by_stand_in(&it.receipt))),
@@ -83,7 +90,7 @@ pub fn reply(command: &Command, outcome: &Outcome, wall_ms: u64) -> Result<(Repl
         // A repeated read-modify-write whose answer is not known any more.
         (_, Outcome::Written(_)) => Some((Reply::Done, false)),
         (_, Outcome::Changed(changed)) => ChangeResult::decode(&changed.reply)
-            .and_then(|result| reply_of(command, result))
+            .and_then(|result| reply_of(command, form.as_for_string(command, result)?))
             .map(|reply| (reply, false)),
         _ => None,
     };

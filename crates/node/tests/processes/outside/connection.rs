@@ -14,6 +14,10 @@ const PATIENCE: Duration = Duration::from_millis(2_500);
 const LEASE_MS: &str = "86400000";
 const RELEASE: &str =
     "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
+const RELEASE_FIELD: &str =
+    "if redis.call('HGET', KEYS[1], 'f') == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
+const PUSH_FIRST: &str =
+    "if redis.call('LLEN', KEYS[1]) == 0 then return redis.call('RPUSH', KEYS[1], ARGV[1]) end return 0";
 /// The errors that faults can cause, besides `UNKNOWN`.
 const REFUSALS: [&str; 4] = ["TRYAGAIN", "READTIMEOUT", "CLUSTERDOWN", "OVERLOADED"];
 
@@ -22,11 +26,37 @@ const REFUSALS: [&str; 4] = ["TRYAGAIN", "READTIMEOUT", "CLUSTERDOWN", "OVERLOAD
 pub struct Key {
     pub name: String,
     pub workload: Workload,
+    form: Form,
+}
+
+/// Where a key keeps its number.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Form {
+    String,
+    /// In the only field.
+    Hash,
+    /// As the score of the only member.
+    SortedSet,
+    /// As the only element.
+    List,
 }
 
 impl Key {
+    /// The name ends with the number of the key in its team. Only keys that get no `SET` can be collections.
     pub fn of(history: &History) -> Key {
-        Key { name: history.key.clone(), workload: history.workload }
+        let number: usize = history.key.rsplit('-').next().and_then(|it| it.parse().ok()).unwrap_or(0);
+        let form = match (history.workload, number % 8) {
+            (Workload::Counter, 1 | 5) | (Workload::Watch, 1 | 6) => Form::SortedSet,
+            (Workload::Counter, 3 | 7) | (Workload::Watch, 2 | 5) | (Workload::Lock, 1 | 5) => Form::Hash,
+            (Workload::Token, 1) | (Workload::Lock, 3 | 7) => Form::List,
+            _ => Form::String,
+        };
+        Key { name: history.key.clone(), workload: history.workload, form }
+    }
+
+    /// The command that reads the key.
+    pub fn read(&self) -> Vec<String> {
+        self.requests(Command::Get).remove(0)
     }
 
     /// The bytes that stand for a number. In pipelines a fifth of the values is longer than 16 KiB, from which size on
@@ -58,26 +88,47 @@ impl Key {
         let (key, value) = (self.name.as_str(), command.written().map(|number| self.encode(number)));
         let value = value.as_deref().unwrap_or_default();
         let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
-        vec![match command {
-            Command::Get => words(&["GET", key]),
-            Command::Set(_) => words(&["SET", key, value]),
-            Command::Del => words(&["DEL", key]),
-            Command::SetNx(_) => words(&["SET", key, value, "NX", "PX", LEASE_MS]),
-            Command::GetSet(_) => words(&["SET", key, value, "GET"]),
-            Command::GetDel => words(&["GETDEL", key]),
-            Command::Add(step) => words(&[if step > 0 { "INCR" } else { "DECR" }, key]),
-            Command::Release(holder) => words(&["EVAL", RELEASE, "1", key, &self.encode(holder)]),
-            Command::Commit { .. } => {
-                return vec![words(&["MULTI"]), words(&["SET", key, value]), words(&["EXEC"])];
+        let step = if let Command::Add(step) = command { step.to_string() } else { String::new() };
+        let in_transaction = |write: &[&str]| vec![words(&["MULTI"]), words(write), words(&["EXEC"])];
+        vec![match (self.form, command) {
+            (Form::Hash, Command::Get) => words(&["HGET", key, "f"]),
+            (Form::Hash, Command::SetNx(_)) => words(&["HSETNX", key, "f", value]),
+            (Form::Hash, Command::Add(_)) => words(&["HINCRBY", key, "f", &step]),
+            (Form::Hash, Command::Release(holder)) => {
+                words(&["EVAL", RELEASE_FIELD, "1", key, &self.encode(holder)])
             }
+            (Form::Hash, Command::Commit { .. }) => return in_transaction(&["HSET", key, "f", value]),
+            (Form::SortedSet, Command::Get) => words(&["ZSCORE", key, "m"]),
+            (Form::SortedSet, Command::Add(_)) => words(&["ZINCRBY", key, &step, "m"]),
+            (Form::SortedSet, Command::Commit { .. }) => return in_transaction(&["ZADD", key, value, "m"]),
+            (Form::List, Command::Get) => words(&["LINDEX", key, "0"]),
+            (Form::List, Command::SetNx(_)) => words(&["EVAL", PUSH_FIRST, "1", key, value]),
+            (Form::List, Command::GetDel) => words(&["LPOP", key]),
+            (Form::List, Command::Release(holder)) => words(&["LREM", key, "0", &self.encode(holder)]),
+            (_, Command::Get) => words(&["GET", key]),
+            (_, Command::Set(_)) => words(&["SET", key, value]),
+            (_, Command::Del) => words(&["DEL", key]),
+            (_, Command::SetNx(_)) => words(&["SET", key, value, "NX", "PX", LEASE_MS]),
+            (_, Command::GetSet(_)) => words(&["SET", key, value, "GET"]),
+            (_, Command::GetDel) => words(&["GETDEL", key]),
+            (_, Command::Add(step)) => words(&[if step > 0 { "INCR" } else { "DECR" }, key]),
+            (_, Command::Release(holder)) => words(&["EVAL", RELEASE, "1", key, &self.encode(holder)]),
+            (_, Command::Commit { .. }) => return in_transaction(&["SET", key, value]),
         }]
     }
 
     /// `None` if no correct server gives this reply.
     fn answer(&self, command: Command, reply: &Reply) -> Option<Answer> {
-        let is_ok = |reply: &Reply| matches!(reply, Reply::Simple(text) if text == "OK");
+        let is_ok = |reply: &Reply| match self.form {
+            Form::String => matches!(reply, Reply::Simple(text) if text == "OK"),
+            _ => matches!(reply, Reply::Integer(0 | 1)),
+        };
         match (command, reply) {
             (Command::Get | Command::GetSet(_) | Command::GetDel, _) => self.decode(reply).map(Answer::Value),
+            (Command::SetNx(_), Reply::Integer(0)) if self.form != Form::String => Some(Answer::Did(false)),
+            (Command::Add(_), Reply::Bulk(_)) if self.form == Form::SortedSet => {
+                self.decode(reply).map(Answer::Value)
+            }
             (Command::Set(_) | Command::SetNx(_), _) if is_ok(reply) => Some(Answer::Did(true)),
             (Command::SetNx(_) | Command::Commit { .. }, Reply::Null) => Some(Answer::Did(false)),
             (Command::Commit { .. }, Reply::Array(replies)) if replies.len() == 1 && is_ok(&replies[0]) => {

@@ -137,7 +137,8 @@ fn read_all(faults: &Faults, histories: &mut [History]) {
     for history in histories {
         let began = Instant::now();
         history.last = loop {
-            let reply = pipe.call(&[b"GET", history.key.as_bytes()]).unwrap();
+            let read = Key::of(history).read();
+            let reply = pipe.call(&read.iter().map(String::as_bytes).collect::<Vec<_>>()).unwrap();
             if let Some(value) = Key::of(history).decode(&reply) {
                 break value;
             }
