@@ -41,7 +41,7 @@ pub(crate) fn identified(number: u32) -> Identified {
         rack: "rack1".to_owned(),
         weight: 1,
         layout_format: 2,
-        folder_format: 2,
+        folder_format: 3,
         ..Identified::default()
     }
 }

@@ -28,23 +28,23 @@ pub(super) fn check_versions(facts: &ClusterFacts, next: &LayoutSpec) -> Result<
     ))
 }
 
-/// Fails if a new server runs a version that would misplace the keys of other databases and ignore the users, unless members run
-/// such a version too.
+/// Fails if a new server runs a version that cannot hold the data of the cluster, unless members run such a version too.
 fn check_new_servers(facts: &ClusterFacts) -> Result<()> {
-    let mut members = facts.members.values().filter_map(|state| state.identity.as_ref());
-    let old = facts.new.iter().filter(|(_, identified)| identified.folder_format == 0);
-    let old: Vec<String> = old.map(|(server, _)| server.clone()).collect();
-    if old.is_empty()
-        || members.clone().next().is_none()
-        || members.any(|identified| identified.folder_format == 0)
-    {
-        return Ok(());
+    let members = facts.members.values().filter_map(|state| state.identity.as_ref());
+    let Some(lowest) = members.map(|identified| identified.folder_format).min() else { return Ok(()) };
+    // A new folder has the newest format that its program knows.
+    for (format, lack) in [(1, "databases and users"), (3, "collections")] {
+        let old = facts.new.iter().filter(|(_, identified)| identified.folder_format < format);
+        let old: Vec<String> = old.map(|(server, _)| server.clone()).collect();
+        if lowest >= format && !old.is_empty() {
+            return Err(err!(
+                Incompatible,
+                "{} has no {lack}, because the version is too old: upgrade first",
+                listed(old)
+            ));
+        }
     }
-    Err(err!(
-        Incompatible,
-        "{} has no databases and users, because the version is too old: upgrade first",
-        listed(old)
-    ))
+    Ok(())
 }
 
 /// Fails if the change that begins with this record cannot complete.

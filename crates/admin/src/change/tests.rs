@@ -431,12 +431,13 @@ fn the_kind_of_an_error_says_what_helps() {
 fn a_server_of_an_older_version_joins_only_its_like() {
     let mut facts = cluster(3, 3);
     let add = vec![new_server(&mut facts, 4)];
-    facts.new[0].1.folder_format = 0;
-    let mut with_member_of = |folder_format| {
+    let mut joining = |new, folder_format| {
+        facts.new[0].1.folder_format = new;
         let identity = Identified { folder_format, ..identified(2) };
         facts.members.get_mut(&MemberNumber(2)).unwrap().identity = Some(identity);
         planned(&facts, ChangeRequest { add: add.clone(), ..ChangeRequest::default() })
     };
-    assert!(with_member_of(0).is_ok());
-    assert!(with_member_of(2).unwrap_err().contains("has no databases and users"));
+    assert!(joining(0, 0).is_ok() && joining(2, 2).is_ok() && joining(3, 2).is_ok());
+    assert!(joining(0, 2).unwrap_err().contains("has no databases and users"));
+    assert!(joining(2, 3).unwrap_err().contains("has no collections"));
 }

@@ -41,7 +41,8 @@ pub struct Identified {
     /// The newest format of layouts that it reads; 0 for an older server, which reads the first one.
     #[serde(default)]
     pub layout_format: u8,
-    /// The format of its data folder: 2 if the folder may hold databases and users. 0 for an older server, which knows only format 1.
+    /// The format of its data folder: 2 if the folder may hold databases and users, 3 if also collections.
+    /// 0 for an older server, which knows only format 1.
     #[serde(default)]
     pub folder_format: u8,
     /// The installed layout record in hex digits, including any change that is under way.

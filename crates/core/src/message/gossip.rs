@@ -97,7 +97,10 @@ pub enum ProtocolLevel {
     V6,
     /// The messages of the fast path for read-modify-writes.
     V7,
-    /// Typed values, and the commands and messages for collections, blocking pops, publish/subscribe and eviction.
+    /// The program knows V8, but its folder does not have the format for V8 yet. Adds no message.
+    V8Ready,
+    /// Typed values, and the commands and messages for collections, blocking pops, publish/subscribe and eviction. A server
+    /// announces this level only when its folder has a format that older programs refuse: they take a typed value for damage.
     V8,
 }
 
@@ -107,7 +110,8 @@ impl ProtocolLevel {
 
     /// The gossip bits that each level adds, newest first. Older servers test single bits, so all of them are sent.
     const LEVELS: &[(ProtocolLevel, u64)] = &[
-        (ProtocolLevel::V8, 0b1000_0000_0000_0000),
+        (ProtocolLevel::V8, 1 << 16),
+        (ProtocolLevel::V8Ready, 1 << 15),
         (ProtocolLevel::V7, 0b100_0000_0000_0000),
         (ProtocolLevel::V6, 0b10_0000_0000_0000),
         (ProtocolLevel::V5, 0b1_0000_0000_0000),
@@ -284,13 +288,13 @@ impl GossipMessage {
 
 #[cfg(test)]
 mod tests {
-    use super::ProtocolLevel::{self, V1, V2, V3, V4, V5, V6, V7, V8};
+    use super::ProtocolLevel::{self, V1, V2, V3, V4, V5, V6, V7, V8, V8Ready};
 
     #[test]
     fn levels_keep_their_released_bits_and_partial_bits_count_as_the_level_below() {
         assert_eq!(
-            [V1, V2, V3, V4, V5, V6, V7, V8].map(ProtocolLevel::bits),
-            [0, 927, 1951, 3999, 8095, 16287, 32671, 65439]
+            [V1, V2, V3, V4, V5, V6, V7, V8Ready, V8].map(ProtocolLevel::bits),
+            [0, 927, 1951, 3999, 8095, 16287, 32671, 65439, 130_975]
         );
         assert_eq!([0, 415, 927, 1024, 1951, 3999].map(ProtocolLevel::from_bits), [V1, V1, V2, V1, V3, V4]);
         assert_eq!(ProtocolLevel::from_bits(u64::MAX), ProtocolLevel::CURRENT);

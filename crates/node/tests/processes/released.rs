@@ -101,8 +101,9 @@ fn the_data_folder_of_5ee39405_opens_without_loss() {
     // The server raises the format by itself, and has the other databases from then on.
     assert_eq!(cluster.call_when_able(0, &["SELECT", "1"]), Reply::Simple("OK".into()));
     assert_eq!(cluster.call(0, &["COPY", "early:plain", "copy", "DB", "1"]), Reply::Integer(1));
+    assert_eq!(cluster.call_when_able(0, &["HSET", "hash", "field", "value"]), Reply::Integer(1));
     cluster.stop(0);
-    assert!(fs::read(cluster.data(0).join("format")).unwrap().ends_with(b"clockwise 2"));
+    assert!(fs::read(cluster.data(0).join("format")).unwrap().ends_with(b"clockwise 3"));
     assert_good(&cluster);
     cluster.start(0, &[]);
     cluster.wait_until_ready();

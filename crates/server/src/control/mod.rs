@@ -97,7 +97,7 @@ impl Control {
             Control::ScalePause => Some(Control::ScalePause),
             Control::Encrypted => Some(Control::Encrypted),
             Control::Policy => Some(Control::Policy),
-            Control::RaiseFormat => Some(Control::RaiseFormat),
+            Control::RaiseFormat(to) => Some(Control::RaiseFormat(*to)),
             Control::ReserveClock(up_to) => Some(Control::ReserveClock(*up_to)),
             // The operator or the peer repeats the request.
             Control::ChangeLayout(_)
@@ -181,7 +181,7 @@ impl ControlThread {
                 }
                 result => ("write down the addresses of the other servers", result),
             },
-            Control::RaiseFormat => ("raise the format of the folder", self.raise_format()),
+            Control::RaiseFormat(to) => ("raise the format of the folder", self.raise_format(to)),
             Control::ReserveClock(up_to) => ("reserve the clock", self.reserve_clock(up_to)),
             Control::End => unreachable!("the loop of the thread ends on it"),
         };
@@ -305,10 +305,15 @@ impl ControlThread {
         Ok(())
     }
 
-    fn raise_format(&mut self) -> io::Result<()> {
-        self.folder.raise_format()?;
-        tracing::info!("all servers are upgraded: the data folder has format 2, which older versions refuse");
-        self.shared.upgrade.note_raised();
+    fn raise_format(&mut self, to: crate::folder::FormatVersion) -> io::Result<()> {
+        // A write that has failed is repeated, perhaps after a later one.
+        let to = to.max(self.folder.format);
+        self.folder.raise_format(to)?;
+        tracing::info!(
+            "all servers are upgraded: the data folder has format {}, which older versions refuse",
+            to as u8
+        );
+        self.shared.upgrade.note_raised(to);
         Ok(())
     }
 

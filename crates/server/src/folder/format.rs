@@ -11,9 +11,16 @@ pub(super) const FORMAT: &str = "format";
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum FormatVersion {
     /// All releases read it.
-    V1,
+    V1 = 1,
     /// May hold hidden keys and a policy, which programs that know only version 1 would misplace and ignore.
-    V2,
+    V2 = 2,
+    /// May hold typed values, which older programs would take for damage.
+    V3 = 3,
+}
+
+impl FormatVersion {
+    /// The version of a new folder.
+    pub(super) const NEWEST: FormatVersion = FormatVersion::V3;
 }
 
 /// The content of the record.
@@ -24,11 +31,13 @@ pub(super) struct Format {
     pub(super) is_backup: bool,
 }
 
-const TEXTS: [(&[u8], Format); 4] = [
+const TEXTS: [(&[u8], Format); 6] = [
     (b"clockwise 1", Format { version: FormatVersion::V1, is_backup: false }),
     (b"clockwise 2", Format { version: FormatVersion::V2, is_backup: false }),
+    (b"clockwise 3", Format { version: FormatVersion::V3, is_backup: false }),
     (b"clockwise backup 1", Format { version: FormatVersion::V1, is_backup: true }),
     (b"clockwise backup 2", Format { version: FormatVersion::V2, is_backup: true }),
+    (b"clockwise backup 3", Format { version: FormatVersion::V3, is_backup: true }),
 ];
 
 impl Format {

@@ -155,7 +155,7 @@ impl Folder {
         let layout = layout.map(|bytes| Layout::decode(bytes).map_err(|_| Problem::Damaged(LAYOUT).at(path)));
         let layout = layout.transpose()?.map(Arc::new);
         let record = layout.map(|layout| load_record(&*disk, path, layout)).transpose()?;
-        let format = marked.unwrap_or(FormatVersion::V2);
+        let format = marked.unwrap_or(FormatVersion::NEWEST);
         if marked.is_none() {
             format::mark(&*disk, format).map_err(io("mark it"))?;
         }
@@ -181,10 +181,10 @@ impl Folder {
         Ok(folder)
     }
 
-    /// Makes format 2 durable, so that older programs refuse the folder.
-    pub(crate) fn raise_format(&mut self) -> io::Result<()> {
-        spare::with_room(&*self.disk, || format::mark(&*self.disk, FormatVersion::V2))?;
-        self.format = FormatVersion::V2;
+    /// Makes a higher format durable, so that older programs refuse the folder.
+    pub(crate) fn raise_format(&mut self, to: FormatVersion) -> io::Result<()> {
+        spare::with_room(&*self.disk, || format::mark(&*self.disk, to))?;
+        self.format = to;
         Ok(())
     }
 

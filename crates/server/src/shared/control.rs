@@ -62,7 +62,7 @@ pub(crate) enum Control {
     /// Store the copy of the policy.
     Policy,
     /// Raise the format of the folder, so that older programs refuse it.
-    RaiseFormat,
+    RaiseFormat(crate::folder::FormatVersion),
     /// Store that links in plain text are refused for good.
     Encrypted,
     /// Mark the folder as outdated, so that no server starts on it again, and stop.

@@ -65,15 +65,18 @@ impl MembershipView {
         if self.protocol.at_most >= level {
             return None;
         }
-        self.levels
-            .iter()
-            .find(|(_, known)| known.is_some_and(|known| known < level))
-            .map(|(member, _)| *member)
+        // The lowest level first: other members may only wait for that member's upgrade.
+        let known = self.levels.iter().filter_map(|(member, known)| Some(((*known)?, *member)));
+        known.min().filter(|(lowest, _)| *lowest < level).map(|(_, member)| member)
     }
 
     /// Refuses a command that needs `level` if a member is known to be below it. `lack` completes "a version that".
     pub(crate) fn require(&self, level: ProtocolLevel, lack: impl Display) -> Result<(), String> {
         match self.first_below(level) {
+            Some(member) if self.protocol.at_most == ProtocolLevel::V8Ready => Err(format!(
+                "TRYAGAIN the upgrade is not finished: {member} raises the format of its folder a few seconds after it has heard \
+                 from all servers"
+            )),
             Some(member) => Err(format!("ERR {member} runs a version that {lack}: upgrade it first")),
             None => Ok(()),
         }

@@ -1,54 +1,64 @@
-//! The last step of an upgrade from a program that does not know hidden keys.
+//! The last steps of an upgrade from a program that does not know hidden keys or typed values.
 //!
-//! Such a program would put hidden keys into other slots and ignore the users. So a server announces
-//! [`ProtocolLevel::V6`] only when that program refuses its folder, and hidden keys wait for all members to announce it. The
-//! format is raised when no member runs that program any more: until then each server can be set back.
+//! Such a program would put hidden keys into other slots, ignore the users, and take typed values for damage. So a server announces
+//! [`ProtocolLevel::V6`] or [`ProtocolLevel::V8`] only when that program refuses its folder, and the new data waits for all members to
+//! announce the level. The format is raised when no member runs that program any more: until then each server can be set back.
 
 use super::{Control, MembershipView, Shared};
 use crate::folder::FormatVersion;
 use clockwise_core::gossip::{ClusterProtocol, ProtocolLevel};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
 
-/// Whether this server and its cluster are ready for hidden keys.
+/// Whether this server and its cluster are ready for hidden keys and typed values.
 #[derive(Debug, Default)]
 pub(crate) struct Upgrade {
-    /// The folder has format 2.
-    is_raised: AtomicBool,
-    /// The control thread was asked to raise the format.
-    is_raising: AtomicBool,
+    /// The number of the folder's format.
+    format: AtomicU8,
+    /// The highest format that the control thread was asked for.
+    requested: AtomicU8,
     allows_hidden_keys: AtomicBool,
 }
 
 impl Upgrade {
-    /// Sets the format that the folder has at the start. With format 2, members that have not been heard count as
+    /// Sets the format that the folder has at the start. From format 2 on, members that have not been heard count as
     /// upgraded, so that a restart while a member is down takes no database away.
     pub(crate) fn start(&self, format: FormatVersion) {
-        let is_raised = format >= FormatVersion::V2;
-        self.is_raised.store(is_raised, Relaxed);
-        self.allows_hidden_keys.store(is_raised, Relaxed);
+        self.note_raised(format);
+        self.allows_hidden_keys.store(format >= FormatVersion::V2, Relaxed);
     }
 
-    /// Notes that format 2 is durable.
-    pub(crate) fn note_raised(&self) {
-        self.is_raised.store(true, Relaxed);
+    /// Notes that a format is durable.
+    pub(crate) fn note_raised(&self, format: FormatVersion) {
+        self.format.store(format as u8, Relaxed);
+    }
+
+    /// The number of the folder's format.
+    pub(crate) fn format(&self) -> u8 {
+        self.format.load(Relaxed)
     }
 
     /// The level that this server announces.
     pub(crate) fn own_level(&self) -> ProtocolLevel {
-        if self.is_raised.load(Relaxed) { ProtocolLevel::CURRENT } else { ProtocolLevel::V5 }
+        match self.format() {
+            ..=1 => ProtocolLevel::V5,
+            2 => ProtocolLevel::V8Ready,
+            _ => ProtocolLevel::CURRENT,
+        }
     }
 
-    /// Follows the levels of the members. `highest` is the highest one. Returns whether the format is to be raised.
-    fn follow(&self, lowest: ClusterProtocol, highest: ProtocolLevel) -> bool {
+    /// Follows the levels of the members. `highest` is the highest one. Returns the format to which the folder is to be raised.
+    fn follow(&self, lowest: ClusterProtocol, highest: ProtocolLevel) -> Option<FormatVersion> {
         // A member at V5 raises its format within a moment, so it does not end what has begun.
         let needed =
             if self.allows_hidden_keys.load(Relaxed) { ProtocolLevel::V5 } else { ProtocolLevel::V6 };
-        let is_raised = self.is_raised.load(Relaxed);
-        self.allows_hidden_keys.store(is_raised && lowest.at_most >= needed, Relaxed);
-        // A member at V6 may have heard members that have been down since this server started.
-        let all_upgraded = lowest.at_least >= ProtocolLevel::V5
-            || lowest.at_most >= ProtocolLevel::V5 && highest >= ProtocolLevel::V6;
-        !is_raised && all_upgraded
+        self.allows_hidden_keys.store(self.format() >= 2 && lowest.at_most >= needed, Relaxed);
+        let (next, ready, raised) = match self.format() {
+            ..=1 => (FormatVersion::V2, ProtocolLevel::V5, ProtocolLevel::V6),
+            2 => (FormatVersion::V3, ProtocolLevel::V8Ready, ProtocolLevel::V8),
+            _ => return None,
+        };
+        // A member that has raised its format may have heard members that have been down since this server started.
+        (lowest.at_least >= ready || lowest.at_most >= ready && highest >= raised).then_some(next)
     }
 }
 
@@ -56,8 +66,11 @@ impl Shared {
     /// Takes the next step of the upgrade if the levels of the members allow it.
     pub(super) fn follow_upgrade(&self, view: &MembershipView) {
         let upgrade = &self.upgrade;
-        if upgrade.follow(view.protocol(), view.highest_level()) && !upgrade.is_raising.load(Relaxed) {
-            upgrade.is_raising.store(self.control.send(Control::RaiseFormat), Relaxed);
+        if let Some(next) = upgrade.follow(view.protocol(), view.highest_level())
+            && upgrade.requested.load(Relaxed) < next as u8
+            && self.control.send(Control::RaiseFormat(next))
+        {
+            upgrade.requested.store(next as u8, Relaxed);
         }
     }
 
@@ -95,17 +108,29 @@ mod tests {
     #[test]
     fn an_old_folder_is_raised_after_the_last_upgrade_and_hidden_keys_wait_for_all_folders() {
         let upgrade = started(FormatVersion::V1);
-        let step =
-            |lowest, highest| (upgrade.follow(lowest, highest), upgrade.allows_hidden_keys.load(Relaxed));
+        let step = |lowest, highest| {
+            (upgrade.follow(lowest, highest).is_some(), upgrade.allows_hidden_keys.load(Relaxed))
+        };
         assert_eq!(step(ClusterProtocol::exactly(V2), V6), (false, false));
         assert_eq!(step(unheard(V5), V5), (false, false));
         assert_eq!(step(unheard(V5), V6), (true, false));
         assert_eq!(step(ClusterProtocol::exactly(V5), V5), (true, false));
         assert_eq!(upgrade.own_level(), V5);
-        upgrade.note_raised();
-        assert_eq!(upgrade.own_level(), ProtocolLevel::CURRENT);
+        upgrade.note_raised(FormatVersion::V2);
+        assert_eq!(upgrade.own_level(), V8Ready);
         assert_eq!(step(ClusterProtocol::exactly(V5), V6), (false, false));
         assert_eq!(step(ClusterProtocol::exactly(V6), V6), (false, true));
+    }
+
+    #[test]
+    fn format_3_waits_until_every_member_has_been_seen_with_a_program_that_reads_it() {
+        let upgrade = started(FormatVersion::V2);
+        assert_eq!(upgrade.follow(ClusterProtocol::exactly(V7), V8), None);
+        assert_eq!(upgrade.follow(unheard(V8Ready), V8Ready), None);
+        assert_eq!(upgrade.follow(unheard(V8Ready), V8), Some(FormatVersion::V3));
+        assert_eq!(upgrade.follow(ClusterProtocol::exactly(V8Ready), V8Ready), Some(FormatVersion::V3));
+        upgrade.note_raised(FormatVersion::V3);
+        assert_eq!((upgrade.own_level(), upgrade.follow(ClusterProtocol::exactly(V8), V8)), (V8, None));
     }
 
     #[test]
@@ -114,7 +139,7 @@ mod tests {
         for (lowest, allowed) in
             [(unheard(V6), true), (unheard(V5), true), (unheard(V4), false), (unheard(V6), true)]
         {
-            assert!(!upgrade.follow(lowest, V6));
+            assert_eq!(upgrade.follow(lowest, V6), None);
             assert_eq!(upgrade.allows_hidden_keys.load(Relaxed), allowed, "{lowest:?}");
         }
     }
