@@ -18,7 +18,7 @@ use std::{path::PathBuf, time::Duration};
 pub enum Scenario {
     /// The main ratios, measured second by second in turn, also against Valkey if it is installed
     Pairs,
-    /// INCR, EXPIRE, locks, and durability=sync, against Redis with two replicas and WAIT 1
+    /// INCR, EXPIRE, locks, hashes, and durability=sync, against Redis with two replicas and WAIT 1
     Changes,
     /// Quorum SET against Redis' SET closed by WAIT 1
     Set,

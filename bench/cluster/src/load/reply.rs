@@ -14,6 +14,8 @@ pub enum Expected {
     Done,
     /// A number above 0.
     Positive,
+    /// The number 0.
+    Zero,
     /// A value with this number of bytes.
     Value(usize),
 }
@@ -38,6 +40,7 @@ impl Received {
         let (length, meets) = match found {
             Found::Incomplete => return Ok(None),
             Found::Status(length) => (length, bytes.starts_with(b"+OK\r").then_some(Expected::Done)),
+            Found::Integer(0, length) => (length, Some(Expected::Zero)),
             Found::Integer(number, length) => (length, (number > 0).then_some(Expected::Positive)),
             Found::Value { from, end } => (end, Some(Expected::Value(end - 2 - from))),
             Found::Missing(length) | Found::Error(length) => (length, None),

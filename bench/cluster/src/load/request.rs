@@ -45,6 +45,9 @@ impl Template {
             Kind::Incr => ("cnt", "INCR key", Expected::Positive),
             Kind::Lock => ("lck", "SET key value NX PX 30000", Expected::Done),
             Kind::Unlock => ("lck", "DEL key", Expected::Positive),
+            Kind::Hash => ("hsh", "HMSET key name 0123456789 visits 12 data value", Expected::Done),
+            Kind::HSet => ("hsh", "HSET key data value", Expected::Zero),
+            Kind::HGet => ("hsh", "HGET key data", Expected::Value(value_bytes)),
         };
         let key = format!("{prefix}:{digits}");
         let bytes = match (dialect, kind) {

@@ -6,7 +6,7 @@ use fastrand::Rng;
 /// Bytes of random letters from which values are taken. With fewer, values in one block would overlap, and compress.
 const VALUE_POOL_BYTES: usize = 1_048_576;
 
-/// A kind of request. Plain values, values that expire, counters and locks each have keys of their own.
+/// A kind of request. Plain values, values that expire, counters, locks and hashes each have keys of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// `SET`.
@@ -27,11 +27,17 @@ pub enum Kind {
     Lock,
     /// `DEL`.
     Unlock,
+    /// `HMSET` of a hash with three fields.
+    Hash,
+    /// `HSET` of its last field.
+    HSet,
+    /// `HGET` of that field.
+    HGet,
 }
 
 impl Kind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Kind; 9] = [
+    pub const ALL: [Kind; 12] = [
         Kind::Set,
         Kind::Get,
         Kind::SetEx,
@@ -41,6 +47,9 @@ impl Kind {
         Kind::Incr,
         Kind::Lock,
         Kind::Unlock,
+        Kind::Hash,
+        Kind::HSet,
+        Kind::HGet,
     ];
 
     /// The request that must follow on the same key.

@@ -1,4 +1,4 @@
-//! Counters, expiry and locks, and the default durability, against Redis with two replicas and `WAIT 1`.
+//! Counters, expiry, locks, hashes, and the default durability, against Redis with two replicas and `WAIT 1`.
 
 use super::comparison::{Comparison, Figure, Side};
 use crate::{
@@ -33,6 +33,13 @@ pub fn rows(options: &Options) -> Vec<Comparison> {
         let name = format!("cost of SET beside {INCR_PERCENT} % INCR / alone");
         row(&name, sides.to_vec(), Figure::Beside(INCR_PERCENT), depth, Some(1.1))
     };
+    let hashes = data(&[Kind::Hash]);
+    let field_read = |depth| {
+        let both = data(&[Kind::Set, Kind::Hash]);
+        let sides =
+            [Kind::HGet, Kind::Get].map(|kind| Side::new(Setup::Clockwise(Durability::Periodic), both, kind));
+        row("cost of HGET / GET", sides.to_vec(), Figure::Cost, depth, Some(1.3))
+    };
     let (periodic, sync) = (Durability::Periodic, Durability::Sync);
     vec![
         redis("periodic INCR", periodic, counters, Kind::Incr, 1, Some(0.6)),
@@ -43,6 +50,11 @@ pub fn rows(options: &Options) -> Vec<Comparison> {
         redis("SET EX", periodic, expiring, Kind::SetEx, 16, None),
         redis("SET then EXPIRE", periodic, expiring, Kind::SetBeforeExpire, 16, Some(0.5)),
         redis("SET NX PX then DEL", periodic, data(&[]), Kind::Lock, 1, Some(0.35)),
+        redis("periodic HSET", periodic, hashes, Kind::HSet, 1, Some(0.5)),
+        redis("periodic HSET", periodic, hashes, Kind::HSet, 16, None),
+        field_read(1),
+        field_read(16),
+        redis("sync HSET", sync, hashes, Kind::HSet, 1, Some(0.5)),
         redis("sync SET", sync, plain, Kind::Set, 1, None),
         redis("sync SET", sync, plain, Kind::Set, 16, None),
         redis("sync INCR", sync, counters, Kind::Incr, 1, None),
