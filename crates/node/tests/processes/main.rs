@@ -64,6 +64,7 @@ mod tls;
 mod transfer;
 mod ttl;
 mod tutorial;
+mod typed_values;
 mod typing;
 mod versions;
 mod wrong_clock;

@@ -73,10 +73,13 @@ impl MembershipView {
     /// Refuses a command that needs `level` if a member is known to be below it. `lack` completes "a version that".
     pub(crate) fn require(&self, level: ProtocolLevel, lack: impl Display) -> Result<(), String> {
         match self.first_below(level) {
-            Some(member) if self.protocol.at_most == ProtocolLevel::V8Ready => Err(format!(
-                "TRYAGAIN the upgrade is not finished: {member} raises the format of its folder a few seconds after it has heard \
+            // At these levels a server waits to raise the format of its folder.
+            Some(member) if matches!(self.protocol.at_most, ProtocolLevel::V5 | ProtocolLevel::V8Ready) => {
+                Err(format!(
+                    "TRYAGAIN the upgrade is not finished: {member} raises the format of its folder a few seconds after it has heard \
                  from all servers"
-            )),
+                ))
+            }
             Some(member) => Err(format!("ERR {member} runs a version that {lack}: upgrade it first")),
             None => Ok(()),
         }
