@@ -85,8 +85,14 @@ impl Draft {
     pub(crate) fn collection(&self, kind: ValueType) -> Result<Collection, WireError> {
         let Some(entry) = self.entry() else { return Ok(Collection::empty(kind)) };
         let collection = Collection::of(entry).filter(|found| found.kind() == kind).ok_or_else(wrong_type)?;
-        self.scanned.set(self.scanned.get() + collection.len());
+        self.count_scanned(collection.len());
         Ok(collection)
+    }
+
+    /// Counts items that a command passes as work.
+    #[inline]
+    pub(crate) fn count_scanned(&self, items: usize) {
+        self.scanned.set(self.scanned.get() + items);
     }
 
     /// Replaces the value and keeps the expiry. An empty collection deletes the key.

@@ -3,6 +3,7 @@
 mod order;
 mod packed;
 
+pub(crate) use order::member_sort_key;
 pub use order::{Score, member_order, score_order};
 pub(crate) use packed::too_large;
 pub use packed::{Collection, Item, Items};

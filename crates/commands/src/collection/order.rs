@@ -43,12 +43,13 @@ impl Score {
 
 /// The order of a set: integers first and by value, as Redis answers sets of integers, then other members by their bytes.
 pub fn member_order(a: &[u8], b: &[u8]) -> Ordering {
-    match (decimal::parse_i64(a), decimal::parse_i64(b)) {
-        (Some(x), Some(y)) => x.cmp(&y).then_with(|| a.cmp(b)),
-        (Some(_), None) => Ordering::Less,
-        (None, Some(_)) => Ordering::Greater,
-        (None, None) => a.cmp(b),
-    }
+    member_sort_key(a).cmp(&member_sort_key(b))
+}
+
+/// What [`member_order`] compares, for sorting many members with one parse each. `Ok` sorts before `Err`.
+#[inline]
+pub(crate) fn member_sort_key(member: &[u8]) -> Result<i64, &[u8]> {
+    decimal::parse_i64(member).ok_or(member)
 }
 
 /// The order of a sorted set: by score, then by the bytes of the member. 0 and −0 are the same score.

@@ -1,9 +1,9 @@
-//! Commands on one set. Members are kept in the order of [`member_order`].
+//! Commands on one set. Members are kept in the order of [`member_order`](crate::collection::member_order).
 
 use crate::{
     Draft,
     args::{count_at, syntax},
-    collection::{Collection, Item, ValueType, member_order},
+    collection::{Collection, Item, ValueType, member_sort_key},
     command::row::*,
     items::{
         lookup::{find_all, remove_all},
@@ -39,7 +39,8 @@ fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let old = draft.collection(ValueType::Set)?;
     let new = if args.len() == 3 {
         let member = args.get(2).unwrap_or_default();
-        let next = old.iter().enumerate().find(|(_, item)| member_order(item.key, member).is_ge());
+        let place = member_sort_key(member);
+        let next = old.iter().enumerate().find(|(_, item)| member_sort_key(item.key) >= place);
         let rank = match next {
             Some((_, item)) if item.key == member => return Ok(integer(0)),
             Some((rank, _)) => rank,
@@ -47,11 +48,12 @@ fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
         };
         old.splice(rank..rank, [Item::member(member)])?
     } else {
-        let mut members: Vec<&[u8]> = old.iter().map(|item| item.key).chain(args.iter().skip(2)).collect();
+        let members = old.iter().map(|item| item.key).chain(args.iter().skip(2));
+        let mut members: Vec<_> = members.map(|member| (member_sort_key(member), member)).collect();
         // The stable sort finds that the old members are in order, and merges the new ones in.
-        members.sort_by(|a, b| member_order(a, b));
+        members.sort_by_key(|(place, _)| *place);
         members.dedup();
-        Collection::pack(ValueType::Set, members.into_iter().map(Item::member))?
+        Collection::pack(ValueType::Set, members.into_iter().map(|(_, member)| Item::member(member)))?
     };
     let added = new.len() - old.len();
     if added > 0 {

@@ -127,6 +127,7 @@ impl Steps {
     pub fn writes(&self) -> bool {
         match self {
             Steps::Derive(derivation) => derivation.writes(),
+            Steps::Sort(sort) => sort.stores(),
             Steps::Watch { .. } | Steps::Compare { .. } => false,
             _ => true,
         }
@@ -134,7 +135,7 @@ impl Steps {
 
     /// Whether a script may run the command on its own key. Such a command writes only in its last step.
     pub(crate) fn runs_in_scripts(&self) -> bool {
-        matches!(self, Steps::Derive(_))
+        matches!(self, Steps::Derive(_) | Steps::Sort(_))
     }
 
     /// Visits the keys of a command that has not begun, each with the database that the command names for the key.

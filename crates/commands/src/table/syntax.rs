@@ -2,6 +2,7 @@
 //!
 //! In a syntax text, words in capitals are literal, `|` separates alternatives, and brackets enclose optional
 //! arguments. `[x ...]` after an `x` means that it may be repeated. In `WORD a|b`, the word precedes both alternatives.
+//! Outside brackets, `LEFT|RIGHT` is one argument among the others.
 
 use alloc::{
     string::{String, ToString},
@@ -56,7 +57,7 @@ impl Argument {
         let is_token = word.bytes().any(|byte| byte.is_ascii_uppercase());
         let kind = match word {
             _ if is_token => "pure-token",
-            "destination" | "key" | "key1" | "key2" => "key",
+            "destination" | "key" | "key1" | "key2" | "source" => "key",
             "pattern" => "pattern",
             "unix-seconds" | "unix-milliseconds" => "unix-time",
             word if INTEGERS.contains(&word) => "integer",
@@ -121,12 +122,17 @@ pub(crate) fn write_arguments(syntax: &str, writer: &mut ReplyWriter<'_>) {
 }
 
 fn read(syntax: &str) -> Vec<Argument> {
-    let mut spaced = String::new();
-    for letter in syntax.chars() {
-        let stands_alone = matches!(letter, '[' | ']' | '|');
-        spaced.extend(stands_alone.then_some(' '));
-        spaced.push(letter);
-        spaced.extend(stands_alone.then_some(' '));
+    let (mut spaced, mut depth) = (String::new(), 0);
+    for word in syntax.split(' ') {
+        let is_choice = depth == 0 && word.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'|');
+        for letter in word.chars() {
+            depth += i32::from(letter == '[') - i32::from(letter == ']');
+            let stands_alone = matches!(letter, '[' | ']' | '|') && !is_choice;
+            spaced.extend(stands_alone.then_some(' '));
+            spaced.push(letter);
+            spaced.extend(stands_alone.then_some(' '));
+        }
+        spaced.push(' ');
     }
     group(&mut spaced.split_whitespace())
 }
@@ -147,6 +153,9 @@ fn group(words: &mut dyn Iterator<Item = &str>) -> Vec<Argument> {
                 } else {
                     row.push(Argument { optional: true, ..one(inner) });
                 }
+            }
+            word if word.contains('|') => {
+                row.push(Argument::of("oneof", word.split('|').map(Argument::word).collect()));
             }
             word => row.push(Argument::word(word)),
         }

@@ -3,7 +3,7 @@
 
 use crate::harness::{Client, Cluster, text};
 use clockwise_core::{limits::VALUE_BYTES, shard::Durability};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 fn start(shards: &[usize]) -> (Cluster, Client) {
     let cluster = Cluster::start_with(shards, |settings| settings.durability = Durability::Periodic);
@@ -11,7 +11,7 @@ fn start(shards: &[usize]) -> (Cluster, Client) {
     (cluster, client)
 }
 
-/// Each step is `command => start of the reply`.
+/// Each step is `command => reply`. A reply that ends with `…` may go on.
 #[track_caller]
 fn converse(client: &mut Client, steps: &[&str]) {
     for step in steps {
@@ -87,6 +87,9 @@ fn replies_that_repeat_items_have_a_limit() {
 #[ignore = "long: large commands"]
 fn commands_take_a_hundred_thousand_arguments() {
     let (_cluster, mut client) = start(&[1]);
+    // An unoptimised program on a busy machine needs seconds.
+    client.stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    assert_eq!(client.text("CW.SESSION TIMEOUT 60000"), "OK");
     let all = numbers(100_000);
     let mut ask = |line: &str| client.text(&line.replace('#', &all));
     assert_eq!([ask("SADD s #"), ask("HSET h #"), ask("LPUSH l #")], ["100000", "50000", "100000"]);
@@ -142,6 +145,9 @@ fn sort_reads_keys_of_other_servers_in_the_database_of_the_connection() {
             "SORT ids BY w:* DESC STORE sorted => 3",
             "LRANGE sorted 0 -1 => a c b",
             "TTL sorted => -1",
+            "EVAL return(redis.call('sort',KEYS[1],'alpha','store',KEYS[1])) 1 sorted => 3",
+            "EVAL return(redis.call('sort',KEYS[1],'by','w:*')) 1 sorted => ERR a script may only use the key…",
+            "LRANGE sorted 0 -1 => a b c",
             "SORT nothing STORE sorted => 0",
             "EXISTS sorted => 0",
             "COMMAND GETKEYS SORT ids STORE first GET store LIMIT 0 1 STORE last => ids last",

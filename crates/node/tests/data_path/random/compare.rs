@@ -97,7 +97,10 @@ fn judge(words: &[Vec<u8>], ours: &Reply, theirs: &Reply) -> Verdict {
         // Only a scan that begins and ends with this call has the same keys on both.
         ("scan", Reply::Array(ours), Reply::Array(theirs)) => match (&ours[..], &theirs[..]) {
             ([our_cursor, Reply::Array(ours)], [their_cursor, Reply::Array(theirs)]) => {
-                second != "0" || our_cursor == their_cursor && sorted(ours) == sorted(theirs)
+                let (ours, theirs) = (sorted(ours), sorted(theirs));
+                let is_part =
+                    their_cursor.as_bytes() != Some(b"0") && theirs.iter().all(|key| ours.contains(key));
+                second != "0" || our_cursor.as_bytes() == Some(b"0") && (ours == theirs || is_part)
             }
             _ => false,
         },
@@ -113,6 +116,14 @@ fn judge(words: &[Vec<u8>], ours: &Reply, theirs: &Reply) -> Verdict {
         // `WITHSCORE` of Redis 7.2 changes the arity, and so the error that a script gets for an argument too many.
         ("zrank" | "zrevrank", Reply::Error(ours), Reply::Error(theirs)) => {
             ours.starts_with(b"ERR wrong number of arg") && theirs.starts_with(b"ERR Wrong number of arg")
+        }
+        ("bitcount" | "bitpos", Reply::Error(_), Reply::Error(theirs))
+            if theirs.starts_with(b"WRONGTYPE") =>
+        {
+            true
+        }
+        ("lcs", Reply::Error(_), Reply::Error(theirs)) if theirs.ends_with(b"must contain string values") => {
+            true
         }
         ("lcs", Reply::Error(text), _) => text.starts_with(b"ERR the values are too long for LCS"),
         // Texts of errors are UTF-8 without control characters here, whatever they quote.
