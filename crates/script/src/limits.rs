@@ -30,6 +30,13 @@ pub(crate) const LOG_LINES: usize = 100;
 pub(crate) const JSON_DEPTH: i32 = 1_000;
 /// Longest JSON text, in bytes. A table may be referenced many times, so the text can be far larger than the script's memory.
 pub(crate) const JSON_BYTES: usize = 4 * MIB;
+/// `cmsgpack.pack` writes tables inside this many tables as nil, as in Redis.
+pub(crate) const MSGPACK_PACK_DEPTH: usize = 16;
+/// Deepest nesting that `cmsgpack.unpack` reads.
+pub(crate) const MSGPACK_UNPACK_DEPTH: usize = 1_000;
+/// Most arguments of `cmsgpack.pack`, and most results of one `unpack` of `cmsgpack` or `struct`. Each may need one of the
+/// interpreter's 8,000 handles, and each level of nesting two.
+pub(crate) const PACKED_VALUES: usize = 4_000;
 /// Most captures of a pattern.
 pub(crate) const PATTERN_CAPTURES: usize = 32;
 /// Deepest nesting of a search for a pattern.

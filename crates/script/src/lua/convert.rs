@@ -13,27 +13,71 @@ use clockwise_wire::{
 };
 use mlua::{Error, Lua, LuaString, Number, Result, Table, Value};
 
-fn field(lua: &Lua, name: &str, text: &[u8]) -> Result<Value> {
+/// A table with one field, whose name gives the value its type.
+fn wrapped(lua: &Lua, name: &str, value: Value) -> Result<Value> {
     let table = lua.create_table_with_capacity(0, 1)?;
-    table.raw_set(name, lua.create_string(text)?)?;
+    table.raw_set(name, value)?;
+    Ok(Value::Table(table))
+}
+
+fn field(lua: &Lua, name: &str, text: &[u8]) -> Result<Value> {
+    wrapped(lua, name, Value::String(lua.create_string(text)?))
+}
+
+fn list(lua: &Lua, budget: &Budget, length: usize, items: impl Iterator<Item = Result<Value>>) -> Result<Value> {
+    let table = lua.create_table_with_capacity(length, 0)?;
+    for (at, item) in (1..).zip(items) {
+        budget.check()?;
+        table.raw_set(at, item?)?;
+    }
+    Ok(Value::Table(table))
+}
+
+/// The table has its final size from the start: growing it could not be stopped, and takes long if its keys collide.
+fn map(lua: &Lua, budget: &Budget, pairs: impl ExactSizeIterator<Item = Result<(Value, Value)>>) -> Result<Value> {
+    let table = lua.create_table_with_capacity(0, pairs.len())?;
+    for pair in pairs {
+        budget.check()?;
+        let (key, value) = pair?;
+        table.raw_set(key, value)?;
+    }
     Ok(Value::Table(table))
 }
 
 /// What `redis.call` returns. `resp3`: the script has asked for the types of RESP3.
 pub(super) fn to_lua(lua: &Lua, budget: &Budget, reply: &Reply, resp3: bool) -> Result<Value> {
+    let convert = |reply: &Reply| to_lua(lua, budget, reply, resp3);
     Ok(match reply {
         Reply::Integer(number) => Value::Number(*number as Number),
         Reply::Bulk(bytes) | Reply::Verbatim { text: bytes, .. } => Value::String(lua.create_string(bytes)?),
-        Reply::Null if resp3 => Value::Nil,
+        Reply::Null | Reply::NullArray if resp3 => Value::Nil,
+        Reply::Double(text) if resp3 => {
+            let number = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
+            return wrapped(lua, "double", Value::Number(number.unwrap_or(Number::NAN)));
+        }
+        Reply::Double(text) => Value::String(lua.create_string(text)?),
         Reply::Simple(text) => return field(lua, "ok", text),
         Reply::Error(text) => return field(lua, "err", text),
+        Reply::Map(pairs) if resp3 => {
+            let pairs = pairs.iter().map(|(key, value)| Ok((convert(key)?, convert(value)?)));
+            return wrapped(lua, "map", map(lua, budget, pairs)?);
+        }
+        Reply::Set(members) if resp3 => {
+            let pairs = members.iter().map(|member| Ok((convert(member)?, Value::Boolean(true))));
+            return wrapped(lua, "set", map(lua, budget, pairs)?);
+        }
+        Reply::Pairs(pairs) if resp3 => {
+            let pair = |(first, second): &(Reply, Reply)| {
+                list(lua, budget, 2, [first, second].into_iter().map(convert))
+            };
+            list(lua, budget, pairs.len(), pairs.iter().map(pair))?
+        }
+        Reply::Map(pairs) | Reply::Pairs(pairs) => {
+            let items = pairs.iter().flat_map(|(first, second)| [first, second]);
+            list(lua, budget, 2 * pairs.len(), items.map(convert))?
+        }
         Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => {
-            let table = lua.create_table_with_capacity(items.len(), 0)?;
-            for (at, item) in (1..).zip(items) {
-                budget.check()?;
-                table.raw_set(at, to_lua(lua, budget, item, resp3)?)?;
-            }
-            Value::Table(table)
+            list(lua, budget, items.len(), items.iter().map(convert))?
         }
         Reply::Boolean(truth) => Value::Boolean(*truth),
         _ => Value::Boolean(false),

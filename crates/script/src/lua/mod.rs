@@ -9,13 +9,15 @@
 //! | `native` | Rust functions that these two Lua files call |
 //! | `call` | `redis.call`: commands on the key of the script |
 //! | `convert` | replies as Lua values, and the other way round |
-//! | `json`, `bits` | the libraries `cjson` and `bit` |
+//! | `json`, `msgpack`, `structs`, `bits` | the libraries `cjson`, `cmsgpack`, `struct` and `bit` |
+//! | `arguments` | the arguments of these libraries' functions |
 //! | `strings`, `pattern` | `string.find` and its relatives |
 //! | `header` | the first line of a script: `#!lua` |
 //! | `log` | `redis.log` |
 //! | `number` | numbers as text |
 //! | `random` | `math.random` |
 
+mod arguments;
 mod bits;
 mod budget;
 mod call;
@@ -23,11 +25,13 @@ mod convert;
 mod header;
 mod json;
 mod log;
+mod msgpack;
 mod native;
 mod number;
 mod pattern;
 mod random;
 mod strings;
+mod structs;
 #[cfg(test)]
 mod tests;
 mod worker;

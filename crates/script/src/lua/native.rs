@@ -1,6 +1,6 @@
 //! The Rust functions that the guards and the prelude call.
 
-use super::{NAME, State, bits, budget::Excess, call, first_line, json, log, message, number, strings};
+use super::{NAME, State, bits, budget::Excess, call, first_line, json, log, message, msgpack, number, strings, structs};
 use crate::{digest, limits::STRING_BYTES};
 use clockwise_commands::REDIS_VERSION;
 use mlua::{Error, Lua, MultiValue, Number, Result, Table, Value};
@@ -18,6 +18,8 @@ pub(super) fn functions(lua: &Lua, state: &Rc<State>) -> Result<Table> {
     native.raw_set("string_bytes", STRING_BYTES)?;
     native.raw_set("bit", bits::library(lua)?)?;
     native.raw_set("cjson", json::library(lua, state, &state.json)?)?;
+    native.raw_set("cmsgpack", msgpack::library(lua, state)?)?;
+    native.raw_set("struct", structs::library(lua, state)?)?;
     strings::replace(lua, state, &native)?;
     for (name, function) in [
         ("call", state.function(lua, |lua, state, words| call::invoke(lua, state, words, true))),
