@@ -30,6 +30,10 @@ use alloc::{
 };
 use bytes::Bytes;
 
+/// These bits are set in the listed digest of a typed value. So a key without them is a string, and `SCAN … TYPE` need not read it.
+/// One string in 65,536 has them by chance, which only costs a read.
+pub(crate) const TYPED_MARK: u64 = 0xffff << 48;
+
 /// A list that is being made.
 #[derive(Debug)]
 struct Listing {
@@ -217,10 +221,9 @@ impl Listing {
                 true => 0,
                 false => {
                     let Ok(record) = Record::decode(record.clone()) else { continue };
-                    if record.plain(cx.now.wall_ms).is_none() {
-                        continue;
-                    }
-                    (cx.item(page.slot, key, &record).digest >> 64) as u64
+                    let Some(newest) = record.plain(cx.now.wall_ms) else { continue };
+                    let mark = if newest.typed { TYPED_MARK } else { 0 };
+                    (cx.item(page.slot, key, &record).digest >> 64) as u64 | mark
                 }
             };
             self.add(point, key, digest);

@@ -196,6 +196,8 @@ pub struct ListRequest {
 pub struct KeyPage {
     /// Stored keys that exist, in no particular order.
     pub keys: Vec<Bytes>,
+    /// So many keys at the front are known to be strings. The others may have any type.
+    pub strings: usize,
     /// Where the next page begins; `None` at the end of the cell.
     pub next: Option<Point>,
 }

@@ -57,6 +57,25 @@ fn visible(text: &str) -> Cow<'_, str> {
     Cow::Owned(text.chars().map(shown).collect())
 }
 
+/// Bytes as text that is safe on a terminal and stays on its line. Unless the text is one plain word, it is in the quotes that `redis-cli` reads.
+pub fn quoted(bytes: &[u8]) -> String {
+    let mut text = String::new();
+    let escape =
+        |text: &mut String, bytes: &[u8]| text.extend(bytes.iter().map(|byte| format!("\\x{byte:02x}")));
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            match c {
+                '"' | '\\' => text.extend(['\\', c]),
+                // `escape_debug` leaves alone what is printable by itself: no control or formatting character, and no odd space.
+                c if c == '\'' || c.escape_debug().len() == 1 => text.push(c),
+                c => escape(&mut text, c.encode_utf8(&mut [0; 4]).as_bytes()),
+            }
+        }
+        escape(&mut text, chunk.invalid());
+    }
+    if text.is_empty() || text.contains([' ', '\\', '\'']) { format!("\"{text}\"") } else { text }
+}
+
 /// Formats rows as aligned columns, two spaces apart, without trailing spaces.
 pub fn columns(rows: &[Vec<String>]) -> String {
     let count = rows.iter().map(Vec::len).max().unwrap_or(0);
@@ -85,7 +104,22 @@ pub fn not_told(failures: &[String]) {
 }
 #[cfg(test)]
 mod tests {
-    use super::{columns, visible};
+    use super::{columns, quoted, visible};
+
+    #[test]
+    fn odd_names_are_quoted_and_escaped() {
+        for (name, shown) in [
+            (&b"cart:{7}"[..], "cart:{7}"),
+            ("Zürich/東京".as_bytes(), "Zürich/東京"),
+            (b"", r#""""#),
+            (b"it's ", r#""it's ""#),
+            (b"a\"\\x41", r#""a\"\\x41""#),
+            (b"\x1b[2J\r\n\xff", r#""\x1b[2J\x0d\x0a\xff""#),
+            ("\u{202e}\u{9b}\u{200b}".as_bytes(), r#""\xe2\x80\xae\xc2\x9b\xe2\x80\x8b""#),
+        ] {
+            assert_eq!(quoted(name), shown);
+        }
+    }
 
     #[test]
     fn columns_line_up() {

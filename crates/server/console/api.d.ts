@@ -178,6 +178,7 @@ export interface HotKey extends KeyName {
 
 export interface ListedKey extends KeyName {
   owners: string[];
+  type: string;
   bytes: number;
   values: number;
   ttl_ms: number | null;
@@ -201,11 +202,27 @@ export interface Version {
   ttl_ms: number | null;
 }
 
-export interface Value extends Version {
-  base64: string;
+export interface ShownVersion extends Version {
   cut: boolean;
   returned_by_get: boolean;
 }
+
+export interface StringValue extends ShownVersion {
+  type: "string";
+  base64: string;
+}
+
+export type Elements = Record<string, string> | (string | { member: string; score: number | string })[];
+
+export interface Collection extends ShownVersion {
+  type: "hash" | "set" | "zset" | "list";
+  value?: Elements;
+  value_base64?: Elements;
+  length: number;
+  element_cut: boolean;
+}
+
+export type Value = StringValue | Collection;
 
 export interface KeyCopy {
   member: string;

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `limits`, `sync` | the limits of the data path; locks |
 //! | [`stderr`], [`signals`], [`arenas`], `process`, `sched_policy`, `sockets` | the process and its threads, as the system sees them |
-//! | `version_view` | what clients see of a version, in both protocols |
+//! | `version_view`, `collection_view` | what clients see of a version and of a collection, in both protocols |
 //! | [`settings`] | flags, environment, file and defaults, made into one checked value |
 //! | [`logging`] | structured logs |
 //! | [`folder`] | the data folder: its lock, the identity and the layout, durable before they are used |
@@ -30,6 +30,7 @@
 
 pub mod arenas;
 pub mod autoscale;
+mod collection_view;
 mod control;
 mod disk;
 mod driver;

@@ -1,5 +1,6 @@
 //! What clients see of a version: value, clock, time, remaining time to live. Redis and HTTP write the same fields.
 
+use clockwise_commands::collection::{Collection, ValueType};
 use clockwise_core::{
     ids::Actor,
     layout::Layout,
@@ -19,8 +20,10 @@ pub(crate) struct Viewer<'a> {
 /// One version, as clients see it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct VersionView<'a> {
-    /// `None`: it has expired, and its bytes were freed.
-    pub(crate) value: Option<&'a [u8]>,
+    /// `None`: the value is a collection, or it has expired and its bytes were freed.
+    pub(crate) string: Option<&'a [u8]>,
+    /// The stored length.
+    pub(crate) bytes: usize,
     /// The dot of the write, printed like its pair in the clock.
     pub(crate) dot: String,
     /// `register` for a plain write, else `causal`.
@@ -38,7 +41,8 @@ impl Viewer<'_> {
         let retired = |actor: Actor| self.layout.is_some_and(|layout| layout.member(actor.member).is_none());
         let clock = print_clock(version, self.clock_threshold, &retired);
         VersionView {
-            value: bytes_of(version),
+            string: bytes_of(version).filter(|_| !version.typed),
+            bytes: bytes_of(version).map_or(0, <[u8]>::len),
             dot: format!("[{},{}]", version.dot.actor, version.dot.counter),
             kind: kind_name(version.kind),
             clock: clock.text(),
@@ -62,7 +66,22 @@ pub(crate) fn kind_name(kind: Kind) -> &'static str {
     }
 }
 
-/// The value, unless its bytes were freed.
+/// `None`: the value was a collection, and its bytes were freed.
+pub(crate) fn type_of(version: &Version) -> Option<ValueType> {
+    if version.typed { version.entry().map(|entry| ValueType::of(&entry)) } else { Some(ValueType::String) }
+}
+
+/// `None`: the value is a string, or its bytes were freed.
+pub(crate) fn collection_of(version: &Version) -> Option<Collection> {
+    version.typed.then(|| Collection::of(&version.entry()?))?
+}
+
+/// Whether one of the live values is a collection.
+pub(crate) fn has_collection(record: &Record, wall_ms: u64) -> bool {
+    record.versions.iter().any(|version| version.typed && !version.expired(wall_ms))
+}
+
+/// The stored bytes of the value, unless they were freed.
 pub(crate) fn bytes_of(version: &Version) -> Option<&[u8]> {
     match &version.value {
         Value::Bytes(bytes) => Some(bytes),

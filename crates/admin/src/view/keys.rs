@@ -107,10 +107,17 @@ pub struct FoundKeyView {
     /// The key.
     #[serde(flatten)]
     pub key: PlacedKey,
+    /// What `TYPE` answers. A server that does not send the type has only strings.
+    #[serde(default = "string_type")]
+    pub r#type: String,
     /// The length of all live values together.
     pub bytes: u64,
     /// The number of live values. Several values are siblings.
     pub values: u32,
     /// The time to live of the value that `GET` returns. `None`: the value does not expire.
     pub ttl_ms: Option<u64>,
+}
+
+fn string_type() -> String {
+    "string".to_owned()
 }

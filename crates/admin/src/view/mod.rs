@@ -3,6 +3,7 @@
 //! Fields that an older server does not send have defaults. Unknown fields of a newer server are ignored.
 
 mod change;
+mod collection;
 mod encryption;
 mod history;
 mod identity;
@@ -15,6 +16,7 @@ mod status;
 mod tls;
 
 pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
+pub use collection::{CollectionView, Element};
 pub use encryption::{EncryptionView, LinksView};
 pub use history::{Durations, EventKind, EventView, HistoryView, SampleView};
 pub(crate) use identity::Mismatch;

@@ -13,7 +13,7 @@
 //! Cursor 0 starts a scan. In a reply, it ends the scan.
 
 use super::key_query::KeyQuery;
-use crate::args::loose_u64;
+use crate::{args::loose_u64, collection::ValueType};
 use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::{
@@ -61,14 +61,14 @@ pub enum KeyspaceCommand {
 /// The arguments of `SCAN`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scan {
-    /// Where to begin. `None`: past the last key.
+    /// Where to begin. `None`: past the last key, or `TYPE` names a type that does not exist here.
     pub from: Option<Cursor>,
     /// Only keys that match this glob.
     pub pattern: Option<Bytes>,
     /// About how many keys to examine.
     pub count: u64,
-    /// False if `TYPE` names a type that does not exist here.
-    pub strings: bool,
+    /// Only keys of this type.
+    pub value_type: Option<ValueType>,
 }
 
 const PART_BITS: u32 = 10;

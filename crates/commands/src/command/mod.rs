@@ -69,8 +69,8 @@ pub enum Command {
         /// What to answer.
         options: Lcs,
     },
-    /// `CW.GET key …`.
-    CausalGet { key: Bytes, options: RequestOptions },
+    /// `CW.GET key …`, or with `any_type` `CW.READ key …`.
+    CausalGet { key: Bytes, options: RequestOptions, any_type: bool },
     /// `CW.SET key value …`.
     CausalSet {
         key: Bytes,

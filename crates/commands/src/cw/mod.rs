@@ -22,13 +22,20 @@ pub(crate) static CW_GET: CommandSpec = readonly("cw.get", Group::String, &[Fast
     .args(-2, "key [R n|ONE|QUORUM|ALL] [STRICT|SLOPPY] [TIMEOUT ms]")
     .docs("0.1.0", "Answers all concurrent versions of a key with their context")
     .not_redirected()
-    .parse(parse_cw_get);
+    .parse(|args| parse_cw_get(args, false));
+
+pub(crate) static CW_READ: CommandSpec = readonly("cw.read", Group::Generic, &[], Metric::CwGet)
+    .args(-2, "key [R n|ONE|QUORUM|ALL] [STRICT|SLOPPY] [TIMEOUT ms]")
+    .docs("0.1.0", "Like CW.GET, for a key of any type")
+    .complexity("O(N) for N elements")
+    .not_redirected()
+    .parse(|args| parse_cw_get(args, true));
 
 const GET_ACCEPTS: Accepts = Accepts { command: "cw.get", need: "r", context: false, expiry: false };
 
-fn parse_cw_get(args: &Args) -> Result<Command, WireError> {
+fn parse_cw_get(args: &Args, any_type: bool) -> Result<Command, WireError> {
     let options = causal_options(args, 2, &GET_ACCEPTS)?;
-    Ok(Command::CausalGet { key: args.key(1)?, options: options.request })
+    Ok(Command::CausalGet { key: args.key(1)?, options: options.request, any_type })
 }
 
 pub(crate) static CW_SET: CommandSpec = write("cw.set", Group::String, &[DenyOom, Fast], Metric::CwSet)

@@ -3,6 +3,7 @@
 use crate::{
     Command, Cursor, KeyspaceCommand, Scan,
     args::{LimitedArgs, Params, flush_mode, is, syntax},
+    collection::ValueType,
     command::row::*,
 };
 use clockwise_wire::{error::WireError, resp::Args};
@@ -29,7 +30,7 @@ pub(crate) static SCAN: CommandSpec = command("scan", Group::Generic, &[ReadOnly
 fn parse_scan(args: &Args) -> Result<Command, WireError> {
     let cursor = Cursor::parse(args.get(1).unwrap_or_default());
     let from = cursor.ok_or(WireError::answer("ERR invalid cursor"))?;
-    let mut scan = Scan { from, pattern: None, count: DEFAULT_COUNT, strings: true };
+    let mut scan = Scan { from, pattern: None, count: DEFAULT_COUNT, value_type: None };
     let mut params = Params::from(args, 2);
     while let Some(word) = params.next() {
         match word {
@@ -41,7 +42,10 @@ fn parse_scan(args: &Args) -> Result<Command, WireError> {
                 scan.count =
                     u64::try_from(params.integer()?).ok().filter(|count| *count > 0).ok_or_else(syntax)?;
             }
-            word if is(word, "type") => scan.strings = is(params.value()?, "string"),
+            word if is(word, "type") => {
+                scan.value_type = ValueType::from_name(params.value()?);
+                scan.from = from.filter(|_| scan.value_type.is_some());
+            }
             _ => return Err(syntax()),
         }
     }

@@ -4,6 +4,7 @@
 //! keys. `OBJECT` answers how Redis would keep a value: Clockwise keeps all values in the same way.
 
 pub(crate) mod dump;
+mod encoding;
 pub(crate) mod expire;
 pub(crate) mod keyspace;
 pub(crate) mod sort;
@@ -137,8 +138,6 @@ fn parse_copy(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Steps(Steps::Copy { from, to, database, replaces }))
 }
 
-/// The longest value that Redis stores together with its header.
-const EMBEDDED_BYTES: usize = 44;
 /// Redis shares one object for each integer from 0 to below this limit.
 const SHARED_INTEGERS: i64 = 10_000;
 
@@ -150,18 +149,18 @@ pub(crate) static OBJECT: CommandSpec =
     container("object", Group::Generic).docs("2.2.3", "How a value is kept").subcommands(&[
         readonly("object|encoding", Group::Generic, &[], Metric::Object)
             .args(3, "key")
-            .docs("2.2.3", "Answers how Redis would encode the value: int, embstr or raw")
+            .docs("2.2.3", "Answers how Redis would encode the value, such as embstr or listpack")
             .key_range(2, 2, 1)
             .key_flags(&[Ro])
             .tips(&[Nondeterministic])
-            .read(|_, draft| Ok(draft.value().map_or(Reply::Null, |value| bulk(encoding(value))))),
+            .read(|_, draft| Ok(draft.entry().map_or(Reply::Null, |entry| bulk(encoding::name(entry))))),
         readonly("object|freq", Group::Generic, &[], Metric::Object)
             .args(3, "key")
             .docs("4.0.0", "Answers an error: accesses are not counted")
             .key_range(2, 2, 1)
             .key_flags(&[Ro])
             .tips(&[Nondeterministic])
-            .read(|_, draft| Ok(draft.value().map_or(Reply::Null, |_| error(NO_FREQUENCY)))),
+            .read(|_, draft| Ok(draft.entry().map_or(Reply::Null, |_| error(NO_FREQUENCY)))),
         readonly("object|idletime", Group::Generic, &[], Metric::Object)
             .args(3, "key")
             .docs("2.2.3", "Answers the seconds since the key was written")
@@ -169,7 +168,7 @@ pub(crate) static OBJECT: CommandSpec =
             .key_flags(&[Ro])
             .tips(&[Nondeterministic])
             .reads_age()
-            .read(|_, draft| Ok(draft.value().map_or(Reply::Null, |_| integer(draft.age_ms() / 1000)))),
+            .read(|_, draft| Ok(draft.entry().map_or(Reply::Null, |_| integer(draft.age_ms() / 1000)))),
         readonly("object|refcount", Group::Generic, &[], Metric::Object)
             .args(3, "key")
             .docs("2.2.3", "Answers how many keys would share the value in Redis")
@@ -177,17 +176,11 @@ pub(crate) static OBJECT: CommandSpec =
             .key_flags(&[Ro])
             .tips(&[Nondeterministic])
             .read(|_, draft| {
-                Ok(draft.value().map_or(Reply::Null, |value| Reply::Integer(references(value))))
+                Ok(draft
+                    .entry()
+                    .map_or(Reply::Null, |_| Reply::Integer(draft.value().map_or(1, |it| references(it)))))
             }),
     ]);
-
-fn encoding(value: &[u8]) -> &'static str {
-    match decimal::parse_i64(value) {
-        Some(_) => "int",
-        None if value.len() <= EMBEDDED_BYTES => "embstr",
-        None => "raw",
-    }
-}
 
 fn references(value: &[u8]) -> i64 {
     let is_shared = decimal::parse_i64(value).is_some_and(|it| (0..SHARED_INTEGERS).contains(&it));

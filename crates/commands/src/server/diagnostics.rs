@@ -88,13 +88,13 @@ const OVERHEAD_BYTES: usize = 64;
 fn memory_usage(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let mut params = Params::from(args, 3);
     while let Some(word) = params.next() {
-        // Strings have no nested values to sample.
+        // The size of every value is known without samples.
         if !is(word, "samples") || params.integer()? < 0 {
             return Err(syntax());
         }
     }
     let key_bytes = args.get(2).map_or(0, <[u8]>::len);
-    Ok(draft.value().map_or(Reply::Null, |value| integer(OVERHEAD_BYTES + key_bytes + value.len())))
+    Ok(draft.entry().map_or(Reply::Null, |entry| integer(OVERHEAD_BYTES + key_bytes + entry.bytes.len())))
 }
 
 pub(crate) static LATENCY: CommandSpec = container("latency", Group::Server)

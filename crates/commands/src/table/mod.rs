@@ -72,6 +72,7 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &once::CW_ONCE,
     &admin::CW_POLICY,
     &cw::prove::CW_PROVE,
+    &cw::CW_READ,
     &admin::CW_SCALE,
     &cw::CW_SESSION,
     &cw::CW_SET,

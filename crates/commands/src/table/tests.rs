@@ -414,7 +414,7 @@ fn causal_commands_are_parsed() {
         })
     );
     let options = RequestOptions { need: Some(Need::Count(2)), strict: None, timeout_ms: None };
-    assert_eq!(parse("cw.get k R 2"), Ok(Command::CausalGet { key: "k".into(), options }));
+    assert_eq!(parse("cw.get k R 2"), Ok(Command::CausalGet { key: "k".into(), options, any_type: false }));
     assert_eq!(options.level(Level::DEFAULT), Level { need: Need::Count(2), strict: false });
     let options = RequestOptions { need: Some(Need::Quorum), strict: Some(false), timeout_ms: None };
     assert_eq!(

@@ -12,7 +12,7 @@ use crate::{
     ids::MemberNumber,
     key::Database,
     limits::{LIST_KEYS, LIST_READS},
-    lister::following,
+    lister::{TYPED_MARK, following},
     message::{Body, KeyList, OpId},
     point::Point,
     replica::Context,
@@ -138,9 +138,9 @@ impl ListOp {
                 ListStep::Finish(Outcome::Rejected(Rejected::NoQuorum { required, alive }))
             }
             Sources::Known(gap) => {
-                let Compared { keys, disputed, upto } = compare(self, level, gap, cx);
+                let Compared { keys, strings, disputed, upto } = compare(self, level, gap, cx);
                 let behind = || self.slots.last().and_then(|slot| following(*slot)).map(Point::first);
-                self.page = KeyPage { keys, next: upto.or_else(behind) };
+                self.page = KeyPage { keys, strings, next: upto.or_else(behind) };
                 (self.lists, self.reading, self.disputed) = (Vec::new(), disputed.len(), disputed);
                 let read = |key: &Bytes| Request {
                     key: key.clone(),
@@ -275,6 +275,8 @@ fn sources(list: &ListOp, level: Level, cx: &Context<'_>) -> Sources {
 struct Compared {
     /// Keys of which enough owners have the same record.
     keys: Vec<Bytes>,
+    /// As in [`KeyPage`].
+    strings: usize,
     /// Keys that must be read.
     disputed: Vec<Bytes>,
     /// The result is complete before this point. `None`: it is complete for all slots of the page.
@@ -298,24 +300,28 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
             }
         }
     }
-    let (mut keys, mut disputed) = (Vec::new(), Vec::new());
+    let (mut keys, mut marked, mut disputed) = (Vec::new(), Vec::new(), Vec::new());
     for ((point, key), holders) in found {
-        if keys.len() >= LIST_KEYS || disputed.len() >= LIST_READS {
+        if keys.len() + marked.len() >= LIST_KEYS || disputed.len() >= LIST_READS {
             upto = Some(point);
             break;
         }
-        match agree(point.slot, &holders, level, cx) {
-            true => keys.push(key.clone()),
-            false => disputed.push(key.clone()),
+        match agreed_digest(point.slot, &holders, level, cx) {
+            Some(digest) if digest & TYPED_MARK == TYPED_MARK => marked.push(key.clone()),
+            Some(_) => keys.push(key.clone()),
+            None => disputed.push(key.clone()),
         }
     }
-    Compared { keys, disputed, upto }
+    let strings = keys.len();
+    keys.append(&mut marked);
+    Compared { keys, strings, disputed, upto }
 }
 
-/// Whether enough owners have the same record of a key.
-fn agree(slot: Slot, holders: &Holders, level: Level, cx: &Context<'_>) -> bool {
+/// The digest of a key's record, if enough owners have the same one.
+fn agreed_digest(slot: Slot, holders: &Holders, level: Level, cx: &Context<'_>) -> Option<u64> {
     let needed = cx.needed(slot, level.need);
     let alike =
         |digest: u64| holders.iter().filter(move |(_, its)| *its == digest).map(|(member, _)| *member);
-    holders.iter().any(|(_, digest)| *digest != 0 && cx.tally(slot, level, alike(*digest)) >= needed)
+    let mut digests = holders.iter().map(|(_, digest)| *digest);
+    digests.find(|digest| *digest != 0 && cx.tally(slot, level, alike(*digest)) >= needed)
 }

@@ -59,7 +59,7 @@ pub(super) fn scan(
         let mut next = Slot::new(cell).map(Point::first);
         while let Some(from) = next {
             match page(cluster, at, from, wanted, Level::DEFAULT) {
-                Outcome::Listed(KeyPage { keys, next: then }) => {
+                Outcome::Listed(KeyPage { keys, next: then, .. }) => {
                     assert!(then.is_none_or(|then| then > from), "each page gets further");
                     assert!(keys.len() <= LIST_KEYS + LIST_READS);
                     found.extend(keys);

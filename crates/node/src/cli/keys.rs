@@ -8,7 +8,7 @@ use clap::{ArgGroup, Args, value_parser};
 use clockwise_admin::{
     amounts::{size, span},
     client::Client,
-    view::{FoundKeyView, FoundKeysView, HotKeysView, KeyName},
+    view::{FoundKeyView, FoundKeysView, HotKeysView},
 };
 use clockwise_core::{key::Database, limits::SLOTS};
 use std::{
@@ -143,9 +143,18 @@ impl Keys {
         let row = |key: &FoundKeyView| {
             let (ttl, place) = (key.ttl_ms.map_or("-".to_owned(), span), &key.key);
             let (database, owners) = (place.name.db.to_string(), place.owners.join(" "));
-            vec![size(key.bytes), key.values.to_string(), ttl, owners, database, quoted(&place.name)]
+            vec![
+                size(key.bytes),
+                key.r#type.clone(),
+                key.values.to_string(),
+                ttl,
+                owners,
+                database,
+                out::quoted(&place.name.bytes()),
+            ]
         };
-        let table = table(&["SIZE", "VALUES", "TTL", "OWNERS", "DB", "KEY"], found.keys.iter().map(row));
+        let table =
+            table(&["SIZE", "TYPE", "VALUES", "TTL", "OWNERS", "DB", "KEY"], found.keys.iter().map(row));
         let mut summary = format!("keys read: {}", found.examined);
         if self.siblings || self.pattern.is_some() {
             let which = if self.siblings { "with siblings" } else { "matching" };
@@ -194,7 +203,7 @@ fn hot_text(hot: &HotKeysView) -> String {
             format!("{:.1} %", key.share * 100.0),
             key.key.owners.join(" "),
             key.key.name.db.to_string(),
-            quoted(&key.key.name),
+            out::quoted(&key.key.name.bytes()),
         ]
     });
     format!(
@@ -212,44 +221,4 @@ fn table(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let headings = headings.iter().map(|heading| (*heading).to_owned()).collect();
     let rows: Vec<_> = std::iter::once(headings).chain(rows).collect();
     if rows.len() == 1 { String::new() } else { out::columns(&rows) + "\n" }
-}
-
-/// A name that is safe on a terminal and stays on its line. Unless the name is one plain word, it is in the quotes that `redis-cli` reads.
-fn quoted(name: &KeyName) -> String {
-    let bytes = name.bytes();
-    let mut text = String::new();
-    let escape =
-        |text: &mut String, bytes: &[u8]| text.extend(bytes.iter().map(|byte| format!("\\x{byte:02x}")));
-    for chunk in bytes.utf8_chunks() {
-        for c in chunk.valid().chars() {
-            match c {
-                '"' | '\\' => text.extend(['\\', c]),
-                // `escape_debug` leaves alone what is printable by itself: no control or formatting character, and no odd space.
-                c if c == '\'' || c.escape_debug().len() == 1 => text.push(c),
-                c => escape(&mut text, c.encode_utf8(&mut [0; 4]).as_bytes()),
-            }
-        }
-        escape(&mut text, chunk.invalid());
-    }
-    if text.is_empty() || text.contains([' ', '\\', '\'']) { format!("\"{text}\"") } else { text }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{KeyName, quoted};
-
-    #[test]
-    fn odd_names_are_quoted_and_escaped() {
-        for (name, shown) in [
-            (&b"cart:{7}"[..], "cart:{7}"),
-            ("Zürich/東京".as_bytes(), "Zürich/東京"),
-            (b"", r#""""#),
-            (b"it's ", r#""it's ""#),
-            (b"a\"\\x41", r#""a\"\\x41""#),
-            (b"\x1b[2J\r\n\xff", r#""\x1b[2J\x0d\x0a\xff""#),
-            ("\u{202e}\u{9b}\u{200b}".as_bytes(), r#""\xe2\x80\xae\xc2\x9b\xe2\x80\x8b""#),
-        ] {
-            assert_eq!(quoted(&KeyName::new(0, name)), shown);
-        }
-    }
 }

@@ -1,5 +1,6 @@
 //! `get`, `put` and `del`.
 
+use super::collections::ReadCollection;
 use crate::{
     flags::DatabaseFlags,
     out::{self, CommandResult},
@@ -48,7 +49,7 @@ pub struct Get {
     r: Option<String>,
     #[command(flatten)]
     request: RequestFlags,
-    /// Print the value alone, as it is; fails if there are several
+    /// Print the value alone, as it is, or a collection as JSON; fails if there are several
     #[arg(long, conflicts_with = "json")]
     raw: bool,
     /// Print the whole answer as JSON
@@ -111,22 +112,30 @@ impl Get {
         let mut client = self.server.connect_to_database()?;
         let mut command = vec!["CW.GET".to_owned(), self.key];
         self.request.options("R", self.r, &mut command);
-        let reply = client.call_words(&command)?;
-        if self.json {
-            out::line(serde_json::to_string_pretty(&to_json(&reply))?)?;
-        } else if !self.raw {
-            out::print(&listing(&to_json(&reply)))?;
-        }
+        let reply = match client.call_words(&command) {
+            // `CW.GET` comes first, because older servers and some users have only that command.
+            Err(error) if error.reply().is_some_and(|reply| reply.starts_with("WRONGTYPE")) => {
+                command[0] = "CW.READ".to_owned();
+                client.call_words(&command)?
+            }
+            reply => reply?,
+        };
         let values = reply.field(b"values").and_then(Reply::as_elements).unwrap_or_default();
+        let collections: Vec<_> = values.iter().map(ReadCollection::of).collect();
+        if self.json {
+            out::line(serde_json::to_string_pretty(&with_collections(to_json(&reply), &collections))?)?;
+        } else if !self.raw {
+            out::print(&listing(&to_json(&reply), &collections))?;
+        }
         if self.raw && values.len() > 1 {
             let count = values.len();
             return Err(format!("the key has {count} concurrent values; leave --raw out to see them").into());
         }
         let Some(value) = values.first() else { return Ok(ExitCode::from(NO_VALUE)) };
-        if self.raw
-            && let Some(bytes) = value.field(b"value").and_then(Reply::as_bytes)
-        {
-            out::raw(bytes)?;
+        match &collections[0] {
+            _ if !self.raw => {}
+            Some(collection) => out::line(collection.json().to_string())?,
+            None => out::raw(value.field(b"value").and_then(Reply::as_bytes).unwrap_or_default())?,
         }
         Ok(ExitCode::SUCCESS)
     }
@@ -225,14 +234,31 @@ fn answer(reply: &Reply) -> io::Result<()> {
     }
 }
 
+/// The answer with its collections in the shape that HTTP and exports have. `collections` has an entry for each value.
+fn with_collections(mut answer: Value, collections: &[Option<ReadCollection<'_>>]) -> Value {
+    let values = answer["values"].as_array_mut().into_iter().flatten();
+    for (value, collection) in values.zip(collections) {
+        if let (Value::Object(fields), Some(Value::Object(mut content))) =
+            (value, collection.as_ref().map(ReadCollection::json))
+        {
+            content.extend(std::mem::take(fields).into_iter().filter(|(name, _)| name != "value"));
+            *fields = content;
+        }
+    }
+    answer
+}
+
 /// Values with their clocks, then the context, then who answered.
-fn listing(answer: &Value) -> String {
+fn listing(answer: &Value, collections: &[Option<ReadCollection<'_>>]) -> String {
     let values = answer.get("values").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     let mut text = String::new();
-    for value in values {
-        let parts = ["value", "clock", "time", "ttl_ms"].map(|name| (name, value.get(name)));
-        let rows = parts.into_iter().filter_map(|(name, part)| Some(vec![name.to_owned(), plain(part?)?]));
+    for (value, collection) in values.iter().zip(collections) {
+        let part = |name: &'static str| (name, value.get(name).and_then(plain));
+        let first = collection.as_ref().map_or_else(|| part("value"), |it| ("type", Some(it.summary())));
+        let parts = [first, part("clock"), part("time"), part("ttl_ms")];
+        let rows = parts.into_iter().filter_map(|(name, part)| Some(vec![name.to_owned(), part?]));
         text.push_str(&out::columns(&rows.collect::<Vec<_>>()));
+        text.extend(collection.as_ref().map(ReadCollection::lines));
         text.push('\n');
     }
     if values.is_empty() {
@@ -280,10 +306,12 @@ mod tests {
         let values = json!([value("x", "([s1,1])"), value("y", "([s2,1])")]);
         let answer = json!({ "context": "AQ", "values": values, "tombstone": false, "receipt": receipt });
         assert_eq!(
-            listing(&answer),
+            listing(&answer, &[None, None]),
             "value  x\nclock  ([s1,1])\ntime   7.0\n\nvalue  y\nclock  ([s2,1])\ntime   7.0\n\n\
              context   AQ\nanswered  s2, s4 as stand-in; 2 needed\n"
         );
-        assert!(listing(&json!({ "context": "AQ", "values": [] })).starts_with("(no value)\n\ncontext  AQ"));
+        assert!(
+            listing(&json!({ "context": "AQ", "values": [] }), &[]).starts_with("(no value)\n\ncontext  AQ")
+        );
     }
 }

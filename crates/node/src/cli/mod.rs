@@ -8,6 +8,7 @@ mod backup;
 mod backups;
 mod check;
 mod cluster;
+mod collections;
 mod completions;
 mod config;
 mod explain;

@@ -25,6 +25,7 @@ const COMMANDS: &[&str] = &[
     "CW.EXPLAIN a",
     "CW.GET a",
     "CW.ONCE TOKEN INCR a",
+    "CW.READ a",
     "CW.SET a x",
     "DECR a",
     "DECRBY a 2",

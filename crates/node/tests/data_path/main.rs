@@ -22,6 +22,7 @@ mod keys;
 mod layouts;
 mod leaving;
 mod levels;
+mod lua_libraries;
 mod old_maps;
 mod ordering;
 mod protocol;
@@ -29,6 +30,7 @@ mod pubsub;
 mod random;
 #[path = "../processes/harness/read.rs"]
 mod read;
+mod scan_types;
 mod slow_syncs;
 mod users;
 mod watching;

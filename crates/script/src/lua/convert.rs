@@ -24,7 +24,12 @@ fn field(lua: &Lua, name: &str, text: &[u8]) -> Result<Value> {
     wrapped(lua, name, Value::String(lua.create_string(text)?))
 }
 
-fn list(lua: &Lua, budget: &Budget, length: usize, items: impl Iterator<Item = Result<Value>>) -> Result<Value> {
+fn list(
+    lua: &Lua,
+    budget: &Budget,
+    length: usize,
+    items: impl Iterator<Item = Result<Value>>,
+) -> Result<Value> {
     let table = lua.create_table_with_capacity(length, 0)?;
     for (at, item) in (1..).zip(items) {
         budget.check()?;
@@ -34,7 +39,11 @@ fn list(lua: &Lua, budget: &Budget, length: usize, items: impl Iterator<Item = R
 }
 
 /// The table has its final size from the start: growing it could not be stopped, and takes long if its keys collide.
-fn map(lua: &Lua, budget: &Budget, pairs: impl ExactSizeIterator<Item = Result<(Value, Value)>>) -> Result<Value> {
+fn map(
+    lua: &Lua,
+    budget: &Budget,
+    pairs: impl ExactSizeIterator<Item = Result<(Value, Value)>>,
+) -> Result<Value> {
     let table = lua.create_table_with_capacity(0, pairs.len())?;
     for pair in pairs {
         budget.check()?;

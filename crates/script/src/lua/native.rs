@@ -1,6 +1,9 @@
 //! The Rust functions that the guards and the prelude call.
 
-use super::{NAME, State, bits, budget::Excess, call, first_line, json, log, message, msgpack, number, strings, structs};
+use super::{
+    NAME, State, bits, budget::Excess, call, first_line, json, log, message, msgpack, number, strings,
+    structs,
+};
 use crate::{digest, limits::STRING_BYTES};
 use clockwise_commands::REDIS_VERSION;
 use mlua::{Error, Lua, MultiValue, Number, Result, Table, Value};

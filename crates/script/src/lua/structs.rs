@@ -134,7 +134,9 @@ impl<'a> Format<'a> {
     fn integer_size(&mut self) -> Result<usize> {
         match self.number_or(4)? {
             size @ 0..=INTEGER_BYTES => Ok(size),
-            size => Err(Error::runtime(format!("integral size {size} is larger than limit of {INTEGER_BYTES}"))),
+            size => {
+                Err(Error::runtime(format!("integral size {size} is larger than limit of {INTEGER_BYTES}")))
+            }
         }
     }
 
@@ -143,7 +145,8 @@ impl<'a> Format<'a> {
         let length = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let Some(digits @ [_, ..]) = self.rest.split_off(..length) else { return Ok(default) };
         let append = |number: i32, digit: &u8| number.checked_mul(10)?.checked_add((digit - b'0').into());
-        let number = digits.iter().try_fold(0, append).ok_or_else(|| Error::runtime("integral size overflow"))?;
+        let number =
+            digits.iter().try_fold(0, append).ok_or_else(|| Error::runtime("integral size overflow"))?;
         Ok(number as usize)
     }
 }
@@ -176,7 +179,8 @@ fn packed(budget: &Budget, mut args: Arguments<'_>) -> Result<Vec<u8>> {
                 let text = args.text()?;
                 // Redis names the argument behind the string.
                 let too_short = || bad_argument("pack", args.position() + 1, "string too short");
-                let bytes = if field.size == 0 { &text } else { text.get(..field.size).ok_or_else(too_short)? };
+                let bytes =
+                    if field.size == 0 { &text } else { text.get(..field.size).ok_or_else(too_short)? };
                 if out.len() + bytes.len() > budget.free_string_bytes() {
                     return Err(budget.exceed(Excess::Memory));
                 }
@@ -224,7 +228,7 @@ fn unpack(lua: &Lua, state: &Rc<State>, args: MultiValue) -> Result<MultiValue> 
 fn previous_size(lua: &Lua, values: &mut MultiValue) -> Result<usize> {
     let size = values.pop_back().map(|value| lua.coerce_number(value)).transpose()?.flatten();
     let size = size.ok_or_else(|| Error::runtime("format 'c0' needs a previous size"))?;
-    Ok(usize::try_from(number::whole(size)).unwrap_or(usize::MAX))
+    Ok(usize::try_from(integer_bits(size)).unwrap_or(usize::MAX))
 }
 
 fn size(lua: &Lua, state: &Rc<State>, args: MultiValue) -> Result<Number> {

@@ -1,7 +1,10 @@
 //! Scripts, with their answers in the form of RESP2. The answers are those of Redis 7.
 
 use crate::{begin, digest, run};
-use clockwise_commands::Script;
+use clockwise_commands::{
+    Script,
+    collection::{Collection, Item, ValueType},
+};
 use clockwise_core::change::{Effect, Entry};
 use clockwise_wire::resp::{Protocol, ReplyWriter};
 
@@ -306,6 +309,60 @@ fn json_has_the_forms_and_the_settings_of_cjson() {
     );
     replies("cjson.decode_invalid_numbers(false) return (pcall(cjson.decode, '007'))", "$-1");
     replies("cjson.encode_max_depth(1) return (pcall(cjson.encode, {{}}))", "$-1");
+}
+
+#[test]
+fn cmsgpack_and_struct_pack_and_unpack() {
+    let hex =
+        |call: &str| format!("return ({call}:gsub('.', function(c) return ('%02x'):format(c:byte()) end))");
+    replies(&hex("cmsgpack.pack({1, -200, {a = 0.5}}, nil)"), "$28 9301d1ff3881a161ca3f000000c0");
+    replies(&hex("struct.pack('>!4Bi4<Hc0s', 1, -2, 3, 'a', 'b')"), "$26 01000000fffffffe0300616200");
+    replies("return {cmsgpack.unpack_limit(cmsgpack.pack(1, {'x'}, 3), 2)}", "*3 :4 :1 *1 $1 x");
+    replies("return {struct.unpack('Bc0<h', '\\2ab\\254\\255')}", "*3 $2 ab :-2 :6");
+    replies("local t = {} t[1] = t return #cmsgpack.pack(t)", ":17");
+    replies("return #cmsgpack.unpack(('\\145'):rep(1000) .. '\\1')", ":1");
+}
+
+#[test]
+fn cmsgpack_and_struct_stay_within_the_limits() {
+    for (text, why) in [
+        ("cmsgpack.unpack(('\\145'):rep(1001) .. '\\1')", "nested more than 1000 deep"),
+        ("cmsgpack.unpack('\\221\\255\\255\\255\\255')", "Missing bytes"),
+        ("cmsgpack.unpack(('\\161a'):rep(9000))", "too many return values"),
+        ("cmsgpack.unpack_one('\\1', -1)", "Invalid request"),
+        ("cmsgpack.unpack('\\221\\255\\255\\255\\255' .. ('\\144'):rep(8e6))", "nothing of it was applied"),
+        ("local t = {} for i = 1, 7990 do t[i] = {} end cmsgpack.pack(unpack(t))", "Too many arguments"),
+        ("local t = {} for i = 1, 99 do t[i] = t end pcall(cmsgpack.pack, t)", "longer than"),
+        ("local s = ('x'):rep(6e6) pcall(cmsgpack.pack, {s, s, s})", "needs more than"),
+        ("local s = ('x'):rep(6e6) pcall(struct.pack, 'sss', s, s, s)", "needs more than"),
+        (
+            "local t = {} for i = 1, 7990 do t[i] = 's' end struct.pack(('s'):rep(7991), unpack(t))",
+            "string expected",
+        ),
+        ("struct.unpack(('c'):rep(9000), ('x'):rep(9000))", "too many results"),
+        ("struct.unpack('b', 'x', -1)", "1 or greater"),
+        ("local f = (' '):rep(9e6) while true do struct.size(f) end", "longer than"),
+        ("cmsgpack.pack = nil", "readonly table"),
+    ] {
+        let (reply, _) = answer(&script(text), None);
+        assert!(reply.starts_with("-ERR") && reply.contains(why), "{text}: {reply}");
+    }
+}
+
+#[test]
+fn reads_of_a_collection_count_as_time_and_memory_of_the_script() {
+    let names: Vec<String> = (0..5_000).map(|number| number.to_string()).collect();
+    let fields = names.iter().map(|name| Item { key: name.as_bytes(), value: b"value" });
+    let hash = Collection::pack(ValueType::Hash, fields).unwrap().into_entry(None);
+    for (text, why) in [
+        ("while true do pcall(redis.call, 'hgetall', 'k') end", "longer than"),
+        ("redis.setresp(3) while true do redis.pcall('hgetall', 'k') end", "longer than"),
+        ("while true do redis.call('hget', 'k', 'none') end", "longer than"),
+        ("local all = {} while true do all[#all + 1] = redis.call('hgetall', 'k') end", "nothing of it"),
+    ] {
+        let (reply, effect) = answer(&script(&format!("redis.call('hdel', 'k', 1) {text}")), Some(&hash));
+        assert!(reply.contains(why) && effect == Effect::None, "{text}: {reply}");
+    }
 }
 
 #[test]

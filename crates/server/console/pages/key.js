@@ -7,11 +7,12 @@ import { reload, source } from "../lib/live.js";
 import { linkWith } from "../lib/route.js";
 import { decode, fromBase64, keyText, valueText } from "../lib/text.js";
 import { card, empty, facts, message, notice, table, when } from "../parts/blocks.js";
+import { collectionView, typeName } from "../parts/collection.js";
 import { command, commands, connection, shellLine } from "../parts/command.js";
 import { icon } from "../parts/icons.js";
 import { badge } from "../parts/state.js";
 
-/** @import { Key, KeyCopy, Value } from "../api" */
+/** @import { Key, KeyCopy, StringValue, Value } from "../api" */
 
 /** @param {string} base64 the name, from the URL @param {string} db */
 export function keyDetails(base64, db) {
@@ -57,18 +58,27 @@ function view(key) {
 
 /** @param {Value} value @param {boolean} hasSiblings */
 function valueView(value, hasSiblings) {
+  const mark = value.type === "string" ? "GET returns this" : "Commands use this";
   return h(
     "article",
     { key: value.dot },
-    h("header", h("code", value.dot), hasSiblings && value.returned_by_get && badge("plain", "GET returns this")),
-    h("pre", { tabindex: 0 }, valueText(value.base64, value.cut)),
-    value.cut && h("small", `The first ${count(fromBase64(value.base64).length)} of ${counted(value.bytes, "byte")}`),
+    h("header", h("code", value.dot), hasSiblings && value.returned_by_get && badge("plain", mark)),
+    value.type === "string" ? stringView(value) : collectionView(value),
     facts([
+      ["Type", typeName(value.type)],
       ["Written", time(Number.parseInt(value.time, 10))],
       ["Size", bytes(value.bytes)],
       ["Expires in", value.ttl_ms === null ? "Never" : duration(value.ttl_ms)],
     ]),
   );
+}
+
+/** @param {StringValue} value */
+function stringView(value) {
+  return [
+    h("pre", { tabindex: 0 }, valueText(value.base64, value.cut)),
+    value.cut && h("small", `The first ${count(fromBase64(value.base64).length)} of ${counted(value.bytes, "byte")}`),
+  ];
 }
 
 /** @param {KeyCopy[]} owners */
@@ -94,6 +104,7 @@ function actions({ base64, db, context, values }) {
   const line = (/** @type {string[]} */ ...words) =>
     shellLine(["clockwise", ...words, ...(db ? [`--db=${db}`] : []), ...connection(), "--", name]);
   return commands(
+    values.some(({ cut }) => cut) && command("Show all of it", line("get")),
     command("Show its copies", line("explain")),
     values.length > 1 &&
       context &&

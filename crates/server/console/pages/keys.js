@@ -6,6 +6,7 @@ import { live } from "../lib/live.js";
 import { linkTo, linkWith, route, submitted } from "../lib/route.js";
 import { keyText } from "../lib/text.js";
 import { card, empty, failed, message, meter, notice, select, table, tabs, when } from "../parts/blocks.js";
+import { typeName } from "../parts/collection.js";
 import { action, commands } from "../parts/command.js";
 import { badge } from "../parts/state.js";
 import { keyDetails } from "./key.js";
@@ -144,6 +145,7 @@ function scanned({ kind, keys, matched, missingSlots, warnings, running, progres
       ? !failure && nothing
       : table(keys, keyId, [
           ["Key", keyLink, "wide"],
+          ["Type", ({ type }) => typeName(type)],
           ["Size", (key) => h("span.gauge", bytes(key.bytes), meter(key.bytes / largest)), "number"],
           ["Values", ({ values }) => (values > 1 ? badge("warn", `${count(values)} siblings`) : values), "number"],
           ["Expires in", ({ ttl_ms }) => duration(ttl_ms), "number"],

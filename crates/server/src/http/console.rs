@@ -46,6 +46,7 @@ const FILES: &[(&str, &str)] = files![
     "pages/servers.js",
     "parts/blocks.js",
     "parts/chart.js",
+    "parts/collection.js",
     "parts/command.js",
     "parts/icons.js",
     "parts/state.js",

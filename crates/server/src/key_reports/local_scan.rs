@@ -10,11 +10,11 @@ use crate::{
         ShardMessage, Shared,
         copy_reads::{CopyRead, CopyState},
     },
-    version_view::bytes_of,
+    version_view::{bytes_of, type_of},
 };
 use bytes::Bytes;
 use clockwise_admin::view::FoundKeyView;
-use clockwise_commands::KeyReport;
+use clockwise_commands::{KeyReport, collection::ValueType};
 use clockwise_core::{
     layout::Layout,
     slot::Slot,
@@ -173,7 +173,14 @@ impl LocalScan<'_> {
             KeyReport::Search | KeyReport::Hot => place,
         };
         let (layout, ttl_ms) = (self.layout, newest.expires_ms.map(|at_ms| at_ms - wall_ms));
-        let entry = || FoundKeyView { key: placed(layout, database, name), bytes, values, ttl_ms };
+        let r#type = type_of(newest).map_or("none", ValueType::name);
+        let entry = || FoundKeyView {
+            key: placed(layout, database, name),
+            r#type: r#type.to_owned(),
+            bytes,
+            values,
+            ttl_ms,
+        };
         self.ranking.offer(rank, name.len(), entry);
     }
 }

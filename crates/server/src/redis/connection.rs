@@ -150,7 +150,7 @@ impl PendingWork {
         match self {
             PendingWork::Many(gather) => Some(gather),
             PendingWork::Wait(waiter) => waiter.reads.as_mut().map(|(_, gather)| gather),
-            PendingWork::KeyScan(scan) => scan.deletes.as_mut(),
+            PendingWork::KeyScan(scan) => scan.requests.as_mut(),
             PendingWork::One(_)
             | PendingWork::ClientList(_)
             | PendingWork::Steps(_)

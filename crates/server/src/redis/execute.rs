@@ -257,8 +257,8 @@ impl Handler<'_> {
             Command::MultiSet { pairs } => {
                 self.start_many(GatherKind::Done, KeysLeft::Set(pairs.into_iter()), true)
             }
-            Command::CausalGet { key, options } => {
-                self.start_one(key.clone(), Op::Get, Some(options), ReplyKind::Versions(key));
+            Command::CausalGet { key, options, any_type } => {
+                self.start_one(key.clone(), Op::Get, Some(options), ReplyKind::Versions { key, any_type });
             }
             Command::CausalSet { key, value, context, checked, options, expiry } => {
                 let op = |basis| Op::Set { basis, value, expires_ms: expires_ms(expiry) };

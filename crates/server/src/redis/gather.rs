@@ -13,9 +13,10 @@ use super::{
 use crate::{
     limits::{CONNECTION_REPLY_BYTES, GATHER_BYTES, GATHER_WINDOW},
     shared::SetAside,
+    version_view::type_of,
 };
 use bytes::Bytes;
-use clockwise_commands::{Keys, Lcs};
+use clockwise_commands::{Keys, Lcs, collection::ValueType};
 use clockwise_core::{
     copies::detached,
     counts::DatabaseCounts,
@@ -40,6 +41,8 @@ pub(crate) enum GatherKind {
     Sum(Database),
     /// What the values of two keys have in common (`LCS`).
     Lcs(Lcs),
+    /// Which keys have this type (`SCAN … TYPE`).
+    OfType(ValueType),
 }
 
 impl GatherKind {
@@ -91,6 +94,8 @@ pub(crate) struct Gather {
     values: Vec<Option<Bytes>>,
     value_bytes: usize,
     count: u64,
+    /// For [`GatherKind::OfType`]: the numbers of the keys that have the type.
+    pub(super) found: Vec<u32>,
     /// The sums of counts: all keys, and the keys that expire.
     pub(crate) counts: (DatabaseCounts, DatabaseCounts),
     wrote: bool,
@@ -157,6 +162,7 @@ impl Gather {
             values,
             value_bytes: 0,
             count: 0,
+            found: Vec::new(),
             counts: Default::default(),
             wrote: false,
             failure: None,
@@ -267,6 +273,10 @@ impl Gather {
             return;
         }
         match outcome {
+            Outcome::Read(read) if matches!(self.kind, GatherKind::OfType(_)) => {
+                let kind = read.record.plain(wall_ms).and_then(type_of).map(GatherKind::OfType);
+                self.found.extend((kind == Some(self.kind)).then_some(part));
+            }
             Outcome::Read(read) => match read.record.plain(wall_ms) {
                 Some(version) if self.kind.keeps_values() && !version.typed => {
                     self.keep(part, &version.value)

@@ -90,7 +90,7 @@ impl Handler<'_> {
         match &mut pending.work {
             PendingWork::Steps(_) => self.send_step(seq),
             PendingWork::Pop(_) => blocking::push_back(self, seq),
-            PendingWork::KeyScan(scan) if scan.deletes.is_none() => self.advance_scan(seq, KeyScan::resume),
+            PendingWork::KeyScan(scan) if scan.requests.is_none() => self.advance_scan(seq, KeyScan::resume),
             work => {
                 let Some(gather) = work.gather() else { return };
                 gather.resend.wake();
@@ -166,7 +166,7 @@ impl Handler<'_> {
                 self.poll_wait(seq);
                 return;
             }
-            PendingWork::KeyScan(_) => return self.advance_scan(seq, KeyScan::on_deleted),
+            PendingWork::KeyScan(_) => return self.advance_scan(seq, KeyScan::on_gathered),
             PendingWork::Many(gather) => gather,
             PendingWork::One(_)
             | PendingWork::ClientList(_)
@@ -235,8 +235,8 @@ impl Handler<'_> {
 
     /// `SCAN`.
     pub(super) fn scan(&mut self, scan: Scan) {
-        match scan.from.filter(|_| scan.strings) {
-            Some(from) => self.start_scan(ScanGoal::Some(scan.count), from, scan.pattern),
+        match scan.from {
+            Some(from) => self.start_scan(ScanGoal::Some(scan.count, scan.value_type), from, scan.pattern),
             // The cursor is past the end, or no key has the requested type.
             None => self.reply(|writer| {
                 writer.array(2);
@@ -290,7 +290,7 @@ impl Handler<'_> {
         match input(scan, &mut cx) {
             ScanStep::Wait => self.account(),
             ScanStep::Retry => self.queues.retries.push((self.connection, seq)),
-            ScanStep::Delete => self.start_parts(seq),
+            ScanStep::Gather => self.start_parts(seq),
             ScanStep::Reply(bytes) => {
                 let took_us = self.driver.reading.mono_us.saturating_sub(pending.started_us);
                 self.driver.shared.admin.slow_log.note(

@@ -9,9 +9,10 @@ use super::{
     watch::live_entry,
 };
 use crate::{
+    collection_view,
     limits::CLIENT_READ_BYTES,
     shared::{clock::Reading, metrics::ShardMetrics},
-    version_view::{VersionView, Viewer, bytes_of},
+    version_view::{VersionView, Viewer, bytes_of, collection_of, has_collection, type_of},
 };
 use bytes::Bytes;
 use clockwise_commands::{
@@ -43,8 +44,8 @@ pub(crate) enum ReplyKind {
     Read(Box<KeyRead>),
     /// The result of a read-modify-write.
     Change,
-    /// `CW.GET`.
-    Versions(Bytes),
+    /// `CW.GET`, or with `any_type` `CW.READ`.
+    Versions { key: Bytes, any_type: bool },
     /// `CW.SET`, `CW.DEL`.
     Context(Bytes),
     /// `CW.SET` and `CW.DEL` with `IF`.
@@ -256,9 +257,14 @@ fn one(
                 ),
             );
         }
-        (ReplyKind::Versions(key), Outcome::Read(read)) => {
+        (ReplyKind::Versions { any_type: false, .. } | ReplyKind::Checked(_), Outcome::Read(read))
+            if has_collection(&read.record, wall_ms) =>
+        {
+            writer.error(WRONG_TYPE);
+        }
+        (ReplyKind::Versions { key, any_type }, Outcome::Read(read)) => {
             writer.map(4);
-            versions(key, read, cx, writer);
+            versions((key, read), *any_type, cx, writer);
         }
         (ReplyKind::Context(key), Outcome::Written(written)) => {
             writer.map(2);
@@ -274,7 +280,7 @@ fn one(
             writer.map(5);
             field("written", writer);
             writer.boolean(false);
-            versions(key, read, cx, writer);
+            versions((key, read), false, cx, writer);
         }
         (ReplyKind::Dump(key, detail), Outcome::Read(read)) => {
             dump::write((key, &read.record), *detail, cx.layout, wall_ms, writer);
@@ -305,7 +311,7 @@ fn many(gather: &Gather, writer: &mut ReplyWriter<'_>) -> Verdict {
     }
     match gather.kind() {
         GatherKind::Done => writer.ok(),
-        GatherKind::Present | GatherKind::Sum(_) => {
+        GatherKind::Present | GatherKind::Sum(_) | GatherKind::OfType(_) => {
             writer.integer(i64::try_from(gather.count()).unwrap_or(i64::MAX))
         }
         GatherKind::Values => {
@@ -359,7 +365,12 @@ fn receipt(receipt: &Receipt, writer: &mut ReplyWriter<'_>) {
 }
 
 /// Four fields: `context`, `values`, `tombstone`, `receipt`.
-fn versions(key: &[u8], read: &ReadAnswer, cx: &RenderContext<'_>, writer: &mut ReplyWriter<'_>) {
+fn versions(
+    (key, read): (&[u8], &ReadAnswer),
+    with_types: bool,
+    cx: &RenderContext<'_>,
+    writer: &mut ReplyWriter<'_>,
+) {
     let live = cx.viewer().live(&read.record);
     field("context", writer);
     let token = read.record.token();
@@ -368,9 +379,15 @@ fn versions(key: &[u8], read: &ReadAnswer, cx: &RenderContext<'_>, writer: &mut 
     writer.array(live.len());
     for version in &live {
         let shown = cx.show(version);
-        writer.map(6);
+        writer.map(6 + usize::from(with_types));
+        if with_types {
+            type_field(version, writer);
+        }
         field("value", writer);
-        writer.optional(shown.value);
+        match collection_of(version) {
+            Some(collection) => collection_view::write(&collection, writer),
+            None => writer.optional(shown.string),
+        }
         name_and_kind(&shown, writer);
         clock_and_time(&shown, writer);
     }
@@ -378,6 +395,11 @@ fn versions(key: &[u8], read: &ReadAnswer, cx: &RenderContext<'_>, writer: &mut 
     writer.boolean(live.is_empty() && !read.record.is_empty());
     field("receipt", writer);
     receipt(&read.receipt, writer);
+}
+
+fn type_field(version: &Version, writer: &mut ReplyWriter<'_>) {
+    field("type", writer);
+    writer.optional(type_of(version).map(|value_type| value_type.name().as_bytes()));
 }
 
 /// Two fields: `dot` and `kind`.
@@ -451,13 +473,14 @@ fn explain_one(
     writer.array(versions.len());
     for version in versions {
         let shown = cx.show(version);
-        writer.map(7);
+        writer.map(8);
         field("bytes", writer);
-        number(shown.value.map_or(0, <[u8]>::len) as u64, writer);
+        number(shown.bytes as u64, writer);
         name_and_kind(&shown, writer);
         field("expired", writer);
         writer.boolean(version.expired(cx.reading.now.wall_ms));
         clock_and_time(&shown, writer);
+        type_field(version, writer);
     }
     field("memtable", writer);
     writer.boolean(holding.probe.memtable);

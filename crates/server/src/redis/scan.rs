@@ -5,6 +5,8 @@
 //! the scan began, the scan goes on over all slots: cluster clients then get some keys twice, but miss none that this
 //! server would have listed.
 //!
+//! A page says which of its keys are strings. `SCAN … TYPE` reads the other keys that match, all together before it answers.
+//!
 //! A flush deletes the keys that it has listed before it goes on. These are deletes like any others, so a server
 //! that was away learns of them.
 
@@ -23,7 +25,7 @@ use crate::{
     shared::{ConnectionId, Port, Seq, map_history::Ranges},
 };
 use bytes::Bytes;
-use clockwise_commands::Cursor;
+use clockwise_commands::{Cursor, Keys, collection::ValueType};
 use clockwise_core::{
     key::{self, Database, StoredKey},
     limits::{CELLS, LIST_KEYS},
@@ -38,7 +40,7 @@ const RANDOM_KEYS: u64 = 64;
 
 /// The part number of a prefetched page is its cell plus this, ...
 const AHEAD_PARTS: u32 = u32::MAX - CELLS as u32;
-/// ... and that of any other page is its cell plus this. Deletes have lower numbers.
+/// ... and that of any other page is its cell plus this. Deletes and reads have lower numbers.
 const PAGE_PARTS: u32 = AHEAD_PARTS - CELLS as u32;
 
 /// Whether a part of a scan is a request for a page.
@@ -54,8 +56,8 @@ fn first_of(cell: u16) -> Option<Point> {
 /// The command that a scan serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ScanGoal {
-    /// `SCAN`: ends after examining about this many keys.
-    Some(u64),
+    /// `SCAN`: ends after examining about this many keys. Returns only keys of the type, if there is one.
+    Some(u64, Option<ValueType>),
     /// `CW.LIST`: the same for all databases and slots, at strict quorum.
     List(u64),
     /// `KEYS`.
@@ -100,9 +102,12 @@ pub(crate) struct KeyScan {
     looked: u64,
     /// As they are stored.
     keys: Vec<Bytes>,
+    /// For `SCAN … TYPE`: the keys whose type only a read can tell.
+    unread: Vec<Bytes>,
+    /// The length of all these keys.
     bytes: usize,
-    /// For a flush: the deletes in flight, ...
-    pub(crate) deletes: Option<Gather>,
+    /// The deletes of a flush or the reads of `SCAN … TYPE` in flight, ...
+    pub(crate) requests: Option<Gather>,
     /// ... where the next page begins, ...
     after: Option<Point>,
     /// ... and the time of the last progress, in wall-clock milliseconds. `None` until something is deleted.
@@ -120,8 +125,9 @@ impl KeyScan {
             began: (from.point.slot.cell(), false),
             looked: 0,
             keys: Vec::new(),
+            unread: Vec::new(),
             bytes: 0,
-            deletes: None,
+            requests: None,
             after: None,
             progress_ms: None,
             ahead: LookAhead::default(),
@@ -136,7 +142,7 @@ impl KeyScan {
     /// The cells after `cell` that will probably be needed, if each has as many `keys`.
     fn cells_after(&self, cell: u16, keys: usize) -> Vec<u16> {
         let cells = match self.goal {
-            ScanGoal::Some(_) | ScanGoal::List(_) | ScanGoal::Random => {
+            ScanGoal::Some(..) | ScanGoal::List(_) | ScanGoal::Random => {
                 self.next_count().checked_div(keys).map_or(usize::MAX, |it| it + 1)
             }
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => usize::MAX,
@@ -160,19 +166,26 @@ impl KeyScan {
 
     /// Memory of the keys.
     pub(crate) fn memory_bytes(&self) -> usize {
-        let deletes = self.deletes.as_ref().map_or(0, Gather::memory_bytes);
+        let requests = self.requests.as_ref().map_or(0, Gather::memory_bytes);
         let pattern = self.selection.pattern.as_ref().map_or(0, Pattern::held);
-        self.bytes + self.keys.len() * size_of::<Bytes>() + deletes + self.ahead.memory_bytes() + pattern
+        let keys = self.keys.len() + self.unread.len();
+        self.bytes + keys * size_of::<Bytes>() + requests + self.ahead.memory_bytes() + pattern
     }
 
     /// Adds the matching keys of a page. Returns where the next page begins, if there is one.
     fn take(&mut self, page: KeyPage, cell: u16) -> Option<Point> {
         self.looked += page.keys.len() as u64;
-        for key in page.keys {
-            if self.selection.has(key::name(&key), self.is_flush()) {
-                self.bytes += key.len();
-                self.keys.push(key);
+        for (at, key) in page.keys.into_iter().enumerate() {
+            if !self.selection.has(key::name(&key), self.is_flush()) {
+                continue;
             }
+            let keys = match self.goal {
+                ScanGoal::Some(_, Some(_)) if at >= page.strings => &mut self.unread,
+                ScanGoal::Some(_, Some(wanted)) if wanted != ValueType::String => continue,
+                _ => &mut self.keys,
+            };
+            self.bytes += key.len();
+            keys.push(key);
         }
         let next = page.next.or_else(|| first_of(cell + 1));
         match self.goal {
@@ -190,7 +203,7 @@ impl KeyScan {
 
     fn is_done(&self) -> bool {
         match self.goal {
-            ScanGoal::Some(count) | ScanGoal::List(count) => {
+            ScanGoal::Some(count, _) | ScanGoal::List(count) => {
                 self.looked >= count.min(SCAN_KEYS) || self.bytes > SCAN_BYTES
             }
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => false,
@@ -201,7 +214,9 @@ impl KeyScan {
     /// How many keys the next page should have.
     fn next_count(&self) -> usize {
         let left = match self.goal {
-            ScanGoal::Some(count) | ScanGoal::List(count) => count.min(SCAN_KEYS).saturating_sub(self.looked),
+            ScanGoal::Some(count, _) | ScanGoal::List(count) => {
+                count.min(SCAN_KEYS).saturating_sub(self.looked)
+            }
             ScanGoal::All | ScanGoal::Delete | ScanGoal::DeleteAll => LIST_KEYS as u64,
             ScanGoal::Random => RANDOM_KEYS,
         };
@@ -216,7 +231,7 @@ impl KeyScan {
         if self.is_flush() {
             return writer.ok();
         }
-        if let ScanGoal::Some(_) | ScanGoal::List(_) = self.goal {
+        if let ScanGoal::Some(..) | ScanGoal::List(_) = self.goal {
             let cursor = next.map_or(0, |point| Cursor { point, part: self.part }.number());
             writer.array(2);
             writer.bulk(cursor.to_string().as_bytes());
@@ -273,8 +288,8 @@ pub(super) enum ScanStep {
     Wait,
     /// Call [`KeyScan::resume`] with the next tick, because a server is overloaded.
     Retry,
-    /// Start the [`KeyScan::deletes`].
-    Delete,
+    /// Start the [`KeyScan::requests`].
+    Gather,
     /// Send this reply; the scan is finished.
     Reply(Vec<u8>),
 }
@@ -313,10 +328,35 @@ impl KeyScan {
         self.after.map_or(ScanStep::Wait, |from| self.list_from(cx, from))
     }
 
-    /// Continues after the deletes of a page have ended.
-    pub(super) fn on_deleted(&mut self, cx: &mut ScanContext<'_>) -> ScanStep {
+    /// Continues after the [`KeyScan::requests`] have ended.
+    pub(super) fn on_gathered(&mut self, cx: &mut ScanContext<'_>) -> ScanStep {
+        let requests = self.requests.take().expect("the caller has seen them end");
+        if self.is_flush() {
+            return self.on_deleted(cx, &requests);
+        }
+        if let Some(failure) = requests.failure() {
+            return cx.reply(|writer| writer.error(&failure.text()));
+        }
+        self.keys.extend(requests.found.iter().map(|number| self.unread[*number as usize].clone()));
+        cx.reply(|writer| self.write(self.after, 0, writer))
+    }
+
+    /// Answers, unless the types of some keys must be read first. `next`: where the next call goes on.
+    fn finish(&mut self, cx: &mut ScanContext<'_>, next: Option<Point>) -> ScanStep {
+        match self.goal {
+            ScanGoal::Some(_, Some(wanted)) if !self.unread.is_empty() => {
+                let keys = KeysLeft::Get(Keys::from_vec(self.unread.clone()).into_iter());
+                let reads = Requests { keys, level: cx.session.read, timeout_ms: cx.session.timeout_ms };
+                (self.after, self.requests) = (next, Some(Gather::new(GatherKind::OfType(wanted), reads)));
+                ScanStep::Gather
+            }
+            _ => cx.reply(|writer| self.write(next, random(), writer)),
+        }
+    }
+
+    fn on_deleted(&mut self, cx: &mut ScanContext<'_>, deletes: &Gather) -> ScanStep {
         self.progress_ms = Some(cx.driver.reading.now.wall_ms);
-        match (self.deletes.take().and_then(|deletes| deletes.failure()), self.after) {
+        match (deletes.failure(), self.after) {
             (Some(failure), _) => {
                 cx.reply(|writer| writer.error(&format!("{}; not all keys are deleted", failure.text())))
             }
@@ -376,14 +416,14 @@ impl KeyScan {
         }
         // The keys of several small pages are deleted together.
         if self.is_flush() && self.keys.len() >= if next.is_some() { GATHER_WINDOW } else { 1 } {
-            let keys = clockwise_commands::Keys::from_vec(std::mem::take(&mut self.keys));
+            let keys = Keys::from_vec(std::mem::take(&mut self.keys));
             (self.after, self.bytes) = (next, 0);
             let keys = KeysLeft::Delete(keys.into_iter());
             let (level, timeout_ms) = (cx.session.write, cx.session.timeout_ms);
             let deletes =
-                self.deletes.insert(Gather::new(GatherKind::Present, Requests { keys, level, timeout_ms }));
+                self.requests.insert(Gather::new(GatherKind::Present, Requests { keys, level, timeout_ms }));
             deletes.resend.progress_ms = self.progress_ms;
-            return ScanStep::Delete;
+            return ScanStep::Gather;
         }
         match next.filter(|_| !self.is_done()) {
             Some(next) => {
@@ -392,7 +432,7 @@ impl KeyScan {
                 }
                 self.list_from(cx, next)
             }
-            None => cx.reply(|writer| self.write(next, random(), writer)),
+            None => self.finish(cx, next),
         }
     }
 }
@@ -416,7 +456,7 @@ pub(super) fn slots_of(
         return Ok(all());
     }
     let begins = from == Cursor::START || goal == ScanGoal::Random;
-    let lists = begins && matches!(goal, ScanGoal::Some(_) | ScanGoal::All);
+    let lists = begins && matches!(goal, ScanGoal::Some(..) | ScanGoal::All);
     let part = client.slot_part(driver, if lists { KeylessCommand::List } else { KeylessCommand::Other })?;
     let choices = part.covering.into_iter().chain([part.own]);
     let mut choices = choices.map(|ranges| (part_of(&ranges), ranges));
@@ -443,12 +483,12 @@ mod tests {
     }
 
     fn page(keys: &[&'static str]) -> KeyPage {
-        KeyPage { keys: keys.iter().map(|key| Bytes::from(*key)).collect(), next: None }
+        KeyPage { keys: keys.iter().map(|key| Bytes::from(*key)).collect(), strings: 0, next: None }
     }
 
     #[test]
     fn a_scan_counts_the_keys_that_it_looked_at_and_goes_from_cell_to_cell() {
-        let mut scan = key_scan(ScanGoal::Some(3), Some("a*"), 0);
+        let mut scan = key_scan(ScanGoal::Some(3, None), Some("a*"), 0);
         let next = scan.take(page(&["ab", "b"]), 0).expect("more cells");
         assert_eq!((next.slot.cell(), scan.keys.len(), scan.is_done()), (1, 1, false));
         assert!(scan.take(page(&["c"]), CELLS - 1).is_none());
@@ -471,8 +511,8 @@ mod tests {
     #[test]
     fn a_walk_looks_as_far_ahead_as_it_will_probably_go() {
         assert_eq!(key_scan(ScanGoal::All, None, 0).cells_after(12, 100), [13, 14, 15]);
-        assert_eq!(key_scan(ScanGoal::Some(10), None, 0).cells_after(0, 4), [1, 2, 3]);
-        assert_eq!(key_scan(ScanGoal::Some(10), None, 0).cells_after(0, 0).len(), 15);
+        assert_eq!(key_scan(ScanGoal::Some(10, None), None, 0).cells_after(0, 4), [1, 2, 3]);
+        assert_eq!(key_scan(ScanGoal::Some(10, None), None, 0).cells_after(0, 0).len(), 15);
         assert_eq!(key_scan(ScanGoal::Random, None, 2).cells_after(13, 0), [14, 15, 0, 1, 2]);
     }
 

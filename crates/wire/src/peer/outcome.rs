@@ -51,7 +51,21 @@ variants! {
     }
 }
 
-fields! { KeyPage { keys: List<Key, LISTED_KEYS>, next: Option<Point> } }
+/// The types of the keys do not travel.
+impl Field for KeyPage {
+    type Value = KeyPage;
+
+    fn put(page: &KeyPage, out: &mut Vec<u8>) {
+        List::<Key, LISTED_KEYS>::put(&page.keys, out);
+        Option::<Point>::put(&page.next, out);
+    }
+
+    fn get(reader: &mut Reader) -> Result<KeyPage, Malformed> {
+        let keys = List::<Key, LISTED_KEYS>::get(reader)?;
+        Ok(KeyPage { keys, strings: 0, next: Option::<Point>::get(reader)? })
+    }
+}
+
 fields! { ReadAnswer { receipt: Receipt, record: Record } }
 fields! { WriteAnswer { receipt: Receipt, time: Hlc, existed: bool, reply: Reply } }
 fields! { RmwAnswer { receipt: Receipt, reply: Prefixed<CHANGE_BYTES> } }

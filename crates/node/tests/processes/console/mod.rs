@@ -94,6 +94,14 @@ fn write_keys(cluster: &TestCluster) {
     set(&"long".repeat(200), &"x".repeat(100_000));
     set("line\nbreak\u{202e}", "value");
     assert_eq!(cluster.pipe(0).call(&[b"SET", b"bytes:\xff\x00", b"\xfe\x01"]).unwrap(), ok());
+    let long: Vec<&str> = ["RPUSH", "list"].into_iter().chain(["item"; 1_000]).collect();
+    for words in [
+        &["HSET", "hash", MARKUP, MARKUP, "__proto__", "\u{202e}"][..],
+        &["ZADD", "zset", "inf", "\0"],
+        &long,
+    ] {
+        assert!(matches!(cluster.call_when_able(0, words), Reply::Integer(_)));
+    }
     // Two writes with the context of a missing key are concurrent.
     let key = format!("conflict:{MARKUP}");
     let read = finish(["get", &key, "--json", "--server", &cluster.cluster(0).to_string()]);

@@ -102,6 +102,16 @@ async function keys(tab) {
   await tab.open(keyPlace("line\nbreak\u202e"));
   await tab.sees("Key", "line\\x0abreak\\xe2\\x80\\xae", "value");
   assert.match(await tab.runCommand("Show its copies"), /key: +line\\nbreak./);
+  await tab.open("keys?list=search&match=hash");
+  await tab.sees("tbody", "Hash");
+  await page.click("tbody a");
+  await tab.sees(".elements", `${markup} ${markup}`, "__proto__ \\xe2\\x80\\xae");
+  await tab.shoot("hash");
+  await tab.open(keyPlace("zset"));
+  await tab.sees("Key", "Sorted set", "\\x00 inf", "1 member");
+  await tab.open(keyPlace("list"));
+  await tab.sees("Key", "The first 204 of 1,000 elements");
+  assert.match(await tab.runCommand("Show all of it"), /999 +item/);
   await tab.open(keyPlace("missing"));
   await tab.sees("Key", "No value");
   await tab.open("keys?in=0&key=*");

@@ -2,6 +2,7 @@
 //! compared with that description.
 
 mod access;
+mod collections;
 mod description;
 mod schema;
 mod states;

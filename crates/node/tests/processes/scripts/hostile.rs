@@ -6,7 +6,7 @@
 use fastrand::Rng;
 
 /// The libraries, with the kinds of the arguments of each function: the letters of [`choices`].
-pub const LIBRARIES: [(&str, &str); 8] = [
+pub const LIBRARIES: [(&str, &str); 10] = [
     (
         "_G",
         "assert:aa collectgarbage:tn error:an gcinfo: getmetatable:a ipairs:l load:ft loadstring:st next:la pairs:l \
@@ -34,6 +34,8 @@ pub const LIBRARIES: [(&str, &str); 8] = [
         "decode:j decode_invalid_numbers:a decode_max_depth:n encode:l encode_invalid_numbers:a encode_keep_buffer:a \
          encode_max_depth:n encode_number_precision:n encode_sparse_array:ann new:",
     ),
+    ("cmsgpack", "pack:v unpack:b unpack_limit:bnn unpack_one:bn"),
+    ("struct", "pack:uv size:u unpack:utn"),
     (
         "redis",
         "acl_check_cmd:k breakpoint: call:k debug:v error_reply:t log:gv pcall:k replicate_commands: set_repl:n \
@@ -180,6 +182,24 @@ const JSON: &[&str] = &[
     "'\"\\\\'",
     "$t",
 ];
+const MESSAGES: &[&str] = &[
+    "('\\145'):rep($z)",
+    "('\\129\\161a'):rep(999) .. '\\1'",
+    "'\\221\\255\\255\\255\\255' .. ('\\144'):rep($z)",
+    "'\\219\\255\\255\\255\\255'",
+    "('\\161a'):rep($z)",
+    "cmsgpack.pack($l)",
+    "$t",
+];
+const RECORDS: &[&str] = &[
+    "('c0'):rep(7000)",
+    "('s'):rep(7000)",
+    "('c'):rep($z)",
+    "('x'):rep($z)",
+    "('!32i32'):rep($z)",
+    "'c' .. $t",
+    "$t",
+];
 const COMMANDS: &[&str] = &[
     "'set', KEYS[1], $t",
     "'set', KEYS[1], $v",
@@ -243,6 +263,7 @@ const ENDLESS: &[&str] = &[
 fn choices(kind: char) -> &'static [&'static str] {
     match kind {
         'a' => &["nil", "true", "cjson.null", "$n", "$n", "$t", "$t", "$l", "$f", "$c"],
+        'b' => MESSAGES,
         'c' => &["coroutine.create($f)", "coroutine.running()"],
         'd' => DESCENTS,
         'f' => FUNCTIONS,
@@ -257,6 +278,7 @@ fn choices(kind: char) -> &'static [&'static str] {
         'r' => &["'%0%0'", "('%0'):rep($z)", "('%1'):rep($z)", "$t", "$f", "$l"],
         's' => SOURCES,
         't' => TEXTS,
+        'u' => RECORDS,
         'v' => {
             &["$a", "$n, $n, $n", "unpack(list(7900, $t))", "unpack(list(7900, $n))", "unpack({}, $n, $n)"]
         }
@@ -296,7 +318,7 @@ fn filled(template: &str, random: &mut Rng) -> String {
 /// A function. Those that take tables or patterns can do more harm, and come more often.
 fn function(random: &mut Rng) -> (String, &'static str) {
     let weighted = functions().flat_map(|(name, kinds)| {
-        let weight = if kinds.contains(['l', 'p', 'v', 'k', 's', 'j']) { 5 } else { 1 };
+        let weight = if kinds.contains(['l', 'p', 'v', 'k', 's', 'j', 'b', 'u']) { 5 } else { 1 };
         std::iter::repeat_n((name, kinds), weight)
     });
     random.choice(weighted.collect::<Vec<_>>()).unwrap()

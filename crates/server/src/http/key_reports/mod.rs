@@ -1,6 +1,7 @@
 //! `/v1/keys/…`: hot keys, largest keys, keys with siblings, a search, and one key in detail. `docs/keys.md` is the manual.
 
 mod one_key;
+mod preview;
 
 use super::{
     KeyReports, Served,

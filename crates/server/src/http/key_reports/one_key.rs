@@ -1,6 +1,6 @@
 //! `/v1/keys/key`: the values of one key side by side, and what each owner holds.
 
-use super::{failure_of, reports, require_database};
+use super::{failure_of, preview::Preview, reports, require_database};
 use crate::{
     http::{
         KeyService, Served,
@@ -10,9 +10,9 @@ use crate::{
     version_view::{self, VersionView},
 };
 use axum::{extract::State, http::request::Parts, response::Response};
-use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use clockwise_admin::view::KeyName;
+use clockwise_commands::collection::{Collection, ValueType};
 use clockwise_core::{
     key::{self, Database},
     layout::Layout,
@@ -48,9 +48,8 @@ struct KeyDetail<'a> {
 
 #[derive(Serialize)]
 struct ValueDetail<'a> {
-    value: Option<&'a str>,
-    base64: String,
-    cut: bool,
+    #[serde(flatten)]
+    preview: Preview<'a>,
     returned_by_get: bool,
     #[serde(flatten)]
     version: VersionDetail,
@@ -67,6 +66,13 @@ struct VersionDetail {
     ttl_ms: Option<u64>,
 }
 
+#[derive(Serialize)]
+struct HeldVersion {
+    r#type: Option<&'static str>,
+    #[serde(flatten)]
+    version: VersionDetail,
+}
+
 /// The fields of `CW.EXPLAIN`.
 #[derive(Serialize)]
 struct OwnerDetail {
@@ -74,7 +80,7 @@ struct OwnerDetail {
     answered: bool,
     tombstone: bool,
     digest: Option<String>,
-    versions: Vec<VersionDetail>,
+    versions: Vec<HeldVersion>,
     memtable: bool,
     bloom_skips: u16,
     tables_read: u16,
@@ -135,7 +141,13 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
     let (clock_threshold, wall_ms) = (keys.settings().clock_threshold, keys.wall_ms());
     let versions = version_view::Viewer { layout: Some(&layout), clock_threshold, wall_ms };
     let sealed = record.token().seal(&layout.spec().token_key, &key).ok().filter(|_| read_error.is_none());
-    let values = values(&record, target.value_bytes, &versions);
+    if version_view::has_collection(&record, wall_ms) {
+        viewer.require(&[b"cw.read", &target.name])?;
+    }
+    let live =
+        versions.live(&record).into_iter().map(|version| (version, version_view::collection_of(version)));
+    let live: Vec<_> = live.collect();
+    let values = values(&record, &live, target.value_bytes, &versions);
     let owner = |holding| owner(holding, &key, &layout, &versions);
     let detail = KeyDetail {
         name: KeyName::new(target.database.number(), &target.name),
@@ -164,42 +176,29 @@ fn joined(holdings: &[Holding]) -> Record {
     joined
 }
 
+/// `live`: the versions of the record that have not expired, each with its collection if it has one.
 fn values<'a>(
-    record: &'a Record,
+    record: &Record,
+    live: &'a [(&'a Version, Option<Collection>)],
     value_bytes: usize,
     viewer: &version_view::Viewer<'_>,
 ) -> Vec<ValueDetail<'a>> {
-    let (live, returned) = (viewer.live(record), record.plain(viewer.wall_ms).map(|version| version.dot));
+    let returned = record.plain(viewer.wall_ms).map(|version| version.dot);
     let limit = value_bytes.min(ALL_VALUES_BYTES / live.len().max(1));
-    let detail = |version: &'a Version| {
-        let whole = version_view::bytes_of(version).unwrap_or_default();
-        let (value, bytes) = beginning(whole, limit);
-        ValueDetail {
-            value,
-            base64: STANDARD.encode(bytes),
-            cut: bytes.len() < whole.len(),
-            returned_by_get: Some(version.dot) == returned,
-            version: version_detail(version, viewer),
-        }
+    let detail = |(version, collection): &'a (&'a Version, Option<Collection>)| ValueDetail {
+        preview: match collection {
+            Some(collection) => Preview::of_collection(collection, limit),
+            None => Preview::of_string(viewer.show(version).string.unwrap_or_default(), limit),
+        },
+        returned_by_get: Some(version.dot) == returned,
+        version: version_detail(version, viewer),
     };
-    live.into_iter().map(detail).collect()
-}
-
-/// At most `limit` bytes of a value, also as text if they are UTF-8. Text is not cut inside a character.
-fn beginning(value: &[u8], limit: usize) -> (Option<&str>, &[u8]) {
-    let mut bytes = &value[..limit.min(value.len())];
-    if let Err(error) = std::str::from_utf8(bytes)
-        && error.error_len().is_none()
-        && bytes.len() < value.len()
-    {
-        bytes = &bytes[..error.valid_up_to()];
-    }
-    (std::str::from_utf8(bytes).ok(), bytes)
+    live.iter().map(detail).collect()
 }
 
 fn version_detail(version: &Version, viewer: &version_view::Viewer<'_>) -> VersionDetail {
-    let VersionView { value, dot, kind, clock, time, ttl_ms, .. } = viewer.show(version);
-    let (bytes, expired) = (value.map_or(0, <[u8]>::len), version.expired(viewer.wall_ms));
+    let VersionView { bytes, dot, kind, clock, time, ttl_ms, .. } = viewer.show(version);
+    let expired = version.expired(viewer.wall_ms);
     VersionDetail { bytes, expired, dot, kind, clock, time, ttl_ms }
 }
 
@@ -207,28 +206,19 @@ fn owner(holding: &Holding, key: &[u8], layout: &Layout, viewer: &version_view::
     let (record, probe) = (holding.record.as_ref(), holding.probe);
     let digest = record.map(|record| layout.spec().digest_key.digest(Slot::of(key), key, record));
     let versions = record.iter().flat_map(|record| &record.versions);
+    let held = |version| HeldVersion {
+        r#type: version_view::type_of(version).map(ValueType::name),
+        version: version_detail(version, viewer),
+    };
     OwnerDetail {
         member: holding.member.to_string(),
         answered: record.is_some(),
         tombstone: record.is_some_and(Record::is_tombstone),
         digest: digest.map(|digest| format!("{digest:032x}")),
-        versions: versions.map(|version| version_detail(version, viewer)).collect(),
+        versions: versions.map(held).collect(),
         memtable: probe.memtable,
         bloom_skips: probe.bloom_skips,
         tables_read: probe.tables_read,
         disk_reads: probe.disk_reads,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::beginning;
-
-    #[test]
-    fn text_stays_text_when_it_is_cut() {
-        assert_eq!(beginning("aé".as_bytes(), 2), (Some("a"), &b"a"[..]));
-        assert_eq!(beginning("aé".as_bytes(), 9), (Some("aé"), "aé".as_bytes()));
-        assert_eq!(beginning(b"a\xc3", 9), (None, &b"a\xc3"[..]));
-        assert_eq!(beginning(b"\xffab", 2), (None, &b"\xffa"[..]));
     }
 }

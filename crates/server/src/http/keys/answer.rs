@@ -6,10 +6,11 @@ use super::{
     reserve_memory,
 };
 use crate::{
+    collection_view,
     http::{ErrorBody, accept, connection::ConnectionState, readers::ResponseGuard},
     limits::{HTTP_ASIDE_BYTES, UNCOUNTED_BYTES},
     shared::ResourceGuard,
-    version_view::{Viewer, bytes_of},
+    version_view::{Viewer, bytes_of, collection_of},
 };
 use axum::{
     body::{Body, to_bytes},
@@ -51,12 +52,13 @@ struct ReadResult {
     context: Option<String>,
 }
 
-/// The answer to a read. A client that wants the bytes alone gets them only if there is exactly one value.
+/// The answer to a read. A client that wants the bytes alone gets them only if there is exactly one value. A
+/// collection has no bytes to show, so that client gets its type and elements as JSON.
 pub(super) async fn read(
     keys: &dyn KeyService,
     state: &ConnectionState,
-    key: &[u8],
-    read: ReadAnswer,
+    (key, read): (&[u8], ReadAnswer),
+    wall_ms: u64,
     form: Form,
 ) -> Result<Response, Failure> {
     let found = ReadResult {
@@ -64,7 +66,7 @@ pub(super) async fn read(
         read,
         layout: keys.layout(),
         clock_threshold: keys.settings().clock_threshold,
-        wall_ms: keys.wall_ms(),
+        wall_ms,
     };
     let bytes = found.bytes(form);
     // Memory is reserved before the response is built, so that few large responses are built at a time.
@@ -86,15 +88,19 @@ impl ReadResult {
     }
 
     fn is_raw(&self, form: Form) -> bool {
-        form == Form::Raw && self.viewer().live(&self.read.record).len() == 1
+        form == Form::Raw && matches!(self.viewer().live(&self.read.record)[..], [version] if !version.typed)
     }
 
     /// About how many bytes the answer takes.
     fn bytes(&self, form: Form) -> usize {
-        let live = self.viewer().live(&self.read.record);
-        let bytes: usize = live.iter().filter_map(|version| bytes_of(version)).map(<[u8]>::len).sum();
-        // In JSON, base64 takes four thirds of a value's size, and a value that is text also appears as text.
-        if self.is_raw(form) { bytes } else { bytes * 7 / 3 }
+        let is_raw = self.is_raw(form);
+        let bytes = |version| match (collection_of(version), bytes_of(version).map_or(0, <[u8]>::len)) {
+            (Some(collection), _) => collection_view::json_bytes(&collection),
+            (None, bytes) if is_raw => bytes,
+            // In JSON, base64 takes four thirds of a value's size, and a value that is text also appears as text.
+            (None, bytes) => bytes * 7 / 3,
+        };
+        self.viewer().live(&self.read.record).into_iter().map(bytes).sum()
     }
 
     fn response(&self, form: Form) -> Response {
@@ -104,13 +110,13 @@ impl ReadResult {
         let response = match (live.as_slice(), form) {
             ([], _) => ErrorBody::rejected("no_value", "the key has no value")
                 .with_more(StatusCode::NOT_FOUND, &contents()),
-            ([version], Form::Raw) => {
-                let value = match &version.value {
-                    Value::Bytes(bytes) => bytes.clone(),
-                    Value::Freed => Bytes::new(),
-                };
-                with_type("application/octet-stream", value.into())
-            }
+            ([version], Form::Raw) => match (collection_of(version), &version.value) {
+                (Some(collection), _) => json(&collection_view::json(&collection)),
+                (None, Value::Bytes(bytes)) if !version.typed => {
+                    with_type("application/octet-stream", bytes.clone().into())
+                }
+                (None, _) => with_type("application/octet-stream", Body::empty()),
+            },
             (several, Form::Raw) => {
                 let message = format!(
                     "the key has {} concurrent values: merge them and write the result with the context",

@@ -1,12 +1,16 @@
 //! Answers as JSON, with the fields of `CW.GET` and `CW.SET`.
 
-use crate::version_view::{VersionView, Viewer};
+use crate::{
+    collection_view,
+    version_view::{Viewer, collection_of},
+};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use clockwise_commands::collection::{Collection, ValueType};
 use clockwise_core::{
     request::{Ack, ReadAnswer, Receipt},
     version::Version,
 };
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 /// All that is known of a key.
 #[derive(Serialize)]
@@ -18,11 +22,26 @@ pub(super) struct KeyView<'a> {
 }
 
 #[derive(Serialize)]
+#[serde(untagged)]
+enum Content<'a> {
+    String {
+        r#type: &'static str,
+        /// The value, if it is text.
+        value: Option<&'a str>,
+        /// The value in base64, for text and binary values alike.
+        base64: String,
+    },
+    Collection(#[serde(serialize_with = "serialize_collection")] Collection),
+}
+
+fn serialize_collection<S: Serializer>(collection: &Collection, serializer: S) -> Result<S::Ok, S::Error> {
+    collection_view::json(collection).serialize(serializer)
+}
+
+#[derive(Serialize)]
 struct ValueView<'a> {
-    /// The value, if it is text.
-    value: Option<&'a str>,
-    /// The value in base64, for text and binary values alike.
-    base64: String,
+    #[serde(flatten)]
+    content: Content<'a>,
     dot: String,
     kind: &'static str,
     clock: String,
@@ -60,7 +79,7 @@ impl<'a> KeyView<'a> {
     ) -> KeyView<'a> {
         KeyView {
             context,
-            values: live.iter().map(|version| ValueView::of(viewer.show(version))).collect(),
+            values: live.iter().map(|version| ValueView::of(version, viewer)).collect(),
             tombstone: live.is_empty() && !read.record.is_empty(),
             receipt: ReceiptView::of(&read.receipt),
         }
@@ -80,11 +99,16 @@ impl ReceiptView {
 }
 
 impl<'a> ValueView<'a> {
-    fn of(shown: VersionView<'a>) -> ValueView<'a> {
-        let bytes = shown.value.unwrap_or_default();
-        ValueView {
+    fn of(version: &'a Version, viewer: &Viewer<'_>) -> ValueView<'a> {
+        let shown = viewer.show(version);
+        let bytes = shown.string.unwrap_or_default();
+        let string = || Content::String {
+            r#type: ValueType::String.name(),
             value: std::str::from_utf8(bytes).ok(),
             base64: STANDARD.encode(bytes),
+        };
+        ValueView {
+            content: collection_of(version).map_or_else(string, Content::Collection),
             dot: shown.dot,
             kind: shown.kind,
             clock: shown.clock,

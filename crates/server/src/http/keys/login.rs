@@ -6,7 +6,7 @@ use super::{CONTEXT, Failure, Form, KeyService, Target, Verb};
 use crate::http::{LoginRefusal, connection::ConnectionState, tls::CertificateName};
 use axum::http::{HeaderMap, header, request::Parts};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use clockwise_policy::{ClusterPolicy, DEFAULT_USER, User};
+use clockwise_policy::{ClusterPolicy, DEFAULT_USER, Denial, User};
 use clockwise_wire::resp::Args;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::sleep;
@@ -99,10 +99,18 @@ impl Login {
         let words = [command.as_bytes(), &target.key, b"value"];
         let args = Args::from_slices(&words[..if verb == Verb::Put { 3 } else { 2 }]);
         let database = self.user.check_database(target.database.to_string().as_bytes());
-        database.and_then(|()| self.user.check(&args)).map_err(|denial| {
-            keys.audit_refusal(&self.user, self.address, command, &denial);
-            Failure::forbidden(denial.explanation(self.user.name()))
-        })
+        database.and_then(|()| self.user.check(&args)).map_err(|denial| self.refusal(keys, command, &denial))
+    }
+
+    /// Refuses and audits a read that has found a collection, unless the user may read all types. The right to `GET` covers only strings.
+    pub(super) fn check_collection(&self, keys: &dyn KeyService, target: &Target) -> Result<(), Failure> {
+        let args = Args::from_slices(&[b"cw.read", &target.key]);
+        self.user.check(&args).map_err(|denial| self.refusal(keys, "cw.read", &denial))
+    }
+
+    fn refusal(&self, keys: &dyn KeyService, command: &str, denial: &Denial) -> Failure {
+        keys.audit_refusal(&self.user, self.address, command, denial);
+        Failure::forbidden(denial.explanation(self.user.name()))
     }
 }
 

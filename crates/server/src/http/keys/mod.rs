@@ -28,7 +28,7 @@ pub(super) async fn reserve_memory(
 mod tests;
 
 use super::{KeyService, Served, connection::ConnectionState};
-use crate::{limits::SLOWED_MS, shared::ResourceGuard};
+use crate::{limits::SLOWED_MS, shared::ResourceGuard, version_view::has_collection};
 use answer::Form;
 pub(super) use answer::with_guard;
 use axum::{
@@ -132,7 +132,13 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
     let request = KeyRequest { key: key.clone(), op, level, timeout_ms };
     let outcome = keys.request(request, options.timeout_ms, guard).await;
     match outcome {
-        Outcome::Read(read) => answer::read(keys, state, &key, read, form).await,
+        Outcome::Read(read) => {
+            let wall_ms = keys.wall_ms();
+            if has_collection(&read.record, wall_ms) {
+                login.check_collection(keys, &target)?;
+            }
+            answer::read(keys, state, (&key, read), wall_ms, form).await
+        }
         Outcome::Written(written) => Ok(answer::written(keys, &key, &written, form)),
         other => Err(Failure::of(&other)),
     }

@@ -1,0 +1,75 @@
+//! The collections in a reply of `CW.READ`, for `get`: as JSON, and as rows for people.
+
+use crate::out;
+use clockwise_admin::view::{CollectionView, Element};
+use clockwise_wire::resp::Reply;
+use serde_json::Value;
+
+/// Each type, with the noun for its elements.
+const TYPES: [(&str, &str); 4] =
+    [("hash", "field"), ("set", "member"), ("zset", "member"), ("list", "element")];
+/// A longer first column is not aligned, so that one long field does not pad all other rows.
+const COLUMN_CHARS: usize = 40;
+
+/// A value of a key that is no string.
+pub(super) struct ReadCollection<'a> {
+    type_name: &'static str,
+    noun: &'static str,
+    elements: Vec<Element<'a>>,
+}
+
+impl<'a> ReadCollection<'a> {
+    /// The collection in one of the `values` of a reply in RESP3. `None`: the value is a string.
+    pub(super) fn of(version: &'a Reply) -> Option<ReadCollection<'a>> {
+        let name = version.field(b"type")?.as_bytes()?;
+        let (type_name, noun) = TYPES.into_iter().find(|(known, _)| known.as_bytes() == name)?;
+        let element = |item: &'a Reply| match item.as_elements() {
+            Some([member, Reply::Double(score)]) => {
+                Some(Element::Scored(member.as_bytes()?, std::str::from_utf8(score).ok()?.parse().ok()?))
+            }
+            _ => Some(Element::Member(item.as_bytes()?)),
+        };
+        let field =
+            |(name, value): &'a (Reply, Reply)| Some(Element::Field(name.as_bytes()?, value.as_bytes()?));
+        let elements: Option<Vec<_>> = match version.field(b"value")? {
+            Reply::Map(fields) => fields.iter().map(field).collect(),
+            items => items.as_elements()?.iter().map(element).collect(),
+        };
+        Some(ReadCollection { type_name, noun, elements: elements? })
+    }
+
+    /// An object with `type`, and `value` or `value_base64`.
+    pub(super) fn json(&self) -> Value {
+        let view = CollectionView { type_name: self.type_name, elements: self.elements.iter().copied() };
+        serde_json::to_value(view).expect("strings and numbers are JSON")
+    }
+
+    /// Such as `hash, 2 fields`.
+    pub(super) fn summary(&self) -> String {
+        format!("{}, {}", self.type_name, out::counted(self.elements.len() as u64, self.noun))
+    }
+
+    /// One indented line for each element: field and value, score and member, index and element, or the member.
+    pub(super) fn lines(&self) -> String {
+        let row = |(index, element): (usize, &Element<'_>)| match *element {
+            Element::Field(name, value) => (out::quoted(name), out::quoted(value)),
+            Element::Scored(member, score) => (score_text(score), out::quoted(member)),
+            Element::Member(element) if self.type_name == "list" => (index.to_string(), out::quoted(element)),
+            Element::Member(member) => (out::quoted(member), String::new()),
+        };
+        let rows: Vec<(String, String)> = self.elements.iter().enumerate().map(row).collect();
+        let widths = rows.iter().map(|(first, _)| first.chars().count());
+        let width = widths.filter(|width| *width <= COLUMN_CHARS).max().unwrap_or(0);
+        let line = |(first, second): &(String, String)| match second.is_empty() {
+            true => format!("  {first}\n"),
+            false => format!("  {first:width$}  {second}\n"),
+        };
+        rows.iter().map(line).collect()
+    }
+}
+
+/// With an exponent only where the digits would be too many.
+fn score_text(score: f64) -> String {
+    let is_plain = score == 0.0 || (1e-6..1e19).contains(&score.abs());
+    if is_plain { score.to_string() } else { format!("{score:e}") }
+}

@@ -1,0 +1,54 @@
+//! What clients see of a collection: its elements, never its stored bytes.
+
+use clockwise_admin::view::{CollectionView, Element};
+use clockwise_commands::collection::{Collection, Score, ValueType};
+use clockwise_wire::resp::{Protocol, Reply, ReplyWriter};
+
+/// What JSON adds to an element in bytes: quotes, a comma and the padding of base64, ...
+const JSON_ELEMENT_BYTES: usize = 8;
+/// ... and with a score also two names and the digits.
+const JSON_SCORED_BYTES: usize = 48;
+
+pub(crate) fn elements(collection: &Collection) -> impl Iterator<Item = Element<'_>> + Clone {
+    collection.iter().map(|item| match collection.kind() {
+        ValueType::Hash => Element::Field(item.key, item.value),
+        ValueType::SortedSet => Element::Scored(item.key, item.score()),
+        ValueType::Set | ValueType::List | ValueType::String => Element::Member(item.key),
+    })
+}
+
+/// The type and all elements, for JSON.
+pub(crate) fn json(collection: &Collection) -> CollectionView<impl Iterator<Item = Element<'_>> + Clone> {
+    CollectionView { type_name: collection.kind().name(), elements: elements(collection) }
+}
+
+/// About the most bytes that the JSON takes. An escape doubles a byte.
+pub(crate) fn json_bytes(collection: &Collection) -> usize {
+    let element_bytes =
+        if collection.kind() == ValueType::SortedSet { JSON_SCORED_BYTES } else { JSON_ELEMENT_BYTES };
+    2 * collection.stored_bytes() + element_bytes * collection.len()
+}
+
+/// Writes the reply of `HGETALL`, `SMEMBERS`, `LRANGE` or `ZRANGE … WITHSCORES` for the whole collection.
+pub(crate) fn write(collection: &Collection, writer: &mut ReplyWriter<'_>) {
+    let is_flat = writer.protocol() == Protocol::Resp2;
+    match collection.kind() {
+        ValueType::Hash => writer.map(collection.len()),
+        ValueType::Set => writer.set(collection.len()),
+        ValueType::SortedSet if is_flat => writer.array(2 * collection.len()),
+        ValueType::SortedSet | ValueType::List | ValueType::String => writer.array(collection.len()),
+    }
+    for element in elements(collection) {
+        match element {
+            Element::Field(name, value) => [name, value].into_iter().for_each(|part| writer.bulk(part)),
+            Element::Member(member) => writer.bulk(member),
+            Element::Scored(member, score) => {
+                if !is_flat {
+                    writer.array(2);
+                }
+                writer.bulk(member);
+                writer.reply(&Reply::Double(Score::text(score).into()));
+            }
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! The beginning of a value, for `/v1/keys/key`.
+
+use crate::collection_view;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use clockwise_admin::view::{CollectionView, Element};
+use clockwise_commands::collection::{Collection, ValueType};
+use serde::Serialize;
+
+/// What an element counts beside its bytes, so that the limit also bounds the number of empty elements.
+const ELEMENT_BYTES: usize = 16;
+
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum Preview<'a> {
+    String {
+        r#type: &'static str,
+        value: Option<&'a str>,
+        base64: String,
+        cut: bool,
+    },
+    Collection {
+        #[serde(flatten)]
+        content: CollectionView<std::vec::IntoIter<Element<'a>>>,
+        /// The number of all elements.
+        length: usize,
+        cut: bool,
+        /// Whether the last element that is shown lacks its end.
+        element_cut: bool,
+    },
+}
+
+impl<'a> Preview<'a> {
+    pub(super) fn of_string(whole: &'a [u8], limit: usize) -> Preview<'a> {
+        let (value, bytes) = beginning(whole, limit);
+        let (base64, cut) = (STANDARD.encode(bytes), bytes.len() < whole.len());
+        Preview::String { r#type: ValueType::String.name(), value, base64, cut }
+    }
+
+    /// The first elements, with at most `limit` bytes. The name of a field is never cut, because it could then equal another name.
+    pub(super) fn of_collection(collection: &'a Collection, limit: usize) -> Preview<'a> {
+        let (mut shown, mut left, mut element_cut) = (Vec::new(), limit, false);
+        let size = |element: Element<'_>| element.strings().0.len() + element.strings().1.len();
+        for whole in collection_view::elements(collection) {
+            let Some(room) = left.checked_sub(ELEMENT_BYTES).filter(|_| !element_cut) else { break };
+            let element = match whole {
+                Element::Field(name, _) if name.len() > room => break,
+                Element::Field(name, value) => Element::Field(name, beginning(value, room - name.len()).1),
+                Element::Member(member) => Element::Member(beginning(member, room).1),
+                Element::Scored(member, score) => Element::Scored(beginning(member, room).1, score),
+            };
+            (left, element_cut) = (room - size(element), size(element) < size(whole));
+            shown.push(element);
+        }
+        let (length, cut) = (collection.len(), element_cut || shown.len() < collection.len());
+        let content = CollectionView { type_name: collection.kind().name(), elements: shown.into_iter() };
+        Preview::Collection { content, length, cut, element_cut }
+    }
+}
+
+/// At most `limit` bytes of a value, also as text if they are UTF-8. Text is not cut inside a character.
+fn beginning(value: &[u8], limit: usize) -> (Option<&str>, &[u8]) {
+    let mut bytes = &value[..limit.min(value.len())];
+    if let Err(error) = std::str::from_utf8(bytes)
+        && error.error_len().is_none()
+        && bytes.len() < value.len()
+    {
+        bytes = &bytes[..error.valid_up_to()];
+    }
+    (std::str::from_utf8(bytes).ok(), bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::beginning;
+
+    #[test]
+    fn text_stays_text_when_it_is_cut() {
+        assert_eq!(beginning("aé".as_bytes(), 2), (Some("a"), &b"a"[..]));
+        assert_eq!(beginning("aé".as_bytes(), 9), (Some("aé"), "aé".as_bytes()));
+        assert_eq!(beginning(b"a\xc3", 9), (None, &b"a\xc3"[..]));
+        assert_eq!(beginning(b"\xffab", 2), (None, &b"\xffa"[..]));
+    }
+}
