@@ -95,7 +95,7 @@ fn first(layout: Arc<Layout>) -> Arc<LayoutRecord> {
 }
 
 /// Changes for tests: `+` adds a number, `?` sets a value if there is none, `=` only reads. Each returns the value after
-/// it.
+/// it. `#` and a text stores the text as a typed value.
 fn apply(change: &Bytes, old: Option<&Entry>, _: Conditions) -> Changed {
     let old = old.map(|old| old.bytes.clone());
     let number = |bytes: &[u8]| {
@@ -103,12 +103,12 @@ fn apply(change: &Bytes, old: Option<&Entry>, _: Conditions) -> Changed {
     };
     let new = match (change[0], &old) {
         (b'+', _) => (number(old.as_deref().unwrap_or(b"0")) + number(&change[1..])).to_string().into(),
-        (b'?', None) => change.slice(1..),
+        (b'?', None) | (b'#', _) => change.slice(1..),
         // The answer is the change itself, and a retry token keeps all but its first byte.
         (b'!', _) => return Changed { effect: Effect::None, reply: change.clone(), unstored_bytes: 1 },
         _ => return Changed::new(Effect::None, old.unwrap_or_default()),
     };
-    Changed::new(Effect::Set(Entry::string(Bytes::clone(&new), None)), new)
+    Changed::new(Effect::Set(Entry { bytes: new.clone(), expires_ms: None, typed: change[0] == b'#' }), new)
 }
 
 fn config(number: u32, bug: Bug) -> ShardConfig {

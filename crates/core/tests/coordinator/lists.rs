@@ -104,6 +104,21 @@ fn every_key_is_listed_once_through_any_server() {
 }
 
 #[test]
+fn a_page_tells_strings_from_typed_values() {
+    let mut cluster = Cluster::new(3, 3, Bug::None);
+    for (name, is_typed) in [("{a}1", true), ("{a}2", false), ("{a}3", true), ("{a}4", false)] {
+        let change = if is_typed { "#value" } else { "?value" };
+        cluster.run(1, name, Op::Rmw { change: change.into() }, level(3, false));
+    }
+    cluster.pass(1_000);
+    let outcome = page(&mut cluster, 2, Point::first(Slot::of(b"a")), 10, Level::DEFAULT);
+    let Outcome::Listed(KeyPage { mut keys, strings, .. }) = outcome else { panic!("{outcome:?}") };
+    let others = keys.split_off(strings);
+    let expected = [["{a}2", "{a}4"], ["{a}1", "{a}3"]].map(|names| BTreeSet::from(names.map(Bytes::from)));
+    assert_eq!([set_of(keys), set_of(others)], expected);
+}
+
+#[test]
 fn a_large_slot_is_listed_in_parts_while_it_changes() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     let name = |number: usize| format!("{{tag}}{number}");
