@@ -48,8 +48,9 @@ impl<'a, I: Iterator<Item = Element<'a>> + Clone> Serialize for CollectionView<I
     }
 }
 
-/// Whether bytes are UTF-8 without control characters other than tab, CR and LF.
-fn is_text(bytes: &[u8]) -> bool {
+/// Whether bytes need no base64: they are UTF-8 without control characters other than tab, CR and LF. Escapes of the others would
+/// take six bytes each, and some would reach a terminal unescaped.
+pub fn is_text(bytes: &[u8]) -> bool {
     let is_plain = |c: char| !c.is_control() || matches!(c, '\t' | '\r' | '\n');
     std::str::from_utf8(bytes).is_ok_and(|text| text.chars().all(is_plain))
 }

@@ -16,7 +16,7 @@ mod status;
 mod tls;
 
 pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
-pub use collection::{CollectionView, Element};
+pub use collection::{CollectionView, Element, is_text};
 pub use encryption::{EncryptionView, LinksView};
 pub use history::{Durations, EventKind, EventView, HistoryView, SampleView};
 pub(crate) use identity::Mismatch;

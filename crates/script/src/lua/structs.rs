@@ -123,6 +123,8 @@ impl<'a> Format<'a> {
                 alignment if alignment.is_power_of_two() => self.alignment = alignment,
                 other => return Err(Error::runtime(format!("alignment {other} is not a power of 2"))),
             },
+            // As in Redis.
+            _ if self.function == "size" && option.is_ascii_alphanumeric() => {}
             _ => {
                 let why = format!("invalid format option '{}'", option.escape_ascii());
                 return Err(bad_argument(self.function, 1, &why));
@@ -199,10 +201,13 @@ fn unpack(lua: &Lua, state: &Rc<State>, args: MultiValue) -> Result<MultiValue> 
     drop(args);
     let before_start = || bad_argument("unpack", 3, "offset must be 1 or greater");
     let mut at = usize::try_from(position.saturating_sub(1)).map_err(|_| before_start())?;
+    let too_short = || bad_argument("unpack", 2, "data string too short");
+    if at > data.len() && !text.is_empty() {
+        return Err(too_short());
+    }
     let (mut format, mut values) = (Format::new("unpack", &state.budget, &text), MultiValue::new());
     while let Some(field) = format.next_field()? {
         at = field.start(at);
-        let too_short = || bad_argument("unpack", 2, "data string too short");
         let rest = data.get(at..).ok_or_else(too_short)?;
         let size = match field.kind {
             Kind::Chars if field.size == 0 => previous_size(lua, &mut values)?,

@@ -3,6 +3,7 @@
 use super::VERSION;
 use crate::{Entry, Kind, Sibling, Value};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use clockwise_admin::view::is_text;
 use clockwise_commands::collection::{Collection, Score, ValueType};
 use std::io::{self, Write};
 
@@ -76,11 +77,4 @@ fn write_string(out: &mut impl Write, bytes: &[u8], as_text: bool) -> io::Result
         true => Ok(serde_json::to_writer(out, std::str::from_utf8(bytes).map_err(io::Error::other)?)?),
         false => write!(out, "\"{}\"", STANDARD.encode(bytes)),
     }
-}
-
-/// Whether the bytes need no base64.
-fn is_text(bytes: &[u8]) -> bool {
-    // Escapes of control characters would take six bytes each, and some would reach a terminal unescaped.
-    let is_binary = |c: char| c.is_control() && !matches!(c, '\t' | '\n' | '\r');
-    std::str::from_utf8(bytes).is_ok_and(|text| !text.contains(is_binary))
 }

@@ -73,7 +73,10 @@ fn collections_are_shown_with_their_type_and_never_as_stored_bytes() {
     // With more servers than copies, some reads come from other servers.
     let cluster = TestCluster::ready(4, &FLAGS);
     let keys = fill(&cluster);
+    let export = run(&cluster, "export").out;
+    let lines: Vec<Value> = export.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     for (at, (key, expected)) in keys.iter().enumerate() {
+        assert_eq!(lines.iter().find(|line| line["key"] == *key).map(content).as_ref(), Some(expected));
         let get = |path: &str, headers: &[&str]| {
             send(cluster.http(at % 4), &format!("GET {path}{key}"), headers).json
         };
