@@ -159,8 +159,17 @@ impl ListOp {
     /// Handles the result of reading a disputed key. Returns the outcome of the list once it is known.
     pub(super) fn key_read(&mut self, number: u16, outcome: &Outcome, cx: &Context<'_>) -> Option<Outcome> {
         match outcome {
-            Outcome::Read(read) if read.record.plain(cx.now.wall_ms).is_none() => {}
-            Outcome::Read(_) => self.page.keys.push(core::mem::take(&mut self.disputed[usize::from(number)])),
+            Outcome::Read(read) => {
+                if let Some(newest) = read.record.plain(cx.now.wall_ms) {
+                    let KeyPage { keys, strings, .. } = &mut self.page;
+                    let last = keys.len();
+                    keys.push(core::mem::take(&mut self.disputed[usize::from(number)]));
+                    if !newest.typed {
+                        keys.swap(*strings, last);
+                        *strings += 1;
+                    }
+                }
+            }
             Outcome::Rejected(why) => return Some(Outcome::Rejected(*why)),
             _ => return Some(Outcome::Rejected(Rejected::Overloaded)),
         }

@@ -27,10 +27,10 @@ fn field(lua: &Lua, name: &str, text: &[u8]) -> Result<Value> {
 fn list(
     lua: &Lua,
     budget: &Budget,
-    length: usize,
+    capacity: usize,
     items: impl Iterator<Item = Result<Value>>,
 ) -> Result<Value> {
-    let table = lua.create_table_with_capacity(length, 0)?;
+    let table = lua.create_table_with_capacity(capacity, 0)?;
     for (at, item) in (1..).zip(items) {
         budget.check()?;
         table.raw_set(at, item?)?;
@@ -86,7 +86,9 @@ pub(super) fn to_lua(lua: &Lua, budget: &Budget, reply: &Reply, resp3: bool) -> 
             list(lua, budget, 2 * pairs.len(), items.map(convert))?
         }
         Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => {
-            list(lua, budget, items.len(), items.iter().map(convert))?
+            // What `#` answers for a table with gaps depends on how the table has grown. Redis begins with an empty one.
+            let has_gaps = resp3 && items.contains(&Reply::Null);
+            list(lua, budget, if has_gaps { 0 } else { items.len() }, items.iter().map(convert))?
         }
         Reply::Boolean(truth) => Value::Boolean(*truth),
         _ => Value::Boolean(false),
