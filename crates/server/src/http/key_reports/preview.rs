@@ -48,6 +48,9 @@ impl<'a> Preview<'a> {
                 Element::Member(member) => Element::Member(beginning(member, room).1),
                 Element::Scored(member, score) => Element::Scored(beginning(member, room).1, score),
             };
+            if size(element) == 0 && size(whole) > 0 {
+                break;
+            }
             (left, element_cut) = (room - size(element), size(element) < size(whole));
             shown.push(element);
         }
