@@ -249,7 +249,7 @@ impl Change {
     #[inline]
     pub fn has_small_reply(&self) -> bool {
         match self {
-            Change::Set { reply, .. } => *reply != SetReply::Old,
+            Change::Set { reply, .. } | Change::Put { reply, .. } => *reply != SetReply::Old,
             Change::IncrBy { .. }
             | Change::Append { .. }
             | Change::SetRange { .. }

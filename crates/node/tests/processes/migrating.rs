@@ -106,7 +106,7 @@ fn redis_migrates_its_keys_to_either_port() {
     std::fs::write(&password, PASSWORD).unwrap();
     let password = password.to_str().unwrap();
     // Values of 1 MiB wait for a sync of the disk, which other tests keep busy.
-    cluster.start(0, &["--password-file", password, "--timeout-ms", "10000"]);
+    cluster.start(0, &["--password-file", password, "--timeout-ms", "10000", "--disk-reserve", "16MiB"]);
     let init = [cluster.init_command(), vec!["--password-file".to_owned(), password.to_owned()]].concat();
     let done = super::harness::finish(init);
     assert_eq!(done.code, Some(0), "{done:?}");
