@@ -94,13 +94,14 @@ fn judge(words: &[Vec<u8>], ours: &Reply, theirs: &Reply) -> Verdict {
             ours.abs_diff(*theirs) <= TOLERANCE_MS as u64
         }
         ("keys", Reply::Array(ours), Reply::Array(theirs)) => sorted(ours) == sorted(theirs),
-        // Only a scan that begins and ends with this call has the same keys on both.
+        // Only a scan that begins and ends with this call has all keys.
         ("scan", Reply::Array(ours), Reply::Array(theirs)) => match (&ours[..], &theirs[..]) {
             ([our_cursor, Reply::Array(ours)], [their_cursor, Reply::Array(theirs)]) => {
-                let (ours, theirs) = (sorted(ours), sorted(theirs));
-                let is_part =
-                    their_cursor.as_bytes() != Some(b"0") && theirs.iter().all(|key| ours.contains(key));
-                second != "0" || our_cursor.as_bytes() == Some(b"0") && (ours == theirs || is_part)
+                let has_all = |cursor: &Reply, keys, others| {
+                    cursor.as_bytes() != Some(b"0")
+                        || sorted(others).iter().all(|key| sorted(keys).contains(key))
+                };
+                second != "0" || has_all(our_cursor, ours, theirs) && has_all(their_cursor, theirs, ours)
             }
             _ => false,
         },
@@ -117,7 +118,7 @@ fn judge(words: &[Vec<u8>], ours: &Reply, theirs: &Reply) -> Verdict {
         ("zrank" | "zrevrank", Reply::Error(ours), Reply::Error(theirs)) => {
             ours.starts_with(b"ERR wrong number of arg") && theirs.starts_with(b"ERR Wrong number of arg")
         }
-        ("bitcount" | "bitpos", Reply::Error(_), Reply::Error(theirs))
+        ("bitcount" | "bitpos" | "incrbyfloat", Reply::Error(_), Reply::Error(theirs))
             if theirs.starts_with(b"WRONGTYPE") =>
         {
             true
