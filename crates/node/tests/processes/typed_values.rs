@@ -112,6 +112,11 @@ fn collections_wait_until_every_member_has_been_seen_upgraded() {
     }
     let script = cluster.call_when_able(0, &["EVAL", "return redis.call('SADD', KEYS[1], 1)", "1", "k"]);
     assert!(is_error(&script, "ERR a server runs a version"), "{script:?}");
+    let publish = "return redis.call('PUBLISH', 'channel', 'text')";
+    let script = cluster.call_when_able(0, &["EVAL", publish, "1", "k"]);
+    assert!(is_error(&script, "ERR a server runs a version"), "{script:?}");
+    let script = cluster.call(0, &["EVAL", publish, "0"]);
+    assert!(is_error(&script, "TRYAGAIN the upgrade is not finished"), "{script:?}");
     let mut pipe = cluster.pipe(0);
     pipe.send(&[vec![b"MULTI"], vec![b"INCR", b"string"], vec![b"SADD", b"k", b"1"], vec![b"EXEC"]]).unwrap();
     let last = (0..4).map(|_| pipe.receive().unwrap()).last().unwrap();

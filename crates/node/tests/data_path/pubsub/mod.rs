@@ -219,6 +219,13 @@ fn subscriber_mode_holds_for_the_fast_paths_and_ends_with_the_last_subscription(
     wait_for(PATIENCE, "the subscriptions end", || total(&cluster, 0, "pubsub_subscriptions") == 0);
     assert_eq!(info(&mut other, "pubsub_clients"), "0");
 
+    let mut paused = connect(&cluster, 0);
+    assert_eq!(other.text("CLIENT PAUSE 60000 WRITE"), "OK");
+    converse(&mut paused, &["PING", "PUBLISH late m"], &["PONG"]);
+    let mut late = subscriber(&cluster, 0, "SUBSCRIBE late");
+    assert_eq!(other.text("CLIENT UNPAUSE"), "OK");
+    assert_eq!([next(&mut paused), next(&mut late)], ["1", "message late m"]);
+
     let mut client = subscriber(&cluster, 0, "SUBSCRIBE a");
     converse(&mut client, &["QUIT"], &["OK"]);
     assert_eq!((client.try_reply(), other.text("PUBLISH a m")), (None, "0".to_owned()));

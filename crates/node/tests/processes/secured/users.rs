@@ -128,6 +128,15 @@ fn roles(scene: &Scene, admin: &str) {
         [&shown["role"], &shown["keys"], &shown["passwords"]],
         [&json!("write"), &json!(["~cart:*", "~tax"]), &json!(1)]
     );
+    fails(&format!("user add other --role read --channels a* {admin}"), &["--channels"]);
+    for (flags, rules) in
+        [("--channels a* --channels b", "resetchannels &a* &b "), ("--channels * --channels c", "&* ")]
+    {
+        succeeds(&format!("user add reader --role write --replace {flags} {admin}"));
+        let shown = json(&format!("user show reader {admin}"));
+        assert!(shown["rules"].as_str().unwrap().contains(rules), "{shown}");
+    }
+    succeeds(&format!("user add reader --role read --keys b* --replace {admin}"));
     let list = succeeds(&format!("user list {admin}")).out;
     let roles: Vec<String> = list.lines().map(|line| words(line)[..2].join(" ")).collect();
     assert_eq!(
