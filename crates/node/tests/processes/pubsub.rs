@@ -41,8 +41,9 @@ fn publish(pipe: &mut Pipe, numbers: std::ops::Range<usize>) {
         .unwrap();
 }
 
-fn subscribers(cluster: &TestCluster, server: usize) -> Reply {
-    connect(cluster, server).call(&[b"PUBSUB", b"NUMSUB", b"c"]).unwrap().as_elements().unwrap()[1].clone()
+/// The subscribers at all servers that the connection's shard reaches. `None` after an error.
+fn subscribers(pipe: &mut Pipe) -> Option<Reply> {
+    Some(pipe.call(&[b"PUBSUB", b"NUMSUB", b"c"]).unwrap().as_elements()?[1].clone())
 }
 
 #[test]
@@ -55,7 +56,7 @@ fn a_killed_server_costs_the_others_no_message_and_gets_new_ones_when_it_is_back
     assert!(listeners[2].read_up_to(100).iter().copied().eq(0..=100));
     cluster.kill(2);
     publish(&mut publisher, 1_000..2_000);
-    assert_eq!(subscribers(&cluster, 1), Reply::Integer(2));
+    assert_eq!(subscribers(&mut connect(&cluster, 1)), Some(Reply::Integer(2)));
     cluster.start(2, &[]);
     cluster.wait_until_ready();
     cluster.wait_until_all_meet();
@@ -71,8 +72,9 @@ fn a_killed_server_costs_the_others_no_message_and_gets_new_ones_when_it_is_back
     cluster.kill(0);
     cluster.start(0, &[]);
     cluster.wait_until_it_answers(0);
-    eventually("the two meet", PATIENCE, || subscribers(&cluster, 0) == Reply::Integer(1));
-    publish(&mut connect(&cluster, 0), 2_100..2_101);
+    let mut publisher = connect(&cluster, 0);
+    eventually("the two meet", PATIENCE, || subscribers(&mut publisher) == Some(Reply::Integer(1)));
+    publish(&mut publisher, 2_100..2_101);
     assert_eq!(listeners[1].read_up_to(2_100).len(), 2_101);
 }
 
@@ -90,11 +92,15 @@ fn a_flood_for_a_paused_server_is_dropped_and_leaves_its_link_to_replication() {
         cluster.metric(0, "clockwise_pubsub_dropped_batches_total") > 0.0
     });
     assert_eq!(cluster.call_when_able(0, &["INCR", "n"]), Reply::Integer(1));
-    assert_eq!(subscribers(&cluster, 0), Reply::Integer(0), "a server that does not answer is left out");
+    assert_eq!(
+        subscribers(&mut publisher),
+        Some(Reply::Integer(0)),
+        "a server that does not answer is left out"
+    );
     cluster.process(2).signal("CONT");
     cluster.wait_until_all_meet();
     // A question waits behind the flood.
-    eventually("the flood has passed", PATIENCE, || subscribers(&cluster, 0) == Reply::Integer(1));
+    eventually("the flood has passed", PATIENCE, || subscribers(&mut publisher) == Some(Reply::Integer(1)));
     publish(&mut publisher, 7..8);
     assert_eq!(listener.read_up_to(7), [7]);
 }
