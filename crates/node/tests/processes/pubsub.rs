@@ -83,7 +83,7 @@ fn a_flood_for_a_paused_server_is_dropped_and_leaves_its_link_to_replication() {
     let _turn = beside();
     let cluster = TestCluster::ready(3, &["--timeout-ms", "30000"]);
     let (mut listener, mut publisher) = (Listener::new(&cluster, 2), connect(&cluster, 0));
-    cluster.process(2).signal("STOP");
+    cluster.process(2).signal("-STOP");
     let message = vec![b'x'; 1024 * 1024];
     eventually("the link's queue is full", PATIENCE, || {
         (0..8).for_each(|_| {
@@ -97,7 +97,7 @@ fn a_flood_for_a_paused_server_is_dropped_and_leaves_its_link_to_replication() {
         Some(Reply::Integer(0)),
         "a server that does not answer is left out"
     );
-    cluster.process(2).signal("CONT");
+    cluster.process(2).signal("-CONT");
     cluster.wait_until_all_meet();
     // A question waits behind the flood.
     eventually("the flood has passed", PATIENCE, || subscribers(&mut publisher) == Some(Reply::Integer(1)));
