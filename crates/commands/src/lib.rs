@@ -56,7 +56,7 @@ mod strings;
 mod table;
 
 pub use args::Keys;
-pub use blocking::{Finding, Notice, WaitList, WaiterId};
+pub use blocking::{Notice, PopFinding, WaitList, WaiterId};
 pub use change::{
     Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Publication, Script, ScriptDenial, SetReply,
 };

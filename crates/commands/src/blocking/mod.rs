@@ -5,7 +5,7 @@ mod wait_list;
 #[cfg(test)]
 mod tests;
 
-pub use wait_list::{Finding, Notice, WaitList, WaiterId};
+pub use wait_list::{Notice, PopFinding, WaitList, WaiterId};
 
 use crate::{
     Command, Draft, Flag, Pop, PopTimeout, Steps,

@@ -1,6 +1,6 @@
 //! The wait list, step by step and at random.
 
-use super::{Finding, Notice, WaitList, WaiterId};
+use super::{Notice, PopFinding, WaitList, WaiterId};
 use crate::collection::ValueType;
 use alloc::{collections::BTreeMap, format, vec::Vec};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ fn blocked(clients: usize) -> (WaitList<usize>, Vec<WaiterId>) {
     let mut list = WaitList::default();
     let ids: Vec<_> =
         (0..clients).map(|client| list.add(client, (ValueType::List, &[KEY]), None, 0)).collect();
-    ids.iter().for_each(|id| list.end_turn(*id, Finding::Nothing, 0));
+    ids.iter().for_each(|id| list.end_turn(*id, PopFinding::Nothing, 0));
     list.take_notices();
     (list, ids)
 }
@@ -23,9 +23,9 @@ fn a_wake_that_overtakes_an_empty_pop_causes_another_pop() {
     list.wake(&KEY);
     list.wake(&KEY);
     assert_eq!(list.take_notices(), [(0, Notice::Turn(0))]);
-    list.end_turn(ids[0], Finding::Nothing, 0);
+    list.end_turn(ids[0], PopFinding::Nothing, 0);
     assert_eq!(list.take_notices(), [(0, Notice::Turn(0))]);
-    list.end_turn(ids[0], Finding::Nothing, 0);
+    list.end_turn(ids[0], PopFinding::Nothing, 0);
     assert_eq!(list.take_notices(), []);
 }
 
@@ -35,10 +35,25 @@ fn a_new_client_lets_the_waiting_ones_pop_first_and_times_out_only_after_a_pop()
     list.add(2, (ValueType::List, &[KEY]), Some(1), 0);
     list.expire(10);
     assert_eq!(list.take_notices(), [(0, Notice::Turn(0))]);
-    list.end_turn(ids[0], Finding::Elements, 10);
+    list.end_turn(ids[0], PopFinding::Elements, 10);
     assert_eq!(list.take_notices(), [(1, Notice::Turn(0))]);
-    list.end_turn(ids[1], Finding::Nothing, 10);
+    list.end_turn(ids[1], PopFinding::Nothing, 10);
     assert_eq!(list.take_notices(), [(2, Notice::Blocked), (2, Notice::TimedOut)]);
+}
+
+#[test]
+fn clients_keep_their_order_when_two_of_their_keys_are_woken() {
+    let (mut list, keys) = (WaitList::default(), ["a", "b"].map(Bytes::from));
+    let ids = [0, 1, 2].map(|client| list.add(client, (ValueType::List, &keys), None, 0));
+    (0..2).for_each(|_| ids.iter().for_each(|id| list.end_turn(*id, PopFinding::Nothing, 0)));
+    list.take_notices();
+    keys.iter().for_each(|key| list.wake(key));
+    let turns = [(0, 0, PopFinding::Elements), (1, 0, PopFinding::Nothing), (1, 1, PopFinding::Elements)];
+    for (client, key, finding) in turns {
+        assert_eq!(list.take_notices(), [(client, Notice::Turn(key))]);
+        list.end_turn(ids[client], finding, 0);
+    }
+    assert_eq!(list.take_notices(), [(2, Notice::Turn(1))]);
 }
 
 #[test]
@@ -55,7 +70,7 @@ fn a_client_whose_pops_are_refused_does_not_starve_the_next() {
     for (now_ms, client) in [(0, 0), (100, 0), (200, 1)] {
         list.wake(&KEY);
         assert_eq!(list.take_notices(), [(client, Notice::Turn(0))]);
-        list.end_turn(ids[client], Finding::Refused, now_ms);
+        list.end_turn(ids[client], PopFinding::Refused, now_ms);
         assert_eq!((list.due_probes(now_ms + 99).len(), list.due_probes(now_ms + 100).len()), (0, 1));
     }
 }
@@ -69,7 +84,7 @@ fn a_long_run_of_elements_is_popped_in_parallel() {
         let turns = list.take_notices();
         rounds.push(turns.len());
         served.extend(turns.iter().map(|(client, _)| *client));
-        turns.into_iter().for_each(|(client, _)| list.end_turn(ids[client], Finding::Elements, 0));
+        turns.into_iter().for_each(|(client, _)| list.end_turn(ids[client], PopFinding::Elements, 0));
     }
     assert!(served.into_iter().eq(0..500));
     assert!(rounds[..16] == [1; 16] && rounds.iter().max() == Some(&64), "{rounds:?}");
@@ -80,7 +95,7 @@ fn probes_of_many_keys_have_a_limited_rate_and_reach_every_key() {
     let mut list = WaitList::default();
     for client in 0..10_000 {
         let id = list.add(client, (ValueType::List, &[format!("{client}").into()]), None, 0);
-        list.end_turn(id, Finding::Nothing, 0);
+        list.end_turn(id, PopFinding::Nothing, 0);
     }
     let mut probed: Vec<Bytes> = (101..=600).flat_map(|tick| list.due_probes(tick * 10)).collect();
     assert!(probed.len() <= 10_064);
@@ -96,7 +111,7 @@ fn in_random_runs_no_client_waits_beside_an_element() {
     for seed in 0..300 {
         let (mut rng, mut list) = (fastrand::Rng::with_seed(seed), WaitList::default());
         let (mut elements, mut clients) = ([0; 3], BTreeMap::<u64, (WaiterId, Vec<usize>)>::new());
-        let mut pops = Vec::<(u64, usize, Option<Finding>)>::new();
+        let mut pops = Vec::<(u64, usize, Option<PopFinding>)>::new();
         for step in 0..2_000 {
             match if step < 300 { rng.u8(..10) } else { 9 } {
                 0 | 1 => {
@@ -121,11 +136,11 @@ fn in_random_runs_no_client_waits_beside_an_element() {
                 _ if pops.is_empty() => list.expire(step),
                 _ => match pops.swap_remove(rng.usize(..pops.len())) {
                     (client, key, None) if elements[key] == 0 => {
-                        pops.push((client, key, Some(Finding::Nothing)))
+                        pops.push((client, key, Some(PopFinding::Nothing)))
                     }
                     (client, key, None) => {
                         elements[key] -= 1;
-                        pops.push((client, key, Some(Finding::Elements)));
+                        pops.push((client, key, Some(PopFinding::Elements)));
                     }
                     (client, _, Some(finding)) => {
                         list.end_turn(clients[&client].0, finding, step);

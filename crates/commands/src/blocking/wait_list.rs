@@ -25,7 +25,7 @@ const PROBES_PER_MS: u64 = 2;
 const TICK_PROBES: u64 = 64;
 /// The most clients that one tick times out, or that one pop moves on to their next keys. Keeps each step short.
 const STEP_CLIENTS: usize = 256;
-/// After this many pops in a row have got elements, clients pop in parallel, and their order is no longer exact.
+/// After this many pops in a row have got elements, clients pop in parallel, and their order is not exact.
 const SERIAL_POPS: usize = 16;
 /// The most clients that have a turn at one key.
 const PARALLEL_POPS: usize = 64;
@@ -49,7 +49,7 @@ pub enum Notice {
 
 /// The result of a turn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Finding {
+pub enum PopFinding {
     /// The pop has got elements.
     Elements,
     /// The key does not exist.
@@ -62,26 +62,26 @@ pub enum Finding {
     Failed,
 }
 
-impl Finding {
+impl PopFinding {
     /// What the outcome of a pop means.
-    pub fn of(outcome: &Outcome) -> Finding {
+    pub fn of(outcome: &Outcome) -> PopFinding {
         match outcome {
             Outcome::Changed(changed) => match ChangeResult::decode(&changed.reply) {
-                Some(result) if result.is_null() => Finding::Nothing,
-                Some(ChangeResult::Reply(Reply::Error(text))) if text == WRONG_TYPE => Finding::OtherType,
-                Some(result) if !result.is_error() => Finding::Elements,
-                _ => Finding::Failed,
+                Some(result) if result.is_null() => PopFinding::Nothing,
+                Some(ChangeResult::Reply(Reply::Error(text))) if text == WRONG_TYPE => PopFinding::OtherType,
+                Some(result) if !result.is_error() => PopFinding::Elements,
+                _ => PopFinding::Failed,
             },
             Outcome::Rejected(Rejected::NoQuorum { .. } | Rejected::Overloaded | Rejected::NotReady) => {
-                Finding::Refused
+                PopFinding::Refused
             }
-            _ => Finding::Failed,
+            _ => PopFinding::Failed,
         }
     }
 
     /// Whether the outcome is the client's reply.
     pub fn is_final(self) -> bool {
-        matches!(self, Finding::Elements | Finding::Failed)
+        matches!(self, PopFinding::Elements | PopFinding::Failed)
     }
 }
 
@@ -103,6 +103,8 @@ struct Waiter<A> {
     /// In monotonic milliseconds.
     deadline_ms: Option<u64>,
     is_expired: bool,
+    /// The client has been busy ever since a pop that found nothing. It keeps no places, so that it cannot hold up a queue for long.
+    has_missed: bool,
 }
 
 impl<A> Waiter<A> {
@@ -120,13 +122,15 @@ struct Turn {
 }
 
 #[derive(Debug, Default)]
-struct Queue {
+struct KeyQueue {
     /// How many clients have joined.
     members: usize,
     /// The members that have no turn at any key.
     idle: BTreeSet<WaiterId>,
     /// The idle members for which the key is not checked yet.
     unchecked: BTreeSet<(Moment, WaiterId)>,
+    /// The members that keep their places while they pop from another key that was woken.
+    away: BTreeSet<WaiterId>,
     turns: usize,
     direct_turns: usize,
     /// The key may have elements that a pop from before this moment has not seen.
@@ -139,14 +143,15 @@ struct Queue {
     probe_ms: u64,
 }
 
-impl Queue {
+impl KeyQueue {
     /// The client that gets a turn now.
     fn next(&self) -> Option<WaiterId> {
         let most_turns = self.streak.saturating_sub(SERIAL_POPS).clamp(1, PARALLEL_POPS);
         let is_due = (self.woken.is_some() || !self.unchecked.is_empty()) && self.turns < most_turns;
         // The level of one client may be out of reach while that of the next is not.
         let skipped = self.refusals.saturating_sub(1).checked_rem(self.idle.len()).filter(|_| is_due)?;
-        self.idle.iter().nth(skipped).copied()
+        let next = *self.idle.iter().nth(skipped)?;
+        (most_turns > 1 || self.away.first().is_none_or(|away| next < *away)).then_some(next)
     }
 }
 
@@ -154,7 +159,7 @@ impl Queue {
 #[derive(Debug)]
 pub struct WaitList<A> {
     waiters: BTreeMap<WaiterId, Waiter<A>>,
-    queues: BTreeMap<QueueId, Queue>,
+    queues: BTreeMap<QueueId, KeyQueue>,
     deadlines: BTreeSet<(u64, WaiterId)>,
     probes: BTreeSet<(u64, QueueId)>,
     /// When probes were last started, in monotonic milliseconds.
@@ -191,8 +196,16 @@ impl<A: Copy> WaitList<A> {
     ) -> WaiterId {
         let id = WaiterId(self.next_moment());
         let queues = keys.iter().map(|key| (key.clone(), kind as u8)).collect();
-        let waiter =
-            Waiter { address, queues, checked: 0, asked: 0, turn: None, deadline_ms, is_expired: false };
+        let waiter = Waiter {
+            address,
+            queues,
+            checked: 0,
+            asked: 0,
+            turn: None,
+            deadline_ms,
+            is_expired: false,
+            has_missed: false,
+        };
         self.waiters.insert(id, waiter);
         self.deadlines.extend(deadline_ms.map(|deadline_ms| (deadline_ms, id)));
         self.join_next(id, now_ms);
@@ -209,14 +222,15 @@ impl<A: Copy> WaitList<A> {
         }
     }
 
-    /// The pop of a client's turn has ended. After a [final](Finding::is_final) finding the client has left the list.
-    pub fn end_turn(&mut self, id: WaiterId, finding: Finding, now_ms: u64) {
+    /// The pop of a client's turn has ended. After a [final](PopFinding::is_final) finding the client has left the list.
+    pub fn end_turn(&mut self, id: WaiterId, finding: PopFinding, now_ms: u64) {
         let Some(Turn { key, began, .. }) = self.take_turn(id) else { return };
-        let waiter = &self.waiters[&id];
+        let waiter = self.waiters.get_mut(&id).expect(WAITS);
+        waiter.has_missed = true;
         let (queue_id, was_unchecked) = (waiter.queues[key].clone(), key == waiter.checked);
         let queue = self.queues.get_mut(&queue_id).expect(JOINED);
-        queue.refusals = if finding == Finding::Refused { queue.refusals + 1 } else { 0 };
-        if finding == Finding::Elements {
+        queue.refusals = if finding == PopFinding::Refused { queue.refusals + 1 } else { 0 };
+        if finding == PopFinding::Elements {
             queue.streak += 1;
             queue.woken.get_or_insert(began);
             return self.leave(id, None);
@@ -225,14 +239,14 @@ impl<A: Copy> WaitList<A> {
         queue.woken.take_if(|woken| *woken <= began);
         let earlier = queue.unchecked.iter().take_while(|(asked, _)| *asked < began);
         let checked: Vec<WaiterId> = earlier.take(STEP_CLIENTS).map(|(_, other)| *other).collect();
-        if matches!(finding, Finding::Refused | Finding::Failed) {
+        if matches!(finding, PopFinding::Refused | PopFinding::Failed) {
             // After a failure the next client could get `UNKNOWN` too, so a probe goes first.
             let probe_ms = queue.probe_ms.min(now_ms + RETRY_MS);
             self.schedule_probe(&queue_id, probe_ms);
         }
         checked.iter().for_each(|other| self.set_busy(*other));
         match finding {
-            Finding::Failed => self.leave(id, None),
+            PopFinding::Failed => self.leave(id, None),
             _ if was_unchecked => self.key_checked(id, finding, now_ms),
             _ => self.set_idle(id),
         }
@@ -320,8 +334,8 @@ impl<A: Copy> WaitList<A> {
     }
 
     /// A pop has not got elements from the next key of a busy client.
-    fn key_checked(&mut self, id: WaiterId, finding: Finding, now_ms: u64) {
-        if finding == Finding::OtherType {
+    fn key_checked(&mut self, id: WaiterId, finding: PopFinding, now_ms: u64) {
+        if finding == PopFinding::OtherType {
             return self.leave(id, Some(Notice::WrongType));
         }
         self.waiters.get_mut(&id).expect(WAITS).checked += 1;
@@ -363,7 +377,16 @@ impl<A: Copy> WaitList<A> {
             self.queues.get_mut(&queue_id).expect(JOINED).unchecked.insert((moment, id));
             self.give_turns(&queue_id);
         }
-        joined.iter().for_each(|queue_id| self.give_turns(queue_id));
+        // A key that may have elements goes before a key that new clients only want to have checked.
+        for is_woken in [true, false] {
+            for queue_id in &joined {
+                if self.queues[queue_id].woken.is_some() == is_woken {
+                    self.give_turns(queue_id);
+                }
+            }
+        }
+        let waiter = self.waiters.get_mut(&id).expect(WAITS);
+        waiter.has_missed &= waiter.turn.is_some();
     }
 
     /// Makes an idle client unavailable for turns.
@@ -377,7 +400,7 @@ impl<A: Copy> WaitList<A> {
     }
 
     fn give_turns(&mut self, queue_id: &QueueId) {
-        while let Some(id) = self.queues.get(queue_id).and_then(Queue::next) {
+        while let Some(id) = self.queues.get(queue_id).and_then(KeyQueue::next) {
             let key = self.waiters[&id].queues.iter().position(|own| own == queue_id).expect(JOINED);
             self.set_busy(id);
             self.begin_turn(id, key, false);
@@ -392,6 +415,11 @@ impl<A: Copy> WaitList<A> {
         queue.turns += 1;
         queue.direct_turns += usize::from(is_direct);
         self.notices.push((waiter.address, Notice::Turn(key)));
+        if queue.woken.is_some() && !waiter.has_missed && waiter.checked == waiter.queues.len() {
+            for other in waiter.queues.iter().filter(|other| **other != waiter.queues[key]) {
+                self.queues.get_mut(other).expect(JOINED).away.insert(id);
+            }
+        }
     }
 
     /// Ends the turn of a client, which stays busy.
@@ -401,6 +429,9 @@ impl<A: Copy> WaitList<A> {
         let queue = self.queues.get_mut(&waiter.queues[turn.key]).expect(JOINED);
         queue.turns -= 1;
         queue.direct_turns -= usize::from(turn.is_direct);
+        for queue_id in waiter.joined() {
+            self.queues.get_mut(queue_id).expect(JOINED).away.remove(&id);
+        }
         Some(turn)
     }
 

@@ -16,7 +16,7 @@ use crate::{
     shared::{Seq, blocked::PopAddress},
 };
 use clockwise_commands::{
-    Change, ChangeResult, Finding, Notice, Pop, PopTimeout, WaitList, WaiterId, collection::WRONG_TYPE,
+    Change, ChangeResult, Notice, Pop, PopFinding, PopTimeout, WaitList, WaiterId, collection::WRONG_TYPE,
 };
 use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
@@ -138,7 +138,7 @@ fn take_turn(handler: &mut Handler<'_>, seq: Seq, key: usize) {
     }
     if handler.driver.shared.admin.pause.holds(true, reading.now.mono_ms) {
         return update(handler.driver, |list| {
-            list.end_turn(pending.waiter, Finding::Refused, reading.now.mono_ms)
+            list.end_turn(pending.waiter, PopFinding::Refused, reading.now.mono_ms)
         });
     }
     let op = Op::Await { change: pending.pop.change(key).encode() };
@@ -158,13 +158,13 @@ fn send(handler: &mut Handler<'_>, seq: Seq, key: usize, op: Op, state: PopState
 
 /// The request of the pop at `seq` has ended.
 pub(super) fn on_outcome(handler: &mut Handler<'_>, seq: Seq, outcome: Outcome) {
-    let (now, finding) = (handler.driver.reading.now, Finding::of(&outcome));
+    let (now, finding) = (handler.driver.reading.now, PopFinding::of(&outcome));
     let is_gone = handler.client.broken || handler.client.ended;
     let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
     let (key, ending) = match &mut pending.state {
         PopState::Popping { key, ending } => (*key, ending.take()),
         PopState::PushingBack { since_ms, .. } => {
-            if finding == Finding::Refused && may_keep_retrying(*since_ms, None, now.wall_ms) {
+            if finding == PopFinding::Refused && may_keep_retrying(*since_ms, None, now.wall_ms) {
                 return handler.queues.retries.push((handler.connection, seq));
             }
             return pushed_back(handler, seq, &outcome, finding);
@@ -173,7 +173,7 @@ pub(super) fn on_outcome(handler: &mut Handler<'_>, seq: Seq, outcome: Outcome) 
     };
     pending.state = PopState::Waiting;
     update(handler.driver, |list| list.end_turn(pending.waiter, finding, now.mono_ms));
-    if let (true, Finding::Elements, Outcome::Changed(changed)) = (is_gone, finding, &outcome)
+    if let (true, PopFinding::Elements, Outcome::Changed(changed)) = (is_gone, finding, &outcome)
         && let Some(change) =
             ChangeResult::decode(&changed.reply).and_then(|result| pending.pop.push_back(result.into_reply()))
     {
@@ -204,8 +204,8 @@ pub(super) fn push_back(handler: &mut Handler<'_>, seq: Seq) {
     send(handler, seq, *key, Op::Rmw { change: change.encode() }, state);
 }
 
-fn pushed_back(handler: &mut Handler<'_>, seq: Seq, outcome: &Outcome, finding: Finding) {
-    if finding == Finding::Elements {
+fn pushed_back(handler: &mut Handler<'_>, seq: Seq, outcome: &Outcome, finding: PopFinding) {
+    if finding == PopFinding::Elements {
         handler.driver.metrics.pushed_back.one();
     } else {
         handler.driver.metrics.not_pushed_back.one();
