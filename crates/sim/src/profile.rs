@@ -2,7 +2,7 @@
 //! run.
 
 mod apps;
-pub(crate) mod faults;
+pub mod faults;
 
 use crate::{
     apps::Workload,

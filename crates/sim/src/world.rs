@@ -98,6 +98,8 @@ pub struct World {
     pub idle: bool,
     /// Answers to requests of scenarios and of the last reads, by operation.
     pub inbox: Vec<(u64, ClientAnswer)>,
+    /// The keys for which servers were woken, for scenarios with blocking pops.
+    pub wakes: Vec<(usize, bytes::Bytes)>,
     /// The verdicts of gossip.
     pub verdicts: Vec<LoggedVerdict>,
     /// Why the run cannot go on.
@@ -131,6 +133,7 @@ impl World {
             healing: false,
             idle: false,
             inbox: Vec::new(),
+            wakes: Vec::new(),
             verdicts: Vec::new(),
             broken: None,
             servers,

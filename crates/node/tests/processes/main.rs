@@ -9,6 +9,7 @@ mod applications;
 mod autoscale;
 mod backup;
 mod bad_input;
+mod blocked;
 mod changes;
 mod chaos;
 mod check;

@@ -2,6 +2,7 @@
 //! clock, hides expired versions and delivers the answers.
 
 use crate::{
+    apps::Applications,
     client::ClientAnswer,
     event::Event,
     history::{Rank, list_in, seen_in, writer_of},
@@ -65,7 +66,8 @@ impl World {
             record.process_number = process_number;
             record.owner = owner;
         }
-        let call = self.apps.as_mut().map(|apps| apps.note_handed(operation, (server, process_number)));
+        let apps = self.apps.as_mut().filter(|_| Applications::has(operation));
+        let call = apps.map(|apps| apps.note_handed(operation, (server, process_number)));
         self.trace.line(at_us, || {
             let call = call.map_or(String::new(), |call| format!(" (call {call})"));
             format!("s{} takes {operation}{call}: {request:?}", server + 1)

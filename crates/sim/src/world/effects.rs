@@ -154,8 +154,8 @@ impl World {
         match action {
             Action::LayoutLog(from, message) => self.layout_message(server, from, message),
             Action::PeerHasNewer(from) => self.peer_has_newer(server, from),
-            Action::Wake(_) => {}
             Action::Script(_) | Action::Policy(..) | Action::PubSub(..) => {}
+            Action::Wake(key) => self.wakes.push((server, key)),
             Action::Ready(epoch) => self.shard_ready(server, epoch),
             Action::TakeIncarnation(incarnation, _) => {
                 let taken = self.servers[server].take_incarnation(incarnation);

@@ -16,6 +16,7 @@ mod levels;
 mod membership;
 mod names;
 mod power;
+mod queues;
 mod rebuild;
 mod rounds;
 mod slow;

@@ -12,6 +12,10 @@ pub fn judge(words: &[Vec<u8>], before: Option<&Reply>, ours: &Reply, theirs: &R
         (_, Reply::Error(text), _) if String::from_utf8_lossy(text).contains("a move must be atomic") => {
             return Some(Verdict::Apart);
         }
+        // Redis 7.0 lets such a timeout overflow.
+        (_, Reply::Error(ours), Reply::Error(theirs)) if ours == "ERR timeout is out of range" => {
+            theirs == "ERR timeout is negative"
+        }
         (_, Reply::Error(_), _) | (_, _, Reply::Error(_)) => return None,
         ("smembers" | "sinter" | "sunion" | "sdiff", ..) => is_permutation(ours, theirs, 1),
         ("sscan" | "hscan" | "zscan", Reply::Array(ours), Reply::Array(theirs)) => {

@@ -5,7 +5,7 @@
 use super::{
     arguments::{Draft, Fill, PATTERNS, SCRIPTS, Words},
     collections::{self, Family, with_context},
-    sorted_sets,
+    pops, sorted_sets,
 };
 use clockwise_commands::{Call, Command, ConnectionCommand, Steps};
 use clockwise_wire::resp::Args;
@@ -22,6 +22,8 @@ pub const TABLES: &[(Family, &[Made])] = &[
     (Family::Hash, collections::HASHES),
     (Family::List, collections::LISTS),
     (Family::List, collections::SORTS),
+    (Family::List, pops::LISTS),
+    (Family::SortedSet, pops::SORTED_SETS),
     (Family::Set, collections::SETS),
     (Family::Set, collections::SORTS),
     (Family::Set, sorted_sets::SEVERAL_SETS),
@@ -138,7 +140,8 @@ pub fn sequence(seed: u64, focus: Family, length: usize) -> Vec<Words> {
             Err(_) if words[0].eq_ignore_ascii_case(b"exec") => State::Free,
             _ => state,
         };
-        commands.extend(with_context(words));
+        let waits = state != State::Queuing && pops::may_wait(&words);
+        commands.extend(if waits { pops::without_waiting(words) } else { with_context(words) });
     }
     commands
 }
@@ -166,7 +169,12 @@ fn next(it: &mut Draft, state: State) -> Words {
         _ => it.focus,
     };
     let words = made(it, family);
-    if family != Family::String && it.once_in(8) { it.in_script(words) } else { words }
+    // Redis 7.0 refuses blocking commands in scripts.
+    if family != Family::String && it.once_in(8) && !pops::may_wait(&words) {
+        it.in_script(words)
+    } else {
+        words
+    }
 }
 
 /// Makes a command of a family.

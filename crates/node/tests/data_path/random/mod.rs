@@ -6,6 +6,7 @@
 //! | `arguments` | their arguments |
 //! | `collections` | commands on hashes, lists and sets, and arguments for all collections |
 //! | `sorted_sets` | commands on sorted sets, and on several sets |
+//! | `pops` | pops that try several keys or wait |
 //! | `compare`, `compare_collections` | which replies count as the same |
 //! | `pair` | both servers, and the search for a short sequence that shows a difference |
 //!
@@ -18,6 +19,7 @@ mod compare;
 mod compare_collections;
 mod generate;
 mod pair;
+mod pops;
 mod sorted_sets;
 
 use crate::harness::{Cluster, RedisServer};

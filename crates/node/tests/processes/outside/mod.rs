@@ -11,6 +11,7 @@ mod history;
 mod judge;
 mod model;
 mod operator;
+mod queues;
 mod record;
 mod run;
 mod schedule;

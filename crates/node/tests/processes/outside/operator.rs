@@ -43,6 +43,11 @@ impl Operator {
         Operator { rng, members, change: None, begun: 0, counts: BTreeMap::new(), last_output: String::new() }
     }
 
+    /// Leaves out the first change, so that a short run has only a join.
+    pub fn beginning_with_join(self) -> Operator {
+        Operator { begun: 1, ..self }
+    }
+
     pub fn is_idle(&self) -> bool {
         self.change.is_none()
     }

@@ -46,7 +46,7 @@ pub struct Plan {
 }
 
 /// Stops the clients also if the schedule panics, so that the test ends.
-struct Ending<'a>(&'a World);
+pub struct Ending<'a>(pub &'a World);
 
 impl Drop for Ending<'_> {
     fn drop(&mut self) {
@@ -103,7 +103,7 @@ pub fn play(plan: Plan) -> Record {
 }
 
 /// Starts a cluster behind a proxy, with a free place for a server that joins.
-fn start(plan: Plan) -> Faults {
+pub fn start(plan: Plan) -> Faults {
     let flags = ["--memory", "40MiB", "--weight", "1", "--advertise-host", FRONT];
     let flags = [&flags[..], &Faults::flags(), plan.flags].concat();
     let mut cluster = TestCluster::planned(plan.servers + 1, SHARDS, &flags);
