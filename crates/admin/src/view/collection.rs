@@ -62,7 +62,7 @@ struct Content<'v, I> {
 
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Entry<'a> {
+enum ArrayItem<'a> {
     Member(Cow<'a, str>),
     Scored { member: Cow<'a, str>, score: Score },
 }
@@ -81,8 +81,10 @@ impl<'a, I: Iterator<Item = Element<'a>> + Clone> Serialize for Content<'_, I> {
             return serializer.collect_map(fields.map(|(name, value)| (string(name), string(value))));
         }
         serializer.collect_seq(elements.map(|element| match element {
-            Element::Scored(member, score) => Entry::Scored { member: string(member), score: Score(score) },
-            other => Entry::Member(string(other.strings().0)),
+            Element::Scored(member, score) => {
+                ArrayItem::Scored { member: string(member), score: Score(score) }
+            }
+            other => ArrayItem::Member(string(other.strings().0)),
         }))
     }
 }
