@@ -27,6 +27,7 @@ use clockwise_core::{
     storage::{Found, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, SpaceUse, Storage},
     tree::Sum,
 };
+use space::SpaceWatch;
 use std::{borrow::Cow, sync::Arc};
 
 pub(crate) mod cell;
@@ -47,12 +48,16 @@ mod remembered;
 mod retained;
 mod scan;
 mod search;
+mod shrink;
+mod space;
 mod stats;
 pub(crate) mod trees;
 
 pub(crate) use checkpoint::Noted;
 pub(crate) use remembered::Draft;
 pub use scan::{Scan, ScanRange, Scanned};
+pub use shrink::CellSize;
+pub(crate) use shrink::MergeGate;
 pub use stats::EngineStats;
 
 /// A shard's storage.
@@ -90,6 +95,7 @@ pub struct Engine {
     /// Jobs to return next: pages of scans, and further slices of merges and of the freeing of memory.
     slices: Vec<Job>,
     savings: erase::Savings,
+    full_merges: shrink::FullMerges,
     /// Something has happened that may make background work due.
     work_due: bool,
     /// A flush is running. The next one takes all memtables that are closed meanwhile.
@@ -142,55 +148,19 @@ impl Settings {
     }
 }
 
-/// What the engine knows about the disk's free space, and when to check it again.
-struct SpaceWatch {
-    nearly_full: bool,
-    /// The disk accepted no flush or manifest, whatever free space it reports. True until a manifest has been written.
-    refuses: bool,
-    /// As of the last check.
-    last: Space,
-    /// How much must stay free.
-    reserve_bytes: u64,
-    due: bool,
-    running: bool,
-    checked_at_bytes: u64,
-}
-
-impl SpaceWatch {
-    fn new(last: Space, options: &Options) -> SpaceWatch {
-        let (nearly_full, reserve_bytes) = (options.nearly_full(last), options.reserve(last));
-        SpaceWatch {
-            nearly_full,
-            refuses: false,
-            last,
-            reserve_bytes,
-            due: false,
-            running: false,
-            checked_at_bytes: 0,
-        }
-    }
-
-    fn is_full(&self) -> bool {
-        self.nearly_full || self.refuses
-    }
-
-    fn admits(&self, usage: SpaceUse) -> bool {
-        let has_room =
-            || !self.refuses && self.last.available_bytes >= usage.share_of(self.reserve_bytes).max(1);
-        // A drop needs no flush to take effect, and frees whole tables.
-        !self.is_full()
-            || matches!(usage, SpaceUse::Cleanup | SpaceUse::Policy)
-            || usage != SpaceUse::Data && has_room()
-    }
-}
-
 /// After this many refusals an engine checks again whether the cause of the refusals still exists, even if nobody calls [`Engine::tick`].
 const REFUSALS_PER_TICK: u64 = 64;
 /// How many times each tick calls [`Cache::tend`].
 const SWEEPS_PER_TICK: usize = 32;
 
 impl Engine {
-    pub(crate) fn new(shard: usize, cells: Vec<Cell>, options: &Options, space: Space) -> Engine {
+    pub(crate) fn new(
+        shard: usize,
+        cells: Vec<Cell>,
+        options: &Options,
+        space: Space,
+        gate: Arc<MergeGate>,
+    ) -> Engine {
         let shards = options.shards;
         let builder = BuilderOptions {
             compression: options.compression,
@@ -240,6 +210,7 @@ impl Engine {
             fresh_drops: None,
             slices: Vec::new(),
             savings: erase::Savings::new(),
+            full_merges: shrink::FullMerges::new(gate, options.serial_full_merges),
             work_due: true,
             flushing: false,
             installing: false,
@@ -289,10 +260,12 @@ impl Engine {
         Some(std::mem::replace(&mut self.batch, next))
     }
 
-    /// Takes over the options that may change while the engine runs: the compression of new tables, and the reserve.
+    /// Takes over the options that may change while the engine runs: the compression of new tables, the reserve, and whether
+    /// full merges are serial.
     pub fn reconfigure(&mut self, options: &Options) {
         let &Options { compression, reserve_bytes, reserve_percent, reserve_bytes_percent, .. } = options;
         self.settings.builder.compression = compression;
+        self.full_merges.set_serial(options.serial_full_merges);
         let before = self.settings.options.clone();
         self.settings.options =
             Options { compression, reserve_bytes, reserve_percent, reserve_bytes_percent, ..before };

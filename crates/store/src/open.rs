@@ -171,7 +171,8 @@ fn create_engines(cells: Vec<Cell>, options: &Options, space: Space) -> Vec<Engi
     for cell in cells {
         hands[usize::from(cell.number) % options.shards].push(cell);
     }
-    let engine = |(shard, cells)| Engine::new(shard, cells, options, space);
+    let gate = Arc::new(crate::engine::MergeGate::default());
+    let engine = |(shard, cells)| Engine::new(shard, cells, options, space, Arc::clone(&gate));
     hands.into_iter().enumerate().map(engine).collect()
 }
 

@@ -74,6 +74,9 @@ pub struct Options {
     pub reserve_percent: u64,
     /// `reserve_bytes` counts for at most this share of the disk, in percent, so that small disks can be used too.
     pub reserve_bytes_percent: u64,
+    /// Whether only one shard at a time may merge the oldest table of a cell. Such a merge needs free space for the whole
+    /// cell, and a disk that is kept nearly full has space for one.
+    pub serial_full_merges: bool,
     /// Seed of the memtables' hash tables. A server chooses it at random, so that clients cannot choose keys that
     /// collide. It does not influence what is written.
     pub hash_seed: u64,
@@ -115,6 +118,7 @@ impl Options {
             reserve_bytes: 1 << 30,
             reserve_percent: 5,
             reserve_bytes_percent: 10,
+            serial_full_merges: false,
             hash_seed: 0,
             record_time: |_, _| None,
             sync_part: |file| file.sync(),

@@ -59,7 +59,7 @@ fn cost_bytes(tables: &[Arc<Table>]) -> u64 {
 impl Engine {
     /// Starts the cheapest merge that removes forgotten keys, if the savings suffice for one.
     pub(super) fn plan_erasure(&mut self, jobs: &mut Vec<Job>) {
-        if !self.savings.due {
+        if !self.savings.due || !self.full_merges.may_begin() {
             return;
         }
         let candidates = self.cells.iter().enumerate().filter_map(|(at, cell)| {

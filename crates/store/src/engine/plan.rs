@@ -105,6 +105,9 @@ impl Engine {
             return;
         }
         if self.compacting.is_none() {
+            self.plan_shrink(jobs);
+        }
+        if self.compacting.is_none() {
             self.plan_compaction(jobs);
         }
         if self.compacting.is_none() && !self.failed {
@@ -185,6 +188,7 @@ impl Engine {
         if self.failed {
             return;
         }
+        let may_merge_oldest = self.full_merges.may_begin();
         // The cell with the most tables gains most.
         let candidates = (0..self.cells.len()).filter_map(|at| {
             let cell = &self.cells[at];
@@ -200,7 +204,8 @@ impl Engine {
                 bytes: table.info().file_bytes,
                 mergeable: self.damages.is_mergeable(table, &drops),
             };
-            let runs: Vec<Run> = cell.tables.iter().map(run).collect();
+            let mut runs: Vec<Run> = cell.tables.iter().map(run).collect();
+            runs.last_mut()?.mergeable &= may_merge_oldest;
             let count = compaction::pick(&runs, self.tables_are_over_their_memory());
             (count > 0).then_some((cell.tables.len(), count, at))
         });
@@ -248,6 +253,9 @@ impl Engine {
     ) {
         // Replaced tables stay open as long as something reads them, so their number is limited.
         if self.gone.len() + self.removing + tables.len() > self.cells.len() * HELD_TABLES {
+            return;
+        }
+        if tables.end == self.cells[at].tables.len() && !nothing_left && !self.full_merges.begin() {
             return;
         }
         let keys = self.cells[at].merged_keys(tables.clone());
@@ -387,6 +395,7 @@ impl Engine {
             Err(failure) => {
                 self.stats.failed_jobs += 1;
                 self.compacting = None;
+                self.full_merges.end();
                 match failure {
                     Some(merge) if merge.error == LoadError::Damaged => {
                         self.note_unmergeable(at, &inputs[merge.input], &drops);
@@ -413,6 +422,7 @@ impl Engine {
         let cell = &mut self.cells[at];
         if next.compaction.is_some() {
             self.compacting = None;
+            self.full_merges.end();
             let newest = next.gone.iter().map(|table| table.info().newest).max();
             cell.merged = cell.merged.max(newest.unwrap_or(cell.merged));
             let owners: Vec<u64> = next.gone.iter().map(|table| table.owner()).collect();

@@ -80,6 +80,8 @@ pub struct EngineStats {
     pub disk_full: bool,
     /// Free bytes of the disk at the last check; 0 before the first one.
     pub disk_free_bytes: u64,
+    /// Size of the disk, in bytes.
+    pub disk_total_bytes: u64,
     /// Writes are refused when the disk has less free space than this, in bytes.
     pub disk_reserve_bytes: u64,
 }
@@ -98,6 +100,7 @@ impl Engine {
         stats.index_bytes = self.table_memory.held_bytes as u64;
         stats.disk_full = self.space.is_full();
         stats.disk_free_bytes = self.space.last.available_bytes;
+        stats.disk_total_bytes = self.space.last.total_bytes;
         stats.disk_reserve_bytes = self.space.reserve_bytes;
         stats.pressure = u64::from(self.pressure());
         stats.damaged_tables = self.damaged_tables();

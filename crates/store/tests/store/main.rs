@@ -22,6 +22,7 @@ mod pressure;
 mod real;
 mod retained;
 mod scan;
+mod shrinking;
 mod start;
 mod table;
 mod tap;

@@ -1,0 +1,46 @@
+//! The free space of the disk, and the writes that it allows.
+
+use crate::{disk::Space, options::Options};
+use clockwise_core::storage::SpaceUse;
+
+/// What the engine knows about the disk's free space, and when to check it again.
+pub(super) struct SpaceWatch {
+    pub(super) nearly_full: bool,
+    /// The disk accepted no flush or manifest, whatever free space it reports. True until a manifest has been written.
+    pub(super) refuses: bool,
+    /// As of the last check.
+    pub(super) last: Space,
+    /// How much must stay free.
+    pub(super) reserve_bytes: u64,
+    pub(super) due: bool,
+    pub(super) running: bool,
+    pub(super) checked_at_bytes: u64,
+}
+
+impl SpaceWatch {
+    pub(super) fn new(last: Space, options: &Options) -> SpaceWatch {
+        let (nearly_full, reserve_bytes) = (options.nearly_full(last), options.reserve(last));
+        SpaceWatch {
+            nearly_full,
+            refuses: false,
+            last,
+            reserve_bytes,
+            due: false,
+            running: false,
+            checked_at_bytes: 0,
+        }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.nearly_full || self.refuses
+    }
+
+    pub(super) fn admits(&self, usage: SpaceUse) -> bool {
+        let has_room =
+            || !self.refuses && self.last.available_bytes >= usage.share_of(self.reserve_bytes).max(1);
+        // A drop needs no flush to take effect, and frees whole tables.
+        !self.is_full()
+            || matches!(usage, SpaceUse::Cleanup | SpaceUse::Policy)
+            || usage != SpaceUse::Data && has_room()
+    }
+}
