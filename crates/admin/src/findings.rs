@@ -45,6 +45,8 @@ pub enum Cause {
     Filling,
     /// The disk takes no more data.
     DiskFull,
+    /// Disk space is short, and eviction frees none.
+    EvictionBlocked,
     /// The clocks differ.
     ClocksApart,
     /// The certificate has expired, or its files were ignored.
@@ -82,6 +84,9 @@ impl Cause {
             }
             Cause::Filling => ("Keep the other owners running until the slots are filled.", WAIT),
             Cause::DiskFull => ("Make room on the disk, or add a server.", None),
+            Cause::EvictionBlocked => {
+                ("Remove the cause, or make room on the disk before writes are refused.", None)
+            }
             Cause::ClocksApart => ("Set the clocks, with a time service such as chrony.", None),
             Cause::Certificate => {
                 ("Put a valid certificate and its key into the files. The server reads them by itself.", None)
@@ -211,6 +216,8 @@ fn flaws(view: &StatusView, joins: bool, changes: bool) -> Vec<(Cause, String)> 
     let incomplete = incomplete_slots(view, changes);
     flaws.extend((incomplete > 0).then(|| (Cause::Filling, format!("{incomplete} slots are being filled"))));
     flaws.extend(view.metrics.disk_full().then(|| (Cause::DiskFull, "its disk is full".to_owned())));
+    let blocked = view.metrics.eviction_blocked.iter();
+    flaws.extend(blocked.map(|why| (Cause::EvictionBlocked, format!("disk space is short: {why}"))));
     if view.clock.state == "apart" {
         flaws.push((Cause::ClocksApart, "no majority of the clocks agrees".to_owned()));
     }

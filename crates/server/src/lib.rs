@@ -17,6 +17,7 @@
 //! | `status` | health checks and status reports, read from `shared` |
 //! | `report` | reports about the whole cluster, for which this server asks the other members |
 //! | `key_reports` | the threads that find hot keys, large keys and keys with siblings in the whole cluster |
+//! | `eviction` | the thread that deletes keys and has tables merged when disk space is short |
 //! | `disk` | the threads of the commit log and of the engine's jobs |
 //! | `control` | the thread that writes the folder's records: layouts, incarnations, clock reservations |
 //! | `policy_thread` | the thread that decides and spreads the users and settings of the cluster |
@@ -34,6 +35,7 @@ mod collection_view;
 mod control;
 mod disk;
 mod driver;
+mod eviction;
 pub mod folder;
 pub mod http;
 mod key_reports;

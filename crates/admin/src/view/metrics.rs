@@ -157,6 +157,9 @@ pub struct MetricsSnapshot {
     pub oldest_unreplicated_ms: u64,
     /// How often this server was stalled for so long that it had to restart timing the other members' heartbeats.
     pub gossip_stalls: u64,
+    /// Why eviction frees no space although space is short.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub eviction_blocked: Option<String>,
     /// Each shard.
     pub shards: Vec<ShardNumbers>,
 }

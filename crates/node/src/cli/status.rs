@@ -156,7 +156,7 @@ fn collapse_equal_columns(rows: &mut [Vec<String>]) -> String {
 
 /// Lines about a server, each with a line break in front; the first argument is its name.
 type Remark = fn(&str, &StatusView) -> String;
-const REMARKS: [Remark; 7] = [health, disk, clock, anti_entropy, hints, gc, certificate];
+const REMARKS: [Remark; 8] = [health, disk, eviction, clock, anti_entropy, hints, gc, certificate];
 
 /// The certificate that a server shows to clients.
 fn certificate(name: &str, view: &StatusView) -> String {
@@ -192,6 +192,14 @@ fn disk(name: &str, view: &StatusView) -> String {
         most("disk_free_bytes") >> 20,
         most("disk_reserve_bytes") >> 20,
     )
+}
+
+fn eviction(name: &str, view: &StatusView) -> String {
+    match (&view.metrics.eviction_blocked, view.metrics.total(MetricGroup::Own, "evicted_keys")) {
+        (Some(why), _) => format!("\n{name}: DISK SPACE IS SHORT, {why}"),
+        (None, 0) => String::new(),
+        (None, keys) => format!("\n{name}: has evicted {keys} keys since its start"),
+    }
 }
 
 /// Clocks that are wrong, or that no majority agrees with.

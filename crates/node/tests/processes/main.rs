@@ -24,6 +24,7 @@ mod declared;
 mod deleted;
 mod dev;
 mod disk;
+mod eviction;
 mod full_disks;
 mod harness;
 mod health;

@@ -23,8 +23,11 @@ impl Driver {
             None => {
                 let Some(me) = me else { return };
                 let start = self.shared.identity.start_state();
-                let (hints, far_bytes_per_s) =
-                    shard_limits(&self.shared.run_time.current().values, self.shared.shards);
+                let (hints, far_bytes_per_s) = shard_limits(
+                    &self.shared.run_time.current().values,
+                    self.shared.shards,
+                    self.store.engine.stats().disk_total_bytes,
+                );
                 let config = ShardConfig {
                     me,
                     incarnation: start.incarnation,

@@ -8,6 +8,7 @@ mod admission;
 mod arena;
 mod effects;
 mod engine;
+mod eviction;
 mod external;
 mod key_reports;
 mod layout;

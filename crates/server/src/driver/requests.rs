@@ -36,6 +36,8 @@ pub(crate) enum Requester {
     Policy,
     /// The wait list, which probes this key.
     Probe(Box<Bytes>),
+    /// The eviction thread. Its requests do not count either.
+    Eviction(std::sync::mpsc::Sender<Outcome>),
 }
 
 /// A request without an outcome.
@@ -57,7 +59,8 @@ impl Driver {
             _ => 0,
         };
         // A client's command that has begun may finish during a shutdown: `Handler::submit` decides that.
-        let is_too_late = self.stopping && matches!(requester, Requester::External(_) | Requester::Policy);
+        let is_too_late = self.stopping
+            && matches!(requester, Requester::External(_) | Requester::Policy | Requester::Eviction(_));
         let ticket = self.open_ticket(requester, large_bytes);
         let refusal = match () {
             () if is_overloaded => Rejected::Overloaded,
@@ -183,6 +186,7 @@ impl Driver {
                     .blocked
                     .update(&self.shared.mailboxes, |list| list.end_probe(*key, &outcome)),
                 Some(Requester::Policy) => self.shared.policy.send(PolicyEvent::Outcome(Box::new(outcome))),
+                Some(Requester::Eviction(reply)) => drop(reply.send(outcome)),
                 None => {}
             }
         }
@@ -204,7 +208,7 @@ impl Driver {
                 Some(Requester::Shard(from, ticket)) => {
                     self.outgoing[usize::from(from)].answers.push(ShardMessage::FastReply { ticket, outcome })
                 }
-                Some(Requester::External(_) | Requester::Probe(_) | Requester::Policy) => {
+                Some(Requester::External(_) | Requester::Probe(_) | Requester::Policy | Requester::Eviction(_)) => {
                     unreachable!("only clients and shards ask for the short form")
                 }
                 None => {}

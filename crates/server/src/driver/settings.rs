@@ -1,16 +1,26 @@
 //! Passes the run-time settings to `core` and to the storage engine.
 
 use super::Driver;
-use crate::settings::RunTimeValues;
+use crate::settings::{Eviction, RunTimeValues};
 use clockwise_core::hints::HintBudget;
 
 /// The budget for hints for all servers together, as a multiple of the budget for one.
 const HINT_TARGETS: u64 = 4;
+/// With eviction, hints take at most this part of the disk. They cannot be evicted, and would displace the keys.
+const HINT_DISK_PART: u64 = 10;
 
-/// One shard's share of `hints` and of `dc-copy-limit`.
-pub(super) fn shard_limits(values: &RunTimeValues, shards: u16) -> (HintBudget, Option<u64>) {
-    let target_bytes = values.hint_bytes / u64::from(shards);
-    let hints = HintBudget { target_bytes, total_bytes: target_bytes.saturating_mul(HINT_TARGETS) };
+/// One shard's share of `hints` and of `dc-copy-limit`. `disk_bytes`: the size of the disk.
+pub(super) fn shard_limits(
+    values: &RunTimeValues,
+    shards: u16,
+    disk_bytes: u64,
+) -> (HintBudget, Option<u64>) {
+    let most_bytes = if values.eviction == Eviction::None { u64::MAX } else { disk_bytes / HINT_DISK_PART };
+    let share = |bytes: u64| bytes.min(most_bytes) / u64::from(shards);
+    let hints = HintBudget {
+        target_bytes: share(values.hint_bytes),
+        total_bytes: share(values.hint_bytes.saturating_mul(HINT_TARGETS)),
+    };
     (hints, values.dc_copy_limit.map(|bytes| (bytes / u64::from(shards)).max(1)))
 }
 
@@ -19,7 +29,8 @@ impl Driver {
         self.store.engine.reconfigure(&self.shared.settings.store_options(values));
         self.store.touch();
         if let Some(core) = &mut self.core {
-            let (hints, far_bytes_per_s) = shard_limits(values, self.shared.shards);
+            let (hints, far_bytes_per_s) =
+                shard_limits(values, self.shared.shards, self.store.engine.stats().disk_total_bytes);
             core.set_limits(hints, far_bytes_per_s);
         }
         self.flush_later();

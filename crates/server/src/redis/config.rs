@@ -6,7 +6,7 @@
 use super::{handler::Handler, users};
 use crate::{
     settings::{
-        RUN_TIME_ROWS, Settings, durability_text, rmw_text,
+        Eviction, RUN_TIME_ROWS, Settings, durability_text, rmw_text,
         run_time::{
             Edit, Effective, Row, START_ONLY, SettingRefusal, find_row, redis_name, suggestion, unknown_name,
         },
@@ -16,7 +16,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::view::SettingSource;
 use clockwise_commands::ConfigCommand;
-use clockwise_core::{limits::VALUE_BYTES, shard::Durability};
+use clockwise_core::{gossip::ProtocolLevel, limits::VALUE_BYTES, shard::Durability};
 use clockwise_policy::{Edited, PolicyEdit};
 use clockwise_wire::glob;
 use std::{borrow::Cow, sync::Arc};
@@ -54,11 +54,20 @@ pub(super) fn run(handler: &mut Handler<'_>, command: ConfigCommand) {
         ConfigCommand::Store(pairs) => checked(store_edit(&pairs), &effective, replicas),
         ConfigCommand::Unset(names) => checked(unset_edit(&effective, &names), &effective, replicas),
     };
-    match edit {
+    match edit.and_then(|edit| require_versions(&shared, edit)) {
         Err(text) => handler.reply(|writer| writer.error(&text)),
         Ok(edit) if edit.texts.is_empty() => handler.reply(|writer| writer.ok()),
         Ok(edit) => submit(handler, shared, edit, is_redis),
     }
+}
+
+/// Refuses to switch eviction on while a member cannot evict.
+fn require_versions(shared: &Shared, edit: Edit) -> Result<Edit, String> {
+    if edit.texts.get("eviction").and_then(Option::as_deref).is_some_and(|text| text != Eviction::None.text())
+    {
+        shared.membership().require(ProtocolLevel::V8, "has no eviction")?;
+    }
+    Ok(edit)
 }
 
 /// Writes the policy. `may_stay_here`: a change of the slow log that cannot be written holds for this server.
@@ -110,7 +119,6 @@ fn fixed(settings: &Settings) -> Vec<(&'static str, String)> {
         // `cw-memory` shows the memory limit.
         ("maxmemory", "0".to_owned()),
         ("maxmemory-clients", settings.client_memory_bytes.to_string()),
-        ("maxmemory-policy", "noeviction".to_owned()),
         ("port", settings.listen.cluster.port().to_string()),
         ("proto-max-bulk-len", VALUE_BYTES.to_string()),
         ("save", String::new()),

@@ -5,7 +5,7 @@
 //! codes: `UNKNOWN`, because the write may have been applied; `READTIMEOUT`, because each attempt takes until the
 //! deadline; and all errors that a retry would not change.
 
-use crate::limits::GATHER_BYTES;
+use crate::{limits::GATHER_BYTES, shared::Shared};
 use clockwise_core::{
     limits::SIBLINGS,
     request::{Outcome, Rejected},
@@ -51,6 +51,15 @@ impl Failure {
             // Only reads fail in this way.
             Failure::ReplyTooLarge => self,
             unknown => unknown,
+        }
+    }
+
+    /// Like [`Failure::text`], and says why eviction has not kept the disk from filling.
+    pub(crate) fn explained(self, shared: &Shared) -> String {
+        let is_full = self == Failure::Rejected(Rejected::DiskFull);
+        match is_full.then(|| shared.explain_full_disk()).flatten() {
+            Some(why) => format!("{}; {why}", self.text()),
+            None => self.text(),
         }
     }
 

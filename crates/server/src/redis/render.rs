@@ -11,7 +11,7 @@ use super::{
 use crate::{
     collection_view,
     limits::CLIENT_READ_BYTES,
-    shared::{clock::Reading, metrics::ShardMetrics},
+    shared::{Shared, clock::Reading, metrics::ShardMetrics},
     version_view::{VersionView, Viewer, bytes_of, collection_of, has_collection, type_of},
 };
 use bytes::Bytes;
@@ -71,6 +71,7 @@ impl ReplyKind {
 /// What is needed to render replies, besides the outcomes.
 #[derive(Debug)]
 struct RenderContext<'a> {
+    shared: &'a Shared,
     layout: Option<&'a Layout>,
     clock_threshold: usize,
     metrics: &'a ShardMetrics,
@@ -87,6 +88,7 @@ impl Handler<'_> {
             return self.account();
         }
         let cx = RenderContext {
+            shared: &self.driver.shared,
             layout: self.driver.core().map(|core| &**core.layout()),
             clock_threshold: self.driver.shared.settings.clock_threshold,
             metrics: &self.driver.metrics,
@@ -131,7 +133,7 @@ impl Handler<'_> {
                 }
                 Ready::Many(pending @ Pending { work: PendingWork::Many(gather), .. }) => {
                     parts = gather.started().max(1);
-                    Some((pending, many(gather, writer)))
+                    Some((pending, many(gather, cx.shared, writer)))
                 }
                 Ready::Bytes(bytes) => {
                     out.extend_from_slice(bytes);
@@ -196,8 +198,8 @@ enum Verdict {
     Unknown,
 }
 
-fn fail(failure: Failure, writer: &mut ReplyWriter<'_>) -> Verdict {
-    writer.error(&failure.text());
+fn fail(failure: Failure, shared: &Shared, writer: &mut ReplyWriter<'_>) -> Verdict {
+    writer.error(&failure.explained(shared));
     match failure {
         Failure::Rejected(_) | Failure::ReplyTooLarge => Verdict::Rejected,
         Failure::Unknown { .. } => Verdict::Unknown,
@@ -227,7 +229,7 @@ fn one(
     writer: &mut ReplyWriter<'_>,
 ) -> Verdict {
     if let Some(failure) = Failure::of(outcome) {
-        return fail(failure, writer);
+        return fail(failure, cx.shared, writer);
     }
     let wall_ms = cx.reading.now.wall_ms;
     match (kind, outcome) {
@@ -305,9 +307,9 @@ fn change_result(bytes: &Bytes, published: &mut Vec<Publication>, writer: &mut R
 }
 
 /// Writes the reply to a command over several keys.
-fn many(gather: &Gather, writer: &mut ReplyWriter<'_>) -> Verdict {
+fn many(gather: &Gather, shared: &Shared, writer: &mut ReplyWriter<'_>) -> Verdict {
     if let Some(failure) = gather.failure() {
-        return fail(failure, writer);
+        return fail(failure, shared, writer);
     }
     match gather.kind() {
         GatherKind::Done => writer.ok(),

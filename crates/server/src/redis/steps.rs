@@ -148,7 +148,8 @@ impl Handler<'_> {
             if is_overloaded && pending.wrote && may_keep_retrying(request.since_ms, deadline_ms, wall_ms) {
                 return self.queues.retries.push((self.connection, seq));
             }
-            let text = if pending.wrote { failure.in_part().text() } else { failure.text() };
+            let text =
+                if pending.wrote { failure.in_part().text() } else { failure.explained(&self.driver.shared) };
             return self.finish_with(seq, Counted::DoneWithTime, |writer| writer.error(&text));
         }
         let answer = match outcome {

@@ -4,6 +4,7 @@ use super::{ServerHandle, reload::start_reload_thread};
 use crate::{
     control::start_control_thread,
     disk::{start_job_threads, start_log_thread, sync_and_rest},
+    eviction::start_eviction_thread,
     folder::{Folder, FormatVersion},
     policy_thread::start_policy_thread,
     settings::{
@@ -62,6 +63,7 @@ pub struct Server;
 
 /// Threads in the order in which they end.
 struct Threads {
+    eviction: JoinHandle<()>,
     shards: Vec<JoinHandle<()>>,
     jobs: Vec<JoinHandle<()>>,
     log: JoinHandle<()>,
@@ -212,7 +214,8 @@ fn start_threads(
         shards.push(start_shard(id, shared, engine, listeners.take())?);
     }
     let policy = start_policy_thread(shared)?;
-    Ok(Threads { shards, jobs, log, policy, control })
+    let eviction = start_eviction_thread(shared, disk)?;
+    Ok(Threads { eviction, shards, jobs, log, policy, control })
 }
 
 /// Waits for the stop and ends the threads in order: first the shards, which create writes, then the log, and last the
@@ -224,7 +227,9 @@ fn supervise(shared: &Arc<Shared>, threads: Threads) {
         // A panic was reported by the thread's guard.
         let _ = handle.join();
     };
+    shared.eviction.wake();
     if shared.lifecycle.failure().is_none() {
+        joined(threads.eviction);
         threads.shards.into_iter().for_each(joined);
         shared.jobs.close();
         threads.jobs.into_iter().for_each(joined);

@@ -11,6 +11,7 @@ mod advertise;
 mod autoscale;
 mod check;
 mod duration;
+mod eviction;
 mod filter;
 mod load;
 mod login;
@@ -28,6 +29,7 @@ mod tests;
 pub use check::read_cluster_secret;
 pub use check::{Checked, LogSettings, SettingsError};
 pub use duration::parse_ms;
+pub use eviction::Eviction;
 pub(crate) use filter::parse_filter;
 pub use load::{Flags, load};
 pub(crate) use machine::{memory_bytes as machine_memory_bytes, millicores as machine_millicores};
@@ -312,6 +314,9 @@ settings! {
             /// Free disk space below which writes are refused; reads go on [default: 5 % of the disk, or 1GiB if that
             /// is more, but at most a tenth]
             "disk-reserve" disk_reserve_bytes as "disk_reserve": Option<u64> = None => OrAuto<Size<u64>>, "SIZE", "CLOCKWISE_DISK_RESERVE";
+            /// Which keys are deleted when disk space is short, for caches: none; volatile, those that expire first; or all, those
+            /// that were written first [default: none]
+            "eviction" eviction: Eviction = Eviction::None => Eviction, "POLICY", "CLOCKWISE_EVICTION";
             /// Disk space for writes that are held for one server that is down, such as 1GiB; four times as much for all [default: 1GiB]
             "hints" hint_bytes as "hints": u64 = 1 << 30 => Size<u64>, "SIZE", "CLOCKWISE_HINTS";
             /// Compression of new tables: none, lz4, zstd, or zstd:LEVEL with a level from 1 to 19 [default: lz4]
@@ -412,6 +417,7 @@ impl Settings {
             shards,
             compression: values.compression,
             part_bytes,
+            serial_full_merges: values.eviction != Eviction::None,
             ..Options::with_memory(self.memory_bytes)
         };
         match values.disk_reserve_bytes {

@@ -2,7 +2,7 @@
 //! have quotes.
 
 use super::{
-    AuthClients, ByteSize, CertificateField, DurabilityName, LogFormat, PeerEncryption, TlsMode,
+    AuthClients, ByteSize, CertificateField, DurabilityName, Eviction, LogFormat, PeerEncryption, TlsMode,
     parse_compression, parse_level, parse_ms, run_time::Value, words::RmwName,
 };
 use clap::{
@@ -88,6 +88,7 @@ syntaxes! {
     NodeId => NodeId: parse_node, scalar(parse_node);
     Level => Level: parse_level, scalar(parse_level);
     Compression => Compression: parse_compression, scalar(parse_compression);
+    Eviction => Eviction: Eviction::parse, scalar(Eviction::parse);
     Durability => DurabilityName: value_parser!(DurabilityName).map(Durability::from), scalar(parse_word);
     Rmw => RmwName: value_parser!(RmwName).map(Rmw::from), scalar(parse_word);
     PeerEncryption => PeerEncryption: value_parser!(PeerEncryption), scalar(parse_word);

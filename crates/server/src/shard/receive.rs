@@ -87,6 +87,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::FastReply { ticket, outcome } => driver().on_fast_reply(ticket, outcome),
         ShardMessage::External(request) => driver().on_external(*request),
         ShardMessage::CopyRead(read) => driver().on_copy_read(*read),
+        ShardMessage::Eviction(request) => driver().on_eviction_request(*request),
         ShardMessage::Crossing(crossing) => driver().on_crossing(crossing),
         ShardMessage::LinkLost(peer) => on_link_lost(shard, peer),
         ShardMessage::ForceComplete(slots) => driver().on_force_complete(slots.as_deref()),

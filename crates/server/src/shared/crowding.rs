@@ -1,18 +1,19 @@
 //! Backpressure between shards: a write for a busy shard waits at the shard of its connection.
 
 use crate::limits::SHARDS;
-use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
 
 /// How busy each shard of the server is. All shards read this, and each publishes its own part.
 #[derive(Debug, Default)]
 pub(crate) struct Crowding {
-    /// The shards that would soon refuse all writes, as bits.
-    full: AtomicU16,
+    /// The shards that would soon refuse all writes, as bits, and [`SHORT_OF_SPACE`].
+    full: AtomicU32,
     /// Large frames that wait for the slowest peer of each shard, in bytes.
     pub(crate) behind: [AtomicUsize; SHARDS],
 }
 
-const _: () = assert!(SHARDS <= u16::BITS as usize);
+/// The bit by which eviction makes writes wait.
+const SHORT_OF_SPACE: u32 = 1 << SHARDS;
 
 impl Crowding {
     /// Whether some shard would soon refuse all writes.
@@ -21,7 +22,16 @@ impl Crowding {
     }
 
     pub(crate) fn set_full(&self, shard: u16, full: bool) {
-        let bit = 1 << shard;
+        self.set(1 << shard, full);
+    }
+
+    pub(crate) fn set_short_of_space(&self, is_short: bool) {
+        self.set(SHORT_OF_SPACE, is_short);
+    }
+
+    /// Each bit has one writer.
+    #[inline]
+    fn set(&self, bit: u32, full: bool) {
         if (self.full.load(Relaxed) & bit != 0) != full {
             self.full.fetch_xor(bit, Relaxed);
         }

@@ -51,6 +51,8 @@ pub(crate) enum ShardMessage {
     External(Box<ExternalRequest>),
     /// A report about keys reads slots of this shard.
     CopyRead(Box<super::copy_reads::CopyRead>),
+    /// The eviction thread asks about a cell of this shard, or deletes a key.
+    Eviction(Box<super::eviction::EvictionRequest>),
     /// Messages from peers that arrived on links of another shard.
     Crossing(Crossing),
     /// Another shard lost a link to this peer that carried messages for this shard.

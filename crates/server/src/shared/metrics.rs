@@ -145,7 +145,7 @@ pub(crate) struct PubSubMetrics {
     pub(crate) closed: Counter,
 }
 
-/// Counters of one shard; its thread is the only writer.
+/// Counters of one shard. Its thread is the only writer, but the eviction thread writes those of eviction.
 #[derive(Debug, Default)]
 pub(crate) struct ShardMetrics {
     pub(crate) commands: PerCommand,
@@ -173,6 +173,9 @@ pub(crate) struct ShardMetrics {
     pub(crate) paused_ms: Counter,
     /// Writes that waited for memory.
     pub(crate) slowed_writes: Counter,
+    pub(crate) evicted_keys: Counter,
+    pub(crate) evicted_bytes: Counter,
+    pub(crate) eviction_blocked: Counter,
     pub(crate) links_up: Counter,
     pub(crate) links_wanted: Counter,
     events: [Counter; EVENTS.len()],
@@ -220,6 +223,16 @@ impl Metrics {
 
     pub(crate) fn set_log(&self, log: LogStats) {
         *self.log.lock() = log;
+    }
+
+    /// The size of the commit log on the disk.
+    pub(crate) fn log_kept_bytes(&self) -> u64 {
+        self.log.lock().kept_bytes
+    }
+
+    /// The keys that this server has evicted since its start.
+    pub(crate) fn evicted_keys(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.evicted_keys.get()).sum()
     }
 
     pub(crate) fn recovered(&self, report: &RecoveryReport) {

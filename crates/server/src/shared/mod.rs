@@ -17,6 +17,7 @@ mod credentials;
 mod crossing;
 mod crowding;
 pub(crate) mod encryption;
+pub(crate) mod eviction;
 mod files;
 pub(crate) mod health;
 mod history;
@@ -126,6 +127,7 @@ pub(crate) struct Shared {
     pub(crate) history: history::History,
     pub(crate) hot_keys: hot_keys::HotKeys,
     pub(crate) report_permits: copy_reads::ReportPermits,
+    pub(crate) eviction: eviction::EvictionBoard,
     pub(crate) refusals: Refusals,
     pub(crate) files: Files,
     pub(crate) copy_limit: CopyLimit,
@@ -201,6 +203,7 @@ impl Shared {
             history: history::History::new(clock::wall_ms()),
             hot_keys: hot_keys::HotKeys::new(shards),
             report_permits: Default::default(),
+            eviction: Default::default(),
             refusals: Refusals::default(),
             files: Files::now(),
             run_time: run_time::RunTime::new(&settings.own),
@@ -277,6 +280,11 @@ impl Shared {
         self.clients.add();
         self.metrics.traffic.accepted.fetch_add(1, Relaxed);
         true
+    }
+
+    /// Why a disk is full although eviction is on. `None` if it is off.
+    pub(crate) fn explain_full_disk(&self) -> Option<&'static str> {
+        self.eviction.explain_full_disk(self.run_time.current().values.eviction)
     }
 
     /// Marks the data folder as outdated and stops, because a peer has met a later process of this server.

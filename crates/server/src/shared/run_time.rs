@@ -148,6 +148,7 @@ pub(crate) fn refresh(shared: &Shared) -> Arc<Effective> {
     }
     log_changes(&before, &after);
     state.effective = Arc::new(after);
+    shared.eviction.wake();
     Arc::clone(&state.effective)
 }
 

@@ -63,6 +63,7 @@ pub(crate) fn snapshot(shared: &Shared) -> MetricsSnapshot {
     MetricsSnapshot {
         members: membership.counts().into(),
         heartbeat_ages: membership.ages(),
+        eviction_blocked: shared.eviction.blocked().map(|blocked| blocked.text().to_owned()),
         gossip_stalls: membership.stalls(),
         oldest_unreplicated_ms: shared.metrics.oldest_unreplicated_ms(shared.clock.read().now.wall_ms),
         log_backlog_bytes: shared.log.backlog_bytes() as u64,

@@ -12,8 +12,8 @@ use std::{
 pub const RESERVE: &str = "32MiB";
 /// Bytes that are left free on a full disk: less than the reserve, but enough to flush.
 const LEFT_BYTES: u64 = 24 << 20;
-/// Size of a small disk.
-const SIZE: &str = "size=384m";
+/// Size of a small disk, in bytes.
+const SIZE_BYTES: u64 = 384 << 20;
 
 /// A mounted file system. Dropping it unmounts it.
 #[derive(Debug)]
@@ -24,9 +24,14 @@ pub struct SmallDisk {
 impl SmallDisk {
     /// Creates a folder and mounts a file system there. The error says why that is not possible.
     pub fn mount(at: &Path) -> Result<SmallDisk, String> {
+        SmallDisk::mount_sized(at, SIZE_BYTES)
+    }
+
+    /// Like [`SmallDisk::mount`], with another size.
+    pub fn mount_sized(at: &Path, bytes: u64) -> Result<SmallDisk, String> {
         fs::create_dir_all(at).map_err(|error| error.to_string())?;
         let output = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", SIZE, "clockwise-chaos"])
+            .args(["-t", "tmpfs", "-o", &format!("size={bytes}"), "clockwise-chaos"])
             .arg(at)
             .stdin(Stdio::null())
             .output()
@@ -44,11 +49,20 @@ impl SmallDisk {
 
     /// Fills the disk until only [`LEFT_BYTES`] are free.
     pub fn fill(&self) {
+        self.fill_until(LEFT_BYTES);
+    }
+
+    /// Fills the disk until at most this many bytes are free.
+    pub fn fill_until(&self, left_bytes: u64) {
         fs::create_dir_all(self.ballast()).expect("it is mounted");
         let space = RealDisk::open(&self.ballast()).expect("it is mounted");
-        let mut file = File::create(self.ballast().join("zeros")).expect("it is mounted");
+        let mut file = File::options()
+            .create(true)
+            .append(true)
+            .open(self.ballast().join("zeros"))
+            .expect("it is mounted");
         let chunk = vec![7; 1 << 20];
-        while space.space().is_ok_and(|space| space.available_bytes > LEFT_BYTES) {
+        while space.space().is_ok_and(|space| space.available_bytes > left_bytes) {
             if file.write_all(&chunk).is_err() {
                 break;
             }

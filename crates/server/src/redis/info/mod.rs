@@ -62,7 +62,7 @@ fn push_section(
     let lines = match section {
         "server" => [server(driver, port), tls(driver)].concat(),
         "clients" => clients(driver, metrics),
-        "memory" => memory(),
+        "memory" => memory(driver),
         "persistence" => persistence(driver, metrics),
         "stats" => statistics::totals(metrics, since, &driver.shared.pubsub),
         "replication" => replication(driver),
@@ -125,7 +125,7 @@ fn clients(driver: &Driver, metrics: &MetricsSnapshot) -> Lines {
     ]
 }
 
-fn memory() -> Lines {
+fn memory(driver: &Driver) -> Lines {
     let memory = process::memory();
     let machine = process::machine_memory();
     vec![
@@ -140,7 +140,7 @@ fn memory() -> Lines {
         ("total_system_memory_human", human(machine)),
         ("maxmemory", "0".to_owned()),
         ("maxmemory_human", human(0)),
-        ("maxmemory_policy", "noeviction".to_owned()),
+        ("maxmemory_policy", driver.shared.run_time.current().values.eviction.redis_text().to_owned()),
     ]
 }
 

@@ -26,7 +26,7 @@ pub(super) fn totals(metrics: &MetricsSnapshot, since: &MetricsSnapshot, pubsub:
         ("instantaneous_output_kbps", kib(traffic.rates.bytes_out)),
         ("rejected_connections", less(metrics.refused_clients, since.refused_clients)),
         ("expired_keys", total(MetricGroup::Collect, "records_expired")),
-        ("evicted_keys", "0".to_owned()),
+        ("evicted_keys", total(MetricGroup::Own, "evicted_keys")),
         ("keyspace_hits", less(traffic.hits, before.hits)),
         ("keyspace_misses", less(traffic.misses, before.misses)),
         ("pubsub_channels", pubsub.count_names(Topic::Channel).to_string()),

@@ -9,8 +9,9 @@ pub(crate) const START_ONLY: &str = "it is only read when the server starts: cha
                                      configuration file, and restart the server";
 
 /// The settings that Redis has too: the name here, and the name in Redis.
-const REDIS_NAMES: [(&str, &str); 5] = [
+const REDIS_NAMES: [(&str, &str); 6] = [
     ("acllog-max-len", "acllog-max-len"),
+    ("eviction", "maxmemory-policy"),
     ("log-level", "loglevel"),
     ("max-connections", "maxclients"),
     ("slowlog-log-slower-than", "slowlog-log-slower-than"),

@@ -84,6 +84,11 @@ impl Metrics {
         engines.map(|it| it.table_bytes + it.active_bytes + it.frozen_bytes).sum()
     }
 
+    /// Bytes of all hints.
+    pub(crate) fn hint_bytes(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.gauges().shard.hints.bytes).sum()
+    }
+
     /// The hints for each server that is down, over all shards.
     pub(crate) fn hints_by_target(&self) -> BTreeMap<MemberNumber, HintsFor> {
         let mut totals: BTreeMap<MemberNumber, HintsFor> = BTreeMap::new();

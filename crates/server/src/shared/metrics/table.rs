@@ -131,6 +131,11 @@ numbers! {
             => counter("paused_ms", "Milliseconds that writing connections were made to wait, all added up"),
                counter("paused", "Time that writing connections were made to wait, all added up").seconds();
         "slowed_writes" counters.slowed_writes.get();
+        "evicted_keys" counters.evicted_keys.get()
+            => counter("evicted_keys", "Keys that this server has evicted from the cluster");
+        "evicted_bytes" counters.evicted_bytes.get() => counter("evicted", "Bytes of the values of these keys").bytes();
+        "eviction_blocked" counters.eviction_blocked.get()
+            => gauge("eviction_blocked", "1 while disk space is short and eviction cannot free any");
     }
     Engine |_, Gauges { engine, .. }| {
         "active_bytes" engine.active_bytes => gauge("engine_active", "Memory of memtables that take writes").bytes();

@@ -1,0 +1,165 @@
+//! Chooses the keys that a turn evicts: the lowest ranks of a cell, as many as the cell's replaced records leave necessary.
+
+use crate::{settings::Eviction, shared::eviction::Blocked};
+use clockwise_core::{hlc::Hlc, key::StoredKey, version::Record};
+
+/// A turn frees this part of its cell. A larger part wastes space, and a smaller one needs more merges for the same writes.
+const FREED_PART: u64 = 8;
+/// No turn deletes or merges for less than this part of its cell.
+const LEAST_GAIN_PART: u64 = 64;
+/// On a full disk a turn keeps only what its merge has space for, but at least this part of its cell.
+const LEAST_KEPT_PART: u64 = 4;
+/// A tombstone that is younger than this counts as free space, because garbage collection is about to remove it.
+const COLLECTED_WITHIN_MS: u64 = 60_000;
+/// How far the clock of another server may be ahead.
+const CLOCKS_APART_MS: u64 = 1_000;
+/// The bytes of the slot before each key in a table.
+const SLOT_BYTES: usize = 2;
+/// The distribution of ranks is kept in about this many steps.
+const STEPS: usize = 4_096;
+
+/// Lower ranks are evicted first: by expiry, then by the time of the last write.
+pub(super) type Rank = (u64, Hlc);
+
+/// The policy, and the moment at which a turn has begun. Records that are written later stay.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Order {
+    pub(super) eviction: Eviction,
+    pub(super) began_ms: u64,
+    /// When the page of the record was read.
+    pub(super) now_ms: u64,
+}
+
+impl Order {
+    /// `None`: the key must not be evicted.
+    pub(super) fn rank(self, key: &[u8], record: &Record) -> Option<Rank> {
+        if StoredKey::parse(key) == StoredKey::Internal || record.versions.is_empty() || self.is_new(record) {
+            return None;
+        }
+        let last_expiry = || record.versions.iter().try_fold(0, |last, it| Some(it.expires_ms?.max(last)));
+        let expiry = match self.eviction {
+            Eviction::None => return None,
+            _ if record.plain(self.began_ms).is_none() => 0,
+            Eviction::Volatile => last_expiry()?,
+            Eviction::All => u64::MAX,
+        };
+        Some((expiry, record.hi))
+    }
+
+    /// A record from far in the future is not new: it was written before the clocks were set back.
+    fn is_new(self, record: &Record) -> bool {
+        (self.began_ms + 1..=self.now_ms + CLOCKS_APART_MS).contains(&record.hi.wall_ms())
+    }
+}
+
+/// What the tables of a cell consist of, in bytes before compression. The rest of `stored` is replaced records.
+#[derive(Debug)]
+pub(super) struct Census {
+    order: Order,
+    stored: u64,
+    /// Records that must stay, and slots that could not be read.
+    fixed: u64,
+    new_tombstones: u64,
+    old_tombstones: u64,
+    candidates: u64,
+    /// The bytes of the candidates by rank. An entry may stand for several neighbours, and has the highest of their ranks.
+    ranks: Vec<(Rank, u64)>,
+}
+
+/// What a turn does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Choice {
+    /// The highest rank that is evicted. `None`: replaced records free enough.
+    pub(super) cutoff: Option<Rank>,
+    /// A merge is worthwhile if the deleted values have at least this many bytes.
+    pub(super) least_deleted_bytes: u64,
+}
+
+impl Census {
+    pub(super) fn new(order: Order, stored: u64) -> Census {
+        Census {
+            order,
+            stored,
+            fixed: 0,
+            new_tombstones: 0,
+            old_tombstones: 0,
+            candidates: 0,
+            ranks: Vec::new(),
+        }
+    }
+
+    pub(super) fn add_unread(&mut self, bytes: u64) {
+        self.fixed += bytes;
+    }
+
+    pub(super) fn add(&mut self, key: &[u8], record: &Record, record_bytes: usize, now_ms: u64) {
+        self.order.now_ms = now_ms;
+        let bytes = (SLOT_BYTES + key.len() + record_bytes) as u64;
+        let is_recent = record.hi.wall_ms() + COLLECTED_WITHIN_MS > self.order.began_ms;
+        match self.order.rank(key, record) {
+            Some(rank) => self.add_candidate(rank, bytes),
+            // The record is not in the tables that `stored` counts.
+            None if self.order.is_new(record) => {}
+            None if !record.is_tombstone() => self.fixed += bytes,
+            None if is_recent => self.new_tombstones += bytes,
+            None => self.old_tombstones += bytes,
+        }
+    }
+
+    fn add_candidate(&mut self, rank: Rank, bytes: u64) {
+        self.candidates += bytes;
+        self.ranks.push((rank, bytes));
+        if self.ranks.len() >= 4 * STEPS {
+            // Any two neighbours that remain are larger than a step, so at most half of the entries remain.
+            let step = self.candidates / STEPS as u64;
+            self.ranks.sort_unstable();
+            self.ranks.dedup_by(|next, kept| {
+                let fits = kept.1 + next.1 <= step;
+                if fits {
+                    *kept = (next.0, kept.1 + next.1);
+                }
+                fits
+            });
+        }
+    }
+
+    /// `table_bytes`: the size of the cell's files. `free_bytes`: the free space of the disk, which the merged table must fit into.
+    pub(super) fn choose(mut self, table_bytes: u64, free_bytes: u64) -> Result<Choice, Blocked> {
+        let fitting =
+            u128::from(self.stored) * u128::from(free_bytes / 4 * 3) / u128::from(table_bytes.max(1));
+        let fitting = u64::try_from(fitting).unwrap_or(u64::MAX);
+        let staying = self.fixed + self.old_tombstones;
+        if fitting < staying.max(self.stored / LEAST_KEPT_PART) {
+            return Err(Blocked::NoSpaceToMerge);
+        }
+        // More deletes would only turn the last values into tombstones.
+        if self.old_tombstones > self.stored / 2 {
+            return Err(Blocked::Tombstones);
+        }
+        let (present, kept) =
+            (staying + self.candidates, fitting.min(self.stored - self.stored / FREED_PART));
+        let evicted = present.saturating_sub(kept).min(self.candidates);
+        let (gain, least_gain) =
+            (self.stored.saturating_sub(present - evicted), self.stored / LEAST_GAIN_PART);
+        if gain <= least_gain {
+            return Err(match self.order.eviction {
+                Eviction::Volatile => Blocked::NoExpiringKeys,
+                Eviction::All | Eviction::None => Blocked::NoKeys,
+            });
+        }
+        self.ranks.sort_unstable();
+        let mut below = 0;
+        let lowest = self.ranks.iter().take_while(|(_, bytes)| {
+            below += bytes;
+            below - bytes < evicted
+        });
+        let replaced = self.stored.saturating_sub(present + self.new_tombstones);
+        Ok(Choice {
+            cutoff: lowest.last().map(|(rank, _)| *rank),
+            least_deleted_bytes: least_gain.saturating_sub(replaced),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,183 @@
+//! Eviction (rule R48): a thread that keeps space free on the disk by deleting the keys that expire first or are oldest.
+//!
+//! A delete frees nothing by itself. So the thread works in *turns*: it deletes in one cell, has the tables of that cell merged, and
+//! measures the disk again. Replaced records count towards what a turn frees, so deletes of other servers, and deletes whose space has
+//! not come back, are never made up for by more deletes.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `space` | whether space is short, and which cell is next |
+//! | `choice` | which keys of the cell go |
+//! | `turn` | reading, deleting and merging |
+//! | `pace` | backpressure on clients during a turn |
+//! | `shards` | requests to the shards |
+
+mod choice;
+mod pace;
+mod shards;
+mod space;
+mod turn;
+
+use crate::{
+    folder::kept::BACKUP,
+    settings::Eviction,
+    shared::{ShardMessage, Shared, eviction::Blocked},
+};
+use clockwise_core::{gossip::ProtocolLevel, limits::CELLS};
+use clockwise_store::Disk;
+use pace::WritePace;
+use shards::{Interrupted, ShardAccess};
+use space::{DiskUse, Remedy, Round};
+use std::{
+    io,
+    sync::Arc,
+    thread::{self, JoinHandle},
+    time::{Duration, Instant},
+};
+
+/// The bounds of the pause between two looks at the disk.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+/// The pause is so short that writes at this rate cannot use up the margin meanwhile.
+const FASTEST_BYTES_PER_MS: u64 = 512 << 10;
+/// While turns free nothing, each is followed by a pause that is this many times as long.
+const FRUITLESS_PAUSE: u32 = 4;
+/// The bounds of that pause.
+const FRUITLESS_PAUSE_BOUNDS: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(300));
+/// The log has at most one line about evicted keys in this time.
+const LOG_EVERY: Duration = Duration::from_secs(60);
+
+/// Starts the thread. It sleeps while eviction is off, and ends when it is woken after a stop.
+pub(crate) fn start_eviction_thread(shared: &Arc<Shared>, disk: Arc<dyn Disk>) -> io::Result<JoinHandle<()>> {
+    let shared = Arc::clone(shared);
+    thread::Builder::new().name("eviction".to_owned()).spawn(move || {
+        let _guard = shared.panic_guard("the eviction thread");
+        shared.eviction.register();
+        while !shared.lifecycle.stopping() {
+            match inputs(&shared) {
+                (Eviction::None, _) => thread::park(),
+                (eviction, _) => Evictor::new(&shared, &*disk, eviction).run(),
+            }
+        }
+    })
+}
+
+/// The settings on which eviction depends.
+fn inputs(shared: &Shared) -> (Eviction, Option<u64>) {
+    let values = &shared.run_time.current().values;
+    (values.eviction, values.disk_reserve_bytes)
+}
+
+/// Evicts until the settings change.
+struct Evictor<'a> {
+    shared: &'a Shared,
+    shards: ShardAccess<'a>,
+    eviction: Eviction,
+    round: Round,
+    /// See [`DiskUse::remedy`].
+    most_own_bytes: u64,
+    last_turn: Duration,
+    /// The turns in a row that have freed nothing.
+    fruitless_turns: u16,
+    /// When evicted keys were last logged, and their number until then.
+    logged: (Option<Instant>, u64),
+}
+
+impl<'a> Evictor<'a> {
+    fn new(shared: &'a Shared, disk: &'a dyn Disk, eviction: Eviction) -> Evictor<'a> {
+        Evictor {
+            shared,
+            shards: ShardAccess::new(shared, disk, eviction),
+            eviction,
+            round: Round::default(),
+            most_own_bytes: 0,
+            last_turn: Duration::ZERO,
+            fruitless_turns: 0,
+            logged: (None, shared.metrics.evicted_keys()),
+        }
+    }
+
+    fn run(mut self) {
+        let settings = (self.eviction, inputs(self.shared).1);
+        while !self.shared.lifecycle.stopping() && inputs(self.shared) == settings {
+            let pause = self.step().unwrap_or(PAUSE.0);
+            self.log_evicted_keys();
+            if !pause.is_zero() {
+                self.shards.set_pace(None);
+                thread::park_timeout(pause);
+            }
+        }
+        self.publish(None);
+    }
+
+    /// Looks at the disk, and takes a turn if space is short. Returns the pause until the next step.
+    fn step(&mut self) -> Result<Duration, Interrupted> {
+        let disk = self.shards.measure()?;
+        self.most_own_bytes = self.most_own_bytes.max(disk.own());
+        let blocked = match disk.remedy(self.most_own_bytes) {
+            Remedy::Nothing => {
+                self.fruitless_turns = 0;
+                self.publish(None);
+                return Ok(
+                    Duration::from_millis(disk.slack() / 2 / FASTEST_BYTES_PER_MS).clamp(PAUSE.0, PAUSE.1)
+                );
+            }
+            Remedy::Flush => {
+                self.shared.mailboxes.broadcast(|| ShardMessage::Flush);
+                return Ok(FRUITLESS_PAUSE_BOUNDS.0);
+            }
+            Remedy::Blocked(blocked) => blocked,
+            // A server that has just started does not know the versions of the others yet.
+            Remedy::Evict if !self.shared.identity.is_confirmed() => return Ok(FRUITLESS_PAUSE_BOUNDS.0),
+            Remedy::Evict if self.shared.membership().protocol().at_most < ProtocolLevel::V8 => {
+                Blocked::OldMember
+            }
+            // The backup has hard links to the tables, so a merge would take space instead of freeing it.
+            Remedy::Evict if self.shared.settings.data_dir.join(BACKUP).exists() => Blocked::Backup,
+            Remedy::Evict => return self.take_turn(&disk),
+        };
+        self.publish(Some(blocked));
+        Ok(PAUSE.1)
+    }
+
+    fn take_turn(&mut self, disk: &DiskUse) -> Result<Duration, Interrupted> {
+        let Some(cell) = self.round.next(disk).or_else(|| self.round.next(disk)) else {
+            self.publish(Some(Blocked::NoKeys));
+            return Ok(PAUSE.1);
+        };
+        let began = Instant::now();
+        // Clients wait only for space that will come.
+        let is_hopeful = self.fruitless_turns < CELLS;
+        self.shards.set_pace(is_hopeful.then(|| WritePace::new(disk, self.last_turn, began)));
+        let result = turn::run(&mut self.shards, cell.cell, self.eviction)?;
+        self.last_turn = began.elapsed();
+        tracing::debug!(cell = cell.cell, ?result, took = ?self.last_turn, disk.free, "a turn of eviction has ended");
+        self.fruitless_turns = if result.is_ok() { 0 } else { self.fruitless_turns.saturating_add(1) };
+        let blocked = result.err().filter(|_| self.fruitless_turns >= CELLS);
+        self.publish(blocked);
+        let pause =
+            (self.last_turn * FRUITLESS_PAUSE).clamp(FRUITLESS_PAUSE_BOUNDS.0, FRUITLESS_PAUSE_BOUNDS.1);
+        Ok(blocked.map_or(Duration::ZERO, |_| pause))
+    }
+
+    fn publish(&self, blocked: Option<Blocked>) {
+        self.shared
+            .metrics
+            .shards
+            .iter()
+            .for_each(|it| it.eviction_blocked.set(u64::from(blocked.is_some())));
+        match (self.shared.eviction.set_blocked(blocked), blocked) {
+            (None, Some(blocked)) => tracing::warn!("disk space is short: {}", blocked.text()),
+            (Some(_), None) => tracing::info!("eviction is not blocked any more"),
+            _ => {}
+        }
+    }
+
+    fn log_evicted_keys(&mut self) {
+        let ((at, before), total) = (self.logged, self.shared.metrics.evicted_keys());
+        if total > before && at.is_none_or(|at| at.elapsed() >= LOG_EVERY) {
+            let (keys, eviction) = (total - before, self.eviction.text());
+            tracing::info!(keys, eviction, "keys were evicted, because disk space is short");
+            self.logged = (Some(Instant::now()), total);
+        }
+    }
+}

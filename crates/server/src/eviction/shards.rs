@@ -1,0 +1,156 @@
+//! The eviction thread's access to the shards. While the thread waits for them, it keeps the pace of clients' writes.
+
+use super::{pace::WritePace, space::DiskUse};
+use crate::{
+    settings::Eviction,
+    shared::{
+        ShardMessage, Shared,
+        copy_reads::CopyRead,
+        eviction::{EvictionRequest, ShardUsage},
+    },
+};
+use bytes::Bytes;
+use clockwise_core::{slot::Slot, storage::Page};
+use clockwise_store::Disk;
+use std::{
+    sync::mpsc::{Receiver, RecvTimeoutError, channel},
+    thread,
+    time::{Duration, Instant},
+};
+
+/// How often the thread measures the disk during a turn.
+const POLL: Duration = Duration::from_millis(20);
+/// A shard that does not answer within this time ends the turn.
+const ANSWER_LIMIT: Duration = Duration::from_secs(20);
+/// The longest wait for replaced tables to leave the disk. A slow reader may keep them.
+const REMOVAL_LIMIT: Duration = Duration::from_secs(5);
+
+/// The work must end: the server stops, the setting has changed, or a shard or the disk does not answer.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Interrupted;
+
+/// Asks the shards on behalf of one policy. Dropping it releases the writes that it holds.
+pub(super) struct ShardAccess<'a> {
+    pub(super) shared: &'a Shared,
+    disk: &'a dyn Disk,
+    eviction: Eviction,
+    pace: Option<WritePace>,
+    polled: Instant,
+}
+
+impl<'a> ShardAccess<'a> {
+    pub(super) fn new(shared: &'a Shared, disk: &'a dyn Disk, eviction: Eviction) -> ShardAccess<'a> {
+        ShardAccess { shared, disk, eviction, pace: None, polled: Instant::now() }
+    }
+
+    pub(super) fn set_pace(&mut self, pace: Option<WritePace>) {
+        if pace.is_none() {
+            self.shared.crowding.set_short_of_space(false);
+        }
+        self.pace = pace;
+    }
+
+    pub(super) fn wall_ms(&self) -> u64 {
+        self.shared.clock.read().now.wall_ms
+    }
+
+    /// A full mailbox drops the message with its sender, which the receiver notices.
+    fn send(&self, shard: u16, message: ShardMessage) {
+        let _ = self.shared.mailboxes[usize::from(shard)].request(message);
+    }
+
+    /// Sends a request to the shard of a slot.
+    pub(super) fn request(&self, slot: Slot, request: EvictionRequest) {
+        self.send(slot.cell() % self.shared.shards, ShardMessage::Eviction(Box::new(request)));
+    }
+
+    pub(super) fn request_page(&self, slot: Slot, after: Option<Bytes>) -> Receiver<Page> {
+        let (reply, page) = channel();
+        let read = Box::new(CopyRead::Page { slot, after, reply });
+        self.send(slot.cell() % self.shared.shards, ShardMessage::CopyRead(read));
+        page
+    }
+
+    /// `None`: the shard has refused the request.
+    pub(super) fn receive<T>(&mut self, answer: &Receiver<T>) -> Result<Option<T>, Interrupted> {
+        let until = Instant::now() + ANSWER_LIMIT;
+        while Instant::now() < until {
+            if self.polled.elapsed() >= POLL {
+                self.poll()?;
+            }
+            match answer.recv_timeout(POLL) {
+                Ok(answer) => return Ok(Some(answer)),
+                Err(RecvTimeoutError::Disconnected) => return Ok(None),
+                Err(RecvTimeoutError::Timeout) => {}
+            }
+        }
+        Err(Interrupted)
+    }
+
+    /// Flushes the cell of a slot, and with `merges` merges its tables. Returns when the space has come back.
+    pub(super) fn shrink(&mut self, of: Slot, merges: bool) -> Result<DiskUse, Interrupted> {
+        self.request(of, EvictionRequest::Shrink { of, merges });
+        let mut ended = None;
+        loop {
+            thread::sleep(POLL / 4);
+            let (disk, shards) = self.poll()?;
+            let shard = &shards[usize::from(of.cell() % self.shared.shards)];
+            if shard.is_shrinking {
+                thread::sleep(POLL / 2);
+            } else if !(merges && shard.has_replaced_tables)
+                || ended.get_or_insert_with(Instant::now).elapsed() > REMOVAL_LIMIT
+            {
+                return Ok(disk);
+            }
+        }
+    }
+
+    /// The present use of the disk.
+    pub(super) fn measure(&mut self) -> Result<DiskUse, Interrupted> {
+        Ok(self.poll()?.0)
+    }
+
+    fn poll(&mut self) -> Result<(DiskUse, Vec<ShardUsage>), Interrupted> {
+        let ask = |shard| {
+            let (reply, usage) = channel();
+            self.send(shard, ShardMessage::Eviction(Box::new(EvictionRequest::Usage { reply })));
+            usage
+        };
+        let answers: Vec<_> = (0..self.shared.shards).map(ask).collect();
+        let shards = answers.iter().map(|usage| self.await_usage(usage)).collect::<Result<Vec<_>, _>>()?;
+        let sum = |part: fn(&ShardUsage) -> u64| shards.iter().map(part).sum();
+        let disk = DiskUse {
+            free: self.disk.space().or(Err(Interrupted))?.available_bytes,
+            reserve: shards[0].engine.disk_reserve_bytes,
+            log: self.shared.metrics.log_kept_bytes(),
+            memtables: sum(|shard| shard.engine.active_bytes + shard.engine.frozen_bytes),
+            hints: self.shared.metrics.hint_bytes(),
+            cells: shards.iter().flat_map(|shard| &shard.cells).copied().collect(),
+            logged: sum(|shard| shard.engine.logged_bytes),
+        };
+        self.polled = Instant::now();
+        let holds = self.pace.as_mut().is_some_and(|pace| pace.holds(&disk, self.polled));
+        self.shared.crowding.set_short_of_space(holds);
+        Ok((disk, shards))
+    }
+
+    fn await_usage(&self, usage: &Receiver<ShardUsage>) -> Result<ShardUsage, Interrupted> {
+        let until = Instant::now() + ANSWER_LIMIT;
+        while !self.shared.lifecycle.stopping()
+            && self.shared.run_time.current().values.eviction == self.eviction
+            && Instant::now() < until
+        {
+            match usage.recv_timeout(POLL) {
+                Err(RecvTimeoutError::Timeout) => {}
+                answer => return answer.or(Err(Interrupted)),
+            }
+        }
+        Err(Interrupted)
+    }
+}
+
+impl Drop for ShardAccess<'_> {
+    fn drop(&mut self) {
+        self.set_pace(None);
+    }
+}

@@ -1,0 +1,151 @@
+//! Decides from the use of the disk whether a server must evict, and in which cell.
+
+use crate::shared::eviction::Blocked;
+use clockwise_store::CellSize;
+
+/// The margin above the reserve is as large as the reserve, but between these parts of the room for data.
+const MARGIN_PARTS: (u64, u64) = (16, 4);
+/// No key is evicted while keys take less than this part of the room: the space is then lacking for another reason.
+const LEAST_DATA_PART: u64 = 4;
+/// A cell below this part of the average cell has no turn.
+const SMALL_CELL_PART: u64 = 4;
+
+/// What takes the space of the disk, in bytes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DiskUse {
+    pub(super) free: u64,
+    pub(super) reserve: u64,
+    pub(super) log: u64,
+    pub(super) memtables: u64,
+    pub(super) hints: u64,
+    pub(super) cells: Vec<CellSize>,
+    /// All that was written to the log since the start.
+    pub(super) logged: u64,
+}
+
+/// What a server has to do about its disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Remedy {
+    Nothing,
+    Evict,
+    /// The log takes the space, and shrinks when the memtables are in tables.
+    Flush,
+    Blocked(Blocked),
+}
+
+impl DiskUse {
+    fn tables(&self) -> u64 {
+        self.cells.iter().map(|cell| cell.table_bytes).sum()
+    }
+
+    /// The files of the server.
+    pub(super) fn own(&self) -> u64 {
+        self.tables() + self.log
+    }
+
+    /// What the server's files may take before writes are refused.
+    fn room(&self) -> u64 {
+        (self.own() + self.free).saturating_sub(self.reserve)
+    }
+
+    /// What the next flushes add to the tables. Memtables are allocated in large steps, so the log bounds the estimate.
+    fn unflushed(&self) -> u64 {
+        self.memtables.min(self.log)
+    }
+
+    /// The space that eviction keeps for the writes that arrive during a turn.
+    pub(super) fn margin(&self) -> u64 {
+        self.reserve.clamp(self.room() / MARGIN_PARTS.0, self.room() / MARGIN_PARTS.1)
+    }
+
+    /// How much can be written before a flush and the merge of a cell would reach the reserve.
+    pub(super) fn slack(&self) -> u64 {
+        let largest = self.cells.iter().map(|cell| cell.table_bytes).max().unwrap_or(0);
+        self.free.saturating_sub(self.reserve.saturating_add(self.unflushed() + largest))
+    }
+
+    /// `most_own`: the highest [`DiskUse::own`] under the present settings. With it, a foreign file that grows slowly is noticed too.
+    pub(super) fn remedy(&self, most_own: u64) -> Remedy {
+        let has_keys = self.tables().saturating_sub(self.hints) >= self.room() / LEAST_DATA_PART;
+        match () {
+            () if self.slack() > self.margin() => Remedy::Nothing,
+            () if self.room() < most_own.max(self.own()) / 2 => Remedy::Blocked(Blocked::OtherFiles),
+            () if has_keys => Remedy::Evict,
+            () if self.unflushed() > self.margin() / 2 => Remedy::Flush,
+            () => Remedy::Blocked(Blocked::NoKeys),
+        }
+    }
+}
+
+/// Gives each cell one turn in a round. So all cells lose the same share, and keys reach about the same age in all of them.
+#[derive(Default)]
+pub(super) struct Round {
+    /// The cells that have had their turn, as bits.
+    done: u16,
+}
+
+impl Round {
+    /// The cell that has grown most since its last full merge, because it has the most replaced records. `None` ends the round.
+    pub(super) fn next(&mut self, disk: &DiskUse) -> Option<CellSize> {
+        let least = disk.tables() / disk.cells.len().max(1) as u64 / SMALL_CELL_PART;
+        let is_left = |cell: &&CellSize| self.done & 1 << cell.cell == 0 && cell.table_bytes > least;
+        let growth = |cell: &&CellSize| cell.table_bytes.saturating_mul(1_024) / cell.oldest_bytes.max(1);
+        let next = disk.cells.iter().filter(is_left).max_by_key(growth).copied();
+        self.done = next.map_or(0, |cell| self.done | 1 << cell.cell);
+        next
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A disk of 1,000 with a reserve of 50 and a log of 10.
+    fn disk(cell_bytes: u64, other_files: u64) -> DiskUse {
+        let cell = |cell| CellSize { cell, table_bytes: cell_bytes, oldest_bytes: cell_bytes };
+        let free = 990 - 16 * cell_bytes - other_files;
+        DiskUse { free, reserve: 50, log: 10, cells: (0..16).map(cell).collect(), ..DiskUse::default() }
+    }
+
+    #[test]
+    fn eviction_begins_while_a_merge_fits_above_twice_the_reserve() {
+        assert_eq!(disk(51, 0).remedy(0), Remedy::Nothing);
+        assert_eq!(disk(52, 0).remedy(0), Remedy::Evict);
+        assert!(disk(52, 0).free >= 2 * 50 + 52);
+        assert_eq!(DiskUse { memtables: 500, ..disk(51, 5) }.remedy(0), Remedy::Evict);
+        assert_eq!(
+            DiskUse { reserve: 0, ..disk(55, 0) }.remedy(0),
+            Remedy::Evict,
+            "there is always a margin"
+        );
+    }
+
+    #[test]
+    fn other_files_displace_at_most_half_of_the_data() {
+        let blocked = Remedy::Blocked(Blocked::OtherFiles);
+        assert_eq!(disk(40, 300).remedy(826), Remedy::Evict);
+        assert_eq!(disk(20, 600).remedy(826), blocked, "the file has grown slowly");
+        assert_eq!(disk(20, 600).remedy(330), Remedy::Evict, "the file has always been there");
+        assert_eq!(disk(2, 950).remedy(0), blocked);
+        assert_eq!(DiskUse { reserve: u64::MAX, ..disk(40, 0) }.remedy(0), blocked);
+    }
+
+    #[test]
+    fn keys_do_not_pay_for_the_log_or_for_hints() {
+        let long_log = DiskUse { log: 500, memtables: 400, free: 484, ..disk(1, 0) };
+        assert_eq!(long_log.remedy(0), Remedy::Flush);
+        assert_eq!(DiskUse { hints: 700, ..disk(55, 0) }.remedy(0), Remedy::Blocked(Blocked::NoKeys));
+    }
+
+    #[test]
+    fn a_round_has_each_cell_once_and_the_most_grown_first() {
+        let (mut disk, mut round) = (disk(40, 0), Round::default());
+        (disk.cells[3].oldest_bytes, disk.cells[9].table_bytes) = (20, 1);
+        for _ in 0..2 {
+            let mut cells: Vec<u16> = std::iter::from_fn(|| Some(round.next(&disk)?.cell)).collect();
+            assert_eq!(cells[0], 3);
+            cells.sort_unstable();
+            assert_eq!(cells, (0..16).filter(|cell| *cell != 9).collect::<Vec<_>>());
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! What the eviction thread shares with other threads: its requests to the shards, and what keeps it from freeing space.
+
+use crate::{settings::Eviction, sync::Mutex};
+use clockwise_core::{
+    request::{Outcome, Request},
+    slot::Slot,
+};
+use clockwise_store::{CellSize, EngineStats};
+use std::{
+    collections::BTreeMap,
+    sync::{OnceLock, mpsc::Sender},
+    thread::Thread,
+};
+
+/// A request of the eviction thread. `of` is any slot of a cell. A shard that cannot answer drops `reply`.
+#[derive(Debug)]
+pub(crate) enum EvictionRequest {
+    /// What the shard has on the disk.
+    Usage { reply: Sender<ShardUsage> },
+    /// See [`Engine::slot_bytes`](clockwise_store::Engine::slot_bytes).
+    SlotBytes { of: Slot, reply: Sender<BTreeMap<Slot, u64>> },
+    /// See [`Engine::shrink`](clockwise_store::Engine::shrink).
+    Shrink { of: Slot, merges: bool },
+    /// A delete. It skips admission, where it would wait with the writes that need its space.
+    Delete { request: Request, reply: Sender<Outcome> },
+}
+
+/// The answer to [`EvictionRequest::Usage`].
+#[derive(Debug)]
+pub(crate) struct ShardUsage {
+    pub(crate) cells: Vec<CellSize>,
+    pub(crate) engine: EngineStats,
+    pub(crate) is_shrinking: bool,
+    pub(crate) has_replaced_tables: bool,
+}
+
+/// Why eviction frees no space although space is short.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Blocked {
+    OldMember,
+    Backup,
+    OtherFiles,
+    NoSpaceToMerge,
+    MergeFails,
+    DeletesFail,
+    Tombstones,
+    NoExpiringKeys,
+    NoKeys,
+}
+
+impl Blocked {
+    /// A sentence without its full stop, for errors, status and logs.
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            Blocked::OldMember => "eviction waits until all servers are upgraded",
+            Blocked::Backup => "eviction waits for the end of a backup, which keeps old files on the disk",
+            Blocked::OtherFiles => {
+                "eviction has stopped, because other files or the reserve leave room for less than half of the data"
+            }
+            Blocked::NoSpaceToMerge => "eviction has too little free space to merge tables",
+            Blocked::MergeFails => "eviction cannot merge tables, because they are damaged or the disk fails",
+            Blocked::DeletesFail => "eviction cannot delete, because too few owners answer or have space",
+            Blocked::Tombstones => "eviction waits for garbage collection, which needs all owners",
+            Blocked::NoExpiringKeys => "eviction is volatile, and too few keys have an expiry",
+            Blocked::NoKeys => "eviction finds too few keys to free space",
+        }
+    }
+}
+
+/// The state of the eviction thread, as other threads see it.
+#[derive(Debug, Default)]
+pub(crate) struct EvictionBoard {
+    thread: OnceLock<Thread>,
+    blocked: Mutex<Option<Blocked>>,
+}
+
+impl EvictionBoard {
+    /// The eviction thread calls this before it first reads the settings.
+    pub(crate) fn register(&self) {
+        self.thread.get_or_init(std::thread::current);
+    }
+
+    /// Ends a pause of the thread, because the settings have changed or the server stops.
+    pub(crate) fn wake(&self) {
+        self.thread.get().into_iter().for_each(Thread::unpark);
+    }
+
+    pub(crate) fn blocked(&self) -> Option<Blocked> {
+        *self.blocked.lock()
+    }
+
+    /// Returns the previous value.
+    pub(crate) fn set_blocked(&self, blocked: Option<Blocked>) -> Option<Blocked> {
+        std::mem::replace(&mut self.blocked.lock(), blocked)
+    }
+
+    /// Why a disk is full although eviction is on. The disk may be that of another server, whose reason is not known here.
+    pub(crate) fn explain_full_disk(&self, eviction: Eviction) -> Option<&'static str> {
+        match (eviction, self.blocked()) {
+            (Eviction::None, _) => None,
+            (_, Some(blocked)) => Some(blocked.text()),
+            (Eviction::Volatile, None) => Some("eviction is volatile, so only keys with an expiry make room"),
+            (Eviction::All, None) => Some("eviction has not made room yet"),
+        }
+    }
+}
