@@ -68,7 +68,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk space left"
-          description: "Enlarge the disk, delete keys or add servers. See docs/monitoring.md#alerts."
+          description: "Enlarge the disk, delete keys or add servers. If eviction is on, clockwise status says what blocks it. See docs/monitoring.md#alerts."
       - alert: ClockwiseDiskSlow
         expr: histogram_quantile(0.99, rate(clockwise_log_sync_seconds_bucket{job=~".*clockwise.*"}[5m])) > 0.5
         for: 10m
