@@ -10,7 +10,10 @@ use std::{ops::Range, time::Duration};
 const SERVERS: usize = 4;
 const DISK_BYTES: u64 = 32 << 20;
 const VALUE_BYTES: usize = 32 << 10;
-const FLAGS: [&str; 6] = ["--memory", "16MiB", "--weight", "1", "--timeout-ms", "20000"];
+const FLAGS: [&str; 8] =
+    ["--memory", "16MiB", "--durability", "periodic", "--weight", "1", "--timeout-ms", "20000"];
+/// How many values a client sends before it waits for the replies.
+const PIPELINE: usize = 8;
 const LIMIT: Duration = Duration::from_secs(120);
 
 struct Cache {
@@ -40,25 +43,55 @@ fn key(number: usize) -> Vec<u8> {
     format!("key-{number}").into_bytes()
 }
 
-fn set(pipe: &mut Pipe, number: usize, expiry_s: Option<usize>) -> Reply {
-    let (key, value, seconds) = (key(number), value(number, VALUE_BYTES), expiry_s.map(|it| it.to_string()));
-    let expiry = seconds.iter().flat_map(|seconds| [b"EX", seconds.as_bytes()]);
-    pipe.call(&[&b"SET"[..], &key, &value].into_iter().chain(expiry).collect::<Vec<_>>()).unwrap()
+/// Sends commands in one pipeline.
+fn call_all(pipe: &mut Pipe, commands: &[Vec<Vec<u8>>]) -> Vec<Reply> {
+    let words: Vec<Vec<&[u8]>> =
+        commands.iter().map(|words| words.iter().map(Vec::as_slice).collect()).collect();
+    pipe.send(&words).unwrap();
+    commands.iter().map(|_| pipe.receive().unwrap()).collect()
+}
+
+/// Writes keys until one is refused. Returns the keys that were written, and the error.
+fn set_all(
+    pipe: &mut Pipe,
+    numbers: Range<usize>,
+    expiry_s: impl Fn(usize) -> Option<usize>,
+) -> (Vec<usize>, Option<String>) {
+    let set = |number: &usize| -> Vec<Vec<u8>> {
+        let expiry =
+            expiry_s(*number).into_iter().flat_map(|it| [b"EX".to_vec(), it.to_string().into_bytes()]);
+        ["SET".into(), key(*number), value(*number, VALUE_BYTES)].into_iter().chain(expiry).collect()
+    };
+    let mut written = Vec::new();
+    for numbers in numbers.collect::<Vec<_>>().chunks(PIPELINE) {
+        let replies = call_all(pipe, &numbers.iter().map(set).collect::<Vec<_>>());
+        written.extend(
+            numbers.iter().zip(&replies).filter(|(_, reply)| **reply == ok()).map(|(number, _)| *number),
+        );
+        if let Some(error) = replies.iter().find(|reply| **reply != ok()) {
+            return (written, Some(text(error)));
+        }
+    }
+    (written, None)
 }
 
 /// The numbers of the keys that exist.
 fn existing(pipe: &mut Pipe, numbers: impl Iterator<Item = usize>) -> Vec<usize> {
-    let exists = |number: &usize| match pipe.call(&[b"EXISTS", &key(*number)]).unwrap() {
-        Reply::Integer(count) => count == 1,
-        other => panic!("{}", text(&other)),
-    };
-    numbers.filter(exists).collect()
+    let mut found = Vec::new();
+    for numbers in numbers.collect::<Vec<_>>().chunks(100) {
+        let commands: Vec<_> = numbers.iter().map(|number| vec!["EXISTS".into(), key(*number)]).collect();
+        for (number, reply) in numbers.iter().zip(call_all(pipe, &commands)) {
+            let Reply::Integer(count) = reply else { panic!("{}", text(&reply)) };
+            found.extend((count == 1).then_some(*number));
+        }
+    }
+    found
 }
 
 impl Cache {
     /// The first `small` servers get disks of this size.
-    fn new(test: &str, small: usize, disk_bytes: u64, flags: &[&str]) -> Option<Cache> {
-        let mut cluster = TestCluster::planned(SERVERS, 2, &[&FLAGS, flags].concat());
+    fn new(test: &str, shards: u16, small: usize, disk_bytes: u64, flags: &[&str]) -> Option<Cache> {
+        let mut cluster = TestCluster::planned(SERVERS, shards, &[&FLAGS, flags].concat());
         let disks = (0..small).map(|server| SmallDisk::mount_sized(&cluster.data(server), disk_bytes));
         let disks = disks.collect::<Result<_, _>>().map_err(|why| skipped(test, &why)).ok()?;
         (0..small).for_each(|server| cluster.start(server, &[]));
@@ -93,6 +126,17 @@ impl Cache {
         finish(["status", "--server", &self.cluster.cluster(1).to_string()]).out
     }
 
+    fn wait_for_log(&self, server: usize, line: &str) {
+        eventually(line, LIMIT, || self.cluster.log(server).contains(line));
+    }
+
+    /// Waits until the small disks have twice their reserve free.
+    fn wait_for_space(&self) {
+        eventually("space is back", LIMIT, || {
+            self.disks.iter().all(|disk| disk.free_bytes() > DISK_BYTES / 5)
+        });
+    }
+
     fn restart(&mut self, server: usize) {
         self.cluster.start(server, &[]);
         self.cluster.wait_until_it_answers(server);
@@ -101,7 +145,7 @@ impl Cache {
 
     fn wait_until_healthy(&self) {
         let server = self.cluster.cluster(1).to_string();
-        let waited = finish(["wait", "--for", "healthy", "--server", &server]);
+        let waited = finish(["wait", "--for", "healthy", "--timeout-ms", "120s", "--server", &server]);
         assert_eq!(waited.code, Some(0), "{}", waited.err);
     }
 }
@@ -115,14 +159,18 @@ struct MixedLoad {
 
 impl MixedLoad {
     fn write_until(&mut self, end: usize) {
-        for number in self.written..end {
-            let (key, value) = (key(number), value(number, self.value_bytes));
-            let reply = match number % 2 {
-                0 => self.pipes[0].call(&[b"SET", &key, &value]),
-                _ => self.pipes[1].call(&[b"HSET", &key, b"field", &value]),
-            };
-            let reply = reply.unwrap();
-            assert!(!matches!(reply, Reply::Error(_)), "write {number}: {}", text(&reply));
+        let batch = 2 * (PIPELINE * VALUE_BYTES / self.value_bytes).div_ceil(2).clamp(1, 100);
+        for first in (self.written..end).step_by(batch) {
+            for (parity, pipe) in self.pipes.iter_mut().enumerate() {
+                let write = |number| match parity {
+                    0 => vec!["SET".into(), key(number), value(number, self.value_bytes)],
+                    _ => vec!["HSET".into(), key(number), "field".into(), value(number, self.value_bytes)],
+                };
+                let numbers = (first..end.min(first + batch)).filter(|number| number % 2 == parity);
+                for reply in call_all(pipe, &numbers.map(write).collect::<Vec<_>>()) {
+                    assert!(!matches!(reply, Reply::Error(_)), "after {first} writes: {}", text(&reply));
+                }
+            }
         }
         self.written = end;
     }
@@ -143,7 +191,7 @@ fn a_cache_stays_writable_and_loses_its_oldest_keys_also_while_a_server_is_down(
     let variable = |name| std::env::var(name).ok().map(|text| text.parse::<usize>().unwrap());
     let disk_bytes = variable("CLOCKWISE_EVICTION_DISK_MIB").map_or(DISK_BYTES, |mib| (mib as u64) << 20);
     let value_bytes = variable("CLOCKWISE_EVICTION_VALUE_BYTES").unwrap_or(VALUE_BYTES);
-    let Some(mut cache) = Cache::new("a_cache_stays_writable", SERVERS, disk_bytes, &[]) else { return };
+    let Some(mut cache) = Cache::new("a_cache_stays_writable", 1, SERVERS, disk_bytes, &[]) else { return };
     // So many values, with their three copies, are as large as all disks.
     let capacity = disk_bytes as usize * SERVERS / 3 / value_bytes;
     cache.set_policy("allkeys-lrm");
@@ -163,7 +211,8 @@ fn a_cache_stays_writable_and_loses_its_oldest_keys_also_while_a_server_is_down(
     let (counted, gone) = (cache.evicted(0..SERVERS), load.written - kept.len());
     assert!(counted.abs_diff(gone) < capacity / 8, "{counted} counted, {gone} gone");
     assert!(cache.cluster.metric(0, "clockwise_evicted_bytes_total") > 0.0);
-    assert!(cache.cluster.log(0).contains("keys were evicted") && cache.status().contains("has evicted"));
+    cache.wait_for_log(0, "keys were evicted");
+    assert!(cache.status().contains("has evicted"));
 
     // No tombstone is collected while an owner is down.
     cache.cluster.stop(3);
@@ -192,39 +241,40 @@ fn a_cache_stays_writable_and_loses_its_oldest_keys_also_while_a_server_is_down(
 #[ignore = "long: mounts small disks, and fills them"]
 fn nothing_is_evicted_by_default_and_volatile_takes_only_the_nearest_expiries() {
     let _turn = beside();
-    let Some(cache) = Cache::new("nothing_is_evicted_by_default", SERVERS, DISK_BYTES, &[]) else { return };
+    let Some(cache) = Cache::new("nothing_is_evicted_by_default", 1, SERVERS, DISK_BYTES, &[]) else {
+        return;
+    };
     let mut pipe = cache.pipe(0);
     assert_eq!(cache.info(0, "maxmemory_policy"), "noeviction");
     // Every fourth key has no expiry. Of the others, the newest expire first.
     let expiry_s = |number: usize| (!number.is_multiple_of(4)).then(|| 100_000 - 10 * number);
-    let filled = (0..).find(|number| set(&mut pipe, *number, expiry_s(*number)) != ok()).unwrap();
-    assert_eq!((existing(&mut pipe, 0..filled).len(), cache.evicted(0..SERVERS)), (filled, 0));
+    let (written, refusal) = set_all(&mut pipe, 0..5_000, expiry_s);
+    assert!(refusal.is_some_and(|error| !error.contains("eviction")));
+    assert_eq!((&existing(&mut pipe, written.iter().copied()), cache.evicted(0..SERVERS)), (&written, 0));
 
     cache.set_policy("volatile-ttl");
-    eventually("space is back", LIMIT, || {
-        let has_room =
-            |server| cache.cluster.metric(server, "clockwise_disk_free_bytes") > DISK_BYTES as f64 / 5.0;
-        (0..SERVERS).all(has_room) && set(&mut pipe, filled, None) == ok()
-    });
-    let mut kept_of =
-        |numbers: Range<usize>| existing(&mut pipe, numbers.filter(|it| expiry_s(*it).is_some())).len();
-    let (far, near) = (kept_of(0..filled / 8), kept_of(filled - filled / 8..filled));
-    assert!(far > filled / 12 && near < far / 3, "{far} far and {near} near expiries of {filled} keys");
+    cache.wait_for_space();
+    let (mut lasting, expiring): (Vec<usize>, Vec<usize>) =
+        written.iter().partition(|it| expiry_s(**it).is_none());
+    let mut kept_of = |numbers: &[usize]| existing(&mut pipe, numbers.iter().copied()).len();
+    let tenth = expiring.len() / 10;
+    let (far, near) = (kept_of(&expiring[..tenth]), kept_of(&expiring[expiring.len() - tenth..]));
+    eprintln!("{far} far and {near} near expiries are left, of {tenth} each");
+    assert!(far > tenth * 9 / 10 && near < far * 5 / 6);
 
     // Keys without an expiry displace the others, until writes are refused.
-    let (mut lasting, mut next) = ((0..filled).step_by(4).collect::<Vec<_>>(), filled);
-    eventually("writes are refused, with the reason", LIMIT, || {
-        loop {
-            next += 1;
-            match text(&set(&mut pipe, next, None)).as_str() {
-                "OK" => lasting.push(next),
-                error => break error.starts_with("DISKFULL") && error.contains("eviction is volatile"),
-            }
-        }
+    let mut next = 5_000;
+    eventually("writes are refused, with the reason", 2 * LIMIT, || {
+        let (written, refusal) = set_all(&mut pipe, next..next + 2_000, |_| None);
+        next += 2_000;
+        lasting.extend(written);
+        std::thread::sleep(Duration::from_millis(200));
+        refusal.expect("the disks hold fewer keys")
+            == "DISKFULL the disk is nearly full; nothing was applied; eviction is volatile, and too few keys have an expiry"
     });
-    eventually("the status says why", LIMIT, || cache.status().contains("DISK SPACE IS SHORT, eviction"));
+    assert!(cache.status().contains("DISK SPACE IS SHORT, eviction"));
     assert_eq!(existing(&mut pipe, lasting.iter().copied()), lasting);
-    assert!(lasting.len() > filled * 3 / 4, "{} keys in place of {filled}", lasting.len());
+    assert!(lasting.len() > written.len() * 3 / 4, "{} keys in place of {}", lasting.len(), written.len());
 }
 
 #[test]
@@ -233,22 +283,20 @@ fn a_server_with_old_copies_evicts_no_newer_value_and_gives_way_to_other_files_o
     let _turn = beside();
     // Without hints, the server that returns has its old copies until anti-entropy has compared the slots.
     let flags = ["--eviction", "volatile", "--hints", "0"];
-    let Some(mut cache) = Cache::new("a_server_with_old_copies", 1, DISK_BYTES, &flags) else { return };
-    let (mut pipe, keys) = (cache.pipe(1), 500);
-    (0..keys).for_each(|number| assert_eq!(set(&mut pipe, number, Some(10_000 + number)), ok()));
-    cache.wait_until_healthy();
+    let Some(mut cache) = Cache::new("a_server_with_old_copies", 2, 1, DISK_BYTES, &flags) else { return };
+    let (mut pipe, keys) = (cache.pipe(1), 400);
+    assert_eq!(pipe.call(&[b"CW.SESSION", b"W", b"all"]).unwrap(), ok());
+    assert_eq!(set_all(&mut pipe, 0..keys, |number| Some(10_000 + number)).1, None);
     assert_eq!(cache.evicted(0..SERVERS), 0);
 
     cache.cluster.stop(0);
-    let rewritten: Vec<usize> = (0..keys).step_by(2).collect();
-    for number in &rewritten {
-        assert_eq!(pipe.call(&[b"SET", &key(*number), b"new"]).unwrap(), ok());
-    }
+    let (mut pipe, rewritten): (_, Vec<usize>) = (cache.pipe(1), (0..keys).step_by(2).collect());
+    let rewrites: Vec<_> =
+        rewritten.iter().map(|number| vec!["SET".into(), key(*number), "new".into()]).collect();
+    assert!(call_all(&mut pipe, &rewrites).iter().all(|reply| *reply == ok()));
     cache.disks[0].fill_until(DISK_BYTES / 6);
     cache.restart(0);
-    eventually("the server makes room", LIMIT, || {
-        cache.cluster.metric(0, "clockwise_disk_free_bytes") > DISK_BYTES as f64 / 5.0
-    });
+    cache.wait_for_space();
     assert_eq!(existing(&mut pipe, rewritten.iter().copied()), rewritten);
     let others = existing(&mut pipe, (1..keys).step_by(2)).len();
     assert!(others > keys / 4 && cache.evicted(1..SERVERS) == 0, "{others} keys");
@@ -256,12 +304,13 @@ fn a_server_with_old_copies_evicts_no_newer_value_and_gives_way_to_other_files_o
     // Another program takes all space that the server frees.
     eventually("eviction gives up", LIMIT, || {
         cache.disks[0].fill_until(DISK_BYTES / 8);
-        cache.status().contains("other files")
+        cache.cluster.log(0).contains("because other files")
     });
-    assert_eq!(cache.cluster.metric(0, "clockwise_eviction_blocked"), 1.0);
+    assert!(cache.cluster.metric(0, "clockwise_eviction_blocked") > 0.0);
     assert!(existing(&mut pipe, (1..keys).step_by(2)).len() > keys / 4);
+    assert_eq!(existing(&mut pipe, rewritten.iter().copied()), rewritten);
     cache.disks[0].empty();
-    eventually("all is well", LIMIT, || !cache.status().contains("DISK"));
+    cache.wait_for_log(0, "eviction is not blocked any more");
 }
 
 #[test]

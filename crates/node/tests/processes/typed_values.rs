@@ -99,7 +99,8 @@ fn collections_wait_until_every_member_has_been_seen_upgraded() {
     (0..2).for_each(|server| cluster.start(server, &[]));
     cluster.wait_until_ready();
     assert_eq!(cluster.call_when_able(0, &["SET", "string", "1"]), ok());
-    let refused: [&[&str]; 5] = [
+    let refused: [&[&str]; 6] = [
+        &["CONFIG", "SET", "maxmemory-policy", "allkeys-lrm"],
         &["HSET", "k", "f", "v"],
         &["LRANGE", "k", "0", "-1"],
         &["SORT", "k"],

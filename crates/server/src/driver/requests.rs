@@ -208,7 +208,9 @@ impl Driver {
                 Some(Requester::Shard(from, ticket)) => {
                     self.outgoing[usize::from(from)].answers.push(ShardMessage::FastReply { ticket, outcome })
                 }
-                Some(Requester::External(_) | Requester::Probe(_) | Requester::Policy | Requester::Eviction(_)) => {
+                Some(
+                    Requester::External(_) | Requester::Probe(_) | Requester::Policy | Requester::Eviction(_),
+                ) => {
                     unreachable!("only clients and shards ask for the short form")
                 }
                 None => {}

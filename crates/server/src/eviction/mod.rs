@@ -36,9 +36,9 @@ use std::{
 };
 
 /// The bounds of the pause between two looks at the disk.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
-/// The pause is so short that writes at this rate cannot use up the margin meanwhile.
-const FASTEST_BYTES_PER_MS: u64 = 512 << 10;
+const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
+/// The pause is so short that writes at this many times the present rate would not use up the slack meanwhile.
+const BURST_FACTOR: f64 = 16.0;
 /// While turns free nothing, each is followed by a pause that is this many times as long.
 const FRUITLESS_PAUSE: u32 = 4;
 /// The bounds of that pause.
@@ -75,6 +75,8 @@ struct Evictor<'a> {
     round: Round,
     /// See [`DiskUse::remedy`].
     most_own_bytes: u64,
+    /// When the disk was last measured, and [`DiskUse::logged`] at that time.
+    last_look: (Instant, u64),
     last_turn: Duration,
     /// The turns in a row that have freed nothing.
     fruitless_turns: u16,
@@ -90,6 +92,7 @@ impl<'a> Evictor<'a> {
             eviction,
             round: Round::default(),
             most_own_bytes: 0,
+            last_look: (Instant::now(), 0),
             last_turn: Duration::ZERO,
             fruitless_turns: 0,
             logged: (None, shared.metrics.evicted_keys()),
@@ -99,7 +102,7 @@ impl<'a> Evictor<'a> {
     fn run(mut self) {
         let settings = (self.eviction, inputs(self.shared).1);
         while !self.shared.lifecycle.stopping() && inputs(self.shared) == settings {
-            let pause = self.step().unwrap_or(PAUSE.0);
+            let pause = self.step().unwrap_or(FRUITLESS_PAUSE_BOUNDS.0);
             self.log_evicted_keys();
             if !pause.is_zero() {
                 self.shards.set_pace(None);
@@ -112,14 +115,18 @@ impl<'a> Evictor<'a> {
     /// Looks at the disk, and takes a turn if space is short. Returns the pause until the next step.
     fn step(&mut self) -> Result<Duration, Interrupted> {
         let disk = self.shards.measure()?;
+        let (looked, logged_before) = std::mem::replace(&mut self.last_look, (Instant::now(), disk.logged));
         self.most_own_bytes = self.most_own_bytes.max(disk.own());
         let blocked = match disk.remedy(self.most_own_bytes) {
             Remedy::Nothing => {
                 self.fruitless_turns = 0;
                 self.publish(None);
-                return Ok(
-                    Duration::from_millis(disk.slack() / 2 / FASTEST_BYTES_PER_MS).clamp(PAUSE.0, PAUSE.1)
-                );
+                let bytes_per_s =
+                    (disk.logged - logged_before) as f64 / looked.elapsed().as_secs_f64().max(1e-3);
+                let pause_s = disk.slack() as f64 / (BURST_FACTOR * bytes_per_s).max(1.0);
+                return Ok(Duration::from_secs_f64(
+                    pause_s.clamp(PAUSE.0.as_secs_f64(), PAUSE.1.as_secs_f64()),
+                ));
             }
             Remedy::Flush => {
                 self.shared.mailboxes.broadcast(|| ShardMessage::Flush);

@@ -69,6 +69,12 @@ impl SmallDisk {
         }
     }
 
+    /// The free space.
+    pub fn free_bytes(&self) -> u64 {
+        fs::create_dir_all(self.ballast()).expect("it is mounted");
+        RealDisk::open(&self.ballast()).and_then(|disk| disk.space()).expect("it is mounted").available_bytes
+    }
+
     /// Frees the space again.
     pub fn empty(&self) {
         let _ = fs::remove_dir_all(self.ballast());
