@@ -258,9 +258,11 @@ fn nothing_is_evicted_by_default_and_volatile_takes_only_the_nearest_expiries() 
         written.iter().partition(|it| expiry_s(**it).is_none());
     let mut kept_of = |numbers: &[usize]| existing(&mut pipe, numbers.iter().copied()).len();
     let tenth = expiring.len() / 10;
-    let (far, near) = (kept_of(&expiring[..tenth]), kept_of(&expiring[expiring.len() - tenth..]));
-    eprintln!("{far} far and {near} near expiries are left, of {tenth} each");
-    assert!(far > tenth * 9 / 10 && near < far * 5 / 6);
+    eventually("the nearest expiries are evicted", LIMIT, || {
+        std::thread::sleep(Duration::from_millis(200));
+        kept_of(&expiring[expiring.len() - tenth..]) < tenth * 2 / 3
+    });
+    assert!(kept_of(&expiring[..tenth]) > tenth * 9 / 10, "far expiries stay");
 
     // Keys without an expiry displace the others, until writes are refused.
     let mut next = 5_000;
