@@ -25,6 +25,14 @@ pub(super) struct PrepareResult {
     pub(super) arrivals: u64,
 }
 
+/// How far a ballot goes beyond the number that has preempted its last round: nothing at first, then up to a millisecond.
+///
+/// While ballots are ahead of the clock, as after a restart, they rise only by counting. The ballots of other keys may then raise an
+/// owner's floor during each back-off, and the next higher ballot would be preempted again and again.
+fn lead(failures: u8) -> u64 {
+    if failures < 4 { 0 } else { crate::replica::PROPOSALS_PER_PROMISE << failures.min(8) }
+}
+
 impl Proposer<'_> {
     /// Asks all owners for a promise.
     pub(super) fn send_prepare(&mut self, op: OpId, cx: &mut Context<'_>) {
@@ -34,7 +42,7 @@ impl Proposer<'_> {
         let operation = self.operations.in_flight(op);
         let (slot, key, deadline_ms) = (operation.slot, operation.key.clone(), operation.deadline_ms);
         let rmw = operation.kind.rmw();
-        let number = self.paxos.next_ballot(rmw.preempted, cx);
+        let number = self.paxos.next_ballot(rmw.preempted.saturating_add(lead(rmw.failures)), cx);
         let watermarks = known_watermarks(slot, rmw.watermarks, cx);
         let mut outstanding = voters(slot, cx);
         if cx.tally(slot, operation.level, outstanding.iter().copied()) < operation.required {
