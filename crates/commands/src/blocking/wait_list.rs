@@ -195,7 +195,8 @@ impl<A: Copy> WaitList<A> {
         now_ms: u64,
     ) -> WaiterId {
         let id = WaiterId(self.next_moment());
-        let queues = keys.iter().map(|key| (key.clone(), kind as u8)).collect();
+        // Copied: a queue outlives its first member, and a slice would keep that whole command in memory.
+        let queues = keys.iter().map(|key| (Bytes::copy_from_slice(key), kind as u8)).collect();
         let waiter = Waiter {
             address,
             queues,

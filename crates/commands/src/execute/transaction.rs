@@ -125,7 +125,10 @@ impl Guarded {
     /// those commands as one change. So a `PUBLISH` does not cost a transaction its atomicity.
     pub fn before_publishing(calls: &[Call]) -> Option<(Bytes, Guarded, Change)> {
         let (mut only_key, mut positions, mut changes) = (None, Vec::new(), Vec::new());
-        for (position, call) in calls.iter().enumerate().filter(|(_, call)| !call.command.publishes()) {
+        let has_failed = |call: &Call| matches!(call.command, Command::Reply(Reply::Error(_)));
+        for (position, call) in
+            calls.iter().enumerate().filter(|(_, call)| !call.command.publishes() && !has_failed(call))
+        {
             let (_, change) =
                 call.as_change(true).filter(|(key, _)| *only_key.get_or_insert(*key) == *key)?;
             positions.push(position);

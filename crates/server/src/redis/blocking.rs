@@ -20,7 +20,7 @@ use clockwise_commands::{
 };
 use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
-    request::{Detail, Op, Outcome, Rejected, Request},
+    request::{Detail, Level, Need, Op, Outcome, Rejected, Request},
 };
 use clockwise_wire::resp::Reply;
 
@@ -263,7 +263,8 @@ pub(super) fn on_tick(driver: &mut Driver) {
         list.expire(now_ms);
         if is_paused { Vec::new() } else { list.due_probes(now_ms) }
     });
-    let level = driver.shared.run_time.requests().write;
+    // The lowest level, which is a majority for a change: a client may need fewer owners than the default level does.
+    let level = Level { need: Need::One, strict: false };
     for key in keys {
         let (requester, op) = (Requester::Probe(Box::new(key.clone())), WaitList::<PopAddress>::probe());
         driver.submit(Detail::Full, requester, Request { key, op, level, timeout_ms: DEFAULT_TIMEOUT_MS });

@@ -31,7 +31,7 @@ use crate::{
     limits::{
         COLD_REPLY_BYTES, CONNECTION_OPERATIONS, CONNECTION_READS, CONNECTION_REPLY_BYTES,
         FOREIGN_REPLY_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_HARD_BYTES, OUTPUT_SOFT_BYTES, SMALL_REPLY_BYTES,
-        UNAUTHENTICATED_REPLY_BYTES, UNCOUNTED_BYTES,
+        SUBSCRIBER_OUTPUT_BYTES, UNAUTHENTICATED_REPLY_BYTES, UNCOUNTED_BYTES,
     },
     shared::{Port, RequestDefaults, Seq, Shared, logins::LoginTurn},
     transport::{Output, Transport},
@@ -341,9 +341,12 @@ impl Connection {
             () if crowded => (CONNECTION_READS, OUTPUT_CROWDED_BYTES),
             () => (CONNECTION_READS, OUTPUT_SOFT_BYTES),
         };
+        // Messages have a limit of their own, and must not keep a subscriber from unsubscribing.
+        let messages = if self.is_subscribed() { SUBSCRIBER_OUTPUT_BYTES } else { 0 };
+        let waiting = self.output.waiting().saturating_sub(messages);
         self.replies.len() < places
-            && self.output.waiting() < unsent
-            && self.replies.bytes() + self.output.waiting() < CONNECTION_REPLY_BYTES
+            && waiting < unsent
+            && self.replies.bytes() + waiting < CONNECTION_REPLY_BYTES
     }
 
     /// Whether a reply of about this many bytes may be rendered: that depends on how much waits for the socket.
