@@ -26,7 +26,13 @@ pub(crate) fn scan(
     // Redis reads the options only if the key exists.
     if !collection.is_empty() {
         let pattern = parse_options(args)?;
-        let matches = |item: &Item<'_>| pattern.as_ref().is_none_or(|pattern| pattern.matches(item.key));
+        let matches = |item: &Item<'_>| {
+            let (matches, steps) =
+                pattern.as_ref().map_or((true, 0), |pattern| pattern.matches_with_steps(item.key));
+            // Four steps take about as long as passing one item.
+            draft.count_scanned(steps / 4);
+            matches
+        };
         for item in collection.iter().filter(matches) {
             elements.push(collection.bulk(item.key));
             elements.extend(second(&collection, item));

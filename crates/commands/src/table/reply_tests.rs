@@ -157,7 +157,15 @@ fn scans_are_parsed() {
     let first = Scan { from: Some(Cursor::START), pattern: None, count: 10, value_type: None };
     assert_eq!(scan("scan 0"), first);
     let all = scan("scan 0 match a* count 7 type STRING");
-    assert_eq!(all, Scan { pattern: Some("a*".into()), count: 7, ..first });
+    assert_eq!(
+        all,
+        Scan {
+            pattern: Some("a*".into()),
+            count: 7,
+            value_type: Some(crate::collection::ValueType::String),
+            ..first
+        }
+    );
     assert_eq!(scan("scan 0 type ZSET").value_type, Some(crate::collection::ValueType::SortedSet));
     assert!(scan("scan 0 type stream").from.is_none() && scan("scan -1").from.is_none());
 }

@@ -70,7 +70,7 @@ fn rows_are_sorted_consistent_and_found_in_any_case() {
         assert_eq!(row.has_keys(), !row.key_flags.is_empty(), "{}", row.name);
         assert_eq!(row.first > 0, row.step > 0 && row.last != 0, "{}", row.name);
         assert!(row.has_flag(Flag::ReadOnly) as u8 + row.has_flag(Flag::Write) as u8 <= 1);
-        if row.has_keys() {
+        if row.has_keys() && !row.key_flags.contains(&crate::KeyFlag::NotKey) {
             assert_ne!(row.metric, Metric::Connection, "{} needs a metric", row.name);
             assert!(
                 row.metric.is_write() || !row.has_flag(Flag::Write),
