@@ -56,8 +56,8 @@ pub(crate) mod trees;
 pub(crate) use checkpoint::Noted;
 pub(crate) use remembered::Draft;
 pub use scan::{Scan, ScanRange, Scanned};
-pub use shrink::CellSize;
 pub(crate) use shrink::MergeGate;
+pub use shrink::{CellSize, SlotBytes};
 pub use stats::EngineStats;
 
 /// A shard's storage.

@@ -10,8 +10,18 @@ use std::{ops::Range, time::Duration};
 const SERVERS: usize = 4;
 const DISK_BYTES: u64 = 32 << 20;
 const VALUE_BYTES: usize = 32 << 10;
-const FLAGS: [&str; 8] =
-    ["--memory", "16MiB", "--durability", "periodic", "--weight", "1", "--timeout-ms", "20000"];
+const FLAGS: [&str; 10] = [
+    "--batch-scheduling",
+    "false",
+    "--memory",
+    "16MiB",
+    "--durability",
+    "periodic",
+    "--weight",
+    "1",
+    "--timeout-ms",
+    "20000",
+];
 /// How many values a client sends before it waits for the replies.
 const PIPELINE: usize = 8;
 const LIMIT: Duration = Duration::from_secs(120);

@@ -6,6 +6,9 @@ use std::time::{Duration, Instant};
 /// Writes never wait longer at a time: the space may be going to the writes of other servers, which waiting here does not stop.
 const LONGEST_HOLD: Duration = Duration::from_millis(500);
 
+/// The same when little slack is left. Admission refuses a write that has waited for 10 seconds.
+const LONGEST_HOLD_WITHOUT_SLACK: Duration = Duration::from_secs(4);
+
 /// Spreads the space that is left over the time of a turn.
 #[derive(Debug)]
 pub(super) struct WritePace {
@@ -30,10 +33,12 @@ impl WritePace {
         let share = passed.div_duration_f64((passed + self.expected).max(Duration::from_millis(1)));
         let is_ahead =
             (disk.logged - self.logged_before) as f64 > self.budget_bytes as f64 * share.max(0.125);
+        let longest =
+            if disk.slack() < disk.margin() / 4 { LONGEST_HOLD_WITHOUT_SLACK } else { LONGEST_HOLD };
         // On a full disk writes are refused at once, or go to other owners.
         let holds = is_ahead
             && disk.free >= disk.reserve
-            && self.held_since.is_none_or(|since| now - since < LONGEST_HOLD);
+            && self.held_since.is_none_or(|since| now - since < longest);
         self.held_since = holds.then(|| self.held_since.unwrap_or(now));
         holds
     }
@@ -53,6 +58,10 @@ mod tests {
         assert!(pace.holds(&disk(1_000), began + 100 * second));
         assert!(!pace.holds(&disk(1_000), began + 101 * second), "writes get a turn");
         assert!(pace.holds(&disk(1_000), began + 102 * second));
-        assert!(!pace.holds(&DiskUse { free: 999, ..disk(1_000) }, began + 102 * second));
+        assert!(
+            pace.holds(&DiskUse { free: 1_000, log: 400, ..disk(1_000) }, began + 103 * second),
+            "no slack is left"
+        );
+        assert!(!pace.holds(&DiskUse { free: 999, ..disk(1_000) }, began + 103 * second));
     }
 }

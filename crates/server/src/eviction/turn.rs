@@ -18,14 +18,14 @@ use clockwise_core::{
     storage::{Page, PageEnd},
     version::Record,
 };
-use clockwise_store::CellSize;
+use clockwise_store::{CellSize, SlotBytes};
 use std::{
     collections::VecDeque,
     sync::mpsc::{Receiver, channel},
 };
 
 /// The pages that are read at a time.
-const PAGES: usize = 8;
+const PAGES: usize = 32;
 /// The most deletes in flight.
 const DELETES: usize = 64;
 /// The most bytes of values whose deletes are in flight. Owners send their records with their promises.
@@ -47,9 +47,9 @@ pub(super) fn run(
     let before = size(&disk.cells);
     let (reply, answer) = channel();
     shards.request(of, EvictionRequest::SlotBytes { of, reply });
-    let stored = shards.receive(&answer)?.ok_or(Interrupted)?;
+    let SlotBytes { kept: stored, dropped } = shards.receive(&answer)?.ok_or(Interrupted)?;
 
-    let mut census = Census::new(order, stored.values().sum());
+    let mut census = Census::new(order, stored.values().sum::<u64>() + dropped);
     let (hints, mut slots): (Vec<Slot>, Vec<Slot>) = stored.keys().partition(|slot| slot.keeps_hints());
     let mut pages = SlotPages::new(&slots);
     while let Some(page) = pages.next(shards)? {

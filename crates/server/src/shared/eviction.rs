@@ -5,9 +5,8 @@ use clockwise_core::{
     request::{Outcome, Request},
     slot::Slot,
 };
-use clockwise_store::{CellSize, EngineStats};
+use clockwise_store::{CellSize, EngineStats, SlotBytes};
 use std::{
-    collections::BTreeMap,
     sync::{OnceLock, mpsc::Sender},
     thread::Thread,
 };
@@ -18,7 +17,7 @@ pub(crate) enum EvictionRequest {
     /// What the shard has on the disk.
     Usage { reply: Sender<ShardUsage> },
     /// See [`Engine::slot_bytes`](clockwise_store::Engine::slot_bytes).
-    SlotBytes { of: Slot, reply: Sender<BTreeMap<Slot, u64>> },
+    SlotBytes { of: Slot, reply: Sender<SlotBytes> },
     /// See [`Engine::shrink`](clockwise_store::Engine::shrink).
     Shrink { of: Slot, merges: bool },
     /// A delete. It skips admission, where it would wait with the writes that need its space.

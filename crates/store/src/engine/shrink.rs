@@ -23,6 +23,15 @@ pub struct CellSize {
     pub oldest_bytes: u64,
 }
 
+/// The bytes of keys and records in the tables of a cell, before compression.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SlotBytes {
+    /// By slot, replaced records included.
+    pub kept: BTreeMap<Slot, u64>,
+    /// Of slots that were dropped. A merge leaves them out.
+    pub dropped: u64,
+}
+
 /// Shared by the engines of a server, for [`Options::serial_full_merges`](crate::Options::serial_full_merges).
 #[derive(Default)]
 pub(crate) struct MergeGate {
@@ -96,13 +105,17 @@ impl Engine {
         })
     }
 
-    /// The bytes of keys and records before compression that the tables of a cell have of each slot, replaced ones included.
-    /// `of` is any slot of the cell.
-    pub fn slot_bytes(&self, of: Slot) -> BTreeMap<Slot, u64> {
-        let mut bytes = BTreeMap::new();
-        let tables = self.cells[self.place(of)].tables.iter();
-        for count in tables.filter_map(|table| table.properties()).flat_map(|it| it.slots()) {
-            *bytes.entry(count.slot).or_default() += count.raw_bytes;
+    /// What the tables of a cell have of each slot. `of` is any slot of the cell.
+    pub fn slot_bytes(&self, of: Slot) -> SlotBytes {
+        let (cell, mut bytes) = (&self.cells[self.place(of)], SlotBytes::default());
+        let drops = cell.durable_drops(self.durable);
+        for table in &cell.tables {
+            for count in table.properties().into_iter().flat_map(|properties| properties.slots()) {
+                match drops.hides(count.slot, table.info().newest) {
+                    true => bytes.dropped += count.raw_bytes,
+                    false => *bytes.kept.entry(count.slot).or_default() += count.raw_bytes,
+                }
+            }
         }
         bytes
     }

@@ -1,7 +1,10 @@
 //! A cell shrinks on request, and with `serial_full_merges` only one shard at a time merges a whole cell.
 
 use crate::harness::{Change, Op, Server, small};
-use clockwise_core::slot::Slot;
+use clockwise_core::{
+    slot::Slot,
+    storage::{Mutation, Storage},
+};
 use clockwise_store::{Lane, Options, SimDisk};
 use std::sync::Arc;
 
@@ -38,7 +41,8 @@ fn with_garbage(serial_full_merges: bool) -> Server {
 #[test]
 fn replaced_records_leave_the_disk_on_request() {
     let (mut server, [slot, other]) = (with_garbage(false), slots());
-    let raw_bytes = |server: &mut Server, slot| server.engine(slot).slot_bytes(slot)[&slot] / u64::from(KEYS);
+    let raw_bytes =
+        |server: &mut Server, slot| server.engine(slot).slot_bytes(slot).kept[&slot] / u64::from(KEYS);
     assert_eq!(raw_bytes(&mut server, slot), (6 + 200) + (6 + 10));
     let before = server.engine(slot).cell_sizes().next().unwrap();
     server.engine(slot).shrink(slot, true);
@@ -63,7 +67,16 @@ fn serial_full_merges_wait_for_each_other() {
             server.engines.iter_mut().for_each(|engine| _ = engine.poll_shrink());
         }
         for slot in slots() {
-            assert_eq!(server.engine(slot).slot_bytes(slot)[&slot], u64::from(KEYS) * 16);
+            assert_eq!(server.engine(slot).slot_bytes(slot).kept[&slot], u64::from(KEYS) * 16);
         }
     }
+}
+
+#[test]
+fn a_dropped_slot_counts_as_space_that_a_merge_frees() {
+    let (mut server, [slot, _]) = (with_garbage(false), slots());
+    server.engine(slot).apply(slot, &[Mutation::DropSlot]);
+    server.commit().expect("no fault");
+    let bytes = server.engine(slot).slot_bytes(slot);
+    assert_eq!((bytes.kept.len(), bytes.dropped), (0, u64::from(KEYS) * 222));
 }
