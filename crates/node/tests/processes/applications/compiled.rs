@@ -111,21 +111,23 @@ fn java_and_go_pause_briefly_and_list_all_keys_after_a_failure() {
 #[test]
 fn the_manual_has_the_settings_of_the_applications() {
     let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let manual = words(include_str!("../../../../../docs/clients.md"));
-    for source in [
-        include_str!("java/JedisApplication.java"),
-        include_str!("java/LettuceApplication.java"),
-        include_str!("go/main.go"),
-        include_str!("redis_py.py"),
-        include_str!("ioredis.js"),
+    let clients = ("clients", include_str!("../../../../../docs/clients.md"));
+    let applications = ("applications", include_str!("../../../../../docs/applications.md"));
+    for ((page, manual), source) in [
+        (clients, include_str!("java/JedisApplication.java")),
+        (clients, include_str!("java/LettuceApplication.java")),
+        (clients, include_str!("go/main.go")),
+        (clients, include_str!("redis_py.py")),
+        (clients, include_str!("ioredis.js")),
+        (applications, include_str!("java/SpringSessions.java")),
     ] {
-        let marked: Vec<&str> = source.split("As in docs/clients.md:\n").skip(1).collect();
+        let marked: Vec<&str> = source.split(&format!("As in docs/{page}.md:\n")).skip(1).collect();
         assert!(!marked.is_empty());
         for rest in marked {
             // The lines end with their paragraph or their block.
             let lines = rest.lines().take_while(|line| !["", "}"].contains(&line.trim()));
             let settings = lines.collect::<Vec<_>>().join("\n");
-            assert!(manual.contains(&words(&settings)), "{settings}");
+            assert!(words(manual).contains(&words(&settings)), "{settings}");
         }
     }
 }

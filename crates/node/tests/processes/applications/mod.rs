@@ -1,5 +1,7 @@
 //! What applications do with the libraries of Redis users, also while a server is killed.
 
+mod balancer;
+mod collections;
 mod compiled;
 mod names;
 mod redis_rs;
@@ -142,7 +144,7 @@ impl Application {
     fn is_at_work(&mut self) -> bool {
         let (name, process) = (&self.name, &mut self.process);
         let mut ended = false;
-        eventually(&format!("{name} is ready"), Duration::from_secs(60), || {
+        eventually(&format!("{name} is ready"), Duration::from_secs(120), || {
             ended = !process.is_running();
             ended || process.out().contains("ready\n")
         });
@@ -157,7 +159,7 @@ impl Application {
 
     /// Waits for its end. `most`: the longest time without a success. The error says what was wrong.
     fn finish(&mut self, most: Duration) -> Result<(), String> {
-        let status = self.process.wait(Duration::from_secs(30));
+        let status = self.process.wait(Duration::from_secs(120));
         let (name, out, errors) = (&self.name, self.process.out(), self.process.err());
         let figures = out.lines().find_map(|line| line.strip_prefix("done ")).unwrap_or_default();
         let figures: Vec<u64> = figures.split(' ').filter_map(|figure| figure.parse().ok()).collect();

@@ -17,8 +17,9 @@ const name = `${path.basename(process.argv[1], ".js")}-${mode}`;
 const REPEATED = 5;
 
 /**
- * Calls `step` with 1, 2, 3 … and returns the last number. Errors are expected, but no wrong answers. Prints the longest
- * time without a success, in ms, then the number of steps and of errors.
+ * Calls `step` with 1, 2, 3 … and returns the last number. Errors are expected, but no wrong answers. Prints `worked`
+ * and the number after each success, and in the end the longest time without one, in ms, then the number of steps and of errors.
+ * @param {(number: number) => Promise<void>} step
  */
 async function repeat(step) {
   let stopping = false;
@@ -36,6 +37,7 @@ async function repeat(step) {
     try {
       await step(number);
       succeeded();
+      console.log(`worked ${number}`);
     } catch (error) {
       if (error instanceof assert.AssertionError || error instanceof ReferenceError) throw error;
       failed += 1;
@@ -48,8 +50,12 @@ async function repeat(step) {
   return number;
 }
 
-/** Writes numbered values, reads each, and counts. In the end all acknowledged values must be there. */
+/**
+ * Writes numbered values, reads each, and counts. In the end all acknowledged values must be there.
+ * @param {Pick<import("ioredis").Redis, "set" | "get" | "incr">} client
+ */
 async function writeAndCount(client) {
+  /** @type {number[]} */
   const written = [];
   let counted = 0;
   const steps = await repeat(async (number) => {
@@ -65,7 +71,10 @@ async function writeAndCount(client) {
   assert(counted <= count && count <= steps + REPEATED, `${count} after ${counted}, in ${steps} steps`);
 }
 
-/** Runs an application. Whatever it throws ends the process with an error. */
+/**
+ * Runs an application. Whatever it throws ends the process with an error.
+ * @param {() => Promise<void>} application
+ */
 function run(application) {
   application().then(
     () => process.exit(0),

@@ -25,7 +25,8 @@ REPEATED = 5
 
 def repeat(step, errors):
     """Calls `step` with 1, 2, 3 … and returns the last number. `errors` are the exceptions that an application has to
-    expect. Prints the longest time without a success, in ms, then the number of steps and of errors."""
+    expect. Prints `worked` and the number after each success, and in the end the longest time without one, in ms, then the
+    number of steps and of errors."""
     print("ready", flush=True)
     last, longest, number, failed = time.monotonic(), 0, 0, 0
     while not select.select([sys.stdin], [], [], 0.03)[0]:
@@ -38,6 +39,7 @@ def repeat(step, errors):
         else:
             now = time.monotonic()
             last, longest = now, max(longest, now - last)
+            print("worked", number, flush=True)
     longest = max(longest, time.monotonic() - last)
     print(f"done {longest * 1000:.0f} {number} {failed}", flush=True)
     return number

@@ -1,8 +1,9 @@
 // go-redis. The arguments are "plain" or "cluster", and the addresses that it knows. With the variable CA_FILE it connects with
-// TLS, as the user "shop" with the password in SHOP_PASSWORD.
+// TLS, as the user "shop" with the password in SHOP_PASSWORD. With "collections" before these arguments it does what
+// collections.go says, else it writes strings.
 //
 // It repeats what an application does while the test kills and freezes servers. After the input line "list" it checks that all
-// keys are listed, and after any other line it ends.
+// confirmed writes are there, and after any other line it ends.
 package main
 
 import (
@@ -20,6 +21,13 @@ import (
 )
 
 const listAttempts = 10
+
+type scenario interface {
+	// step may fail, but must not get a wrong answer.
+	step(ctx context.Context, number int) error
+	// list may fail, but must not miss a confirmed write.
+	list(ctx context.Context) error
+}
 
 type application struct {
 	client redis.UniversalClient
@@ -66,9 +74,6 @@ func secure(options *redis.UniversalOptions, caFile, password string) {
 }
 
 func main() {
-	mode := os.Args[1]
-	client := connect(mode, os.Args[2:])
-	defer client.Close()
 	lines := make(chan string)
 	go func() {
 		defer close(lines)
@@ -76,12 +81,17 @@ func main() {
 			lines <- input.Text()
 		}
 	}()
-	(&application{client: client, prefix: "go-redis-" + mode + ":"}).run(context.Background(), lines)
+	ctx, mode := context.Background(), os.Args[1]
+	if mode == "collections" {
+		run(ctx, newCollections(ctx, os.Args[2], os.Args[3:]), lines, 100*time.Millisecond)
+		return
+	}
+	run(ctx, &application{client: connect(mode, os.Args[2:]), prefix: "go-redis-" + mode + ":"}, lines, 30*time.Millisecond)
 }
 
-// run expects errors, but no wrong answers. It prints the longest time without a success, in ms, then the number of steps and of
-// errors.
-func (a *application) run(ctx context.Context, lines <-chan string) {
+// run expects errors, but no wrong answers. It prints "worked" and the number after each success, and in the end the longest time
+// without one, in ms, then the number of steps and of errors.
+func run(ctx context.Context, a scenario, lines <-chan string, pause time.Duration) {
 	last, longest, steps, failed := time.Now(), time.Duration(0), 0, 0
 	for {
 		select {
@@ -101,7 +111,7 @@ func (a *application) run(ctx context.Context, lines <-chan string) {
 					log.Fatal(err)
 				}
 			}
-		case <-time.After(30 * time.Millisecond):
+		case <-time.After(pause):
 			steps++
 			if err := a.step(ctx, steps); err != nil {
 				failed++
@@ -114,6 +124,7 @@ func (a *application) run(ctx context.Context, lines <-chan string) {
 			} else {
 				longest = max(longest, time.Since(last))
 			}
+			fmt.Println("worked", steps)
 		}
 		last = time.Now()
 	}

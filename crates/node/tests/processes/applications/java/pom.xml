@@ -18,6 +18,11 @@
       <artifactId>lettuce-core</artifactId>
       <version>7.9.0.RELEASE</version>
     </dependency>
+    <dependency>
+      <groupId>org.springframework.session</groupId>
+      <artifactId>spring-session-data-redis</artifactId>
+      <version>4.2.0</version>
+    </dependency>
   </dependencies>
 
   <build>
