@@ -3,38 +3,10 @@
 //! This crate does not know what the encoded operation, the *change*, means. The program that runs the shards passes in a function that
 //! applies a change. That function must give the same result on every server.
 
+pub use crate::version::Entry;
+
 use crate::gossip::ProtocolLevel;
 use bytes::Bytes;
-use core::hash::Hasher;
-use siphasher::sip128::{Hasher128, SipHasher24};
-
-/// A value with its expiry.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Entry {
-    /// The bytes.
-    pub bytes: Bytes,
-    /// When the value expires, in wall-clock milliseconds; `None`: never.
-    pub expires_ms: Option<u64>,
-    /// The value is no string: its first byte names its type. This crate only carries the bit.
-    pub typed: bool,
-}
-
-impl Entry {
-    /// A string.
-    #[inline]
-    pub fn string(bytes: Bytes, expires_ms: Option<u64>) -> Entry {
-        Entry { bytes, expires_ms, typed: false }
-    }
-
-    /// A 128-bit hash of the value and its expiry.
-    pub fn digest(&self) -> u128 {
-        let mut hasher = SipHasher24::new();
-        // No expiry reaches the highest bit. Servers of all releases compare the digests of strings.
-        hasher.write_u64(self.expires_ms.unwrap_or(0) ^ u64::from(self.typed) << 63);
-        hasher.write(&self.bytes);
-        hasher.finish128().as_u128()
-    }
-}
 
 /// What a change does to the value.
 #[derive(Clone, PartialEq, Eq, Debug)]

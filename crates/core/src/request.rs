@@ -1,7 +1,6 @@
 //! Requests of clients to a shard, and the replies.
 
 use crate::{
-    change::Entry,
     counts::DatabaseCounts,
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
@@ -9,7 +8,7 @@ use crate::{
     point::Point,
     slot::Slot,
     storage::Probe,
-    version::{Record, RetryToken, Token, ValueView, Write},
+    version::{Entry, Record, RetryToken, Token, ValueView, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::{Buf, Bytes};

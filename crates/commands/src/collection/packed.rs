@@ -1,8 +1,7 @@
 //! The stored form of a collection: `type · count · item …`; see `docs/formats/collections.md`. Items are searched from the front.
 
 use super::{Score, ValueType, member_order, score_order};
-use crate::args::answer;
-use alloc::{format, vec::Vec};
+use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     change::Entry,
@@ -249,6 +248,11 @@ pub(crate) fn too_large(kind: ValueType) -> WireError {
     answer(format!(
         "ERR the {name} would exceed the limit of {most} MiB for a collection; nothing was applied"
     ))
+}
+
+#[cold]
+fn answer(text: String) -> WireError {
+    WireError::Answer(text.into())
 }
 
 #[cfg(test)]

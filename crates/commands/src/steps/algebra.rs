@@ -82,7 +82,7 @@ pub(crate) struct Formula {
 }
 
 /// The state after a portion of work.
-pub(crate) enum Progress {
+pub(crate) enum PortionEnd {
     NeedsSource,
     /// The portion is used up.
     Paused,
@@ -182,10 +182,10 @@ impl Combination {
     }
 
     /// Does one portion of work. `has_all`: every source was added.
-    pub(crate) fn advance(&mut self, formula: &Formula, has_all: bool) -> Result<Progress, WireError> {
+    pub(crate) fn advance(&mut self, formula: &Formula, has_all: bool) -> Result<PortionEnd, WireError> {
         if !self.is_folding {
             if !has_all && self.held_bytes < HELD_SOURCE_BYTES {
-                return Ok(Progress::NeedsSource);
+                return Ok(PortionEnd::NeedsSource);
             }
             if formula.operation != Operation::Difference {
                 self.held.make_contiguous().sort_by_key(|(source, _)| source.len());
@@ -195,22 +195,21 @@ impl Combination {
         let mut portion = Portion(PORTION_WORK);
         self.fold(formula, &mut portion)?;
         if !self.held.is_empty() {
-            return Ok(Progress::Paused);
+            return Ok(PortionEnd::Paused);
         }
         if !has_all {
             self.is_folding = false;
-            return Ok(Progress::NeedsSource);
+            return Ok(PortionEnd::NeedsSource);
         }
         if let Output::Count(most) = formula.output {
-            return Ok(Progress::Reply(integer(self.common.min(most))));
+            return Ok(PortionEnd::Reply(integer(self.common.min(most))));
         }
         self.rank(formula, &mut portion);
         match formula.output {
-            _ if !portion.is_left() => Ok(Progress::Paused),
-            Output::Collection => {
-                Collection::pack(formula.kind, self.ranked.iter().map(Ranked::item)).map(Progress::Collection)
-            }
-            _ => Ok(self.reply(formula, &mut portion).map_or(Progress::Paused, Progress::Reply)),
+            _ if !portion.is_left() => Ok(PortionEnd::Paused),
+            Output::Collection => Collection::pack(formula.kind, self.ranked.iter().map(Ranked::item))
+                .map(PortionEnd::Collection),
+            _ => Ok(self.reply(formula, &mut portion).map_or(PortionEnd::Paused, PortionEnd::Reply)),
         }
     }
 

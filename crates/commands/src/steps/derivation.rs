@@ -5,7 +5,7 @@
 //! that value. Otherwise `SUNIONSTORE all all new` would drop members that were added in between.
 
 use super::{
-    algebra::{Combination, Formula, Progress},
+    algebra::{Combination, Formula, PortionEnd},
     set_entry,
 };
 use crate::{
@@ -128,13 +128,13 @@ impl Derivation {
         let progress = match &self.recipe {
             Recipe::Combine(formula) => self.attempt.combination.advance(formula, has_all)?,
             Recipe::Invalid(error) if has_all => return Err(error.clone()),
-            Recipe::Invalid(_) | Recipe::Select(_) => Progress::NeedsSource,
+            Recipe::Invalid(_) | Recipe::Select(_) => PortionEnd::NeedsSource,
         };
         Ok(match progress {
-            Progress::NeedsSource => Step::Read(self.sources[self.attempt.read].clone()),
-            Progress::Paused => Step::Pause,
-            Progress::Reply(reply) => Step::Reply(reply),
-            Progress::Collection(result) => self.store(result),
+            PortionEnd::NeedsSource => Step::Read(self.sources[self.attempt.read].clone()),
+            PortionEnd::Paused => Step::Pause,
+            PortionEnd::Reply(reply) => Step::Reply(reply),
+            PortionEnd::Collection(result) => self.store(result),
         })
     }
 

@@ -5,8 +5,8 @@
 //! are compared only for the mark: the only plain version that stays is the mark. The order, grouping and repetition of joins make no
 //! difference, so a record depends only on which writes it includes.
 
-use super::{COUNTER_MAX, DotRange, DotSet, Retries, Token, Write};
-use crate::{change::Entry, hlc::Hlc, ids::Dot};
+use super::{COUNTER_MAX, DotRange, DotSet, Entry, Retries, Token, Write};
+use crate::{hlc::Hlc, ids::Dot};
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 

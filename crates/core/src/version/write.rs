@@ -3,9 +3,8 @@
 //! A replica that joins a write knows what the writer knew, and nothing more. If a write must be sent again, it is the
 //! same write with the same dot and time (rule R12).
 
-use super::{DotSet, Kind, Mark, Record, Retries, Token, Value, Version, record::rank};
+use super::{DotSet, Entry, Kind, Mark, Record, Retries, Token, Value, Version, record::rank};
 use crate::{
-    change::Entry,
     hlc::Hlc,
     ids::{Dot, Epoch},
 };

@@ -1,4 +1,4 @@
-//! Messages of publish and subscribe pass through `core` unchanged (rule R47).
+//! Messages of publish and subscribe pass through `core` unchanged.
 
 use super::cluster::{Cluster, layout};
 use bytes::Bytes;
