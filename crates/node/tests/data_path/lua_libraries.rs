@@ -9,7 +9,7 @@ const SHOW: &str = "local function one(v) \
     if type(v) == 'number' then return string.format('%.17g', v) end \
     if type(v) == 'string' then return '<' .. v .. '>' end \
     if type(v) ~= 'table' then return tostring(v) end \
-    local parts = {} for k, e in pairs(v) do parts[#parts + 1] = one(k) .. '=' .. one(e) end \
+    local parts = {} v.ignore_error_stats_update = nil for k, e in pairs(v) do parts[#parts + 1] = one(k) .. '=' .. one(e) end \
     table.sort(parts) return '{' .. table.concat(parts, ',') .. '}#' .. #v end \
     local function show(...) local all = {} for i = 1, select('#', ...) do all[i] = one((select(i, ...))) end return all end ";
 

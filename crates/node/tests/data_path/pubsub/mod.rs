@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 fn start(shards: &[usize]) -> Cluster {
     let cluster = Cluster::start_with(shards, |settings| {
         settings.durability = Durability::Periodic;
-        settings.own.timeout_ms = Some(30_000);
+        settings.own.set("timeout-ms", "30000").unwrap();
     });
     // A strict read of many keys needs the links of all shards.
     for server in cluster.servers.iter().filter(|_| shards.len() > 1) {
