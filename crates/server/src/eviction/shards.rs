@@ -46,6 +46,7 @@ impl<'a> ShardAccess<'a> {
     pub(super) fn set_pace(&mut self, pace: Option<WritePace>) {
         if pace.is_none() {
             self.shared.crowding.set_short_of_space(false);
+            self.shared.eviction.set_too_slow(false);
         }
         self.pace = pace;
     }
@@ -131,6 +132,10 @@ impl<'a> ShardAccess<'a> {
         self.polled = Instant::now();
         let holds = self.pace.as_mut().is_some_and(|pace| pace.holds(&disk, self.polled));
         self.shared.crowding.set_short_of_space(holds);
+        // Gossip takes a moment, so the other servers are asked while most of the margin is left.
+        let is_losing =
+            self.pace.is_some() && disk.free >= disk.reserve && disk.slack() < disk.margin() / 4 * 3;
+        self.shared.eviction.set_too_slow(is_losing);
         Ok((disk, shards))
     }
 

@@ -131,6 +131,8 @@ impl GossipHost {
             }
         });
         board.note_peers(peers, record.epoch(), now_ms);
+        let holds = driver.shared.eviction.holds_for_peer(board.has_slow_evictor(), now_ms);
+        driver.shared.crowding.set_peer_short_of_space(holds);
     }
 
     fn report(&mut self, driver: &Driver, output: GossipOut) {

@@ -11,6 +11,8 @@ pub(crate) struct Condition {
     /// One of the server's shards is stalled.
     pub(crate) stalled: bool,
     pub(crate) disk_full: bool,
+    /// Eviction frees less space than the writes take.
+    pub(crate) evicts_too_slowly: bool,
     pub(crate) incomplete: Incomplete,
 }
 
@@ -68,6 +70,7 @@ impl Condition {
             | u64::from(cells) << 19
             | u64::from(first) << 35
             | u64::from(last) << 49
+            | u64::from(self.evicts_too_slowly) << 63
     }
 
     /// `None` for [`Condition::UNKNOWN`].
@@ -77,6 +80,7 @@ impl Condition {
             starting: bits(1, 1) == 1,
             stalled: bits(2, 1) == 1,
             disk_full: bits(3, 1) == 1,
+            evicts_too_slowly: bits(63, 1) == 1,
             incomplete: Incomplete {
                 count: bits(4, 15),
                 cells: bits(19, 16),
@@ -100,6 +104,7 @@ mod tests {
         let all = Incomplete::of(Slot::all());
         for (condition, number) in [
             (Condition::default(), 1),
+            (Condition { evicts_too_slowly: true, ..Condition::default() }, 1 << 63 | 1),
             (Condition { starting: true, disk_full: true, ..Condition::default() }, 0b1011),
             (Condition { incomplete: slots(&[1, 3]), ..Condition::default() }, 0x0006_0008_0050_0021),
             (Condition { stalled: true, incomplete: all, ..Condition::default() }, 0x7ffe_0007_fffc_0005),

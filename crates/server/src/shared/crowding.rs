@@ -14,6 +14,8 @@ pub(crate) struct Crowding {
 
 /// The bit by which eviction makes writes wait.
 const SHORT_OF_SPACE: u32 = 1 << SHARDS;
+/// The same for the eviction of another member.
+const PEER_SHORT_OF_SPACE: u32 = SHORT_OF_SPACE << 1;
 
 impl Crowding {
     /// Whether some shard would soon refuse all writes.
@@ -27,6 +29,10 @@ impl Crowding {
 
     pub(crate) fn set_short_of_space(&self, is_short: bool) {
         self.set(SHORT_OF_SPACE, is_short);
+    }
+
+    pub(crate) fn set_peer_short_of_space(&self, is_short: bool) {
+        self.set(PEER_SHORT_OF_SPACE, is_short);
     }
 
     /// Each bit has one writer.

@@ -7,7 +7,11 @@ use clockwise_core::{
 };
 use clockwise_store::{CellSize, EngineStats, SlotBytes};
 use std::{
-    sync::{OnceLock, mpsc::Sender},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+        mpsc::Sender,
+    },
     thread::Thread,
 };
 
@@ -71,7 +75,13 @@ impl Blocked {
 pub(crate) struct EvictionBoard {
     thread: OnceLock<Thread>,
     blocked: Mutex<Option<Blocked>>,
+    is_too_slow: AtomicBool,
+    /// Since when writes wait for the eviction of another member, in monotonic milliseconds.
+    held_since_ms: Mutex<Option<u64>>,
 }
+
+/// Writes wait for another member for at most this long at a time. Admission refuses a write that has waited for 10 seconds.
+const LONGEST_HOLD_MS: u64 = 3_000;
 
 impl EvictionBoard {
     /// The eviction thread calls this before it first reads the settings.
@@ -82,6 +92,23 @@ impl EvictionBoard {
     /// Ends a pause of the thread, because the settings have changed or the server stops.
     pub(crate) fn wake(&self) {
         self.thread.get().into_iter().for_each(Thread::unpark);
+    }
+
+    /// Whether this server asks the others to slow their clients down.
+    pub(crate) fn is_too_slow(&self) -> bool {
+        self.is_too_slow.load(Relaxed)
+    }
+
+    pub(crate) fn set_too_slow(&self, is_too_slow: bool) {
+        self.is_too_slow.store(is_too_slow, Relaxed);
+    }
+
+    /// Whether the writes of this server's clients must wait, given whether another member evicts too slowly.
+    pub(crate) fn holds_for_peer(&self, is_asked: bool, now_ms: u64) -> bool {
+        let mut since_ms = self.held_since_ms.lock();
+        let holds = is_asked && since_ms.is_none_or(|since_ms| now_ms < since_ms + LONGEST_HOLD_MS);
+        *since_ms = holds.then(|| since_ms.unwrap_or(now_ms));
+        holds
     }
 
     pub(crate) fn blocked(&self) -> Option<Blocked> {
@@ -101,5 +128,18 @@ impl EvictionBoard {
             (Eviction::Volatile, None) => Some("eviction is volatile, so only keys with an expiry make room"),
             (Eviction::All, None) => Some("eviction has not made room yet"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_wait_for_another_member_but_get_a_turn() {
+        let board = EvictionBoard::default();
+        let holds = [(false, 0), (true, 10), (true, 3_009), (true, 3_010), (true, 3_020), (false, 3_030)]
+            .map(|(is_asked, now_ms)| board.holds_for_peer(is_asked, now_ms));
+        assert_eq!(holds, [false, true, true, false, true, false]);
     }
 }

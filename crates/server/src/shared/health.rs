@@ -120,6 +120,13 @@ impl HealthBoard {
         peer_reports.lag = newest.filter(|newest| *newest > own).map(|newest| Lag { own, newest, since_ms });
     }
 
+    /// Whether eviction on a member that answers frees less space than the writes take.
+    pub(crate) fn has_slow_evictor(&self) -> bool {
+        let is_slow =
+            |peer: &Peer| peer.condition.and_then(Condition::decode).is_some_and(|it| it.evicts_too_slowly);
+        self.peer_reports.lock().peers.iter().any(|peer| peer.answers && is_slow(peer))
+    }
+
     pub(crate) fn peers(&self) -> Vec<Peer> {
         self.peer_reports.lock().peers.clone()
     }
@@ -145,6 +152,7 @@ impl HealthBoard {
                 || shared.clock.judgement().standing == Standing::Unknown,
             stalled: self.tick_ages_ms(now_ms).any(|age_ms| age_ms >= SHARD_STALL_MS),
             disk_full: shared.metrics.disk_full(),
+            evicts_too_slowly: shared.eviction.is_too_slow(),
         })
     }
 
