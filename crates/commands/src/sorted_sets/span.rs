@@ -38,10 +38,12 @@ pub(super) enum Span<'a> {
     Between(Interval<'a>),
 }
 
+type ParseEnd<'a> = fn(&'a [u8]) -> Option<End<'a>>;
+
 impl<'a> Span<'a> {
     /// Reads the lower and the upper end from the arguments with these indices.
     pub(super) fn parse(by: By, args: &'a Args, min: usize, max: usize) -> Result<Span<'a>, WireError> {
-        let (parse, error): (fn(&'a [u8]) -> Option<End<'a>>, _) = match by {
+        let (parse, error): (ParseEnd<'a>, _) = match by {
             By::Rank => {
                 return Ok(Span::Ranks { start: integer_at(args, min)?, stop: integer_at(args, max)? });
             }

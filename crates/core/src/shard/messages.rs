@@ -403,16 +403,7 @@ impl Machines {
             Body::Pong { sent_ms, wall_ms } if cx.config.shard == 0 => {
                 cx.out.pongs.push(Pong { from, sent_ms, heard_ms: cx.now.mono_ms, wall_ms });
             }
-            Body::Gossip(body) if message.slot.is_none() => cx.out.gossip.push((from, body)),
-            Body::LayoutLog(body) if message.slot.is_none() => {
-                cx.out.actions.push(Action::LayoutLog(from, body))
-            }
-            Body::Script(text) if message.slot.is_none() => cx.out.actions.push(Action::Script(text)),
-            Body::Policy(bytes) if message.slot.is_none() => cx.out.actions.push(Action::Policy(from, bytes)),
-            Body::PubSub(bytes) => {
-                cx.out.actions.extend(message.slot.map(|slot| Action::PubSub(from, slot, bytes)))
-            }
-            _ => {}
+            body => pass_to_server(from, message.slot, body, cx),
         }
     }
 
@@ -446,6 +437,18 @@ impl Machines {
             Body::Deliver { op, .. } => self.hints.delivery_failed(*op, peer, cx.now.mono_ms),
             _ => {}
         }
+    }
+}
+
+/// Passes on the messages that the server around this shard handles.
+fn pass_to_server(from: MemberNumber, slot: Option<Slot>, body: Body, cx: &mut Context<'_>) {
+    match body {
+        Body::Gossip(body) if slot.is_none() => cx.out.gossip.push((from, body)),
+        Body::LayoutLog(body) if slot.is_none() => cx.out.actions.push(Action::LayoutLog(from, body)),
+        Body::Script(text) if slot.is_none() => cx.out.actions.push(Action::Script(text)),
+        Body::Policy(bytes) if slot.is_none() => cx.out.actions.push(Action::Policy(from, bytes)),
+        Body::PubSub(bytes) => cx.out.actions.extend(slot.map(|slot| Action::PubSub(from, slot, bytes))),
+        _ => {}
     }
 }
 

@@ -20,7 +20,7 @@ impl Driver {
             EvictionRequest::SlotBytes { of, reply } => drop(reply.send(engine.slot_bytes(of))),
             EvictionRequest::Shrink { of, merges } => engine.shrink(of, merges),
             EvictionRequest::Delete { request, reply } => {
-                self.submit(Detail::Full, Requester::Eviction(reply), request);
+                self.submit(Detail::Full, Requester::Eviction(reply), *request);
             }
         }
         self.store.touch();

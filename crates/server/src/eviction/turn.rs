@@ -148,7 +148,7 @@ impl Deletes {
                 let bytes = record.versions.iter().filter_map(bytes_of).map(|value| value.len() as u64).sum();
                 let (request, (reply, outcome)) =
                     (delete(key, &record, shards.shared.settings.rmw), channel());
-                shards.request(slot, EvictionRequest::Delete { request, reply });
+                shards.request(slot, EvictionRequest::Delete { request: Box::new(request), reply });
                 self.open.push_back((slot, bytes, outcome));
                 self.open_bytes += bytes;
             }

@@ -109,20 +109,11 @@ impl Handler<'_> {
             let mut parts = 1;
             let writer = &mut ReplyWriter::new(out, protocol);
             let counted = match &ready {
-                Ready::Value(pending, value) => {
-                    writer.optional(value.as_deref());
-                    Some((pending, Verdict::Done))
-                }
-                Ready::Entry(pending, entry) => {
-                    entry_reply(pending, entry.as_deref(), &cx.reading, writer);
-                    Some((pending, Verdict::Done))
-                }
-                Ready::Done(pending) => {
-                    writer.ok();
-                    Some((pending, Verdict::Done))
-                }
-                Ready::ExpirySet(pending) => {
-                    writer.integer(1);
+                Ready::Value(pending, _)
+                | Ready::Entry(pending, _)
+                | Ready::Done(pending)
+                | Ready::ExpirySet(pending) => {
+                    fast_reply(&ready, &cx.reading, writer);
                     Some((pending, Verdict::Done))
                 }
                 Ready::One(pending @ Pending { work: PendingWork::One(kind), .. }, outcome) => {
@@ -203,6 +194,20 @@ fn fail(failure: Failure, shared: &Shared, writer: &mut ReplyWriter<'_>) -> Verd
     match failure {
         Failure::Rejected(_) | Failure::ReplyTooLarge => Verdict::Rejected,
         Failure::Unknown { .. } => Verdict::Unknown,
+    }
+}
+
+/// Writes the reply to a command that has ended on the fast path.
+#[inline(always)]
+fn fast_reply(ready: &Ready, reading: &Reading, writer: &mut ReplyWriter<'_>) {
+    match ready {
+        Ready::Value(_, value) => writer.optional(value.as_deref()),
+        Ready::Entry(pending, entry) => entry_reply(pending, entry.as_deref(), reading, writer),
+        Ready::Done(_) => writer.ok(),
+        Ready::ExpirySet(_) => writer.integer(1),
+        Ready::One(..) | Ready::Many(_) | Ready::Bytes(_) => {
+            unreachable!("the caller has matched the variant")
+        }
     }
 }
 

@@ -98,11 +98,6 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Checkpoint(to) => driver().on_checkpoint(to),
         ShardMessage::LayoutLog(sends) => driver().send_layout_messages(sends),
         ShardMessage::Script(text) => driver().share_script(text),
-        ShardMessage::Published(batch) => redis::on_published(&mut clients(), batch),
-        ShardMessage::Delivered(batch) => redis::on_delivered(&mut clients(), &mut driver(), &batch),
-        ShardMessage::PubSubQuery(from, cell, bytes) => {
-            redis::on_peer_query(&mut clients(), &mut driver(), from, cell, bytes)
-        }
         ShardMessage::CopyLimit => driver().limit_copies(),
         ShardMessage::Record(record) => on_record(shard, record, false),
         ShardMessage::Joined(record) => on_record(shard, record, true),
@@ -115,30 +110,19 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::ClockReserved(reserved) => with_core(shard, |core| core.on_hlc_reserved(reserved)),
         ShardMessage::Verdict(member, verdict) => with_core(shard, |core| core.on_verdict(member, verdict)),
         ShardMessage::Clocks(judgement) => with_core(shard, |core| core.on_clocks(judgement)),
-        ShardMessage::Installed { connection, seq, result } => {
-            clients().with(&mut driver(), connection, |client| client.on_installed(seq, result))
-        }
-        ShardMessage::Answer { connection, seq, result } => {
-            clients().with(&mut driver(), connection, |client| client.on_answer(seq, result))
-        }
-        ShardMessage::PopNotice { connection, seq, notice } => {
-            clients()
-                .with(&mut driver(), connection, |client| redis::blocking::on_notice(client, seq, notice))
-        }
         ShardMessage::PolicyMessages(sends) => driver().send_policy_messages(sends),
         ShardMessage::PolicyRequest(request) => on_policy_request(shard, *request),
         ShardMessage::PolicyChanged => on_policy_changed(shard),
-        ShardMessage::PolicyEdited { connection, seq, result } => {
-            clients().with(&mut driver(), connection, |client| client.on_policy_edited(seq, result))
-        }
-        ShardMessage::ListClients(query) => clients().on_list_query(&mut driver(), &query),
-        ShardMessage::DescribeClients(reply) => {
-            // The receiver is gone if the HTTP client has left.
-            let _ = reply.send(clients().describe_clients(&driver(), &clockwise_commands::ClientFilter::All));
-        }
-        ShardMessage::ClientLines { connection, seq, lines } => {
-            clients().on_list_part(&mut driver(), connection, seq, lines)
-        }
+        ShardMessage::Published(..)
+        | ShardMessage::Delivered(..)
+        | ShardMessage::PubSubQuery(..)
+        | ShardMessage::Installed { .. }
+        | ShardMessage::Answer { .. }
+        | ShardMessage::PopNotice { .. }
+        | ShardMessage::PolicyEdited { .. }
+        | ShardMessage::ListClients(..)
+        | ShardMessage::DescribeClients(..)
+        | ShardMessage::ClientLines { .. } => handle_for_clients(shard, message),
         ShardMessage::Client(socket, port) => redis::welcome(&shard.clients, socket, port),
         ShardMessage::Link(handover) => peer::take_over(&shard.links, *handover),
         ShardMessage::PeerShards => peer::follow(&shard.links),
@@ -150,6 +134,40 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
     }
     if changes_links {
         peer::follow(&shard.links);
+    }
+}
+
+/// Handles the messages that concern the connections of clients.
+fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
+    let (driver, clients) = (|| shard.driver.borrow_mut(), || shard.clients.borrow_mut());
+    match message {
+        ShardMessage::Published(batch) => redis::on_published(&mut clients(), batch),
+        ShardMessage::Delivered(batch) => redis::on_delivered(&mut clients(), &mut driver(), &batch),
+        ShardMessage::PubSubQuery(from, cell, bytes) => {
+            redis::on_peer_query(&mut clients(), &mut driver(), from, cell, bytes)
+        }
+        ShardMessage::Installed { connection, seq, result } => {
+            clients().with(&mut driver(), connection, |client| client.on_installed(seq, result))
+        }
+        ShardMessage::Answer { connection, seq, result } => {
+            clients().with(&mut driver(), connection, |client| client.on_answer(seq, result))
+        }
+        ShardMessage::PopNotice { connection, seq, notice } => {
+            clients()
+                .with(&mut driver(), connection, |client| redis::blocking::on_notice(client, seq, notice))
+        }
+        ShardMessage::PolicyEdited { connection, seq, result } => {
+            clients().with(&mut driver(), connection, |client| client.on_policy_edited(seq, result))
+        }
+        ShardMessage::ListClients(query) => clients().on_list_query(&mut driver(), &query),
+        ShardMessage::DescribeClients(reply) => {
+            // The receiver is gone if the HTTP client has left.
+            let _ = reply.send(clients().describe_clients(&driver(), &clockwise_commands::ClientFilter::All));
+        }
+        ShardMessage::ClientLines { connection, seq, lines } => {
+            clients().on_list_part(&mut driver(), connection, seq, lines)
+        }
+        _ => unreachable!("the caller has matched the variant"),
     }
 }
 

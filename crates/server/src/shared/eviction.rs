@@ -25,7 +25,7 @@ pub(crate) enum EvictionRequest {
     /// See [`Engine::shrink`](clockwise_store::Engine::shrink).
     Shrink { of: Slot, merges: bool },
     /// A delete. It skips admission, where it would wait with the writes that need its space.
-    Delete { request: Request, reply: Sender<Outcome> },
+    Delete { request: Box<Request>, reply: Sender<Outcome> },
 }
 
 /// The answer to [`EvictionRequest::Usage`].
