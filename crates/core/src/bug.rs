@@ -160,6 +160,8 @@ pub enum Bug {
     LateForwardsApplied,
     /// A plain write has a second round although a read-modify-write may have been computed from the first.
     SecondRoundUnchecked,
+    /// Two owners may give the same timestamp to their writes of a key.
+    TimesShared,
     /// `DEL` is a plain write, minted by whichever server receives it.
     DeleteAnywhere,
     /// The proposer deletes with a plain write whatever its record holds.
@@ -319,7 +321,8 @@ impl Bug {
     ];
 
     /// Bugs that break the guarantees of the default level. `core/tests/coordinator/defaults` catches each step by step.
-    pub const OF_DEFAULTS: [Bug; 13] = [
+    pub const OF_DEFAULTS: [Bug; 14] = [
+        Bug::TimesShared,
         Bug::LateChangesAnswered,
         Bug::ForwardsOvertake,
         Bug::LateForwardsApplied,

@@ -48,6 +48,35 @@ impl Hlc {
     }
 }
 
+/// The timestamps that one server may give to the writes of a slot: a residue class. The owners of a slot have different classes, so two of
+/// them never give a key the same timestamp (rule R45).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Residue {
+    remainder: u8,
+    /// The modulus minus 1. The modulus is a power of two.
+    mask: u8,
+}
+
+impl Residue {
+    /// All timestamps.
+    pub const ALL: Residue = Residue { remainder: 0, mask: 0 };
+
+    /// The class of the server at `position` among `owners` servers. Stand-ins have no position, and share one more class.
+    #[inline]
+    pub(crate) fn of(position: Option<usize>, owners: usize) -> Residue {
+        Residue {
+            remainder: position.unwrap_or(owners) as u8,
+            mask: ((owners + 1).next_power_of_two() - 1) as u8,
+        }
+    }
+
+    /// The first timestamp of this class that is not below `time`.
+    #[inline]
+    pub(crate) fn round_up(self, time: Hlc) -> Hlc {
+        Hlc(time.0.saturating_add(u64::from(self.remainder.wrapping_sub(time.0 as u8) & self.mask)))
+    }
+}
+
 impl fmt::Display for Hlc {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.wall_ms(), self.0 & 0xffff)
@@ -57,6 +86,20 @@ impl fmt::Display for Hlc {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn owners_and_stand_ins_round_to_different_times() {
+        for owners in 1..=2 * crate::limits::REPLICAS {
+            for time in (0..300).map(Hlc) {
+                let positions = (0..owners).map(Some).chain([None]);
+                let rounded: alloc::collections::BTreeSet<Hlc> =
+                    positions.map(|position| Residue::of(position, owners).round_up(time)).collect();
+                assert_eq!(rounded.len(), owners + 1);
+                assert!(rounded.iter().all(|it| (time.0..time.0 + 2 * owners as u64).contains(&it.0)));
+                assert_eq!(Residue::ALL.round_up(time), time);
+            }
+        }
+    }
 
     #[test]
     fn time_stands_still_for_a_small_step_back_and_follows_a_large_one() {

@@ -69,7 +69,8 @@ pub fn profile_against(bug: Bug) -> Profile {
 
 /// Bugs that scenarios of this crate or tests of core catch step by step. Random seeds rarely produce the events that
 /// these bugs need.
-pub const BY_SCENARIO: [Bug; 20] = [
+pub const BY_SCENARIO: [Bug; 21] = [
+    Bug::TimesShared,
     Bug::HintLeavesNoLines,
     Bug::HintDroppedWhenSent,
     Bug::StaleEpochAccepted,

@@ -6,8 +6,9 @@ use super::{
     operation::{Minted, Operation, OperationKind, Origin},
 };
 use crate::{
+    bug::Bug,
     hints::{Hints, StoredHints},
-    hlc::Hlc,
+    hlc::{Hlc, Residue},
     message::OpId,
     outbox::Forgets,
     replica::{Context, Current},
@@ -123,10 +124,12 @@ impl Coordinator {
         let clock = proposal.map_or(clock, |proposal| clock.max(proposal.rank().0.next()));
         let payload = write.payload.clone();
         let (existed, is_empty) = (record.plain(cx.now.wall_ms).is_some(), record.versions.is_empty());
-        let input = MintInput { key, me, meta, clock, intent, payload, epoch };
+        let residue = residue(place.of_keys(), cx);
+        let input = MintInput { key, me, meta, clock, residue, intent, payload, epoch };
         cx.incarnations.note_use();
         match version::mint(record, input) {
             Ok(mut write) => {
+                cx.clock.observe(write.time, cx.now);
                 bug.spoil_counter(is_empty, &mut write, record);
                 Some((write, existed))
             }
@@ -211,4 +214,17 @@ pub(super) fn time_of_write(usage: SpaceUse, cx: &mut Context<'_>) -> Result<Hlc
         Err(Refusal::Failed) => Err(Rejected::NotReady),
         Ok(()) => cx.clock.mint(cx.now).ok_or(Rejected::NotReady),
     }
+}
+
+/// The timestamps that this server may give to the writes of a slot (rule R45).
+#[inline]
+pub(super) fn residue(slot: Slot, cx: &Context<'_>) -> Residue {
+    if cx.config.bug.is(Bug::TimesShared) {
+        return Residue::ALL;
+    }
+    let owners = match cx.layout_record.joint_owners(slot) {
+        None => cx.layout.owner_set(slot),
+        Some(_) => cx.layout_record.holders(slot),
+    };
+    Residue::of(owners.iter().position(|owner| *owner == cx.config.me), owners.len())
 }

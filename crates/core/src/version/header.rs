@@ -55,7 +55,7 @@ impl RecordHeader {
     /// Creates the plain write that [`super::mint()`] would create over the record, without `learned`. `None`: no counter
     /// is left.
     pub(crate) fn mint(&self, input: MintInput<'_>) -> Option<Write> {
-        let MintInput { key, me, meta, clock, intent: _, payload, epoch } = input;
+        let MintInput { key, me, meta, clock, residue, intent: _, payload, epoch } = input;
         let top = self.seen.top(me);
         let counter = top.max(meta.used(me)) + 1;
         if counter > COUNTER_MAX {
@@ -68,7 +68,7 @@ impl RecordHeader {
             lo: (top.max(meta.gone(me)) + 1).min(counter),
             ctx: self.seen.clone(),
             cmark: self.mark,
-            time: time_above(clock, meta, [self.hi, marked]),
+            time: residue.round_up(time_above(clock, meta, [self.hi, marked])),
             kind: Kind::Register,
             payload,
             epoch,

@@ -8,7 +8,7 @@
 
 use super::{COUNTER_MAX, DotSet, Kind, Payload, Record, SlotMeta, Token, Write};
 use crate::{
-    hlc::Hlc,
+    hlc::{Hlc, Residue},
     ids::{Actor, Dot, Epoch},
     limits::SIBLINGS,
 };
@@ -37,6 +37,8 @@ pub struct MintInput<'a> {
     pub meta: &'a SlotMeta,
     /// A new time of this server's clock, above all that the clock has given out before.
     pub clock: Hlc,
+    /// The times that this server may give to the write.
+    pub residue: Residue,
     /// Plain or causal.
     pub intent: Intent<'a>,
     /// Value or delete.
@@ -59,7 +61,7 @@ pub enum MintError {
 
 /// Creates a write over `record` and joins it into the record.
 pub fn mint(record: &mut Record, input: MintInput<'_>) -> Result<Write, MintError> {
-    let MintInput { key, me, meta, clock, intent, payload, epoch } = input;
+    let MintInput { key, me, meta, clock, residue, intent, payload, epoch } = input;
     let (kind, ctx) = context(record, intent);
     if amnesia(record, meta, me, &ctx.seen) {
         return Err(MintError::Amnesia);
@@ -75,7 +77,7 @@ pub fn mint(record: &mut Record, input: MintInput<'_>) -> Result<Write, MintErro
     // A mark is never above the `hi` of its record or token. Marks are included anyway: a plain write below a mark that it covers would
     // disappear together with the value that it replaced.
     let marks = record.mark.max(ctx.mark).map_or(Hlc::ZERO, |(time, _)| time);
-    let time = time_above(clock, meta, [record.hi, ctx.hi, marks]);
+    let time = residue.round_up(time_above(clock, meta, [record.hi, ctx.hi, marks]));
     let dot = Dot { actor: me, counter };
     let Token { seen, mark, .. } = ctx;
     let key = key.clone();

@@ -66,6 +66,7 @@ impl Server {
             me: self.me,
             meta: &self.meta,
             clock: Hlc(clock),
+            residue: clockwise_core::hlc::Residue::ALL,
             intent,
             payload,
             epoch: Epoch(1),

@@ -1,4 +1,4 @@
-//! In most runs, half of the keys hold collections. A collection stands for the string that its items make together, so the same
+//! Half of the keys of applications hold collections. A collection stands for the string that its items make together, so the same
 //! model and the same checkers judge both.
 
 use super::history::{Command, Use, Value};
@@ -34,9 +34,8 @@ fn command(name: &str, arguments: &[&[u8]]) -> Change {
 
 impl Form {
     /// The form of the key with this index.
-    pub fn of(key: usize, used_as: Use, has_collections: bool) -> Form {
+    pub fn of(key: usize, used_as: Use) -> Form {
         match (used_as, key % 4) {
-            _ if !has_collections => Form::String,
             (_, 0 | 2) => Form::String,
             (Use::Counter, 1) => Form::SortedSet,
             (Use::Watch, 1) => Form::Set,

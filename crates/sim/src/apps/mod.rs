@@ -92,8 +92,6 @@ pub struct Applications {
     think_us: u64,
     clients: Vec<Client>,
     keys: KeyPools,
-    /// Every fourth seed has only strings.
-    has_collections: bool,
     calls: Vec<Call>,
     /// By ticket.
     tries: Vec<Try>,
@@ -122,7 +120,6 @@ impl Applications {
             think_us,
             clients: (0..clients).map(client).collect(),
             keys: KeyPools::default(),
-            has_collections: seed % 4 != 3,
             calls: Vec::new(),
             tries: Vec::new(),
             handed: 0,
@@ -190,13 +187,7 @@ impl Applications {
         let is_hurried = self.workload.health == Health::Faults && chance(&mut who.rng, 200);
         let request = Request {
             key: self.keys.all[key].name.clone(),
-            op: protocol::op(
-                &command,
-                Form::of(key, self.keys.all[key].used_as, self.has_collections),
-                number,
-                padding,
-                token,
-            ),
+            op: protocol::op(&command, Form::of(key, self.keys.all[key].used_as), number, padding, token),
             level: Level { need: Need::Quorum, strict },
             timeout_ms: if is_hurried { who.rng.u64(100..700) } else { DEFAULT_TIMEOUT_MS },
         };
@@ -253,7 +244,7 @@ impl Applications {
         let (reply, by_stand_in) = match answer {
             Some(ClientAnswer::Outcome { outcome, wall_ms }) => protocol::reply(
                 &call.command,
-                Form::of(call.key, self.keys.all[call.key].used_as, self.has_collections),
+                Form::of(call.key, self.keys.all[call.key].used_as),
                 &outcome,
                 wall_ms,
             )?,

@@ -14,7 +14,7 @@ pub(super) use operation::FastOp;
 use super::{
     Coordinator,
     deferred::may_mint_now,
-    mint::time_of_write,
+    mint::{residue, time_of_write},
     operation::{Minted, Origin},
     paxos::needs_proposer,
     speculative_read::rank,
@@ -240,8 +240,10 @@ fn mint_overwrite(
     let (me, meta, epoch) = (cx.actor(), cx.slot_meta(slot), cx.layout.epoch());
     let intent = Intent::Plain { learned: &Token::EMPTY };
     let payload = Payload::Value { bytes: value.clone(), expires_ms: *expires_ms, typed: false };
-    let input = MintInput { key: &request.key, me, meta: &meta, clock, intent, payload, epoch };
+    let residue = residue(slot, cx);
+    let input = MintInput { key: &request.key, me, meta: &meta, clock, residue, intent, payload, epoch };
     let write = before.mint(input).ok_or(SlowReason::Record)?;
+    cx.clock.observe(write.time, cx.now);
     let shares = cx.all_speak(ProtocolLevel::V2) && cx.has_one_dc();
     let replacement = cx.overwrite(slot, &write, stored, &before, shares).ok_or(SlowReason::Record)?;
     cx.incarnations.note_use();

@@ -14,7 +14,7 @@ use crate::{
     config::Rmw,
     coordinator::{
         Coordinator,
-        mint::time_of_write,
+        mint::{residue, time_of_write},
         operation::{Minted, Operation, OperationKind, Origin, WriteOp},
     },
     hlc::Hlc,
@@ -69,7 +69,10 @@ impl Coordinator {
         let level = roles::level(request.level, slot, cx);
         let rmw = match request.op {
             Op::Delete { basis: Basis::Plain } => {
-                RmwRequest::Delete { at: cx.clock.read(cx.now), strict: request.level.strict }
+                // A decided delete ranks among plain writes by this time, so no other owner may use it (rule R45).
+                let at = residue(slot, cx).round_up(cx.clock.read(cx.now));
+                cx.clock.observe(at, cx.now);
+                RmwRequest::Delete { at, strict: request.level.strict }
             }
             op => RmwRequest::of(op).expect("only read-modify-writes have a proposer"),
         };
@@ -231,7 +234,8 @@ impl Coordinator {
         let intent = Intent::Plain { learned: &Token::EMPTY };
         let (me, write) = (cx.actor(), payload.clone());
         cx.incarnations.note_use();
-        let input = MintInput { key, me, meta: &meta, clock, intent, payload: write, epoch };
+        let residue = residue(slot, cx);
+        let input = MintInput { key, me, meta: &meta, clock, residue, intent, payload: write, epoch };
         let kept =
             version::mint(&mut current.record, input).or(Err(Rejected::BadRequest)).and_then(|write| {
                 let lsn = cx.keep(slot, key, &before, &current.record)?;
@@ -241,6 +245,7 @@ impl Coordinator {
             Ok(minted) => minted,
             Err(reason) => return self.finish(op, Outcome::Rejected(reason), cx),
         };
+        cx.clock.observe(minted.write.time, cx.now);
         self.paxos.wake_notes.written(&minted.write, cx);
         self.operations.in_flight(op).kind =
             OperationKind::Write(Box::new(final_write(payload, epoch, results)));

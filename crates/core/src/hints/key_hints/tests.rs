@@ -18,6 +18,7 @@ fn minted(record: &mut Record, intent: Intent<'_>, time: u64) -> Write {
         me: ME,
         meta: &SlotMeta::default(),
         clock: Hlc(time),
+        residue: crate::hlc::Residue::ALL,
         intent,
         payload: Payload::Value { bytes: Bytes::from_static(b"value"), expires_ms: None, typed: false },
         epoch: Epoch(1),

@@ -65,8 +65,27 @@ fn a_backlog_does_not_refuse_a_second_round() {
 }
 
 #[test]
+fn a_change_of_a_concurrent_write_is_not_taken_for_a_change_of_this_write() {
+    let scene = |bug| {
+        let (mut cluster, [first, _, third], _) = start(3, bug);
+        link(&mut cluster, &[first], &[third], LinkState::Down);
+        run(&mut cluster, first, set("100"));
+        assert_eq!(run(&mut cluster, first, change("+1")), "101");
+        let ticket = begin(&mut cluster, third, set("5"));
+        let acks = settle_without(&mut cluster, |body| matches!(body, Body::WriteAck { .. }));
+        // A read repairs the coordinator. The repair names the write below the change only by its time.
+        cluster.value(third, "k", Level::DEFAULT);
+        cluster.queue.extend(acks);
+        assert_eq!(end(&mut cluster, ticket), "new");
+        cluster.value(third, "k", Level::DEFAULT).unwrap()
+    };
+    assert_eq!([Bug::None, Bug::TimesShared].map(scene), ["5", "101"]);
+}
+
+/// Servers of older versions, and owners under different layouts, can give two writes the same time.
+#[test]
 fn changes_of_another_write_with_the_same_time_do_not_spare_the_second_round() {
-    let (mut cluster, [first, second, third], _) = start(3, Bug::None);
+    let (mut cluster, [first, second, third], _) = start(3, Bug::TimesShared);
     cluster.cut = vec![(first, third), (third, second)];
     let Outcome::Written(earlier) = cluster.run(first, "k", set("100"), Level::DEFAULT) else { panic!() };
     assert_eq!(run(&mut cluster, first, change("+1")), "101");

@@ -85,6 +85,7 @@ impl World {
             me: *me,
             meta,
             clock: Hlc::from_wall_ms(self.wall_ms + *skew_ms),
+            residue: clockwise_core::hlc::Residue::ALL,
             intent,
             payload,
             epoch: Epoch(1),
