@@ -6,7 +6,7 @@ use super::{
 };
 use crate::limits::{ANSWER_BYTES, ANSWER_VALUES};
 use bytes::Bytes;
-use clockwise_commands::ChangeResult;
+use clockwise_commands::{ChangeResult, collection::Score};
 use clockwise_wire::{
     limits::{CHANGE_BYTES, REPLY_DEPTH, REPLY_LINE_BYTES},
     resp::Reply,
@@ -194,7 +194,7 @@ impl ReplyBuilder<'_> {
             return Ok(Some(Reply::Simple(self.line(&text)?)));
         }
         if let Some(number) = number::of(&table.raw_get(&names.double)?) {
-            let text = if number.is_nan() { "nan".into() } else { number.to_string() };
+            let text = if number.is_nan() { "nan".into() } else { Score::text(number) };
             return Ok(Some(Reply::Double(self.text(text.as_bytes())?)));
         }
         if let Value::String(text) = table.raw_get(&names.big_number)? {

@@ -44,6 +44,7 @@ fn lua_values_become_replies() {
         "-ERR the script answers too much; nothing of it was applied",
     );
     replies("return {double=1.5}", "$3 1.5");
+    replies("return {double=1e308}", "$6 1e+308");
     replies("return {redis.setresp(3), redis.log(redis.LOG_DEBUG, 'x')}", "*0");
     replies("return 1e20", ":-9223372036854775808");
     replies("local t = {} t[1] = t return t", "-ERR reached lua stack limit");

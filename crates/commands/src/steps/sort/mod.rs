@@ -238,5 +238,9 @@ fn named_value(entry: &Entry, field: Option<&[u8]>) -> Option<Bytes> {
 /// Reads a weight as `strtod` in C does: up to a zero byte, after white space, and 0 for an empty text. −0 becomes 0.
 fn parse_weight(text: &[u8]) -> Option<f64> {
     let text = text.split(|byte| *byte == 0).next().unwrap_or(text);
-    if text.is_empty() { Some(0.0) } else { Score::parse(text.trim_ascii_start()).map(|number| number + 0.0) }
+    if text.is_empty() {
+        return Some(0.0);
+    }
+    // `strtod` reports a subnormal number as out of range.
+    Score::parse(text.trim_ascii_start()).filter(|number| !number.is_subnormal()).map(|number| number + 0.0)
 }
