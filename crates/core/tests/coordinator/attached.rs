@@ -374,6 +374,8 @@ fn a_proposal_that_one_owner_declines_and_another_proposer_adopts_counts_once() 
         scene.cluster.cut = vec![(c, a), (c, b)];
         scene.cluster.set(c, "k", "0", super::BLIND, level(1, false));
         scene.cluster.cut.clear();
+        // Of two siblings, a change takes the later one. That must be the proposal.
+        scene.cluster.mono_ms += 1;
         let first = scene.first("+1");
         let is_late = |body: &Body| matches!(body, Body::AttachedAck { .. } | Body::Accept { .. });
         let late = settle_without(&mut scene.cluster, is_late);
