@@ -9,7 +9,7 @@
 //! | `space` | whether space is short, and which cell is next |
 //! | `choice` | which keys of the cell go |
 //! | `turn` | reading, deleting and merging |
-//! | `pace` | backpressure on clients during a turn |
+//! | `pace` | backpressure on clients |
 //! | `shards` | requests to the shards |
 
 mod choice;
@@ -25,7 +25,6 @@ use crate::{
 };
 use clockwise_core::{gossip::ProtocolLevel, limits::CELLS};
 use clockwise_store::Disk;
-use pace::WritePace;
 use shards::{Interrupted, ShardAccess};
 use space::{DiskUse, Remedy, Round};
 use std::{
@@ -36,9 +35,11 @@ use std::{
 };
 
 /// The bounds of the pause between two looks at the disk.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
+const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 /// The pause is so short that writes at this many times the present rate would not use up the slack meanwhile.
 const BURST_FACTOR: f64 = 16.0;
+/// Nor would a burst at this rate, which an idle server must expect at any time.
+const BURST_BYTES_PER_S: f64 = 1e9;
 /// While turns free nothing, each is followed by a pause that is this many times as long.
 const FRUITLESS_PAUSE: u32 = 4;
 /// The bounds of that pause.
@@ -65,6 +66,16 @@ pub(crate) fn start_eviction_thread(shared: &Arc<Shared>, disk: Arc<dyn Disk>) -
 fn inputs(shared: &Shared) -> (Eviction, Option<u64>) {
     let values = &shared.run_time.current().values;
     (values.eviction, values.disk_reserve_bytes)
+}
+
+/// What follows a step.
+enum Next {
+    /// The next step, at once.
+    Turn,
+    /// A pause, in which writes keep their pace.
+    Watch(Duration),
+    /// A pause in which no space comes back, so no write waits.
+    Stuck(Duration),
 }
 
 /// Evicts until the settings change.
@@ -102,18 +113,23 @@ impl<'a> Evictor<'a> {
     fn run(mut self) {
         let settings = (self.eviction, inputs(self.shared).1);
         while !self.shared.lifecycle.stopping() && inputs(self.shared) == settings {
-            let pause = self.step().unwrap_or(FRUITLESS_PAUSE_BOUNDS.0);
+            let next = self.step().unwrap_or(Next::Stuck(FRUITLESS_PAUSE_BOUNDS.0));
             self.log_evicted_keys();
-            if !pause.is_zero() {
-                self.shards.set_pace(None);
-                thread::park_timeout(pause);
+            match next {
+                Next::Turn => {}
+                Next::Watch(_) if self.shards.holds_writes() => thread::park_timeout(PAUSE.0),
+                Next::Watch(pause) => thread::park_timeout(pause),
+                Next::Stuck(pause) => {
+                    self.shards.release_writes();
+                    thread::park_timeout(pause);
+                }
             }
         }
         self.publish(None);
     }
 
-    /// Looks at the disk, and takes a turn if space is short. Returns the pause until the next step.
-    fn step(&mut self) -> Result<Duration, Interrupted> {
+    /// Looks at the disk, and takes a turn if space is short.
+    fn step(&mut self) -> Result<Next, Interrupted> {
         let disk = self.shards.measure()?;
         let (looked, logged_before) = std::mem::replace(&mut self.last_look, (Instant::now(), disk.logged));
         self.most_own_bytes = self.most_own_bytes.max(disk.own());
@@ -121,20 +137,21 @@ impl<'a> Evictor<'a> {
             Remedy::Nothing => {
                 self.fruitless_turns = 0;
                 self.publish(None);
+                self.shards.pace_writes(&disk, None);
                 let bytes_per_s =
                     (disk.logged - logged_before) as f64 / looked.elapsed().as_secs_f64().max(1e-3);
-                let pause_s = disk.slack() as f64 / (BURST_FACTOR * bytes_per_s).max(1.0);
-                return Ok(Duration::from_secs_f64(
-                    pause_s.clamp(PAUSE.0.as_secs_f64(), PAUSE.1.as_secs_f64()),
-                ));
+                let pause_s = disk.slack() as f64 / (BURST_FACTOR * bytes_per_s).max(BURST_BYTES_PER_S);
+                return Ok(Next::Watch(Duration::from_secs_f64(pause_s).clamp(PAUSE.0, PAUSE.1)));
             }
             Remedy::Flush => {
                 self.shared.mailboxes.broadcast(|| ShardMessage::Flush);
-                return Ok(FRUITLESS_PAUSE_BOUNDS.0);
+                return Ok(Next::Stuck(FRUITLESS_PAUSE_BOUNDS.0));
             }
             Remedy::Blocked(blocked) => blocked,
             // A server that has just started does not know the versions of the others yet.
-            Remedy::Evict if !self.shared.identity.is_confirmed() => return Ok(FRUITLESS_PAUSE_BOUNDS.0),
+            Remedy::Evict if !self.shared.identity.is_confirmed() => {
+                return Ok(Next::Stuck(FRUITLESS_PAUSE_BOUNDS.0));
+            }
             Remedy::Evict if self.shared.membership().protocol().at_most < ProtocolLevel::V8 => {
                 Blocked::OldMember
             }
@@ -143,18 +160,20 @@ impl<'a> Evictor<'a> {
             Remedy::Evict => return self.take_turn(&disk),
         };
         self.publish(Some(blocked));
-        Ok(PAUSE.1)
+        Ok(Next::Stuck(PAUSE.1))
     }
 
-    fn take_turn(&mut self, disk: &DiskUse) -> Result<Duration, Interrupted> {
+    fn take_turn(&mut self, disk: &DiskUse) -> Result<Next, Interrupted> {
         let Some(cell) = self.round.next(disk).or_else(|| self.round.next(disk)) else {
             self.publish(Some(Blocked::NoKeys));
-            return Ok(PAUSE.1);
+            return Ok(Next::Stuck(PAUSE.1));
         };
         let began = Instant::now();
         // Clients wait only for space that will come.
-        let is_hopeful = self.fruitless_turns < CELLS;
-        self.shards.set_pace(is_hopeful.then(|| WritePace::new(disk, self.last_turn, began)));
+        match self.fruitless_turns < CELLS {
+            true => self.shards.pace_writes(disk, Some(self.last_turn)),
+            false => self.shards.release_writes(),
+        }
         let result = turn::run(&mut self.shards, cell.cell, self.eviction)?;
         self.last_turn = began.elapsed();
         tracing::debug!(cell = cell.cell, ?result, took = ?self.last_turn, disk.free, "a turn of eviction has ended");
@@ -163,7 +182,7 @@ impl<'a> Evictor<'a> {
         self.publish(blocked);
         let pause =
             (self.last_turn * FRUITLESS_PAUSE).clamp(FRUITLESS_PAUSE_BOUNDS.0, FRUITLESS_PAUSE_BOUNDS.1);
-        Ok(blocked.map_or(Duration::ZERO, |_| pause))
+        Ok(blocked.map_or(Next::Turn, |_| Next::Stuck(pause)))
     }
 
     fn publish(&self, blocked: Option<Blocked>) {

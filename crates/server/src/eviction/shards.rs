@@ -19,7 +19,7 @@ use std::{
 };
 
 /// How often the thread measures the disk during a turn.
-const POLL: Duration = Duration::from_millis(20);
+const POLL: Duration = Duration::from_millis(10);
 /// A shard that does not answer within this time ends the turn.
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
 /// The longest wait for replaced tables to leave the disk. A slow reader may keep them.
@@ -43,12 +43,21 @@ impl<'a> ShardAccess<'a> {
         ShardAccess { shared, disk, eviction, pace: None, polled: Instant::now() }
     }
 
-    pub(super) fn set_pace(&mut self, pace: Option<WritePace>) {
-        if pace.is_none() {
-            self.shared.crowding.set_short_of_space(false);
-            self.shared.eviction.set_too_slow(false);
-        }
-        self.pace = pace;
+    /// Keeps the pace of writes from now on. `turn`: how long the turn that begins may take.
+    pub(super) fn pace_writes(&mut self, disk: &DiskUse, turn: Option<Duration>) {
+        let now = Instant::now();
+        self.pace.get_or_insert_with(|| WritePace::new(disk, now)).set_turn(disk, turn, now);
+    }
+
+    /// Lets all writes pass, because waiting brings no space.
+    pub(super) fn release_writes(&mut self) {
+        self.shared.crowding.set_short_of_space(false);
+        self.shared.eviction.set_too_slow(false);
+        self.pace = None;
+    }
+
+    pub(super) fn holds_writes(&self) -> bool {
+        self.pace.as_ref().is_some_and(WritePace::is_holding)
     }
 
     pub(super) fn wall_ms(&self) -> u64 {
@@ -93,7 +102,7 @@ impl<'a> ShardAccess<'a> {
         self.request(of, EvictionRequest::Shrink { of, merges });
         let mut ended = None;
         loop {
-            thread::sleep(POLL / 4);
+            thread::sleep(POLL / 2);
             let (disk, shards) = self.poll()?;
             let shard = &shards[usize::from(of.cell() % self.shared.shards)];
             if shard.is_shrinking {
@@ -133,8 +142,9 @@ impl<'a> ShardAccess<'a> {
         let holds = self.pace.as_mut().is_some_and(|pace| pace.holds(&disk, self.polled));
         self.shared.crowding.set_short_of_space(holds);
         // Gossip takes a moment, so the other servers are asked while most of the margin is left.
-        let is_losing =
-            self.pace.is_some() && disk.free >= disk.reserve && disk.slack() < disk.margin() / 4 * 3;
+        let is_losing = self.pace.as_ref().is_some_and(WritePace::has_turn)
+            && disk.free >= disk.reserve
+            && disk.slack() < disk.margin() / 4 * 3;
         self.shared.eviction.set_too_slow(is_losing);
         Ok((disk, shards))
     }
@@ -156,6 +166,6 @@ impl<'a> ShardAccess<'a> {
 
 impl Drop for ShardAccess<'_> {
     fn drop(&mut self) {
-        self.set_pace(None);
+        self.release_writes();
     }
 }
