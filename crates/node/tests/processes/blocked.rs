@@ -50,7 +50,11 @@ fn set_times(cluster: &TestCluster) -> [Duration; 2] {
 /// Blocks clients of the first server on this many keys, calls `meanwhile`, and then gives each client an element.
 fn with_blocked(cluster: &TestCluster, clients: u64, keys: u64, meanwhile: impl FnOnce()) {
     let key = |client: u64| format!("k{}", client % keys);
-    let block = |client| {
+    let block = |client: u64| {
+        // The kernel queues 1,024 connections. A further client would send its SYN again only after a second.
+        if client % 500 == 499 {
+            wait_until_blocked(cluster, 0, client);
+        }
         let mut pipe = cluster.pipe(0);
         pipe.set_patience(LIMIT).unwrap();
         pipe.send(&[vec![b"BLPOP", key(client).as_bytes(), b"0"]]).unwrap();
