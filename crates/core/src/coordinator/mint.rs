@@ -9,6 +9,7 @@ use crate::{
     bug::Bug,
     hints::{Hints, StoredHints},
     hlc::{Hlc, Residue},
+    ids::MemberNumber,
     message::OpId,
     outbox::Forgets,
     replica::{Context, Current},
@@ -222,9 +223,12 @@ pub(super) fn residue(slot: Slot, cx: &Context<'_>) -> Residue {
     if cx.config.bug.is(Bug::TimesShared) {
         return Residue::ALL;
     }
-    let owners = match cx.layout_record.joint_owners(slot) {
-        None => cx.layout.owner_set(slot),
-        Some(_) => cx.layout_record.holders(slot),
+    let (owners, is_me) = (cx.layout.owner_set(slot), |owner: &MemberNumber| *owner == cx.config.me);
+    let Some(next) = cx.layout_record.joint_owners(slot) else {
+        return Residue::of(owners.iter().position(is_me), owners.len());
     };
-    Residue::of(owners.iter().position(|owner| *owner == cx.config.me), owners.len())
+    // The present owners keep their positions, because they learn of a layout change at different times.
+    let mut all = owners.iter().chain(next.iter().filter(|owner| !owners.contains(owner)));
+    let count = all.clone().count();
+    Residue::of(all.position(is_me), count)
 }
