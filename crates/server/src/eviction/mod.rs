@@ -44,6 +44,8 @@ const BURST_BYTES_PER_S: f64 = 1e9;
 const FRUITLESS_PAUSE: u32 = 4;
 /// The bounds of that pause.
 const FRUITLESS_PAUSE_BOUNDS: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(300));
+/// While the log takes the space, the shards are asked to flush this often.
+const FLUSH_EVERY: Duration = Duration::from_millis(200);
 /// The log has at most one line about evicted keys in this time.
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
@@ -89,6 +91,7 @@ struct Evictor<'a> {
     /// When the disk was last measured, and [`DiskUse::logged`] at that time.
     last_look: (Instant, u64),
     last_turn: Duration,
+    last_flush: Option<Instant>,
     /// The turns in a row that have freed nothing.
     fruitless_turns: u16,
     /// When evicted keys were last logged, and their number until then.
@@ -105,6 +108,7 @@ impl<'a> Evictor<'a> {
             most_own_bytes: 0,
             last_look: (Instant::now(), 0),
             last_turn: Duration::ZERO,
+            last_flush: None,
             fruitless_turns: 0,
             logged: (None, shared.metrics.evicted_keys()),
         }
@@ -144,8 +148,12 @@ impl<'a> Evictor<'a> {
                 return Ok(Next::Watch(Duration::from_secs_f64(pause_s).clamp(PAUSE.0, PAUSE.1)));
             }
             Remedy::Flush => {
-                self.shared.mailboxes.broadcast(|| ShardMessage::Flush);
-                return Ok(Next::Stuck(FRUITLESS_PAUSE_BOUNDS.0));
+                if self.last_flush.is_none_or(|at| at.elapsed() >= FLUSH_EVERY) {
+                    self.last_flush = Some(Instant::now());
+                    self.shared.mailboxes.broadcast(|| ShardMessage::Flush);
+                }
+                self.shards.pace_writes(&disk, None);
+                return Ok(Next::Watch(PAUSE.0));
             }
             Remedy::Blocked(blocked) => blocked,
             // A server that has just started does not know the versions of the others yet.

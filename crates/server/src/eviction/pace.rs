@@ -4,7 +4,7 @@ use super::space::DiskUse;
 use std::time::{Duration, Instant};
 
 /// Writes never wait longer at a time: the space may be going to the writes of other servers, which waiting here does not stop.
-const LONGEST_HOLD: Duration = Duration::from_millis(500);
+pub(super) const LONGEST_HOLD: Duration = Duration::from_millis(500);
 
 /// The same when little slack is left. Admission refuses a write that has waited for 10 seconds.
 const LONGEST_HOLD_WITHOUT_SLACK: Duration = Duration::from_secs(4);

@@ -1,6 +1,9 @@
 //! The eviction thread's access to the shards. While the thread waits for them, it keeps the pace of clients' writes.
 
-use super::{pace::WritePace, space::DiskUse};
+use super::{
+    pace::{LONGEST_HOLD, WritePace},
+    space::DiskUse,
+};
 use crate::{
     settings::Eviction,
     shared::{
@@ -150,12 +153,16 @@ impl<'a> ShardAccess<'a> {
     }
 
     fn await_usage(&self, usage: &Receiver<ShardUsage>) -> Result<ShardUsage, Interrupted> {
-        let until = Instant::now() + ANSWER_LIMIT;
+        let began = Instant::now();
         while !self.shared.lifecycle.stopping()
             && self.shared.run_time.current().values.eviction == self.eviction
-            && Instant::now() < until
+            && began.elapsed() < ANSWER_LIMIT
         {
             match usage.recv_timeout(POLL) {
+                // A stalled shard must not keep the writes of the other shards waiting.
+                Err(RecvTimeoutError::Timeout) if began.elapsed() >= LONGEST_HOLD => {
+                    self.shared.crowding.set_short_of_space(false);
+                }
                 Err(RecvTimeoutError::Timeout) => {}
                 answer => return answer.or(Err(Interrupted)),
             }
