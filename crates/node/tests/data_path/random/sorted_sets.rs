@@ -61,7 +61,8 @@ const RARE_SCORES: [&str; 16] = [
     "-0",
     "1e308",
     "-1.7e308",
-    "5e-324",
+    // The smallest normal number. A subnormal score leaves `errno` set in Redis 7.0, whose `SORT` then fails for any weights.
+    "2.2250738585072014e-308",
     "1e17",
     ".5",
     "5.",
