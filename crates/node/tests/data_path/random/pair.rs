@@ -124,6 +124,12 @@ impl Pair {
             match compare(words, executed, before, ours, theirs) {
                 Verdict::Same => {}
                 Verdict::Apart => return None,
+                Verdict::Different if has_stale_errno(&commands[..at], theirs) => return None,
+                Verdict::Different
+                    if ours_aborts(&name, ours) && deletes_absent(commands, &replies[..at]) =>
+                {
+                    return None;
+                }
                 Verdict::Different => {
                     return Some(Difference { name, at, ours: ours.clone(), theirs: theirs.clone() });
                 }
@@ -177,6 +183,22 @@ impl Pair {
 fn knows_more_scripts(queued: &[&Words], reply: &[u8]) -> bool {
     let has = |begin: &str| queued.iter().any(|words| name(words).starts_with(begin));
     has("eval") && (has("script") || !reply.starts_with(b"*") || reply.starts_with(b"*-1"))
+}
+
+/// Whether `SORT` of Redis 7.0 has refused good weights. It checks `errno`, which an earlier number out of range has left set.
+fn has_stale_errno(earlier: &[Words], theirs: &[u8]) -> bool {
+    String::from_utf8_lossy(theirs).contains("scores can't be converted")
+        && earlier.iter().flatten().any(|word| word.ends_with(b"1e400"))
+}
+
+fn ours_aborts(name: &str, ours: &[u8]) -> bool {
+    name == "exec" && matches!(ours, b"*-1\r\n" | b"_\r\n")
+}
+
+/// Whether a `DEL` since the last `WATCH` has found no key. That may count as a write here: `docs/commands.md`.
+fn deletes_absent(commands: &[Words], replies: &[(Vec<u8>, Vec<u8>)]) -> bool {
+    let since_watch = commands.iter().zip(replies).rev().take_while(|(words, _)| name(words) != "watch");
+    since_watch.filter(|(words, _)| name(words) == "del").any(|(_, (ours, _))| ours == b":0\r\n")
 }
 
 /// The name as in `COMMAND`.
