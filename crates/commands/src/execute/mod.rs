@@ -45,7 +45,12 @@ pub fn apply(change: &Bytes, old: Option<&Entry>, conditions: Conditions, run: R
     if conditions.level < ProtocolLevel::V8
         && (matches!(effect, Effect::Set(Entry { typed: true, .. })) || result.publishes())
     {
-        (result, effect) = Abort::OlderMember.outcome();
+        let abort = if conditions.level == ProtocolLevel::V8Ready {
+            Abort::UpgradeEnding
+        } else {
+            Abort::OlderMember
+        };
+        (result, effect) = abort.outcome();
     }
     Changed { effect, reply: result.encode(), unstored_bytes: result.published_bytes() }
 }
@@ -66,6 +71,8 @@ enum Abort {
     ReplyTooLarge,
     /// The change writes a collection, which some member would take for damage, or publishes.
     OlderMember,
+    /// The same when all members are upgraded. The client's server may have heard before the proposer that all have raised their format.
+    UpgradeEnding,
 }
 
 impl Abort {
@@ -84,6 +91,9 @@ impl Abort {
             Abort::OlderMember => {
                 "ERR a server runs a version that does not know collections and PUBLISH: upgrade it first"
                     .into()
+            }
+            Abort::UpgradeEnding => {
+                "TRYAGAIN the upgrade is not finished: collections and PUBLISH work a few seconds after all servers run this version".into()
             }
         };
         (ChangeResult::error(text), Effect::None)

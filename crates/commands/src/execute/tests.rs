@@ -289,3 +289,14 @@ fn what_would_take_too_long_is_refused_as_a_whole() {
     let set = Call::parse(&Args::from_slices(&[b"set", b"k", &long])).unwrap();
     assert!(matches!(Call::atomic(vec![set; 5].iter(), &Watched::new(), true), Some(Err(_))));
 }
+
+#[test]
+fn a_proposer_that_has_not_heard_of_the_end_of_an_upgrade_asks_for_a_retry() {
+    let push = Change::Command(Args::from_slices(&[b"rpush", b"list", b"a"])).encode();
+    for (level, code) in [(ProtocolLevel::V7, "ERR "), (ProtocolLevel::V8Ready, "TRYAGAIN ")] {
+        let changed = apply(&push, None, Conditions { wall_ms: 1_000, level }, no_scripts);
+        assert_eq!(changed.effect, Effect::None);
+        assert!(String::from_utf8_lossy(&changed.reply).contains(code), "{level:?}");
+    }
+    assert!(matches!(apply(&push, None, Conditions::at(1_000), no_scripts).effect, Effect::Set(_)));
+}
