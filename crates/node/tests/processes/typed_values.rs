@@ -111,11 +111,15 @@ fn collections_wait_until_every_member_has_been_seen_upgraded() {
         let reply = cluster.call(0, command);
         assert!(is_error(&reply, "TRYAGAIN the upgrade is not finished"), "{command:?}: {reply:?}");
     }
-    let script = cluster.call_when_able(0, &["EVAL", "return redis.call('SADD', KEYS[1], 1)", "1", "k"]);
-    assert!(is_error(&script, "ERR a server runs a version"), "{script:?}");
     let publish = "return redis.call('PUBLISH', 'channel', 'text')";
-    let script = cluster.call_when_able(0, &["EVAL", publish, "1", "k"]);
-    assert!(is_error(&script, "ERR a server runs a version"), "{script:?}");
+    for script in ["return redis.call('SADD', KEYS[1], 1)", publish] {
+        let mut reply = Reply::Null;
+        eventually("enough servers answer", Duration::from_secs(10), || {
+            reply = cluster.call(0, &["EVAL", script, "1", "k"]);
+            !is_error(&reply, "TRYAGAIN NOQUORUM")
+        });
+        assert!(is_error(&reply, "TRYAGAIN the upgrade is not finished"), "{reply:?}");
+    }
     let script = cluster.call(0, &["EVAL", publish, "0"]);
     assert!(is_error(&script, "TRYAGAIN the upgrade is not finished"), "{script:?}");
     let mut pipe = cluster.pipe(0);
