@@ -104,7 +104,10 @@ impl Pair {
         answered: &mut BTreeSet<String>,
     ) -> Option<Difference> {
         let words = |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Words>();
-        let first = ["RESET", &format!("HELLO {protocol}"), "FLUSHALL", "SCRIPT FLUSH"].map(words);
+        // Redis clears `errno` when it reads a number. See `has_stale_errno`.
+        let clear_errno = "ZADD errno 1.5 member";
+        let first =
+            ["RESET", &format!("HELLO {protocol}"), clear_errno, "FLUSHALL", "SCRIPT FLUSH"].map(words);
         for side in [&mut self.ours, &mut self.theirs] {
             side.send(&first);
             side.send(commands);
