@@ -1,6 +1,7 @@
 //! The value of one key while commands read and change it, one after another. Nothing is stored here.
 
 use crate::{
+    SlotDraft,
     collection::{Collection, ValueType, wrong_type},
     limits::{COPIED_BYTES_PER_WORK, DRAFT_BYTES},
     reply::error,
@@ -15,7 +16,9 @@ use core::cell::Cell;
 
 /// The value of one key as a command sees and changes it. Nothing is stored before [`Draft::effect`].
 #[derive(Clone, Debug, Default)]
-pub struct Draft {
+pub struct Draft<'a> {
+    /// The other keys of the slot, and the stored name of this key. `None`: the commands see this value alone.
+    place: Option<(&'a SlotDraft<'a>, &'a Bytes)>,
     entry: Option<Entry>,
     existed: bool,
     changed: bool,
@@ -28,15 +31,26 @@ pub struct Draft {
     age_ms: u64,
 }
 
-impl Draft {
+impl<'a> Draft<'a> {
     /// Begins with the stored value. `wall_ms`: the time at which all commands take effect, in wall-clock milliseconds.
     #[inline]
-    pub fn new(stored: Option<Entry>, wall_ms: u64) -> Draft {
+    pub fn new(stored: Option<Entry>, wall_ms: u64) -> Draft<'a> {
         Draft { existed: stored.is_some(), entry: stored, wall_ms, ..Draft::default() }
     }
 
+    /// Lets commands use pages and other keys. `key`: the stored key of this value.
+    #[inline]
+    pub fn in_slot(self, slot: &'a SlotDraft<'a>, key: &'a Bytes) -> Draft<'a> {
+        Draft { place: Some((slot, key)), ..self }
+    }
+
+    /// What [`Draft::in_slot`] has set.
+    pub(crate) fn place(&self) -> Option<(&'a SlotDraft<'a>, &'a Bytes)> {
+        self.place
+    }
+
     /// Makes random picks differ from those of other reads in the same millisecond.
-    pub fn with_seed(self, seed: u64) -> Draft {
+    pub fn with_seed(self, seed: u64) -> Draft<'a> {
         Draft { random: Cell::new(seed), ..self }
     }
 
@@ -52,7 +66,7 @@ impl Draft {
     }
 
     /// Sets how long ago the value was written. Only a standalone read knows the age: scripts see 0.
-    pub fn with_age_ms(self, age_ms: u64) -> Draft {
+    pub fn with_age_ms(self, age_ms: u64) -> Draft<'a> {
         Draft { age_ms, ..self }
     }
 

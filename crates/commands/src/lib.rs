@@ -12,7 +12,7 @@
 //! | [`limits`], `args`, `reply`, `expiry`, `metric` | limits, reading arguments, making replies, labels of the metrics |
 //! | [`collection`] | the stored form of hashes, sets, sorted sets and lists |
 //! | [`rdb`] | the payloads of `DUMP` and `RESTORE` |
-//! | `draft` | the value of one key while commands work on it |
+//! | `slot_draft`, `draft` | the keys of a slot, and the value of one key, while commands work on them |
 //! | `items` | what the commands on collections share: lookups, scans, random picks |
 //! | `change` | read-modify-writes of one key and their results, as they travel between servers |
 //! | `steps` | commands that need several requests, and `WATCH` |
@@ -50,6 +50,7 @@ pub mod rdb;
 mod reply;
 mod server;
 mod sets;
+mod slot_draft;
 mod sorted_sets;
 mod steps;
 mod strings;
@@ -85,6 +86,7 @@ pub use server::{
     connection::{HelloReply, REDIS_VERSION},
     scripts::NO_SCRIPT,
 };
+pub use slot_draft::{Fault, SlotDraft};
 pub use steps::{
     BitOperation, SetNew, Step, StepOutcome, Steps,
     derivation::Derivation,

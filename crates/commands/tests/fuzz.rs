@@ -42,7 +42,7 @@ fn check(input: &[u8], rng: &mut Rng) {
             for _ in 0..3 {
                 let changed = apply(
                     &Bytes::copy_from_slice(&encoded),
-                    old.as_ref(),
+                    clockwise_core::change::Target::alone(old.as_ref()),
                     clockwise_core::change::Conditions::at(1_000),
                     no_scripts,
                 );

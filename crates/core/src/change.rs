@@ -1,14 +1,17 @@
-//! Read-modify-writes: requests that compute the new value of a key from the old one.
+//! Read-modify-writes: requests that compute new values from old ones.
 //!
 //! This crate does not know what the encoded operation, the *change*, means. The program that runs the shards passes in a function that
-//! applies a change. That function must give the same result on every server.
+//! applies a change. That function must give the same result on every server, and may be called several times for one request.
+//!
+//! A change that uses another key than that of its request is decided in a *batch*: one proposal for several keys of a slot (rule R49).
 
 pub use crate::version::Entry;
 
 use crate::gossip::ProtocolLevel;
+use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
-/// What a change does to the value.
+/// What a change does to a value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// The value is unchanged.
@@ -22,42 +25,99 @@ pub enum Effect {
 /// The result of a change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Changed {
-    /// What the change does to the value.
+    /// What the change does to the key of its request.
     pub effect: Effect,
+    /// What it does to other keys of the same slot. No key is there twice.
+    pub others: Vec<(Bytes, Effect)>,
     /// The answer for the client, in a form that only the program knows.
     pub reply: Bytes,
     /// How many bytes at the start of `reply` belong to this answer alone. A retry token keeps only the rest.
     pub unstored_bytes: usize,
 }
 
-/// What a change may depend on besides the value.
+/// What a change may depend on besides the values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Conditions {
     /// The wall clock in milliseconds.
     pub wall_ms: u64,
     /// No member is known to be below this level.
     pub level: ProtocolLevel,
+    /// Whether the change may use other keys. Not with `rmw = available`, nor below protocol level V8.
+    pub allows_batches: bool,
 }
 
 impl Conditions {
     /// This time, in a cluster in which all members run this build.
     pub fn at(wall_ms: u64) -> Conditions {
-        Conditions { wall_ms, level: ProtocolLevel::CURRENT }
+        Conditions { wall_ms, level: ProtocolLevel::CURRENT, allows_batches: true }
     }
 }
 
 impl Changed {
-    /// A result whose whole answer is repeated for a retry token.
+    /// A result for one key, whose whole answer is repeated for a retry token.
     #[inline]
     pub fn new(effect: Effect, reply: Bytes) -> Changed {
-        Changed { effect, reply, unstored_bytes: 0 }
+        Changed { effect, others: Vec::new(), reply, unstored_bytes: 0 }
     }
 }
 
-/// Applies a change to a value; `None` if the key does not exist.
-pub type Apply = fn(&Bytes, Option<&Entry>, Conditions) -> Changed;
+/// A value cannot be read in this run of a change. The proposer discards the result, and runs the change again when it has the value.
+/// All values that a run has asked for are loaded at the same time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Unavailable;
+
+/// The values of the other keys in the slot of a request. `None`: the key does not exist, or has expired.
+pub trait View {
+    /// Reads a key, and makes it a part of the batch: a majority of the owners confirms the value.
+    fn get(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable>;
+
+    /// Reads the proposer's copy of a key, which may be stale. Only for values that the caller can verify, such as a page with the version
+    /// that its parent names.
+    fn peek(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
+        self.get(key)
+    }
+}
+
+/// A view in which every key is unavailable.
+#[derive(Clone, Copy, Debug)]
+pub struct NoKeys;
+
+impl View for NoKeys {
+    fn get(&self, _: &Bytes) -> Result<Option<Entry>, Unavailable> {
+        Err(Unavailable)
+    }
+}
+
+/// A view of keys in memory.
+impl View for BTreeMap<Bytes, Entry> {
+    fn get(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
+        Ok(BTreeMap::get(self, key).cloned())
+    }
+}
+
+/// What a change is applied to.
+#[derive(Clone, Copy)]
+pub struct Target<'a> {
+    /// The stored key of the request.
+    pub key: &'a Bytes,
+    /// Its value; `None` if the key does not exist.
+    pub old: Option<&'a Entry>,
+    /// The other keys of its slot.
+    pub others: &'a dyn View,
+}
+
+impl<'a> Target<'a> {
+    /// A value without a name and without other keys.
+    pub fn alone(old: Option<&'a Entry>) -> Target<'a> {
+        static NO_NAME: Bytes = Bytes::new();
+        Target { key: &NO_NAME, old, others: &NoKeys }
+    }
+}
+
+/// Applies a change.
+pub type Apply = fn(&Bytes, Target<'_>, Conditions) -> Changed;
 
 /// An `Apply` that changes nothing, for programs without read-modify-writes.
-pub fn nothing(_: &Bytes, _: Option<&Entry>, _: Conditions) -> Changed {
+pub fn nothing(_: &Bytes, _: Target<'_>, _: Conditions) -> Changed {
     Changed::new(Effect::None, Bytes::new())
 }

@@ -20,6 +20,12 @@ const CLIENT: u8 = 0;
 /// The key whose value is the policy: the users and settings of the cluster. Its kind is 1.
 pub const POLICY: &[u8] = b"\xFF\xEE\x90\x7A\x8D\x12\x94\xBE\x01\x00policy";
 
+/// The kind of a [page](crate::pages). Two bytes with the number of its slot take the place of the database and the name.
+pub(crate) const PAGE: u8 = 2;
+
+/// The kind of a temporary key, which no client can name. Its slot follows as for a page.
+const TEMPORARY: u8 = 3;
+
 /// One of the numbered key spaces that `SELECT` chooses from.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Database(u8);
@@ -96,6 +102,28 @@ fn hidden(database: Database, name: &[u8]) -> Bytes {
     key.extend_from_slice(&[CLIENT, database.0]);
     key.extend_from_slice(name);
     key.into()
+}
+
+/// The first bytes of the keys of a kind that name their slot by its number.
+pub(crate) fn slot_prefix(kind: u8, slot_number: u16) -> [u8; MAGIC.len() + 3] {
+    let mut prefix = [kind; MAGIC.len() + 3];
+    prefix[..MAGIC.len()].copy_from_slice(&MAGIC);
+    prefix[MAGIC.len() + 1..].copy_from_slice(&slot_number.to_be_bytes());
+    prefix
+}
+
+/// A key in the slot with this number that holds a value while the value is being built. The value should expire.
+pub fn temporary(slot_number: u16, id: u128) -> Bytes {
+    [&slot_prefix(TEMPORARY, slot_number)[..], &id.to_be_bytes()].concat().into()
+}
+
+/// The number of the slot, for a hidden key that names it.
+#[inline]
+pub(crate) fn slot_number(hidden: &[u8]) -> Option<u16> {
+    match hidden[MAGIC.len()..] {
+        [PAGE | TEMPORARY, high, low, ..] => Some(u16::from_be_bytes([high, low])),
+        _ => None,
+    }
 }
 
 /// A stored key without its prefix, if it has one.

@@ -84,6 +84,7 @@ mod lister;
 mod liveness;
 pub mod message;
 pub mod outbox;
+pub mod pages;
 pub mod point;
 pub mod prefetch;
 pub mod random;

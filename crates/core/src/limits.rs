@@ -279,6 +279,10 @@ pub const WAKE_NOTE_MS: u64 = 30_000;
 pub const WAKE_NOTES: usize = 32_768;
 /// Most read-modify-writes of a key that are batched into one proposal.
 pub const RMW_BATCH: usize = 128;
+/// Most keys that a batch reads or writes.
+pub const BATCH_KEYS: usize = 1_024;
+/// Most bytes of keys and values that one change may put into a batch. No further change joins a batch that would exceed this.
+pub const BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// With so many owners a proposer and any other owner are a majority, so a proposal can be attached to its prepare.
 pub const ATTACHING_OWNERS: usize = 3;
 /// How often a read-modify-write is recomputed because others have written the key meanwhile.

@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Changed, Conditions, Effect, Entry},
+    change::{Changed, Conditions, Effect, Entry, Target},
     hlc::Hlc,
     ids::Dot,
     request::Level,
@@ -268,7 +268,7 @@ pub fn list_in(bytes: &[u8]) -> Vec<u64> {
 }
 
 /// Appends to a value, for [`ShardConfig`](clockwise_core::shard::ShardConfig).
-pub fn append(change: &Bytes, old: Option<&Entry>, _: Conditions) -> Changed {
+pub fn append(change: &Bytes, Target { old, .. }: Target<'_>, _: Conditions) -> Changed {
     let mut bytes = old.map(|old| old.bytes.to_vec()).unwrap_or_default();
     bytes.extend_from_slice(change);
     let bytes = Bytes::from(bytes);

@@ -20,7 +20,7 @@ use crate::{
 use alloc::{format, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Changed, Conditions, Effect, Entry},
+    change::{Changed, Conditions, Effect, Entry, Target},
     gossip::ProtocolLevel,
     key::Database,
 };
@@ -36,9 +36,9 @@ pub type RunScript = fn(&Script, Option<&Entry>, u64) -> (ChangeResult, Effect);
 pub const UNKNOWN_COMMAND: &str = "ERR the server that changes this key does not know the command";
 
 /// Applies an encoded change, for [`ShardConfig::apply`](clockwise_core::shard::ShardConfig).
-pub fn apply(change: &Bytes, old: Option<&Entry>, conditions: Conditions, run: RunScript) -> Changed {
+pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions, run: RunScript) -> Changed {
     let (mut result, mut effect) = match Change::decode(change) {
-        Some(change) => change.apply(old, conditions.wall_ms, run),
+        Some(change) => change.apply(target.old, conditions.wall_ms, run),
         None => Abort::UnknownCommand.outcome(),
     };
     // The client's server cannot know what a script writes or publishes.
@@ -52,7 +52,7 @@ pub fn apply(change: &Bytes, old: Option<&Entry>, conditions: Conditions, run: R
         };
         (result, effect) = abort.outcome();
     }
-    Changed { effect, reply: result.encode(), unstored_bytes: result.published_bytes() }
+    Changed { effect, others: Vec::new(), reply: result.encode(), unstored_bytes: result.published_bytes() }
 }
 
 /// Refuses all scripts. For programs that run none.

@@ -175,8 +175,12 @@ fn a_proposer_applies_nothing_of_a_change_with_an_unknown_command() {
             assert_eq!(change.apply(None, 1_000, no_scripts), (refusal.clone(), Effect::None), "{line}");
         }
     }
-    let changed =
-        apply(&Bytes::from_static(b"\x13"), None, clockwise_core::change::Conditions::at(1_000), no_scripts);
+    let changed = apply(
+        &Bytes::from_static(b"\x13"),
+        Target::alone(None),
+        clockwise_core::change::Conditions::at(1_000),
+        no_scripts,
+    );
     assert_eq!((ChangeResult::decode(&changed.reply), changed.effect), (Some(refusal), Effect::None));
 }
 
@@ -294,9 +298,13 @@ fn what_would_take_too_long_is_refused_as_a_whole() {
 fn a_proposer_that_has_not_heard_of_the_end_of_an_upgrade_asks_for_a_retry() {
     let push = Change::Command(Args::from_slices(&[b"rpush", b"list", b"a"])).encode();
     for (level, code) in [(ProtocolLevel::V7, "ERR "), (ProtocolLevel::V8Ready, "TRYAGAIN ")] {
-        let changed = apply(&push, None, Conditions { wall_ms: 1_000, level }, no_scripts);
+        let changed =
+            apply(&push, Target::alone(None), Conditions { level, ..Conditions::at(1_000) }, no_scripts);
         assert_eq!(changed.effect, Effect::None);
         assert!(String::from_utf8_lossy(&changed.reply).contains(code), "{level:?}");
     }
-    assert!(matches!(apply(&push, None, Conditions::at(1_000), no_scripts).effect, Effect::Set(_)));
+    assert!(matches!(
+        apply(&push, Target::alone(None), Conditions::at(1_000), no_scripts).effect,
+        Effect::Set(_)
+    ));
 }

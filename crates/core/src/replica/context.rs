@@ -3,7 +3,7 @@
 use super::Replica;
 use crate::{
     clock::Clock,
-    config::{Durability, ShardConfig},
+    config::{Durability, Rmw, ShardConfig},
     counts::HiddenCounts,
     gossip::{ClusterProtocol, ProtocolLevel},
     hlc::{Hlc, Now},
@@ -149,7 +149,9 @@ impl Context<'_> {
 
     /// The conditions under which a change is applied in this step.
     pub(crate) fn conditions(&self) -> crate::change::Conditions {
-        crate::change::Conditions { wall_ms: self.now.wall_ms, level: self.protocol.at_most }
+        let level = self.protocol.at_most;
+        let allows_batches = level >= ProtocolLevel::V8 && self.config.rmw == Rmw::Linearizable;
+        crate::change::Conditions { wall_ms: self.now.wall_ms, level, allows_batches }
     }
 
     /// Sends a message. `deadline_ms` is how much time the request behind it has left; 0 if there is no request.

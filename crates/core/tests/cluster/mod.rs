@@ -10,7 +10,7 @@ pub use memory::Memory;
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    change::{Changed, Conditions, Effect, Entry},
+    change::{Changed, Conditions, Effect, Entry, Target},
     hints::HintBudget,
     hlc::{Hlc, Now},
     ids::{Epoch, MemberNumber, NodeId},
@@ -96,7 +96,7 @@ fn first(layout: Arc<Layout>) -> Arc<LayoutRecord> {
 
 /// Changes for tests: `+` adds a number, `?` sets a value if there is none, `=` only reads. Each returns the value after
 /// it. `#` and a text stores the text as a typed value.
-fn apply(change: &Bytes, old: Option<&Entry>, _: Conditions) -> Changed {
+fn apply(change: &Bytes, Target { old, .. }: Target<'_>, _: Conditions) -> Changed {
     let old = old.map(|old| old.bytes.clone());
     let number = |bytes: &[u8]| {
         std::str::from_utf8(bytes).ok().and_then(|text| text.parse::<i64>().ok()).expect("a number")
@@ -105,7 +105,7 @@ fn apply(change: &Bytes, old: Option<&Entry>, _: Conditions) -> Changed {
         (b'+', _) => (number(old.as_deref().unwrap_or(b"0")) + number(&change[1..])).to_string().into(),
         (b'?', None) | (b'#', _) => change.slice(1..),
         // The answer is the change itself, and a retry token keeps all but its first byte.
-        (b'!', _) => return Changed { effect: Effect::None, reply: change.clone(), unstored_bytes: 1 },
+        (b'!', _) => return Changed { unstored_bytes: 1, ..Changed::new(Effect::None, change.clone()) },
         _ => return Changed::new(Effect::None, old.unwrap_or_default()),
     };
     Changed::new(Effect::Set(Entry { bytes: new.clone(), expires_ms: None, typed: change[0] == b'#' }), new)

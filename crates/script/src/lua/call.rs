@@ -20,7 +20,7 @@ const READS_ONLY: &[u8] = b"ERR Write commands are not allowed from read-only sc
 
 /// The state of a script that is running.
 pub(crate) struct Running {
-    pub(crate) draft: Draft,
+    pub(crate) draft: Draft<'static>,
     /// The key as the client names it, with its database; `None` if the script names none.
     pub(crate) key: Option<(Database, Bytes)>,
     pub(crate) reads_only: bool,

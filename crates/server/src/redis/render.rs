@@ -218,7 +218,7 @@ fn entry_reply(pending: &Pending, entry: Option<&Entry>, reading: &Reading, writ
     writer.reply(&read.reply(&draft_for_read(entry.cloned(), reading)));
 }
 
-fn draft_for_read(entry: Option<Entry>, reading: &Reading) -> Draft {
+fn draft_for_read(entry: Option<Entry>, reading: &Reading) -> Draft<'static> {
     // The reads of a pipeline share a reading of the clock, and must not share their random picks.
     thread_local!(static SEED: Cell<u64> = Cell::new(super::scan::random()));
     SEED.set(SEED.get().wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));

@@ -8,7 +8,7 @@ use crate::history::{list_in, value_of};
 use bytes::Bytes;
 use clockwise_commands::{Change, ChangeResult, SetReply, no_scripts};
 use clockwise_core::{
-    change::{Changed, Conditions, Entry},
+    change::{Changed, Conditions, Entry, Target},
     request::{Basis, Op, Outcome, Receipt},
     version::{RetryToken, Version},
 };
@@ -18,7 +18,7 @@ use clockwise_wire::resp::Reply::{Bulk, Integer, Null};
 const LONG_MS: i64 = 24 * 3_600_000;
 
 /// Applies a read-modify-write, for [`ShardConfig`](clockwise_core::shard::ShardConfig).
-pub fn apply(change: &Bytes, old: Option<&Entry>, conditions: Conditions) -> Changed {
+pub fn apply(change: &Bytes, old: Target<'_>, conditions: Conditions) -> Changed {
     clockwise_commands::apply(change, old, conditions, no_scripts)
 }
 

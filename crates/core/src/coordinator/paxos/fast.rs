@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     bug::Bug,
-    change::{Changed, Effect, Entry},
+    change::{Changed, Effect, Entry, Target},
     coordinator::{operation::OperationKind, remaining_ms},
     hlc::Hlc,
     ids::{Actor, MemberNumber},
@@ -214,7 +214,8 @@ fn apply_to_stored(
                 expires_ms,
                 typed,
             });
-            let Changed { effect, reply, .. } = (cx.config.apply)(change, old.as_ref(), cx.conditions());
+            let Changed { effect, reply, .. } =
+                (cx.config.apply)(change, Target::alone(old.as_ref()), cx.conditions());
             let payload = match effect {
                 Effect::None => None,
                 Effect::Set(entry) => Some(entry.into()),

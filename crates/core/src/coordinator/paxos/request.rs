@@ -2,7 +2,7 @@
 
 use crate::{
     bug::Bug,
-    change::{Effect, Entry},
+    change::{Effect, Entry, Target},
     gossip::ProtocolLevel,
     hlc::Hlc,
     limits::RETRY_MS,
@@ -212,7 +212,7 @@ fn apply_each(requests: &[(OpId, RmwRequest)], base: &Record, watermark: Hlc, cx
                 };
             }
         };
-        let result = (cx.config.apply)(change, value.as_ref(), cx.conditions());
+        let result = (cx.config.apply)(change, Target::alone(value.as_ref()), cx.conditions());
         if let RmwRequest::Once(token, _) = request {
             let retries = Arc::make_mut(retries.get_or_insert_default());
             let floor = retries.floor;

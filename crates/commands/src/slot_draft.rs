@@ -1,0 +1,168 @@
+//! The other keys of a slot while one change reads and writes them: keys of clients, and pages. Nothing is stored here.
+
+use alloc::{collections::BTreeMap, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::{
+    change::{Conditions, Effect, Entry, Unavailable, View},
+    limits::{BATCH_BYTES, BATCH_KEYS},
+    slot::Slot,
+};
+use clockwise_wire::error::WireError;
+use core::{
+    cell::{Cell, RefCell},
+    fmt,
+};
+
+/// Most bytes that one change may read with [`SlotDraft::peek`]. Searching that much takes some milliseconds.
+const PEEKED_BYTES: usize = 24 * 1024 * 1024;
+
+/// Why a whole change ends with nothing applied. A script cannot catch it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Fault {
+    /// The view lacks a value. The proposer discards the result, and runs the change again.
+    Unavailable,
+    /// The change reads or writes more than a batch may hold.
+    TooLarge,
+    /// The change names a key of another slot.
+    OtherSlot,
+    /// A page is missing, or is not the one that its parent names.
+    Damaged,
+    /// The change needs a batch, and the cluster allows none.
+    NoBatches,
+}
+
+impl Fault {
+    /// The error for the client.
+    pub fn text(self) -> &'static str {
+        match self {
+            Fault::Unavailable => "TRYAGAIN a value is not in memory yet; nothing was applied",
+            Fault::TooLarge => {
+                "TOOLARGE one atomic change may use at most 1024 keys and pages, and write at most 4 MiB; nothing was applied"
+            }
+            Fault::OtherSlot => "CROSSSLOT Keys in request don't hash to the same slot",
+            Fault::Damaged => {
+                "DAMAGED a page of this collection is missing or outdated; DEL removes the collection"
+            }
+            Fault::NoBatches => {
+                "ERR several keys and large collections need the setting rmw = linearizable, and this version on all servers"
+            }
+        }
+    }
+}
+
+// The text above contains these numbers.
+const _: () = assert!(BATCH_KEYS == 1_024 && BATCH_BYTES == 4 << 20);
+
+/// A key that is a part of the batch.
+#[derive(Debug)]
+struct Used {
+    entry: Option<Entry>,
+    is_written: bool,
+}
+
+impl Used {
+    /// What the key adds to the batch. A string that is only read may be written again, to seal it.
+    fn bytes(&self, key: &[u8]) -> usize {
+        let counted = self.entry.as_ref().filter(|entry| self.is_written || !entry.typed);
+        key.len() + counted.map_or(0, |entry| entry.bytes.len())
+    }
+}
+
+/// What one change has read and written beside the key of its request.
+pub struct SlotDraft<'a> {
+    view: &'a dyn View,
+    /// The key of the request.
+    anchor: &'a Bytes,
+    conditions: Conditions,
+    used: RefCell<BTreeMap<Bytes, Used>>,
+    used_bytes: Cell<usize>,
+    peeked_bytes: Cell<usize>,
+    fault: Cell<Option<Fault>>,
+}
+
+impl fmt::Debug for SlotDraft<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SlotDraft").field("used", &self.used).field("fault", &self.fault).finish()
+    }
+}
+
+impl<'a> SlotDraft<'a> {
+    /// Begins with the values of `view`. `anchor`: the stored key of the request.
+    #[inline]
+    pub fn new(anchor: &'a Bytes, view: &'a dyn View, conditions: Conditions) -> SlotDraft<'a> {
+        let (used_bytes, peeked_bytes, fault) = Default::default();
+        SlotDraft { view, anchor, conditions, used: RefCell::default(), used_bytes, peeked_bytes, fault }
+    }
+
+    pub(crate) fn slot(&self) -> Slot {
+        Slot::of(self.anchor)
+    }
+
+    pub(crate) fn conditions(&self) -> Conditions {
+        self.conditions
+    }
+
+    /// The first fault of the change.
+    #[inline]
+    pub fn fault(&self) -> Option<Fault> {
+        self.fault.get()
+    }
+
+    /// Ends the change. The error only makes the present command return.
+    #[cold]
+    pub(crate) fn fail(&self, fault: Fault) -> WireError {
+        self.fault.set(self.fault().or(Some(fault)));
+        WireError::answer(fault.text())
+    }
+
+    /// The value of a stored key. The key becomes a part of the batch.
+    pub(crate) fn get(&self, key: &Bytes) -> Result<Option<Entry>, WireError> {
+        if let Some(used) = self.used.borrow().get(key) {
+            return Ok(used.entry.clone());
+        }
+        self.check(key)?;
+        let entry = self.view.get(key).map_err(|Unavailable| self.fail(Fault::Unavailable))?;
+        self.insert(key, Used { entry: entry.clone(), is_written: false }).map(|()| entry)
+    }
+
+    /// Like [`SlotDraft::get`], but no majority confirms the value: see [`View::peek`].
+    pub(crate) fn peek(&self, key: &Bytes) -> Result<Option<Entry>, WireError> {
+        if let Some(used) = self.used.borrow().get(key) {
+            return Ok(used.entry.clone());
+        }
+        self.check(key)?;
+        let entry = self.view.peek(key).map_err(|Unavailable| self.fail(Fault::Unavailable))?;
+        self.peeked_bytes.set(self.peeked_bytes.get() + entry.as_ref().map_or(0, |entry| entry.bytes.len()));
+        if self.peeked_bytes.get() > PEEKED_BYTES { Err(self.fail(Fault::TooLarge)) } else { Ok(entry) }
+    }
+
+    /// Writes a stored key, or with `None` deletes it.
+    pub(crate) fn put(&self, key: &Bytes, entry: Option<Entry>) -> Result<(), WireError> {
+        self.check(key)?;
+        self.insert(key, Used { entry, is_written: true })
+    }
+
+    fn check(&self, key: &[u8]) -> Result<(), WireError> {
+        match () {
+            () if !self.conditions.allows_batches => Err(self.fail(Fault::NoBatches)),
+            () if Slot::of(key) != self.slot() => Err(self.fail(Fault::OtherSlot)),
+            () => Ok(()),
+        }
+    }
+
+    fn insert(&self, key: &Bytes, used: Used) -> Result<(), WireError> {
+        let (mut all, added) = (self.used.borrow_mut(), used.bytes(key));
+        let removed = all.insert(key.clone(), used).map_or(0, |old| old.bytes(key));
+        self.used_bytes.set(self.used_bytes.get() + added - removed);
+        // The key of the request is in the batch too.
+        let fits = all.len() < BATCH_KEYS && self.used_bytes.get() <= BATCH_BYTES;
+        if fits { Ok(()) } else { Err(self.fail(Fault::TooLarge)) }
+    }
+
+    /// What the change does to the keys that it has written.
+    #[inline]
+    pub fn effects(self) -> Vec<(Bytes, Effect)> {
+        let written = self.used.into_inner().into_iter().filter(|(_, used)| used.is_written);
+        written.map(|(key, used)| (key, used.entry.map_or(Effect::Delete, Effect::Set))).collect()
+    }
+}

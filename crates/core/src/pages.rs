@@ -1,0 +1,71 @@
+//! The keys of the pages of large values, and as much of their form as the sweep must know (rule R55).
+//!
+//! The *root* of a large value is under the client's key, and names a *generation*. The pages are hidden keys of the same slot, named by
+//! generation and number. Page 0 is the *header*: its value is the stored key of the root. So a root can move within its slot, and a
+//! page is garbage unless its header leads to a root of its generation.
+
+use crate::{change::Entry, key, sip::Sip, slot::Slot};
+use bytes::Bytes;
+
+/// This bit is set in the first byte of a typed value that is a root. The generation follows in 8 bytes, little-endian.
+pub const ROOT_BIT: u8 = 0x80;
+
+/// The name of a page within its slot. Stored keys sort in the same way.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct PageId {
+    /// All pages of one root have the same generation.
+    pub generation: u64,
+    /// 0 for the header.
+    pub number: u64,
+}
+
+impl PageId {
+    /// The header of a generation.
+    pub fn header(generation: u64) -> PageId {
+        PageId { generation, number: 0 }
+    }
+
+    /// The stored key.
+    pub fn key(self, slot: Slot) -> Bytes {
+        let prefix = key::slot_prefix(key::PAGE, slot.number());
+        [&prefix[..], &self.generation.to_be_bytes(), &self.number.to_be_bytes()].concat().into()
+    }
+
+    /// The reverse of [`PageId::key`]. `None`: the key is no page of this slot.
+    pub fn parse(slot: Slot, key: &[u8]) -> Option<PageId> {
+        let (generation, number) =
+            key.strip_prefix(&key::slot_prefix(key::PAGE, slot.number()))?.split_first_chunk()?;
+        let number = u64::from_be_bytes(number.try_into().ok()?);
+        Some(PageId { generation: u64::from_be_bytes(*generation), number })
+    }
+}
+
+/// The generation that a value names, if the value is a root.
+#[inline]
+pub fn generation_of(entry: &Entry) -> Option<u64> {
+    let (first, rest) = entry.bytes.split_first().filter(|_| entry.typed)?;
+    rest.first_chunk().filter(|_| first & ROOT_BIT != 0).map(|bytes| u64::from_le_bytes(*bytes))
+}
+
+/// The hash by which fields and members are ordered in pages: SipHash with a key of zeros. It is a part of the stored form.
+pub fn name_hash(name: &[u8]) -> u64 {
+    let mut sip = Sip::new(&[0; 16]);
+    sip.bytes(name);
+    sip.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::key::StoredKey;
+
+    #[test]
+    fn pages_keep_their_bytes_and_their_slot() {
+        let (slot, page) = (Slot::new(0x0102).unwrap(), PageId { generation: 3, number: 0x7b61_7d00 });
+        let key = page.key(slot);
+        assert_eq!(&key[8..], b"\x02\x01\x02\0\0\0\0\0\0\0\x03\0\0\0\0{a}\0");
+        assert_eq!((Slot::of(&key), StoredKey::parse(&key)), (slot, StoredKey::Internal));
+        assert_eq!((PageId::parse(slot, &key), PageId::parse(Slot::FIRST, &key)), (Some(page), None));
+        assert_eq!(Slot::of(&key::temporary(slot.number(), 7)), slot);
+    }
+}
