@@ -1,11 +1,6 @@
 //! The value of one key while commands read and change it, one after another. Nothing is stored here.
 
-use crate::{
-    SlotDraft,
-    collection::{Collection, ValueType, wrong_type},
-    limits::{COPIED_BYTES_PER_WORK, DRAFT_BYTES},
-    reply::error,
-};
+use crate::{SlotDraft, collection::wrong_type, limits::DRAFT_BYTES, reply::error};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
     change::{Effect, Entry},
@@ -29,13 +24,16 @@ pub struct Draft<'a> {
     random: Cell<u64>,
     wall_ms: u64,
     age_ms: u64,
+    /// Whether the draft began with a stored value or its absence. The default draft only checks arguments.
+    is_real: bool,
+    removal_limit: Option<u32>,
 }
 
 impl<'a> Draft<'a> {
     /// Begins with the stored value. `wall_ms`: the time at which all commands take effect, in wall-clock milliseconds.
     #[inline]
     pub fn new(stored: Option<Entry>, wall_ms: u64) -> Draft<'a> {
-        Draft { existed: stored.is_some(), entry: stored, wall_ms, ..Draft::default() }
+        Draft { existed: stored.is_some(), entry: stored, wall_ms, is_real: true, ..Draft::default() }
     }
 
     /// Lets commands use pages and other keys. `key`: the stored key of this value.
@@ -47,6 +45,21 @@ impl<'a> Draft<'a> {
     /// What [`Draft::in_slot`] has set.
     pub(crate) fn place(&self) -> Option<(&'a SlotDraft<'a>, &'a Bytes)> {
         self.place
+    }
+
+    /// Makes `ZREMRANGEBY…` and `LTRIM` remove at most this many items. `LTRIM` then answers an array of two numbers: how many elements it
+    /// has removed at the head, and how many at the tail.
+    pub fn with_removal_limit(self, items: usize) -> Draft<'a> {
+        Draft { removal_limit: Some(u32::try_from(items).unwrap_or(u32::MAX)), ..self }
+    }
+
+    pub(crate) fn removal_limit(&self) -> Option<usize> {
+        self.removal_limit.map(|items| items as usize)
+    }
+
+    /// Whether the result is dropped, because the command runs only to check its arguments.
+    pub(crate) fn is_trial(&self) -> bool {
+        !self.is_real
     }
 
     /// Makes random picks differ from those of other reads in the same millisecond.
@@ -94,29 +107,10 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// The collection of this type, or `WRONGTYPE`. A missing key counts as empty.
-    #[inline]
-    pub(crate) fn collection(&self, kind: ValueType) -> Result<Collection, WireError> {
-        let Some(entry) = self.entry() else { return Ok(Collection::empty(kind)) };
-        let collection = Collection::of(entry).filter(|found| found.kind() == kind).ok_or_else(wrong_type)?;
-        self.count_scanned(collection.len());
-        Ok(collection)
-    }
-
     /// Counts items that a command passes as work.
     #[inline]
     pub(crate) fn count_scanned(&self, items: usize) {
         self.scanned.set(self.scanned.get() + items);
-    }
-
-    /// Replaces the value and keeps the expiry. An empty collection deletes the key.
-    pub(crate) fn store(&mut self, collection: Collection) {
-        self.work += collection.stored_bytes() / COPIED_BYTES_PER_WORK;
-        if collection.is_empty() {
-            self.delete();
-        } else {
-            self.replace(collection.into_entry(self.expires_ms()));
-        }
     }
 
     /// `None`: the key does not exist, or does not expire.

@@ -10,9 +10,10 @@
 //! | module | contents |
 //! |---|---|
 //! | [`limits`], `args`, `reply`, `expiry`, `metric` | limits, reading arguments, making replies, labels of the metrics |
-//! | [`collection`] | the stored form of hashes, sets, sorted sets and lists |
+//! | `slot_draft` | the keys of a slot while a change works on them |
+//! | [`collection`] | the stored forms of hashes, sets, sorted sets and lists: inline, and in pages |
 //! | [`rdb`] | the payloads of `DUMP` and `RESTORE` |
-//! | `slot_draft`, `draft` | the keys of a slot, and the value of one key, while commands work on them |
+//! | `draft`, `stored` | the value of one key while commands work on it, and its collection |
 //! | `items` | what the commands on collections share: lookups, scans, random picks |
 //! | `change` | read-modify-writes of one key and their results, as they travel between servers |
 //! | `steps` | commands that need several requests, and `WATCH` |
@@ -23,6 +24,7 @@
 //! | `table` | all commands by name, parsing, and the commands about other commands |
 //! | `execute` | applies changes at the proposer, in transactions and in scripts |
 #![no_std]
+#![allow(dead_code, unused_imports)]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
@@ -53,6 +55,7 @@ mod sets;
 mod slot_draft;
 mod sorted_sets;
 mod steps;
+mod stored;
 mod strings;
 mod table;
 

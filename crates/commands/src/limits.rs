@@ -11,6 +11,18 @@ pub const DRAFT_BYTES: usize = 16 * 1024 * 1024;
 pub(crate) const COPIED_BYTES_PER_WORK: usize = 32;
 /// The maximum number of `BITCOUNT`s and `BITPOS`s in one change. Each may read a whole value, which blocks the proposer.
 pub(crate) const SCANS: usize = DRAFT_BYTES / VALUE_BYTES;
+/// The largest collection that is held in memory as a whole, in bytes of its packed form.
+pub const WHOLE_BYTES: usize = 256 * 1024 * 1024;
+/// The longest element, member with its score, or field with its value. The rest of a stored value is for the head of a page.
+pub const ITEM_BYTES: usize = VALUE_BYTES - 32;
+/// The most neighbouring items that one command copies from pages, ...
+pub const SLICE_ITEMS: usize = 131_072;
+/// ... and the most bytes of the pages that hold them.
+pub const SLICE_BYTES: usize = 4 * 1024 * 1024;
+/// The most items that one command finds, picks or changes one by one in pages.
+pub const NAMED_ITEMS: usize = 16_384;
+/// A removal of most items from pages builds a new collection if about this many bytes or fewer stay.
+pub(crate) const REBUILT_BYTES: usize = 256 * 1024;
 /// The longest pattern over channels, in bytes.
 pub const CHANNEL_PATTERN_BYTES: usize = 1_024;
 /// The most messages that one script may publish.

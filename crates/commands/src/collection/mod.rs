@@ -1,14 +1,27 @@
 //! Hashes, sets, sorted sets and lists as stored values. The commands on them are in the modules of their families.
 
+mod edit;
+mod entries;
+mod node;
 mod order;
 mod packed;
+mod pager;
+mod root;
+mod snapshot;
+mod tree;
 
+pub(crate) use entries::Entries;
+pub(crate) use node::Probe;
+pub use node::{page_entry, page_version};
 pub(crate) use order::member_sort_key;
 pub use order::{Score, member_order, score_order};
 pub(crate) use packed::too_large;
 pub use packed::{Collection, Item, Items};
+pub use root::{Root, build, needs_pages};
+pub use snapshot::{Snapshot, changed_pages, read_page};
+pub(crate) use tree::Tree;
 
-use clockwise_core::change::Entry;
+use clockwise_core::{change::Entry, pages::ROOT_BIT};
 use clockwise_wire::error::WireError;
 
 /// The error of a command on a key of another type.
@@ -44,7 +57,7 @@ impl ValueType {
     pub fn of(entry: &Entry) -> ValueType {
         let number = entry.bytes.first().filter(|_| entry.typed);
         number
-            .and_then(|number| ValueType::ALL.get(usize::from(*number)))
+            .and_then(|number| ValueType::ALL.get(usize::from(number & !ROOT_BIT)))
             .copied()
             .unwrap_or(ValueType::String)
     }

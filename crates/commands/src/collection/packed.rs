@@ -1,6 +1,7 @@
 //! The stored form of a collection: `type · count · item …`; see `docs/formats/collections.md`. Items are searched from the front.
 
-use super::{Score, ValueType, member_order, score_order};
+use super::{Score, ValueType, member_order, member_sort_key, score_order};
+use crate::limits::{ITEM_BYTES, WHOLE_BYTES};
 use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
@@ -11,8 +12,8 @@ use clockwise_core::{
 use clockwise_wire::{error::WireError, resp::Reply};
 use core::ops::Range;
 
-/// The type byte, and a count of up to three bytes.
-const HEAD_BYTES: usize = 4;
+/// The type byte, and a count of up to five bytes.
+const HEAD_BYTES: usize = 6;
 
 /// One field of a hash, one member of a set or sorted set, or one element of a list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -101,10 +102,11 @@ impl Collection {
         Collection { kind, len: 0, bytes: Bytes::new(), start: 0 }
     }
 
-    /// The collection in a value. `None`: the value is a string.
+    /// The collection in a value. `None`: the value is a string, or a [`Root`](super::Root).
     #[inline]
     pub fn of(entry: &Entry) -> Option<Collection> {
-        let kind = Some(ValueType::of(entry)).filter(|kind| *kind != ValueType::String)?;
+        let kind = Some(ValueType::of(entry))
+            .filter(|kind| *kind != ValueType::String && entry.bytes[0] == *kind as u8)?;
         let (len, head) = front_u64(entry.bytes.get(1..)?)?;
         // Callers reserve memory by the count, and each item takes at least one byte.
         let len = usize::try_from(len).ok()?.min(entry.bytes.len());
@@ -192,22 +194,109 @@ impl Collection {
         out.extend_from_slice(before);
         let mut len = self.len - ranks.len();
         for item in items {
+            if item.key.len() + item.value.len() > ITEM_BYTES {
+                return Err(item_too_large());
+            }
             item.put(self.kind, &mut out);
             len += 1;
-            if out.len() > HEAD_BYTES + VALUE_BYTES {
-                return Err(too_large(self.kind));
+            if out.len() + after.len() > HEAD_BYTES + WHOLE_BYTES {
+                return Err(beyond_memory(self.kind));
             }
         }
         out.extend_from_slice(after);
+        Ok(Collection::finish(self.kind, len, out))
+    }
+
+    /// `out`: room for the head, and the items.
+    #[inline]
+    fn finish(kind: ValueType, len: usize, mut out: Vec<u8>) -> Collection {
         let end = out.len();
-        out.push(self.kind as u8);
+        out.push(kind as u8);
         put_u64(&mut out, len as u64);
         let start = out.len() - end;
-        if start > HEAD_BYTES || start + end - HEAD_BYTES > VALUE_BYTES {
-            return Err(too_large(self.kind));
-        }
         out.copy_within(end.., HEAD_BYTES - start);
-        Ok(Collection { kind: self.kind, len, bytes: Bytes::from(out).slice(HEAD_BYTES - start..end), start })
+        Collection { kind, len, bytes: Bytes::from(out).slice(HEAD_BYTES - start..end), start }
+    }
+
+    fn buffer(item_bytes: usize) -> Vec<u8> {
+        let mut out = Vec::with_capacity(2 * HEAD_BYTES + item_bytes);
+        out.extend_from_slice(&[0; HEAD_BYTES]);
+        out
+    }
+
+    /// The items with the given ranks of each collection, one after another.
+    pub(crate) fn join<'a>(
+        kind: ValueType,
+        parts: impl Iterator<Item = (&'a Collection, Range<usize>)> + Clone,
+    ) -> Collection {
+        let parts = parts.map(|(part, ranks)| (part, ranks.start..ranks.end.min(part.len)));
+        let parts = parts.filter(|(_, ranks)| !ranks.is_empty());
+        let (mut out, mut len) =
+            (Collection::buffer(parts.clone().map(|(part, _)| part.item_bytes()).sum()), 0);
+        for (part, ranks) in parts {
+            let (before, after) = part.around(&ranks);
+            out.extend_from_slice(&part.bytes[part.start + before.len()..part.bytes.len() - after.len()]);
+            len += ranks.len();
+        }
+        Collection::finish(kind, len, out)
+    }
+
+    /// The collection without the items with these ascending ranks.
+    pub(crate) fn without(&self, ranks: impl Iterator<Item = usize>) -> Result<Collection, WireError> {
+        let mut ranks = ranks.peekable();
+        let kept = self.iter().enumerate().filter(|(rank, _)| ranks.next_if_eq(rank).is_none());
+        Collection::pack(self.kind, kept.map(|(_, item)| item))
+    }
+
+    /// The items in parts of about `even_bytes`. Only a part with one item has more than `most_bytes`.
+    pub(super) fn pieces(&self, even_bytes: usize, most_bytes: usize) -> Vec<Collection> {
+        let (mut pieces, mut items) = (Vec::new(), self.iter());
+        loop {
+            let (all, mut len, mut bytes) = (items.rest, 0, 0);
+            while bytes < even_bytes && items.next().is_some() {
+                let with_next = all.len() - items.rest.len();
+                if len > 0 && with_next > most_bytes {
+                    break;
+                }
+                (len, bytes) = (len + 1, with_next);
+            }
+            if len == 0 {
+                return pieces;
+            }
+            let mut out = Collection::buffer(bytes);
+            out.extend_from_slice(&all[..bytes]);
+            pieces.push(Collection::finish(self.kind, len, out));
+            items.rest = &all[bytes..];
+        }
+    }
+
+    /// The same items in the order of a key.
+    pub(super) fn sorted_by<'a, K: Ord>(&'a self, key: impl Fn(&Item<'a>) -> K) -> Collection {
+        let mut items: Vec<_> = self.iter().map(|item| (key(&item), item)).collect();
+        items.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
+        let mut out = Collection::buffer(self.item_bytes());
+        items.iter().for_each(|(_, item)| item.put(self.kind, &mut out));
+        Collection::finish(self.kind, items.len(), out)
+    }
+
+    /// Sorts the members of a set that come from pages. Other types stay as they are.
+    pub(super) fn in_member_order(self) -> Collection {
+        if self.kind == ValueType::Set { self.sorted_by(|item| member_sort_key(item.key)) } else { self }
+    }
+
+    pub(crate) fn to_vec(&self) -> Vec<Item<'_>> {
+        let mut items = Vec::with_capacity(self.len);
+        items.extend(self.iter());
+        items
+    }
+
+    /// The length of the items without the head.
+    pub fn item_bytes(&self) -> usize {
+        self.bytes.len() - self.start
+    }
+
+    pub(super) fn stored(&self) -> &[u8] {
+        &self.bytes
     }
 
     /// The bytes of the items before and after these ranks.
@@ -226,7 +315,7 @@ impl Collection {
         (before, items.rest)
     }
 
-    /// The value to store. The collection must not be empty.
+    /// The value to store. The collection must not be empty, nor longer than [`VALUE_BYTES`].
     pub fn into_entry(self, expires_ms: Option<u64>) -> Entry {
         Entry { bytes: self.bytes, expires_ms, typed: true }
     }
@@ -247,6 +336,21 @@ pub(crate) fn too_large(kind: ValueType) -> WireError {
         (if kind == ValueType::SortedSet { "sorted set" } else { kind.name() }, VALUE_BYTES >> 20);
     answer(format!(
         "ERR the {name} would exceed the limit of {most} MiB for a collection; nothing was applied"
+    ))
+}
+
+#[cold]
+pub(super) fn beyond_memory(kind: ValueType) -> WireError {
+    let (name, most) = (kind.name(), WHOLE_BYTES >> 20);
+    answer(format!("ERR the {name} exceeds the limit of {most} MiB for a command on a whole collection"))
+}
+
+#[cold]
+fn item_too_large() -> WireError {
+    let most = VALUE_BYTES >> 20;
+    answer(format!(
+        "ERR an element, a member, or a field with its value would exceed the limit of {most} MiB ({ITEM_BYTES} bytes); \
+         nothing was applied"
     ))
 }
 
@@ -300,13 +404,10 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_is_exact() {
-        // The type, the count, and a length of three bytes.
-        let element = vec![0; VALUE_BYTES - 5];
-        let full = Collection::pack(ValueType::List, [Item::member(&element)]).unwrap();
-        assert_eq!(full.stored_bytes(), VALUE_BYTES);
-        for rank in [0, 1] {
-            assert!(full.splice(rank..rank, [Item::member(b"")]).unwrap_err().text().contains("1 MiB"));
-        }
+    fn the_limit_of_an_item_is_exact() {
+        let value = vec![0; ITEM_BYTES];
+        let pack = |key| Collection::pack(ValueType::Hash, [Item { key, value: &value }]);
+        assert!(pack(b"").unwrap().stored_bytes() <= VALUE_BYTES);
+        assert!(pack(b"f").unwrap_err().text().contains("1 MiB"));
     }
 }

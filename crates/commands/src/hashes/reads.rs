@@ -20,7 +20,7 @@ pub(crate) static HGET: CommandSpec = row("hget", &[Fast])
     .args(3, "key field")
     .docs("2.0.0", "Answers the value of a field")
     .read(|args, draft| {
-        let hash = draft.collection(ValueType::Hash)?;
+        let hash = draft.whole(ValueType::Hash)?;
         Ok(value_of(&hash, args).map_or(Reply::Null, |value| hash.bulk(value)))
     });
 
@@ -28,15 +28,13 @@ pub(crate) static HEXISTS: CommandSpec = row("hexists", &[Fast])
     .args(3, "key field")
     .docs("2.0.0", "Answers 1 if a hash has a field")
     .key_flags(&[Ro])
-    .read(|args, draft| Ok(integer(value_of(&draft.collection(ValueType::Hash)?, args).is_some())));
+    .read(|args, draft| Ok(integer(value_of(&draft.whole(ValueType::Hash)?, args).is_some())));
 
 pub(crate) static HSTRLEN: CommandSpec = row("hstrlen", &[Fast])
     .args(3, "key field")
     .docs("3.2.0", "Answers the length of the value of a field")
     .key_flags(&[Ro])
-    .read(|args, draft| {
-        Ok(integer(value_of(&draft.collection(ValueType::Hash)?, args).map_or(0, <[u8]>::len)))
-    });
+    .read(|args, draft| Ok(integer(value_of(&draft.whole(ValueType::Hash)?, args).map_or(0, <[u8]>::len))));
 
 /// The value of the field in the second argument.
 fn value_of<'a>(hash: &'a Collection, args: &Args) -> Option<&'a [u8]> {
@@ -49,7 +47,7 @@ pub(crate) static HMGET: CommandSpec = row("hmget", &[Fast])
     .read(get_many);
 
 fn get_many(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
-    let hash = draft.collection(ValueType::Hash)?;
+    let hash = draft.whole(ValueType::Hash)?;
     let mut budget = ReplyBudget::default();
     let value = |item: Option<Item<'_>>| match item {
         Some(item) => budget.add(item.value.len()).map(|()| hash.bulk(item.value)),
@@ -62,21 +60,21 @@ pub(crate) static HLEN: CommandSpec = row("hlen", &[Fast])
     .args(2, "key")
     .docs("2.0.0", "Answers the number of fields in a hash")
     .key_flags(&[Ro])
-    .read(|_, draft| Ok(integer(draft.collection(ValueType::Hash)?.len())));
+    .read(|_, draft| Ok(integer(draft.whole(ValueType::Hash)?.len())));
 
 pub(crate) static HGETALL: CommandSpec = row("hgetall", &[])
     .args(2, "key")
     .docs("2.0.0", "Answers all fields of a hash with their values")
     .tips(&[Unordered])
     .read(|_, draft| {
-        let hash = draft.collection(ValueType::Hash)?;
+        let hash = draft.whole(ValueType::Hash)?;
         Ok(Reply::Map(hash.iter().map(|item| (hash.bulk(item.key), hash.bulk(item.value))).collect()))
     });
 
 pub(crate) static HKEYS: CommandSpec =
     row("hkeys", &[]).args(2, "key").docs("2.0.0", "Answers all fields of a hash").tips(&[Unordered]).read(
         |_, draft| {
-            let hash = draft.collection(ValueType::Hash)?;
+            let hash = draft.whole(ValueType::Hash)?;
             Ok(Reply::Array(hash.iter().map(|item| hash.bulk(item.key)).collect()))
         },
     );
@@ -84,7 +82,7 @@ pub(crate) static HKEYS: CommandSpec =
 pub(crate) static HVALS: CommandSpec =
     row("hvals", &[]).args(2, "key").docs("2.0.0", "Answers all values of a hash").tips(&[Unordered]).read(
         |_, draft| {
-            let hash = draft.collection(ValueType::Hash)?;
+            let hash = draft.whole(ValueType::Hash)?;
             Ok(Reply::Array(hash.iter().map(|item| hash.bulk(item.value)).collect()))
         },
     );

@@ -37,7 +37,7 @@ fn set_fields(name: &str, args: &Args, draft: &mut Draft) -> Result<usize, WireE
     if !args.len().is_multiple_of(2) {
         return Err(wrong_arity(name));
     }
-    let old = draft.collection(ValueType::Hash)?;
+    let old = draft.whole(ValueType::Hash)?;
     let new = if args.len() == 4 {
         let given = pair_at(args, 2);
         with_field(&old, old.find(given.key).map(|(rank, _)| rank), given)?
@@ -54,7 +54,7 @@ fn set_fields(name: &str, args: &Args, draft: &mut Draft) -> Result<usize, WireE
         Collection::pack(ValueType::Hash, items)?
     };
     let added = new.len() - old.len();
-    draft.store(new);
+    draft.store(new)?;
     Ok(added)
 }
 
@@ -72,10 +72,10 @@ pub(crate) static HSETNX: CommandSpec = row("hsetnx", &[DenyOom, Fast])
     .docs("2.0.0", "Sets a field that does not exist; answers 1 if it did")
     .key_flags(&[Rw, Insert])
     .modify(|args, draft| {
-        let (hash, given) = (draft.collection(ValueType::Hash)?, pair_at(args, 2));
+        let (hash, given) = (draft.whole(ValueType::Hash)?, pair_at(args, 2));
         let is_new = hash.find(given.key).is_none();
         if is_new {
-            draft.store(with_field(&hash, None, given)?);
+            draft.store(with_field(&hash, None, given)?)?;
         }
         Ok(integer(is_new))
     });
@@ -93,7 +93,7 @@ pub(crate) static HINCRBY: CommandSpec = row("hincrby", &[DenyOom, Fast])
 
 fn incr_by(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let by = integer_at(args, 3)?;
-    let (hash, field) = (draft.collection(ValueType::Hash)?, pair_at(args, 2).key);
+    let (hash, field) = (draft.whole(ValueType::Hash)?, pair_at(args, 2).key);
     let old = hash.find(field);
     let Some(number) = old.map_or(Some(0), |(_, item)| decimal::parse_i64(item.value)) else {
         return Ok(error("ERR hash value is not an integer"));
@@ -103,7 +103,7 @@ fn incr_by(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     };
     let mut text = Vec::new();
     decimal::push_i64(&mut text, sum);
-    draft.store(with_field(&hash, old.map(|(rank, _)| rank), Item { key: field, value: &text })?);
+    draft.store(with_field(&hash, old.map(|(rank, _)| rank), Item { key: field, value: &text })?)?;
     Ok(Reply::Integer(sum))
 }
 
@@ -120,7 +120,7 @@ fn incr_by_float(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     if is_infinite(by) {
         return Err(WireError::answer("ERR value is NaN or Infinity"));
     }
-    let hash = draft.collection(ValueType::Hash)?;
+    let hash = draft.whole(ValueType::Hash)?;
     let old = hash.find(field);
     let number = old.map_or(&b"0"[..], |(_, item)| item.value);
     if !is_decimal(number) {
@@ -129,6 +129,6 @@ fn incr_by_float(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let Some(sum) = add_decimals(number, by) else {
         return Ok(error("ERR increment would produce NaN or Infinity"));
     };
-    draft.store(with_field(&hash, old.map(|(rank, _)| rank), Item { key: field, value: sum.as_bytes() })?);
+    draft.store(with_field(&hash, old.map(|(rank, _)| rank), Item { key: field, value: sum.as_bytes() })?)?;
     Ok(Reply::Bulk(sum.into()))
 }

@@ -36,7 +36,7 @@ pub(crate) fn find_all<'a>(collection: &'a Collection, args: &Args, first: usize
 
 /// `HDEL`, `SREM` and `ZREM`: removes the items that the arguments after the key name, and answers their number.
 pub(crate) fn remove_all(args: &Args, draft: &mut Draft, kind: ValueType) -> Result<Reply, WireError> {
-    let old = draft.collection(kind)?;
+    let old = draft.whole(kind)?;
     if old.is_empty() {
         return Ok(integer(0));
     }
@@ -50,7 +50,7 @@ pub(crate) fn remove_all(args: &Args, draft: &mut Draft, kind: ValueType) -> Res
     };
     let removed = old.len() - new.len();
     if removed > 0 {
-        draft.store(new);
+        draft.store(new)?;
     }
     Ok(integer(removed))
 }

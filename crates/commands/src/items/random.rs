@@ -28,7 +28,7 @@ pub(crate) fn random_items(
     second: impl Fn(&Collection, Item<'_>) -> Reply,
 ) -> Result<Reply, WireError> {
     let count = parse_count(args, pair_word)?;
-    let collection = draft.collection(kind)?;
+    let collection = draft.whole(kind)?;
     let Some(count) = count else {
         let item = collection.iter().nth(random_below(collection.len(), draft));
         return Ok(item.map_or(Reply::Null, |item| collection.bulk(item.key)));

@@ -21,7 +21,7 @@ pub(crate) fn scan(
     second: impl Fn(&Collection, Item<'_>) -> Option<Reply>,
 ) -> Result<Reply, WireError> {
     args.get(2).and_then(loose_u64).ok_or(WireError::answer("ERR invalid cursor"))?;
-    let collection = draft.collection(kind)?;
+    let collection = draft.whole(kind)?;
     let mut elements = Vec::new();
     // Redis reads the options only if the key exists.
     if !collection.is_empty() {

@@ -46,7 +46,7 @@ fn parse_sort(args: &Args, may_store: bool) -> Result<Command, WireError> {
 fn sort_value(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     if let Some(entry) = draft.entry() {
         // Sorting passes each item about log N times and reads all bytes, which counts as work of the transaction or script.
-        let length = draft.collection(ValueType::of(entry))?.len();
+        let length = draft.len_of(ValueType::of(entry))?;
         draft.count_scanned(length * length.checked_ilog2().unwrap_or(0) as usize + entry.bytes.len() / 4);
     }
     match Sort::parse(args, args.key(1)?, false)?.next(StepOutcome::Value(draft.entry().cloned())) {

@@ -36,7 +36,7 @@ impl End {
 
 /// Removes up to `count` elements, and returns them with the outermost first.
 pub(crate) fn pop(draft: &mut Draft, end: End, count: usize) -> Result<Vec<Reply>, WireError> {
-    let list = draft.collection(ValueType::List)?;
+    let list = draft.whole(ValueType::List)?;
     let count = count.min(list.len());
     if count == 0 {
         return Ok(Vec::new());
@@ -47,13 +47,13 @@ pub(crate) fn pop(draft: &mut Draft, end: End, count: usize) -> Result<Vec<Reply
     if end == End::Right {
         elements.reverse();
     }
-    draft.store(list.splice(first..first + count, [])?);
+    draft.store(list.splice(first..first + count, [])?)?;
     Ok(elements)
 }
 
 /// Moves an element from one end of a list to an end of the same list, and answers the element.
 pub(crate) fn rotate(draft: &mut Draft, from: End, to: End) -> Result<Reply, WireError> {
-    let list = draft.collection(ValueType::List)?;
+    let list = draft.whole(ValueType::List)?;
     let last = list.len().saturating_sub(1);
     let Some(item) = list.iter().nth(if from == End::Left { 0 } else { last }) else {
         return Ok(Reply::Null);
@@ -64,7 +64,7 @@ pub(crate) fn rotate(draft: &mut Draft, from: End, to: End) -> Result<Reply, Wir
             Collection::pack(ValueType::List, [item].into_iter().chain(list.iter().take(last)))?
         }
         _ => list.clone(),
-    });
+    })?;
     Ok(list.bulk(item.key))
 }
 

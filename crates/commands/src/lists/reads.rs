@@ -23,13 +23,13 @@ pub(crate) static LLEN: CommandSpec = row("llen", &[Fast])
     .args(2, "key")
     .docs("1.0.0", "Answers the number of elements in a list")
     .key_flags(&[Ro])
-    .read(|_, draft| Ok(integer(draft.collection(ValueType::List)?.len())));
+    .read(|_, draft| Ok(integer(draft.whole(ValueType::List)?.len())));
 
 pub(crate) static LINDEX: CommandSpec = row("lindex", &[])
     .args(3, "key index")
     .docs("1.0.0", "Answers the element at an index; a negative index counts from the end")
     .read(|args, draft| {
-        let list = draft.collection(ValueType::List)?;
+        let list = draft.whole(ValueType::List)?;
         // Redis reads the index only if the key exists.
         if list.is_empty() {
             return Ok(Reply::Null);
@@ -43,7 +43,7 @@ pub(crate) static LRANGE: CommandSpec = row("lrange", &[])
     .docs("1.0.0", "Answers the elements between two indices, both included")
     .read(|args, draft| {
         let (start, stop) = (integer_at(args, 2)?, integer_at(args, 3)?);
-        let list = draft.collection(ValueType::List)?;
+        let list = draft.whole(ValueType::List)?;
         let ranks = rank_range(start, stop, list.len());
         Ok(Reply::Array(
             list.iter().take(ranks.end).skip(ranks.start).map(|item| list.bulk(item.key)).collect(),
@@ -75,7 +75,7 @@ fn positions(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
             return Err(WireError::answer(ZERO_RANK));
         }
     }
-    let (list, element) = (draft.collection(ValueType::List)?, args.get(2).unwrap_or_default());
+    let (list, element) = (draft.whole(ValueType::List)?, args.get(2).unwrap_or_default());
     let searched = if max_length == 0 { list.len() } else { max_length.min(list.len()) };
     let first = if rank < 0 { list.len() - searched } else { 0 };
     let items = list.iter().enumerate().skip(first).take(searched);

@@ -39,14 +39,14 @@ pub(crate) static RPUSHX: CommandSpec = push_row("rpushx")
     .modify(|args, draft| push_if_exists(args, draft, End::Right));
 
 fn push(args: &Args, draft: &mut Draft, end: End) -> Result<Reply, WireError> {
-    let old = draft.collection(ValueType::List)?;
+    let old = draft.whole(ValueType::List)?;
     let elements = (2..args.len()).map(|index| element_at(args, index));
     let new = match end {
         End::Left => old.splice(0..0, elements.rev())?,
         End::Right => old.splice(old.len()..old.len(), elements)?,
     };
     let length = new.len();
-    draft.store(new);
+    draft.store(new)?;
     Ok(integer(length))
 }
 
@@ -105,14 +105,14 @@ pub(crate) static LSET: CommandSpec = row("lset", &[DenyOom])
     .docs("1.0.0", "Replaces the element at an index")
     .key_flags(&[Rw, Update])
     .modify(|args, draft| {
-        let list = draft.collection(ValueType::List)?;
+        let list = draft.whole(ValueType::List)?;
         if list.is_empty() {
             return Ok(error("ERR no such key"));
         }
         let Some(rank) = rank_of(integer_at(args, 2)?, &list) else {
             return Ok(error("ERR index out of range"));
         };
-        draft.store(list.splice(rank..rank + 1, [element_at(args, 3)])?);
+        draft.store(list.splice(rank..rank + 1, [element_at(args, 3)])?)?;
         Ok(ok())
     });
 
@@ -128,11 +128,11 @@ fn insert(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
         word if is(word, "after") => 1,
         _ => return Err(syntax()),
     };
-    let (list, pivot) = (draft.collection(ValueType::List)?, element_at(args, 3).key);
+    let (list, pivot) = (draft.whole(ValueType::List)?, element_at(args, 3).key);
     let Some(rank) = list.iter().position(|item| item.key == pivot) else {
         return Ok(integer(if list.is_empty() { 0 } else { -1 }));
     };
-    draft.store(list.splice(rank + offset..rank + offset, [element_at(args, 4)])?);
+    draft.store(list.splice(rank + offset..rank + offset, [element_at(args, 4)])?)?;
     Ok(integer(list.len() + 1))
 }
 
@@ -147,7 +147,7 @@ pub(crate) static LREM: CommandSpec = row("lrem", &[])
 
 fn remove(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let count = integer_at(args, 2)?;
-    let (list, element) = (draft.collection(ValueType::List)?, element_at(args, 3).key);
+    let (list, element) = (draft.whole(ValueType::List)?, element_at(args, 3).key);
     let matches = list.iter().filter(|item| item.key == element).count();
     let removed = if count == 0 { matches } else { count.unsigned_abs().min(matches as u64) as usize };
     if removed > 0 {
@@ -157,7 +157,7 @@ fn remove(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
         let stays = |item: &Item<'_>| {
             item.key != element || next_number.next().is_some_and(|number| !numbers.contains(&number))
         };
-        draft.store(Collection::pack(ValueType::List, list.iter().filter(stays))?);
+        draft.store(Collection::pack(ValueType::List, list.iter().filter(stays))?)?;
     }
     Ok(integer(removed))
 }
@@ -168,10 +168,10 @@ pub(crate) static LTRIM: CommandSpec = row("ltrim", &[])
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| {
         let (start, stop) = (integer_at(args, 2)?, integer_at(args, 3)?);
-        let list = draft.collection(ValueType::List)?;
+        let list = draft.whole(ValueType::List)?;
         let kept = rank_range(start, stop, list.len());
         if kept.len() < list.len() {
-            draft.store(Collection::pack(ValueType::List, list.iter().take(kept.end).skip(kept.start))?);
+            draft.store(Collection::pack(ValueType::List, list.iter().take(kept.end).skip(kept.start))?)?;
         }
         Ok(ok())
     });

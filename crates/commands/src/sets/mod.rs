@@ -36,7 +36,7 @@ pub(crate) static SADD: CommandSpec = write_row("sadd", &[DenyOom, Fast])
     .modify(add);
 
 fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
-    let old = draft.collection(ValueType::Set)?;
+    let old = draft.whole(ValueType::Set)?;
     let new = if args.len() == 3 {
         let member = args.get(2).unwrap_or_default();
         let place = member_sort_key(member);
@@ -57,7 +57,7 @@ fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     };
     let added = new.len() - old.len();
     if added > 0 {
-        draft.store(new);
+        draft.store(new)?;
     }
     Ok(integer(added))
 }
@@ -81,7 +81,7 @@ pub(crate) static SPOP: CommandSpec = write_row("spop", &[Fast])
 
 /// Selection sampling: each member is taken with the probability "still wanted / still to come".
 fn pop(draft: &mut Draft, count: usize) -> Result<Vec<Reply>, WireError> {
-    let set = draft.collection(ValueType::Set)?;
+    let set = draft.whole(ValueType::Set)?;
     let count = count.min(set.len());
     if count == 0 {
         return Ok(Vec::new());
@@ -96,7 +96,7 @@ fn pop(draft: &mut Draft, count: usize) -> Result<Vec<Reply>, WireError> {
         !is_taken
     };
     let rest = Collection::pack(ValueType::Set, set.iter().filter(stays))?;
-    draft.store(rest);
+    draft.store(rest)?;
     Ok(taken)
 }
 
@@ -115,14 +115,14 @@ pub(crate) static SISMEMBER: CommandSpec = read_row("sismember", &[Fast])
     .read(|args, draft| has_member(args, 2, draft));
 
 fn has_member(args: &Args, index: usize, draft: &Draft) -> Result<Reply, WireError> {
-    Ok(integer(draft.collection(ValueType::Set)?.find(args.get(index).unwrap_or_default()).is_some()))
+    Ok(integer(draft.whole(ValueType::Set)?.find(args.get(index).unwrap_or_default()).is_some()))
 }
 
 pub(crate) static SMISMEMBER: CommandSpec = read_row("smismember", &[Fast])
     .args(-3, "key member [member ...]")
     .docs("6.2.0", "Answers for each of several members whether a set has it")
     .read(|args, draft| {
-        let set = draft.collection(ValueType::Set)?;
+        let set = draft.whole(ValueType::Set)?;
         Ok(Reply::Array(find_all(&set, args, 2).iter().map(|item| integer(item.is_some())).collect()))
     });
 
@@ -130,14 +130,14 @@ pub(crate) static SCARD: CommandSpec = read_row("scard", &[Fast])
     .args(2, "key")
     .docs("1.0.0", "Answers the number of members in a set")
     .key_flags(&[Ro])
-    .read(|_, draft| Ok(integer(draft.collection(ValueType::Set)?.len())));
+    .read(|_, draft| Ok(integer(draft.whole(ValueType::Set)?.len())));
 
 pub(crate) static SMEMBERS: CommandSpec = read_row("smembers", &[])
     .args(2, "key")
     .docs("1.0.0", "Answers all members of a set")
     .tips(&[Unordered])
     .read(|_, draft| {
-        let set = draft.collection(ValueType::Set)?;
+        let set = draft.whole(ValueType::Set)?;
         Ok(Reply::Set(set.iter().map(|item| set.bulk(item.key)).collect()))
     });
 

@@ -122,7 +122,7 @@ fn add(options: Options, args: &Args, draft: &mut Draft) -> Result<Reply, WireEr
     }
     if !new.is_empty() {
         let items = new.iter().map(|(member, score)| Item::scored(member, score)).collect();
-        draft.store(replace(&set, moved, items)?);
+        draft.store(replace(&set, moved, items)?)?;
     }
     Ok(if options.increments { last.map_or(Reply::Null, reply::score) } else { integer(count) })
 }

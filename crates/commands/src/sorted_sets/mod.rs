@@ -36,7 +36,7 @@ const fn writes(name: &'static str, flags: &[Flag]) -> CommandSpec {
 }
 
 fn sorted_set(draft: &Draft) -> Result<Collection, WireError> {
-    draft.collection(ValueType::SortedSet)
+    draft.whole(ValueType::SortedSet)
 }
 
 /// A member and its score, as in a reply.
@@ -150,7 +150,7 @@ pub(crate) fn pop(draft: &mut Draft, highest: bool, count: usize) -> Result<Vec<
         popped.reverse();
     }
     if count > 0 {
-        draft.store(set.splice(start..start + count, [])?);
+        draft.store(set.splice(start..start + count, [])?)?;
     }
     Ok(popped)
 }

@@ -157,7 +157,7 @@ fn remove(by: By, args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let ranks = span.ranks(&set, false, Page::ALL);
     let removed = ranks.len();
     if removed > 0 {
-        draft.store(set.splice(ranks, [])?);
+        draft.store(set.splice(ranks, [])?)?;
     }
     Ok(integer(removed))
 }

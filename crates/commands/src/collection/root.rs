@@ -1,0 +1,170 @@
+//! The root of a collection in pages: the value under the client's key.
+
+use super::{
+    Collection, ValueType,
+    node::{Inner, Node, Order, take_number, take_size},
+};
+use alloc::{vec, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::{
+    change::Entry,
+    limits::VALUE_BYTES,
+    pages::{ROOT_BIT, generation_of},
+    varint::put_u64,
+};
+
+/// A collection gets pages if it has more than this many bytes ...
+const INLINE_BYTES: usize = 8 * 1024;
+/// ... and more than this many items.
+const INLINE_ITEMS: usize = 128;
+
+/// Whether a collection is too large to be stored as one value.
+#[inline]
+pub fn needs_pages(collection: &Collection) -> bool {
+    is_large(collection.len(), collection.stored_bytes())
+}
+
+#[inline]
+fn is_large(len: usize, bytes: usize) -> bool {
+    bytes > INLINE_BYTES && (len > INLINE_ITEMS || bytes > VALUE_BYTES)
+}
+
+/// What the key of a collection in pages holds.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Root {
+    kind: ValueType,
+    generation: u64,
+    changes: u64,
+    next_number: u64,
+    pub(super) pages: usize,
+    pub(super) len: usize,
+    pub(super) item_bytes: usize,
+    /// The top node of each tree, encoded.
+    tops: Bytes,
+}
+
+impl Root {
+    /// The root in a value. `None`: the value is a string or an inline collection.
+    #[inline]
+    pub fn of(entry: &Entry) -> Option<Root> {
+        let generation = generation_of(entry)?;
+        let kind = Some(ValueType::of(entry)).filter(|kind| *kind != ValueType::String)?;
+        let input = &mut entry.bytes.get(1 + size_of::<u64>()..)?;
+        let (changes, next_number) = (take_size(input)? as u64, take_size(input)? as u64);
+        let (pages, len, item_bytes) = (take_size(input)?, take_size(input)?, take_size(input)?);
+        let tops = entry.bytes.slice_ref(input);
+        Some(Root { kind, generation, changes, next_number, pages, len, item_bytes, tops })
+    }
+
+    /// The type.
+    pub fn kind(&self) -> ValueType {
+        self.kind
+    }
+
+    /// The number of items.
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Whether there is no item. A stored root has items.
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// The length of all items in their packed form.
+    pub fn item_bytes(&self) -> usize {
+        self.item_bytes
+    }
+
+    /// About how many bytes the pages have. A sorted set has each item twice.
+    pub fn stored_bytes(&self) -> usize {
+        self.item_bytes * Order::all(self.kind).len() + self.pages * 32 + self.tops.len()
+    }
+
+    /// The generation in the keys of the pages.
+    pub fn generation(&self) -> u64 {
+        self.generation
+    }
+
+    /// How often the items have been changed in this generation, from 1. No page has a higher version.
+    pub fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    /// The number of pages, without the header.
+    pub fn pages(&self) -> usize {
+        self.pages
+    }
+
+    /// Whether the collection has shrunk to half the size at which it gets pages.
+    pub(super) fn fits_inline(&self) -> bool {
+        !is_large(self.len * 2, self.item_bytes * 2)
+    }
+
+    /// The top nodes, in the order of [`Order::all`]. `None`: they are damaged.
+    pub(super) fn tops(&self) -> Option<Vec<Inner>> {
+        let input = &mut &self.tops[..];
+        let top = |order: &Order| {
+            let height = u8::try_from(take_number(input)?).ok()?;
+            Inner::decode(*order, height, input).filter(|top| top.len() == self.len)
+        };
+        Order::all(self.kind).iter().map(top).collect()
+    }
+
+    /// Ends a change. Returns the new root, and the pages that have changed below `tops`.
+    pub(super) fn write(mut self, tops: &mut [Inner]) -> (Entry, Vec<(u64, Bytes)>) {
+        self.changes += 1;
+        let (mut pages, trees) = (Vec::new(), Order::all(self.kind));
+        for (top, order) in tops.iter_mut().zip(trees) {
+            self.write_below(top, *order, &mut pages);
+        }
+        let mut out = Vec::with_capacity(self.tops.len() + 64);
+        out.push(ROOT_BIT | self.kind as u8);
+        out.extend_from_slice(&self.generation.to_le_bytes());
+        let sizes = [self.pages, self.len, self.item_bytes].map(|size| size as u64);
+        for number in [self.changes, self.next_number].into_iter().chain(sizes) {
+            put_u64(&mut out, number);
+        }
+        for (top, order) in tops.iter().zip(trees) {
+            out.push(top.height);
+            top.encode(*order, &mut out);
+        }
+        (Entry { bytes: out.into(), expires_ms: None, typed: true }, pages)
+    }
+
+    fn write_below(&mut self, inner: &mut Inner, order: Order, pages: &mut Vec<(u64, Bytes)>) {
+        for child in inner.children.iter_mut().filter(|child| child.version == 0) {
+            let Some(mut node) = child.node.take() else { continue };
+            if let Node::Inner(below) = &mut *node {
+                self.write_below(below, order, pages);
+            }
+            if child.number == 0 {
+                child.number = self.next_number;
+                self.next_number += 1;
+                self.pages += 1;
+            }
+            child.version = self.changes;
+            pages.push((child.number, node.encode(order, self.changes)));
+        }
+    }
+}
+
+/// The root and the pages of a collection that is not empty. The pages are in the order of their numbers, from 1; store each as its
+/// [`page_entry`](super::page_entry). The header is not among them, and the root has no expiry.
+pub fn build(collection: &Collection, generation: u64) -> (Entry, Vec<(u64, Bytes)>) {
+    let kind = collection.kind();
+    let mut tops = vec![];
+    for order in Order::all(kind) {
+        let all = if *order == Order::Name {
+            collection.sorted_by(|item| (Order::Name.major(item), item.key))
+        } else {
+            collection.clone()
+        };
+        let mut top = Inner { height: 1, children: Node::Leaf(all).cut(*order) };
+        top.grow(*order);
+        tops.push(top);
+    }
+    let (len, item_bytes, tops_before) = (collection.len(), collection.item_bytes(), Bytes::new());
+    Root { kind, generation, changes: 0, next_number: 1, pages: 0, len, item_bytes, tops: tops_before }
+        .write(&mut tops)
+}

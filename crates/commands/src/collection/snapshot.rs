@@ -1,0 +1,187 @@
+//! Reads a whole collection in several steps while it changes. A page belongs to a root if its parent names its version, so the reader
+//! keeps the pages that it has, and asks only for those that have changed.
+
+use super::{
+    Collection, Root,
+    node::{Inner, Node, Order},
+    pager::Pager,
+};
+use crate::{
+    limits::WHOLE_BYTES,
+    slot_draft::{Fault, SlotDraft},
+};
+use alloc::{collections::BTreeMap, vec, vec::Vec};
+use bytes::Bytes;
+use clockwise_wire::error::WireError;
+use core::ops::ControlFlow;
+
+/// What a page takes in a [`Snapshot`] beside its bytes.
+const PAGE_OVERHEAD_BYTES: usize = 128;
+
+/// The pages that a reader has collected of the tree that gives the items in order.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    root: Root,
+    pages: BTreeMap<u64, HeldPage>,
+    memory_bytes: usize,
+}
+
+#[derive(Clone, Debug)]
+struct HeldPage {
+    version: u64,
+    node: Node,
+    memory_bytes: usize,
+}
+
+/// What a walk finds at an entry.
+enum Visit<'a> {
+    Leaf(&'a Collection),
+    /// The number and the version of a page.
+    Missing(u64, u64),
+    Damaged,
+}
+
+impl Snapshot {
+    /// Begins without pages.
+    pub fn new(root: Root) -> Snapshot {
+        Snapshot { root, pages: BTreeMap::new(), memory_bytes: 0 }
+    }
+
+    /// The root whose pages are being collected.
+    pub fn root(&self) -> &Root {
+        &self.root
+    }
+
+    /// Goes on with another root. The pages are kept if it has the same generation.
+    pub fn set_root(&mut self, root: Root) {
+        if (root.generation(), root.kind()) == (self.root.generation(), self.root.kind()) {
+            self.root = root;
+        } else {
+            *self = Snapshot::new(root);
+        }
+    }
+
+    /// Takes a page in any version, in place of the one with this number. Bytes that are no such page are ignored, so it stays missing.
+    pub fn add(&mut self, number: u64, page: Bytes) {
+        let kind = self.root.kind();
+        let Some((node, version)) = Node::decode(kind, Order::all(kind)[0], &page) else { return };
+        let memory_bytes = PAGE_OVERHEAD_BYTES
+            + match &node {
+                Node::Leaf(_) => page.len(),
+                Node::Inner(inner) => size_of_val(&inner.children[..]),
+            };
+        self.memory_bytes += memory_bytes;
+        let old = self.pages.insert(number, HeldPage { version, node, memory_bytes });
+        self.memory_bytes -= old.map_or(0, |old| old.memory_bytes);
+    }
+
+    /// The numbers and versions of up to `most` pages that are needed next. None: the snapshot is complete.
+    pub fn missing(&self, most: usize) -> Vec<(u64, u64)> {
+        let mut missing = Vec::new();
+        let _ = self.walk(&mut |visit| {
+            if let Visit::Missing(number, version) = visit {
+                if missing.len() == most {
+                    return ControlFlow::Break(());
+                }
+                missing.push((number, version));
+            }
+            ControlFlow::Continue(())
+        });
+        missing
+    }
+
+    /// The memory of the pages, also of those that the root has given up.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    /// The items of a complete snapshot in parts of some KiB, without a copy. Hashes and sets are in the order of their hashes.
+    pub fn leaves(&self) -> Result<Vec<Collection>, WireError> {
+        let mut leaves = Vec::new();
+        let walked = self.walk(&mut |visit| match visit {
+            Visit::Leaf(leaf) => {
+                leaves.push(leaf.clone());
+                ControlFlow::Continue(())
+            }
+            Visit::Missing(..) | Visit::Damaged => ControlFlow::Break(()),
+        });
+        if walked.is_continue() { Ok(leaves) } else { Err(WireError::answer(Fault::Damaged.text())) }
+    }
+
+    /// The items of a complete snapshot. A set is sorted into [`member_order`](super::member_order).
+    pub fn into_collection(self) -> Result<Collection, WireError> {
+        let (kind, leaves) = (self.root.kind(), self.leaves()?);
+        drop(self);
+        if leaves.iter().map(Collection::item_bytes).sum::<usize>() > WHOLE_BYTES {
+            return Err(super::packed::beyond_memory(kind));
+        }
+        let joined = Collection::join(kind, leaves.iter().map(|leaf| (leaf, 0..leaf.len())));
+        drop(leaves);
+        Ok(joined.in_member_order())
+    }
+
+    fn walk<'a>(&'a self, visit: &mut impl FnMut(Visit<'a>) -> ControlFlow<()>) -> ControlFlow<()> {
+        match self.root.tops() {
+            Some(tops) => self.walk_below(&tops[0], visit),
+            None => visit(Visit::Damaged),
+        }
+    }
+
+    fn walk_below<'a>(
+        &'a self,
+        inner: &Inner,
+        visit: &mut impl FnMut(Visit<'a>) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        inner.children.iter().try_for_each(|child| {
+            let held = self.pages.get(&child.number).filter(|held| held.version == child.version);
+            match held.map(|held| &held.node) {
+                None => visit(Visit::Missing(child.number, child.version)),
+                Some(node) if !node.fits(child, inner.height) => visit(Visit::Damaged),
+                Some(Node::Leaf(leaf)) => visit(Visit::Leaf(leaf)),
+                Some(Node::Inner(below)) => self.walk_below(below, visit),
+            }
+        })
+    }
+}
+
+/// The pages for a [`Snapshot`] that have been written since a root with this count of [changes](Root::changes), parents first. The list
+/// ends with the page that reaches `budget_bytes`.
+pub fn changed_pages(
+    root: &Root,
+    since_changes: u64,
+    draft: &SlotDraft<'_>,
+    budget_bytes: usize,
+) -> Result<Vec<(u64, Bytes)>, WireError> {
+    let pager = Pager::new(draft, root, Order::all(root.kind())[0]);
+    let mut level = vec![root.tops().ok_or_else(|| pager.damaged())?.swap_remove(0)];
+    let (mut pages, mut bytes) = (Vec::new(), 0);
+    while !level.is_empty() {
+        let parents = core::mem::take(&mut level);
+        let children =
+            parents.iter().flat_map(|inner| inner.children.iter().map(|child| (child, inner.height)));
+        pager.each(children.filter(|(child, _)| child.version > since_changes), |(child, height)| {
+            if bytes >= budget_bytes {
+                return Ok(());
+            }
+            // A page that is not in memory counts with a usual size, so that not many more are loaded than fit.
+            let (page, node) = pager.load(child, height).inspect_err(|_| bytes += 2_048)?;
+            bytes += page.len();
+            pages.push((child.number, page));
+            if let Node::Inner(inner) = node {
+                level.push(inner);
+            }
+            Ok(())
+        })?;
+    }
+    Ok(pages)
+}
+
+/// One page that a [`Snapshot`] lacks. `None`: it has changed or is deleted, so the reader needs a newer root.
+pub fn read_page(
+    root: &Root,
+    number: u64,
+    version: u64,
+    draft: &SlotDraft<'_>,
+) -> Result<Option<Bytes>, WireError> {
+    Pager::new(draft, root, Order::all(root.kind())[0]).read(number, version)
+}

@@ -1,0 +1,272 @@
+//! A collection in pages while one command reads and changes it; see `docs/internals/pages.md`.
+
+use super::{
+    Collection, Item, Root, ValueType,
+    edit::{self, Edit, Put, Tally},
+    node::{Inner, Order, Probe, page_entry},
+    pager::Pager,
+};
+use crate::{
+    limits::{NAMED_ITEMS, SLICE_BYTES, SLICE_ITEMS},
+    slot_draft::{Fault, SlotDraft},
+};
+use alloc::{vec, vec::Vec};
+use clockwise_core::{change::Entry, pages::name_hash};
+use clockwise_wire::error::WireError;
+use core::{cmp::Ordering, ops::Range};
+
+/// The bits of a hash that a cursor lacks. The other 52 are exact in a double, which some clients use for cursors.
+const CURSOR_SHIFT: u32 = 12;
+/// One call of a scan ends after this many items, or after this many bytes of them.
+const SCAN_ITEMS: usize = 10_000;
+const SCAN_BYTES: usize = 256 * 1024;
+/// A change that gives up a tree deletes its pages if there are at most this many. Otherwise the sweep does.
+const DELETED_PAGES: usize = 64;
+
+/// The trees of a collection. Pages are read when they are needed, and written by [`Tree::write`].
+#[derive(Debug)]
+pub(crate) struct Tree<'a> {
+    draft: &'a SlotDraft<'a>,
+    root: Root,
+    /// In the order of [`Order::all`].
+    tops: Vec<Inner>,
+    tally: Tally,
+}
+
+impl<'a> Tree<'a> {
+    pub(crate) fn open(root: Root, draft: &'a SlotDraft<'a>) -> Result<Tree<'a>, WireError> {
+        let tops = root.tops().ok_or_else(|| draft.fail(Fault::Damaged))?;
+        Ok(Tree { draft, root, tops, tally: Tally::default() })
+    }
+
+    /// The root, with the present number and size of the items.
+    pub(crate) fn root(&self) -> &Root {
+        &self.root
+    }
+
+    fn pager(&self, index: usize) -> Pager<'a> {
+        Pager::new(self.draft, &self.root, Order::all(self.root.kind())[index])
+    }
+
+    /// The index of the tree that finds keys.
+    fn by_name(&self) -> usize {
+        self.tops.len() - 1
+    }
+
+    /// Ends the change with [`Fault::TooLarge`] if `count` is above `most`.
+    pub(crate) fn limit(&self, count: usize, most: usize) -> Result<(), WireError> {
+        if count <= most { Ok(()) } else { Err(self.draft.fail(Fault::TooLarge)) }
+    }
+
+    /// How many items of average size have this many bytes. At least one.
+    pub(crate) fn items_in(&self, bytes: usize) -> usize {
+        (bytes / self.root.item_bytes.div_ceil(self.root.len.max(1)).max(1)).max(1)
+    }
+
+    /// The item for each key.
+    pub(crate) fn get_all<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k [u8]>,
+    ) -> Result<Vec<Option<Item<'_>>>, WireError> {
+        let place = |(at, key)| (Probe::of(Order::Name, &Item::member(key)), at);
+        let mut places: Vec<_> = keys.take(NAMED_ITEMS + 1).enumerate().map(place).collect();
+        self.limit(places.len(), NAMED_ITEMS)?;
+        places.sort_unstable();
+        let mut found = vec![None; places.len()];
+        self.pager(self.by_name()).find(&self.tops[self.by_name()], &places, &mut found)?;
+        Ok(found)
+    }
+
+    /// The number of members of a sorted set before a place, and with `includes_equal` also at it.
+    pub(crate) fn seek(&self, probe: &Probe<'_>, includes_equal: bool) -> Result<usize, WireError> {
+        let most = if includes_equal { Ordering::Equal } else { Ordering::Less };
+        self.pager(0).seek(&self.tops[0], probe, most)
+    }
+
+    /// The rank of a member that a sorted set has.
+    pub(crate) fn rank_of(&self, item: &Item<'_>) -> Result<usize, WireError> {
+        Ok(self.seek(&Probe::of(Order::Score, item), true)?.saturating_sub(1))
+    }
+
+    /// The leaves that have items with these ranks, each with the rank of its first item.
+    pub(crate) fn leaves(&self, ranks: Range<usize>) -> Result<Vec<(usize, &Collection)>, WireError> {
+        self.leaves_of(0, ranks, usize::MAX)
+    }
+
+    fn leaves_of(
+        &self,
+        index: usize,
+        ranks: Range<usize>,
+        most_bytes: usize,
+    ) -> Result<Vec<(usize, &Collection)>, WireError> {
+        let (mut leaves, mut bytes) = (Vec::new(), 0);
+        if !ranks.is_empty() {
+            self.pager(index).leaves(&self.tops[index], 0, &ranks, &mut |first, leaf| {
+                leaves.push((first, leaf));
+                bytes += leaf.item_bytes();
+                self.limit(bytes, most_bytes)
+            })?;
+        }
+        Ok(leaves)
+    }
+
+    /// A copy of the items with these ranks, in the order of the ranks.
+    pub(crate) fn slice(&self, ranks: Range<usize>) -> Result<Collection, WireError> {
+        self.limit(ranks.len(), SLICE_ITEMS)?;
+        if ranks.len() == self.root.len {
+            self.limit(self.root.item_bytes, SLICE_BYTES)?;
+        }
+        let leaves = self.leaves_of(0, ranks.clone(), SLICE_BYTES)?;
+        let parts =
+            leaves.iter().map(|(first, leaf)| (*leaf, ranks.start.saturating_sub(*first)..ranks.end - first));
+        Ok(Collection::join(self.root.kind(), parts))
+    }
+
+    /// All items, in the order of an inline collection.
+    pub(crate) fn whole(&self) -> Result<Collection, WireError> {
+        self.slice(0..self.root.len).map(Collection::in_member_order)
+    }
+
+    /// The item for each rank.
+    pub(crate) fn pick(&self, ranks: &[usize]) -> Result<Vec<Item<'_>>, WireError> {
+        self.limit(ranks.len(), NAMED_ITEMS)?;
+        let (pager, mut items) = (self.pager(0), Vec::with_capacity(ranks.len()));
+        pager.each(ranks, |rank| {
+            pager.leaves(&self.tops[0], 0, &(*rank..rank + 1), &mut |first, leaf| {
+                leaf.iter().nth(rank - first).map(|item| items.push(item)).ok_or_else(|| pager.damaged())
+            })
+        })?;
+        Ok(items)
+    }
+
+    /// About `count` items from a cursor on, and the next cursor, which is 0 at the end.
+    pub(crate) fn scan(&self, cursor: u64, count: usize) -> Result<(Vec<Item<'_>>, u64), WireError> {
+        let (index, len) = (self.by_name(), self.root.len);
+        let rank_at = |cursor: u64| match cursor.checked_mul(1 << CURSOR_SHIFT) {
+            None => Ok(len),
+            major => self.pager(index).seek(&self.tops[index], &Probe { major, key: None }, Ordering::Less),
+        };
+        let items_in = |ranks: Range<usize>| {
+            let leaves = self.leaves_of(index, ranks.clone(), usize::MAX)?;
+            let skipped = leaves.first().map_or(0, |(first, _)| ranks.start - first);
+            Ok::<_, WireError>(leaves.into_iter().flat_map(|(_, leaf)| leaf).skip(skipped).take(ranks.len()))
+        };
+        let start = rank_at(cursor)?;
+        let count = count.min(SCAN_ITEMS).min(self.items_in(SCAN_BYTES));
+        let mut bytes = 0;
+        let fits = |item: &Item<'_>| {
+            let before = bytes;
+            bytes += item.key.len() + item.value.len();
+            before < SCAN_BYTES
+        };
+        let mut items: Vec<_> = items_in(start..len.min(start + count))?.take_while(fits).collect();
+        let Some(last) = items.last() else { return Ok((items, 0)) };
+        // Items with the same cursor must come in the same call.
+        let next = (name_hash(last.key) >> CURSOR_SHIFT) + 1;
+        let end = rank_at(next)?;
+        items.extend(items_in(start + items.len()..end)?);
+        Ok((items, if end < len { next } else { 0 }))
+    }
+
+    fn edit(&mut self, index: usize, edit: Edit<'_>) -> Result<(), WireError> {
+        edit::apply(&self.pager(index), &mut self.tops[index], edit, &mut self.tally)?;
+        let growth = core::mem::take(&mut self.tally.growth);
+        if index == 0 {
+            self.root.item_bytes = self.root.item_bytes.saturating_add_signed(growth);
+            self.root.len = self.tops[0].len();
+        }
+        Ok(())
+    }
+
+    fn put_into(&mut self, index: usize, mut puts: Vec<Put<'_>>) -> Result<(), WireError> {
+        // Of several puts at one place, the last counts.
+        puts.reverse();
+        puts.sort_by_key(|(probe, _)| *probe);
+        puts.dedup_by_key(|(probe, _)| *probe);
+        if puts.is_empty() { Ok(()) } else { self.edit(index, Edit::Puts(&puts)) }
+    }
+
+    /// Adds or replaces items of a hash, set or sorted set. A sorted set takes each member only once.
+    pub(crate) fn put_all(&mut self, items: &[Item<'_>]) -> Result<(), WireError> {
+        self.limit(items.len(), NAMED_ITEMS)?;
+        let puts = |order| items.iter().map(move |item| (Probe::of(order, item), Some(*item)));
+        if self.root.kind() == ValueType::SortedSet {
+            let old = self.get_all(items.iter().map(|item| item.key))?;
+            let mut by_score = removals(items.iter().map(|item| item.key), &old, Order::Score);
+            by_score.extend(puts(Order::Score));
+            self.put_into(0, by_score)?;
+        }
+        self.put_into(self.by_name(), puts(Order::Name).collect())
+    }
+
+    /// Removes the items with these keys, if they exist.
+    pub(crate) fn remove_all(&mut self, keys: &[&[u8]]) -> Result<(), WireError> {
+        let old = self.get_all(keys.iter().copied())?;
+        let orders = Order::all(self.root.kind()).iter();
+        let all: Vec<_> = orders.map(|order| removals(keys.iter().copied(), &old, *order)).collect();
+        all.into_iter().enumerate().try_for_each(|(index, puts)| self.put_into(index, puts))
+    }
+
+    /// Replaces the items with these ranks. Only a list takes new items in this way.
+    pub(crate) fn splice(&mut self, ranks: Range<usize>, items: &[Item<'_>]) -> Result<(), WireError> {
+        if ranks.is_empty() && items.is_empty() {
+            return Ok(());
+        }
+        if self.root.kind() == ValueType::SortedSet {
+            self.limit(ranks.len(), NAMED_ITEMS)?;
+            let removed = self.slice(ranks.clone())?;
+            self.put_into(1, removed.iter().map(|item| (Probe::of(Order::Name, &item), None)).collect())?;
+        }
+        self.edit(0, Edit::Splice(ranks, items))
+    }
+
+    /// Removes the elements with these ascending ranks from a list.
+    pub(crate) fn remove_ranks(&mut self, ranks: &[usize]) -> Result<(), WireError> {
+        self.edit(0, Edit::Remove { ranks, base: 0 })
+    }
+
+    /// Whether the collection is small enough to be stored as one value again.
+    pub(crate) fn fits_inline(&self) -> bool {
+        self.root.fits_inline()
+    }
+
+    /// Writes the changed pages, and returns the new root.
+    pub(crate) fn write(mut self) -> Result<Entry, WireError> {
+        let pager = self.pager(0);
+        self.root.pages = self.root.pages.saturating_sub(self.tally.freed.len());
+        let (root, pages) = self.root.write(&mut self.tops);
+        for number in self.tally.freed {
+            self.draft.put(&pager.key(number), None)?;
+        }
+        for (number, page) in pages {
+            self.draft.put(&pager.key(number), Some(page_entry(page)))?;
+        }
+        Ok(root)
+    }
+
+    /// Gives up the pages, after the key has got another value.
+    pub(crate) fn discard(self, deletes_header: bool) -> Result<(), WireError> {
+        if self.root.pages > DELETED_PAGES {
+            return Ok(());
+        }
+        let mut numbers = self.tally.freed.clone();
+        for (index, top) in self.tops.iter().enumerate() {
+            self.pager(index).numbers(top, &mut numbers)?;
+        }
+        numbers.extend(deletes_header.then_some(0));
+        let pager = self.pager(0);
+        numbers.into_iter().try_for_each(|number| self.draft.put(&pager.key(number), None))
+    }
+}
+
+/// Puts that remove the `old` items, of which each has the key at the same index.
+fn removals<'k>(
+    keys: impl Iterator<Item = &'k [u8]>,
+    old: &[Option<Item<'_>>],
+    order: Order,
+) -> Vec<Put<'k>> {
+    let removal = |(key, old): (&'k [u8], &Option<Item<'_>>)| {
+        Some((Probe { major: Some(order.major(old.as_ref()?)), key: Some(key) }, None))
+    };
+    keys.zip(old).filter_map(removal).collect()
+}

@@ -1,0 +1,186 @@
+//! How a [`Draft`] reads and stores collections, and changes them between the inline form and pages.
+
+use crate::{
+    collection::{
+        Collection, Entries, Root, Tree, ValueType, build, needs_pages, page_entry, too_large, wrong_type,
+    },
+    draft::Draft,
+    limits::{COPIED_BYTES_PER_WORK, NAMED_ITEMS, REBUILT_BYTES, SLICE_ITEMS},
+    slot_draft::{Fault, SlotDraft},
+};
+use alloc::boxed::Box;
+use bytes::Bytes;
+use clockwise_core::{
+    change::Entry,
+    limits::{BATCH_BYTES, VALUE_BYTES},
+    pages::{PageId, generation_of},
+};
+use clockwise_wire::error::WireError;
+use core::ops::Range;
+
+/// The generations of one millisecond begin at the time shifted by this many bits.
+const GENERATION_SHIFT: u32 = 10;
+
+impl<'a> Draft<'a> {
+    /// The collection of this type, or `WRONGTYPE`. A missing key counts as empty.
+    #[inline]
+    pub(crate) fn entries(&self, kind: ValueType) -> Result<Entries<'a>, WireError> {
+        let Some(entry) = self.entry() else { return Ok(Entries::Inline(Collection::empty(kind))) };
+        match Collection::of(entry).filter(|found| found.kind() == kind) {
+            Some(collection) => {
+                self.count_scanned(collection.len());
+                Ok(Entries::Inline(collection))
+            }
+            None => self.tree(kind).map(Entries::Paged),
+        }
+    }
+
+    #[inline(never)]
+    fn tree(&self, kind: ValueType) -> Result<Box<Tree<'a>>, WireError> {
+        let root = self.root(kind)?;
+        let (slot, _) = self.place().ok_or(WireError::answer(Fault::NoBatches.text()))?;
+        self.count_scanned(self.entry().map_or(0, |entry| entry.bytes.len()));
+        Tree::open(root, slot).map(Box::new)
+    }
+
+    fn root(&self, kind: ValueType) -> Result<Root, WireError> {
+        self.entry().and_then(Root::of).filter(|root| root.kind() == kind).ok_or_else(wrong_type)
+    }
+
+    /// The number of items in the collection of this type. No page is read.
+    #[inline]
+    pub(crate) fn len_of(&self, kind: ValueType) -> Result<usize, WireError> {
+        let Some(entry) = self.entry() else { return Ok(0) };
+        match Collection::of(entry).filter(|found| found.kind() == kind) {
+            Some(collection) => Ok(collection.len()),
+            None => self.root(kind).map(|root| root.len()),
+        }
+    }
+
+    /// All items in memory. Pages beyond the limits of a slice end the change with [`Fault::TooLarge`].
+    #[inline]
+    pub(crate) fn whole(&self, kind: ValueType) -> Result<Collection, WireError> {
+        match self.entries(kind)? {
+            Entries::Inline(collection) => Ok(collection),
+            // Sorting a set takes longer than reading its pages.
+            Entries::Paged(tree) => tree.whole().inspect(|all| self.count_scanned(all.len() * 32)),
+        }
+    }
+
+    /// Stores what a command has made of [`Draft::entries`], and keeps the expiry.
+    #[inline]
+    pub(crate) fn save(&mut self, entries: Entries<'a>) -> Result<(), WireError> {
+        match entries {
+            Entries::Inline(collection) => self.store(collection),
+            Entries::Paged(tree) => self.save_tree(*tree),
+        }
+    }
+
+    #[inline(never)]
+    fn save_tree(&mut self, tree: Tree<'a>) -> Result<(), WireError> {
+        if tree.fits_inline() {
+            return self.replace_tree(tree.whole()?, tree);
+        }
+        let root = tree.write()?;
+        self.replace(Entry { expires_ms: self.expires_ms(), ..root });
+        Ok(())
+    }
+
+    fn replace_tree(&mut self, collection: Collection, tree: Tree<'a>) -> Result<(), WireError> {
+        self.store(collection)?;
+        // While its header exists, a generation is not chosen again.
+        let is_past = tree.root().generation() >> GENERATION_SHIFT < self.wall_ms();
+        tree.discard(is_past)
+    }
+
+    /// Removes two ranges of ranks from a list or sorted set, and stores the rest. `first` is before `second`.
+    pub(crate) fn remove_ranges(
+        &mut self,
+        entries: Entries<'a>,
+        [first, second]: [Range<usize>; 2],
+    ) -> Result<(), WireError> {
+        let (len, removed) = (entries.len(), first.len() + second.len());
+        let kept = [0..first.start, first.end..second.start, second.end..len];
+        match entries {
+            _ if removed == 0 => Ok(()),
+            Entries::Inline(all) => {
+                self.store(Collection::join(all.kind(), kept.into_iter().map(|ranks| (&all, ranks))))
+            }
+            // A new collection of the rest costs the same however much is removed.
+            Entries::Paged(tree)
+                if len - removed <= removed.min(tree.items_in(REBUILT_BYTES)).min(4 * NAMED_ITEMS) =>
+            {
+                let [a, b, c] = kept.map(|ranks| tree.slice(ranks));
+                let parts = [a?, b?, c?];
+                let rest =
+                    Collection::join(tree.root().kind(), parts.iter().map(|part| (part, 0..part.len())));
+                self.replace_tree(rest, *tree)
+            }
+            Entries::Paged(mut tree) => {
+                tree.splice(second, &[])?;
+                tree.splice(first, &[])?;
+                self.save_tree(*tree)
+            }
+        }
+    }
+
+    /// Replaces the value and keeps the expiry. An empty collection deletes the key, and a large one gets pages if batches are allowed.
+    #[inline]
+    pub(crate) fn store(&mut self, collection: Collection) -> Result<(), WireError> {
+        self.charge(collection.stored_bytes() / COPIED_BYTES_PER_WORK);
+        if collection.is_empty() {
+            self.delete();
+        } else if needs_pages(&collection) {
+            return self.store_large(collection);
+        } else {
+            self.replace(collection.into_entry(self.expires_ms()));
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn store_large(&mut self, collection: Collection) -> Result<(), WireError> {
+        let (kind, bytes) = (collection.kind(), collection.stored_bytes());
+        let Some((slot, key)) = self.place().filter(|(slot, _)| slot.conditions().allows_batches) else {
+            if bytes > VALUE_BYTES && !self.is_trial() {
+                return Err(too_large(kind));
+            }
+            self.replace(collection.into_entry(self.expires_ms()));
+            return Ok(());
+        };
+        let copies = if kind == ValueType::SortedSet { 2 } else { 1 };
+        let sorts_too_many = kind != ValueType::List && collection.len() > SLICE_ITEMS && bytes > VALUE_BYTES;
+        if bytes * copies > BATCH_BYTES || sorts_too_many {
+            return Err(slot.fail(Fault::TooLarge));
+        }
+        let mut generation = self.wall_ms() << GENERATION_SHIFT;
+        while slot.get(&PageId::header(generation).key(slot.slot()))?.is_some() {
+            generation += 1;
+        }
+        self.charge(bytes * copies);
+        let (root, pages) = build(&collection, generation);
+        write_header(slot, generation, key)?;
+        for (number, page) in pages {
+            slot.put(&PageId { generation, number }.key(slot.slot()), Some(page_entry(page)))?;
+        }
+        self.replace(Entry { expires_ms: self.expires_ms(), ..root });
+        Ok(())
+    }
+
+    /// Takes over the value and expiry of another key of the slot. The pages of a root then belong to this key, so the same change must
+    /// delete the other key.
+    #[allow(dead_code)]
+    pub(crate) fn adopt(&mut self, entry: Entry) -> Result<(), WireError> {
+        if let Some(generation) = generation_of(&entry) {
+            let (slot, key) = self.place().ok_or(WireError::answer(Fault::NoBatches.text()))?;
+            write_header(slot, generation, key)?;
+        }
+        self.put(entry);
+        Ok(())
+    }
+}
+
+fn write_header(slot: &SlotDraft<'_>, generation: u64, key: &[u8]) -> Result<(), WireError> {
+    let header = Entry::string(Bytes::copy_from_slice(key), None);
+    slot.put(&PageId::header(generation).key(slot.slot()), Some(header))
+}
