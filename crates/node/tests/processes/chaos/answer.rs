@@ -3,7 +3,7 @@
 use super::harness::Pipe;
 use clockwise_core::{
     hlc::Hlc,
-    ids::{Actor, Dot, MemberNumber},
+    ids::{Actor, Dot, Epoch, MemberNumber},
     request::{Level, Need},
     version::DotSet,
 };
@@ -102,12 +102,18 @@ fn version(reply: &Reply) -> Option<Seen> {
     })
 }
 
-/// Reads a dot, such as `[s1.2,7]`.
+/// Reads a dot, such as `[s1.2,7]`, or `[d1,7]` of a decided write. A `DEL` that ends undecided can lead to a proposal of the
+/// value that is there.
 fn dot(text: &str) -> Option<Dot> {
-    let (actor, counter) = text.strip_prefix("[s")?.strip_suffix(']')?.split_once(',')?;
+    let (actor, counter) = text.strip_prefix('[')?.strip_suffix(']')?.split_once(',')?;
+    let counter = counter.parse().ok()?;
+    if let Some(epoch) = actor.strip_prefix('d') {
+        return Some(Dot { actor: Actor::decider(Epoch(epoch.parse().ok()?)), counter });
+    }
+    let actor = actor.strip_prefix('s')?;
     let (member, incarnation) = actor.split_once('.').unwrap_or((actor, "1"));
     let actor = Actor { member: MemberNumber(member.parse().ok()?), incarnation: incarnation.parse().ok()? };
-    Some(Dot { actor, counter: counter.parse().ok()? })
+    Some(Dot { actor, counter })
 }
 
 /// Reads a time, such as `1764000000000.3`.
@@ -153,6 +159,8 @@ fn dots_and_times_are_read() {
     let actor = |member, incarnation| Actor { member: MemberNumber(member), incarnation };
     assert_eq!(dot("[s3,14]"), Some(Dot { actor: actor(3, 1), counter: 14 }));
     assert_eq!(dot("[s3.2,1]"), Some(Dot { actor: actor(3, 2), counter: 1 }));
+    let decided = Dot { actor: Actor::decider(Epoch(1)), counter: 117_858_103_507_681_284 };
+    assert_eq!(dot("[d1,117858103507681284]"), Some(decided));
     assert_eq!(dot("s3,1"), None);
     assert_eq!(time("5.2"), Some(Hlc(5 << 16 | 2)));
     assert_eq!(time("5.2").unwrap().to_string(), "5.2");

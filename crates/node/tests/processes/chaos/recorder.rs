@@ -161,7 +161,9 @@ impl Recorder {
         }
         for (number, operation) in (0u64..).zip(&mut history.operations) {
             if let End::Written(time) = &mut operation.end {
-                *time = names.get(&number).and_then(|names| names.keys().next_back().copied());
+                // A value that was proposed again has a later time, but still the rank of its write (rule R32).
+                let own = names.get(&number).into_iter().flat_map(BTreeMap::values);
+                *time = own.filter(|seen| !seen.dot.actor.decides()).map(|seen| seen.time).max();
             }
         }
         Recorded { history: history.clone(), codes: inner.codes.clone(), wrong: inner.wrong.clone(), unnamed }
