@@ -44,7 +44,12 @@ pub fn ask(pipe: &mut Pipe, commands: &[Vec<String>]) -> Said {
     if let Some(early) = replies.iter().find(|reply| matches!(reply, Reply::Error(_))) {
         return Said::Wrong(format!("{:?}: {early:?}", commands[0]));
     }
-    let Reply::Error(text) = &last else { return Said::Done(last) };
+    said(&commands[commands.len() - 1], last)
+}
+
+/// What the reply to a command means.
+pub fn said(command: &[String], reply: Reply) -> Said {
+    let Reply::Error(text) = &reply else { return Said::Done(reply) };
     let text = String::from_utf8_lossy(text).into_owned();
     let code = text.split(' ').next().unwrap_or_default();
     match code {
@@ -53,7 +58,7 @@ pub fn ask(pipe: &mut Pipe, commands: &[Vec<String>]) -> Said {
             let reason = text.split(' ').nth(1).filter(|_| code == "TRYAGAIN").unwrap_or_default();
             Said::No(format!("{code} {reason}").trim_end().to_owned())
         }
-        _ => Said::Wrong(format!("{:?}: {text}", commands.last())),
+        _ => Said::Wrong(format!("{text}: {command:?}")),
     }
 }
 

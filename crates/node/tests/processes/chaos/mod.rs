@@ -15,13 +15,17 @@ pub(super) mod disks;
 mod exact;
 mod faults;
 mod finale;
+mod jobs;
 mod latency;
 mod namespaces;
+mod one_slot;
 mod proxy;
 mod recorder;
 mod repair;
+mod roaming;
 mod run;
 mod spoil;
+mod transfers;
 
 use crate::{
     clocks,

@@ -10,6 +10,7 @@ use super::{
     finale,
     harness::{TestCluster, finish},
     namespaces::Namespaces,
+    one_slot::SlotClients,
     proxy::{FRONT, Proxy},
     recorder::{Recorded, Recorder},
 };
@@ -156,24 +157,28 @@ impl Run {
 
     /// Performs the run.
     pub fn play(mut self) -> Done {
+        let slot_clients = SlotClients::start(&self.world, &self.plain_ports());
         let clients = clients::start(&self.world, CLIENTS);
         self.disturb();
         self.world.stop.store(true, SeqCst);
         for client in clients {
             client.join().expect("a client does not panic");
         }
+        let slot_history = slot_clients.join();
         let healed = Instant::now();
         let converged = finale::await_convergence(&self.faults.cluster, healed);
         let took = healed.elapsed();
         self.look();
         let finals = finale::read_all(&self.faults.cluster, &self.world.recorder);
+        let (of_slots, slot_figures) = slot_history.judge(self.plan.faulty);
         self.faults.tick();
         let recorded = self.world.recorder.finish(finals);
         let mut violations = self.violations(&recorded);
+        violations.extend(of_slots);
         if let Err(why) = converged {
             violations.push(format!("[run] not healed within {took:?}: {why}"));
         }
-        let report = self.report(&recorded, took, violations.len());
+        let report = self.report(&recorded, slot_figures, took, violations.len());
         let operations = outcomes(&recorded.history).iter().sum();
         Done { history: recorded.history, violations, operations, report }
     }
@@ -209,7 +214,7 @@ impl Run {
         violations
     }
 
-    fn report(&self, recorded: &Recorded, took: Duration, violations: usize) -> String {
+    fn report(&self, recorded: &Recorded, slot_figures: String, took: Duration, violations: usize) -> String {
         let mut text = String::new();
         let [done, rejected, unknown] = outcomes(&recorded.history);
         let faults: u64 = self.faults.counts.values().sum();
@@ -235,6 +240,7 @@ impl Run {
             ),
         );
         line(&mut text, "answers", format!("{:?}, {} GETs without a name", recorded.codes, recorded.unnamed));
+        line(&mut text, "one slot", slot_figures);
         line(&mut text, "faults", format!("{faults}: {:?}", self.faults.counts));
         line(&mut text, "between", self.faults.between.figures());
         let hints: u64 = self.delivered.values().sum();
