@@ -8,6 +8,7 @@ pub type Words = Vec<Vec<u8>>;
 /// Adds arguments.
 pub type Fill = for<'a> fn(&'a mut Draft) -> &'a mut Draft;
 
+const TAG: &[u8] = b"{a}";
 const KEYS: [&[u8]; 8] = [b"a", b"b", b"c", b"d", b"{a}1", b"other:key", b"\0\r\n\xff", b""];
 const NUMBERS: [&str; 12] = [
     "0",
@@ -88,6 +89,8 @@ pub struct Draft {
     pub focus: Family,
     /// All members are numbers, so that `SORT` needs no `ALPHA`.
     pub has_numeric_members: bool,
+    /// All keys begin with [`TAG`], so that commands on several keys are atomic.
+    pub has_one_slot: bool,
     /// Times that were used: which of two that are alike is the later one would depend on the server.
     times: Vec<u64>,
 }
@@ -97,6 +100,7 @@ impl Draft {
         let mut random = fastrand::Rng::with_seed(seed);
         Draft {
             has_numeric_members: random.u8(..3) == 0,
+            has_one_slot: seed.is_multiple_of(3),
             random,
             words: Words::new(),
             focus,
@@ -159,7 +163,11 @@ impl Draft {
         }
         // The first ones come more often.
         let at = self.random.usize(..KEYS.len()).min(self.random.usize(..KEYS.len()));
-        self.add(KEYS[at])
+        self.add_key(KEYS[at])
+    }
+
+    pub fn add_key(&mut self, name: &[u8]) -> &mut Draft {
+        self.add([if self.has_one_slot { TAG } else { b"" }, name].concat())
     }
 
     pub fn keys(&mut self) -> &mut Draft {

@@ -4,6 +4,9 @@ use super::{
     arguments::{Draft, PATTERNS, Words},
     generate::Made,
 };
+use bytes::Bytes;
+use clockwise_core::slot::Slot;
+use clockwise_wire::resp::Args;
 
 /// The type of value that most commands of a sequence are about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,8 +52,10 @@ pub const LISTS: &[Made] = &[
     ("linsert", 4, |it| it.list().one_of(&["BEFORE", "after"]).member().member()),
     ("lrem", 4, |it| it.list().rank().member()),
     ("ltrim", 2, |it| it.list().rank().rank()),
-    ("lmove", 4, |it| it.list().again().one_of(&["LEFT", "right"]).one_of(&["left", "RIGHT"])),
-    ("rpoplpush", 2, |it| it.list().again()),
+    ("lmove", 4, |it| {
+        it.list().destination(Family::List).one_of(&["LEFT", "right"]).one_of(&["left", "RIGHT"])
+    }),
+    ("rpoplpush", 2, |it| it.list().destination(Family::List)),
     ("llen", 2, |it| it.list()),
     ("lindex", 3, |it| it.list().rank()),
     ("lrange", 4, |it| it.list().rank().rank()),
@@ -62,7 +67,7 @@ pub const SETS: &[Made] = &[
     ("sadd", 18, |it| it.set().members()),
     ("srem", 5, |it| it.set().members()),
     ("spop", 2, |it| it.set().maybe(2, Draft::count)),
-    ("smove", 2, |it| it.set().again().member()),
+    ("smove", 2, |it| it.set().destination(Family::Set).member()),
     ("sismember", 3, |it| it.set().member()),
     ("smismember", 3, |it| it.set().members()),
     ("scard", 2, |it| it.set()),
@@ -98,7 +103,7 @@ impl Draft {
 
     pub fn home_key(&mut self, family: Family) -> &mut Draft {
         let number = self.random.u8(..3).min(self.random.u8(..3));
-        self.add(format!("{}{number}", ["v", "h", "l", "s", "z"][family as usize]))
+        self.add_key(format!("{}{number}", ["v", "h", "l", "s", "z"][family as usize]).as_bytes())
     }
 
     fn hash(&mut self) -> &mut Draft {
@@ -113,8 +118,11 @@ impl Draft {
         self.key_of(Family::Set)
     }
 
-    /// Repeats the last argument.
-    pub fn again(&mut self) -> &mut Draft {
+    /// The destination of a move: any key if all are in one slot, or else the source, which is the last argument.
+    pub fn destination(&mut self, family: Family) -> &mut Draft {
+        if self.has_one_slot {
+            return self.key_of(family);
+        }
         self.add(self.words.last().cloned().unwrap_or_default())
     }
 
@@ -214,25 +222,31 @@ impl Draft {
         }
         self
     }
-
-    /// The command as a script, if it has only one key.
-    pub fn in_script(&mut self, words: Words) -> Words {
-        let slices: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-        let args = clockwise_wire::resp::Args::from_slices(&slices);
-        let Some(spec) = clockwise_commands::find(&words[0]) else { return words };
-        let keys = spec.keys(&args, 0);
-        let Some(key) = keys.first() else { return words };
-        let has_other_keys = keys.iter().any(|other| other != key)
-            || spec.name.starts_with("sort") && clockwise_commands::sort_has_key_patterns(&args);
-        if has_other_keys {
-            return words;
-        }
-        let script = WRAPPERS[self.random.usize(..WRAPPERS.len())];
-        [b"eval".to_vec(), script.into(), b"1".to_vec(), key.to_vec()].into_iter().chain(words).collect()
-    }
 }
 
-/// The command that a script of [`Draft::in_script`] runs. Any other command stands for itself.
+/// The keys that a command names.
+fn keys_of(words: &[Vec<u8>]) -> Vec<Bytes> {
+    let args = Args::from_slices(&words.iter().map(Vec::as_slice).collect::<Vec<_>>());
+    clockwise_commands::find(&words[0]).map_or_else(Vec::new, |spec| spec.keys(&args, 0))
+}
+
+/// Whether a command names keys of several slots.
+pub fn crosses_slots(words: &[Vec<u8>]) -> bool {
+    keys_of(words).windows(2).any(|pair| Slot::of(&pair[0]) != Slot::of(&pair[1]))
+}
+
+/// The command as a script that declares its first key, if all its keys are in one slot.
+pub fn in_script(words: Words, random: &mut fastrand::Rng) -> Words {
+    let args = Args::from_slices(&words.iter().map(Vec::as_slice).collect::<Vec<_>>());
+    let has_patterns = words[0].to_ascii_lowercase().starts_with(b"sort")
+        && clockwise_commands::sort_has_key_patterns(&args);
+    let keys = keys_of(&words);
+    let Some(key) = keys.first().filter(|_| !has_patterns && !crosses_slots(&words)) else { return words };
+    let script = WRAPPERS[random.usize(..WRAPPERS.len())];
+    [b"eval".to_vec(), script.into(), b"1".to_vec(), key.to_vec()].into_iter().chain(words).collect()
+}
+
+/// The command that a script of [`in_script`] runs. Any other command stands for itself.
 pub fn unwrapped(words: &[Vec<u8>]) -> &[Vec<u8>] {
     let is_wrapped = words.len() > 4 && WRAPPERS.iter().any(|script| script.as_bytes() == words[1]);
     if is_wrapped { &words[4..] } else { words }

@@ -1,6 +1,6 @@
 //! Replies about collections that may differ from those of Redis: the order of sets, scans, and random picks.
 
-use super::compare::Verdict;
+use super::{collections::crosses_slots, compare::Verdict, large::LARGE};
 use clockwise_wire::resp::Reply;
 
 /// Judges two replies that are not the same. `before`: our reply to the command before, if that is the one which
@@ -9,7 +9,7 @@ pub fn judge(words: &[Vec<u8>], before: Option<&Reply>, ours: &Reply, theirs: &R
     let name = String::from_utf8_lossy(&words[0]).to_ascii_lowercase();
     let has = |word: &str| words.iter().skip(2).any(|other| other.eq_ignore_ascii_case(word.as_bytes()));
     let is_same = match (name.as_str(), ours, theirs) {
-        (_, Reply::Error(text), _) if String::from_utf8_lossy(text).contains("a move must be atomic") => {
+        (_, Reply::Error(text), _) if text.starts_with(b"CROSSSLOT") && crosses_slots(words) => {
             return Some(Verdict::Apart);
         }
         // Redis 7.0 lets such a timeout overflow.
@@ -18,6 +18,9 @@ pub fn judge(words: &[Vec<u8>], before: Option<&Reply>, ours: &Reply, theirs: &R
         }
         (_, Reply::Error(_), _) | (_, _, Reply::Error(_)) => return None,
         ("smembers" | "sinter" | "sunion" | "sdiff", ..) => is_permutation(ours, theirs, 1),
+        ("hgetall" | "hkeys" | "hvals", ..) if words[1].starts_with(LARGE.as_bytes()) => {
+            is_permutation(ours, theirs, if name == "hgetall" { 2 } else { 1 })
+        }
         ("sscan" | "hscan" | "zscan", Reply::Array(ours), Reply::Array(theirs)) => {
             let ([our_cursor, ours], [their_cursor, theirs]) = (&ours[..], &theirs[..]) else { return None };
             let width = if name == "sscan" { 1 } else { 2 };

@@ -171,7 +171,7 @@ fn next(it: &mut Draft, state: State) -> Words {
     let words = made(it, family);
     // Redis 7.0 refuses blocking commands in scripts.
     if family != Family::String && it.once_in(8) && !pops::may_wait(&words) {
-        it.in_script(words)
+        collections::in_script(words, &mut it.random)
     } else {
         words
     }

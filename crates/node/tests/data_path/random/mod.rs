@@ -7,6 +7,7 @@
 //! | `collections` | commands on hashes, lists and sets, and arguments for all collections |
 //! | `sorted_sets` | commands on sorted sets, and on several sets |
 //! | `pops` | pops that try several keys or wait |
+//! | `large` | commands on collections that are stored in pages |
 //! | `compare`, `compare_collections` | which replies count as the same |
 //! | `pair` | both servers, and the search for a short sequence that shows a difference |
 //!
@@ -18,6 +19,7 @@ mod collections;
 mod compare;
 mod compare_collections;
 mod generate;
+mod large;
 mod pair;
 mod pops;
 mod sorted_sets;
@@ -37,6 +39,15 @@ use std::{
 const LENGTH: usize = 100;
 /// How many replies are compared in every run of the tests.
 const USUAL: u64 = 20_000;
+/// How many sequences on large collections every run of the tests compares.
+const LARGE_SEEDS: u64 = 80;
+/// The types of these sequences, each with the command that scans it.
+const LARGE_FAMILIES: [(Family, Option<&str>); 4] = [
+    (Family::Hash, Some("hscan")),
+    (Family::List, None),
+    (Family::Set, Some("sscan")),
+    (Family::SortedSet, Some("zscan")),
+];
 /// The run ends early after differences in so many commands.
 const DIFFERENCES: usize = 12;
 
@@ -115,6 +126,37 @@ fn random_commands_are_answered_as_by_redis() {
     // A command that only ever gets errors is not tested.
     let unanswered: Vec<&str> = made_names().filter(|name| !answered.contains(*name)).collect();
     assert!(commands < USUAL || only.is_some() || unanswered.is_empty(), "only errors from {unanswered:?}");
+}
+
+#[test]
+#[ignore = "long: needs redis-server"]
+fn random_commands_on_large_collections_are_answered_as_by_redis() {
+    let test = "random_commands_on_large_collections_are_answered_as_by_redis";
+    let Some(redis) = RedisServer::start(test) else { return };
+    let cluster = Cluster::start_with(&[2], |settings| settings.durability = Durability::Periodic);
+    let mut pair = Pair::connect(cluster.servers[0].settings.listen.plain, redis.address);
+    let first = setting("CLOCKWISE_REDIS_SEED", 1);
+    let mut differences = BTreeMap::new();
+    for seed in first..first + setting("CLOCKWISE_REDIS_LARGE_SEEDS", LARGE_SEEDS) {
+        let (family, scan) = LARGE_FAMILIES[seed as usize / 2 % LARGE_FAMILIES.len()];
+        let commands = large::large_sequence(seed, family, LENGTH);
+        let protocol = if seed % 2 == 0 { "2" } else { "3" };
+        if let Some(difference) = pair.run(protocol, &commands, &mut BTreeSet::new()) {
+            differences.entry(difference.name.clone()).or_insert_with(|| {
+                format!("seed {seed}, RESP{protocol}:\n{}", pair.shorten(protocol, commands, difference))
+            });
+        } else if let Some(scan) = scan {
+            for (key, count) in large::keys().iter().zip([7, 100, 10_000]) {
+                if !pair.scans_agree(scan, key, count) {
+                    differences
+                        .insert(scan.to_owned(), format!("seed {seed}: {scan} {key} finds other items"));
+                }
+            }
+        }
+    }
+    println!("{} replies compared", pair.compared);
+    let shown: Vec<String> = differences.into_values().collect();
+    assert!(shown.is_empty(), "{}", shown.join("\n"));
 }
 
 #[test]

@@ -4,13 +4,18 @@ use super::{
     arguments::Words,
     compare::{Verdict, compare},
 };
-use clockwise_wire::resp::encode_command;
+use clockwise_wire::resp::{Reply, ReplyParser, encode_command};
 use std::{
     collections::BTreeSet,
     io::Write,
     net::{SocketAddr, TcpStream},
     time::Duration,
 };
+
+/// More calls than any scan of these tests needs.
+const SCAN_CALLS: usize = 5_000;
+/// How much of a command or a reply a difference shows, in characters.
+const SHOWN: usize = 1_000;
 
 /// Connections to both servers.
 pub struct Pair {
@@ -78,6 +83,23 @@ impl Side {
             assert!(read > 0, "the connection is closed");
             self.input.extend_from_slice(&chunk[..read]);
         }
+    }
+
+    /// The items of a whole scan, or the error.
+    fn scan(&mut self, command: &str, key: &str, count: usize) -> Result<BTreeSet<Vec<Vec<u8>>>, Reply> {
+        let (mut cursor, mut items) = (b"0".to_vec(), BTreeSet::new());
+        for _ in 0..SCAN_CALLS {
+            self.send(&[vec![command.into(), key.into(), cursor, "COUNT".into(), count.to_string().into()]]);
+            let reply = ReplyParser::new().next(&mut self.reply()[..].into()).unwrap().unwrap();
+            let Some([next, Reply::Array(part)]) = reply.as_elements() else { return Err(reply) };
+            let strings: Vec<Vec<u8>> = part.iter().map(|it| it.as_bytes().unwrap().to_vec()).collect();
+            items.extend(strings.chunks(if command == "sscan" { 1 } else { 2 }).map(<[_]>::to_vec));
+            cursor = next.as_bytes().unwrap().to_vec();
+            if cursor == b"0" {
+                return Ok(items);
+            }
+        }
+        panic!("{command} {key} does not end");
     }
 }
 
@@ -149,6 +171,11 @@ impl Pair {
         None
     }
 
+    /// Whether whole scans of a collection find the same items. Cursors and order differ for large ones.
+    pub fn scans_agree(&mut self, command: &str, key: &str, count: usize) -> bool {
+        self.ours.scan(command, key, count) == self.theirs.scan(command, key, count)
+    }
+
     /// Leaves out commands as long as there is a difference in the same command, and shows what is left.
     pub fn shorten(&mut self, protocol: &str, mut commands: Vec<Words>, mut last: Difference) -> String {
         commands.truncate(last.at + 1);
@@ -173,11 +200,11 @@ impl Pair {
                 true => word.escape_ascii().to_string(),
                 false => format!("\"{}\"", word.escape_ascii()),
             };
-            format!("  {}\n", words.iter().map(quoted).collect::<Vec<_>>().join(" "))
+            format!("  {:.SHOWN$}\n", words.iter().map(quoted).collect::<Vec<_>>().join(" "))
         };
         let lines: String = commands.iter().map(line).collect();
         let [ours, theirs] = [last.ours, last.theirs].map(|reply| reply.escape_ascii().to_string());
-        format!("{lines}  Clockwise: {ours}\n  Redis:     {theirs}")
+        format!("{lines}  Clockwise: {ours:.SHOWN$}\n  Redis:     {theirs:.SHOWN$}")
     }
 }
 

@@ -16,8 +16,8 @@ pub const LISTS: &[Made] = &[
     ("brpop", 2, |it| it.pop_keys(List).timeout()),
     ("lmpop", 3, |it| it.counted_pop(List, &ENDS)),
     ("blmpop", 2, |it| it.timeout().counted_pop(List, &ENDS)),
-    ("blmove", 2, |it| it.key_of(List).again().one_of(&ENDS).one_of(&ENDS).timeout()),
-    ("brpoplpush", 2, |it| it.key_of(List).again().timeout()),
+    ("blmove", 2, |it| it.key_of(List).destination(List).one_of(&ENDS).one_of(&ENDS).timeout()),
+    ("brpoplpush", 2, |it| it.key_of(List).destination(List).timeout()),
 ];
 
 pub const SORTED_SETS: &[Made] = &[
@@ -68,7 +68,7 @@ pub fn without_waiting(words: Words) -> Vec<Words> {
             };
             vec![push.iter().map(|word| word.to_vec()).collect(), words]
         }
-        Err(error) if error.text().contains("a move must be atomic") => Vec::new(),
+        Err(error) if error.text().starts_with("CROSSSLOT") => Vec::new(),
         _ => vec![words],
     }
 }
