@@ -1,4 +1,4 @@
-//! Sessions, job queues and messages: applications that need collections or channels keep what they were told while a server
+//! Sessions, job queues, locks and messages: applications that need collections or channels keep what they were told while a server
 //! is killed. The servers have default settings.
 
 use super::{
@@ -27,19 +27,19 @@ const LIMIT: Duration = Duration::from_secs(120);
 /// With its default settings the cluster client of Lettuce may wait for a dead server.
 const WAITS: &str = "Spring Session cluster";
 
-/// Name, first words and modes of each application that is installed.
-fn programs(test: &str) -> Vec<(&'static str, Vec<OsString>, &'static [&'static str])> {
+/// Longer than the lease of the locks in `RedissonLocks.java`.
+const PAST_THE_LEASE: Duration = Duration::from_secs(14);
+
+/// An application: its name, its first words if it is installed, and its modes.
+type Program = (&'static str, Option<Vec<OsString>>, &'static [&'static str]);
+
+fn script(interpreter: Option<OsString>, file: &str) -> Option<Vec<OsString>> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/applications");
-    let script = |program: Option<OsString>, file: &str| Some(vec![program?, folder.join(file).into()]);
-    let python = redis_py(test).map(|python| python.get_program().to_owned());
-    let programs = [
-        ("Spring Session", java("SpringSessions"), &["plain", "cluster", "tuned-cluster"][..]),
-        ("Jedis", java("JedisCollections"), BOTH),
-        ("go-redis", go().map(|words| [words, vec!["collections".into()]].concat()), BOTH),
-        ("Huey", script(python, "huey_jobs.py"), PLAIN),
-        ("Socket.IO", script(here("node"), "socket_io.js"), &["two-servers"]),
-    ];
-    programs.into_iter().filter_map(|(name, words, modes)| Some((name, words?, modes))).collect()
+    Some(vec![interpreter?, folder.join(file).into()])
+}
+
+fn python(test: &str) -> Option<OsString> {
+    redis_py(test).map(|python| python.get_program().to_owned())
 }
 
 /// The numbers of the steps that have succeeded.
@@ -62,7 +62,28 @@ fn wait_for_steps<'a>(applications: impl IntoIterator<Item = &'a mut Application
 #[test]
 #[ignore = "long: needs Java, Go, Python, Node.js and their libraries"]
 fn sessions_jobs_and_messages_outlast_a_killed_server() {
-    let programs = programs("sessions_jobs_and_messages_outlast_a_killed_server");
+    let python = python("sessions_jobs_and_messages_outlast_a_killed_server");
+    let programs = vec![
+        ("Spring Session", java("SpringSessions"), &["plain", "cluster", "tuned-cluster"][..]),
+        ("Jedis", java("JedisCollections"), BOTH),
+        ("go-redis", go().map(|words| [words, vec!["collections".into()]].concat()), BOTH),
+        ("Huey", script(python, "huey_jobs.py"), PLAIN),
+        ("Socket.IO", script(here("node"), "socket_io.js"), &["two-servers"]),
+    ];
+    outlast_a_killed_server(programs, Duration::ZERO);
+}
+
+#[test]
+#[ignore = "long: needs Java, Redisson and Celery"]
+fn redisson_locks_and_a_long_celery_queue_outlast_a_killed_server() {
+    let python = python("redisson_locks_and_a_long_celery_queue_outlast_a_killed_server");
+    let programs =
+        vec![("Celery", script(python, "celery_jobs.py"), PLAIN), ("Redisson", java("RedissonLocks"), BOTH)];
+    outlast_a_killed_server(programs, PAST_THE_LEASE);
+}
+
+/// Runs the programs on three servers, of which one is down for at least `outage`.
+fn outlast_a_killed_server(programs: Vec<Program>, outage: Duration) {
     let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     // Plain clients begin on the server that is killed, and go on with the last one.
@@ -74,6 +95,7 @@ fn sessions_jobs_and_messages_outlast_a_killed_server() {
     };
     let mut applications = Vec::new();
     for (name, words, modes) in programs {
+        let Some(words) = words else { continue };
         for mode in modes {
             let (mut command, name) = (Command::new(&words[0]), format!("{name} {mode}"));
             command.args(&words[1..]).arg(mode).args(addresses(mode).iter().map(ToString::to_string));
@@ -89,6 +111,7 @@ fn sessions_jobs_and_messages_outlast_a_killed_server() {
 
     wait_for_steps(&mut applications, "before the kill");
     cluster.kill(0);
+    sleep(outage);
     wait_for_steps(applications.iter_mut().filter(|it| it.name != WAITS), "while a server is down");
     cluster.start(0, &[]);
     cluster.wait_until_it_answers(0);
@@ -111,8 +134,8 @@ fn redis_benchmark_runs_its_default_tests() {
     if !is_here("redis-benchmark") {
         return skipped("redis_benchmark_runs_its_default_tests", "redis-benchmark is not installed");
     }
-    // The lists need 600 elements for the longest `LRANGE`.
-    let requests = std::env::var("CLOCKWISE_BENCHMARK_REQUESTS").unwrap_or_else(|_| "600".to_owned());
+    // Each element has three bytes, so the list needs pages.
+    let requests = std::env::var("CLOCKWISE_BENCHMARK_REQUESTS").unwrap_or_else(|_| "3000".to_owned());
     let _turn = beside();
     let cluster = TestCluster::ready(3, &[]);
     let port = cluster.plain(0).port().to_string();

@@ -120,6 +120,8 @@ fn the_manual_has_the_settings_of_the_applications() {
         (clients, include_str!("redis_py.py")),
         (clients, include_str!("ioredis.js")),
         (applications, include_str!("java/SpringSessions.java")),
+        (applications, include_str!("java/RedissonLocks.java")),
+        (applications, include_str!("celery_jobs.py")),
     ] {
         let marked: Vec<&str> = source.split(&format!("As in docs/{page}.md:\n")).skip(1).collect();
         assert!(!marked.is_empty());
