@@ -24,7 +24,6 @@
 //! | `table` | all commands by name, parsing, and the commands about other commands |
 //! | `execute` | applies changes at the proposer, in transactions and in scripts |
 #![no_std]
-#![allow(dead_code, unused_imports)]
 #![forbid(unsafe_code)]
 
 extern crate alloc;

@@ -127,11 +127,13 @@ impl<'a> SlotDraft<'a> {
 
     /// Like [`SlotDraft::get`], but no majority confirms the value: see [`View::peek`].
     pub(crate) fn peek(&self, key: &Bytes) -> Result<Option<Entry>, WireError> {
-        if let Some(used) = self.used.borrow().get(key) {
-            return Ok(used.entry.clone());
-        }
-        self.check(key)?;
-        let entry = self.view.peek(key).map_err(|Unavailable| self.fail(Fault::Unavailable))?;
+        let entry = match self.used.borrow().get(key) {
+            Some(used) => used.entry.clone(),
+            None => {
+                self.check(key)?;
+                self.view.peek(key).map_err(|Unavailable| self.fail(Fault::Unavailable))?
+            }
+        };
         self.peeked_bytes.set(self.peeked_bytes.get() + entry.as_ref().map_or(0, |entry| entry.bytes.len()));
         if self.peeked_bytes.get() > PEEKED_BYTES { Err(self.fail(Fault::TooLarge)) } else { Ok(entry) }
     }

@@ -93,6 +93,16 @@ impl<'a> Draft<'a> {
         tree.discard(is_past)
     }
 
+    /// Removes a range of ranks from a list or sorted set, and stores the rest.
+    #[inline]
+    pub(crate) fn remove_range(
+        &mut self,
+        entries: Entries<'a>,
+        ranks: Range<usize>,
+    ) -> Result<(), WireError> {
+        self.remove_ranges(entries, [0..0, ranks])
+    }
+
     /// Removes two ranges of ranks from a list or sorted set, and stores the rest. `first` is before `second`.
     pub(crate) fn remove_ranges(
         &mut self,
@@ -103,6 +113,8 @@ impl<'a> Draft<'a> {
         let kept = [0..first.start, first.end..second.start, second.end..len];
         match entries {
             _ if removed == 0 => Ok(()),
+            Entries::Inline(all) if second.is_empty() => self.store(all.splice(first, [])?),
+            Entries::Inline(all) if first.is_empty() => self.store(all.splice(second, [])?),
             Entries::Inline(all) => {
                 self.store(Collection::join(all.kind(), kept.into_iter().map(|ranks| (&all, ranks))))
             }

@@ -1,10 +1,16 @@
 //! The items of a key in either stored form, as the commands use them.
 
 use super::{Collection, Item, tree::Tree};
+use crate::limits::SLICE_ITEMS;
 use alloc::{boxed::Box, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_wire::{error::WireError, resp::Reply};
-use core::ops::Range;
+use core::ops::{ControlFlow, Range};
+
+/// A search of pages first reads this many items, and then twice as many each time, ...
+const FIRST_SEARCHED: usize = 16;
+/// ... up to about this many bytes of them.
+const SEARCHED_BYTES: usize = 1024 * 1024;
 
 /// A collection that a command works on. Changes count once [`Draft::save`](crate::Draft::save) has taken it.
 #[derive(Debug)]
@@ -114,6 +120,63 @@ impl Entries<'_> {
         match self {
             Entries::Inline(items) => Ok(Slice { items: items.clone(), ranks }),
             Entries::Paged(tree) => Ok(Slice { ranks: 0..ranks.len(), items: tree.slice(ranks)? }),
+        }
+    }
+
+    /// Visits the ranks within `ranks` at which a list has an element, until `visit` ends the search.
+    pub(crate) fn search(
+        &self,
+        element: &[u8],
+        mut ranks: Range<usize>,
+        from_back: bool,
+        mut visit: impl FnMut(usize) -> ControlFlow<()>,
+    ) -> Result<(), WireError> {
+        let mut search_in = |first: usize, items: &Collection, ranks: &Range<usize>| {
+            let items = (first..ranks.end).zip(items).skip(ranks.start.saturating_sub(first));
+            let mut found = items.filter(|(_, item)| item.key == element).map(|(rank, _)| rank);
+            match from_back {
+                true => found.collect::<Vec<_>>().into_iter().rev().try_for_each(&mut visit),
+                false => found.try_for_each(&mut visit),
+            }
+        };
+        let tree = match self {
+            Entries::Inline(items) => {
+                let _ = search_in(0, items, &ranks);
+                return Ok(());
+            }
+            Entries::Paged(tree) => tree,
+        };
+        let mut step = FIRST_SEARCHED;
+        while !ranks.is_empty() {
+            let count = step.min(tree.items_in(SEARCHED_BYTES)).min(ranks.len());
+            let split = if from_back { ranks.end - count } else { ranks.start + count };
+            let (front, back) = (ranks.start..split, split..ranks.end);
+            let (part, rest) = if from_back { (back, front) } else { (front, back) };
+            let mut leaves = tree.leaves(part.clone())?;
+            if from_back {
+                leaves.reverse();
+            }
+            if leaves.into_iter().try_for_each(|(first, leaf)| search_in(first, leaf, &part)).is_break() {
+                break;
+            }
+            (ranks, step) = (rest, count * 2);
+        }
+        Ok(())
+    }
+
+    /// Fails if a command has found more items in pages than a slice may hold.
+    pub(crate) fn check_found(&self, count: usize) -> Result<(), WireError> {
+        match self {
+            Entries::Inline(_) => Ok(()),
+            Entries::Paged(tree) => tree.limit(count, SLICE_ITEMS),
+        }
+    }
+
+    /// Removes the elements with these ascending ranks from a list.
+    pub(crate) fn remove_ranks(&mut self, ranks: &[usize]) -> Result<(), WireError> {
+        match self {
+            Entries::Inline(items) => items.without(ranks.iter().copied()).map(|new| *items = new),
+            Entries::Paged(tree) => tree.remove_ranks(ranks),
         }
     }
 

@@ -10,7 +10,7 @@ mod root;
 mod snapshot;
 mod tree;
 
-pub(crate) use entries::Entries;
+pub(crate) use entries::{Entries, Slice};
 pub(crate) use node::Probe;
 pub use node::{page_entry, page_version};
 pub(crate) use order::member_sort_key;

@@ -227,22 +227,28 @@ impl Collection {
     /// The items with the given ranks of each collection, one after another.
     pub(crate) fn join<'a>(
         kind: ValueType,
-        parts: impl Iterator<Item = (&'a Collection, Range<usize>)> + Clone,
+        parts: impl Iterator<Item = (&'a Collection, Range<usize>)>,
     ) -> Collection {
-        let parts = parts.map(|(part, ranks)| (part, ranks.start..ranks.end.min(part.len)));
-        let parts = parts.filter(|(_, ranks)| !ranks.is_empty());
-        let (mut out, mut len) =
-            (Collection::buffer(parts.clone().map(|(part, _)| part.item_bytes()).sum()), 0);
+        let (mut len, mut pieces) = (0, Vec::new());
         for (part, ranks) in parts {
-            let (before, after) = part.around(&ranks);
-            out.extend_from_slice(&part.bytes[part.start + before.len()..part.bytes.len() - after.len()]);
-            len += ranks.len();
+            let ranks = ranks.start..ranks.end.min(part.len);
+            if !ranks.is_empty() {
+                let (before, after) = part.around(&ranks);
+                pieces.push(&part.bytes[part.start + before.len()..part.bytes.len() - after.len()]);
+                len += ranks.len();
+            }
         }
+        let mut out = Collection::buffer(pieces.iter().map(|piece| piece.len()).sum());
+        pieces.into_iter().for_each(|piece| out.extend_from_slice(piece));
         Collection::finish(kind, len, out)
     }
 
     /// The collection without the items with these ascending ranks.
     pub(crate) fn without(&self, ranks: impl Iterator<Item = usize>) -> Result<Collection, WireError> {
+        if let (1, Some(1)) = ranks.size_hint() {
+            let rank = ranks.last().unwrap_or_default();
+            return self.splice(rank..rank + 1, []);
+        }
         let mut ranks = ranks.peekable();
         let kept = self.iter().enumerate().filter(|(rank, _)| ranks.next_if_eq(rank).is_none());
         Collection::pack(self.kind, kept.map(|(_, item)| item))

@@ -1,4 +1,4 @@
-//! Commands on hashes. Fields keep the order in which they were added.
+//! Commands on hashes. The fields of an inline hash keep the order in which they were added.
 
 pub(crate) mod reads;
 pub(crate) mod writes;

@@ -2,9 +2,9 @@
 
 use crate::{
     Draft,
-    collection::{Collection, Item, ValueType},
+    collection::{Entries, Item, ValueType},
     command::row::*,
-    items::{lookup::find_all, random::random_items, replies::ReplyBudget, scan::scan},
+    items::{random::random_items, replies::ReplyBudget, scan::scan},
     reply::integer,
 };
 use clockwise_wire::{
@@ -13,32 +13,35 @@ use clockwise_wire::{
 };
 
 const fn row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
-    readonly(name, Group::Hash, flags, Metric::HashRead).complexity("O(N) for N fields in the hash")
+    readonly(name, Group::Hash, flags, Metric::HashRead)
+        .complexity("O(log N) for each field that is named or answered, with N fields in the hash")
 }
 
 pub(crate) static HGET: CommandSpec = row("hget", &[Fast])
     .args(3, "key field")
     .docs("2.0.0", "Answers the value of a field")
     .read(|args, draft| {
-        let hash = draft.whole(ValueType::Hash)?;
-        Ok(value_of(&hash, args).map_or(Reply::Null, |value| hash.bulk(value)))
+        let hash = draft.entries(ValueType::Hash)?;
+        Ok(value_of(&hash, args)?.map_or(Reply::Null, |value| hash.bulk(value)))
     });
 
 pub(crate) static HEXISTS: CommandSpec = row("hexists", &[Fast])
     .args(3, "key field")
     .docs("2.0.0", "Answers 1 if a hash has a field")
     .key_flags(&[Ro])
-    .read(|args, draft| Ok(integer(value_of(&draft.whole(ValueType::Hash)?, args).is_some())));
+    .read(|args, draft| Ok(integer(value_of(&draft.entries(ValueType::Hash)?, args)?.is_some())));
 
 pub(crate) static HSTRLEN: CommandSpec = row("hstrlen", &[Fast])
     .args(3, "key field")
     .docs("3.2.0", "Answers the length of the value of a field")
     .key_flags(&[Ro])
-    .read(|args, draft| Ok(integer(value_of(&draft.whole(ValueType::Hash)?, args).map_or(0, <[u8]>::len))));
+    .read(|args, draft| {
+        Ok(integer(value_of(&draft.entries(ValueType::Hash)?, args)?.map_or(0, <[u8]>::len)))
+    });
 
 /// The value of the field in the second argument.
-fn value_of<'a>(hash: &'a Collection, args: &Args) -> Option<&'a [u8]> {
-    hash.find(args.get(2)?).map(|(_, item)| item.value)
+fn value_of<'a>(hash: &'a Entries, args: &Args) -> Result<Option<&'a [u8]>, WireError> {
+    Ok(hash.get(args.get(2).unwrap_or_default())?.map(|item| item.value))
 }
 
 pub(crate) static HMGET: CommandSpec = row("hmget", &[Fast])
@@ -47,20 +50,21 @@ pub(crate) static HMGET: CommandSpec = row("hmget", &[Fast])
     .read(get_many);
 
 fn get_many(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
-    let hash = draft.whole(ValueType::Hash)?;
+    let hash = draft.entries(ValueType::Hash)?;
     let mut budget = ReplyBudget::default();
     let value = |item: Option<Item<'_>>| match item {
         Some(item) => budget.add(item.value.len()).map(|()| hash.bulk(item.value)),
         None => Ok(Reply::Null),
     };
-    find_all(&hash, args, 2).into_iter().map(value).collect::<Result<_, _>>().map(Reply::Array)
+    hash.get_all(args.iter().skip(2))?.into_iter().map(value).collect::<Result<_, _>>().map(Reply::Array)
 }
 
 pub(crate) static HLEN: CommandSpec = row("hlen", &[Fast])
     .args(2, "key")
     .docs("2.0.0", "Answers the number of fields in a hash")
+    .complexity("O(1)")
     .key_flags(&[Ro])
-    .read(|_, draft| Ok(integer(draft.whole(ValueType::Hash)?.len())));
+    .read(|_, draft| Ok(integer(draft.len_of(ValueType::Hash)?)));
 
 pub(crate) static HGETALL: CommandSpec = row("hgetall", &[])
     .args(2, "key")
@@ -97,6 +101,6 @@ pub(crate) static HRANDFIELD: CommandSpec = row("hrandfield", &[])
 
 pub(crate) static HSCAN: CommandSpec = row("hscan", &[])
     .args(-3, "key cursor [MATCH pattern] [COUNT count]")
-    .docs("2.8.0", "Answers the fields that match a pattern with their values, all at once")
+    .docs("2.8.0", "Answers some fields with their values, and the cursor for the next call")
     .tips(&[Nondeterministic])
     .read(|args, draft| scan(args, draft, ValueType::Hash, |hash, item| Some(hash.bulk(item.value))));

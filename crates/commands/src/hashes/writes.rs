@@ -3,7 +3,7 @@
 use crate::{
     Draft,
     args::integer_at,
-    collection::{Collection, Item, ValueType},
+    collection::{Collection, Entries, Item, ValueType},
     command::{row::*, wrong_arity},
     items::lookup::remove_all,
     reply::{error, integer, ok},
@@ -17,7 +17,8 @@ use clockwise_wire::{
 };
 
 const fn row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
-    write(name, Group::Hash, flags, Metric::HashWrite).complexity("O(N) for N fields in the hash")
+    write(name, Group::Hash, flags, Metric::HashWrite)
+        .complexity("O(log N) for each field that is named or answered, with N fields in the hash")
 }
 
 pub(crate) static HSET: CommandSpec = row("hset", &[DenyOom, Fast])
@@ -37,34 +38,41 @@ fn set_fields(name: &str, args: &Args, draft: &mut Draft) -> Result<usize, WireE
     if !args.len().is_multiple_of(2) {
         return Err(wrong_arity(name));
     }
-    let old = draft.whole(ValueType::Hash)?;
-    let new = if args.len() == 4 {
-        let given = pair_at(args, 2);
-        with_field(&old, old.find(given.key).map(|(rank, _)| rank), given)?
-    } else {
-        let given = (2..args.len()).step_by(2).map(|index| pair_at(args, index));
-        // A repeated field gets its last value, at the place of its first.
-        let mut values = BTreeMap::new();
-        values.extend(given.clone().map(|item| (item.key, item.value)));
-        let mut items = Vec::with_capacity(old.len() + values.len());
-        items.extend(
-            old.iter().map(|item| Item { value: values.remove(item.key).unwrap_or(item.value), ..item }),
-        );
-        items.extend(given.filter_map(|item| Some(Item { value: values.remove(item.key)?, ..item })));
-        Collection::pack(ValueType::Hash, items)?
-    };
-    let added = new.len() - old.len();
-    draft.store(new)?;
-    Ok(added)
+    let mut hash = draft.entries(ValueType::Hash)?;
+    let before = hash.len();
+    let given = (2..args.len()).step_by(2).map(|index| pair_at(args, index));
+    match &mut hash {
+        Entries::Paged(tree) => tree.put_all(&given.collect::<Vec<_>>())?,
+        Entries::Inline(old) if args.len() == 4 => {
+            let (rank, _) = old.find(pair_at(args, 2).key).unzip();
+            put_field(&mut hash, rank, pair_at(args, 2))?;
+        }
+        Entries::Inline(old) => {
+            // A repeated field gets its last value, at the place of its first.
+            let mut values = BTreeMap::new();
+            values.extend(given.clone().map(|item| (item.key, item.value)));
+            let mut items = Vec::with_capacity(old.len() + values.len());
+            items.extend(
+                old.iter().map(|item| Item { value: values.remove(item.key).unwrap_or(item.value), ..item }),
+            );
+            items.extend(given.filter_map(|item| Some(Item { value: values.remove(item.key)?, ..item })));
+            *old = Collection::pack(ValueType::Hash, items)?;
+        }
+    }
+    let added = hash.len() - before;
+    draft.save(hash).map(|()| added)
 }
 
 fn pair_at(args: &Args, index: usize) -> Item<'_> {
     Item { key: args.get(index).unwrap_or_default(), value: args.get(index + 1).unwrap_or_default() }
 }
 
-/// The hash with `item` in place of the field at `rank`, or at the end.
-fn with_field(hash: &Collection, rank: Option<usize>, item: Item<'_>) -> Result<Collection, WireError> {
-    hash.splice(rank.map_or(hash.len()..hash.len(), |rank| rank..rank + 1), [item])
+/// Sets a field. `rank`: where an inline hash has the field; without it the field goes to the end.
+fn put_field(hash: &mut Entries, rank: Option<usize>, item: Item<'_>) -> Result<(), WireError> {
+    match hash {
+        Entries::Inline(_) => hash.splice(rank.map_or(hash.len()..hash.len(), |rank| rank..rank + 1), [item]),
+        Entries::Paged(tree) => tree.put_all(&[item]),
+    }
 }
 
 pub(crate) static HSETNX: CommandSpec = row("hsetnx", &[DenyOom, Fast])
@@ -72,10 +80,11 @@ pub(crate) static HSETNX: CommandSpec = row("hsetnx", &[DenyOom, Fast])
     .docs("2.0.0", "Sets a field that does not exist; answers 1 if it did")
     .key_flags(&[Rw, Insert])
     .modify(|args, draft| {
-        let (hash, given) = (draft.whole(ValueType::Hash)?, pair_at(args, 2));
-        let is_new = hash.find(given.key).is_none();
+        let (mut hash, given) = (draft.entries(ValueType::Hash)?, pair_at(args, 2));
+        let is_new = hash.get(given.key)?.is_none();
         if is_new {
-            draft.store(with_field(&hash, None, given)?)?;
+            put_field(&mut hash, None, given)?;
+            draft.save(hash)?;
         }
         Ok(integer(is_new))
     });
@@ -93,8 +102,8 @@ pub(crate) static HINCRBY: CommandSpec = row("hincrby", &[DenyOom, Fast])
 
 fn incr_by(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let by = integer_at(args, 3)?;
-    let (hash, field) = (draft.whole(ValueType::Hash)?, pair_at(args, 2).key);
-    let old = hash.find(field);
+    let (mut hash, field) = (draft.entries(ValueType::Hash)?, pair_at(args, 2).key);
+    let old = hash.find(field)?;
     let Some(number) = old.map_or(Some(0), |(_, item)| decimal::parse_i64(item.value)) else {
         return Ok(error("ERR hash value is not an integer"));
     };
@@ -103,7 +112,9 @@ fn incr_by(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     };
     let mut text = Vec::new();
     decimal::push_i64(&mut text, sum);
-    draft.store(with_field(&hash, old.map(|(rank, _)| rank), Item { key: field, value: &text })?)?;
+    let rank = old.and_then(|(rank, _)| rank);
+    put_field(&mut hash, rank, Item { key: field, value: &text })?;
+    draft.save(hash)?;
     Ok(Reply::Integer(sum))
 }
 
@@ -120,8 +131,8 @@ fn incr_by_float(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     if is_infinite(by) {
         return Err(WireError::answer("ERR value is NaN or Infinity"));
     }
-    let hash = draft.whole(ValueType::Hash)?;
-    let old = hash.find(field);
+    let mut hash = draft.entries(ValueType::Hash)?;
+    let old = hash.find(field)?;
     let number = old.map_or(&b"0"[..], |(_, item)| item.value);
     if !is_decimal(number) {
         return Ok(error("ERR hash value is not a float"));
@@ -129,6 +140,8 @@ fn incr_by_float(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let Some(sum) = add_decimals(number, by) else {
         return Ok(error("ERR increment would produce NaN or Infinity"));
     };
-    draft.store(with_field(&hash, old.map(|(rank, _)| rank), Item { key: field, value: sum.as_bytes() })?)?;
+    let rank = old.and_then(|(rank, _)| rank);
+    put_field(&mut hash, rank, Item { key: field, value: sum.as_bytes() })?;
+    draft.save(hash)?;
     Ok(Reply::Bulk(sum.into()))
 }

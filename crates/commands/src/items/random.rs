@@ -4,10 +4,11 @@ use super::replies::ReplyBudget;
 use crate::{
     Draft,
     args::{is, negatable_at, syntax},
-    collection::{Collection, Item, ValueType},
+    collection::{Entries, Item, Tree, ValueType},
+    limits::NAMED_ITEMS,
     reply::empty_array,
 };
-use alloc::vec::Vec;
+use alloc::{collections::BTreeMap, vec::Vec};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
@@ -25,16 +26,19 @@ pub(crate) fn random_items(
     draft: &Draft,
     kind: ValueType,
     pair_word: Option<&str>,
-    second: impl Fn(&Collection, Item<'_>) -> Reply,
+    second: impl Fn(&Entries, Item<'_>) -> Reply,
 ) -> Result<Reply, WireError> {
     let count = parse_count(args, pair_word)?;
-    let collection = draft.whole(kind)?;
+    let mut collection = draft.entries(kind)?;
     let Some(count) = count else {
-        let item = collection.iter().nth(random_below(collection.len(), draft));
+        let item = collection.at(random_below(collection.len(), draft))?;
         return Ok(item.map_or(Reply::Null, |item| collection.bulk(item.key)));
     };
     if collection.is_empty() {
         return Ok(empty_array());
+    }
+    if matches!(collection, Entries::Paged(_)) && count >= collection.len() as i64 {
+        collection = Entries::Inline(draft.whole(kind)?);
     }
     let has_pairs = args.len() == 4;
     let items = pick(&collection, count, has_pairs, draft)?.into_iter();
@@ -61,14 +65,17 @@ fn parse_count(args: &Args, pair_word: Option<&str>) -> Result<Option<i64>, Wire
 
 /// Picks from a collection that is not empty.
 fn pick<'a>(
-    collection: &'a Collection,
+    collection: &'a Entries,
     count: i64,
     has_pairs: bool,
     draft: &Draft,
 ) -> Result<Vec<Item<'a>>, WireError> {
-    let mut items: Vec<Item<'a>> = collection.iter().collect();
     let wanted = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
     if count >= 0 {
+        let mut items = match collection {
+            Entries::Inline(items) => items.to_vec(),
+            Entries::Paged(tree) => return pick_distinct(tree, wanted, draft),
+        };
         // The first steps of a Fisher-Yates shuffle. A whole collection keeps its order, as in Redis.
         if wanted < items.len() {
             for next in 0..wanted {
@@ -81,13 +88,38 @@ fn pick<'a>(
     }
     ReplyBudget::check_count(wanted)?;
     let mut budget = ReplyBudget::default();
-    let pick_one = |_| {
-        let item = items[random_below(items.len(), draft)];
+    let counted = |item: Item<'a>| {
         budget.add(item.key.len())?;
         if has_pairs {
             budget.add(item.value.len())?;
         }
         Ok(item)
     };
-    (0..wanted).map(pick_one).collect()
+    let ranks = |len| (0..wanted).map(move |_| random_below(len, draft));
+    match collection {
+        Entries::Inline(items) => {
+            let items = items.to_vec();
+            ranks(items.len()).map(|rank| items[rank]).map(counted).collect()
+        }
+        Entries::Paged(tree) => {
+            tree.pick(&ranks(collection.len()).collect::<Vec<_>>())?.into_iter().map(counted).collect()
+        }
+    }
+}
+
+/// Picks fewer items than there are, none of them twice.
+pub(crate) fn pick_distinct<'a>(
+    tree: &'a Tree,
+    count: usize,
+    draft: &Draft,
+) -> Result<Vec<Item<'a>>, WireError> {
+    tree.limit(count, NAMED_ITEMS)?;
+    // A Fisher-Yates shuffle of the ranks that keeps only those that have moved.
+    let mut moved = BTreeMap::new();
+    let swap = |next: usize| {
+        let other = next + random_below(tree.root().len() - next, draft);
+        let displaced = moved.get(&next).copied().unwrap_or(next);
+        moved.insert(other, displaced).unwrap_or(other)
+    };
+    tree.pick(&(0..count).map(swap).collect::<Vec<_>>())
 }

@@ -1,31 +1,34 @@
-//! `HSCAN`, `SSCAN` and `ZSCAN`. A collection is read whole, so one call answers all items, as Redis does for small ones.
+//! `HSCAN`, `SSCAN` and `ZSCAN`. One call answers all items of an inline collection, as Redis does for small ones.
 
 use crate::{
     Draft,
     args::{LimitedArgs, Params, is, loose_u64, syntax},
-    collection::{Collection, Item, ValueType},
+    collection::{Entries, Item, ValueType},
     reply::bulk,
 };
-use alloc::{vec, vec::Vec};
+use alloc::{string::ToString, vec, vec::Vec};
 use clockwise_wire::{
     error::WireError,
     glob::Pattern,
     resp::{Args, Reply},
 };
 
+/// How many items a call visits in pages without `COUNT`.
+const DEFAULT_COUNT: usize = 10;
+
 /// Answers a scan. `second` gives the element that follows the key of an item, if the type has one.
 pub(crate) fn scan(
     args: &Args,
     draft: &Draft,
     kind: ValueType,
-    second: impl Fn(&Collection, Item<'_>) -> Option<Reply>,
+    second: impl Fn(&Entries, Item<'_>) -> Option<Reply>,
 ) -> Result<Reply, WireError> {
-    args.get(2).and_then(loose_u64).ok_or(WireError::answer("ERR invalid cursor"))?;
-    let collection = draft.whole(kind)?;
-    let mut elements = Vec::new();
+    let cursor = args.get(2).and_then(loose_u64).ok_or(WireError::answer("ERR invalid cursor"))?;
+    let collection = draft.entries(kind)?;
+    let (mut elements, mut next) = (Vec::new(), 0);
     // Redis reads the options only if the key exists.
     if !collection.is_empty() {
-        let pattern = parse_options(args)?;
+        let (pattern, count) = parse_options(args)?;
         let matches = |item: &Item<'_>| {
             let (matches, steps) =
                 pattern.as_ref().map_or((true, 0), |pattern| pattern.matches_with_steps(item.key));
@@ -33,24 +36,35 @@ pub(crate) fn scan(
             draft.count_scanned(steps / 4);
             matches
         };
-        for item in collection.iter().filter(matches) {
+        let mut answer = |item: Item<'_>| {
             elements.push(collection.bulk(item.key));
             elements.extend(second(&collection, item));
+        };
+        match &collection {
+            Entries::Inline(items) => items.iter().filter(matches).for_each(&mut answer),
+            Entries::Paged(tree) => {
+                let items;
+                (items, next) = tree.scan(cursor, count)?;
+                items.into_iter().filter(matches).for_each(&mut answer);
+            }
         }
     }
-    Ok(Reply::Array(vec![bulk("0"), Reply::Array(elements)]))
+    let next = if next == 0 { bulk("0") } else { Reply::Bulk(next.to_string().into()) };
+    Ok(Reply::Array(vec![next, Reply::Array(elements)]))
 }
 
-/// Checks `MATCH` and `COUNT`, and returns the last pattern.
-fn parse_options(args: &Args) -> Result<Option<Pattern>, WireError> {
-    let (mut params, mut pattern) = (Params::from(args, 3), None);
+/// Returns the last `MATCH` and the last `COUNT`.
+fn parse_options(args: &Args) -> Result<(Option<Pattern>, usize), WireError> {
+    let (mut params, mut pattern, mut count) = (Params::from(args, 3), None, DEFAULT_COUNT);
     while let Some(word) = params.next() {
         if is(word, "match") {
             pattern = Some(args.pattern(params.position())?);
             params.next();
-        } else if !is(word, "count") || params.integer()? < 1 {
+        } else if is(word, "count") {
+            count = usize::try_from(params.integer()?).ok().filter(|count| *count > 0).ok_or_else(syntax)?;
+        } else {
             return Err(syntax());
         }
     }
-    Ok(pattern.map(Pattern::new))
+    Ok((pattern.map(Pattern::new), count))
 }

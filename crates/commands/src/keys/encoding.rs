@@ -1,6 +1,6 @@
 //! `OBJECT ENCODING`: how Redis 7.0 with its default settings would keep a value that is written at once.
 
-use crate::collection::{Collection, Item, ValueType};
+use crate::collection::{Collection, Item, Root, ValueType};
 use clockwise_core::change::Entry;
 use clockwise_wire::decimal;
 
@@ -14,6 +14,9 @@ const LISTPACK_STRING_BYTES: usize = 64;
 const INTSET_MEMBERS: usize = 512;
 
 pub(super) fn name(entry: &Entry) -> &'static str {
+    if let Some(root) = Root::of(entry) {
+        return large_name(root.kind());
+    }
     let Some(collection) = Collection::of(entry) else {
         return match decimal::parse_i64(&entry.bytes) {
             Some(_) => "int",
@@ -27,8 +30,14 @@ pub(super) fn name(entry: &Entry) -> &'static str {
     match collection.kind() {
         ValueType::Hash if fits(LISTPACK_FIELDS, is_short) => "listpack",
         ValueType::Set if fits(INTSET_MEMBERS, |item| decimal::parse_i64(item.key).is_some()) => "intset",
-        ValueType::Hash | ValueType::Set => "hashtable",
         ValueType::SortedSet if fits(LISTPACK_MEMBERS, is_short) => "listpack",
+        kind => large_name(kind),
+    }
+}
+
+fn large_name(kind: ValueType) -> &'static str {
+    match kind {
+        ValueType::Hash | ValueType::Set => "hashtable",
         ValueType::SortedSet => "skiplist",
         ValueType::List | ValueType::String => "quicklist",
     }

@@ -6,13 +6,14 @@ pub(crate) mod writes;
 use crate::{
     Draft,
     args::{is, syntax},
-    collection::{Collection, ValueType},
+    collection::{Entries, Item, ValueType},
 };
 use alloc::vec::Vec;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
+use core::ops::{ControlFlow, Range};
 
 /// An end of a list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,40 +37,57 @@ impl End {
 
 /// Removes up to `count` elements, and returns them with the outermost first.
 pub(crate) fn pop(draft: &mut Draft, end: End, count: usize) -> Result<Vec<Reply>, WireError> {
-    let list = draft.whole(ValueType::List)?;
+    let list = draft.entries(ValueType::List)?;
     let count = count.min(list.len());
     if count == 0 {
         return Ok(Vec::new());
     }
     let first = if end == End::Left { 0 } else { list.len() - count };
-    let mut elements: Vec<Reply> =
-        list.iter().skip(first).take(count).map(|item| list.bulk(item.key)).collect();
+    let slice = list.slice(first..first + count)?;
+    let mut elements: Vec<Reply> = slice.iter().map(|item| slice.bulk(item.key)).collect();
     if end == End::Right {
         elements.reverse();
     }
-    draft.store(list.splice(first..first + count, [])?)?;
+    draft.remove_range(list, first..first + count)?;
     Ok(elements)
 }
 
 /// Moves an element from one end of a list to an end of the same list, and answers the element.
 pub(crate) fn rotate(draft: &mut Draft, from: End, to: End) -> Result<Reply, WireError> {
-    let list = draft.whole(ValueType::List)?;
-    let last = list.len().saturating_sub(1);
-    let Some(item) = list.iter().nth(if from == End::Left { 0 } else { last }) else {
-        return Ok(Reply::Null);
-    };
-    draft.store(match (from, to) {
-        (End::Left, End::Right) => Collection::pack(ValueType::List, list.iter().skip(1).chain([item]))?,
-        (End::Right, End::Left) => {
-            Collection::pack(ValueType::List, [item].into_iter().chain(list.iter().take(last)))?
-        }
-        _ => list.clone(),
-    })?;
-    Ok(list.bulk(item.key))
+    let mut list = draft.entries(ValueType::List)?;
+    let len = list.len();
+    let ranks = if from == End::Left { 0..len.min(1) } else { len.saturating_sub(1)..len };
+    let slice = list.slice(ranks.clone())?;
+    let Some(Item { key: element, .. }) = slice.iter().next() else { return Ok(Reply::Null) };
+    if from != to {
+        let rank = if to == End::Left { 0 } else { len - 1 };
+        list.splice(ranks, [])?;
+        list.splice(rank..rank, [Item::member(element)])?;
+    }
+    draft.save(list)?;
+    Ok(slice.bulk(element))
 }
 
-/// The rank of an index, which counts from the end if it is negative. `None`: outside the list.
-fn rank_of(index: i64, list: &Collection) -> Option<usize> {
-    let rank = if index < 0 { index + list.len() as i64 } else { index };
-    usize::try_from(rank).ok().filter(|rank| *rank < list.len())
+/// The ranks of an element within `ranks`, in the order of the search. `numbers`: which of the matches count, from 0.
+fn occurrences(
+    list: &Entries,
+    element: &[u8],
+    ranks: Range<usize>,
+    from_back: bool,
+    numbers: Range<usize>,
+) -> Result<Vec<usize>, WireError> {
+    let (mut found, mut seen, mut checked) = (Vec::new(), 0, Ok(()));
+    list.search(element, ranks, from_back, |rank| {
+        found.extend((seen >= numbers.start).then_some(rank));
+        seen += 1;
+        checked = list.check_found(found.len());
+        if seen < numbers.end && checked.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    checked.map(|()| found)
+}
+
+/// The rank of an index, which counts from the end if it is negative. `None`: outside a list of this length.
+fn rank_of(index: i64, len: usize) -> Option<usize> {
+    let rank = if index < 0 { index + len as i64 } else { index };
+    usize::try_from(rank).ok().filter(|rank| *rank < len)
 }

@@ -1,6 +1,6 @@
 //! Commands that read a list.
 
-use super::rank_of;
+use super::{occurrences, rank_of};
 use crate::{
     Draft,
     args::{integer_at, is, negatable_at, not_negative_at, syntax},
@@ -9,33 +9,34 @@ use crate::{
     items::lookup::rank_range,
     reply::integer,
 };
-use alloc::vec::Vec;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
 
 const fn row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
-    readonly(name, Group::List, flags, Metric::ListRead).complexity("O(N) for N elements in the list")
+    readonly(name, Group::List, flags, Metric::ListRead)
+        .complexity("O(log N + M) for N elements in the list, of which M are passed, changed or answered")
 }
 
 pub(crate) static LLEN: CommandSpec = row("llen", &[Fast])
     .args(2, "key")
     .docs("1.0.0", "Answers the number of elements in a list")
+    .complexity("O(1)")
     .key_flags(&[Ro])
-    .read(|_, draft| Ok(integer(draft.whole(ValueType::List)?.len())));
+    .read(|_, draft| Ok(integer(draft.len_of(ValueType::List)?)));
 
 pub(crate) static LINDEX: CommandSpec = row("lindex", &[])
     .args(3, "key index")
     .docs("1.0.0", "Answers the element at an index; a negative index counts from the end")
     .read(|args, draft| {
-        let list = draft.whole(ValueType::List)?;
+        let list = draft.entries(ValueType::List)?;
         // Redis reads the index only if the key exists.
         if list.is_empty() {
             return Ok(Reply::Null);
         }
-        let item = rank_of(integer_at(args, 2)?, &list).and_then(|rank| list.iter().nth(rank));
-        Ok(item.map_or(Reply::Null, |item| list.bulk(item.key)))
+        let Some(rank) = rank_of(integer_at(args, 2)?, list.len()) else { return Ok(Reply::Null) };
+        Ok(list.at(rank)?.map_or(Reply::Null, |item| list.bulk(item.key)))
     });
 
 pub(crate) static LRANGE: CommandSpec = row("lrange", &[])
@@ -43,11 +44,9 @@ pub(crate) static LRANGE: CommandSpec = row("lrange", &[])
     .docs("1.0.0", "Answers the elements between two indices, both included")
     .read(|args, draft| {
         let (start, stop) = (integer_at(args, 2)?, integer_at(args, 3)?);
-        let list = draft.whole(ValueType::List)?;
-        let ranks = rank_range(start, stop, list.len());
-        Ok(Reply::Array(
-            list.iter().take(ranks.end).skip(ranks.start).map(|item| list.bulk(item.key)).collect(),
-        ))
+        let list = draft.entries(ValueType::List)?;
+        let slice = list.slice(rank_range(start, stop, list.len()))?;
+        Ok(Reply::Array(slice.iter().map(|item| slice.bulk(item.key)).collect()))
     });
 
 pub(crate) static LPOS: CommandSpec = row("lpos", &[])
@@ -75,19 +74,19 @@ fn positions(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
             return Err(WireError::answer(ZERO_RANK));
         }
     }
-    let (list, element) = (draft.whole(ValueType::List)?, args.get(2).unwrap_or_default());
+    let (list, element) = (draft.entries(ValueType::List)?, args.get(2).unwrap_or_default());
     let searched = if max_length == 0 { list.len() } else { max_length.min(list.len()) };
     let first = if rank < 0 { list.len() - searched } else { 0 };
-    let items = list.iter().enumerate().skip(first).take(searched);
-    let mut found: Vec<usize> = items.filter(|(_, item)| item.key == element).map(|(at, _)| at).collect();
-    if rank < 0 {
-        found.reverse();
-    }
     let skipped = usize::try_from(rank.unsigned_abs() - 1).unwrap_or(usize::MAX);
-    let mut found = found.into_iter().skip(skipped).map(integer);
-    Ok(match count {
-        None => found.next().unwrap_or(Reply::Null),
-        Some(0) => Reply::Array(found.collect()),
-        Some(count) => Reply::Array(found.take(count).collect()),
-    })
+    let most = count.map_or(1, |count| if count == 0 { usize::MAX } else { count });
+    let mut found = occurrences(
+        &list,
+        element,
+        first..first + searched,
+        rank < 0,
+        skipped..skipped.saturating_add(most),
+    )?
+    .into_iter()
+    .map(integer);
+    Ok(if count.is_some() { Reply::Array(found.collect()) } else { found.next().unwrap_or(Reply::Null) })
 }

@@ -1,21 +1,24 @@
 //! Commands that change a list.
 
-use super::{End, pop, rank_of, rotate};
+use super::{End, occurrences, pop, rank_of, rotate};
 use crate::{
     Draft,
     args::{count_at, integer_at, is, syntax},
-    collection::{Collection, Item, ValueType},
+    collection::{Item, ValueType},
     command::{row::*, wrong_arity},
     items::{lookup::rank_range, moves::require_same_key},
     reply::{error, integer, ok},
 };
+use alloc::vec;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
+use core::ops::ControlFlow;
 
 const fn row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
-    write(name, Group::List, flags, Metric::ListWrite).complexity("O(N) for N elements in the list")
+    write(name, Group::List, flags, Metric::ListWrite)
+        .complexity("O(log N + M) for N elements in the list, of which M are passed, changed or answered")
 }
 
 const fn push_row(name: &'static str) -> CommandSpec {
@@ -39,14 +42,14 @@ pub(crate) static RPUSHX: CommandSpec = push_row("rpushx")
     .modify(|args, draft| push_if_exists(args, draft, End::Right));
 
 fn push(args: &Args, draft: &mut Draft, end: End) -> Result<Reply, WireError> {
-    let old = draft.whole(ValueType::List)?;
+    let mut list = draft.entries(ValueType::List)?;
     let elements = (2..args.len()).map(|index| element_at(args, index));
-    let new = match end {
-        End::Left => old.splice(0..0, elements.rev())?,
-        End::Right => old.splice(old.len()..old.len(), elements)?,
-    };
-    let length = new.len();
-    draft.store(new)?;
+    match end {
+        End::Left => list.splice(0..0, elements.rev())?,
+        End::Right => list.splice(list.len()..list.len(), elements)?,
+    }
+    let length = list.len();
+    draft.save(list)?;
     Ok(integer(length))
 }
 
@@ -105,14 +108,15 @@ pub(crate) static LSET: CommandSpec = row("lset", &[DenyOom])
     .docs("1.0.0", "Replaces the element at an index")
     .key_flags(&[Rw, Update])
     .modify(|args, draft| {
-        let list = draft.whole(ValueType::List)?;
+        let mut list = draft.entries(ValueType::List)?;
         if list.is_empty() {
             return Ok(error("ERR no such key"));
         }
-        let Some(rank) = rank_of(integer_at(args, 2)?, &list) else {
+        let Some(rank) = rank_of(integer_at(args, 2)?, list.len()) else {
             return Ok(error("ERR index out of range"));
         };
-        draft.store(list.splice(rank..rank + 1, [element_at(args, 3)])?)?;
+        list.splice(rank..rank + 1, [element_at(args, 3)])?;
+        draft.save(list)?;
         Ok(ok())
     });
 
@@ -128,12 +132,16 @@ fn insert(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
         word if is(word, "after") => 1,
         _ => return Err(syntax()),
     };
-    let (list, pivot) = (draft.whole(ValueType::List)?, element_at(args, 3).key);
-    let Some(rank) = list.iter().position(|item| item.key == pivot) else {
-        return Ok(integer(if list.is_empty() { 0 } else { -1 }));
-    };
-    draft.store(list.splice(rank + offset..rank + offset, [element_at(args, 4)])?)?;
-    Ok(integer(list.len() + 1))
+    let (mut list, mut found) = (draft.entries(ValueType::List)?, None);
+    list.search(element_at(args, 3).key, 0..list.len(), false, |rank| {
+        found = Some(rank + offset);
+        ControlFlow::Break(())
+    })?;
+    let Some(rank) = found else { return Ok(integer(if list.is_empty() { 0 } else { -1 })) };
+    list.splice(rank..rank, [element_at(args, 4)])?;
+    let length = list.len();
+    draft.save(list)?;
+    Ok(integer(length))
 }
 
 pub(crate) static LREM: CommandSpec = row("lrem", &[])
@@ -147,31 +155,32 @@ pub(crate) static LREM: CommandSpec = row("lrem", &[])
 
 fn remove(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let count = integer_at(args, 2)?;
-    let (list, element) = (draft.whole(ValueType::List)?, element_at(args, 3).key);
-    let matches = list.iter().filter(|item| item.key == element).count();
-    let removed = if count == 0 { matches } else { count.unsigned_abs().min(matches as u64) as usize };
-    if removed > 0 {
-        // The numbers of the matches to remove, counted from the head.
-        let numbers = if count < 0 { matches - removed..matches } else { 0..removed };
-        let mut next_number = 0..;
-        let stays = |item: &Item<'_>| {
-            item.key != element || next_number.next().is_some_and(|number| !numbers.contains(&number))
-        };
-        draft.store(Collection::pack(ValueType::List, list.iter().filter(stays))?)?;
+    let (mut list, element) = (draft.entries(ValueType::List)?, element_at(args, 3).key);
+    let most = usize::try_from(count.unsigned_abs()).ok().filter(|most| *most > 0).unwrap_or(usize::MAX);
+    let mut ranks = occurrences(&list, element, 0..list.len(), count < 0, 0..most)?;
+    if count < 0 {
+        ranks.reverse();
     }
-    Ok(integer(removed))
+    if !ranks.is_empty() {
+        list.remove_ranks(&ranks)?;
+        draft.save(list)?;
+    }
+    Ok(integer(ranks.len()))
 }
 
 pub(crate) static LTRIM: CommandSpec = row("ltrim", &[])
     .args(4, "key start stop")
     .docs("1.0.0", "Keeps only the elements between two indices, both included")
     .key_flags(&[Rw, Delete])
-    .modify(|args, draft| {
-        let (start, stop) = (integer_at(args, 2)?, integer_at(args, 3)?);
-        let list = draft.whole(ValueType::List)?;
-        let kept = rank_range(start, stop, list.len());
-        if kept.len() < list.len() {
-            draft.store(Collection::pack(ValueType::List, list.iter().take(kept.end).skip(kept.start))?)?;
-        }
-        Ok(ok())
-    });
+    .modify(trim);
+
+fn trim(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
+    let (start, stop) = (integer_at(args, 2)?, integer_at(args, 3)?);
+    let list = draft.entries(ValueType::List)?;
+    let (len, limit) = (list.len(), draft.removal_limit());
+    let (kept, most) = (rank_range(start, stop, len), limit.unwrap_or(usize::MAX));
+    let front = kept.start.min(most);
+    let back = (len - kept.end).min(most - front);
+    draft.remove_ranges(list, [0..front, len - back..len])?;
+    Ok(if limit.is_some() { Reply::Array(vec![integer(front), integer(back)]) } else { ok() })
+}

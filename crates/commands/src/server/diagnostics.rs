@@ -6,6 +6,7 @@
 use crate::{
     Command, Draft, ServerCommand, SlowLogCommand,
     args::{Params, answer, is, not_an_integer, syntax},
+    collection::Root,
     command::{constant, row::*, wrong_arity},
     reply::{bulk, empty_array, integer, ok, verbatim},
 };
@@ -94,7 +95,10 @@ fn memory_usage(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
         }
     }
     let key_bytes = args.get(2).map_or(0, <[u8]>::len);
-    Ok(draft.entry().map_or(Reply::Null, |entry| integer(OVERHEAD_BYTES + key_bytes + entry.bytes.len())))
+    let Some(entry) = draft.entry() else { return Ok(Reply::Null) };
+    let value_bytes =
+        Root::of(entry).map_or(entry.bytes.len(), |root| root.stored_bytes() + root.pages() * OVERHEAD_BYTES);
+    Ok(integer(OVERHEAD_BYTES + key_bytes + value_bytes))
 }
 
 pub(crate) static LATENCY: CommandSpec = container("latency", Group::Server)

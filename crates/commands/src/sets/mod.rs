@@ -1,25 +1,26 @@
-//! Commands on one set. Members are kept in the order of [`member_order`](crate::collection::member_order).
+//! Commands on one set. An inline set keeps its members in the order of [`member_order`](crate::collection::member_order).
 
 use crate::{
     Draft,
     args::{count_at, syntax},
-    collection::{Collection, Item, ValueType, member_sort_key},
+    collection::{Collection, Entries, Item, ValueType, member_sort_key},
     command::row::*,
     items::{
-        lookup::{find_all, remove_all},
+        lookup::remove_all,
         moves::require_same_key,
-        random::{random_below, random_items},
+        random::{pick_distinct, random_below, random_items},
         scan::scan,
     },
     reply::integer,
 };
 use alloc::vec::Vec;
+use bytes::Bytes;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
 
-const COMPLEXITY: &str = "O(N) for N members in the set";
+const COMPLEXITY: &str = "O(log N) for each member that is named or answered, with N members in the set";
 
 const fn read_row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
     readonly(name, Group::Set, flags, Metric::SetRead).complexity(COMPLEXITY)
@@ -36,28 +37,41 @@ pub(crate) static SADD: CommandSpec = write_row("sadd", &[DenyOom, Fast])
     .modify(add);
 
 fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
-    let old = draft.whole(ValueType::Set)?;
-    let new = if args.len() == 3 {
-        let member = args.get(2).unwrap_or_default();
-        let place = member_sort_key(member);
-        let next = old.iter().enumerate().find(|(_, item)| member_sort_key(item.key) >= place);
-        let rank = match next {
-            Some((_, item)) if item.key == member => return Ok(integer(0)),
-            Some((rank, _)) => rank,
-            None => old.len(),
-        };
-        old.splice(rank..rank, [Item::member(member)])?
-    } else {
-        let members = old.iter().map(|item| item.key).chain(args.iter().skip(2));
-        let mut members: Vec<_> = members.map(|member| (member_sort_key(member), member)).collect();
-        // The stable sort finds that the old members are in order, and merges the new ones in.
-        members.sort_by_key(|(place, _)| *place);
-        members.dedup();
-        Collection::pack(ValueType::Set, members.into_iter().map(|(_, member)| Item::member(member)))?
-    };
-    let added = new.len() - old.len();
+    let mut set = draft.entries(ValueType::Set)?;
+    let before = set.len();
+    match &mut set {
+        Entries::Paged(tree) => {
+            // Pages with only known members stay as they are.
+            let found = tree.get_all(args.iter().skip(2))?;
+            let new = args.iter().skip(2).zip(found).filter(|(_, found)| found.is_none());
+            let new: Vec<_> = new.map(|(member, _)| Item::member(member)).collect();
+            tree.put_all(&new)?;
+        }
+        Entries::Inline(old) if args.len() == 3 => {
+            let member = args.get(2).unwrap_or_default();
+            let place = member_sort_key(member);
+            let rank = match old.iter().enumerate().find(|(_, item)| member_sort_key(item.key) >= place) {
+                Some((_, item)) if item.key == member => return Ok(integer(0)),
+                Some((rank, _)) => rank,
+                None => old.len(),
+            };
+            *old = old.splice(rank..rank, [Item::member(member)])?;
+        }
+        Entries::Inline(old) => {
+            let members = old.iter().map(|item| item.key).chain(args.iter().skip(2));
+            let mut members: Vec<_> = members.map(|member| (member_sort_key(member), member)).collect();
+            // The stable sort finds that the old members are in order, and merges the new ones in.
+            members.sort_by_key(|(place, _)| *place);
+            members.dedup();
+            *old = Collection::pack(
+                ValueType::Set,
+                members.into_iter().map(|(_, member)| Item::member(member)),
+            )?;
+        }
+    }
+    let added = set.len() - before;
     if added > 0 {
-        draft.store(new)?;
+        draft.save(set)?;
     }
     Ok(integer(added))
 }
@@ -79,13 +93,22 @@ pub(crate) static SPOP: CommandSpec = write_row("spop", &[Fast])
         _ => Err(syntax()),
     });
 
-/// Selection sampling: each member is taken with the probability "still wanted / still to come".
 fn pop(draft: &mut Draft, count: usize) -> Result<Vec<Reply>, WireError> {
-    let set = draft.whole(ValueType::Set)?;
-    let count = count.min(set.len());
-    if count == 0 {
-        return Ok(Vec::new());
-    }
+    let mut entries = draft.entries(ValueType::Set)?;
+    let count = count.min(entries.len());
+    let set = match entries {
+        _ if count == 0 => return Ok(Vec::new()),
+        Entries::Inline(set) => set,
+        Entries::Paged(tree) if count == tree.root().len() => tree.whole()?,
+        Entries::Paged(ref tree) => {
+            let picked = pick_distinct(tree, count, draft)?;
+            let members: Vec<Bytes> = picked.iter().map(|item| Bytes::copy_from_slice(item.key)).collect();
+            entries.remove_all(members.iter().map(|member| &member[..]).collect())?;
+            draft.save(entries)?;
+            return Ok(members.into_iter().map(Reply::Bulk).collect());
+        }
+    };
+    // Selection sampling: each member is taken with the probability "still wanted / still to come".
     let (mut taken, mut to_come) = (Vec::with_capacity(count), set.len());
     let stays = |item: &Item<'_>| {
         let is_taken = random_below(to_come, draft) < count - taken.len();
@@ -115,22 +138,25 @@ pub(crate) static SISMEMBER: CommandSpec = read_row("sismember", &[Fast])
     .read(|args, draft| has_member(args, 2, draft));
 
 fn has_member(args: &Args, index: usize, draft: &Draft) -> Result<Reply, WireError> {
-    Ok(integer(draft.whole(ValueType::Set)?.find(args.get(index).unwrap_or_default()).is_some()))
+    Ok(integer(draft.entries(ValueType::Set)?.get(args.get(index).unwrap_or_default())?.is_some()))
 }
 
 pub(crate) static SMISMEMBER: CommandSpec = read_row("smismember", &[Fast])
     .args(-3, "key member [member ...]")
     .docs("6.2.0", "Answers for each of several members whether a set has it")
     .read(|args, draft| {
-        let set = draft.whole(ValueType::Set)?;
-        Ok(Reply::Array(find_all(&set, args, 2).iter().map(|item| integer(item.is_some())).collect()))
+        let set = draft.entries(ValueType::Set)?;
+        Ok(Reply::Array(
+            set.get_all(args.iter().skip(2))?.iter().map(|item| integer(item.is_some())).collect(),
+        ))
     });
 
 pub(crate) static SCARD: CommandSpec = read_row("scard", &[Fast])
     .args(2, "key")
     .docs("1.0.0", "Answers the number of members in a set")
+    .complexity("O(1)")
     .key_flags(&[Ro])
-    .read(|_, draft| Ok(integer(draft.whole(ValueType::Set)?.len())));
+    .read(|_, draft| Ok(integer(draft.len_of(ValueType::Set)?)));
 
 pub(crate) static SMEMBERS: CommandSpec = read_row("smembers", &[])
     .args(2, "key")
@@ -149,6 +175,6 @@ pub(crate) static SRANDMEMBER: CommandSpec = read_row("srandmember", &[])
 
 pub(crate) static SSCAN: CommandSpec = read_row("sscan", &[])
     .args(-3, "key cursor [MATCH pattern] [COUNT count]")
-    .docs("2.8.0", "Answers the members that match a pattern, all at once")
+    .docs("2.8.0", "Answers some members, and the cursor for the next call")
     .tips(&[Nondeterministic])
     .read(|args, draft| scan(args, draft, ValueType::Set, |_, _| None));

@@ -4,7 +4,7 @@ use super::{sorted_set, writes};
 use crate::{
     Draft,
     args::{is, score_at, syntax},
-    collection::{Collection, Item, Score, ValueType, score_order},
+    collection::{Collection, Entries, Item, Score, ValueType, score_order},
     command::row::*,
     reply::{self, integer},
 };
@@ -97,8 +97,8 @@ impl Options {
 
 fn add(options: Options, args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let pairs = options.pairs(args)?;
-    let set = sorted_set(draft)?;
-    let named = look_up(&set, pairs.iter().map(|(member, _)| *member));
+    let mut set = sorted_set(draft)?;
+    let named = look_up(&set, pairs.iter().map(|(member, _)| *member))?;
     let mut scores: Vec<Option<f64>> =
         named.iter().map(|member| member.found.map(|(_, score)| score)).collect();
     let (mut count, mut last) = (0_usize, None);
@@ -115,14 +115,18 @@ fn add(options: Options, args: &Args, draft: &mut Draft) -> Result<Reply, WireEr
     for (named, score) in named.iter().zip(scores) {
         let (rank, old) = named.found.unzip();
         if let Some(score) = score.filter(|_| score != old) {
-            moved.extend(rank);
+            moved.extend(rank.flatten());
             // Redis stores −0 as 0 in all but large sets.
             new.push((named.member, Score::new(score + 0.0)));
         }
     }
     if !new.is_empty() {
-        let items = new.iter().map(|(member, score)| Item::scored(member, score)).collect();
-        draft.store(replace(&set, moved, items)?)?;
+        let items: Vec<_> = new.iter().map(|(member, score)| Item::scored(member, score)).collect();
+        match &mut set {
+            Entries::Inline(old) => *old = replace(old, moved, items)?,
+            Entries::Paged(tree) => tree.put_all(&items)?,
+        }
+        draft.save(set)?;
     }
     Ok(if options.increments { last.map_or(Reply::Null, reply::score) } else { integer(count) })
 }
@@ -130,25 +134,35 @@ fn add(options: Options, args: &Args, draft: &mut Draft) -> Result<Reply, WireEr
 /// A member that a command names.
 struct Named<'a> {
     member: &'a [u8],
-    /// Its rank and its score, if the set has the member.
-    found: Option<(usize, f64)>,
+    /// If the set has the member: its rank in an inline set, and its score.
+    found: Option<(Option<usize>, f64)>,
 }
 
 /// Finds any number of members in one pass. The result has each member once, sorted by bytes.
-fn look_up<'a>(set: &Collection, members: impl Iterator<Item = &'a [u8]>) -> Vec<Named<'a>> {
+fn look_up<'a>(set: &Entries, members: impl Iterator<Item = &'a [u8]>) -> Result<Vec<Named<'a>>, WireError> {
     let mut named: Vec<Named<'a>> = members.map(|member| Named { member, found: None }).collect();
     if let [only] = &mut named[..] {
-        only.found = set.find(only.member).map(|(rank, item)| (rank, item.score()));
-        return named;
+        only.found = set.find(only.member)?.map(|(rank, item)| (rank, item.score()));
+        return Ok(named);
     }
     named.sort_unstable_by_key(|named| named.member);
     named.dedup_by_key(|named| named.member);
-    for (rank, item) in set.iter().enumerate() {
-        if let Ok(place) = named.binary_search_by(|named| named.member.cmp(item.key)) {
-            named[place].found = Some((rank, item.score()));
+    match set {
+        Entries::Inline(set) => {
+            for (rank, item) in set.iter().enumerate() {
+                if let Ok(place) = named.binary_search_by(|named| named.member.cmp(item.key)) {
+                    named[place].found = Some((Some(rank), item.score()));
+                }
+            }
+        }
+        Entries::Paged(tree) => {
+            let items = tree.get_all(named.iter().map(|named| named.member))?;
+            for (named, item) in named.iter_mut().zip(items) {
+                named.found = item.map(|item| (None, item.score()));
+            }
         }
     }
-    named
+    Ok(named)
 }
 
 /// The set without the members at the `removed` ranks, and with the `added` members.

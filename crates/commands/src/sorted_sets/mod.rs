@@ -10,13 +10,9 @@ pub(crate) mod tests;
 use crate::{
     Draft, Flag,
     args::{count_at, is, syntax},
-    collection::{Collection, Item, Score, ValueType},
+    collection::{Entries, Item, Score, ValueType},
     command::{row::*, wrong_arity},
-    items::{
-        lookup::{find_all, remove_all},
-        random::random_items,
-        scan::scan,
-    },
+    items::{lookup::remove_all, random::random_items, scan::scan},
     reply::{integer, score},
 };
 use alloc::{vec, vec::Vec};
@@ -25,7 +21,8 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 
-const COMPLEXITY: &str = "O(N) for N members in the sorted set";
+const COMPLEXITY: &str =
+    "O(log N) for each member that is named, removed or answered, with N members in the sorted set";
 
 const fn reads(name: &'static str, flags: &[Flag]) -> CommandSpec {
     readonly(name, Group::SortedSet, flags, Metric::SortedSetRead).complexity(COMPLEXITY)
@@ -35,13 +32,8 @@ const fn writes(name: &'static str, flags: &[Flag]) -> CommandSpec {
     write(name, Group::SortedSet, flags, Metric::SortedSetWrite).complexity(COMPLEXITY)
 }
 
-fn sorted_set(draft: &Draft) -> Result<Collection, WireError> {
-    draft.whole(ValueType::SortedSet)
-}
-
-/// A member and its score, as in a reply.
-fn scored(set: &Collection, item: &Item<'_>) -> (Reply, Reply) {
-    (set.bulk(item.key), score(item.score()))
+fn sorted_set<'a>(draft: &Draft<'a>) -> Result<Entries<'a>, WireError> {
+    draft.entries(ValueType::SortedSet)
 }
 
 pub(crate) static ZCARD: CommandSpec = reads("zcard", &[Fast])
@@ -49,7 +41,7 @@ pub(crate) static ZCARD: CommandSpec = reads("zcard", &[Fast])
     .docs("1.2.0", "Answers the number of members")
     .complexity("O(1)")
     .key_flags(&[Ro])
-    .read(|_, draft| Ok(integer(sorted_set(draft)?.len())));
+    .read(|_, draft| Ok(integer(draft.len_of(ValueType::SortedSet)?)));
 
 pub(crate) static ZSCORE: CommandSpec = reads("zscore", &[Fast])
     .args(3, "key member")
@@ -58,7 +50,7 @@ pub(crate) static ZSCORE: CommandSpec = reads("zscore", &[Fast])
 
 fn one_score(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let set = sorted_set(draft)?;
-    Ok(set.find(args.get(2).unwrap_or_default()).map_or(Reply::Null, |(_, item)| score(item.score())))
+    Ok(set.get(args.get(2).unwrap_or_default())?.map_or(Reply::Null, |item| score(item.score())))
 }
 
 pub(crate) static ZMSCORE: CommandSpec = reads("zmscore", &[Fast])
@@ -69,7 +61,7 @@ pub(crate) static ZMSCORE: CommandSpec = reads("zmscore", &[Fast])
 fn scores(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let set = sorted_set(draft)?;
     let reply = |found: Option<Item<'_>>| found.map_or(Reply::Null, |item| score(item.score()));
-    Ok(Reply::Array(find_all(&set, args, 2).into_iter().map(reply).collect()))
+    Ok(Reply::Array(set.get_all(args.iter().skip(2))?.into_iter().map(reply).collect()))
 }
 
 pub(crate) static ZRANK: CommandSpec = reads("zrank", &[Fast])
@@ -89,8 +81,12 @@ fn rank(spec: &CommandSpec, args: &Args, draft: &Draft) -> Result<Reply, WireErr
         return Err(WireError::Refuse(Text::Owned(wrong_arity(spec.name).text().into())));
     }
     let set = sorted_set(draft)?;
-    let Some((rank, item)) = set.find(args.get(2).unwrap_or_default()) else {
+    let Some((rank, item)) = set.find(args.get(2).unwrap_or_default())? else {
         return Ok(if with_score { Reply::NullArray } else { Reply::Null });
+    };
+    let rank = match &set {
+        Entries::Inline(_) => rank.unwrap_or_default(),
+        Entries::Paged(tree) => tree.rank_of(&item)?,
     };
     let rank = integer(if *spec == ZREVRANK { set.len().saturating_sub(rank + 1) } else { rank });
     Ok(if with_score { Reply::Array(vec![rank, score(item.score())]) } else { rank })
@@ -112,7 +108,7 @@ pub(crate) static ZRANDMEMBER: CommandSpec = reads("zrandmember", &[])
 
 pub(crate) static ZSCAN: CommandSpec = reads("zscan", &[])
     .args(-3, "key cursor [MATCH pattern] [COUNT count]")
-    .docs("2.8.0", "Answers the members with their scores, and the cursor 0")
+    .docs("2.8.0", "Answers some members with their scores, and the cursor for the next call")
     .tips(&[Nondeterministic])
     .read(|args, draft| {
         scan(args, draft, ValueType::SortedSet, |_, item| Some(Reply::Bulk(Score::text(item.score()).into())))
@@ -145,12 +141,10 @@ pub(crate) fn pop(draft: &mut Draft, highest: bool, count: usize) -> Result<Vec<
     let start = if highest { set.len() - count } else { 0 };
     // Copies: a slice would keep this version of the set in memory until a transaction or script ends.
     let copied = |item: Item<'_>| (Reply::Bulk(item.key.to_vec().into()), score(item.score()));
-    let mut popped: Vec<_> = set.iter().skip(start).take(count).map(copied).collect();
+    let mut popped: Vec<_> = set.slice(start..start + count)?.iter().map(copied).collect();
     if highest {
         popped.reverse();
     }
-    if count > 0 {
-        draft.store(set.splice(start..start + count, [])?)?;
-    }
+    draft.remove_range(set, start..start + count)?;
     Ok(popped)
 }

@@ -1,16 +1,16 @@
 //! Commands on a span of a sorted set: `ZRANGE` and its older forms, `ZCOUNT`, `ZLEXCOUNT`, `ZREMRANGEBY…`.
 
 use super::{
-    reads, scored, sorted_set,
+    reads, sorted_set,
     span::{By, Page, Span},
     writes,
 };
 use crate::{
     Draft,
     args::{Params, is, syntax},
-    collection::{Collection, Item, ValueType},
+    collection::{Collection, Item, Slice, ValueType},
     command::row::*,
-    reply::integer,
+    reply::{integer, score},
 };
 use alloc::vec::Vec;
 use clockwise_wire::{
@@ -91,20 +91,20 @@ impl<'a> Query<'a> {
     }
 
     /// The selected members, in ascending order.
-    fn items<'s>(&self, set: &'s Collection) -> impl Iterator<Item = Item<'s>> + use<'s> {
-        let ranks = self.span.ranks(set, self.is_reversed, self.page);
-        set.iter().skip(ranks.start).take(ranks.len())
+    fn slice(&self, draft: &Draft) -> Result<Slice, WireError> {
+        let set = sorted_set(draft)?;
+        set.slice(self.span.ranks(&set, self.is_reversed, self.page)?)
     }
 }
 
 fn range(query: Query<'_>, draft: &Draft) -> Result<Reply, WireError> {
-    let set = sorted_set(draft)?;
-    let mut items: Vec<Item<'_>> = query.items(&set).collect();
+    let set = query.slice(draft)?;
+    let mut items: Vec<Item<'_>> = set.iter().collect();
     if query.is_reversed {
         items.reverse();
     }
     Ok(match query.with_scores {
-        true => Reply::Pairs(items.iter().map(|item| scored(&set, item)).collect()),
+        true => Reply::Pairs(items.iter().map(|item| (set.bulk(item.key), score(item.score()))).collect()),
         false => Reply::Array(items.iter().map(|item| set.bulk(item.key)).collect()),
     })
 }
@@ -112,7 +112,7 @@ fn range(query: Query<'_>, draft: &Draft) -> Result<Reply, WireError> {
 /// What `ZRANGESTORE` stores, from the value of its source.
 pub(crate) fn stored_range(args: &Args, source: &Draft) -> Result<Collection, WireError> {
     let query = Query::parse(args, 2, None)?;
-    Collection::pack(ValueType::SortedSet, query.items(&sorted_set(source)?))
+    Collection::pack(ValueType::SortedSet, query.slice(source)?.iter())
 }
 
 pub(crate) static ZCOUNT: CommandSpec = reads("zcount", &[Fast])
@@ -127,7 +127,7 @@ pub(crate) static ZLEXCOUNT: CommandSpec = reads("zlexcount", &[Fast])
 
 fn count(by: By, args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let span = Span::parse(by, args, 2, 3)?;
-    Ok(integer(span.ranks(&sorted_set(draft)?, false, Page::ALL).len()))
+    Ok(integer(span.ranks(&sorted_set(draft)?, false, Page::ALL)?.len()))
 }
 
 pub(crate) static ZREMRANGEBYRANK: CommandSpec = writes("zremrangebyrank", &[])
@@ -154,10 +154,8 @@ pub(crate) static ZREMRANGEBYLEX: CommandSpec = writes("zremrangebylex", &[])
 fn remove(by: By, args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let span = Span::parse(by, args, 2, 3)?;
     let set = sorted_set(draft)?;
-    let ranks = span.ranks(&set, false, Page::ALL);
-    let removed = ranks.len();
-    if removed > 0 {
-        draft.store(set.splice(ranks, [])?)?;
-    }
+    let ranks = span.ranks(&set, false, Page::ALL)?;
+    let removed = ranks.len().min(draft.removal_limit().unwrap_or(usize::MAX));
+    draft.remove_range(set, ranks.start..ranks.start + removed)?;
     Ok(integer(removed))
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     args::integer_at,
-    collection::{Collection, Item},
+    collection::{Collection, Entries, Item, Probe, Tree},
     items::lookup::rank_range,
 };
 use clockwise_wire::{error::WireError, resp::Args};
@@ -55,30 +55,44 @@ impl<'a> Span<'a> {
     }
 
     /// The ascending ranks of the selected members. With `is_reversed`, ranks and the page count from the highest member.
-    pub(super) fn ranks(&self, set: &Collection, is_reversed: bool, page: Page) -> Range<usize> {
-        match *self {
+    pub(super) fn ranks(
+        &self,
+        set: &Entries,
+        is_reversed: bool,
+        page: Page,
+    ) -> Result<Range<usize>, WireError> {
+        let interval = match *self {
             Span::Ranks { start, stop } => {
                 let ranks = rank_range(start, stop, set.len());
-                if is_reversed { set.len() - ranks.end..set.len() - ranks.start } else { ranks }
+                return Ok(if is_reversed { set.len() - ranks.end..set.len() - ranks.start } else { ranks });
             }
-            Span::Between(interval) => {
-                let Ok(offset) = usize::try_from(page.offset) else { return 0..0 };
-                let count = usize::try_from(page.count).unwrap_or(usize::MAX);
-                let ranks = match is_reversed {
-                    _ if !interval.meets(set) => None,
-                    false => interval.upwards(set, offset, count),
-                    true => interval.downwards(set, offset, count),
-                };
-                ranks.unwrap_or(0..0)
+            Span::Between(interval) => interval,
+        };
+        let Ok(offset) = usize::try_from(page.offset) else { return Ok(0..0) };
+        let count = usize::try_from(page.count).unwrap_or(usize::MAX);
+        let ranks = match set {
+            Entries::Inline(set) if !interval.meets(set) => None,
+            Entries::Inline(set) if is_reversed => interval.downwards(set, offset, count),
+            Entries::Inline(set) => interval.upwards(set, offset, count),
+            Entries::Paged(tree) => {
+                // Both searches run before either fails, so that their pages are loaded together.
+                let (min, max) = (interval.min, interval.max);
+                let (start, end) = (min.rank_in(tree, !min.is_included), max.rank_in(tree, max.is_included));
+                let (start, end) = (start?, end?);
+                let len = end.saturating_sub(start).saturating_sub(offset).min(count);
+                let first = || if is_reversed { end - offset - len } else { start + offset };
+                (len > 0).then(|| first()..first() + len)
             }
-        }
+        };
+        Ok(ranks.unwrap_or(0..0))
     }
 }
 
 /// The members between two scores, or between two members.
 ///
-/// The second form is meant for sets whose scores are all equal. In other sets it selects what Redis selects in a small
-/// set: the members from the first one within the near end, up to the first one beyond the far end.
+/// The second form is meant for sets whose scores are all equal. In other inline sets it selects what Redis selects in a
+/// small set: the members from the first one within the near end, up to the first one beyond the far end. In pages it selects what a
+/// binary search finds, as in a large set of Redis.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Interval<'a> {
     min: End<'a>,
@@ -155,6 +169,16 @@ impl<'a> End<'a> {
             _ => return None,
         };
         Some(End { point, is_included: text.starts_with(b"[") })
+    }
+
+    /// The number of members before this end, and with `includes_equal` also at it.
+    fn rank_in(&self, tree: &Tree, includes_equal: bool) -> Result<usize, WireError> {
+        match self.point {
+            Point::Score(score) => tree.seek(&Probe::score(score), includes_equal),
+            Point::Member(member) => tree.seek(&Probe::member(member), includes_equal),
+            Point::BeforeAll => Ok(0),
+            Point::AfterAll => Ok(tree.root().len()),
+        }
     }
 
     /// Whether the item lies on this side of the end.
