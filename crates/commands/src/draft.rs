@@ -133,7 +133,18 @@ impl<'a> Draft<'a> {
 
     /// Whether the commands together have written too much. If so, none of their writes may be stored.
     pub(crate) fn is_too_large(&self) -> bool {
-        self.work + self.scanned.get() > DRAFT_BYTES
+        self.work() > DRAFT_BYTES
+    }
+
+    /// All work so far.
+    pub(crate) fn work(&self) -> usize {
+        self.work + self.scanned.get()
+    }
+
+    /// Gives up the borrowed slot.
+    pub(crate) fn park(self) -> ParkedDraft {
+        let (work, random) = (self.work(), self.random.get());
+        ParkedDraft { entry: self.entry, existed: self.existed, changed: self.changed, work, random }
     }
 
     /// Replaces the value and its expiry.
@@ -204,6 +215,27 @@ impl<'a> Draft<'a> {
             None if self.existed => Effect::Delete,
             None => Effect::None,
         }
+    }
+}
+
+/// A [`Draft`] between two commands of a script.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ParkedDraft {
+    entry: Option<Entry>,
+    existed: bool,
+    changed: bool,
+    work: usize,
+    random: u64,
+}
+
+impl ParkedDraft {
+    pub(crate) fn new(stored: Option<Entry>) -> ParkedDraft {
+        Draft::new(stored, 0).park()
+    }
+
+    pub(crate) fn resume<'a>(self, wall_ms: u64) -> Draft<'a> {
+        let ParkedDraft { entry, existed, changed, work, random } = self;
+        Draft { existed, changed, work, ..Draft::new(entry, wall_ms).with_seed(random) }
     }
 }
 

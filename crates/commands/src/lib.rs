@@ -15,7 +15,7 @@
 //! | [`rdb`] | the payloads of `DUMP` and `RESTORE` |
 //! | `draft`, `stored` | the value of one key while commands work on it, and its collection |
 //! | `items` | what the commands on collections share: lookups, scans, random picks |
-//! | `change` | read-modify-writes of one key and their results, as they travel between servers |
+//! | `change` | read-modify-writes and their results, as they travel between servers |
 //! | `steps` | commands that need several requests, and `WATCH` |
 //! | `command` | [`CommandSpec`] and its builders, [`Call`], and the forms of parsed commands |
 //! | `strings`, `bits`, `hashes`, `lists`, `sets`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
@@ -81,7 +81,10 @@ pub use command::{
 };
 pub use cw::{read_need, read_timeout_ms};
 pub use draft::Draft;
-pub use execute::{RunScript, ScriptRefusal, UNKNOWN_COMMAND, apply, no_scripts, transaction::Guarded};
+pub use execute::{
+    RunScript, ScriptEnd, ScriptRefusal, ScriptState, UNKNOWN_COMMAND, apply, no_scripts,
+    transaction::Guarded,
+};
 pub use expiry::Expiry;
 pub use metric::{Access, Metric};
 pub use server::{

@@ -3,7 +3,7 @@
 use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::limits::CHANGE_BYTES;
 
-/// The maximum number of commands in a transaction on one key, and of steps in one `BITFIELD`.
+/// The maximum number of commands in a transaction that is one change, and of steps in one `BITFIELD`.
 pub const CHANGES: usize = 10_000;
 /// The maximum number of bytes that the commands of a transaction or a script write in total.
 pub const DRAFT_BYTES: usize = 16 * 1024 * 1024;
@@ -43,8 +43,13 @@ pub(crate) const PORTION_WORK: usize = 160_000;
 pub(crate) const UNION_MEMBERS: usize = 300_000;
 /// The maximum length of these members together, in bytes.
 pub(crate) const UNION_BYTES: usize = 16 * 1024 * 1024;
-/// In a script, a command with steps cannot pause. Each byte that it reads counts this many times against [`DRAFT_BYTES`].
+/// Inside a change, a command with steps cannot pause. Each byte that it reads counts this many times against [`DRAFT_BYTES`].
 pub(crate) const SCRIPT_STEP_WORK: usize = 4;
+
+/// How many portions of [`PORTION_WORK`] a change may do beyond the first. More makes the client's server run the steps.
+pub(crate) const CHANGE_PAUSES: usize = 10;
+/// The longest change that a result can repeat, with the error that follows it.
+pub(crate) const ECHO_BYTES: usize = CHANGE_BYTES - 4 * ENCODING_BYTES;
 
 const _: () = assert!(CHANGE_BYTES > VALUE_BYTES + ENCODING_BYTES * CHANGES);
 

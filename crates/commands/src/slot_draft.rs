@@ -54,7 +54,7 @@ impl Fault {
 const _: () = assert!(BATCH_KEYS == 1_024 && BATCH_BYTES == 4 << 20);
 
 /// A key that is a part of the batch.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Used {
     entry: Option<Entry>,
     is_written: bool,
@@ -66,6 +66,14 @@ impl Used {
         let counted = self.entry.as_ref().filter(|entry| self.is_written || !entry.typed);
         key.len() + counted.map_or(0, |entry| entry.bytes.len())
     }
+}
+
+/// The contents of a [`SlotDraft`], without what it borrows.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct UsedKeys {
+    used: BTreeMap<Bytes, Used>,
+    used_bytes: usize,
+    peeked_bytes: usize,
 }
 
 /// What one change has read and written beside the key of its request.
@@ -96,6 +104,45 @@ impl<'a> SlotDraft<'a> {
 
     pub(crate) fn slot(&self) -> Slot {
         Slot::of(self.anchor)
+    }
+
+    /// Whether a stored key is in the slot.
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        Slot::of(key) == self.slot()
+    }
+
+    /// The stored key of the request.
+    pub(crate) fn anchor(&self) -> &'a Bytes {
+        self.anchor
+    }
+
+    pub(crate) fn view(&self) -> &'a dyn View {
+        self.view
+    }
+
+    /// A copy of the contents.
+    pub(crate) fn used_keys(&self) -> UsedKeys {
+        let (used_bytes, peeked_bytes) = (self.used_bytes.get(), self.peeked_bytes.get());
+        UsedKeys { used: self.used.borrow().clone(), used_bytes, peeked_bytes }
+    }
+
+    /// Replaces the contents, and returns the old ones.
+    pub(crate) fn swap_used_keys(&self, new: UsedKeys) -> UsedKeys {
+        UsedKeys {
+            used: self.used.replace(new.used),
+            used_bytes: self.used_bytes.replace(new.used_bytes),
+            peeked_bytes: self.peeked_bytes.replace(new.peeked_bytes),
+        }
+    }
+
+    /// Asks for stored keys that the change is likely to use, so that the proposer loads them together.
+    pub(crate) fn load(&self, keys: &[Bytes]) -> Result<(), WireError> {
+        let mut is_complete = true;
+        for key in keys.iter().filter(|key| *key != self.anchor).take(BATCH_KEYS) {
+            self.check(key)?;
+            is_complete &= self.used.borrow().contains_key(key) || self.view.peek(key).is_ok();
+        }
+        if is_complete { Ok(()) } else { Err(self.fail(Fault::Unavailable)) }
     }
 
     pub(crate) fn conditions(&self) -> Conditions {
@@ -147,7 +194,7 @@ impl<'a> SlotDraft<'a> {
     fn check(&self, key: &[u8]) -> Result<(), WireError> {
         match () {
             () if !self.conditions.allows_batches => Err(self.fail(Fault::NoBatches)),
-            () if Slot::of(key) != self.slot() => Err(self.fail(Fault::OtherSlot)),
+            () if !self.contains(key) => Err(self.fail(Fault::OtherSlot)),
             () => Ok(()),
         }
     }

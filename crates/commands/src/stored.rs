@@ -181,7 +181,6 @@ impl<'a> Draft<'a> {
 
     /// Takes over the value and expiry of another key of the slot. The pages of a root then belong to this key, so the same change must
     /// delete the other key.
-    #[allow(dead_code)]
     pub(crate) fn adopt(&mut self, entry: Entry) -> Result<(), WireError> {
         if let Some(generation) = generation_of(&entry) {
             let (slot, key) = self.place().ok_or(WireError::answer(Fault::NoBatches.text()))?;

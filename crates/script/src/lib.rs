@@ -1,7 +1,7 @@
-//! Runs the Lua scripts of clients, as `EVAL` does in Redis, on the value of one key.
+//! Runs the Lua scripts of clients, as `EVAL` does in Redis, on keys of one slot.
 //!
 //! A script is part of a [`Change`](clockwise_commands::Change), a read-modify-write: its proposer runs the script on
-//! the value that it has read. The script sees its own writes, and all of them take effect atomically.
+//! the values that it has read. The script sees its own writes, and all of them take effect atomically.
 //!
 //! Each thread has one interpreter. Every run gets global variables of its own, libraries that it cannot modify, and a
 //! limit on its time and memory, so no script can disturb another one. Only source text is accepted, no bytecode.
@@ -13,8 +13,8 @@ mod limits;
 #[cfg(feature = "lua")]
 mod lua;
 
-use clockwise_commands::{ChangeResult, Script};
-use clockwise_core::change::{Effect, Entry};
+use clockwise_commands::{ChangeResult, Script, ScriptEnd, ScriptState};
+use clockwise_core::change::View;
 use sha1::{Digest, Sha1};
 use std::fmt::Write;
 
@@ -36,19 +36,23 @@ pub fn begin_in(step: u64) {
     let _unused = step;
 }
 
-/// Runs a script on the value of its key, within the budget from [`begin`]. `wall_ms`: the wall-clock time that the script sees.
+/// Runs a script on a copy of `state`, within the budget from [`begin`]. `view` has the keys that the state lacks.
 ///
 /// If the script ends with an error, its earlier writes stay, as in Redis. Nothing is applied of a script that takes
 /// too much time or memory.
-pub fn run(script: &Script, old: Option<&Entry>, wall_ms: u64) -> (ChangeResult, Effect) {
+pub fn run(
+    script: &Script,
+    state: &ScriptState,
+    view: &dyn View,
+) -> Result<(ChangeResult, ScriptState), ScriptEnd> {
     #[cfg(feature = "lua")]
     {
-        let (own, old) = (script.clone(), old.cloned());
-        lua::with(&script.text, move |interpreter| interpreter.run(&own, old.as_ref(), wall_ms))
-            .unwrap_or_else(|error| (ChangeResult::error(error), Effect::None))
+        let (own, state) = (script.clone(), state.clone());
+        lua::with(&script.text, view, move |interpreter, view| interpreter.run(&own, state.clone(), view))
+            .unwrap_or_else(|error| Err(ScriptEnd::Error(error)))
     }
     #[cfg(not(feature = "lua"))]
-    clockwise_commands::no_scripts(script, old, wall_ms)
+    clockwise_commands::no_scripts(script, state, view)
 }
 
 /// Checks the syntax of a script, within the budget from [`begin`]. The error is the reply to the client.
@@ -56,7 +60,9 @@ pub fn check(text: &[u8]) -> Result<(), String> {
     #[cfg(feature = "lua")]
     {
         let text = bytes::Bytes::copy_from_slice(text);
-        lua::with(&text.clone(), move |interpreter| interpreter.check(&text))
+        lua::with(&text.clone(), &clockwise_core::change::NoKeys, move |interpreter, _| {
+            interpreter.check(&text)
+        })
     }
     #[cfg(not(feature = "lua"))]
     Err(format!("ERR this server is built without scripts, so it keeps none of {} bytes", text.len()))

@@ -76,3 +76,6 @@ pub(crate) const WORKER_GRACE_MS: u64 = 150;
 pub(crate) const WORKER_POLL_MS: u64 = 20;
 /// While this many abandoned workers of a shard still run, the shard's scripts with large objects fail.
 pub(crate) const ABANDONED_WORKERS: usize = 2;
+
+/// How long after its start a script on a worker still gets keys, in milliseconds of wall time.
+pub(crate) const WORKER_LOOKUP_MS: u64 = 10 * TIME_MS;

@@ -12,7 +12,7 @@ use crate::{
     args::{LimitedArgs, answer, is, syntax},
     collection::Score,
     command::row::*,
-    items::moves::require_same_key,
+    items::moves::require_same_slot,
     limits::POP_KEYS,
     lists::{self, End},
     sorted_sets,
@@ -98,12 +98,12 @@ pub(crate) static BZMPOP: CommandSpec = sorted_row("bzmpop", &[Blocking, Movable
 
 pub(crate) static BLMOVE: CommandSpec = move_row("blmove")
     .args(6, "source destination LEFT|RIGHT LEFT|RIGHT timeout")
-    .docs("6.2.0", "Like LMOVE, but waits for an element; both keys must be the same")
+    .docs("6.2.0", "Like LMOVE, but waits for an element; both keys must be in one slot")
     .parse(|args| parse_move(args, side_at(args, 3, LIST_SIDES)?, side_at(args, 4, LIST_SIDES)?));
 
 pub(crate) static BRPOPLPUSH: CommandSpec = move_row("brpoplpush")
     .args(4, "source destination timeout")
-    .docs("2.2.0", "Like RPOPLPUSH, but waits for an element; both keys must be the same")
+    .docs("2.2.0", "Like RPOPLPUSH, but waits for an element; both keys must be in one slot")
     .parse(|args| parse_move(args, Side::Right, Side::Left));
 
 /// The words for the sides of a type.
@@ -140,7 +140,7 @@ fn parse_one(args: &Args, side: Side) -> Result<Command, WireError> {
 
 fn parse_move(args: &Args, from: Side, to: Side) -> Result<Command, WireError> {
     let timeout = timeout_at(args, args.len() - 1)?;
-    require_same_key(args)?;
+    require_same_slot(args)?;
     pop_command(args, 1..2, from, Take::Rotate(to), timeout)
 }
 

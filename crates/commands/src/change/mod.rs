@@ -1,25 +1,26 @@
-//! Changes: read-modify-writes of one key, and their results.
+//! Changes: read-modify-writes of keys of one slot, and their results.
 //!
 //! The proposer gets a change in encoded form, and so does every server that may have to repeat the change. The result must
-//! therefore depend only on the change, the old value and the time. The module `execute` applies changes.
+//! therefore depend only on the change, the old values and the time. The module `execute` applies changes.
 
 mod codec;
 mod publication;
 
 pub use publication::Publication;
 
-use crate::{expiry::Expiry, limits::ENCODING_BYTES};
+use crate::{Fault, expiry::Expiry, limits::ENCODING_BYTES};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{limits::VALUE_BYTES, version::RetryToken};
+use clockwise_core::{key, limits::VALUE_BYTES, version::RetryToken};
 use clockwise_wire::resp::{Args, Protocol, Reply, ReplyParser, ReplyWriter};
 
-/// A read-modify-write of one key. A new command needs no variant: it travels as [`Change::Command`]. The other variants
+/// A read-modify-write of the key of its request, and perhaps of other keys of that slot. A new command needs no variant: it travels as [`Change::Command`]. The other variants
 /// have their own codes in the encoding, which released servers depend on.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "fields such as `key` and `value` need no comment")]
 pub enum Change {
-    /// A command of the table, as its arguments: a write, or a read in a transaction.
+    /// A command of the table, as its arguments: a write, or a read in a transaction. Its first key is that of the change,
+    /// and further keys are in the same database.
     Command(Args),
     /// `INCR`, `DECR`, `INCRBY`, `DECRBY`.
     IncrBy {
@@ -102,24 +103,41 @@ pub enum Change {
     },
     /// In a transaction: a command with invalid arguments. It only replies with this error.
     Error { error: Bytes },
+    /// In a transaction: a change of a stored key of the slot, which may also be the key of the request. It is no
+    /// transaction, and no other `On`.
+    On { key: Bytes, change: Box<Change> },
 }
 
-/// A Lua script with its arguments. It can access only one key.
+/// A Lua script with its arguments. It can access the keys of one slot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Script {
     /// The source.
     pub text: Bytes,
-    /// The stored key. The script sees the key of the client.
+    /// The first stored key. The script sees the key of the client. Without keys, this only names the database.
     pub key: Bytes,
-    /// How often the key appears in `KEYS`; 0 if the script has no key.
+    /// The length of `KEYS`.
     pub keys: u32,
-    /// `ARGV`.
+    /// `KEYS` has different keys, whose names come first in `args`. Otherwise it repeats `key`.
+    pub has_names: bool,
+    /// `ARGV`, perhaps after the names of the keys.
     pub args: Box<[Bytes]>,
     /// The script must not write: `EVAL_RO` and `EVALSHA_RO`.
     pub reads_only: bool,
     /// The rights of a limited user, as rule text without passwords. `None`: the script may run every command. A thin
     /// pointer, because this type determines the size of every parsed command.
     pub rights: Option<Arc<Bytes>>,
+}
+
+impl Script {
+    /// `KEYS`, if it has different keys.
+    pub fn names(&self) -> &[Bytes] {
+        &self.args[..if self.has_names { self.args.len().min(self.keys as usize) } else { 0 }]
+    }
+
+    /// `ARGV`.
+    pub fn arguments(&self) -> &[Bytes] {
+        &self.args[self.names().len()..]
+    }
 }
 
 /// A command of a script that its user may not run.
@@ -209,6 +227,7 @@ impl Change {
             | Change::Set { value: bytes, .. } => bytes.len(),
             Change::Transaction(changes) => changes.iter().map(Change::value_bytes).sum(),
             Change::Once { change, .. } => change.value_bytes(),
+            Change::On { key, change } => key.len() + change.value_bytes(),
             Change::Eval(script) => {
                 let rights = script.rights.as_deref();
                 script.text.len() + script.args.iter().chain(rights).map(Bytes::len).sum::<usize>()
@@ -225,6 +244,31 @@ impl Change {
             | Change::Delete
             | Change::IfUnchanged { .. }
             | Change::BitField(_) => 0,
+        }
+    }
+
+    /// The key and the inner change of [`Change::On`], or no key and this change.
+    #[inline]
+    pub fn target(&self) -> (Option<&Bytes>, &Change) {
+        match self {
+            Change::On { key, change } => (Some(key), change),
+            change => (None, change),
+        }
+    }
+
+    /// Whether the change may use other keys than that of its request. `by_row`: the answer for [`Change::Command`].
+    #[inline]
+    pub(crate) fn uses_several_keys(&self, by_row: bool) -> bool {
+        match self {
+            Change::Command(_) => by_row,
+            Change::On { .. } => true,
+            // A script whose key has a hash tag may build the names of other keys.
+            Change::Eval(script) => {
+                script.has_names || script.keys == 0 || key::name(&script.key).contains(&b'{')
+            }
+            Change::Once { change, .. } => change.uses_several_keys(by_row),
+            Change::Transaction(changes) => changes.iter().any(|change| change.uses_several_keys(false)),
+            _ => false,
         }
     }
 
@@ -289,6 +333,9 @@ pub enum ChangeResult {
     Denied(Box<(ScriptDenial, ChangeResult)>),
     /// The result of a script with the messages that it has published. The client's server sends them.
     Published(Box<(Vec<Publication>, ChangeResult)>),
+    /// Nothing was done, because the change is too large for a batch. With the encoded change, which the client's server
+    /// may run in pieces. Otherwise the client gets the error of [`Fault::TooLarge`].
+    TooLarge(Bytes),
 }
 
 impl From<Reply> for ChangeResult {
@@ -324,6 +371,7 @@ impl ChangeResult {
         match self {
             ChangeResult::Denied(denied) => matches!(denied.1, ChangeResult::Reply(Reply::Error(_))),
             ChangeResult::Published(published) => published.1.is_error(),
+            ChangeResult::TooLarge(_) => true,
             result => matches!(result, ChangeResult::Reply(Reply::Error(_))),
         }
     }
@@ -338,6 +386,7 @@ impl ChangeResult {
             }
             ChangeResult::Reply(Reply::Bulk(bytes) | Reply::Error(bytes) | Reply::Simple(bytes))
             | ChangeResult::Pairs(bytes)
+            | ChangeResult::TooLarge(bytes)
             | ChangeResult::Resp3(bytes) => bytes.len(),
             ChangeResult::Denied(denied) => {
                 let (ScriptDenial { command, key }, result) = &**denied;
@@ -403,6 +452,7 @@ impl ChangeResult {
             ChangeResult::Conflict => writer.null_array(),
             ChangeResult::Denied(denied) => denied.1.write(writer),
             ChangeResult::Published(published) => published.1.write(writer),
+            ChangeResult::TooLarge(_) => writer.error(Fault::TooLarge.text()),
         }
     }
 
@@ -418,6 +468,7 @@ impl ChangeResult {
             ChangeResult::Conflict => Reply::Null,
             ChangeResult::Denied(denied) => denied.1.into_reply(),
             ChangeResult::Published(published) => published.1.into_reply(),
+            ChangeResult::TooLarge(_) => Reply::Error(Fault::TooLarge.text().into()),
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Places a parsed command in a database: the client's keys become [stored keys](clockwise_core::key).
 
-use crate::{Command, ConnectionCommand, Script};
+use crate::{Command, ConnectionCommand};
+use alloc::vec::Vec;
 use bytes::Bytes;
-use clockwise_core::key::{self, Database, StoredKey};
+use clockwise_core::key::{self, Database};
 
 impl Command {
     /// Replaces every key with its stored form in `database`. Call this exactly once, before the command is queued or
@@ -19,13 +20,31 @@ impl Command {
     #[inline(never)]
     fn store_keys(&mut self, database: Database) -> bool {
         let mut has_hidden_key = false;
-        let mut store = |key: &mut Bytes, named: Option<Database>| {
+        self.visit_keys(|key, named| {
             let database = named.unwrap_or(database);
             if database != Database::ZERO || key::is_hidden(key) {
                 *key = key::stored(database, core::mem::take(key));
                 has_hidden_key = true;
             }
-        };
+        });
+        match self {
+            Command::Connection(ConnectionCommand::Select(selected)) => return *selected != Database::ZERO,
+            Command::Eval(eval) => eval.database = database,
+            _ => {}
+        }
+        has_hidden_key
+    }
+
+    /// The keys that a command names before it has begun. The first is in the database of the connection. The destination
+    /// of a move is not among them: it is in the slot of the source.
+    pub(crate) fn stored_keys(&mut self) -> Vec<Bytes> {
+        let mut keys = Vec::new();
+        self.visit_keys(|key, _| keys.push(key.clone()));
+        keys
+    }
+
+    /// Visits each key with the database that the command names for it.
+    fn visit_keys(&mut self, mut store: impl FnMut(&mut Bytes, Option<Database>)) {
         // No default arm: a new variant must say where its keys are.
         match self {
             Command::Get { key }
@@ -44,24 +63,12 @@ impl Command {
             Command::MultiSet { pairs } => pairs.iter_mut().for_each(|(key, _)| store(key, None)),
             Command::Eval(eval) => eval.keys.iter_mut().for_each(|key| store(key, None)),
             Command::Steps(steps) => steps.for_each_key(store),
-            Command::Connection(ConnectionCommand::Select(selected)) => return *selected != Database::ZERO,
             Command::Reply(_)
             | Command::PubSub(_)
             | Command::Keyspace(_)
             | Command::Connection(_)
             | Command::Server(_)
             | Command::Admin(_) => {}
-        }
-        has_hidden_key
-    }
-}
-
-impl Script {
-    /// The database and the key as the client names it. `None`: the script has no key.
-    pub fn client_key(&self) -> Option<(Database, Bytes)> {
-        match StoredKey::parse(&self.key) {
-            StoredKey::Client(database, name) if self.keys > 0 => Some((database, self.key.slice_ref(name))),
-            StoredKey::Client(..) | StoredKey::Internal => None,
         }
     }
 }

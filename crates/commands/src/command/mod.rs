@@ -14,15 +14,17 @@ pub(crate) mod spec;
 pub(crate) use spec::{Handler, ParseFn, ReadFn, WriteFn, wrong_arity};
 
 use crate::{
-    AdminCommand, Change, CommandSpec, ConnectionCommand, Expiry, Flag, KeyRead, Keys, KeyspaceCommand,
-    Metric, Script, ServerCommand, Steps,
+    AdminCommand, Change, CommandSpec, ConnectionCommand, Expiry, Fault, Flag, KeyRead, Keys,
+    KeyspaceCommand, Metric, Script, ServerCommand, Steps,
     args::{LimitedArgs, answer},
+    steps::pop::Take,
 };
 use alloc::{boxed::Box, format, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    key::Database,
+    key::{self, Database},
     request::{Level, Need},
+    slot::Slot,
     version::RetryToken,
 };
 use clockwise_wire::{
@@ -181,9 +183,20 @@ impl Call {
     pub fn order(&self) -> PipelineOrder<'_> {
         let is_barrier = || (self.spec.barrier || self.spec.has_keys()) && !self.command.is_local();
         match self.command.key() {
+            Some(_) if self.uses_several_keys() => PipelineOrder::Barrier,
             Some(key) => PipelineOrder::Key(key),
             None if is_barrier() => PipelineOrder::Barrier,
             None => PipelineOrder::Free,
+        }
+    }
+
+    /// Whether the command is a change that may use other keys than that of its request.
+    #[inline]
+    pub fn uses_several_keys(&self) -> bool {
+        match &self.command {
+            Command::Modify { change, .. } => change.uses_several_keys(self.spec.has_several_keys()),
+            Command::Steps(Steps::Pop(pop)) => matches!(pop.take, Take::Rotate(_)),
+            _ => false,
         }
     }
 
@@ -341,6 +354,8 @@ pub struct Eval {
     pub reads_only: bool,
     /// The retry token, if the script is sent with `CW.ONCE`.
     pub once: Option<RetryToken>,
+    /// The database of the connection.
+    pub database: Database,
 }
 
 /// How a command names its script.
@@ -353,17 +368,31 @@ pub enum Source {
 }
 
 impl Eval {
-    /// Combines the call with the script's source and its user's rights. Fails if the call names several keys or is too large.
-    pub fn with_text(self, text: Bytes, rights: Option<Arc<Bytes>>) -> Result<Script, WireError> {
-        let key = self.keys.first().cloned().unwrap_or_default();
-        if self.keys.iter().any(|other| *other != key) {
+    /// Combines the call with the script's source and its user's rights. Fails if the call is too large, or names keys that
+    /// no change can have together.
+    pub fn with_text(
+        self,
+        text: Bytes,
+        rights: Option<Arc<Bytes>>,
+        allows_batches: bool,
+    ) -> Result<Script, WireError> {
+        let key = self.keys.first().cloned().unwrap_or_else(|| key::stored(self.database, Bytes::new()));
+        let has_names = self.keys.iter().any(|other| *other != key);
+        if has_names && !allows_batches {
             return Err(WireError::answer(
                 "ERR a script can name one key only: each key is changed by the servers that own it, and other keys \
                  belong to other servers",
             ));
         }
+        if has_names && self.keys.iter().any(|other| Slot::of(other) != Slot::of(&key)) {
+            return Err(WireError::answer(Fault::OtherSlot.text()));
+        }
         let keys = u32::try_from(self.keys.len()).unwrap_or(u32::MAX);
-        let script = Script { text, key, keys, args: self.args.into(), reads_only: self.reads_only, rights };
+        let args = match has_names {
+            true => self.keys.iter().map(|key| key.slice_ref(key::name(key))).chain(self.args).collect(),
+            false => self.args.into(),
+        };
+        let script = Script { text, key, keys, has_names, args, reads_only: self.reads_only, rights };
         let bytes = script.text.len() + script.args.iter().map(|arg| arg.len() + 8).sum::<usize>();
         if bytes > CHANGE_BYTES / 2 {
             let most = CHANGE_BYTES / 2 / 1024 / 1024;

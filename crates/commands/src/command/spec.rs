@@ -127,6 +127,15 @@ impl CommandSpec {
         self.first > 0 || self.counted_keys.is_some()
     }
 
+    /// Whether the command may use more than one key. `MOVE` uses one name in two databases.
+    #[inline]
+    pub(crate) fn has_several_keys(&self) -> bool {
+        self.first != self.last
+            || self.counted_keys.is_some()
+            || self.trailing_key.is_some()
+            || self.name == "move"
+    }
+
     /// Whether the row's positions of keys are those of shard channels, by which cluster clients choose a server.
     pub fn names_channels(&self) -> bool {
         self.group == Group::PubSub

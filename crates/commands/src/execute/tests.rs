@@ -4,6 +4,7 @@ use super::*;
 use crate::{args::NOT_AN_INTEGER, draft::TOO_LONG, reply::ok, table::tests::call, *};
 use alloc::{string::String, vec};
 use clockwise_core::limits::VALUE_BYTES;
+use clockwise_wire::resp::{Args, Reply};
 
 fn entry(text: &str, expires_ms: Option<u64>) -> Entry {
     Entry { bytes: Bytes::copy_from_slice(text.as_bytes()), expires_ms, typed: false }

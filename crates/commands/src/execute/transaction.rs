@@ -8,10 +8,11 @@ use crate::{
 };
 use alloc::{format, vec, vec::Vec};
 use bytes::Bytes;
+use clockwise_core::slot::Slot;
 use clockwise_wire::{error::WireError, limits::CHANGE_BYTES, resp::Reply};
 
 /// Whether a transaction of `count` changes, made from these calls, is within the limits.
-fn fits<'a>(all: &Change, count: usize, calls: impl Iterator<Item = &'a Call>) -> bool {
+pub(super) fn fits<'a>(all: &Change, count: usize, calls: impl Iterator<Item = &'a Call>) -> bool {
     let scans = calls.filter(|call| matches!(call.spec.metric, Metric::Bitcount | Metric::Bitpos)).count();
     count <= CHANGES && scans <= SCANS && all.value_bytes() + count * ENCODING_BYTES <= CHANGE_BYTES
 }
@@ -46,7 +47,7 @@ impl Call {
         }
         let (key, change) = (only_key?.clone(), Change::Transaction(changes));
         if fits(&change, count, calls.clone()) {
-            return Some(Ok(Call { spec: &connection::EXEC, command: Command::Modify { key, change } }));
+            return Some(Ok(Call::of_transaction(key, change)));
         }
         if has_command_code {
             return Call::atomic(calls, watched, false);
@@ -63,7 +64,7 @@ impl Call {
     }
 
     /// The key and the change of a command that can be part of a transaction on one key.
-    fn as_change(&self, has_command_code: bool) -> Option<(&Bytes, Change)> {
+    pub(super) fn as_change(&self, has_command_code: bool) -> Option<(&Bytes, Change)> {
         match &self.command {
             Command::Get { key } => Some((key, Change::get())),
             Command::Read { key, read } if !self.spec.reads_age => {
@@ -80,9 +81,10 @@ impl Call {
 /// not part of that change, and may still fail individually.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Guarded {
-    key: Bytes,
+    /// `None`: the change has [all keys](Guarded::in_slot) of its commands.
+    pub(super) only_key: Option<Bytes>,
     /// The positions of the commands in the transaction.
-    positions: Vec<usize>,
+    pub(super) positions: Vec<usize>,
 }
 
 impl Guarded {
@@ -95,6 +97,9 @@ impl Guarded {
         has_command_code: bool,
     ) -> Option<(Guarded, Change)> {
         let (mut positions, mut changes) = (Vec::new(), vec![Change::IfUnchanged { digest }]);
+        // A change of several keys must not overtake a command in their slot, nor be overtaken.
+        let is_in_slot = |key_of: Option<&Bytes>| key_of.is_none_or(|other| Slot::of(other) == Slot::of(key));
+        let mut has_passed_slot = false;
         for (position, call) in calls.iter().enumerate() {
             let change = if let Command::MultiSet { pairs } = &call.command {
                 pairs
@@ -105,12 +110,15 @@ impl Guarded {
                 call.as_change(has_command_code).filter(|(other, _)| *other == key).map(|(_, change)| change)
             };
             match change {
+                Some(_) if has_passed_slot && call.uses_several_keys() => break,
                 Some(change) => {
+                    has_passed_slot |= matches!(call.command, Command::MultiSet { .. });
                     positions.push(position);
                     changes.push(change);
                 }
                 None if may_use(&call.command, key) => break,
-                None => {}
+                None if call.uses_several_keys() && is_in_slot(call.command.key()) => break,
+                None => has_passed_slot |= !call.command.is_keyless() && is_in_slot(call.command.key()),
             }
         }
         let count = changes.len();
@@ -118,7 +126,7 @@ impl Guarded {
         if !fits(&change, count, positions.iter().map(|&position| &calls[position])) {
             return if has_command_code { Guarded::plan(calls, key, digest, false) } else { None };
         }
-        (!positions.is_empty()).then(|| (Guarded { key: key.clone(), positions }, change))
+        (!positions.is_empty()).then(|| (Guarded { only_key: Some(key.clone()), positions }, change))
     }
 
     /// For a transaction without a watch that publishes, and whose other commands are several on one key: that key, and
@@ -136,17 +144,17 @@ impl Guarded {
         }
         let (key, count, change) = (only_key?.clone(), changes.len(), Change::Transaction(changes));
         (count > 1 && fits(&change, count, calls.iter()))
-            .then(|| (key.clone(), Guarded { key, positions }, change))
+            .then(|| (key.clone(), Guarded { only_key: Some(key), positions }, change))
     }
 
     /// After the change has taken effect, replaces its commands in `calls` with their replies.
     pub fn fill_in(self, calls: &mut [Call], results: Vec<ChangeResult>) {
         for (position, result) in self.positions.into_iter().zip(results) {
-            match &mut calls[position].command {
-                Command::MultiSet { pairs } if pairs.iter().any(|(key, _)| *key != self.key) => {
-                    pairs.retain(|(key, _)| *key != self.key);
+            match (&mut calls[position].command, &self.only_key) {
+                (Command::MultiSet { pairs }, Some(only)) if pairs.iter().any(|(key, _)| key != only) => {
+                    pairs.retain(|(key, _)| key != only);
                 }
-                command => *command = Command::of_result(result),
+                (command, _) => *command = Command::of_result(result),
             }
         }
     }

@@ -1,23 +1,48 @@
-//! The refusal of moves between two keys. Each key is changed by its own owners, so such a move could lose an element or
-//! leave it in both keys.
+//! Moves of an element or a member between two keys. The keys must share a slot: otherwise different servers would change
+//! them, and a move could lose the item or leave it in both keys.
 
-use alloc::format;
+use crate::{Fault, args::is};
+use bytes::Bytes;
 use clockwise_core::slot::Slot;
-use clockwise_wire::{
-    error::{Text, WireError},
-    resp::Args,
-};
+use clockwise_wire::{error::WireError, resp::Args};
 
-/// Checks that source and destination, the first two arguments, are the same key. The error also aborts a transaction,
+/// Checks that source and destination, the first two arguments, are in one slot. The error also aborts a transaction,
 /// whose other commands would rely on the move.
-pub(crate) fn require_same_key(args: &Args) -> Result<(), WireError> {
+pub(crate) fn require_same_slot(args: &Args) -> Result<(), WireError> {
     let [source, destination] = [1, 2].map(|index| args.get(index).unwrap_or_default());
-    if source == destination {
-        return Ok(());
+    if source == destination || Slot::of(source) == Slot::of(destination) {
+        return crate::args::LimitedArgs::key(args, 2).map(drop);
     }
-    let code = if Slot::of(source) == Slot::of(destination) { "ERR" } else { "CROSSSLOT" };
-    Err(WireError::Refuse(Text::Owned(format!(
-        "{code} source and destination must be the same key: a move must be atomic, and only changes of one key \
-         are; nothing was applied"
-    ))))
+    Err(WireError::Refuse(Fault::OtherSlot.text().into()))
+}
+
+/// A move between two different keys, as the commands on one key that make it up.
+pub(crate) struct Move {
+    /// The key as the client names it.
+    pub(crate) destination: Bytes,
+    /// For `SMOVE`.
+    pub(crate) member: Option<Bytes>,
+    /// The command that checks the type of a key, and answers its number of items.
+    pub(crate) length: &'static str,
+    /// The command that removes the item from the source.
+    pub(crate) take: &'static str,
+    /// The command that adds it to the destination.
+    pub(crate) add: &'static str,
+}
+
+impl Move {
+    /// `name`: that of the command's row. `None`: the command is no move, or both its keys are the same.
+    pub(crate) fn between_keys(name: &str, args: &Args) -> Option<Move> {
+        let is_left = |index| args.get(index).is_some_and(|word| is(word, "left"));
+        let (length, take, add) = match name {
+            "smove" => ("scard", "srem", "sadd"),
+            "rpoplpush" | "brpoplpush" => ("llen", "rpop", "lpush"),
+            "lmove" | "blmove" => {
+                ("llen", if is_left(3) { "lpop" } else { "rpop" }, if is_left(4) { "lpush" } else { "rpush" })
+            }
+            _ => return None,
+        };
+        let destination = args.bytes(2).filter(|destination| args.get(1) != Some(destination))?;
+        Some(Move { destination, member: args.bytes(3).filter(|_| name == "smove"), length, take, add })
+    }
 }

@@ -6,7 +6,7 @@ use crate::{
     args::{count_at, integer_at, is, syntax},
     collection::{Item, ValueType},
     command::{row::*, wrong_arity},
-    items::{lookup::rank_range, moves::require_same_key},
+    items::{lookup::rank_range, moves::require_same_slot},
     reply::{error, integer, ok},
 };
 use alloc::vec;
@@ -91,17 +91,17 @@ const fn move_row(name: &'static str) -> CommandSpec {
 
 pub(crate) static LMOVE: CommandSpec = move_row("lmove")
     .args(5, "source destination LEFT|RIGHT LEFT|RIGHT")
-    .docs("6.2.0", "Moves an element between the ends of a list, and answers it; both keys must be the same")
+    .docs("6.2.0", "Moves an element from a list to a list, and answers it; both keys must be in one slot")
     .modify(|args, draft| {
         let (from, to) = (End::at(args, 3)?, End::at(args, 4)?);
-        require_same_key(args)?;
+        require_same_slot(args)?;
         rotate(draft, from, to)
     });
 
 pub(crate) static RPOPLPUSH: CommandSpec = move_row("rpoplpush")
     .args(3, "source destination")
-    .docs("1.2.0", "Moves the last element of a list to its head, and answers it; both keys must be the same")
-    .modify(|args, draft| require_same_key(args).and_then(|()| rotate(draft, End::Right, End::Left)));
+    .docs("1.2.0", "Moves the last element of a list to the head of a list, and answers it; both keys must be in one slot")
+    .modify(|args, draft| require_same_slot(args).and_then(|()| rotate(draft, End::Right, End::Left)));
 
 pub(crate) static LSET: CommandSpec = row("lset", &[DenyOom])
     .args(4, "key index element")

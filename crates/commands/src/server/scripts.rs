@@ -8,6 +8,7 @@ use crate::{
 };
 use alloc::format;
 use bytes::Bytes;
+use clockwise_core::key::Database;
 use clockwise_wire::{
     error::{WireError, echo},
     resp::Args,
@@ -30,7 +31,7 @@ const fn eval(name: &'static str, flags: &[Flag], key_flags: &'static [KeyFlag])
 
 pub(crate) static EVAL: CommandSpec = eval("eval", &[], &[Rw, Access, Update])
     .args(-3, "script numkeys [key [key ...]] [arg [arg ...]]")
-    .docs("2.6.0", "Runs a Lua script on one key; all that it writes takes effect at once")
+    .docs("2.6.0", "Runs a Lua script on keys of one slot; all that it writes takes effect at once")
     .parse(|args| parse_eval(args, Source::Text, false));
 
 pub(crate) static EVALSHA: CommandSpec = eval("evalsha", &[], &[Rw, Access, Update])
@@ -66,7 +67,7 @@ fn parse_eval(args: &Args, source: fn(Bytes) -> Source, reads_only: bool) -> Res
     let keys = (3..3 + count).map(|index| args.key(index)).collect::<Result<Keys, _>>()?;
     // An argument is not a stored value, so the length limit for values does not apply.
     let args = bytes_from(args, 3 + count);
-    Ok(Command::Eval(Eval { source, keys, args, reads_only, once: None }))
+    Ok(Command::Eval(Eval { source, keys, args, reads_only, once: None, database: Database::ZERO }))
 }
 
 pub(crate) static SCRIPT: CommandSpec =

@@ -7,7 +7,7 @@ use crate::{
     command::row::*,
     items::{
         lookup::remove_all,
-        moves::require_same_key,
+        moves::require_same_slot,
         random::{pick_distinct, random_below, random_items},
         scan::scan,
     },
@@ -125,11 +125,11 @@ fn pop(draft: &mut Draft, count: usize) -> Result<Vec<Reply>, WireError> {
 
 pub(crate) static SMOVE: CommandSpec = write_row("smove", &[Fast])
     .args(4, "source destination member")
-    .docs("1.0.0", "Answers 1 if a set has a member; both keys must be the same, so nothing moves")
+    .docs("1.0.0", "Moves a member from a set to a set; both keys must be in one slot")
     .key_range(1, 2, 1)
     .key_flags(&[Rw, Access, Delete])
     .flags_by_key(|_, index| if index == 1 { &[Rw, Access, Delete] } else { &[Rw, Insert] })
-    .modify(|args, draft| require_same_key(args).and_then(|()| has_member(args, 3, draft)));
+    .modify(|args, draft| require_same_slot(args).and_then(|()| has_member(args, 3, draft)));
 
 pub(crate) static SISMEMBER: CommandSpec = read_row("sismember", &[Fast])
     .args(3, "key member")

@@ -133,11 +133,6 @@ impl Steps {
         }
     }
 
-    /// Whether a script may run the command on its own key. Such a command writes only in its last step.
-    pub(crate) fn runs_in_scripts(&self) -> bool {
-        matches!(self, Steps::Derive(_) | Steps::Sort(_))
-    }
-
     /// Visits the keys of a command that has not begun, each with the database that the command names for the key.
     pub(crate) fn for_each_key(&mut self, mut visit: impl FnMut(&mut Bytes, Option<Database>)) {
         match self {

@@ -20,12 +20,12 @@ const MOVES: usize = 16;
 /// `RENAME`, `RENAMENX` or `MOVE` with its progress.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Rename {
-    from: Bytes,
-    to: Bytes,
+    pub(crate) from: Bytes,
+    pub(crate) to: Bytes,
     /// For `MOVE`: the database of the new key.
-    database: Option<Database>,
+    pub(crate) database: Option<Database>,
     /// Only if the new key does not exist.
-    only_new: bool,
+    pub(crate) only_new: bool,
     /// The last step.
     last: Last,
     /// The previous value of the new key, for a rollback.

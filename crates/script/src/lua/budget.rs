@@ -26,6 +26,8 @@ pub(super) enum Excess {
     Answer,
     /// An object is too large for the shard's thread. The script runs again on a worker.
     Inline,
+    /// A command has ended the script, and has noted why.
+    Ended,
 }
 
 impl Excess {
@@ -35,6 +37,7 @@ impl Excess {
             Excess::Time | Excess::Inline => format!("took longer than {TIME_MS} ms"),
             Excess::Memory => format!("needs more than {} MiB", MEMORY_BYTES >> 20),
             Excess::Writes => format!("writes too many bytes (at most {} MiB)", DRAFT_BYTES >> 20),
+            Excess::Ended => "was cut off".to_owned(),
             Excess::Answer => "answers too much".to_owned(),
         };
         format!("ERR the script {what}; nothing of it was applied")

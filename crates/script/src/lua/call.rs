@@ -1,13 +1,13 @@
-//! `redis.call` and `redis.pcall`: commands on the key of the script.
+//! `redis.call` and `redis.pcall`: commands on the keys of the script.
 
 use super::{State, budget::Excess, convert::to_lua, native::raised, number};
 use crate::limits::{PUBLISHED_BYTES, STRING_BYTES};
 use bytes::Bytes;
 use clockwise_commands::{
-    Call, Command, Draft, Flag, PubSubCommand, Publication, ScriptDenial, ScriptRefusal, find,
-    limits::SCRIPT_MESSAGES, resolve, unsupported,
+    Call, Command, Fault, Flag, PubSubCommand, Publication, ScriptDenial, ScriptEnd, ScriptRefusal,
+    ScriptState, find, limits::SCRIPT_MESSAGES, resolve, unsupported,
 };
-use clockwise_core::{key::Database, limits::KEY_BYTES};
+use clockwise_core::{change::View, limits::KEY_BYTES};
 use clockwise_policy::{Denial, User};
 use clockwise_wire::resp::{Args, Reply};
 use mlua::{BorrowedBytes, Error, Lua, MultiValue, Result, Value};
@@ -20,9 +20,9 @@ const READS_ONLY: &[u8] = b"ERR Write commands are not allowed from read-only sc
 
 /// The state of a script that is running.
 pub(crate) struct Running {
-    pub(crate) draft: Draft<'static>,
-    /// The key as the client names it, with its database; `None` if the script names none.
-    pub(crate) key: Option<(Database, Bytes)>,
+    pub(crate) keys: ScriptState,
+    /// Why a command has ended the script.
+    pub(crate) end: Option<ScriptEnd>,
     pub(crate) reads_only: bool,
     /// The user, if its rights are limited.
     pub(crate) user: Option<Rc<User>>,
@@ -40,6 +40,7 @@ enum Refusal {
     Error(Bytes),
     /// The script has written too much: nothing of it may be stored.
     Excess,
+    End(ScriptEnd),
 }
 
 fn refuse<T>(text: &'static [u8]) -> std::result::Result<T, Refusal> {
@@ -50,10 +51,14 @@ fn refuse<T>(text: &'static [u8]) -> std::result::Result<T, Refusal> {
 pub(super) fn invoke(lua: &Lua, state: &State, words: MultiValue, raises: bool) -> Result<Value> {
     let mut running = state.running.borrow_mut();
     let Some(running) = &mut *running else { return Err(Error::runtime("no script is running")) };
-    let reply = match arguments(words).and_then(|args| running.command(&args)) {
+    let reply = match arguments(words).and_then(|args| running.command(&args, &state.view)) {
         Ok(reply) => reply,
         Err(Refusal::Error(text)) => Reply::Error(text),
         Err(Refusal::Excess) => return Err(state.budget.exceed(Excess::Writes)),
+        Err(Refusal::End(end)) => {
+            running.end.get_or_insert(end);
+            return Err(state.budget.exceed(Excess::Ended));
+        }
     };
     match reply {
         Reply::Error(text) if raises => Err(raised(&String::from_utf8_lossy(&text))),
@@ -129,7 +134,7 @@ impl Running {
         Ok(Reply::Integer(0))
     }
 
-    fn command(&mut self, arguments: &Args) -> std::result::Result<Reply, Refusal> {
+    fn command(&mut self, arguments: &Args, view: &dyn View) -> std::result::Result<Reply, Refusal> {
         let Some(name) = arguments.get(0) else {
             return refuse(b"ERR Please specify at least one argument for this redis lib call");
         };
@@ -148,11 +153,14 @@ impl Running {
         if self.reads_only && spec.has_flag(Flag::Write) {
             return refuse(READS_ONLY);
         }
-        let call = Call::parse(arguments).map_err(|error| Refusal::Error(error.text().to_owned().into()))?;
+        let call = Call::parse(arguments).map_err(|error| match error.text() {
+            text if text == Fault::OtherSlot.text() => Refusal::End(ScriptEnd::Fault(Fault::OtherSlot)),
+            text => Refusal::Error(text.to_owned().into()),
+        })?;
         if let Command::PubSub(PubSubCommand::Publish(message)) = call.command {
             return self.publish(*message);
         }
-        call.command.execute_in_script(self.key.as_ref(), &mut self.draft).or_else(|refusal| match refusal {
+        self.keys.call(call.command, view).or_else(|refusal| match refusal {
             ScriptRefusal::NotAllowed => refuse(NOT_ALLOWED),
             ScriptRefusal::OtherKey => {
                 refuse(b"ERR a script may only use the key that it is called with in KEYS")
@@ -161,6 +169,7 @@ impl Running {
                 b"ERR a script stays in the database of its key: SELECT the database before the script",
             ),
             ScriptRefusal::TooLarge => Err(Refusal::Excess),
+            ScriptRefusal::End(end) => Err(Refusal::End(end)),
         })
     }
 }

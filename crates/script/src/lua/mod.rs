@@ -7,7 +7,8 @@
 //! | `guards.lua` | keeps the C functions of Lua within the budget |
 //! | `prelude.lua` | what scripts see: global functions, libraries, `redis` |
 //! | `native` | Rust functions that these two Lua files call |
-//! | `call` | `redis.call`: commands on the key of the script |
+//! | `call` | `redis.call`: commands on the keys of the script |
+//! | `view` | lends the keys of the slot to the interpreter |
 //! | `convert` | replies as Lua values, and the other way round |
 //! | `json`, `msgpack`, `structs`, `bits` | the libraries `cjson`, `cmsgpack`, `struct` and `bit` |
 //! | `arguments` | the arguments of these libraries' functions |
@@ -34,6 +35,7 @@ mod strings;
 mod structs;
 #[cfg(test)]
 mod tests;
+mod view;
 mod worker;
 
 use crate::{
@@ -46,8 +48,8 @@ use crate::{
 use budget::{Budget, Excess, thread_cpu_time};
 use bytes::Bytes;
 use call::Running;
-use clockwise_commands::{ChangeResult, Draft, Script};
-use clockwise_core::change::{Effect, Entry};
+use clockwise_commands::{ChangeResult, Script, ScriptEnd, ScriptState};
+use clockwise_core::change::View;
 use clockwise_policy::User;
 use clockwise_wire::limits::CHANGE_BYTES;
 use header::Header;
@@ -96,26 +98,26 @@ pub(crate) fn begin() {
 }
 
 /// Runs `act` for the script `text` within the limits: on this thread, or on its worker if the script has large objects.
-pub(crate) fn with<T, A>(text: &Bytes, act: A) -> Answered<T>
+pub(crate) fn with<T, A>(text: &Bytes, view: &dyn View, act: A) -> Answered<T>
 where
     T: Send + 'static,
-    A: Fn(&mut Interpreter) -> Answered<T> + Send + 'static,
+    A: Fn(&mut Interpreter, &dyn View) -> Answered<T> + Send + 'static,
 {
     let left = LEFT.get();
     if left.is_zero() {
         return Err(Excess::Time.text());
     }
     let was_large = LARGE.with_borrow(|large| large.as_ref() == Some(text));
-    let inline = (!was_large).then(|| attempt(text.len(), left, false, &act));
+    let inline = (!was_large).then(|| attempt(text.len(), left, false, |interpreter| act(interpreter, view)));
     let (result, left) = match inline {
         Some((Err(Excess::Inline), _)) | None => {
             LARGE.set(Some(Bytes::copy_from_slice(text)));
             let text_bytes = text.len();
-            let job = move || {
+            let job = move |view: &dyn View| {
                 log::begin();
-                attempt(text_bytes, left, true, &act)
+                attempt(text_bytes, left, true, |interpreter| act(interpreter, view))
             };
-            let done = WORKERS.with_borrow_mut(|workers| workers.run(left, job));
+            let done = WORKERS.with_borrow_mut(|workers| workers.run(left, view, job));
             done.unwrap_or((Err(Excess::Time), Duration::ZERO))
         }
         Some(done) => done,
@@ -146,7 +148,7 @@ fn attempt<T>(
         budget.is_on_worker.set(is_on_worker);
         let begun = budget.begin(&interpreter.lua, (began, left), text_bytes).map_err(unable);
         let result = begun.and_then(|()| act(&mut interpreter));
-        if let Some(excess) = budget.excess() {
+        if let Some(excess) = budget.excess().filter(|excess| *excess != Excess::Ended) {
             return Err(excess);
         }
         *kept = interpreter.cleaned();
@@ -159,6 +161,7 @@ fn attempt<T>(
 #[derive(Default)]
 struct State {
     running: RefCell<Option<Running>>,
+    view: view::LentView,
     budget: Rc<Budget>,
     random: Random,
     /// The settings of the global `cjson`.
@@ -292,24 +295,28 @@ impl Interpreter {
     pub(crate) fn run(
         &mut self,
         script: &Script,
-        old: Option<&Entry>,
-        wall_ms: u64,
-    ) -> Answered<(ChangeResult, Effect)> {
+        keys: ScriptState,
+        view: &dyn View,
+    ) -> Answered<std::result::Result<(ChangeResult, ScriptState), ScriptEnd>> {
         let Compiled { digest, header, place, is_one_line } = self.compiled(&script.text)?;
         let user = script.rights.as_deref().map(|rights| self.user(rights)).transpose()?;
         self.state.running.replace(Some(Running {
             user,
             denial: None,
             published: (Vec::new(), 0),
-            draft: Draft::new(old.cloned(), wall_ms),
-            key: script.client_key(),
+            keys,
+            end: None,
             reads_only: Header::reads_only(header, script.reads_only)?,
             resp3: false,
             is_one_line,
         }));
         self.state.json.take();
-        let result = self.start(script, place);
+        let result = self.state.view.lend(&self.lua, view, || self.start(script, place));
         let running = self.state.running.take().expect("it was put there above");
+        // The interpreter is kept: a proposer cuts off many scripts, to run them again with more keys.
+        if let Some(end) = running.end {
+            return Ok(Err(end));
+        }
         let result = match result {
             Ok((true, answer)) => convert::answer(&self.lua, &self.state.budget, &answer, running.resp3),
             Ok((false, Value::Table(problem))) => Ok(ChangeResult::error(explained(&problem, &digest))),
@@ -329,7 +336,7 @@ impl Interpreter {
                 );
             }
         }
-        Ok((result, running.draft.effect()))
+        Ok(Ok((result, running.keys)))
     }
 
     fn user(&mut self, rights: &Bytes) -> Answered<Rc<User>> {
@@ -344,13 +351,21 @@ impl Interpreter {
 
     /// Returns whether the script has ended without an error, and its result or the error.
     fn start(&self, script: &Script, place: usize) -> Result<(bool, Value)> {
-        let key = self.lua.create_string(clockwise_core::key::name(&script.key))?;
-        let keys = self.lua.create_sequence_from(std::iter::repeat_n(key, script.keys as usize))?;
-        let args = self.lua.create_table_with_capacity(script.args.len(), 0)?;
-        for arg in &script.args {
-            args.raw_push(self.lua.create_string(arg)?)?;
-            self.state.budget.sample(&self.lua)?;
-        }
+        let list = |texts: &[Bytes]| {
+            let list = self.lua.create_table_with_capacity(texts.len(), 0)?;
+            for text in texts {
+                list.raw_push(self.lua.create_string(text)?)?;
+                self.state.budget.sample(&self.lua)?;
+            }
+            Result::Ok(list)
+        };
+        let keys = if script.has_names {
+            list(script.names())?
+        } else {
+            let key = self.lua.create_string(clockwise_core::key::name(&script.key))?;
+            self.lua.create_sequence_from(std::iter::repeat_n(key, script.keys as usize))?
+        };
+        let args = list(script.arguments())?;
         self.start.call((self.functions.raw_get::<Function>(place)?, keys, args))
     }
 }

@@ -1,16 +1,23 @@
 //! Scripts, with their answers in the form of RESP2. The answers are those of Redis 7.
 
-use crate::{begin, digest, run};
+use crate::{begin, digest};
 use clockwise_commands::{
-    Script,
+    Change, ChangeResult, Script, apply,
     collection::{Collection, Item, ValueType},
 };
-use clockwise_core::change::{Effect, Entry};
+use clockwise_core::change::{Conditions, Effect, Entry, Target};
 use clockwise_wire::resp::{Protocol, ReplyWriter};
 
 fn script(text: &str) -> Script {
     let args = ["a1".into(), "a2".into()].into();
-    Script { text: text.to_owned().into(), key: "k".into(), keys: 1, args, reads_only: false, rights: None }
+    Script { text: text.to_owned().into(), key: "k".into(), keys: 1, args, ..Script::default() }
+}
+
+/// Runs a script on one value, in a cluster without batches.
+fn run(script: &Script, old: Option<&Entry>, wall_ms: u64) -> (ChangeResult, Effect) {
+    let conditions = Conditions { allows_batches: false, ..Conditions::at(wall_ms) };
+    let changed = apply(&Change::Eval(script.clone()).encode(), Target::alone(old), conditions, crate::run);
+    (ChangeResult::decode(&changed.reply).expect("the result is whole"), changed.effect)
 }
 
 fn entry(text: &str) -> Entry {

@@ -4,16 +4,21 @@
 //! has grown makes one instruction take time that is quadratic in the number of keys. With few keys that is harmless.
 //!
 //! An abandoned worker keeps running until its instruction ends. It cannot change anything: a script has no effect but
-//! its result.
+//! its result. The waiting thread answers the worker's requests for keys.
 
-use super::budget::thread_cpu_time;
+use super::{
+    budget::thread_cpu_time,
+    view::{Found, Lookup},
+};
 use crate::{
     STACK_BYTES,
-    limits::{ABANDONED_WORKERS, WORKER_GRACE_MS, WORKER_POLL_MS},
+    limits::{ABANDONED_WORKERS, WORKER_GRACE_MS, WORKER_LOOKUP_MS, WORKER_POLL_MS},
 };
+use bytes::Bytes;
+use clockwise_core::change::{Unavailable, View};
 use std::{
     path::{Path, PathBuf},
-    sync::mpsc::{self, RecvTimeoutError, Sender},
+    sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -31,7 +36,33 @@ pub(super) struct Workers {
 enum Progress<T> {
     /// With the worker's CPU time so far, and the file in which other threads can read that time.
     Began(Duration, Option<PathBuf>),
+    /// The job waits for a key.
+    Needs(Lookup),
     Done(T),
+}
+
+/// The view of the waiting thread, as its worker sees it.
+struct RemoteView<T> {
+    progress: SyncSender<Progress<T>>,
+    answers: Receiver<Found>,
+}
+
+impl<T> RemoteView<T> {
+    /// An abandoned worker gets no keys.
+    fn ask(&self, lookup: Lookup) -> Found {
+        self.progress.send(Progress::Needs(lookup)).map_err(|_| Unavailable)?;
+        self.answers.recv().unwrap_or(Err(Unavailable))
+    }
+}
+
+impl<T> View for RemoteView<T> {
+    fn get(&self, key: &Bytes) -> Found {
+        self.ask(Lookup::Get(key.clone()))
+    }
+
+    fn peek(&self, key: &Bytes) -> Found {
+        self.ask(Lookup::Peek(key.clone()))
+    }
 }
 
 impl Workers {
@@ -40,14 +71,17 @@ impl Workers {
     pub(super) fn run<T: Send + 'static>(
         &mut self,
         limit: Duration,
-        job: impl FnOnce() -> T + Send + 'static,
+        view: &dyn View,
+        job: impl FnOnce(&dyn View) -> T + Send + 'static,
     ) -> Option<T> {
         let (sender, progress) = mpsc::sync_channel(2);
+        let (answer, answers) = mpsc::sync_channel(1);
         let job = move || {
             let stat = std::fs::read_link("/proc/thread-self").ok();
             let stat = stat.map(|task| Path::new("/proc").join(task).join("stat"));
             let _nobody_waits = sender.send(Progress::Began(thread_cpu_time(), stat));
-            let _nobody_waits = sender.send(Progress::Done(job()));
+            let view = RemoteView { progress: sender, answers };
+            let _nobody_waits = view.progress.send(Progress::Done(job(&view)));
         };
         self.jobs()?.send(Box::new(job)).ok()?;
         let (sent, mut began) = (Instant::now(), None);
@@ -55,6 +89,9 @@ impl Workers {
             match progress.recv_timeout(Duration::from_millis(WORKER_POLL_MS)) {
                 Ok(Progress::Done(result)) => return Some(result),
                 Ok(Progress::Began(time, stat)) => began = Some((time, stat)),
+                // The worker's CPU time does not include its waits, so they have a limit of their own.
+                Ok(Progress::Needs(_)) if sent.elapsed() > Duration::from_millis(WORKER_LOOKUP_MS) => break,
+                Ok(Progress::Needs(lookup)) => _ = answer.send(lookup.answer(view)),
                 Err(RecvTimeoutError::Timeout) => {
                     let Some((time, stat)) = &began else { continue };
                     let used = stat.as_deref().and_then(cpu_time).map(|now| now.saturating_sub(*time));

@@ -363,6 +363,7 @@ impl Connection {
         bytes: usize,
         reply: impl FnOnce(Pending) -> Ready,
     ) -> Option<Ready> {
+        self.barrier.take_if(|barrier| *barrier == seq);
         let leaves = self.can_render(bytes) && self.replies.is_first(seq);
         self.replies.finish(seq, leaves, bytes, |pending| {
             let mut ready = reply(pending);
@@ -422,10 +423,10 @@ impl Connection {
         )
     }
 
-    /// Whether an edit of the policy or a command about subscriptions has no reply yet. No other barrier is a single request.
+    /// Whether an edit of the policy or a command about subscriptions has no reply yet. No other barrier has this form.
     pub(super) fn holds_all_commands(&self) -> bool {
         let pending = self.barrier.and_then(|seq| self.replies.get(seq));
-        pending.is_some_and(|pending| matches!(pending.work, PendingWork::One(_)))
+        pending.is_some_and(|pending| matches!(pending.work, PendingWork::One(ReplyKind::Done)))
     }
 
     /// Whether a transaction has begun and has commands that have not started.

@@ -2,7 +2,7 @@
 //!
 //! Commands start in order. A plain `SET` does not wait for earlier plain `SET`s, because `core` keeps their order.
 //! Every other command waits for unfinished writes of its key, and every write waits for unfinished reads of its key.
-//! A command without a single key waits for everything before it and holds back everything after it until it is done.
+//! A command that may use several keys waits for everything before it and holds back everything after it until it is done.
 //! Nothing starts beyond the connection's budgets. A command that waits here holds up all later ones; the fast path
 //! [holds](super::held) such a command and goes on.
 
@@ -62,11 +62,11 @@ fn waits_for_barrier(command: &Command, client: &Connection) -> bool {
     client.barrier.is_some() || *command == Exec && exec_makes_requests(client) && !client.replies.is_empty()
 }
 
-/// Whether `EXEC` itself may read and change a key: after `WATCH`, and before it publishes.
+/// Whether `EXEC` itself may read and change a key: after `WATCH`, and before commands without keys.
 fn exec_makes_requests(client: &Connection) -> bool {
     let session = &client.session;
     !session.watched.is_empty()
-        || session.transaction.as_ref().is_some_and(|transaction| transaction.publishes)
+        || session.transaction.as_ref().is_some_and(|transaction| transaction.may_be_guarded())
 }
 
 /// Whether a command may change the login, begin a pause or kill the connection. That must not affect earlier commands.
@@ -200,7 +200,14 @@ impl Handler<'_> {
             self.reply(|writer| writer.error(&text));
             return Step::Taken;
         }
-        self.start(call.command)
+        let barrier = (call.uses_several_keys() && call.command.key().is_some())
+            .then(|| self.client.replies.next_seq());
+        let step = self.start(call.command);
+        // The command has not ended if it is the only one in progress, because it has waited for all earlier ones.
+        if barrier.is_some() && self.client.replies.open() > 0 {
+            self.client.barrier = barrier;
+        }
+        step
     }
 
     /// Whether a command must wait for earlier ones of its connection, or for the shard's limit on requests.

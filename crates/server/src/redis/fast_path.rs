@@ -134,6 +134,7 @@ impl Handler<'_> {
                 return Some(call);
             }
             Command::Modify { change: Change::Once { .. }, .. } => return Some(call),
+            _ if call.uses_several_keys() => return Some(call),
             Command::Modify { key, change } if self.lacking_level(protocol_level(change)).is_none() => {
                 let has_small_reply = change.has_small_reply();
                 (key, Demand { has_small_reply, ..Demand::write(Access::Change, change.value_bytes()) })

@@ -7,6 +7,7 @@
 
 mod accept;
 mod access;
+mod atomicity;
 mod audited;
 mod authentication;
 pub(crate) mod blocking;

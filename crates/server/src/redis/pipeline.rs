@@ -203,6 +203,9 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
     let mut call =
         Call::parse(args).inspect_err(|error| client.audit_failure(&shared.audit, args, error.text()))?;
     client.session.enter_database(shared, &mut call)?;
+    if matches!(call.command, Command::Steps(_)) && shared.allows_batches() {
+        call.join_steps(args);
+    }
     // Channels are checked apart, so that a user who lacks only channels needs no check for other commands.
     if matches!(call.command, Command::PubSub(_)) && client.session.login.lacks_only_channels() {
         check_rights(handler, args)?;

@@ -1,4 +1,5 @@
-//! `EVAL`, `EVALSHA` and `SCRIPT`: a script becomes a read-modify-write of its key, and runs on the proposer.
+//! `EVAL`, `EVALSHA` and `SCRIPT`: a script becomes a read-modify-write of its key, and runs on the proposer. A script
+//! that declares no key runs at the client's server. If it uses a key, that run is discarded, and the key's proposer runs it.
 //!
 //! Servers send each other new scripts, so that a client can name a script by its digest at any server. A server that
 //! does not know the script answers `NOSCRIPT`, and the client sends the source.
@@ -13,8 +14,14 @@ use crate::{
     shared::{ShardMessage, Shared},
 };
 use bytes::Bytes;
-use clockwise_commands::{Change, Command, Eval, NO_SCRIPT, ScriptCommand, Source};
-use clockwise_core::gossip::ProtocolLevel;
+use clockwise_commands::{
+    Call, Change, ChangeResult, Command, Eval, NO_SCRIPT, Script, ScriptCommand, ScriptEnd, ScriptState,
+    Source,
+};
+use clockwise_core::{
+    change::{Conditions, NoKeys},
+    gossip::ProtocolLevel,
+};
 use clockwise_wire::{error::WireError, resp::Reply};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -37,11 +44,35 @@ impl<'a> ScriptRunner<'a> {
         self.command_in_time(eval)
     }
 
+    /// Turns the scripts of a transaction that use keys into read-modify-writes. The others run later, each in its turn.
+    pub(super) fn prepare(&self, calls: &mut [Call], is_watched: bool) {
+        // The scripts share the time for checking their syntax.
+        clockwise_script::begin();
+        for Call { command, .. } in &mut *calls {
+            if let Command::Eval(eval) = command
+                && !eval.keys.is_empty()
+            {
+                *command = self.command_in_time(eval.clone());
+            }
+        }
+        if calls.len() == 1 && !is_watched || !self.shared.allows_batches() {
+            return;
+        }
+        // Only a run shows whether a script without declared keys has a slot.
+        for Call { command, .. } in calls {
+            if let Command::Eval(eval @ Eval { once: None, .. }) = command
+                && let Ok(script) = self.script(eval.clone())
+                && self.run_here(&script, true).is_err()
+            {
+                *command = self.command_in_time(eval.clone());
+            }
+        }
+    }
+
     /// Like `command`, but without a new time budget: uses the time that earlier scripts have left.
-    pub(super) fn command_in_time(&self, eval: Eval) -> Command {
+    fn command_in_time(&self, eval: Eval) -> Command {
         let (has_text, once) = (matches!(eval.source, Source::Text(_)), eval.once);
-        let rights = self.client.session.login.script_rights().cloned();
-        let script = match self.source(&eval.source).and_then(|text| eval.with_text(text, rights)) {
+        let script = match self.script(eval) {
             Ok(script) => script,
             Err(error) => return Command::Reply(Reply::from(&error)),
         };
@@ -52,7 +83,11 @@ impl<'a> ScriptRunner<'a> {
             }
         }
         if script.keys == 0 {
-            let (result, _no_key) = clockwise_script::run(&script, None, self.wall_ms);
+            // A retry token belongs to one key, and a second run might begin with another key.
+            let result = match self.run_here(&script, once.is_none()) {
+                Ok(result) => result,
+                Err(key) => return Command::Modify { key, change: Change::Eval(script) },
+            };
             self.client.audit_scripts(self.driver, &result);
             let refusal = || match once {
                 Some(_) => Some("ERR CW.ONCE needs a key to remember that a script has published".to_owned()),
@@ -69,6 +104,24 @@ impl<'a> ScriptRunner<'a> {
             None => change,
         };
         Command::Modify { key, change }
+    }
+
+    fn script(&self, eval: Eval) -> Result<Script, WireError> {
+        let rights = self.client.session.login.script_rights().cloned();
+        self.source(&eval.source).and_then(|text| eval.with_text(text, rights, self.shared.allows_batches()))
+    }
+
+    /// Runs a script that declares no key. If `may_use_keys`, it ends at its first key, which is the error.
+    fn run_here(&self, script: &Script, may_use_keys: bool) -> Result<ChangeResult, Bytes> {
+        let allows_batches = may_use_keys && self.shared.allows_batches();
+        let state =
+            ScriptState::without_slot(script, Conditions { allows_batches, ..Conditions::at(self.wall_ms) });
+        match clockwise_script::run(script, &state, &NoKeys) {
+            Ok((result, _)) => Ok(result),
+            Err(ScriptEnd::Error(text)) => Ok(ChangeResult::error(text)),
+            Err(ScriptEnd::Fault(fault)) => Ok(ChangeResult::error(fault.text())),
+            Err(ScriptEnd::NeedsKey(key)) => Err(key),
+        }
     }
 
     /// Sends a script to the other servers this many times.

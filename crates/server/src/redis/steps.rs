@@ -3,6 +3,7 @@
 //! [`Steps`] determines the next request of such a command. Later commands of the connection wait until all steps are done.
 
 use super::{
+    atomicity::admit_non_atomic,
     connection::{Pending, PendingWork},
     failure::Failure,
     handler::{Counted, Handler},
@@ -77,12 +78,14 @@ impl PendingSteps {
                 Step::Begin(true)
             }
             (Form::Guarding(_), StepOutcome::Changed(ChangeResult::Reply(Reply::Error(text))))
-                if text == UNKNOWN_COMMAND =>
+                if text == UNKNOWN_COMMAND
+                    || !text.starts_with(b"ERR ") && !text.starts_with(b"TOOLARGE ") =>
             {
                 Step::Reply(Reply::Error(text))
             }
             // The commands do not fit into one read-modify-write. Nothing was applied, so they are executed one by one.
-            (Form::Guarding(_), StepOutcome::Changed(ChangeResult::Reply(Reply::Error(_)))) => {
+            (Form::Guarding(_), StepOutcome::Changed(result)) if result.is_error() => {
+                transaction.is_split = true;
                 Step::Begin(true)
             }
             (Form::Guarding(_), StepOutcome::Changed(ChangeResult::Conflict)) => Step::Begin(false),
@@ -95,6 +98,7 @@ impl PendingSteps {
                     Step::Change(key, change)
                 }
                 (step, form) => {
+                    transaction.is_split |= matches!((&step, &form), (Step::Begin(_), Form::Guarded(..)));
                     transaction.form = form;
                     step
                 }
@@ -198,6 +202,11 @@ impl Handler<'_> {
             }
             Step::Begin(unchanged) => {
                 let transaction = pending.transaction.take().filter(|_| unchanged);
+                if transaction.as_ref().is_some_and(|pending| pending.is_split)
+                    && let Err(text) = admit_non_atomic(self.driver)
+                {
+                    return self.finish_with(seq, Counted::DoneWithTime, |writer| writer.error(text));
+                }
                 let begins =
                     transaction.as_ref().map(|pending| (matches!(pending.form, Form::Atomic), pending.len()));
                 self.client.due = transaction;

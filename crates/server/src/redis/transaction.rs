@@ -1,16 +1,22 @@
 //! Transactions: the commands between `MULTI` and `EXEC` are queued, and `EXEC` starts them.
 //!
-//! Commands that all have the same key become one read-modify-write of that key, so they take effect atomically. In any
-//! other transaction the commands are executed one after another, like a pipeline.
+//! Commands whose keys are all in one slot become one read-modify-write, so they take effect atomically. In any other
+//! transaction the commands are executed one after another, like a pipeline. [`atomicity`] chooses.
 //!
-//! After `WATCH`, `EXEC` first reads the watched keys again: that finds every write that the client can have seen. If only one
-//! key is watched, the commands on that key also compare its value, in the same step in which they take effect.
+//! After `WATCH`, `EXEC` first reads the watched keys again: that finds every write that the client can have seen. The
+//! read-modify-write also compares the watched values, in the same step in which its commands take effect.
 
-use super::{access::check_again, execute::protocol_level, handler::Handler, scripts::ScriptRunner};
+use super::{
+    access::check_again,
+    atomicity::{self, ExecPlan},
+    execute::protocol_level,
+    handler::Handler,
+    scripts::ScriptRunner,
+};
 use crate::limits::TRANSACTION_BYTES;
 use bytes::Bytes;
 use clockwise_commands::{
-    Call, Change, ChangeResult, ClientCommand, Command, ConnectionCommand, Guarded, PopTimeout, Steps,
+    Call, Change, ChangeResult, ClientCommand, Command, ConnectionCommand, Fault, Guarded, PopTimeout, Steps,
 };
 use clockwise_core::{gossip::ProtocolLevel, key::Database};
 use clockwise_wire::{error::WireError, resp::Args};
@@ -33,7 +39,13 @@ pub(crate) struct Transaction {
     /// A command was refused, so none will be executed.
     aborted: bool,
     /// One of the commands is `PUBLISH` or `SPUBLISH`.
-    pub(super) publishes: bool,
+    publishes: bool,
+    /// One of the commands has no key.
+    has_keyless: bool,
+    /// How many requests the commands would need one by one, at least.
+    requests: usize,
+    /// The commands with keys do not take effect together.
+    pub(super) is_split: bool,
     /// The database of the last queued `SELECT`.
     pub(super) selected: Option<Database>,
     /// How the commands are executed if no watched key was written.
@@ -48,7 +60,8 @@ pub(super) enum Form {
     OneByOne,
     /// They have become one command, whose answer is that of the transaction.
     Atomic,
-    /// The commands on the watched key, or on the only key beside `PUBLISH`, form this read-modify-write, which has not started. The other commands follow one by one.
+    /// The commands with keys, or those on the watched key, form this read-modify-write, which has not started. The other
+    /// commands follow one by one.
     Guarded(Bytes, Guarded, Change),
     /// The read-modify-write of `Guarded` is in flight.
     Guarding(Guarded),
@@ -77,6 +90,11 @@ impl Transaction {
         self.bytes
     }
 
+    /// Whether `EXEC` may run the commands with keys as one change before the other commands.
+    pub(super) fn may_be_guarded(&self) -> bool {
+        self.publishes || self.has_keyless && self.requests > 1
+    }
+
     /// Adds a command, if it fits the limit.
     fn push(&mut self, call: Call, args: Args) -> bool {
         let bytes = held_bytes(&args) + size_of::<Call>() + COMMAND_BYTES;
@@ -86,6 +104,12 @@ impl Transaction {
                 self.selected = Some(database);
             }
             self.publishes |= call.command.publishes();
+            self.has_keyless |= call.command.is_keyless();
+            self.requests += match &call.command {
+                Command::Eval(_) => 1,
+                command if command.is_keyless() => 0,
+                command => 1 + usize::from(command.key().is_none()),
+            };
             self.bytes += bytes;
             self.commands.push_back(call);
             self.arguments.push_back(args);
@@ -173,6 +197,9 @@ impl Handler<'_> {
             Command::Connection(ConnectionCommand::Client(ClientCommand::Reply(_))) => {
                 Some("ERR Command not allowed inside a transaction".to_owned())
             }
+            _ if call.moves_between_keys(&args) && !self.driver.shared.allows_batches() => {
+                Some(Fault::NoBatches.text().to_owned())
+            }
             // A command that some member does not know aborts the whole transaction, like one that this server does not know.
             Command::Modify { change, .. } if protocol_level(change) > ProtocolLevel::V2 => {
                 self.lacking_level(protocol_level(change))
@@ -216,47 +243,33 @@ impl Handler<'_> {
             let text = format!("EXECABORT Transaction discarded because of: {error}");
             return self.reply(|writer| writer.error(&text));
         }
-        // The scripts share the time for checking their syntax.
-        clockwise_script::begin();
-        for Call { command, .. } in &mut transaction.commands {
-            // Scripts without a key run one after another, each in its turn.
-            if let Command::Eval(eval) = command
-                && !eval.keys.is_empty()
-            {
-                *command = ScriptRunner::new(self.driver, self.client).command_in_time(eval.clone());
-            }
-        }
-        let protocol = self.driver.shared.membership().protocol();
-        let has_command_code = protocol.at_least >= ProtocolLevel::V4;
-        match Call::atomic(transaction.commands.iter(), &watched, has_command_code) {
-            Some(Ok(call)) => (transaction.commands, transaction.form) = ([call].into(), Form::Atomic),
-            Some(Err(error)) => return self.reply(|writer| writer.error(error.text())),
-            None if watched.is_empty() => {
-                match transaction
-                    .publishes
-                    .then(|| Guarded::before_publishing(transaction.commands.make_contiguous()))
-                    .flatten()
-                {
-                    Some((key, guarded, change)) => transaction.form = Form::Guarded(key, guarded, change),
-                    None => self.reply(|writer| writer.array(transaction.commands.len())),
-                }
-            }
-            None => {
-                if let Some((key, watch)) = watched.first_key_value().filter(|_| watched.len() == 1)
-                    && let Some((guarded, change)) = Guarded::plan(
-                        transaction.commands.make_contiguous(),
-                        key,
-                        watch.digest(),
-                        has_command_code,
-                    )
-                    && protocol.at_most >= ProtocolLevel::V2
-                {
-                    transaction.form = Form::Guarded(key.clone(), guarded, change);
+        let calls = transaction.commands.make_contiguous();
+        ScriptRunner::new(self.driver, self.client).prepare(calls, !watched.is_empty());
+        match atomicity::plan(self.driver, calls, transaction.arguments.make_contiguous(), &watched) {
+            Err(error) => return self.reply(|writer| writer.error(error.text())),
+            Ok((plan, is_atomic)) => {
+                transaction.is_split = !is_atomic;
+                match plan {
+                    ExecPlan::Atomic(call) => {
+                        (transaction.commands, transaction.form) = ([call].into(), Form::Atomic)
+                    }
+                    ExecPlan::Guarded(key, guarded, change) => {
+                        transaction.form = Form::Guarded(key, guarded, change)
+                    }
+                    ExecPlan::OneByOne => {}
                 }
             }
         }
         if !watched.is_empty() || matches!(transaction.form, Form::Guarded(..)) {
             return self.start_steps(Steps::Compare { watched }, Some(transaction));
+        }
+        if transaction.is_split
+            && let Err(text) = atomicity::admit_non_atomic(self.driver)
+        {
+            return self.reply(|writer| writer.error(text));
+        }
+        if matches!(transaction.form, Form::OneByOne) {
+            self.reply(|writer| writer.array(transaction.len()));
         }
         self.client.due = Some(transaction);
     }

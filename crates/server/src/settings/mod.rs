@@ -39,8 +39,8 @@ pub use text::read_text;
 pub use tls::{AuthClients, CertificateField, TlsMode, TlsSettings};
 pub(crate) use words::need_text;
 pub use words::{
-    DurabilityName, LogFormat, PeerEncryption, compression_text, durability_text, parse_compression,
-    parse_level, rmw_text,
+    DurabilityName, LogFormat, NonAtomicTransactions, PeerEncryption, compression_text, durability_text,
+    parse_compression, parse_level, rmw_text,
 };
 
 use crate::limits::CLIENT_MEMORY_BYTES;
@@ -274,6 +274,10 @@ settings! {
         /// `available` goes on without a majority of a key's owners, and may lose updates [default: linearizable]
         #[arg(ignore_case = true)]
         rmw: Rmw = Rmw::Linearizable => Rmw, "HOW", "CLOCKWISE_RMW";
+        /// What EXEC does with a transaction that cannot be atomic, such as one with keys in several slots: `allow` runs its
+        /// commands one after another, and `refuse` answers an error [default: allow]
+        #[arg(ignore_case = true)]
+        non_atomic_transactions: NonAtomicTransactions = NonAtomicTransactions::Allow => NonAtomicTransactions, "WHAT", "CLOCKWISE_NON_ATOMIC_TRANSACTIONS";
         /// Most entries that are shown of the vector clock of a value. It has nothing to do with the time of day [default: 10]
         clock_threshold: usize = CLOCK_PAIRS => usize, "N", "CLOCKWISE_CLOCK_THRESHOLD";
     }

@@ -3,7 +3,9 @@
 
 use super::{
     AuthClients, ByteSize, CertificateField, DurabilityName, Eviction, LogFormat, PeerEncryption, TlsMode,
-    parse_compression, parse_level, parse_ms, run_time::Value, words::RmwName,
+    parse_compression, parse_level, parse_ms,
+    run_time::Value,
+    words::{NonAtomicTransactions, RmwName},
 };
 use clap::{
     ValueEnum,
@@ -91,6 +93,7 @@ syntaxes! {
     Eviction => Eviction: Eviction::parse, scalar(Eviction::parse);
     Durability => DurabilityName: value_parser!(DurabilityName).map(Durability::from), scalar(parse_word);
     Rmw => RmwName: value_parser!(RmwName).map(Rmw::from), scalar(parse_word);
+    NonAtomicTransactions => NonAtomicTransactions: value_parser!(NonAtomicTransactions), scalar(parse_word);
     PeerEncryption => PeerEncryption: value_parser!(PeerEncryption), scalar(parse_word);
     TlsMode => TlsMode: value_parser!(TlsMode), scalar(parse_word);
     AuthClients => AuthClients: value_parser!(AuthClients), scalar(parse_word);

@@ -36,6 +36,15 @@ pub fn durability_text(durability: Durability) -> &'static str {
     }
 }
 
+/// What `EXEC` does with a transaction that cannot be atomic.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NonAtomicTransactions {
+    /// Its commands run one after another
+    Allow,
+    /// It gets an error, and nothing is applied
+    Refuse,
+}
+
 /// How changes of a value take effect, by name.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RmwName {

@@ -158,6 +158,8 @@ pub(crate) struct ShardMetrics {
     /// Pops of clients that had gone, by whether their elements were pushed back.
     pub(crate) pushed_back: Counter,
     pub(crate) not_pushed_back: Counter,
+    /// Transactions whose commands did not take effect together.
+    pub(crate) non_atomic_transactions: Counter,
     pub(crate) pubsub: PubSubMetrics,
     pub(crate) client_bytes_in: Counter,
     pub(crate) client_bytes_out: Counter,

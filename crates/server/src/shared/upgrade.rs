@@ -80,6 +80,12 @@ impl Shared {
         if self.upgrade.allows_hidden_keys.load(Relaxed) { Ok(()) } else { Err(self.why_no_hidden_keys()) }
     }
 
+    /// Whether one change may use several keys of a slot.
+    pub(crate) fn allows_batches(&self) -> bool {
+        self.settings.rmw == clockwise_core::shard::Rmw::Linearizable
+            && self.membership().protocol().at_least >= ProtocolLevel::V8
+    }
+
     #[cold]
     fn why_no_hidden_keys(&self) -> String {
         let lack = "has no databases, users and cluster settings";

@@ -116,6 +116,8 @@ numbers! {
             => counter("pops_pushed_back", "Blocking pops whose elements were pushed back because the client had gone");
         "pops_not_pushed_back" counters.not_pushed_back.get()
             => counter("pops_not_pushed_back", "Blocking pops whose client had gone, and whose elements may be lost");
+        "non_atomic_transactions" counters.non_atomic_transactions.get()
+            => counter("non_atomic_transactions", "Transactions whose commands did not take effect together");
         "pubsub_clients" counters.pubsub.subscribers.get() => gauge("pubsub_clients", "Connections with subscriptions");
         "pubsub_subscriptions" counters.pubsub.subscriptions.get()
             => gauge("pubsub_subscriptions", "Subscriptions to channels and patterns");

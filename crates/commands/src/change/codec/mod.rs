@@ -2,8 +2,8 @@
 //! releases exchange it, and results are stored with retry tokens. A new command needs no edit here.
 
 use crate::{
-    Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Overflow, Publication, Script, ScriptDenial,
-    SetReply,
+    Change, ChangeResult, ExpireIf, Expiry, Fault, FieldOp, FieldStep, Overflow, Publication, Script,
+    ScriptDenial, SetReply,
     args::is,
     limits::{CHANGES, SCRIPT_MESSAGES},
     reply::ok,
@@ -27,6 +27,12 @@ const HEAD_BYTES: usize = 24;
 const COMMAND_CODE: u8 = 18;
 /// The code of a script that carries the rights of its user.
 const LIMITED_SCRIPT_CODE: u8 = 19;
+/// The code of a change of a named key.
+const ON_CODE: u8 = 21;
+/// The code of a script that declares different keys.
+const NAMES_SCRIPT_CODE: u8 = 22;
+/// The code of a result that repeats its change.
+const TOO_LARGE_CODE: u8 = 13;
 /// The code of the result of a script with messages.
 const PUBLISHED_CODE: u8 = 12;
 /// The code of the reads that have a compact encoding of their own.
@@ -74,16 +80,17 @@ impl Change {
         match self {
             Change::Command(args) => read_form(args).is_none(),
             Change::Transaction(changes) => changes.iter().any(Change::needs_command_code),
-            Change::Once { change, .. } => change.needs_command_code(),
+            Change::Once { change, .. } | Change::On { change, .. } => change.needs_command_code(),
             _ => false,
         }
     }
 
-    /// Whether the change carries a collection, which only servers with protocol level V8 can decode.
+    /// Whether the change carries a collection or names several keys, which only servers with protocol level V8 can decode.
     #[inline]
     pub fn carries_collection(&self) -> bool {
         match self {
-            Change::Put { .. } => true,
+            Change::Put { .. } | Change::On { .. } => true,
+            Change::Eval(script) => script.has_names,
             Change::Transaction(changes) => changes.iter().any(Change::carries_collection),
             Change::Once { change, .. } => change.carries_collection(),
             _ => false,
@@ -105,11 +112,17 @@ impl ChangeResult {
         out.0.into()
     }
 
-    /// How many bytes at the start of the encoding are messages. The rest is the encoding of the result without them.
+    /// How many bytes at the start of the encoding are messages or a repeated change. The rest is the encoding of a
+    /// result without them.
     #[inline]
-    pub(crate) fn published_bytes(&self) -> usize {
-        let ChangeResult::Published(published) = self else { return 0 };
-        Encoder(Vec::new()).published(&published.0).0.len()
+    pub(crate) fn unstored_bytes(&self) -> usize {
+        match self {
+            ChangeResult::Published(published) => Encoder(Vec::new()).published(&published.0).0.len(),
+            ChangeResult::TooLarge(change) => {
+                1 + Encoder(Vec::new()).varint(change.len() as u64).0.len() + change.len()
+            }
+            _ => 0,
+        }
     }
 
     /// Decodes a result. `None`: the bytes are malformed, or from a later release.
@@ -120,7 +133,9 @@ impl ChangeResult {
 
 fn read_form(args: &Args) -> Option<&'static [u8]> {
     let name = args.get(0)?;
-    READS.iter().find(|(read, _)| is(name, read)).map(|(_, form)| *form)
+    let (_, form) = READS.iter().find(|(read, _)| is(name, read))?;
+    // `EXISTS` and `TOUCH` may have further keys.
+    (*form != [1] || args.len() <= 2).then_some(*form)
 }
 
 struct Encoder(Vec<u8>);
@@ -201,8 +216,11 @@ impl Encoder {
             Change::Persist => self.byte(9),
             Change::Delete => self.byte(11),
             Change::Transaction(changes) => self.byte(12).list(changes.iter(), Self::change),
-            Change::Eval(Script { text, key, keys, args, reads_only, rights }) => {
+            Change::Eval(Script { text, key, keys, has_names, args, reads_only, rights }) => {
                 match rights {
+                    _ if *has_names => self
+                        .byte(NAMES_SCRIPT_CODE)
+                        .option(rights.as_deref(), |out, rights| out.bytes(rights)),
                     None => self.byte(13),
                     Some(rights) => self.byte(LIMITED_SCRIPT_CODE).bytes(rights),
                 };
@@ -217,6 +235,7 @@ impl Encoder {
                 self.byte(16).raw(&token.name.to_le_bytes()).varint(token.number).change(change)
             }
             Change::Error { error } => self.byte(17).bytes(error),
+            Change::On { key, change } => self.byte(ON_CODE).bytes(key).change(change),
             Change::Command(args) => match read_form(args) {
                 Some(form) => {
                     let numbers = args.iter().skip(2).filter_map(decimal::parse_i64);
@@ -259,6 +278,9 @@ impl Encoder {
             ChangeResult::Resp3(bytes) => self.byte(7).bytes(bytes),
             ChangeResult::Published(published) => self.published(&published.0).result(&published.1),
             ChangeResult::Conflict => self.byte(8),
+            ChangeResult::TooLarge(change) => {
+                self.byte(TOO_LARGE_CODE).bytes(change).result(&ChangeResult::error(Fault::TooLarge.text()))
+            }
             ChangeResult::Denied(denied) => {
                 let (ScriptDenial { command, key }, result) = &**denied;
                 self.byte(9).bytes(command).option(key.as_deref(), Self::bytes).result(result)
@@ -273,6 +295,7 @@ enum Within {
     Request,
     Once,
     Transaction,
+    On,
     Denied,
     Published,
 }
@@ -355,17 +378,10 @@ impl Decoder {
             9 => Change::Persist,
             READ_CODE => Change::Command(self.read()?),
             11 => Change::Delete,
-            12 if within != Within::Transaction => {
+            12 if matches!(within, Within::Request | Within::Once) => {
                 Change::Transaction(self.list(CHANGES, |input| input.change(Within::Transaction))?)
             }
-            code @ (13 | LIMITED_SCRIPT_CODE) => Change::Eval(Script {
-                rights: if code == 13 { None } else { Some(Arc::new(self.long_bytes()?)) },
-                text: self.long_bytes()?,
-                key: self.value()?,
-                keys: self.0.u32().ok()?,
-                args: self.list(ARGUMENTS, Self::long_bytes)?.into(),
-                reads_only: self.bool()?,
-            }),
+            code @ (13 | LIMITED_SCRIPT_CODE | NAMES_SCRIPT_CODE) => Change::Eval(self.script(code)?),
             14 => Change::IfUnchanged { digest: self.option(Self::u128)? },
             15 => Change::BitField(self.list(CHANGES, Self::field_step)?),
             16 if within == Within::Request => Change::Once {
@@ -373,6 +389,9 @@ impl Decoder {
                 change: self.change(Within::Once)?.into(),
             },
             17 => Change::Error { error: self.value()? },
+            ON_CODE if within == Within::Transaction => {
+                Change::On { key: self.value()?, change: self.change(Within::On)?.into() }
+            }
             20 => Change::Put {
                 value: self.value()?,
                 expiry: self.expiry()?,
@@ -385,6 +404,24 @@ impl Decoder {
             }
             _ => return None,
         })
+    }
+
+    fn script(&mut self, code: u8) -> Option<Script> {
+        let rights = match code {
+            LIMITED_SCRIPT_CODE => Some(self.long_bytes()?),
+            NAMES_SCRIPT_CODE => self.option(Self::long_bytes)?,
+            _ => None,
+        };
+        let script = Script {
+            rights: rights.map(Arc::new),
+            has_names: code == NAMES_SCRIPT_CODE,
+            text: self.long_bytes()?,
+            key: self.value()?,
+            keys: self.0.u32().ok()?,
+            args: self.list(ARGUMENTS, Self::long_bytes)?.into(),
+            reads_only: self.bool()?,
+        };
+        (!script.has_names || script.keys as usize <= script.args.len()).then_some(script)
     }
 
     fn read(&mut self) -> Option<Args> {
@@ -428,6 +465,10 @@ impl Decoder {
             }
             7 => ChangeResult::Resp3(self.long_bytes()?),
             8 => ChangeResult::Conflict,
+            TOO_LARGE_CODE if within == Within::Request => {
+                let change = self.long_bytes()?;
+                self.result(Within::Denied).map(|_error| ChangeResult::TooLarge(change))?
+            }
             10 => ChangeResult::Reply(Reply::NullArray),
             11 => ChangeResult::Pairs(self.long_bytes()?),
             PUBLISHED_CODE if matches!(within, Within::Request | Within::Transaction) => {
@@ -444,140 +485,4 @@ impl Decoder {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use alloc::vec;
-
-    fn command(words: &[&[u8]]) -> Change {
-        Change::Command(Args::from_slices(words))
-    }
-
-    #[test]
-    fn messages_come_before_the_result_of_their_script_so_that_a_retry_token_can_leave_them_out() {
-        let message = Publication { is_sharded: true, channel: "c".into(), message: "hi".into() };
-        let result = ChangeResult::Published((vec![message], Reply::Null.into()).into());
-        let bytes = result.encode();
-        assert_eq!(bytes, &b"\x0c\x01\x01\x01c\x02hi\x02"[..]);
-        assert_eq!(ChangeResult::decode(&bytes.slice(result.published_bytes()..)), Some(Reply::Null.into()));
-        assert_eq!(ChangeResult::decode(&bytes), Some(result));
-        assert_eq!(ChangeResult::decode(&Bytes::from_static(b"\x0c\x00\x0c\x00\x02")), None, "no nesting");
-    }
-
-    #[test]
-    fn only_reads_without_a_released_form_travel_as_arguments() {
-        let cases: [(&[&[u8]], &[u8]); 9] = [
-            (&[b"GET", b"k"], b"\x0a\x00"),
-            (&[b"exists", b"k"], b"\x0a\x01"),
-            (&[b"touch", b"k"], b"\x0a\x01"),
-            (&[b"strlen", b"k"], b"\x0a\x02"),
-            (&[b"substr", b"k", b"0", b"2"], b"\x0a\x03\0\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0"),
-            (&[b"ttl", b"k"], b"\x0a\x04\x00\x00"),
-            (&[b"expiretime", b"k"], b"\x0a\x04\x00\x01"),
-            (&[b"pexpiretime", b"k"], b"\x0a\x04\x01\x01"),
-            (&[b"getbit", b"k", b"7"], b"\x12\x03\x06getbit\x01k\x017"),
-        ];
-        for (words, bytes) in cases {
-            assert_eq!(command(words).encode(), bytes, "{words:?}");
-            assert_eq!(Change::decode(&Bytes::from_static(bytes)).expect("it is whole").encode(), bytes);
-            assert_eq!(command(words).needs_command_code(), bytes[0] == COMMAND_CODE);
-        }
-    }
-
-    /// Servers of different versions pass these bytes on. The numbers of kinds and fields never change.
-    #[test]
-    fn the_bytes_of_changes_are_golden() {
-        let set = Change::Set {
-            value: "v".into(),
-            expiry: Some(Expiry::AtMs(300)),
-            keeps_expiry: false,
-            only_if: Some(false),
-            reply: SetReply::Old,
-        };
-        let when = Some(ExpireIf::Later);
-        let script = Script {
-            text: "x".into(),
-            key: "k".into(),
-            keys: 1,
-            args: ["a".into()].into(),
-            reads_only: true,
-            rights: None,
-        };
-        let limited = Script { rights: Some(Arc::new("r".into())), ..script.clone() };
-        let (value, expiry) = ("\x04\x01\x00".into(), Some(Expiry::AtMs(300)));
-        let changes: [(Change, &[u8]); _] = [
-            (
-                Change::Put { value, expiry, only_if: None, reply: SetReply::Busy },
-                b"\x14\x03\x04\x01\x00\x01\x01\xac\x02\x00\x03",
-            ),
-            (Change::IncrBy { by: -2 }, b"\x00\xfe\xff\xff\xff\xff\xff\xff\xff"),
-            (Change::IncrByFloat { by: "1.5".into() }, b"\x01\x031.5"),
-            (Change::Append { bytes: "ab".into() }, b"\x02\x02ab"),
-            (Change::SetRange { offset: 200, bytes: "x".into() }, b"\x03\xc8\x01\x01x"),
-            (Change::SetBit { offset: 7, bit: true }, b"\x04\x07\x01"),
-            (set, b"\x05\x01v\x01\x01\xac\x02\x00\x01\x00\x01"),
-            (Change::GetDel, b"\x06"),
-            (Change::GetEx { expiry: None }, b"\x07\x00"),
-            (
-                Change::Expire { ms: 5, from_now: true, only_if: when },
-                b"\x08\x05\x00\x00\x00\x00\x00\x00\x00\x01\x01\x02",
-            ),
-            (Change::Persist, b"\x09"),
-            (
-                command(&[b"getrange", b"", b"1", b"-1"]),
-                b"\x0a\x03\x01\x00\x00\x00\x00\x00\x00\x00\xff\xff\xff\xff\xff\xff\xff\xff",
-            ),
-            (command(&[b"pttl", b""]), b"\x0a\x04\x01\x00"),
-            (Change::Delete, b"\x0b"),
-            (Change::Transaction(vec![Change::GetDel, command(&[b"type", b""])]), b"\x0c\x02\x06\x0a\x05"),
-            (Change::Eval(limited), b"\x13\x01r\x01x\x01k\x01\x01\x01a\x01"),
-            (Change::Eval(script), b"\x0d\x01x\x01k\x01\x01\x01a\x01"),
-            (
-                Change::BitField(vec![FieldStep {
-                    offset: 9,
-                    width: 8,
-                    signed: true,
-                    op: FieldOp::Add(1),
-                    overflow: Overflow::Fail,
-                }]),
-                b"\x0f\x01\x09\x08\x01\x02\x01\0\0\0\0\0\0\0\x02",
-            ),
-            (
-                Change::Once { token: RetryToken { name: 3, number: 4 }, change: Change::GetDel.into() },
-                b"\x10\x03\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x04\x06",
-            ),
-            (Change::Error { error: "ERR".into() }, b"\x11\x03ERR"),
-            (Change::IfUnchanged { digest: Some(2) }, b"\x0e\x01\x02\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"),
-        ];
-        for (change, bytes) in changes {
-            assert_eq!(change.encode(), bytes, "{change:?}");
-            assert_eq!(Change::decode(&Bytes::from_static(bytes)), Some(change));
-        }
-    }
-
-    #[test]
-    fn the_bytes_of_results_are_golden() {
-        let denial = ScriptDenial { command: "get".into(), key: Some("k".into()) };
-        let results: [(ChangeResult, &[u8]); _] = [
-            (Reply::NullArray.into(), b"\x0a"),
-            (Reply::Pairs(vec![(Reply::Null, Reply::Null)]).into(), b"\x0b\x0a%1\r\n_\r\n_\r\n"),
-            (ChangeResult::Denied((denial, Reply::Null.into()).into()), b"\x09\x03get\x01\x01k\x02"),
-            (ChangeResult::Reply(Reply::Integer(1)), b"\x00\x01\x00\x00\x00\x00\x00\x00\x00"),
-            (ChangeResult::Reply(Reply::Bulk("ab".into())), b"\x01\x02ab"),
-            (ChangeResult::Reply(Reply::Null), b"\x02"),
-            (ChangeResult::Reply(ok()), b"\x03"),
-            (ChangeResult::Reply(Reply::Error("ERR".into())), b"\x04\x03ERR"),
-            (ChangeResult::Reply(Reply::Simple("none".into())), b"\x05\x04none"),
-            (
-                ChangeResult::Transaction(vec![ChangeResult::Reply(ok()), ChangeResult::Reply(Reply::Null)]),
-                b"\x06\x02\x03\x02",
-            ),
-            (ChangeResult::Resp3(":1\r\n".into()), b"\x07\x04:1\r\n"),
-            (ChangeResult::Conflict, b"\x08"),
-        ];
-        for (result, bytes) in results {
-            assert_eq!(result.encode(), bytes, "{result:?}");
-            assert_eq!(ChangeResult::decode(&Bytes::from_static(bytes)), Some(result));
-        }
-        assert_eq!(Change::decode(&Bytes::from_static(b"\x0c\x01\x0c\x00")), None, "a list in a list");
-    }
-}
+mod tests;

@@ -1,0 +1,303 @@
+//! Applies changes and commands to the keys of one slot.
+
+use super::{Abort, RunScript, ScriptEnd, ScriptState};
+use crate::{
+    Change, ChangeResult, Command, Draft, Fault, Script, SlotDraft, Steps,
+    bits::{self, fields},
+    blocking,
+    collection::WRONG_TYPE,
+    command::Handler,
+    items::moves::Move,
+    keys::expire,
+    limits::ENCODING_BYTES,
+    reply::{error, integer, ok},
+    strings::{self, numbers, ranges},
+    table::resolve,
+};
+use alloc::vec::Vec;
+use bytes::Bytes;
+use clockwise_core::{
+    change::{Effect, Entry},
+    key::{self, Database, StoredKey},
+};
+use clockwise_wire::{
+    error::WireError,
+    limits::CHANGE_BYTES,
+    resp::{Args, Reply},
+};
+use core::mem::take;
+
+/// One run of a change, or of one command of a script.
+pub(super) struct Executor<'a> {
+    pub(super) slot: &'a SlotDraft<'a>,
+    /// The value of the request's key. It also counts the work on all other keys.
+    pub(super) own: Draft<'a>,
+    /// `None`: a script is running.
+    pub(super) run: Option<RunScript>,
+    /// How often commands with steps have asked for a pause.
+    pub(super) pauses: usize,
+    /// The change has a command on several keys, so the client's server can run it in pieces.
+    pub(super) has_pieces: bool,
+    /// The last command was a move whose destination has the wrong type.
+    pub(super) has_wrong_destination: bool,
+}
+
+/// The database of a stored key.
+pub(super) fn database_of(key: &[u8]) -> Database {
+    match StoredKey::parse(key) {
+        StoredKey::Client(database, _) => database,
+        StoredKey::Internal => Database::ZERO,
+    }
+}
+
+impl<'a> Executor<'a> {
+    #[inline]
+    pub(super) fn new(slot: &'a SlotDraft<'a>, own: Draft<'a>, run: Option<RunScript>) -> Executor<'a> {
+        Executor {
+            slot,
+            own: own.in_slot(slot, slot.anchor()),
+            run,
+            pauses: 0,
+            has_pieces: false,
+            has_wrong_destination: false,
+        }
+    }
+
+    /// Lets `act` read and change the value of a stored key.
+    #[inline]
+    pub(super) fn on<T>(&mut self, key: &Bytes, act: impl FnOnce(&mut Draft) -> T) -> Result<T, Abort> {
+        let mut other = if key == self.slot.anchor() { None } else { Some(self.open(key)?) };
+        let result = match &mut other {
+            Some(draft) => act(draft),
+            None => act(&mut self.own),
+        };
+        if let Some(draft) = other {
+            self.own.charge(draft.work());
+            // A failure is the fault below.
+            let _noted = match draft.effect() {
+                Effect::None => Ok(()),
+                Effect::Set(entry) => self.slot.put(key, Some(entry)),
+                Effect::Delete => self.slot.put(key, None),
+            };
+        }
+        self.slot.fault().map_or(Ok(result), |fault| Err(Abort::Fault(fault)))
+    }
+
+    fn open<'k>(&self, key: &'k Bytes) -> Result<Draft<'k>, Abort>
+    where
+        'a: 'k,
+    {
+        if self.run.is_none() && !self.slot.conditions().allows_batches {
+            return Err(Abort::OtherKey);
+        }
+        let entry = self.slot.get(key).map_err(|_| self.fault())?;
+        Ok(Draft::new(entry, self.own.wall_ms()).with_seed(self.own.random()).in_slot(self.slot, key))
+    }
+
+    /// The reason for an error of the [`SlotDraft`].
+    pub(super) fn fault(&self) -> Abort {
+        Abort::Fault(self.slot.fault().expect("a slot draft notes why it fails"))
+    }
+
+    /// Applies a change to a stored key.
+    pub(super) fn change(&mut self, key: &Bytes, change: Change) -> Result<ChangeResult, Abort> {
+        match change {
+            Change::Command(args) => {
+                self.args(key, &args).map(|reply| match take(&mut self.has_wrong_destination) {
+                    // The plain error would tell the clients that wait for the source that it is no list.
+                    true => ChangeResult::resp3(&reply),
+                    false => reply.into(),
+                })
+            }
+            Change::On { key, change } => self.change(&key, *change),
+            Change::Once { change, .. } => self.change(key, *change),
+            Change::Transaction(changes) => self.transaction(key, changes),
+            Change::Eval(script) => self.script(&script),
+            Change::IfUnchanged { .. } => Ok(ChangeResult::Conflict),
+            change => self.on(key, |draft| change_value(change, draft).into()),
+        }
+    }
+
+    /// Runs a command that was sent as its arguments. `key` is its first key, and names the database of the others.
+    pub(super) fn args(&mut self, key: &Bytes, args: &Args) -> Result<Reply, Abort> {
+        let spec = resolve(args).map_err(|_| Abort::UnknownCommand)?;
+        if spec.has_several_keys()
+            && let Some(step) = Move::between_keys(spec.name, args)
+        {
+            return self.move_item(key, step);
+        }
+        match spec.handler {
+            Handler::Read(function) => self.on(key, |draft| unshared(function(args, draft), draft)),
+            Handler::Write(function) => self.on(key, |draft| unshared(function(args, draft), draft)),
+            Handler::Parse(parse) => match parse(args).map_err(|_| Abort::UnknownCommand)? {
+                Command::Get { .. } => self.on(key, |draft| strings::get(draft)),
+                Command::Read { read, .. } => self.on(key, |draft| unshared(Ok(read.reply(draft)), draft)),
+                Command::Steps(Steps::Pop(pop)) if pop.keys.len() == 1 => {
+                    self.on(key, |draft| unshared(blocking::apply(&pop, draft), draft))
+                }
+                // It would come back here without end.
+                Command::Modify { change: Change::Command(inner), .. } if inner.iter().eq(args.iter()) => {
+                    Err(Abort::UnknownCommand)
+                }
+                mut command => {
+                    // Only a cluster that allows hidden keys sends such a change.
+                    let _is_hidden = command.enter(database_of(key));
+                    self.has_pieces = true;
+                    self.command(command)
+                }
+            },
+        }
+    }
+
+    /// Runs a parsed command with stored keys.
+    pub(super) fn command(&mut self, mut command: Command) -> Result<Reply, Abort> {
+        if command.key().is_none() {
+            self.slot.load(&command.stored_keys()).map_err(|_| self.fault())?;
+        }
+        Ok(match command {
+            Command::Get { key } => self.on(&key, |draft| strings::get(draft))?,
+            Command::Read { key, read } => self.on(&key, |draft| read.reply(draft))?,
+            Command::Set { key, value, expiry } => {
+                self.change(&key, Change::set(value, expiry))?.into_reply()
+            }
+            Command::Modify { change: Change::Once { .. }, .. } => return Err(Abort::UnknownCommand),
+            Command::Modify { key, change } => self.change(&key, change)?.into_reply(),
+            Command::MultiGet { keys } => {
+                let value = |draft: &mut Draft| draft.value().cloned().map_or(Reply::Null, Reply::Bulk);
+                let values = keys.iter().map(|key| self.on(key, value)).collect::<Result<Vec<_>, _>>()?;
+                let bytes =
+                    values.iter().map(|value| if let Reply::Bulk(bytes) = value { bytes.len() } else { 0 });
+                // One key may be named many times, and the result would copy its value each time.
+                if self.run.is_some() && bytes.sum::<usize>() > CHANGE_BYTES {
+                    return Err(Abort::ReplyTooLarge);
+                }
+                Reply::Array(values)
+            }
+            Command::Exists { keys } => self.count(&keys, |draft| draft.exists())?,
+            Command::Delete { keys } => self.count(&keys, |draft| draft.delete())?,
+            Command::MultiSet { pairs } => {
+                for (key, value) in pairs {
+                    self.on(&key, |draft| draft.set(value, None))?;
+                }
+                ok()
+            }
+            Command::Steps(steps) => self.steps(steps)?,
+            Command::Reply(reply) => reply,
+            Command::Lcs { .. }
+            | Command::CausalGet { .. }
+            | Command::CausalSet { .. }
+            | Command::CausalDelete { .. }
+            | Command::Dump { .. }
+            | Command::Explain { .. }
+            | Command::Eval(_)
+            | Command::PubSub(_)
+            | Command::Keyspace(_)
+            | Command::Connection(_)
+            | Command::Server(_)
+            | Command::Admin(_) => return Err(Abort::UnknownCommand),
+        })
+    }
+
+    fn count(&mut self, keys: &[Bytes], act: fn(&mut Draft) -> bool) -> Result<Reply, Abort> {
+        keys.iter().map(|key| self.on(key, act).map(usize::from)).sum::<Result<usize, _>>().map(integer)
+    }
+
+    /// Applies the changes of a transaction in order. As in Redis, a failed command does not stop the others.
+    fn transaction(&mut self, key: &Bytes, changes: Vec<Change>) -> Result<ChangeResult, Abort> {
+        let others: Vec<Bytes> = changes.iter().filter_map(|change| change.target().0.cloned()).collect();
+        self.has_pieces |= !others.is_empty();
+        self.slot.load(&others).map_err(|_| self.fault())?;
+        for change in &changes {
+            if let (other, Change::IfUnchanged { digest }) = change.target()
+                && self.on(other.unwrap_or(key), |draft| draft.entry().map(Entry::digest))? != *digest
+            {
+                return Ok(ChangeResult::Conflict);
+            }
+        }
+        let (mut results, mut result_bytes) = (Vec::with_capacity(changes.len()), 0);
+        for change in changes {
+            if matches!(change.target().1, Change::IfUnchanged { .. }) {
+                continue;
+            }
+            let result = self.change(key, change)?;
+            result_bytes += ENCODING_BYTES + result.value_bytes();
+            if self.own.is_too_large() || result_bytes > CHANGE_BYTES {
+                return Err(Abort::TooLarge);
+            }
+            results.push(result);
+        }
+        Ok(ChangeResult::Transaction(results))
+    }
+
+    /// Runs a script on a copy of the state, and keeps the copy unless the script is cut off.
+    fn script(&mut self, script: &Script) -> Result<ChangeResult, Abort> {
+        let run = self.run.ok_or(Abort::UnknownCommand)?;
+        // A run that must be repeated for these keys should end before the interpreter starts.
+        let database = database_of(&script.key);
+        let declared: Vec<Bytes> =
+            script.names().iter().map(|name| key::stored(database, name.clone())).collect();
+        self.slot.load(&declared).map_err(|_| self.fault())?;
+        let state = ScriptState::in_slot(script, self.slot, self.own.entry().cloned());
+        match run(script, &state, self.slot.view()) {
+            Ok((result, state)) => {
+                match state.finish(self.slot) {
+                    Effect::None => {}
+                    Effect::Set(entry) => self.own.replace(entry),
+                    Effect::Delete => _ = self.own.delete(),
+                }
+                Ok(result)
+            }
+            Err(ScriptEnd::Error(text)) => Ok(ChangeResult::error(text)),
+            // The other commands of a transaction go on, as after any error.
+            Err(ScriptEnd::Fault(Fault::OtherSlot) | ScriptEnd::NeedsKey(_)) => {
+                Ok(ChangeResult::error(Fault::OtherSlot.text()))
+            }
+            Err(ScriptEnd::Fault(fault)) => Err(Abort::Fault(fault)),
+        }
+    }
+}
+
+/// Applies a change that has a code of its own, and needs nothing but the value.
+#[inline]
+fn change_value(change: Change, draft: &mut Draft) -> Reply {
+    match change {
+        _ if draft.string().is_err() && change.needs_string() => error(WRONG_TYPE),
+        Change::Put { value, expiry, only_if, reply } => {
+            let expires_ms = expiry.map(|expiry| expiry.at_ms(draft.wall_ms()));
+            strings::set(Entry { bytes: value, expires_ms, typed: true }, only_if, reply, draft)
+        }
+        Change::IncrBy { by } => numbers::incr_by(by, draft),
+        Change::IncrByFloat { by } => numbers::incr_by_float(&by, draft),
+        Change::Append { bytes } => ranges::append(&bytes, draft),
+        Change::SetRange { offset, bytes } => ranges::set_range(offset as usize, &bytes, draft),
+        Change::SetBit { offset, bit } => bits::set_bit(offset as usize, bit, draft),
+        Change::BitField(steps) => fields::bit_field(&steps, draft),
+        Change::Set { value, expiry, keeps_expiry, only_if, reply } => {
+            let kept_ms = draft.expires_ms().filter(|_| keeps_expiry);
+            let expires_ms = expiry.map(|expiry| expiry.at_ms(draft.wall_ms())).or(kept_ms);
+            strings::set(Entry::string(value, expires_ms), only_if, reply, draft)
+        }
+        Change::GetDel => strings::get_del(draft),
+        Change::GetEx { expiry } => strings::get_ex(expiry, draft),
+        Change::Expire { ms, from_now, only_if } => expire::expire(ms, from_now, only_if, draft),
+        Change::Persist => expire::persist(draft),
+        Change::Delete => integer(draft.delete()),
+        Change::Error { error } => Reply::Error(error),
+        Change::Command(_)
+        | Change::On { .. }
+        | Change::Once { .. }
+        | Change::Transaction(_)
+        | Change::Eval(_)
+        | Change::IfUnchanged { .. } => unreachable!("`Executor::change` applies these"),
+    }
+}
+
+/// Copies a reply that is a slice of the value. Otherwise the shared buffer would force the next edit to copy the whole value.
+fn unshared(reply: Result<Reply, WireError>, draft: &Draft) -> Reply {
+    match (reply, draft.value()) {
+        (Ok(Reply::Bulk(part)), Some(value)) if value.as_ptr_range().contains(&part.as_ptr()) => {
+            Reply::Bulk(Bytes::copy_from_slice(&part))
+        }
+        (reply, _) => reply.unwrap_or_else(|error| Reply::from(&error)),
+    }
+}

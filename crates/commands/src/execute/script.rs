@@ -1,0 +1,184 @@
+//! What the commands of a script read and change. The crate `script` has the interpreter.
+
+use super::{
+    Abort,
+    executor::{Executor, database_of},
+};
+use crate::{
+    Change, ChangeResult, Command, ConnectionCommand, Fault, Script, ServerCommand, SlotDraft, Steps,
+    draft::ParkedDraft, reply::ok, slot_draft::UsedKeys,
+};
+use alloc::string::{String, ToString};
+use bytes::Bytes;
+use clockwise_core::{
+    change::{Conditions, Effect, Entry, View},
+    key::Database,
+};
+use clockwise_wire::resp::Reply;
+use core::mem::take;
+
+/// Runs a script on a copy of the state, and returns its result with that copy.
+pub type RunScript = fn(&Script, &ScriptState, &dyn View) -> Result<(ChangeResult, ScriptState), ScriptEnd>;
+
+/// Refuses all scripts. For programs that run none.
+pub fn no_scripts(
+    _: &Script,
+    _: &ScriptState,
+    _: &dyn View,
+) -> Result<(ChangeResult, ScriptState), ScriptEnd> {
+    Err(ScriptEnd::Error("ERR the server that changes this key is built without scripts".into()))
+}
+
+/// Why nothing of a script is applied. The script cannot catch it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ScriptEnd {
+    /// The script cannot be compiled, or exceeds a limit of the interpreter. With the error for the client.
+    Error(String),
+    /// A command cannot be a part of the change.
+    Fault(Fault),
+    /// A script [without a slot](ScriptState::without_slot) uses this stored key, and must run in its slot.
+    NeedsKey(Bytes),
+}
+
+/// Why a command of a script has no reply.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ScriptRefusal {
+    /// Scripts cannot use the command.
+    NotAllowed,
+    /// The command names a key other than the script's key, and the cluster allows no batches.
+    OtherKey,
+    /// The command selects a database other than that of the script's keys.
+    OtherDatabase,
+    /// The script has written too much: none of its writes may be stored.
+    TooLarge,
+    /// The script ends.
+    End(ScriptEnd),
+}
+
+/// The keys as a script has left them so far. It borrows nothing, so a script can run on another thread.
+#[derive(Clone, Debug)]
+pub struct ScriptState {
+    /// The stored key of the request. `None`: the script runs at the client's server.
+    anchor: Option<Bytes>,
+    own: ParkedDraft,
+    others: UsedKeys,
+    conditions: Conditions,
+    database: Database,
+    declares_keys: bool,
+}
+
+impl ScriptState {
+    /// For a script that declares no key. If `conditions` allow batches, its first key ends it with [`ScriptEnd::NeedsKey`].
+    pub fn without_slot(script: &Script, conditions: Conditions) -> ScriptState {
+        let (own, others, database) = (ParkedDraft::new(None), UsedKeys::default(), database_of(&script.key));
+        ScriptState { anchor: None, own, others, conditions, database, declares_keys: script.keys > 0 }
+    }
+
+    /// `own`: the present value of the request's key.
+    pub(super) fn in_slot(script: &Script, slot: &SlotDraft, own: Option<Entry>) -> ScriptState {
+        ScriptState {
+            anchor: Some(slot.anchor().clone()),
+            own: ParkedDraft::new(own),
+            others: slot.used_keys(),
+            ..ScriptState::without_slot(script, slot.conditions())
+        }
+    }
+
+    /// Hands the other keys back, and returns what the script does to the request's key.
+    pub(super) fn finish(self, slot: &SlotDraft) -> Effect {
+        slot.swap_used_keys(self.others);
+        self.own.resume(self.conditions.wall_ms).effect()
+    }
+
+    /// Whether the script may use several keys.
+    pub fn allows_batches(&self) -> bool {
+        self.conditions.allows_batches
+    }
+
+    /// Executes a `redis.call`. The keys of `command` are those of the client.
+    pub fn call(&mut self, mut command: Command, view: &dyn View) -> Result<Reply, ScriptRefusal> {
+        let wall_ms = self.conditions.wall_ms;
+        match command {
+            Command::Reply(reply) => return Ok(reply),
+            // As in Redis, the connection keeps its database.
+            Command::Connection(ConnectionCommand::Select(selected)) => {
+                if self.declares_keys && selected != self.database {
+                    return Err(ScriptRefusal::OtherDatabase);
+                }
+                self.database = selected;
+                return Ok(ok());
+            }
+            Command::Server(ServerCommand::Time) => {
+                let parts = [wall_ms / 1_000, wall_ms % 1_000 * 1_000];
+                return Ok(Reply::Array(parts.map(|part| Reply::Bulk(part.to_string().into())).to_vec()));
+            }
+            _ if !command.runs_in_changes() => return Err(ScriptRefusal::NotAllowed),
+            Command::Steps(
+                Steps::Copy { .. } | Steps::Rename(_) | Steps::Combine { .. } | Steps::SetNew(_),
+            ) if !self.allows_batches() => {
+                return Err(ScriptRefusal::NotAllowed);
+            }
+            _ => {}
+        }
+        // A cluster that allows batches also allows hidden keys.
+        let _is_hidden = command.enter(self.database);
+        if !self.allows_batches() && command.stored_keys().iter().any(|key| Some(key) != self.anchor.as_ref())
+        {
+            return Err(ScriptRefusal::OtherKey);
+        }
+        let Some(anchor) = &self.anchor else {
+            let first = command.stored_keys().into_iter().next().ok_or(ScriptRefusal::NotAllowed)?;
+            return Err(ScriptRefusal::End(ScriptEnd::NeedsKey(first)));
+        };
+        let slot = SlotDraft::new(anchor, view, self.conditions);
+        slot.swap_used_keys(take(&mut self.others));
+        let mut executor = Executor::new(&slot, take(&mut self.own).resume(wall_ms), None);
+        let (reply, is_too_large) = (executor.command(command), executor.own.is_too_large());
+        (self.own, self.others) = (executor.own.park(), slot.swap_used_keys(UsedKeys::default()));
+        match reply {
+            Err(Abort::Fault(fault)) => Err(ScriptRefusal::End(ScriptEnd::Fault(fault))),
+            Err(Abort::OtherKey) => Err(ScriptRefusal::OtherKey),
+            Err(Abort::UnknownCommand) => Err(ScriptRefusal::NotAllowed),
+            Ok(reply) if !is_too_large => Ok(reply),
+            _ => Err(ScriptRefusal::TooLarge),
+        }
+    }
+}
+
+impl Command {
+    /// Whether the command uses keys, and can be a part of a script or of a transaction on one slot.
+    pub(super) fn runs_in_changes(&self) -> bool {
+        match self {
+            // The retry token is checked before anything is applied.
+            Command::Modify { change, .. } => !matches!(change, Change::Once { .. }),
+            Command::Steps(steps) => !matches!(steps, Steps::Watch { .. } | Steps::Compare { .. }),
+            Command::Get { .. }
+            | Command::Set { .. }
+            | Command::Read { .. }
+            | Command::Delete { .. }
+            | Command::Exists { .. }
+            | Command::MultiGet { .. }
+            | Command::MultiSet { .. } => true,
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+impl Command {
+    /// Executes a `redis.call` on the only key of a script, in a cluster without batches.
+    pub(crate) fn execute_in_script(
+        self,
+        own: Option<&(Database, Bytes)>,
+        draft: &mut crate::Draft,
+    ) -> Result<Reply, ScriptRefusal> {
+        let anchor = own.map(|(database, name)| clockwise_core::key::stored(*database, name.clone()));
+        let script = Script { key: anchor.clone().unwrap_or_default(), keys: 1, ..Script::default() };
+        let conditions = Conditions { allows_batches: false, ..Conditions::at(draft.wall_ms()) };
+        let mut state =
+            ScriptState { anchor, own: take(draft).park(), ..ScriptState::without_slot(&script, conditions) };
+        let reply = state.call(self, &clockwise_core::change::NoKeys);
+        *draft = state.own.resume(conditions.wall_ms);
+        reply
+    }
+}

@@ -1,0 +1,135 @@
+//! The commands on several keys of a slot, inside one change: moves, and the commands that otherwise go in steps.
+
+use super::{
+    Abort,
+    executor::{Executor, database_of},
+};
+use crate::{
+    Change, ChangeResult, Draft, Fault, Rename, Step, StepOutcome, Steps,
+    collection::{Collection, ValueType},
+    items::moves::Move,
+    limits::{CHANGE_PAUSES, SCRIPT_STEP_WORK},
+    reply::{error, integer, ok},
+    steps::SAME_KEY,
+};
+use bytes::Bytes;
+use clockwise_core::{change::Entry, key, pages::generation_of};
+use clockwise_wire::{
+    error::WireError,
+    resp::{Args, Reply},
+};
+
+impl Executor<'_> {
+    /// Runs all steps of a command.
+    pub(super) fn steps(&mut self, mut steps: Steps) -> Result<Reply, Abort> {
+        if let Steps::Rename(rename) = &steps {
+            return self.rename(rename);
+        }
+        let needs_items = matches!(steps, Steps::Copy { .. } | Steps::Derive(_) | Steps::Sort(_));
+        let is_script = self.run.is_none();
+        let mut outcome = StepOutcome::Begun;
+        while !self.own.is_too_large() {
+            outcome = match steps.next(outcome) {
+                // A pattern of `SORT` names this key. The client's server can run the steps.
+                Step::Read(key) if !is_script && !self.slot.contains(&key) => break,
+                Step::Read(key) => match self.on(&key, |draft| read(draft, needs_items))? {
+                    Ok(value) => StepOutcome::Value(value),
+                    Err(failure) => return Ok(Reply::from(&failure)),
+                },
+                Step::Change(key, change) => StepOutcome::Changed(self.write(&key, unconditional(change))?),
+                Step::Pause if !is_script && self.pauses == CHANGE_PAUSES => break,
+                Step::Pause => {
+                    self.pauses += 1;
+                    StepOutcome::Begun
+                }
+                Step::Reply(reply) => return Ok(reply),
+                _ => return Err(Abort::UnknownCommand),
+            };
+        }
+        Err(Abort::TooLarge)
+    }
+
+    fn write(&mut self, key: &Bytes, change: Change) -> Result<ChangeResult, Abort> {
+        let is_collection = matches!(change, Change::Put { .. });
+        let result = self.change(key, change)?;
+        if is_collection && result == ChangeResult::Reply(Reply::Integer(1)) {
+            self.on(key, split)?.map_err(|_| Abort::TooLarge)?;
+        }
+        Ok(result)
+    }
+
+    /// `RENAME`, `RENAMENX` and `MOVE`. The pages of a large collection stay where they are.
+    fn rename(&mut self, rename: &Rename) -> Result<Reply, Abort> {
+        let Rename { from, to, database, only_new, .. } = rename;
+        if database.is_some() && from == to {
+            return Ok(error(SAME_KEY));
+        }
+        let done = |moved: bool| if *only_new { integer(moved) } else { ok() };
+        let Some(entry) = self.on(from, |draft| draft.entry().cloned())? else {
+            return Ok(if database.is_some() { done(false) } else { error("ERR no such key") });
+        };
+        if from == to || *only_new && self.on(to, |draft| draft.exists())? {
+            return Ok(done(false));
+        }
+        self.on(from, |draft| draft.delete())?;
+        self.on(to, |draft| draft.adopt(entry))?.map_err(|_| Abort::Fault(Fault::NoBatches))?;
+        Ok(done(true))
+    }
+
+    /// Moves an element or a member to another key, with the checks of Redis in their order.
+    pub(super) fn move_item(&mut self, source: &Bytes, item: Move) -> Result<Reply, Abort> {
+        let destination = &key::stored(database_of(source), item.destination);
+        let mut call = |key: &Bytes, name: &str, rest: Option<&Bytes>| {
+            let words = [name.as_bytes(), key::name(key), rest.map_or(&[], |rest| rest)];
+            self.args(key, &Args::from_slices(&words[..2 + usize::from(rest.is_some())]))
+        };
+        match call(source, item.length, None)? {
+            Reply::Integer(0) => {
+                return Ok(if item.member.is_some() { integer(0usize) } else { Reply::Null });
+            }
+            failed @ Reply::Error(_) => return Ok(failed),
+            _ => {}
+        }
+        if let failed @ Reply::Error(_) = call(destination, item.length, None)? {
+            self.has_wrong_destination = true;
+            return Ok(failed);
+        }
+        let taken = call(source, item.take, item.member.as_ref())?;
+        let moved = match (&taken, &item.member) {
+            (Reply::Bulk(moved), _) | (Reply::Integer(1), Some(moved)) => moved,
+            _ => return Ok(taken),
+        };
+        match call(destination, item.add, Some(moved))? {
+            // The item must not get lost. A destination of the right type fails only at a limit.
+            Reply::Error(_) => Err(Abort::Fault(Fault::TooLarge)),
+            _ => Ok(taken),
+        }
+    }
+}
+
+/// The value for a step. With `needs_items`, a large collection comes with all its items, never as its root.
+fn read(draft: &mut Draft, needs_items: bool) -> Result<Option<Entry>, WireError> {
+    let value = match draft.entry() {
+        Some(root) if needs_items && generation_of(root).is_some() => {
+            Some(draft.whole(ValueType::of(root))?.into_entry(root.expires_ms))
+        }
+        value => value.cloned(),
+    };
+    draft.charge(SCRIPT_STEP_WORK * value.as_ref().map_or(0, |entry| entry.bytes.len()));
+    Ok(value)
+}
+
+/// Gives a large result of a step its own pages.
+fn split(draft: &mut Draft) -> Result<(), WireError> {
+    draft.entry().and_then(Collection::of).map_or(Ok(()), |collection| draft.store(collection))
+}
+
+/// A write without its comparison: nobody can write between the steps of one change.
+fn unconditional(change: Change) -> Change {
+    match change {
+        Change::Transaction(mut changes) if matches!(changes[..], [Change::IfUnchanged { .. }, _]) => {
+            changes.swap_remove(1)
+        }
+        change => change,
+    }
+}
