@@ -23,6 +23,7 @@
 //! | `blocking` | pops that try several keys or wait, and the [`WaitList`] of a server |
 //! | `table` | all commands by name, parsing, and the commands about other commands |
 //! | `execute` | applies changes at the proposer, in transactions and in scripts |
+//! | `large` | steps for collections in pages: whole reads, loads, and writes in pieces |
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -44,6 +45,7 @@ mod expiry;
 mod hashes;
 mod items;
 mod keys;
+mod large;
 pub mod limits;
 mod lists;
 mod metric;
@@ -61,7 +63,8 @@ mod table;
 pub use args::Keys;
 pub use blocking::{Notice, PopFinding, WaitList, WaiterId};
 pub use change::{
-    Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Publication, Script, ScriptDenial, SetReply,
+    Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, PagedChange, Publication, Script,
+    ScriptDenial, SetReply,
 };
 pub use command::{
     Call, Command, DumpDetail, Eval, Lcs, PipelineOrder, RequestOptions, Source,
@@ -86,6 +89,7 @@ pub use execute::{
     transaction::Guarded,
 };
 pub use expiry::Expiry;
+pub use large::{LargeSteps, ReadProgress, WholeRead, WholeReply};
 pub use metric::{Access, Metric};
 pub use server::{
     connection::{HelloReply, REDIS_VERSION},
@@ -97,6 +101,7 @@ pub use steps::{
     derivation::Derivation,
     pop::{Pop, PopTimeout},
     rename::Rename,
+    restore::Restore,
     sort::{Sort, options::sort_has_key_patterns},
     watched::{Observation, Watch, Watched, watched_bytes},
 };

@@ -55,3 +55,31 @@ const _: () = assert!(CHANGE_BYTES > VALUE_BYTES + ENCODING_BYTES * CHANGES);
 
 /// The most keys of one pop. Each step of a blocked client visits the queues of all its keys.
 pub const POP_KEYS: usize = 1_024;
+
+/// The answer to a reader of a whole collection ends with the page that reaches this many bytes.
+pub(crate) const FETCH_BYTES: usize = 2 * 1024 * 1024;
+/// The same for the part of that answer with the pages that have changed since the last one.
+pub(crate) const CHANGED_PAGE_BYTES: usize = FETCH_BYTES * 3 / 4;
+/// A reader gives up after this many times the requests that a collection without changes needs, ...
+pub(crate) const FETCH_ROUNDS: usize = 8;
+/// ... and this many more.
+pub(crate) const SPARE_FETCHES: usize = 32;
+/// How often a command reads a key again whose collection was replaced during the read.
+pub(crate) const REPLACED_READS: usize = 16;
+/// A change that stores a part of a new collection ends with the page that reaches this many bytes, ...
+pub(crate) const LOAD_BYTES: usize = 2 * 1024 * 1024;
+/// ... or this many pages.
+pub(crate) const LOAD_PAGES: usize = 512;
+/// The pages of a new collection are given up if no further part arrives for this many milliseconds.
+pub(crate) const LOAD_EXPIRY_MS: u64 = 60_000;
+/// The most items, or commands of a transaction, in the first piece of a write that is too large for one change, ...
+pub(crate) const FIRST_PIECE_ITEMS: usize = 256;
+/// ... and in any piece.
+pub(crate) const PIECE_ITEMS: usize = 8_192;
+/// A piece ends with the item that reaches this many bytes.
+pub(crate) const PIECE_BYTES: usize = 1024 * 1024;
+/// Steps whose values have more bytes than this take too long for a thread that serves other clients.
+pub(crate) const SHARD_VALUE_BYTES: usize = 128 * 1024;
+
+// The last page may be as long as a value.
+const _: () = assert!(FETCH_BYTES + VALUE_BYTES < CHANGE_BYTES && LOAD_BYTES + VALUE_BYTES < CHANGE_BYTES);

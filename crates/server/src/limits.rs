@@ -119,6 +119,10 @@ pub(crate) const ACL_LOG_ENTRIES: usize = 4_096;
 pub const SLOW_ARGUMENT_BYTES: usize = 128;
 /// Reply bytes of one command with many keys.
 pub const GATHER_BYTES: usize = 48 * 1024 * 1024;
+/// Reply bytes of one command on a whole collection. The output of its connection may exceed `OUTPUT_HARD_BYTES` by that reply.
+pub const WHOLE_REPLY_BYTES: usize = clockwise_wire::limits::REPLY_BYTES;
+/// Threads that work on whole collections at the same time.
+pub const WORKER_THREADS: usize = 4;
 /// Values that a command over many keys may always read concurrently while their sizes are not known.
 pub const GATHER_FIRST: usize = 4;
 /// While clients hold much memory, an incomplete command of more than this many bytes waits for others.

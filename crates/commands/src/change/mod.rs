@@ -4,8 +4,12 @@
 //! therefore depend only on the change, the old values and the time. The module `execute` applies changes.
 
 mod codec;
+mod paged;
 mod publication;
+mod verbatim;
 
+pub use paged::PagedChange;
+pub(crate) use paged::WANTED_PAGES;
 pub use publication::Publication;
 
 use crate::{Fault, expiry::Expiry, limits::ENCODING_BYTES};
@@ -106,6 +110,14 @@ pub enum Change {
     /// In a transaction: a change of a stored key of the slot, which may also be the key of the request. It is no
     /// transaction, and no other `On`.
     On { key: Bytes, change: Box<Change> },
+    /// One request of a command on a large collection.
+    Paged(Box<PagedChange>),
+}
+
+impl From<PagedChange> for Change {
+    fn from(paged: PagedChange) -> Change {
+        Change::Paged(Box::new(paged))
+    }
 }
 
 /// A Lua script with its arguments. It can access the keys of one slot.
@@ -227,6 +239,7 @@ impl Change {
             | Change::Set { value: bytes, .. } => bytes.len(),
             Change::Transaction(changes) => changes.iter().map(Change::value_bytes).sum(),
             Change::Once { change, .. } => change.value_bytes(),
+            Change::Paged(paged) => paged.encoded_bytes(),
             Change::On { key, change } => key.len() + change.value_bytes(),
             Change::Eval(script) => {
                 let rights = script.rights.as_deref();
@@ -245,6 +258,13 @@ impl Change {
             | Change::IfUnchanged { .. }
             | Change::BitField(_) => 0,
         }
+    }
+
+    /// Whether no client can tell if the change was applied. It may then be sent again after an unknown outcome.
+    #[inline]
+    pub fn is_repeatable(&self) -> bool {
+        use PagedChange::{Fetch, Load, Read};
+        matches!(self, Change::Paged(paged) if matches!(**paged, Read { .. } | Fetch { .. } | Load { .. }))
     }
 
     /// The key and the inner change of [`Change::On`], or no key and this change.
@@ -440,6 +460,9 @@ impl ChangeResult {
     pub fn write(&self, writer: &mut ReplyWriter<'_>) {
         match self {
             ChangeResult::Reply(reply) => writer.reply(reply),
+            ChangeResult::Resp3(bytes) if verbatim::is_valid_in(writer.protocol(), bytes) => {
+                writer.encoded(bytes)
+            }
             ChangeResult::Resp3(bytes) => match parse_resp3(bytes) {
                 Some(reply) => writer.reply(&reply),
                 None => writer.error("ERR internal: the answer of a script is malformed"),

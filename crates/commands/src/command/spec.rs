@@ -222,6 +222,11 @@ impl KeyRead {
         self.reads_age
     }
 
+    /// The command as the client has sent it.
+    pub fn args(&self) -> &Args {
+        &self.args
+    }
+
     /// The reply for this value of the key.
     pub fn reply(&self, draft: &Draft) -> Reply {
         (self.function)(&self.args, draft).unwrap_or_else(|error| Reply::from(&error))

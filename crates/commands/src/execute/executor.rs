@@ -112,6 +112,7 @@ impl<'a> Executor<'a> {
             Change::On { key, change } => self.change(&key, *change),
             Change::Once { change, .. } => self.change(key, *change),
             Change::Transaction(changes) => self.transaction(key, changes),
+            Change::Paged(paged) => super::paged::apply(self, key, *paged).map(ChangeResult::from),
             Change::Eval(script) => self.script(&script),
             Change::IfUnchanged { .. } => Ok(ChangeResult::Conflict),
             change => self.on(key, |draft| change_value(change, draft).into()),
@@ -285,6 +286,7 @@ fn change_value(change: Change, draft: &mut Draft) -> Reply {
         Change::Error { error } => Reply::Error(error),
         Change::Command(_)
         | Change::On { .. }
+        | Change::Paged(_)
         | Change::Once { .. }
         | Change::Transaction(_)
         | Change::Eval(_)

@@ -2,6 +2,7 @@
 
 mod executor;
 mod one_slot;
+mod paged;
 mod script;
 mod several;
 pub(crate) mod transaction;

@@ -178,7 +178,9 @@ fn trim(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let (start, stop) = (integer_at(args, 2)?, integer_at(args, 3)?);
     let list = draft.entries(ValueType::List)?;
     let (len, limit) = (list.len(), draft.removal_limit());
-    let (kept, most) = (rank_range(start, stop, len), limit.unwrap_or(usize::MAX));
+    let kept = rank_range(start, stop, len);
+    // Removing all elements only deletes the key.
+    let most = limit.filter(|_| !kept.is_empty()).unwrap_or(usize::MAX);
     let front = kept.start.min(most);
     let back = (len - kept.end).min(most - front);
     draft.remove_ranges(list, [0..front, len - back..len])?;

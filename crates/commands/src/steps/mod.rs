@@ -7,6 +7,7 @@ pub(crate) mod algebra;
 pub(crate) mod derivation;
 pub(crate) mod pop;
 pub(crate) mod rename;
+pub(crate) mod restore;
 pub(crate) mod sort;
 pub(crate) mod watched;
 
@@ -59,6 +60,8 @@ pub enum Steps {
     Sort(Box<sort::Sort>),
     /// `LMPOP`, `ZMPOP` and the blocking pops. The server runs a pop that may wait in another way.
     Pop(Box<pop::Pop>),
+    /// `RESTORE` with a long payload.
+    Restore(restore::Restore),
     /// `WATCH`.
     Watch {
         /// The keys.
@@ -118,6 +121,7 @@ impl Steps {
             Steps::SetNew(new) => new.uses(key),
             Steps::Sort(sort) => sort.uses(key),
             Steps::Pop(pop) => pop.keys.contains(key),
+            Steps::Restore(restore) => restore.key == key,
             Steps::Watch { keys, .. } => keys.contains(key),
             Steps::Compare { watched } => watched.contains_key(key),
         }
@@ -147,6 +151,7 @@ impl Steps {
             Steps::Sort(sort) => sort.for_each_key(visit),
             Steps::Watch { keys, .. } => keys.iter_mut().for_each(|key| visit(key, None)),
             Steps::Pop(pop) => pop.keys.iter_mut().for_each(|key| visit(key, None)),
+            Steps::Restore(restore) => visit(&mut restore.key, None),
             // No client sends this command. Its keys come from `WATCH`.
             Steps::Compare { .. } => {}
         }
@@ -162,6 +167,7 @@ impl Steps {
             Steps::SetNew(new) => new.memory_bytes(),
             Steps::Sort(sort) => sort.memory_bytes(),
             Steps::Pop(pop) => pop.memory_bytes(),
+            Steps::Restore(restore) => restore.payload.len(),
             Steps::Copy { .. } => 0,
         }
     }
@@ -212,6 +218,7 @@ impl Steps {
             Steps::SetNew(new) => new.next(answer),
             Steps::Sort(sort) => sort.next(answer),
             Steps::Pop(pop) => pop.next(answer),
+            Steps::Restore(restore) => restore.next(answer),
             Steps::Watch { keys, read, watched } => {
                 if let (StepOutcome::Observed(first), Some(key)) = (answer, keys.get(*read)) {
                     // Copy the key: a slice would keep the command's whole input buffer alive.

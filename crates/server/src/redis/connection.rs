@@ -14,6 +14,7 @@ use super::{
     client_control::ClientList,
     gather::Gather,
     held::HeldCommands,
+    large::LargeCommands,
     login::Login,
     pubsub::Subscriber,
     reads::Reader,
@@ -258,6 +259,8 @@ pub(crate) struct Connection {
     pub(crate) waited_ms: u64,
     /// Commands that have a place in `replies`, and wait for an earlier command on their key.
     pub(super) held: HeldCommands,
+    /// Commands that have a place in `replies`, and have turned into steps.
+    pub(super) large: LargeCommands,
     /// The last place in the reply queue that may still start requests after the server began to stop: see [`Connection::last_begun`].
     pub(crate) begun_before_stop: Option<Seq>,
     /// The transaction that is being executed.
@@ -315,6 +318,7 @@ impl Connection {
             admission: Admission::None,
             waited_ms: 0,
             held: HeldCommands::default(),
+            large: LargeCommands::default(),
             begun_before_stop: None,
             due: None,
             broken: false,
@@ -394,14 +398,16 @@ impl Connection {
 
     /// The memory that the connection uses, in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
-        let gathered =
-            self.barrier.and_then(|seq| self.replies.get(seq)).map_or(0, |pending| match &pending.work {
+        let gathered = self.large.running().or(self.barrier).and_then(|seq| self.replies.get(seq)).map_or(
+            0,
+            |pending| match &pending.work {
                 PendingWork::Many(gather) => gather.memory_bytes(),
                 PendingWork::KeyScan(scan) => scan.memory_bytes(),
                 PendingWork::Steps(steps) => steps.memory_bytes(),
                 PendingWork::Pop(pop) => pop.memory_bytes(),
                 _ => 0,
-            });
+            },
+        );
         let queued = [&self.session.transaction, &self.due].into_iter().flatten();
         let queued: usize = queued.map(|transaction| transaction.bytes()).sum();
         let watched = watched_bytes(&self.session.watched);
@@ -451,6 +457,7 @@ impl Connection {
         };
         self.due.is_some()
             || !self.held.is_empty()
+            || self.large.has_write()
             || self.barrier.and_then(|seq| self.replies.get(seq)).is_some_and(writes)
     }
 
@@ -465,7 +472,7 @@ impl Connection {
         commands
             .map(|commands| self.replies.next_seq() + commands as Seq)
             .or(self.barrier)
-            .or(self.held.last())
+            .or(self.held.last().max(self.large.last()))
     }
 
     /// Estimates the size of the reply to a request. `large` is the largest recent reply of the shard.
@@ -482,7 +489,7 @@ impl Connection {
 
     /// Whether the unsent output exceeds the hard limit, so that the connection must be closed.
     pub(crate) fn is_over(&self) -> bool {
-        self.output.waiting() > OUTPUT_HARD_BYTES
+        self.output.waiting() > OUTPUT_HARD_BYTES + self.large.reply_bytes
     }
 
     /// Starts nothing more and drops all replies that are not rendered yet.
@@ -490,6 +497,7 @@ impl Connection {
         self.ended = true;
         self.replies = ReplyQueue::new();
         self.held = HeldCommands::default();
+        self.large = LargeCommands::default();
         self.barrier = None;
         self.due = None;
         self.session.transaction = None;

@@ -1,13 +1,23 @@
 //! The reply to `CW.DUMP`: what a backup keeps of a key.
 
-use crate::version_view::{bytes_of, kind_name};
-use clockwise_commands::{DumpDetail, collection::Collection, rdb};
+use super::large::is_root;
+use crate::version_view::kind_name;
+use bytes::Bytes;
+use clockwise_commands::{
+    DumpDetail, WholeReply,
+    collection::{Collection, Root},
+    rdb,
+};
 use clockwise_core::{
+    change::Entry,
     key,
     layout::Layout,
     version::{Record, Version},
 };
-use clockwise_wire::{context, resp::ReplyWriter};
+use clockwise_wire::{
+    context,
+    resp::{Reply, ReplyWriter},
+};
 use sha2::{Digest, Sha256};
 
 const DIGEST_BYTES: usize = 16;
@@ -24,42 +34,65 @@ pub(super) fn write(
         let sealed = layout.and_then(|layout| record.token().seal(&layout.spec().token_key, key).ok());
         return writer.optional(sealed.map(|sealed| context::to_text(&sealed)).as_deref().map(str::as_bytes));
     }
-    let mut live: Vec<&Version> =
-        record.versions.iter().filter(|version| !version.expired(wall_ms)).collect();
-    if live.is_empty() {
-        return writer.null();
-    }
-    // `GET` answers the last one.
-    live.sort_unstable_by_key(|version| (version.time, version.dot));
-    let value_bytes: usize = live.iter().filter_map(|version| bytes_of(version)).map(<[u8]>::len).sum();
-    if live.iter().any(|version| version.typed && collection_in(version).is_none()) {
-        return writer.error("ERR the key has a value of a type that this server does not know");
-    }
-    writer.array(3);
-    writer.bulk(&digest(&live));
-    writer.integer((key::name(key).len() + value_bytes) as i64);
-    if detail == DumpDetail::Digest {
-        live.clear();
-    }
-    writer.array(live.len());
-    for version in live {
-        let collection = collection_in(version);
-        writer.array(4);
-        writer.bulk(collection.as_ref().map_or("string", |it| it.kind().name()).as_bytes());
-        writer.bulk(kind_name(version.kind).as_bytes());
-        match version.expires_ms {
-            Some(at_ms) => writer.integer(i64::try_from(at_ms).unwrap_or(i64::MAX)),
-            None => writer.null(),
-        }
-        match collection {
-            Some(collection) => writer.bulk(&rdb::encode_collection(&collection)),
-            None => writer.optional(bytes_of(version)),
-        }
+    writer.reply(&values((key, record), detail, wall_ms, None));
+}
+
+/// The reply for a record whose value is a collection in pages. The items may be newer than the digest. That only makes the
+/// next backup fetch them again.
+#[derive(Debug)]
+pub(super) struct WholeDump {
+    pub(super) key: Bytes,
+    pub(super) record: Record,
+    pub(super) wall_ms: u64,
+}
+
+impl WholeReply for WholeDump {
+    fn reply(&self, value: Option<Entry>) -> Reply {
+        let record = (&self.key[..], &self.record);
+        value.map_or(Reply::Null, |whole| values(record, DumpDetail::Values, self.wall_ms, Some(whole)))
     }
 }
 
-fn collection_in(version: &Version) -> Option<Collection> {
-    Collection::of(&version.entry()?)
+/// `whole` takes the place of the root that is the value of the key.
+fn values(
+    (key, record): (&[u8], &Record),
+    detail: DumpDetail,
+    wall_ms: u64,
+    mut whole: Option<Entry>,
+) -> Reply {
+    let mut live: Vec<&Version> =
+        record.versions.iter().filter(|version| !version.expired(wall_ms)).collect();
+    // `GET` answers the last one.
+    live.sort_unstable_by_key(|version| (version.time, version.dot));
+    // No command can read the pages of a root that a later write has replaced.
+    let present = record.plain(wall_ms).map(|version| version.dot);
+    live.retain(|version| !is_root(version) || Some(version.dot) == present);
+    if live.is_empty() {
+        return Reply::Null;
+    }
+    let (mut value_bytes, mut values) = (0, Vec::new());
+    for version in &live {
+        let entry = whole.take_if(|_| is_root(version)).or_else(|| version.entry());
+        let (root, collection) = (entry.as_ref().and_then(Root::of), entry.as_ref().and_then(Collection::of));
+        if entry.as_ref().is_some_and(|entry| entry.typed) && root.is_none() && collection.is_none() {
+            return Reply::Error("ERR the key has a value of a type that this server does not know".into());
+        }
+        let stored_bytes = entry.as_ref().map_or(0, |entry| entry.bytes.len());
+        value_bytes += root.map_or(stored_bytes, |root| root.item_bytes());
+        if detail != DumpDetail::Digest {
+            let expires_ms = entry.as_ref().map_or(version.expires_ms, |entry| entry.expires_ms);
+            let payload = collection.as_ref().map(|it| Bytes::from(rdb::encode_collection(it)));
+            values.push(Reply::Array(vec![
+                Reply::Bulk(collection.map_or("string", |it| it.kind().name()).into()),
+                Reply::Bulk(kind_name(version.kind).into()),
+                expires_ms
+                    .map_or(Reply::Null, |at_ms| Reply::Integer(i64::try_from(at_ms).unwrap_or(i64::MAX))),
+                payload.or(entry.map(|entry| entry.bytes)).map_or(Reply::Null, Reply::Bulk),
+            ]));
+        }
+    }
+    let (digest, size) = (Bytes::copy_from_slice(&digest(&live)), key::name(key).len() + value_bytes);
+    Reply::Array(vec![Reply::Bulk(digest), Reply::Integer(size as i64), Reply::Array(values)])
 }
 
 /// A dot names one write of a key, and so its value. The values are not hashed, because 8 MiB would hold up the shard. The times

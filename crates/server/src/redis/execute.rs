@@ -12,7 +12,7 @@ use super::{
     connection::{Connection, Pending, PendingWork, Ready, outcome_bytes},
     gather::{GatherKind, KeysLeft},
     handler::Handler,
-    pubsub,
+    large, pubsub,
     render::ReplyKind,
     replies::Access,
     scan::{ScanGoal, random_cursor},
@@ -28,7 +28,7 @@ use clockwise_commands::{
 use clockwise_core::{
     gossip::ProtocolLevel,
     limits::RETRY_AHEAD_MS,
-    request::{Basis, Level, Op, Outcome, ReadAnswer, Rejected, Request},
+    request::{Basis, Level, Op, Outcome, Rejected, Request},
     shard::Rmw,
     version::{RetryToken, Token},
 };
@@ -362,7 +362,12 @@ impl Handler<'_> {
         if op == Op::Get
             && let Some(answer) = self.driver.read_from_memory(&key, level)
         {
-            return self.answer_read(kind, answer);
+            let outcome = Outcome::Read(answer);
+            if large::is_involved(&kind, &outcome, self.driver.reading.now.wall_ms) {
+                let seq = self.reserve_place(&Request { key, op, level, timeout_ms }, kind);
+                return self.on_outcome(seq, 0, outcome);
+            }
+            return self.answer_read(kind, outcome);
         }
         self.begin_request(Request { key, op, level, timeout_ms }, kind, 0);
     }
@@ -382,11 +387,11 @@ impl Handler<'_> {
     }
 
     /// Answers a read that needed no request.
-    fn answer_read(&mut self, kind: ReplyKind, answer: ReadAnswer) {
-        let now = self.driver.reading.now;
-        self.driver.metrics.traffic.looked_up(answer.record.plain(now.wall_ms).is_some());
+    fn answer_read(&mut self, kind: ReplyKind, outcome: Outcome) {
+        let wall_ms = self.driver.reading.now.wall_ms;
+        let exists = matches!(&outcome, Outcome::Read(answer) if answer.record.plain(wall_ms).is_some());
+        self.driver.metrics.traffic.looked_up(exists);
         let pending = Pending::new(self.metric, self.driver.reading.mono_us, PendingWork::One(kind));
-        let outcome = Outcome::Read(answer);
         let bytes = outcome_bytes(&outcome);
         let ready = Ready::One(pending, Box::new(outcome));
         if self.client.replies.is_empty() && self.client.can_render(bytes) {

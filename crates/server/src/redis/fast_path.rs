@@ -7,6 +7,7 @@ use super::{
     execute::protocol_level,
     handler::Handler,
     held::{self, Prepared},
+    large,
     render::ReplyKind,
     replies::{Access, KeyUse},
     reply_mode::Silence,
@@ -185,7 +186,7 @@ impl Handler<'_> {
 
     /// Reserves the place of the reply to a command with one request.
     #[inline(always)]
-    fn reserve_place(&mut self, request: &Request, kind: ReplyKind) -> Seq {
+    pub(super) fn reserve_place(&mut self, request: &Request, kind: ReplyKind) -> Seq {
         let pending = Pending {
             metric: self.metric,
             started_us: self.driver.reading.mono_us,
@@ -273,6 +274,9 @@ impl Handler<'_> {
             }
             FastKind::Typed => {
                 self.driver.metrics.traffic.looked_up(true);
+                if large::follows_fast_root(self, seq, &outcome) {
+                    return;
+                }
                 (outcome.record.len(), Some(outcome))
             }
             FastKind::Written => {

@@ -164,6 +164,7 @@ impl Handler<'_> {
         if next.is_some() {
             self.render(next);
         }
+        super::large::resume(self);
         if self.client.subscriber.is_some() {
             super::pubsub::settle(self);
         }

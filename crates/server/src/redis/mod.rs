@@ -28,6 +28,7 @@ mod held;
 mod info;
 mod input;
 mod key_reports;
+mod large;
 mod local_commands;
 mod login;
 mod look_ahead;

@@ -10,6 +10,7 @@ use super::{
     handler::{Counted, Handler},
     held,
     info::Report,
+    large,
     render::ReplyKind,
     routing::KeylessCommand,
     scan::{KeyScan, KeySelection, ScanContext, ScanGoal, ScanStep, is_page, slots_of},
@@ -35,10 +36,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 impl Handler<'_> {
     /// Passes the outcome of a request to the command at `seq`.
-    pub(crate) fn on_outcome(&mut self, seq: Seq, part: u32, outcome: Outcome) {
+    pub(crate) fn on_outcome(&mut self, seq: Seq, part: u32, mut outcome: Outcome) {
         let wall_ms = self.driver.reading.now.wall_ms;
         let work = self.client.replies.get_mut(seq).map(|pending| &mut pending.work);
-        if !matches!(work, Some(PendingWork::Wait(_))) {
+        if !matches!(work, Some(PendingWork::Wait(_) | PendingWork::One(ReplyKind::PagedRead(_)))) {
             self.client.written.answered(&outcome);
             if let Outcome::Read(read) = &outcome {
                 self.driver.metrics.traffic.looked_up(read.record.plain(wall_ms).is_some());
@@ -52,6 +53,11 @@ impl Handler<'_> {
             }
             Some(PendingWork::Steps(_)) => return self.on_step(seq, outcome),
             Some(PendingWork::Pop(_)) => return blocking::on_outcome(self, seq, outcome),
+            Some(PendingWork::One(kind)) if large::is_involved(kind, &outcome, wall_ms) => {
+                let Some(last) = large::on_outcome(self, seq, outcome) else { return };
+                outcome = last;
+                None
+            }
             Some(work) => work.gather(),
         };
         let Some(gather) = gather else {
@@ -89,6 +95,7 @@ impl Handler<'_> {
         let Some(pending) = self.client.replies.get_mut(seq) else { return };
         match &mut pending.work {
             PendingWork::Steps(_) => self.send_step(seq),
+            PendingWork::One(_) => large::ask_proposer(self, seq),
             PendingWork::Pop(_) => blocking::push_back(self, seq),
             PendingWork::KeyScan(scan) if scan.requests.is_none() => self.advance_scan(seq, KeyScan::resume),
             work => {

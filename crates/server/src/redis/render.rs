@@ -42,6 +42,8 @@ pub(crate) enum ReplyKind {
     Number,
     /// Any other read of one key: the command makes the reply from the value.
     Read(Box<KeyRead>),
+    /// Such a read of a collection in pages, which the proposer answers.
+    PagedRead(Box<KeyRead>),
     /// The result of a read-modify-write.
     Change,
     /// `CW.GET`, or with `any_type` `CW.READ`.
@@ -96,16 +98,15 @@ impl Handler<'_> {
         };
         let protocol = self.client.session.protocol;
         let ended = &mut self.queues.ended;
-        while let Some(ready) = next {
+        while let Some(mut ready) = next {
             if let Ready::One(Pending { metric: Metric::Eval | Metric::Exec, .. }, outcome) = &ready {
                 self.client.audit_outcome(self.driver, outcome);
             }
             let (out, expected) = (self.client.output.buffer(), ready.bytes());
-            if expected > CLIENT_READ_BYTES {
-                // Reserved exactly: a buffer that grows by doubling takes up to twice the memory.
-                out.reserve_exact(expected + expected / 64);
-            }
             let begin = out.len();
+            if expected > CLIENT_READ_BYTES {
+                make_room(out, &mut ready, expected);
+            }
             let mut parts = 1;
             let writer = &mut ReplyWriter::new(out, protocol);
             let counted = match &ready {
@@ -154,6 +155,16 @@ impl Handler<'_> {
             next = self.client.next_reply();
         }
         self.mark_dirty();
+    }
+}
+
+/// Prepares the output for a large reply. A rendered reply becomes the buffer of an empty output, which saves a copy.
+#[inline(never)]
+fn make_room(out: &mut Vec<u8>, ready: &mut Ready, expected: usize) {
+    match ready {
+        Ready::Bytes(bytes) if out.is_empty() => std::mem::swap(out, bytes),
+        // Reserved exactly: a buffer that grows by doubling takes up to twice the memory.
+        _ => out.reserve_exact(expected + expected / 64),
     }
 }
 
@@ -218,11 +229,15 @@ fn entry_reply(pending: &Pending, entry: Option<&Entry>, reading: &Reading, writ
     writer.reply(&read.reply(&draft_for_read(entry.cloned(), reading)));
 }
 
-fn draft_for_read(entry: Option<Entry>, reading: &Reading) -> Draft<'static> {
-    // The reads of a pipeline share a reading of the clock, and must not share their random picks.
+pub(super) fn draft_for_read(entry: Option<Entry>, reading: &Reading) -> Draft<'static> {
+    Draft::new(entry, reading.now.wall_ms).with_seed(next_seed())
+}
+
+/// The reads of a pipeline share a reading of the clock, and must not share their random picks.
+pub(super) fn next_seed() -> u64 {
     thread_local!(static SEED: Cell<u64> = Cell::new(super::scan::random()));
     SEED.set(SEED.get().wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
-    Draft::new(entry, reading.now.wall_ms).with_seed(SEED.get())
+    SEED.get()
 }
 
 /// Writes the reply to a command with one request. `published` gets the messages of its scripts.
@@ -247,7 +262,7 @@ fn one(
         (ReplyKind::Count(database), Outcome::Counted(keys)) => {
             writer.integer(i64::try_from(keys[*database]).unwrap_or(i64::MAX))
         }
-        (ReplyKind::Change, Outcome::Changed(changed)) => {
+        (ReplyKind::Change | ReplyKind::PagedRead(_), Outcome::Changed(changed)) => {
             return change_result(&changed.reply, published, writer);
         }
         (ReplyKind::Change, Outcome::Written(_)) => {

@@ -1,31 +1,39 @@
 //! Commands that need several requests, one after another: `COPY`, `RENAME`, `BITOP`, `WATCH`, and `EXEC` after `WATCH`.
 //!
 //! [`Steps`] determines the next request of such a command. Later commands of the connection wait until all steps are done.
+//! Steps that work on a large value are computed on a worker thread.
 
 use super::{
     atomicity::admit_non_atomic,
     connection::{Pending, PendingWork},
     failure::Failure,
-    handler::{Counted, Handler},
+    handler::Handler,
+    large,
     resend::may_keep_retrying,
     transaction::{Form, Transaction},
     watch::{live_entry, majority_level, observation, watch_level},
 };
-use crate::{limits::WATCHED_KEYS, shared::Seq};
+use crate::{
+    driver::Driver,
+    limits::{WATCHED_KEYS, WHOLE_REPLY_BYTES},
+    shared::{Seq, ShardMessage, WorkedStep},
+};
 use bytes::Bytes;
-use clockwise_commands::{ChangeResult, Step, StepOutcome, Steps, UNKNOWN_COMMAND};
+use clockwise_commands::{ChangeResult, LargeSteps, Step, StepOutcome, Steps, UNKNOWN_COMMAND};
 use clockwise_core::{
     gossip::ProtocolLevel,
-    request::{Detail, Op, Outcome, Rejected, Request},
+    request::{Detail, Level, Op, Outcome, Rejected, Request},
 };
-use clockwise_wire::resp::Reply;
+use clockwise_wire::resp::{Protocol, Reply, ReplyWriter};
+use std::sync::Arc;
 
 /// A command that has not done all its steps.
 #[derive(Debug)]
 pub(crate) struct PendingSteps {
-    steps: Steps,
-    /// One of its writes was applied.
-    wrote: bool,
+    /// `None` while a worker thread has them.
+    steps: Option<LargeSteps>,
+    /// Their memory at that time, in bytes.
+    lent_bytes: usize,
     /// For `EXEC`: what is executed if no watched key was written.
     transaction: Option<Box<Transaction>>,
     /// The request of the present step. `None` during a pause, which lasts until the next tick.
@@ -45,6 +53,8 @@ struct StepRequest {
 enum StepKind {
     /// To read a value, or for a read-modify-write.
     Value,
+    /// To read or store pages, which no client can see. It may be sent again.
+    Pages,
     /// To read a key for `WATCH` or `EXEC`.
     Watch,
     /// Like `Watch`, after no majority of the owners has answered: stand-ins count, if the connection's level allows that.
@@ -52,9 +62,21 @@ enum StepKind {
 }
 
 impl PendingSteps {
+    /// `transaction`: for `EXEC`.
+    pub(super) fn new(
+        steps: LargeSteps,
+        transaction: Option<Box<Transaction>>,
+        driver: &Driver,
+    ) -> PendingSteps {
+        let steps =
+            if driver.shared.allows_batches() { steps.with_pages(large::next_load_id()) } else { steps };
+        PendingSteps { steps: Some(steps), lent_bytes: 0, transaction, request: None }
+    }
+
     /// The memory of the values read so far and of the transaction, in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
-        self.steps.memory_bytes() + self.transaction.as_ref().map_or(0, |transaction| transaction.bytes())
+        self.steps.as_ref().map_or(self.lent_bytes, LargeSteps::memory_bytes)
+            + self.transaction.as_ref().map_or(0, |transaction| transaction.bytes())
     }
 
     /// Whether this is an `EXEC` whose transaction waits for the steps.
@@ -69,7 +91,8 @@ impl PendingSteps {
 
     /// The next step. A transaction may begin with a read-modify-write of its watched key.
     fn next(&mut self, answer: StepOutcome) -> Step {
-        let Some(transaction) = &mut self.transaction else { return self.steps.next(answer) };
+        let steps = self.steps.as_mut().expect("no request is under way while a worker has the steps");
+        let Some(transaction) = &mut self.transaction else { return steps.next(answer) };
         // Without a watch there has been no request.
         let has_majority = self.request.as_ref().is_none_or(|request| request.kind == StepKind::Watch);
         match (std::mem::take(&mut transaction.form), answer) {
@@ -92,7 +115,7 @@ impl PendingSteps {
             (Form::Guarding(_), _) => {
                 Step::Reply(Reply::Error(Failure::Unknown { required: 1, acked: 0 }.text().into()))
             }
-            (form, answer) => match (self.steps.next(answer), form) {
+            (form, answer) => match (steps.next(answer), form) {
                 (Step::Begin(true), Form::Guarded(key, guarded, change)) if has_majority => {
                     transaction.form = Form::Guarding(guarded);
                     Step::Change(key, change)
@@ -124,7 +147,7 @@ impl Handler<'_> {
         if (writes || guards) && (self.refuses_command(ProtocolLevel::V2) || self.refuses_level(level)) {
             return;
         }
-        let steps = PendingSteps { steps, wrote: false, transaction, request: None };
+        let steps = PendingSteps::new(LargeSteps::new(steps), transaction, self.driver);
         let seq = self.begin_barrier(PendingWork::Steps(Box::new(steps)));
         self.step(seq, StepOutcome::Begun);
     }
@@ -136,7 +159,7 @@ impl Handler<'_> {
         let Some(Pending { work: PendingWork::Steps(pending), .. }) = self.client.replies.get_mut(seq) else {
             return;
         };
-        let Some(request) = &mut pending.request else { return };
+        let (Some(request), Some(steps)) = (&mut pending.request, &pending.steps) else { return };
         if let Some(failure) = Failure::of(&outcome) {
             let no_majority = matches!(
                 failure,
@@ -148,13 +171,26 @@ impl Handler<'_> {
                 request.kind = StepKind::SloppyWatch;
                 return self.send_step(seq);
             }
-            let is_overloaded = failure == Failure::Rejected(Rejected::Overloaded);
-            if is_overloaded && pending.wrote && may_keep_retrying(request.since_ms, deadline_ms, wall_ms) {
+            let (wrote, is_for_pages) = (steps.has_written(), request.kind == StepKind::Pages);
+            let goes_on = match failure {
+                Failure::Rejected(Rejected::Overloaded) => wrote || is_for_pages || steps.is_slow(),
+                Failure::Unknown { .. } => is_for_pages,
+                _ => false,
+            };
+            if goes_on && may_keep_retrying(request.since_ms, deadline_ms, wall_ms) {
                 return self.queues.retries.push((self.connection, seq));
             }
-            let text =
-                if pending.wrote { failure.in_part().text() } else { failure.explained(&self.driver.shared) };
-            return self.finish_with(seq, Counted::DoneWithTime, |writer| writer.error(&text));
+            let text = match failure {
+                _ if wrote => failure.in_part().text(),
+                Failure::Unknown { required, acked } if is_for_pages => {
+                    Failure::Rejected(Rejected::ReadTimeout { required, acked }).text()
+                }
+                _ => failure.explained(&self.driver.shared),
+            };
+            if let Some(steps) = pending.steps.take_if(|steps| steps.is_slow()) {
+                self.driver.shared.workers.run(move || drop(steps));
+            }
+            return finish_with(self, seq, |writer| writer.error(&text));
         }
         let answer = match outcome {
             Outcome::Read(read) if request.kind == StepKind::Value => {
@@ -165,10 +201,15 @@ impl Handler<'_> {
                 StepOutcome::Observed(observation(&read.record, request.since_ms, wall_ms, is_sloppy))
             }
             Outcome::Changed(changed) => {
-                // A pop goes on only after a step that has changed nothing.
-                pending.wrote = !matches!(pending.steps, Steps::Pop(_));
-                let result = ChangeResult::decode(&changed.reply).unwrap_or(Reply::Null.into());
+                let mut result = ChangeResult::decode(&changed.reply).unwrap_or(Reply::Null.into());
+                // The commands of a waiting transaction publish in their turn.
+                let publishes = pending.transaction.is_none() && result.publishes();
                 self.client.audit_scripts(self.driver, &result);
+                if publishes {
+                    let mut published = Vec::new();
+                    result.take_publications(&mut published);
+                    self.queues.pubsub.outgoing.push_all(self.driver, &published);
+                }
                 StepOutcome::Changed(result)
             }
             _ => StepOutcome::Changed(Reply::Null.into()),
@@ -177,40 +218,74 @@ impl Handler<'_> {
     }
 
     fn step(&mut self, seq: Seq, answer: StepOutcome) {
+        let Some(Pending { work: PendingWork::Steps(pending), .. }) = self.client.replies.get_mut(seq) else {
+            return;
+        };
+        let Some(steps) = pending.steps.take_if(|steps| steps.is_slow()) else {
+            let step = pending.next(answer);
+            return self.take_step(seq, step);
+        };
+        (pending.lent_bytes, pending.request) = (steps.memory_bytes(), None);
+        let (shared, shard) = (Arc::clone(&self.driver.shared), usize::from(self.driver.id));
+        let (connection, protocol) = (self.connection, self.client.session.protocol);
+        self.driver.shared.workers.run(move || {
+            let step = Box::new(work(steps, answer, protocol));
+            shared.mailboxes[shard].post(ShardMessage::Worked { connection, seq, step });
+        });
+    }
+
+    /// A worker thread has computed the next step.
+    pub(crate) fn on_worked(&mut self, seq: Seq, worked: WorkedStep) {
+        let Some(Pending { work: PendingWork::Steps(pending), .. }) = self.client.replies.get_mut(seq) else {
+            return;
+        };
+        match worked {
+            WorkedStep::Next(steps, step) => {
+                pending.steps = Some(steps);
+                self.take_step(seq, step);
+            }
+            WorkedStep::Reply(bytes) => large::finish(self, seq, bytes),
+        }
+    }
+
+    fn take_step(&mut self, seq: Seq, step: Step) {
         let since_ms = self.driver.reading.now.wall_ms;
         let Some(Pending { work: PendingWork::Steps(pending), .. }) = self.client.replies.get_mut(seq) else {
             return;
         };
-        let (key, op, kind) = match pending.next(answer) {
+        let (key, op, kind) = match step {
             Step::Read(key) => (key, Op::Get, StepKind::Value),
             Step::Observe(key) => (key, Op::Get, StepKind::Watch),
-            Step::Change(key, change) => (key, Op::Rmw { change: change.encode() }, StepKind::Value),
+            Step::Change(key, change) => {
+                let kind = if change.is_repeatable() { StepKind::Pages } else { StepKind::Value };
+                (key, Op::Rmw { change: change.encode() }, kind)
+            }
             Step::Pause => {
                 pending.request = None;
                 self.queues.retries.push((self.connection, seq));
                 return self.account();
             }
             Step::Reply(reply) => {
-                return self.finish_with(seq, Counted::DoneWithTime, |writer| writer.reply(&reply));
+                return finish_with(self, seq, |writer| writer.reply(&reply));
             }
             Step::Watch(watched) => {
                 // A key that is watched again keeps its first watch.
                 for (key, watch) in watched {
                     self.client.session.watched.entry(key).or_insert(watch);
                 }
-                return self.finish_with(seq, Counted::DoneWithTime, |writer| writer.ok());
+                return finish_with(self, seq, |writer| writer.ok());
             }
             Step::Begin(unchanged) => {
                 let transaction = pending.transaction.take().filter(|_| unchanged);
                 if transaction.as_ref().is_some_and(|pending| pending.is_split)
                     && let Err(text) = admit_non_atomic(self.driver)
                 {
-                    return self.finish_with(seq, Counted::DoneWithTime, |writer| writer.error(text));
+                    return finish_with(self, seq, |writer| writer.error(text));
                 }
                 let begins =
                     transaction.as_ref().map(|pending| (matches!(pending.form, Form::Atomic), pending.len()));
                 self.client.due = transaction;
-                return self.finish_with(seq, Counted::DoneWithTime, |writer| match begins {
+                return finish_with(self, seq, |writer| match begins {
                     Some((true, _)) => {}
                     // Each command adds its answer to the list that begins here.
                     Some((false, commands)) => writer.array(commands),
@@ -232,13 +307,46 @@ impl Handler<'_> {
         };
         let (session, writes) = (&self.client.session, op.is_write());
         let level = match kind {
+            StepKind::Pages => Level::MAJORITY,
             _ if writes => session.write,
             StepKind::Watch => watch_level(self.driver, session.read),
             StepKind::Value if session.watches(&key) => watch_level(self.driver, session.read),
             StepKind::Value | StepKind::SloppyWatch => majority_level(self.driver, session.read),
         };
-        let timeout_ms = session.timeout_ms;
-        self.submit(Detail::Full, seq, 0, Request { key, op, level, timeout_ms });
+        let request = Request { key, op, level, timeout_ms: session.timeout_ms };
+        match kind {
+            StepKind::Pages => large::submit_unseen(self, seq, request),
+            _ => self.submit(Detail::Full, seq, 0, request),
+        };
         self.account();
     }
+}
+
+fn finish_with(handler: &mut Handler<'_>, seq: Seq, write: impl FnOnce(&mut ReplyWriter<'_>)) {
+    let reply = rendered(handler.client.session.protocol, write);
+    large::finish(handler, seq, reply);
+}
+
+fn rendered(protocol: Protocol, write: impl FnOnce(&mut ReplyWriter<'_>)) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write(&mut ReplyWriter::new(&mut bytes, protocol));
+    bytes
+}
+
+/// Computes the next step on a worker thread, which needs no pauses. The end of a command frees its values there too.
+fn work(mut steps: LargeSteps, answer: StepOutcome, protocol: Protocol) -> WorkedStep {
+    let mut step = steps.next(answer);
+    while step == Step::Pause {
+        step = steps.next(StepOutcome::Begun);
+    }
+    let Step::Reply(reply) = step else { return WorkedStep::Next(steps, step) };
+    let mut bytes = rendered(protocol, |writer| writer.reply(&reply));
+    if bytes.len() > WHOLE_REPLY_BYTES {
+        let code = if steps.has_written() { "UNKNOWN the command was applied, but" } else { "TOOLARGE" };
+        let text = format!("{code} the reply would be longer than {} MiB", WHOLE_REPLY_BYTES >> 20);
+        bytes = rendered(protocol, |writer| writer.error(&text));
+    }
+    // The client's memory is counted by capacity.
+    bytes.shrink_to_fit();
+    WorkedStep::Reply(bytes)
 }

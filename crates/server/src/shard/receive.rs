@@ -118,6 +118,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         | ShardMessage::PubSubQuery(..)
         | ShardMessage::Installed { .. }
         | ShardMessage::Answer { .. }
+        | ShardMessage::Worked { .. }
         | ShardMessage::PopNotice { .. }
         | ShardMessage::PolicyEdited { .. }
         | ShardMessage::ListClients(..)
@@ -151,6 +152,9 @@ fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
         }
         ShardMessage::Answer { connection, seq, result } => {
             clients().with(&mut driver(), connection, |client| client.on_answer(seq, result))
+        }
+        ShardMessage::Worked { connection, seq, step } => {
+            clients().with(&mut driver(), connection, |client| client.on_worked(seq, *step))
         }
         ShardMessage::PopNotice { connection, seq, notice } => {
             clients()

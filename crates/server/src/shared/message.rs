@@ -3,7 +3,7 @@
 use super::{control::InstallError, crossing::Crossing, pubsub::MessageBatch};
 use crate::transport::Detached;
 use bytes::{Bytes, BytesMut};
-use clockwise_commands::{ClientFilter, ClientKill};
+use clockwise_commands::{ClientFilter, ClientKill, LargeSteps, Step};
 use clockwise_core::{
     gossip::Verdict,
     hlc::Hlc,
@@ -81,6 +81,8 @@ pub(crate) enum ShardMessage {
     Checkpoint(std::sync::mpsc::Sender<std::io::Result<clockwise_store::checkpoint::Part>>),
     /// The answer to a command of a client that another thread has worked on, or why nothing was done.
     Answer { connection: ConnectionId, seq: Seq, result: Result<String, String> },
+    /// A worker thread has computed a step of a client's command.
+    Worked { connection: ConnectionId, seq: Seq, step: Box<WorkedStep> },
     /// The wait list has a notice for a blocking pop.
     PopNotice { connection: ConnectionId, seq: Seq, notice: clockwise_commands::Notice },
     /// This server has a newer policy, or its copy of the policy is current again.
@@ -133,6 +135,15 @@ pub(crate) enum ShardMessage {
     Clocks(Judgement),
     /// Stop: accept nothing new, finish the requests in flight, then end.
     Stop,
+}
+
+/// What a worker thread has made of the outcome of a step.
+#[allow(clippy::large_enum_variant, reason = "the message has it in a box")]
+pub(crate) enum WorkedStep {
+    /// The command goes on.
+    Next(LargeSteps, Step),
+    /// The command is finished, with this rendered reply.
+    Reply(Vec<u8>),
 }
 
 /// Messages to the log thread.

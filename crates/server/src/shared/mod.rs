@@ -48,6 +48,7 @@ mod slow_log;
 pub(crate) mod spare;
 mod topology;
 mod upgrade;
+mod workers;
 
 pub(crate) use addresses::look_up_own_name;
 pub(crate) use admin::Permits;
@@ -68,7 +69,7 @@ pub(crate) use membership::MembershipView;
 pub use message::ResourceGuard;
 pub(crate) use message::{
     ClientListQuery, ConnectionId, CountTargets, ExternalRequest, Handover, Lines, LogMessage, Port, Purpose,
-    Seq, ShardMessage,
+    Seq, ShardMessage, WorkedStep,
 };
 pub(crate) use own_load::OwnLoad;
 pub(crate) use resolve::resolve;
@@ -119,6 +120,7 @@ pub(crate) struct Shared {
     pub(crate) secrets: Arc<secrets::ClusterSecrets>,
     pub(crate) log: Arc<LogQueue>,
     pub(crate) jobs: JobQueue,
+    pub(crate) workers: workers::Workers,
     pub(crate) cache_parts: CacheParts,
     pub(crate) metrics: Metrics,
     pub(crate) control: Arc<ControlQueue>,
@@ -196,6 +198,7 @@ impl Shared {
             upgrade: Upgrade::default(),
             log: Arc::new(LogQueue::default()),
             jobs: JobQueue::default(),
+            workers: workers::Workers::default(),
             metrics: Metrics::new(usize::from(shards)),
             control,
             lifecycle: Lifecycle::default(),

@@ -173,6 +173,11 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
+    /// A whole reply that is already encoded in the protocol of this writer.
+    pub fn encoded(&mut self, reply: &[u8]) {
+        self.out.extend_from_slice(reply);
+    }
+
     /// A whole reply. Pushes and attributes, which are no replies, become null.
     pub fn reply(&mut self, reply: &Reply) {
         match reply {

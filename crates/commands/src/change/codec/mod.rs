@@ -2,8 +2,8 @@
 //! releases exchange it, and results are stored with retry tokens. A new command needs no edit here.
 
 use crate::{
-    Change, ChangeResult, ExpireIf, Expiry, Fault, FieldOp, FieldStep, Overflow, Publication, Script,
-    ScriptDenial, SetReply,
+    Change, ChangeResult, ExpireIf, Expiry, Fault, FieldOp, FieldStep, Overflow, PagedChange, Publication,
+    Script, ScriptDenial, SetReply,
     args::is,
     limits::{CHANGES, SCRIPT_MESSAGES},
     reply::ok,
@@ -31,6 +31,8 @@ const LIMITED_SCRIPT_CODE: u8 = 19;
 const ON_CODE: u8 = 21;
 /// The code of a script that declares different keys.
 const NAMES_SCRIPT_CODE: u8 = 22;
+/// The code of a request of a command on a large collection.
+const PAGED_CODE: u8 = 30;
 /// The code of a result that repeats its change.
 const TOO_LARGE_CODE: u8 = 13;
 /// The code of the result of a script with messages.
@@ -123,6 +125,12 @@ impl ChangeResult {
             }
             _ => 0,
         }
+    }
+
+    /// Whether these bytes encode [`ChangeResult::TooLarge`].
+    #[inline]
+    pub fn is_too_large(bytes: &[u8]) -> bool {
+        bytes.first() == Some(&TOO_LARGE_CODE)
     }
 
     /// Decodes a result. `None`: the bytes are malformed, or from a later release.
@@ -235,6 +243,10 @@ impl Encoder {
                 self.byte(16).raw(&token.name.to_le_bytes()).varint(token.number).change(change)
             }
             Change::Error { error } => self.byte(17).bytes(error),
+            Change::Paged(paged) => {
+                paged.encode(&mut self.byte(PAGED_CODE).0);
+                self
+            }
             Change::On { key, change } => self.byte(ON_CODE).bytes(key).change(change),
             Change::Command(args) => match read_form(args) {
                 Some(form) => {
@@ -389,6 +401,7 @@ impl Decoder {
                 change: self.change(Within::Once)?.into(),
             },
             17 => Change::Error { error: self.value()? },
+            PAGED_CODE => PagedChange::decode(&mut self.0)?.into(),
             ON_CODE if within == Within::Transaction => {
                 Change::On { key: self.value()?, change: self.change(Within::On)?.into() }
             }

@@ -1,0 +1,172 @@
+//! The changes with which a client's server reads and writes a collection in pages, and their encoding.
+
+use crate::{Expiry, SetReply};
+use alloc::vec::Vec;
+use bytes::Bytes;
+use clockwise_core::{
+    limits::{BATCH_KEYS, STORED_KEY_BYTES, VALUE_BYTES},
+    varint::{Reader, put_bytes, put_u64},
+};
+use clockwise_wire::{limits::ARGUMENTS, resp::Args};
+
+/// The most pages that one [`PagedChange::Fetch`] asks for.
+pub(crate) const WANTED_PAGES: usize = 512;
+const REPLIES: [SetReply; 4] = [SetReply::Status, SetReply::Old, SetReply::Number, SetReply::Busy];
+const CONDITIONS: [Option<bool>; 3] = [None, Some(false), Some(true)];
+
+/// One request of a command on a large collection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the comment of each variant explains its fields")]
+pub enum PagedChange {
+    /// A command that only reads. `seed` makes its random picks differ from those of other reads.
+    Read { seed: u64, args: Args },
+    /// Answers the root if it has this generation, the pages that were written after `known_changes` changes, and the
+    /// `wanted` pages, each named by number and version.
+    Fetch { generation: u64, known_changes: u64, wanted: Vec<(u64, u64)> },
+    /// Stores pages by their numbers, and keeps their root for a while under the temporary key of the request. The first
+    /// one also stores the header.
+    Load { root: Bytes, is_first: bool, pages: Vec<(u64, Bytes)> },
+    /// Like [`Change::Put`](crate::Change::Put), for the root under a temporary key.
+    Adopt { temporary: Bytes, expiry: Option<Expiry>, only_if: Option<bool>, reply: SetReply },
+    /// `LTRIM` or `ZREMRANGEBY…` [with a limit](crate::Draft::with_removal_limit) on the items that it removes.
+    Remove { limit: u32, args: Args },
+}
+
+impl PagedChange {
+    /// At least the length of the encoding.
+    pub(super) fn encoded_bytes(&self) -> usize {
+        32 + match self {
+            PagedChange::Read { args, .. } | PagedChange::Remove { args, .. } => {
+                args.iter().map(|arg| arg.len() + 4).sum()
+            }
+            PagedChange::Fetch { wanted, .. } => 20 * wanted.len(),
+            PagedChange::Load { root, pages, .. } => {
+                root.len() + pages.iter().map(|(_, page)| page.len() + 14).sum::<usize>()
+            }
+            PagedChange::Adopt { temporary, .. } => temporary.len(),
+        }
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        let numbers = |out: &mut Vec<u8>, all: &[u64]| all.iter().for_each(|number| put_u64(out, *number));
+        let command = |out: &mut Vec<u8>, kind, number, args: &Args| {
+            numbers(out, &[kind, number, args.len() as u64]);
+            args.iter().for_each(|arg| put_bytes(out, arg));
+        };
+        match self {
+            PagedChange::Read { seed, args } => command(out, 0, *seed, args),
+            PagedChange::Fetch { generation, known_changes, wanted } => {
+                numbers(out, &[1, *generation, *known_changes, wanted.len() as u64]);
+                wanted.iter().for_each(|(number, version)| numbers(out, &[*number, *version]));
+            }
+            PagedChange::Load { root, is_first, pages } => {
+                numbers(out, &[2, u64::from(*is_first)]);
+                put_bytes(out, root);
+                put_u64(out, pages.len() as u64);
+                for (number, page) in pages {
+                    put_u64(out, *number);
+                    put_bytes(out, page);
+                }
+            }
+            PagedChange::Adopt { temporary, expiry, only_if, reply } => {
+                let (kind, ms) = match *expiry {
+                    None => (0, 0),
+                    Some(Expiry::InMs(ms)) => (1, ms),
+                    Some(Expiry::AtMs(ms)) => (2, ms),
+                };
+                numbers(out, &[3, kind, ms, index(&CONDITIONS, only_if), index(&REPLIES, reply)]);
+                put_bytes(out, temporary);
+            }
+            PagedChange::Remove { limit, args } => command(out, 4, u64::from(*limit), args),
+        }
+    }
+
+    /// `None`: the input is malformed, or over a limit.
+    pub(super) fn decode(input: &mut Reader) -> Option<PagedChange> {
+        let number = |input: &mut Reader| input.u64().ok();
+        let bytes = |input: &mut Reader, most| input.bytes().ok().filter(|bytes| bytes.len() <= most);
+        Some(match number(input)? {
+            0 => PagedChange::Read { seed: number(input)?, args: command(input)? },
+            1 => PagedChange::Fetch {
+                generation: number(input)?,
+                known_changes: number(input)?,
+                wanted: list(input, WANTED_PAGES, |input| Some((number(input)?, number(input)?)))?,
+            },
+            2 => PagedChange::Load {
+                is_first: variant(input, &[false, true])?,
+                root: bytes(input, VALUE_BYTES)?,
+                pages: list(input, BATCH_KEYS, |input| {
+                    Some((number(input).filter(|number| *number > 0)?, bytes(input, VALUE_BYTES)?))
+                })?,
+            },
+            3 => PagedChange::Adopt {
+                expiry: match (number(input)?, number(input)?) {
+                    (0, 0) => None,
+                    (1, ms) => Some(Expiry::InMs(ms)),
+                    (2, ms) => Some(Expiry::AtMs(ms)),
+                    _ => return None,
+                },
+                only_if: variant(input, &CONDITIONS)?,
+                reply: variant(input, &REPLIES)?,
+                temporary: bytes(input, STORED_KEY_BYTES)?,
+            },
+            4 => PagedChange::Remove { limit: input.u32().ok()?, args: command(input)? },
+            _ => return None,
+        })
+    }
+}
+
+fn index<T: PartialEq>(all: &[T], variant: &T) -> u64 {
+    all.iter().position(|other| other == variant).expect("every variant has a number") as u64
+}
+
+fn variant<T: Copy>(input: &mut Reader, all: &[T]) -> Option<T> {
+    all.get(usize::from(input.u8().ok()?)).copied()
+}
+
+fn list<T>(input: &mut Reader, most: usize, get: impl Fn(&mut Reader) -> Option<T>) -> Option<Vec<T>> {
+    let count = input.u64().ok().filter(|count| *count <= most as u64)?;
+    (0..count).map(|_| get(input)).collect()
+}
+
+fn command(input: &mut Reader) -> Option<Args> {
+    let args = list(input, ARGUMENTS, |input| input.bytes().ok())?;
+    Some(Args::from_slices(&args.iter().map(|arg| &arg[..]).collect::<Vec<_>>()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Change;
+    use alloc::vec;
+
+    #[test]
+    fn paged_changes_keep_their_bytes() {
+        let args = Args::from_slices(&[b"a", b"bc"]);
+        let (temporary, expiry) = ("t".into(), Some(Expiry::AtMs(9)));
+        let all: [(PagedChange, &[u8]); 5] = [
+            (PagedChange::Read { seed: 7, args: args.clone() }, b"\0\x07\x02\x01a\x02bc"),
+            (
+                PagedChange::Fetch { generation: 3, known_changes: 4, wanted: vec![(5, 6)] },
+                b"\x01\x03\x04\x01\x05\x06",
+            ),
+            (
+                PagedChange::Load { root: "r".into(), is_first: true, pages: vec![(2, "p".into())] },
+                b"\x02\x01\x01r\x01\x02\x01p",
+            ),
+            (
+                PagedChange::Adopt { temporary, expiry, only_if: Some(false), reply: SetReply::Busy },
+                b"\x03\x02\x09\x01\x03\x01t",
+            ),
+            (PagedChange::Remove { limit: 8, args }, b"\x04\x08\x02\x01a\x02bc"),
+        ];
+        for (paged, bytes) in all {
+            assert!(paged.encoded_bytes() >= bytes.len());
+            let change = Change::from(paged);
+            let encoded = change.encode();
+            assert_eq!((encoded[0], &encoded[1..]), (30, bytes));
+            assert_eq!(Change::decode(&encoded), Some(change));
+            assert!((0..encoded.len()).all(|length| Change::decode(&encoded.slice(..length)).is_none()));
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Applies the changes with which a client's server reads and writes a collection in pages.
+
+use super::{Abort, executor::Executor};
+use crate::{
+    Draft, Fault, PagedChange, SetReply, SlotDraft,
+    collection::{Root, changed_pages, page_entry, read_page},
+    command::Handler,
+    limits::{CHANGED_PAGE_BYTES, FETCH_BYTES, LOAD_EXPIRY_MS},
+    reply::{error, ok},
+    strings,
+    table::resolve,
+};
+use alloc::{collections::BTreeMap, vec, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::{
+    change::Entry,
+    pages::{PageId, generation_of},
+};
+use clockwise_wire::{error::WireError, resp::Reply};
+
+const LOAD_LOST: &str = "TRYAGAIN storing the collection was interrupted for too long; nothing was applied";
+
+pub(super) fn apply(executor: &mut Executor<'_>, key: &Bytes, change: PagedChange) -> Result<Reply, Abort> {
+    let slot = executor.slot;
+    let reply = match change {
+        PagedChange::Read { seed, args } => {
+            executor.own = core::mem::take(&mut executor.own).with_seed(seed);
+            executor.has_pieces = true;
+            return executor.args(key, &args);
+        }
+        PagedChange::Remove { limit, args } => {
+            let Ok(Handler::Write(remove)) = resolve(&args).map(|spec| spec.handler) else {
+                return Err(Abort::UnknownCommand);
+            };
+            executor.on(key, |draft| {
+                *draft = core::mem::take(draft).with_removal_limit(limit as usize);
+                remove(&args, draft)
+            })?
+        }
+        PagedChange::Fetch { generation, known_changes, wanted } => {
+            executor.on(key, |draft| fetch(draft, slot, (generation, known_changes), &wanted))?
+        }
+        PagedChange::Load { root, is_first, pages } => {
+            executor.on(key, |draft| load(draft, slot, root, is_first, pages))?
+        }
+        PagedChange::Adopt { temporary, expiry, only_if, reply } => {
+            let taken = executor.on(&temporary, |draft| draft.entry().cloned().filter(|_| draft.delete()))?;
+            let Some(root) = taken else { return Ok(error(LOAD_LOST)) };
+            let expires_ms = expiry.map(|expiry| expiry.at_ms(executor.own.wall_ms()));
+            executor.on(key, |draft| adopt(Entry { expires_ms, ..root }, only_if, reply, draft))?
+        }
+    };
+    Ok(reply.unwrap_or_else(|failure| Reply::from(&failure)))
+}
+
+/// Answers the root, its expiry, and the number and the bytes of each page. Null: the key has no root of this generation.
+fn fetch(
+    draft: &Draft,
+    slot: &SlotDraft<'_>,
+    (generation, known_changes): (u64, u64),
+    wanted: &[(u64, u64)],
+) -> Result<Reply, WireError> {
+    let Some(entry) = draft.entry() else { return Ok(Reply::Null) };
+    let Some(root) = Root::of(entry).filter(|root| root.generation() == generation) else {
+        return Ok(Reply::Null);
+    };
+    // After an error the other pages are asked for too, so that all that are not in memory are loaded together.
+    let changed = changed_pages(&root, known_changes, slot, CHANGED_PAGE_BYTES);
+    let mut failure = changed.as_ref().err().cloned();
+    let mut pages: BTreeMap<u64, Bytes> = changed.into_iter().flatten().collect();
+    let mut bytes: usize = pages.values().map(Bytes::len).sum();
+    for &(number, version) in wanted {
+        if bytes >= FETCH_BYTES || slot.fault().is_some_and(|fault| fault != Fault::Unavailable) {
+            break;
+        }
+        if pages.contains_key(&number) {
+            continue;
+        }
+        match read_page(&root, number, version, slot) {
+            Ok(Some(page)) => {
+                bytes += page.len();
+                pages.insert(number, page);
+            }
+            Ok(None) if root.changes() == known_changes => return Err(slot.fail(Fault::Damaged)),
+            Ok(None) => {}
+            Err(error) => failure = Some(error),
+        }
+    }
+    let expiry = entry.expires_ms.map_or(Reply::Null, |ms| Reply::Integer(ms.cast_signed()));
+    let mut reply = vec![Reply::Bulk(entry.bytes.clone()), expiry];
+    reply.extend(
+        pages
+            .into_iter()
+            .flat_map(|(number, page)| [Reply::Integer(number.cast_signed()), Reply::Bulk(page)]),
+    );
+    failure.map_or(Ok(Reply::Array(reply)), Err)
+}
+
+/// `draft` is that of the temporary key.
+fn load(
+    draft: &mut Draft,
+    slot: &SlotDraft<'_>,
+    root: Bytes,
+    is_first: bool,
+    pages: Vec<(u64, Bytes)>,
+) -> Result<Reply, WireError> {
+    let root = Entry { bytes: root, expires_ms: Some(draft.wall_ms() + LOAD_EXPIRY_MS), typed: true };
+    let generation = generation_of(&root).ok_or_else(|| slot.fail(Fault::Damaged))?;
+    let keys: Vec<Bytes> =
+        pages.iter().map(|(number, _)| PageId { generation, number: *number }.key(slot.slot())).collect();
+    if draft.entry().is_some_and(|held| held.bytes == root.bytes) {
+        draft.replace(root);
+    } else if is_first && slot.get(&PageId::header(generation).key(slot.slot()))?.is_none() {
+        draft.adopt(root)?;
+    } else {
+        // The sweep may have deleted earlier pages.
+        return Ok(error(LOAD_LOST));
+    }
+    keys.iter().zip(pages).try_for_each(|(key, (_, page))| slot.put(key, Some(page_entry(page))))?;
+    Ok(ok())
+}
+
+fn adopt(root: Entry, only_if: Option<bool>, reply: SetReply, draft: &mut Draft) -> Result<Reply, WireError> {
+    let is_allowed = only_if.is_none_or(|exists| exists == draft.exists());
+    let reply = strings::set(root.clone(), only_if, reply, draft);
+    if is_allowed {
+        draft.adopt(root)?;
+    }
+    Ok(reply)
+}

@@ -1,0 +1,267 @@
+//! A write of one key that is too large for one atomic change, as several smaller changes. Other clients may see the
+//! states in between.
+
+use crate::{
+    Change, ChangeResult, Fault, PagedChange,
+    args::is,
+    limits::{FIRST_PIECE_ITEMS, PIECE_BYTES, PIECE_ITEMS},
+    reply::{error, ok},
+};
+use alloc::{
+    format,
+    string::{String, ToString},
+    vec::Vec,
+};
+use clockwise_wire::{
+    decimal,
+    resp::{Args, Reply},
+};
+
+/// How many items or commands the next piece may have. It adapts to what the proposer accepts.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PieceSize {
+    items: usize,
+    was_too_large: bool,
+}
+
+impl PieceSize {
+    /// `refused`: so many were too many for one change.
+    pub(super) fn below(refused: usize) -> PieceSize {
+        PieceSize { items: (refused / 2).clamp(1, FIRST_PIECE_ITEMS), was_too_large: false }
+    }
+
+    pub(super) fn items(self) -> usize {
+        self.items
+    }
+
+    /// Grows slowly after a refusal, because each refused piece costs as much as one that is applied.
+    pub(super) fn grow(&mut self) {
+        let growth = if self.was_too_large { self.items.div_ceil(16) } else { self.items / 2 + 1 };
+        self.items = (self.items + growth).min(PIECE_ITEMS);
+    }
+
+    /// A piece of `refused` items was too large. Returns whether a smaller one is possible.
+    pub(super) fn shrink(&mut self, refused: usize) -> bool {
+        *self = PieceSize { items: (refused / 2).max(1), was_too_large: true };
+        refused > 1
+    }
+}
+
+/// What is left of a command.
+#[derive(Debug)]
+enum Rest {
+    /// Items of `width` arguments each, from argument `next` on. Every piece repeats the arguments before `first`.
+    Items { first: usize, next: usize, width: usize, adds_replies: bool },
+    /// A pop whose last argument is its count.
+    Pop { count: usize, popped: Option<Reply> },
+    /// `LREM`.
+    Occurrences { count: usize, from_tail: bool },
+    /// `LTRIM`: the indices of what is kept.
+    Trim { start: i64, stop: i64 },
+    /// `ZREMRANGEBYRANK`: the ranks of what is removed.
+    Ranks { start: i64, stop: i64 },
+    /// `ZREMRANGEBYSCORE` and `ZREMRANGEBYLEX`, which every piece repeats.
+    Span,
+}
+
+/// One command with its progress.
+#[derive(Debug)]
+pub(super) struct Pieces {
+    args: Args,
+    rest: Rest,
+    size: PieceSize,
+    /// The items of the piece that is under way.
+    asked: usize,
+    /// The sum of the replies so far.
+    total: i64,
+    popped_bytes: usize,
+    has_applied: bool,
+}
+
+impl Pieces {
+    /// `None`: the command cannot be divided.
+    pub(super) fn of(args: &Args) -> Option<Pieces> {
+        let name = args.get(0)?.to_ascii_lowercase();
+        let number = |index| args.get(index).and_then(decimal::parse_i64);
+        let items = |first, width, adds_replies| Rest::Items { first, next: first, width, adds_replies };
+        let pop = || Some(Rest::Pop { count: number(args.len() - 1)?.try_into().ok()?, popped: None });
+        let rest = match &name[..] {
+            b"hset" => items(2, 2, true),
+            b"hmset" => items(2, 2, false),
+            b"sadd" | b"srem" | b"hdel" | b"zrem" => items(2, 1, true),
+            b"lpush" | b"rpush" | b"lpushx" | b"rpushx" => items(2, 1, false),
+            b"zadd" => {
+                let is_option = |word: &&[u8]| ["nx", "xx", "gt", "lt", "ch"].iter().any(|it| is(word, it));
+                let first = 2 + args.iter().skip(2).take_while(is_option).count();
+                Some(items(first, 2, true)).filter(|_| (args.len() - first).is_multiple_of(2))?
+            }
+            b"lpop" | b"rpop" | b"spop" | b"zpopmin" | b"zpopmax" if args.len() == 3 => pop()?,
+            b"lmpop" | b"zmpop" if number(1) == Some(1) => pop()?,
+            b"blmpop" | b"bzmpop" if number(2) == Some(1) => pop()?,
+            b"lrem" => {
+                let count = number(2)?;
+                let most = usize::try_from(count.unsigned_abs()).ok().filter(|most| *most > 0);
+                Rest::Occurrences { count: most.unwrap_or(usize::MAX), from_tail: count < 0 }
+            }
+            b"ltrim" => Rest::Trim { start: number(2)?, stop: number(3)? },
+            b"zremrangebyrank" => Rest::Ranks { start: number(2)?, stop: number(3)? },
+            b"zremrangebyscore" | b"zremrangebylex" => Rest::Span,
+            _ => return None,
+        };
+        let size = PieceSize::below(match rest {
+            Rest::Items { first, width, .. } => (args.len() - first) / width,
+            Rest::Pop { count, .. } | Rest::Occurrences { count, .. } => count,
+            Rest::Trim { .. } | Rest::Ranks { .. } | Rest::Span => usize::MAX,
+        });
+        Some(Pieces {
+            args: args.clone(),
+            rest,
+            size,
+            asked: 0,
+            total: 0,
+            popped_bytes: 0,
+            has_applied: false,
+        })
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.args.frame_bytes() + self.popped_bytes
+    }
+
+    /// The next piece.
+    pub(super) fn change(&mut self) -> Change {
+        let args = &self.args;
+        self.asked = self.size.items();
+        let limited = |args| PagedChange::Remove { limit: self.size.items() as u32, args }.into();
+        match self.rest {
+            Rest::Items { first, next, width, .. } => {
+                let (mut piece, mut bytes): (Vec<&[u8]>, _) = (args.iter().take(first).collect(), 0);
+                for item in (next..args.len()).step_by(width).take(self.asked) {
+                    piece.extend((item..item + width).filter_map(|index| args.get(index)));
+                    bytes += piece[piece.len() - width..].iter().map(|arg| arg.len()).sum::<usize>();
+                    if bytes >= PIECE_BYTES {
+                        break;
+                    }
+                }
+                self.asked = (piece.len() - first) / width;
+                Change::Command(Args::from_slices(&piece))
+            }
+            Rest::Pop { count, .. } => {
+                self.asked = self.asked.min(count);
+                Change::Command(with_numbers(args, args.len() - 1, &[self.asked as i64]))
+            }
+            Rest::Occurrences { count, from_tail } => {
+                self.asked = self.asked.min(count);
+                Change::Command(with_numbers(args, 2, &[self.asked as i64 * if from_tail { -1 } else { 1 }]))
+            }
+            Rest::Trim { start, stop } | Rest::Ranks { start, stop } => {
+                limited(with_numbers(args, 2, &[start, stop]))
+            }
+            Rest::Span => limited(args.clone()),
+        }
+    }
+
+    /// Takes the result of a piece. Returns the reply of the command when it is finished.
+    pub(super) fn on_result(&mut self, result: ChangeResult) -> Option<Reply> {
+        let bytes = result.value_bytes();
+        let reply = match result {
+            ChangeResult::TooLarge(_) if self.size.shrink(self.asked) => return None,
+            ChangeResult::TooLarge(_) => error(Fault::TooLarge.text()),
+            result => result.into_reply(),
+        };
+        if let Reply::Error(text) = &reply {
+            return Some(match &mut self.rest {
+                _ if !self.has_applied => reply,
+                // The elements are removed already, and an error would lose them.
+                Rest::Pop { popped, .. } => popped.take().unwrap_or(reply),
+                _ => in_part(text),
+            });
+        }
+        self.has_applied = true;
+        self.size.grow();
+        self.advance(reply, bytes)
+    }
+
+    fn advance(&mut self, reply: Reply, reply_bytes: usize) -> Option<Reply> {
+        let number = integer_of(Some(&reply));
+        self.total += number;
+        let (asked, total) = (self.asked, Reply::Integer(self.total));
+        let was_last = (number as usize) < asked;
+        match &mut self.rest {
+            Rest::Items { next, width, adds_replies, .. } => {
+                *next += asked * *width;
+                (*next >= self.args.len()).then_some(if *adds_replies { total } else { reply })
+            }
+            Rest::Pop { count, popped } => {
+                let added = append(popped, reply);
+                self.popped_bytes += reply_bytes + added * size_of::<Reply>();
+                *count -= asked;
+                popped.take_if(|_| added < asked || *count == 0)
+            }
+            Rest::Occurrences { count, .. } => {
+                *count -= asked;
+                (was_last || *count == 0).then_some(total)
+            }
+            Rest::Trim { start, stop } => {
+                let removed = reply.as_elements().unwrap_or_default();
+                let (head, tail) = (integer_of(removed.first()), integer_of(removed.get(1)));
+                // Each index stays with its element: an end comes closer by what is removed there.
+                for index in [start, stop] {
+                    *index = if *index < 0 { (*index + tail).min(-1) } else { (*index - head).max(0) };
+                }
+                (head + tail != asked as i64).then(ok)
+            }
+            Rest::Ranks { start, stop } => {
+                // The lowest ranks of the span are gone. Done if an index has passed its end of the set.
+                let is_used_up = *start < 0 && *start + number >= 0 || *stop >= 0 && *stop < number;
+                *start += if *start < 0 { number } else { 0 };
+                *stop -= if *stop >= 0 { number } else { 0 };
+                (was_last || is_used_up).then_some(total)
+            }
+            Rest::Span => was_last.then_some(total),
+        }
+    }
+}
+
+/// The error of a command that has failed after some of its pieces. Clients must not take it for one that allows a retry.
+pub(super) fn in_part(text: &[u8]) -> Reply {
+    let text = String::from_utf8_lossy(text);
+    let text = text.trim_end_matches("; nothing was applied");
+    Reply::Error(format!("UNKNOWN a part of the command was applied, and then: {text}").into())
+}
+
+fn integer_of(reply: Option<&Reply>) -> i64 {
+    if let Some(Reply::Integer(number)) = reply { *number } else { 0 }
+}
+
+/// The command with these numbers in place of the arguments from `at` on.
+fn with_numbers(args: &Args, at: usize, numbers: &[i64]) -> Args {
+    let texts: Vec<String> = numbers.iter().map(i64::to_string).collect();
+    let mut all: Vec<&[u8]> = args.iter().collect();
+    all.splice(at..at + texts.len(), texts.iter().map(String::as_bytes));
+    Args::from_slices(&all)
+}
+
+/// The elements in the reply of a pop. `LMPOP` and its relatives have them behind the key.
+fn elements(reply: &mut Reply) -> Option<&mut Vec<Reply>> {
+    let (Reply::Array(all) | Reply::Set(all)) = reply else { return None };
+    if matches!(all[..], [Reply::Bulk(_), Reply::Array(_)]) { elements(&mut all[1]) } else { Some(all) }
+}
+
+/// Adds the reply of a pop to those before it, and returns how many elements it has.
+fn append(all: &mut Option<Reply>, mut piece: Reply) -> usize {
+    let added = match &mut piece {
+        Reply::Pairs(pairs) => pairs.len(),
+        piece => elements(piece).map_or(0, |elements| elements.len()),
+    };
+    match (all.as_mut(), &mut piece) {
+        (None, _) => *all = Some(piece),
+        (Some(Reply::Pairs(all)), Reply::Pairs(pairs)) => all.append(pairs),
+        (Some(all), piece) => {
+            if let Some((all, more)) = elements(all).zip(elements(piece)) {
+                all.append(more);
+            }
+        }
+    }
+    added
+}

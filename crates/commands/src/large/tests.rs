@@ -1,0 +1,358 @@
+//! Runs commands as a client's server does, against a proposer with all keys in memory.
+
+use super::*;
+use crate::{
+    Call, Command, PagedChange, Restore,
+    collection::{Collection, Item, Root, ValueType},
+    no_scripts, rdb,
+    reply::{integer, ok},
+};
+use alloc::{
+    format,
+    string::{String, ToString},
+    vec,
+    vec::Vec,
+};
+use clockwise_core::{
+    change::{Conditions, Effect, Target},
+    pages::PageId,
+    slot::Slot,
+};
+use clockwise_wire::resp::Args;
+use core::ops::Range;
+
+#[derive(Default)]
+struct Store {
+    keys: BTreeMap<Bytes, Entry>,
+    wall_ms: u64,
+    /// How many commands have gone on in steps.
+    divided: usize,
+}
+
+fn args(line: &str) -> Args {
+    Args::from_slices(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+}
+
+fn command(line: &str) -> Change {
+    Change::Command(args(line))
+}
+
+/// Long enough for a few thousand to exceed the pages of one change.
+fn name(number: usize) -> String {
+    format!("{number:0400}")
+}
+
+fn words(numbers: impl Iterator<Item = usize>, word: impl Fn(usize) -> String) -> String {
+    numbers.map(word).collect::<Vec<_>>().join(" ")
+}
+
+fn names(numbers: impl Iterator<Item = usize>) -> Vec<Reply> {
+    numbers.map(|number| Reply::Bulk(name(number).into())).collect()
+}
+
+fn text(reply: &Reply) -> String {
+    let Reply::Error(text) = reply else { panic!("an error was expected") };
+    String::from_utf8_lossy(text).into()
+}
+
+impl Store {
+    fn live(&self, key: &[u8]) -> Option<Entry> {
+        self.keys.get(key).filter(|entry| entry.expires_ms.is_none_or(|at_ms| at_ms > self.wall_ms)).cloned()
+    }
+
+    fn change(&mut self, key: &Bytes, change: &Change) -> ChangeResult {
+        self.wall_ms += 1;
+        let old = self.live(key);
+        let target = Target { key, old: old.as_ref(), others: &self.keys };
+        let changed = crate::apply(&change.encode(), target, Conditions::at(self.wall_ms), no_scripts);
+        for (key, effect) in changed.others.into_iter().chain([(key.clone(), changed.effect)]) {
+            match effect {
+                Effect::None => {}
+                Effect::Delete => drop(self.keys.remove(&key)),
+                Effect::Set(entry) => drop(self.keys.insert(key, entry)),
+            }
+        }
+        ChangeResult::decode(&changed.reply).unwrap()
+    }
+
+    /// `meanwhile` is called before each request.
+    fn steps(&mut self, steps: LargeSteps, mut meanwhile: impl FnMut(&mut Store, &Step)) -> Reply {
+        let (mut steps, mut outcome) = (steps.with_pages(u128::from(self.wall_ms) << 8), StepOutcome::Begun);
+        loop {
+            let step = steps.next(outcome);
+            if matches!(step, Step::Read(_) | Step::Change(..)) {
+                meanwhile(self, &step);
+            }
+            outcome = match step {
+                Step::Read(key) => StepOutcome::Value(self.live(&key)),
+                Step::Change(key, change) => StepOutcome::Changed(self.change(&key, &change)),
+                Step::Pause => StepOutcome::Begun,
+                Step::Reply(reply) => return reply,
+                other => panic!("{other:?}"),
+            };
+        }
+    }
+
+    fn send(&mut self, key: &Bytes, change: Change, meanwhile: impl FnMut(&mut Store, &Step)) -> Reply {
+        match self.change(key, &change) {
+            ChangeResult::TooLarge(_) => {
+                self.divided += 1;
+                self.steps(LargeSteps::instead_of(key, change, self.wall_ms).unwrap(), meanwhile)
+            }
+            result => result.into_reply(),
+        }
+    }
+
+    fn run_with(&mut self, line: &str, meanwhile: impl FnMut(&mut Store, &Step)) -> Reply {
+        match Call::parse(&args(line)).unwrap().command {
+            Command::Steps(steps) => self.steps(LargeSteps::new(steps), meanwhile),
+            Command::Modify { key, change } => self.send(&key, change, meanwhile),
+            Command::Read { key, read } => {
+                self.steps(LargeSteps::read(key, Box::new((*read, 0, 0))), meanwhile)
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn run(&mut self, line: &str) -> Reply {
+        self.run_with(line, |_, _| {})
+    }
+
+    /// Runs a command that must be too large for one change.
+    fn run_divided(&mut self, line: &str) -> Reply {
+        let before = self.divided;
+        let reply = self.run(line);
+        assert_eq!(self.divided, before + 1, "{} fits into one change", &line[..line.len().min(30)]);
+        reply
+    }
+
+    fn restore(&mut self, key: &'static str, kind: ValueType, numbers: Range<usize>) -> Reply {
+        let names: Vec<String> = numbers.map(name).collect();
+        let items = names.iter().map(|name| Item::member(name.as_bytes())).collect();
+        let payload = rdb::encode_collection(&Collection::from_unordered(kind, items).unwrap());
+        let restore = Restore::new(key.into(), payload.into(), None, false);
+        self.steps(LargeSteps::new(Steps::Restore(restore)), |_, _| {})
+    }
+
+    fn with(key: &'static str, kind: ValueType, len: usize) -> Store {
+        let mut store = Store::default();
+        assert_eq!(store.restore(key, kind, 0..len), ok());
+        store
+    }
+
+    /// The root of a key, whose header must lead back to the key.
+    fn root(&self, key: &str) -> Root {
+        let root = Root::of(&self.keys[key.as_bytes()]).unwrap();
+        assert_eq!(self.keys[&PageId::header(root.generation()).key(Slot::of(key.as_bytes()))].bytes, key);
+        root
+    }
+}
+
+fn is_fetch(step: &Step) -> bool {
+    matches!(step, Step::Change(_, Change::Paged(paged)) if matches!(**paged, PagedChange::Fetch { .. }))
+}
+
+#[test]
+fn a_whole_read_shows_one_moment_of_a_collection_that_keeps_changing() {
+    let (mut store, mut moves) = (Store::with("l", ValueType::List, 20_000), 0);
+    let reply = store.run_with("LRANGE l 0 -1", |store, _| {
+        for _ in 0..50 {
+            store.run("LPOP l");
+            store.run(&format!("RPUSH l {}", name(20_000 + moves)));
+            moves += 1;
+        }
+    });
+    assert!(moves >= 200);
+    assert!(reply == Reply::Array(names(moves..20_000 + moves)));
+}
+
+#[test]
+fn a_whole_read_follows_a_key_that_is_replaced_and_reports_a_lost_page() {
+    let mut store = Store::with("s", ValueType::Set, 2_000);
+    let reply = store.run_with("SMEMBERS s", |store, step| {
+        if is_fetch(step) {
+            store.keys.remove("s".as_bytes());
+            store.run("SADD s a");
+        }
+    });
+    assert_eq!(reply, Reply::Set(vec![Reply::Bulk("a".into())]));
+
+    let mut store = Store::with("s", ValueType::Set, 200);
+    let reply = store.run_with("SMEMBERS s", |store, step| {
+        if is_fetch(step) {
+            store.keys.remove("s".as_bytes());
+            store.restore("s", ValueType::Set, 0..200);
+        }
+    });
+    assert!(text(&reply).starts_with("TRYAGAIN"));
+
+    store.keys.remove(&PageId { generation: store.root("s").generation(), number: 2 }.key(Slot::of(b"s")));
+    assert!(text(&store.run("SMEMBERS s")).starts_with("DAMAGED"));
+}
+
+#[test]
+fn a_whole_read_gives_up_if_too_many_pages_change() {
+    let (mut store, mut round) = (Store::with("l", ValueType::List, 2_000), 0);
+    let reply = store.run_with("LRANGE l 0 -1", |store, step| {
+        // Stands for answers that are outdated by the time they arrive: the proposer sends no page that is wanted.
+        if is_fetch(step) {
+            round += 1;
+            store.run(&format!("LSET l 0 {round}"));
+            store.keys.remove(
+                &PageId { generation: store.root("l").generation(), number: 100 }.key(Slot::of(b"l")),
+            );
+        }
+    });
+    assert!(text(&reply).starts_with("TRYAGAIN"));
+}
+
+#[test]
+fn a_loaded_collection_appears_at_once_with_its_expiry() {
+    let mut store = Store::with("a", ValueType::List, 12_000);
+    store.run("PEXPIREAT a 900000");
+    let mut loads = 0;
+    let reply = store.run_with("COPY a b", |store, step| {
+        loads += usize::from(matches!(step, Step::Change(key, _) if key != "a" && key != "b"));
+        assert_eq!(store.live(b"b"), None);
+    });
+    assert!(reply == integer(1) && loads > 2);
+    assert_eq!((store.root("b").len(), store.live(b"b").unwrap().expires_ms), (12_000, Some(900_000)));
+    assert!(store.run("LRANGE b 0 -1") == Reply::Array(names(0..12_000)));
+    assert_eq!(store.run("COPY a b"), integer(0));
+    assert_eq!(store.keys.values().filter(|entry| Root::of(entry).is_some()).count(), 2);
+    assert!(text(&store.restore("b", ValueType::Set, 0..200)).starts_with("BUSYKEY"));
+}
+
+#[test]
+fn a_load_fails_once_its_temporary_key_has_expired() {
+    let (mut store, mut loads) = (Store::with("a", ValueType::List, 12_000), 0);
+    let reply = store.run_with("COPY a b", |store, step| {
+        loads += usize::from(matches!(step, Step::Change(key, _) if key != "a"));
+        store.wall_ms += if loads == 2 { 61_000 } else { 0 };
+    });
+    assert!(text(&reply).starts_with("TRYAGAIN") && store.live(b"b").is_none());
+}
+
+#[test]
+fn conditions_on_whole_values_notice_writes_to_their_pages() {
+    for line in ["RENAME a b", "SUNIONSTORE a a x"] {
+        let (mut store, mut is_first) = (Store::with("a", ValueType::Set, 500), true);
+        let reply = store.run_with(line, |store, step| {
+            if matches!(step, Step::Change(..)) && !is_fetch(step) && core::mem::take(&mut is_first) {
+                store.run("SADD a late");
+            }
+        });
+        let is_rename = line.starts_with("RENAME");
+        assert_eq!(reply, if is_rename { ok() } else { integer(501) });
+        assert_eq!(store.root(if is_rename { "b" } else { "a" }).len(), 501);
+        assert_eq!(store.live(b"a").is_none(), is_rename);
+    }
+}
+
+#[test]
+fn commands_with_many_items_run_in_pieces() {
+    let mut store = Store::with("s", ValueType::Set, 20_000);
+    let scattered = words(19_000..23_000, name);
+    assert_eq!(store.run_divided(&format!("SADD s {scattered}")), integer(3_000));
+    assert_eq!(store.run_divided(&format!("SREM s {scattered}")), integer(4_000));
+    let Reply::Set(mut popped) = store.run_divided("SPOP s 3000") else { panic!("it answers a set") };
+    assert_eq!(popped.len(), 3_000);
+    popped.extend_from_slice(store.run("SMEMBERS s").as_elements().unwrap());
+    popped.sort_by(|a, b| a.as_bytes().cmp(&b.as_bytes()));
+    assert!(popped == names(0..19_000));
+
+    let scored = |numbers, offset| words(numbers, |number| format!("{} {}", number + offset, name(number)));
+    assert_eq!(store.run_divided(&format!("ZADD z {}", scored(0..9_000, 0))), integer(9_000));
+    assert_eq!(store.run_divided(&format!("ZADD z XX CH {}", scored(5_000..10_000, 1))), integer(4_000));
+    let Reply::Pairs(lowest) = store.run_divided("ZPOPMIN z 3000") else { panic!("it answers pairs") };
+    assert!(lowest.into_iter().map(|(member, _)| member).eq(names(0..3_000)));
+}
+
+#[test]
+fn removals_in_pieces_remove_what_one_change_would() {
+    let spans = [(6_000, -6_001), (-14_000, 13_999), (6_000, 13_999), (-14_000, -6_001)];
+    for (start, stop) in spans {
+        let mut store = Store::with("l", ValueType::List, 20_000);
+        assert_eq!(store.run_divided(&format!("LTRIM l {start} {stop}")), ok());
+        assert!(store.run("LRANGE l 0 -1") == Reply::Array(names(6_000..14_000)));
+    }
+    let ranks = [
+        "RANK z 3000 -3001",
+        "RANK z -6000 5999",
+        "RANK z 3000 5999",
+        "RANK z -6000 -3001",
+        "SCORE z 3000 (6000",
+    ];
+    let mut full = Store::default();
+    full.run(&format!("ZADD z {}", words(0..9_000, |number| format!("{number} {}", name(number)))));
+    for span in ranks {
+        let mut store = Store { keys: full.keys.clone(), ..full };
+        assert_eq!(store.run_divided(&format!("ZREMRANGEBY{span}")), integer(3_000));
+        assert!(store.run("ZRANGE z 0 -1") == Reply::Array(names((0..3_000).chain(6_000..9_000))));
+    }
+}
+
+#[test]
+fn a_trim_in_pieces_keeps_elements_that_are_pushed_meanwhile() {
+    let (mut store, mut pushed) = (Store::with("l", ValueType::List, 30_000), 0);
+    let reply = store.run_with("LTRIM l 0 9999", |store, _| {
+        pushed += 1;
+        store.run(&format!("LPUSH l {}", name(100_000 + pushed)));
+    });
+    assert!(reply == ok() && pushed > 1);
+    let expected = names((100_001..=100_000 + pushed).rev().chain(0..10_000 - pushed));
+    assert!(store.run("LRANGE l 0 -1") == Reply::Array(expected));
+}
+
+#[test]
+fn pops_with_a_large_count_answer_all_elements_in_order() {
+    let mut store = Store::with("l", ValueType::List, 40_000);
+    assert!(store.run_divided("RPOP l 12000") == Reply::Array(names((28_000..40_000).rev())));
+    let expected = Reply::Array(vec![Reply::Bulk("l".into()), Reply::Array(names(0..12_000))]);
+    assert!(store.run("LMPOP 2 missing l LEFT COUNT 12000") == expected);
+    assert!(store.run_divided("LPOP l 99999") == Reply::Array(names(12_000..28_000)));
+    assert_eq!(store.live(b"l"), None);
+}
+
+#[test]
+fn a_transaction_in_pieces_keeps_its_order_and_its_watch() {
+    let (mut store, key) = (Store::with("{t}s", ValueType::Set, 20_000), Bytes::from("{t}s"));
+    let on = |key: &'static str, line: &str| Change::On { key: key.into(), change: Box::new(command(line)) };
+    let transaction = |store: &Store| {
+        let mut changes =
+            vec![Change::IfUnchanged { digest: store.live(b"{t}s").as_ref().map(Entry::digest) }];
+        changes.push(command(&format!("SADD {{t}}s {}", words(20_000..23_000, name))));
+        changes.extend((0..3_000).map(|number| command(&format!("SREM {{t}}s {}", name(number)))));
+        changes.extend([
+            on("{t}l", "RPUSH {t}l a"),
+            command("SMEMBERS {t}s"),
+            on("{t}c", "SUNIONSTORE {t}c {t}s"),
+        ]);
+        Change::Transaction(changes)
+    };
+    let mut others = 0;
+    let aborted = store.send(&key, transaction(&store), |store, _| {
+        others += 1;
+        store.run(&format!("SADD {{t}}s {others}"));
+    });
+    assert_eq!((aborted, store.root("{t}s").len()), (Reply::NullArray, 20_000 + others));
+    store.run(&format!("SREM {{t}}s {}", words(1..=others, |number| number.to_string())));
+
+    let mut expected = vec![integer(3_000)];
+    expected.extend(vec![integer(1); 3_001]);
+    expected.extend([Reply::Set(names(3_000..23_000)), integer(20_000)]);
+    assert!(store.send(&key, transaction(&store), |_, _| {}) == Reply::Array(expected));
+    assert_eq!(store.root("{t}c").len(), 20_000);
+}
+
+#[test]
+fn a_failure_after_the_first_piece_is_no_reason_to_retry() {
+    let (mut store, mut pieces) = (Store::with("s", ValueType::Set, 20_000), 0);
+    let reply = store.run_with(&format!("SREM s {}", words(0..4_000, name)), |store, _| {
+        pieces += 1;
+        if pieces == 3 {
+            store.keys.insert("s".into(), Entry::string("text".into(), None));
+        }
+    });
+    assert!(text(&reply).starts_with("UNKNOWN a part of the command was applied, and then: WRONGTYPE"));
+}

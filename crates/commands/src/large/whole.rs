@@ -1,0 +1,132 @@
+//! Reads all items of a collection in pages, as they were at one moment, while other clients change it.
+//!
+//! Each answer has the present root and the pages that have changed since the root before. The rest of the answer is for pages
+//! that the reader still lacks. The read ends when no page of its newest root is missing.
+
+use crate::{
+    Change, ChangeResult, Fault, PagedChange,
+    args::answer,
+    change::WANTED_PAGES,
+    collection::{Root, Snapshot},
+    limits::{FETCH_BYTES, FETCH_ROUNDS, SPARE_FETCHES, WHOLE_BYTES},
+};
+use alloc::{format, string::String};
+use bytes::Bytes;
+use clockwise_core::change::Entry;
+use clockwise_wire::{error::WireError, resp::Reply};
+
+/// The read of one whole collection. The caller sends each change as a read-modify-write of the collection's key. The
+/// changes write nothing, so they may be sent again.
+#[derive(Debug)]
+pub struct WholeRead {
+    snapshot: Snapshot,
+    /// The most pages to ask for.
+    wanted: usize,
+    fetches_left: usize,
+}
+
+/// What follows from an answer to a [`WholeRead`].
+#[derive(Debug)]
+pub enum ReadProgress {
+    /// Send this change next.
+    Ask(Change),
+    /// The key has another value, or none. Read the key again.
+    Replaced,
+    /// Finished.
+    Whole {
+        /// The collection as one value, with its expiry.
+        value: Entry,
+        /// What the key held at that moment.
+        root: Entry,
+    },
+}
+
+impl WholeRead {
+    /// Begins with the value that a read of the key has found, which must be a root. Returns the first change.
+    pub fn begin(root: &Entry) -> Result<(WholeRead, Change), WireError> {
+        let root = checked(root)?;
+        let wanted = (FETCH_BYTES * root.pages() / root.stored_bytes().max(1)).clamp(1, WANTED_PAGES);
+        let fetches_left = SPARE_FETCHES + FETCH_ROUNDS * root.pages() / wanted;
+        let read = WholeRead { snapshot: Snapshot::new(root), wanted, fetches_left };
+        let change = read.ask().ok_or_else(damaged)?;
+        Ok((read, change))
+    }
+
+    /// About how large the value is, in bytes.
+    pub fn expected_bytes(&self) -> usize {
+        self.snapshot.root().item_bytes()
+    }
+
+    /// The memory of the pages so far.
+    pub fn memory_bytes(&self) -> usize {
+        self.snapshot.memory_bytes()
+    }
+
+    /// `None`: no page is missing.
+    fn ask(&self) -> Option<Change> {
+        let (root, wanted) = (self.snapshot.root(), self.snapshot.missing(self.wanted));
+        let (generation, known_changes) = (root.generation(), root.changes());
+        (!wanted.is_empty()).then(|| PagedChange::Fetch { generation, known_changes, wanted }.into())
+    }
+
+    /// Takes the result of the last change. The last call takes time in proportion to the size of the collection.
+    pub fn on_result(&mut self, result: ChangeResult) -> Result<ReadProgress, WireError> {
+        let root = match result {
+            ChangeResult::Reply(Reply::Null) => return Ok(ReadProgress::Replaced),
+            ChangeResult::Reply(Reply::Error(text)) => {
+                return Err(answer(String::from_utf8_lossy(&text).into()));
+            }
+            // The proposer's own copies of too many pages are outdated.
+            ChangeResult::TooLarge(_) => {
+                self.wanted = self.wanted.div_ceil(2);
+                None
+            }
+            result => Some(self.add(&result.into_reply())?),
+        };
+        self.fetches_left = self.fetches_left.saturating_sub(1);
+        match (self.ask(), root) {
+            (None, Some(root)) => {
+                let empty = Snapshot::new(self.snapshot.root().clone());
+                let whole = core::mem::replace(&mut self.snapshot, empty).into_collection()?;
+                Ok(ReadProgress::Whole { value: whole.into_entry(root.expires_ms), root })
+            }
+            (Some(change), _) if self.fetches_left > 0 && self.memory_bytes() <= 2 * WHOLE_BYTES => {
+                Ok(ReadProgress::Ask(change))
+            }
+            _ => Err(WireError::answer(
+                "TRYAGAIN other clients change the collection faster than it can be read as a whole",
+            )),
+        }
+    }
+
+    /// Takes the root and the pages of an answer, and returns the root.
+    fn add(&mut self, answer: &Reply) -> Result<Entry, WireError> {
+        let Some([Reply::Bulk(bytes), expiry, pages @ ..]) = answer.as_elements() else {
+            return Err(damaged());
+        };
+        let expires_ms = if let Reply::Integer(ms) = expiry { Some(ms.cast_unsigned()) } else { None };
+        let root = Entry { bytes: bytes.clone(), expires_ms, typed: true };
+        self.snapshot.set_root(checked(&root)?);
+        for page in pages.chunks(2) {
+            let [Reply::Integer(number), Reply::Bulk(page)] = page else { return Err(damaged()) };
+            // A copy, so that one page does not keep a whole answer with outdated pages in memory.
+            self.snapshot.add(number.cast_unsigned(), Bytes::copy_from_slice(page));
+        }
+        Ok(root)
+    }
+}
+
+fn damaged() -> WireError {
+    WireError::answer(Fault::Damaged.text())
+}
+
+fn checked(root: &Entry) -> Result<Root, WireError> {
+    let root = Root::of(root).ok_or_else(damaged)?;
+    if root.item_bytes() <= WHOLE_BYTES {
+        return Ok(root);
+    }
+    let (name, most) = (root.kind().name(), WHOLE_BYTES >> 20);
+    Err(answer(format!(
+        "TOOLARGE the {name} has more than {most} MiB, the limit for a command on a whole collection: read it in parts"
+    )))
+}
