@@ -208,6 +208,38 @@ pub enum Bug {
     ProposalsNotListed,
     /// An owner sends a slot for a rebuild although a proposal there is open.
     RebuildIgnoresProposals,
+    /// A batch leaves out the keys that it only reads.
+    ReadKeysFree,
+    /// A batch is proposed although the records of the owners differ from the proposer's.
+    BaseNotAgreed,
+    /// A batch is proposed although an owner holds another proposal for one of its keys.
+    OpenProposalIgnored,
+    /// A proposer of one key adopts that key's write from a batch.
+    PartAdopted,
+    /// A batch does not seal the plain writes that it has read.
+    NoSeal,
+    /// A proposal with a higher number replaces a held batch.
+    BatchReplaced,
+    /// An owner drops a batch when its own records have the writes, without a release.
+    DroppedWhenEntered,
+    /// An owner drops a released batch although its own records lack the writes.
+    ReleasedWhileBehind,
+    /// An owner proposes its held batch again although another owner holds a higher proposal.
+    LowerBatchAdopted,
+    /// An owner proposes its held batch again although one of the keys has a later decision.
+    ObsoleteBatchAdopted,
+    /// An owner drops an overtaken batch without fetching the records of a majority.
+    DroppedWithoutFetch,
+    /// An owner drops an overtaken batch with the records that came with the promises.
+    FetchFromPromises,
+    /// An owner answers reads although it holds a batch that may be decided.
+    BatchNotAwaited,
+    /// The sweep deletes pages without reading their root from a majority.
+    SweepAlone,
+    /// A proposer runs the requests of a batch again although the batch may be decided.
+    BatchOutcomeGuessed,
+    /// GC ignores held batches.
+    CollectedUnderBatch,
 }
 
 impl Bug {
@@ -336,6 +368,26 @@ impl Bug {
         Bug::CollectedUnderProposal,
         Bug::CollectedMarkForgotten,
         Bug::MasterDoesNotPropose,
+    ];
+
+    /// Bugs in batches and in the sweep of pages.
+    pub const OF_BATCHES: [Bug; 16] = [
+        Bug::ReadKeysFree,
+        Bug::BaseNotAgreed,
+        Bug::OpenProposalIgnored,
+        Bug::PartAdopted,
+        Bug::NoSeal,
+        Bug::BatchReplaced,
+        Bug::DroppedWhenEntered,
+        Bug::ReleasedWhileBehind,
+        Bug::LowerBatchAdopted,
+        Bug::ObsoleteBatchAdopted,
+        Bug::DroppedWithoutFetch,
+        Bug::FetchFromPromises,
+        Bug::BatchNotAwaited,
+        Bug::SweepAlone,
+        Bug::BatchOutcomeGuessed,
+        Bug::CollectedUnderBatch,
     ];
 
     /// Whether `bug` is the injected one. Always false without the feature `bugs`.

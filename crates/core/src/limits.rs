@@ -283,6 +283,34 @@ pub const RMW_BATCH: usize = 128;
 pub const BATCH_KEYS: usize = 1_024;
 /// Most bytes of keys and values that one change may put into a batch. No further change joins a batch that would exceed this.
 pub const BATCH_BYTES: usize = 4 * 1024 * 1024;
+/// No further change joins a batch whose changes have read and answered so many bytes. It bounds the time of one step.
+pub const BATCH_RUN_BYTES: usize = 4 * 1024 * 1024;
+/// How long the proposer of a batch waits for the answers to a round, in milliseconds. The time doubles with each of the first three failures.
+pub const BATCH_ROUND_MS: u64 = 400;
+/// How often a batch runs again without a back-off, when records differ or its ballot is preempted.
+pub const BATCH_QUICK_TRIES: u8 = 3;
+/// How often a commit is repeated. After that the owners settle the batch.
+pub const BATCH_COMMIT_TRIES: u8 = 3;
+/// How many failed rounds end an attempt to settle a proposal for which no client waits.
+pub const BATCH_SETTLE_TRIES: u8 = 3;
+/// Most bytes of requests about batches that wait for a shard's disk.
+pub const BATCH_INBOX_BYTES: usize = 64 * 1024 * 1024;
+/// Most released batches that a proposer keeps for owners that have not acknowledged the commit.
+pub const RELEASED_BATCHES: usize = 32;
+/// How many decided batches a shard remembers for proposers in doubt.
+pub const REMEMBERED_BATCHES: usize = 16_384;
+/// Most bytes of records that a shard keeps for batches after the disk has returned them.
+pub const LOADED_BYTES: usize = 64 * 1024 * 1024;
+/// How long such a record is kept, in milliseconds.
+pub const LOADED_MS: u64 = 2_000;
+/// Most pages that one batch of the sweep deletes.
+pub const PAGE_SWEEP_PAGES: usize = 128;
+/// The shortest pause between two passes of the sweep, in milliseconds.
+pub const PAGE_SWEEP_PAUSE_MS: u64 = 5_000;
+/// The pause between two batches of the sweep while the shard is busy, in milliseconds.
+pub const PAGE_SWEEP_BUSY_MS: u64 = 50;
+/// A slot whose scan would close a memtable is swept only in one of so many passes.
+pub const PAGE_SWEEP_WAITS: u64 = 12;
 /// With so many owners a proposer and any other owner are a majority, so a proposal can be attached to its prepare.
 pub const ATTACHING_OWNERS: usize = 3;
 /// How often a read-modify-write is recomputed because others have written the key meanwhile.

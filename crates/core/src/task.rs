@@ -5,7 +5,7 @@ use crate::{
     hlc::Hlc,
     ids::{Dot, Lsn, MemberNumber},
     key::Database,
-    message::{Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Vote, Watermarks},
+    message::{BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Vote, Watermarks},
     point::Point,
     slot::Slot,
     version::{Record, SlotMeta, Write},
@@ -50,6 +50,12 @@ pub(crate) enum Step {
     NextRmw(Bytes),
     /// A proposal for a key was accepted long ago, and its proposer seems to be gone.
     Recover(Slot, Bytes),
+    /// The requests in the queue of a slot may run.
+    NextBatch(Slot),
+    /// The disk has returned all records that the batches of a slot have asked for.
+    SlotLoaded(Slot),
+    /// This server's acceptor has answered the round of its own proposer of batches with this number.
+    BatchAnswered(u64, Box<BatchAnswer>),
     /// The fetch from an old owner of a slot has ended. True if this server has all of that owner's records.
     CaughtUp(Slot, MemberNumber, bool),
 }
@@ -119,6 +125,10 @@ pub(crate) enum Task {
     GiveDecided(MemberNumber),
     /// A prepare with its proposal. The promise is given.
     Attached(Requester, Box<Attached>),
+    /// A batch needs the record of this key.
+    Load(Bytes),
+    /// An owner has reported this record, and gets this server's if that differs.
+    GiveRecord(MemberNumber, Box<Bytes>),
     /// The coordinator reads.
     Read(OpId),
     /// The coordinator repairs this server's replica.
@@ -267,6 +277,8 @@ pub(crate) enum Waiter {
     Answer(MemberNumber, Slot, Body),
     /// A vote for a proposer, with the slot and the number in the request.
     Vote(Requester, Slot, u64, Vote),
+    /// An answer for the proposer of a batch, with the slot and the number of the round.
+    Batch(MemberNumber, Slot, u64, Box<BatchAnswer>),
     /// The confirmation of a GC round: slot, coordinator, round.
     Confirm(Slot, MemberNumber, u64),
     /// The answer to a delivery of hints.

@@ -46,6 +46,7 @@ pub(crate) use fast::ClientRequest;
 pub(crate) use forward::Again;
 pub(crate) use operation::Origin;
 pub use paxos::AttachedStats;
+pub(crate) use paxos::PageSweep;
 pub(crate) use queries::count_live;
 
 use crate::{
@@ -140,6 +141,7 @@ impl Coordinator {
         self.coalesced.tick(cx);
         self.pending_relays.tick(cx);
         self.proposer().tick(cx);
+        self.batches().tick(cx);
         self.contested_tick(cx);
         for op in self.operations.expired(cx.now.mono_ms) {
             self.timed_out(op, cx);
@@ -152,6 +154,7 @@ impl Coordinator {
         for op in self.waiting_for(peer) {
             self.member_failed(op, peer, cx);
         }
+        self.batches().peer_lost(peer, cx);
         self.pending_relays.relay_lost(peer, cx);
     }
 
@@ -177,7 +180,10 @@ impl Coordinator {
 
     /// Whether any request is under way or waits to be started.
     pub(crate) fn has_work(&self) -> bool {
-        self.operations.len() > 0 || self.deferred.waits() || !self.pending_relays.is_empty()
+        self.operations.len() > 0
+            || self.deferred.waits()
+            || !self.pending_relays.is_empty()
+            || self.paxos.has_batches()
     }
 
     /// Whether writes wait only for the confirmation of this process by other members.
@@ -193,6 +199,11 @@ impl Coordinator {
     /// Numbers about attached proposals.
     pub(crate) fn attached(&self) -> AttachedStats {
         self.paxos.attached
+    }
+
+    /// How many batches this shard has decided as their proposer.
+    pub(crate) fn decided_batches(&self) -> u64 {
+        self.paxos.decided_batches()
     }
 
     /// Starts a request, defers it, or rejects it before anything is applied.

@@ -2,7 +2,7 @@
 //! acknowledged. If a replica reports a later plain write, `second_round` decides what follows.
 
 use super::operation::{IN_FLIGHT, Minted, Operation, OperationKind, Origin, WriteOp};
-use super::{Coordinator, enough, paxos::BatchReply, relay::Relays, remaining_ms};
+use super::{Coordinator, enough, paxos::GroupReply, relay::Relays, remaining_ms};
 use crate::{
     bug::Bug,
     ids::{Lsn, MemberNumber},
@@ -279,7 +279,7 @@ impl Coordinator {
         };
         if !results.is_empty() {
             let read = operation.read_request(operation.level, cx);
-            return self.answer_batch(BatchReply { origin: operation.origin, results, answer, read }, cx);
+            return self.answer_group(GroupReply { origin: operation.origin, results, answer, read }, cx);
         }
         self.answer_origin(operation.origin, Outcome::Written(answer), cx);
     }

@@ -5,6 +5,7 @@
 //! R10).
 
 mod anti_entropy;
+mod batch;
 mod borrowed;
 mod gossip;
 mod keys;
@@ -13,6 +14,9 @@ mod rounds;
 mod vote;
 
 pub use anti_entropy::{Exchange, Watermarks};
+pub use batch::{
+    Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, HeldProposal, KeysQuestion, KeysReport, Purpose,
+};
 pub use borrowed::{BodyRef, MessageRef, OpRef};
 pub use gossip::{
     Beat, ClusterProtocol, GossipEntry, GossipMessage, GossipState, MemberProgress, ProtocolLevel, Suspicion,
@@ -119,6 +123,7 @@ impl Message {
                 | Body::DeliverAck { .. }
                 | Body::Vote { .. }
                 | Body::AttachedAck { .. }
+                | Body::BatchAck { .. }
                 | Body::Decided { .. }
                 | Body::NotHeld { .. }
                 | Body::Wake { .. }
@@ -492,6 +497,20 @@ pub enum Body {
     Wake {
         /// The key.
         key: Bytes,
+    },
+    /// A request of the proposer of a batch.
+    Batch {
+        /// Identifies the request. The answer returns it unchanged.
+        round: u64,
+        /// What is asked.
+        request: Box<BatchRequest>,
+    },
+    /// The answer to [`Body::Batch`].
+    BatchAck {
+        /// As in the request.
+        round: u64,
+        /// The answer.
+        answer: Box<BatchAnswer>,
     },
     /// Anti-entropy, and fetching records for GC rounds and rebuilds.
     Exchange(Exchange),

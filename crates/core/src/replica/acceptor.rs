@@ -5,7 +5,9 @@
 //! still spread.
 
 use super::{
-    Context, Current, Fate, Replaced, Replica, decision,
+    Context, Current, Fate, Replaced, Replica,
+    batch::held,
+    decision,
     promises::Promises,
     proposals::{Accepted, Proposals, StoredName},
     recent,
@@ -52,15 +54,16 @@ impl Acceptor {
 }
 
 impl Replica {
-    /// The number of accepted proposals whose decision is not in the records yet.
+    /// The number of accepted proposals whose decision is not in the records yet. A batch counts until it is dropped.
     pub(crate) fn proposals(&self) -> usize {
-        self.acceptor.proposals.iter().filter(|(_, accepted)| !accepted.known).count()
+        self.acceptor.proposals.iter().filter(|(_, it)| !it.known && it.batch.is_none()).count()
+            + self.batches.len()
     }
 }
 
 impl Context<'_> {
     /// Whether this server may vote on keys in a slot.
-    fn may_vote(&self, slot: Slot) -> bool {
+    pub(super) fn may_vote(&self, slot: Slot) -> bool {
         let acceptor = &self.replica.acceptor;
         self.config.confirmed
             && self.counted_owners(slot).contains(&self.config.me)
@@ -138,6 +141,9 @@ impl Context<'_> {
                 Vote::Preempted { number: highest.max(decided) },
             );
         }
+        if held::blocks(slot, key, self) && !self.config.bug.is(Bug::PartAdopted) {
+            return self.vote((requester, slot, number), Lsn(0), Vote::Refused);
+        }
         // The record may have learned the decision while the stored proposal was not read yet.
         self.settle_vote(slot, key, &current.record);
         let accepted = self.replica.acceptor.proposals.get_mut(slot, key);
@@ -196,6 +202,9 @@ impl Context<'_> {
             return (Lsn(0), Vote::Uncovered(record));
         }
         if !self.has_space_for(write, is_own, proposal.repeats, before.is_some()) {
+            return (Lsn(0), Vote::Refused);
+        }
+        if !held::makes_way(slot, &write.key, self) {
             return (Lsn(0), Vote::Refused);
         }
         let previous = self.replica.acceptor.proposals.remove(slot, &write.key);
@@ -384,7 +393,7 @@ impl Context<'_> {
     }
 
     /// Removes the proposal of a key from memory and storage, if there is one. Returns the log position of the removal.
-    fn drop_proposal(&mut self, slot: Slot, key: &[u8]) -> Option<Lsn> {
+    pub(super) fn drop_proposal(&mut self, slot: Slot, key: &[u8]) -> Option<Lsn> {
         let name = self.replica.acceptor.proposals.remove(slot, key)?.name;
         Some(self.store.apply(slot.hints(), &[Mutation::Forget { key: &name, live: -1, sums: &[] }]))
     }
@@ -398,7 +407,7 @@ impl Context<'_> {
     }
 
     /// The storage key of a proposal. It hashes to another slot, so it cannot collide with the key of a hint.
-    fn name_of_proposal(&self, slot: Slot, key: &[u8]) -> StoredName {
+    pub(super) fn name_of_proposal(&self, slot: Slot, key: &[u8]) -> StoredName {
         let mut name: StoredName = Default::default();
         name[1..].copy_from_slice(&self.layout.spec().digest_key.name(key).to_le_bytes());
         while Slot::of(&name) == slot && name[0] < u8::MAX {
@@ -420,12 +429,16 @@ impl Context<'_> {
     /// Any record of a slot may have been dropped or damaged.
     pub(super) fn records_lost(&mut self, slot: Slot) {
         self.replica.acceptor.proposals.of_slot_mut(slot).iter_mut().for_each(|it| it.over = None);
+        self.replica.batches.loaded.retain(|other, _, _| other != slot);
     }
 
     /// An accepted proposal is removed once the record includes it or a later decision. If the record knows the proposal only from another
     /// write's context, it lacks the proposal's retry tokens, so the proposal stays.
     fn settle_vote(&mut self, slot: Slot, key: &[u8], record: &Record) {
         let Some(accepted) = self.replica.acceptor.proposals.get_mut(slot, key) else { return };
+        if accepted.batch.is_some() {
+            return held::record_changed(slot, key, record, self);
+        }
         let epoch = Actor::decider(self.layout.epoch());
         accepted.unsettled &= record.seen.top(epoch) == 0;
         let (dot, last) = (accepted.write.dot, record.last_decided());
@@ -462,7 +475,8 @@ impl Context<'_> {
         let is_open = acceptor.proposals.get(slot, key).is_some_and(|it| {
             // Another proposer may have chosen the same ballot, so the promise alone does not say whose proposal this is.
             let is_unanswered = it.is_own && !it.adopts && self.holds_promise(key, it.write.dot.counter);
-            !it.known && recent(it.accepted_ms) && !is_unanswered
+            let is_ignored = self.config.bug.is(Bug::BatchNotAwaited) && it.batch.is_some();
+            !it.known && recent(it.accepted_ms) && !is_unanswered && !is_ignored
         });
         is_open || !unread.is_empty() && unread.contains(&slot) && recent(acceptor.began_ms)
     }
@@ -475,7 +489,7 @@ impl Context<'_> {
 
     /// The time of the oldest accepted proposal in a slot. A GC round must stay below that time.
     pub(crate) fn oldest_proposal(&self, slot: Slot) -> Option<Hlc> {
-        self.replica.acceptor.proposals.of_slot(slot).iter().map(|accepted| accepted.write.time).min()
+        self.replica.acceptor.proposals.of_slot(slot).iter().map(|it| held::gc_limit(slot, it, self)).min()
     }
 
     /// Whether a key of the slot may have been decided under an earlier layout without being in this server's record. Until that is
@@ -504,6 +518,7 @@ impl Context<'_> {
     pub(crate) fn begin_loading_proposals(&mut self, slots: &BTreeSet<Slot>) {
         self.replica.acceptor.unread = Some(slots.clone());
         self.replica.acceptor.began_ms = self.now.mono_ms;
+        self.replica.batches.begin_above(self.config.clock_floor.0);
     }
 
     /// Loads the stored proposals from a page of a slot for hints, after a restart.
@@ -521,7 +536,7 @@ impl Context<'_> {
                 self.replica.acceptor.proposals.insert(slot, accepted);
             }
         }
-        if page.result.is_err() {
+        if !held::restore(page, self) || page.result.is_err() {
             self.replica.acceptor.barred.insert(slot);
         }
     }
@@ -536,6 +551,7 @@ impl Context<'_> {
     /// A new layout has taken effect: drops the accepted proposals of slots that this server no longer keeps.
     pub(crate) fn drop_lost_proposals(&mut self) {
         self.replica.acceptor.barred.clear();
+        held::drop_lost(self);
         let lost = self.replica.acceptor.proposals.iter().filter(|(slot, _)| !self.holds(*slot));
         for (slot, key) in lost.map(|(slot, it)| (slot, it.write.key.clone())).collect::<Vec<_>>() {
             self.drop_proposal(slot, &key);
@@ -547,7 +563,7 @@ impl Context<'_> {
     pub(crate) fn votes_tick(&mut self) {
         let now_ms = self.now.mono_ms;
         let mut due = Vec::new();
-        let proposals = self.replica.acceptor.proposals.iter_mut();
+        let proposals = self.replica.acceptor.proposals.iter_mut().filter(|(_, it)| it.batch.is_none());
         for (slot, accepted) in proposals.filter(|(_, it)| it.since_ms + SETTLE_AWAITED_MS <= now_ms) {
             // The owners try one after another, so that they do not compete.
             let (owners, at) = (self.layout.owners(slot), (slot, accepted.write.key.clone()));

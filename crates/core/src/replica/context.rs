@@ -353,6 +353,11 @@ impl Context<'_> {
         self.store.tree_depth(slot).is_some()
     }
 
+    /// Whether reading a page of a slot would close a memtable.
+    pub(crate) fn page_is_costly(&self, slot: Slot) -> bool {
+        self.store.page_is_costly(slot)
+    }
+
     /// Begins to read a page of a slot. The page arrives later.
     pub(crate) fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.store.page(slot, after, limit)

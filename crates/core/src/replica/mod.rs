@@ -12,6 +12,7 @@
 //! | `join` | writes and records of other servers, under the rules R4 and R5 |
 //! | `fast`, `slow_reason` | the fast path, its guard, and why requests leave it |
 //! | `acceptor`, `promises`, `proposals` | the Paxos acceptor: promises, and accepted proposals that are not in the records yet |
+//! | `batch` | the acceptor of proposals for several keys |
 //! | `decision` | how a decided write enters the record |
 //! | `observed`, `recent` | what has become of recent plain writes; the hash table for those and for promises |
 //! | `attached` | the answer to a prepare that carries its proposal |
@@ -26,6 +27,7 @@
 mod context;
 mod quorum;
 
+pub(crate) mod batch;
 pub(crate) mod decision;
 mod fast;
 mod join;
@@ -74,6 +76,7 @@ pub(crate) struct Replica {
     partials: Partials,
     trees: Trees,
     acceptor: Acceptor,
+    batches: batch::BatchAcceptor,
     awaited: DecisionWaiters,
     observed: Observed,
     /// Since when the disk is known to be full, in monotonic milliseconds.

@@ -48,7 +48,7 @@ impl Context<'_> {
     }
 
     /// This shard's slots whose sums are unknown or not empty, with their places, starting at `from`. May include other slots.
-    pub(super) fn summed_slots(&self, from: usize) -> impl Iterator<Item = (usize, Slot)> {
+    pub(crate) fn summed_slots(&self, from: usize) -> impl Iterator<Item = (usize, Slot)> {
         self.slots_from(from, |slot| self.store.next_summed(slot))
     }
 

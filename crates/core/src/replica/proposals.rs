@@ -4,7 +4,7 @@
 //! answers that.
 
 use super::Replaced;
-use crate::{ids::Lsn, limits::SLOTS, prefetch::prefetch, slot::Slot, version::Write};
+use crate::{ids::Lsn, limits::SLOTS, message::BatchId, prefetch::prefetch, slot::Slot, version::Write};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use smallvec::SmallVec;
 
@@ -32,6 +32,8 @@ pub(super) struct Accepted {
     pub(super) previous: Option<Option<Box<Accepted>>>,
     /// `Some` if the write replaces the whole record, and the record has not changed since the vote.
     pub(super) over: Option<Replaced>,
+    /// `Some` if the entry stands for one key of a batch. Then only the whole batch is dropped.
+    pub(super) batch: Option<Arc<BatchId>>,
 }
 
 impl Accepted {
@@ -40,7 +42,20 @@ impl Accepted {
     pub(super) fn new(write: Arc<Write>, name: StoredName, lsn: Lsn, now_ms: u64) -> Accepted {
         let (accepted_ms, since_ms, previous, over) = (now_ms, now_ms, None, None);
         let (known, unsettled, adopts, is_own) = (false, true, true, false);
-        Accepted { write, name, lsn, accepted_ms, since_ms, known, unsettled, adopts, is_own, previous, over }
+        Accepted {
+            write,
+            name,
+            lsn,
+            accepted_ms,
+            since_ms,
+            known,
+            unsettled,
+            adopts,
+            is_own,
+            previous,
+            over,
+            batch: None,
+        }
     }
 }
 
@@ -122,14 +137,29 @@ impl Proposals {
         let list = &mut self.lists[place].1;
         let accepted = list.remove(search(list, key).ok()?);
         self.len -= 1;
-        if list.is_empty() {
+        self.drop_if_empty(slot, place);
+        Some(accepted)
+    }
+
+    /// Removes the proposals of a slot that `is_removed` selects.
+    pub(super) fn remove_where(&mut self, slot: Slot, is_removed: impl Fn(&Accepted) -> bool) {
+        let Some(place) = self.place(slot) else { return };
+        let list = &mut self.lists[place].1;
+        self.len -= list.len();
+        list.retain(|accepted| !is_removed(accepted));
+        self.len += list.len();
+        self.drop_if_empty(slot, place);
+    }
+
+    #[inline]
+    fn drop_if_empty(&mut self, slot: Slot, place: usize) {
+        if self.lists[place].1.is_empty() {
             self.lists.swap_remove(place);
             self.places[usize::from(slot.number())] = 0;
             if let Some((moved, _)) = self.lists.get(place) {
                 self.places[usize::from(moved.number())] = place as u16 + 1;
             }
         }
-        Some(accepted)
     }
 
     /// All proposals, in an order that depends only on the calls so far.

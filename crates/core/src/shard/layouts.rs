@@ -8,7 +8,7 @@ use crate::{
     limits::LAYOUT_AGAIN_MS,
     message::{Body, OpId},
     outbox::Action,
-    replica::Context,
+    replica::{Context, batch},
     slot::Slot,
 };
 
@@ -57,11 +57,13 @@ impl Machines {
         }
         self.hints.follow(before, cx);
         cx.drop_lost_proposals();
+        batch::drop_requests(cx);
         self.comparer.forget();
         self.lister.forget();
         self.rebuilds.follow(before, cx);
         self.gc.forget();
         self.catch_up.enter(cx);
+        self.coordinator.batches().layout_changed(cx);
         self.coordinator.restart_all(cx);
     }
 

@@ -9,12 +9,12 @@ use crate::{
     ids::{Actor, Dot, MemberNumber},
     key::Database,
     message::{
-        Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef, ReadVerdict, Vote, Watermarks,
-        WriteVerdict,
+        BatchAnswer, BatchRequest, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef, ReadVerdict,
+        Vote, Watermarks, WriteVerdict,
     },
     outbox::{Action, Outbox},
     rebuild::PageRequest,
-    replica::{Context, decision},
+    replica::{Context, batch, decision},
     request::{Outcome, Rejected, Request},
     slot::Slot,
     storage::{LoadError, Refusal, SpaceUse, Storage},
@@ -34,6 +34,7 @@ fn serves(body: &Body) -> bool {
             | Body::SharedWrite { .. }
             | Body::PassedWrite { .. }
             | Body::Attached { .. }
+            | Body::Batch { .. }
             | Body::Read { .. }
             | Body::Forward { .. }
             | Body::List { .. }
@@ -294,6 +295,14 @@ impl Machines {
                     false => self.refuse(slot.hints(), Task::Hint(Box::new(task)), LoadError::Io, cx),
                 }
             }
+            Body::Batch { round, request } => {
+                if let BatchRequest::Accept(batch) | BatchRequest::Commit { batch: Some(batch), .. } =
+                    &*request
+                {
+                    batch.writes.iter().for_each(|write| self.coordinator.proposer().saw_proposal(write));
+                }
+                batch::receive(from, slot, round, *request, cx);
+            }
             Body::Deliver { op, writes } => self.hints.take_delivery(from, op, slot, writes, cx),
             Body::Exchange(Exchange::Rebuild { session, watermarks, after })
                 if cx.holds(slot) && cx.layout_record.holders(slot).contains(&from) =>
@@ -344,14 +353,6 @@ impl Machines {
             Body::ReadAck { op, verdict } => self.coordinator.read_answered(op, from, verdict, cx),
             Body::RepairAck { op, verdict } => self.coordinator.repair_answered(op, from, verdict, cx),
             Body::ForwardAck { op, outcome } => self.coordinator.forward_answered(op, from, *outcome, cx),
-            Body::Vote { op, number, vote } => self.coordinator.voted(op, from, number, vote, cx),
-            Body::Decided { key, number, digest } => {
-                let dot = Dot { actor: Actor::decider(message.epoch), counter: number };
-                decision::decided(from, (message.slot, key), dot, digest, cx);
-            }
-            Body::NotHeld { key } => decision::not_held(from, (message.slot, key), cx),
-            Body::Wake { key } => cx.out.actions.push(Action::Wake(key)),
-            Body::AttachedAck { op, number } => self.coordinator.voted(op, from, number, Vote::Accepted, cx),
             Body::ProbeAck { op, record, probe } => {
                 let record = record.and_then(|bytes| Record::decode(bytes).ok());
                 self.coordinator.explained(op, from, record, probe, cx);
@@ -403,6 +404,28 @@ impl Machines {
             Body::Pong { sent_ms, wall_ms } if cx.config.shard == 0 => {
                 cx.out.pongs.push(Pong { from, sent_ms, heard_ms: cx.now.mono_ms, wall_ms });
             }
+            _ => self.paxos_answer(from, message, cx),
+        }
+    }
+
+    /// Handles votes and decisions, and passes on any other message.
+    fn paxos_answer(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
+        match message.body {
+            Body::Vote { op, number, vote } => self.coordinator.voted(op, from, number, vote, cx),
+            Body::AttachedAck { op, number } => self.coordinator.voted(op, from, number, Vote::Accepted, cx),
+            Body::Decided { key, number, digest } => {
+                let dot = Dot { actor: Actor::decider(message.epoch), counter: number };
+                decision::decided(from, (message.slot, key), dot, digest, cx);
+            }
+            Body::NotHeld { key } => decision::not_held(from, (message.slot, key), cx),
+            Body::Wake { key } => cx.out.actions.push(Action::Wake(key)),
+            Body::BatchAck { round, answer } => self.coordinator.batches().answered(round, from, *answer, cx),
+            // A release.
+            Body::Batch { round, request } => {
+                if let Some(slot) = message.slot {
+                    batch::receive(from, slot, round, *request, cx);
+                }
+            }
             body => pass_to_server(from, message.slot, body, cx),
         }
     }
@@ -429,6 +452,9 @@ impl Machines {
             | Body::ListDatabase { op, .. }
             | Body::Hint { op: Some(op), .. }
             | Body::Repair { op: Some(op), .. } => self.coordinator.member_failed(*op, peer, cx),
+            Body::Batch { round, .. } => {
+                self.coordinator.batches().answered(*round, peer, BatchAnswer::Refused, cx)
+            }
             Body::Exchange(Exchange::Rebuild { .. }) => self.rebuilds.peer_lost(peer, cx),
             Body::Exchange(ask) if self.gc.is_fetch(ask.session()) => self.gc.peer_lost(peer, cx),
             Body::Exchange(ask) if !ask.is_answer() => self.comparer.peer_lost(peer, cx),
@@ -469,6 +495,7 @@ fn asks(body: &Body) -> Option<Option<OpId>> {
         Body::Exchange(exchange) => (!exchange.is_answer()).then_some(None),
         // Both requests and answers of GC rounds are valid only under one layout.
         Body::Rounds(_) => Some(None),
+        Body::Batch { request, .. } => (!matches!(**request, BatchRequest::Release { .. })).then_some(None),
         Body::Write { op, .. }
         | Body::Overwrite { op, .. }
         | Body::SharedWrite { op, .. }
@@ -498,6 +525,7 @@ fn answers(body: &Body) -> bool {
             | Body::ListAck { .. }
             | Body::Vote { .. }
             | Body::AttachedAck { .. }
+            | Body::BatchAck { .. }
             | Body::Exchange(_)
     )
 }

@@ -28,7 +28,7 @@ use crate::{
     anti_entropy::AntiEntropy,
     bug::Bug,
     catch_up::CatchUp,
-    coordinator::Coordinator,
+    coordinator::{Coordinator, PageSweep},
     drain::Drain,
     gc::GarbageCollector,
     gossip::{ClusterProtocol, Gossip, GossipOut, Verdict},
@@ -77,6 +77,7 @@ struct Machines {
     rebuilds: Rebuilds,
     comparer: AntiEntropy,
     gc: GarbageCollector,
+    sweep: PageSweep,
     lister: Lister,
     layouts: Layouts,
     catch_up: CatchUp,
@@ -96,6 +97,7 @@ impl Shard {
             rebuilds: Rebuilds::default(),
             comparer: AntiEntropy::new(seed),
             gc: GarbageCollector::default(),
+            sweep: PageSweep::default(),
             lister: Lister::default(),
             layouts: Layouts::default(),
             catch_up: CatchUp::default(),
@@ -186,6 +188,9 @@ impl Shard {
             cx.reads_tick();
             cx.release_copies();
             machines.gc.tick(&mut machines.hints, cx);
+            if !machines.drain.has_begun() {
+                machines.sweep.tick(machines.coordinator.batches(), cx);
+            }
             machines.catch_up.tick(&mut machines.gc, cx);
             machines.report_ready(cx);
         });
@@ -517,7 +522,7 @@ impl Shard {
             || rebuilds.has_work()
             || hints.are_moving(&self.env.liveness);
         let begins = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;
-        !(asks || moves || begins || gc.has_work())
+        !(asks || moves || begins || gc.has_work() || self.machines.sweep.has_work())
     }
 
     /// Numbers for metrics.
@@ -538,6 +543,7 @@ impl Shard {
             late_reads: self.env.replica.late_reads(),
             proposals: self.env.replica.proposals(),
             attached: coordinator.attached(),
+            batches: coordinator.decided_batches(),
             hints: hints.stats(),
             exchange,
             rebuild: rebuilds.stats(),

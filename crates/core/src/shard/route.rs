@@ -5,9 +5,9 @@ use super::Machines;
 use crate::{
     hints::StoredHints,
     ids::Lsn,
-    message::{Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
+    message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
     outbox::Event,
-    replica::{Context, Current, LookupResult, decision, refusal},
+    replica::{Context, Current, LookupResult, batch, decision, refusal},
     request::Rejected,
     slot::Slot,
     storage::{LoadError, Page, Probe},
@@ -57,6 +57,11 @@ impl Machines {
                 Step::Commit(op) => self.coordinator.commit(op, cx),
                 Step::NextRmw(key) => self.coordinator.proposer().begin_next(&key, cx),
                 Step::Recover(slot, key) => self.coordinator.recover(slot, key, cx),
+                Step::NextBatch(slot) => self.coordinator.batches().advance(slot, cx),
+                Step::SlotLoaded(slot) => self.coordinator.batches().slot_loaded(slot, cx),
+                Step::BatchAnswered(round, answer) => {
+                    self.coordinator.batches().answered(round, cx.config.me, *answer, cx)
+                }
                 Step::CaughtUp(slot, from, well) => self.catch_up.fetched(slot, from, well, cx),
             }
         }
@@ -89,6 +94,9 @@ impl Machines {
         if is_withheld(slot, &task, cx) {
             return self.refuse_withheld(slot, task, cx);
         }
+        if let (Task::Load(_), Ok(_)) = (&task, &looked) {
+            return batch::loaded(slot, key, looked, cx);
+        }
         let current = match (Current::new(looked, probe), &task) {
             (current, &Task::Commit(op)) => return self.coordinator.commit_decided(op, slot, current, cx),
             (current, &Task::RmwWithoutPaxos(op)) => {
@@ -100,6 +108,19 @@ impl Machines {
             (Ok(current), _) => current,
             (Err(error), _) => return self.refuse(slot, task, error, cx),
         };
+        self.run_with_record(slot, key, task, current, cx);
+    }
+
+    /// Runs a task whose record could be read.
+    #[inline]
+    fn run_with_record(
+        &mut self,
+        slot: Slot,
+        key: Bytes,
+        task: Task,
+        current: Current,
+        cx: &mut Context<'_>,
+    ) {
         match task {
             Task::Exchange(task) => self.comparer.run(slot, key, *task, current, cx),
             Task::Rebuild(task) => self.rebuilds.run(slot, &key, *task, current, cx),
@@ -127,6 +148,7 @@ impl Machines {
             }
             Task::TakeDecided(from, dot) => decision::take_decided(from, (slot, key), dot, current, cx),
             Task::GiveDecided(to) => decision::give_decided(to, slot, key, current, cx),
+            Task::GiveRecord(to, theirs) => batch::give_record(to, (slot, key), &theirs, current, cx),
             Task::Promise(requester, number) => cx.promised(requester, slot, &key, number, current),
             Task::Attached(requester, attached) => cx.judge_attached(requester, slot, *attached, current),
             Task::Propose(requester, proposal) if requester.from != cx.config.me => {
@@ -139,7 +161,11 @@ impl Machines {
                     self.coordinator.proposer().ask_other_voters(requester.op, true, cx);
                 }
             }
-            Task::Hint(_) | Task::Commit(_) | Task::RmwWithoutPaxos(_) | Task::SkipPrepare(_) => {
+            Task::Hint(_)
+            | Task::Load(_)
+            | Task::Commit(_)
+            | Task::RmwWithoutPaxos(_)
+            | Task::SkipPrepare(_) => {
                 unreachable!("handled above")
             }
         }
@@ -192,9 +218,10 @@ impl Machines {
                 cx.send(from, about, 0, Body::ProbeAck { op, record: None, probe: Probe::default() });
             }
             Task::Hint(task) => self.refuse_hint(slot.of_keys(), *task, error, cx),
+            Task::Load(key) => batch::loaded(slot, key, Err(error), cx),
             // No operation waits for these.
             Task::ReadRepair(None, _) | Task::TakeRepair(_, None, _) => {}
-            Task::TakeDecided(..) | Task::GiveDecided(_) => {}
+            Task::TakeDecided(..) | Task::GiveDecided(_) | Task::GiveRecord(..) => {}
         }
     }
 
@@ -247,6 +274,7 @@ impl Machines {
             || self.rebuilds.send_served_page(&page, cx)
             || cx.counted_page(&page)
             || self.gc.swept_page(&page, cx)
+            || self.sweep.paged(&page, self.coordinator.batches(), cx)
             || self.lister.listed_page(&page, cx)
             || self.comparer.listed_page(page, cx);
     }
@@ -273,6 +301,10 @@ impl Machines {
                 Waiter::Vote(requester, slot, number, vote) => {
                     let vote = if cx.is_void(slot, lsn) { Vote::Refused } else { vote };
                     cx.cast(requester, slot, number, vote);
+                }
+                Waiter::Batch(to, slot, round, answer) => {
+                    let answer = if cx.is_void(slot, lsn) { BatchAnswer::Refused } else { *answer };
+                    batch::send_answer(to, slot, round, answer, cx);
                 }
                 Waiter::OwnWrite(op) => {
                     coordinator.write_acked(op, me, cx.answers_are_durable(), None, cx);

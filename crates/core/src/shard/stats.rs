@@ -24,6 +24,8 @@ pub struct ShardStats {
     pub proposals: usize,
     /// Paxos proposals that were sent with their prepare.
     pub attached: AttachedStats,
+    /// Batches that this shard has decided as their proposer.
+    pub batches: u64,
     /// Hints for owners that are down.
     pub hints: HintStats,
     /// Anti-entropy.

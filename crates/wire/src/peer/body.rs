@@ -21,8 +21,8 @@ use clockwise_core::{
     key::Database,
     limits::{DELIVERED_WRITES, REPLICAS},
     message::{
-        Body, Delivered, Exchange, KeyList, LayoutMessage, OpId, ReadVerdict, RepairVerdict, RoundStep,
-        Stamp, Vote, Watermarks, WriteVerdict,
+        BatchAnswer, BatchRequest, Body, Delivered, Exchange, KeyList, LayoutMessage, OpId, ReadVerdict,
+        RepairVerdict, RoundStep, Stamp, Vote, Watermarks, WriteVerdict,
     },
     point::Point,
     request::{Outcome, Request},
@@ -33,7 +33,7 @@ use clockwise_core::{
 };
 use smallvec::SmallVec;
 
-// The number is the frame kind in the envelope. A number is never reused for another message. Kind 35 is a batch.
+// The number is the frame kind in the envelope. A number is never reused for another message. Kind 35 is a batch of messages.
 variants! {
     Body {
         1 => Write { op: OpId, write: Shared<Write> },
@@ -91,6 +91,8 @@ variants! {
         47 => NotHeld { key: Key },
         48 => PubSub(message: Rest<PUBSUB_MESSAGE_BYTES>),
         52 => Wake { key: Key },
+        53 => Batch { round: u64, request: Boxed<BatchRequest> },
+        54 => BatchAck { round: u64, answer: Boxed<BatchAnswer> },
         60 => DatabasesAck { op: OpId, keys: DatabaseCounts },
         61 => ListDatabase {
             op: OpId,

@@ -21,6 +21,7 @@ mod layout_log;
 mod outcome;
 mod parts;
 mod proofs;
+mod proposals;
 mod request;
 mod rounds;
 

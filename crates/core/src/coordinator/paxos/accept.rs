@@ -1,4 +1,4 @@
-//! The accept phase: applies a batch to the joined records of a majority, and proposes the result.
+//! The accept phase: applies a group to the joined records of a majority, and proposes the result.
 //!
 //! The proposer votes first. So with three owners one more vote decides, and if both others refuse, only the proposer has stored the
 //! proposal, and can withdraw it.
@@ -9,13 +9,13 @@ use super::{
     attempts::AttemptFate,
     commit::{accepted, final_write},
     prepare::{PrepareResult, known_watermarks, learn_watermarks, own},
-    request::{Applied, RmwRequest, apply, deletes_from, present, register},
+    request::{Applied, RmwRequest, apply, deletes_from, present, register, repeat},
     roles::voters,
 };
 use crate::{
     bug::Bug,
     coordinator::{
-        operation::{IN_FLIGHT, OperationKind, WriteOp},
+        operation::{IN_FLIGHT, Operation, OperationKind, WriteOp},
         remaining_ms,
     },
     gossip::ProtocolLevel,
@@ -32,7 +32,7 @@ use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 
 /// The requests of a proposal, in order.
-pub(super) struct Batch {
+pub(super) struct Group {
     pub(super) requests: Vec<(OpId, RmwRequest)>,
     /// How many of the requests arrived before the prepare was sent.
     early: usize,
@@ -74,33 +74,33 @@ impl Draft {
 }
 
 impl Proposer<'_> {
-    /// The batch that request `op` leads. Until the first proposal, the requests queued behind `op` join the batch.
-    pub(super) fn batch(&self, op: OpId, arrivals: u64, cx: &Context<'_>) -> Batch {
-        let mut batch = Batch { requests: Vec::new(), early: 0 };
+    /// The group that request `op` leads. Until the first proposal, the requests queued behind `op` join the group.
+    pub(super) fn group(&self, op: OpId, arrivals: u64, cx: &Context<'_>) -> Group {
+        let mut group = Group { requests: Vec::new(), early: 0 };
         let (leader, first) = self.get(op);
         let queue = self.paxos.queues.iter(&leader.key).take(cx.config.capacity.rmw_batch);
         for next in queue {
             let Some(operation) = self.operations.get(next) else { continue };
             let OperationKind::Rmw(rmw) = &operation.kind else { continue };
-            let is_batched = match first.followers {
-                Some(_) => matches!(rmw.phase, Phase::Batched),
-                // The whole batch is answered at the leader's level, so all its requests must have that level.
+            let is_grouped = match first.followers {
+                Some(_) => matches!(rmw.phase, Phase::Grouped),
+                // The whole group is answered at the leader's level, so all its requests must have that level.
                 None => {
                     operation.level == leader.level
-                        && first.request.batches_with(&rmw.request)
+                        && first.request.groups_with(&rmw.request)
                         && !operation.is_late(cx.now.mono_ms)
                 }
             };
-            if next != op && !is_batched {
+            if next != op && !is_grouped {
                 break;
             }
-            batch.requests.push((next, rmw.request.clone()));
-            batch.early += usize::from(rmw.arrival <= arrivals || cx.config.bug.is(Bug::LateChangesAnswered));
+            group.requests.push((next, rmw.request.clone()));
+            group.early += usize::from(rmw.arrival <= arrivals || cx.config.bug.is(Bug::LateChangesAnswered));
         }
-        batch
+        group
     }
 
-    /// Applies a batch, unless an earlier proposal has done so, and proposes the result. `prepared`: the result of the prepare, for the
+    /// Applies a group, unless an earlier proposal has done so, and proposes the result. `prepared`: the result of the prepare, for the
     /// first proposal under a promise. Returns the results instead if they are final without a write.
     pub(super) fn propose(
         &mut self,
@@ -113,9 +113,10 @@ impl Proposer<'_> {
         if !self.may_begin_round(op, cx) {
             return None;
         }
-        let Batch { requests, early } = self.batch(op, prepared.map_or(0, |prepared| prepared.arrivals), cx);
+        let Group { requests, early } = self.group(op, prepared.map_or(0, |prepared| prepared.arrivals), cx);
         base.is_current |= early == requests.len();
-        let rmw = self.operations.in_flight(op).kind.rmw();
+        let Operation { key, kind, .. } = self.operations.in_flight(op);
+        let rmw = kind.rmw();
         let is_decided = prepared.is_some_and(|prepared| !prepared.is_open);
         let is_final = is_decided && rmw.attempts.are_below(base.record.last_decided());
         let watermark = base.watermarks.watermark;
@@ -123,7 +124,7 @@ impl Proposer<'_> {
             AttemptFate::Applied(attempt) if !cx.config.bug.is(Bug::AdoptionNotNoticed) => {
                 let results =
                     attempt.results.iter().map(|(op, result)| (*op, result.clone().by(&attempt.write)));
-                (Applied { results: results.collect(), ..apply(&[], &base.record, watermark, cx) }, true)
+                (repeat(results.collect(), &base.record, cx), true)
             }
             AttemptFate::Unclear => {
                 self.fate_unclear(op, cx);
@@ -133,7 +134,18 @@ impl Proposer<'_> {
                 if is_final {
                     rmw.attempts.clear();
                 }
-                (apply(&requests, &base.record, watermark, cx), false)
+                match apply(&requests, (key, &base.record), watermark, cx) {
+                    Some(applied) => (applied, false),
+                    // An earlier proposal of the group must be ruled out first, by deciding the value again.
+                    None if rmw.is_in_doubt(cx) => {
+                        let results = requests.iter().map(|(op, _)| (*op, RmwResult::NotApplied));
+                        (repeat(results.collect(), &base.record, cx), false)
+                    }
+                    None => {
+                        self.move_to_slot(op, cx);
+                        return None;
+                    }
+                }
             }
         };
         if applied.changes_nothing() && prepared.is_none() && rmw.followers.is_none() {
@@ -172,11 +184,11 @@ impl Proposer<'_> {
         op: OpId,
         number: u64,
         base: Base,
-        batch: (Applied, &[(OpId, RmwRequest)]),
+        group: (Applied, &[(OpId, RmwRequest)]),
         cx: &mut Context<'_>,
     ) {
         let slot = self.get(op).0.slot;
-        let Some(accept) = self.begin_accept(op, number, base, batch, cx) else { return };
+        let Some(accept) = self.begin_accept(op, number, base, group, cx) else { return };
         if !cx.counted_owners(slot).contains(&cx.config.me) {
             return self.ask_other_voters(op, false, cx);
         }
@@ -200,7 +212,7 @@ impl Proposer<'_> {
         };
         for (follower, _) in requests.iter().skip(1) {
             if let Some(rmw) = self.rmw(*follower) {
-                rmw.phase = Phase::Batched;
+                rmw.phase = Phase::Grouped;
             }
         }
         let operation = self.operations.in_flight(op);
@@ -338,7 +350,7 @@ impl Proposer<'_> {
         }
     }
 
-    /// A majority has accepted the proposal: stores the write, names it to the other owners, and answers the batch, all in this step.
+    /// A majority has accepted the proposal: stores the write, names it to the other owners, and answers the group, all in this step.
     /// False: nothing has changed.
     fn try_fast_commit(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
         let (operation, rmw) = self.get(op);
@@ -361,8 +373,8 @@ impl Proposer<'_> {
         let (dot, time, existed) = (write.dot, write.time, base.record.plain(cx.now.wall_ms).is_some());
         let receipt = operation.receipt(voters.iter().map(|&member| accepted(member, cx)).collect());
         let answer = WriteAnswer { reply: Reply::To(write), time, existed, receipt };
-        let (batched, mut queued) = (results.len(), 0);
-        for ((request, result), answer) in results.into_iter().zip(core::iter::repeat_n(answer, batched)) {
+        let (grouped, mut queued) = (results.len(), 0);
+        for ((request, result), answer) in results.into_iter().zip(core::iter::repeat_n(answer, grouped)) {
             queued = self.paxos.queues.remove(&operation.key, request);
             // A follower may have ended at its own deadline.
             let origin = if request == op {
@@ -374,7 +386,7 @@ impl Proposer<'_> {
                 origin.reply(outcome, cx);
             }
         }
-        self.committed(&operation.key, dot, has_voted || batched > 1, queued, cx);
+        self.committed(&operation.key, dot, has_voted || grouped > 1, queued, cx);
         true
     }
 

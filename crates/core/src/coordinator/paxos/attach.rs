@@ -8,7 +8,7 @@
 
 use super::{
     Accept, Base, Phase, Prepare, Proposer, Results,
-    accept::Batch,
+    accept::Group,
     prepare::own,
     request::apply,
     roles::{has_space, voters},
@@ -118,7 +118,7 @@ pub(super) fn show_to_stopping(op: OpId, slot: Slot, write: &Write, left_ms: u32
 }
 
 impl Proposer<'_> {
-    /// Applies a batch to this server's record, and sends the proposal with a prepare. Sends a prepare alone if the batch writes nothing,
+    /// Applies a group to this server's record, and sends the proposal with a prepare. Sends a prepare alone if the group writes nothing,
     /// or if this server's record may not be the present value.
     pub(super) fn attach(&mut self, op: OpId, Current { mut record, .. }: Current, cx: &mut Context<'_>) {
         if !self.may_begin_round(op, cx) {
@@ -135,8 +135,10 @@ impl Proposer<'_> {
         if let Some((_, retries)) = &mut record.retries {
             Arc::make_mut(retries).prepare_next_write(false, cx.now.wall_ms);
         }
-        let (Batch { requests, .. }, watermarks) = (self.batch(op, 0, cx), cx.watermarks(slot));
-        let applied = apply(&requests, &record, watermarks.watermark, cx);
+        let (Group { requests, .. }, watermarks) = (self.group(op, 0, cx), cx.watermarks(slot));
+        let Some(applied) = apply(&requests, (key, &record), watermarks.watermark, cx) else {
+            return self.move_to_slot(op, cx);
+        };
         let usage = applied.payload.as_ref().map(|payload| SpaceUse::of_write(*payload != Payload::Delete));
         if !usage.is_some_and(|usage| has_space(slot, operation.level, usage.for_key(key), cx)) {
             return self.send_prepare(op, cx);
@@ -223,7 +225,7 @@ impl Proposer<'_> {
         rmw.phase = Phase::Prepare(Box::new(Prepare {
             number: proposal.write.dot.counter,
             watermarks: base.watermarks,
-            // The batch is complete, and all of it had arrived when the proposal was sent.
+            // The group is complete, and all of it had arrived when the proposal was sent.
             arrivals: self.paxos.arrivals,
             outstanding,
             promised: Members::from_slice(&[cx.config.me]),

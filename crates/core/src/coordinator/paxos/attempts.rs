@@ -52,7 +52,7 @@ pub(super) enum AttemptFate<'a> {
     Unclear,
 }
 
-/// The attempts of one batch of requests.
+/// The attempts of one group of requests.
 #[derive(Debug, Default)]
 pub(super) struct Attempts {
     /// By ascending dots. Each round adds at most one, and the deadline limits the rounds.
@@ -62,7 +62,7 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
-    /// Whether no earlier proposal of the batch can take effect.
+    /// Whether no earlier proposal of the group can take effect.
     pub(super) fn is_empty(&self) -> bool {
         self.attempts.is_empty()
     }

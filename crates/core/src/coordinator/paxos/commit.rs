@@ -22,7 +22,7 @@ use crate::{
 use alloc::sync::Arc;
 
 /// The reply to all requests in a decided write.
-pub(crate) struct BatchReply {
+pub(crate) struct GroupReply {
     /// The origin of the first request.
     pub(crate) origin: Origin,
     pub(crate) results: Results,
@@ -46,7 +46,7 @@ impl Coordinator {
         self.paxos.hot.insert(&write.key, write.dot, cx);
         let reply = self.early_reply(op, &write, cx).expect("`commit_early` has checked the same");
         self.operations.remove(op);
-        self.answer_batch(reply, cx);
+        self.answer_group(reply, cx);
         self.proposer().begin_next(&write.key, cx);
     }
 
@@ -95,14 +95,14 @@ impl Coordinator {
             None => self.offer(op, Minted { write, lsn, is_hint: !is_stored }, existed, None, cx),
         }
         if let Some(reply) = early {
-            self.answer_batch(reply, cx);
+            self.answer_group(reply, cx);
         }
         self.proposer().begin_next(&key, cx);
     }
 
     /// The answer to the requests in a decided write, if they need not wait until the other owners have the write (rule R36). The operation
     /// stays in flight, without a client.
-    fn early_reply(&mut self, op: OpId, write: &Arc<Write>, cx: &Context<'_>) -> Option<BatchReply> {
+    fn early_reply(&mut self, op: OpId, write: &Arc<Write>, cx: &Context<'_>) -> Option<GroupReply> {
         let operation = self.operations.expand_mut(op)?;
         let OperationKind::Write(done) = &mut operation.kind else { return None };
         let may_answer_early =
@@ -116,7 +116,7 @@ impl Coordinator {
         let answer = WriteAnswer { reply: Reply::To(Arc::clone(write)), time: write.time, existed, receipt };
         let read = operation.read_request(operation.level, cx);
         let origin = core::mem::replace(&mut operation.origin, Origin::NoClient);
-        Some(BatchReply { origin, results, answer, read })
+        Some(GroupReply { origin, results, answer, read })
     }
 
     /// A write will not get enough acknowledgements. If it is decided, its requests are answered anyway: they have taken effect, and reads
@@ -128,7 +128,7 @@ impl Coordinator {
             return;
         };
         if let Some(reply) = self.early_reply(op, &write, cx) {
-            self.answer_batch(reply, cx);
+            self.answer_group(reply, cx);
         }
     }
 
@@ -159,7 +159,7 @@ impl Coordinator {
     }
 
     /// Answers all requests in a decided write.
-    pub(crate) fn answer_batch(&mut self, reply: BatchReply, cx: &mut Context<'_>) {
+    pub(crate) fn answer_group(&mut self, reply: GroupReply, cx: &mut Context<'_>) {
         let mut leader = Some(reply.origin);
         for (op, result) in reply.results {
             // A follower may have ended at its own deadline.

@@ -5,6 +5,7 @@
 
 use super::{
     Phase, Proposer, Results, RmwOp, RmwResult,
+    batch::BatchProposer,
     commit::final_write,
     request::{Applied, RmwRequest, apply},
     roles::{self, candidates, proposer, reaches_majority},
@@ -35,6 +36,11 @@ impl Coordinator {
     /// The Paxos proposer of this shard.
     pub(crate) fn proposer(&mut self) -> Proposer<'_> {
         Proposer { paxos: &mut self.paxos, operations: &mut self.operations, deferred: &self.deferred }
+    }
+
+    /// The proposer of batches of this shard.
+    pub(crate) fn batches(&mut self) -> BatchProposer<'_> {
+        BatchProposer { paxos: &mut self.paxos, operations: &mut self.operations }
     }
 
     /// Starts a read-modify-write here, or forwards it to the proposer of its key.
@@ -195,7 +201,12 @@ impl Coordinator {
             Err(error) => return self.finish(op, Outcome::Rejected(error.into()), cx),
         };
         let requests = [(op, rmw.request.clone())];
-        let Applied { mut results, payload, .. } = apply(&requests, &current.record, Hlc::ZERO, cx);
+        let Some(Applied { mut results, payload, .. }) =
+            apply(&requests, (key, &current.record), Hlc::ZERO, cx)
+        else {
+            // There are no batches without Paxos.
+            return self.finish(op, Outcome::Rejected(Rejected::BadRequest), cx);
+        };
         if let Some(payload) = payload {
             return self.write_without_paxos(op, slot, key, current, (payload, results), cx);
         }

@@ -8,11 +8,11 @@ use super::{
     accept::Draft,
     attach::{Attachment, attached_number},
     commit::accepted,
-    request::RmwRequest,
+    request::{RmwRequest, apply_alone},
 };
 use crate::{
     bug::Bug,
-    change::{Changed, Effect, Entry, Target},
+    change::{Changed, Effect, Entry},
     coordinator::{operation::OperationKind, remaining_ms},
     hlc::Hlc,
     ids::{Actor, MemberNumber},
@@ -82,7 +82,7 @@ impl Proposer<'_> {
         let stored = cx.fast_record(slot, key, RecordUse::Local).ok()?;
         let header = RecordHeader::of(&stored)?;
         let existed = header.has_value(cx.now.wall_ms);
-        let (result, payload, deletes_from) = apply_to_stored(&rmw.request, &stored, &header, cx)?;
+        let (result, payload, deletes_from) = apply_to_stored(&rmw.request, key, &stored, &header, cx)?;
         let Some(payload) = payload else {
             self.send_prepare(op, cx);
             return Some(());
@@ -201,6 +201,7 @@ impl Proposer<'_> {
 /// the request needs the slow path.
 fn apply_to_stored(
     request: &RmwRequest,
+    key: &Bytes,
     stored: &Bytes,
     header: &RecordHeader,
     cx: &Context<'_>,
@@ -214,8 +215,7 @@ fn apply_to_stored(
                 expires_ms,
                 typed,
             });
-            let Changed { effect, reply, .. } =
-                (cx.config.apply)(change, Target::alone(old.as_ref()), cx.conditions());
+            let Changed { effect, reply, .. } = apply_alone(change, key, old.as_ref(), cx)?;
             let payload = match effect {
                 Effect::None => None,
                 Effect::Set(entry) => Some(entry.into()),

@@ -79,6 +79,8 @@ impl Proposer<'_> {
         }
         if queued > 0 {
             self.begin_next(key, cx);
+        } else {
+            self.paxos.batches.key_freed(key, cx);
         }
     }
 

@@ -6,8 +6,8 @@
 //! 3. *Commit*: once a majority has accepted it, the write is decided, and all owners get it like any other write. The
 //!    client is answered when the write meets its level, or usually earlier (rule R36).
 //!
-//! The requests of one key wait in a queue, and are applied in order as one *batch*, in one proposal. The first request *leads* the batch,
-//! and the others are its *followers*. A batch stays together until it has an outcome.
+//! The requests of one key wait in a queue, and are applied in order as one *group*, in one proposal. The first request *leads* the group,
+//! and the others are its *followers*. A group stays together until it has an outcome.
 //!
 //! [`Paxos`] is the state and [`Proposer`] the protocol. The acceptor is in `replica::acceptor`.
 //!
@@ -24,11 +24,13 @@
 //! | `hot` | requests that need no prepare, and deletes that need no vote |
 //! | `retry` | what follows a failed round, a new layout, or the deadline |
 //! | `attempts` | whether a proposal without a majority has taken effect all the same |
+//! | `batch` | requests that use several keys of a slot |
 //! | `wake` | the servers whose clients wait for a value |
 
 mod accept;
 mod attach;
 mod attempts;
+mod batch;
 mod commit;
 mod entry;
 mod fast;
@@ -42,7 +44,8 @@ mod roles;
 mod wake;
 
 pub use attach::AttachedStats;
-pub(crate) use commit::BatchReply;
+pub(crate) use batch::PageSweep;
+pub(crate) use commit::GroupReply;
 pub(crate) use request::{Results, RmwResult};
 pub(super) use roles::{needs_proposer, proposer, reaches_majority};
 
@@ -58,7 +61,7 @@ use crate::{
     replica::{Context, PROPOSALS_PER_PROMISE},
     request::Level,
     slot::Slot,
-    task::{Members, Proposal},
+    task::{Members, Proposal, Step},
     version::{Record, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
@@ -75,6 +78,7 @@ use wake::WakeNotes;
 #[derive(Debug, Default)]
 pub(crate) struct Paxos {
     queues: RmwQueues,
+    batches: batch::Batches,
     /// Requests that have set [`RmwOp::retry_ms`].
     timers: Vec<OpId>,
     /// The highest ballot that this server has used, without the part that counts proposals.
@@ -96,7 +100,7 @@ pub(crate) struct RmwOp {
     /// The request's number among [`Paxos::arrivals`].
     arrival: u64,
     phase: Phase,
-    /// The other requests in the batch that this request leads. `None` before the first proposal.
+    /// The other requests in the group that this request leads. `None` before the first proposal.
     followers: Option<Vec<OpId>>,
     attempts: Attempts,
     /// The highest watermarks that owners have reported.
@@ -119,8 +123,13 @@ enum Phase {
     Lookup,
     /// An earlier request of the key is under way.
     Queued,
-    /// The first request of the key has taken this one into its batch.
-    Batched,
+    /// The first request of the key has taken this one into its group.
+    Grouped,
+    /// The request has moved to the queue of its slot.
+    InSlotQueue {
+        /// A batch with the request may take effect.
+        is_proposed: bool,
+    },
     /// A round has failed. The next one begins after a pause.
     Backoff,
     Prepare(Box<Prepare>),
@@ -153,9 +162,9 @@ struct Prepare {
 struct Base {
     record: Record,
     watermarks: Watermarks,
-    /// A majority has reported its records after all requests of the batch had arrived (rule R37).
+    /// A majority has reported its records after all requests of the group had arrived (rule R37).
     is_current: bool,
-    /// Proposals of the batch under the same promise, this one included. An attached one does not count.
+    /// Proposals of the group under the same promise, this one included. An attached one does not count.
     tries: u8,
 }
 
@@ -208,7 +217,12 @@ impl RmwOp {
     /// The number of the current round, and the owners that have not answered it.
     fn round(&self) -> Option<(u64, &Members)> {
         match &self.phase {
-            Phase::WithoutPaxos | Phase::Lookup | Phase::Queued | Phase::Batched | Phase::Backoff => None,
+            Phase::WithoutPaxos
+            | Phase::Lookup
+            | Phase::Queued
+            | Phase::Grouped
+            | Phase::InSlotQueue { .. }
+            | Phase::Backoff => None,
             Phase::Prepare(prepare) => Some((prepare.number, &prepare.outstanding)),
             Phase::Accept(accept) => Some((accept.proposal.write.dot.counter, &accept.outstanding)),
             Phase::Fast(fast) => Some((fast.write.dot.counter, &fast.outstanding)),
@@ -229,6 +243,16 @@ impl Paxos {
         self.highest.saturating_mul(PROPOSALS_PER_PROMISE)
     }
 
+    /// Whether a batch is in progress.
+    pub(super) fn has_batches(&self) -> bool {
+        self.batches.has_work()
+    }
+
+    /// How many batches this server has decided as their proposer.
+    pub(super) fn decided_batches(&self) -> u64 {
+        self.batches.decided
+    }
+
     /// Removes a request from the queue of its key.
     fn dequeue(&mut self, key: &Bytes, op: OpId) {
         self.queues.remove(key, op);
@@ -239,6 +263,12 @@ impl OperationKind {
     /// The state of an operation that is known to be a read-modify-write.
     fn rmw(&mut self) -> &mut RmwOp {
         self.as_rmw().expect(IN_FLIGHT)
+    }
+
+    /// The request of an operation that is known to be a read-modify-write.
+    fn request(&self) -> &RmwRequest {
+        let OperationKind::Rmw(rmw) = self else { unreachable!("{IN_FLIGHT}") };
+        &rmw.request
     }
 
     /// The state of a read-modify-write, in its general form.
@@ -259,7 +289,7 @@ pub(crate) struct Proposer<'a> {
 }
 
 impl Proposer<'_> {
-    /// Queues a request behind the others of its key.
+    /// Queues a request behind the others of its key, or of its slot if that has a queue.
     fn begin(
         &mut self,
         origin: Origin,
@@ -269,13 +299,49 @@ impl Proposer<'_> {
         cx: &mut Context<'_>,
     ) {
         self.paxos.arrivals += 1;
-        let kind = OperationKind::Rmw(RmwOp::new(request, client_level, self.paxos.arrivals, Phase::Queued));
+        let joins_slot = self.paxos.batches.has_queue(slot)
+            && request.may_join_batch()
+            && self.paxos.queues.first(&key).is_none()
+            && key != crate::key::POLICY;
+        let phase = if joins_slot { Phase::InSlotQueue { is_proposed: false } } else { Phase::Queued };
+        let kind = OperationKind::Rmw(RmwOp::new(request, client_level, self.paxos.arrivals, phase));
         let level = roles::level(client_level, slot, cx);
         let op =
             self.operations.insert(Operation::new(origin, (slot, key.clone()), level, timeout_ms, kind, cx));
-        if self.paxos.queues.push(key, op) {
+        if joins_slot {
+            self.paxos.batches.push(slot, op, cx);
+        } else if self.paxos.queues.push(key, op) {
+            self.begin_first_round(op, cx);
+        }
+    }
+
+    /// Begins the request at the front of its key's queue, unless it must wait for the queue of its slot.
+    #[inline]
+    fn begin_first_round(&mut self, op: OpId, cx: &mut Context<'_>) {
+        if !self.paxos.batches.defers(op, self.operations) {
             self.begin_round(op, cx);
         }
+    }
+
+    /// The group that request `op` leads needs other keys, and none of its proposals can take effect. It moves to the queue of its slot,
+    /// together with the changes behind it.
+    #[cold]
+    fn move_to_slot(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let (slot, key) = (self.get(op).0.slot, self.get(op).0.key.clone());
+        for next in self.paxos.queues.iter(&key).collect::<Vec<_>>() {
+            let Some(rmw) = self.rmw(next) else { continue };
+            if !matches!(rmw.request, RmwRequest::Apply(_) | RmwRequest::Once(..)) {
+                break;
+            }
+            (rmw.phase, rmw.followers, rmw.retry_ms) = (Phase::Queued, None, None);
+            // A recovery stays with its key: the batch may wait for it.
+            if rmw.request.may_join_batch() {
+                rmw.phase = Phase::InSlotQueue { is_proposed: false };
+                self.paxos.dequeue(&key, next);
+                self.paxos.batches.push(slot, next, cx);
+            }
+        }
+        cx.queue_step(Step::NextRmw(key));
     }
 
     /// An acceptor has answered the round with this number.
@@ -348,8 +414,9 @@ impl Proposer<'_> {
         if let Some(next) = self.paxos.queues.first(key)
             && self.rmw(next).is_some_and(|rmw| matches!(rmw.phase, Phase::Queued))
         {
-            self.begin_round(next, cx);
+            self.begin_first_round(next, cx);
         }
+        self.paxos.batches.key_freed(key, cx);
     }
 
     /// A decided write has ended before it entered this server's record: the next request of the key begins.

@@ -29,7 +29,7 @@ pub(super) struct PrepareResult {
 ///
 /// While ballots are ahead of the clock, as after a restart, they rise only by counting. The ballots of other keys may then raise an
 /// owner's floor during each back-off, and the next higher ballot would be preempted again and again.
-fn lead(failures: u8) -> u64 {
+pub(super) fn lead(failures: u8) -> u64 {
     if failures < 4 { 0 } else { crate::replica::PROPOSALS_PER_PROMISE << failures.min(8) }
 }
 
@@ -74,7 +74,7 @@ impl Proposer<'_> {
         }
     }
 
-    /// Counts an answer to the prepare. Returns the results of the batch if they are final without a write.
+    /// Counts an answer to the prepare. Returns the results of the group if they are final without a write.
     pub(super) fn prepare_answered(
         &mut self,
         op: OpId,

@@ -2,13 +2,13 @@
 
 use crate::{
     bug::Bug,
-    change::{Effect, Entry, Target},
+    change::{Changed, Effect, Entry, Target, Unavailable, View},
     gossip::ProtocolLevel,
     hlc::Hlc,
     limits::RETRY_MS,
     message::OpId,
     replica::Context,
-    request::{Basis, Op, Outcome, Reply, RmwAnswer, WriteAnswer},
+    request::{Basis, Op, Outcome, Rejected, Reply, RmwAnswer, WriteAnswer},
     version::{
         Kind, Payload, Record, Repeated, Retries, RetryOutcome, RetryStatus, RetryToken, Token, Version,
         Write,
@@ -16,6 +16,7 @@ use crate::{
 };
 use alloc::{sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
+use core::cell::Cell;
 
 /// What a read-modify-write does.
 #[derive(Clone, Debug)]
@@ -28,6 +29,8 @@ pub(super) enum RmwRequest {
     Once(RetryToken, Bytes),
     /// `DEL`, with the time at which it reached the proposer.
     Delete { at: Hlc, strict: bool },
+    /// Deletes these pages and their header, unless the generation has a root (rule R55).
+    Sweep { generation: u64, pages: Arc<[Bytes]> },
 }
 
 impl RmwRequest {
@@ -46,7 +49,7 @@ impl RmwRequest {
 
     /// Whether `other` may follow this request in the same proposal. The client of a checked write must learn exactly what the write
     /// replaced, and a delete has its own rank among plain writes.
-    pub(super) fn batches_with(&self, other: &RmwRequest) -> bool {
+    pub(super) fn groups_with(&self, other: &RmwRequest) -> bool {
         match (self, other) {
             (RmwRequest::Apply(_) | RmwRequest::Once(..), RmwRequest::Apply(_) | RmwRequest::Once(..)) => {
                 true
@@ -54,6 +57,11 @@ impl RmwRequest {
             (RmwRequest::Delete { strict, .. }, RmwRequest::Delete { strict: other, .. }) => strict == other,
             _ => false,
         }
+    }
+
+    /// Whether the request may be decided in a batch.
+    pub(super) fn may_join_batch(&self) -> bool {
+        matches!(self, RmwRequest::Apply(change) | RmwRequest::Once(_, change) if !change.is_empty())
     }
 
     /// Converts the request back into the client's operation.
@@ -66,6 +74,7 @@ impl RmwRequest {
             }
             RmwRequest::Replace(token, Payload::Delete) => Op::Delete { basis: Basis::Checked(token) },
             RmwRequest::Delete { .. } => Op::Delete { basis: Basis::Plain },
+            RmwRequest::Sweep { .. } => unreachable!("the sweep has no client"),
         }
     }
 }
@@ -85,9 +94,11 @@ pub(crate) enum RmwResult {
     Done,
     /// The request may have taken effect before.
     Unclear,
+    /// The request has had no effect, and may be sent again.
+    NotApplied,
 }
 
-/// The requests of a batch with their results, in order.
+/// The requests of a group with their results, in order.
 pub(crate) type Results = Vec<(OpId, RmwResult)>;
 
 impl RmwResult {
@@ -102,6 +113,7 @@ impl RmwResult {
             }
             RmwResult::Deleted(existed) => Outcome::Written(WriteAnswer { existed, ..answer }),
             RmwResult::Unclear => Outcome::Unknown { required: answer.receipt.required, acked: 0 },
+            RmwResult::NotApplied => Outcome::Rejected(Rejected::Overloaded),
             RmwResult::Outdated => return None,
         })
     }
@@ -122,7 +134,7 @@ impl From<RetryOutcome> for RmwResult {
     }
 }
 
-/// The effect of a batch on a key.
+/// The effect of a group on a key.
 #[derive(Debug)]
 pub(super) struct Applied {
     /// The result of each request.
@@ -157,14 +169,46 @@ fn has_seen_all(token: &Token, record: &Record, cx: &Context<'_>) -> bool {
     there.all(|version| token.seen.contains(version.dot)) || cx.config.bug.is(Bug::TokenNotCompared)
 }
 
-/// Applies requests in order to `base`, which was read under this GC watermark.
+/// A view without keys, which notes whether it was asked for one.
+struct NoOtherKeys(Cell<bool>);
+
+impl View for NoOtherKeys {
+    fn get(&self, _: &Bytes) -> Result<Option<Entry>, Unavailable> {
+        self.0.set(true);
+        Err(Unavailable)
+    }
+}
+
+/// Applies a change to one key. `None`: the change uses other keys, and needs a batch.
+#[inline]
+pub(super) fn apply_alone(
+    change: &Bytes,
+    key: &Bytes,
+    old: Option<&Entry>,
+    cx: &Context<'_>,
+) -> Option<Changed> {
+    let others = NoOtherKeys(Cell::new(false));
+    let changed = (cx.config.apply)(change, Target { key, old, others: &others }, cx.conditions());
+    (!others.0.get() && changed.others.is_empty()).then_some(changed)
+}
+
+/// Applies requests in order to the record of a key, which was read under this GC watermark. `None`: one of them needs a batch.
 pub(super) fn apply(
     requests: &[(OpId, RmwRequest)],
-    base: &Record,
+    (key, base): (&Bytes, &Record),
     watermark: Hlc,
     cx: &Context<'_>,
-) -> Applied {
-    let mut applied = apply_each(requests, base, watermark, cx);
+) -> Option<Applied> {
+    apply_each(requests, (key, base), watermark, cx).map(|applied| mark_repeat(applied, base, cx))
+}
+
+/// Leaves the value of `base` as it is, and gives the requests these results.
+pub(super) fn repeat(results: Results, base: &Record, cx: &Context<'_>) -> Applied {
+    let retries = base.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
+    mark_repeat(Applied { results, payload: None, retries, has_new_token: false }, base, cx)
+}
+
+fn mark_repeat(mut applied: Applied, base: &Record, cx: &Context<'_>) -> Applied {
     // Clients that watch the key must not mistake a write that repeats the value for a modification.
     let repeated = (applied.payload.is_none() && cx.all_speak(ProtocolLevel::V3)).then(|| Repeated::of(base));
     if repeated != applied.retries.as_ref().and_then(|retries| retries.repeated) {
@@ -174,7 +218,12 @@ pub(super) fn apply(
     applied
 }
 
-fn apply_each(requests: &[(OpId, RmwRequest)], base: &Record, watermark: Hlc, cx: &Context<'_>) -> Applied {
+fn apply_each(
+    requests: &[(OpId, RmwRequest)],
+    (key, base): (&Bytes, &Record),
+    watermark: Hlc,
+    cx: &Context<'_>,
+) -> Option<Applied> {
     let wall_ms = cx.now.wall_ms;
     let mut value = base.plain(wall_ms).and_then(Version::entry);
     let mut retries = base.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
@@ -204,15 +253,16 @@ fn apply_each(requests: &[(OpId, RmwRequest)], base: &Record, watermark: Hlc, cx
                     continue;
                 }
             },
-            // A checked write is never batched.
+            // A checked write is never in a group.
             RmwRequest::Replace(token, payload) => {
-                return match has_seen_all(token, base, cx) {
+                return Some(match has_seen_all(token, base, cx) {
                     true => Applied::alone(*op, RmwResult::Written(None), Some(payload.clone()), retries),
                     false => Applied::alone(*op, RmwResult::Outdated, None, retries),
-                };
+                });
             }
+            RmwRequest::Sweep { .. } => return None,
         };
-        let result = (cx.config.apply)(change, Target::alone(value.as_ref()), cx.conditions());
+        let result = apply_alone(change, key, value.as_ref(), cx)?;
         if let RmwRequest::Once(token, _) = request {
             let retries = Arc::make_mut(retries.get_or_insert_default());
             let floor = retries.floor;
@@ -231,10 +281,10 @@ fn apply_each(requests: &[(OpId, RmwRequest)], base: &Record, watermark: Hlc, cx
         }
         changed = true;
     }
-    Applied { results, payload: changed.then(|| payload(value)), retries, has_new_token }
+    Some(Applied { results, payload: changed.then(|| payload(value)), retries, has_new_token })
 }
 
-/// For a batch of deletes: the time before which plain writes lose to the deletes.
+/// For a group of deletes: the time before which plain writes lose to the deletes.
 pub(super) fn deletes_from(requests: &[(OpId, RmwRequest)]) -> Option<Hlc> {
     requests
         .iter()
@@ -244,7 +294,7 @@ pub(super) fn deletes_from(requests: &[(OpId, RmwRequest)]) -> Option<Hlc> {
 
 /// Looks up a retry token. A record is collected an hour after the last use of a token, and not before the GC watermark
 /// has reached that time.
-fn look_up_token(retries: Option<&Retries>, token: RetryToken, watermark: Hlc) -> RetryStatus {
+pub(super) fn look_up_token(retries: Option<&Retries>, token: RetryToken, watermark: Hlc) -> RetryStatus {
     let is_old = RetryToken::made_ms(token.name) + RETRY_MS <= watermark.wall_ms();
     let is_listed = retries.is_some_and(|retries| retries.remembers(token.name));
     match retries.map_or(RetryStatus::New, |retries| retries.look(token)) {

@@ -7,6 +7,7 @@ use super::{
     Accept, Base, IN_FLIGHT, Phase, Proposer, RmwOp,
     attempts::Attempt,
     next_number,
+    request::RmwRequest,
     roles::{self, reaches_majority},
 };
 use crate::{
@@ -26,11 +27,11 @@ use crate::{
 use alloc::{boxed::Box, vec::Vec};
 
 impl RmwOp {
-    /// Whether a proposal with the effect of the batch may be stored at some owner.
-    fn is_in_doubt(&self, cx: &Context<'_>) -> bool {
+    /// Whether a proposal with the effect of the group may be stored at some owner.
+    pub(super) fn is_in_doubt(&self, cx: &Context<'_>) -> bool {
         let is_held = matches!(&self.phase, Phase::Accept(it) if it.applies && !it.holders.is_empty());
         is_held
-            || matches!(self.phase, Phase::Fast(_))
+            || matches!(self.phase, Phase::Fast(_) | Phase::InSlotQueue { is_proposed: true })
             || !self.attempts.is_empty()
             || !cx.may_answer(self.withdrawn)
     }
@@ -52,7 +53,7 @@ impl RmwOp {
 }
 
 impl Proposer<'_> {
-    /// Rejects a batch that has no effect so far and is not likely to be decided in time. Returns false if it was rejected.
+    /// Rejects a group that has no effect so far and is not likely to be decided in time. Returns false if it was rejected.
     pub(super) fn may_begin_round(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
         let (operation, rmw) = self.get(op);
         // A follower may have less time than its leader: it has waited elsewhere.
@@ -66,11 +67,11 @@ impl Proposer<'_> {
             Ok(()) if is_late => Rejected::Overloaded,
             Ok(()) => return true,
         };
-        self.end_batch(op, Outcome::Rejected(reason), cx);
+        self.end_group(op, Outcome::Rejected(reason), cx);
         false
     }
 
-    /// Rejects a batch that has no effect so far if disk space for its proposal is lacking. Returns false if it was rejected.
+    /// Rejects a group that has no effect so far if disk space for its proposal is lacking. Returns false if it was rejected.
     pub(super) fn may_propose(&mut self, op: OpId, usage: SpaceUse, cx: &mut Context<'_>) -> bool {
         let (operation, rmw) = self.get(op);
         let usage = usage.for_key(&operation.key);
@@ -81,7 +82,7 @@ impl Proposer<'_> {
         let may =
             settles || rmw.is_in_doubt(cx) || roles::has_space(operation.slot, operation.level, usage, cx);
         if !may {
-            self.end_batch(op, Outcome::Rejected(Rejected::DiskFull), cx);
+            self.end_group(op, Outcome::Rejected(Rejected::DiskFull), cx);
         }
         may
     }
@@ -148,7 +149,7 @@ impl Proposer<'_> {
         let has_no_followers = rmw.followers.as_ref().is_none_or(Vec::is_empty);
         if operation.origin == Origin::NoClient && has_no_followers && rmw.preempted > 0 && rmw.failures > 1 {
             // Another proposer is completing the proposal.
-            return self.end_batch(op, Outcome::Rejected(Rejected::Overloaded), cx);
+            return self.end_group(op, Outcome::Rejected(Rejected::Overloaded), cx);
         }
         let seed = u64::from(cx.config.me.0) << 48 ^ cx.now.mono_ms << 8 ^ u64::from(rmw.failures);
         rmw.phase = Phase::Backoff;
@@ -156,7 +157,7 @@ impl Proposer<'_> {
         self.paxos.timers.push(op);
     }
 
-    /// It is not known yet whether an earlier proposal of the batch has taken effect. The proposals needed to find out may still be on
+    /// It is not known yet whether an earlier proposal of the group has taken effect. The proposals needed to find out may still be on
     /// their way here.
     pub(super) fn fate_unclear(&mut self, op: OpId, cx: &mut Context<'_>) {
         let rmw = self.operations.in_flight(op).kind.rmw();
@@ -188,7 +189,7 @@ impl Proposer<'_> {
                 }
                 Phase::Backoff => self.begin_round(op, cx),
                 Phase::Prepare(_) | Phase::Accept(_) | Phase::Fast(_) => self.round_failed(op, cx),
-                Phase::Lookup | Phase::Queued | Phase::Batched => {}
+                Phase::Lookup | Phase::Queued | Phase::Grouped | Phase::InSlotQueue { .. } => {}
             }
         }
     }
@@ -197,8 +198,8 @@ impl Proposer<'_> {
     pub(crate) fn timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
         let (operation, rmw) = self.get(op);
         let is_in_doubt = match rmw.phase {
-            // The batch may be decided already.
-            Phase::Batched => {
+            // The group may be decided already.
+            Phase::Grouped => {
                 let leader = self.paxos.queues.first(&operation.key);
                 let leader = leader.and_then(|leader| self.operations.get(leader)).map(|leader| &leader.kind);
                 !matches!(leader, Some(OperationKind::Rmw(it))
@@ -210,11 +211,11 @@ impl Proposer<'_> {
         };
         let outcome =
             if is_in_doubt { operation.unknown(0) } else { Outcome::Rejected(Rejected::Overloaded) };
-        self.end_batch(op, outcome, cx);
+        self.end_group(op, outcome, cx);
     }
 
     /// Ends a request and its followers. The next request of the key begins.
-    fn end_batch(&mut self, op: OpId, outcome: Outcome, cx: &mut Context<'_>) {
+    fn end_group(&mut self, op: OpId, outcome: Outcome, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (key, followers) = (operation.key.clone(), operation.kind.rmw().followers.take());
         for op in core::iter::once(op).chain(followers.into_iter().flatten()) {
@@ -228,13 +229,18 @@ impl Proposer<'_> {
         cx.queue_step(Step::NextRmw(key));
     }
 
-    /// A new layout is valid. Votes under the old one do not count (rule R24). A batch that may have taken effect stays here until its
+    /// A new layout is valid. Votes under the old one do not count (rule R24). A group that may have taken effect stays here until its
     /// outcome is known. Any other request is returned, because it may have another proposer now.
     pub(crate) fn layout_changed(&mut self, op: OpId, cx: &mut Context<'_>) -> Option<(Origin, Request)> {
         let operation = self.operations.in_flight(op);
         let (slot, rmw) = (operation.slot, operation.kind.rmw());
         let is_led = rmw.followers.is_some();
-        if !is_led && !matches!(rmw.phase, Phase::Batched) {
+        if !is_led && !matches!(rmw.phase, Phase::Grouped | Phase::InSlotQueue { is_proposed: true }) {
+            if let RmwRequest::Sweep { .. } = rmw.request {
+                // The next pass finds the pages again.
+                self.operations.remove(op);
+                return None;
+            }
             return Some(self.withdraw(op, cx));
         }
         rmw.watermarks = Watermarks::default();

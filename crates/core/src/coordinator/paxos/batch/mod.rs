@@ -1,0 +1,163 @@
+//! The proposer of batches: proposals for several keys of a slot (rules R49 to R55). The acceptor is in `replica::batch`.
+//!
+//! 1. *Run*: the requests in the queue of the slot run on this server's records.
+//! 2. *Check*: a majority promises for all keys that they have used, and confirms the records. Requests that write nothing end here.
+//! 3. *Accept*: the writes are proposed as one batch. With a majority the batch is decided, and usually answered.
+//! 4. *Commit* and *release*: the writes enter the records. When a majority has them, the owners drop the batch, and the next one begins.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `queue` | the requests of each slot, and the check |
+//! | `run` | what the requests read and write |
+//! | `round` | one request to the owners, and their answers |
+//! | `decide` | accept, commit and release |
+//! | `settle` | proposals without a known decision |
+//! | `sweep` | the search for pages without a root |
+
+mod decide;
+mod queue;
+mod round;
+mod run;
+mod settle;
+mod sweep;
+
+pub(crate) use sweep::PageSweep;
+
+use super::{Paxos, roles::voters};
+use crate::{
+    coordinator::operation::Operations,
+    ids::MemberNumber,
+    message::{BatchAnswer, BatchRequest},
+    replica::{Context, batch},
+    slot::Slot,
+};
+use alloc::{collections::BTreeMap, vec::Vec};
+use queue::SlotQueue;
+use round::{Job, Phase, Round, Votes, send};
+
+/// The state of the proposer of batches in one shard.
+#[derive(Debug, Default)]
+pub(super) struct Batches {
+    /// Only slots with requests, or with a batch that is not released, have a queue.
+    queues: BTreeMap<Slot, SlotQueue>,
+    /// By the number in their messages. A queue has one round, and each held proposal at most one.
+    rounds: BTreeMap<u64, Round>,
+    /// How many batches this server has decided as their proposer.
+    pub(super) decided: u64,
+}
+
+impl Batches {
+    pub(super) fn has_work(&self) -> bool {
+        !self.queues.is_empty() || !self.rounds.is_empty()
+    }
+}
+
+/// The proposer of batches. It borrows the state of Paxos, and the operations.
+pub(crate) struct BatchProposer<'a> {
+    pub(super) paxos: &'a mut Paxos,
+    pub(super) operations: &'a mut Operations,
+}
+
+impl BatchProposer<'_> {
+    /// Sends a request to all voters.
+    fn begin_round(&mut self, job: Job, phase: Phase, request: BatchRequest, cx: &mut Context<'_>) {
+        let (number, owners) = (cx.next_request_id(), voters(job.slot, cx));
+        send(&owners, (job.slot, number), request, cx);
+        let mut votes = Votes::expect(owners, job.failures, cx);
+        if cx.tally(job.slot, job.level, votes.outstanding.iter().copied())
+            < cx.needed(job.slot, job.level.need)
+        {
+            votes.until_ms = round::backoff_end_ms(job.failures, cx);
+        }
+        self.paxos.batches.rounds.insert(number, Round { job, phase, votes });
+    }
+
+    /// An owner has answered a round, or will not answer, which counts as [`BatchAnswer::Refused`].
+    pub(crate) fn answered(
+        &mut self,
+        number: u64,
+        from: MemberNumber,
+        answer: BatchAnswer,
+        cx: &mut Context<'_>,
+    ) {
+        let rounds = &mut self.paxos.batches.rounds;
+        if !rounds.get(&number).is_some_and(|round| round.votes.outstanding.contains(&from)) {
+            return;
+        }
+        let mut round = rounds.remove(&number).expect("it was just found");
+        round.votes.outstanding.retain(|member| *member != from);
+        if let BatchAnswer::Preempted { number } = answer {
+            round.job.preempted = round.job.preempted.max(number);
+        }
+        let unfinished = match round.phase {
+            Phase::Check { .. } => self.check_answered(round, from, answer, cx),
+            Phase::Accept(_) => self.accept_answered(round, from, &answer, cx),
+            Phase::Commit { .. } => self.commit_answered((number, round), from, &answer, cx),
+            Phase::Settle { .. } | Phase::Fetch { .. } => self.report_arrived(round, from, answer, cx),
+            Phase::Backoff(_) | Phase::Join { .. } => unreachable!("these phases ask nobody"),
+        };
+        self.paxos.batches.rounds.extend(unfinished.map(|round| (number, round)));
+    }
+
+    /// A round cannot succeed, or has taken too long.
+    fn round_failed(&mut self, Round { job, phase, .. }: Round, cx: &mut Context<'_>) {
+        match phase {
+            Phase::Check { is_blocked, .. } => self.check_failed(job, is_blocked, cx),
+            Phase::Commit { batch, is_released } => self.commit_again(job, batch, is_released, cx),
+            Phase::Backoff(subject) => self.settle(job, subject, cx),
+            Phase::Accept(batch) => self.settle_later(job, batch::Unsettled::Batch(batch), cx),
+            Phase::Settle { subject, .. } => self.settle_later(job, subject, cx),
+            Phase::Fetch { fetch, .. } | Phase::Join { fetch, .. } => {
+                self.settle_later(job, fetch.subject, cx)
+            }
+        }
+    }
+
+    /// Removes the rounds that `is_taken` selects.
+    fn take_rounds(&mut self, is_taken: impl Fn(&Round) -> bool) -> Vec<Round> {
+        let rounds = &mut self.paxos.batches.rounds;
+        let taken: Vec<_> =
+            rounds.iter().filter(|(_, round)| is_taken(round)).map(|(number, _)| *number).collect();
+        taken.iter().filter_map(|number| rounds.remove(number)).collect()
+    }
+
+    /// Time passed.
+    pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
+        let now_ms = cx.now.mono_ms;
+        for round in self.take_rounds(|round| round.votes.until_ms <= now_ms) {
+            self.round_failed(round, cx);
+        }
+        for (slot, subject) in batch::tick(cx) {
+            self.settle_held(slot, subject, cx);
+        }
+        self.wake_queues(cx);
+    }
+
+    /// The disk has returned all records that batches of a slot have asked for.
+    pub(crate) fn slot_loaded(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        batch::serve(slot, cx);
+        for round in self.take_rounds(|it| it.job.slot == slot && matches!(it.phase, Phase::Join { .. })) {
+            let Phase::Join { fetch, records } = round.phase else { unreachable!("it was selected so") };
+            self.join(round.job, fetch, records, cx);
+        }
+        self.advance(slot, cx);
+    }
+
+    /// The link to a peer went down.
+    pub(crate) fn peer_lost(&mut self, peer: MemberNumber, cx: &mut Context<'_>) {
+        for number in self.paxos.batches.rounds.keys().copied().collect::<Vec<_>>() {
+            self.answered(number, peer, BatchAnswer::Refused, cx);
+        }
+    }
+
+    /// A new layout is valid. Answers under the old one do not count (rule R24).
+    pub(crate) fn layout_changed(&mut self, cx: &mut Context<'_>) {
+        for mut round in self.take_rounds(|_| true) {
+            let job = &mut round.job;
+            job.level = super::roles::level(job.level, job.slot, cx);
+            job.failures = 0;
+            job.clients.iter_mut().for_each(|clients| clients.note_owners(job.slot, cx));
+            self.round_failed(round, cx);
+        }
+    }
+}

@@ -1,0 +1,322 @@
+//! The queue of a slot, and the check of a run (rules R49 and R50).
+//!
+//! A request moves here from the queue of its key when it turns out to need other keys. While the queue exists, all new changes of the slot
+//! join it, so that a busy hash tag does not compete with itself. Deletes and checked writes stay with their keys, and take turns with it.
+
+use super::{
+    super::{Phase as RequestPhase, Results, RmwResult, prepare::lead, roles::reaches_majority},
+    BatchProposer, Batches,
+    round::{Job, Phase, Round, backoff_end_ms},
+    run::{NotRun, Run},
+};
+use crate::{
+    bug::Bug,
+    coordinator::operation::{Operation, Operations, Origin},
+    hlc::Hlc,
+    ids::{Actor, MemberNumber},
+    limits::{BATCH_QUICK_TRIES, PAXOS_PATIENCE_MS},
+    message::{
+        BatchAnswer, BatchRequest, KeysQuestion, KeysReport, OpId, Purpose, StampedRecord, Watermarks,
+    },
+    replica::Context,
+    request::{Acks, Outcome, Rejected, WriteAnswer},
+    slot::Slot,
+    task::{Step, Task},
+    version::Token,
+};
+use alloc::{boxed::Box, collections::VecDeque, sync::Arc, vec, vec::Vec};
+use bytes::Bytes;
+
+/// The requests of a slot that are not proposed yet. The limit on operations bounds them.
+#[derive(Debug, Default)]
+pub(super) struct SlotQueue {
+    /// In order of arrival. Some may have ended.
+    waiting: VecDeque<OpId>,
+    /// The keys of the batch in progress, in order.
+    in_progress: Option<Arc<KeysQuestion>>,
+    /// Keys whose own requests wait for the batch in progress.
+    deferred_keys: Vec<Bytes>,
+    /// The next run has at most so many requests: those whose records are being loaded.
+    most: Option<usize>,
+    /// So many further runs have one request each.
+    singles: usize,
+    /// No run begins before this time, in monotonic milliseconds.
+    from_ms: u64,
+    /// Since when the next batch waits for the requests of one of its keys, in monotonic milliseconds.
+    yields_since_ms: Option<u64>,
+    failures: u8,
+    preempted: u64,
+}
+
+impl Batches {
+    /// Whether new changes of a slot join its queue.
+    #[inline]
+    pub(in super::super) fn has_queue(&self, slot: Slot) -> bool {
+        !self.queues.is_empty() && self.queues.contains_key(&slot)
+    }
+
+    /// Appends a request to the queue of its slot.
+    pub(in super::super) fn push(&mut self, slot: Slot, op: OpId, cx: &mut Context<'_>) {
+        let queue = self.queues.entry(slot).or_default();
+        if queue.waiting.is_empty() {
+            cx.queue_step(Step::NextBatch(slot));
+        }
+        queue.waiting.push_back(op);
+    }
+
+    /// Whether the first request in the queue of a key must wait: for a batch in progress, or for earlier requests of the key that have
+    /// moved to the queue of the slot. Then [`Step::NextRmw`] follows.
+    #[inline]
+    pub(in super::super) fn defers(&mut self, op: OpId, operations: &Operations) -> bool {
+        let operation = (!self.queues.is_empty()).then(|| operations.get(op)).flatten();
+        // A batch may wait for a recovery.
+        let Some(Operation { slot, key, .. }) = operation.filter(|it| it.origin != Origin::NoClient) else {
+            return false;
+        };
+        let Some(queue) = self.queues.get_mut(slot) else { return false };
+        let keys = queue.in_progress.as_ref().map_or(&[][..], |question| &question.keys);
+        let is_used = keys.binary_search_by(|(other, _)| other.cmp(key)).is_ok()
+            || queue.waiting.iter().filter_map(|op| operations.get(*op)).any(|it| it.key == *key);
+        queue.deferred_keys.extend((is_used && !queue.deferred_keys.contains(key)).then(|| key.clone()));
+        is_used
+    }
+
+    /// A request of a key has ended, so a batch that waits for the key may begin.
+    #[inline]
+    pub(in super::super) fn key_freed(&self, key: &[u8], cx: &mut Context<'_>) {
+        if !self.queues.is_empty()
+            && self.queues.get(&Slot::of(key)).is_some_and(|queue| queue.yields_since_ms.is_some())
+        {
+            cx.queue_step(Step::NextBatch(Slot::of(key)));
+        }
+    }
+}
+
+impl BatchProposer<'_> {
+    fn queue(&mut self, slot: Slot) -> &mut SlotQueue {
+        self.paxos.batches.queues.entry(slot).or_default()
+    }
+
+    /// The first requests of a slot get a batch each.
+    pub(super) fn run_one_by_one(&mut self, slot: Slot, requests: usize) {
+        self.queue(slot).singles = requests;
+    }
+
+    /// Time passed: continues the queues whose wait is over.
+    pub(super) fn wake_queues(&mut self, cx: &mut Context<'_>) {
+        let idle = self.paxos.batches.queues.iter().filter(|(_, queue)| queue.in_progress.is_none());
+        idle.for_each(|(slot, _)| cx.queue_step(Step::NextBatch(*slot)));
+    }
+
+    /// Runs the first requests of a slot and begins their check, unless a batch is in progress.
+    pub(crate) fn advance(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        let is_ready = |queue: &SlotQueue| queue.in_progress.is_none() && queue.from_ms <= cx.now.mono_ms;
+        if !self.paxos.batches.queues.get(&slot).is_some_and(is_ready) {
+            return;
+        }
+        self.reject_hopeless(slot, cx);
+        let queue = &self.paxos.batches.queues[&slot];
+        let mut operations =
+            queue.waiting.iter().filter_map(|op| Some((*op, self.operations.get(*op)?))).peekable();
+        let Some(level) = operations.peek().map(|(_, first)| first.level) else {
+            let deferred =
+                self.paxos.batches.queues.remove(&slot).into_iter().flat_map(|it| it.deferred_keys);
+            return deferred.for_each(|key| cx.queue_step(Step::NextRmw(key)));
+        };
+        // A batch is answered at one level.
+        let same = operations.take_while(|(_, it)| it.level == level && !it.is_late(cx.now.mono_ms));
+        let most = if queue.singles > 0 { 1 } else { cx.config.capacity.rmw_batch };
+        let same = same.take(queue.most.map_or(most, |loading| loading.min(most)));
+        let requests: Vec<_> = same.map(|(op, it)| (op, it.key.clone(), it.kind.request().clone())).collect();
+        let (failures, preempted) = (queue.failures, queue.preempted);
+        match Run::of(slot, &requests, cx) {
+            Ok(run) => self.check(
+                Job { slot, level, holds_queue: true, clients: None, failures, preempted },
+                run,
+                cx,
+            ),
+            Err(NotRun::Loading(requests)) => self.queue(slot).most = Some(requests),
+            Err(NotRun::Rejected(reason)) => {
+                self.end_request(requests[0].0, Outcome::Rejected(reason), cx);
+                cx.queue_step(Step::NextBatch(slot));
+            }
+        }
+    }
+
+    /// Rejects the requests at the front of a queue that are not likely to be decided in time.
+    fn reject_hopeless(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        while let Some(&op) = self.queue(slot).waiting.front() {
+            let reason =
+                self.operations.get(op).map(|operation| match reaches_majority(slot, operation.level, cx) {
+                    Err(reason) => Some(reason),
+                    Ok(()) if !cx.owns(slot) || cx.withholds(slot) => Some(Rejected::NotReady),
+                    Ok(()) => operation.is_late(cx.now.mono_ms).then_some(Rejected::Overloaded),
+                });
+            match reason {
+                Some(None) => return,
+                Some(Some(reason)) => self.end_request(op, Outcome::Rejected(reason), cx),
+                None => {}
+            }
+            self.queue(slot).waiting.pop_front();
+        }
+    }
+
+    /// Asks the owners whether they have the records of a run, and for their promises if the run writes.
+    fn check(&mut self, job: Job, run: Run, cx: &mut Context<'_>) {
+        let (slot, now_ms) = (job.slot, cx.now.mono_ms);
+        let deferred = &self.paxos.batches.queues[&slot].deferred_keys;
+        if run.records().any(|(key, _)| self.paxos.queues.first(key).is_some() && !deferred.contains(key))
+            && now_ms < *self.queue(slot).yields_since_ms.get_or_insert(now_ms) + PAXOS_PATIENCE_MS
+        {
+            return;
+        }
+        let purpose = if run.writes() {
+            let actor = Actor::decider(cx.layout.epoch());
+            let decided = run.records().map(|(_, record)| record.seen.top(actor)).max().unwrap_or(0);
+            let above = decided.max(job.preempted.saturating_add(lead(job.failures)));
+            Purpose::Prepare { ballot: self.paxos.next_ballot(above, cx) }
+        } else {
+            Purpose::Read
+        };
+        let digest_key = &cx.layout.spec().digest_key;
+        let keys = run.records().map(|(key, record)| (key.clone(), digest_key.digest(slot, key, record)));
+        let question =
+            Arc::new(KeysQuestion { purpose, watermarks: cx.watermarks(slot), keys: keys.collect() });
+        let queue = self.queue(slot);
+        (queue.in_progress, queue.most, queue.yields_since_ms) = (Some(Arc::clone(&question)), None, None);
+        queue.singles = queue.singles.saturating_sub(1);
+        let request = BatchRequest::Ask(Arc::clone(&question));
+        self.begin_round(job, Phase::Check { run, question, is_blocked: false }, request, cx);
+    }
+
+    /// Counts an answer to a check. Returns the round if it goes on.
+    pub(super) fn check_answered(
+        &mut self,
+        mut round: Round,
+        from: MemberNumber,
+        answer: BatchAnswer,
+        cx: &mut Context<'_>,
+    ) -> Option<Round> {
+        let (slot, Phase::Check { question, is_blocked, .. }) = (round.job.slot, &mut round.phase) else {
+            unreachable!("the caller has checked the phase")
+        };
+        *is_blocked |= match &answer {
+            BatchAnswer::Report(report) => report.held.is_some(),
+            answer => *answer == BatchAnswer::Refused,
+        };
+        if !matches!(answer, BatchAnswer::Report(report) if confirms(slot, question, from, &report, cx)) {
+            if round.votes.may_succeed(&round.job, cx) {
+                return Some(round);
+            }
+            self.round_failed(round, cx);
+            return None;
+        }
+        round.votes.counted.push(from);
+        if !round.votes.meet(slot, round.job.level, cx) {
+            return Some(round);
+        }
+        let Round { job, phase: Phase::Check { run, question, .. }, .. } = round else {
+            unreachable!("the caller has checked the phase")
+        };
+        match question.purpose {
+            Purpose::Prepare { ballot } => self.propose(job, run, (&question, ballot), cx),
+            _ => {
+                self.answer(run.results, &Acks::new(), cx);
+                self.end_job(job, cx);
+            }
+        }
+        None
+    }
+
+    /// Nothing of a run was proposed. Its requests run again. `must_wait`: a proposal is in the way, or an owner is not ready.
+    pub(super) fn check_failed(&mut self, job: Job, must_wait: bool, cx: &mut Context<'_>) {
+        let (slot, failures, preempted) = (job.slot, job.failures.saturating_add(1), job.preempted);
+        self.end_job(job, cx);
+        let queue = self.queue(slot);
+        (queue.failures, queue.preempted) = (failures, preempted);
+        if must_wait || failures > BATCH_QUICK_TRIES {
+            queue.from_ms = backoff_end_ms(failures, cx);
+        }
+    }
+
+    /// Notes whether a proposal with these requests may take effect, and removes them from their queue or puts them back.
+    pub(super) fn set_proposed(
+        &mut self,
+        slot: Slot,
+        results: &Results,
+        is_proposed: bool,
+        cx: &mut Context<'_>,
+    ) {
+        for (op, _) in results.iter().rev() {
+            let Some(rmw) = self.operations.get_mut(*op).and_then(|it| it.kind.as_rmw()) else { continue };
+            rmw.phase = RequestPhase::InSlotQueue { is_proposed };
+            if !is_proposed {
+                self.queue(slot).waiting.push_front(*op);
+                cx.queue_step(Step::NextBatch(slot));
+            }
+        }
+        let last = results.last().map(|(op, _)| *op).filter(|_| is_proposed);
+        let waiting = &mut self.queue(slot).waiting;
+        waiting.drain(..waiting.iter().position(|op| Some(*op) == last).map_or(0, |at| at + 1));
+    }
+
+    /// The queue of the slot does not wait for this job any more.
+    pub(super) fn free_queue(&mut self, job: &mut Job, cx: &mut Context<'_>) {
+        if !core::mem::take(&mut job.holds_queue) {
+            return;
+        }
+        let queue = self.queue(job.slot);
+        (queue.in_progress, queue.failures) = (None, 0);
+        queue.deferred_keys.drain(..).for_each(|key| cx.queue_step(Step::NextRmw(key)));
+        cx.queue_step(Step::NextBatch(job.slot));
+    }
+
+    /// A job has no further round.
+    pub(super) fn end_job(&mut self, mut job: Job, cx: &mut Context<'_>) {
+        self.free_queue(&mut job, cx);
+    }
+
+    /// Answers requests that have taken effect.
+    pub(super) fn answer(&mut self, results: Results, acks: &Acks, cx: &mut Context<'_>) {
+        for (op, result) in results {
+            let Some(operation) = self.operations.get(op) else { continue };
+            let receipt = operation.receipt(acks.clone());
+            // No request of a batch is a checked write, so only the receipt is used.
+            let answer = WriteAnswer { reply: Token::EMPTY.into(), time: Hlc::ZERO, existed: false, receipt };
+            let outcome = RmwResult::into_outcome(result, answer).expect("only a checked write is outdated");
+            self.end_request(op, outcome, cx);
+        }
+    }
+
+    /// Ends a request, unless it has ended at its deadline.
+    pub(super) fn end_request(&mut self, op: OpId, outcome: Outcome, cx: &mut Context<'_>) {
+        if let Some(operation) = self.operations.remove(op) {
+            operation.origin.reply(outcome, cx);
+        }
+    }
+}
+
+/// Whether an owner has the proposer's records and holds no proposal (rule R50). Records that differ are repaired in both directions.
+fn confirms(
+    slot: Slot,
+    question: &KeysQuestion,
+    from: MemberNumber,
+    report: &KeysReport,
+    cx: &mut Context<'_>,
+) -> bool {
+    let (stamp, bug) = (report.stamp, cx.config.bug);
+    if stamp.epoch != cx.layout.epoch() || !cx.incarnations.accept(stamp.sender, stamp.incarnation) {
+        return false;
+    }
+    cx.raise_watermarks(slot, Watermarks { fence: stamp.fence, watermark: stamp.watermark });
+    for (key, record) in report.records.iter().filter(|_| from != cx.config.me) {
+        if !record.is_empty() {
+            let theirs = vec![StampedRecord { stamp, record: record.clone() }];
+            cx.look_up(slot, key.clone(), Task::ReadRepair(None, theirs));
+        }
+        cx.look_up(slot, key.clone(), Task::GiveRecord(from, Box::new(record.clone())));
+    }
+    stamp.watermark == question.watermarks.watermark
+        && (report.held.is_none() || bug.is(Bug::OpenProposalIgnored))
+        && (report.records.is_empty() || bug.is(Bug::BaseNotAgreed))
+}

@@ -1,0 +1,336 @@
+//! Runs requests on the proposer's own records, and notes every key that they read or write (rules R49 and R51).
+
+use super::super::{
+    Results, RmwResult,
+    accept::Draft,
+    request::{RmwRequest, look_up_token, register},
+};
+use crate::{
+    bug::Bug,
+    change::{Changed, Effect, Entry, Target, Unavailable, View},
+    hlc::Hlc,
+    limits::{BATCH_BYTES, BATCH_KEYS, BATCH_RUN_BYTES, RECORD_BYTES},
+    message::OpId,
+    pages::{PageId, generation_of},
+    replica::{
+        Context,
+        batch::{NotLoaded, load},
+    },
+    request::Rejected,
+    slot::Slot,
+    version::{Kind, Payload, Record, Repeated, Retries, RetryStatus, RetryToken, Version, Write},
+};
+use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
+use bytes::Bytes;
+use core::cell::RefCell;
+
+/// A key of a batch.
+#[derive(Clone, Debug)]
+struct KeyState {
+    record: Arc<Record>,
+    /// The value after the requests so far.
+    value: Option<Entry>,
+    is_changed: bool,
+    /// The key gets a write even if its value stays.
+    is_pinned: bool,
+    retries: Option<Arc<Retries>>,
+}
+
+impl KeyState {
+    /// Whether the latest write of the record was made without Paxos, so that a batch that reads the key must seal it.
+    fn needs_seal(&self) -> bool {
+        let record = &self.record;
+        let is_plain = record.mark.is_some_and(|(_, dot)| !dot.actor.decides());
+        let has_causal = record.versions.iter().any(|version| version.kind == Kind::Causal);
+        let repeated = record.retries.as_ref().and_then(|(_, retries)| retries.repeated);
+        is_plain || has_causal && repeated.is_none_or(|it| it.undecided != Repeated::of(record).undecided)
+    }
+
+    /// About how many bytes the key adds to the batch.
+    fn bytes(&self, key: &[u8]) -> usize {
+        let value = match () {
+            () if self.is_changed => self.value.as_ref().map_or(0, |entry| entry.bytes.len()),
+            () if self.is_pinned || self.needs_seal() => {
+                let plain = self.record.versions.iter().find(|version| version.kind == Kind::Register);
+                plain.and_then(Version::entry).map_or(0, |entry| entry.bytes.len())
+            }
+            () => return key.len(),
+        };
+        let tokens = self.retries.as_ref().map_or(0, |retries| retries.list.len());
+        key.len() + value + 64 + 32 * self.record.seen.ranges().len() + 112 * tokens
+    }
+}
+
+/// The keys that the requests of a run have used so far.
+struct Keys<'a, 'b> {
+    slot: Slot,
+    cx: &'a mut Context<'b>,
+    used: BTreeMap<Bytes, KeyState>,
+    /// What the present request has replaced in `used`.
+    undo: Vec<(Bytes, Option<KeyState>)>,
+    peeked: BTreeMap<Bytes, Option<Entry>>,
+    /// Bytes that were read or answered. They stand for the time that the run has taken.
+    work: usize,
+    missing: Option<NotLoaded>,
+}
+
+impl Keys<'_, '_> {
+    fn load(&mut self, key: &Bytes) -> Result<Record, Unavailable> {
+        let current = load(self.slot, key, self.cx).map_err(|why| {
+            self.missing = self.missing.filter(|first| *first != NotLoaded::Pending).or(Some(why));
+            Unavailable
+        })?;
+        self.work += current.encoded.len();
+        Ok(current.record)
+    }
+
+    /// Makes a key a part of the batch.
+    fn state(&mut self, key: &Bytes) -> Result<&mut KeyState, Unavailable> {
+        if !self.used.contains_key(key) {
+            assert_eq!(Slot::of(key), self.slot, "a change stays in the slot of its key");
+            let (mut record, wall_ms) = (self.load(key)?, self.cx.now.wall_ms);
+            if let Some((_, retries)) = &mut record.retries {
+                Arc::make_mut(retries).prepare_next_write(false, wall_ms);
+            }
+            let value = record.plain(wall_ms).and_then(Version::entry);
+            let retries = record.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
+            let state =
+                KeyState { record: Arc::new(record), value, is_changed: false, is_pinned: false, retries };
+            self.used.insert(key.clone(), state);
+            self.undo.push((key.clone(), None));
+        }
+        Ok(self.used.get_mut(key).expect("it was just inserted"))
+    }
+
+    /// Like [`Keys::state`], for a caller that changes the state.
+    fn state_to_change(&mut self, key: &Bytes) -> Result<&mut KeyState, Unavailable> {
+        let before = self.state(key)?.clone();
+        self.undo.push((key.clone(), Some(before)));
+        self.state(key)
+    }
+
+    fn write(&mut self, key: &Bytes, effect: Effect) -> Result<(), Unavailable> {
+        let value = match effect {
+            Effect::None => return Ok(()),
+            Effect::Set(entry) => Some(entry),
+            Effect::Delete => None,
+        };
+        let state = self.state_to_change(key)?;
+        state.is_changed |= state.value.is_some() || value.is_some();
+        state.value = value;
+        Ok(())
+    }
+
+    /// Takes back what the present request has done.
+    fn roll_back(&mut self) {
+        while let Some((key, before)) = self.undo.pop() {
+            match before {
+                Some(before) => self.used.insert(key, before),
+                None => self.used.remove(&key),
+            };
+        }
+    }
+
+    /// How many bytes the present request has added to the batch. May be negative.
+    fn added_bytes(&self) -> isize {
+        let first: BTreeMap<_, _> = self.undo.iter().rev().map(|(key, before)| (key, before)).collect();
+        let growth = |(key, before): (&Bytes, &Option<KeyState>)| {
+            self.used[key].bytes(key) as isize - before.as_ref().map_or(0, |it| it.bytes(key)) as isize
+        };
+        first.into_iter().map(growth).sum()
+    }
+
+    /// Deletes pages of a generation, unless its header leads to a root that names the generation (rule R55).
+    fn sweep(&mut self, generation: u64, pages: &[Bytes]) -> Result<(), Unavailable> {
+        let (slot, wall_ms) = (self.slot, self.cx.now.wall_ms);
+        // All loads begin at once.
+        let missing = pages.iter().filter(|page| self.state(page).is_err()).count();
+        let header = PageId::header(generation).key(slot);
+        if let Some(root) = self.state(&header)?.value.clone().filter(|it| Slot::of(&it.bytes) == slot)
+            && !self.cx.config.bug.is(Bug::SweepAlone)
+        {
+            let state = self.state_to_change(&root.bytes)?;
+            let is_named = match state.is_changed {
+                true => state.value.as_ref().and_then(generation_of) == Some(generation),
+                false => names(&state.record, generation, wall_ms),
+            };
+            if is_named {
+                return Ok(());
+            }
+            // A server with a slower clock must not bring an expired root back.
+            state.is_pinned |= state.record.versions.iter().any(|it| it.typed && it.expired(wall_ms));
+        }
+        (missing == 0).then_some(()).ok_or(Unavailable)?;
+        pages.iter().chain([&header]).try_for_each(|page| self.write(page, Effect::Delete))
+    }
+}
+
+/// Whether a live version of a record is a root of this generation. It may be hidden behind a sibling.
+pub(super) fn names(record: &Record, generation: u64, wall_ms: u64) -> bool {
+    let live = record.versions.iter().filter(|version| !version.expired(wall_ms));
+    live.filter_map(Version::entry).any(|entry| generation_of(&entry) == Some(generation))
+}
+
+impl View for RefCell<Keys<'_, '_>> {
+    fn get(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
+        Ok(self.borrow_mut().state(key)?.value.clone())
+    }
+
+    fn peek(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
+        let keys = &mut *self.borrow_mut();
+        if let Some(value) = keys.used.get(key).map(|state| &state.value).or_else(|| keys.peeked.get(key)) {
+            return Ok(value.clone());
+        }
+        let value = keys.load(key)?.plain(keys.cx.now.wall_ms).and_then(Version::entry);
+        keys.peeked.insert(key.clone(), value.clone());
+        Ok(value)
+    }
+}
+
+/// Applies a change, unless its retry token shows that it has taken effect.
+fn apply(
+    keys: &RefCell<Keys<'_, '_>>,
+    key: &Bytes,
+    (change, token): (&Bytes, Option<RetryToken>),
+) -> Result<RmwResult, Unavailable> {
+    let (function, conditions, watermark) = {
+        let Keys { cx, slot, .. } = &*keys.borrow();
+        (cx.config.apply, cx.conditions(), cx.watermarks(*slot).watermark)
+    };
+    let KeyState { value: old, retries, .. } = keys.borrow_mut().state(key)?.clone();
+    match token.map_or(RetryStatus::New, |token| look_up_token(retries.as_deref(), token, watermark)) {
+        RetryStatus::New => {}
+        RetryStatus::Before(ended) => return Ok(ended.into()),
+        RetryStatus::Forgotten => return Ok(RmwResult::Unclear),
+    }
+    let Changed { effect, others, reply, unstored_bytes } =
+        function(change, Target { key, old: old.as_ref(), others: keys }, conditions);
+    let keys = &mut *keys.borrow_mut();
+    keys.work += reply.len();
+    let effects = others.into_iter().chain([(key.clone(), effect)]);
+    effects.map(|(key, effect)| keys.write(&key, effect)).fold(Ok(()), Result::and)?;
+    if let Some(token) = token {
+        let state = keys.state_to_change(key)?;
+        let retries = Arc::make_mut(state.retries.get_or_insert_default());
+        retries.by_use = true;
+        retries.note(token, &reply.slice(unstored_bytes..), conditions.wall_ms);
+        state.is_pinned = true;
+    }
+    Ok(RmwResult::Reply(reply))
+}
+
+/// Why a run has no result.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum NotRun {
+    /// Records are being loaded for the first so many requests.
+    Loading(usize),
+    /// The first request cannot run.
+    Rejected(Rejected),
+}
+
+/// What the first requests of a queue have read and written.
+#[derive(Debug)]
+pub(super) struct Run {
+    /// The requests that have run, with their results.
+    pub(super) results: Results,
+    keys: BTreeMap<Bytes, KeyState>,
+}
+
+impl Run {
+    /// Runs as many requests as fit into one batch, in order.
+    pub(super) fn of(
+        slot: Slot,
+        requests: &[(OpId, Bytes, RmwRequest)],
+        cx: &mut Context<'_>,
+    ) -> Result<Run, NotRun> {
+        let (used, peeked) = Default::default();
+        let keys = RefCell::new(Keys { slot, cx, used, undo: Vec::new(), peeked, work: 0, missing: None });
+        let (mut results, mut bytes, mut tried) = (Results::new(), 0, 0);
+        for (op, key, request) in requests {
+            let result = match request {
+                RmwRequest::Apply(change) => apply(&keys, key, (change, None)),
+                RmwRequest::Once(token, change) => apply(&keys, key, (change, Some(*token))),
+                RmwRequest::Sweep { generation, pages } => {
+                    keys.borrow_mut().sweep(*generation, pages).map(|()| RmwResult::Done)
+                }
+                RmwRequest::Replace(..) | RmwRequest::Delete { .. } => {
+                    unreachable!("they stay with their key")
+                }
+            };
+            let keys = &mut *keys.borrow_mut();
+            bytes += keys.added_bytes();
+            // Seals and retry tokens are not in the limit for one change.
+            let most = if tried == 0 { RECORD_BYTES / 4 * 3 } else { BATCH_BYTES };
+            let fits = keys.used.len() <= BATCH_KEYS && bytes <= most as isize;
+            match keys.missing {
+                Some(NotLoaded::Failed(error)) if tried == 0 => return Err(NotRun::Rejected(error.into())),
+                Some(NotLoaded::Failed(_)) => return Err(NotRun::Loading(tried)),
+                None if !fits && tried == 0 => return Err(NotRun::Rejected(Rejected::RecordTooLarge)),
+                None if !fits => {
+                    keys.roll_back();
+                    break;
+                }
+                // The later requests run too, so that their records are loaded at the same time.
+                Some(NotLoaded::Pending) | None => results.extend(result.ok().map(|result| (*op, result))),
+            }
+            keys.undo.clear();
+            tried += 1;
+            if keys.work > BATCH_RUN_BYTES || !fits {
+                break;
+            }
+        }
+        let Keys { used: mut keys, missing, cx, .. } = keys.into_inner();
+        if missing.is_some() {
+            return Err(NotRun::Loading(tried));
+        }
+        if keys.len() > 1 && !cx.config.bug.is(Bug::NoSeal) {
+            keys.values_mut().for_each(|state| state.is_pinned |= state.needs_seal());
+        }
+        let mut run = Run { results, keys };
+        if cx.config.bug.is(Bug::ReadKeysFree) && run.writes() {
+            run.keys.retain(|_, state| state.is_changed || state.is_pinned);
+        }
+        Ok(run)
+    }
+
+    /// Whether the run needs a proposal.
+    pub(super) fn writes(&self) -> bool {
+        self.keys.values().any(|state| state.is_changed || state.is_pinned)
+    }
+
+    /// The keys in order, each with its record.
+    pub(super) fn records(&self) -> impl Iterator<Item = (&Bytes, &Record)> {
+        self.keys.iter().map(|(key, state)| (key, &*state.record))
+    }
+
+    /// The keys that are only read, and the writes of a proposal with this number. All writes get the same time, at least `earliest`.
+    pub(super) fn proposal(
+        &self,
+        number: u64,
+        watermark: Hlc,
+        earliest: Hlc,
+        cx: &Context<'_>,
+    ) -> (Vec<Bytes>, Vec<Arc<Write>>) {
+        let time = self.records().map(|(_, record)| record.hi.next()).fold(earliest, Hlc::max);
+        let (mut reads, mut writes) = (Vec::new(), Vec::new());
+        for (key, KeyState { record, value, is_changed, is_pinned, retries }) in &self.keys {
+            if !is_changed && !is_pinned {
+                reads.push(key.clone());
+                continue;
+            }
+            let (ctx, payload) = match is_changed {
+                true => (record.seen.clone(), value.clone().map_or(Payload::Delete, Payload::from)),
+                false => (record.seen_without_causal(), register(record, cx)),
+            };
+            // Clients that watch the key must not mistake a seal for a modification.
+            let (mut retries, repeated) = (retries.clone(), (!is_changed).then(|| Repeated::of(record)));
+            if repeated != retries.as_ref().and_then(|retries| retries.repeated) {
+                let retries = Arc::make_mut(retries.get_or_insert_default());
+                (retries.by_use, retries.repeated) = (true, repeated);
+            }
+            let draft = Draft { key: key.clone(), number, ctx, payload, retries, deletes_from: Hlc::ZERO };
+            writes.push(Arc::new(draft.over((&record.seen, record.mark, record.hi), watermark, time, cx)));
+        }
+        (reads, writes)
+    }
+}

@@ -1,0 +1,264 @@
+//! Settles a proposal without a known decision: proposes it again, or drops it if it is overtaken (rule R53).
+//!
+//! An owner does that for a proposal that it has held for too long. A proposer does it at once for its own batch, to learn what has become
+//! of the requests.
+
+use super::{
+    super::{next_number, prepare::lead},
+    BatchProposer,
+    round::{Clients, Fetch, Job, Phase, Round, Votes},
+};
+use crate::{
+    bug::Bug,
+    hlc::Hlc,
+    ids::{Actor, Dot, MemberNumber},
+    limits::BATCH_SETTLE_TRIES,
+    message::{
+        Batch, BatchAnswer, BatchFate, BatchRequest, KeysQuestion, KeysReport, Purpose, StampedRecord,
+        Watermarks,
+    },
+    replica::{
+        Context,
+        batch::{NotLoaded, Unsettled, join_all},
+    },
+    request::{Acks, Level},
+    slot::Slot,
+    task::Step,
+    version::Write,
+};
+use alloc::{sync::Arc, vec::Vec};
+use bytes::Bytes;
+
+impl BatchProposer<'_> {
+    /// Settles a proposal that this owner has held for too long, unless this server is working on it.
+    pub(super) fn settle_held(&mut self, slot: Slot, subject: Unsettled, cx: &mut Context<'_>) {
+        let name = subject.name();
+        let is_about = |round: &Round| {
+            let other = match &round.phase {
+                Phase::Check { .. } | Phase::Commit { is_released: true, .. } => return false,
+                Phase::Accept(batch) | Phase::Commit { batch, .. } => {
+                    Unsettled::Batch(Arc::clone(batch)).name()
+                }
+                Phase::Backoff(other) | Phase::Settle { subject: other, .. } => other.name(),
+                Phase::Fetch { fetch, .. } | Phase::Join { fetch, .. } => fetch.subject.name(),
+            };
+            round.job.slot == slot && (other == name || other.origin.is_some() && other.origin == name.origin)
+        };
+        if !self.paxos.batches.rounds.values().any(is_about) {
+            let (level, holds_queue) = (Level::MAJORITY, false);
+            self.settle(
+                Job { slot, level, holds_queue, clients: None, failures: 0, preempted: 0 },
+                subject,
+                cx,
+            );
+        }
+    }
+
+    /// A round has failed. The proposal is settled after a pause, if anybody still waits for that.
+    pub(super) fn settle_later(&mut self, mut job: Job, subject: Unsettled, cx: &mut Context<'_>) {
+        job.failures = job.failures.saturating_add(1);
+        if let Some(clients) = job.clients.take_if(|_| cx.config.bug.is(Bug::BatchOutcomeGuessed)) {
+            self.set_proposed(job.slot, &clients.results, false, cx);
+        }
+        if !self.has_clients(&job) && job.failures > BATCH_SETTLE_TRIES {
+            return self.end_job(job, cx);
+        }
+        let round = Round { votes: Votes::pause(job.failures, cx), job, phase: Phase::Backoff(subject) };
+        self.paxos.batches.rounds.insert(cx.next_request_id(), round);
+    }
+
+    /// Asks for promises on exactly the keys of a proposal.
+    pub(super) fn settle(&mut self, job: Job, subject: Unsettled, cx: &mut Context<'_>) {
+        let held = subject.as_held(job.slot, cx);
+        let Some(subject) = held.or(self.has_clients(&job).then_some(subject)) else {
+            return self.end_job(job, cx);
+        };
+        let above = job.preempted.max(subject.name().dot.counter).saturating_add(lead(job.failures));
+        let ballot = self.paxos.next_ballot(above, cx);
+        let request = question(job.slot, Purpose::Settle { ballot }, subject.keys(), cx);
+        self.begin_round(job, Phase::Settle { subject, ballot, reports: Vec::new() }, request, cx);
+    }
+
+    /// Counts an answer to the promise or to the fetch. Returns the round if it goes on.
+    pub(super) fn report_arrived(
+        &mut self,
+        mut round: Round,
+        from: MemberNumber,
+        answer: BatchAnswer,
+        cx: &mut Context<'_>,
+    ) -> Option<Round> {
+        let (slot, me) = (round.job.slot, cx.config.me);
+        let (Phase::Settle { reports, .. } | Phase::Fetch { reports, .. }) = &mut round.phase else {
+            unreachable!("the caller has checked the phase")
+        };
+        match answer {
+            BatchAnswer::Report(report)
+                if report.stamp.epoch == cx.layout.epoch()
+                    && cx.incarnations.accept(report.stamp.sender, report.stamp.incarnation) =>
+            {
+                if cx.holds(slot) {
+                    let (fence, watermark) = (report.stamp.fence, report.stamp.watermark);
+                    cx.raise_watermarks(slot, Watermarks { fence, watermark });
+                }
+                round.votes.counted.push(from);
+                reports.push(report);
+            }
+            // This owner's records may be the only ones that still show a later decision.
+            _ if from == me || !round.votes.may_succeed(&round.job, cx) => {
+                self.round_failed(round, cx);
+                return None;
+            }
+            _ => {}
+        }
+        let Round { job, phase, votes } = &round;
+        let lacks_fate = matches!(phase, Phase::Fetch { reports, .. }
+            if job.clients.as_ref().is_some_and(|clients| fate(clients, reports) == BatchFate::Forgotten));
+        if !votes.meet(slot, job.level, cx)
+            || votes.outstanding.contains(&me)
+            || lacks_fate && !votes.outstanding.is_empty()
+        {
+            return Some(round);
+        }
+        match round.phase {
+            Phase::Settle { subject, ballot, reports } => {
+                self.promised(round.job, (subject, ballot), reports, cx)
+            }
+            Phase::Fetch { fetch, reports } => self.fetched(round.job, fetch, reports, cx),
+            _ => unreachable!("the caller has checked the phase"),
+        }
+        None
+    }
+
+    /// A majority has promised: takes the highest proposal among this server's and those that it is told.
+    fn promised(
+        &mut self,
+        job: Job,
+        (subject, ballot): (Unsettled, u64),
+        reports: Vec<KeysReport>,
+        cx: &mut Context<'_>,
+    ) {
+        let (slot, own, bug) = (job.slot, subject.name(), cx.config.bug);
+        let told =
+            reports.iter().filter_map(|report| report.held).filter(|_| !bug.is(Bug::LowerBatchAdopted));
+        let highest = told.fold(own, Ord::max);
+        let decided = reports.iter().filter_map(|report| report.decided).max();
+        let is_obsolete = decided > Some(highest.dot) && !bug.is(Bug::ObsoleteBatchAdopted);
+        if is_obsolete || highest.origin != own.origin {
+            let fetch = Fetch { subject, done: 0, is_obsolete };
+            return match job.clients {
+                None if bug.is(Bug::DroppedWithoutFetch) => self.dropped(job, fetch.subject, cx),
+                None if bug.is(Bug::FetchFromPromises) => self.fetched(job, fetch, reports, cx),
+                _ => self.fetch(job, fetch, cx),
+            };
+        }
+        let Unsettled::Batch(batch) = &subject else {
+            // Proposals of one key adopt each other.
+            subject.keys().into_iter().for_each(|key| cx.queue_step(Step::Recover(slot, key)));
+            return self.end_job(job, cx);
+        };
+        let Some(clock) = cx.clock.mint(cx.now) else { return self.settle_later(job, subject, cx) };
+        let fence =
+            reports.iter().map(|report| report.stamp.fence).fold(cx.slot_meta(slot).time_floor, Hlc::max);
+        // Only an owner that holds the batch has kept GC from removing what the batch did not know.
+        let watermarks =
+            reports.iter().map(|report| report.stamp.watermark).filter(|_| subject.is_held(slot, cx));
+        let watermark = watermarks.fold(batch.watermark, Hlc::max);
+        let batch =
+            Arc::new(renumbered(batch, next_number(ballot), (clock.max(fence.next()), watermark), cx));
+        self.begin_round(job, Phase::Accept(Arc::clone(&batch)), BatchRequest::Accept(batch), cx);
+    }
+
+    /// Asks for the next records of an overtaken proposal. The answers to the promise are too early for that: a majority may have got the
+    /// writes since.
+    fn fetch(&mut self, job: Job, fetch: Fetch, cx: &mut Context<'_>) {
+        let (origin, keys) = (fetch.subject.name().origin, fetch.subject.keys().split_off(fetch.done));
+        let request = question(job.slot, Purpose::Fetch { origin }, keys, cx);
+        self.begin_round(job, Phase::Fetch { fetch, reports: Vec::new() }, request, cx);
+    }
+
+    /// A majority has sent records, and has said whether it has committed the batch.
+    fn fetched(&mut self, mut job: Job, mut fetch: Fetch, reports: Vec<KeysReport>, cx: &mut Context<'_>) {
+        if let Some(clients) = job.clients.take() {
+            match fate(&clients, &reports) {
+                // An overtaken batch that was decided is in the records of a majority. A higher level may not be met.
+                BatchFate::Committed if job.level == Level::MAJORITY => {
+                    self.answer(clients.results, &Acks::new(), cx)
+                }
+                BatchFate::NotCommitted if fetch.is_obsolete => {
+                    self.set_proposed(job.slot, &clients.results, false, cx)
+                }
+                _ => job.clients = Some(clients),
+            }
+        }
+        if !fetch.subject.is_held(job.slot, cx) {
+            return self.dropped(job, fetch.subject, cx);
+        }
+        fetch.done += reports.iter().map(|report| report.covered as usize).min().unwrap_or(0);
+        let stamped = |KeysReport { stamp, records, .. }| {
+            records.into_iter().map(move |(key, record)| (key, StampedRecord { stamp, record }))
+        };
+        let records =
+            reports.into_iter().flat_map(stamped).filter(|(key, _)| Slot::of(key) == job.slot).collect();
+        self.join(job, fetch, records, cx);
+    }
+
+    /// Joins fetched records. After the last ones the proposal is dropped.
+    pub(super) fn join(
+        &mut self,
+        job: Job,
+        fetch: Fetch,
+        records: Vec<(Bytes, StampedRecord)>,
+        cx: &mut Context<'_>,
+    ) {
+        match join_all(job.slot, &records, cx) {
+            Ok(true) if fetch.done < fetch.subject.keys().len() => self.fetch(job, fetch, cx),
+            Ok(true) => self.dropped(job, fetch.subject, cx),
+            Err(NotLoaded::Pending) => {
+                let votes = Votes::expect(Default::default(), job.failures, cx);
+                let round = Round { job, phase: Phase::Join { fetch, records }, votes };
+                self.paxos.batches.rounds.insert(cx.next_request_id(), round);
+            }
+            Ok(false) | Err(NotLoaded::Failed(_)) => self.settle_later(job, fetch.subject, cx),
+        }
+    }
+
+    /// Drops an overtaken proposal. Another owner may still hold it, so its proposer goes on until it knows the outcome.
+    fn dropped(&mut self, job: Job, subject: Unsettled, cx: &mut Context<'_>) {
+        subject.drop_held(job.slot, cx);
+        if self.has_clients(&job) { self.settle_later(job, subject, cx) } else { self.end_job(job, cx) }
+    }
+}
+
+/// A question without digests, so that all records count as differing.
+fn question(slot: Slot, purpose: Purpose, keys: Vec<Bytes>, cx: &Context<'_>) -> BatchRequest {
+    let watermarks = if cx.holds(slot) { cx.watermarks(slot) } else { Watermarks::default() };
+    let keys = keys.into_iter().map(|key| (key, 0)).collect();
+    BatchRequest::Ask(Arc::new(KeysQuestion { purpose, watermarks, keys }))
+}
+
+/// What the reports of a fetch say together. A batch is released only when a majority of some layout has committed it, so it was not
+/// released if a majority of each layout has not.
+fn fate(clients: &Clients, reports: &[KeysReport]) -> BatchFate {
+    let says =
+        |owner: &MemberNumber, fate| reports.iter().any(|it| it.stamp.sender == *owner && it.fate == fate);
+    let denies = |owners: &crate::task::Members| {
+        2 * owners.iter().filter(|owner| says(owner, BatchFate::NotCommitted)).count() > owners.len()
+    };
+    match () {
+        () if reports.iter().any(|report| report.fate == BatchFate::Committed) => BatchFate::Committed,
+        () if clients.owners.iter().all(denies) => BatchFate::NotCommitted,
+        () => BatchFate::Forgotten,
+    }
+}
+
+/// The same writes under a new number, with a time of at least `earliest`.
+fn renumbered(batch: &Batch, number: u64, (earliest, watermark): (Hlc, Hlc), cx: &Context<'_>) -> Batch {
+    let (epoch, time) = (cx.layout.epoch(), earliest.max(batch.writes[0].time.next()));
+    let dot = Dot { actor: Actor::decider(epoch), counter: number };
+    let again = |write: &Arc<Write>| {
+        let lo = (write.ctx.top(dot.actor) + 1).min(number);
+        Arc::new(Write { dot, lo, time, epoch, ..Write::clone(write) })
+    };
+    let (origin, reads) = (batch.origin, batch.reads.clone());
+    Batch { origin, watermark, reads, writes: batch.writes.iter().map(again).collect() }
+}

@@ -1,0 +1,182 @@
+//! Finds pages whose root is gone, and has them deleted (rule R55).
+//!
+//! The proposer of a slot goes through the pages of the slot, one generation after another. Its own records only nominate a generation.
+//! The batch that deletes the pages reads header and root again, from a majority.
+
+use super::{
+    super::{Phase, RmwOp, request::RmwRequest, roles::candidates},
+    BatchProposer,
+    run::names,
+};
+use crate::{
+    coordinator::operation::{Operation, OperationKind, Origin},
+    key::POLICY,
+    limits::{
+        DEFAULT_TIMEOUT_MS, PAGE_SWEEP_BUSY_MS, PAGE_SWEEP_PAGES, PAGE_SWEEP_PAUSE_MS, PAGE_SWEEP_WAITS,
+        SCRUB_BYTES,
+    },
+    message::OpId,
+    pages::PageId,
+    replica::{
+        Context,
+        batch::{NotLoaded, load},
+    },
+    request::Level,
+    slot::Slot,
+    storage::{JobId, Page, PageEnd, PageLimit},
+    version::{Record, Version},
+};
+use alloc::{collections::VecDeque, vec::Vec};
+use bytes::Bytes;
+
+/// Pages of one generation that have a value here.
+#[derive(Debug)]
+struct Found {
+    generation: u64,
+    pages: Vec<Bytes>,
+}
+
+/// The progress of a shard's sweep.
+#[derive(Debug, Default)]
+pub(crate) struct PageSweep {
+    /// The slots that this pass has not finished. The first one is being read.
+    slots: VecDeque<Slot>,
+    /// The last key that was read in that slot, or skipped. `None`: none yet.
+    after: Option<Bytes>,
+    is_read: bool,
+    /// The last generation had a root, so the next read needs only a header.
+    skips: bool,
+    job: Option<JobId>,
+    found: VecDeque<Found>,
+    deleting: Vec<OpId>,
+    /// Nothing is done before this time, in monotonic milliseconds.
+    from_ms: u64,
+    /// Generations with a root in this pass. Each makes the next pause longer.
+    live: u64,
+    passes: u64,
+}
+
+impl PageSweep {
+    /// Whether garbage is being deleted, so that ticks should not be rare.
+    pub(crate) fn has_work(&self) -> bool {
+        !self.deleting.is_empty() || !self.slots.is_empty() && !self.skips
+    }
+
+    /// Time passed.
+    pub(crate) fn tick(&mut self, mut proposer: BatchProposer<'_>, cx: &mut Context<'_>) {
+        self.deleting.retain(|op| proposer.operations.get(*op).is_some());
+        if self.job.is_some() || !self.deleting.is_empty() || cx.now.mono_ms < self.from_ms {
+            return;
+        }
+        let Some(&slot) = self.slots.front() else { return self.begin_pass(cx) };
+        if !cx.owns(slot) || cx.withholds(slot) || self.is_read && self.found.is_empty() {
+            return self.end_slot(cx);
+        }
+        if self.found.is_empty() {
+            let after = self.after.clone().unwrap_or_else(|| PageId::header(0).key(slot));
+            let records = if self.skips { 2 } else { PAGE_SWEEP_PAGES };
+            self.job = Some(cx.page(slot, Some(after), PageLimit { records, bytes: 2 * SCRUB_BYTES }));
+        }
+        self.judge(slot, &mut proposer, cx);
+    }
+
+    fn begin_pass(&mut self, cx: &Context<'_>) {
+        self.passes += 1;
+        let is_proposer = |slot: Slot| candidates(slot, cx).find(|it| cx.is_live(*it)) == Some(cx.config.me);
+        // The policy is an internal key too.
+        let has_pages = |slot: Slot| cx.hidden(slot).internal() > u64::from(slot == Slot::of(POLICY));
+        let may_read = |slot: Slot| self.passes.is_multiple_of(PAGE_SWEEP_WAITS) || !cx.page_is_costly(slot);
+        let slots = cx.summed_slots(0).map(|(_, slot)| slot).filter(|slot| cx.hidden(*slot).internal() > 0);
+        let may_sweep = cx.conditions().allows_batches;
+        self.slots =
+            slots.filter(|it| may_sweep && has_pages(*it) && is_proposer(*it) && may_read(*it)).collect();
+        self.skips = true;
+        if self.slots.is_empty() {
+            self.from_ms = cx.now.mono_ms + PAGE_SWEEP_PAUSE_MS;
+        }
+    }
+
+    fn end_slot(&mut self, cx: &Context<'_>) {
+        self.slots.pop_front();
+        (self.after, self.is_read, self.skips) = (None, false, true);
+        self.found.clear();
+        if self.slots.is_empty() {
+            self.from_ms = cx.now.mono_ms + PAGE_SWEEP_PAUSE_MS + 20 * core::mem::take(&mut self.live);
+        }
+    }
+
+    /// Takes the result of a scan. Returns false if it was read for something else.
+    pub(crate) fn paged(
+        &mut self,
+        page: &Page,
+        mut proposer: BatchProposer<'_>,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        if self.job.take_if(|job| *job == page.job).is_none() {
+            return false;
+        }
+        (self.is_read, self.skips) = (page.result != Ok(PageEnd::More), false);
+        for (key, record) in &page.records {
+            let Some(PageId { generation, .. }) = PageId::parse(page.slot, key) else {
+                self.is_read = true;
+                break;
+            };
+            // A copy, so that the values of the scan are freed.
+            let key = self.after.insert(Bytes::copy_from_slice(key)).clone();
+            if Record::decode(record.clone()).is_ok_and(|record| !record.versions.is_empty()) {
+                match self.found.back_mut().filter(|found| found.generation == generation) {
+                    Some(found) => found.pages.push(key),
+                    None => self.found.push_back(Found { generation, pages: alloc::vec![key] }),
+                }
+            }
+        }
+        self.judge(page.slot, &mut proposer, cx);
+        true
+    }
+
+    /// Nominates the generations that were found, as far as the records for that are in memory.
+    fn judge(&mut self, slot: Slot, proposer: &mut BatchProposer<'_>, cx: &mut Context<'_>) {
+        while let Some(found) = self.found.front() {
+            let has_root = match has_root(slot, found.generation, cx) {
+                Err(NotLoaded::Pending) => return,
+                result => result != Ok(false),
+            };
+            let Found { generation, pages } = self.found.pop_front().expect("it was just found");
+            self.skips = has_root;
+            if has_root {
+                self.live += 1;
+                self.after = self.after.take().max(Some(PageId { generation, number: u64::MAX }.key(slot)));
+            } else if proposer.operations.has_capacity() && cx.owns(slot) {
+                self.deleting.push(delete(slot, generation, pages, proposer, cx));
+                self.from_ms = cx.now.mono_ms + if cx.load.busy { PAGE_SWEEP_BUSY_MS } else { 0 };
+            }
+        }
+    }
+}
+
+/// Whether this server's records lead from the header of a generation to its root.
+fn has_root(slot: Slot, generation: u64, cx: &mut Context<'_>) -> Result<bool, NotLoaded> {
+    let header = load(slot, &PageId::header(generation).key(slot), cx)?.record;
+    match header.plain(cx.now.wall_ms).and_then(Version::entry).filter(|root| Slot::of(&root.bytes) == slot) {
+        Some(root) => Ok(names(&load(slot, &root.bytes, cx)?.record, generation, cx.now.wall_ms)),
+        None => Ok(false),
+    }
+}
+
+/// Queues the request that deletes pages.
+fn delete(
+    slot: Slot,
+    generation: u64,
+    pages: Vec<Bytes>,
+    proposer: &mut BatchProposer<'_>,
+    cx: &mut Context<'_>,
+) -> OpId {
+    let (request, phase) =
+        (RmwRequest::Sweep { generation, pages: pages.into() }, Phase::InSlotQueue { is_proposed: false });
+    let kind = OperationKind::Rmw(RmwOp::new(request, Level::MAJORITY, 0, phase));
+    let at = (slot, PageId::header(generation).key(slot));
+    let operation = Operation::new(Origin::NoClient, at, Level::MAJORITY, DEFAULT_TIMEOUT_MS, kind, cx);
+    let op = proposer.operations.insert(operation);
+    proposer.paxos.batches.push(slot, op, cx);
+    op
+}

@@ -1,0 +1,67 @@
+//! The batches of which this owner has lately heard that they are decided. A proposer in doubt asks for that (rule R53).
+
+use crate::{
+    ids::Dot,
+    limits::REMEMBERED_BATCHES,
+    message::{BatchFate, BatchId},
+    slot::Slot,
+};
+use alloc::collections::BTreeMap;
+
+/// Decided batches by their origin. The oldest are forgotten first.
+#[derive(Debug, Default)]
+pub(super) struct Commits {
+    /// Each with the highest dot under which it was released.
+    batches: BTreeMap<(BatchId, Slot), Option<Dot>>,
+    /// Batches with an origin up to this number may be forgotten.
+    floor: u64,
+}
+
+impl Commits {
+    /// An earlier process may have known batches with an origin up to this number.
+    pub(super) fn raise_floor(&mut self, number: u64) {
+        self.floor = self.floor.max(number);
+    }
+
+    /// A batch is decided. `released`: the dot in its release.
+    pub(super) fn note(&mut self, slot: Slot, origin: BatchId, released: Option<Dot>) {
+        let known = self.batches.entry((origin, slot)).or_default();
+        *known = released.max(*known);
+        if self.batches.len() > REMEMBERED_BATCHES
+            && let Some(((oldest, _), _)) = self.batches.pop_first()
+        {
+            self.raise_floor(oldest.dot.counter);
+        }
+    }
+
+    /// The highest dot under which a batch was released.
+    pub(super) fn released(&self, slot: Slot, origin: BatchId) -> Option<Dot> {
+        *self.batches.get(&(origin, slot))?
+    }
+
+    pub(super) fn fate(&self, slot: Slot, origin: BatchId) -> BatchFate {
+        match self.batches.contains_key(&(origin, slot)) {
+            true => BatchFate::Committed,
+            false if origin.dot.counter > self.floor => BatchFate::NotCommitted,
+            false => BatchFate::Forgotten,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::{Actor, Epoch, MemberNumber};
+
+    #[test]
+    fn a_forgotten_batch_never_counts_as_not_committed() {
+        let origin = |counter| BatchId {
+            dot: Dot { actor: Actor::decider(Epoch(1)), counter },
+            proposer: MemberNumber(1),
+        };
+        let mut commits = Commits::default();
+        (1..=REMEMBERED_BATCHES as u64 + 1).for_each(|at| commits.note(Slot::FIRST, origin(2 * at), None));
+        let fates = [2, 3, 4].map(|counter| commits.fate(Slot::FIRST, origin(counter)));
+        assert_eq!(fates, [BatchFate::Forgotten, BatchFate::NotCommitted, BatchFate::Committed]);
+    }
+}

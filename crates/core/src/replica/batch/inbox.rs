@@ -1,0 +1,129 @@
+//! The requests about batches, in order for each slot. A request that waits for the disk holds up the later ones, so a release does not
+//! overtake its commit, nor the next question the release.
+
+use super::{loaded::NotLoaded, votes};
+use crate::{
+    ids::{Lsn, MemberNumber},
+    limits::BATCH_INBOX_BYTES,
+    message::{BatchAnswer, BatchRequest, Body},
+    replica::Context,
+    slot::Slot,
+    task::{Step, Waiter},
+};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, VecDeque},
+};
+
+#[derive(Debug)]
+struct Waiting {
+    from: MemberNumber,
+    round: u64,
+    request: BatchRequest,
+    bytes: usize,
+}
+
+/// The requests that wait for records.
+#[derive(Debug, Default)]
+pub(super) struct Inbox {
+    slots: BTreeMap<Slot, VecDeque<Waiting>>,
+    bytes: usize,
+}
+
+/// The memory of a request. `None`: it names a key of another slot.
+fn size(slot: Slot, request: &BatchRequest) -> Option<usize> {
+    let bytes = match request {
+        BatchRequest::Ask(question) => {
+            let sizes =
+                question.keys.iter().map(|(key, _)| (Slot::of(key) == slot).then_some(key.len() + 48));
+            sizes.sum::<Option<usize>>()?
+        }
+        BatchRequest::Accept(batch) | BatchRequest::Commit { batch: Some(batch), .. } => {
+            batch.keys().all(|key| Slot::of(key) == slot).then(|| batch.bytes())?
+        }
+        BatchRequest::Commit { batch: None, .. } | BatchRequest::Release { .. } => 0,
+    };
+    Some(bytes + 1_024)
+}
+
+/// Handles a request of a proposer, which may be this server.
+pub(crate) fn receive(
+    from: MemberNumber,
+    slot: Slot,
+    round: u64,
+    request: BatchRequest,
+    cx: &mut Context<'_>,
+) {
+    let inbox = &mut cx.replica.batches.inbox;
+    let Some(bytes) = size(slot, &request).filter(|bytes| inbox.bytes + bytes <= BATCH_INBOX_BYTES) else {
+        return send_answer(from, slot, round, BatchAnswer::Refused, cx);
+    };
+    inbox.bytes += bytes;
+    let queue = inbox.slots.entry(slot).or_default();
+    queue.push_back(Waiting { from, round, request, bytes });
+    if queue.len() == 1 {
+        serve(slot, cx);
+    }
+}
+
+/// Answers the requests of a slot, up to the first one that waits for the disk.
+pub(crate) fn serve(slot: Slot, cx: &mut Context<'_>) {
+    let Some(mut queue) = cx.replica.batches.inbox.slots.remove(&slot) else { return };
+    while let Some(&Waiting { from, round, ref request, bytes }) = queue.front() {
+        let answered = match request {
+            BatchRequest::Ask(question) => Some(votes::report(from, slot, question, cx)),
+            BatchRequest::Accept(batch) => Some(votes::accept(from, slot, batch, None, cx)),
+            BatchRequest::Commit { origin, dot, batch } => {
+                Some(votes::commit(slot, (*origin, *dot), batch.as_ref(), cx))
+            }
+            BatchRequest::Release { origin, dot } => {
+                votes::release(slot, *origin, *dot, cx);
+                None
+            }
+        };
+        match answered {
+            Some(Err(NotLoaded::Pending)) => {
+                cx.replica.batches.inbox.slots.insert(slot, queue);
+                return;
+            }
+            Some(Err(NotLoaded::Failed(_))) => send_answer(from, slot, round, BatchAnswer::Refused, cx),
+            Some(Ok((lsn, it))) => answer(from, (slot, round), lsn, it, cx),
+            None => {}
+        }
+        cx.replica.batches.inbox.bytes -= bytes;
+        queue.pop_front();
+    }
+}
+
+/// The layout has changed: drops the requests that were sent under the old one. Their proposers ask again.
+pub(crate) fn drop_requests(cx: &mut Context<'_>) {
+    cx.replica.batches.inbox = Inbox::default();
+}
+
+/// Answers a proposer once answers may rely on `lsn`.
+pub(crate) fn answer(
+    to: MemberNumber,
+    (slot, round): (Slot, u64),
+    lsn: Lsn,
+    answer: BatchAnswer,
+    cx: &mut Context<'_>,
+) {
+    match cx.may_answer(lsn) {
+        true => send_answer(to, slot, round, answer, cx),
+        false => cx.wait(lsn, Waiter::Batch(to, slot, round, Box::new(answer))),
+    }
+}
+
+/// Answers a proposer now.
+pub(crate) fn send_answer(
+    to: MemberNumber,
+    slot: Slot,
+    round: u64,
+    answer: BatchAnswer,
+    cx: &mut Context<'_>,
+) {
+    match to == cx.config.me {
+        true => cx.queue_step(Step::BatchAnswered(round, Box::new(answer))),
+        false => cx.send(to, Some(slot), 0, Body::BatchAck { round, answer: Box::new(answer) }),
+    }
+}

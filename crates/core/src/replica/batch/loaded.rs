@@ -1,0 +1,130 @@
+//! Gives a batch all its records at one instant, although the disk returns them one by one.
+//!
+//! A record that the disk has returned is kept until it changes, or for a short time. Whoever lacks a record tries again when no load of
+//! the slot is left.
+
+use crate::{
+    limits::{LOADED_BYTES, LOADED_MS},
+    replica::{Context, Current, LookupResult},
+    slot::Slot,
+    storage::{LoadError, Probe},
+    task::{Step, Task},
+};
+use alloc::collections::{BTreeMap, BTreeSet};
+use bytes::Bytes;
+
+/// Why a record cannot be used now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum NotLoaded {
+    /// The disk is being read. [`Step::SlotLoaded`] follows.
+    Pending,
+    Failed(LoadError),
+}
+
+/// The records that were read from the disk for batches.
+#[derive(Debug, Default)]
+pub(in crate::replica) struct LoadedRecords {
+    /// Each with the time of its load, in monotonic milliseconds.
+    records: BTreeMap<Slot, BTreeMap<Bytes, (LookupResult, u64)>>,
+    bytes: usize,
+    pending: BTreeMap<Slot, BTreeSet<Bytes>>,
+}
+
+fn size(key: &[u8], looked: &LookupResult) -> usize {
+    128 + key.len() + looked.as_ref().ok().and_then(Option::as_ref).map_or(0, |found| found.record.len())
+}
+
+impl LoadedRecords {
+    /// The record of a key changes.
+    #[inline]
+    pub(in crate::replica) fn invalidate(&mut self, slot: Slot, key: &[u8]) {
+        if self.bytes > 0
+            && let Some((looked, _)) = self.records.get_mut(&slot).and_then(|records| records.remove(key))
+        {
+            self.bytes -= size(key, &looked);
+        }
+    }
+
+    /// Drops the records that `stays` refuses. It gets the slot, the result, and the time of the load.
+    pub(in crate::replica) fn retain(&mut self, stays: impl Fn(Slot, &LookupResult, u64) -> bool) {
+        self.records.retain(|slot, records| {
+            records.retain(|key, (looked, since_ms)| {
+                let stays = stays(*slot, looked, *since_ms);
+                self.bytes -= if stays { 0 } else { size(key, looked) };
+                stays
+            });
+            !records.is_empty()
+        });
+    }
+
+    /// Time passed. An error is kept only until the next tick, so that the next try reads again.
+    pub(super) fn expire(&mut self, now_ms: u64) {
+        self.retain(|_, looked, since_ms| looked.is_ok() && now_ms < since_ms + LOADED_MS);
+    }
+}
+
+/// The present record of a key.
+pub(crate) fn load(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
+    let kept = cx.replica.batches.loaded.records.get(&slot).and_then(|records| records.get(key));
+    match kept {
+        Some((looked, _)) => Current::new(looked.clone(), Probe::default()).map_err(NotLoaded::Failed),
+        None => find(slot, key, cx),
+    }
+}
+
+/// Like [`load`], for a caller that changes the record. Tasks that wait for the disk must run before that.
+pub(super) fn load_to_change(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
+    if cx.is_parked(slot, key) { find(slot, key, cx) } else { load(slot, key, cx) }
+}
+
+fn find(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
+    if cx.replica.batches.loaded.pending.get(&slot).is_some_and(|keys| keys.contains(key)) {
+        return Err(NotLoaded::Pending);
+    }
+    let mut task = Some(Task::Load(key.clone()));
+    match (cx.find(slot, key, &mut task), task) {
+        (Some((looked, probe)), _) => Current::new(looked, probe).map_err(NotLoaded::Failed),
+        (None, None) => {
+            cx.replica.batches.loaded.pending.entry(slot).or_default().insert(key.clone());
+            Err(NotLoaded::Pending)
+        }
+        // Too many tasks wait for the disk.
+        (None, Some(_)) => Err(NotLoaded::Failed(LoadError::Io)),
+    }
+}
+
+/// Calls `load` for all keys, so that the disk reads them at the same time.
+pub(super) fn load_all<'k>(
+    keys: impl Iterator<Item = &'k Bytes>,
+    mut load: impl FnMut(&Bytes) -> Result<Current, NotLoaded>,
+) -> Result<alloc::vec::Vec<Current>, NotLoaded> {
+    let (mut all, mut missing) = (alloc::vec::Vec::new(), None);
+    for key in keys {
+        match load(key) {
+            Ok(current) => all.push(current),
+            Err(NotLoaded::Pending) => missing = Some(NotLoaded::Pending),
+            Err(failed) => return Err(failed),
+        }
+    }
+    missing.map_or(Ok(all), Err)
+}
+
+/// The disk has answered a [`Task::Load`].
+pub(crate) fn loaded(slot: Slot, key: Bytes, looked: LookupResult, cx: &mut Context<'_>) {
+    let all = &mut cx.replica.batches.loaded;
+    if all.bytes > LOADED_BYTES {
+        all.retain(|other, _, _| other == slot);
+    }
+    if all.bytes > LOADED_BYTES {
+        all.retain(|_, _, _| false);
+    }
+    let is_last = all.pending.get_mut(&slot).is_none_or(|keys| keys.remove(&key) && keys.is_empty());
+    all.invalidate(slot, &key);
+    all.bytes += size(&key, &looked);
+    // A copy: the key may be a part of a large message.
+    all.records.entry(slot).or_default().insert(Bytes::copy_from_slice(&key), (looked, cx.now.mono_ms));
+    if is_last {
+        all.pending.remove(&slot);
+        cx.queue_step(Step::SlotLoaded(slot));
+    }
+}

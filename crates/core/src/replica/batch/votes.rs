@@ -1,0 +1,302 @@
+//! An owner's answers to the requests about batches (rules R50 and R52).
+
+use super::{
+    held::{self, drop_batch},
+    loaded::{NotLoaded, load, load_all, load_to_change},
+};
+use crate::{
+    bug::Bug,
+    hlc::Hlc,
+    ids::{Actor, Dot, Lsn, MemberNumber},
+    limits::RECORD_BYTES,
+    message::{
+        Batch, BatchAnswer, BatchFate, BatchId, Body, KeysQuestion, KeysReport, Purpose, StampedRecord,
+    },
+    replica::{Context, Current, Fate, PROPOSALS_PER_PROMISE, key_hash},
+    slot::Slot,
+    storage::SpaceUse,
+};
+use alloc::{sync::Arc, vec::Vec};
+use bytes::Bytes;
+
+/// An answer with the log position that it relies on.
+pub(crate) type Answered = Result<(Lsn, BatchAnswer), NotLoaded>;
+
+const REFUSED: Answered = Ok((Lsn(0), BatchAnswer::Refused));
+
+fn preempted(number: u64) -> Answered {
+    Ok((Lsn(0), BatchAnswer::Preempted { number }))
+}
+
+/// The highest number that was decided for any of these records under the present layout.
+fn highest_decided(records: &[Current], cx: &Context<'_>) -> u64 {
+    let actor = Actor::decider(cx.layout.epoch());
+    records.iter().map(|current| current.record.seen.top(actor)).max().unwrap_or(0)
+}
+
+/// Promises a ballot for all keys.
+fn promise_all<'k>(
+    keys: impl Iterator<Item = &'k Bytes>,
+    ballot: u64,
+    to: MemberNumber,
+    cx: &mut Context<'_>,
+) {
+    for key in keys {
+        let hash = key_hash(&cx.layout.spec().digest_key, key);
+        // A refusal means that this ballot is promised already, or that the table has just forgotten keys with it.
+        let _promised = cx.replica.acceptor.promises.give(hash, ballot, to, cx.config.capacity.promises);
+    }
+}
+
+/// Answers a question. A promise is given for all keys or for none.
+pub(super) fn report(
+    from: MemberNumber,
+    slot: Slot,
+    question: &KeysQuestion,
+    cx: &mut Context<'_>,
+) -> Answered {
+    let keys = || question.keys.iter().map(|(key, _)| key);
+    if !cx.may_vote(slot) {
+        return REFUSED;
+    }
+    // Rule R5: raise the watermarks first, then read.
+    cx.raise_watermarks(slot, question.watermarks);
+    let records = load_all(keys(), |key| load(slot, key, cx))?;
+    let held = held::highest(slot, keys(), cx);
+    if let Purpose::Prepare { ballot } | Purpose::Settle { ballot } = question.purpose {
+        if !cx.clock.covers(Hlc(ballot)) {
+            cx.clock.need(Hlc(ballot), cx.now);
+            return REFUSED;
+        }
+        let promised = keys().map(|key| cx.promised_to(key));
+        let rivals = promised.filter(|promise| *promise != (ballot, Some(from))).map(|(number, _)| number);
+        let accepted = held.map(|it| it.dot).filter(|dot| dot.actor == Actor::decider(cx.layout.epoch()));
+        let highest =
+            rivals.chain(accepted.map(|dot| dot.counter)).fold(highest_decided(&records, cx), u64::max);
+        if highest >= ballot {
+            return preempted(highest);
+        }
+        promise_all(keys(), ballot, from, cx);
+    }
+    let is_new = matches!(question.purpose, Purpose::Read | Purpose::Prepare { .. });
+    if is_new && held.is_some() {
+        keys().for_each(|key| held::note_blocker(slot, key, cx));
+    }
+    let has_records = match question.purpose {
+        Purpose::Read | Purpose::Prepare { .. } => {
+            held.is_none() || cx.config.bug.is(Bug::OpenProposalIgnored)
+        }
+        Purpose::Settle { .. } => cx.config.bug.is(Bug::FetchFromPromises),
+        Purpose::Fetch { .. } => from != cx.config.me,
+    };
+    let fate = match question.purpose {
+        Purpose::Fetch { origin: Some(origin) } => cx.replica.batches.commits.fate(slot, origin),
+        _ => BatchFate::Forgotten,
+    };
+    let decided = records.iter().filter_map(|current| current.record.last_decided()).max();
+    let (covered, stamp) = (records.len() as u32, cx.stamp(slot));
+    let mut report = KeysReport { stamp, held, decided, records: Vec::new(), covered, fate };
+    if has_records {
+        add_differing(&mut report, slot, &question.keys, &records, cx);
+    }
+    let proposals = keys().filter_map(|key| cx.replica.acceptor.proposals.get(slot, key)).map(|it| it.lsn);
+    let lsn = records.iter().map(|current| current.lsn).chain(proposals).max().unwrap_or_default();
+    Ok((lsn, BatchAnswer::Report(report)))
+}
+
+fn add_differing(
+    report: &mut KeysReport,
+    slot: Slot,
+    keys: &[(Bytes, u128)],
+    own: &[Current],
+    cx: &Context<'_>,
+) {
+    let mut bytes = 0;
+    for (at, ((key, digest), current)) in keys.iter().zip(own).enumerate() {
+        if cx.layout.spec().digest_key.digest(slot, key, &current.record) == *digest {
+            continue;
+        }
+        bytes += key.len() + current.encoded.len();
+        if bytes > RECORD_BYTES && !report.records.is_empty() {
+            report.covered = at as u32;
+            return;
+        }
+        report.records.push((key.clone(), current.encoded.clone()));
+    }
+}
+
+/// Votes on a batch: accepts it for all keys or for none. `base`: the digests that this owner's records must have.
+pub(crate) fn accept(
+    from: MemberNumber,
+    slot: Slot,
+    batch: &Arc<Batch>,
+    base: Option<&[(Bytes, u128)]>,
+    cx: &mut Context<'_>,
+) -> Answered {
+    let (dot, origin) = (batch.dot(), batch.origin);
+    if let Some(held) =
+        cx.replica.batches.held.batches.get(&(slot, origin)).filter(|it| it.batch.dot() == dot)
+    {
+        return Ok((held.lsn, BatchAnswer::Stored));
+    }
+    let ballot = dot.counter - dot.counter % PROPOSALS_PER_PROMISE;
+    if !cx.may_vote(slot) || dot.actor != Actor::decider(cx.layout.epoch()) || !cx.clock.covers(Hlc(ballot)) {
+        cx.clock.need(Hlc(ballot), cx.now);
+        return REFUSED;
+    }
+    let records = match base {
+        Some(base) => load_all(base.iter().map(|(key, _)| key), |key| load(slot, key, cx))?,
+        None => load_all(batch.keys(), |key| load(slot, key, cx))?,
+    };
+    let promised = batch.keys().map(|key| cx.promised_to(key).0).max().unwrap_or(0);
+    let (held, decided) = (held::highest(slot, batch.keys(), cx), highest_decided(&records, cx));
+    if promised / PROPOSALS_PER_PROMISE > ballot / PROPOSALS_PER_PROMISE
+        || decided >= dot.counter
+        || held.is_some_and(|held| held.dot >= dot)
+    {
+        return preempted(promised.max(decided).max(held.map_or(0, |held| held.dot.counter)));
+    }
+    let digest_key = &cx.layout.spec().digest_key;
+    let mut pairs = base.into_iter().flatten().zip(&records);
+    let has_base = pairs.all(|((key, digest), own)| digest_key.digest(slot, key, &own.record) == *digest);
+    if !has_base || !is_admitted(slot, batch, from == cx.config.me, cx) || !make_room(slot, batch, cx) {
+        return REFUSED;
+    }
+    promise_all(batch.keys(), ballot, from, cx);
+    batch.writes.iter().for_each(|write| cx.observe(&write.key, write.cmark, &write.ctx, Fate::Proposed));
+    Ok((held::hold(slot, batch, cx), BatchAnswer::Stored))
+}
+
+/// What the disk space for a batch is used for.
+pub(crate) fn space_use(batch: &Batch) -> SpaceUse {
+    let is_data = |write: &Arc<crate::version::Write>| {
+        write.has_value() && write.retries.as_ref().is_none_or(|retries| retries.repeated.is_none())
+    };
+    match batch.writes.iter().any(is_data) {
+        // GC waits until the batch is settled.
+        true if batch.dot() != batch.origin.dot => SpaceUse::CatchUp,
+        has_data => SpaceUse::of_write(has_data),
+    }
+}
+
+/// Whether the watermarks, the table of proposals and the disk allow a batch (rule R31).
+fn is_admitted(slot: Slot, batch: &Batch, is_own: bool, cx: &mut Context<'_>) -> bool {
+    let (meta, usage) = (cx.stored_meta(slot), space_use(batch));
+    // A batch that is settled frees entries at other owners, so it has a higher limit.
+    let most = cx.config.capacity.proposals * if batch.dot() == batch.origin.dot { 1 } else { 2 };
+    batch.watermark >= meta.watermark
+        && batch.writes[0].time > meta.fence
+        && (cx.replica.acceptor.proposals.len() < most || batch.dot() != batch.origin.dot && is_own)
+        && if is_own { cx.admits_for(usage).is_ok() } else { cx.admits_begun(usage) }
+}
+
+/// Whether no other proposal is held for the keys of a batch. Nothing replaces a held batch, and a batch replaces nothing.
+fn make_room(slot: Slot, batch: &Batch, cx: &mut Context<'_>) -> bool {
+    let bug = cx.config.bug;
+    let mut is_free = true;
+    for key in batch.keys() {
+        let held = held::highest(slot, [key].into_iter(), cx);
+        match held.map(|held| held.origin).filter(|origin| *origin != Some(batch.origin)) {
+            None => {}
+            Some(origin) if bug.is(Bug::BatchReplaced) || bug.is(Bug::OpenProposalIgnored) => match origin {
+                Some(origin) => drop_batch(slot, origin, cx),
+                None => _ = cx.drop_proposal(slot, key),
+            },
+            Some(_) => {
+                held::note_blocker(slot, key, cx);
+                is_free = false;
+            }
+        }
+    }
+    is_free
+}
+
+/// Joins the writes of a decided batch into the records. `sent`: the batch, unless the proposer has only named it.
+pub(super) fn commit(
+    slot: Slot,
+    (origin, dot): (BatchId, Dot),
+    sent: Option<&Arc<Batch>>,
+    cx: &mut Context<'_>,
+) -> Answered {
+    // The next process must know that it may have forgotten this commit.
+    if !cx.holds(slot) || cx.withholds(slot) || !cx.clock.covers(Hlc(origin.dot.counter)) {
+        cx.clock.need(Hlc(origin.dot.counter), cx.now);
+        return REFUSED;
+    }
+    cx.replica.batches.commits.note(slot, origin, None);
+    let held = cx.replica.batches.held.batches.get(&(slot, origin)).map(|held| &held.batch);
+    let is_held = held.is_some();
+    let Some(batch) = sent.or(held).filter(|batch| batch.dot() == dot).cloned() else {
+        return Ok((Lsn(0), BatchAnswer::NotHeld));
+    };
+    let records = load_all(batch.writes.iter().map(|write| &write.key), |key| load_to_change(slot, key, cx))?;
+    // Space was reserved with the proposal.
+    let has_space = is_held || cx.admits_begun(space_use(&batch));
+    let mut lsn = Lsn(0);
+    for (write, current) in batch.writes.iter().zip(records) {
+        let Ok((taken, _)) = cx.take(slot, write, current, has_space) else { return REFUSED };
+        lsn = lsn.max(taken);
+    }
+    if let Some(held) =
+        cx.replica.batches.held.batches.get_mut(&(slot, origin)).filter(|it| it.batch.dot() <= dot)
+    {
+        held.is_entered = true;
+        // The records may have had the writes before.
+        let entries = cx.replica.acceptor.proposals.of_slot_mut(slot).iter_mut();
+        entries.filter(|it| it.batch.as_deref() == Some(&origin)).for_each(|it| it.known = true);
+        drop_if_done(slot, origin, cx);
+    }
+    Ok((lsn, BatchAnswer::Stored))
+}
+
+/// A majority has all writes of a batch.
+pub(super) fn release(slot: Slot, origin: BatchId, dot: Dot, cx: &mut Context<'_>) {
+    cx.replica.batches.commits.note(slot, origin, Some(dot));
+    drop_if_done(slot, origin, cx);
+}
+
+/// Drops a batch if a majority has its writes, and this owner has them too. Either alone is not enough (rule R52).
+fn drop_if_done(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
+    let (batches, bug) = (&cx.replica.batches, cx.config.bug);
+    let Some(held) = batches.held.batches.get(&(slot, origin)) else { return };
+    let is_released = batches.commits.released(slot, origin) >= Some(held.batch.dot());
+    if (is_released || bug.is(Bug::DroppedWhenEntered))
+        && (held.is_entered || bug.is(Bug::ReleasedWhileBehind))
+    {
+        drop_batch(slot, origin, cx);
+    }
+}
+
+/// Joins the records that other owners have reported. False: one of them could not be joined.
+pub(crate) fn join_all(
+    slot: Slot,
+    records: &[(Bytes, StampedRecord)],
+    cx: &mut Context<'_>,
+) -> Result<bool, NotLoaded> {
+    if !cx.holds(slot) || cx.withholds(slot) {
+        return Ok(false);
+    }
+    load_all(records.iter().map(|(key, _)| key), |key| load_to_change(slot, key, cx))?;
+    for (key, record) in records {
+        // Several owners report the same key, so each join reads the result of the one before.
+        let current = load_to_change(slot, key, cx)?;
+        if cx.join_records(slot, key, core::slice::from_ref(record), current, SpaceUse::CatchUp).is_err() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Sends this server's record to an owner that has reported another one, `theirs`. No answer is awaited.
+pub(crate) fn give_record(
+    to: MemberNumber,
+    (slot, key): (Slot, Bytes),
+    theirs: &[u8],
+    own: Current,
+    cx: &mut Context<'_>,
+) {
+    if !own.record.is_empty() && own.encoded != theirs {
+        let records = alloc::vec![StampedRecord { stamp: cx.stamp(slot), record: own.encoded }];
+        cx.send(to, Some(slot), 0, Body::Repair { op: None, key, records });
+    }
+}

@@ -1,0 +1,81 @@
+//! The messages about proposals for several keys: kinds 53 and 54.
+
+use super::{
+    field::{Field, Variants, fields, variants},
+    parts::{EncodedRecord, Key, List, Shared},
+};
+use alloc::vec::Vec;
+use clockwise_core::{
+    ids::{Actor, Dot, MemberNumber},
+    limits::BATCH_KEYS,
+    message::{
+        Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, HeldProposal, KeysQuestion, KeysReport,
+        Purpose, Stamp, Watermarks,
+    },
+    varint::{Malformed, Reader},
+};
+
+fields! { Actor { member: MemberNumber, incarnation: u32 } }
+fields! { Dot { actor: Actor, counter: u64 } }
+fields! { BatchId { dot: Dot, proposer: MemberNumber } }
+fields! { HeldProposal { dot: Dot, origin: Option<BatchId> } }
+fields! { KeysQuestion { purpose: Purpose, watermarks: Watermarks, keys: List<(Key, u128), BATCH_KEYS> } }
+
+fields! {
+    KeysReport {
+        stamp: Stamp,
+        held: Option<HeldProposal>,
+        decided: Option<Dot>,
+        covered: u32,
+        fate: BatchFate,
+        records: List<(Key, EncodedRecord), BATCH_KEYS>,
+    }
+}
+
+variants! {
+    Purpose {
+        0 => Read,
+        1 => Prepare { ballot: u64 },
+        2 => Settle { ballot: u64 },
+        3 => Fetch { origin: Option<BatchId> },
+    }
+}
+
+variants! {
+    BatchFate {
+        0 => Forgotten,
+        1 => Committed,
+        2 => NotCommitted,
+    }
+}
+
+variants! {
+    BatchRequest {
+        0 => Ask(question: Shared<KeysQuestion>),
+        1 => Accept(batch: Shared<Batch>),
+        2 => Commit { origin: BatchId, dot: Dot, batch: Option<Shared<Batch>> },
+        3 => Release { origin: BatchId, dot: Dot },
+    }
+}
+
+variants! {
+    BatchAnswer {
+        0 => Report(report: KeysReport),
+        1 => Stored,
+        2 => NotHeld,
+        3 => Preempted { number: u64 },
+        4 => Refused,
+    }
+}
+
+impl Field for Batch {
+    type Value = Batch;
+
+    fn put(batch: &Batch, out: &mut Vec<u8>) {
+        batch.encode(out);
+    }
+
+    fn get(reader: &mut Reader) -> Result<Batch, Malformed> {
+        Batch::decode(reader)
+    }
+}
