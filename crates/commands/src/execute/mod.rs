@@ -8,6 +8,8 @@ mod several;
 pub(crate) mod transaction;
 
 #[cfg(test)]
+mod slot_tests;
+#[cfg(test)]
 mod tests;
 
 pub use script::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, no_scripts};

@@ -195,7 +195,7 @@ pub(crate) static MULTI: CommandSpec = command("multi", Group::Transactions, TRA
 
 pub(crate) static EXEC: CommandSpec =
     command("exec", Group::Transactions, &[NoScript, Loading, Stale, SkipSlowLog])
-        .docs("1.2.0", "Executes the commands of a transaction; at once if they all have the same key")
+        .docs("1.2.0", "Executes the commands of a transaction; at once if all their keys are in one slot")
         .metric(Metric::Exec)
         .not_queued()
         .parse(|_| Ok(Command::Connection(ConnectionCommand::Exec)));

@@ -102,22 +102,20 @@ fn commands_take_a_hundred_thousand_arguments() {
 }
 
 #[test]
-fn a_move_between_two_keys_is_refused_with_its_transaction() {
+fn a_move_between_two_slots_is_refused_with_its_transaction() {
     let (_cluster, mut client) = start(&[1]);
     converse(
         &mut client,
         &[
             "RPUSH {q}a 1 2 3 => 3",
             "SADD {q}s m => 1",
-            "LMOVE {q}a other LEFT RIGHT => CROSSSLOT source and destination must be the same key…",
-            "RPOPLPUSH {q}a {q}b => ERR source and destination must be the same key…",
-            "SMOVE {q}s other m => CROSSSLOT source…",
-            "SMOVE {q}s {q}t m => ERR source…",
+            "LMOVE {q}a other LEFT RIGHT => CROSSSLOT…",
+            "SMOVE {q}s other m => CROSSSLOT…",
             "MULTI => OK",
             "LPOP {q}a => QUEUED",
             "RPOPLPUSH {q}a other => CROSSSLOT…",
             "EXEC => EXECABORT…",
-            "EXISTS other {q}b {q}t => 0",
+            "EXISTS other => 0",
             "RPOPLPUSH {q}a {q}a => 3",
             "LRANGE {q}a 0 -1 => 3 1 2",
             "SMEMBERS {q}s => m",
@@ -146,7 +144,7 @@ fn sort_reads_keys_of_other_servers_in_the_database_of_the_connection() {
             "LRANGE sorted 0 -1 => a c b",
             "TTL sorted => -1",
             "EVAL return(redis.call('sort',KEYS[1],'alpha','store',KEYS[1])) 1 sorted => 3",
-            "EVAL return(redis.call('sort',KEYS[1],'by','w:*')) 1 sorted => ERR a script may only use the key…",
+            "EVAL return(redis.call('sort',KEYS[1],'by','w:*')) 1 sorted => CROSSSLOT…",
             "LRANGE sorted 0 -1 => a b c",
             "SORT nothing STORE sorted => 0",
             "EXISTS sorted => 0",

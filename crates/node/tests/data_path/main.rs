@@ -24,6 +24,7 @@ mod leaving;
 mod levels;
 mod lua_libraries;
 mod old_maps;
+mod one_slot;
 mod ordering;
 mod protocol;
 mod pubsub;

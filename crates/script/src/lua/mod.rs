@@ -31,6 +31,8 @@ mod native;
 mod number;
 mod pattern;
 mod random;
+#[cfg(test)]
+mod slot_tests;
 mod strings;
 mod structs;
 #[cfg(test)]

@@ -68,15 +68,6 @@ fn the_bytes_of_changes_are_golden() {
         reply: SetReply::Old,
     };
     let when = Some(ExpireIf::Later);
-    let script = Script {
-        text: "x".into(),
-        key: "k".into(),
-        keys: 1,
-        args: ["a".into()].into(),
-        reads_only: true,
-        ..Script::default()
-    };
-    let limited = Script { rights: Some(Arc::new("r".into())), ..script.clone() };
     let (value, expiry) = ("\x04\x01\x00".into(), Some(Expiry::AtMs(300)));
     let changes: [(Change, &[u8]); _] = [
         (
@@ -104,16 +95,6 @@ fn the_bytes_of_changes_are_golden() {
         (Change::Delete, b"\x0b"),
         (Change::Transaction(vec![Change::GetDel, command(&[b"type", b""])]), b"\x0c\x02\x06\x0a\x05"),
         (
-            Change::Eval(Script { has_names: true, ..limited.clone() }),
-            b"\x16\x01\x01r\x01x\x01k\x01\x01\x01a\x01",
-        ),
-        (
-            Change::Transaction(vec![Change::On { key: "k".into(), change: Change::Delete.into() }]),
-            b"\x0c\x01\x15\x01k\x0b",
-        ),
-        (Change::Eval(limited), b"\x13\x01r\x01x\x01k\x01\x01\x01a\x01"),
-        (Change::Eval(script), b"\x0d\x01x\x01k\x01\x01\x01a\x01"),
-        (
             Change::BitField(vec![FieldStep {
                 offset: 9,
                 width: 8,
@@ -130,10 +111,7 @@ fn the_bytes_of_changes_are_golden() {
         (Change::Error { error: "ERR".into() }, b"\x11\x03ERR"),
         (Change::IfUnchanged { digest: Some(2) }, b"\x0e\x01\x02\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"),
     ];
-    for (change, bytes) in changes {
-        assert_eq!(change.encode(), bytes, "{change:?}");
-        assert_eq!(Change::decode(&Bytes::from_static(bytes)), Some(change));
-    }
+    assert_golden(changes);
 }
 
 #[test]
@@ -161,4 +139,37 @@ fn the_bytes_of_results_are_golden() {
         assert_eq!(ChangeResult::decode(&Bytes::from_static(bytes)), Some(result));
     }
     assert_eq!(Change::decode(&Bytes::from_static(b"\x0c\x01\x0c\x00")), None, "a list in a list");
+}
+
+fn assert_golden(changes: impl IntoIterator<Item = (Change, &'static [u8])>) {
+    for (change, bytes) in changes {
+        assert_eq!(change.encode(), bytes, "{change:?}");
+        assert_eq!(Change::decode(&Bytes::from_static(bytes)), Some(change));
+    }
+}
+
+#[test]
+fn the_bytes_of_scripts_and_of_named_keys_are_golden() {
+    let script = Script {
+        text: "x".into(),
+        key: "k".into(),
+        keys: 1,
+        args: ["a".into()].into(),
+        reads_only: true,
+        ..Script::default()
+    };
+    let limited = Script { rights: Some(Arc::new("r".into())), ..script.clone() };
+    let changes: [(Change, &[u8]); _] = [
+        (
+            Change::Eval(Script { has_names: true, ..limited.clone() }),
+            b"\x16\x01\x01r\x01x\x01k\x01\x01\x01a\x01",
+        ),
+        (
+            Change::Transaction(vec![Change::On { key: "k".into(), change: Change::Delete.into() }]),
+            b"\x0c\x01\x15\x01k\x0b",
+        ),
+        (Change::Eval(limited), b"\x13\x01r\x01x\x01k\x01\x01\x01a\x01"),
+        (Change::Eval(script), b"\x0d\x01x\x01k\x01\x01\x01a\x01"),
+    ];
+    assert_golden(changes);
 }

@@ -1,0 +1,140 @@
+//! Scripts, transactions and moves on several keys of a slot, and the transactions that are not atomic.
+
+use crate::harness::{Client, Cluster, text};
+use clockwise_admin::view::MetricGroup;
+use clockwise_core::config::Durability;
+use clockwise_server::settings::NonAtomicTransactions;
+use std::thread;
+
+fn start(setting: NonAtomicTransactions) -> Cluster {
+    Cluster::start_with(&[1, 2, 1], |settings| {
+        (settings.durability, settings.non_atomic_transactions) = (Durability::Periodic, setting);
+    })
+}
+
+/// Sends commands that are separated by semicolons, without waiting. Returns the last answer.
+fn run(client: &mut Client, commands: &str) -> String {
+    let lines: Vec<String> = commands.split("; ").map(str::to_owned).collect();
+    client.send(&lines);
+    lines.iter().map(|_| text(&client.reply())).last().unwrap_or_default()
+}
+
+fn non_atomic(cluster: &Cluster) -> u64 {
+    cluster.servers[0].handle().metrics().total(MetricGroup::Own, "non_atomic_transactions")
+}
+
+#[test]
+fn watch_on_two_keys_loses_no_transfer() {
+    let cluster = start(NonAtomicTransactions::Refuse);
+    let mut reader = cluster.servers[0].plain_client();
+    assert_eq!(run(&mut reader, "MSET {bank}a 1000 {bank}b 0"), "OK");
+    thread::scope(|scope| {
+        for (number, server) in cluster.servers.iter().enumerate() {
+            let mut client = server.plain_client();
+            // A command without a key must not cost the atomicity.
+            let keyless = ["", "PING; ", "PUBLISH news sent; "][number];
+            scope.spawn(move || {
+                let mut committed = 0;
+                while committed < 30 {
+                    assert_eq!(client.text("WATCH {bank}a {bank}b"), "OK");
+                    let [a, b] =
+                        ["GET {bank}a", "GET {bank}b"].map(|line| client.text(line).parse::<i64>().unwrap());
+                    let transfer =
+                        format!("MULTI; SET {{bank}}a {}; {keyless}SET {{bank}}b {}; EXEC", a - 1, b + 1);
+                    let reply = run(&mut client, &transfer);
+                    assert!(reply.starts_with("OK") || reply == "(nil)", "{reply}");
+                    committed += usize::from(reply != "(nil)");
+                }
+            });
+        }
+        for _ in 0..100 {
+            let both = run(&mut reader, "MULTI; GET {bank}a; GET {bank}b; EXEC");
+            assert_eq!(both.split(' ').map(|part| part.parse::<i64>().expect(&both)).sum::<i64>(), 1_000);
+        }
+    });
+    assert_eq!(run(&mut reader, "MGET {bank}a {bank}b"), "910 90");
+}
+
+#[test]
+fn a_transaction_across_slots_is_counted() {
+    let cluster = start(NonAtomicTransactions::Allow);
+    let mut client = cluster.servers[0].plain_client();
+    for (commands, reply, count) in [
+        ("MULTI; INCR {t}a; SELECT 1; INCR {t}a; SELECT 0; MSET {t}b 1 {t}c 2; EXEC", "1 OK 1 OK OK", 0),
+        ("MULTI; INCR a; PING; EXEC", "1 PONG", 0),
+        ("MULTI; EVAL return(redis.call('incr','{t}b')) 0; RENAME {t}b {t}d; GET {t}d; EXEC", "2 OK 2", 0),
+        ("MULTI; INCR a; INCR b; EXEC", "2 1", 1),
+        ("WATCH a; MULTI; INCR a; INCR b; EXEC", "3 2", 2),
+        ("WATCH a; INCR a; MULTI; INCR a; INCR b; EXEC", "(nil)", 2),
+    ] {
+        assert_eq!((&*run(&mut client, commands), non_atomic(&cluster)), (reply, count), "{commands}");
+    }
+}
+
+#[test]
+fn the_setting_refuses_a_transaction_that_is_not_atomic() {
+    let cluster = start(NonAtomicTransactions::Refuse);
+    let mut client = cluster.servers[0].plain_client();
+    let many: String = (0..1_100).map(|number| format!("SET {{t}}{number} 1; ")).collect();
+    for (commands, error) in [
+        ("MULTI; INCR a; INCR b; EXEC", "CROSSSLOT"),
+        ("WATCH a; MULTI; INCR a; INCR b; EXEC", "CROSSSLOT"),
+        ("WATCH b; MULTI; INCR a; EXEC", "CROSSSLOT"),
+        ("MULTI; MSET a 1 b 1; EXEC", "CROSSSLOT"),
+        ("MULTI; INCR a; DBSIZE; EXEC", "ERR the transaction cannot be atomic"),
+        (&format!("MULTI; {many}EXEC"), "ERR the transaction cannot be atomic"),
+    ] {
+        let reply = run(&mut client, commands);
+        assert!(reply.starts_with(error), "{commands:.60}: {reply:.100}");
+    }
+    assert_eq!((&*client.text("EXISTS a b {t}0"), non_atomic(&cluster)), ("0", 0));
+}
+
+#[test]
+fn scripts_stay_in_one_slot_on_both_ports() {
+    let cluster = start(NonAtomicTransactions::Allow);
+    for (mut client, tag) in
+        [(cluster.servers[0].client(), "{x}"), (cluster.servers[1].plain_client(), "{y}")]
+    {
+        let mut ask = |line: &str| run(&mut client, &line.replace('@', tag));
+        assert_eq!(ask("EVAL return(redis.call('mset',KEYS[1],1,KEYS[2],2,'@c',3)) 2 @a @b"), "OK");
+        assert!(ask("EVAL return(1) 2 @a other").starts_with("CROSSSLOT"));
+        assert!(ask("EVAL redis.call('del','@b')redis.pcall('get','other') 1 @a").starts_with("CROSSSLOT"));
+        let once = format!("CW.ONCE {} EVAL return(redis.call('incr',KEYS[2])) 2 @a @b", ask("CW.TOKEN"));
+        assert_eq!([ask(&once), ask(&once), ask("MGET @a @b @c")], ["3", "3", "1 3 3"]);
+    }
+}
+
+#[test]
+fn a_change_of_several_keys_keeps_its_place_in_a_pipeline() {
+    let cluster = start(NonAtomicTransactions::Allow);
+    let mut client = cluster.servers[0].plain_client();
+    for round in 0..30 {
+        for commands in [
+            "DEL {t}b; RPUSH {t}a #; RPOPLPUSH {t}a {t}b; LPOP {t}b",
+            "SET {t}c #; RENAME {t}c {t}d; GET {t}d",
+            "SET {t}e #; EVAL redis.call('copy','{t}e','{t}f','replace') 1 {t}x; SET {t}e later; GET {t}f",
+        ] {
+            assert_eq!(
+                run(&mut client, &commands.replace('#', &round.to_string())),
+                round.to_string(),
+                "{commands}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_blocking_move_wakes_the_client_that_waits_for_its_destination() {
+    let cluster = start(NonAtomicTransactions::Allow);
+    let [mut mover, mut taker, mut pusher] = [0, 1, 2].map(|server| cluster.servers[server].plain_client());
+    taker.send(&["BLPOP {q}active 20".to_owned()]);
+    mover.send(&["BLMOVE {q}waiting {q}active LEFT RIGHT 20".to_owned()]);
+    assert_eq!(pusher.text("RPUSH {q}waiting job"), "1");
+    assert_eq!([text(&mover.reply()), text(&taker.reply())], ["job", "{q}active job"]);
+
+    mover.send(&["SET {q}text v".to_owned(), "BLMOVE {q}waiting {q}text LEFT RIGHT 20".to_owned()]);
+    assert_eq!([text(&mover.reply()), pusher.text("RPUSH {q}waiting job")], ["OK", "1"]);
+    assert!(text(&mover.reply()).starts_with("WRONGTYPE"));
+    assert_eq!(pusher.text("LLEN {q}waiting"), "1");
+}

@@ -1,0 +1,111 @@
+//! Scripts on several keys of a slot.
+
+use crate::{begin, run};
+use bytes::Bytes;
+use clockwise_commands::{Call, Change, ChangeResult, Command, Fault, Script, ScriptEnd, ScriptState, apply};
+use clockwise_core::{
+    change::{Changed, Conditions, Effect, Entry, NoKeys, Target, View},
+    key::{self, Database},
+};
+use clockwise_wire::resp::{Args, Reply};
+use std::collections::BTreeMap;
+
+fn script(text: &str, keys: &[&str], database: Database) -> Script {
+    let count = keys.len().to_string();
+    let words: Vec<&[u8]> =
+        [&["eval", text, &count], keys, &["arg"]].concat().into_iter().map(str::as_bytes).collect();
+    let mut command = Call::parse(&Args::from_slices(&words)).unwrap().command;
+    let _is_hidden = command.enter(database);
+    let Command::Eval(eval) = command else { panic!("it is a script") };
+    eval.with_text(text.to_owned().into(), None, true).unwrap()
+}
+
+fn changed(key: &Bytes, change: &Change, others: &dyn View) -> (Reply, Changed) {
+    begin();
+    let changed = apply(&change.encode(), Target { key, old: None, others }, Conditions::at(1_000), run);
+    (ChangeResult::decode(&changed.reply).unwrap().into_reply(), changed)
+}
+
+fn eval(text: &str, keys: &[&str], others: &dyn View) -> (Reply, Changed) {
+    let script = script(text, keys, Database::ZERO);
+    changed(&script.key.clone(), &Change::Eval(script), others)
+}
+
+fn string(text: &'static str) -> Entry {
+    Entry::string(text.into(), None)
+}
+
+fn values() -> BTreeMap<Bytes, Entry> {
+    BTreeMap::from([("{t}b".into(), string("5"))])
+}
+
+#[test]
+fn declared_and_undeclared_keys_are_written_together() {
+    let text = "redis.call('set', KEYS[1], ARGV[1]) redis.call('rename', KEYS[2], '{t}c') return redis.call('incr', '{t}c') + #ARGV";
+    let (reply, changed) = eval(text, &["{t}a", "{t}b"], &values());
+    assert_eq!((reply, changed.effect), (Reply::Integer(7), Effect::Set(string("arg"))));
+    assert_eq!(changed.others, [("{t}b".into(), Effect::Delete), ("{t}c".into(), Effect::Set(string("6")))]);
+}
+
+#[test]
+fn a_fault_cannot_be_caught_and_drops_all_writes() {
+    let calls = [
+        ("redis.pcall('get', 'other')", Fault::OtherSlot),
+        ("pcall(redis.call, 'mset', '{t}x', 1, 'other', 2)", Fault::OtherSlot),
+        (
+            "coroutine.resume(coroutine.create(function() redis.call('rpoplpush', '{t}x', 'other') end))",
+            Fault::OtherSlot,
+        ),
+        ("for i = 1, 2000 do redis.pcall('set', '{t}' .. i, 1) end", Fault::TooLarge),
+    ];
+    for (call, fault) in calls {
+        let text = format!("redis.call('mset', KEYS[1], 1, '{{t}}b', 2) {call} return 1");
+        let (reply, changed) = eval(&text, &["{t}a"], &values());
+        assert_eq!(
+            (reply, changed.effect, changed.others),
+            (Reply::Error(fault.text().into()), Effect::None, vec![]),
+            "{call}"
+        );
+        assert_eq!(eval("return redis.call('incr', '{t}b')", &["{t}a"], &values()).0, Reply::Integer(6));
+    }
+}
+
+#[test]
+fn a_script_ends_when_the_view_lacks_a_key() {
+    let unavailable = Reply::Error(Fault::Unavailable.text().into());
+    assert_eq!(eval("return 1", &["{t}a", "{t}b"], &NoKeys).0, unavailable);
+    assert_eq!(eval("pcall(redis.call, 'get', '{t}b') return 1", &["{t}a"], &NoKeys).0, unavailable);
+    assert_eq!(eval("return redis.call('incr', KEYS[2])", &["{t}a", "{t}a"], &NoKeys).0, Reply::Integer(1));
+}
+
+#[test]
+fn a_script_that_moves_to_the_worker_writes_once() {
+    let text =
+        "redis.call('incr', '{t}b') local large = string.rep('x', 900000) return redis.call('incr', '{t}b')";
+    assert_eq!(eval(text, &["{t}a"], &values()).0, Reply::Integer(7));
+    assert!(super::LARGE.with_borrow(|large| large.as_deref() == Some(text.as_bytes())));
+}
+
+#[test]
+fn a_script_that_leaves_its_slot_does_not_stop_its_transaction() {
+    let eval = |text| Change::Eval(script(text, &["{t}a"], Database::ZERO));
+    let count = "return redis.call('incr', '{t}b')";
+    let all = vec![eval(count), eval("redis.call('incr', '{t}b') redis.call('get', 'other')"), eval(count)];
+    let replies = vec![Reply::Integer(6), Reply::Error(Fault::OtherSlot.text().into()), Reply::Integer(7)];
+    assert_eq!(changed(&"{t}a".into(), &Change::Transaction(all), &values()).0, Reply::Array(replies));
+}
+
+#[test]
+fn a_script_without_keys_names_its_first_key() {
+    let two = Database::new(2).unwrap();
+    let script = script("pcall(redis.call, 'set', '{t}a', 1) return redis.call('incr', '{t}b')", &[], two);
+    begin();
+    let end = run(&script, &ScriptState::without_slot(&script, Conditions::at(1_000)), &NoKeys).unwrap_err();
+    let [a, b] = ["{t}a", "{t}b"].map(|name| key::stored(two, name.into()));
+    assert_eq!(end, ScriptEnd::NeedsKey(a.clone()));
+    let (_, changed) = changed(&a, &Change::Eval(script), &values());
+    assert_eq!(
+        (changed.effect, changed.others),
+        (Effect::Set(string("1")), vec![(b, Effect::Set(string("1")))])
+    );
+}
