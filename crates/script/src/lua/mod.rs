@@ -56,8 +56,8 @@ use clockwise_policy::User;
 use clockwise_wire::limits::CHANGE_BYTES;
 use header::Header;
 use mlua::{
-    Error, FromLuaMulti, Function, IntoLuaMulti, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value,
-    chunk::ChunkMode,
+    Error, FromLuaMulti, Function, IntoLuaMulti, Lua, LuaOptions, LuaString, RegistryKey, Result, StdLib,
+    Table, Value, chunk::ChunkMode,
 };
 use random::Random;
 use std::{
@@ -199,13 +199,13 @@ pub(crate) struct Interpreter {
     lua: Lua,
     state: Rc<State>,
     /// Compiles source text. Returns the function, or nothing and the error.
-    compile: Function,
+    compile: RegistryKey,
     /// Runs a compiled script with `KEYS` and `ARGV`.
     start: Function,
     /// Compiled scripts by source.
     compiled: HashMap<Bytes, Compiled>,
     /// The compiled functions, in a Lua table. Rust handles are scarce: each argument of `redis.call` needs one of 8,000.
-    functions: Table,
+    functions: RegistryKey,
     /// The total length of the sources in `compiled`, in bytes.
     compiled_bytes: usize,
     /// The latest limited user with the text of its rights, so that the text is not parsed for every run.
@@ -227,10 +227,10 @@ impl Interpreter {
         lua.set_memory_limit(MEMORY_BYTES)?;
         Ok(Interpreter {
             state,
-            compile: guards.raw_get("compile")?,
+            compile: lua.create_registry_value(guards.raw_get::<Function>("compile")?)?,
             start,
             compiled: HashMap::new(),
-            functions: lua.create_table()?,
+            functions: lua.create_registry_value(lua.create_table()?)?,
             compiled_bytes: 0,
             user: None,
             settled_bytes: lua.used_memory(),
@@ -279,7 +279,8 @@ impl Interpreter {
     /// Compiles a script, and returns the index of its function in `functions`.
     fn keep(&mut self, body: &[u8], text_bytes: usize) -> Result<Answered<usize>> {
         let args = (self.lua.create_string(body)?, format!("@{NAME}"));
-        let (function, error): (Option<Function>, Option<LuaString>) = self.compile.call(args)?;
+        let (function, error): (Option<Function>, Option<LuaString>) =
+            self.lua.registry_value::<Function>(&self.compile)?.call(args)?;
         let Some(function) = function else {
             let error = error.map(|error| short(&error.as_bytes())).unwrap_or_default();
             return Ok(Err(format!("ERR Error compiling script (new function): {}", first_line(&error))));
@@ -287,10 +288,11 @@ impl Interpreter {
         self.compiled_bytes += text_bytes;
         if self.compiled.len() >= COMPILED || self.compiled_bytes > COMPILED_BYTES {
             self.compiled.clear();
-            (self.functions, self.compiled_bytes) = (self.lua.create_table()?, text_bytes);
+            self.lua.replace_registry_value(&mut self.functions, self.lua.create_table()?)?;
+            self.compiled_bytes = text_bytes;
         }
         let place = self.compiled.len() + 1;
-        self.functions.raw_set(place, function)?;
+        self.lua.registry_value::<Table>(&self.functions)?.raw_set(place, function)?;
         Ok(Ok(place))
     }
 
@@ -368,7 +370,8 @@ impl Interpreter {
             self.lua.create_sequence_from(std::iter::repeat_n(key, script.keys as usize))?
         };
         let args = list(script.arguments())?;
-        self.start.call((self.functions.raw_get::<Function>(place)?, keys, args))
+        let function: Function = self.lua.registry_value::<Table>(&self.functions)?.raw_get(place)?;
+        self.start.call((function, keys, args))
     }
 }
 
