@@ -6,6 +6,7 @@ mod golden;
 mod handshake;
 #[path = "../messages/mod.rs"]
 mod messages;
+mod proposals;
 
 use bytes::BytesMut;
 use clockwise_core::{
