@@ -39,10 +39,10 @@ pub(crate) const SORT_READS: usize = 50_000;
 pub(crate) const HELD_SOURCE_BYTES: usize = 8 * 1024 * 1024;
 /// The work that such a command does before it lets other clients run, in comparisons of members: about 2 milliseconds.
 pub(crate) const PORTION_WORK: usize = 160_000;
-/// The maximum number of members in the reply of `SUNION` or `ZUNION`.
-pub(crate) const UNION_MEMBERS: usize = 300_000;
+/// The maximum number of members in a union. Each takes about 128 bytes while the union is made.
+pub(crate) const UNION_MEMBERS: usize = 1_500_000;
 /// The maximum length of these members together, in bytes.
-pub(crate) const UNION_BYTES: usize = 16 * 1024 * 1024;
+pub(crate) const UNION_BYTES: usize = 64 * 1024 * 1024;
 /// Inside a change, a command with steps cannot pause. Each byte that it reads counts this many times against [`DRAFT_BYTES`].
 pub(crate) const SCRIPT_STEP_WORK: usize = 4;
 

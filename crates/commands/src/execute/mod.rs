@@ -23,6 +23,7 @@ use bytes::Bytes;
 use clockwise_core::{
     change::{Changed, Conditions, Effect, Entry, Target},
     gossip::ProtocolLevel,
+    pages::generation_of,
 };
 use clockwise_wire::limits::CHANGE_BYTES;
 use executor::Executor;
@@ -111,8 +112,12 @@ impl Change {
             result => Ok(result),
         });
         let is_upgrade_ending = conditions.level == ProtocolLevel::V8Ready;
+        let is_paged =
+            || [target.old, executor.own.entry()].into_iter().flatten().any(|it| generation_of(it).is_some());
         let result = result.map_err(|abort| match abort {
-            Abort::TooLarge | Abort::ReplyTooLarge if executor.has_pieces => Abort::Fault(Fault::TooLarge),
+            Abort::TooLarge | Abort::ReplyTooLarge if executor.has_pieces || is_paged() => {
+                Abort::Fault(Fault::TooLarge)
+            }
             Abort::Fault(Fault::NoBatches) if is_upgrade_ending => Abort::UpgradeEnding,
             abort => abort,
         })?;

@@ -25,7 +25,6 @@ pub(super) fn apply(executor: &mut Executor<'_>, key: &Bytes, change: PagedChang
     let reply = match change {
         PagedChange::Read { seed, args } => {
             executor.own = core::mem::take(&mut executor.own).with_seed(seed);
-            executor.has_pieces = true;
             return executor.args(key, &args);
         }
         PagedChange::Remove { limit, args } => {

@@ -356,3 +356,17 @@ fn a_failure_after_the_first_piece_is_no_reason_to_retry() {
     });
     assert!(text(&reply).starts_with("UNKNOWN a part of the command was applied, and then: WRONGTYPE"));
 }
+
+#[test]
+fn without_pages_a_result_must_fit_into_one_value() {
+    let first_write = |bytes: usize| {
+        let Command::Steps(steps) = Call::parse(&args("SUNIONSTORE to a")).unwrap().command else { panic!() };
+        let members = ["x".repeat(bytes), "y".repeat(bytes)];
+        let set = Collection::pack(ValueType::Set, members.iter().map(|it| Item::member(it.as_bytes())));
+        let mut steps = LargeSteps::new(steps);
+        assert_eq!(steps.next(StepOutcome::Begun), Step::Read("a".into()));
+        steps.next(StepOutcome::Value(Some(set.unwrap().into_entry(None))))
+    };
+    assert!(matches!(first_write(500_000), Step::Change(_, Change::Put { .. })));
+    assert!(matches!(first_write(600_000), Step::Reply(reply) if text(&reply).contains("limit of 1 MiB")));
+}

@@ -6,7 +6,7 @@
 
 use crate::{
     args::answer,
-    collection::{Collection, Item, Score, ValueType, member_order, score_order, too_large},
+    collection::{Collection, Item, Score, ValueType, member_order, score_order},
     limits::{HELD_SOURCE_BYTES, PORTION_WORK, UNION_BYTES, UNION_MEMBERS},
     reply::{integer, score},
 };
@@ -15,7 +15,6 @@ use alloc::{
     format,
     vec::Vec,
 };
-use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::{error::WireError, resp::Reply};
 use core::{cmp::Ordering, mem::take};
 use smallvec::SmallVec;
@@ -253,7 +252,7 @@ impl Combination {
                 Some(tally) => tally.score = formula.aggregate.of(tally.score, nan_as_zero(score)),
                 None => {
                     self.insert(member, score);
-                    return self.check_union(formula);
+                    return self.check_union();
                 }
             },
         }
@@ -268,19 +267,14 @@ impl Combination {
     }
 
     /// Only a union can grow beyond its largest source.
-    fn check_union(&self, formula: &Formula) -> Result<(), WireError> {
-        match formula.output {
-            // A stored member takes at least one more byte. Packing checks the exact size.
-            Output::Collection if self.member_bytes + self.members > VALUE_BYTES => {
-                Err(too_large(formula.kind))
-            }
-            Output::Collection => Ok(()),
-            _ if self.members <= UNION_MEMBERS && self.member_bytes <= UNION_BYTES => Ok(()),
-            _ => Err(answer(format!(
-                "ERR a union may have at most {UNION_MEMBERS} members and {} MiB",
-                UNION_BYTES >> 20
-            ))),
+    fn check_union(&self) -> Result<(), WireError> {
+        if self.members <= UNION_MEMBERS && self.member_bytes <= UNION_BYTES {
+            return Ok(());
         }
+        Err(answer(format!(
+            "ERR a union may have at most {UNION_MEMBERS} members and {} MiB",
+            UNION_BYTES >> 20
+        )))
     }
 
     /// Moves the members of the result from `tallies` to `ranked`.

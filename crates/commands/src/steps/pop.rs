@@ -3,8 +3,8 @@
 //! Each key gets a change of its own, which is the same command with that key alone. The family `blocking` applies it.
 
 use super::{Step, StepOutcome};
-use crate::{Change, ChangeResult, Keys, collection::ValueType};
-use alloc::{collections::BTreeSet, vec, vec::Vec};
+use crate::{Change, ChangeResult, Keys, collection::ValueType, limits::PIECE_ITEMS};
+use alloc::{collections::BTreeSet, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_wire::resp::{Args, Reply};
 use core::ops::Range;
@@ -114,6 +114,16 @@ impl Pop {
         args.push(&self.names[key]);
         args.extend(self.args.iter().skip(self.key_args.end));
         Change::Command(Args::from_slices(&args))
+    }
+
+    /// Asks for fewer elements, after a change that was too large. Returns whether that is possible.
+    pub fn lower_count(&mut self) -> bool {
+        let Take::Many(count @ 2..) = &mut self.take else { return false };
+        *count = (*count / 2).min(PIECE_ITEMS);
+        let count = count.to_string();
+        let args = self.args.iter().take(self.args.len() - 1).chain([count.as_bytes()]);
+        self.args = Args::from_slices(&args.collect::<Vec<_>>());
+        true
     }
 
     /// The key and the change of a pop that needs a single request.

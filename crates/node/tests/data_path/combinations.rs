@@ -34,7 +34,6 @@ fn a_union_that_pauses_keeps_its_place_in_a_pipeline_and_its_database() {
     let (a, b) = (format!("ZADD a{}", pairs(0)), format!("ZADD b{}", pairs(5_000)));
     let large = |key: &str| format!("SADD {key} {}", key.repeat(600_000));
     let (x, y) = (large("x"), large("y"));
-    let too_large = "ERR the set would exceed the limit of 1 MiB for a collection; nothing was applied";
     let talk = [
         ("SELECT 3", "OK"),
         (&a, "10000"),
@@ -43,8 +42,8 @@ fn a_union_that_pauses_keeps_its_place_in_a_pipeline_and_its_database() {
         ("ZSCORE to m9999", "19998"),
         (&x, "1"),
         (&y, "1"),
-        ("SUNIONSTORE to x y", too_large),
-        ("ZCARD to", "15000"),
+        ("SUNIONSTORE to x y", "2"),
+        ("SCARD to", "2"),
         ("SELECT 0", "OK"),
         ("ZINTERCARD 1 to", "0"),
     ];

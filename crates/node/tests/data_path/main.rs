@@ -19,6 +19,7 @@ mod http;
 mod http_users;
 mod items;
 mod keys;
+mod large;
 mod layouts;
 mod leaving;
 mod levels;

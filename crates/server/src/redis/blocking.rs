@@ -161,6 +161,15 @@ pub(super) fn on_outcome(handler: &mut Handler<'_>, seq: Seq, outcome: Outcome) 
     let (now, finding) = (handler.driver.reading.now, PopFinding::of(&outcome));
     let is_gone = handler.client.broken || handler.client.ended;
     let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
+    // Pieces could lose their elements if the client goes between them, so the reply has fewer elements.
+    if matches!(&outcome, Outcome::Changed(changed) if ChangeResult::is_too_large(&changed.reply))
+        && let PopState::Popping { key, ending } = &mut pending.state
+        && pending.pop.lower_count()
+    {
+        let (key, ending, op) =
+            (*key, ending.take(), Op::Await { change: pending.pop.change(*key).encode() });
+        return send(handler, seq, key, op, PopState::Popping { key, ending });
+    }
     let (key, ending) = match &mut pending.state {
         PopState::Popping { key, ending } => (*key, ending.take()),
         PopState::PushingBack { since_ms, .. } => {

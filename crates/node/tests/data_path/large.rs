@@ -1,0 +1,155 @@
+//! Collections that are too large for one atomic change: whole reads, copies, and writes in pieces.
+
+use super::harness::{Client, Cluster, text};
+use clockwise_wire::resp::Reply;
+use std::{
+    ops::Range,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    thread,
+};
+
+/// With 12,000 of these a collection exceeds the 4 MiB and the 1,024 pages of a change.
+fn long(number: usize) -> String {
+    format!("{number:0400}")
+}
+
+fn short(number: usize) -> String {
+    number.to_string()
+}
+
+/// Sends `command` with a thousand items at a time, and returns the replies.
+fn fill(
+    client: &mut Client,
+    command: &str,
+    numbers: Range<usize>,
+    item: impl Fn(usize) -> String,
+) -> Vec<String> {
+    let items: Vec<String> = numbers.map(item).collect();
+    items.chunks(1_000).map(|some| client.text(&format!("{command} {}", some.join(" ")))).collect()
+}
+
+/// The elements of a reply, as numbers.
+fn numbers(reply: &Reply) -> Vec<usize> {
+    let elements = reply.as_elements().unwrap_or_else(|| panic!("{}", text(reply)));
+    elements.iter().map(|element| text(element).parse().unwrap()).collect()
+}
+
+fn is_range(reply: &Reply, range: Range<usize>) -> bool {
+    numbers(reply).into_iter().eq(range)
+}
+
+fn a_list_is_read_copied_and_trimmed(len: usize, element: fn(usize) -> String) {
+    let cluster = Cluster::start([1, 2, 1]);
+    let (mut client, mut other) = (cluster.servers[0].plain_client(), cluster.servers[1].plain_client());
+    assert_eq!(fill(&mut client, "RPUSH l", 0..len, element).pop(), Some(len.to_string()));
+    assert!(is_range(&other.say("LRANGE l 500 599"), 500..600));
+    assert!(is_range(&other.say("LRANGE l 0 -1"), 0..len));
+
+    assert_eq!([client.text("EXPIRE l 5000"), client.text("COPY l copy")], ["1", "1"]);
+    assert_eq!(client.text("RENAME copy renamed"), "OK");
+    assert_eq!(other.text("EXISTS copy renamed"), "1");
+    assert_eq!(other.text("PEXPIRETIME renamed"), other.text("PEXPIRETIME l"));
+    assert!(is_range(&other.say("LRANGE renamed 0 -1"), 0..len));
+
+    let payload = client.say("DUMP l");
+    let restore: [&[u8]; 4] = [b"RESTORE", b"restored", b"0", payload.as_bytes().unwrap()];
+    assert_eq!(text(&other.call(&restore)), "OK");
+    assert!(text(&other.call(&restore)).starts_with("BUSYKEY"));
+    let backup = other.say("CW.DUMP restored");
+    let [_, _, Reply::Array(values)] = backup.as_elements().unwrap() else { panic!("it has the values") };
+    assert!(values[0].as_elements().unwrap()[3] == payload);
+
+    // The later commands wait for all pieces of the earlier ones.
+    let (third, sixth) = (len / 3, len / 6);
+    client.send(&[
+        format!("LTRIM l {third} -{}", third + 1),
+        "LRANGE l 0 -1".into(),
+        format!("LPOP l {sixth}"),
+    ]);
+    client.send(&["LINDEX l 0".into(), "DEL l".into()]);
+    assert_eq!(text(&client.reply()), "OK");
+    assert!(is_range(&client.reply(), third..len - third));
+    assert!(is_range(&client.reply(), third..third + sixth));
+    assert_eq!([client.reply(), client.reply()].map(|it| text(&it)), [element(third + sixth), "1".into()]);
+}
+
+#[test]
+fn a_large_list_is_read_copied_and_trimmed() {
+    a_list_is_read_copied_and_trimmed(18_000, long);
+}
+
+#[test]
+#[ignore = "long: a million elements"]
+fn a_list_of_a_million_elements_is_read_copied_and_trimmed() {
+    a_list_is_read_copied_and_trimmed(1_000_000, short);
+}
+
+fn a_hash_is_loaded_and_read(len: usize, value: fn(usize) -> String) {
+    let cluster = Cluster::start([1, 2, 1]);
+    let mut client = cluster.servers[2].plain_client();
+    let added = fill(&mut client, "HSET h", 0..len, |number| format!("{number} {}", value(number)));
+    assert!(added.iter().all(|added| added == "1000"), "{added:?}");
+    assert_eq!(client.text("HGET h 77"), value(77));
+    let all = numbers(&client.say("HGETALL h"));
+    let mut fields: Vec<usize> =
+        all.chunks(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0]).collect();
+    fields.sort_unstable();
+    assert!(all.len() == 2 * len && fields.into_iter().eq(0..len));
+
+    let mut transaction = vec!["MULTI".to_owned()];
+    transaction.extend((0..3_000).map(|number| format!("HDEL h {number}")));
+    transaction.extend(["HLEN h".into(), "EXEC".into()]);
+    client.send(&transaction);
+    let replies = numbers(&transaction.iter().map(|_| client.reply()).reduce(|_, last| last).unwrap());
+    assert!(replies[..3_000] == [1; 3_000] && replies[3_000..] == [len - 3_000]);
+}
+
+#[test]
+fn a_large_hash_is_loaded_and_read() {
+    a_hash_is_loaded_and_read(12_000, long);
+}
+
+#[test]
+#[ignore = "long: half a million fields, each written with a page of its own"]
+fn a_hash_of_half_a_million_fields_is_loaded_and_read() {
+    a_hash_is_loaded_and_read(500_000, short);
+}
+
+#[test]
+fn a_whole_read_shows_one_moment_while_the_list_rotates() {
+    let (cluster, len, ends) = (Cluster::start([1, 2, 1]), 12_000, AtomicBool::new(false));
+    let (mut reader, mut writer) = (cluster.servers[0].plain_client(), cluster.servers[1].plain_client());
+    fill(&mut writer, "RPUSH l", 0..len, long);
+    let replies: Vec<Reply> = thread::scope(|scope| {
+        scope.spawn(|| {
+            while !ends.load(Relaxed) {
+                assert_eq!(writer.text("LMOVE l l LEFT RIGHT").len(), 400);
+            }
+        });
+        let replies = (0..5).map(|_| reader.say("LRANGE l 0 -1")).collect();
+        ends.store(true, Relaxed);
+        replies
+    });
+    let all: Vec<Vec<usize>> = replies.iter().map(numbers).collect();
+    assert!(all.iter().all(|list| list.iter().copied().eq((list[0]..len).chain(0..list[0]))));
+    assert_ne!(all[0][0], all[4][0], "the list has changed during the reads");
+}
+
+#[test]
+fn large_sets_are_combined_and_sorted() {
+    let cluster = Cluster::start([1, 2, 1]);
+    let mut client = cluster.servers[1].plain_client();
+    assert_eq!(client.text("SELECT 2"), "OK");
+    fill(&mut client, "SADD {t}a", 0..6_000, long);
+    fill(&mut client, "SADD {t}b", 5_000..12_000, long);
+    assert_eq!(client.text("SUNIONSTORE {t}a {t}a {t}b"), "12000");
+    assert_eq!(client.text("SINTERSTORE both {t}a {t}b"), "7000");
+    assert!(is_range(&client.say("SDIFF {t}a both"), 0..5_000));
+    assert_eq!(client.text("SORT {t}a ALPHA STORE sorted"), "12000");
+    assert!(is_range(&client.say("LRANGE sorted 0 -1"), 0..12_000));
+
+    let popped = client.say("BLMPOP 0 1 sorted LEFT COUNT 12000");
+    let popped = numbers(&popped.as_elements().unwrap()[1]);
+    assert!(popped.len() > 1_000 && popped.iter().copied().eq(0..popped.len()));
+    assert_eq!(client.text("LLEN sorted"), (12_000 - popped.len()).to_string());
+}
