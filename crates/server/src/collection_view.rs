@@ -1,13 +1,55 @@
-//! What clients see of a collection: its elements, never its stored bytes.
+//! What clients see of a collection: its elements, never its stored bytes. Of a large one they see type and length.
 
 use clockwise_admin::view::{CollectionView, Element};
 use clockwise_commands::collection::{Collection, Score, ValueType};
 use clockwise_wire::resp::{Protocol, Reply, ReplyWriter};
+use serde::Serialize;
+
+/// The most bytes of the items that are shown, ...
+const SHOWN_BYTES: usize = 1024 * 1024;
+/// ... and the most items.
+const SHOWN_ITEMS: usize = 250_000;
 
 /// What JSON adds to an element in bytes: quotes, a comma and the padding of base64, ...
 const JSON_ELEMENT_BYTES: usize = 8;
 /// ... and with a score also two names and the digits.
 const JSON_SCORED_BYTES: usize = 48;
+
+/// Whether a collection of this size is shown with its items.
+pub(crate) fn is_shown(len: usize, item_bytes: usize) -> bool {
+    len <= SHOWN_ITEMS && item_bytes <= SHOWN_BYTES
+}
+
+/// What is shown in place of the items.
+#[derive(Serialize)]
+pub(crate) struct CollectionSummary {
+    pub(crate) r#type: &'static str,
+    /// Null.
+    value: (),
+    pub(crate) length: usize,
+    pub(crate) note: String,
+}
+
+impl CollectionSummary {
+    pub(crate) fn new(kind: ValueType, length: usize, item_bytes: usize) -> CollectionSummary {
+        let command = match kind {
+            ValueType::Hash => "HSCAN",
+            ValueType::Set => "SSCAN",
+            ValueType::SortedSet => "ZRANGE",
+            ValueType::List | ValueType::String => "LRANGE",
+        };
+        let (name, most) = (kind.name(), SHOWN_BYTES >> 20);
+        let note = match is_shown(length, item_bytes) {
+            true => {
+                format!("the items of the {name} are not shown beside a newer value, or without a quorum")
+            }
+            false => format!(
+                "the {name} has more than {most} MiB or {SHOWN_ITEMS} items, so they are not shown: read them with {command}"
+            ),
+        };
+        CollectionSummary { r#type: name, value: (), length, note }
+    }
+}
 
 pub(crate) fn elements(collection: &Collection) -> impl Iterator<Item = Element<'_>> + Clone {
     collection.iter().map(|item| match collection.kind() {

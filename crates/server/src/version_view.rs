@@ -1,7 +1,9 @@
 //! What clients see of a version: value, clock, time, remaining time to live. Redis and HTTP write the same fields.
 
-use clockwise_commands::collection::{Collection, ValueType};
+use crate::collection_view::{CollectionSummary, is_shown};
+use clockwise_commands::collection::{Collection, Root, ValueType};
 use clockwise_core::{
+    change::Entry,
     ids::Actor,
     layout::Layout,
     version::{Kind, Record, Value, Version, print_clock},
@@ -22,7 +24,7 @@ pub(crate) struct Viewer<'a> {
 pub(crate) struct VersionView<'a> {
     /// `None`: the value is a collection, or it has expired and its bytes were freed.
     pub(crate) string: Option<&'a [u8]>,
-    /// The stored length.
+    /// See [`value_bytes`].
     pub(crate) bytes: usize,
     /// The dot of the write, printed like its pair in the clock.
     pub(crate) dot: String,
@@ -42,7 +44,7 @@ impl Viewer<'_> {
         let clock = print_clock(version, self.clock_threshold, &retired);
         VersionView {
             string: bytes_of(version).filter(|_| !version.typed),
-            bytes: bytes_of(version).map_or(0, <[u8]>::len),
+            bytes: value_bytes(version) as usize,
             dot: format!("[{},{}]", version.dot.actor, version.dot.counter),
             kind: kind_name(version.kind),
             clock: clock.text(),
@@ -71,9 +73,44 @@ pub(crate) fn type_of(version: &Version) -> Option<ValueType> {
     if version.typed { version.entry().map(|entry| ValueType::of(&entry)) } else { Some(ValueType::String) }
 }
 
-/// `None`: the value is a string, or its bytes were freed.
+/// The collection, if its items are shown. `None` also for a string, and for bytes that were freed.
 pub(crate) fn collection_of(version: &Version) -> Option<Collection> {
-    version.typed.then(|| Collection::of(&version.entry()?))?
+    version.typed.then(|| Collection::of(&version.entry()?))?.filter(|it| is_shown(it.len(), it.item_bytes()))
+}
+
+/// The type and length of a collection whose items are not shown.
+pub(crate) fn summary_of(version: &Version) -> Option<CollectionSummary> {
+    if let Some(root) = root_of(version) {
+        return Some(CollectionSummary::new(root.kind(), root.len(), root.item_bytes()));
+    }
+    let whole = version.typed.then(|| Collection::of(&version.entry()?))??;
+    let (len, bytes) = (whole.len(), whole.item_bytes());
+    (!is_shown(len, bytes)).then(|| CollectionSummary::new(whole.kind(), len, bytes))
+}
+
+fn root_of(version: &Version) -> Option<Root> {
+    version.typed.then(|| Root::of(&version.entry()?))?
+}
+
+/// The value of a key, if it is a root whose items are to be read for [`put_whole`].
+pub(crate) fn shown_root(record: &Record, wall_ms: u64) -> Option<Entry> {
+    let version = record.plain(wall_ms)?;
+    root_of(version).filter(|root| is_shown(root.len(), root.item_bytes())).and_then(|_| version.entry())
+}
+
+/// Replaces the [`shown_root`] of a record with the value that was read after it. `None`: the key was deleted meanwhile.
+pub(crate) fn put_whole(record: &mut Record, wall_ms: u64, whole: Option<Entry>) {
+    let dot = record.plain(wall_ms).map(|version| version.dot);
+    let Some(at) = record.versions.iter().position(|version| Some(version.dot) == dot) else { return };
+    match (whole, &mut record.versions[at]) {
+        (Some(whole), version) => (version.value, version.typed) = (Value::Bytes(whole.bytes), whole.typed),
+        (None, _) => drop(record.versions.remove(at)),
+    }
+}
+
+/// The stored length of a value. For a collection in pages, that of its items.
+pub(crate) fn value_bytes(version: &Version) -> u64 {
+    root_of(version).map_or_else(|| bytes_of(version).map_or(0, <[u8]>::len), |root| root.item_bytes()) as u64
 }
 
 /// Whether one of the live values is a collection.

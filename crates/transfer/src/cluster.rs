@@ -21,6 +21,8 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 const CONNECT: Duration = Duration::from_secs(3);
 /// Longest wait for a reply. A write may wait 10 s for admission before its deadline begins.
 const ANSWER: Duration = Duration::from_secs(20);
+/// The lowest speed at which a server is expected to read or write a large collection.
+const BYTES_PER_S: usize = 256 * 1024;
 /// How long other servers are preferred to one that has failed, ...
 pub(crate) const AVOID_FAILED: Duration = Duration::from_secs(10);
 /// ... and to one that is unlikely to work soon, such as a server behind a firewall.
@@ -224,6 +226,11 @@ impl Cluster {
     fn lock(&self) -> MutexGuard<'_, KnownServers> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Longest wait for the reply to a command that reads or writes this many bytes.
+pub(crate) fn answer_time(bytes: usize) -> Duration {
+    ANSWER + Duration::from_secs((bytes / BYTES_PER_S) as u64)
 }
 
 /// A field of `INFO clockwise`. Redis and older versions lack it.

@@ -1,9 +1,12 @@
 //! A key with all its values, independent of any cluster, and the order in which keys are read.
 
 use bytes::Bytes;
-use clockwise_commands::{collection::Collection, rdb};
+use clockwise_commands::{
+    collection::{Collection, ValueType},
+    rdb,
+};
 use clockwise_core::{
-    limits::{CELLS, RECORD_BYTES, SIBLINGS, SLOTS},
+    limits::{CELLS, RECORD_BYTES, SIBLINGS, SLOTS, VALUE_BYTES},
     slot::Slot,
 };
 use std::{
@@ -94,6 +97,18 @@ impl Value {
         Ok(Collection::of(&entry).map_or(Value::String(entry.bytes), Value::Collection))
     }
 
+    /// Whether the content is the same. The order of a hash's fields depends on how a cluster stores the hash.
+    pub(crate) fn equals(&self, other: &Value) -> bool {
+        fn fields(value: &Value) -> Option<Vec<(&[u8], &[u8])>> {
+            let Value::Collection(hash) = value else { return None };
+            let mut fields: Vec<_> = (hash.kind() == ValueType::Hash)
+                .then(|| hash.iter().map(|it| (it.key, it.value)).collect())?;
+            fields.sort_unstable();
+            Some(fields)
+        }
+        self == other || fields(self).is_some_and(|own| Some(own) == fields(other))
+    }
+
     pub(crate) fn is_collection(&self) -> bool {
         matches!(self, Value::Collection(_))
     }
@@ -152,7 +167,8 @@ impl Entry {
     pub fn excess_siblings(&self) -> usize {
         let mut bytes = self.key.name.len();
         let fits = |sibling: &&Sibling| {
-            bytes += sibling.value.bytes() + SIBLING_OVERHEAD_BYTES;
+            // The record of a larger collection has only its root.
+            bytes += sibling.value.bytes().min(VALUE_BYTES) + SIBLING_OVERHEAD_BYTES;
             bytes <= RECORD_BYTES
         };
         let kept = self.siblings.iter().rev().take(SIBLINGS).take_while(fits).count().max(1);

@@ -1,6 +1,6 @@
 //! Pipelined connections to the coordinators of keys. They are opened when they are first needed.
 
-use crate::{Cluster, Key, Result, entry::Database, retry::Setback, slot_map::SlotMap};
+use crate::{Cluster, Key, Result, cluster::answer_time, entry::Database, retry::Setback, slot_map::SlotMap};
 use clockwise_admin::client::Client;
 use clockwise_wire::resp::{Reply, encode_command};
 use std::sync::Arc;
@@ -22,6 +22,11 @@ pub(crate) struct Pipeline {
 impl Pipeline {
     pub(crate) fn address(&self) -> &str {
         self.client.address()
+    }
+
+    /// From here on, the server gets the time that commands with this many bytes of values take.
+    pub(crate) fn allow_time_for(&mut self, bytes: usize) -> Result<(), Setback> {
+        self.client.set_patience(answer_time(bytes)).map_err(|error| Setback::at(self.address(), error))
     }
 
     /// Queues a command.

@@ -3,6 +3,8 @@
 //! One plain string is one `SET`, at the cluster's write level, and one collection is one `RESTORE`. Any other entry takes two steps at strict quorum: the writer reads
 //! the key's context, and then replaces what the context covers. So a second attempt does not add to the siblings of the first.
 //!
+//! A large collection is written alone: its server reads no further command while it loads the collection.
+//!
 //! After a failure, the failed entry and all later ones of its connection are written again. So the last entry of a key wins.
 
 use crate::{
@@ -13,6 +15,7 @@ use crate::{
     retry::{Retry, Setback},
 };
 use clockwise_commands::rdb;
+use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::resp::Reply;
 use std::{
     collections::{HashSet, VecDeque},
@@ -146,7 +149,10 @@ impl Writer {
 
     fn send_backlog(&mut self) -> Result<(), Setback> {
         while let Some(entry) = self.backlog.front() {
-            if !self.in_two_steps.is_empty() && self.in_two_steps.contains(&entry.key) {
+            let large_bytes = large_bytes(entry);
+            if large_bytes.is_some() && self.sent_weight > 0
+                || !self.in_two_steps.is_empty() && self.in_two_steps.contains(&entry.key)
+            {
                 self.receive_down_to(0)?;
                 continue;
             }
@@ -156,6 +162,7 @@ impl Writer {
             }
             let index = self.pipelines.choose(&entry.key, entry.key.database())?;
             let pipeline = &mut self.pipelines.open[index];
+            large_bytes.map(|bytes| pipeline.allow_time_for(bytes)).transpose()?;
             let awaited = if let Some(sibling) = plain_value(entry) {
                 push_write(pipeline, b"SET", &entry.key, sibling, &[])?;
                 Awaited::Writes(1)
@@ -167,6 +174,10 @@ impl Writer {
             self.sent_weight += weight(entry);
             self.sent.resize_with(self.pipelines.open.len(), VecDeque::new);
             self.sent[index].extend(self.backlog.pop_front().map(|entry| (entry, awaited)));
+            if large_bytes.is_some() {
+                self.receive_down_to(0)?;
+                self.pipelines.open[index].allow_time_for(0)?;
+            }
         }
         Ok(())
     }
@@ -252,6 +263,11 @@ fn plain_value(entry: &Entry) -> Option<&Sibling> {
         [only] if only.kind == Kind::Register => Some(only),
         _ => None,
     }
+}
+
+/// The size of an entry with a collection that a server loads in steps.
+fn large_bytes(entry: &Entry) -> Option<usize> {
+    entry.siblings.iter().any(|sibling| sibling.value.bytes() > VALUE_BYTES).then(|| entry.bytes())
 }
 
 fn weight(entry: &Entry) -> usize {

@@ -10,6 +10,8 @@ pub const ARGUMENTS: usize = 1_048_576;
 /// Longest argument that is kept, in bytes. Larger than the limit of a value, so that a value slightly over it gets the
 /// error of its command. A command with a longer argument is read, dropped and answered with an error of its own.
 pub const BULK_BYTES: usize = 2 * 1024 * 1024;
+/// Longest payload of `DUMP` and `RESTORE`, in bytes. That of a collection of 256 MiB may be a 64th longer than the collection.
+pub const PAYLOAD_BYTES: usize = 264 * 1024 * 1024;
 /// Longest argument that Redis accepts, in bytes. A longer one closes the connection, as in Redis.
 pub const REDIS_BULK_BYTES: i64 = 512 * 1024 * 1024;
 /// Longest whole command, in bytes; a longer one is read, dropped and answered with an error.
@@ -27,8 +29,8 @@ pub const UNAUTHENTICATED_BULK_BYTES: usize = 16 * 1024;
 pub const UNAUTHENTICATED_COMMAND_BYTES: usize = 4 * 1024;
 /// Longest line of a reply (simple string, error, number), in bytes.
 pub const REPLY_LINE_BYTES: usize = 64 * 1024;
-/// Longest reply that [`ReplyParser`](crate::resp::ReplyParser) accepts, in bytes.
-pub const REPLY_BYTES: usize = 256 * 1024 * 1024;
+/// Longest reply that [`ReplyParser`](crate::resp::ReplyParser) accepts, in bytes: a payload and its siblings.
+pub const REPLY_BYTES: usize = PAYLOAD_BYTES + 2 * RECORD_BYTES;
 /// Most elements of one reply, all levels together.
 pub const REPLY_ELEMENTS: usize = 1_048_576;
 /// Deepest nesting of a reply.
@@ -100,7 +102,8 @@ const _: () = assert!(BULK_BYTES > VALUE_BYTES && VALUE_BYTES > KEY_BYTES && BUL
 const _: () = assert!(COMMAND_BYTES > 4 * BULK_BYTES && (BULK_BYTES as i64) < REDIS_BULK_BYTES);
 const _: () = assert!(UNAUTHENTICATED_BULK_BYTES > CREDENTIAL_BYTES && UNAUTHENTICATED_ARGUMENTS >= 7);
 const _: () = assert!(UNAUTHENTICATED_COMMAND_BYTES > 2 * CREDENTIAL_BYTES + CLIENT_NAME_BYTES + 256);
-const _: () = assert!(COMMAND_BYTES < u32::MAX as usize);
+const _: () =
+    assert!(COMMAND_BYTES + PAYLOAD_BYTES < u32::MAX as usize && (PAYLOAD_BYTES as i64) < REDIS_BULK_BYTES);
 const _: () = assert!(
     FRAME_BYTES > 3 * (RECORD_BYTES + core_limits::STORED_KEY_BYTES + 4096)
         && FRAME_BYTES > LAYOUT_RECORD_BYTES + 4096

@@ -96,6 +96,14 @@ impl Client {
         Ok(self)
     }
 
+    /// Changes how long to wait for an answer, and for the server to take more of a command.
+    pub fn set_patience(&mut self, timeout: Duration) -> Result<()> {
+        let socket = self.socket.tcp();
+        let set =
+            socket.set_read_timeout(Some(timeout)).and_then(|()| socket.set_write_timeout(Some(timeout)));
+        set.map_err(|error| self.broken(error))
+    }
+
     /// Sends a command and waits for its answer. An error reply is [`ErrorKind::Refused`].
     pub fn call(&mut self, arguments: &[&[u8]]) -> Result<Reply> {
         let mut command = Vec::new();

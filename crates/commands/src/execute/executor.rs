@@ -182,6 +182,8 @@ impl<'a> Executor<'a> {
                 }
                 ok()
             }
+            // Its payload would hold up the shard.
+            Command::Steps(Steps::Restore(_)) => return Err(Abort::UnknownCommand),
             Command::Steps(steps) => self.steps(steps)?,
             Command::Reply(reply) => reply,
             Command::Lcs { .. }

@@ -36,7 +36,7 @@ impl Command {
 impl Call {
     /// Makes a command that writes in steps one change, if all its keys are in one slot. Its keys must be stored keys.
     pub fn join_steps(&mut self, args: &Args) {
-        let writes = matches!(&self.command, Command::Steps(steps) if steps.writes() && !matches!(steps, Steps::Pop(_)));
+        let writes = matches!(&self.command, Command::Steps(steps) if steps.writes() && !matches!(steps, Steps::Pop(_) | Steps::Restore(_)));
         // The change must fit into the result that sends it back to its steps.
         if !writes || args.iter().map(|arg| arg.len() + 4).sum::<usize>() + ENCODING_BYTES > ECHO_BYTES {
             return;

@@ -112,6 +112,11 @@ impl ScriptState {
                 let parts = [wall_ms / 1_000, wall_ms % 1_000 * 1_000];
                 return Ok(Reply::Array(parts.map(|part| Reply::Bulk(part.to_string().into())).to_vec()));
             }
+            Command::Steps(Steps::Restore(_)) => {
+                return Ok(Reply::Error(
+                    "ERR a script cannot restore a collection of more than 1 MiB".into(),
+                ));
+            }
             _ if !command.runs_in_changes() => return Err(ScriptRefusal::NotAllowed),
             Command::Steps(
                 Steps::Copy { .. } | Steps::Rename(_) | Steps::Combine { .. } | Steps::SetNew(_),
@@ -151,7 +156,9 @@ impl Command {
         match self {
             // The retry token is checked before anything is applied.
             Command::Modify { change, .. } => !matches!(change, Change::Once { .. }),
-            Command::Steps(steps) => !matches!(steps, Steps::Watch { .. } | Steps::Compare { .. }),
+            Command::Steps(steps) => {
+                !matches!(steps, Steps::Watch { .. } | Steps::Compare { .. } | Steps::Restore(_))
+            }
             Command::Get { .. }
             | Command::Set { .. }
             | Command::Read { .. }

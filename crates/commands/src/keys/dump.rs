@@ -1,8 +1,8 @@
 //! `DUMP` and `RESTORE`, with which Clockwise exchanges values with Redis and Valkey. The module `rdb` has the format.
 
 use crate::{
-    Change, Command, Expiry, SetReply,
-    args::{LimitedArgs, Params, answer, is, syntax, too_long},
+    Change, Command, Expiry, Restore, SetReply, Steps,
+    args::{LimitedArgs, Params, answer, is, syntax},
     collection::Collection,
     command::row::*,
     rdb::{self, PayloadError},
@@ -79,7 +79,12 @@ fn restore_options(args: &Args) -> Result<(bool, bool), WireError> {
 fn parse_restore(args: &Args) -> Result<Command, WireError> {
     let (key, (replaces, absolute)) = (args.key(1)?, restore_options(args)?);
     match content(args, absolute) {
-        Ok((Entry { bytes: value, typed, .. }, expiry)) => {
+        Ok((None, expiry)) => {
+            // The key is copied, because a slice would keep the payload in memory.
+            let (key, payload) = (Bytes::copy_from_slice(&key), args.bytes(3).unwrap_or_default());
+            Ok(Command::Steps(Steps::Restore(Restore::new(key, payload, expiry, replaces))))
+        }
+        Ok((Some(Entry { bytes: value, typed, .. }), expiry)) => {
             let (only_if, reply) = ((!replaces).then_some(false), SetReply::Busy);
             let change = match typed {
                 true => Change::Put { value, expiry, only_if, reply },
@@ -96,8 +101,8 @@ fn parse_restore(args: &Args) -> Result<Command, WireError> {
     }
 }
 
-/// The value, and when it expires.
-fn content(args: &Args, absolute: bool) -> Result<(Entry, Option<Expiry>), WireError> {
+/// The value if it is small, and when it expires.
+fn content(args: &Args, absolute: bool) -> Result<(Option<Entry>, Option<Expiry>), WireError> {
     let expiry = match Params::from(args, 2).integer()? {
         0 => None,
         ms => {
@@ -109,11 +114,17 @@ fn content(args: &Args, absolute: bool) -> Result<(Entry, Option<Expiry>), WireE
     Ok((restored(args.get(3).unwrap_or_default())?, expiry))
 }
 
-fn restored(payload: &[u8]) -> Result<Entry, WireError> {
-    // Only a script can pass such a long payload. Refuse it before the checksum, which would take long.
-    let decoded = if payload.len() > BULK_BYTES { Err(PayloadError::TooLarge) } else { rdb::decode(payload) };
-    decoded.map_err(|error| match error {
-        PayloadError::TooLarge => too_long("value", VALUE_BYTES),
-        error => answer(format!("ERR {error}")),
-    })
+/// `None`: the collection is too large to be decoded while other clients wait.
+fn restored(payload: &[u8]) -> Result<Option<Entry>, WireError> {
+    // The length is judged first, because the checksum would take long.
+    let decoded = match rdb::is_string(payload) {
+        true if payload.len() > BULK_BYTES => Err(PayloadError::StringTooLong),
+        false if payload.len() > VALUE_BYTES => Err(PayloadError::TooLarge),
+        _ => rdb::decode_up_to(payload, VALUE_BYTES),
+    };
+    match decoded {
+        Ok(entry) => Ok(Some(entry)),
+        Err(PayloadError::TooLarge) => Ok(None),
+        Err(error) => Err(answer(format!("ERR {error}"))),
+    }
 }

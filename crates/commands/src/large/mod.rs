@@ -79,7 +79,12 @@ impl LargeSteps {
 
     /// A command that always goes in steps.
     pub fn new(steps: Steps) -> LargeSteps {
-        let bytes = if matches!(steps, Steps::Restore(_)) { steps.memory_bytes() } else { 0 };
+        // A short payload may be a large collection that is compressed.
+        let bytes = if matches!(steps, Steps::Restore(_)) {
+            steps.memory_bytes().max(SHARD_VALUE_BYTES + 1)
+        } else {
+            0
+        };
         LargeSteps::with(Plan::Command(Task::steps(steps)), bytes)
     }
 

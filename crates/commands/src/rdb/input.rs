@@ -1,7 +1,8 @@
 //! The parts that all types are made of: lengths, and strings that may be integers or compressed.
 
-use super::PayloadError::{self, Malformed, TooLarge};
+use super::PayloadError::{self, Malformed, StringTooLong, TooLarge};
 use alloc::{borrow::Cow, vec::Vec};
+use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::decimal;
 
 /// A string as it is encoded.
@@ -82,9 +83,19 @@ impl<'a> Input<'a> {
         }
     }
 
+    /// A value, or a string of a collection, with its header.
+    pub(super) fn string(&mut self) -> Result<Element<'a>, PayloadError> {
+        self.limited(VALUE_BYTES, StringTooLong)
+    }
+
+    /// A string that holds many elements.
+    pub(super) fn packed(&mut self, most_bytes: usize) -> Result<Cow<'a, [u8]>, PayloadError> {
+        self.limited(most_bytes, TooLarge).map(Element::into_bytes)
+    }
+
     /// A string with its header. One that announces more than `most_bytes` is not read.
-    pub(super) fn string(&mut self, most_bytes: usize) -> Result<Element<'a>, PayloadError> {
-        let limited = |length| if length > most_bytes { Err(TooLarge) } else { Ok(length) };
+    fn limited(&mut self, most_bytes: usize, error: PayloadError) -> Result<Element<'a>, PayloadError> {
+        let limited = |length| if length > most_bytes { Err(error) } else { Ok(length) };
         match self.byte()? {
             0xc0 => self.integer(1),
             0xc1 => self.integer(2),

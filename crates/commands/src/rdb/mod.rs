@@ -14,10 +14,13 @@ mod tests;
 
 pub use items::{ItemBuffer, ItemsError};
 
-use crate::collection::{Collection, ValueType};
+use crate::{
+    collection::{Collection, ValueType},
+    limits::WHOLE_BYTES,
+};
 use alloc::vec::Vec;
 use clockwise_core::{change::Entry, limits::VALUE_BYTES};
-use clockwise_wire::decimal;
+use clockwise_wire::{decimal, limits::PAYLOAD_BYTES};
 use core::fmt;
 use crc64::crc64;
 
@@ -34,6 +37,8 @@ const INTEGER_BYTES: usize = 11;
 /// Bytes of the version and the checksum after the value.
 const FOOTER_BYTES: usize = 10;
 
+const _: () = assert!(WHOLE_BYTES + WHOLE_BYTES / 64 + 2 * FOOTER_BYTES <= PAYLOAD_BYTES);
+
 /// Why a payload cannot be restored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PayloadError {
@@ -41,8 +46,10 @@ pub enum PayloadError {
     Checksum,
     /// The value breaks the rules of its encoding, is empty, or has a field or member twice.
     Malformed,
-    /// The value would have more than [`VALUE_BYTES`].
+    /// The collection would have more than [`WHOLE_BYTES`].
     TooLarge,
+    /// The value, or a string of the collection, has more than [`VALUE_BYTES`].
+    StringTooLong,
     /// The value is a stream.
     Stream,
     /// The value has the type of a module.
@@ -55,7 +62,11 @@ pub enum PayloadError {
 
 impl From<ItemsError> for PayloadError {
     fn from(error: ItemsError) -> PayloadError {
-        if error == ItemsError::TooLarge { PayloadError::TooLarge } else { PayloadError::Malformed }
+        match error {
+            ItemsError::TooLarge => PayloadError::TooLarge,
+            ItemsError::StringTooLong => PayloadError::StringTooLong,
+            _ => PayloadError::Malformed,
+        }
     }
 }
 
@@ -65,7 +76,8 @@ impl fmt::Display for PayloadError {
         match self {
             PayloadError::Checksum => f.write_str("DUMP payload version or checksum are wrong"),
             PayloadError::Malformed => f.write_str("Bad data format"),
-            PayloadError::TooLarge => write!(f, "value is too long (at most {VALUE_BYTES} bytes)"),
+            PayloadError::TooLarge => write!(f, "the collection is too large (at most {WHOLE_BYTES} bytes)"),
+            PayloadError::StringTooLong => write!(f, "value is too long (at most {VALUE_BYTES} bytes)"),
             PayloadError::Stream => f.write_str("the value is a stream, and Clockwise has no streams"),
             PayloadError::Module => {
                 f.write_str("the value has the type of a module, and Clockwise has no modules")
@@ -80,14 +92,24 @@ impl fmt::Display for PayloadError {
     }
 }
 
-/// The value in a payload, without an expiry.
+/// The value in a payload, without an expiry. A collection is in one piece, and may be too large to be stored so.
 pub fn decode(payload: &[u8]) -> Result<Entry, PayloadError> {
+    decode_up_to(payload, WHOLE_BYTES)
+}
+
+/// Whether a payload says that it holds a string.
+pub(crate) fn is_string(payload: &[u8]) -> bool {
+    payload.first() == Some(&STRING)
+}
+
+/// Like [`decode`], but stops with [`PayloadError::TooLarge`] when a collection exceeds `most_bytes`.
+pub(crate) fn decode_up_to(payload: &[u8], most_bytes: usize) -> Result<Entry, PayloadError> {
     let end = payload.len().checked_sub(FOOTER_BYTES).ok_or(PayloadError::Checksum)?;
     let (signed, sum) = payload.split_at(end + size_of_val(&VERSION));
     if sum != crc64(signed).to_le_bytes() {
         return Err(PayloadError::Checksum);
     }
-    read::value(&payload[..end])
+    read::value(&payload[..end], most_bytes)
 }
 
 /// The payload of a string. A short one has the same bytes as in Redis; a long one is not compressed.

@@ -8,10 +8,9 @@ use super::{
 };
 use crate::collection::ValueType::{self, Hash, List, Set, SortedSet};
 use bytes::Bytes;
-use clockwise_core::{change::Entry, limits::VALUE_BYTES};
+use clockwise_core::change::Entry;
+use clockwise_wire::limits::PAYLOAD_BYTES;
 
-/// The longest listpack, ziplist or intset whose elements may fit into a value. A score takes up to 26 bytes there, and 8 here.
-const PACKED_BYTES: usize = 4 * VALUE_BYTES;
 /// The kinds of nodes of a quicklist 2: one large element, or a listpack.
 const PLAIN_NODE: usize = 1;
 const PACKED_NODE: usize = 2;
@@ -33,16 +32,16 @@ enum Encoding {
     ListpackWithExpiries,
 }
 
-/// Reads the type byte and the value, which must be all of `bytes`.
-pub(super) fn value(bytes: &[u8]) -> Result<Entry, PayloadError> {
+/// Reads the type byte and the value, which must be all of `bytes`. A collection may have `most_bytes`.
+pub(super) fn value(bytes: &[u8], most_bytes: usize) -> Result<Entry, PayloadError> {
     let mut input = Input::new(bytes);
     let type_byte = input.byte()?;
     if type_byte == super::STRING {
-        let bytes = Bytes::copy_from_slice(&input.string(VALUE_BYTES)?.into_bytes());
+        let bytes = Bytes::copy_from_slice(&input.string()?.into_bytes());
         return input.end().map(|()| Entry { bytes, expires_ms: None, typed: false });
     }
     let (kind, encoding) = meaning(type_byte)?;
-    let mut items = ItemBuffer::new(kind);
+    let mut items = ItemBuffer::up_to(kind, most_bytes);
     match encoding {
         Encoding::Plain | Encoding::TextScores => plain(&mut input, encoding, &mut items)?,
         Encoding::Packed(packing) => packed(&mut input, packing, &mut items)?,
@@ -50,7 +49,7 @@ pub(super) fn value(bytes: &[u8]) -> Result<Entry, PayloadError> {
             (0..input.length()?).try_for_each(|_| packed(&mut input, Ziplist, &mut items))?
         }
         Encoding::Quicklist2 => (0..input.length()?).try_for_each(|_| match input.length()? {
-            PLAIN_NODE => push(input.string(VALUE_BYTES)?, &mut items),
+            PLAIN_NODE => push(input.string()?, &mut items),
             PACKED_NODE => packed(&mut input, Listpack, &mut items),
             _ => Err(Malformed),
         })?,
@@ -87,9 +86,9 @@ fn meaning(type_byte: u8) -> Result<(ValueType, Encoding), PayloadError> {
 
 fn plain(input: &mut Input<'_>, encoding: Encoding, items: &mut ItemBuffer) -> Result<(), PayloadError> {
     for _ in 0..input.length()? {
-        push(input.string(VALUE_BYTES)?, items)?;
+        push(input.string()?, items)?;
         match (items.kind(), encoding) {
-            (Hash, _) => push(input.string(VALUE_BYTES)?, items)?,
+            (Hash, _) => push(input.string()?, items)?,
             (SortedSet, Encoding::Plain) => items.push_score(f64::from_le_bytes(input.array()?))?,
             (SortedSet, _) => match input.byte()? {
                 253 => return Err(Malformed),
@@ -103,14 +102,19 @@ fn plain(input: &mut Input<'_>, encoding: Encoding, items: &mut ItemBuffer) -> R
     Ok(())
 }
 
+/// The longest listpack, ziplist or intset whose elements may fit. A score takes up to 26 bytes there, and 8 here.
+fn packed_bytes(items: &ItemBuffer) -> usize {
+    (4 * items.most_bytes()).min(PAYLOAD_BYTES)
+}
+
 fn packed(input: &mut Input<'_>, packing: Packing, items: &mut ItemBuffer) -> Result<(), PayloadError> {
-    packing.each(&input.string(PACKED_BYTES)?.into_bytes(), |element| push(element, items))
+    packing.each(&input.packed(packed_bytes(items))?, |element| push(element, items))
 }
 
 fn without_expiries(input: &mut Input<'_>, items: &mut ItemBuffer) -> Result<(), PayloadError> {
     input.take(8)?;
     let mut count = 0_usize;
-    Listpack.each(&input.string(PACKED_BYTES)?.into_bytes(), |element| {
+    Listpack.each(&input.packed(packed_bytes(items))?, |element| {
         count += 1;
         match (count % 3, element) {
             (0, Element::Integer(0)) => Ok(()),

@@ -145,7 +145,7 @@ fn strings_of_every_version_are_restored() {
 #[test]
 fn what_cannot_be_restored_says_why() {
     for (value, why) in [
-        (&b"\x00\xc3\x03\x80\x00\x10\x00\x01\x01aa"[..], TooLarge),
+        (&b"\x00\xc3\x03\x80\x00\x10\x00\x01\x01aa"[..], StringTooLong),
         (b"\x00\xc3\x09\x40\x64\x01aa\xe0\x57\x09\x01aa", Malformed),
         (b"\x00\xc4\x01a", Malformed),
         (b"", Malformed),
@@ -168,13 +168,14 @@ fn what_cannot_be_restored_says_why() {
 }
 
 #[test]
-fn the_largest_collection_is_restored_and_no_larger_one() {
-    // The type, the count, and a length of three bytes.
-    let full = members(ValueType::List, &[vec![7; VALUE_BYTES - 5]]);
+fn decoding_stops_at_the_limit() {
+    let decode = |payload: &[u8]| decode_up_to(payload, VALUE_BYTES);
+    // The type, the count, and two lengths of three bytes.
+    let full = members(ValueType::List, &[vec![7; VALUE_BYTES / 2 - 4], vec![8; VALUE_BYTES / 2 - 4]]);
     let mut payload = encode_collection(&full);
-    assert!(collection_in(&payload) == Ok(full));
+    assert!(decode(&payload) == Ok(full.into_entry(None)));
     payload.truncate(payload.len() - FOOTER_BYTES);
-    payload[1] = 2;
+    payload[1] = 3;
     payload.push(0);
     assert_eq!(decode(&signed(payload)), Err(TooLarge));
 
@@ -187,6 +188,24 @@ fn the_largest_collection_is_restored_and_no_larger_one() {
     assert_eq!([nodes(1), nodes(60)], [Ok(()), Err(TooLarge)]);
 }
 
+#[test]
+fn collections_of_several_mebibytes_are_restored() {
+    let names = Vec::from_iter((0..3_000).map(|number| alloc::format!("{number:01000}").into_bytes()));
+    let score = Score::new(1.5);
+    for kind in [ValueType::Hash, ValueType::Set, ValueType::SortedSet, ValueType::List] {
+        let items = names.iter().rev().map(|key| match kind {
+            ValueType::Hash => Item { key, value: &key[900..] },
+            ValueType::SortedSet => Item::scored(key, &score),
+            _ => Item::member(key),
+        });
+        let whole = Collection::from_unordered(kind, items.collect()).unwrap();
+        assert!(collection_in(&encode_collection(&whole)) == Ok(whole), "{kind:?}");
+    }
+    let mut long_element = vec![LIST, 1];
+    put_string(&mut long_element, &vec![7; VALUE_BYTES + 1]);
+    assert_eq!(decode(&signed(long_element)), Err(StringTooLong));
+}
+
 /// Whatever a payload with a right checksum holds, nothing panics, and a collection that is accepted keeps its rules.
 #[test]
 fn no_payload_breaks_a_restore() {
@@ -194,7 +213,7 @@ fn no_payload_breaks_a_restore() {
     // Without compression, a mutation hits the headers of the elements.
     for payload in corpus.clone().iter().filter(|payload| payload[1] == 0xc3) {
         let mut value = vec![payload[0]];
-        put_string(&mut value, &input::Input::new(&payload[1..]).string(VALUE_BYTES).unwrap().into_bytes());
+        put_string(&mut value, &input::Input::new(&payload[1..]).string().unwrap().into_bytes());
         corpus.push(signed(value));
     }
     corpus.iter_mut().for_each(|payload| payload.truncate(payload.len() - FOOTER_BYTES));

@@ -16,6 +16,9 @@ pub(super) struct ReadCollection<'a> {
     type_name: &'static str,
     noun: &'static str,
     elements: Vec<Element<'a>>,
+    length: u64,
+    /// Why the server has not sent the elements.
+    pub(super) note: Option<&'a str>,
 }
 
 impl<'a> ReadCollection<'a> {
@@ -23,6 +26,12 @@ impl<'a> ReadCollection<'a> {
     pub(super) fn of(version: &'a Reply) -> Option<ReadCollection<'a>> {
         let name = version.field(b"type")?.as_bytes()?;
         let (type_name, noun) = TYPES.into_iter().find(|(known, _)| known.as_bytes() == name)?;
+        if let (Some(&Reply::Integer(length)), Some(note)) =
+            (version.field(b"length"), version.field(b"note"))
+        {
+            let (length, note) = (u64::try_from(length).ok()?, std::str::from_utf8(note.as_bytes()?).ok());
+            return Some(ReadCollection { type_name, noun, elements: Vec::new(), length, note });
+        }
         let element = |item: &'a Reply| match item.as_elements() {
             Some([member, Reply::Double(score)]) => {
                 Some(Element::Scored(member.as_bytes()?, std::str::from_utf8(score).ok()?.parse().ok()?))
@@ -35,18 +44,22 @@ impl<'a> ReadCollection<'a> {
             Reply::Map(fields) => fields.iter().map(field).collect(),
             items => items.as_elements()?.iter().map(element).collect(),
         };
-        Some(ReadCollection { type_name, noun, elements: elements? })
+        let elements = elements?;
+        Some(ReadCollection { type_name, noun, length: elements.len() as u64, elements, note: None })
     }
 
     /// An object with `type`, and `value` or `value_base64`.
     pub(super) fn json(&self) -> Value {
+        if self.note.is_some() {
+            return serde_json::json!({ "type": self.type_name, "value": null });
+        }
         let view = CollectionView { type_name: self.type_name, elements: self.elements.iter().copied() };
         serde_json::to_value(view).expect("strings and numbers are JSON")
     }
 
     /// Such as `hash, 2 fields`.
     pub(super) fn summary(&self) -> String {
-        format!("{}, {}", self.type_name, out::counted(self.elements.len() as u64, self.noun))
+        format!("{}, {}", self.type_name, out::counted(self.length, self.noun))
     }
 
     /// One indented line for each element: field and value, score and member, index and element, or the member.

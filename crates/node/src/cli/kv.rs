@@ -134,6 +134,7 @@ impl Get {
         let Some(value) = values.first() else { return Ok(ExitCode::from(NO_VALUE)) };
         match &collections[0] {
             _ if !self.raw => {}
+            Some(ReadCollection { note: Some(note), .. }) => return Err((*note).into()),
             Some(collection) => out::line(collection.json().to_string())?,
             None => out::raw(value.field(b"value").and_then(Reply::as_bytes).unwrap_or_default())?,
         }
@@ -255,7 +256,7 @@ fn listing(answer: &Value, collections: &[Option<ReadCollection<'_>>]) -> String
     for (value, collection) in values.iter().zip(collections) {
         let part = |name: &'static str| (name, value.get(name).and_then(plain));
         let first = collection.as_ref().map_or_else(|| part("value"), |it| ("type", Some(it.summary())));
-        let parts = [first, part("clock"), part("time"), part("ttl_ms")];
+        let parts = [first, part("note"), part("clock"), part("time"), part("ttl_ms")];
         let rows = parts.into_iter().filter_map(|(name, part)| Some(vec![name.to_owned(), part?]));
         text.push_str(&out::columns(&rows.collect::<Vec<_>>()));
         text.extend(collection.as_ref().map(ReadCollection::lines));

@@ -82,7 +82,14 @@ fn moves(source: &mut Pipe, target: &mut Pipe, address: SocketAddr) {
         assert!(matches!(call(target, &["TTL", kind]), Reply::Integer(800..=1_000)), "{kind}");
     }
     call(source, &["XADD", "stream", "*", "f", "v"]);
-    call(source, &["RPUSH", "large", &compressible, "a"]);
+    // The first payload is long, and the second one is short until it is decompressed.
+    for (key, element) in [("noise", &noise[..500_000]), ("pattern", &compressible[..500_000])] {
+        call(source, &[&["RPUSH", key][..], &[element; 6]].concat());
+        assert_eq!(migrate(source, address, &auth, &[key]), ok());
+        assert_eq!(call(target, &["LLEN", key]), Reply::Integer(6));
+        assert!(call(target, &["LINDEX", key, "5"]).as_bytes() == Some(element.as_bytes()), "{key}");
+    }
+    call(source, &["RPUSH", "large", &compressible.repeat(2), "a"]);
     call(source, &["SET", "long", &compressible.repeat(3)]);
     for (key, why) in
         [("stream", "is a stream"), ("large", "value is too long"), ("long", "value is too long")]

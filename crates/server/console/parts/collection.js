@@ -42,6 +42,7 @@ export function collectionView(collection) {
     ],
   };
   const all = counted(length, NOUNS[type]);
+  if (rows.length === 0) return [h("small", `${all}, not shown here. Read them with a Redis client.`)];
   return [
     h(
       "div.elements",

@@ -1,7 +1,16 @@
 //! Chooses the keys that a turn evicts: the lowest ranks of a cell, as many as the cell's replaced records leave necessary.
+//!
+//! Pages are never chosen. They count as bytes of their root, and the sweep deletes them once the root is gone.
 
 use crate::{settings::Eviction, shared::eviction::Blocked};
-use clockwise_core::{hlc::Hlc, key::StoredKey, version::Record};
+use clockwise_core::{
+    hlc::Hlc,
+    key::StoredKey,
+    pages::{PageId, generation_of},
+    slot::Slot,
+    version::Record,
+};
+use std::collections::BTreeMap;
 
 /// A turn frees this part of its cell. A larger part wastes space, and a smaller one needs more merges for the same writes.
 const FREED_PART: u64 = 8;
@@ -59,11 +68,26 @@ pub(super) struct Census {
     stored: u64,
     /// Records that must stay, and slots that could not be read.
     fixed: u64,
-    new_tombstones: u64,
+    /// Tombstones and pages that garbage collection is about to remove.
+    garbage: u64,
     old_tombstones: u64,
     candidates: u64,
     /// The bytes of the candidates by rank. An entry may stand for several neighbours, and has the highest of their ranks.
     ranks: Vec<(Rank, u64)>,
+    /// The large collections of the slots that are being read, by generation.
+    paged: BTreeMap<Slot, BTreeMap<u64, PagedValue>>,
+    /// See [`Census::sparing`].
+    reached: Option<Rank>,
+    /// The part of `fixed` that the turn does not make up for.
+    spared: u64,
+}
+
+/// What has been read of one large collection.
+#[derive(Default, Debug)]
+struct PagedValue {
+    has_root: bool,
+    rank: Option<Rank>,
+    bytes: u64,
 }
 
 /// What a turn does.
@@ -81,11 +105,52 @@ impl Census {
             order,
             stored,
             fixed: 0,
-            new_tombstones: 0,
+            garbage: 0,
             old_tombstones: 0,
             candidates: 0,
             ranks: Vec::new(),
+            paged: BTreeMap::new(),
+            reached: None,
+            spared: 0,
         }
+    }
+
+    /// Spares a collection that is larger than what a turn frees, unless its rank is at most the one that eviction has `reached`
+    /// in other cells. Else its size alone would evict the rest of its cell and then itself, while other cells have older keys.
+    pub(super) fn sparing(self, reached: Option<Rank>) -> Census {
+        Census { reached, ..self }
+    }
+
+    /// Counts the large collections of a slot that has been read to its end.
+    pub(super) fn end_slot(&mut self, slot: Slot) {
+        for PagedValue { has_root, rank, bytes } in self.paged.remove(&slot).unwrap_or_default().into_values()
+        {
+            let is_spared = bytes > self.stored / FREED_PART
+                && self.reached.is_some_and(|reached| rank.is_none_or(|rank| rank > reached));
+            match rank {
+                _ if !has_root => self.garbage += bytes,
+                _ if is_spared => (self.fixed, self.spared) = (self.fixed + bytes, self.spared + bytes),
+                Some(rank) => self.add_candidate(rank, bytes),
+                None => self.fixed += bytes,
+            }
+        }
+    }
+
+    /// Notes a page or a root. Returns false for any other record.
+    fn add_paged(&mut self, key: &[u8], record: &Record, bytes: u64) -> bool {
+        let is_internal = StoredKey::parse(key) == StoredKey::Internal;
+        let page = is_internal.then(|| PageId::parse(Slot::of(key), key)).flatten();
+        let mut roots =
+            record.versions.iter().filter(|it| it.typed).filter_map(|it| generation_of(&it.entry()?));
+        let generation = page.map(|page| page.generation).or_else(|| roots.next());
+        let Some(generation) = generation.filter(|_| !record.is_tombstone()) else { return false };
+        let value = self.paged.entry(Slot::of(key)).or_default().entry(generation).or_default();
+        // A new record is not in the tables that `stored` counts.
+        value.bytes += if self.order.is_new(record) { 0 } else { bytes };
+        if page.is_none() {
+            (value.has_root, value.rank) = (true, self.order.rank(key, record));
+        }
+        true
     }
 
     pub(super) fn add_unread(&mut self, bytes: u64) {
@@ -95,13 +160,16 @@ impl Census {
     pub(super) fn add(&mut self, key: &[u8], record: &Record, record_bytes: usize, now_ms: u64) {
         self.order.now_ms = now_ms;
         let bytes = (SLOT_BYTES + key.len() + record_bytes) as u64;
+        if self.add_paged(key, record, bytes) {
+            return;
+        }
         let is_recent = record.hi.wall_ms() + COLLECTED_WITHIN_MS > self.order.began_ms;
         match self.order.rank(key, record) {
             Some(rank) => self.add_candidate(rank, bytes),
             // The record is not in the tables that `stored` counts.
             None if self.order.is_new(record) => {}
             None if !record.is_tombstone() => self.fixed += bytes,
-            None if is_recent => self.new_tombstones += bytes,
+            None if is_recent => self.garbage += bytes,
             None => self.old_tombstones += bytes,
         }
     }
@@ -136,8 +204,8 @@ impl Census {
         if self.old_tombstones > self.stored / 2 {
             return Err(Blocked::Tombstones);
         }
-        let (present, kept) =
-            (staying + self.candidates, fitting.min(self.stored - self.stored / FREED_PART));
+        let freed = self.stored.saturating_sub(self.spared) / FREED_PART;
+        let (present, kept) = (staying + self.candidates, fitting.min(self.stored - freed));
         let evicted = present.saturating_sub(kept).min(self.candidates);
         let (gain, least_gain) =
             (self.stored.saturating_sub(present - evicted), self.stored / LEAST_GAIN_PART);
@@ -153,7 +221,7 @@ impl Census {
             below += bytes;
             below - bytes < evicted
         });
-        let replaced = self.stored.saturating_sub(present + self.new_tombstones);
+        let replaced = self.stored.saturating_sub(present + self.garbage);
         Ok(Choice {
             cutoff: lowest.last().map(|(rank, _)| *rank),
             least_deleted_bytes: least_gain.saturating_sub(replaced),

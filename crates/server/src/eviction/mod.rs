@@ -94,6 +94,8 @@ struct Evictor<'a> {
     last_flush: Option<Instant>,
     /// The turns in a row that have freed nothing.
     fruitless_turns: u16,
+    /// The highest rank that the last turn with deletes has evicted.
+    reached: choice::Rank,
     /// When evicted keys were last logged, and their number until then.
     logged: (Option<Instant>, u64),
 }
@@ -110,6 +112,7 @@ impl<'a> Evictor<'a> {
             last_turn: Duration::ZERO,
             last_flush: None,
             fruitless_turns: 0,
+            reached: choice::Rank::default(),
             logged: (None, shared.metrics.evicted_keys()),
         }
     }
@@ -182,7 +185,9 @@ impl<'a> Evictor<'a> {
             true => self.shards.pace_writes(disk, Some(self.last_turn)),
             false => self.shards.release_writes(),
         }
-        let result = turn::run(&mut self.shards, cell.cell, self.eviction)?;
+        // If the other keys bring no space, even a new collection must go.
+        let spares = self.fruitless_turns < CELLS / 2;
+        let result = turn::run(&mut self.shards, cell.cell, self.eviction, (&mut self.reached, spares))?;
         self.last_turn = began.elapsed();
         tracing::debug!(cell = cell.cell, ?result, took = ?self.last_turn, disk.free, "a turn of eviction has ended");
         self.fruitless_turns = if result.is_ok() { 0 } else { self.fruitless_turns.saturating_add(1) };

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     settings::Eviction,
     shared::eviction::{Blocked, EvictionRequest},
-    version_view::bytes_of,
+    version_view::value_bytes,
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -34,10 +34,13 @@ const DELETE_BYTES: u64 = 4 << 20;
 const FAILURES: usize = 2 * DELETES;
 
 /// Frees space in a cell. The inner error says why no space has come back.
+///
+/// `reached` is the cutoff of the last turn that had one. With `spares`, it protects very large collections: see [`Census::sparing`].
 pub(super) fn run(
     shards: &mut ShardAccess<'_>,
     cell: u16,
     eviction: Eviction,
+    (reached, spares): (&mut Rank, bool),
 ) -> Result<Result<(), Blocked>, Interrupted> {
     let of = Slot::of_cell(cell).next().expect("a cell has slots");
     let size = |cells: &[CellSize]| cells.iter().find(|it| it.cell == cell).copied().unwrap_or_default();
@@ -49,12 +52,16 @@ pub(super) fn run(
     shards.request(of, EvictionRequest::SlotBytes { of, reply });
     let SlotBytes { kept: stored, dropped } = shards.receive(&answer)?.ok_or(Interrupted)?;
 
-    let mut census = Census::new(order, stored.values().sum::<u64>() + dropped);
+    let mut census =
+        Census::new(order, stored.values().sum::<u64>() + dropped).sparing(spares.then_some(*reached));
     let (hints, mut slots): (Vec<Slot>, Vec<Slot>) = stored.keys().partition(|slot| slot.keeps_hints());
     let mut pages = SlotPages::new(&slots);
     while let Some(page) = pages.next(shards)? {
-        let now_ms = shards.wall_ms();
+        let (now_ms, slot, is_last) = (shards.wall_ms(), page.slot, page.result != Ok(PageEnd::More));
         decoded(page).for_each(|(key, record, bytes)| census.add(&key, &record, bytes, now_ms));
+        if is_last {
+            census.end_slot(slot);
+        }
     }
     census.add_unread(hints.iter().chain(&pages.unread).map(|slot| stored[slot]).sum());
     let choice = match census.choose(before.table_bytes, disk.free) {
@@ -64,6 +71,7 @@ pub(super) fn run(
 
     let mut deletes = Deletes::default();
     if let Some(cutoff) = choice.cutoff {
+        *reached = cutoff;
         // Owners that evict in the same cell at the same time begin at different slots, and find each other's tombstones.
         let first = getrandom::u32().unwrap_or(0) as usize % slots.len();
         slots.rotate_left(first);
@@ -145,7 +153,7 @@ impl Deletes {
                 while self.open.len() >= DELETES || self.open_bytes >= DELETE_BYTES {
                     self.finish_one(shards)?;
                 }
-                let bytes = record.versions.iter().filter_map(bytes_of).map(|value| value.len() as u64).sum();
+                let bytes = record.versions.iter().map(value_bytes).sum();
                 let (request, (reply, outcome)) =
                     (delete(key, &record, shards.shared.settings.rmw), channel());
                 shards.request(slot, EvictionRequest::Delete { request: Box::new(request), reply });

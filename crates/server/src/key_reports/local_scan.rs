@@ -10,7 +10,7 @@ use crate::{
         ShardMessage, Shared,
         copy_reads::{CopyRead, CopyState},
     },
-    version_view::{bytes_of, type_of},
+    version_view::{type_of, value_bytes},
 };
 use bytes::Bytes;
 use clockwise_admin::view::FoundKeyView;
@@ -166,7 +166,7 @@ impl LocalScan<'_> {
             return;
         }
         self.found.matched += 1;
-        let bytes = live().filter_map(bytes_of).map(|value| value.len() as u64).sum::<u64>();
+        let bytes = live().map(value_bytes).sum::<u64>();
         let rank = match self.report {
             KeyReport::Largest => (!bytes, place.1),
             KeyReport::Siblings => (!(u64::from(values) << 48 | bytes), place.1),

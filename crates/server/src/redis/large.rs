@@ -14,8 +14,13 @@ use super::{
     resend::may_keep_retrying,
     steps::PendingSteps,
     watch::live_entry,
+    whole_versions::WholeVersions,
 };
-use crate::{limits::OUTPUT_SOFT_BYTES, shared::Seq, version_view::bytes_of};
+use crate::{
+    limits::OUTPUT_SOFT_BYTES,
+    shared::Seq,
+    version_view::{bytes_of, shown_root},
+};
 use clockwise_commands::{
     Change, ChangeResult, DumpDetail, Fault, KeyRead, LargeSteps, PagedChange, SlotDraft, WholeReply,
 };
@@ -72,6 +77,9 @@ pub(super) fn is_involved(kind: &ReplyKind, outcome: &Outcome, wall_ms: u64) -> 
         (ReplyKind::Read(_) | ReplyKind::Dump(_, DumpDetail::Values), Outcome::Read(read)) => {
             read.record.plain(wall_ms).is_some_and(is_root)
         }
+        (ReplyKind::Versions { any_type: true, .. }, Outcome::Read(read)) => {
+            shown_root(&read.record, wall_ms).is_some()
+        }
         _ => false,
     }
 }
@@ -100,6 +108,14 @@ pub(super) fn on_outcome(handler: &mut Handler<'_>, seq: Seq, outcome: Outcome) 
         (ReplyKind::Dump(key, _), Outcome::Read(read)) => {
             whole(Box::new(WholeDump { key: key.clone(), record: read.record.clone(), wall_ms }))
         }
+        (ReplyKind::Versions { key, .. }, Outcome::Read(read)) => whole(Box::new(WholeVersions {
+            key: key.clone(),
+            read: read.clone(),
+            layout: handler.driver.core().map(|core| core.layout().clone()),
+            clock_threshold: handler.driver.shared.settings.clock_threshold,
+            wall_ms,
+            protocol: handler.client.session.protocol,
+        })),
         (ReplyKind::PagedRead(read), Outcome::Changed(changed))
             if ChangeResult::is_too_large(&changed.reply) =>
         {

@@ -55,6 +55,7 @@ mod transaction;
 mod users;
 mod wait;
 mod watch;
+mod whole_versions;
 
 pub(crate) use accept::accept;
 pub(crate) use clients::{Clients, ClientsRef};

@@ -12,7 +12,7 @@ use crate::{
     collection_view,
     limits::CLIENT_READ_BYTES,
     shared::{Shared, clock::Reading, metrics::ShardMetrics},
-    version_view::{VersionView, Viewer, bytes_of, collection_of, has_collection, type_of},
+    version_view::{VersionView, Viewer, bytes_of, collection_of, has_collection, summary_of, type_of},
 };
 use bytes::Bytes;
 use clockwise_commands::{
@@ -286,7 +286,7 @@ fn one(
         }
         (ReplyKind::Versions { key, any_type }, Outcome::Read(read)) => {
             writer.map(4);
-            versions((key, read), *any_type, cx, writer);
+            versions((key, read), *any_type, cx.viewer(), &|version| cx.show(version), writer);
         }
         (ReplyKind::Context(key), Outcome::Written(written)) => {
             writer.map(2);
@@ -302,7 +302,7 @@ fn one(
             writer.map(5);
             field("written", writer);
             writer.boolean(false);
-            versions((key, read), false, cx, writer);
+            versions((key, read), false, cx.viewer(), &|version| cx.show(version), writer);
         }
         (ReplyKind::Dump(key, detail), Outcome::Read(read)) => {
             dump::write((key, &read.record), *detail, cx.layout, wall_ms, writer);
@@ -387,21 +387,22 @@ fn receipt(receipt: &Receipt, writer: &mut ReplyWriter<'_>) {
 }
 
 /// Four fields: `context`, `values`, `tombstone`, `receipt`.
-fn versions(
-    (key, read): (&[u8], &ReadAnswer),
+pub(super) fn versions<'a>(
+    (key, read): (&[u8], &'a ReadAnswer),
     with_types: bool,
-    cx: &RenderContext<'_>,
+    viewer: Viewer<'_>,
+    show: &dyn Fn(&'a Version) -> VersionView<'a>,
     writer: &mut ReplyWriter<'_>,
 ) {
-    let live = cx.viewer().live(&read.record);
+    let live = viewer.live(&read.record);
     field("context", writer);
     let token = read.record.token();
-    context_of(cx.layout.and_then(|it| token.seal(&it.spec().token_key, key).ok()), writer);
+    context_of(viewer.layout.and_then(|it| token.seal(&it.spec().token_key, key).ok()), writer);
     field("values", writer);
     writer.array(live.len());
     for version in &live {
-        let shown = cx.show(version);
-        writer.map(6 + usize::from(with_types));
+        let (shown, summary) = (show(version), summary_of(version));
+        writer.map(6 + usize::from(with_types) + 2 * usize::from(summary.is_some()));
         if with_types {
             type_field(version, writer);
         }
@@ -409,6 +410,12 @@ fn versions(
         match collection_of(version) {
             Some(collection) => collection_view::write(&collection, writer),
             None => writer.optional(shown.string),
+        }
+        if let Some(summary) = summary {
+            field("length", writer);
+            number(summary.length as u64, writer);
+            field("note", writer);
+            writer.bulk(summary.note.as_bytes());
         }
         name_and_kind(&shown, writer);
         clock_and_time(&shown, writer);

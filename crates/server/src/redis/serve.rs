@@ -121,7 +121,8 @@ impl ConnectionTask {
     /// Reads and executes commands until the connection ends.
     async fn execute_all(&self, input: &mut ClientInput) {
         let mut is_authenticated = self.with(|handler| handler.client.session.login.is_authenticated());
-        let mut parser = RequestParser::new(is_authenticated);
+        let client_memory_bytes = self.shard.driver.borrow().shared.client_memory.most;
+        let mut parser = RequestParser::new(is_authenticated).within_memory(client_memory_bytes);
         let (mut held, mut owed) = (None, Duration::ZERO);
         let (mut unauthenticated_commands, mut read_bytes, mut prefetched) = (0, 0, 0);
         loop {

@@ -143,6 +143,9 @@ impl Handler<'_> {
                 return self.reply(|writer| writer.error(&text));
             }
         }
+        if matches!(steps, Steps::Restore(_)) && self.refuses_command(ProtocolLevel::V8) {
+            return;
+        }
         let guards = transaction.as_ref().is_some_and(|pending| matches!(pending.form, Form::Guarded(..)));
         if (writes || guards) && (self.refuses_command(ProtocolLevel::V2) || self.refuses_level(level)) {
             return;

@@ -18,10 +18,10 @@ const UNCOMPRESSED: u8 = 0;
 const ZSTD: u8 = 1;
 const HEADER_BYTES: usize = MAGIC.len() + 6;
 const SALT_BYTES: usize = 32;
-/// The largest object, as stored.
-const OBJECT_BYTES: u64 = 64 * 1024 * 1024;
+/// The largest object, as stored. It has room for the largest key that a server answers.
+const OBJECT_BYTES: u64 = clockwise_wire::limits::REPLY_BYTES as u64;
 /// The largest content. The rest is for header, salt and tag.
-const CONTENT_BYTES: usize = OBJECT_BYTES as usize - 1024;
+pub(super) const CONTENT_BYTES: usize = OBJECT_BYTES as usize - 1024;
 
 /// Where backups are, and the key for them.
 pub struct Location {
@@ -51,11 +51,7 @@ pub(super) struct Objects<'a> {
 impl Objects<'_> {
     pub(super) fn write(&self, file: &str, content: &[u8], records: u64) -> Result<ObjectFacts> {
         if content.len() > CONTENT_BYTES {
-            return Err(format!(
-                "a key has {} bytes with its siblings, more than a backup takes",
-                content.len()
-            )
-            .into());
+            return Err(format!("{file} has {} bytes, more than a backup takes", content.len()).into());
         }
         let compressed = compress(content).filter(|compressed| compressed.len() < content.len());
         let mut object = MAGIC.to_vec();
@@ -68,6 +64,7 @@ impl Objects<'_> {
         }
         let body_at = object.len();
         object.extend_from_slice(compressed.as_deref().unwrap_or(content));
+        drop(compressed);
         if let Some(key) = self.key {
             let (head, body) = object.split_at_mut(body_at);
             let key = key.for_object(&salt, &format!("{}/{file}", self.id));

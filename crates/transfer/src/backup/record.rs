@@ -97,7 +97,7 @@ fn get_sibling(input: &mut Bytes) -> Result<Sibling, BadRecord> {
     let expires_ms = (flags & EXPIRES != 0).then(|| input.try_get_u64_le()).transpose()?;
     let value = match input.try_get_u8()? {
         STRING => Value::String(get_bytes(input)?),
-        COLLECTION => match Value::from_payload(&get_bytes(input)?) {
+        COLLECTION => match Value::from_payload(&get_slice(input)?) {
             Ok(value) if value.is_collection() && flags & CAUSAL == 0 => value,
             Ok(_) | Err(PayloadError::Checksum | PayloadError::Malformed) => {
                 return Err(BadRecord::Malformed);
@@ -111,8 +111,10 @@ fn get_sibling(input: &mut Bytes) -> Result<Sibling, BadRecord> {
 
 /// Copies, because a slice would keep the whole object in memory while a write waits.
 fn get_bytes(input: &mut Bytes) -> Result<Bytes, BadRecord> {
+    get_slice(input).map(|slice| Bytes::copy_from_slice(&slice))
+}
+
+fn get_slice(input: &mut Bytes) -> Result<Bytes, BadRecord> {
     let length = input.try_get_u32_le()? as usize;
-    let bytes = Bytes::copy_from_slice(input.get(..length).ok_or(BadRecord::Malformed)?);
-    input.advance(length);
-    Ok(bytes)
+    if length <= input.len() { Ok(input.split_to(length)) } else { Err(BadRecord::Malformed) }
 }

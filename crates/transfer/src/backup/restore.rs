@@ -141,7 +141,10 @@ impl<'a> Restorable<'a> {
             progress.add(1, entry.bytes() as u64);
             let Some((found, _)) = next.take_if(|(found, _)| found.key <= entry.key) else { return Ok(()) };
             let is_in_backup = |found: &crate::Sibling| {
-                entry.siblings.iter().any(|it| it.value == found.value && it.expires_ms == found.expires_ms)
+                entry
+                    .siblings
+                    .iter()
+                    .any(|it| it.value.equals(&found.value) && it.expires_ms == found.expires_ms)
             };
             if found.key != entry.key || !found.siblings.iter().all(is_in_backup) {
                 return occupied();

@@ -4,7 +4,7 @@
 use super::{
     error::{BackupError, Result},
     manifest::Manifest,
-    object::{Location, ObjectFacts, Objects},
+    object::{CONTENT_BYTES, Location, ObjectFacts, Objects},
     record::{self, BadRecord, Content},
 };
 use crate::Key;
@@ -52,10 +52,21 @@ impl<'a> StreamWriter<'a> {
     pub(super) fn push(&mut self, key: &Key, content: &Content) -> Result<()> {
         let before = self.buffer.len();
         record::encode(&mut self.buffer, key, content);
+        let bytes = self.buffer.len() - before;
+        if bytes > CONTENT_BYTES {
+            return Err(
+                format!("key {key} has {bytes} bytes with its siblings, more than a backup takes").into()
+            );
+        }
         if self.buffer.len() > TARGET_BYTES {
             self.store(before)?;
         }
         self.records += 1;
+        // A large record must not stay in memory while the next one is read.
+        if bytes > TARGET_BYTES {
+            self.store(bytes)?;
+            self.buffer.shrink_to(TARGET_BYTES);
+        }
         Ok(())
     }
 
@@ -105,7 +116,13 @@ impl<'a> ObjectRecords<'a> {
             (Err(_), _)
             | (Ok((_, Content::Digest(_))), Part::Data)
             | (Ok((_, Content::Siblings(_))), Part::Index) => Err(self.malformed()),
-            (Ok(record), _) => Ok(Some(record)),
+            (Ok(record), _) => {
+                // Even an empty slice keeps the whole object in memory.
+                if self.content.is_empty() {
+                    self.content = Bytes::new();
+                }
+                Ok(Some(record))
+            }
         }
     }
 

@@ -1,13 +1,12 @@
-//! Parses the value of a hash, set, sorted set or list. The limit of a value is checked after each item, so a long line takes
-//! little memory.
+//! Parses the value of a hash, set, sorted set or list. The limit of a collection is checked after each item.
 
 use super::{BASE64, cause};
 use base64::Engine;
 use clockwise_commands::{
     collection::{Collection, Score, ValueType},
+    limits::{ITEM_BYTES, WHOLE_BYTES},
     rdb::{ItemBuffer, ItemsError},
 };
-use clockwise_core::limits::VALUE_BYTES;
 use serde::{Deserialize, Deserializer, de};
 use serde_json::value::RawValue;
 use std::fmt;
@@ -89,7 +88,8 @@ impl<'de> de::Visitor<'de> for ItemVisitor {
 
 fn explain<E: de::Error>(error: ItemsError) -> E {
     match error {
-        ItemsError::TooLarge => E::custom(format!("the items exceed the limit of {VALUE_BYTES} bytes")),
+        ItemsError::TooLarge => E::custom(format!("the items exceed the limit of {WHOLE_BYTES} bytes")),
+        ItemsError::StringTooLong => E::custom(format!("an item exceeds the limit of {ITEM_BYTES} bytes")),
         ItemsError::Empty => {
             E::custom("there is no item, and an empty collection is no key: leave the line out")
         }

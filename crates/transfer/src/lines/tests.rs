@@ -166,7 +166,7 @@ fn a_collection_may_be_in_any_order_and_its_scores_are_exact() {
 
 #[test]
 fn a_bad_collection_is_named_with_its_cause() {
-    let long = format!(r#""type":"list","value":["{0}","{0}"]"#, "x".repeat(1 << 19));
+    let long = format!(r#""type":"list","value":["a","{}"]"#, "x".repeat((1 << 20) + 1));
     for (fields, cause) in [
         (r#""value":["a"]"#, "give its `type`"),
         (
@@ -184,7 +184,7 @@ fn a_bad_collection_is_named_with_its_cause() {
         (r#""type":"zset","value":[{"member":"a","score":"nan"}]"#, "a score must be"),
         (r#""type":"zset","value":[{"member":"a","score":null}]"#, "a score must be"),
         (r#""type":"zset","value":[{"member":"a","score":1e999}]"#, "a score must be"),
-        (&long, "the limit of 1048576 bytes"),
+        (&long, "an item exceeds the limit of 1048544 bytes"),
     ] {
         let message = read(format!(r#"{{"key":"a",{fields}}}"#).as_bytes()).unwrap_err().message;
         assert!(message.starts_with("line 1: ") && message.contains(cause), "{cause}: {message}");

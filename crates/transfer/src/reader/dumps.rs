@@ -66,6 +66,9 @@ pub(super) struct Dumps<I> {
     /// `None` after the last key or an error.
     keys: Option<I>,
     with_values: bool,
+    cluster: Cluster,
+    /// The size of the first key, if a failure has made it known. A large collection gets more time then.
+    first_bytes: Option<usize>,
     pipelines: Pipelines,
     /// Keys whose requests must be sent again.
     backlog: VecDeque<Key>,
@@ -84,6 +87,8 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
         Dumps {
             keys: Some(keys),
             with_values,
+            cluster: cluster.clone(),
+            first_bytes: None,
             pipelines: Pipelines::new(cluster),
             backlog: VecDeque::new(),
             asked: VecDeque::new(),
@@ -110,11 +115,24 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
                     self.asked.drain(..).rev().for_each(|(key, _)| self.backlog.push_front(key));
                     (self.asked_bytes, self.window_bytes) = (0, (self.window_bytes / 2).max(REQUEST_BYTES));
                     self.pipelines.open.clear();
+                    let is_unanswered = setback.error.reply().is_none();
                     self.retry.failed(setback)?;
                     self.pipelines.reset();
+                    if is_unanswered && self.with_values && self.first_bytes.is_none() {
+                        self.first_bytes = self.measure_first();
+                    }
                 }
             }
         }
+    }
+
+    /// The size of the first key of the backlog, if a server answers.
+    fn measure_first(&self) -> Option<usize> {
+        let key = self.backlog.front()?;
+        let database = key.database().to_string();
+        let command = [&b"CW.DUMP"[..], key.name(), b"DB", database.as_bytes(), b"DIGEST"];
+        let reply = self.cluster.client().and_then(|mut client| client.call(&command)).ok()?;
+        Some(Dumped::parse(key.clone(), &reply)?.bytes)
     }
 
     /// Moves enough keys for a window into the backlog.
@@ -152,10 +170,12 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
     fn receive(&mut self) -> Result<Option<Dumped>, Setback> {
         let (key, index) = self.asked.front().expect("a window has room for one request");
         let pipeline = &mut self.pipelines.open[*index];
-        let reply = pipeline.receive().map_err(|Setback { server, error }| Setback {
-            server,
-            error: within(format_args!("slot {} could not be read", key.slot()), error),
+        self.first_bytes.map(|bytes| pipeline.allow_time_for(bytes)).transpose()?;
+        let reply = pipeline.receive().map_err(|setback| {
+            let what = if setback.may_pass() { format!("slot {}", key.slot()) } else { format!("key {key}") };
+            Setback { error: within(format_args!("{what} could not be read"), setback.error), ..setback }
         })?;
+        self.first_bytes.take().map(|_| pipeline.allow_time_for(0)).transpose()?;
         let (key, _) = self.asked.pop_front().expect("the key was just seen");
         self.asked_bytes -= key.name().len() + REQUEST_BYTES;
         self.window_bytes = (self.window_bytes + REQUEST_BYTES / 4).min(WINDOW_BYTES);

@@ -8,13 +8,16 @@ mod server;
 use crate::{Entry, Error, ErrorKind, Progress, Result, Writer, entry::Quoted, lines::write_bytes};
 use bytes::Bytes;
 use clockwise_admin::Credentials;
-use clockwise_commands::rdb::PayloadError;
+use clockwise_commands::{
+    limits::{ITEM_BYTES, WHOLE_BYTES},
+    rdb::PayloadError,
+};
 use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
 use server::{RedisServer, Topology};
 use std::{fmt, io, sync::mpsc, thread};
 
-/// Batches that wait for the writer.
-const QUEUED_BATCHES: usize = 2;
+/// Batches that wait for the writer, besides the one that the reading thread holds. A batch may end with a large collection.
+const QUEUED_BATCHES: usize = 0;
 
 /// Why a key of the source cannot be copied.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,6 +35,8 @@ pub enum SkipReason {
         /// The number of its fields, members or elements.
         items: u64,
     },
+    /// A field, value, member or element of the collection has too many bytes.
+    ItemTooLong,
     /// The hash has fields that expire.
     FieldExpiry,
     /// The answer to `DUMP` cannot be read.
@@ -48,7 +53,9 @@ impl SkipReason {
         match self {
             SkipReason::Type(_) => "type",
             SkipReason::KeyTooLong => "key_too_long",
-            SkipReason::ValueTooLong(_) | SkipReason::CollectionTooLarge { .. } => "value_too_long",
+            SkipReason::ValueTooLong(_) | SkipReason::ItemTooLong | SkipReason::CollectionTooLarge { .. } => {
+                "value_too_long"
+            }
             SkipReason::FieldExpiry => "field_expiry",
             SkipReason::Encoding(_) => "encoding",
             SkipReason::Database => "database",
@@ -68,8 +75,9 @@ impl fmt::Display for SkipReason {
                 write!(f, "its value has {bytes} bytes, and the limit is {VALUE_BYTES}")
             }
             SkipReason::CollectionTooLarge { type_name, items } => {
-                write!(f, "its {type_name} of length {items} exceeds the limit of {VALUE_BYTES} bytes")
+                write!(f, "its {type_name} of length {items} exceeds the limit of {WHOLE_BYTES} bytes")
             }
+            SkipReason::ItemTooLong => write!(f, "one of its items has more than {ITEM_BYTES} bytes"),
             SkipReason::FieldExpiry => {
                 f.write_str("it has fields that expire, and in Clockwise only whole keys do")
             }

@@ -6,10 +6,10 @@ use super::{SkipReason, SkippedKey, SourceBatch, server::RedisServer};
 use crate::{
     Entry, Key, Result, Value,
     entry::{Database, now_ms},
-    error::strange_reply,
+    error::{strange_reply, within},
 };
 use bytes::Bytes;
-use clockwise_commands::{collection::ValueType, rdb::PayloadError};
+use clockwise_commands::{collection::ValueType, limits::WHOLE_BYTES, rdb::PayloadError};
 use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
 use clockwise_wire::resp::{Reply, encode_command};
 use std::collections::VecDeque;
@@ -18,9 +18,10 @@ use std::collections::VecDeque;
 const COUNT: &[u8] = b"1000";
 /// Most bytes of the values of one batch, besides its last value.
 const BATCH_BYTES: u64 = 2 * 1024 * 1024;
-/// A collection that takes more memory in the source cannot fit into a value. One that fits has at most 280,000 fields or
-/// members, and Redis takes less than 100 bytes more for each.
-const SOURCE_BYTES: u64 = 32 * VALUE_BYTES as u64;
+/// Redis takes less memory than this for a field or member, besides its bytes.
+const SOURCE_ITEM_BYTES: u64 = 128;
+/// The source adds up the memory of this many items. That of a longer collection is estimated from them.
+const SAMPLES: &[u8] = b"100000";
 
 /// A key whose value has not been read.
 struct Measured {
@@ -45,10 +46,17 @@ impl Measured {
             ValueType::String => Ok(Value::String(read)),
             _ => Value::from_payload(&read).map_err(|error| match error {
                 PayloadError::TooLarge => self.too_large(),
+                PayloadError::StringTooLong => SkipReason::ItemTooLong,
                 PayloadError::FieldExpiry => SkipReason::FieldExpiry,
                 error => SkipReason::Encoding(error),
             }),
         }
+    }
+
+    /// Whether the memory in the source shows that a collection is too large. An allocator rounds sizes up by a quarter at most.
+    fn cannot_fit(&self) -> bool {
+        let overhead = if self.kind == ValueType::List { 8 } else { SOURCE_ITEM_BYTES };
+        self.bytes.saturating_sub(self.items * overhead) > WHOLE_BYTES as u64 / 4 * 5
     }
 
     fn too_large(&self) -> SkipReason {
@@ -185,7 +193,7 @@ impl<'a> DatabaseScan<'a> {
                 KeyAnswer::Reply(Reply::Integer(items @ 0..)) => {
                     let measured = Measured { key, kind, items: items as u64, bytes: BATCH_BYTES };
                     // A stored item takes at least one byte.
-                    if measured.items > VALUE_BYTES as u64 {
+                    if measured.items > WHOLE_BYTES as u64 {
                         self.skip(measured.key.name(), measured.too_large());
                     } else {
                         counted.push(measured);
@@ -201,7 +209,9 @@ impl<'a> DatabaseScan<'a> {
 
     /// Adds collections to `unread`, unless their memory in the source shows that they cannot fit.
     fn weigh(&mut self, collections: Vec<Measured>) -> Result<()> {
-        self.ask(collections.iter().map(|it| [b"MEMORY", &b"USAGE"[..], it.key.name(), b"SAMPLES", b"0"]))?;
+        self.ask(
+            collections.iter().map(|it| [b"MEMORY", &b"USAGE"[..], it.key.name(), b"SAMPLES", SAMPLES]),
+        )?;
         for mut measured in collections {
             match self.server.client.receive() {
                 Ok(Reply::Integer(bytes @ 0..)) => measured.bytes = bytes as u64,
@@ -209,7 +219,7 @@ impl<'a> DatabaseScan<'a> {
                 // The key is gone, or the source lacks the command. Then the collection counts as a whole batch.
                 _ => {}
             }
-            if measured.bytes > SOURCE_BYTES {
+            if measured.cannot_fit() {
                 self.skip(measured.key.name(), measured.too_large());
             } else {
                 self.unread.push_back(measured);
@@ -232,7 +242,8 @@ impl<'a> DatabaseScan<'a> {
             keys.iter().flat_map(|it| [it.command(), expiry].map(|name| [name.as_bytes(), it.key.name()])),
         )?;
         for measured in keys {
-            match (self.answer()?, self.answer()?) {
+            let named = |error| within(format_args!("key {} could not be read", measured.key), error);
+            match (self.answer().map_err(named)?, self.answer()?) {
                 (KeyAnswer::WrongType, _) => self.retyped.push(measured.key),
                 (KeyAnswer::NoPermission, _) | (_, KeyAnswer::NoPermission) => {
                     self.skip(measured.key.name(), SkipReason::NoPermission);

@@ -3,7 +3,7 @@
 use super::request::{Header, expected_bulk, header, invalid_length};
 use crate::{
     error::{Text, WireError},
-    limits::{COMMAND_BYTES, REDIS_BULK_BYTES},
+    limits::{COMMAND_BYTES, PAYLOAD_BYTES, REDIS_BULK_BYTES},
 };
 use alloc::format;
 use bytes::{Buf, BytesMut};
@@ -28,6 +28,14 @@ impl Dropped {
         Dropped::new(Text::Owned(format!(
             "ERR an argument of {length} bytes is too long (a value has at most {VALUE_BYTES} bytes, a key {KEY_BYTES}); \
              nothing was applied"
+        )))
+    }
+
+    /// The payload of `RESTORE` is too long.
+    pub(super) fn payload_of(bytes: usize, most_bytes: usize) -> Dropped {
+        let advice = if bytes <= PAYLOAD_BYTES { ": raise --client-memory" } else { "" };
+        Dropped::new(Text::Owned(format!(
+            "ERR a payload of {bytes} bytes is too long (at most {most_bytes} bytes); nothing was applied{advice}"
         )))
     }
 

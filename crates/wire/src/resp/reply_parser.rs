@@ -7,7 +7,7 @@ use super::Reply;
 use crate::{
     decimal,
     error::WireError,
-    limits::{REPLY_BYTES, REPLY_DEPTH, REPLY_ELEMENTS, REPLY_LINE_BYTES},
+    limits::{BULK_BYTES, REPLY_BYTES, REPLY_DEPTH, REPLY_ELEMENTS, REPLY_LINE_BYTES},
 };
 use alloc::{boxed::Box, vec::Vec};
 use bytes::{Buf, Bytes, BytesMut};
@@ -205,6 +205,10 @@ fn bytes(kind: u8, buf: &mut BytesMut, end: usize) -> Result<Option<ReplyItem>, 
     buf.advance(end + 2);
     let text = buf.split_to(length).freeze();
     buf.advance(2);
+    if length > BULK_BYTES {
+        // The rest of the input must not keep the memory of a large string.
+        *buf = BytesMut::from(&buf[..]);
+    }
     Ok(Some(ReplyItem::Whole(match kind {
         b'$' => Reply::Bulk(text),
         b'!' => Reply::Error(text),

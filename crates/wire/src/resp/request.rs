@@ -3,14 +3,15 @@
 //! The parser remembers how much of the current command it has parsed, so that nothing is scanned twice. A count or
 //! length prefix alone allocates nothing. Error texts match Redis wherever Redis has the same error. Unlike in Redis,
 //! an argument must end with `\r\n`. A command that is too large is read to its end without being kept
-//! ([`dropped`](super::dropped)) and answered with an error; then the next command is served.
+//! ([`dropped`](super::dropped)) and answered with an error; then the next command is served. Only the payload of
+//! `RESTORE` may be longer than other arguments.
 
 use super::{dropped::Dropped, inline};
 use crate::{
     decimal,
     error::WireError,
     limits::{
-        ARGUMENTS, BULK_BYTES, COMMAND_BYTES, HEADER_BYTES, INLINE_BYTES, REDIS_BULK_BYTES,
+        ARGUMENTS, BULK_BYTES, COMMAND_BYTES, HEADER_BYTES, INLINE_BYTES, PAYLOAD_BYTES, REDIS_BULK_BYTES,
         UNAUTHENTICATED_ARGUMENTS, UNAUTHENTICATED_BULK_BYTES, UNAUTHENTICATED_COMMAND_BYTES,
     },
 };
@@ -18,6 +19,9 @@ use alloc::{borrow::Cow, format};
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_core::limits::KEY_BYTES;
 use smallvec::SmallVec;
+
+/// The index of the payload among the arguments of `RESTORE`.
+const PAYLOAD_INDEX: usize = 3;
 
 /// The position of an argument in the bytes of its command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -115,6 +119,8 @@ pub struct RequestParser {
     spans: Spans,
     /// Set if the current command is too large: the rest of it is read without being kept.
     dropped: Option<Dropped>,
+    /// The longest payload of `RESTORE`, in bytes.
+    payload_bytes: usize,
 }
 
 /// A `*n\r\n` or `$n\r\n` line, without its first character.
@@ -130,7 +136,20 @@ pub(super) enum Header {
 impl RequestParser {
     /// A parser for a new connection. Until it is authenticated, commands must be small.
     pub fn new(authenticated: bool) -> RequestParser {
-        RequestParser { authenticated, at: 0, missing: 0, spans: Spans::new(), dropped: None }
+        RequestParser {
+            authenticated,
+            at: 0,
+            missing: 0,
+            spans: Spans::new(),
+            dropped: None,
+            payload_bytes: PAYLOAD_BYTES,
+        }
+    }
+
+    /// Refuses payloads of `RESTORE` that are much longer than the memory for all clients.
+    pub fn within_memory(self, client_memory_bytes: usize) -> RequestParser {
+        let payload_bytes = client_memory_bytes.saturating_add(client_memory_bytes / 32).min(PAYLOAD_BYTES);
+        RequestParser { payload_bytes, ..self }
     }
 
     /// Sets whether the connection is authenticated, which allows large commands.
@@ -180,7 +199,7 @@ impl RequestParser {
                 Header::Endless => {
                     return Err(WireError::close("ERR Protocol error: too big bulk count string"));
                 }
-                Header::Line(length, next) => match self.admit(length, next)? {
+                Header::Line(length, next) => match self.admit(buf, length, next)? {
                     Some(length) => (length, next),
                     // The argument stays in the buffer and is dropped with the rest of the command.
                     None => break,
@@ -202,6 +221,10 @@ impl RequestParser {
             return self.skip_oversized(buf);
         }
         let frame = buf.split_to(self.at).freeze();
+        if frame.len() > BULK_BYTES {
+            // The rest of the input must not keep the memory of a large command.
+            *buf = BytesMut::from(&buf[..]);
+        }
         self.at = 0;
         Ok(Some(Args::new(frame, core::mem::take(&mut self.spans))))
     }
@@ -249,7 +272,12 @@ impl RequestParser {
 
     /// Checks a length prefix before the argument arrives. `None`: the rest of the command is dropped.
     #[inline]
-    fn admit(&mut self, length: Option<i64>, start: usize) -> Result<Option<usize>, WireError> {
+    fn admit(
+        &mut self,
+        buf: &mut BytesMut,
+        length: Option<i64>,
+        start: usize,
+    ) -> Result<Option<usize>, WireError> {
         let most = if self.authenticated { COMMAND_BYTES } else { UNAUTHENTICATED_COMMAND_BYTES };
         match length {
             Some(length @ 0..) if length <= BULK_BYTES as i64 && start + length as usize + 2 <= most => {
@@ -258,8 +286,44 @@ impl RequestParser {
                 }
                 Ok(Some(length as usize))
             }
+            Some(length @ 0..=REDIS_BULK_BYTES) if self.is_restore(buf) => {
+                self.admit_to_restore(buf, length, start)
+            }
             other => self.refuse(other).map(|()| None),
         }
+    }
+
+    /// Whether the current command is a `RESTORE` of an authenticated client.
+    #[cold]
+    fn is_restore(&self, buf: &[u8]) -> bool {
+        let name = self.spans.first().map_or(&[][..], |name| &buf[name.start as usize..name.end as usize]);
+        self.authenticated
+            && (name.eq_ignore_ascii_case(b"restore") || name.eq_ignore_ascii_case(b"restore-asking"))
+    }
+
+    /// Like [`RequestParser::admit`]. The payload has its own limit, and does not count towards that of the command.
+    #[cold]
+    fn admit_to_restore(
+        &mut self,
+        buf: &mut BytesMut,
+        length: i64,
+        start: usize,
+    ) -> Result<Option<usize>, WireError> {
+        let bytes = length as usize;
+        if self.spans.len() != PAYLOAD_INDEX {
+            let payload = self.spans.get(PAYLOAD_INDEX).map_or(0, |span| (span.end - span.start) as usize);
+            let fits = bytes <= BULK_BYTES && start + bytes + 2 <= COMMAND_BYTES + payload;
+            return if fits { Ok(Some(bytes)) } else { self.refuse(Some(length)).map(|()| None) };
+        }
+        if bytes > self.payload_bytes {
+            self.dropped = Some(Dropped::payload_of(bytes, self.payload_bytes));
+            return Ok(None);
+        }
+        // One allocation, with room for the next read, so that a growing buffer is not copied while other clients wait.
+        if (start + BULK_BYTES..start + bytes).contains(&buf.len()) {
+            buf.reserve(start + bytes + BULK_BYTES - buf.len());
+        }
+        Ok(Some(bytes))
     }
 
     /// Drops the current command because of an argument of this length, or closes the connection where Redis would.

@@ -383,3 +383,43 @@ fn a_peeked_get_is_the_next_command() {
     assert!(matches!(parser.next(&mut b"*1\r\n$400000000\r\n"[..].into()), Ok(None)));
     assert_eq!(parser.peek_get(whole), None);
 }
+
+#[test]
+fn only_the_payload_of_restore_may_be_long() {
+    let long = vec![b'v'; limits::COMMAND_BYTES + 1];
+    // The lengths of the arguments or the error, and how often the buffer has moved.
+    let parse = |mut parser: RequestParser, command: &[&[u8]]| {
+        let (mut input, mut buf, mut moves) = (Vec::new(), BytesMut::new(), 0);
+        encode_command(&mut input, command);
+        for piece in input.chunks(64 * 1024) {
+            let before = buf.as_ptr();
+            buf.extend_from_slice(piece);
+            moves += usize::from(buf.len() > 2 * limits::BULK_BYTES && buf.as_ptr() != before);
+            match parser.next(&mut buf) {
+                Ok(None) => {}
+                Ok(Some(args)) => return Ok((Vec::from_iter(args.iter().map(<[u8]>::len)), moves)),
+                Err(error) => return Err(alloc::string::String::from(error.text())),
+            }
+        }
+        panic!("the command has not ended");
+    };
+    let known = || RequestParser::new(true);
+    for name in [&b"RESTORE"[..], b"restore-asking"] {
+        let lengths = vec![name.len(), 1, 1, long.len(), 7];
+        assert_eq!(parse(known(), &[name, b"k", b"0", &long, b"REPLACE"]), Ok((lengths, 0)));
+    }
+    let others: [&[&[u8]]; 3] = [
+        &[b"SETEX", b"k", b"1", &long],
+        &[b"RESTORE", &long, b"0", b""],
+        &[b"RESTORE", b"k", b"0", &long, &long],
+    ];
+    for command in others {
+        assert!(parse(known(), command).unwrap_err().starts_with("ERR an argument of 50331649 bytes"));
+    }
+    let restore: &[&[u8]] = &[b"RESTORE", b"k", b"0", &long];
+    assert!(parse(RequestParser::new(false), restore).unwrap_err().contains("unauthenticated bulk length"));
+    assert_eq!(
+        parse(known().within_memory(32 << 20), restore).unwrap_err(),
+        "ERR a payload of 50331649 bytes is too long (at most 34603008 bytes); nothing was applied: raise --client-memory"
+    );
+}

@@ -31,7 +31,7 @@ fn get_as(http: SocketAddr, user: Option<&str>, path: &str) -> (u16, Value) {
 
 /// The answer to a `GET` that must succeed.
 #[track_caller]
-fn get(http: SocketAddr, path: &str) -> Value {
+pub(crate) fn get(http: SocketAddr, path: &str) -> Value {
     let (status, answer) = get_as(http, None, path);
     assert_eq!(status, 200, "{path}: {answer}");
     answer

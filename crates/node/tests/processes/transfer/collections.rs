@@ -165,6 +165,15 @@ fn fill(redis: &mut Pipe) -> BTreeMap<String, String> {
             reads.insert(key.clone(), read.replace('#', &key));
         }
     }
+    // Redis compresses the list to a small payload. The payload of the hash is longer than other arguments may be.
+    let random = &mut fastrand::Rng::with_seed(1);
+    for at in 0..300 {
+        let noise = String::from_iter((0..10_000).map(|_| random.alphanumeric()));
+        say(redis, &format!("HSET hash:large f{at} {noise}"));
+        say(redis, &format!("RPUSH list:large {at:010000}"));
+    }
+    reads.insert("hash:large".to_owned(), "HGETALL hash:large".to_owned());
+    reads.insert("list:large".to_owned(), "LRANGE list:large 0 -1".to_owned());
     say(redis, &format!("PEXPIREAT hash:5 {LATER_MS}"));
     reads
 }
@@ -193,10 +202,7 @@ fn collections_come_from_a_redis_and_go_back_unchanged() {
         return;
     };
     let reads = fill(redis);
-    let long = "x".repeat(600_000);
-    let many = "for i=1,263 do redis.call('RPUSH',KEYS[1],unpack(ARGV)) end";
-    redis.call(&[vec![&b"EVAL"[..], many.as_bytes(), b"1", b"many"], vec![b"1"; 4_000]].concat()).unwrap();
-    say(redis, &format!("HSET large a {long} b {long}"));
+    say(redis, &format!("HSET long a {}", "x".repeat((1 << 20) + 1)));
     say(redis, "XADD stream * f v");
     say(redis, "HSET fields f v");
     // From Redis 7.4 and Valkey 9.
@@ -217,10 +223,7 @@ fn collections_come_from_a_redis_and_go_back_unchanged() {
         let skipped: String =
             skipped.map(|it| format!("{} {}\n", it["key"], it["reason"]).replace('"', "")).collect();
         let last = if fields_expire { "fields field_expiry" } else { "" };
-        assert_same_lines(
-            &skipped,
-            &format!("many value_too_long\nlarge value_too_long\nstream type\n{last}"),
-        );
+        assert_same_lines(&skipped, &format!("long value_too_long\nstream type\n{last}"));
         assert_eq!(result["keys"], reads.len() + usize::from(!fields_expire));
     }
     assert_eq!(say(&mut pipe, "PEXPIRETIME hash:5"), Reply::Integer(LATER_MS as i64));

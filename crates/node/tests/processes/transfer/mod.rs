@@ -4,6 +4,7 @@ mod collections;
 mod failures;
 mod files;
 mod from_redis;
+mod large;
 mod measured;
 
 use crate::harness::{Finished, Pipe, TestCluster, clockwise, eventually, finish};

@@ -107,3 +107,40 @@ fn a_large_cell_needs_bounded_memory_and_gets_nearly_the_exact_cutoff() {
     let keys = evicted(census, 10_000).unwrap();
     assert!((9_900..10_100).contains(&keys), "{keys}");
 }
+
+/// A cell of 800 records: `keys` small keys that were written at 1, 2, …, and pages whose root was written at `root_ms`.
+fn with_pages(keys: u64, root_ms: Option<u64>, reached_ms: Option<u64>) -> Census {
+    let reached = reached_ms.map(|ms| (u64::MAX, Hlc::from_wall_ms(ms)));
+    let (mut census, slot) = (census(Eviction::All, 800, keys, (0, 0)).sparing(reached), Slot::of(b"q"));
+    for number in 1..800 - keys {
+        let key = PageId { generation: 7, number }.key(slot);
+        assert_eq!(order(Eviction::All).rank(&key, &record(1, &[None])), None);
+        census.add(&key, &record(1, &[None]), RECORD_BYTES + 1 - key.len(), NOW_MS);
+    }
+    if let Some(ms) = root_ms {
+        let mut root = record(ms, &[None]);
+        let bytes = [&[clockwise_core::pages::ROOT_BIT | 4][..], &7u64.to_le_bytes()].concat();
+        (root.versions[0].value, root.versions[0].typed) = (Value::Bytes(bytes.into()), true);
+        census.add(b"q", &root, RECORD_BYTES, NOW_MS);
+    }
+    census.end_slot(slot);
+    census
+}
+
+#[test]
+fn pages_count_as_bytes_of_their_root() {
+    assert_eq!(evicted(with_pages(740, Some(10), None), 10_000), Ok(40), "the collection frees 60 of 100");
+    assert_eq!(evicted(with_pages(740, Some(5_000), None), 10_000), Ok(100));
+    assert_eq!(evicted(with_pages(0, Some(5_000), None), 10_000), Ok(5_000), "nothing else is there");
+    let without_root = with_pages(400, None, None).choose(800, 10_000).unwrap();
+    assert_eq!(without_root.cutoff, None, "the sweep will free enough");
+    assert!(without_root.least_deleted_bytes > 0, "a merge would free nothing yet");
+}
+
+#[test]
+fn a_very_large_collection_goes_when_it_is_old_and_not_because_it_is_large() {
+    assert_eq!(evicted(with_pages(160, Some(5_000), Some(30)), 10_000), Ok(20), "an eighth of the others");
+    assert_eq!(evicted(with_pages(160, Some(NOW_MS + 1), Some(30)), 10_000), Ok(19), "it is being written");
+    assert_eq!(evicted(with_pages(8, Some(5_000), Some(30)), 10_000), Err(Blocked::NoKeys));
+    assert_eq!(evicted(with_pages(8, Some(5_000), Some(6_000)), 10_000), Ok(5_000));
+}

@@ -5,7 +5,7 @@ use crate::{
     http::{
         KeyService, Served,
         guard::{self, Refusal, Viewer},
-        keys::Failure,
+        keys::{Failure, complete},
     },
     version_view::{self, VersionView},
 };
@@ -128,13 +128,18 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
     // The owners are asked first, because the read repairs their differences.
     let holdings = match may_explain {
         false => None,
-        true => match request(keys, &key, Op::Explain).await {
+        true => match keys.request(request(keys, &key, Op::Explain), None, None).await {
             Outcome::Explained(explanation) => Some(explanation.holdings),
             other => return Err(Failure::of(&other).into()),
         },
     };
-    let (record, read_error) = match (request(keys, &key, Op::Get).await, &holdings) {
-        (Outcome::Read(read), _) => (read.record, None),
+    let get = request(keys, &key, Op::Get);
+    let (record, read_error) = match (keys.request(get.clone(), None, None).await, &holdings) {
+        (Outcome::Read(mut read), _) => {
+            // The copies of the owners are worth showing also if the pages cannot be read.
+            let failure = complete(keys, &get, &mut read).await.err();
+            (read.record, failure.map(|failure| failure.message))
+        }
         (other, Some(holdings)) => (joined(holdings), Some(Failure::of(&other).message)),
         (other, None) => return Err(Failure::of(&other).into()),
     };
@@ -164,10 +169,9 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
     viewer.counted(guard::json_text(json), bytes).await
 }
 
-async fn request(keys: &dyn KeyService, key: &Bytes, op: Op) -> Outcome {
+fn request(keys: &dyn KeyService, key: &Bytes, op: Op) -> Request {
     let defaults = keys.request_defaults();
-    let request = Request { key: key.clone(), op, level: defaults.read, timeout_ms: defaults.timeout_ms };
-    keys.request(request, None, None).await
+    Request { key: key.clone(), op, level: defaults.read, timeout_ms: defaults.timeout_ms }
 }
 
 fn joined(holdings: &[Holding]) -> Record {
@@ -186,9 +190,10 @@ fn values<'a>(
     let returned = record.plain(viewer.wall_ms).map(|version| version.dot);
     let limit = value_bytes.min(ALL_VALUES_BYTES / live.len().max(1));
     let detail = |(version, collection): &'a (&'a Version, Option<Collection>)| ValueDetail {
-        preview: match collection {
-            Some(collection) => Preview::of_collection(collection, limit),
-            None => Preview::of_string(viewer.show(version).string.unwrap_or_default(), limit),
+        preview: match (collection, version_view::summary_of(version)) {
+            (Some(collection), _) => Preview::of_collection(collection, limit),
+            (None, Some(summary)) => Preview::of_summary(&summary),
+            (None, None) => Preview::of_string(viewer.show(version).string.unwrap_or_default(), limit),
         },
         returned_by_get: Some(version.dot) == returned,
         version: version_detail(version, viewer),

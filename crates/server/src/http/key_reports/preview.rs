@@ -1,6 +1,6 @@
 //! The beginning of a value, for `/v1/keys/key`.
 
-use crate::collection_view;
+use crate::collection_view::{self, CollectionSummary};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_admin::view::{CollectionView, Element};
 use clockwise_commands::collection::{Collection, ValueType};
@@ -34,6 +34,12 @@ impl<'a> Preview<'a> {
         let (value, bytes) = beginning(whole, limit);
         let (base64, cut) = (STANDARD.encode(bytes), bytes.len() < whole.len());
         Preview::String { r#type: ValueType::String.name(), value, base64, cut }
+    }
+
+    /// No elements.
+    pub(super) fn of_summary(summary: &CollectionSummary) -> Preview<'a> {
+        let content = CollectionView { type_name: summary.r#type, elements: Vec::new().into_iter() };
+        Preview::Collection { content, length: summary.length, cut: true, element_cut: false }
     }
 
     /// The first elements, with at most `limit` bytes. The name of a field is never cut, because it could then equal another name.

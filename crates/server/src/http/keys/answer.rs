@@ -10,7 +10,7 @@ use crate::{
     http::{ErrorBody, accept, connection::ConnectionState, readers::ResponseGuard},
     limits::{HTTP_ASIDE_BYTES, UNCOUNTED_BYTES},
     shared::ResourceGuard,
-    version_view::{Viewer, bytes_of, collection_of},
+    version_view::{Viewer, bytes_of, collection_of, summary_of},
 };
 use axum::{
     body::{Body, to_bytes},
@@ -115,7 +115,10 @@ impl ReadResult {
                 (None, Value::Bytes(bytes)) if !version.typed => {
                     with_type("application/octet-stream", bytes.clone().into())
                 }
-                (None, _) => with_type("application/octet-stream", Body::empty()),
+                (None, _) => match summary_of(version) {
+                    Some(summary) => json(&summary),
+                    None => with_type("application/octet-stream", Body::empty()),
+                },
             },
             (several, Form::Raw) => {
                 let message = format!(

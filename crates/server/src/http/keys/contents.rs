@@ -1,8 +1,8 @@
 //! Answers as JSON, with the fields of `CW.GET` and `CW.SET`.
 
 use crate::{
-    collection_view,
-    version_view::{Viewer, collection_of},
+    collection_view::{self, CollectionSummary},
+    version_view::{Viewer, collection_of, summary_of},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_commands::collection::{Collection, ValueType};
@@ -32,6 +32,7 @@ enum Content<'a> {
         base64: String,
     },
     Collection(#[serde(serialize_with = "serialize_collection")] Collection),
+    Summary(CollectionSummary),
 }
 
 fn serialize_collection<S: Serializer>(collection: &Collection, serializer: S) -> Result<S::Ok, S::Error> {
@@ -107,8 +108,9 @@ impl<'a> ValueView<'a> {
             value: std::str::from_utf8(bytes).ok(),
             base64: STANDARD.encode(bytes),
         };
+        let collection = collection_of(version).map(Content::Collection);
         ValueView {
-            content: collection_of(version).map_or_else(string, Content::Collection),
+            content: collection.or_else(|| summary_of(version).map(Content::Summary)).unwrap_or_else(string),
             dot: shown.dot,
             kind: shown.kind,
             clock: shown.clock,

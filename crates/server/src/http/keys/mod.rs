@@ -5,6 +5,7 @@ mod contents;
 mod failure;
 mod input;
 mod login;
+mod paged;
 mod target;
 
 /// Reserves client memory until the result is dropped. Waits while too little is free, and meanwhile closes connections
@@ -48,6 +49,7 @@ use clockwise_wire::context;
 pub(super) use failure::Failure;
 use input::RequestBody;
 pub(super) use login::Login;
+pub(super) use paged::complete;
 use std::{sync::Arc, time::Duration};
 pub(super) use target::decode;
 use target::{Target, Verb};
@@ -132,10 +134,12 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
     let request = KeyRequest { key: key.clone(), op, level, timeout_ms };
     let outcome = keys.request(request, options.timeout_ms, guard).await;
     match outcome {
-        Outcome::Read(read) => {
+        Outcome::Read(mut read) => {
             let wall_ms = keys.wall_ms();
             if has_collection(&read.record, wall_ms) {
                 login.check_collection(keys, &target)?;
+                let get = KeyRequest { key: key.clone(), op: Op::Get, level, timeout_ms };
+                complete(keys, &get, &mut read).await?;
             }
             answer::read(keys, state, (&key, read), wall_ms, form).await
         }
