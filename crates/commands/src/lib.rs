@@ -49,6 +49,8 @@ mod large;
 pub mod limits;
 mod lists;
 mod metric;
+#[cfg(test)]
+mod page_tests;
 pub mod rdb;
 mod reply;
 mod server;
