@@ -16,11 +16,11 @@ pub const WHOLE_BYTES: usize = 256 * 1024 * 1024;
 /// The longest element, member with its score, or field with its value. The rest of a stored value is for the head of a page.
 pub const ITEM_BYTES: usize = VALUE_BYTES - 32;
 /// The most neighbouring items that one command copies from pages, ...
-pub const SLICE_ITEMS: usize = 131_072;
+pub const SLICE_ITEMS: usize = 65_536;
 /// ... and the most bytes of the pages that hold them.
 pub const SLICE_BYTES: usize = 4 * 1024 * 1024;
 /// The most items that one command finds, picks or changes one by one in pages.
-pub const NAMED_ITEMS: usize = 16_384;
+pub const NAMED_ITEMS: usize = 8_192;
 /// A removal of most items from pages builds a new collection if about this many bytes or fewer stay.
 pub(crate) const REBUILT_BYTES: usize = 256 * 1024;
 /// The longest pattern over channels, in bytes.

@@ -5,7 +5,7 @@ use crate::{
         Collection, Entries, Root, Tree, ValueType, build, needs_pages, page_entry, too_large, wrong_type,
     },
     draft::Draft,
-    limits::{COPIED_BYTES_PER_WORK, NAMED_ITEMS, REBUILT_BYTES, SLICE_ITEMS},
+    limits::{COPIED_BYTES_PER_WORK, REBUILT_BYTES, SLICE_ITEMS},
     slot_draft::{Fault, SlotDraft},
 };
 use alloc::boxed::Box;
@@ -120,7 +120,7 @@ impl<'a> Draft<'a> {
             }
             // A new collection of the rest costs the same however much is removed.
             Entries::Paged(tree)
-                if len - removed <= removed.min(tree.items_in(REBUILT_BYTES)).min(4 * NAMED_ITEMS) =>
+                if len - removed <= removed.min(tree.items_in(REBUILT_BYTES)).min(SLICE_ITEMS / 2) =>
             {
                 let [a, b, c] = kept.map(|ranks| tree.slice(ranks));
                 let parts = [a?, b?, c?];
@@ -161,7 +161,8 @@ impl<'a> Draft<'a> {
             return Ok(());
         };
         let copies = if kind == ValueType::SortedSet { 2 } else { 1 };
-        let sorts_too_many = kind != ValueType::List && collection.len() > SLICE_ITEMS && bytes > VALUE_BYTES;
+        let sorts_too_many =
+            kind != ValueType::List && collection.len() * copies > SLICE_ITEMS && bytes > VALUE_BYTES;
         if bytes * copies > BATCH_BYTES || sorts_too_many {
             return Err(slot.fail(Fault::TooLarge));
         }

@@ -252,7 +252,7 @@ fn a_large_removal_keeps_a_small_rest_or_goes_in_pieces() {
     );
 
     let mut shelf = Shelf::with(&ranking);
-    for line in ["zremrangebyscore k 0 200000", "zremrangebyrank k 0 9999", "zrange k 0 -1"] {
+    for line in ["zremrangebyscore k 0 200000", "zremrangebyrank k 0 7999", "zrange k 0 -1"] {
         assert_eq!(shelf.try_run(line), Err(Fault::TooLarge), "{line}");
         assert!(shelf.reads.get() <= 1_200, "{line}");
     }
