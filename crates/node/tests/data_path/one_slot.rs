@@ -1,9 +1,9 @@
 //! Scripts, transactions and moves on several keys of a slot, and the transactions that are not atomic.
 
 use crate::harness::{Client, Cluster, text};
+use clockwise::settings::NonAtomicTransactions;
 use clockwise_admin::view::MetricGroup;
 use clockwise_core::config::Durability;
-use clockwise_server::settings::NonAtomicTransactions;
 use std::thread;
 
 fn start(setting: NonAtomicTransactions) -> Cluster {
