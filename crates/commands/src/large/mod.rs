@@ -114,9 +114,10 @@ impl LargeSteps {
         self.has_written
     }
 
-    /// Whether the command has begun to read or store pages, which takes many requests.
-    pub fn is_in_pages(&self) -> bool {
-        matches!(self.stage, Stage::Fetch(..) | Stage::Load(_))
+    /// About how much memory the command will have when the collection that it is reading is complete. 0: it reads none.
+    pub fn expected_bytes(&self) -> usize {
+        let Stage::Fetch(_, read) = &self.stage else { return 0 };
+        self.plan_bytes() + read.expected_bytes()
     }
 
     /// Whether [`LargeSteps::next`], or encoding its reply, may take too long for a thread that serves other clients.

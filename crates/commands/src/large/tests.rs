@@ -191,10 +191,10 @@ fn a_whole_read_follows_a_key_that_is_replaced_and_reports_a_lost_page() {
 }
 
 #[test]
-fn a_whole_read_gives_up_if_too_many_pages_change() {
+fn a_whole_read_gives_up_if_it_never_gets_all_pages() {
     let (mut store, mut round) = (Store::with("l", ValueType::List, 2_000), 0);
     let reply = store.run_with("LRANGE l 0 -1", |store, step| {
-        // Stands for answers that are outdated by the time they arrive: the proposer sends no page that is wanted.
+        // While the root changes, the proposer cannot tell a lost page from one that was removed.
         if is_fetch(step) {
             round += 1;
             store.run(&format!("LSET l 0 {round}"));

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     driver::Driver,
-    limits::{WATCHED_KEYS, WHOLE_REPLY_BYTES},
+    limits::{CLIENT_MEMORY_EXCESS, OUTPUT_SOFT_BYTES, WATCHED_KEYS, WHOLE_REPLY_BYTES},
     shared::{Seq, ShardMessage, WorkedStep},
 };
 use bytes::Bytes;
@@ -34,6 +34,8 @@ pub(crate) struct PendingSteps {
     steps: Option<LargeSteps>,
     /// Their memory at that time, in bytes.
     lent_bytes: usize,
+    /// The memory that is counted in advance for the collection that is being read, in bytes.
+    reserved_bytes: usize,
     /// For `EXEC`: what is executed if no watched key was written.
     transaction: Option<Box<Transaction>>,
     /// The request of the present step. `None` during a pause, which lasts until the next tick.
@@ -70,12 +72,12 @@ impl PendingSteps {
     ) -> PendingSteps {
         let steps =
             if driver.shared.allows_batches() { steps.with_pages(large::next_load_id()) } else { steps };
-        PendingSteps { steps: Some(steps), lent_bytes: 0, transaction, request: None }
+        PendingSteps { steps: Some(steps), lent_bytes: 0, reserved_bytes: 0, transaction, request: None }
     }
 
     /// The memory of the values read so far and of the transaction, in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
-        self.steps.as_ref().map_or(self.lent_bytes, LargeSteps::memory_bytes)
+        self.steps.as_ref().map_or(self.lent_bytes, LargeSteps::memory_bytes).max(self.reserved_bytes)
             + self.transaction.as_ref().map_or(0, |transaction| transaction.bytes())
     }
 
@@ -308,6 +310,9 @@ impl Handler<'_> {
         let Some(StepRequest { key, op, kind, .. }) = pending.request.clone() else {
             return self.step(seq, StepOutcome::Begun);
         };
+        if !reserve_memory(self, seq) {
+            return;
+        }
         let (session, writes) = (&self.client.session, op.is_write());
         let level = match kind {
             StepKind::Pages => Level::MAJORITY,
@@ -323,6 +328,34 @@ impl Handler<'_> {
         };
         self.account();
     }
+}
+
+/// Counts the memory of a whole read before it begins. Otherwise many reads at once would exceed the memory of clients, and
+/// none would finish. Returns false if the read must wait for others, or has waited for too long and is refused.
+fn reserve_memory(handler: &mut Handler<'_>, seq: Seq) -> bool {
+    let (memory, wall_ms) = (&handler.driver.shared.client_memory, handler.driver.reading.now.wall_ms);
+    let (own_bytes, deadline_ms) = (handler.client.charged, handler.named_deadline_ms(None));
+    let Some(Pending { work: PendingWork::Steps(pending), .. }) = handler.client.replies.get_mut(seq) else {
+        return false;
+    };
+    let (Some(steps), Some(request)) = (&pending.steps, &pending.request) else { return true };
+    let bytes = steps.expected_bytes();
+    let must_wait = || {
+        let others = memory.held().saturating_sub(own_bytes);
+        // A reply takes up to twice the bytes of its items.
+        others + 2 * bytes > memory.most && others > memory.most / CLIENT_MEMORY_EXCESS
+    };
+    if bytes <= OUTPUT_SOFT_BYTES || pending.reserved_bytes > 0 || steps.has_written() || !must_wait() {
+        pending.reserved_bytes =
+            if bytes > OUTPUT_SOFT_BYTES { bytes.max((2 * bytes).min(memory.most / 2)) } else { 0 };
+        return true;
+    }
+    if may_keep_retrying(request.since_ms, deadline_ms, wall_ms) {
+        handler.queues.retries.push((handler.connection, seq));
+    } else {
+        finish_with(handler, seq, |writer| writer.error(&Failure::Rejected(Rejected::Overloaded).text()));
+    }
+    false
 }
 
 fn finish_with(handler: &mut Handler<'_>, seq: Seq, write: impl FnOnce(&mut ReplyWriter<'_>)) {
