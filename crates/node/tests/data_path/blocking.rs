@@ -142,7 +142,7 @@ fn timeouts_end_the_wait_and_transactions_and_scripts_do_not_wait() {
     }
     let script = "EVAL return(redis.call('blpop',KEYS[1],0)) 1 a";
     assert_eq!([script, "RPUSH a 3", script].map(|line| client.text(line)), ["(nil)", "1", "a 3"]);
-    assert!(client.text("EVAL return(redis.call('blpop',KEYS[1],'b',0)) 1 a").starts_with("ERR"));
+    assert!(client.text("EVAL return(redis.call('blpop',KEYS[1],'b',0)) 1 a").starts_with("CROSSSLOT"));
 }
 
 #[test]

@@ -80,10 +80,11 @@ impl Shared {
         if self.upgrade.allows_hidden_keys.load(Relaxed) { Ok(()) } else { Err(self.why_no_hidden_keys()) }
     }
 
-    /// Whether one change may use several keys of a slot.
+    /// Whether one change may use several keys of a slot. A member that is down must not cost a transaction its atomicity,
+    /// and this server reaches V8 only after all members are upgraded.
     pub(crate) fn allows_batches(&self) -> bool {
         self.settings.rmw == clockwise_core::shard::Rmw::Linearizable
-            && self.membership().protocol().at_least >= ProtocolLevel::V8
+            && self.membership().protocol().at_most >= ProtocolLevel::V8
     }
 
     #[cold]
