@@ -1,9 +1,9 @@
 //! `DUMP` and `RESTORE`, with which Clockwise exchanges values with Redis and Valkey. The module `rdb` has the format.
 
 use crate::{
-    Change, Command, Expiry, Restore, SetReply, Steps,
+    Change, Command, Draft, Expiry, Restore, SetReply, Steps,
     args::{LimitedArgs, Params, answer, is, syntax},
-    collection::Collection,
+    collection::ValueType,
     command::row::*,
     rdb::{self, PayloadError},
     reply::error,
@@ -23,12 +23,15 @@ pub(crate) static DUMP: CommandSpec = readonly("dump", Group::Generic, &[], Metr
     .docs("2.6.0", "Answers a value in the form that RESTORE of Redis takes")
     .complexity("O(N) for N bytes")
     .tips(&[Nondeterministic])
-    .read(|_, draft| Ok(draft.entry().map_or(Reply::Null, |entry| Reply::Bulk(dumped(entry)))));
+    .read(|_, draft| dump(draft));
 
-fn dumped(entry: &Entry) -> Bytes {
-    Collection::of(entry)
-        .map_or_else(|| rdb::encode_string(&entry.bytes), |it| rdb::encode_collection(&it))
-        .into()
+fn dump(draft: &Draft) -> Result<Reply, WireError> {
+    let Some(entry) = draft.entry() else { return Ok(Reply::Null) };
+    let payload = match ValueType::of(entry) {
+        ValueType::String => rdb::encode_string(&entry.bytes),
+        kind => rdb::encode_collection(&draft.whole(kind)?),
+    };
+    Ok(Reply::Bulk(payload.into()))
 }
 
 pub(crate) static RESTORE: CommandSpec = write("restore", Group::Generic, &[DenyOom], Metric::Set)

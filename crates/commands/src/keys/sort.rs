@@ -8,6 +8,7 @@ use crate::{
     steps::sort::options::destination_index,
 };
 use alloc::boxed::Box;
+use clockwise_core::pages::generation_of;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
@@ -44,12 +45,17 @@ fn parse_sort(args: &Args, may_store: bool) -> Result<Command, WireError> {
 }
 
 fn sort_value(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
-    if let Some(entry) = draft.entry() {
+    let mut value = draft.entry().cloned();
+    if let Some(entry) = &mut value {
+        let kind = ValueType::of(entry);
+        let length = draft.len_of(kind)?;
+        if generation_of(entry).is_some() && kind != ValueType::Hash {
+            *entry = draft.whole(kind)?.into_entry(None);
+        }
         // Sorting passes each item about log N times and reads all bytes, which counts as work of the transaction or script.
-        let length = draft.len_of(ValueType::of(entry))?;
         draft.count_scanned(length * length.checked_ilog2().unwrap_or(0) as usize + entry.bytes.len() / 4);
     }
-    match Sort::parse(args, args.key(1)?, false)?.next(StepOutcome::Value(draft.entry().cloned())) {
+    match Sort::parse(args, args.key(1)?, false)?.next(StepOutcome::Value(value)) {
         Step::Reply(reply) => Ok(reply),
         _ => Err(syntax()),
     }

@@ -370,3 +370,16 @@ fn without_pages_a_result_must_fit_into_one_value() {
     assert!(matches!(first_write(500_000), Step::Change(_, Change::Put { .. })));
     assert!(matches!(first_write(600_000), Step::Reply(reply) if text(&reply).contains("limit of 1 MiB")));
 }
+
+#[test]
+fn dump_and_sort_see_the_items_and_not_the_root() {
+    for len in [200, 12_000] {
+        let (mut store, key) = (Store::with("l", ValueType::List, len), Bytes::from("l"));
+        let payload = store.send(&key, command("DUMP l"), |_, _| {});
+        let dumped = Collection::of(&rdb::decode(payload.as_bytes().unwrap()).unwrap()).unwrap();
+        assert!(dumped.iter().map(|item| dumped.bulk(item.key)).eq(names(0..len)));
+        let sorted = store.send(&key, command("SORT l ALPHA DESC"), |_, _| {});
+        assert!(sorted == Reply::Array(names((0..len).rev())));
+        assert_eq!(store.divided, if len == 200 { 0 } else { 2 });
+    }
+}

@@ -185,6 +185,11 @@ impl Sort {
                 }
             }
         };
+        // Each element once is no more than the collection itself.
+        if self.options.gets == [Pattern::Element] && *pattern == Pattern::Element {
+            self.values.push(value);
+            return Ok(None);
+        }
         self.budget.add(value.as_ref().map_or(0, Bytes::len)).map_err(|_| {
             answer(format!("ERR the weights or results of SORT exceed {} MiB", ITEMS_REPLY_BYTES >> 20))
         })?;
