@@ -20,7 +20,7 @@ from scenario import ADDRESSES, repeat
 
 WAITING = 100_000
 # Messages in one command.
-CHUNK = 200
+CHUNK = 500
 # The worker has up to four jobs, which it puts back after a broken connection. A pop may be lost, and a push sent again.
 NOT_ONCE = 6
 QUEUE = "{celery}celery"
@@ -72,7 +72,7 @@ def step(number: int) -> None:
 
 def waiting_jobs() -> list[int]:
     numbers: list[int] = []
-    while messages := client.lrange(QUEUE, len(numbers), len(numbers) + 5 * CHUNK - 1):
+    while messages := client.lrange(QUEUE, len(numbers), len(numbers) + 2 * CHUNK - 1):
         numbers += (json.loads(base64.b64decode(json.loads(message)["body"]))[0][0] for message in messages)
     return numbers
 

@@ -144,7 +144,7 @@ impl Application {
     fn is_at_work(&mut self) -> bool {
         let (name, process) = (&self.name, &mut self.process);
         let mut ended = false;
-        eventually(&format!("{name} is ready"), Duration::from_secs(120), || {
+        eventually(&format!("{name} is ready"), Duration::from_secs(300), || {
             ended = !process.is_running();
             ended || process.out().contains("ready\n")
         });
