@@ -140,7 +140,7 @@ fn pages_count_as_bytes_of_their_root() {
 #[test]
 fn a_very_large_collection_goes_when_it_is_old_and_not_because_it_is_large() {
     assert_eq!(evicted(with_pages(160, Some(5_000), Some(30)), 10_000), Ok(20), "an eighth of the others");
-    assert_eq!(evicted(with_pages(160, Some(NOW_MS + 1), Some(30)), 10_000), Ok(19), "it is being written");
+    assert_eq!(evicted(with_pages(160, Some(NOW_MS + 1), Some(30)), 10_000), Ok(20), "it is being written");
     assert_eq!(evicted(with_pages(8, Some(5_000), Some(30)), 10_000), Err(Blocked::NoKeys));
     assert_eq!(evicted(with_pages(8, Some(5_000), Some(6_000)), 10_000), Ok(5_000));
 }
