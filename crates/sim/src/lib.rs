@@ -14,6 +14,7 @@
 //! | `server`, `clock` | one server: processes, disk and clocks |
 //! | `network`, `frame` | links and the frames on them |
 //! | [`apps`] | clients that use locks, counters, tokens, `WATCH` and pipelines, with their checkers |
+//! | [`batches`] | clients that use transactions on one slot and large collections, with their checkers |
 //! | `event` | virtual time and the queue of events |
 //! | `client`, [`workload`] | the state of a client, and what it does next |
 //! | [`history`], [`checkers`] | what clients saw, and checks of what they were promised |
@@ -23,6 +24,7 @@
 #![forbid(unsafe_code)]
 
 pub mod apps;
+pub mod batches;
 pub mod catch;
 pub mod checkers;
 #[doc(hidden)]

@@ -17,8 +17,9 @@ usage: cargo run --release -p clockwise-sim --example sim --
   --seeds N      how many seeds to run, from --seed on (default 20)
   --seed S       the first seed (default 1)
   --profile NAME calm, network, crash, clock, layout, members, data-centres, everything, stand-in, decide, long,
-                 deletes, rot, storm, apps-three, apps-five, apps-strict, apps-healthy or apps-restarts;
-                 `apps` runs those with applications in turn (default: each in turn)
+                 deletes, rot, storm, apps-three, apps-five, apps-strict, apps-healthy, apps-restarts,
+                 batches-healthy, batches-three, batches-five, batches-layout, batches-deletes or batches-storm;
+                 `apps` and `batches` run the profiles that begin so in turn (default: each in turn)
   --bug NAME     switch on a known bug; `all` runs the same seeds with each of them
   --operations N more client operations in each seed than the thousand that it has by itself
   --trace        print what happens
@@ -73,6 +74,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
                 let name = value()?;
                 arguments.profiles = match name.as_str() {
                     "apps" => Profile::ALL.into_iter().filter(|profile| profile.has_apps()).collect(),
+                    "batches" => Profile::ALL.into_iter().filter(|profile| profile.has_batches()).collect(),
                     _ => vec![Profile::parse(&name).ok_or(format!("there is no profile {name}"))?],
                 };
             }

@@ -2,10 +2,12 @@
 //! run.
 
 mod apps;
+mod batches;
 pub mod faults;
 
 use crate::{
     apps::Workload,
+    batches::BatchWork,
     network::Style,
     random::{chance, stream},
     workload::Shares,
@@ -60,11 +62,23 @@ pub enum Profile {
     AppsHealthy,
     /// Like `AppsHealthy`, during a rolling restart.
     AppsRestarts,
+    /// Batches and large collections, and no fault: no outcome may be unknown.
+    BatchesHealthy,
+    /// Batches on three servers, under faults of servers and links.
+    BatchesThree,
+    /// Like `BatchesThree`, with five owners.
+    BatchesFive,
+    /// Batches while their slots move, under faults of servers and links. A server loses its disk.
+    BatchesLayout,
+    /// Batches on keys that are left alone until their deletes are collected.
+    BatchesDeletes,
+    /// Batches under all kinds of faults together.
+    BatchesStorm,
 }
 
 /// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
 /// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 19] = [
+pub const TESTED: [(Profile, u64); 25] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -84,6 +98,12 @@ pub const TESTED: [(Profile, u64); 19] = [
     (Profile::AppsStrict, 60),
     (Profile::AppsHealthy, 100),
     (Profile::AppsRestarts, 40),
+    (Profile::BatchesHealthy, 30),
+    (Profile::BatchesThree, 100),
+    (Profile::BatchesFive, 30),
+    (Profile::BatchesLayout, 40),
+    (Profile::BatchesDeletes, 10),
+    (Profile::BatchesStorm, 40),
 ];
 
 impl Profile {
@@ -93,7 +113,7 @@ impl Profile {
     }
 
     /// All profiles.
-    pub const ALL: [Profile; 19] = [
+    pub const ALL: [Profile; 25] = [
         Profile::Calm,
         Profile::Network,
         Profile::Crash,
@@ -113,11 +133,22 @@ impl Profile {
         Profile::AppsStrict,
         Profile::AppsHealthy,
         Profile::AppsRestarts,
+        Profile::BatchesHealthy,
+        Profile::BatchesThree,
+        Profile::BatchesFive,
+        Profile::BatchesLayout,
+        Profile::BatchesDeletes,
+        Profile::BatchesStorm,
     ];
 
     /// Whether its clients are applications.
     pub fn has_apps(self) -> bool {
         self.name().starts_with("apps-")
+    }
+
+    /// Whether its clients use batches.
+    pub fn has_batches(self) -> bool {
+        self.name().starts_with("batches-")
     }
 
     /// Its name on the command line.
@@ -142,6 +173,12 @@ impl Profile {
             Profile::AppsStrict => "apps-strict",
             Profile::AppsHealthy => "apps-healthy",
             Profile::AppsRestarts => "apps-restarts",
+            Profile::BatchesHealthy => "batches-healthy",
+            Profile::BatchesThree => "batches-three",
+            Profile::BatchesFive => "batches-five",
+            Profile::BatchesLayout => "batches-layout",
+            Profile::BatchesDeletes => "batches-deletes",
+            Profile::BatchesStorm => "batches-storm",
         }
     }
 
@@ -222,6 +259,8 @@ pub struct RunPlan {
     pub maps: Maps,
     /// What applications do, if they take the place of the clients.
     pub apps: Option<Workload>,
+    /// What the clients of batches do, if they take the place of the clients.
+    pub batches: Option<BatchWork>,
 }
 
 /// The routing maps of the servers. They name the Paxos proposer of each slot.
@@ -275,7 +314,8 @@ impl RunPlan {
         let cuts_only = profile == Profile::StandIn && seed % 4 < 2;
         let storm = profile == Profile::Storm;
         // One in eight seeds of `storm` also leaves keys alone for long enough to be collected during the run.
-        let deletes = profile == Profile::Deletes || storm && seed.is_multiple_of(8);
+        let deletes =
+            matches!(profile, Profile::Deletes | Profile::BatchesDeletes) || storm && seed.is_multiple_of(8);
         let pace = Tempo::of(profile, deletes, cuts_only);
         let plan = RunPlan {
             seed,
@@ -322,8 +362,9 @@ impl RunPlan {
             rmw: Rmw::Linearizable,
             maps: Maps::None,
             apps: None,
+            batches: None,
         };
-        if profile.has_apps() { apps::plan(plan) } else { plan }
+        for_its_clients(plan)
     }
 
     /// The plan of a cluster in which nothing happens unless a test does it. Clocks are right, links and disks are
@@ -353,6 +394,15 @@ impl RunPlan {
             sync_us: (300, 300),
             ..RunPlan::new(Profile::Calm, 1, bug)
         }
+    }
+}
+
+/// Adapts a plan to the kind of clients that its profile has.
+fn for_its_clients(plan: RunPlan) -> RunPlan {
+    match plan.profile {
+        profile if profile.has_apps() => apps::plan(plan),
+        profile if profile.has_batches() => batches::plan(apps::plan(plan)),
+        _ => plan,
     }
 }
 
@@ -403,7 +453,9 @@ fn budget(profile: Profile, seed: u64) -> HintBudget {
 }
 
 fn style(profile: Profile, seed: u64, rng: &mut Rng) -> Style {
-    let wild = matches!(profile, Profile::Network | Profile::Everything | Profile::Storm) && chance(rng, 350);
+    let wild =
+        matches!(profile, Profile::Network | Profile::Everything | Profile::Storm | Profile::BatchesStorm)
+            && chance(rng, 350);
     Style {
         delay_low_us: 50,
         delay_high_us: [500, 3_000, 20_000][rng.usize(0..3)],

@@ -1,7 +1,6 @@
 //! Runs a plan to its end and reports what happened.
 
 use crate::{
-    apps,
     checkers::{self, Violation},
     profile::{OPERATIONS, Profile, RunPlan},
     server::SimServer,
@@ -127,11 +126,7 @@ fn judge(world: &mut World) -> Vec<Violation> {
     let mut violations = checkers::check(&world.history);
     if let Some(applications) = world.apps.take() {
         world.stats.repeats = applications.repeats();
-        let history = applications.into_history();
-        for (number, call) in history.calls.iter().enumerate() {
-            world.note(|| format!("call {number} of {:?}: {call}", history.keys[call.key].name));
-        }
-        violations.extend(apps::checkers::check(&history));
+        violations.extend(applications.judge(&mut |line| world.note(line)));
     }
     if let Some(what) = world.broken.take() {
         violations.insert(0, Violation { checker: "run", key: String::new(), what });

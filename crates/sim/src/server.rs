@@ -15,6 +15,7 @@ use self::{
     storage::{Disk, DiskWork, ShardStore},
 };
 use crate::{clock::Clock, event::Event};
+use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     change::Apply,
@@ -30,7 +31,7 @@ use clockwise_core::{
     request::{Request, Ticket},
     shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig, ShardStats},
     slot::Slot,
-    storage::Loaded,
+    storage::{Loaded, PageLimit, Storage},
     timekeeper::{Judgement, Standing, Timekeeper},
 };
 use std::{
@@ -490,6 +491,24 @@ impl SimServer {
         let Some(process) = &mut self.process else { return (0, Vec::new()) };
         let Some((shard, work)) = process.jobs.remove(&job) else { return (0, Vec::new()) };
         (shard, self.disk.run(work, &mut process.units[shard].store))
+    }
+
+    /// All records of a slot, read from the disk at once. `None` if the store does not give all of them.
+    pub fn records_of(&mut self, slot: Slot, at_us: u64) -> Option<Vec<(Bytes, Bytes)>> {
+        let shard = self.shard_of(Some(slot));
+        let limit = PageLimit { records: usize::MAX, bytes: usize::MAX };
+        let job = self.process.as_mut()?.units[shard].store.page(slot, None, limit);
+        let mut records = None;
+        for number in self.take_jobs() {
+            let (shard, loaded) = self.run_job(number);
+            for loaded in loaded {
+                match loaded {
+                    Loaded::Page(page) if page.job == job => records = page.result.ok().map(|_| page.records),
+                    other => self.drive(shard, ShardInput::Loaded(other), at_us),
+                }
+            }
+        }
+        records
     }
 
     /// Makes an incarnation durable.

@@ -12,10 +12,11 @@ mod links;
 mod retry;
 mod run_clients;
 mod setup;
+mod sweep;
 mod target_layouts;
 
 use crate::{
-    apps::Applications,
+    apps::{Applications, Users},
     client::{Client, ClientAnswer},
     event::{Event, FaultEnd, Queue},
     history::{History, Operation},
@@ -82,7 +83,7 @@ pub struct World {
     pub network: Network,
     pub clients: Vec<Client>,
     /// In profiles with applications, these take the place of `clients`.
-    pub apps: Option<Applications>,
+    pub apps: Option<Box<dyn Users>>,
     pub history: History,
     /// The newest layout record that a server has begun to work under.
     pub record: Arc<LayoutRecord>,
@@ -121,7 +122,7 @@ impl World {
             queue: Queue::default(),
             network: Network::new(count, plan.style, stream(plan.seed, "network", 0)),
             clients: Vec::new(),
-            apps: plan.apps.map(|it| Applications::new(it, plan.seed, plan.clients, count, plan.think_us)),
+            apps: setup::users(&plan),
             history: History::default(),
             record,
             trace: Trace::new(text),
@@ -332,8 +333,9 @@ impl World {
     /// The slots of the keys that clients use now.
     pub fn slots_in_use(&self) -> Vec<Slot> {
         let keys = self.history.keys.iter().filter(|key| key.phase == self.history.phase);
-        let names = keys.map(|key| &key.name).chain(self.apps.iter().flat_map(Applications::contended));
-        names.map(|name| Slot::of(name)).collect()
+        keys.map(|key| Slot::of(&key.name))
+            .chain(self.apps.iter().flat_map(|apps| apps.contended()))
+            .collect()
     }
 
     /// Adds an operation to the history. Returns its number.

@@ -28,10 +28,10 @@ fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<RunReport> {
     for report in &reports {
         let RunReport { seed, servers, operations, faults, .. } = *report;
         assert!(servers >= 3, "seed {seed} has {servers} servers");
-        let least = if profile.has_apps() { OPERATIONS / 2 } else { OPERATIONS };
+        let least = if profile.has_apps() || profile.has_batches() { OPERATIONS / 2 } else { OPERATIONS };
         assert!(operations >= least, "seed {seed}: {operations} operations");
         let least = match profile {
-            Profile::AppsHealthy => 0,
+            Profile::AppsHealthy | Profile::BatchesHealthy => 0,
             Profile::AppsRestarts => 3,
             _ => FAULTS,
         };
@@ -61,6 +61,11 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
         "{declined} of {attached} proposals are declined"
     );
     assert!(sum(|it| it.syncs_failed) > 0 || profile != Profile::Storm, "syncs fail in some seeds");
+    if profile.has_batches() {
+        assert!(2 * sum(|it| it.outcomes[0]) > operations, "most operations are done");
+        assert!(sum(|it| it.repeats) > 0 || profile == Profile::BatchesHealthy, "clients send batches again");
+        assert!(sum(|it| it.collected) > 0 || profile != Profile::BatchesDeletes, "deletes are collected");
+    }
     if profile.has_apps() {
         assert!(2 * sum(|it| it.outcomes[0]) > operations, "most operations are done");
         assert!(sum(|it| it.large_frames) > 0 && sum(|it| it.batches) > 0, "frames have all forms");
@@ -196,6 +201,42 @@ fn apps_healthy() {
 #[ignore = "long: all seeds of the profile"]
 fn apps_restarts() {
     pass(Profile::AppsRestarts);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn batches_healthy() {
+    pass(Profile::BatchesHealthy);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn batches_three() {
+    pass(Profile::BatchesThree);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn batches_five() {
+    pass(Profile::BatchesFive);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn batches_layout() {
+    pass(Profile::BatchesLayout);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn batches_deletes() {
+    pass(Profile::BatchesDeletes);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn batches_storm() {
+    pass(Profile::BatchesStorm);
 }
 
 /// The longest profile, in parts that several cores share.

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `program`, `keys` | what a client does next, and with which key |
 //! | `protocol` | the request for a command, and the reply for an outcome |
+//! | `users` | how a run drives these clients, and those of batches |
 //! | `collections` | the same commands for keys that hold hashes, sets, sorted sets and lists |
 //! | [`history`], [`checkers`] | what clients saw, and checks of what they were promised |
 
@@ -15,20 +16,22 @@ pub mod history;
 mod keys;
 mod program;
 mod protocol;
+mod users;
 
 pub use program::WORKS;
 pub use protocol::apply;
+pub(crate) use users::{Ending, FIRST_TICKET, TRIES, Users, send_try, token_name};
 
 use crate::{
+    checkers::Violation,
     client::ClientAnswer,
-    clock::WALL_BASE_MS,
     event::{Event, Queue},
     random::{chance, stream},
 };
-use bytes::Bytes;
 use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
     request::{Level, Need, Request},
+    slot::Slot,
     version::RetryToken,
 };
 use collections::Form;
@@ -36,15 +39,6 @@ use fastrand::Rng;
 use history::{Call, Command, Handed, Health, History, Reply};
 use keys::KeyPools;
 use program::{Naming, PlannedCall, Program};
-
-/// The ticket of the first request. Lower tickets belong to the operations of other clients.
-const FIRST_TICKET: u64 = 1 << 32;
-/// How many times at most a client sends a read-modify-write with a retry token.
-const TRIES: u8 = 6;
-/// How long a client waits after the deadline of its request, in milliseconds.
-const GRACE_MS: u64 = 500;
-/// Longest time that a request takes to its server, in microseconds.
-const CLIENT_LATENCY_US: u64 = 400;
 
 /// What the applications of a run do, and what they may expect.
 #[derive(Clone, Copy, Debug)]
@@ -132,13 +126,55 @@ impl Applications {
         ticket >= FIRST_TICKET
     }
 
-    /// The keys for which clients compete now.
-    pub fn contended(&self) -> impl Iterator<Item = &Bytes> {
-        self.keys.contended()
+    fn begin(&mut self, client: usize, step: PlannedCall, is_alone: bool, late_us: u64, queue: &mut Queue) {
+        let PlannedCall { key, command, padding, once, apart } = step;
+        let (number, now_us) = (self.calls.len() as u64, queue.now_us());
+        let who = &mut self.clients[client];
+        (who.last, who.open) = (Some(number), who.open + 1);
+        let token = once.map(|naming| match naming {
+            Naming::Fresh => RetryToken { name: token_name(now_us, number), number: 0 },
+            Naming::Counted => RetryToken { name: token_name(0, client as u64), number },
+        });
+        let strict = self.workload.strict || self.unread.is_some();
+        let is_hurried = self.workload.health == Health::Faults && chance(&mut who.rng, 200);
+        let request = Request {
+            key: self.keys.all[key].name.clone(),
+            op: protocol::op(&command, Form::of(key, self.keys.all[key].used_as), number, padding, token),
+            level: Level { need: Need::Quorum, strict },
+            timeout_ms: if is_hurried { who.rng.u64(100..700) } else { DEFAULT_TIMEOUT_MS },
+        };
+        let server = if apart { who.rng.usize(0..self.servers) } else { who.home };
+        let (invoked_us, ended_us, reply) = (now_us, u64::MAX, Reply::Missing);
+        let (handed, by_stand_in) = (None, false);
+        self.calls.push(Call {
+            client,
+            key,
+            command,
+            strict,
+            invoked_us,
+            ended_us,
+            handed,
+            reply,
+            by_stand_in,
+        });
+        let again = (is_alone && token.is_some()).then(|| request.clone());
+        self.send(Try { call: number, again, count: 1, is_over: false }, server, request, late_us, queue);
     }
 
-    /// A client sends its next commands, unless it waits for replies.
-    pub fn wake(&mut self, client: usize, queue: &mut Queue) {
+    fn send(&mut self, attempt: Try, server: usize, request: Request, late_us: u64, queue: &mut Queue) {
+        let (operation, client) =
+            (FIRST_TICKET + self.tries.len() as u64, self.calls[attempt.call as usize].client);
+        self.tries.push(attempt);
+        send_try((client, operation), server, request, late_us, queue);
+    }
+}
+
+impl Users for Applications {
+    fn contended(&self) -> Vec<Slot> {
+        self.keys.contended().map(|key| Slot::of(key)).collect()
+    }
+
+    fn wake(&mut self, client: usize, queue: &mut Queue) {
         let Some(who) = self.clients.get_mut(client).filter(|who| who.open == 0) else { return };
         let steps = match &mut self.unread {
             Some(unread) => {
@@ -171,55 +207,7 @@ impl Applications {
         }
     }
 
-    fn begin(&mut self, client: usize, step: PlannedCall, is_alone: bool, late_us: u64, queue: &mut Queue) {
-        let PlannedCall { key, command, padding, once, apart } = step;
-        let (number, now_us) = (self.calls.len() as u64, queue.now_us());
-        let who = &mut self.clients[client];
-        (who.last, who.open) = (Some(number), who.open + 1);
-        let name = |made_us: u64, rest: u64| {
-            u128::from(WALL_BASE_MS + made_us / 1_000) << 80 | 7 << 76 | u128::from(rest)
-        };
-        let token = once.map(|naming| match naming {
-            Naming::Fresh => RetryToken { name: name(now_us, number), number: 0 },
-            Naming::Counted => RetryToken { name: name(0, client as u64), number },
-        });
-        let strict = self.workload.strict || self.unread.is_some();
-        let is_hurried = self.workload.health == Health::Faults && chance(&mut who.rng, 200);
-        let request = Request {
-            key: self.keys.all[key].name.clone(),
-            op: protocol::op(&command, Form::of(key, self.keys.all[key].used_as), number, padding, token),
-            level: Level { need: Need::Quorum, strict },
-            timeout_ms: if is_hurried { who.rng.u64(100..700) } else { DEFAULT_TIMEOUT_MS },
-        };
-        let server = if apart { who.rng.usize(0..self.servers) } else { who.home };
-        let (invoked_us, ended_us, reply) = (now_us, u64::MAX, Reply::Missing);
-        let (handed, by_stand_in) = (None, false);
-        self.calls.push(Call {
-            client,
-            key,
-            command,
-            strict,
-            invoked_us,
-            ended_us,
-            handed,
-            reply,
-            by_stand_in,
-        });
-        let again = (is_alone && token.is_some()).then(|| request.clone());
-        self.send(Try { call: number, again, count: 1, is_over: false }, server, request, late_us, queue);
-    }
-
-    fn send(&mut self, attempt: Try, server: usize, request: Request, late_us: u64, queue: &mut Queue) {
-        let (operation, client) =
-            (FIRST_TICKET + self.tries.len() as u64, self.calls[attempt.call as usize].client);
-        self.tries.push(attempt);
-        let late_us = late_us + CLIENT_LATENCY_US;
-        queue.after(late_us + (request.timeout_ms + GRACE_MS) * 1_000, Event::Timeout { client, operation });
-        queue.after(late_us, Event::Request { server, operation, request: Box::new(request), context: None });
-    }
-
-    /// A shard of this process gets a request. Returns the number of its call.
-    pub fn note_handed(&mut self, ticket: u64, process: (usize, u64)) -> u64 {
+    fn note_handed(&mut self, ticket: u64, process: (usize, u64)) -> u64 {
         let attempt = &self.tries[(ticket - FIRST_TICKET) as usize];
         self.handed += 1;
         let handed = Handed { process, order: self.handed };
@@ -227,14 +215,12 @@ impl Applications {
         attempt.call
     }
 
-    /// A try ends with an answer, or with `None` because the client gives up. Returns the reply if the call has ended.
-    /// An error if the answer does not fit the command.
-    pub fn end(
+    fn end(
         &mut self,
         ticket: u64,
         answer: Option<ClientAnswer>,
         queue: &mut Queue,
-    ) -> Result<Option<&Reply>, String> {
+    ) -> Result<Option<Ending>, String> {
         let attempt = &mut self.tries[(ticket - FIRST_TICKET) as usize];
         if std::mem::replace(&mut attempt.is_over, true) {
             return Ok(None);
@@ -280,38 +266,36 @@ impl Applications {
             let think_us = if goes_on { 0 } else { self.think_us };
             queue.after(who.rng.u64(0..=think_us), Event::Wake { client: call.client });
         }
-        Ok(Some(&self.calls[number as usize].reply))
+        Ok(Some(match &call.reply {
+            Reply::Rejected => Ending::Rejected,
+            reply if reply.is_unclear() => Ending::Unclear,
+            _ => Ending::Done,
+        }))
     }
 
-    /// Whether a call has not ended.
-    pub fn waits(&self) -> bool {
+    fn waits(&self) -> bool {
         self.clients.iter().any(|client| client.open > 0)
     }
 
-    /// From now on the clients only read each key once, at a strict level.
-    pub fn begin_last_reads(&mut self, queue: &mut Queue) {
+    fn begin_last_reads(&mut self, queue: &mut Queue) {
         self.unread = Some((0..self.keys.all.len()).collect());
         (0..self.clients.len()).for_each(|client| queue.after(0, Event::Wake { client }));
     }
 
-    /// Whether the last reads have begun.
-    pub fn reads_last(&self) -> bool {
-        self.unread.is_some()
-    }
-
-    /// Whether every key has had its last read.
-    pub fn has_read_all(&self) -> bool {
-        self.unread.as_ref().is_some_and(Vec::is_empty) && !self.waits()
-    }
-
-    /// How many read-modify-writes were sent again.
-    pub fn repeats(&self) -> u64 {
+    fn repeats(&self) -> u64 {
         (self.tries.len() - self.calls.len()) as u64
     }
 
-    /// What the clients saw.
-    pub fn into_history(self) -> History {
-        History { keys: self.keys.all, calls: self.calls, health: self.workload.health }
+    fn unread(&self) -> Option<usize> {
+        self.unread.as_ref().map(Vec::len)
+    }
+
+    fn judge(self: Box<Self>, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation> {
+        let history = History { keys: self.keys.all, calls: self.calls, health: self.workload.health };
+        for (number, call) in history.calls.iter().enumerate() {
+            note(&|| format!("call {number} of {:?}: {call}", history.keys[call.key].name));
+        }
+        checkers::check(&history)
     }
 }
 

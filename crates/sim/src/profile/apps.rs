@@ -21,7 +21,7 @@ pub fn plan(base: RunPlan) -> RunPlan {
     let (profile, seed) = (base.profile, base.seed);
     let mut rng = stream(seed, "applications", 0);
     let health = match profile {
-        Profile::AppsHealthy => Health::Healthy,
+        Profile::AppsHealthy | Profile::BatchesHealthy => Health::Healthy,
         Profile::AppsRestarts => Health::Restarts,
         _ => Health::Faults,
     };
@@ -31,7 +31,7 @@ pub fn plan(base: RunPlan) -> RunPlan {
         _ => [3, 5][rng.usize(0..2)],
     };
     // A server takes no fast path for three seconds after it has lost a link. So in some seeds no link is lost.
-    let links_stay = health == Health::Faults && seed.is_multiple_of(3);
+    let links_stay = profile.has_apps() && health == Health::Faults && seed.is_multiple_of(3);
     // Without a fault no frame takes long, and a link always has capacity for answers.
     let (stragglers, answer_budget) = match health {
         Health::Faults => (base.style.straggle_per_mille, base.style.budget / 2),

@@ -143,29 +143,33 @@ impl Profile {
             ],
             Profile::Layout | Profile::Members => LAYOUT,
             Profile::DataCentres => DATA_CENTRES,
-            Profile::AppsThree => &APPS[..APPS.len() - OF_MORE_SERVERS],
-            Profile::AppsFive | Profile::AppsStrict => APPS,
-            Profile::AppsHealthy => &[],
+            Profile::AppsThree | Profile::BatchesThree => &APPS[..APPS.len() - OF_MORE_SERVERS],
+            Profile::AppsFive | Profile::AppsStrict | Profile::BatchesFive => APPS,
+            Profile::BatchesLayout => LAYOUT_AND_LOST_DISK,
+            Profile::AppsHealthy | Profile::BatchesHealthy => &[],
             Profile::AppsRestarts => &[(FaultKind::Orderly, 1)],
             Profile::Long => LONG,
-            Profile::Storm => STORM,
+            Profile::Storm | Profile::BatchesStorm => STORM,
             Profile::Rot => ROT,
-            Profile::Deletes => DELETES,
-            Profile::StandIn => &[
-                (FaultKind::Owners, 6),
-                (FaultKind::CutOwners, 6),
-                (FaultKind::Full, 2),
-                (FaultKind::Kill, 1),
-                (FaultKind::Power, 1),
-                (FaultKind::Restart, 1),
-                (FaultKind::Pause, 1),
-                (FaultKind::OneWay, 1),
-                (FaultKind::Slow, 2),
-                (FaultKind::SlowDisk, 2),
-            ],
+            Profile::Deletes | Profile::BatchesDeletes => DELETES,
+            Profile::StandIn => STAND_IN,
         }
     }
 }
+
+/// All owners of a key are down or cut off at once.
+const STAND_IN: &[(FaultKind, u32)] = &[
+    (FaultKind::Owners, 6),
+    (FaultKind::CutOwners, 6),
+    (FaultKind::Full, 2),
+    (FaultKind::Kill, 1),
+    (FaultKind::Power, 1),
+    (FaultKind::Restart, 1),
+    (FaultKind::Pause, 1),
+    (FaultKind::OneWay, 1),
+    (FaultKind::Slow, 2),
+    (FaultKind::SlowDisk, 2),
+];
 
 /// Faults of servers and links, for applications.
 const APPS: &[(FaultKind, u32)] = &[
@@ -207,6 +211,20 @@ const LAYOUT: &[(FaultKind, u32)] = &[
     (FaultKind::Slow, 3),
     (FaultKind::SlowDisk, 2),
     (FaultKind::Jump, 1),
+];
+
+/// The layout changes while proposals are delayed or cut short, and one server loses its disk.
+const LAYOUT_AND_LOST_DISK: &[(FaultKind, u32)] = &[
+    (FaultKind::Operators, 10),
+    (FaultKind::Lost, 2),
+    (FaultKind::Kill, 2),
+    (FaultKind::Power, 2),
+    (FaultKind::Pause, 2),
+    (FaultKind::OneWay, 3),
+    (FaultKind::Bridge, 2),
+    (FaultKind::Split, 1),
+    (FaultKind::Lag, 3),
+    (FaultKind::SlowDisk, 2),
 ];
 
 /// The data centres are partitioned from each other, and servers crash or restart.

@@ -1,6 +1,10 @@
 //! Connects the applications of a run to its servers, and ends such a run.
 
-use crate::{apps::history::Reply, client::ClientAnswer, event::Event, world::World};
+use crate::{
+    client::ClientAnswer,
+    event::Event,
+    world::{World, sweep::await_sweep},
+};
 use clockwise_core::limits::AWAIT_MS;
 
 /// When applications begin, in microseconds. Servers take no fast path in the first seconds after their start.
@@ -26,7 +30,7 @@ impl World {
 
     /// An application sends its next commands. After the healing it sends only the last reads.
     pub fn wake_application(&mut self, client: usize) {
-        if let Some(apps) = self.apps.as_mut().filter(|apps| !self.healing || apps.reads_last()) {
+        if let Some(apps) = self.apps.as_mut().filter(|apps| !self.healing || apps.unread().is_some()) {
             apps.wake(client, &mut self.queue);
         }
     }
@@ -37,9 +41,7 @@ impl World {
         let is_taken = !matches!(answer, Some(ClientAnswer::Refused));
         let outcome = match apps.end(ticket, answer, &mut self.queue) {
             Ok(None) => return,
-            Ok(Some(Reply::Rejected)) => 1,
-            Ok(Some(reply)) if reply.is_unclear() => 2,
-            Ok(Some(_)) => 0,
+            Ok(Some(ending)) => ending as usize,
             Err(why) => return self.broken = Some(why),
         };
         self.trace.number(outcome as u64);
@@ -60,11 +62,18 @@ impl World {
         self.drain_hints();
         let Some(apps) = &mut self.apps else { return };
         apps.begin_last_reads(&mut self.queue);
-        let has_read_all = |world: &World| world.apps.as_ref().is_some_and(|apps| apps.has_read_all());
+        let has_read_all =
+            |world: &World| world.apps.as_ref().is_some_and(|apps| apps.unread() == Some(0) && !apps.waits());
         let until_us = self.queue.now_us() + LAST_US;
         while !has_read_all(self) && self.queue.now_us() < until_us && self.step() {}
         if !has_read_all(self) && self.broken.is_none() {
             self.broken = Some("some keys cannot be read long after healing".to_owned());
+        }
+        if self.plan.batches.is_some() {
+            await_sweep(self);
+            self.drain_hints();
+            let stats = self.servers.iter().flat_map(|server| server.stats());
+            self.stats.collected = stats.map(|stats| stats.collect.collected).sum();
         }
     }
 }

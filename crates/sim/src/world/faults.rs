@@ -75,7 +75,7 @@ impl World {
 
     /// Sometimes injects a fault while two layouts are valid.
     pub fn strike_change(&mut self, server: usize) {
-        if matches!(self.plan.profile, Profile::Layout | Profile::Members)
+        if matches!(self.plan.profile, Profile::Layout | Profile::Members | Profile::BatchesLayout)
             && chance(&mut self.fault_rng, CHANGE_STRIKES_PER_MILLE)
         {
             let kind = IN_CHANGES[self.fault_rng.usize(0..IN_CHANGES.len())];

@@ -1,7 +1,8 @@
 //! Sets up the cluster with which a run begins.
 
 use crate::{
-    apps,
+    apps::{self, Applications, Users},
+    batches::{self, BatchClients},
     clock::Clock,
     history::append,
     profile::{Maps, RunPlan},
@@ -47,6 +48,21 @@ pub fn first_layout(servers: usize, dcs: usize, replicas: u8, rng: &mut Rng) -> 
     Layout::new(spec).expect("numbers and ids are distinct and N is small")
 }
 
+/// The clients of a plan for applications or for batches.
+pub fn users(plan: &RunPlan) -> Option<Box<dyn Users>> {
+    let (seed, clients, servers) = (plan.seed, plan.clients, plan.shards.len());
+    if let Some(work) = plan.batches.clone() {
+        return Some(Box::new(BatchClients::new(
+            work,
+            seed,
+            clients,
+            servers,
+            (plan.think_us, plan.turn_us),
+        )));
+    }
+    Some(Box::new(Applications::new(plan.apps?, seed, clients, servers, plan.think_us)))
+}
+
 /// One of the servers: a member with that layout, or one that waits to be added.
 pub fn new_server(plan: &RunPlan, index: usize, record: &LayoutRecord, rng: &mut Rng) -> SimServer {
     let member = record.layout().spec().members.get(index);
@@ -59,7 +75,11 @@ pub fn new_server(plan: &RunPlan, index: usize, record: &LayoutRecord, rng: &mut
         hints: plan.hints,
         capacity: plan.capacity,
         rmw: plan.rmw,
-        apply: if plan.apps.is_some() { apps::apply } else { append },
+        apply: match (&plan.apps, &plan.batches) {
+            (Some(_), _) => apps::apply,
+            (_, Some(_)) => batches::apply,
+            _ => append,
+        },
         map: match plan.maps {
             Maps::None => None,
             Maps::Same => Some(routing_map(plan, 0)),

@@ -1,0 +1,83 @@
+//! How a run drives clients that keep their own history, and what all such clients share.
+
+use crate::{
+    checkers::Violation,
+    client::ClientAnswer,
+    clock::WALL_BASE_MS,
+    event::{Event, Queue},
+};
+use clockwise_core::{request::Request, slot::Slot};
+
+/// The ticket of the first request. Lower tickets belong to the operations of other clients.
+pub const FIRST_TICKET: u64 = 1 << 32;
+/// How many times at most a client sends a read-modify-write with a retry token.
+pub const TRIES: u8 = 6;
+/// How long a client waits after the deadline of its request, in milliseconds.
+const GRACE_MS: u64 = 500;
+/// Longest time that a request takes to its server, in microseconds.
+const CLIENT_LATENCY_US: u64 = 400;
+
+/// How a call has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Ending {
+    /// It is done.
+    Done,
+    /// It was certainly not applied.
+    Rejected,
+    /// It may take effect at any later time, or never.
+    Unclear,
+}
+
+/// All clients of a run.
+pub trait Users {
+    /// The slots for which clients compete now. Faults aim at their owners.
+    fn contended(&self) -> Vec<Slot>;
+
+    /// A client sends its next commands, unless it waits for replies.
+    fn wake(&mut self, client: usize, queue: &mut Queue);
+
+    /// A shard of this process gets a request. Returns the number of its call.
+    fn note_handed(&mut self, ticket: u64, process: (usize, u64)) -> u64;
+
+    /// A try ends with an answer, or with `None` because the client gives up. Returns how the call has ended, if it has.
+    /// An error if the answer does not fit the command.
+    fn end(
+        &mut self,
+        ticket: u64,
+        answer: Option<ClientAnswer>,
+        queue: &mut Queue,
+    ) -> Result<Option<Ending>, String>;
+
+    /// Whether a call has not ended.
+    fn waits(&self) -> bool;
+
+    /// From now on the clients only read each key once.
+    fn begin_last_reads(&mut self, queue: &mut Queue);
+
+    /// How many of the last reads are still to be sent. `None` until they begin.
+    fn unread(&self) -> Option<usize>;
+
+    /// How many read-modify-writes were sent again.
+    fn repeats(&self) -> u64;
+
+    /// Checks what the clients saw. `note` gets a line for each call.
+    fn judge(self: Box<Self>, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation>;
+}
+
+/// The name of a retry token that is made at this time.
+pub fn token_name(made_us: u64, rest: u64) -> u128 {
+    u128::from(WALL_BASE_MS + made_us / 1_000) << 80 | 7 << 76 | u128::from(rest)
+}
+
+/// Sends a request after `late_us`, and lets the client give up some time after the deadline.
+pub fn send_try(
+    (client, operation): (usize, u64),
+    server: usize,
+    request: Request,
+    late_us: u64,
+    queue: &mut Queue,
+) {
+    let late_us = late_us + CLIENT_LATENCY_US;
+    queue.after(late_us + (request.timeout_ms + GRACE_MS) * 1_000, Event::Timeout { client, operation });
+    queue.after(late_us, Event::Request { server, operation, request: Box::new(request), context: None });
+}

@@ -1,0 +1,43 @@
+//! The plans of the profiles whose clients use batches.
+
+use super::{Profile, RunPlan};
+use crate::{
+    batches::{BatchWork, history::GroupKind},
+    random::{chance, stream},
+};
+use clockwise_core::shard::Capacity;
+
+/// A promise table of this size holds a few batches of pages.
+const LEAST_PROMISES: usize = 200;
+
+/// Turns a plan for applications into one for batches.
+pub fn plan(base: RunPlan) -> RunPlan {
+    use GroupKind::{Accounts, Hashes, Jobs, Lists, Mixed, Registers, SortedSets};
+    let Some(workload) = base.apps else { return base };
+    let mut rng = stream(base.seed, "batches", 0);
+    let (servers, replicas) = match base.profile {
+        Profile::BatchesThree => (3, 3),
+        Profile::BatchesFive => (rng.usize(5..=6), 5),
+        Profile::BatchesLayout | Profile::BatchesStorm => (rng.usize(4..=5), 3),
+        _ => (rng.usize(3..=4), 3),
+    };
+    // With few groups, calls meet on the same keys more often.
+    let mut kinds: Vec<GroupKind> =
+        (0..rng.usize(1..=2)).map(|_| [Accounts, Registers, Mixed][rng.usize(0..3)]).collect();
+    if rng.bool() {
+        kinds.push([Jobs, Jobs, Lists, Hashes, SortedSets][rng.usize(0..5)]);
+    }
+    let deletes = base.profile == Profile::BatchesDeletes;
+    RunPlan {
+        apps: None,
+        batches: Some(BatchWork { health: workload.health, kinds, tags: rng.usize(1..=2) }),
+        shards: (0..servers).map(|_| rng.u16(1..=2)).collect(),
+        replicas,
+        clients: rng.usize(4..=12),
+        think_us: if deletes { 1_000 * rng.u64(1_000..=2_000) } else { base.think_us },
+        cold: chance(&mut rng, 100),
+        anti_entropy: base.anti_entropy || deletes || base.profile == Profile::BatchesStorm,
+        capacity: Capacity { promises: base.capacity.promises.max(LEAST_PROMISES), ..base.capacity },
+        ..base
+    }
+}
