@@ -6,6 +6,8 @@ mod cluster;
 mod anti_entropy;
 #[path = "coordinator/attached.rs"]
 mod attached;
+#[path = "coordinator/batches/mod.rs"]
+mod batches;
 #[path = "coordinator/chains.rs"]
 mod chains;
 #[path = "coordinator/commits.rs"]

@@ -107,6 +107,7 @@ fn bugs(name: &str) -> Option<Vec<Bug>> {
         .chain(Bug::OF_CHANGES)
         .chain(Bug::OF_DECISIONS)
         .chain(Bug::OF_ATTACHING)
+        .chain(Bug::OF_BATCHES)
         .chain(Bug::OF_COMMITS)
         .chain(Bug::OF_DEFAULTS);
     all.into_iter().find(|bug| format!("{bug:?}").eq_ignore_ascii_case(name)).map(|bug| vec![bug])

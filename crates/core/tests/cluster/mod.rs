@@ -4,6 +4,7 @@
 //! Every test also checks that no request is answered twice.
 
 mod memory;
+mod several;
 
 pub use memory::Memory;
 
@@ -95,9 +96,12 @@ fn first(layout: Arc<Layout>) -> Arc<LayoutRecord> {
 }
 
 /// Changes for tests: `+` adds a number, `?` sets a value if there is none, `=` only reads. Each returns the value after
-/// it. `#` and a text stores the text as a typed value.
-fn apply(change: &Bytes, Target { old, .. }: Target<'_>, _: Conditions) -> Changed {
-    let old = old.map(|old| old.bytes.clone());
+/// it. `#` and a text stores the text as a typed value. `&` begins a change of [`several`].
+fn apply(change: &Bytes, target: Target<'_>, _: Conditions) -> Changed {
+    if let Some(change) = change.strip_prefix(b"&") {
+        return several::apply(change, target).unwrap_or_else(|_| Changed::new(Effect::None, Bytes::new()));
+    }
+    let old = target.old.map(|old| old.bytes.clone());
     let number = |bytes: &[u8]| {
         std::str::from_utf8(bytes).ok().and_then(|text| text.parse::<i64>().ok()).expect("a number")
     };

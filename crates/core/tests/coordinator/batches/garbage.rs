@@ -1,0 +1,47 @@
+//! Batches beside GC, and the sweep of pages (rules R54 and R55).
+
+use super::scene::{A, ALL, B, BatchScene, C, Step};
+use crate::cluster::Cluster;
+use clockwise_core::{bug::Bug, pages::PageId, slot::Slot};
+
+/// The batch has read x before the `DEL`. If GC removed the delete, the batch would bring the value back.
+#[test]
+fn a_delete_that_a_held_batch_does_not_know_is_not_collected() {
+    let value = |bug| {
+        let mut cluster = Cluster::new(3, 3, bug);
+        cluster.collect(bug);
+        let mut scene = BatchScene::of(cluster);
+        scene.write(&ALL, "{k}x", Some("9"));
+        scene.leave_open(A, "1XY");
+        scene.write(&[B, C], "{k}x", None);
+        scene.pass(60_000, &ALL, &[Step::Settle]);
+        scene.end()
+    };
+    assert_eq!([Bug::None, Bug::CollectedUnderBatch].map(value), [",1", "91,1"]);
+}
+
+fn page(number: u64) -> bytes::Bytes {
+    PageId { generation: 1, number }.key(Slot::of(b"k"))
+}
+
+/// A read repair has brought the pages to A, but not their root.
+#[test]
+fn the_sweep_asks_a_majority_for_the_root() {
+    let value = |bug| {
+        let mut scene = BatchScene::new(3, bug);
+        scene.run(&[B, C], "0x^");
+        assert_eq!([0, 1].map(|number| scene.get(&[A, B], page(number))), ["{k}x"; 2]);
+        scene.pass(30_000, &ALL, &[]);
+        scene.get(&ALL, page(1))
+    };
+    assert_eq!([Bug::None, Bug::SweepAlone].map(value), ["{k}x", ""]);
+}
+
+#[test]
+fn the_pages_of_an_overwritten_root_are_deleted() {
+    let mut scene = BatchScene::new(3, Bug::None);
+    scene.run(&ALL, "0x^");
+    scene.write(&ALL, "{k}x", Some("9"));
+    scene.pass(30_000, &ALL, &[]);
+    assert_eq!([0, 1].map(|number| scene.get(&ALL, page(number))), [""; 2]);
+}

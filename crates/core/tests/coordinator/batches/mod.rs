@@ -1,0 +1,9 @@
+//! Batches: proposals for several keys of a slot (rules R49 to R55). Each bug of [`Bug::OF_BATCHES`] has a scene that ends differently
+//! with it.
+//!
+//! [`Bug::OF_BATCHES`]: clockwise_core::bug::Bug::OF_BATCHES
+
+mod garbage;
+mod proposing;
+mod scene;
+mod settling;

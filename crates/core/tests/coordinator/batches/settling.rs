@@ -1,0 +1,119 @@
+//! When an owner may drop a batch, and when it may propose one again (rules R52 and R53).
+
+use super::scene::{A, ALL, B, BatchScene, C, D, E, Step};
+use clockwise_core::bug::Bug;
+
+/// B and C decide a batch. A `GET` begins, and A answers it from its old record. Then A and B enter the batch and drop it, and `meanwhile`
+/// happens. Only then does the `GET` reach C, which has never had the commit.
+fn slow_get(bug: Bug, meanwhile: fn(&mut BatchScene)) -> String {
+    let mut scene = BatchScene::new(3, bug);
+    scene.decide(&[B, C], "1XY");
+    let (get, requests) = scene.begin_get(A, "{k}y", &[B]);
+    scene.resend(Step::Commit, &[A]);
+    scene.talk(&[A, B], &[]);
+    assert!(!scene.holds(B) && scene.holds(C));
+    meanwhile(&mut scene);
+    scene.cluster.queue.extend(requests);
+    scene.reply(get, &[A, C])
+}
+
+#[test]
+fn nothing_replaces_a_held_batch() {
+    let later_batch = |scene: &mut BatchScene| {
+        scene.run(&[B, A], "2XZ");
+        scene.resend(Step::Accept, &[C]);
+        scene.talk(&ALL, &[]);
+    };
+    assert_eq!([Bug::None, Bug::BatchReplaced].map(|bug| slow_get(bug, later_batch)), ["1", ""]);
+}
+
+#[test]
+fn an_owner_that_lacks_the_writes_keeps_a_released_batch() {
+    let release = |scene: &mut BatchScene| {
+        scene.resend(Step::Release, &[C]);
+        scene.talk(&ALL, &[]);
+    };
+    assert_eq!([Bug::None, Bug::ReleasedWhileBehind].map(|bug| slow_get(bug, release)), ["1", ""]);
+}
+
+#[test]
+fn an_overtaken_batch_is_dropped_after_a_fetch() {
+    let settle = |scene: &mut BatchScene| {
+        scene.run(&[B, A], "2XZ");
+        scene.await_settling(C);
+        scene.talk(&ALL, &[]);
+        assert!(!scene.holds(C));
+    };
+    assert_eq!([Bug::None, Bug::DroppedWithoutFetch].map(|bug| slow_get(bug, settle)), ["1", ""]);
+}
+
+/// E settles a batch that it lacks. C promises before it has the writes, and D after a later change of x has reached it, but not y.
+#[test]
+fn the_answers_to_the_promise_are_no_fetch() {
+    let read = |bug| {
+        let mut scene = BatchScene::new(5, bug);
+        scene.decide(&[A, B, E], "1XY");
+        scene.cluster.servers[E as usize - 1].skew_ms = 200;
+        scene.await_settling(E);
+        scene.talk(&[C, E], &[]);
+        let (get, requests) = scene.begin_get(C, "{k}y", &[A, B]);
+        scene.cluster.queue.extend(requests);
+        scene.talk(&[C, D], &[]);
+        let requests = scene.late.pop();
+        scene.resend(Step::Commit, &[B, C]);
+        scene.talk(&[A, B, C], &[]);
+        scene.run(&[A, B, D], "2XZ");
+        scene.resend(Step::Settle, &[D]);
+        scene.talk(&[C, D, E], &[]);
+        assert!(!scene.holds(E));
+        scene.cluster.queue.extend(requests);
+        scene.reply(get, &[C, D, E])
+    };
+    assert_eq!([Bug::None, Bug::FetchFromPromises].map(read), ["1", ""]);
+}
+
+/// Only B enters the batch. A later change of x must not overtake it while A and C lack y.
+#[test]
+fn an_owner_keeps_a_batch_until_a_majority_has_its_writes() {
+    let read = |bug| {
+        let mut scene = BatchScene::new(3, bug);
+        scene.decide(&[B, C], "1XY");
+        scene.begin(A, "2XZ");
+        for _ in 0..5 {
+            scene.talk(&[A, B], &[]);
+            scene.tick(&[A]);
+        }
+        scene.get(&[C, A], "{k}y")
+    };
+    assert_eq!([Bug::None, Bug::DroppedWhenEntered].map(read), ["1", ""]);
+}
+
+/// B settles its old batch while C holds a decided one. B's accept arrives after that one is released.
+#[test]
+fn a_batch_below_another_proposal_is_not_proposed_again() {
+    let values = |bug| {
+        let mut scene = BatchScene::new(3, bug);
+        scene.leave_open(B, "1XY");
+        scene.decide(&[A, C], "2XY");
+        scene.late.retain(|(_, to, _)| to.0 == C);
+        scene.await_settling(B);
+        scene.talk(&[B, C], &[Step::Accept]);
+        scene.resend(Step::Commit, &[C]);
+        scene.talk(&[A, C], &[]);
+        scene.resend(Step::Accept, &[C]);
+        scene.talk(&[B, C], &[]);
+        scene.end()
+    };
+    assert_eq!([Bug::None, Bug::LowerBatchAdopted].map(values), ["2,2", "1,1"]);
+}
+
+#[test]
+fn a_batch_below_a_decision_is_not_proposed_again() {
+    let values = |bug| {
+        let mut scene = BatchScene::new(3, bug);
+        scene.leave_open(C, "1XY");
+        scene.run(&[A, B], "2X");
+        scene.end()
+    };
+    assert_eq!([Bug::None, Bug::ObsoleteBatchAdopted].map(values), ["2,", "1,1"]);
+}
