@@ -105,9 +105,9 @@ pub enum Task {
     Transaction(Vec<Access>),
     /// A strict `GET`.
     Get,
-    /// A strict `SET`, perhaps with a time to live in milliseconds.
+    /// `SET`, perhaps with a time to live in milliseconds.
     Set(Option<u64>),
-    /// A strict `DEL`.
+    /// `DEL`.
     Del,
     /// A causal write without a context.
     Sibling,

@@ -147,7 +147,10 @@ impl BatchClients {
         let is_hurried = self.work.health == Health::Faults && chance(&mut self.rng, 200);
         let request = Request {
             key: group.key(key),
-            level: Level { need: Need::Quorum, strict: !op.is_decided() || self.rng.bool() },
+            level: Level {
+                need: Need::Quorum,
+                strict: matches!(call.task, Task::Get | Task::Sibling) || self.rng.bool(),
+            },
             op,
             timeout_ms: if is_hurried { self.rng.u64(100..700) } else { DEFAULT_TIMEOUT_MS },
         };

@@ -79,6 +79,10 @@ pub fn returned(call: &GroupCall, outcome: &Outcome, wall_ms: u64) -> Result<Ret
         (_, Outcome::Unknown { .. }) => Some(Returned::Unknown),
         (Task::Get, Outcome::Read(read)) => Some(read_result(call, &read.record, wall_ms)),
         (Task::Get, _) => None,
+        // What a stand-in has acknowledged may take effect late.
+        (Task::Set(_) | Task::Del, Outcome::Written(it)) if it.receipt.acks.iter().any(|ack| !ack.owner) => {
+            Some(Returned::Unknown)
+        }
         (_, Outcome::Written(_)) => Some(Returned::Done),
         (Task::Transaction(_), Outcome::Changed(changed)) => {
             Some(registers_in(&changed.reply)).filter(|read| !read.is_empty()).map(Returned::Registers)

@@ -1,8 +1,9 @@
 //! The plans of the profiles whose clients use batches.
 
-use super::{Profile, RunPlan};
+use super::{Profile, RunPlan, faults::FaultKind};
 use crate::{
     batches::{BatchWork, history::GroupKind},
+    network::Style,
     random::{chance, stream},
 };
 use clockwise_core::shard::Capacity;
@@ -28,14 +29,21 @@ pub fn plan(base: RunPlan) -> RunPlan {
         kinds.push([Jobs, Jobs, Lists, Hashes, SortedSets][rng.usize(0..5)]);
     }
     let deletes = base.profile == Profile::BatchesDeletes;
+    // The rebuild of all slots costs more than the rest of a run. On slow disks or narrow links it outlasts the run.
+    let mut weights = base.weights;
+    weights[FaultKind::Lost as usize] *= u32::from(chance(&mut rng, 250));
+    let loses_disk = weights[FaultKind::Lost as usize] > 0;
     RunPlan {
+        weights,
+        style: if loses_disk { Style { budget: 512, answer_budget: 256, ..base.style } } else { base.style },
+        gap_us: base.gap_us * rng.u64(1..=3),
         apps: None,
         batches: Some(BatchWork { health: workload.health, kinds, tags: rng.usize(1..=2) }),
         shards: (0..servers).map(|_| rng.u16(1..=2)).collect(),
         replicas,
         clients: rng.usize(4..=12),
         think_us: if deletes { 1_000 * rng.u64(1_000..=2_000) } else { base.think_us },
-        cold: chance(&mut rng, 100),
+        cold: !loses_disk && chance(&mut rng, 150),
         anti_entropy: base.anti_entropy || deletes || base.profile == Profile::BatchesStorm,
         capacity: Capacity { promises: base.capacity.promises.max(LEAST_PROMISES), ..base.capacity },
         ..base

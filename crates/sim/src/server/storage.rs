@@ -36,6 +36,8 @@ pub struct ShardStore {
     pub engine: Box<Engine>,
     /// Whether every lookup waits for the disk.
     cold: bool,
+    /// If `cold`: the keys that were written in this step. Tasks that have waited for the same lookup rely on finding them.
+    written: Vec<Vec<u8>>,
     /// Answers to lookups that must seem to come from the disk.
     waiting: Vec<Loaded>,
     jobs: u64,
@@ -72,7 +74,13 @@ impl Disk {
     pub fn open(&mut self, shards: u16, bug: Bug) -> Result<Vec<ShardStore>, String> {
         let engines = self.files.open(shards, self.rng.u64(..), bug)?;
         let cold = self.cold;
-        let store = |engine| ShardStore { engine: Box::new(engine), cold, waiting: Vec::new(), jobs: 0 };
+        let store = |engine| ShardStore {
+            engine: Box::new(engine),
+            cold,
+            written: Vec::new(),
+            waiting: Vec::new(),
+            jobs: 0,
+        };
         Ok(engines.into_iter().map(store).collect())
     }
 
@@ -171,8 +179,17 @@ impl ShardStore {
         ranges.iter().flat_map(|range| range.slots()).collect()
     }
 
+    fn note_written(&mut self, mutations: &[Mutation<'_>]) {
+        for mutation in mutations.iter().filter(|_| self.cold) {
+            if let Mutation::Put { key, .. } | Mutation::Forget { key, .. } = mutation {
+                self.written.push(key.to_vec());
+            }
+        }
+    }
+
     /// New work for the disk since the last call.
     pub fn take_work(&mut self) -> Vec<DiskWork> {
+        self.written.clear();
         let mut jobs = Vec::new();
         self.engine.take_jobs(&mut jobs);
         let waiting = std::mem::take(&mut self.waiting).into_iter().map(DiskWork::Loaded);
@@ -183,6 +200,7 @@ impl ShardStore {
 impl Storage for ShardStore {
     fn get(&mut self, slot: Slot, key: &[u8]) -> Lookup {
         let (found, probe) = match self.engine.get(slot, key) {
+            found if self.written.iter().any(|written| written == key) => return found,
             Lookup::Hit(found) if self.cold => (Some(found), Probe::default()),
             Lookup::Miss(probe) if self.cold => (None, probe),
             other => return other,
@@ -206,10 +224,12 @@ impl Storage for ShardStore {
     }
 
     fn apply(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
+        self.note_written(mutations);
         self.engine.apply(slot, mutations)
     }
 
     fn apply_decided(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
+        self.note_written(mutations);
         self.engine.apply_decided(slot, mutations)
     }
 

@@ -2,6 +2,7 @@
 
 use crate::{
     clock::WALL_BASE_MS,
+    profile::Maps,
     server::{ProcessState, SimServer},
     world::World,
 };
@@ -18,9 +19,10 @@ const SWEEP_US: u64 = 120_000_000;
 /// How often the stores are read, in microseconds.
 const STEP_US: u64 = 2_000_000;
 
-/// Waits until every live page belongs to a live root. Only anti-entropy brings the first owner the pages that it has missed.
+/// Waits until every live page belongs to a live root. Only anti-entropy brings the first owner the pages that it has missed. While
+/// the routing maps differ, a slot may have no server that takes itself for the proposer.
 pub fn await_sweep(world: &mut World) {
-    if !world.plan.anti_entropy {
+    if !world.plan.anti_entropy || world.plan.maps == Maps::Different {
         return;
     }
     let until_us = world.queue.now_us() + SWEEP_US;
