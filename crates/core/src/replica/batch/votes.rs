@@ -8,7 +8,7 @@ use crate::{
     bug::Bug,
     hlc::Hlc,
     ids::{Actor, Dot, Lsn, MemberNumber},
-    limits::RECORD_BYTES,
+    limits::{BATCH_KEYS, RECORD_BYTES},
     message::{
         Batch, BatchAnswer, BatchFate, BatchId, Body, KeysQuestion, KeysReport, Purpose, StampedRecord,
     },
@@ -56,7 +56,10 @@ pub(super) fn report(
     cx: &mut Context<'_>,
 ) -> Answered {
     let keys = || question.keys.iter().map(|(key, _)| key);
-    if !cx.may_vote(slot) {
+    // An owner that is barred from voting still settles what it holds, and needs its own records for that.
+    let settles =
+        from == cx.config.me && matches!(question.purpose, Purpose::Settle { .. } | Purpose::Fetch { .. });
+    if !(cx.may_vote(slot) || settles && cx.is_barred(slot) && cx.holds(slot) && !cx.withholds(slot)) {
         return REFUSED;
     }
     // Rule R5: raise the watermarks first, then read.
@@ -182,11 +185,19 @@ pub(crate) fn space_use(batch: &Batch) -> SpaceUse {
 /// Whether the watermarks, the table of proposals and the disk allow a batch (rule R31).
 fn is_admitted(slot: Slot, batch: &Batch, is_own: bool, cx: &mut Context<'_>) -> bool {
     let (meta, usage) = (cx.stored_meta(slot), space_use(batch));
-    // A batch that is settled frees entries at other owners, so it has a higher limit.
-    let most = cx.config.capacity.proposals * if batch.dot() == batch.origin.dot { 1 } else { 2 };
+    let (entries, most) = (cx.replica.acceptor.proposals.len(), cx.config.capacity.proposals);
+    // A batch that is settled frees entries, so it has a higher limit. One new batch may have exceeded the lower limit by all its keys.
+    let has_room = match batch.dot() == batch.origin.dot {
+        true => entries < most,
+        false => {
+            entries < 2 * (most + BATCH_KEYS)
+                || is_own
+                || cx.replica.batches.held.batches.contains_key(&(slot, batch.origin))
+        }
+    };
     batch.watermark >= meta.watermark
         && batch.writes[0].time > meta.fence
-        && (cx.replica.acceptor.proposals.len() < most || batch.dot() != batch.origin.dot && is_own)
+        && has_room
         && if is_own { cx.admits_for(usage).is_ok() } else { cx.admits_begun(usage) }
 }
 

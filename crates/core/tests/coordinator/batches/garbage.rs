@@ -14,10 +14,12 @@ fn a_delete_that_a_held_batch_does_not_know_is_not_collected() {
         scene.write(&ALL, "{k}x", Some("9"));
         scene.leave_open(A, "1XY");
         scene.write(&[B, C], "{k}x", None);
-        scene.pass(60_000, &ALL, &[Step::Settle]);
-        scene.end()
+        scene.pass(30_000, &ALL, &[Step::Settle]);
+        scene.await_settling(A);
+        scene.talk(&ALL, &[]);
+        ["{k}x", "{k}y"].map(|key| scene.get(&[B, C], key))
     };
-    assert_eq!([Bug::None, Bug::CollectedUnderBatch].map(value), [",1", "91,1"]);
+    assert_eq!([Bug::None, Bug::CollectedUnderBatch].map(value), [["", "1"], ["91", "1"]]);
 }
 
 fn page(number: u64) -> bytes::Bytes {

@@ -12,7 +12,7 @@ fn keys_that_are_only_read_belong_to_the_batch() {
         replies.sort();
         replies
     };
-    assert_eq!(crosswise(Bug::None), [",", ",2"]);
+    assert_eq!(crosswise(Bug::None), [",", ",1"]);
     assert_eq!(crosswise(Bug::ReadKeysFree), [",", ","]);
 }
 

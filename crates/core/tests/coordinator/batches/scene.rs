@@ -28,6 +28,7 @@ pub const ALL: [u32; 3] = [A, B, C];
 /// The kinds of messages that scenes tell apart.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Step {
+    Prepare,
     Settle,
     Accept,
     Commit,
@@ -45,6 +46,7 @@ fn step_of(body: &Body) -> Step {
             BatchRequest::Commit { .. } => Step::Commit,
             BatchRequest::Release { .. } => Step::Release,
         },
+        Body::Prepare { .. } => Step::Prepare,
         Body::BatchAck { .. } => Step::Answer,
         _ => Step::Other,
     }
@@ -93,7 +95,7 @@ impl BatchScene {
         let set =
             |value: &'static str| Op::Set { basis: Basis::Plain, value: value.into(), expires_ms: None };
         let op = value.map_or(Op::Delete { basis: Basis::Plain }, set);
-        let ticket = self.cluster.begin(servers[0], key, op, Level::MAJORITY);
+        let ticket = self.cluster.begin(servers[0], key, op, Level::DEFAULT);
         self.reply(ticket, servers);
     }
 

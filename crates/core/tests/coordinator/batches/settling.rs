@@ -1,7 +1,8 @@
 //! When an owner may drop a batch, and when it may propose one again (rules R52 and R53).
 
 use super::scene::{A, ALL, B, BatchScene, C, D, E, Step};
-use clockwise_core::bug::Bug;
+use crate::cluster::Cluster;
+use clockwise_core::{bug::Bug, shard::Capacity, slot::Slot};
 
 /// B and C decide a batch. A `GET` begins, and A answers it from its old record. Then A and B enter the batch and drop it, and `meanwhile`
 /// happens. Only then does the `GET` reach C, which has never had the commit.
@@ -52,8 +53,12 @@ fn an_overtaken_batch_is_dropped_after_a_fetch() {
 fn the_answers_to_the_promise_are_no_fetch() {
     let read = |bug| {
         let mut scene = BatchScene::new(5, bug);
-        scene.decide(&[A, B, E], "1XY");
-        scene.cluster.servers[E as usize - 1].skew_ms = 200;
+        scene.begin(A, "1XY");
+        scene.talk(&[A, B, E], &[Step::Commit]);
+        assert_eq!(scene.get(&[A, C, D], "{k}x"), "1");
+        // The later change begins just before E settles, so it has the lower ballot.
+        scene.cluster.mono_ms += 4_900;
+        let later = scene.begin(D, "2X");
         scene.await_settling(E);
         scene.talk(&[C, E], &[]);
         let (get, requests) = scene.begin_get(C, "{k}y", &[A, B]);
@@ -62,7 +67,8 @@ fn the_answers_to_the_promise_are_no_fetch() {
         let requests = scene.late.pop();
         scene.resend(Step::Commit, &[B, C]);
         scene.talk(&[A, B, C], &[]);
-        scene.run(&[A, B, D], "2XZ");
+        scene.resend(Step::Prepare, &[A, B]);
+        assert_eq!(scene.reply(later, &[A, B, D]), "1");
         scene.resend(Step::Settle, &[D]);
         scene.talk(&[C, D, E], &[]);
         assert!(!scene.holds(E));
@@ -79,7 +85,7 @@ fn an_owner_keeps_a_batch_until_a_majority_has_its_writes() {
         let mut scene = BatchScene::new(3, bug);
         scene.decide(&[B, C], "1XY");
         scene.begin(A, "2XZ");
-        for _ in 0..5 {
+        for _ in 0..100 {
             scene.talk(&[A, B], &[]);
             scene.tick(&[A]);
         }
@@ -116,4 +122,28 @@ fn a_batch_below_a_decision_is_not_proposed_again() {
         scene.end()
     };
     assert_eq!([Bug::None, Bug::ObsoleteBatchAdopted].map(values), ["2,", "1,1"]);
+}
+
+#[test]
+fn a_batch_that_fills_the_table_of_proposals_is_settled() {
+    let mut cluster = Cluster::new(3, 3, Bug::None);
+    cluster.shrink(Capacity { proposals: 1, ..Capacity::default() }, Bug::None);
+    let mut scene = BatchScene::of(cluster);
+    let ticket = scene.begin(A, "1XYZ");
+    scene.talk(&ALL, &[Step::Accept]);
+    scene.resend(Step::Accept, &ALL);
+    scene.talk(&ALL, &[Step::Answer]);
+    assert_eq!(scene.reply(ticket, &ALL), ",,");
+    assert_eq!(scene.end(), "1,1");
+}
+
+#[test]
+fn an_owner_that_may_have_lost_proposals_settles_its_batch_without_its_own_vote() {
+    let mut scene = BatchScene::new(3, Bug::None);
+    scene.leave_open(C, "1XY");
+    scene.cluster.servers[C as usize - 1].store.damage(Slot::of(b"k").hints(), b"another proposal");
+    scene.cluster.start_again(C, Bug::None);
+    scene.pass(10_000, &[A, C], &[]);
+    assert!(scene.holds(C), "A and C are no majority");
+    assert_eq!(scene.end(), "1,1");
 }

@@ -100,7 +100,7 @@ impl BatchProposer<'_> {
                     let (fence, watermark) = (report.stamp.fence, report.stamp.watermark);
                     cx.raise_watermarks(slot, Watermarks { fence, watermark });
                 }
-                round.votes.counted.push(from);
+                round.votes.counted.extend((from != me || !cx.is_barred(slot)).then_some(from));
                 reports.push(report);
             }
             // This owner's records may be the only ones that still show a later decision.
