@@ -44,6 +44,8 @@ fn a_list_is_read_copied_and_trimmed(len: usize, element: fn(usize) -> String) {
     assert_eq!(fill(&mut client, "RPUSH l", 0..len, element).pop(), Some(len.to_string()));
     assert!(is_range(&other.say("LRANGE l 500 599"), 500..600));
     assert!(is_range(&other.say("LRANGE l 0 -1"), 0..len));
+    assert!(is_range(&other.say("LRANGE l 5 4"), 0..0));
+    assert_eq!(other.say(&format!("LINDEX l {len}")), Reply::Null);
 
     assert_eq!([client.text("EXPIRE l 5000"), client.text("COPY l copy")], ["1", "1"]);
     assert_eq!(client.text("RENAME copy renamed"), "OK");

@@ -171,8 +171,9 @@ fn follows_root(handler: &mut Handler<'_>, seq: Seq, root: Entry) -> bool {
     };
     let ReplyKind::Read(read) = kind else { return false };
     let slot = SlotDraft::new(key, &NoKeys, Conditions::at(reading.now.wall_ms));
-    read.reply(&draft_for_read(Some(root), &reading).in_slot(&slot, key));
-    if slot.fault().is_none() {
+    let reply = read.reply(&draft_for_read(Some(root.clone()), &reading).in_slot(&slot, key));
+    // The usual reply is made without a slot. That fails for a read that opens the tree, even if it needs no page.
+    if slot.fault().is_none() && reply == read.reply(&draft_for_read(Some(root), &reading)) {
         return false;
     }
     if slot.fault() == Some(Fault::TooLarge) || read.args().frame_bytes() > CHANGE_BYTES / 2 {
