@@ -142,6 +142,8 @@ fn random_commands_on_large_collections_are_answered_as_by_redis() {
         let commands = large::large_sequence(seed, family, LENGTH);
         let protocol = if seed % 2 == 0 { "2" } else { "3" };
         if let Some(difference) = pair.run(protocol, &commands, &mut BTreeSet::new()) {
+            // The search for a shorter sequence may take minutes.
+            println!("seed {seed}: {difference}");
             differences.entry(difference.name.clone()).or_insert_with(|| {
                 format!("seed {seed}, RESP{protocol}:\n{}", pair.shorten(protocol, commands, difference))
             });
@@ -152,6 +154,9 @@ fn random_commands_on_large_collections_are_answered_as_by_redis() {
                         .insert(scan.to_owned(), format!("seed {seed}: {scan} {key} finds other items"));
                 }
             }
+        }
+        if differences.len() >= DIFFERENCES / 4 {
+            break;
         }
     }
     println!("{} replies compared", pair.compared);

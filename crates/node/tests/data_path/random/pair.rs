@@ -41,6 +41,13 @@ pub struct Difference {
     theirs: Vec<u8>,
 }
 
+impl std::fmt::Display for Difference {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let [ours, theirs] = [&self.ours, &self.theirs].map(|reply| reply.escape_ascii().to_string());
+        write!(f, "{} differs\n  Clockwise: {ours:.SHOWN$}\n  Redis:     {theirs:.SHOWN$}", self.name)
+    }
+}
+
 /// The length of the first reply, if all of it is there.
 pub fn length(bytes: &[u8]) -> Option<usize> {
     let header = bytes.windows(2).position(|pair| pair == b"\r\n")? + 2;
@@ -203,8 +210,7 @@ impl Pair {
             format!("  {:.SHOWN$}\n", words.iter().map(quoted).collect::<Vec<_>>().join(" "))
         };
         let lines: String = commands.iter().map(line).collect();
-        let [ours, theirs] = [last.ours, last.theirs].map(|reply| reply.escape_ascii().to_string());
-        format!("{lines}  Clockwise: {ours:.SHOWN$}\n  Redis:     {theirs:.SHOWN$}")
+        format!("{lines}  {last}")
     }
 }
 
