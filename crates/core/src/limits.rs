@@ -301,7 +301,7 @@ pub const RELEASED_BATCHES: usize = 32;
 pub const REMEMBERED_BATCHES: usize = 16_384;
 /// Most bytes of records that a shard keeps for batches after the disk has returned them.
 pub const LOADED_BYTES: usize = 64 * 1024 * 1024;
-/// How long such a record is kept, in milliseconds.
+/// How long such a record is kept without use, and how long a request about a batch waits for records, in milliseconds.
 pub const LOADED_MS: u64 = 2_000;
 /// Most pages that one batch of the sweep deletes.
 pub const PAGE_SWEEP_PAGES: usize = 128;

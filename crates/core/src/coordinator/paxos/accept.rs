@@ -15,7 +15,7 @@ use super::{
 use crate::{
     bug::Bug,
     coordinator::{
-        operation::{IN_FLIGHT, Operation, OperationKind, WriteOp},
+        operation::{IN_FLIGHT, Operation, OperationKind, Origin, WriteOp},
         remaining_ms,
     },
     gossip::ProtocolLevel,
@@ -88,6 +88,8 @@ impl Proposer<'_> {
                 None => {
                     operation.level == leader.level
                         && first.request.groups_with(&rmw.request)
+                        // A follower that needs a batch would make a recovery begin again.
+                        && !(leader.origin == Origin::NoClient && self.paxos.batches.has_queue(leader.slot))
                         && !operation.is_late(cx.now.mono_ms)
                 }
             };

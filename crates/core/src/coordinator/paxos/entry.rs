@@ -94,7 +94,7 @@ impl Coordinator {
     /// Completes an accepted proposal whose proposer is gone, with a Paxos round that changes nothing.
     pub(crate) fn recover(&mut self, slot: Slot, key: Bytes, cx: &mut Context<'_>) {
         // This runs even if the operation table is full, because requests may wait for the proposal. Their number bounds recoveries.
-        if self.paxos.queues.first(&key).is_none() && cx.owns(slot) && self.operations.has_extra_capacity() {
+        if !self.proposer().is_in_progress(&key) && cx.owns(slot) && self.operations.has_extra_capacity() {
             let op = Op::Rmw { change: Bytes::new() };
             let request = Request { key, op, level: Level::MAJORITY, timeout_ms: SETTLE_MS };
             self.begin_rmw(Origin::NoClient, slot, request, cx);

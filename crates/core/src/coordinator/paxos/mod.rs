@@ -310,6 +310,10 @@ impl Proposer<'_> {
             self.operations.insert(Operation::new(origin, (slot, key.clone()), level, timeout_ms, kind, cx));
         if joins_slot {
             self.paxos.batches.push(slot, op, cx);
+        } else if origin == Origin::NoClient && !self.is_in_progress(&key) {
+            // The requests of the key may wait for a batch that waits for this recovery.
+            self.paxos.queues.push_front(key, op);
+            self.begin_round(op, cx);
         } else if self.paxos.queues.push(key, op) {
             self.begin_first_round(op, cx);
         }
@@ -407,6 +411,12 @@ impl Proposer<'_> {
     /// The read-modify-write of an operation. `None` for a late answer or timer.
     fn rmw(&mut self, op: OpId) -> Option<&mut RmwOp> {
         self.operations.get_mut(op)?.kind.as_rmw()
+    }
+
+    /// Whether a request of a key has begun its rounds.
+    fn is_in_progress(&mut self, key: &[u8]) -> bool {
+        let first = self.paxos.queues.first(key);
+        first.is_some_and(|op| self.rmw(op).is_none_or(|rmw| !matches!(rmw.phase, Phase::Queued)))
     }
 
     /// Begins the next request of a key.

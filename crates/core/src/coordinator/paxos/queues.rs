@@ -27,6 +27,14 @@ impl RmwQueues {
         true
     }
 
+    /// Puts a request before the others of its key, none of which has begun.
+    pub(super) fn push_front(&mut self, key: Bytes, op: OpId) {
+        match self.0.get_mut(&key) {
+            Some(queue) => queue.rest.push_front(core::mem::replace(&mut queue.first, op)),
+            None => _ = self.push(key, op),
+        }
+    }
+
     /// Removes a request. Returns how many requests of the key are left.
     pub(super) fn remove(&mut self, key: &Bytes, op: OpId) -> usize {
         let Some(queue) = self.0.get_mut(key) else { return 0 };

@@ -4,7 +4,7 @@
 use super::{loaded::NotLoaded, votes};
 use crate::{
     ids::{Lsn, MemberNumber},
-    limits::BATCH_INBOX_BYTES,
+    limits::{BATCH_INBOX_BYTES, LOADED_MS},
     message::{BatchAnswer, BatchRequest, Body},
     replica::Context,
     slot::Slot,
@@ -21,6 +21,8 @@ struct Waiting {
     round: u64,
     request: BatchRequest,
     bytes: usize,
+    /// It is refused if its records are not in memory by then, in monotonic milliseconds.
+    until_ms: u64,
 }
 
 /// The requests that wait for records.
@@ -60,7 +62,7 @@ pub(crate) fn receive(
     };
     inbox.bytes += bytes;
     let queue = inbox.slots.entry(slot).or_default();
-    queue.push_back(Waiting { from, round, request, bytes });
+    queue.push_back(Waiting { from, round, request, bytes, until_ms: cx.now.mono_ms + LOADED_MS });
     if queue.len() == 1 {
         serve(slot, cx);
     }
@@ -69,7 +71,7 @@ pub(crate) fn receive(
 /// Answers the requests of a slot, up to the first one that waits for the disk.
 pub(crate) fn serve(slot: Slot, cx: &mut Context<'_>) {
     let Some(mut queue) = cx.replica.batches.inbox.slots.remove(&slot) else { return };
-    while let Some(&Waiting { from, round, ref request, bytes }) = queue.front() {
+    while let Some(&Waiting { from, round, ref request, bytes, until_ms }) = queue.front() {
         let answered = match request {
             BatchRequest::Ask(question) => Some(votes::report(from, slot, question, cx)),
             BatchRequest::Accept(batch) => Some(votes::accept(from, slot, batch, None, cx)),
@@ -82,11 +84,11 @@ pub(crate) fn serve(slot: Slot, cx: &mut Context<'_>) {
             }
         };
         match answered {
-            Some(Err(NotLoaded::Pending)) => {
+            Some(Err(NotLoaded::Pending)) if cx.now.mono_ms < until_ms => {
                 cx.replica.batches.inbox.slots.insert(slot, queue);
                 return;
             }
-            Some(Err(NotLoaded::Failed(_))) => send_answer(from, slot, round, BatchAnswer::Refused, cx),
+            Some(Err(_)) => send_answer(from, slot, round, BatchAnswer::Refused, cx),
             Some(Ok((lsn, it))) => answer(from, (slot, round), lsn, it, cx),
             None => {}
         }

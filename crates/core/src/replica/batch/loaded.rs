@@ -24,7 +24,7 @@ pub(crate) enum NotLoaded {
 /// The records that were read from the disk for batches.
 #[derive(Debug, Default)]
 pub(in crate::replica) struct LoadedRecords {
-    /// Each with the time of its load, in monotonic milliseconds.
+    /// Each with the time of its last use, in monotonic milliseconds.
     records: BTreeMap<Slot, BTreeMap<Bytes, (LookupResult, u64)>>,
     bytes: usize,
     pending: BTreeMap<Slot, BTreeSet<Bytes>>,
@@ -45,7 +45,7 @@ impl LoadedRecords {
         }
     }
 
-    /// Drops the records that `stays` refuses. It gets the slot, the result, and the time of the load.
+    /// Drops the records that `stays` refuses. It gets the slot, the result, and the time of the last use.
     pub(in crate::replica) fn retain(&mut self, stays: impl Fn(Slot, &LookupResult, u64) -> bool) {
         self.records.retain(|slot, records| {
             records.retain(|key, (looked, since_ms)| {
@@ -65,9 +65,12 @@ impl LoadedRecords {
 
 /// The present record of a key.
 pub(crate) fn load(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
-    let kept = cx.replica.batches.loaded.records.get(&slot).and_then(|records| records.get(key));
+    let kept = cx.replica.batches.loaded.records.get_mut(&slot).and_then(|records| records.get_mut(key));
     match kept {
-        Some((looked, _)) => Current::new(looked.clone(), Probe::default()).map_err(NotLoaded::Failed),
+        Some((looked, used_ms)) => {
+            *used_ms = cx.now.mono_ms;
+            Current::new(looked.clone(), Probe::default()).map_err(NotLoaded::Failed)
+        }
         None => find(slot, key, cx),
     }
 }

@@ -24,7 +24,13 @@ use crate::{
     task::{Step, Task},
     version::Token,
 };
-use alloc::{boxed::Box, collections::VecDeque, sync::Arc, vec, vec::Vec};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    vec,
+    vec::Vec,
+};
 use bytes::Bytes;
 
 /// The requests of a slot that are not proposed yet. The limit on operations bounds them.
@@ -35,14 +41,18 @@ pub(super) struct SlotQueue {
     /// The keys of the batch in progress, in order.
     in_progress: Option<Arc<KeysQuestion>>,
     /// Keys whose own requests wait for the batch in progress.
-    deferred_keys: Vec<Bytes>,
-    /// The next run has at most so many requests: those whose records are being loaded.
+    deferred_keys: BTreeSet<Bytes>,
+    /// How many requests the last run had.
+    ran: usize,
+    /// The next run has at most so many requests: those whose records are being loaded, or a part of a run that keeps failing.
     most: Option<usize>,
     /// So many further runs have one request each.
     singles: usize,
     /// No run begins before this time, in monotonic milliseconds.
     from_ms: u64,
-    /// Since when the next batch waits for the requests of one of its keys, in monotonic milliseconds.
+    /// The keys of the next batch that have a round of their own in progress. Their further requests wait.
+    yields_to: Vec<Bytes>,
+    /// Since when the next batch waits for them, in monotonic milliseconds.
     yields_since_ms: Option<u64>,
     failures: u8,
     preempted: u64,
@@ -76,16 +86,17 @@ impl Batches {
         let Some(queue) = self.queues.get_mut(slot) else { return false };
         let keys = queue.in_progress.as_ref().map_or(&[][..], |question| &question.keys);
         let is_used = keys.binary_search_by(|(other, _)| other.cmp(key)).is_ok()
+            || queue.yields_to.binary_search(key).is_ok()
             || queue.waiting.iter().filter_map(|op| operations.get(*op)).any(|it| it.key == *key);
-        queue.deferred_keys.extend((is_used && !queue.deferred_keys.contains(key)).then(|| key.clone()));
+        queue.deferred_keys.extend(is_used.then(|| key.clone()));
         is_used
     }
 
     /// A request of a key has ended, so a batch that waits for the key may begin.
     #[inline]
-    pub(in super::super) fn key_freed(&self, key: &[u8], cx: &mut Context<'_>) {
+    pub(in super::super) fn key_freed(&self, key: &Bytes, cx: &mut Context<'_>) {
         if !self.queues.is_empty()
-            && self.queues.get(&Slot::of(key)).is_some_and(|queue| queue.yields_since_ms.is_some())
+            && self.queues.get(&Slot::of(key)).is_some_and(|queue| queue.yields_to.binary_search(key).is_ok())
         {
             cx.queue_step(Step::NextBatch(Slot::of(key)));
         }
@@ -165,8 +176,12 @@ impl BatchProposer<'_> {
     fn check(&mut self, job: Job, run: Run, cx: &mut Context<'_>) {
         let (slot, now_ms) = (job.slot, cx.now.mono_ms);
         let deferred = &self.paxos.batches.queues[&slot].deferred_keys;
-        if run.records().any(|(key, _)| self.paxos.queues.first(key).is_some() && !deferred.contains(key))
-            && now_ms < *self.queue(slot).yields_since_ms.get_or_insert(now_ms) + PAXOS_PATIENCE_MS
+        let is_busy = |key: &&Bytes| self.paxos.queues.first(key).is_some() && !deferred.contains(*key);
+        let busy = run.records().map(|(key, _)| key).filter(is_busy).cloned().collect();
+        let queue = self.queue(slot);
+        queue.yields_to = busy;
+        if !queue.yields_to.is_empty()
+            && now_ms < *queue.yields_since_ms.get_or_insert(now_ms) + PAXOS_PATIENCE_MS
         {
             return;
         }
@@ -184,7 +199,8 @@ impl BatchProposer<'_> {
             Arc::new(KeysQuestion { purpose, watermarks: cx.watermarks(slot), keys: keys.collect() });
         let queue = self.queue(slot);
         (queue.in_progress, queue.most, queue.yields_since_ms) = (Some(Arc::clone(&question)), None, None);
-        queue.singles = queue.singles.saturating_sub(1);
+        (queue.singles, queue.ran) = (queue.singles.saturating_sub(1), run.results.len());
+        queue.yields_to.clear();
         let request = BatchRequest::Ask(Arc::clone(&question));
         self.begin_round(job, Phase::Check { run, question, is_blocked: false }, request, cx);
     }
@@ -234,9 +250,24 @@ impl BatchProposer<'_> {
         self.end_job(job, cx);
         let queue = self.queue(slot);
         (queue.failures, queue.preempted) = (failures, preempted);
-        if must_wait || failures > BATCH_QUICK_TRIES {
+        // One key that does not agree, such as the target of steady plain writes, must not stop the whole slot. So the run is halved
+        // until the request with that key is alone.
+        let (is_stuck, is_alone) = (failures > BATCH_QUICK_TRIES, queue.ran <= 1);
+        queue.most = is_stuck.then(|| queue.ran.div_ceil(2).max(1)).filter(|_| !is_alone);
+        if must_wait || is_stuck && is_alone {
             queue.from_ms = backoff_end_ms(failures, cx);
         }
+        if is_stuck && is_alone {
+            self.move_first_key_back(slot);
+        }
+    }
+
+    /// Moves the first request of a queue, and the others of its key, behind those of other keys.
+    fn move_first_key_back(&mut self, slot: Slot) {
+        let Some(SlotQueue { waiting, .. }) = self.paxos.batches.queues.get_mut(&slot) else { return };
+        let key_of = |op: &OpId| self.operations.get(*op).map(|it| &it.key);
+        let first = waiting.front().and_then(key_of);
+        waiting.make_contiguous().sort_by_key(|op| key_of(op) == first);
     }
 
     /// Notes whether a proposal with these requests may take effect, and removes them from their queue or puts them back.
@@ -267,7 +298,9 @@ impl BatchProposer<'_> {
         }
         let queue = self.queue(job.slot);
         (queue.in_progress, queue.failures) = (None, 0);
-        queue.deferred_keys.drain(..).for_each(|key| cx.queue_step(Step::NextRmw(key)));
+        core::mem::take(&mut queue.deferred_keys)
+            .into_iter()
+            .for_each(|key| cx.queue_step(Step::NextRmw(key)));
         cx.queue_step(Step::NextBatch(job.slot));
     }
 

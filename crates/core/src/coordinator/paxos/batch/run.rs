@@ -9,7 +9,7 @@ use crate::{
     bug::Bug,
     change::{Changed, Effect, Entry, Target, Unavailable, View},
     hlc::Hlc,
-    limits::{BATCH_BYTES, BATCH_KEYS, BATCH_RUN_BYTES, RECORD_BYTES},
+    limits::{BATCH_BYTES, BATCH_KEYS, BATCH_RUN_BYTES, LOADED_BYTES, RECORD_BYTES},
     message::OpId,
     pages::{PageId, generation_of},
     replica::{
@@ -263,6 +263,10 @@ impl Run {
             let most = if tried == 0 { RECORD_BYTES / 4 * 3 } else { BATCH_BYTES };
             let fits = keys.used.len() <= BATCH_KEYS && bytes <= most as isize;
             match keys.missing {
+                // The owners could not keep so much in memory at once.
+                _ if tried == 0 && keys.work > LOADED_BYTES / 4 * 3 => {
+                    return Err(NotRun::Rejected(Rejected::RecordTooLarge));
+                }
                 Some(NotLoaded::Failed(error)) if tried == 0 => return Err(NotRun::Rejected(error.into())),
                 Some(NotLoaded::Failed(_)) => return Err(NotRun::Loading(tried)),
                 None if !fits && tried == 0 => return Err(NotRun::Rejected(Rejected::RecordTooLarge)),

@@ -179,11 +179,11 @@ impl BatchProposer<'_> {
     /// A majority has sent records, and has said whether it has committed the batch.
     fn fetched(&mut self, mut job: Job, mut fetch: Fetch, reports: Vec<KeysReport>, cx: &mut Context<'_>) {
         if let Some(clients) = job.clients.take() {
+            let needed = |level: Level| cx.needed(job.slot, level.need);
+            let is_majority = !job.level.need.is_by_dc() && needed(job.level) <= needed(Level::MAJORITY);
             match fate(&clients, &reports) {
                 // An overtaken batch that was decided is in the records of a majority. A higher level may not be met.
-                BatchFate::Committed if job.level == Level::MAJORITY => {
-                    self.answer(clients.results, &Acks::new(), cx)
-                }
+                BatchFate::Committed if is_majority => self.answer(clients.results, &Acks::new(), cx),
                 BatchFate::NotCommitted if fetch.is_obsolete => {
                     self.set_proposed(job.slot, &clients.results, false, cx)
                 }
