@@ -99,7 +99,8 @@ fn scripts_stay_in_one_slot_on_both_ports() {
         let mut ask = |line: &str| run(&mut client, &line.replace('@', tag));
         assert_eq!(ask("EVAL return(redis.call('mset',KEYS[1],1,KEYS[2],2,'@c',3)) 2 @a @b"), "OK");
         assert!(ask("EVAL return(1) 2 @a other").starts_with("CROSSSLOT"));
-        assert!(ask("EVAL redis.call('del','@b')redis.pcall('get','other') 1 @a").starts_with("CROSSSLOT"));
+        let reply = ask("EVAL redis.call('del','@b')redis.pcall('get','other') 1 @a");
+        assert!(reply.starts_with("CROSSSLOT"), "{reply}");
         let once = format!("CW.ONCE {} EVAL return(redis.call('incr',KEYS[2])) 2 @a @b", ask("CW.TOKEN"));
         assert_eq!([ask(&once), ask(&once), ask("MGET @a @b @c")], ["3", "3", "1 3 3"]);
     }

@@ -87,6 +87,11 @@ impl Budget {
         self.check().err().and(self.excess.get())
     }
 
+    /// Whether the script has been told to end.
+    pub(super) fn is_over(&self) -> bool {
+        self.excess.get().is_some()
+    }
+
     /// Ends the script. Returns the error to raise.
     pub(super) fn exceed(&self, excess: Excess) -> Error {
         self.excess.set(self.excess.get().or(Some(excess)));

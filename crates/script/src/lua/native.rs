@@ -23,6 +23,8 @@ pub(super) fn functions(lua: &Lua, state: &Rc<State>) -> Result<Table> {
     native.raw_set("cjson", json::library(lua, state, &state.json)?)?;
     native.raw_set("cmsgpack", msgpack::library(lua, state)?)?;
     native.raw_set("struct", structs::library(lua, state)?)?;
+    let budget = Rc::clone(&state.budget);
+    native.raw_set("is_over", lua.create_function(move |_, ()| Ok(budget.is_over()))?)?;
     strings::replace(lua, state, &native)?;
     for (name, function) in [
         ("call", state.function(lua, |lua, state, words| call::invoke(lua, state, words, true))),

@@ -117,6 +117,8 @@ local globals = {__index = base, __newindex = refuse, __metatable = false}
 
 -- Turns an error into a table with its text and line. Calls no code of the script, because no time limit applies here.
 local function describe(problem)
+  -- The other native functions would fail, and Lua would call this handler again until its stack overflows.
+  if native.is_over() then return nil end
   local kind = type(problem)
   local text
   if kind == 'table' then

@@ -109,3 +109,13 @@ fn a_script_without_keys_names_its_first_key() {
         (Effect::Set(string("1")), vec![(b, Effect::Set(string("1")))])
     );
 }
+
+#[test]
+fn many_runs_that_are_cut_off_fit_into_one_time_budget() {
+    let script = script("return redis.call('get', 'k')", &[], Database::ZERO);
+    let state = ScriptState::without_slot(&script, Conditions::at(1_000));
+    begin();
+    for _ in 0..50 {
+        assert_eq!(run(&script, &state, &NoKeys).unwrap_err(), ScriptEnd::NeedsKey("k".into()));
+    }
+}
