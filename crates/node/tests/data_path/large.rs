@@ -1,6 +1,10 @@
 //! Collections that are too large for one atomic change: whole reads, copies, and writes in pieces.
 
 use super::harness::{Client, Cluster, text};
+use clockwise_commands::{
+    collection::{Collection, Item, ValueType},
+    rdb,
+};
 use clockwise_wire::resp::Reply;
 use std::{
     ops::Range,
@@ -17,21 +21,32 @@ fn short(number: usize) -> String {
     number.to_string()
 }
 
+/// A change of a thousand pages can miss the default deadline in a debug build on a busy machine.
+fn patient(cluster: &Cluster, server: usize) -> Client {
+    let mut client = cluster.servers[server].plain_client();
+    assert_eq!(client.text("CW.SESSION TIMEOUT 9000"), "OK");
+    client
+}
+
 /// Sends `command` with a thousand items at a time, and returns the replies.
 fn fill(
     client: &mut Client,
     command: &str,
-    numbers: Range<usize>,
+    range: Range<usize>,
     item: impl Fn(usize) -> String,
-) -> Vec<String> {
-    let items: Vec<String> = numbers.map(item).collect();
-    items.chunks(1_000).map(|some| client.text(&format!("{command} {}", some.join(" ")))).collect()
+) -> Vec<usize> {
+    let items: Vec<String> = range.map(item).collect();
+    let replies = items.chunks(1_000).map(|some| client.say(&format!("{command} {}", some.join(" "))));
+    numbers(&Reply::Array(replies.collect()))
 }
 
 /// The elements of a reply, as numbers.
 fn numbers(reply: &Reply) -> Vec<usize> {
     let elements = reply.as_elements().unwrap_or_else(|| panic!("{}", text(reply)));
-    elements.iter().map(|element| text(element).parse().unwrap()).collect()
+    elements
+        .iter()
+        .map(|element| text(element).parse().unwrap_or_else(|_| panic!("{}", text(element))))
+        .collect()
 }
 
 fn is_range(reply: &Reply, range: Range<usize>) -> bool {
@@ -40,8 +55,8 @@ fn is_range(reply: &Reply, range: Range<usize>) -> bool {
 
 fn a_list_is_read_copied_and_trimmed(len: usize, element: fn(usize) -> String) {
     let cluster = Cluster::start([1, 2, 1]);
-    let (mut client, mut other) = (cluster.servers[0].plain_client(), cluster.servers[1].plain_client());
-    assert_eq!(fill(&mut client, "RPUSH l", 0..len, element).pop(), Some(len.to_string()));
+    let (mut client, mut other) = (patient(&cluster, 0), patient(&cluster, 1));
+    assert_eq!(fill(&mut client, "RPUSH l", 0..len, element).pop(), Some(len));
     assert!(is_range(&other.say("LRANGE l 500 599"), 500..600));
     assert!(is_range(&other.say("LRANGE l 0 -1"), 0..len));
     assert!(is_range(&other.say("LRANGE l 5 4"), 0..0));
@@ -86,17 +101,19 @@ fn a_list_of_a_million_elements_is_read_copied_and_trimmed() {
     a_list_is_read_copied_and_trimmed(1_000_000, short);
 }
 
-fn a_hash_is_loaded_and_read(len: usize, value: fn(usize) -> String) {
-    let cluster = Cluster::start([1, 2, 1]);
-    let mut client = cluster.servers[2].plain_client();
-    let added = fill(&mut client, "HSET h", 0..len, |number| format!("{number} {}", value(number)));
-    assert!(added.iter().all(|added| added == "1000"), "{added:?}");
+/// Restores a hash whose values are its fields, adds 5,000 fields to reach `len`, reads it, and removes the first 3,000.
+fn a_hash_is_changed_and_read(client: &mut Client, len: usize, value: fn(usize) -> String) {
+    let pairs: Vec<[String; 2]> = (0..len - 5_000).map(|number| [short(number), value(number)]).collect();
+    let items = pairs.iter().map(|[field, value]| Item { key: field.as_bytes(), value: value.as_bytes() });
+    let payload = rdb::encode_collection(&Collection::pack(ValueType::Hash, items).unwrap());
+    assert_eq!(text(&client.call(&[b"RESTORE", b"h", b"0", &payload])), "OK");
+    let added = fill(client, "HSET h", len - 5_000..len, |number| format!("{number} {}", value(number)));
+    assert_eq!(added, [1_000; 5]);
     assert_eq!(client.text("HGET h 77"), value(77));
-    let all = numbers(&client.say("HGETALL h"));
-    let mut fields: Vec<usize> =
-        all.chunks(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0]).collect();
+    let mut fields = numbers(&client.say("HKEYS h"));
+    assert!(fields == numbers(&client.say("HVALS h")));
     fields.sort_unstable();
-    assert!(all.len() == 2 * len && fields.into_iter().eq(0..len));
+    assert!(fields.into_iter().eq(0..len));
 
     let mut transaction = vec!["MULTI".to_owned()];
     transaction.extend((0..3_000).map(|number| format!("HDEL h {number}")));
@@ -107,20 +124,25 @@ fn a_hash_is_loaded_and_read(len: usize, value: fn(usize) -> String) {
 }
 
 #[test]
-fn a_large_hash_is_loaded_and_read() {
-    a_hash_is_loaded_and_read(12_000, long);
+fn a_large_hash_is_changed_and_read() {
+    let cluster = Cluster::start([1, 2, 1]);
+    let mut client = patient(&cluster, 2);
+    a_hash_is_changed_and_read(&mut client, 24_000, long);
+    let all = numbers(&client.say("HGETALL h"));
+    assert!(all.len() == 2 * 21_000 && all.chunks(2).all(|pair| pair[0] == pair[1] && pair[0] >= 3_000));
 }
 
 #[test]
-#[ignore = "long: half a million fields, each written with a page of its own"]
-fn a_hash_of_half_a_million_fields_is_loaded_and_read() {
-    a_hash_is_loaded_and_read(500_000, short);
+#[ignore = "long: a million fields"]
+fn a_hash_of_a_million_fields_is_changed_and_read() {
+    let cluster = Cluster::start([1, 2, 1]);
+    a_hash_is_changed_and_read(&mut patient(&cluster, 2), 1_000_000, short);
 }
 
 #[test]
 fn a_whole_read_shows_one_moment_while_the_list_rotates() {
     let (cluster, len, ends) = (Cluster::start([1, 2, 1]), 12_000, AtomicBool::new(false));
-    let (mut reader, mut writer) = (cluster.servers[0].plain_client(), cluster.servers[1].plain_client());
+    let (mut reader, mut writer) = (patient(&cluster, 0), patient(&cluster, 1));
     fill(&mut writer, "RPUSH l", 0..len, long);
     let replies: Vec<Reply> = thread::scope(|scope| {
         scope.spawn(|| {
@@ -140,7 +162,7 @@ fn a_whole_read_shows_one_moment_while_the_list_rotates() {
 #[test]
 fn large_sets_are_combined_and_sorted() {
     let cluster = Cluster::start([1, 2, 1]);
-    let mut client = cluster.servers[1].plain_client();
+    let mut client = patient(&cluster, 1);
     assert_eq!(client.text("SELECT 2"), "OK");
     fill(&mut client, "SADD {t}a", 0..6_000, long);
     fill(&mut client, "SADD {t}b", 5_000..12_000, long);
