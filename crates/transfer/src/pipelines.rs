@@ -58,6 +58,13 @@ impl Pipeline {
         self.client.receive().map_err(|error| Setback::at(self.address(), error))
     }
 
+    /// Goes on waiting for the reply that [`Pipeline::receive`] has not got, as long as a value of this many bytes may take.
+    pub(crate) fn wait_longer(&mut self, bytes: usize) -> Result<Reply, Setback> {
+        self.allow_time_for(bytes)?;
+        let reply = self.client.receive().map_err(|error| Setback::at(self.address(), error))?;
+        self.allow_time_for(0).map(|()| reply)
+    }
+
     /// Discards the replies to all commands that were sent, unless the connection breaks.
     pub(crate) fn drain(&mut self) {
         while self.unanswered > self.unsent_commands {

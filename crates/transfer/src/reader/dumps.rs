@@ -10,6 +10,7 @@ use crate::{
     pipelines::Pipelines,
     retry::{Retry, Setback},
 };
+use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::resp::Reply;
 use std::collections::VecDeque;
 
@@ -61,14 +62,20 @@ fn parse_sibling(reply: &Reply) -> Option<Sibling> {
     Some(Sibling { value, kind, expires_ms })
 }
 
+/// The size of a key, if this server answers.
+fn measure(cluster: &Cluster, address: &str, key: &Key) -> Option<usize> {
+    let database = key.database().to_string();
+    let command = [&b"CW.DUMP"[..], key.name(), b"DB", database.as_bytes(), b"DIGEST"];
+    let reply = cluster.open(address, 0).and_then(|mut client| client.call(&command)).ok()?;
+    Some(Dumped::parse(key.clone(), &reply)?.bytes)
+}
+
 /// The keys of `I` that exist, with what they hold. It ends after an error.
 pub(super) struct Dumps<I> {
     /// `None` after the last key or an error.
     keys: Option<I>,
     with_values: bool,
     cluster: Cluster,
-    /// The size of the first key, if a failure has made it known. A large collection gets more time then.
-    first_bytes: Option<usize>,
     pipelines: Pipelines,
     /// Keys whose requests must be sent again.
     backlog: VecDeque<Key>,
@@ -88,7 +95,6 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
             keys: Some(keys),
             with_values,
             cluster: cluster.clone(),
-            first_bytes: None,
             pipelines: Pipelines::new(cluster),
             backlog: VecDeque::new(),
             asked: VecDeque::new(),
@@ -115,24 +121,11 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
                     self.asked.drain(..).rev().for_each(|(key, _)| self.backlog.push_front(key));
                     (self.asked_bytes, self.window_bytes) = (0, (self.window_bytes / 2).max(REQUEST_BYTES));
                     self.pipelines.open.clear();
-                    let is_unanswered = setback.error.reply().is_none();
                     self.retry.failed(setback)?;
                     self.pipelines.reset();
-                    if is_unanswered && self.with_values && self.first_bytes.is_none() {
-                        self.first_bytes = self.measure_first();
-                    }
                 }
             }
         }
-    }
-
-    /// The size of the first key of the backlog, if a server answers.
-    fn measure_first(&self) -> Option<usize> {
-        let key = self.backlog.front()?;
-        let database = key.database().to_string();
-        let command = [&b"CW.DUMP"[..], key.name(), b"DB", database.as_bytes(), b"DIGEST"];
-        let reply = self.cluster.client().and_then(|mut client| client.call(&command)).ok()?;
-        Some(Dumped::parse(key.clone(), &reply)?.bytes)
     }
 
     /// Moves enough keys for a window into the backlog.
@@ -170,12 +163,19 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
     fn receive(&mut self) -> Result<Option<Dumped>, Setback> {
         let (key, index) = self.asked.front().expect("a window has room for one request");
         let pipeline = &mut self.pipelines.open[*index];
-        self.first_bytes.map(|bytes| pipeline.allow_time_for(bytes)).transpose()?;
-        let reply = pipeline.receive().map_err(|setback| {
+        let mut reply = pipeline.receive();
+        // A server that answers on another connection may still be reading a large collection.
+        if self.with_values
+            && reply.as_ref().is_err_and(|setback| setback.error.reply().is_none())
+            && let Some(bytes) =
+                measure(&self.cluster, pipeline.address(), key).filter(|it| *it > VALUE_BYTES)
+        {
+            reply = pipeline.wait_longer(bytes);
+        }
+        let reply = reply.map_err(|setback| {
             let what = if setback.may_pass() { format!("slot {}", key.slot()) } else { format!("key {key}") };
             Setback { error: within(format_args!("{what} could not be read"), setback.error), ..setback }
         })?;
-        self.first_bytes.take().map(|_| pipeline.allow_time_for(0)).transpose()?;
         let (key, _) = self.asked.pop_front().expect("the key was just seen");
         self.asked_bytes -= key.name().len() + REQUEST_BYTES;
         self.window_bytes = (self.window_bytes + REQUEST_BYTES / 4).min(WINDOW_BYTES);
