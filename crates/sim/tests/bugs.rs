@@ -224,6 +224,31 @@ fn refusal_leaves_doubt() {
     catch_by_seed(Bug::RefusalLeavesDoubt);
 }
 
+/// Scenes in `core` catch every bug of batches. These bugs need no rare order of events, so they also test the checkers.
+#[test]
+#[ignore = "long: runs seeds until one finds each bug"]
+fn the_checkers_of_batches_find_bugs() {
+    use Bug::{
+        BaseNotAgreed, BatchOutcomeGuessed, ObsoleteBatchAdopted, OpenProposalIgnored, PartAdopted,
+        ReadKeysFree,
+    };
+    for bug in [
+        ReadKeysFree,
+        BaseNotAgreed,
+        OpenProposalIgnored,
+        PartAdopted,
+        ObsoleteBatchAdopted,
+        BatchOutcomeGuessed,
+    ] {
+        let profile = profile_against(bug);
+        let finds = |seed| {
+            let report = run(RunOptions { profile, seed, bug, operations: 0, trace: false });
+            report.violations.iter().any(|violation| violation.checker == "serializable")
+        };
+        assert!((1..=profile.tested()).any(finds), "{bug:?}: no seed of {} finds it", profile.name());
+    }
+}
+
 #[test]
 fn an_injected_bug_leaves_the_fast_paths_on() {
     let (profile, bug) = (Profile::AppsHealthy, Bug::AckBeforeSync);

@@ -33,6 +33,11 @@ pub fn plan(base: RunPlan) -> RunPlan {
     let mut weights = base.weights;
     weights[FaultKind::Lost as usize] *= u32::from(chance(&mut rng, 250));
     let loses_disk = weights[FaultKind::Lost as usize] > 0;
+    // A rebuild looks up all records of a page at once, and the limit on operations also bounds the lookups.
+    let operations = match base.profile {
+        Profile::BatchesLayout | Profile::BatchesStorm => Capacity::default().operations,
+        _ => base.capacity.operations,
+    };
     RunPlan {
         weights,
         style: if loses_disk { Style { budget: 512, answer_budget: 256, ..base.style } } else { base.style },
@@ -45,7 +50,11 @@ pub fn plan(base: RunPlan) -> RunPlan {
         think_us: if deletes { 1_000 * rng.u64(1_000..=2_000) } else { base.think_us },
         cold: !loses_disk && chance(&mut rng, 150),
         anti_entropy: base.anti_entropy || deletes || base.profile == Profile::BatchesStorm,
-        capacity: Capacity { promises: base.capacity.promises.max(LEAST_PROMISES), ..base.capacity },
+        capacity: Capacity {
+            promises: base.capacity.promises.max(LEAST_PROMISES),
+            operations,
+            ..base.capacity
+        },
         ..base
     }
 }

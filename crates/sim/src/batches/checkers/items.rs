@@ -44,8 +44,14 @@ fn once_each(calls: &Calls<'_>) -> Result<BTreeSet<ItemId>, String> {
 /// No job is lost or doubled: in the end each is popped or in one list. Only a pop with an unknown outcome may lose jobs.
 pub fn jobs(calls: &Calls<'_>) -> Result<(), String> {
     let mut found = once_each(calls)?;
+    let changed_us = calls.iter().filter(|(_, it)| it.task != Task::ReadAll).map(|(_, it)| it.ended_us).max();
     for key in 0..2 {
-        let is_read = |call: &GroupCall| call.task == Task::ReadAll && call.key == key && call.is_done();
+        let is_read = |call: &GroupCall| {
+            call.task == Task::ReadAll
+                && call.key == key
+                && call.is_done()
+                && Some(call.invoked_us) >= changed_us
+        };
         let (_, last) =
             calls.iter().rfind(|(_, call)| is_read(call)).ok_or("a list was not read in the end")?;
         if let Some(job) = items_of(last).iter().find(|job| !found.insert(**job)) {
