@@ -44,7 +44,7 @@ impl Command {
     }
 
     /// Visits each key with the database that the command names for it.
-    fn visit_keys(&mut self, mut store: impl FnMut(&mut Bytes, Option<Database>)) {
+    pub(crate) fn visit_keys(&mut self, mut store: impl FnMut(&mut Bytes, Option<Database>)) {
         // No default arm: a new variant must say where its keys are.
         match self {
             Command::Get { key }

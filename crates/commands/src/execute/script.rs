@@ -47,6 +47,8 @@ pub enum ScriptRefusal {
     NotAllowed,
     /// The command names a key other than the script's key, and the cluster allows no batches.
     OtherKey,
+    /// The command names a key of another slot. It has changed nothing.
+    OtherSlot,
     /// The command selects a database other than that of the script's keys.
     OtherDatabase,
     /// The script has written too much: none of its writes may be stored.
@@ -136,6 +138,11 @@ impl ScriptState {
             return Err(ScriptRefusal::End(ScriptEnd::NeedsKey(first)));
         };
         let slot = SlotDraft::new(anchor, view, self.conditions);
+        let mut leaves_slot = false;
+        command.visit_keys(|key, _| leaves_slot |= key != anchor && !slot.contains(key));
+        if leaves_slot {
+            return Err(ScriptRefusal::OtherSlot);
+        }
         slot.swap_used_keys(take(&mut self.others));
         let mut executor = Executor::new(&slot, take(&mut self.own).resume(wall_ms), None);
         let (reply, is_too_large) = (executor.command(command), executor.own.is_too_large());

@@ -40,6 +40,9 @@ enum Refusal {
     Error(Bytes),
     /// The script has written too much: nothing of it may be stored.
     Excess,
+    /// A key is in another slot. Symfony's cache catches that error of `redis.call`, as Redis Cluster allows, and then deletes the
+    /// key itself. `redis.pcall` ends the script, because it would drop the command unnoticed.
+    OtherSlot,
     End(ScriptEnd),
 }
 
@@ -55,10 +58,9 @@ pub(super) fn invoke(lua: &Lua, state: &State, words: MultiValue, raises: bool) 
         Ok(reply) => reply,
         Err(Refusal::Error(text)) => Reply::Error(text),
         Err(Refusal::Excess) => return Err(state.budget.exceed(Excess::Writes)),
-        Err(Refusal::End(end)) => {
-            running.end.get_or_insert(end);
-            return Err(state.budget.exceed(Excess::Ended));
-        }
+        Err(Refusal::OtherSlot) if raises => Reply::Error(Fault::OtherSlot.text().into()),
+        Err(Refusal::OtherSlot) => return Err(running.cut_off(ScriptEnd::Fault(Fault::OtherSlot), state)),
+        Err(Refusal::End(end)) => return Err(running.cut_off(end, state)),
     };
     match reply {
         Reply::Error(text) if raises => Err(raised(&String::from_utf8_lossy(&text))),
@@ -104,6 +106,11 @@ pub(super) fn may_run(state: &State, words: MultiValue) -> Result<bool> {
 }
 
 impl Running {
+    fn cut_off(&mut self, end: ScriptEnd, state: &State) -> Error {
+        self.end.get_or_insert(end);
+        state.budget.exceed(Excess::Ended)
+    }
+
     fn check_rights(&mut self, name: &'static str, arguments: &Args) -> std::result::Result<(), Refusal> {
         let Some(user) = &self.user else { return Ok(()) };
         let Err(denial) = user.check(arguments) else { return Ok(()) };
@@ -154,7 +161,7 @@ impl Running {
             return refuse(READS_ONLY);
         }
         let call = Call::parse(arguments).map_err(|error| match error.text() {
-            text if text == Fault::OtherSlot.text() => Refusal::End(ScriptEnd::Fault(Fault::OtherSlot)),
+            text if text == Fault::OtherSlot.text() => Refusal::OtherSlot,
             text => Refusal::Error(text.to_owned().into()),
         })?;
         if let Command::PubSub(PubSubCommand::Publish(message)) = call.command {
@@ -168,6 +175,7 @@ impl Running {
             ScriptRefusal::OtherDatabase => refuse(
                 b"ERR a script stays in the database of its key: SELECT the database before the script",
             ),
+            ScriptRefusal::OtherSlot => Err(Refusal::OtherSlot),
             ScriptRefusal::TooLarge => Err(Refusal::Excess),
             ScriptRefusal::End(end) => Err(Refusal::End(end)),
         })

@@ -50,7 +50,7 @@ use crate::{
 use budget::{Budget, Excess, thread_cpu_time};
 use bytes::Bytes;
 use call::Running;
-use clockwise_commands::{ChangeResult, Script, ScriptEnd, ScriptState};
+use clockwise_commands::{ChangeResult, Fault, Script, ScriptEnd, ScriptState};
 use clockwise_core::change::View;
 use clockwise_policy::User;
 use clockwise_wire::limits::CHANGE_BYTES;
@@ -323,7 +323,12 @@ impl Interpreter {
         }
         let result = match result {
             Ok((true, answer)) => convert::answer(&self.lua, &self.state.budget, &answer, running.resp3),
-            Ok((false, Value::Table(problem))) => Ok(ChangeResult::error(explained(&problem, &digest))),
+            Ok((false, Value::Table(problem))) => match explained(&problem, &digest) {
+                text if text.starts_with(Fault::OtherSlot.text()) => {
+                    return Ok(Err(ScriptEnd::Fault(Fault::OtherSlot)));
+                }
+                text => Ok(ChangeResult::error(text)),
+            },
             // When memory runs out, Lua does not call the error handler, so the error is no table.
             Ok((false, _)) => Err(self.state.budget.exceed(Excess::Memory)),
             Err(error) => Err(error),

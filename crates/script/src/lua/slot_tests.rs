@@ -48,12 +48,12 @@ fn declared_and_undeclared_keys_are_written_together() {
 }
 
 #[test]
-fn a_fault_cannot_be_caught_and_drops_all_writes() {
+fn a_fault_drops_all_writes() {
     let calls = [
         ("redis.pcall('get', 'other')", Fault::OtherSlot),
-        ("pcall(redis.call, 'mset', '{t}x', 1, 'other', 2)", Fault::OtherSlot),
+        ("redis.call('mset', '{t}x', 1, 'other', 2)", Fault::OtherSlot),
         (
-            "coroutine.resume(coroutine.create(function() redis.call('rpoplpush', '{t}x', 'other') end))",
+            "coroutine.resume(coroutine.create(function() redis.pcall('rpoplpush', '{t}x', 'other') end))",
             Fault::OtherSlot,
         ),
         ("for i = 1, 2000 do redis.pcall('set', '{t}' .. i, 1) end", Fault::TooLarge),
@@ -68,6 +68,13 @@ fn a_fault_cannot_be_caught_and_drops_all_writes() {
         );
         assert_eq!(eval("return redis.call('incr', '{t}b')", &["{t}a"], &values()).0, Reply::Integer(6));
     }
+}
+
+#[test]
+fn pcall_catches_a_key_of_another_slot_and_the_command_has_no_effect() {
+    let text =
+        "local ok = pcall(redis.call, 'mset', '{t}b', 1, 'other', 2) return ok or redis.call('incr', '{t}b')";
+    assert_eq!(eval(text, &["{t}a"], &values()).0, Reply::Integer(6));
 }
 
 #[test]
