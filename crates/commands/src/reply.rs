@@ -5,6 +5,9 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_wire::resp::Reply;
 
+/// The answer to `RESTORE` of a key that exists.
+pub(crate) const BUSY: &str = "BUSYKEY Target key name already exists.";
+
 pub(crate) fn simple(text: &'static str) -> Reply {
     Reply::Simple(Bytes::from_static(text.as_bytes()))
 }

@@ -6,8 +6,7 @@ use crate::{
     collection::ValueType,
     command::row::*,
     rdb::{self, PayloadError},
-    reply::error,
-    strings::BUSY,
+    reply::{BUSY, error},
 };
 use alloc::format;
 use bytes::Bytes;

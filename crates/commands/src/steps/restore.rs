@@ -1,6 +1,9 @@
 //! The steps of a `RESTORE` whose payload takes too long to decode while other clients wait.
 
-use crate::{Change, Expiry, SetReply, Step, StepOutcome, rdb, reply::error, strings::BUSY};
+use crate::{
+    Change, Expiry, SetReply, Step, StepOutcome, rdb,
+    reply::{BUSY, error},
+};
 use alloc::format;
 use bytes::Bytes;
 use clockwise_core::change::Entry;

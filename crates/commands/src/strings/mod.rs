@@ -12,7 +12,7 @@ use crate::{
     args::{LimitedArgs, NOT_AN_INTEGER, Params, exclusive_option, has_word, is, syntax},
     command::{row::*, wrong_arity},
     expiry::Clause,
-    reply::{error, integer, ok},
+    reply::{BUSY, error, integer, ok},
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -91,9 +91,6 @@ fn set_options(args: &Args) -> Result<SetOptions, WireError> {
     };
     Ok(SetOptions { expiry, keeps_expiry, only_if, returns_old })
 }
-
-/// The answer to `RESTORE` of a key that exists.
-pub(crate) const BUSY: &str = "BUSYKEY Target key name already exists.";
 
 /// `only_if`: true if the key must exist, false if it must not.
 pub(crate) fn set(entry: Entry, only_if: Option<bool>, reply: SetReply, draft: &mut Draft) -> Reply {

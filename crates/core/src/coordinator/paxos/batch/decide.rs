@@ -7,7 +7,7 @@ use super::{
         roles::{has_space, voters},
     },
     BatchProposer,
-    round::{Clients, Job, Phase, Round, Votes, send},
+    round::{Clients, Job, Round, RoundPhase, Votes, send},
     run::Run,
 };
 use crate::{
@@ -75,7 +75,7 @@ impl BatchProposer<'_> {
         send(&others, (slot, number), BatchRequest::Accept(Arc::clone(&batch)), cx);
         answer(me, (slot, number), lsn, BatchAnswer::Stored, cx);
         let votes = Votes::expect(owners, job.failures, cx);
-        self.paxos.batches.rounds.insert(number, Round { job, phase: Phase::Accept(batch), votes });
+        self.paxos.batches.rounds.insert(number, Round { job, phase: RoundPhase::Accept(batch), votes });
     }
 
     /// The disks have no space for a batch. Its requests run again one by one, because reads and deletes among them need none.
@@ -104,7 +104,7 @@ impl BatchProposer<'_> {
         if !round.votes.meet(round.job.slot, round.job.level, cx) {
             return Some(round);
         }
-        let Round { mut job, phase: Phase::Accept(batch), votes } = round else {
+        let Round { mut job, phase: RoundPhase::Accept(batch), votes } = round else {
             unreachable!("the caller has checked the phase")
         };
         self.paxos.batches.decided += 1;
@@ -150,7 +150,7 @@ impl BatchProposer<'_> {
         self.paxos
             .batches
             .rounds
-            .insert(number, Round { job, phase: Phase::Commit { batch, is_released }, votes });
+            .insert(number, Round { job, phase: RoundPhase::Commit { batch, is_released }, votes });
     }
 
     /// Too few owners have acknowledged a commit in time. If this server gives up, the owners settle the batch.
@@ -181,7 +181,7 @@ impl BatchProposer<'_> {
         answer: &BatchAnswer,
         cx: &mut Context<'_>,
     ) -> Option<Round> {
-        let Round { job, phase: Phase::Commit { batch, is_released }, votes } = &mut round else {
+        let Round { job, phase: RoundPhase::Commit { batch, is_released }, votes } = &mut round else {
             unreachable!("the caller has checked the phase")
         };
         let (slot, origin, dot) = (job.slot, batch.origin, batch.dot());
@@ -206,7 +206,7 @@ impl BatchProposer<'_> {
             self.free_queue(job, cx);
         }
         // A slow owner may still ask for the batch, but must not make this server keep many.
-        let is_kept = |round: &&Round| matches!(round.phase, Phase::Commit { is_released: true, .. });
+        let is_kept = |round: &&Round| matches!(round.phase, RoundPhase::Commit { is_released: true, .. });
         let may_stay = || self.paxos.batches.rounds.values().filter(is_kept).count() < RELEASED_BATCHES;
         (!*is_released || job.clients.is_some() || !votes.outstanding.is_empty() && may_stay())
             .then_some(round)

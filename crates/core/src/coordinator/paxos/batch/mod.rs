@@ -33,7 +33,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use queue::SlotQueue;
-use round::{Job, Phase, Round, Votes, send};
+use round::{Job, Round, RoundPhase, Votes, send};
 
 /// The state of the proposer of batches in one shard.
 #[derive(Debug, Default)]
@@ -60,7 +60,7 @@ pub(crate) struct BatchProposer<'a> {
 
 impl BatchProposer<'_> {
     /// Sends a request to all voters.
-    fn begin_round(&mut self, job: Job, phase: Phase, request: BatchRequest, cx: &mut Context<'_>) {
+    fn begin_round(&mut self, job: Job, phase: RoundPhase, request: BatchRequest, cx: &mut Context<'_>) {
         let (number, owners) = (cx.next_request_id(), voters(job.slot, cx));
         send(&owners, (job.slot, number), request, cx);
         let mut votes = Votes::expect(owners, job.failures, cx);
@@ -90,11 +90,13 @@ impl BatchProposer<'_> {
             round.job.preempted = round.job.preempted.max(number);
         }
         let unfinished = match round.phase {
-            Phase::Check { .. } => self.check_answered(round, from, answer, cx),
-            Phase::Accept(_) => self.accept_answered(round, from, &answer, cx),
-            Phase::Commit { .. } => self.commit_answered((number, round), from, &answer, cx),
-            Phase::Settle { .. } | Phase::Fetch { .. } => self.report_arrived(round, from, answer, cx),
-            Phase::Backoff(_) | Phase::Join { .. } => unreachable!("these phases ask nobody"),
+            RoundPhase::Check { .. } => self.check_answered(round, from, answer, cx),
+            RoundPhase::Accept(_) => self.accept_answered(round, from, &answer, cx),
+            RoundPhase::Commit { .. } => self.commit_answered((number, round), from, &answer, cx),
+            RoundPhase::Settle { .. } | RoundPhase::Fetch { .. } => {
+                self.report_arrived(round, from, answer, cx)
+            }
+            RoundPhase::Backoff(_) | RoundPhase::Join { .. } => unreachable!("these phases ask nobody"),
         };
         self.paxos.batches.rounds.extend(unfinished.map(|round| (number, round)));
     }
@@ -102,12 +104,12 @@ impl BatchProposer<'_> {
     /// A round cannot succeed, or has taken too long.
     fn round_failed(&mut self, Round { job, phase, .. }: Round, cx: &mut Context<'_>) {
         match phase {
-            Phase::Check { is_blocked, .. } => self.check_failed(job, is_blocked, cx),
-            Phase::Commit { batch, is_released } => self.commit_again(job, batch, is_released, cx),
-            Phase::Backoff(subject) => self.settle(job, subject, cx),
-            Phase::Accept(batch) => self.settle_later(job, batch::Unsettled::Batch(batch), cx),
-            Phase::Settle { subject, .. } => self.settle_later(job, subject, cx),
-            Phase::Fetch { fetch, .. } | Phase::Join { fetch, .. } => {
+            RoundPhase::Check { is_blocked, .. } => self.check_failed(job, is_blocked, cx),
+            RoundPhase::Commit { batch, is_released } => self.commit_again(job, batch, is_released, cx),
+            RoundPhase::Backoff(subject) => self.settle(job, subject, cx),
+            RoundPhase::Accept(batch) => self.settle_later(job, batch::Unsettled::Batch(batch), cx),
+            RoundPhase::Settle { subject, .. } => self.settle_later(job, subject, cx),
+            RoundPhase::Fetch { fetch, .. } | RoundPhase::Join { fetch, .. } => {
                 self.settle_later(job, fetch.subject, cx)
             }
         }
@@ -136,8 +138,9 @@ impl BatchProposer<'_> {
     /// The disk has returned all records that batches of a slot have asked for.
     pub(crate) fn slot_loaded(&mut self, slot: Slot, cx: &mut Context<'_>) {
         batch::serve(slot, cx);
-        for round in self.take_rounds(|it| it.job.slot == slot && matches!(it.phase, Phase::Join { .. })) {
-            let Phase::Join { fetch, records } = round.phase else { unreachable!("it was selected so") };
+        for round in self.take_rounds(|it| it.job.slot == slot && matches!(it.phase, RoundPhase::Join { .. }))
+        {
+            let RoundPhase::Join { fetch, records } = round.phase else { unreachable!("it was selected so") };
             self.join(round.job, fetch, records, cx);
         }
         self.advance(slot, cx);

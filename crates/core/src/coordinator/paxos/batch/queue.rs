@@ -4,9 +4,9 @@
 //! join it, so that a busy hash tag does not compete with itself. Deletes and checked writes stay with their keys, and take turns with it.
 
 use super::{
-    super::{Phase as RequestPhase, Results, RmwResult, prepare::lead, roles::reaches_majority},
+    super::{Phase, Results, RmwResult, prepare::lead, roles::reaches_majority},
     BatchProposer, Batches,
-    round::{Job, Phase, Round, backoff_end_ms},
+    round::{Job, Round, RoundPhase, backoff_end_ms},
     run::{NotRun, Run},
 };
 use crate::{
@@ -202,7 +202,7 @@ impl BatchProposer<'_> {
         (queue.singles, queue.ran) = (queue.singles.saturating_sub(1), run.results.len());
         queue.yields_to.clear();
         let request = BatchRequest::Ask(Arc::clone(&question));
-        self.begin_round(job, Phase::Check { run, question, is_blocked: false }, request, cx);
+        self.begin_round(job, RoundPhase::Check { run, question, is_blocked: false }, request, cx);
     }
 
     /// Counts an answer to a check. Returns the round if it goes on.
@@ -213,7 +213,8 @@ impl BatchProposer<'_> {
         answer: BatchAnswer,
         cx: &mut Context<'_>,
     ) -> Option<Round> {
-        let (slot, Phase::Check { question, is_blocked, .. }) = (round.job.slot, &mut round.phase) else {
+        let (slot, RoundPhase::Check { question, is_blocked, .. }) = (round.job.slot, &mut round.phase)
+        else {
             unreachable!("the caller has checked the phase")
         };
         *is_blocked |= match &answer {
@@ -231,7 +232,7 @@ impl BatchProposer<'_> {
         if !round.votes.meet(slot, round.job.level, cx) {
             return Some(round);
         }
-        let Round { job, phase: Phase::Check { run, question, .. }, .. } = round else {
+        let Round { job, phase: RoundPhase::Check { run, question, .. }, .. } = round else {
             unreachable!("the caller has checked the phase")
         };
         match question.purpose {
@@ -280,7 +281,7 @@ impl BatchProposer<'_> {
     ) {
         for (op, _) in results.iter().rev() {
             let Some(rmw) = self.operations.get_mut(*op).and_then(|it| it.kind.as_rmw()) else { continue };
-            rmw.phase = RequestPhase::InSlotQueue { is_proposed };
+            rmw.phase = Phase::InSlotQueue { is_proposed };
             if !is_proposed {
                 self.queue(slot).waiting.push_front(*op);
                 cx.queue_step(Step::NextBatch(slot));

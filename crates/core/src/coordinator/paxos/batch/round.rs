@@ -19,7 +19,7 @@ use bytes::Bytes;
 
 /// What a round waits for.
 #[derive(Debug)]
-pub(super) enum Phase {
+pub(super) enum RoundPhase {
     /// For a majority that has the records of a run, and holds no proposal for its keys.
     Check { run: Run, question: Arc<KeysQuestion>, is_blocked: bool },
     /// For a majority that accepts the batch.
@@ -72,7 +72,7 @@ pub(super) struct Job {
 #[derive(Debug)]
 pub(super) struct Round {
     pub(super) job: Job,
-    pub(super) phase: Phase,
+    pub(super) phase: RoundPhase,
     pub(super) votes: Votes,
 }
 

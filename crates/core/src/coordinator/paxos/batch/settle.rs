@@ -6,7 +6,7 @@
 use super::{
     super::{next_number, prepare::lead},
     BatchProposer,
-    round::{Clients, Fetch, Job, Phase, Round, Votes},
+    round::{Clients, Fetch, Job, Round, RoundPhase, Votes},
 };
 use crate::{
     bug::Bug,
@@ -35,12 +35,12 @@ impl BatchProposer<'_> {
         let name = subject.name();
         let is_about = |round: &Round| {
             let other = match &round.phase {
-                Phase::Check { .. } | Phase::Commit { is_released: true, .. } => return false,
-                Phase::Accept(batch) | Phase::Commit { batch, .. } => {
+                RoundPhase::Check { .. } | RoundPhase::Commit { is_released: true, .. } => return false,
+                RoundPhase::Accept(batch) | RoundPhase::Commit { batch, .. } => {
                     Unsettled::Batch(Arc::clone(batch)).name()
                 }
-                Phase::Backoff(other) | Phase::Settle { subject: other, .. } => other.name(),
-                Phase::Fetch { fetch, .. } | Phase::Join { fetch, .. } => fetch.subject.name(),
+                RoundPhase::Backoff(other) | RoundPhase::Settle { subject: other, .. } => other.name(),
+                RoundPhase::Fetch { fetch, .. } | RoundPhase::Join { fetch, .. } => fetch.subject.name(),
             };
             round.job.slot == slot && (other == name || other.origin.is_some() && other.origin == name.origin)
         };
@@ -63,7 +63,7 @@ impl BatchProposer<'_> {
         if !self.has_clients(&job) && job.failures > BATCH_SETTLE_TRIES {
             return self.end_job(job, cx);
         }
-        let round = Round { votes: Votes::pause(job.failures, cx), job, phase: Phase::Backoff(subject) };
+        let round = Round { votes: Votes::pause(job.failures, cx), job, phase: RoundPhase::Backoff(subject) };
         self.paxos.batches.rounds.insert(cx.next_request_id(), round);
     }
 
@@ -76,7 +76,7 @@ impl BatchProposer<'_> {
         let above = job.preempted.max(subject.name().dot.counter).saturating_add(lead(job.failures));
         let ballot = self.paxos.next_ballot(above, cx);
         let request = question(job.slot, Purpose::Settle { ballot }, subject.keys(), cx);
-        self.begin_round(job, Phase::Settle { subject, ballot, reports: Vec::new() }, request, cx);
+        self.begin_round(job, RoundPhase::Settle { subject, ballot, reports: Vec::new() }, request, cx);
     }
 
     /// Counts an answer to the promise or to the fetch. Returns the round if it goes on.
@@ -88,7 +88,8 @@ impl BatchProposer<'_> {
         cx: &mut Context<'_>,
     ) -> Option<Round> {
         let (slot, me) = (round.job.slot, cx.config.me);
-        let (Phase::Settle { reports, .. } | Phase::Fetch { reports, .. }) = &mut round.phase else {
+        let (RoundPhase::Settle { reports, .. } | RoundPhase::Fetch { reports, .. }) = &mut round.phase
+        else {
             unreachable!("the caller has checked the phase")
         };
         match answer {
@@ -111,7 +112,7 @@ impl BatchProposer<'_> {
             _ => {}
         }
         let Round { job, phase, votes } = &round;
-        let lacks_fate = matches!(phase, Phase::Fetch { reports, .. }
+        let lacks_fate = matches!(phase, RoundPhase::Fetch { reports, .. }
             if job.clients.as_ref().is_some_and(|clients| fate(clients, reports) == BatchFate::Forgotten));
         if !votes.meet(slot, job.level, cx)
             || votes.outstanding.contains(&me)
@@ -120,10 +121,10 @@ impl BatchProposer<'_> {
             return Some(round);
         }
         match round.phase {
-            Phase::Settle { subject, ballot, reports } => {
+            RoundPhase::Settle { subject, ballot, reports } => {
                 self.promised(round.job, (subject, ballot), reports, cx)
             }
-            Phase::Fetch { fetch, reports } => self.fetched(round.job, fetch, reports, cx),
+            RoundPhase::Fetch { fetch, reports } => self.fetched(round.job, fetch, reports, cx),
             _ => unreachable!("the caller has checked the phase"),
         }
         None
@@ -165,7 +166,7 @@ impl BatchProposer<'_> {
         let watermark = watermarks.fold(batch.watermark, Hlc::max);
         let batch =
             Arc::new(renumbered(batch, next_number(ballot), (clock.max(fence.next()), watermark), cx));
-        self.begin_round(job, Phase::Accept(Arc::clone(&batch)), BatchRequest::Accept(batch), cx);
+        self.begin_round(job, RoundPhase::Accept(Arc::clone(&batch)), BatchRequest::Accept(batch), cx);
     }
 
     /// Asks for the next records of an overtaken proposal. The answers to the promise are too early for that: a majority may have got the
@@ -173,7 +174,7 @@ impl BatchProposer<'_> {
     fn fetch(&mut self, job: Job, fetch: Fetch, cx: &mut Context<'_>) {
         let (origin, keys) = (fetch.subject.name().origin, fetch.subject.keys().split_off(fetch.done));
         let request = question(job.slot, Purpose::Fetch { origin }, keys, cx);
-        self.begin_round(job, Phase::Fetch { fetch, reports: Vec::new() }, request, cx);
+        self.begin_round(job, RoundPhase::Fetch { fetch, reports: Vec::new() }, request, cx);
     }
 
     /// A majority has sent records, and has said whether it has committed the batch.
@@ -215,7 +216,7 @@ impl BatchProposer<'_> {
             Ok(true) => self.dropped(job, fetch.subject, cx),
             Err(NotLoaded::Pending) => {
                 let votes = Votes::expect(Default::default(), job.failures, cx);
-                let round = Round { job, phase: Phase::Join { fetch, records }, votes };
+                let round = Round { job, phase: RoundPhase::Join { fetch, records }, votes };
                 self.paxos.batches.rounds.insert(cx.next_request_id(), round);
             }
             Ok(false) | Err(NotLoaded::Failed(_)) => self.settle_later(job, fetch.subject, cx),
