@@ -228,6 +228,11 @@ impl Client {
         Client { stream, parser: ReplyParser::new(), input: BytesMut::new() }
     }
 
+    /// Waits this long for each reply.
+    pub fn set_timeout(&self, timeout: Duration) {
+        self.stream.set_read_timeout(Some(timeout)).unwrap();
+    }
+
     /// Sends the words of a line as the arguments of a command.
     pub fn say(&mut self, line: &str) -> Reply {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();

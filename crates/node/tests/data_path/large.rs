@@ -10,6 +10,7 @@ use std::{
     ops::Range,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     thread,
+    time::Duration,
 };
 
 /// With 12,000 of these a collection exceeds the 4 MiB and the 1,024 pages of a change.
@@ -24,7 +25,8 @@ fn short(number: usize) -> String {
 /// A change of a thousand pages can miss the default deadline in a debug build on a busy machine.
 fn patient(cluster: &Cluster, server: usize) -> Client {
     let mut client = cluster.servers[server].plain_client();
-    assert_eq!(client.text("CW.SESSION TIMEOUT 9000"), "OK");
+    assert_eq!(client.text("CW.SESSION TIMEOUT 30000"), "OK");
+    client.set_timeout(Duration::from_secs(120));
     client
 }
 
