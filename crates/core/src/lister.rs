@@ -17,6 +17,7 @@ use crate::{
         SCRUB_BYTES, SCRUB_RECORDS,
     },
     message::{Body, KeyList},
+    pages::PageId,
     point::Point,
     replica::Context,
     slot::Slot,
@@ -151,7 +152,10 @@ impl Lister {
             list.take(page, cx);
             match (page.result, page.records.last()) {
                 (Ok(PageEnd::More), Some((last, _))) => {
-                    self.pages.insert(cx.page(page.slot, Some(last.clone()), PAGE), (number, slot));
+                    // No key of a client lies among the pages of large collections, and there may be millions.
+                    let last_page = |_| PageId { generation: u64::MAX, number: u64::MAX }.key(slot);
+                    let after = PageId::parse(slot, last).map_or_else(|| last.clone(), last_page);
+                    self.pages.insert(cx.page(page.slot, Some(after), PAGE), (number, slot));
                 }
                 _ => {
                     list.reading -= 1;
