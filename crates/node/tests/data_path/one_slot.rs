@@ -4,7 +4,7 @@ use crate::harness::{Client, Cluster, text};
 use clockwise::settings::NonAtomicTransactions;
 use clockwise_admin::view::MetricGroup;
 use clockwise_core::config::Durability;
-use std::thread;
+use std::{thread, time::Instant};
 
 fn start(setting: NonAtomicTransactions) -> Cluster {
     Cluster::start_with(&[1, 2, 1], |settings| {
@@ -138,4 +138,18 @@ fn a_blocking_move_wakes_the_client_that_waits_for_its_destination() {
     assert_eq!([text(&mover.reply()), pusher.text("RPUSH {q}waiting job")], ["OK", "1"]);
     assert!(text(&mover.reply()).starts_with("WRONGTYPE"));
     assert_eq!(pusher.text("LLEN {q}waiting"), "1");
+}
+
+#[test]
+fn a_client_that_waits_for_two_keys_of_a_transaction_is_served_from_the_first() {
+    let cluster = start(NonAtomicTransactions::Allow);
+    let [mut taker, mut pusher] = [0, 0].map(|server| cluster.servers[server].plain_client());
+    // The second key sorts first.
+    taker.send(&["BLPOP {q}urgent {q}later 20".to_owned()]);
+    let began = Instant::now();
+    while !pusher.text("INFO clients").contains("blocked_clients:1") {
+        assert!(began.elapsed().as_secs() < 10, "the client does not block");
+    }
+    assert_eq!(run(&mut pusher, "MULTI; RPUSH {q}urgent 1; RPUSH {q}later 2; EXEC"), "1 1");
+    assert_eq!(text(&taker.reply()), "{q}urgent 1");
 }

@@ -11,7 +11,7 @@ use super::{
     run::Run,
 };
 use crate::{
-    coordinator::stand_in::hint,
+    coordinator::{operation::Operation, stand_in::hint},
     ids::{Actor, Dot, MemberNumber},
     limits::{BATCH_COMMIT_TRIES, RELEASED_BATCHES},
     message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion},
@@ -110,6 +110,13 @@ impl BatchProposer<'_> {
         self.paxos.batches.decided += 1;
         let (slot, may_hold) = (job.slot, votes.counted.iter().chain(&votes.outstanding).copied().collect());
         let down: Members = cx.counted_owners(slot).iter().copied().filter(|it| !cx.is_live(*it)).collect();
+        // As in Redis, a client that waits for two keys of a transaction is served from the one that the transaction names first.
+        for (op, _) in job.clients.iter().flat_map(|clients| &clients.results) {
+            let find = |it: &Operation| batch.writes.binary_search_by(|write| write.key.cmp(&it.key)).ok();
+            if let Some(at) = self.operations.get(*op).and_then(find) {
+                self.paxos.wake_notes.written(&batch.writes[at], cx);
+            }
+        }
         for write in &batch.writes {
             self.paxos.wake_notes.written(write, cx);
             hint(slot, write, &down, |_| false, cx);
