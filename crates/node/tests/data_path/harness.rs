@@ -17,6 +17,7 @@ use std::{
     io::Write,
     net::{SocketAddr, TcpListener, TcpStream},
     process::{Child, Command, Stdio},
+    sync::atomic::{AtomicU32, Ordering},
     time::{Duration, Instant},
 };
 
@@ -31,9 +32,13 @@ pub struct RunningServer {
     pub node: NodeId,
 }
 
+/// Ports that no other test of this process gets. They are below the ephemeral range, so that no outgoing connection takes the port of a
+/// stopped server.
 pub fn free_addresses() -> [SocketAddr; 4] {
-    let listeners = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    listeners.map(|listener| listener.local_addr().unwrap())
+    static TRIED: AtomicU32 = AtomicU32::new(0);
+    let next = || 10_000 + (std::process::id() % 10 * 1_000 + TRIED.fetch_add(1, Ordering::Relaxed)) % 10_000;
+    let bind = |_| TcpListener::bind(("127.0.0.1", next() as u16)).ok();
+    [(); 4].map(|()| (0..10_000).find_map(bind).expect("a free port").local_addr().unwrap())
 }
 
 impl RunningServer {

@@ -2,8 +2,14 @@
 //! the distribution of random picks.
 
 use crate::harness::{Client, Cluster, text};
-use clockwise_core::{limits::VALUE_BYTES, shard::Durability};
+use clockwise_core::{
+    limits::VALUE_BYTES,
+    shard::{Durability, Rmw},
+};
 use std::{collections::BTreeMap, time::Duration};
+
+const ITEM_TOO_LONG: &str =
+    "ERR an element, a member, or a field with its value would exceed the limit of 1 MiB";
 
 fn start(shards: &[usize]) -> (Cluster, Client) {
     let cluster = Cluster::start_with(shards, |settings| settings.durability = Durability::Periodic);
@@ -31,8 +37,11 @@ fn numbers(count: usize) -> String {
 }
 
 #[test]
-fn a_write_beyond_the_size_limit_names_it_and_applies_nothing() {
-    let (_cluster, mut client) = start(&[1, 2, 1]);
+fn without_paxos_a_write_beyond_the_size_limit_names_it_and_applies_nothing() {
+    let cluster = Cluster::start_with(&[1, 2, 1], |settings| {
+        (settings.durability, settings.rmw) = (Durability::Periodic, Rmw::Available);
+    });
+    let mut client = cluster.servers[0].plain_client();
     let (most, more) = ("x".repeat(VALUE_BYTES - 100), "y".repeat(100));
     for (kind, fill, length, writes) in [
         (
@@ -41,7 +50,7 @@ fn a_write_beyond_the_size_limit_names_it_and_applies_nothing() {
             "HLEN k",
             &["HSET k a 1 b #", "HMSET k # 1", "HSETNX k a #", "HINCRBY k # 1", "HINCRBYFLOAT k # 1"][..],
         ),
-        ("list", "RPUSH k", "LLEN k", &["LPUSH k a #", "RPUSHX k #", "LSET k 0 @#", "LINSERT k AFTER @ #"]),
+        ("list", "RPUSH k", "LLEN k", &["LPUSH k a #", "RPUSHX k #", "LINSERT k AFTER @ #"]),
         ("set", "SADD k", "SCARD k", &["SADD k #", "SADD k a #"]),
     ] {
         assert_eq!(client.text(&format!("{fill} {most}")), "1");
@@ -52,10 +61,11 @@ fn a_write_beyond_the_size_limit_names_it_and_applies_nothing() {
             assert_eq!(client.text(length), "1", "{write}");
         }
         assert_eq!(client.text("DEL k"), "1");
-        assert_eq!(client.text(&format!("{fill} {most}{more}")), refusal);
+        assert!(client.text(&format!("{fill} {most}{more}")).starts_with(ITEM_TOO_LONG));
         assert_eq!(client.text("EXISTS k"), "0");
     }
     assert_eq!(client.text(&format!("RPUSH k {most}")), "1");
+    assert!(client.text(&format!("LSET k 0 {most}{more}")).starts_with(ITEM_TOO_LONG));
     converse(
         &mut client,
         &["SORT k ALPHA GET # GET # STORE to => ERR the list would exceed…", "EXISTS to => 0"],
