@@ -36,9 +36,9 @@ pub struct RunningServer {
 /// stopped server.
 pub fn free_addresses() -> [SocketAddr; 4] {
     static TRIED: AtomicU32 = AtomicU32::new(0);
-    let next = || 10_000 + (std::process::id() % 10 * 1_000 + TRIED.fetch_add(1, Ordering::Relaxed)) % 10_000;
+    let next = || 27_000 + (std::process::id() % 5 * 1_000 + TRIED.fetch_add(1, Ordering::Relaxed)) % 5_000;
     let bind = |_| TcpListener::bind(("127.0.0.1", next() as u16)).ok();
-    [(); 4].map(|()| (0..10_000).find_map(bind).expect("a free port").local_addr().unwrap())
+    [(); 4].map(|()| (0..5_000).find_map(bind).expect("a free port").local_addr().unwrap())
 }
 
 impl RunningServer {
