@@ -67,7 +67,8 @@ while lost() and time.monotonic() < deadline:
     time.sleep(0.05)
 twice = [number for number, times in Counter(runs).items() if times > 1]
 assert not twice, f"these jobs ran twice: {twice}"
-# A worker that gets an error instead of a reply may have popped one job.
-failed_pops = sum(message.startswith("Error reading from queue") for message in errors.messages)
+# A worker that gets an error instead of a reply may have popped one job. After a pop it asks whether the job is
+# revoked, and drops the job if that fails.
+failed_pops = sum(message.startswith("Error reading from queue") or "in is_revoked" in message for message in errors.messages)
 assert len(lost()) <= failed_pops, f"these jobs are lost: {lost()}\n" + "\n".join(errors.messages)
 print(f"{len(confirmed)} jobs, {len(lost())} lost, {failed_pops} failed pops")
