@@ -62,7 +62,7 @@ impl Context<'_> {
     }
 
     /// Prefetches a proposal that will be committed, and what its commit needs besides the record.
-    #[inline]
+    #[inline(always)]
     fn prefetch_write(&self, proposal: &Write) {
         prefetch(Some(&proposal.dot));
         prefetch(proposal.ctx.ranges().first());

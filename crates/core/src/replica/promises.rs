@@ -37,6 +37,7 @@ impl Promises {
     }
 
     /// Gives a promise, or returns the number that rules it out. The table has at most `most` keys, but at least two.
+    #[inline]
     pub(super) fn give(&mut self, hash: u64, number: u64, to: MemberNumber, most: usize) -> Result<(), u64> {
         let (highest, holder) = self.of(hash);
         if number < highest || number == highest && holder != Some(to) {

@@ -151,7 +151,7 @@ impl Proposals {
         self.drop_if_empty(slot, place);
     }
 
-    #[inline]
+    #[inline(always)]
     fn drop_if_empty(&mut self, slot: Slot, place: usize) {
         if self.lists[place].1.is_empty() {
             self.lists.swap_remove(place);

@@ -36,11 +36,16 @@ fn size(key: &[u8], looked: &LookupResult) -> usize {
 
 impl LoadedRecords {
     /// The record of a key changes.
-    #[inline]
+    #[inline(always)]
     pub(in crate::replica) fn invalidate(&mut self, slot: Slot, key: &[u8]) {
-        if self.bytes > 0
-            && let Some((looked, _)) = self.records.get_mut(&slot).and_then(|records| records.remove(key))
-        {
+        if self.bytes > 0 {
+            self.remove(slot, key);
+        }
+    }
+
+    #[cold]
+    fn remove(&mut self, slot: Slot, key: &[u8]) {
+        if let Some((looked, _)) = self.records.get_mut(&slot).and_then(|records| records.remove(key)) {
             self.bytes -= size(key, &looked);
         }
     }
