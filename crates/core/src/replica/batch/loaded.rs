@@ -96,7 +96,8 @@ fn find(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoa
             cx.replica.batches.loaded.pending.entry(slot).or_default().insert(key.clone());
             Err(NotLoaded::Pending)
         }
-        // Too many tasks wait for the disk.
+        // Too many tasks wait for the disk. If some are for this slot, the next try gets further.
+        (None, Some(_)) if cx.replica.batches.loaded.pending.contains_key(&slot) => Err(NotLoaded::Pending),
         (None, Some(_)) => Err(NotLoaded::Failed(LoadError::Io)),
     }
 }
