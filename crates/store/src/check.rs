@@ -214,7 +214,7 @@ struct Counting<'a> {
 }
 
 impl log::recover::Replay for Counting<'_> {
-    fn replay(&mut self, applied: log::batch::Applied) -> bool {
+    fn replay(&mut self, applied: log::batch::Applied, _follows_gap: bool) -> bool {
         let is_hidden = |change: &Change| matches!(change, Change::Put { key, .. } if is_hidden(key));
         self.has_hidden_keys |= applied.changes.iter().any(is_hidden);
         let manifest = self.manifests.get(usize::from(applied.slot.cell())).and_then(Option::as_ref);

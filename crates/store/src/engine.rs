@@ -412,14 +412,14 @@ impl Engine {
     }
 
     /// Applies changes that an earlier process has logged. False if the tables contain them already.
-    pub(crate) fn replay(&mut self, applied: &crate::log::batch::Applied) -> bool {
+    pub(crate) fn replay(&mut self, applied: &crate::log::batch::Applied, follows_gap: bool) -> bool {
         let place = self.place(applied.slot);
         let cell = &mut self.cells[place];
         let before = cell.active.bytes();
         if cell.active.is_untouched() {
             cell.oldest_mark = self.stats.logged_bytes;
         }
-        let taken = cell.replay(self.settings.hash_seed, applied);
+        let taken = cell.replay(self.settings.hash_seed, applied, follows_gap);
         self.active_bytes = self.active_bytes + cell.active.bytes() - before;
         taken
     }

@@ -217,9 +217,9 @@ impl Replaying<'_> {
 }
 
 impl Replay for Replaying<'_> {
-    fn replay(&mut self, applied: Applied) -> bool {
+    fn replay(&mut self, applied: Applied, follows_gap: bool) -> bool {
         let shard = usize::from(applied.slot.cell()) % self.shards;
-        let taken = self.engines[shard].replay(&applied);
+        let taken = self.engines[shard].replay(&applied, follows_gap);
         self.replayed += u64::from(taken);
         taken
     }

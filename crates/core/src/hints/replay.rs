@@ -46,6 +46,8 @@ pub(super) struct Replays {
     counting: bool,
     /// How far the slot that is being counted was read.
     counted: Cursor,
+    /// How many records that part has, stored proposals included.
+    counted_records: u64,
     /// Until when counting backs off after a read error, in monotonic milliseconds.
     count_paused_until_ms: u64,
 }
@@ -167,6 +169,7 @@ impl Hints {
         let replays = &mut self.replays;
         replays.counting = false;
         let (records, progress) = replays.counted.read(page);
+        replays.counted_records += records.len() as u64;
         // Damaged hints are not counted. The owners get these writes by anti-entropy.
         let held = records.iter().filter_map(|(_, record)| KeyHints::decode(record.clone()).ok());
         held.for_each(|held| held.hints.iter().for_each(|hint| self.ledger.add(slot, hint)));
@@ -174,7 +177,10 @@ impl Hints {
             Progress::More => {}
             Progress::Retry => replays.count_paused_until_ms = cx.now.mono_ms + HINT_REST_MS,
             Progress::Done => {
-                replays.counted = Cursor::default();
+                let records = core::mem::take(&mut replays.counted_records);
+                if !core::mem::take(&mut replays.counted).damaged {
+                    cx.correct_hint_count(slot, records);
+                }
                 self.ledger.counted(slot);
                 cx.proposals_loaded(slot);
             }

@@ -279,6 +279,14 @@ impl Context<'_> {
         }
         self.store.apply(slot, &[Mutation::Tree { live, hidden: &count.hidden, sums: count.sums.list() }]);
     }
+
+    /// All hints and stored proposals of a slot were read, and none was added meanwhile. After a gap in the log, the storage's count of
+    /// them is only an upper bound.
+    pub(crate) fn correct_hint_count(&mut self, slot: Slot, live: u64) {
+        if self.live(slot.hints()) > live && self.admits_cleanup() {
+            self.store.apply(slot.hints(), &[Mutation::Tree { live, hidden: HiddenCounts::NONE, sums: &[] }]);
+        }
+    }
 }
 
 impl Recount {

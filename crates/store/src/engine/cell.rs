@@ -179,7 +179,11 @@ impl Cell {
     }
 
     pub(crate) fn live(&self, slot: Slot) -> u64 {
-        self.live[place(slot)].max(0) as u64
+        match self.live[place(slot)] {
+            // An older version may have stored this after a gap in the log. The slot must be read and counted again.
+            ..0 if slot.keeps_hints() => u64::from(u32::MAX),
+            live => live.max(0) as u64,
+        }
     }
 
     pub(crate) fn hidden(&self, slot: Slot) -> &HiddenCounts {
@@ -412,11 +416,14 @@ impl Cell {
     }
 
     /// Applies changes from the log. Returns false if the tables contain them already.
-    pub(crate) fn replay(&mut self, seed: u64, applied: &Applied) -> bool {
+    pub(crate) fn replay(&mut self, seed: u64, applied: &Applied, follows_gap: bool) -> bool {
         if applied.lsn <= self.flushed {
             return false;
         }
         for change in &applied.changes {
+            if follows_gap && applied.slot.keeps_hints() {
+                self.count_lost_hint(seed, applied.slot, change);
+            }
             let mutation = match change {
                 Change::Put { key, record, live, sums } => {
                     let sums = self.replayed_deltas(applied.slot, sums.as_deref());
@@ -436,6 +443,16 @@ impl Cell {
         // An empty list of changes has a position too.
         self.active.touch(applied.lsn);
         true
+    }
+
+    /// Counts the hint or proposal that a change replaces, if its insertion may be lost. No rebuild corrects the count of a slot for
+    /// hints, and a slot that counts as empty is not read at the start. So the count may be too high, but never too low.
+    fn count_lost_hint(&mut self, seed: u64, slot: Slot, change: &Change) {
+        if let Change::Put { key, live: 0, .. } | Change::Forget { key, live: -1, .. } = change
+            && self.in_memory(seed, KeyRef { slot, key }).and_then(|entry| entry.record()).is_none()
+        {
+            self.live[place(slot)] += 1;
+        }
     }
 
     /// The deltas of a replayed change. If the log has none for it, the slot's sums are unknown from now on.

@@ -78,8 +78,8 @@ pub(crate) enum PlaceKind {
 /// Receives the changes that are replayed.
 pub(crate) trait Replay {
     /// Takes the changes of one `apply`, in the order of each cell's log. Returns false if the cell already has them in
-    /// its tables.
-    fn replay(&mut self, applied: Applied) -> bool;
+    /// its tables. `follows_gap`: earlier changes may be lost.
+    fn replay(&mut self, applied: Applied, follows_gap: bool) -> bool;
 
     /// Called after each segment, so that memory can be freed. `bytes` is the length of its frames.
     fn segment_done(&mut self, bytes: u64) -> Result<(), OpenError>;
@@ -196,7 +196,7 @@ impl Recovered {
             }
             for one in applied {
                 let (cell, lsn) = (usize::from(one.slot.cell()), one.lsn.0);
-                if replay.replay(one) {
+                if replay.replay(one, !self.damage.is_empty()) {
                     kept.last[cell] = lsn;
                 }
             }
@@ -213,7 +213,7 @@ fn replay_torn(bytes: &Bytes, end: u64, replay: &mut dyn Replay) {
         let length = (header.payload_bytes as usize).min(bytes.len() - start);
         let (applied, _) = batch::decode(bytes.slice(start..start + length), header.first);
         for one in applied {
-            replay.replay(one);
+            replay.replay(one, false);
         }
     }
 }

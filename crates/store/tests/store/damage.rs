@@ -2,7 +2,11 @@
 
 use crate::harness::{Change, Op, Server, key, small};
 use bytes::Bytes;
-use clockwise_core::{limits::STORED_SLOTS, slot::Slot, storage::LoadError};
+use clockwise_core::{
+    limits::STORED_SLOTS,
+    slot::Slot,
+    storage::{LoadError, Storage},
+};
 use clockwise_store::{OpenError, SimDisk};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -251,6 +255,25 @@ fn damage_in_the_middle_of_the_log_never_shortens_what_follows() {
             assert!(!server.report.clean);
             disk.power_loss_as(clockwise_store::disk::Loss::Everything);
         }
+    }
+}
+
+#[test]
+fn a_gap_in_the_log_does_not_hide_later_hints() {
+    let put = |key: &str, live| Change::Put(key.into(), b"hint".to_vec(), live);
+    let slot = key(0).0.hints();
+    for after_gap in [vec![Change::Forget("lost".into(), -1), put("later", 1)], vec![put("lost", 0)]] {
+        let disk = SimDisk::new(1);
+        let mut server = Server::open(Arc::new(disk.clone()), &small(1)).expect("an empty disk opens");
+        let start = 4096 + server.log.stats().bytes;
+        for changes in [vec![put("lost", 1)], after_gap] {
+            server.apply(&Op { slot, changes });
+            server.commit().expect("no fault");
+        }
+        disk.kill();
+        disk.bit_flip("log/0000000000000001.log", start + 60, 3);
+        let server = Server::open(Arc::new(disk), &small(1)).expect("opens");
+        assert_eq!((server.report.damaged_log_places, server.engines[0].live(slot)), (1, 1));
     }
 }
 
