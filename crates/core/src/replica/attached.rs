@@ -82,11 +82,7 @@ impl Context<'_> {
         self.prefetch_observed(write);
         let number = write.dot.counter;
         let ballot = number - number % PROPOSALS_PER_PROMISE;
-        // The proposer relies on a refusal. So a doubled message must neither be accepted after one, nor be refused after an acceptance.
-        let (promised, to) = self.promised_to(&write.key);
-        let is_doubled = (promised, to) == (ballot, Some(from))
-            || promised > ballot && self.open_proposal(&write.key).is_some_and(|held| held.dot == write.dot);
-        if is_doubled || write.dot.actor != Actor::decider(self.layout.epoch()) {
+        if write.dot.actor != Actor::decider(self.layout.epoch()) {
             return;
         }
         if let Err(vote) = self.give_promise(from, slot, &write.key, ballot, *watermarks) {

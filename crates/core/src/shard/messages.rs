@@ -242,6 +242,9 @@ impl Machines {
                 cx.promise(Requester { from, op, until_ms }, slot, key, number, watermarks);
             }
             Body::Accept { op, watermark, repeats, current, write } => {
+                if !self.proposals.is_new(from, op, slot, write.dot.counter) {
+                    return;
+                }
                 self.coordinator.proposer().saw_proposal(&write);
                 let (key, requester) = (write.key.clone(), Requester { from, op, until_ms });
                 let proposal = Box::new(Proposal { watermark, repeats, current, write });
@@ -269,6 +272,9 @@ impl Machines {
         let Some(write) = Write::from_encoded(&encoded).filter(|write| Slot::of(&write.key) == slot) else {
             return;
         };
+        if !self.proposals.is_new(requester.from, requester.op, slot, write.dot.counter) {
+            return;
+        }
         self.coordinator.proposer().saw_proposal(&write);
         cx.take_attached(requester, slot, Attached { watermarks, digest, write: Arc::new(write) }, &encoded);
     }

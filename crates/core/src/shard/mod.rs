@@ -8,10 +8,12 @@
 //! |---|---|
 //! | `requests` | routes requests of clients |
 //! | `messages` | routes messages from other servers |
+//! | `duplicates` | recognises proposals that arrive twice |
 //! | `route` | routes steps between state machines, what storage has read, and answers that waited for the log |
 //! | `layouts` | refuses messages under another layout, and exchanges layouts with other servers |
 //! | `stats` | numbers for metrics |
 
+mod duplicates;
 mod layouts;
 mod messages;
 
@@ -82,6 +84,7 @@ struct Machines {
     layouts: Layouts,
     catch_up: CatchUp,
     drain: Drain,
+    proposals: duplicates::ReceivedProposals,
     /// The epoch for which this shard has reported that it is ready; 0 before the first report.
     ready: Epoch,
 }
@@ -94,6 +97,7 @@ impl Shard {
         let machines = Machines {
             coordinator: Coordinator::new(starts, config.capacity.operations),
             hints: Hints::default(),
+            proposals: Default::default(),
             rebuilds: Rebuilds::default(),
             comparer: AntiEntropy::new(seed),
             gc: GarbageCollector::default(),

@@ -10,6 +10,7 @@ use clockwise_core::{
     message::{Body, Vote},
     request::{Basis, Level, Op, Outcome, Ticket},
     shard::LinkState,
+    storage::Refusal,
 };
 
 /// Owners of the key `k` in the order in which they propose, and two servers that own no replica.
@@ -405,6 +406,27 @@ fn a_doubled_proposal_is_not_accepted_after_it_was_declined() {
     assert_eq!(scene.cluster.value(c, "k", level(3, true)).as_deref(), Some("5"), "the read repairs");
     scene.deliver_to(c, &attached);
     assert_eq!(scene.proposals(c), 0);
+}
+
+#[test]
+fn a_duplicate_of_a_refused_proposal_does_not_apply_its_change_twice() {
+    let (mut scene, [_, b, c]) = Scene::three(Bug::None);
+    // Below V7 the proposal is a message of its own.
+    scene.speak(ProtocolLevel::V6);
+    let ticket = scene.first("+1");
+    let is_accept = |body: &Body| matches!(body, Body::Accept { .. });
+    while !scene.cluster.queue.iter().any(|(.., message)| is_accept(&message.body)) {
+        scene.cluster.deliver();
+    }
+    let accepts = scene.cluster.hold(is_accept);
+    for owner in [b, c] {
+        scene.cluster.servers[owner as usize - 1].store.refusal = Some(Refusal::Failed);
+        scene.deliver_to(owner, &accepts);
+        scene.cluster.servers[owner as usize - 1].store.refusal = None;
+    }
+    scene.cluster.settle();
+    [b, c].into_iter().for_each(|owner| scene.deliver_to(owner, &accepts));
+    assert_eq!(scene.reply(ticket), "1");
 }
 
 /// Three of five owners have counted. The first owner has not, and only the last one, which has not either, gets its next message.

@@ -1,0 +1,42 @@
+//! Recognises a proposal that arrives twice, as an anti-replay window does.
+//!
+//! A proposer applies its changes again if all owners have refused them (rule R39). So an owner must vote once: it must neither accept a
+//! duplicate after a refusal, nor refuse a duplicate after an acceptance.
+
+use crate::{ids::MemberNumber, message::OpId, slot::Slot};
+use alloc::collections::{BTreeMap, VecDeque};
+
+/// How many proposals of each peer are remembered.
+const WINDOW: usize = 128;
+
+/// The latest proposals of one peer.
+#[derive(Debug, Default)]
+struct PeerProposals {
+    /// The number, the operation and the slot of each. Two shards of the peer may use the same number and operation.
+    latest: VecDeque<(u64, OpId, Slot)>,
+    highest: u64,
+}
+
+/// The latest proposals of one key that a shard has received.
+#[derive(Debug, Default)]
+pub(super) struct ReceivedProposals {
+    peers: BTreeMap<MemberNumber, PeerProposals>,
+}
+
+impl ReceivedProposals {
+    /// Notes a proposal. False: it has arrived before.
+    #[inline]
+    pub(super) fn is_new(&mut self, from: MemberNumber, op: OpId, slot: Slot, number: u64) -> bool {
+        let PeerProposals { latest, highest } = self.peers.entry(from).or_default();
+        // Numbers mostly rise, so few proposals need the search.
+        if number <= *highest && latest.contains(&(number, op, slot)) {
+            return false;
+        }
+        *highest = number.max(*highest);
+        if latest.len() == WINDOW {
+            latest.pop_front();
+        }
+        latest.push_back((number, op, slot));
+        true
+    }
+}
