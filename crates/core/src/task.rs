@@ -171,6 +171,17 @@ impl Task {
         }
     }
 
+    /// Whether the task is a part of a rebuild, an exchange or a GC round. They look up all keys of a page at once.
+    pub(crate) fn is_background(&self) -> bool {
+        match self {
+            Task::Exchange(_) | Task::Rebuild(_) | Task::Gc(_) => true,
+            Task::Hint(task) => {
+                matches!(**task, HintTask::Buffer(BufferTask::Adopt(..) | BufferTask::Keep(_)))
+            }
+            _ => false,
+        }
+    }
+
     /// Whether the task only answers a server that has stopped waiting. Writes, hints and repairs are never late: they
     /// are useful even without an answer.
     pub(crate) fn is_late(&self, now_ms: u64) -> bool {

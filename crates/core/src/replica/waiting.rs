@@ -9,6 +9,7 @@ use crate::{
     bug::Bug,
     config::Durability,
     ids::{Lsn, MemberNumber},
+    limits::BACKGROUND_LOOKUPS,
     message::{Body, OpId, ReadVerdict, RepairVerdict, WriteVerdict},
     slot::Slot,
     storage::{Found, JobId, LoadError, Lookup, Probe},
@@ -30,8 +31,23 @@ pub(super) struct Parked {
     pub(super) keys: BTreeMap<(Slot, Bytes), VecDeque<Task>>,
     jobs: BTreeMap<JobId, (Slot, Bytes)>,
     pub(super) tasks: usize,
+    /// How many of the tasks are background work.
+    background: usize,
     /// How many reads of other servers were dropped because their deadline had passed.
     pub(super) late: u64,
+}
+
+impl Parked {
+    /// Counts a task, unless too many wait. Requests and background work have a limit each, so neither starves the other.
+    fn admit(&mut self, task: &Task, most_requests: usize) -> bool {
+        let has_room = match task.is_background() {
+            true => self.background < BACKGROUND_LOOKUPS,
+            false => self.tasks - self.background < most_requests,
+        };
+        self.tasks += usize::from(has_room);
+        self.background += usize::from(has_room && task.is_background());
+        has_room
+    }
 }
 
 /// A read that waits, and whether its level is strict.
@@ -99,21 +115,16 @@ impl Context<'_> {
     ) -> Option<(LookupResult, Probe)> {
         let parked = &mut self.replica.parked;
         // A new layout may have emptied the queue of a key whose record is still being read. New tasks must still wait for that disk read.
-        if !parked.keys.is_empty()
-            && let Some(queue) = parked.keys.get_mut(&(slot, key.clone()))
-        {
-            if parked.tasks < self.config.capacity.operations {
-                parked.tasks += 1;
-                queue.extend(task.take());
-            }
+        if !parked.keys.is_empty() && parked.keys.contains_key(&(slot, key.clone())) {
+            let task = task.take_if(|task| parked.admit(task, self.config.capacity.operations));
+            parked.keys.entry((slot, key.clone())).or_default().extend(task);
             return None;
         }
         match self.store.get(slot, key) {
             Lookup::Hit(found) => Some((Ok(Some(found)), Probe::default())),
             Lookup::Miss(probe) => Some((Ok(None), probe)),
             Lookup::Job(job) => {
-                if parked.tasks < self.config.capacity.operations {
-                    parked.tasks += 1;
+                if task.as_ref().is_some_and(|task| parked.admit(task, self.config.capacity.operations)) {
                     parked.jobs.insert(job, (slot, key.clone()));
                     // Tasks are large, and most keys have only one.
                     let queue =
@@ -132,6 +143,7 @@ impl Context<'_> {
         let (slot, key) = parked.jobs.remove(&job)?;
         let mut tasks = parked.keys.remove(&(slot, key.clone()))?;
         parked.tasks -= tasks.len();
+        parked.background -= tasks.iter().filter(|task| task.is_background()).count();
         let all = tasks.len();
         tasks.retain(|task| !task.is_late(self.now.mono_ms));
         parked.late += (all - tasks.len()) as u64;
