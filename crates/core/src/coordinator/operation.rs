@@ -203,6 +203,8 @@ pub(crate) struct WriteOp {
     pub(crate) arrival: u64,
     /// The owners at which a later plain write beats the first round.
     pub(crate) beaten: Members,
+    /// The owners that have acknowledged the first round while they rebuild the slot, and so could not compare it with a mark.
+    pub(crate) uncompared: Members,
     /// Since when the beaten write waits for the other owners, in monotonic milliseconds.
     pub(crate) contested_ms: Option<u64>,
     pub(crate) second_round: bool,
@@ -242,6 +244,7 @@ impl WriteOp {
             asked: None,
             arrival: 0,
             beaten: Members::new(),
+            uncompared: Members::new(),
             contested_ms: None,
             second_round: false,
             has_read: false,

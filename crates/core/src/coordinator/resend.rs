@@ -108,6 +108,7 @@ impl Coordinator {
                 }
                 write.hinted.clear();
                 write.beaten.clear();
+                write.uncompared.clear();
                 write.contested_ms = None;
                 write.unwilling.clear();
                 let (minted, existed) =
@@ -220,7 +221,11 @@ impl Coordinator {
                     if !operation.level.strict && write.minted.is_some() && !write.hedged =>
                 {
                     write.hedged = true;
+                    let may_await_marks = !write.uncompared.is_empty() && !write.second_round;
                     operation.reinforce(op, cx);
+                    if may_await_marks {
+                        self.advance_write(op, cx);
+                    }
                 }
                 OperationKind::Write(write) if write.minted.is_none() && !crowded => {
                     self.forward_parked(op, cx)

@@ -17,6 +17,7 @@ use crate::{
     replica::{Context, Fate},
     request::{Basis, Level, Need, Outcome},
     slot::Slot,
+    task::Members,
     version::{Kind, Mark, Payload, Record, Token, Version, Write},
 };
 use alloc::vec::Vec;
@@ -41,13 +42,40 @@ fn first_round(write: &WriteOp, slot: Slot, level: Level, cx: &Context<'_>) -> F
     let (level, owners) = (majority(level), cx.counted_owners(slot));
     let needed = cx.needed(slot, level.need);
     let unbeaten = owners.iter().copied().filter(|owner| !write.beaten.contains(owner));
-    let has_it =
-        |owner: &MemberNumber| write.acks.iter().chain(&write.first_acks).any(|ack| ack.member == *owner);
+    let has_it = |owner: &MemberNumber| {
+        !write.uncompared.contains(owner)
+            && write.acks.iter().chain(&write.first_acks).any(|ack| ack.member == *owner)
+    };
     match () {
         () if cx.tally(slot, level, unbeaten.clone().filter(has_it)) >= needed => FirstRound::Stands,
         () if cx.tally(slot, level, unbeaten) < needed => FirstRound::Beaten,
         () => FirstRound::Open,
     }
+}
+
+/// A write has enough acknowledgements, some of them from owners that rebuild the slot. Returns whether it waits for another owner,
+/// because too few have compared it with their marks. If none will answer in time, the owners that rebuild count as stand-ins.
+pub(super) fn awaits_marks(write: &mut WriteOp, slot: Slot, level: Level, cx: &Context<'_>) -> bool {
+    let owners = cx.counted_owners(slot);
+    let has_compared = |member: &MemberNumber| owners.contains(member) && !write.uncompared.contains(member);
+    // A second round is only above the marks that the first one has found.
+    let first_acks = if write.second_round { &write.first_acks } else { &write.acks };
+    let compared: Members = first_acks.iter().map(|ack| ack.member).filter(has_compared).collect();
+    let are_enough = match level.need.is_by_dc() || cx.layout_record.next().is_some() {
+        true => {
+            cx.tally(slot, majority(level), compared.iter().copied()) >= cx.needed(slot, majority(level).need)
+        }
+        false => cx.cover_quorums(slot, &compared),
+    };
+    if are_enough || level.strict || !cx.overlaps(slot, level.need) {
+        return false;
+    }
+    let may_answer = |member: &MemberNumber| owners.contains(member) && cx.is_live(*member);
+    if !write.hedged && !write.second_round && write.outstanding.iter().any(may_answer) {
+        return true;
+    }
+    write.acks.iter_mut().for_each(|ack| ack.owner &= !write.uncompared.contains(&ack.member));
+    false
 }
 
 impl Coordinator {

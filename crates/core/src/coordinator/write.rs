@@ -2,7 +2,9 @@
 //! acknowledged. If a replica reports a later plain write, `second_round` decides what follows.
 
 use super::operation::{IN_FLIGHT, Minted, Operation, OperationKind, Origin, WriteOp};
-use super::{Coordinator, enough, paxos::GroupReply, relay::Relays, remaining_ms};
+use super::{
+    Coordinator, enough, paxos::GroupReply, relay::Relays, remaining_ms, second_round::awaits_marks,
+};
 use crate::{
     bug::Bug,
     ids::{Lsn, MemberNumber},
@@ -224,20 +226,29 @@ impl Coordinator {
         write.outstanding.swap_remove(at);
         let owner = cx.layout_record.holders(slot).contains(&from);
         write.acks.push(Ack { member: from, owner, durable });
-        if let Some(token) = beaten_by.filter(|_| write.asked.is_none()) {
-            learn(&mut write.learned, *token);
-            write.beaten.push(from);
+        match beaten_by.filter(|_| write.asked.is_none()) {
+            Some(token) if *token == Token::EMPTY => {
+                write.uncompared.extend((!write.second_round).then_some(from))
+            }
+            Some(token) => {
+                learn(&mut write.learned, *token);
+                write.beaten.push(from);
+            }
+            None => {}
         }
         self.advance_write(op, cx);
     }
 
     /// Answers a write, or starts its second round, if it has enough acknowledgements. Ends it if it cannot get them.
-    fn advance_write(&mut self, op: OpId, cx: &mut Context<'_>) {
+    pub(super) fn advance_write(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
-        let OperationKind::Write(write) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
+        let write = operation.kind.write();
         if cx.tally(slot, level, acked(write, &write.acks)) < enough(required, cx) {
             return self.write_stuck(op, cx);
+        }
+        if !write.uncompared.is_empty() && awaits_marks(write, slot, level, cx) {
+            return;
         }
         let beaten = !write.beaten.is_empty() && !write.second_round && write.basis == Basis::Plain;
         if beaten && cx.overlaps(slot, level.need) && !cx.config.bug.is(Bug::NoSecondRound) {

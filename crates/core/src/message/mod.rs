@@ -164,7 +164,8 @@ pub enum WriteVerdict {
     Taken {
         /// Whether the write is on the receiver's disk.
         durable: bool,
-        /// If the receiver's mark is above this plain write: its context of the key.
+        /// If the receiver's mark is above this plain write: its context of the key. An empty context: the receiver rebuilds the slot,
+        /// and does not know its mark.
         beaten_by: Option<Box<Token>>,
     },
     /// Nothing was applied: the time of the write is at or below the write fence, or too many tasks wait at the

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     bug::Bug,
+    gossip::ProtocolLevel,
     hints::{Hints, KeyHints, StoredHints},
     ids::{Lsn, MemberNumber},
     message::{Body, OpId, WriteVerdict},
@@ -23,7 +24,7 @@ use crate::{
     slot::Slot,
     storage::Page,
     task::{BufferTask, RebuildTask, Task},
-    version::Write,
+    version::{Kind, Token, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
@@ -99,7 +100,8 @@ impl Rebuilds {
                     Some(at) => match self.hold(at, &write, hints, cx) {
                         Some(lsn) => {
                             let durable = cx.answers_are_durable();
-                            let verdict = WriteVerdict::Taken { durable, beaten_by: None };
+                            let verdict =
+                                WriteVerdict::Taken { durable, beaten_by: unknown_mark(&write, cx) };
                             self.absorb_if_joining(slot, write, cx);
                             return cx.answer(from, slot, lsn, Body::WriteAck { op, verdict });
                         }
@@ -240,6 +242,13 @@ impl Rebuilds {
             self.on_progress(slot, cx);
         }
     }
+}
+
+/// What the acknowledgement of a plain write says instead of a mark: this server cannot tell whether the write is beaten. An older
+/// coordinator would take that for a later write.
+fn unknown_mark(write: &Write, cx: &Context<'_>) -> Option<Box<Token>> {
+    let is_plain = write.kind == Kind::Register && !write.dot.actor.decides();
+    (is_plain && cx.all_speak(ProtocolLevel::V8)).then(|| Box::new(Token::EMPTY))
 }
 
 /// The buffered writes in a page of hints: the hints whose target is this server.

@@ -6,20 +6,21 @@ use bytes::Bytes;
 use clockwise_core::{
     anti_entropy::Exchange,
     bug::Bug,
+    gossip::{ClusterProtocol, ProtocolLevel},
     hlc::Hlc,
     ids::{Actor, Dot, Epoch, MemberNumber},
-    limits::{EXCHANGE_BYTES, REBUILD_REST_MS, REBUILD_TICK_BYTES},
+    limits::{EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS, REBUILD_TICK_BYTES},
     message::{Body, Message, OpId, Watermarks, WriteVerdict},
     outbox::{Event, Outbox},
-    request::{Basis, Op, Outcome},
-    shard::LinkState,
+    request::{Basis, Level, Op, Outcome},
+    shard::{Capacity, LinkState},
     slot::Slot,
     storage::{Mutation, Storage},
     version::{DotSet, Kind, Payload, SlotMeta, SlotState, Write},
 };
 
-const MAJORITY: clockwise_core::request::Level = level(2, true);
-const ONE: clockwise_core::request::Level = level(1, false);
+const MAJORITY: Level = level(2, true);
+const ONE: Level = level(1, false);
 const TAG: &[u8] = b"tag";
 
 fn cluster(bug: Bug) -> Cluster {
@@ -495,4 +496,69 @@ fn a_slot_with_one_owner_serves_what_can_be_read() {
     cluster.pass_with_disks(500);
     assert_eq!(state(&cluster, 1), SlotState::Complete);
     assert_eq!(cluster.value(1, "{tag}a", ONE).as_deref(), Some("value"));
+}
+
+#[test]
+fn a_rebuild_ends_although_a_page_has_more_records_than_requests_may_wait() {
+    let mut cluster = Cluster::new(3, 3, Bug::None);
+    cluster.shrink(Capacity { operations: 4, ..Capacity::default() }, Bug::None);
+    cluster.pass_with_disks(20);
+    (0..40).for_each(|number| set(&mut cluster, 2, &format!("{{tag}}{number}"), "value"));
+    cut(&mut cluster, 1, 3);
+    damaged(&mut cluster, 1);
+    cluster.pass_with_disks(500);
+    heal(&mut cluster);
+    for _ in 0..100 {
+        // The records from s2 are on disk when those from s3 arrive.
+        cluster.servers[0].store.flush();
+        cluster.pass_with_disks(10);
+    }
+    assert_eq!(state(&cluster, 1), SlotState::Complete);
+}
+
+/// s1 rebuilds, and has acknowledged a write of s2, whose clock is ahead. s3 has missed that write, and begins a later one.
+fn later_write_beside_a_rebuild() -> (Cluster, clockwise_core::request::Ticket) {
+    let mut cluster = cluster(Bug::None);
+    let protocol = ClusterProtocol::exactly(ProtocolLevel::CURRENT);
+    cluster.servers.iter_mut().for_each(|server| server.shard.set_protocol(protocol));
+    cluster.lost = Some(|to, body| to == MemberNumber(3) && matches!(body, Body::Exchange(_)));
+    damaged(&mut cluster, 1);
+    cluster.pass_with_disks(500);
+    assert_eq!(state(&cluster, 1), SlotState::Rebuilding { has_watermarks: true });
+    cluster.servers[1].skew_ms = 200;
+    cluster.cut = vec![(2, 3), (1, 3)];
+    cluster.set(2, "{tag}k", "earlier", Basis::Plain, ONE);
+    cluster.cut.clear();
+    let op = Op::Set { basis: Basis::Plain, value: "later".into(), expires_ms: None };
+    let ticket = cluster.begin(3, "{tag}k", op, Level::DEFAULT);
+    (cluster, ticket)
+}
+
+#[test]
+fn a_later_write_wins_although_an_owner_that_rebuilds_answers_first() {
+    let (mut cluster, ticket) = later_write_beside_a_rebuild();
+    cluster.queue.make_contiguous().sort_by_key(|(_, to, _)| *to);
+    cluster.pass_with_disks(50);
+    assert!(matches!(cluster.replies[&ticket], Outcome::Written(_)));
+    assert_eq!(cluster.value(2, "{tag}k", MAJORITY).as_deref(), Some("later"));
+}
+
+#[test]
+fn without_the_third_owner_an_owner_that_rebuilds_counts_as_a_stand_in() {
+    let (mut cluster, ticket) = later_write_beside_a_rebuild();
+    cluster.cut = vec![(3, 2)];
+    cluster.pass_with_disks(2 * HEDGE_MS);
+    let Outcome::Written(answer) = &cluster.replies[&ticket] else { panic!("two servers have answered") };
+    let acks: Vec<_> = answer.receipt.acks.iter().map(|ack| (ack.member.0, ack.owner)).collect();
+    assert_eq!(acks, [(3, true), (1, false)]);
+}
+
+#[test]
+fn a_count_of_hints_that_damage_has_left_too_high_is_corrected_at_the_start() {
+    let mut cluster = cluster(Bug::None);
+    let hints = slot().hints();
+    cluster.servers[0].store.apply(hints, &[Mutation::Forget { key: b"gone", live: 1, sums: &[] }]);
+    cluster.restart(1);
+    cluster.pass_with_disks(50);
+    assert_eq!(cluster.servers[0].store.live(hints), 0);
 }
