@@ -18,7 +18,8 @@ usage: cargo run --release -p clockwise-sim --example sim --
   --seed S       the first seed (default 1)
   --profile NAME calm, network, crash, clock, layout, members, data-centres, everything, stand-in, decide, long,
                  deletes, rot, storm, apps-three, apps-five, apps-strict, apps-healthy, apps-restarts,
-                 batches-healthy, batches-three, batches-five, batches-layout, batches-deletes or batches-storm;
+                 batches-healthy, batches-three, batches-five, batches-layout, batches-deletes, batches-storm or
+                 batches-members;
                  `apps` and `batches` run the profiles that begin so in turn (default: each in turn)
   --bug NAME     switch on a known bug; `all` runs the same seeds with each of them
   --operations N more client operations in each seed than the thousand that it has by itself

@@ -74,11 +74,13 @@ pub enum Profile {
     BatchesDeletes,
     /// Batches under all kinds of faults together.
     BatchesStorm,
+    /// Batches while servers join, leave and are replaced.
+    BatchesMembers,
 }
 
 /// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
 /// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 25] = [
+pub const TESTED: [(Profile, u64); 26] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -104,6 +106,7 @@ pub const TESTED: [(Profile, u64); 25] = [
     (Profile::BatchesLayout, 40),
     (Profile::BatchesDeletes, 10),
     (Profile::BatchesStorm, 40),
+    (Profile::BatchesMembers, 20),
 ];
 
 impl Profile {
@@ -113,7 +116,7 @@ impl Profile {
     }
 
     /// All profiles.
-    pub const ALL: [Profile; 25] = [
+    pub const ALL: [Profile; 26] = [
         Profile::Calm,
         Profile::Network,
         Profile::Crash,
@@ -139,6 +142,7 @@ impl Profile {
         Profile::BatchesLayout,
         Profile::BatchesDeletes,
         Profile::BatchesStorm,
+        Profile::BatchesMembers,
     ];
 
     /// Whether its clients are applications.
@@ -179,6 +183,7 @@ impl Profile {
             Profile::BatchesLayout => "batches-layout",
             Profile::BatchesDeletes => "batches-deletes",
             Profile::BatchesStorm => "batches-storm",
+            Profile::BatchesMembers => "batches-members",
         }
     }
 

@@ -239,6 +239,12 @@ fn batches_storm() {
     pass(Profile::BatchesStorm);
 }
 
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn batches_members() {
+    pass(Profile::BatchesMembers);
+}
+
 /// The longest profile, in parts that several cores share.
 fn storm(part: u64) {
     const PARTS: u64 = 4;

@@ -10,6 +10,8 @@ use clockwise_core::shard::Capacity;
 
 /// A promise table of this size holds a few batches of pages.
 const LEAST_PROMISES: usize = 200;
+/// How many servers can join during a run of `batches-members`.
+const SPARES: usize = 2;
 
 /// Turns a plan for applications into one for batches.
 pub fn plan(base: RunPlan) -> RunPlan {
@@ -20,6 +22,7 @@ pub fn plan(base: RunPlan) -> RunPlan {
         Profile::BatchesThree => (3, 3),
         Profile::BatchesFive => (rng.usize(5..=6), 5),
         Profile::BatchesLayout | Profile::BatchesStorm => (rng.usize(4..=5), 3),
+        Profile::BatchesMembers => (rng.usize(3..=4) + SPARES, 3),
         _ => (rng.usize(3..=4), 3),
     };
     // With few groups, calls meet on the same keys more often.
@@ -33,11 +36,6 @@ pub fn plan(base: RunPlan) -> RunPlan {
     let mut weights = base.weights;
     weights[FaultKind::Lost as usize] *= u32::from(chance(&mut rng, 250));
     let loses_disk = weights[FaultKind::Lost as usize] > 0;
-    // A rebuild looks up all records of a page at once, and the limit on operations also bounds the lookups.
-    let operations = match base.profile {
-        Profile::BatchesLayout | Profile::BatchesStorm => Capacity::default().operations,
-        _ => base.capacity.operations,
-    };
     RunPlan {
         weights,
         style: if loses_disk { Style { budget: 512, answer_budget: 256, ..base.style } } else { base.style },
@@ -45,16 +43,13 @@ pub fn plan(base: RunPlan) -> RunPlan {
         apps: None,
         batches: Some(BatchWork { health: workload.health, kinds, tags: rng.usize(1..=2) }),
         shards: (0..servers).map(|_| rng.u16(1..=2)).collect(),
+        spares: if base.profile == Profile::BatchesMembers { SPARES } else { 0 },
         replicas,
         clients: rng.usize(4..=12),
         think_us: if deletes { 1_000 * rng.u64(1_000..=2_000) } else { base.think_us },
         cold: !loses_disk && chance(&mut rng, 150),
         anti_entropy: base.anti_entropy || deletes || base.profile == Profile::BatchesStorm,
-        capacity: Capacity {
-            promises: base.capacity.promises.max(LEAST_PROMISES),
-            operations,
-            ..base.capacity
-        },
+        capacity: Capacity { promises: base.capacity.promises.max(LEAST_PROMISES), ..base.capacity },
         ..base
     }
 }

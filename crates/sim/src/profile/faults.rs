@@ -141,7 +141,7 @@ impl Profile {
                 (FaultKind::Drift, 1),
                 (FaultKind::Operators, 12),
             ],
-            Profile::Layout | Profile::Members => LAYOUT,
+            Profile::Layout | Profile::Members | Profile::BatchesMembers => LAYOUT,
             Profile::DataCentres => DATA_CENTRES,
             Profile::AppsThree | Profile::BatchesThree => &APPS[..APPS.len() - OF_MORE_SERVERS],
             Profile::AppsFive | Profile::AppsStrict | Profile::BatchesFive => APPS,

@@ -8,7 +8,7 @@ use crate::{
         faults::{ALL, FaultKind, LASTS_US, LONG_US},
     },
     random::{chance, span, weighted},
-    server::{ProcessState, ShardInput, Stop, storage::Disk},
+    server::{MemberState, ProcessState, ShardInput, Stop, storage::Disk},
     world::World,
 };
 use clockwise_core::{ids::NodeId, slot::Slot};
@@ -75,8 +75,10 @@ impl World {
 
     /// Sometimes injects a fault while two layouts are valid.
     pub fn strike_change(&mut self, server: usize) {
-        if matches!(self.plan.profile, Profile::Layout | Profile::Members | Profile::BatchesLayout)
-            && chance(&mut self.fault_rng, CHANGE_STRIKES_PER_MILLE)
+        if matches!(
+            self.plan.profile,
+            Profile::Layout | Profile::Members | Profile::BatchesLayout | Profile::BatchesMembers
+        ) && chance(&mut self.fault_rng, CHANGE_STRIKES_PER_MILLE)
         {
             let kind = IN_CHANGES[self.fault_rng.usize(0..IN_CHANGES.len())];
             self.inflict(kind, server);
@@ -366,7 +368,7 @@ impl World {
 
     /// Whether a rolling restart may go on to the next server.
     pub fn all_serve(&self) -> bool {
-        self.servers.iter().all(|server| {
+        self.servers.iter().filter(|server| server.member_state == MemberState::Member).all(|server| {
             let has_settled = server.clock.started_us + STEP_US <= self.queue.now_us();
             server.state == ProcessState::Running && !server.is_stopping() && has_settled
         })
