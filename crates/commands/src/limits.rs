@@ -78,6 +78,16 @@ pub(crate) const FIRST_PIECE_ITEMS: usize = 256;
 pub(crate) const PIECE_ITEMS: usize = 8_192;
 /// A piece ends with the item that reaches this many bytes.
 pub(crate) const PIECE_BYTES: usize = 1024 * 1024;
+/// One step of `LPOS`, `LREM` or `LINSERT` searches about this many bytes, ...
+pub(crate) const SEARCH_BYTES: usize = 1024 * 1024;
+/// ... and up to this many while other clients write more than that between two steps.
+pub(crate) const MOST_SEARCH_BYTES: usize = 8 * SEARCH_BYTES;
+/// A search gives up after this many steps that have not brought it closer to its end.
+pub(crate) const STALLED_SEARCHES: usize = 64;
+/// The most ranges that a search remembers as not searched. The last one covers all further ones.
+pub(crate) const UNSEARCHED_RANGES: usize = 1_024;
+/// The most leaves with matches that a search remembers.
+pub(crate) const MATCHED_PAGES: usize = 16_384;
 /// Steps whose values have more bytes than this take too long for a thread that serves other clients.
 pub(crate) const SHARD_VALUE_BYTES: usize = 128 * 1024;
 

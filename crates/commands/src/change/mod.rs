@@ -12,7 +12,7 @@ pub use paged::PagedChange;
 pub(crate) use paged::WANTED_PAGES;
 pub use publication::Publication;
 
-use crate::{Fault, expiry::Expiry, limits::ENCODING_BYTES};
+use crate::{Fault, args::is, expiry::Expiry, limits::ENCODING_BYTES};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{key, limits::VALUE_BYTES, version::RetryToken};
@@ -263,8 +263,12 @@ impl Change {
     /// Whether no client can tell if the change was applied. It may then be sent again after an unknown outcome.
     #[inline]
     pub fn is_repeatable(&self) -> bool {
-        use PagedChange::{Fetch, Load, Read};
-        matches!(self, Change::Paged(paged) if matches!(**paged, Read { .. } | Fetch { .. } | Load { .. }))
+        let Change::Paged(paged) = self else { return false };
+        match &**paged {
+            PagedChange::Read { .. } | PagedChange::Fetch { .. } | PagedChange::Load { .. } => true,
+            PagedChange::Search { args, .. } => args.get(0).is_some_and(|name| is(name, "lpos")),
+            PagedChange::Adopt { .. } | PagedChange::Remove { .. } => false,
+        }
     }
 
     /// The key and the inner change of [`Change::On`], or no key and this change.

@@ -1,6 +1,10 @@
 //! The changes with which a client's server reads and writes a collection in pages, and their encoding.
 
-use crate::{Expiry, SetReply};
+use crate::{
+    Expiry, SetReply,
+    collection::SearchCursor,
+    limits::{MATCHED_PAGES, UNSEARCHED_RANGES},
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
@@ -11,6 +15,8 @@ use clockwise_wire::{limits::ARGUMENTS, resp::Args};
 
 /// The most pages that one [`PagedChange::Fetch`] asks for.
 pub(crate) const WANTED_PAGES: usize = 512;
+/// The most pages in a [`SearchCursor`]: leaves, and the pages above them.
+const CURSOR_PAGES: usize = 4 * MATCHED_PAGES;
 const REPLIES: [SetReply; 4] = [SetReply::Status, SetReply::Old, SetReply::Number, SetReply::Busy];
 const CONDITIONS: [Option<bool>; 3] = [None, Some(false), Some(true)];
 
@@ -30,6 +36,9 @@ pub enum PagedChange {
     Adopt { temporary: Bytes, expiry: Option<Expiry>, only_if: Option<bool>, reply: SetReply },
     /// `LTRIM` or `ZREMRANGEBY…` [with a limit](crate::Draft::with_removal_limit) on the items that it removes.
     Remove { limit: u32, args: Args },
+    /// `LPOS`, `LREM` or `LINSERT`, which searches about `budget_bytes` beyond what `cursor` knows. If that is not enough, nothing is
+    /// applied, and the result is [`TooLarge`](crate::ChangeResult::TooLarge) with this change and a later cursor.
+    Search { budget_bytes: u32, args: Args, cursor: SearchCursor },
 }
 
 impl PagedChange {
@@ -38,6 +47,10 @@ impl PagedChange {
         32 + match self {
             PagedChange::Read { args, .. } | PagedChange::Remove { args, .. } => {
                 args.iter().map(|arg| arg.len() + 4).sum()
+            }
+            PagedChange::Search { args, cursor, .. } => {
+                let pairs = 2 + cursor.unsearched.len() + cursor.matches.len();
+                args.iter().map(|arg| arg.len() + 4).sum::<usize>() + 20 * pairs
             }
             PagedChange::Fetch { wanted, .. } => 20 * wanted.len(),
             PagedChange::Load { root, pages, .. } => {
@@ -78,6 +91,14 @@ impl PagedChange {
                 put_bytes(out, temporary);
             }
             PagedChange::Remove { limit, args } => command(out, 4, u64::from(*limit), args),
+            PagedChange::Search { budget_bytes, args, cursor } => {
+                command(out, 5, u64::from(*budget_bytes), args);
+                let SearchCursor { generation, changes, len, unsearched, matches } = cursor;
+                numbers(out, &[*generation, *changes, *len as u64, unsearched.len() as u64]);
+                unsearched.iter().for_each(|range| numbers(out, &[range.start as u64, range.end as u64]));
+                put_u64(out, matches.len() as u64);
+                matches.iter().for_each(|(number, count)| numbers(out, &[*number, *count as u64]));
+            }
         }
     }
 
@@ -111,9 +132,27 @@ impl PagedChange {
                 temporary: bytes(input, STORED_KEY_BYTES)?,
             },
             4 => PagedChange::Remove { limit: input.u32().ok()?, args: command(input)? },
+            5 => PagedChange::Search {
+                budget_bytes: input.u32().ok()?,
+                args: command(input)?,
+                cursor: cursor(input)?,
+            },
             _ => return None,
         })
     }
+}
+
+fn cursor(input: &mut Reader) -> Option<SearchCursor> {
+    let size = |input: &mut Reader| usize::try_from(input.u64().ok().filter(|size| size >> 52 == 0)?).ok();
+    Some(SearchCursor {
+        generation: input.u64().ok()?,
+        changes: input.u64().ok()?,
+        len: size(input)?,
+        unsearched: list(input, UNSEARCHED_RANGES, |input| Some(size(input)?..size(input)?))?,
+        matches: list(input, CURSOR_PAGES, |input| Some((input.u64().ok()?, size(input)?)))?
+            .into_iter()
+            .collect(),
+    })
 }
 
 fn index<T: PartialEq>(all: &[T], variant: &T) -> u64 {
@@ -144,7 +183,13 @@ mod tests {
     fn paged_changes_keep_their_bytes() {
         let args = Args::from_slices(&[b"a", b"bc"]);
         let (temporary, expiry) = ("t".into(), Some(Expiry::AtMs(9)));
-        let all: [(PagedChange, &[u8]); 5] = [
+        let (unsearched, matches) = (vec![0..1, 5..9], [(6, 2)].into());
+        let cursor = SearchCursor { generation: 3, changes: 4, len: 9, unsearched, matches };
+        let all: [(PagedChange, &[u8]); 6] = [
+            (
+                PagedChange::Search { budget_bytes: 7, args: args.clone(), cursor },
+                b"\x05\x07\x02\x01a\x02bc\x03\x04\x09\x02\0\x01\x05\x09\x01\x06\x02",
+            ),
             (PagedChange::Read { seed: 7, args: args.clone() }, b"\0\x07\x02\x01a\x02bc"),
             (
                 PagedChange::Fetch { generation: 3, known_changes: 4, wanted: vec![(5, 6)] },

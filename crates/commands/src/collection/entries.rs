@@ -1,6 +1,6 @@
 //! The items of a key in either stored form, as the commands use them.
 
-use super::{Collection, Item, tree::Tree};
+use super::{Collection, Item, SearchStep, Sought, tree::Tree};
 use crate::limits::SLICE_ITEMS;
 use alloc::{boxed::Box, vec, vec::Vec};
 use bytes::Bytes;
@@ -123,17 +123,18 @@ impl Entries<'_> {
         }
     }
 
-    /// Visits the ranks within `ranks` at which a list has an element, until `visit` ends the search.
+    /// Visits the ranks at which a list has an element, until `visit` ends the search. Without a `step`, it must fit into this change.
     pub(crate) fn search(
         &self,
-        element: &[u8],
-        mut ranks: Range<usize>,
-        from_back: bool,
+        sought: Sought<'_>,
+        step: Option<&mut SearchStep>,
         mut visit: impl FnMut(usize) -> ControlFlow<()>,
     ) -> Result<(), WireError> {
+        let (len, searched, from_back) = (self.len(), sought.most_items.min(self.len()), sought.from_back);
+        let mut ranks = if from_back { len - searched..len } else { 0..searched };
         let mut search_in = |first: usize, items: &Collection, ranks: &Range<usize>| {
             let items = (first..ranks.end).zip(items).skip(ranks.start.saturating_sub(first));
-            let mut found = items.filter(|(_, item)| item.key == element).map(|(rank, _)| rank);
+            let mut found = items.filter(|(_, item)| sought.is(item.key)).map(|(rank, _)| rank);
             match from_back {
                 true => found.collect::<Vec<_>>().into_iter().rev().try_for_each(&mut visit),
                 false => found.try_for_each(&mut visit),
@@ -146,6 +147,11 @@ impl Entries<'_> {
             }
             Entries::Paged(tree) => tree,
         };
+        if let Some(step) = step {
+            let mut leaves = tree.matching_leaves(sought, step)?.into_iter();
+            let _ = leaves.try_for_each(|(first, leaf)| search_in(first, leaf, &ranks));
+            return Ok(());
+        }
         let mut step = FIRST_SEARCHED;
         while !ranks.is_empty() {
             let count = step.min(tree.items_in(SEARCHED_BYTES)).min(ranks.len());

@@ -7,6 +7,7 @@ mod order;
 mod packed;
 mod pager;
 mod root;
+mod search;
 mod snapshot;
 mod tree;
 
@@ -18,6 +19,8 @@ pub use order::{Score, member_order, score_order};
 pub(crate) use packed::too_large;
 pub use packed::{Collection, Item, Items};
 pub use root::{Root, build, needs_pages};
+pub use search::SearchCursor;
+pub(crate) use search::{SearchStep, Sought};
 pub use snapshot::{Snapshot, changed_pages, read_page};
 pub(crate) use tree::Tree;
 

@@ -5,6 +5,7 @@ use super::{
     edit::{self, Edit, Put, Tally},
     node::{Inner, Order, Probe, page_entry},
     pager::Pager,
+    search::{SearchStep, Sought, matching_leaves},
 };
 use crate::{
     limits::{NAMED_ITEMS, SLICE_BYTES, SLICE_ITEMS},
@@ -91,6 +92,15 @@ impl<'a> Tree<'a> {
     /// The leaves that have items with these ranks, each with the rank of its first item.
     pub(crate) fn leaves(&self, ranks: Range<usize>) -> Result<Vec<(usize, &Collection)>, WireError> {
         self.leaves_of(0, ranks, usize::MAX)
+    }
+
+    /// See [`matching_leaves`].
+    pub(super) fn matching_leaves(
+        &self,
+        sought: Sought<'_>,
+        step: &mut SearchStep,
+    ) -> Result<Vec<(usize, &Collection)>, WireError> {
+        matching_leaves(&self.pager(0), (&self.root, &self.tops[0]), sought, step)
     }
 
     fn leaves_of(

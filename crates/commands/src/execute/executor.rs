@@ -112,7 +112,7 @@ impl<'a> Executor<'a> {
             Change::On { key, change } => self.change(&key, *change),
             Change::Once { change, .. } => self.change(key, *change),
             Change::Transaction(changes) => self.transaction(key, changes),
-            Change::Paged(paged) => super::paged::apply(self, key, *paged).map(ChangeResult::from),
+            Change::Paged(paged) => super::paged::apply(self, key, *paged),
             Change::Eval(script) => self.script(&script),
             Change::IfUnchanged { .. } => Ok(ChangeResult::Conflict),
             change => self.on(key, |draft| change_value(change, draft).into()),
@@ -223,6 +223,10 @@ impl<'a> Executor<'a> {
                 continue;
             }
             let result = self.change(key, change)?;
+            // An unfinished search, behind the comparisons of `WATCH`.
+            if matches!(result, ChangeResult::TooLarge(_)) {
+                return if results.is_empty() { Ok(result) } else { Err(Abort::TooLarge) };
+            }
             result_bytes += ENCODING_BYTES + result.value_bytes();
             if self.own.is_too_large() || result_bytes > CHANGE_BYTES {
                 return Err(Abort::TooLarge);

@@ -96,7 +96,10 @@ type Applied = (ChangeResult, Effect, Vec<(Bytes, Effect)>);
 
 impl Change {
     #[inline]
-    fn run(self, target: Target<'_>, conditions: Conditions, run: RunScript) -> Result<Applied, Abort> {
+    fn run(mut self, target: Target<'_>, conditions: Conditions, run: RunScript) -> Result<Applied, Abort> {
+        if let Some(root) = target.old.filter(|old| generation_of(old).is_some()) {
+            paged::limit_search(&mut self, root);
+        }
         // A target without a name is the key of the script.
         let script_key = if target.key.is_empty() { self.script_key().cloned() } else { None };
         let key = script_key.as_ref().unwrap_or(target.key);

@@ -2,10 +2,11 @@
 
 use super::{Abort, executor::Executor};
 use crate::{
-    Draft, Fault, PagedChange, SetReply, SlotDraft,
-    collection::{Root, changed_pages, page_entry, read_page},
+    Change, ChangeResult, Draft, Fault, PagedChange, SetReply, SlotDraft,
+    collection::{Root, SearchCursor, SearchStep, changed_pages, page_entry, read_page},
     command::Handler,
-    limits::{CHANGED_PAGE_BYTES, FETCH_BYTES, LOAD_EXPIRY_MS},
+    limits::{CHANGED_PAGE_BYTES, FETCH_BYTES, LOAD_EXPIRY_MS, SEARCH_BYTES},
+    lists::ListSearch,
     reply::{error, ok},
     strings,
     table::resolve,
@@ -16,16 +17,38 @@ use clockwise_core::{
     change::Entry,
     pages::{PageId, generation_of},
 };
-use clockwise_wire::{error::WireError, resp::Reply};
+use clockwise_wire::{
+    error::WireError,
+    resp::{Args, Reply},
+};
 
 const LOAD_LOST: &str = "TRYAGAIN storing the collection was interrupted for too long; nothing was applied";
 
-pub(super) fn apply(executor: &mut Executor<'_>, key: &Bytes, change: PagedChange) -> Result<Reply, Abort> {
+pub(super) fn apply(
+    executor: &mut Executor<'_>,
+    key: &Bytes,
+    change: PagedChange,
+) -> Result<ChangeResult, Abort> {
     let slot = executor.slot;
     let reply = match change {
         PagedChange::Read { seed, args } => {
             executor.own = core::mem::take(&mut executor.own).with_seed(seed);
-            return executor.args(key, &args);
+            return executor.args(key, &args).map(ChangeResult::from);
+        }
+        PagedChange::Search { budget_bytes, args, cursor } => {
+            let command = ListSearch::of(&args).ok_or(Abort::UnknownCommand)?;
+            let mut step = SearchStep {
+                cursor,
+                budget_bytes: budget_bytes as usize,
+                writes: command.writes(),
+                is_unfinished: false,
+            };
+            let reply = executor.on(key, |draft| command.run(&args, draft, &mut step))?;
+            if step.is_unfinished {
+                let next = PagedChange::Search { budget_bytes, args, cursor: step.cursor };
+                return Ok(ChangeResult::TooLarge(Change::from(next).encode()));
+            }
+            reply
         }
         PagedChange::Remove { limit, args } => {
             let Ok(Handler::Write(remove)) = resolve(&args).map(|spec| spec.handler) else {
@@ -44,12 +67,42 @@ pub(super) fn apply(executor: &mut Executor<'_>, key: &Bytes, change: PagedChang
         }
         PagedChange::Adopt { temporary, expiry, only_if, reply } => {
             let taken = executor.on(&temporary, |draft| draft.entry().cloned().filter(|_| draft.delete()))?;
-            let Some(root) = taken else { return Ok(error(LOAD_LOST)) };
+            let Some(root) = taken else { return Ok(error(LOAD_LOST).into()) };
             let expires_ms = expiry.map(|expiry| expiry.at_ms(executor.own.wall_ms()));
             executor.on(key, |draft| adopt(Entry { expires_ms, ..root }, only_if, reply, draft))?
         }
     };
-    Ok(reply.unwrap_or_else(|failure| Reply::from(&failure)))
+    Ok(reply.unwrap_or_else(|failure| Reply::from(&failure)).into())
+}
+
+impl Change {
+    /// Whether the proposer takes this change for the first step of a search, if it is a request by itself and the list is long.
+    pub fn may_search_in_steps(&self) -> bool {
+        search_args(self).is_some()
+    }
+}
+
+fn search_args(change: &Change) -> Option<&Args> {
+    let args = match change {
+        Change::Command(args) => args,
+        Change::Paged(paged) => match &**paged {
+            PagedChange::Read { args, .. } => args,
+            _ => return None,
+        },
+        _ => return None,
+    };
+    ListSearch::of(args).map(|_| args)
+}
+
+/// Turns a request that searches a long list into the first step of its search. `value`: that of its key.
+#[inline(never)]
+pub(super) fn limit_search(change: &mut Change, value: &Entry) {
+    if let Some(args) = search_args(change)
+        && Root::of(value).is_some_and(|root| root.item_bytes() > SEARCH_BYTES)
+    {
+        let (args, cursor) = (args.clone(), SearchCursor::default());
+        *change = PagedChange::Search { budget_bytes: SEARCH_BYTES as u32, args, cursor }.into();
+    }
 }
 
 /// Answers the root, its expiry, and the number and the bytes of each page. Null: the key has no root of this generation.

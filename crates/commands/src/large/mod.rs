@@ -7,6 +7,7 @@ mod each_key;
 mod load;
 mod parts;
 mod pieces;
+mod search;
 mod task;
 mod whole;
 
@@ -96,7 +97,8 @@ impl LargeSteps {
     /// The steps for a change of a stored key that was [too large](ChangeResult::TooLarge). `None`: it must be atomic,
     /// or cannot be divided. `wall_ms`: the wall clock in milliseconds.
     pub fn instead_of(key: &Bytes, change: Change, wall_ms: u64) -> Option<LargeSteps> {
-        let bytes = change.value_bytes();
+        // Without a worker between them, the steps of a server that is alone would leave no time for other clients.
+        let bytes = change.value_bytes().max(SHARD_VALUE_BYTES + 1);
         let plan = match change {
             Change::Transaction(changes) => Plan::Transaction(Box::new(Parts::new(key, changes, wall_ms))),
             change => Plan::Command(Task::instead_of(key, change, wall_ms)?),

@@ -135,6 +135,7 @@ impl Parts {
         let (key, change) = placed(&self.anchor, &change);
         match Task::instead_of(key, change.clone(), self.wall_ms) {
             Some(task @ Task::Pieces { .. }) => self.single(task, StepOutcome::Begun),
+            Some(task @ Task::Search { .. }) if task.writes() => self.single(task, StepOutcome::Begun),
             Some(task) if self.guards.is_empty() => self.begin_single(task),
             Some(task) => {
                 self.running = Running::Guards(task);
@@ -168,7 +169,7 @@ impl Parts {
                 self.replies.push(reply);
                 self.piece()
             }
-            Step::Change(key, change) if !self.guards.is_empty() => {
+            Step::Change(key, change) if !self.guards.is_empty() && task.writes() => {
                 self.running = Running::Single(task, true);
                 self.guarded([Change::On { key, change: Box::new(change) }].into_iter())
             }

@@ -1,13 +1,17 @@
 //! One command in steps, which sees whole values.
 
-use super::{each_key::EachKey, pieces::Pieces};
+use super::{
+    each_key::EachKey,
+    pieces::Pieces,
+    search::{LongSearch, SearchProgress},
+};
 use crate::{
     Call, Change, ChangeResult, Command, Draft, Fault, KeyRead, Step, StepOutcome, Steps, reply::error,
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::{change::Entry, key::StoredKey};
-use clockwise_wire::resp::Reply;
+use clockwise_wire::resp::{Args, Reply};
 use core::fmt::Debug;
 
 /// Makes the reply of a command that needs a whole value. It may run on any thread.
@@ -44,6 +48,11 @@ pub(super) enum Task {
         key: Bytes,
         pieces: Box<Pieces>,
     },
+    Search {
+        key: Bytes,
+        search: Box<LongSearch>,
+        wall_ms: u64,
+    },
     EachKey(Box<EachKey>),
 }
 
@@ -55,15 +64,21 @@ impl Task {
     /// What takes the place of a change that was too large.
     pub(super) fn instead_of(key: &Bytes, change: Change, wall_ms: u64) -> Option<Task> {
         let key = key.clone();
-        let args = match change {
-            Change::Put { .. } => return Some(Task::Put { key, change }),
-            Change::Command(args) => args,
-            _ => return None,
-        };
-        if let Some(pieces) = Pieces::of(&args) {
+        if let Some(search) = LongSearch::of(&change) {
+            return Some(Task::Search { key, search: Box::new(search), wall_ms });
+        }
+        match change {
+            Change::Put { .. } => Some(Task::Put { key, change }),
+            Change::Command(args) => Task::of_command(key, &args, wall_ms),
+            _ => None,
+        }
+    }
+
+    fn of_command(key: Bytes, args: &Args, wall_ms: u64) -> Option<Task> {
+        if let Some(pieces) = Pieces::of(args) {
             return Some(Task::Pieces { key, pieces: Box::new(pieces) });
         }
-        let mut command = Call::parse(&args).ok()?.command;
+        let mut command = Call::parse(args).ok()?.command;
         if let StoredKey::Client(database, _) = StoredKey::parse(&key) {
             // The cluster has accepted the same keys in the change.
             let _is_hidden = command.enter(database);
@@ -79,6 +94,7 @@ impl Task {
         match self {
             Task::Steps { steps, .. } => steps.writes(),
             Task::Read { .. } => false,
+            Task::Search { search, .. } => search.writes(),
             Task::EachKey(each) => each.writes(),
             Task::Put { .. } | Task::Pieces { .. } => true,
         }
@@ -103,14 +119,32 @@ impl Task {
         match self {
             Task::Steps { steps, .. } => steps.memory_bytes(),
             Task::Read { .. } => 0,
+            Task::Search { search, .. } => search.memory_bytes(),
             Task::EachKey(each) => each.memory_bytes(),
             Task::Put { change, .. } => change.value_bytes(),
             Task::Pieces { pieces, .. } => pieces.memory_bytes(),
         }
     }
 
+    fn go_on_as(&mut self, other: Option<Task>) -> Step {
+        let Some(other) = other else { return Step::Reply(error(Fault::TooLarge.text())) };
+        *self = other;
+        self.next(StepOutcome::Begun)
+    }
+
     pub(super) fn next(&mut self, outcome: StepOutcome) -> Step {
         match (&mut *self, outcome) {
+            (Task::Search { key, search, wall_ms }, StepOutcome::Changed(result)) => {
+                match search.on_result(result) {
+                    SearchProgress::GoOn => Step::Change(key.clone(), search.change()),
+                    SearchProgress::Done(reply) => Step::Reply(reply),
+                    SearchProgress::TooManyMatches(args) => {
+                        let read = Task::of_command(key.clone(), &args, *wall_ms);
+                        self.go_on_as(read)
+                    }
+                }
+            }
+            (Task::Search { key, search, .. }, _) => Step::Change(key.clone(), search.change()),
             (Task::Pieces { key, pieces }, outcome) => {
                 let reply = match outcome {
                     StepOutcome::Changed(result) => pieces.on_result(result),
@@ -123,10 +157,7 @@ impl Task {
                 StepOutcome::Changed(ChangeResult::TooLarge(echo)),
             ) => {
                 let pop = Change::decode(&echo).and_then(|change| Task::instead_of(changed, change, 0));
-                pop.map_or(Step::Reply(error(Fault::TooLarge.text())), |pop| {
-                    *self = pop;
-                    self.next(StepOutcome::Begun)
-                })
+                self.go_on_as(pop)
             }
             (_, StepOutcome::Changed(ChangeResult::TooLarge(_))) => {
                 Step::Reply(error(Fault::TooLarge.text()))

@@ -1,5 +1,7 @@
 //! Runs commands as a client's server does, against a proposer with all keys in memory.
 
+mod searches;
+
 use super::*;
 use crate::{
     Call, Command, PagedChange, Restore,
@@ -95,8 +97,9 @@ impl Store {
 
     fn send(&mut self, key: &Bytes, change: Change, meanwhile: impl FnMut(&mut Store, &Step)) -> Reply {
         match self.change(key, &change) {
-            ChangeResult::TooLarge(_) => {
+            ChangeResult::TooLarge(echo) => {
                 self.divided += 1;
+                let change = Change::decode(&echo).unwrap();
                 self.steps(LargeSteps::instead_of(key, change, self.wall_ms).unwrap(), meanwhile)
             }
             result => result.into_reply(),

@@ -6,14 +6,14 @@ pub(crate) mod writes;
 use crate::{
     Draft,
     args::{is, syntax},
-    collection::{Entries, Item, ValueType},
+    collection::{Entries, Item, SearchStep, Sought, ValueType},
 };
 use alloc::vec::Vec;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
-use core::ops::{ControlFlow, Range};
+use core::ops::ControlFlow;
 
 /// An end of a list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,20 +68,61 @@ pub(crate) fn rotate(draft: &mut Draft, from: End, to: End) -> Result<Reply, Wir
     Ok(slice.bulk(element))
 }
 
-/// The ranks of an element within `ranks`, in the order of the search. `numbers`: which of the matches count, from 0.
+/// A command that searches a list.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ListSearch {
+    Positions,
+    Insert,
+    Remove,
+}
+
+impl ListSearch {
+    /// `None`: it is another command.
+    pub(crate) fn of(args: &Args) -> Option<ListSearch> {
+        match args.get(0)? {
+            name if is(name, "lpos") => Some(ListSearch::Positions),
+            name if is(name, "linsert") => Some(ListSearch::Insert),
+            name if is(name, "lrem") => Some(ListSearch::Remove),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn writes(self) -> bool {
+        self != ListSearch::Positions
+    }
+
+    /// Runs the command, if its search ends in this step.
+    pub(crate) fn run(
+        self,
+        args: &Args,
+        draft: &mut Draft,
+        step: &mut SearchStep,
+    ) -> Result<Reply, WireError> {
+        match self {
+            ListSearch::Positions => reads::positions(args, draft, Some(step)),
+            ListSearch::Insert => writes::insert(args, draft, Some(step)),
+            ListSearch::Remove => writes::remove(args, draft, Some(step)),
+        }
+    }
+}
+
+/// The ranks of an element in the order of the search, without the first `skipped` ones.
 fn occurrences(
     list: &Entries,
-    element: &[u8],
-    ranks: Range<usize>,
-    from_back: bool,
-    numbers: Range<usize>,
+    sought: Sought<'_>,
+    skipped: usize,
+    step: Option<&mut SearchStep>,
 ) -> Result<Vec<usize>, WireError> {
     let (mut found, mut seen, mut checked) = (Vec::new(), 0, Ok(()));
-    list.search(element, ranks, from_back, |rank| {
-        found.extend((seen >= numbers.start).then_some(rank));
+    list.search(sought, step, |rank| {
+        found.extend((seen >= skipped).then_some(rank));
         seen += 1;
         checked = list.check_found(found.len());
-        if seen < numbers.end && checked.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        if seen < sought.most_matches && checked.is_ok() {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
     })?;
     checked.map(|()| found)
 }

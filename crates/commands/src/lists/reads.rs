@@ -4,7 +4,7 @@ use super::{occurrences, rank_of};
 use crate::{
     Draft,
     args::{integer_at, is, negatable_at, not_negative_at, syntax},
-    collection::ValueType,
+    collection::{SearchStep, Sought, ValueType},
     command::row::*,
     items::lookup::rank_range,
     reply::integer,
@@ -52,12 +52,16 @@ pub(crate) static LRANGE: CommandSpec = row("lrange", &[])
 pub(crate) static LPOS: CommandSpec = row("lpos", &[])
     .args(-3, "key element [RANK rank] [COUNT num-matches] [MAXLEN len]")
     .docs("6.0.6", "Answers the indices at which a list has an element")
-    .read(positions);
+    .read(|args, draft| positions(args, draft, None));
 
 const ZERO_RANK: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use \
                          negative to start from the end of the list";
 
-fn positions(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
+pub(super) fn positions(
+    args: &Args,
+    draft: &Draft,
+    step: Option<&mut SearchStep>,
+) -> Result<Reply, WireError> {
     let (mut rank, mut count, mut max_length) = (1, None, 0);
     for index in (4..=args.len()).step_by(2) {
         match args.get(index - 1).filter(|_| index < args.len()).ok_or_else(syntax)? {
@@ -75,18 +79,11 @@ fn positions(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
         }
     }
     let (list, element) = (draft.entries(ValueType::List)?, args.get(2).unwrap_or_default());
-    let searched = if max_length == 0 { list.len() } else { max_length.min(list.len()) };
-    let first = if rank < 0 { list.len() - searched } else { 0 };
+    let most_items = if max_length == 0 { usize::MAX } else { max_length };
     let skipped = usize::try_from(rank.unsigned_abs() - 1).unwrap_or(usize::MAX);
     let most = count.map_or(1, |count| if count == 0 { usize::MAX } else { count });
-    let mut found = occurrences(
-        &list,
-        element,
-        first..first + searched,
-        rank < 0,
-        skipped..skipped.saturating_add(most),
-    )?
-    .into_iter()
-    .map(integer);
+    let sought =
+        Sought { element, from_back: rank < 0, most_items, most_matches: skipped.saturating_add(most) };
+    let mut found = occurrences(&list, sought, skipped, step)?.into_iter().map(integer);
     Ok(if count.is_some() { Reply::Array(found.collect()) } else { found.next().unwrap_or(Reply::Null) })
 }

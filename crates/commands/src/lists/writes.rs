@@ -4,7 +4,7 @@ use super::{End, occurrences, pop, rank_of, rotate};
 use crate::{
     Draft,
     args::{count_at, integer_at, is, syntax},
-    collection::{Item, ValueType},
+    collection::{Item, SearchStep, Sought, ValueType},
     command::{row::*, wrong_arity},
     items::{lookup::rank_range, moves::require_same_slot},
     reply::{error, integer, ok},
@@ -14,7 +14,6 @@ use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
-use core::ops::ControlFlow;
 
 const fn row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
     write(name, Group::List, flags, Metric::ListWrite)
@@ -124,19 +123,21 @@ pub(crate) static LINSERT: CommandSpec = row("linsert", &[DenyOom])
     .args(5, "key BEFORE|AFTER pivot element")
     .docs("2.2.0", "Adds an element beside another, and answers the new length, or -1 without the other")
     .key_flags(&[Rw, Insert])
-    .modify(insert);
+    .modify(|args, draft| insert(args, draft, None));
 
-fn insert(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
+pub(super) fn insert(
+    args: &Args,
+    draft: &mut Draft,
+    step: Option<&mut SearchStep>,
+) -> Result<Reply, WireError> {
     let offset = match args.get(2).unwrap_or_default() {
         word if is(word, "before") => 0,
         word if is(word, "after") => 1,
         _ => return Err(syntax()),
     };
-    let (mut list, mut found) = (draft.entries(ValueType::List)?, None);
-    list.search(element_at(args, 3).key, 0..list.len(), false, |rank| {
-        found = Some(rank + offset);
-        ControlFlow::Break(())
-    })?;
+    let (mut list, element) = (draft.entries(ValueType::List)?, element_at(args, 3).key);
+    let sought = Sought { element, from_back: false, most_items: usize::MAX, most_matches: 1 };
+    let found = occurrences(&list, sought, 0, step)?.pop().map(|rank| rank + offset);
     let Some(rank) = found else { return Ok(integer(if list.is_empty() { 0 } else { -1 })) };
     list.splice(rank..rank, [element_at(args, 4)])?;
     let length = list.len();
@@ -151,13 +152,18 @@ pub(crate) static LREM: CommandSpec = row("lrem", &[])
         "Removes occurrences of an element: the first ones, the last ones if count is negative, or all",
     )
     .key_flags(&[Rw, Delete])
-    .modify(remove);
+    .modify(|args, draft| remove(args, draft, None));
 
-fn remove(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
+pub(super) fn remove(
+    args: &Args,
+    draft: &mut Draft,
+    step: Option<&mut SearchStep>,
+) -> Result<Reply, WireError> {
     let count = integer_at(args, 2)?;
     let (mut list, element) = (draft.entries(ValueType::List)?, element_at(args, 3).key);
     let most = usize::try_from(count.unsigned_abs()).ok().filter(|most| *most > 0).unwrap_or(usize::MAX);
-    let mut ranks = occurrences(&list, element, 0..list.len(), count < 0, 0..most)?;
+    let sought = Sought { element, from_back: count < 0, most_items: usize::MAX, most_matches: most };
+    let mut ranks = occurrences(&list, sought, 0, step)?;
     if count < 0 {
         ranks.reverse();
     }

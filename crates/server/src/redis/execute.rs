@@ -474,7 +474,7 @@ impl Handler<'_> {
 
     /// The operation for a read-modify-write. `None`: the command was refused, and the error is already the reply.
     pub(super) fn op_of(&mut self, change: &Change) -> Option<Op> {
-        let Change::Once { token, change } = change else {
+        let Change::Once { token, change: inner } = change else {
             return Some(Op::Rmw { change: change.encode() });
         };
         let refusal = if self.driver.shared.settings.rmw == Rmw::Available {
@@ -482,6 +482,8 @@ impl Handler<'_> {
         } else if RetryToken::made_ms(token.name) > self.driver.reading.now.wall_ms + RETRY_AHEAD_MS {
             "ERR the token is from a clock that is more than a minute ahead: use CW.TOKEN"
         } else {
+            // A token covers one request. Inside `Once`, a search is not divided into steps.
+            let change = if inner.may_search_in_steps() { change } else { inner };
             return Some(Op::Once { token: *token, change: change.encode() });
         };
         self.reply(|writer| writer.error(refusal));

@@ -119,7 +119,9 @@ pub(super) fn on_outcome(handler: &mut Handler<'_>, seq: Seq, outcome: Outcome) 
         (ReplyKind::PagedRead(read), Outcome::Changed(changed))
             if ChangeResult::is_too_large(&changed.reply) =>
         {
-            whole(whole_read(read, wall_ms))
+            // An unfinished search goes on from its cursor.
+            let search = echo_of(changed).and_then(|change| LargeSteps::instead_of(key, change, wall_ms));
+            search.or_else(|| whole(whole_read(read, wall_ms)))
         }
         // A read has no effect that could be unknown.
         (ReplyKind::PagedRead(_), &Outcome::Unknown { required, acked }) => {
@@ -131,10 +133,7 @@ pub(super) fn on_outcome(handler: &mut Handler<'_>, seq: Seq, outcome: Outcome) 
             return None;
         }
         (ReplyKind::Change, Outcome::Changed(changed)) => {
-            let Some(ChangeResult::TooLarge(echo)) = ChangeResult::decode(&changed.reply) else {
-                return Some(outcome);
-            };
-            let change = Change::decode(&echo);
+            let change = echo_of(changed);
             if matches!(change, Some(Change::Transaction(_)))
                 && let Err(text) = admit_non_atomic(handler.driver)
             {
@@ -150,6 +149,12 @@ pub(super) fn on_outcome(handler: &mut Handler<'_>, seq: Seq, outcome: Outcome) 
     let Some(steps) = steps else { return Some(outcome) };
     go_on_in_steps(handler, seq, steps);
     None
+}
+
+/// The change that comes back because it was too large.
+fn echo_of(changed: &RmwAnswer) -> Option<Change> {
+    let ChangeResult::TooLarge(echo) = ChangeResult::decode(&changed.reply)? else { return None };
+    Change::decode(&echo)
 }
 
 fn whole_read(read: &KeyRead, wall_ms: u64) -> Box<dyn WholeReply> {
