@@ -265,7 +265,10 @@ impl Change {
     pub fn is_repeatable(&self) -> bool {
         let Change::Paged(paged) = self else { return false };
         match &**paged {
-            PagedChange::Read { .. } | PagedChange::Fetch { .. } | PagedChange::Load { .. } => true,
+            PagedChange::Read { .. }
+            | PagedChange::Fetch { .. }
+            | PagedChange::FetchHidden { .. }
+            | PagedChange::Load { .. } => true,
             PagedChange::Search { args, .. } => args.get(0).is_some_and(|name| is(name, "lpos")),
             PagedChange::Adopt { .. } | PagedChange::Remove { .. } => false,
         }

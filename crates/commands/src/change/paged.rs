@@ -39,6 +39,8 @@ pub enum PagedChange {
     /// `LPOS`, `LREM` or `LINSERT`, which searches about `budget_bytes` beyond what `cursor` knows. If that is not enough, nothing is
     /// applied, and the result is [`TooLarge`](crate::ChangeResult::TooLarge) with this change and a later cursor.
     Search { budget_bytes: u32, args: Args, cursor: SearchCursor },
+    /// Like `Fetch`, for a root that a newer sibling hides. Any key of the slot may be that of the request.
+    FetchHidden { root: Bytes, wanted: Vec<(u64, u64)> },
 }
 
 impl PagedChange {
@@ -53,6 +55,7 @@ impl PagedChange {
                 args.iter().map(|arg| arg.len() + 4).sum::<usize>() + 20 * pairs
             }
             PagedChange::Fetch { wanted, .. } => 20 * wanted.len(),
+            PagedChange::FetchHidden { root, wanted } => root.len() + 20 * wanted.len(),
             PagedChange::Load { root, pages, .. } => {
                 root.len() + pages.iter().map(|(_, page)| page.len() + 14).sum::<usize>()
             }
@@ -99,6 +102,11 @@ impl PagedChange {
                 put_u64(out, matches.len() as u64);
                 matches.iter().for_each(|(number, count)| numbers(out, &[*number, *count as u64]));
             }
+            PagedChange::FetchHidden { root, wanted } => {
+                numbers(out, &[6, wanted.len() as u64]);
+                wanted.iter().for_each(|(number, version)| numbers(out, &[*number, *version]));
+                put_bytes(out, root);
+            }
         }
     }
 
@@ -136,6 +144,10 @@ impl PagedChange {
                 budget_bytes: input.u32().ok()?,
                 args: command(input)?,
                 cursor: cursor(input)?,
+            },
+            6 => PagedChange::FetchHidden {
+                wanted: list(input, WANTED_PAGES, |input| Some((number(input)?, number(input)?)))?,
+                root: bytes(input, VALUE_BYTES)?,
             },
             _ => return None,
         })
@@ -185,7 +197,8 @@ mod tests {
         let (temporary, expiry) = ("t".into(), Some(Expiry::AtMs(9)));
         let (unsearched, matches) = (vec![0..1, 5..9], [(6, 2)].into());
         let cursor = SearchCursor { generation: 3, changes: 4, len: 9, unsearched, matches };
-        let all: [(PagedChange, &[u8]); 6] = [
+        let all: [(PagedChange, &[u8]); 7] = [
+            (PagedChange::FetchHidden { root: "r".into(), wanted: vec![(5, 6)] }, b"\x06\x01\x05\x06\x01r"),
             (
                 PagedChange::Search { budget_bytes: 7, args: args.clone(), cursor },
                 b"\x05\x07\x02\x01a\x02bc\x03\x04\x09\x02\0\x01\x05\x09\x01\x06\x02",

@@ -60,7 +60,12 @@ pub(super) fn apply(
             })?
         }
         PagedChange::Fetch { generation, known_changes, wanted } => {
-            executor.on(key, |draft| fetch(draft, slot, (generation, known_changes), &wanted))?
+            executor.on(key, |draft| fetch(draft.entry(), slot, (generation, known_changes), &wanted))?
+        }
+        PagedChange::FetchHidden { root, wanted } => {
+            let entry = Entry { bytes: root, expires_ms: None, typed: true };
+            let root = Root::of(&entry).ok_or(Abort::Fault(Fault::Damaged))?;
+            executor.on(key, |_| fetch(Some(&entry), slot, (root.generation(), root.changes()), &wanted))?
         }
         PagedChange::Load { root, is_first, pages } => {
             executor.on(key, |draft| load(draft, slot, root, is_first, pages))?
@@ -107,12 +112,12 @@ pub(super) fn limit_search(change: &mut Change, value: &Entry) {
 
 /// Answers the root, its expiry, and the number and the bytes of each page. Null: the key has no root of this generation.
 fn fetch(
-    draft: &Draft,
+    value: Option<&Entry>,
     slot: &SlotDraft<'_>,
     (generation, known_changes): (u64, u64),
     wanted: &[(u64, u64)],
 ) -> Result<Reply, WireError> {
-    let Some(entry) = draft.entry() else { return Ok(Reply::Null) };
+    let Some(entry) = value else { return Ok(Reply::Null) };
     let Some(root) = Root::of(entry).filter(|root| root.generation() == generation) else {
         return Ok(Reply::Null);
     };

@@ -23,7 +23,7 @@ use crate::{
 };
 use alloc::{boxed::Box, collections::BTreeMap};
 use bytes::Bytes;
-use clockwise_core::{change::Entry, pages::generation_of};
+use clockwise_core::{change::Entry, key, pages::generation_of, slot::Slot};
 use clockwise_wire::{error::WireError, resp::Reply};
 use load::Load;
 use parts::Parts;
@@ -42,6 +42,8 @@ enum Stage {
     Command,
     /// A read of the command, which may find a root.
     Get(Bytes),
+    /// The command begins with the pages of this root, which a newer sibling hides.
+    Hidden(Bytes, Entry),
     Fetch(Bytes, Box<WholeRead>),
     Load(Box<Load>),
 }
@@ -94,6 +96,13 @@ impl LargeSteps {
         LargeSteps::with(Plan::Command(Task::Read { key, reply }), 0)
     }
 
+    /// A reply that needs the collection of a root that a newer sibling of its stored key hides.
+    pub fn read_hidden(key: Bytes, root: Entry, reply: Box<dyn WholeReply>) -> LargeSteps {
+        // A batch on the key itself might seal it (rule R51).
+        let unused = key::temporary(Slot::of(&key).number(), 0);
+        LargeSteps { stage: Stage::Hidden(unused, root), ..LargeSteps::read(key, reply) }
+    }
+
     /// The steps for a change of a stored key that was [too large](ChangeResult::TooLarge). `None`: it must be atomic,
     /// or cannot be divided. `wall_ms`: the wall clock in milliseconds.
     pub fn instead_of(key: &Bytes, change: Change, wall_ms: u64) -> Option<LargeSteps> {
@@ -130,7 +139,7 @@ impl LargeSteps {
     /// Memory of the values that have been read.
     pub fn memory_bytes(&self) -> usize {
         let stage = match &self.stage {
-            Stage::Command | Stage::Get(_) => 0,
+            Stage::Command | Stage::Get(_) | Stage::Hidden(..) => 0,
             Stage::Fetch(_, read) => read.memory_bytes(),
             Stage::Load(load) => load.memory_bytes(),
         };
@@ -179,6 +188,11 @@ impl LargeSteps {
         match (core::mem::replace(&mut self.stage, Stage::Command), outcome) {
             (Stage::Get(key), StepOutcome::Value(Some(root))) if generation_of(&root).is_some() => {
                 let (read, change) = WholeRead::begin(&root)?;
+                self.large_bytes += read.expected_bytes();
+                Ok(self.fetch(key, Box::new(read), change))
+            }
+            (Stage::Hidden(key, root), _) => {
+                let (read, change) = WholeRead::begin_hidden(&root)?;
                 self.large_bytes += read.expected_bytes();
                 Ok(self.fetch(key, Box::new(read), change))
             }

@@ -23,6 +23,8 @@ pub struct WholeRead {
     /// The most pages to ask for.
     wanted: usize,
     fetches_left: usize,
+    /// The root, if a newer sibling hides it.
+    hidden: Option<Entry>,
 }
 
 /// What follows from an answer to a [`WholeRead`].
@@ -44,10 +46,19 @@ pub enum ReadProgress {
 impl WholeRead {
     /// Begins with the value that a read of the key has found, which must be a root. Returns the first change.
     pub fn begin(root: &Entry) -> Result<(WholeRead, Change), WireError> {
+        WholeRead::with(root, None)
+    }
+
+    /// The same for a root that a newer sibling hides. No command changes its pages, and the sweep keeps them.
+    pub(super) fn begin_hidden(root: &Entry) -> Result<(WholeRead, Change), WireError> {
+        WholeRead::with(root, Some(root.clone()))
+    }
+
+    fn with(root: &Entry, hidden: Option<Entry>) -> Result<(WholeRead, Change), WireError> {
         let root = checked(root)?;
         let wanted = (FETCH_BYTES * root.pages() / root.stored_bytes().max(1)).clamp(1, WANTED_PAGES);
         let fetches_left = SPARE_FETCHES + FETCH_ROUNDS * root.pages() / wanted;
-        let read = WholeRead { snapshot: Snapshot::new(root), wanted, fetches_left };
+        let read = WholeRead { snapshot: Snapshot::new(root), wanted, fetches_left, hidden };
         let change = read.ask().ok_or_else(damaged)?;
         Ok((read, change))
     }
@@ -66,13 +77,23 @@ impl WholeRead {
     fn ask(&self) -> Option<Change> {
         let (root, wanted) = (self.snapshot.root(), self.snapshot.missing(self.wanted));
         let (generation, known_changes) = (root.generation(), root.changes());
-        (!wanted.is_empty()).then(|| PagedChange::Fetch { generation, known_changes, wanted }.into())
+        (!wanted.is_empty()).then(|| match &self.hidden {
+            Some(root) => PagedChange::FetchHidden { root: root.bytes.clone(), wanted }.into(),
+            None => PagedChange::Fetch { generation, known_changes, wanted }.into(),
+        })
     }
 
     /// Takes the result of the last change. The last call takes time in proportion to the size of the collection.
     pub fn on_result(&mut self, result: ChangeResult) -> Result<ReadProgress, WireError> {
         let root = match result {
             ChangeResult::Reply(Reply::Null) => return Ok(ReadProgress::Replaced),
+            ChangeResult::Reply(Reply::Error(text))
+                if self.hidden.is_some() && text == Fault::Damaged.text() =>
+            {
+                return Err(WireError::answer(
+                    "TRYAGAIN a collection behind a newer sibling was replaced while it was read, or has lost a page",
+                ));
+            }
             ChangeResult::Reply(Reply::Error(text)) => {
                 return Err(answer(String::from_utf8_lossy(&text).into()));
             }
@@ -112,7 +133,7 @@ impl WholeRead {
             // A copy, so that one page does not keep a whole answer with outdated pages in memory.
             self.snapshot.add(number.cast_unsigned(), Bytes::copy_from_slice(page));
         }
-        Ok(root)
+        Ok(self.hidden.clone().unwrap_or(root))
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) fn write(
     writer.reply(&values((key, record), detail, wall_ms, None));
 }
 
-/// The reply for a record whose value is a collection in pages. The items may be newer than the digest. That only makes the
+/// The reply for a record with a collection in pages. The items may be newer than the digest. That only makes the
 /// next backup fetch them again.
 #[derive(Debug)]
 pub(super) struct WholeDump {
@@ -49,11 +49,18 @@ pub(super) struct WholeDump {
 impl WholeReply for WholeDump {
     fn reply(&self, value: Option<Entry>) -> Reply {
         let record = (&self.key[..], &self.record);
-        value.map_or(Reply::Null, |whole| values(record, DumpDetail::Values, self.wall_ms, Some(whole)))
+        match value {
+            None => Reply::Null,
+            // The string may be a sibling that only hides the collection.
+            Some(Entry { typed: false, .. }) => {
+                Reply::Error("TRYAGAIN the key got another value while its collection was read".into())
+            }
+            whole => values(record, DumpDetail::Values, self.wall_ms, whole),
+        }
     }
 }
 
-/// `whole` takes the place of the root that is the value of the key.
+/// `whole` takes the place of the root. A record has at most one, because a root is a plain value.
 fn values(
     (key, record): (&[u8], &Record),
     detail: DumpDetail,
@@ -64,9 +71,6 @@ fn values(
         record.versions.iter().filter(|version| !version.expired(wall_ms)).collect();
     // `GET` answers the last one.
     live.sort_unstable_by_key(|version| (version.time, version.dot));
-    // No command can read the pages of a root that a later write has replaced.
-    let present = record.plain(wall_ms).map(|version| version.dot);
-    live.retain(|version| !is_root(version) || Some(version.dot) == present);
     if live.is_empty() {
         return Reply::Null;
     }

@@ -74,9 +74,10 @@ pub(super) fn is_involved(kind: &ReplyKind, outcome: &Outcome, wall_ms: u64) -> 
     match (kind, outcome) {
         (ReplyKind::PagedRead(_), _) => true,
         (ReplyKind::Change, Outcome::Changed(changed)) => ChangeResult::is_too_large(&changed.reply),
-        (ReplyKind::Read(_) | ReplyKind::Dump(_, DumpDetail::Values), Outcome::Read(read)) => {
-            read.record.plain(wall_ms).is_some_and(is_root)
+        (ReplyKind::Dump(_, DumpDetail::Values), Outcome::Read(read)) => {
+            live_root(&read.record, wall_ms).is_some()
         }
+        (ReplyKind::Read(_), Outcome::Read(read)) => read.record.plain(wall_ms).is_some_and(is_root),
         (ReplyKind::Versions { any_type: true, .. }, Outcome::Read(read)) => {
             shown_root(&read.record, wall_ms).is_some()
         }
@@ -87,6 +88,11 @@ pub(super) fn is_involved(kind: &ReplyKind, outcome: &Outcome, wall_ms: u64) -> 
 #[inline]
 pub(super) fn is_root(version: &Version) -> bool {
     version.typed && bytes_of(version).and_then(<[u8]>::first).is_some_and(|byte| byte & ROOT_BIT != 0)
+}
+
+/// The root among the values of a key, even if a newer sibling hides it.
+fn live_root(record: &Record, wall_ms: u64) -> Option<&Version> {
+    record.versions.iter().find(|version| is_root(version) && !version.expired(wall_ms))
 }
 
 /// Goes on with the command at `seq`. Returns the outcome if the command is to be answered with it.
@@ -106,7 +112,12 @@ pub(super) fn on_outcome(handler: &mut Handler<'_>, seq: Seq, outcome: Outcome) 
             return (!goes_on).then_some(outcome);
         }
         (ReplyKind::Dump(key, _), Outcome::Read(read)) => {
-            whole(Box::new(WholeDump { key: key.clone(), record: read.record.clone(), wall_ms }))
+            let dump = Box::new(WholeDump { key: key.clone(), record: read.record.clone(), wall_ms });
+            let is_hidden = !read.record.plain(wall_ms).is_some_and(is_root);
+            match live_root(&read.record, wall_ms).filter(|_| is_hidden).and_then(Version::entry) {
+                Some(root) => Some(LargeSteps::read_hidden(key.clone(), root, dump)),
+                None => whole(dump),
+            }
         }
         (ReplyKind::Versions { key, .. }, Outcome::Read(read)) => whole(Box::new(WholeVersions {
             key: key.clone(),

@@ -4,12 +4,13 @@
 
 use super::ReadOptions;
 use crate::{
-    Cluster, Digest, Entry, Key, Kind, Pace, Progress, Result, Sibling, Value,
+    Cluster, Digest, Entry, Error, Key, Kind, Pace, Progress, Result, Sibling, Value,
     entry::Database,
     error::{strange_reply, within},
     pipelines::Pipelines,
     retry::{Retry, Setback},
 };
+use clockwise_commands::limits::WHOLE_BYTES;
 use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::resp::Reply;
 use std::collections::VecDeque;
@@ -68,6 +69,18 @@ fn measure(cluster: &Cluster, address: &str, key: &Key) -> Option<usize> {
     let command = [&b"CW.DUMP"[..], key.name(), b"DB", database.as_bytes(), b"DIGEST"];
     let reply = cluster.open(address, 0).and_then(|mut client| client.call(&command)).ok()?;
     Some(Dumped::parse(key.clone(), &reply)?.bytes)
+}
+
+/// Explains the refusal of a collection that is too large. The server's own advice is for applications.
+fn with_remedy(mut error: Error) -> Error {
+    if error.reply().is_some_and(|reply| reply.starts_with("TOOLARGE")) {
+        error.message = format!(
+            "its collection exceeds the {} MiB that a backup or an export can hold for one key. Divide it among several keys, \
+             or make a local copy with `clockwise backup DIR`, which has no such limit",
+            WHOLE_BYTES >> 20
+        );
+    }
+    error
 }
 
 /// The keys of `I` that exist, with what they hold. It ends after an error.
@@ -173,8 +186,13 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
             reply = pipeline.wait_longer(bytes);
         }
         let reply = reply.map_err(|setback| {
-            let what = if setback.may_pass() { format!("slot {}", key.slot()) } else { format!("key {key}") };
-            Setback { error: within(format_args!("{what} could not be read"), setback.error), ..setback }
+            let is_of_slot = setback.may_pass()
+                && !setback.error.reply().is_some_and(|reply| reply.contains("collection"));
+            let what = if is_of_slot { format!("slot {}", key.slot()) } else { format!("key {key}") };
+            Setback {
+                error: within(format_args!("{what} could not be read"), with_remedy(setback.error)),
+                ..setback
+            }
         })?;
         let (key, _) = self.asked.pop_front().expect("the key was just seen");
         self.asked_bytes -= key.name().len() + REQUEST_BYTES;

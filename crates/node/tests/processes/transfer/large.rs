@@ -156,3 +156,41 @@ fn a_paged_collection_is_shown_whole_or_by_its_length() {
     let found = found.map(|it| (it["key"].as_str().unwrap(), it["bytes"].as_u64().unwrap() / 100_000));
     assert_eq!(Vec::from_iter(found), [("large", 30), ("medium", 5)]);
 }
+
+#[test]
+fn a_collection_behind_a_newer_sibling_is_backed_up_and_exported() {
+    let _turn = beside();
+    let (source, target) = (TestCluster::ready(3, &FLAGS), TestCluster::ready(1, &FLAGS));
+    let lines = [("large", "list", ITEMS), ("medium", "zset", 500)]
+        .map(|(key, kind, count)| (key, line(key, kind, count)));
+    for (key, line) in &lines {
+        import(&source, line);
+        say(&mut connect(source.plain(0)), &format!("PEXPIREAT {key} {LATER_MS}"));
+        say(&mut connect(source.plain(0)), &format!("CW.SET {key} newer"));
+    }
+    let location = source.folder.path().join("backups").to_str().unwrap().to_owned();
+    succeed(source.cluster(1), &["backup", "--to", &location]);
+    succeed(target.cluster(0), &["restore", "--from", &location]);
+    for (key, line) in &lines {
+        for siblings in [&source, &target].map(|cluster| exported(cluster, key)["siblings"].take()) {
+            assert!(siblings[0]["value"] == json(line)["value"], "{key} has lost its collection");
+            assert!(siblings[0]["expires_at_ms"] == LATER_MS && siblings[1]["value"] == "newer");
+        }
+    }
+}
+
+#[test]
+#[ignore = "long: a list of more than 256 MiB"]
+fn a_collection_that_no_backup_can_hold_is_named_with_a_remedy() {
+    let _turn = beside();
+    let cluster = TestCluster::ready(1, &FLAGS);
+    let (mut pipe, push) = (connect(cluster.plain(0)), format!("RPUSH huge {}", "x".repeat(1_000_000)));
+    (0..270).for_each(|_| drop(say(&mut pipe, &push)));
+    let location = cluster.folder.path().join("backups").to_str().unwrap().to_owned();
+    for command in [&["backup", "--to", &location][..], &["export"]] {
+        let done = run(cluster.cluster(0), command);
+        let is_explained =
+            ["\"huge\"", "256 MiB", "clockwise backup DIR"].iter().all(|it| done.err.contains(it));
+        assert!(done.code == Some(1) && is_explained, "{done:?}");
+    }
+}
