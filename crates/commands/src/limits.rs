@@ -21,6 +21,21 @@ pub const SLICE_ITEMS: usize = 65_536;
 pub const SLICE_BYTES: usize = 4 * 1024 * 1024;
 /// The most items that one command finds, picks or changes one by one in pages.
 pub const NAMED_ITEMS: usize = 8_192;
+/// The same for a write that can run in pieces instead, ...
+pub(crate) const SCATTERED_ITEMS: usize = 1_024;
+/// ... on a tree with more than this many pages. To change so many items would take most keys of a batch.
+pub(crate) const SCATTERED_PAGES: usize = 2_048;
+/// The same two limits for a piece, which need not be as large as possible. The pages are those of all trees.
+pub(crate) const SCATTERED_PIECE_ITEMS: usize = 384;
+pub(crate) const SCATTERED_PIECE_PAGES: usize = 768;
+/// The most items that a write which can run in pieces sorts into a new tree. A member of a sorted set counts twice.
+pub(crate) const SORTED_ITEMS: usize = 16_384;
+/// The client's server fetches the pages for a read of more pages than this, if it names more items than this, ...
+pub(crate) const SCATTERED_READS: usize = 512;
+/// ... or picks more than this. Random picks need all pages there.
+pub(crate) const SCATTERED_PICKS: usize = 1_024;
+/// A read that fits into one change never becomes a whole read of more bytes than this.
+pub(crate) const OPTIONAL_WHOLE_BYTES: usize = 64 * 1024 * 1024;
 /// A removal of most items from pages builds a new collection if about this many bytes or fewer stay.
 pub(crate) const REBUILT_BYTES: usize = 256 * 1024;
 /// The longest pattern over channels, in bytes.
@@ -48,6 +63,8 @@ pub(crate) const SCRIPT_STEP_WORK: usize = 4;
 
 /// How many portions of [`PORTION_WORK`] a change may do beyond the first. More makes the client's server run the steps.
 pub(crate) const CHANGE_PAUSES: usize = 10;
+/// The same for a change that is only this command.
+pub(crate) const COMMAND_PAUSES: usize = 6;
 /// The longest change that a result can repeat, with the error that follows it.
 pub(crate) const ECHO_BYTES: usize = CHANGE_BYTES - 4 * ENCODING_BYTES;
 

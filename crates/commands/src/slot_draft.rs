@@ -53,6 +53,17 @@ impl Fault {
 // The text above contains these numbers.
 const _: () = assert!(BATCH_KEYS == 1_024 && BATCH_BYTES == 4 << 20);
 
+/// What a change consists of. If the client's server can divide it, it has lower limits, so that it holds its shard for less time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ChangeScope {
+    /// A script, a transaction, or a command with a retry token.
+    Indivisible,
+    Write,
+    /// A piece of a write.
+    Piece,
+    Read,
+}
+
 /// A key that is a part of the batch.
 #[derive(Clone, Debug)]
 struct Used {
@@ -86,6 +97,7 @@ pub struct SlotDraft<'a> {
     used_bytes: Cell<usize>,
     peeked_bytes: Cell<usize>,
     fault: Cell<Option<Fault>>,
+    pub(crate) scope: ChangeScope,
 }
 
 impl fmt::Debug for SlotDraft<'_> {
@@ -99,7 +111,16 @@ impl<'a> SlotDraft<'a> {
     #[inline]
     pub fn new(anchor: &'a Bytes, view: &'a dyn View, conditions: Conditions) -> SlotDraft<'a> {
         let (used_bytes, peeked_bytes, fault) = Default::default();
-        SlotDraft { view, anchor, conditions, used: RefCell::default(), used_bytes, peeked_bytes, fault }
+        SlotDraft {
+            view,
+            anchor,
+            conditions,
+            used: RefCell::default(),
+            used_bytes,
+            peeked_bytes,
+            fault,
+            scope: ChangeScope::Indivisible,
+        }
     }
 
     pub(crate) fn slot(&self) -> Slot {

@@ -2,11 +2,12 @@
 
 use crate::{
     collection::{
-        Collection, Entries, Root, Tree, ValueType, build, needs_pages, page_entry, too_large, wrong_type,
+        Collection, Entries, Item, Root, Tree, ValueType, build, needs_pages, page_entry, too_large,
+        wrong_type,
     },
     draft::Draft,
-    limits::{COPIED_BYTES_PER_WORK, REBUILT_BYTES, SLICE_ITEMS},
-    slot_draft::{Fault, SlotDraft},
+    limits::{COPIED_BYTES_PER_WORK, NAMED_ITEMS, REBUILT_BYTES, SLICE_ITEMS, SORTED_ITEMS},
+    slot_draft::{ChangeScope, Fault, SlotDraft},
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
@@ -65,6 +66,31 @@ impl<'a> Draft<'a> {
             // Sorting a set takes longer than reading its pages.
             Entries::Paged(tree) => tree.whole().inspect(|all| self.count_scanned(all.len() * 32)),
         }
+    }
+
+    /// Before a command sorts new items into a collection. Saves the sort of many items in a run whose result is dropped: such a run fails
+    /// here, or gets `false` if it only checks the arguments.
+    #[inline]
+    pub(crate) fn admits<'i>(
+        &self,
+        kind: ValueType,
+        items: impl ExactSizeIterator<Item = Item<'i>>,
+    ) -> Result<bool, WireError> {
+        if items.len() <= NAMED_ITEMS {
+            return Ok(true);
+        }
+        if self.is_trial() {
+            return Collection::pack(kind, items).map(|_| false);
+        }
+        let Some((slot, _)) = self.place().filter(|(slot, _)| slot.conditions().allows_batches) else {
+            return Ok(true);
+        };
+        let copies = if kind == ValueType::SortedSet { 2 } else { 1 };
+        if slot.scope == ChangeScope::Write && items.len() * copies > SORTED_ITEMS {
+            return Err(slot.fail(Fault::TooLarge));
+        }
+        // The first run of a change has no other keys, and pages will be needed.
+        slot.peek(&PageId::header(0).key(slot.slot())).map(|_| true)
     }
 
     /// Stores what a command has made of [`Draft::entries`], and keeps the expiry.

@@ -2,7 +2,7 @@
 
 use crate::{
     Expiry, SetReply,
-    collection::SearchCursor,
+    collection::{SearchCursor, WhichTree},
     limits::{MATCHED_PAGES, UNSEARCHED_RANGES},
 };
 use alloc::vec::Vec;
@@ -26,15 +26,16 @@ const CONDITIONS: [Option<bool>; 3] = [None, Some(false), Some(true)];
 pub enum PagedChange {
     /// A command that only reads. `seed` makes its random picks differ from those of other reads.
     Read { seed: u64, args: Args },
-    /// Answers the root if it has this generation, the pages that were written after `known_changes` changes, and the
+    /// Answers the root if it has this generation, the pages of `tree` that were written after `known_changes` changes, and the
     /// `wanted` pages, each named by number and version.
-    Fetch { generation: u64, known_changes: u64, wanted: Vec<(u64, u64)> },
+    Fetch { generation: u64, known_changes: u64, wanted: Vec<(u64, u64)>, tree: WhichTree },
     /// Stores pages by their numbers, and keeps their root for a while under the temporary key of the request. The first
     /// one also stores the header.
     Load { root: Bytes, is_first: bool, pages: Vec<(u64, Bytes)> },
     /// Like [`Change::Put`](crate::Change::Put), for the root under a temporary key.
     Adopt { temporary: Bytes, expiry: Option<Expiry>, only_if: Option<bool>, reply: SetReply },
-    /// `LTRIM` or `ZREMRANGEBY…` [with a limit](crate::Draft::with_removal_limit) on the items that it removes.
+    /// `LTRIM` or `ZREMRANGEBY…` [with a limit](crate::Draft::with_removal_limit) on the items that it removes, or a piece of
+    /// another write, which ignores the limit.
     Remove { limit: u32, args: Args },
     /// `LPOS`, `LREM` or `LINSERT`, which searches about `budget_bytes` beyond what `cursor` knows. If that is not enough, nothing is
     /// applied, and the result is [`TooLarge`](crate::ChangeResult::TooLarge) with this change and a later cursor.
@@ -71,8 +72,9 @@ impl PagedChange {
         };
         match self {
             PagedChange::Read { seed, args } => command(out, 0, *seed, args),
-            PagedChange::Fetch { generation, known_changes, wanted } => {
-                numbers(out, &[1, *generation, *known_changes, wanted.len() as u64]);
+            PagedChange::Fetch { generation, known_changes, wanted, tree } => {
+                let kind = if *tree == WhichTree::First { 1 } else { 7 };
+                numbers(out, &[kind, *generation, *known_changes, wanted.len() as u64]);
                 wanted.iter().for_each(|(number, version)| numbers(out, &[*number, *version]));
             }
             PagedChange::Load { root, is_first, pages } => {
@@ -116,7 +118,8 @@ impl PagedChange {
         let bytes = |input: &mut Reader, most| input.bytes().ok().filter(|bytes| bytes.len() <= most);
         Some(match number(input)? {
             0 => PagedChange::Read { seed: number(input)?, args: command(input)? },
-            1 => PagedChange::Fetch {
+            kind @ (1 | 7) => PagedChange::Fetch {
+                tree: if kind == 1 { WhichTree::First } else { WhichTree::Second },
                 generation: number(input)?,
                 known_changes: number(input)?,
                 wanted: list(input, WANTED_PAGES, |input| Some((number(input)?, number(input)?)))?,
@@ -197,7 +200,16 @@ mod tests {
         let (temporary, expiry) = ("t".into(), Some(Expiry::AtMs(9)));
         let (unsearched, matches) = (vec![0..1, 5..9], [(6, 2)].into());
         let cursor = SearchCursor { generation: 3, changes: 4, len: 9, unsearched, matches };
-        let all: [(PagedChange, &[u8]); 7] = [
+        let all: [(PagedChange, &[u8]); 8] = [
+            (
+                PagedChange::Fetch {
+                    generation: 3,
+                    known_changes: 4,
+                    wanted: vec![],
+                    tree: WhichTree::Second,
+                },
+                b"\x07\x03\x04\0",
+            ),
             (PagedChange::FetchHidden { root: "r".into(), wanted: vec![(5, 6)] }, b"\x06\x01\x05\x06\x01r"),
             (
                 PagedChange::Search { budget_bytes: 7, args: args.clone(), cursor },
@@ -205,7 +217,12 @@ mod tests {
             ),
             (PagedChange::Read { seed: 7, args: args.clone() }, b"\0\x07\x02\x01a\x02bc"),
             (
-                PagedChange::Fetch { generation: 3, known_changes: 4, wanted: vec![(5, 6)] },
+                PagedChange::Fetch {
+                    generation: 3,
+                    known_changes: 4,
+                    wanted: vec![(5, 6)],
+                    tree: WhichTree::First,
+                },
                 b"\x01\x03\x04\x01\x05\x06",
             ),
             (

@@ -21,7 +21,7 @@ pub use packed::{Collection, Item, Items};
 pub use root::{Root, build, needs_pages};
 pub use search::SearchCursor;
 pub(crate) use search::{SearchStep, Sought};
-pub use snapshot::{Snapshot, changed_pages, read_page};
+pub use snapshot::{Snapshot, WhichTree, changed_pages, read_page};
 pub(crate) use tree::Tree;
 
 use clockwise_core::{change::Entry, pages::ROOT_BIT};

@@ -90,7 +90,7 @@ impl<'a> Probe<'a> {
 /// What an inner node knows of the first item below a child.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Separator {
-    major: u64,
+    pub(super) major: u64,
     prefix: [u8; PREFIX_BYTES],
     prefix_bytes: u8,
 }

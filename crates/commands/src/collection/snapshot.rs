@@ -2,7 +2,7 @@
 //! keeps the pages that it has, and asks only for those that have changed.
 
 use super::{
-    Collection, Root,
+    Collection, Root, ValueType,
     node::{Inner, Node, Order},
     pager::Pager,
 };
@@ -12,16 +12,36 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
+use clockwise_core::pages::name_hash;
 use clockwise_wire::error::WireError;
 use core::ops::ControlFlow;
 
 /// What a page takes in a [`Snapshot`] beside its bytes.
 const PAGE_OVERHEAD_BYTES: usize = 128;
 
-/// The pages that a reader has collected of the tree that gives the items in order.
+/// One of the trees of a collection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WhichTree {
+    /// It gives the items in order.
+    First,
+    /// It finds the members of a sorted set.
+    Second,
+}
+
+impl WhichTree {
+    /// The index in [`Order::all`], and the order.
+    fn of(self, kind: ValueType) -> (usize, Order) {
+        let index = (self as usize).min(Order::all(kind).len() - 1);
+        (index, Order::all(kind)[index])
+    }
+}
+
+/// The pages that a reader has collected of one tree.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     root: Root,
+    /// The sorted hashes of the only fields or members that the reader needs. `None`: it needs all items.
+    names: Option<Vec<u64>>,
     pages: BTreeMap<u64, HeldPage>,
     memory_bytes: usize,
 }
@@ -44,7 +64,28 @@ enum Visit<'a> {
 impl Snapshot {
     /// Begins without pages.
     pub fn new(root: Root) -> Snapshot {
-        Snapshot { root, pages: BTreeMap::new(), memory_bytes: 0 }
+        Snapshot { root, names: None, pages: BTreeMap::new(), memory_bytes: 0 }
+    }
+
+    /// Begins a snapshot that has only the leaves where these fields or members would be.
+    pub(crate) fn of_names<'a>(root: Root, names: impl Iterator<Item = &'a [u8]>) -> Snapshot {
+        let mut hashes: Vec<u64> = names.map(name_hash).collect();
+        hashes.sort_unstable();
+        Snapshot { names: Some(hashes), ..Snapshot::new(root) }
+    }
+
+    pub(crate) fn tree(&self) -> WhichTree {
+        if self.names.is_some() && self.root.kind() == ValueType::SortedSet {
+            WhichTree::Second
+        } else {
+            WhichTree::First
+        }
+    }
+
+    /// About how many bytes the items of the complete snapshot have.
+    pub(crate) fn expected_bytes(&self) -> usize {
+        let (all, page_bytes) = (self.root.item_bytes(), self.root.stored_bytes() / self.root.pages().max(1));
+        self.names.as_ref().map_or(all, |names| all.min(names.len().saturating_mul(page_bytes)))
     }
 
     /// The root whose pages are being collected.
@@ -57,14 +98,14 @@ impl Snapshot {
         if (root.generation(), root.kind()) == (self.root.generation(), self.root.kind()) {
             self.root = root;
         } else {
-            *self = Snapshot::new(root);
+            *self = Snapshot { names: self.names.take(), ..Snapshot::new(root) };
         }
     }
 
     /// Takes a page in any version, in place of the one with this number. Bytes that are no such page are ignored, so it stays missing.
     pub fn add(&mut self, number: u64, page: Bytes) {
         let kind = self.root.kind();
-        let Some((node, version)) = Node::decode(kind, Order::all(kind)[0], &page) else { return };
+        let Some((node, version)) = Node::decode(kind, self.tree().of(kind).1, &page) else { return };
         let memory_bytes = PAGE_OVERHEAD_BYTES
             + match &node {
                 Node::Leaf(_) => page.len(),
@@ -108,21 +149,25 @@ impl Snapshot {
         if walked.is_continue() { Ok(leaves) } else { Err(WireError::answer(Fault::Damaged.text())) }
     }
 
-    /// The items of a complete snapshot. A set is sorted into [`member_order`](super::member_order).
+    /// The items of a complete snapshot. A set is sorted into [`member_order`](super::member_order). With only some names,
+    /// the result has no order, and is only good for looking them up.
     pub fn into_collection(self) -> Result<Collection, WireError> {
         let (kind, leaves) = (self.root.kind(), self.leaves()?);
+        let has_all = self.names.is_none();
         drop(self);
         if leaves.iter().map(Collection::item_bytes).sum::<usize>() > WHOLE_BYTES {
             return Err(super::packed::beyond_memory(kind));
         }
         let joined = Collection::join(kind, leaves.iter().map(|leaf| (leaf, 0..leaf.len())));
         drop(leaves);
-        Ok(joined.in_member_order())
+        Ok(if has_all { joined.in_member_order() } else { joined })
     }
 
     fn walk<'a>(&'a self, visit: &mut impl FnMut(Visit<'a>) -> ControlFlow<()>) -> ControlFlow<()> {
         match self.root.tops() {
-            Some(tops) => self.walk_below(&tops[0], visit),
+            Some(tops) => {
+                self.walk_below(&tops[self.tree().of(self.root.kind()).0], self.names.as_deref(), visit)
+            }
             None => visit(Visit::Damaged),
         }
     }
@@ -130,30 +175,45 @@ impl Snapshot {
     fn walk_below<'a>(
         &'a self,
         inner: &Inner,
+        names: Option<&[u64]>,
         visit: &mut impl FnMut(Visit<'a>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        inner.children.iter().try_for_each(|child| {
+        inner.children.iter().enumerate().try_for_each(|(index, child)| {
+            let names = names.map(|names| names_below(inner, index, names));
+            if names.is_some_and(<[u64]>::is_empty) {
+                return ControlFlow::Continue(());
+            }
             let held = self.pages.get(&child.number).filter(|held| held.version == child.version);
             match held.map(|held| &held.node) {
                 None => visit(Visit::Missing(child.number, child.version)),
                 Some(node) if !node.fits(child, inner.height) => visit(Visit::Damaged),
                 Some(Node::Leaf(leaf)) => visit(Visit::Leaf(leaf)),
-                Some(Node::Inner(below)) => self.walk_below(below, visit),
+                Some(Node::Inner(below)) => self.walk_below(below, names, visit),
             }
         })
     }
+}
+
+/// Those of the sorted hashes that may be below a child. Items with the same hash may be in two neighbours.
+fn names_below<'a>(inner: &Inner, index: usize, names: &'a [u64]) -> &'a [u64] {
+    let low = if index == 0 { 0 } else { inner.children[index].first.major };
+    let high = inner.children.get(index + 1).map_or(u64::MAX, |next| next.first.major);
+    let names = &names[names.partition_point(|hash| *hash < low)..];
+    &names[..names.partition_point(|hash| *hash <= high)]
 }
 
 /// The pages for a [`Snapshot`] that have been written since a root with this count of [changes](Root::changes), parents first. The list
 /// ends with the page that reaches `budget_bytes`.
 pub fn changed_pages(
     root: &Root,
+    tree: WhichTree,
     since_changes: u64,
     draft: &SlotDraft<'_>,
     budget_bytes: usize,
 ) -> Result<Vec<(u64, Bytes)>, WireError> {
-    let pager = Pager::new(draft, root, Order::all(root.kind())[0]);
-    let mut level = vec![root.tops().ok_or_else(|| pager.damaged())?.swap_remove(0)];
+    let (index, order) = tree.of(root.kind());
+    let pager = Pager::new(draft, root, order);
+    let mut level = vec![root.tops().ok_or_else(|| pager.damaged())?.swap_remove(index)];
     let (mut pages, mut bytes) = (Vec::new(), 0);
     while !level.is_empty() {
         let parents = core::mem::take(&mut level);

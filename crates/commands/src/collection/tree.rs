@@ -8,8 +8,11 @@ use super::{
     search::{SearchStep, Sought, matching_leaves},
 };
 use crate::{
-    limits::{NAMED_ITEMS, SLICE_BYTES, SLICE_ITEMS},
-    slot_draft::{Fault, SlotDraft},
+    limits::{
+        NAMED_ITEMS, OPTIONAL_WHOLE_BYTES, SCATTERED_ITEMS, SCATTERED_PAGES, SCATTERED_PIECE_ITEMS,
+        SCATTERED_PIECE_PAGES, SLICE_BYTES, SLICE_ITEMS,
+    },
+    slot_draft::{ChangeScope, Fault, SlotDraft},
 };
 use alloc::{vec, vec::Vec};
 use clockwise_core::{change::Entry, pages::name_hash};
@@ -59,6 +62,15 @@ impl<'a> Tree<'a> {
         if count <= most { Ok(()) } else { Err(self.draft.fail(Fault::TooLarge)) }
     }
 
+    /// The most items that the command may find, pick or change one by one.
+    fn most_named(&self) -> usize {
+        match self.draft.scope {
+            ChangeScope::Piece if self.root.pages > SCATTERED_PIECE_PAGES => SCATTERED_PIECE_ITEMS,
+            ChangeScope::Write if self.root.pages / self.tops.len() > SCATTERED_PAGES => SCATTERED_ITEMS,
+            _ => NAMED_ITEMS,
+        }
+    }
+
     /// How many items of average size have this many bytes. At least one.
     pub(crate) fn items_in(&self, bytes: usize) -> usize {
         (bytes / self.root.item_bytes.div_ceil(self.root.len.max(1)).max(1)).max(1)
@@ -71,7 +83,7 @@ impl<'a> Tree<'a> {
     ) -> Result<Vec<Option<Item<'_>>>, WireError> {
         let place = |(at, key)| (Probe::of(Order::Name, &Item::member(key)), at);
         let mut places: Vec<_> = keys.take(NAMED_ITEMS + 1).enumerate().map(place).collect();
-        self.limit(places.len(), NAMED_ITEMS)?;
+        self.limit(places.len(), self.most_named())?;
         places.sort_unstable();
         let mut found = vec![None; places.len()];
         self.pager(self.by_name()).find(&self.tops[self.by_name()], &places, &mut found)?;
@@ -122,7 +134,11 @@ impl<'a> Tree<'a> {
 
     /// A copy of the items with these ranks, in the order of the ranks.
     pub(crate) fn slice(&self, ranks: Range<usize>) -> Result<Collection, WireError> {
-        self.limit(ranks.len(), SLICE_ITEMS)?;
+        // Pairs take twice as long to answer, and members of a set are sorted first.
+        let is_slow = self.root.kind() != ValueType::List;
+        let has_other_way =
+            self.draft.scope == ChangeScope::Read && self.root.item_bytes <= OPTIONAL_WHOLE_BYTES;
+        self.limit(ranks.len(), if is_slow && has_other_way { SLICE_ITEMS / 2 } else { SLICE_ITEMS })?;
         if ranks.len() == self.root.len {
             self.limit(self.root.item_bytes, SLICE_BYTES)?;
         }
@@ -139,7 +155,7 @@ impl<'a> Tree<'a> {
 
     /// The item for each rank.
     pub(crate) fn pick(&self, ranks: &[usize]) -> Result<Vec<Item<'_>>, WireError> {
-        self.limit(ranks.len(), NAMED_ITEMS)?;
+        self.limit(ranks.len(), self.most_named())?;
         let (pager, mut items) = (self.pager(0), Vec::with_capacity(ranks.len()));
         pager.each(ranks, |rank| {
             pager.leaves(&self.tops[0], 0, &(*rank..rank + 1), &mut |first, leaf| {
@@ -198,7 +214,7 @@ impl<'a> Tree<'a> {
 
     /// Adds or replaces items of a hash, set or sorted set. A sorted set takes each member only once.
     pub(crate) fn put_all(&mut self, items: &[Item<'_>]) -> Result<(), WireError> {
-        self.limit(items.len(), NAMED_ITEMS)?;
+        self.limit(items.len(), self.most_named())?;
         let puts = |order| items.iter().map(move |item| (Probe::of(order, item), Some(*item)));
         if self.root.kind() == ValueType::SortedSet {
             let old = self.get_all(items.iter().map(|item| item.key))?;
@@ -223,7 +239,7 @@ impl<'a> Tree<'a> {
             return Ok(());
         }
         if self.root.kind() == ValueType::SortedSet {
-            self.limit(ranks.len(), NAMED_ITEMS)?;
+            self.limit(ranks.len(), self.most_named())?;
             let removed = self.slice(ranks.clone())?;
             self.put_into(1, removed.iter().map(|item| (Probe::of(Order::Name, &item), None)).collect())?;
         }

@@ -15,8 +15,9 @@ mod tests;
 pub use script::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, no_scripts};
 
 use crate::{
-    Change, ChangeResult, Draft, Fault, SlotDraft,
+    Change, ChangeResult, Draft, Fault, PagedChange, SlotDraft,
     limits::{DRAFT_BYTES, ECHO_BYTES, ENCODING_BYTES},
+    slot_draft::ChangeScope,
 };
 use alloc::{format, vec::Vec};
 use bytes::Bytes;
@@ -97,13 +98,14 @@ type Applied = (ChangeResult, Effect, Vec<(Bytes, Effect)>);
 impl Change {
     #[inline]
     fn run(mut self, target: Target<'_>, conditions: Conditions, run: RunScript) -> Result<Applied, Abort> {
-        if let Some(root) = target.old.filter(|old| generation_of(old).is_some()) {
-            paged::limit_search(&mut self, root);
-        }
         // A target without a name is the key of the script.
         let script_key = if target.key.is_empty() { self.script_key().cloned() } else { None };
         let key = script_key.as_ref().unwrap_or(target.key);
-        let slot = SlotDraft::new(key, target.others, conditions);
+        let mut slot = SlotDraft::new(key, target.others, conditions);
+        slot.scope = self.scope();
+        if let Some(root) = target.old.filter(|old| generation_of(old).is_some()) {
+            paged::limit_search(&mut self, root);
+        }
         let mut executor =
             Executor::new(&slot, Draft::new(target.old.cloned(), conditions.wall_ms), Some(run));
         let result = executor.change(key, self).and_then(|result| match result {
@@ -132,6 +134,16 @@ impl Change {
             return Err(if is_upgrade_ending { Abort::UpgradeEnding } else { Abort::OlderMember });
         }
         Ok((result, effect, slot.effects()))
+    }
+
+    #[inline]
+    fn scope(&self) -> ChangeScope {
+        match self {
+            Change::Command(_) => ChangeScope::Write,
+            Change::Paged(paged) if matches!(**paged, PagedChange::Remove { .. }) => ChangeScope::Piece,
+            Change::Paged(paged) if matches!(**paged, PagedChange::Read { .. }) => ChangeScope::Read,
+            _ => ChangeScope::Indivisible,
+        }
     }
 
     /// The key of a script that runs on the request's key.

@@ -3,7 +3,7 @@
 use super::{Abort, executor::Executor};
 use crate::{
     Change, ChangeResult, Draft, Fault, PagedChange, SetReply, SlotDraft,
-    collection::{Root, SearchCursor, SearchStep, changed_pages, page_entry, read_page},
+    collection::{Root, SearchCursor, SearchStep, WhichTree, changed_pages, page_entry, read_page},
     command::Handler,
     limits::{CHANGED_PAGE_BYTES, FETCH_BYTES, LOAD_EXPIRY_MS, SEARCH_BYTES},
     lists::ListSearch,
@@ -59,13 +59,14 @@ pub(super) fn apply(
                 remove(&args, draft)
             })?
         }
-        PagedChange::Fetch { generation, known_changes, wanted } => {
-            executor.on(key, |draft| fetch(draft.entry(), slot, (generation, known_changes), &wanted))?
-        }
+        PagedChange::Fetch { generation, known_changes, wanted, tree } => executor
+            .on(key, |draft| fetch(draft.entry(), slot, (generation, known_changes), tree, &wanted))?,
         PagedChange::FetchHidden { root, wanted } => {
             let entry = Entry { bytes: root, expires_ms: None, typed: true };
             let root = Root::of(&entry).ok_or(Abort::Fault(Fault::Damaged))?;
-            executor.on(key, |_| fetch(Some(&entry), slot, (root.generation(), root.changes()), &wanted))?
+            executor.on(key, |_| {
+                fetch(Some(&entry), slot, (root.generation(), root.changes()), WhichTree::First, &wanted)
+            })?
         }
         PagedChange::Load { root, is_first, pages } => {
             executor.on(key, |draft| load(draft, slot, root, is_first, pages))?
@@ -78,13 +79,6 @@ pub(super) fn apply(
         }
     };
     Ok(reply.unwrap_or_else(|failure| Reply::from(&failure)).into())
-}
-
-impl Change {
-    /// Whether the proposer takes this change for the first step of a search, if it is a request by itself and the list is long.
-    pub fn may_search_in_steps(&self) -> bool {
-        search_args(self).is_some()
-    }
 }
 
 fn search_args(change: &Change) -> Option<&Args> {
@@ -115,6 +109,7 @@ fn fetch(
     value: Option<&Entry>,
     slot: &SlotDraft<'_>,
     (generation, known_changes): (u64, u64),
+    tree: WhichTree,
     wanted: &[(u64, u64)],
 ) -> Result<Reply, WireError> {
     let Some(entry) = value else { return Ok(Reply::Null) };
@@ -122,7 +117,7 @@ fn fetch(
         return Ok(Reply::Null);
     };
     // After an error the other pages are asked for too, so that all that are not in memory are loaded together.
-    let changed = changed_pages(&root, known_changes, slot, CHANGED_PAGE_BYTES);
+    let changed = changed_pages(&root, tree, known_changes, slot, CHANGED_PAGE_BYTES);
     let mut failure = changed.as_ref().err().cloned();
     let mut pages: BTreeMap<u64, Bytes> = changed.into_iter().flatten().collect();
     let mut bytes: usize = pages.values().map(Bytes::len).sum();

@@ -8,8 +8,9 @@ use crate::{
     Change, ChangeResult, Draft, Fault, Rename, Step, StepOutcome, Steps,
     collection::{Collection, ValueType},
     items::moves::Move,
-    limits::{CHANGE_PAUSES, SCRIPT_STEP_WORK},
+    limits::{CHANGE_PAUSES, COMMAND_PAUSES, SCRIPT_STEP_WORK},
     reply::{error, integer, ok},
+    slot_draft::ChangeScope,
     steps::SAME_KEY,
 };
 use bytes::Bytes;
@@ -27,6 +28,7 @@ impl Executor<'_> {
         }
         let needs_items = matches!(steps, Steps::Copy { .. } | Steps::Derive(_) | Steps::Sort(_));
         let is_script = self.run.is_none();
+        let most_pauses = if self.slot.scope == ChangeScope::Write { COMMAND_PAUSES } else { CHANGE_PAUSES };
         let mut outcome = StepOutcome::Begun;
         while !self.own.is_too_large() {
             outcome = match steps.next(outcome) {
@@ -37,7 +39,7 @@ impl Executor<'_> {
                     Err(failure) => return Ok(Reply::from(&failure)),
                 },
                 Step::Change(key, change) => StepOutcome::Changed(self.write(&key, unconditional(change))?),
-                Step::Pause if !is_script && self.pauses == CHANGE_PAUSES => break,
+                Step::Pause if !is_script && self.pauses == most_pauses => break,
                 Step::Pause => {
                     self.pauses += 1;
                     StepOutcome::Begun

@@ -41,6 +41,9 @@ fn set_fields(name: &str, args: &Args, draft: &mut Draft) -> Result<usize, WireE
     let mut hash = draft.entries(ValueType::Hash)?;
     let before = hash.len();
     let given = (2..args.len()).step_by(2).map(|index| pair_at(args, index));
+    if !draft.admits(ValueType::Hash, given.clone())? {
+        return Ok(0);
+    }
     match &mut hash {
         Entries::Paged(tree) => tree.put_all(&given.collect::<Vec<_>>())?,
         Entries::Inline(old) if args.len() == 4 => {

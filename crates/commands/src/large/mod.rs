@@ -7,6 +7,7 @@ mod each_key;
 mod load;
 mod parts;
 mod pieces;
+mod scattered;
 mod search;
 mod task;
 mod whole;
@@ -187,7 +188,10 @@ impl LargeSteps {
     fn try_next(&mut self, outcome: StepOutcome) -> Result<Step, WireError> {
         match (core::mem::replace(&mut self.stage, Stage::Command), outcome) {
             (Stage::Get(key), StepOutcome::Value(Some(root))) if generation_of(&root).is_some() => {
-                let (read, change) = WholeRead::begin(&root)?;
+                let (read, change) = match self.task().and_then(Task::lookup) {
+                    Some(args) => WholeRead::begin_lookup(&root, args)?,
+                    None => WholeRead::begin(&root)?,
+                };
                 self.large_bytes += read.expected_bytes();
                 Ok(self.fetch(key, Box::new(read), change))
             }

@@ -2,10 +2,12 @@
 //! states in between.
 
 use crate::{
-    Change, ChangeResult, Fault, PagedChange,
+    Change, ChangeResult, Fault, Group, PagedChange,
     args::is,
+    command::Handler,
     limits::{FIRST_PIECE_ITEMS, PIECE_BYTES, PIECE_ITEMS},
     reply::{error, ok},
+    resolve,
 };
 use alloc::{
     format,
@@ -133,6 +135,10 @@ impl Pieces {
         let args = &self.args;
         self.asked = self.size.items();
         let limited = |args| PagedChange::Remove { limit: self.size.items() as u32, args }.into();
+        // The proposer keeps a piece short if it knows that it is one. That is not needed for lists, and not possible for `ZMPOP`.
+        let is_marked = resolve(args)
+            .is_ok_and(|spec| spec.group != Group::List && matches!(spec.handler, Handler::Write(_)));
+        let command = |args| if is_marked { limited(args) } else { Change::Command(args) };
         match self.rest {
             Rest::Items { first, next, width, .. } => {
                 let (mut piece, mut bytes): (Vec<&[u8]>, _) = (args.iter().take(first).collect(), 0);
@@ -144,11 +150,11 @@ impl Pieces {
                     }
                 }
                 self.asked = (piece.len() - first) / width;
-                Change::Command(Args::from_slices(&piece))
+                command(Args::from_slices(&piece))
             }
             Rest::Pop { count, .. } => {
                 self.asked = self.asked.min(count);
-                Change::Command(with_numbers(args, args.len() - 1, &[self.asked as i64]))
+                command(with_numbers(args, args.len() - 1, &[self.asked as i64]))
             }
             Rest::Occurrences { count, from_tail } => {
                 self.asked = self.asked.min(count);

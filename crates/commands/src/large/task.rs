@@ -3,6 +3,7 @@
 use super::{
     each_key::EachKey,
     pieces::Pieces,
+    scattered::is_lookup,
     search::{LongSearch, SearchProgress},
 };
 use crate::{
@@ -18,6 +19,11 @@ use core::fmt::Debug;
 pub trait WholeReply: Debug + Send {
     /// `value`: a string, or a collection with all its items. `None`: the key does not exist any more.
     fn reply(&self, value: Option<Entry>) -> Reply;
+
+    /// The command, if it needs only the fields or members that follow its key. `value` may then lack the others.
+    fn lookup(&self) -> Option<&Args> {
+        None
+    }
 }
 
 /// A read of one key, with its time in wall-clock milliseconds and the seed of its random picks.
@@ -25,6 +31,10 @@ impl WholeReply for (KeyRead, u64, u64) {
     fn reply(&self, value: Option<Entry>) -> Reply {
         let (read, wall_ms, seed) = self;
         read.reply(&Draft::new(value, *wall_ms).with_seed(*seed))
+    }
+
+    fn lookup(&self) -> Option<&Args> {
+        Some(self.0.args()).filter(|args| is_lookup(args))
     }
 }
 
@@ -98,6 +108,11 @@ impl Task {
             Task::EachKey(each) => each.writes(),
             Task::Put { .. } | Task::Pieces { .. } => true,
         }
+    }
+
+    /// See [`WholeReply::lookup`].
+    pub(super) fn lookup(&self) -> Option<&Args> {
+        if let Task::Read { reply, .. } = self { reply.lookup() } else { None }
     }
 
     /// Whether the command looks into the collections that it reads.

@@ -386,3 +386,52 @@ fn dump_and_sort_see_the_items_and_not_the_root() {
         assert_eq!(store.divided, if len == 200 { 0 } else { 2 });
     }
 }
+
+#[test]
+fn a_lookup_fetches_only_its_pages_and_shows_one_moment() {
+    let mut store = Store::default();
+    for first in (0..20_000).step_by(2_000) {
+        store.run(&format!(
+            "ZADD z {}",
+            words(first..first + 2_000, |number| format!("{number} {}", name(number)))
+        ));
+        store.run(&format!(
+            "HSET h {}",
+            words(first..first + 2_000, |number| format!("{} {number}", name(number)))
+        ));
+        store.run(&format!("SADD s {}", words(first..first + 2_000, name)));
+    }
+    for (read, write, key) in [("ZMSCORE", "ZREM", "z"), ("HMGET", "HDEL", "h"), ("SMISMEMBER", "SREM", "s")]
+    {
+        let line = format!("{read} {key} {}", words(19_000..20_100, name));
+        let Command::Read { read, .. } = Call::parse(&args(&line)).unwrap().command else { panic!() };
+        assert!(read.is_scattered(&store.live(key.as_bytes()).unwrap()));
+        let (mut next, mut fetches) = (19_000, 0);
+        let reply = store.run_with(&line, |store, step| {
+            store.run(&format!("{write} {key} {}", words(next..next + 10, name)));
+            (next, fetches) = (next + 10, fetches + usize::from(is_fetch(step)));
+        });
+        assert!(
+            reply
+                == store
+                    .change(&key.into(), &PagedChange::Read { seed: 0, args: args(&line) }.into())
+                    .into_reply()
+                && fetches <= 4,
+            "{key}: {fetches}"
+        );
+    }
+}
+
+#[test]
+fn only_a_write_that_can_be_divided_has_a_lower_limit_of_items() {
+    let (mut store, line) =
+        (Store::with("s", ValueType::Set, 20_000), format!("SADD s {}", words(0..4_000, name)));
+    assert_eq!(store.run_divided(&line), integer(0));
+    let result = store.change(&"s".into(), &Change::Transaction(vec![command(&line)]));
+    assert_eq!(result.into_reply(), Reply::Array(vec![integer(0)]));
+
+    let members = words(0..40_000, |number| number.to_string());
+    assert_eq!(store.run_divided(&format!("SADD a {members}")), integer(40_000));
+    let result = store.change(&"b".into(), &Change::Transaction(vec![command(&format!("SADD b {members}"))]));
+    assert_eq!(result.into_reply(), Reply::Array(vec![integer(40_000)]));
+}

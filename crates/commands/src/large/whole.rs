@@ -13,7 +13,10 @@ use crate::{
 use alloc::{format, string::String};
 use bytes::Bytes;
 use clockwise_core::change::Entry;
-use clockwise_wire::{error::WireError, resp::Reply};
+use clockwise_wire::{
+    error::WireError,
+    resp::{Args, Reply},
+};
 
 /// The read of one whole collection. The caller sends each change as a read-modify-write of the collection's key. The
 /// changes write nothing, so they may be sent again.
@@ -46,26 +49,32 @@ pub enum ReadProgress {
 impl WholeRead {
     /// Begins with the value that a read of the key has found, which must be a root. Returns the first change.
     pub fn begin(root: &Entry) -> Result<(WholeRead, Change), WireError> {
-        WholeRead::with(root, None)
+        WholeRead::with(Snapshot::new(Root::of(root).ok_or_else(damaged)?), None)
+    }
+
+    /// The same for a command that looks up only the arguments after its key.
+    pub(super) fn begin_lookup(root: &Entry, args: &Args) -> Result<(WholeRead, Change), WireError> {
+        WholeRead::with(Snapshot::of_names(Root::of(root).ok_or_else(damaged)?, args.iter().skip(2)), None)
     }
 
     /// The same for a root that a newer sibling hides. No command changes its pages, and the sweep keeps them.
     pub(super) fn begin_hidden(root: &Entry) -> Result<(WholeRead, Change), WireError> {
-        WholeRead::with(root, Some(root.clone()))
+        WholeRead::with(Snapshot::new(Root::of(root).ok_or_else(damaged)?), Some(root.clone()))
     }
 
-    fn with(root: &Entry, hidden: Option<Entry>) -> Result<(WholeRead, Change), WireError> {
-        let root = checked(root)?;
+    fn with(snapshot: Snapshot, hidden: Option<Entry>) -> Result<(WholeRead, Change), WireError> {
+        check_size(&snapshot)?;
+        let root = snapshot.root();
         let wanted = (FETCH_BYTES * root.pages() / root.stored_bytes().max(1)).clamp(1, WANTED_PAGES);
         let fetches_left = SPARE_FETCHES + FETCH_ROUNDS * root.pages() / wanted;
-        let read = WholeRead { snapshot: Snapshot::new(root), wanted, fetches_left, hidden };
+        let read = WholeRead { snapshot, wanted, fetches_left, hidden };
         let change = read.ask().ok_or_else(damaged)?;
         Ok((read, change))
     }
 
     /// About how large the value is, in bytes.
     pub fn expected_bytes(&self) -> usize {
-        self.snapshot.root().item_bytes()
+        self.snapshot.expected_bytes()
     }
 
     /// The memory of the pages so far.
@@ -79,7 +88,9 @@ impl WholeRead {
         let (generation, known_changes) = (root.generation(), root.changes());
         (!wanted.is_empty()).then(|| match &self.hidden {
             Some(root) => PagedChange::FetchHidden { root: root.bytes.clone(), wanted }.into(),
-            None => PagedChange::Fetch { generation, known_changes, wanted }.into(),
+            None => {
+                PagedChange::Fetch { generation, known_changes, wanted, tree: self.snapshot.tree() }.into()
+            }
         })
     }
 
@@ -127,7 +138,8 @@ impl WholeRead {
         };
         let expires_ms = if let Reply::Integer(ms) = expiry { Some(ms.cast_unsigned()) } else { None };
         let root = Entry { bytes: bytes.clone(), expires_ms, typed: true };
-        self.snapshot.set_root(checked(&root)?);
+        self.snapshot.set_root(Root::of(&root).ok_or_else(damaged)?);
+        check_size(&self.snapshot)?;
         for page in pages.chunks(2) {
             let [Reply::Integer(number), Reply::Bulk(page)] = page else { return Err(damaged()) };
             // A copy, so that one page does not keep a whole answer with outdated pages in memory.
@@ -141,12 +153,11 @@ fn damaged() -> WireError {
     WireError::answer(Fault::Damaged.text())
 }
 
-fn checked(root: &Entry) -> Result<Root, WireError> {
-    let root = Root::of(root).ok_or_else(damaged)?;
-    if root.item_bytes() <= WHOLE_BYTES {
-        return Ok(root);
+fn check_size(snapshot: &Snapshot) -> Result<(), WireError> {
+    if snapshot.expected_bytes() <= WHOLE_BYTES {
+        return Ok(());
     }
-    let (name, most) = (root.kind().name(), WHOLE_BYTES >> 20);
+    let (name, most) = (snapshot.root().kind().name(), WHOLE_BYTES >> 20);
     Err(answer(format!(
         "TOOLARGE the {name} has more than {most} MiB, the limit for a command on a whole collection: read it in parts"
     )))

@@ -129,7 +129,9 @@ impl Follower {
         let since = snapshot.root().changes();
         snapshot.set_root(root.clone());
         let slot = SlotDraft::new(&KEY, &shelf.keys, Conditions::at(0));
-        for (number, page) in changed_pages(&root, since, &slot, 20_000).unwrap() {
+        for (number, page) in
+            changed_pages(&root, crate::collection::WhichTree::First, since, &slot, 20_000).unwrap()
+        {
             snapshot.add(number, page);
         }
         for (number, version) in snapshot.missing(8) {

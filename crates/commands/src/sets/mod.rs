@@ -38,6 +38,10 @@ pub(crate) static SADD: CommandSpec = write_row("sadd", &[DenyOom, Fast])
 
 fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let mut set = draft.entries(ValueType::Set)?;
+    let member_at = |index| Item::member(args.get(index).unwrap_or_default());
+    if !draft.admits(ValueType::Set, (2..args.len()).map(member_at))? {
+        return Ok(integer(0));
+    }
     let before = set.len();
     match &mut set {
         Entries::Paged(tree) => {

@@ -98,6 +98,10 @@ impl Options {
 fn add(options: Options, args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let pairs = options.pairs(args)?;
     let mut set = sorted_set(draft)?;
+    let any = Score::new(0.0);
+    if !draft.admits(ValueType::SortedSet, pairs.iter().map(|(member, _)| Item::scored(member, &any)))? {
+        return Ok(integer(0));
+    }
     let named = look_up(&set, pairs.iter().map(|(member, _)| *member))?;
     let mut scores: Vec<Option<f64>> =
         named.iter().map(|member| member.found.map(|(_, score)| score)).collect();

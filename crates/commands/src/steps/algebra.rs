@@ -11,7 +11,7 @@ use crate::{
     reply::{integer, score},
 };
 use alloc::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     format,
     vec::Vec,
 };
@@ -165,7 +165,8 @@ pub(crate) struct Combination {
     /// For an intersection: how many members all folded sources have, and how many of these the present source has so far.
     common: usize,
     matched: usize,
-    ranked: BTreeSet<Ranked>,
+    /// Sorted once `tallies` is empty.
+    ranked: VecDeque<Ranked>,
     elements: Vec<Reply>,
     pairs: Vec<(Reply, Reply)>,
 }
@@ -288,7 +289,11 @@ impl Combination {
                 let score =
                     if formula.output == Output::Collection { tally.score + 0.0 } else { tally.score };
                 let score = (formula.kind == ValueType::SortedSet).then(|| Score::new(score));
-                self.ranked.insert(Ranked { member, score });
+                self.ranked.push_back(Ranked { member, score });
+            }
+            // The portions have paid for it. Outside a change, a large result is made on a worker thread.
+            if self.tallies.is_empty() {
+                self.ranked.make_contiguous().sort_unstable();
             }
         }
     }
@@ -296,7 +301,7 @@ impl Combination {
     /// Moves the members from `ranked` into the reply. `None`: some are left.
     fn reply(&mut self, formula: &Formula, portion: &mut Portion) -> Option<Reply> {
         while portion.is_left()
-            && let Some(ranked) = self.ranked.pop_first()
+            && let Some(ranked) = self.ranked.pop_front()
         {
             let number = ranked.item().score();
             let member = Reply::Bulk(ranked.member.into_vec().into());

@@ -482,8 +482,8 @@ impl Handler<'_> {
         } else if RetryToken::made_ms(token.name) > self.driver.reading.now.wall_ms + RETRY_AHEAD_MS {
             "ERR the token is from a clock that is more than a minute ahead: use CW.TOKEN"
         } else {
-            // A token covers one request. Inside `Once`, a search is not divided into steps.
-            let change = if inner.may_search_in_steps() { change } else { inner };
+            // A token covers one request. Inside `Once`, a command keeps the full limits of a change.
+            let change = if matches!(**inner, Change::Command(_)) { change } else { inner };
             return Some(Op::Once { token: *token, change: change.encode() });
         };
         self.reply(|writer| writer.error(refusal));

@@ -188,11 +188,12 @@ fn follows_root(handler: &mut Handler<'_>, seq: Seq, root: Entry) -> bool {
     let ReplyKind::Read(read) = kind else { return false };
     let slot = SlotDraft::new(key, &NoKeys, Conditions::at(reading.now.wall_ms));
     let reply = read.reply(&draft_for_read(Some(root.clone()), &reading).in_slot(&slot, key));
+    let is_scattered = read.is_scattered(&root);
     // The usual reply is made without a slot. That fails for a read that opens the tree, even if it needs no page.
     if slot.fault().is_none() && reply == read.reply(&draft_for_read(Some(root), &reading)) {
         return false;
     }
-    if slot.fault() == Some(Fault::TooLarge) || read.args().frame_bytes() > CHANGE_BYTES / 2 {
+    if is_scattered || slot.fault() == Some(Fault::TooLarge) || read.args().frame_bytes() > CHANGE_BYTES / 2 {
         let steps = LargeSteps::read(key.clone(), whole_read(read, reading.now.wall_ms));
         go_on_in_steps(handler, seq, steps);
     } else if let ReplyKind::Read(read) = std::mem::replace(kind, ReplyKind::Change) {
