@@ -34,6 +34,7 @@ mod idle;
 mod key_reports;
 mod kill_all;
 mod kill_one;
+mod large_collections;
 mod levels;
 mod link_cap;
 mod links;
