@@ -51,16 +51,30 @@ impl<'a> Unit<'a> {
                 None => allowed.extend(calls_of(filter)),
             }
         }
-        let trace = std::fs::read_to_string(trace).unwrap();
-        let lines = trace.lines().skip_while(|line| !line.contains(r#"execve("/usr/bin/clockwise""#));
-        let calls =
-            lines.filter_map(|line| Some(line.split_whitespace().nth(1)?.split_once('(')?.0.to_owned()));
-        // Only a process without a filter calls `cachestat`, which older versions of strace show by its number.
-        let calls: BTreeSet<String> =
-            calls.filter(|call| call != "cachestat" && call != "syscall_0x1c3").collect();
+        let calls = traced_calls(&std::fs::read_to_string(trace).unwrap());
         assert!(calls.contains("socket"), "the trace is incomplete: {calls:?}");
         assert_eq!(&calls - &allowed, BTreeSet::new(), "the filter of {} forbids these calls", self.name);
     }
+}
+
+/// The system calls of the program that a filter would judge.
+fn traced_calls(trace: &str) -> BTreeSet<String> {
+    let lines = trace.lines().skip_while(|line| !line.contains(r#"execve("/usr/bin/clockwise""#));
+    let calls = lines.filter_map(|line| Some(line.split_whitespace().nth(1)?.split_once('(')?.0));
+    // Only a process without a filter calls `cachestat`, which older versions of strace show by its number.
+    // `???` is a thread that the exit of its process has killed at the entry of a call. The kernel does not run that call.
+    calls.filter(|call| !["cachestat", "syscall_0x1c3", "???"].contains(call)).map(str::to_owned).collect()
+}
+
+#[test]
+fn a_thread_that_dies_at_the_entry_of_a_call_has_made_none() {
+    let trace = r#"7 chroot("/") = 0
+7 execve("/usr/bin/clockwise", 0x1, 0x2) = 0
+8 syscall_0x1ff(0) = -1 ENOSYS
+7 exit_group(0 <unfinished ...>
+8 ???( <unfinished ...>
+8 <... ??? resumed>) = ?"#;
+    assert_eq!(Vec::from_iter(traced_calls(trace)), ["execve", "exit_group", "syscall_0x1ff"]);
 }
 
 /// The system calls that these names and groups stand for.
