@@ -84,10 +84,13 @@ pub use command::{
     },
     spec::{CommandSpec, KeyRead},
 };
-pub use cw::{read_need, read_timeout_ms};
+pub use cw::{
+    large::{fetch_command, load_commands},
+    read_need, read_timeout_ms,
+};
 pub use draft::Draft;
 pub use execute::{
-    RunScript, ScriptEnd, ScriptRefusal, ScriptState, UNKNOWN_COMMAND, apply, no_scripts,
+    RunScript, ScriptEnd, ScriptRefusal, ScriptState, UNKNOWN_COMMAND, apply, no_scripts, paged::LOAD_LOST,
     transaction::Guarded,
 };
 pub use expiry::Expiry;

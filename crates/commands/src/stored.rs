@@ -192,10 +192,7 @@ impl<'a> Draft<'a> {
         if bytes * copies > BATCH_BYTES || sorts_too_many {
             return Err(slot.fail(Fault::TooLarge));
         }
-        let mut generation = self.wall_ms() << GENERATION_SHIFT;
-        while slot.get(&PageId::header(generation).key(slot.slot()))?.is_some() {
-            generation += 1;
-        }
+        let generation = free_generation(slot, self.wall_ms())?;
         self.charge(bytes * copies);
         let (root, pages) = build(&collection, generation);
         write_header(slot, generation, key)?;
@@ -218,7 +215,16 @@ impl<'a> Draft<'a> {
     }
 }
 
-fn write_header(slot: &SlotDraft<'_>, generation: u64, key: &[u8]) -> Result<(), WireError> {
+/// A generation for a new tree.
+pub(crate) fn free_generation(slot: &SlotDraft<'_>, wall_ms: u64) -> Result<u64, WireError> {
+    let mut generation = wall_ms << GENERATION_SHIFT;
+    while slot.get(&PageId::header(generation).key(slot.slot()))?.is_some() {
+        generation += 1;
+    }
+    Ok(generation)
+}
+
+pub(crate) fn write_header(slot: &SlotDraft<'_>, generation: u64, key: &[u8]) -> Result<(), WireError> {
     let header = Entry::string(Bytes::copy_from_slice(key), None);
     slot.put(&PageId::header(generation).key(slot.slot()), Some(header))
 }

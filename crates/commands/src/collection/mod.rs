@@ -1,5 +1,6 @@
 //! Hashes, sets, sorted sets and lists as stored values. The commands on them are in the modules of their families.
 
+mod bulk_load;
 mod edit;
 mod entries;
 mod node;
@@ -11,6 +12,7 @@ mod search;
 mod snapshot;
 mod tree;
 
+pub(crate) use bulk_load::BulkLoad;
 pub(crate) use entries::{Entries, Slice};
 pub(crate) use node::Probe;
 pub use node::{page_entry, page_version};

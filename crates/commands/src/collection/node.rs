@@ -13,7 +13,7 @@ use core::{cell::OnceCell, cmp::Ordering};
 /// A leaf with several items is cut above this size, ...
 const LEAF_BYTES: usize = 4096;
 /// ... and an inner node above this number of children. The pieces are at most three quarters full.
-const CHILDREN: usize = 128;
+pub(super) const CHILDREN: usize = 128;
 /// How much of its first member the entry of a child holds, in the order of scores.
 const PREFIX_BYTES: usize = 16;
 /// The first byte of a page is this plus its height. It is neither a type nor a root.

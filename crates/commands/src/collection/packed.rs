@@ -243,6 +243,13 @@ impl Collection {
         Collection::finish(kind, len, out)
     }
 
+    /// The reverse of [`Collection::pieces`]. `None`: there is no piece, or their types differ.
+    pub fn concat(pieces: &[Collection]) -> Option<Collection> {
+        let kind =
+            Some(pieces.first()?.kind).filter(|kind| pieces.iter().all(|piece| piece.kind == *kind))?;
+        Some(Collection::join(kind, pieces.iter().map(|piece| (piece, 0..piece.len))))
+    }
+
     /// The collection without the items with these ascending ranks.
     pub(crate) fn without(&self, ranks: impl Iterator<Item = usize>) -> Result<Collection, WireError> {
         if let (1, Some(1)) = ranks.size_hint() {
@@ -255,7 +262,7 @@ impl Collection {
     }
 
     /// The items in parts of about `even_bytes`. Only a part with one item has more than `most_bytes`.
-    pub(super) fn pieces(&self, even_bytes: usize, most_bytes: usize) -> Vec<Collection> {
+    pub fn pieces(&self, even_bytes: usize, most_bytes: usize) -> Vec<Collection> {
         let (mut pieces, mut items) = (Vec::new(), self.iter());
         loop {
             let (all, mut len, mut bytes) = (items.rest, 0, 0);

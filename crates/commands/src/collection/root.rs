@@ -56,6 +56,20 @@ impl Root {
         Some(Root { kind, generation, changes, next_number, pages, len, item_bytes, tops })
     }
 
+    /// The root of a new collection, during its first change.
+    pub(super) fn without_pages(kind: ValueType, generation: u64, len: usize) -> Root {
+        Root {
+            kind,
+            generation,
+            changes: 1,
+            next_number: 1,
+            pages: 0,
+            len,
+            item_bytes: 0,
+            tops: Bytes::new(),
+        }
+    }
+
     /// The type.
     pub fn kind(&self) -> ValueType {
         self.kind
@@ -101,6 +115,11 @@ impl Root {
         !is_large(self.len * 2, self.item_bytes * 2)
     }
 
+    /// What follows [`Root::encode_head`] in the value.
+    pub(super) fn encoded_tops(&self) -> &Bytes {
+        &self.tops
+    }
+
     /// The top nodes, in the order of [`Order::all`]. `None`: they are damaged.
     pub(super) fn tops(&self) -> Option<Vec<Inner>> {
         let input = &mut &self.tops[..];
@@ -118,6 +137,10 @@ impl Root {
         for (top, order) in tops.iter_mut().zip(trees) {
             self.write_below(top, *order, &mut pages);
         }
+        (self.encode(tops), pages)
+    }
+
+    pub(super) fn encode_head(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.tops.len() + 64);
         out.push(ROOT_BIT | self.kind as u8);
         out.extend_from_slice(&self.generation.to_le_bytes());
@@ -125,14 +148,20 @@ impl Root {
         for number in [self.changes, self.next_number].into_iter().chain(sizes) {
             put_u64(&mut out, number);
         }
-        for (top, order) in tops.iter().zip(trees) {
+        out
+    }
+
+    pub(super) fn encode(&self, tops: &[Inner]) -> Entry {
+        let mut out = self.encode_head();
+        for (top, order) in tops.iter().zip(Order::all(self.kind)) {
             out.push(top.height);
             top.encode(*order, &mut out);
         }
-        (Entry { bytes: out.into(), expires_ms: None, typed: true }, pages)
+        Entry { bytes: out.into(), expires_ms: None, typed: true }
     }
 
-    fn write_below(&mut self, inner: &mut Inner, order: Order, pages: &mut Vec<(u64, Bytes)>) {
+    /// Encodes the changed pages below a node, and gives numbers to the new ones.
+    pub(super) fn write_below(&mut self, inner: &mut Inner, order: Order, pages: &mut Vec<(u64, Bytes)>) {
         for child in inner.children.iter_mut().filter(|child| child.version == 0) {
             let Some(mut node) = child.node.take() else { continue };
             if let Node::Inner(below) = &mut *node {
@@ -164,7 +193,10 @@ pub fn build(collection: &Collection, generation: u64) -> (Entry, Vec<(u64, Byte
         top.grow(*order);
         tops.push(top);
     }
-    let (len, item_bytes, tops_before) = (collection.len(), collection.item_bytes(), Bytes::new());
-    Root { kind, generation, changes: 0, next_number: 1, pages: 0, len, item_bytes, tops: tops_before }
-        .write(&mut tops)
+    Root {
+        changes: 0,
+        item_bytes: collection.item_bytes(),
+        ..Root::without_pages(kind, generation, collection.len())
+    }
+    .write(&mut tops)
 }

@@ -6,15 +6,12 @@ use super::{
     node::{Inner, Node, Order},
     pager::Pager,
 };
-use crate::{
-    limits::WHOLE_BYTES,
-    slot_draft::{Fault, SlotDraft},
-};
+use crate::slot_draft::{Fault, SlotDraft};
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::pages::name_hash;
 use clockwise_wire::error::WireError;
-use core::ops::ControlFlow;
+use core::{cell::Cell, ops::ControlFlow};
 
 /// What a page takes in a [`Snapshot`] beside its bytes.
 const PAGE_OVERHEAD_BYTES: usize = 128;
@@ -51,6 +48,15 @@ struct HeldPage {
     version: u64,
     node: Node,
     memory_bytes: usize,
+    /// All pages below are held. A change below also changes this page's version, so the search for missing pages need not come back.
+    is_complete: Cell<bool>,
+}
+
+/// The subtrees that a walk enters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Walk {
+    All,
+    Incomplete,
 }
 
 /// What a walk finds at an entry.
@@ -112,14 +118,18 @@ impl Snapshot {
                 Node::Inner(inner) => size_of_val(&inner.children[..]),
             };
         self.memory_bytes += memory_bytes;
-        let old = self.pages.insert(number, HeldPage { version, node, memory_bytes });
+        let old =
+            self.pages.insert(number, HeldPage { version, node, memory_bytes, is_complete: false.into() });
+        if old.as_ref().is_some_and(|old| old.version > version || version > self.root.changes()) {
+            self.pages.values().for_each(|held| held.is_complete.set(false));
+        }
         self.memory_bytes -= old.map_or(0, |old| old.memory_bytes);
     }
 
     /// The numbers and versions of up to `most` pages that are needed next. None: the snapshot is complete.
     pub fn missing(&self, most: usize) -> Vec<(u64, u64)> {
         let mut missing = Vec::new();
-        let _ = self.walk(&mut |visit| {
+        let _ = self.walk(Walk::Incomplete, &mut |visit| {
             if let Visit::Missing(number, version) = visit {
                 if missing.len() == most {
                     return ControlFlow::Break(());
@@ -139,7 +149,7 @@ impl Snapshot {
     /// The items of a complete snapshot in parts of some KiB, without a copy. Hashes and sets are in the order of their hashes.
     pub fn leaves(&self) -> Result<Vec<Collection>, WireError> {
         let mut leaves = Vec::new();
-        let walked = self.walk(&mut |visit| match visit {
+        let walked = self.walk(Walk::All, &mut |visit| match visit {
             Visit::Leaf(leaf) => {
                 leaves.push(leaf.clone());
                 ControlFlow::Continue(())
@@ -151,11 +161,11 @@ impl Snapshot {
 
     /// The items of a complete snapshot. A set is sorted into [`member_order`](super::member_order). With only some names,
     /// the result has no order, and is only good for looking them up.
-    pub fn into_collection(self) -> Result<Collection, WireError> {
+    pub fn into_collection(self, most_bytes: usize) -> Result<Collection, WireError> {
         let (kind, leaves) = (self.root.kind(), self.leaves()?);
         let has_all = self.names.is_none();
         drop(self);
-        if leaves.iter().map(Collection::item_bytes).sum::<usize>() > WHOLE_BYTES {
+        if leaves.iter().map(Collection::item_bytes).sum::<usize>() > most_bytes {
             return Err(super::packed::beyond_memory(kind));
         }
         let joined = Collection::join(kind, leaves.iter().map(|leaf| (leaf, 0..leaf.len())));
@@ -163,12 +173,17 @@ impl Snapshot {
         Ok(if has_all { joined.in_member_order() } else { joined })
     }
 
-    fn walk<'a>(&'a self, visit: &mut impl FnMut(Visit<'a>) -> ControlFlow<()>) -> ControlFlow<()> {
+    /// Continues with whether all pages are held.
+    fn walk<'a>(
+        &'a self,
+        walk: Walk,
+        visit: &mut impl FnMut(Visit<'a>) -> ControlFlow<()>,
+    ) -> ControlFlow<(), bool> {
         match self.root.tops() {
             Some(tops) => {
-                self.walk_below(&tops[self.tree().of(self.root.kind()).0], self.names.as_deref(), visit)
+                self.walk_below(&tops[self.tree().of(self.root.kind()).0], self.names.as_deref(), walk, visit)
             }
-            None => visit(Visit::Damaged),
+            None => visit(Visit::Damaged).map_continue(|()| false),
         }
     }
 
@@ -176,21 +191,30 @@ impl Snapshot {
         &'a self,
         inner: &Inner,
         names: Option<&[u64]>,
+        walk: Walk,
         visit: &mut impl FnMut(Visit<'a>) -> ControlFlow<()>,
-    ) -> ControlFlow<()> {
-        inner.children.iter().enumerate().try_for_each(|(index, child)| {
+    ) -> ControlFlow<(), bool> {
+        let mut is_complete = true;
+        for (index, child) in inner.children.iter().enumerate() {
             let names = names.map(|names| names_below(inner, index, names));
-            if names.is_some_and(<[u64]>::is_empty) {
-                return ControlFlow::Continue(());
-            }
             let held = self.pages.get(&child.number).filter(|held| held.version == child.version);
-            match held.map(|held| &held.node) {
-                None => visit(Visit::Missing(child.number, child.version)),
-                Some(node) if !node.fits(child, inner.height) => visit(Visit::Damaged),
-                Some(Node::Leaf(leaf)) => visit(Visit::Leaf(leaf)),
-                Some(Node::Inner(below)) => self.walk_below(below, names, visit),
-            }
-        })
+            is_complete &= match held {
+                _ if names.is_some_and(<[u64]>::is_empty) => false,
+                None => visit(Visit::Missing(child.number, child.version)).map_continue(|()| false)?,
+                Some(held) if walk == Walk::Incomplete && held.is_complete.get() => true,
+                Some(held) if !held.node.fits(child, inner.height) => {
+                    visit(Visit::Damaged).map_continue(|()| false)?
+                }
+                Some(HeldPage { node: Node::Leaf(leaf), .. }) => {
+                    visit(Visit::Leaf(leaf)).map_continue(|()| true)?
+                }
+                Some(HeldPage { node: Node::Inner(below), is_complete, .. }) => {
+                    is_complete.set(self.walk_below(below, names, walk, visit)?);
+                    is_complete.get()
+                }
+            };
+        }
+        ControlFlow::Continue(is_complete)
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod key_reports;
+pub(crate) mod large;
 pub(crate) mod prove;
 pub(crate) mod transfer;
 

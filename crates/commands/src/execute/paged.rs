@@ -22,7 +22,9 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 
-const LOAD_LOST: &str = "TRYAGAIN storing the collection was interrupted for too long; nothing was applied";
+/// The error of a load that must begin again.
+pub const LOAD_LOST: &str =
+    "TRYAGAIN storing the collection was interrupted for too long; nothing was applied";
 
 pub(super) fn apply(
     executor: &mut Executor<'_>,
@@ -105,7 +107,7 @@ pub(super) fn limit_search(change: &mut Change, value: &Entry) {
 }
 
 /// Answers the root, its expiry, and the number and the bytes of each page. Null: the key has no root of this generation.
-fn fetch(
+pub(crate) fn fetch(
     value: Option<&Entry>,
     slot: &SlotDraft<'_>,
     (generation, known_changes): (u64, u64),

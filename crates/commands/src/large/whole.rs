@@ -28,6 +28,8 @@ pub struct WholeRead {
     fetches_left: usize,
     /// The root, if a newer sibling hides it.
     hidden: Option<Entry>,
+    /// The largest collection that the reader takes.
+    most_bytes: usize,
 }
 
 /// What follows from an answer to a [`WholeRead`].
@@ -62,12 +64,25 @@ impl WholeRead {
         WholeRead::with(Snapshot::new(Root::of(root).ok_or_else(damaged)?), Some(root.clone()))
     }
 
+    /// The same for a client, which uses its own memory and takes any size. It sends each change as a [`fetch_command`](crate::fetch_command).
+    pub fn begin_in_client(root: &Entry) -> Result<(WholeRead, Change), WireError> {
+        WholeRead::up_to(Snapshot::new(Root::of(root).ok_or_else(damaged)?), None, usize::MAX)
+    }
+
     fn with(snapshot: Snapshot, hidden: Option<Entry>) -> Result<(WholeRead, Change), WireError> {
-        check_size(&snapshot)?;
+        WholeRead::up_to(snapshot, hidden, WHOLE_BYTES)
+    }
+
+    fn up_to(
+        snapshot: Snapshot,
+        hidden: Option<Entry>,
+        most_bytes: usize,
+    ) -> Result<(WholeRead, Change), WireError> {
+        check_size(&snapshot, most_bytes)?;
         let root = snapshot.root();
         let wanted = (FETCH_BYTES * root.pages() / root.stored_bytes().max(1)).clamp(1, WANTED_PAGES);
         let fetches_left = SPARE_FETCHES + FETCH_ROUNDS * root.pages() / wanted;
-        let read = WholeRead { snapshot, wanted, fetches_left, hidden };
+        let read = WholeRead { snapshot, wanted, fetches_left, hidden, most_bytes };
         let change = read.ask().ok_or_else(damaged)?;
         Ok((read, change))
     }
@@ -119,10 +134,10 @@ impl WholeRead {
         match (self.ask(), root) {
             (None, Some(root)) => {
                 let empty = Snapshot::new(self.snapshot.root().clone());
-                let whole = core::mem::replace(&mut self.snapshot, empty).into_collection()?;
+                let whole = core::mem::replace(&mut self.snapshot, empty).into_collection(self.most_bytes)?;
                 Ok(ReadProgress::Whole { value: whole.into_entry(root.expires_ms), root })
             }
-            (Some(change), _) if self.fetches_left > 0 && self.memory_bytes() <= 2 * WHOLE_BYTES => {
+            (Some(change), _) if self.fetches_left > 0 && self.memory_bytes() / 2 <= self.most_bytes => {
                 Ok(ReadProgress::Ask(change))
             }
             _ => Err(WireError::answer(
@@ -139,7 +154,7 @@ impl WholeRead {
         let expires_ms = if let Reply::Integer(ms) = expiry { Some(ms.cast_unsigned()) } else { None };
         let root = Entry { bytes: bytes.clone(), expires_ms, typed: true };
         self.snapshot.set_root(Root::of(&root).ok_or_else(damaged)?);
-        check_size(&self.snapshot)?;
+        check_size(&self.snapshot, self.most_bytes)?;
         for page in pages.chunks(2) {
             let [Reply::Integer(number), Reply::Bulk(page)] = page else { return Err(damaged()) };
             // A copy, so that one page does not keep a whole answer with outdated pages in memory.
@@ -153,11 +168,11 @@ fn damaged() -> WireError {
     WireError::answer(Fault::Damaged.text())
 }
 
-fn check_size(snapshot: &Snapshot) -> Result<(), WireError> {
-    if snapshot.expected_bytes() <= WHOLE_BYTES {
+fn check_size(snapshot: &Snapshot, most_bytes: usize) -> Result<(), WireError> {
+    if snapshot.expected_bytes() <= most_bytes {
         return Ok(());
     }
-    let (name, most) = (snapshot.root().kind().name(), WHOLE_BYTES >> 20);
+    let (name, most) = (snapshot.root().kind().name(), most_bytes >> 20);
     Err(answer(format!(
         "TOOLARGE the {name} has more than {most} MiB, the limit for a command on a whole collection: read it in parts"
     )))

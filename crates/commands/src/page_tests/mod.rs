@@ -2,6 +2,7 @@
 
 mod forms;
 mod model;
+mod transfer;
 
 use crate::{
     Draft, Fault, SlotDraft,
@@ -159,7 +160,7 @@ impl Shelf {
         let mut snapshot = Snapshot::new(root.clone());
         while self.feed(&mut snapshot, 1_000) {}
         assert!(snapshot.leaves().unwrap().iter().all(|leaf| leaf.len() == 1 || leaf.item_bytes() <= 4_096));
-        let all = snapshot.into_collection().unwrap();
+        let all = snapshot.into_collection(usize::MAX).unwrap();
         assert_eq!((all.len(), all.item_bytes()), (root.len(), root.item_bytes()));
         Some(all)
     }

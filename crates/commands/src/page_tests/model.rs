@@ -141,7 +141,8 @@ impl Follower {
         if snapshot.missing(1).is_empty() {
             assert!(snapshot.memory_bytes() > root.item_bytes());
             assert!(
-                comparable(self.snapshot.take().unwrap().into_collection().ok()) == comparable(expected())
+                comparable(self.snapshot.take().unwrap().into_collection(usize::MAX).ok())
+                    == comparable(expected())
             );
             self.completed += 1;
         }

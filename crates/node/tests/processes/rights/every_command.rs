@@ -186,7 +186,7 @@ fn keeps_reading_and_writing_apart(target: &Target, key: &str) {
     let once = format!("CW.ONCE {} SET # v", token());
     let reveal = "GET #;MGET #;GETSET # v;SET # v GET;GETDEL #;GETEX #;GETRANGE # 0 -1;DUMP #;INCR #;LCS # #;DELIFEQ # v;\
                   COPY # b;RENAME # b;MOVE # 1;BITOP NOT b #;BITCOUNT #;SETBIT # 0 1;BITFIELD # GET u8 0;CW.GET #;CW.DUMP #;\
-                  CW.READ #;CW.SET # v IF;CW.DEL # IF;CW.EXPLAIN #;EVAL return 1 #;EVAL_RO return 1 #";
+                  CW.FETCH # 1 1;CW.READ #;CW.SET # v IF;CW.DEL # IF;CW.EXPLAIN #;EVAL return 1 #;EVAL_RO return 1 #";
     reveal.split(';').chain([&once[..]]).for_each(|line| writer.expect(&line.replace('#', key), NO_KEY));
     writer.expect("KEYS *", "[]");
 }

@@ -1,0 +1,132 @@
+//! `CW.FETCH` and `CW.LOAD`, with which backups, exports and imports move a collection in parts. No server holds more than one part, so the
+//! collection may have any size.
+
+use crate::{
+    Change, Draft, Fault, PagedChange,
+    args::{LimitedArgs, integer_at, syntax},
+    change::WANTED_PAGES,
+    collection::{BulkLoad, Collection, WhichTree},
+    command::row::*,
+    execute::paged::{self, LOAD_LOST},
+    limits::{LOAD_EXPIRY_MS, LOAD_PART_BYTES},
+    reply::{error, ok},
+    stored::{free_generation, write_header},
+};
+use alloc::{string::ToString, vec, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::{
+    change::Entry,
+    key,
+    pages::{generation_of, name_hash},
+};
+use clockwise_wire::{
+    error::WireError,
+    resp::{Args, Reply},
+};
+
+pub(crate) static CW_FETCH: CommandSpec = readonly("cw.fetch", Group::Generic, &[NoScript], Metric::Dump)
+    .args(-4, "key generation changes [number version [number version ...]]")
+    .docs("0.1.0", "Answers the root and some pages of a large collection")
+    .complexity("O(N) for N pages")
+    .not_redirected()
+    .read(fetch);
+
+pub(crate) static CW_LOAD: CommandSpec = write("cw.load", Group::Generic, &[DenyOom, NoScript], Metric::Set)
+    .args(7, "key id length offset expiry items")
+    .docs("0.1.0", "Stores a part of a large collection; the last part replaces the key")
+    .complexity("O(N) for N bytes")
+    .key_flags(&[Ow, Update])
+    .categories(&[Category::Keyspace, Category::Dangerous])
+    .not_redirected()
+    .modify(load);
+
+/// Integers of the protocol are signed, and generations and ids use all 64 bits.
+fn bits_at(args: &Args, index: usize) -> Result<u64, WireError> {
+    integer_at(args, index).map(i64::cast_unsigned)
+}
+
+fn command_with(name: &'static str, key: &Bytes, numbers: impl IntoIterator<Item = u64>) -> Vec<Bytes> {
+    let mut command = vec![name.into(), key.clone()];
+    command.extend(numbers.into_iter().map(|bits| Bytes::from(bits.cast_signed().to_string())));
+    command
+}
+
+/// The `CW.FETCH` that a client sends for a change of its [`WholeRead`](crate::WholeRead). `None`: it is another change.
+pub fn fetch_command(key: &Bytes, change: &Change) -> Option<Vec<Bytes>> {
+    let Change::Paged(paged) = change else { return None };
+    let PagedChange::Fetch { generation, known_changes, wanted, .. } = &**paged else { return None };
+    let pages = wanted.iter().flat_map(|(number, version)| [*number, *version]);
+    Some(command_with("CW.FETCH", key, [*generation, *known_changes].into_iter().chain(pages)))
+}
+
+fn fetch(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
+    if args.len() % 2 == 1 {
+        return Err(syntax());
+    }
+    if args.len() > 4 + 2 * WANTED_PAGES {
+        return Err(WireError::answer("ERR CW.FETCH takes at most 512 pages"));
+    }
+    let pair = |index| Ok((bits_at(args, index)?, bits_at(args, index + 1)?));
+    let wanted = (4..args.len()).step_by(2).map(pair).collect::<Result<Vec<_>, WireError>>()?;
+    let known = pair(2)?;
+    if draft.entry().and_then(generation_of).is_none() {
+        return Ok(Reply::Null);
+    }
+    let (slot, _) = draft.place().ok_or(WireError::answer(Fault::NoBatches.text()))?;
+    paged::fetch(draft.entry(), slot, known, WhichTree::First, &wanted)
+}
+
+// The text above contains this number.
+const _: () = assert!(WANTED_PAGES == 512);
+
+/// The `CW.LOAD`s that store a collection, to be sent one after another. `id`: a random number.
+pub fn load_commands(
+    key: &Bytes,
+    id: u64,
+    collection: &Collection,
+    expires_ms: Option<u64>,
+) -> Vec<Vec<Bytes>> {
+    let (len, mut offset) = (collection.len() as u64, 0);
+    let command = |part: Collection| {
+        let mut command = command_with("CW.LOAD", key, [id, len, offset, expires_ms.unwrap_or(0)]);
+        offset += part.len() as u64;
+        command.push(part.into_entry(None).bytes);
+        command
+    };
+    BulkLoad::parts(collection, LOAD_PART_BYTES).into_iter().map(command).collect()
+}
+
+fn load(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
+    let (id, len, offset, at_ms) =
+        (bits_at(args, 2)?, bits_at(args, 3)?, bits_at(args, 4)?, bits_at(args, 5)?);
+    if len == 0 || (len | offset) >> 48 != 0 || at_ms.cast_signed() < 0 {
+        return Err(WireError::answer("ERR length, offset or expiry is out of range"));
+    }
+    let (len, offset, items) = (len as usize, offset as usize, args.value(6)?);
+    let Some((slot, key)) = draft.place() else { return Ok(error(Fault::NoBatches.text())) };
+    // The key is a part of the name, so that the right to write one key gives no access to the load of another.
+    let temporary = key::temporary(slot.slot().number(), u128::from(name_hash(key)) << 64 | u128::from(id));
+    let held = slot.get(&temporary)?;
+    let part = BulkLoad::check_part(items)?;
+    let (mut load, new_generation) = match held.as_ref().and_then(BulkLoad::decode) {
+        Some(load) if load.offset() == offset => (load, None),
+        // The client repeats a part whose reply was lost.
+        Some(load) if load.offset() == offset + part.len() => return Ok(ok()),
+        None if offset == 0 => {
+            let generation = free_generation(slot, draft.wall_ms())?;
+            (BulkLoad::new(part.kind(), len, generation, draft.random()), Some(generation))
+        }
+        _ => return Ok(error(LOAD_LOST)),
+    };
+    if let Some(root) = load.append(part, len, slot)? {
+        slot.put(&temporary, None)?;
+        draft.adopt(Entry { expires_ms: (at_ms > 0).then_some(at_ms), ..root })?;
+    } else {
+        new_generation.map(|generation| write_header(slot, generation, &temporary)).transpose()?;
+        slot.put(
+            &temporary,
+            Some(Entry { expires_ms: Some(draft.wall_ms() + LOAD_EXPIRY_MS), ..load.encode() }),
+        )?;
+    }
+    Ok(ok())
+}
