@@ -141,6 +141,33 @@ pub struct Sibling {
     pub expires_ms: Option<u64>,
 }
 
+fn first_collection(siblings: &mut [Sibling]) -> Option<&mut Collection> {
+    siblings.iter_mut().find_map(|sibling| match &mut sibling.value {
+        Value::Collection(collection) => Some(collection),
+        Value::String(_) => None,
+    })
+}
+
+/// Divides the first collection of the siblings for a file. The sibling keeps the last part, and the parts before it are returned.
+pub(crate) fn take_leading_parts(siblings: &mut [Sibling], part_bytes: usize) -> Vec<Collection> {
+    let Some(collection) = first_collection(siblings).filter(|it| it.item_bytes() > part_bytes) else {
+        return Vec::new();
+    };
+    let mut parts = collection.pieces(part_bytes, part_bytes);
+    *collection = parts.pop().expect("a collection has items");
+    parts
+}
+
+/// The reverse of [`take_leading_parts`]. `None`: the siblings have no collection of the parts' type.
+pub(crate) fn join_leading_parts(mut parts: Vec<Collection>, siblings: &mut [Sibling]) -> Option<()> {
+    if !parts.is_empty() {
+        let collection = first_collection(siblings)?;
+        parts.push(collection.clone());
+        *collection = Collection::concat(&parts)?;
+    }
+    Some(())
+}
+
 /// A key and its values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {

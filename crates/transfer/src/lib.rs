@@ -6,7 +6,7 @@
 //! | [`entry`] | a key with its values, and the order of keys |
 //! | [`cluster`], `slot_map`, `pipelines` | the servers to talk to, and the connections to them |
 //! | `retry`, `error` | which failures are retried, and shared errors |
-//! | [`reader`], [`writer`] | reading and writing the entries of a cluster |
+//! | [`reader`], [`writer`], `large` | reading and writing the entries of a cluster |
 //! | [`lines`] | entries as JSON lines |
 //! | [`redis`] | copying a running Redis |
 //! | [`progress`], [`pace`] | how far a transfer is, and how fast it may go |
@@ -17,6 +17,7 @@ pub mod backup;
 pub mod cluster;
 pub mod entry;
 mod error;
+mod large;
 pub mod lines;
 pub mod pace;
 mod pipelines;

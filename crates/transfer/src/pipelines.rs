@@ -1,6 +1,7 @@
 //! Pipelined connections to the coordinators of keys. They are opened when they are first needed.
 
 use crate::{Cluster, Key, Result, cluster::answer_time, entry::Database, retry::Setback, slot_map::SlotMap};
+use bytes::Bytes;
 use clockwise_admin::client::Client;
 use clockwise_wire::resp::{Reply, encode_command};
 use std::sync::Arc;
@@ -35,6 +36,10 @@ impl Pipeline {
         self.unanswered += 1;
         self.unsent_commands += 1;
         if self.unsent.len() >= SEND_BYTES { self.flush() } else { Ok(()) }
+    }
+
+    pub(crate) fn push_owned(&mut self, arguments: &[Bytes]) -> Result<(), Setback> {
+        self.push(&Vec::from_iter(arguments.iter().map(|argument| &argument[..])))
     }
 
     /// Sends the queued commands.

@@ -3,7 +3,8 @@
 //! One plain string is one `SET`, at the cluster's write level, and one collection is one `RESTORE`. Any other entry takes two steps at strict quorum: the writer reads
 //! the key's context, and then replaces what the context covers. So a second attempt does not add to the siblings of the first.
 //!
-//! A large collection is written alone: its server reads no further command while it loads the collection.
+//! A large collection is written alone: its server reads no further command while it loads the collection. Above
+//! [`UNDIVIDED_BYTES`] it is staged in parts, and the last `CW.LOAD` takes the place of `RESTORE`.
 //!
 //! After a failure, the failed entry and all later ones of its connection are written again. So the last entry of a key wins.
 
@@ -11,10 +12,12 @@ use crate::{
     Cluster, Entry, Error, Key, Kind, Pace, Progress, Result, Sibling, Value,
     entry::now_ms,
     error::within,
+    large::LargeTransfer,
     pipelines::{Pipeline, Pipelines},
     retry::{Retry, Setback},
 };
-use clockwise_commands::rdb;
+use bytes::Bytes;
+use clockwise_commands::{limits::UNDIVIDED_BYTES, rdb};
 use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::resp::Reply;
 use std::{
@@ -70,7 +73,10 @@ enum Awaited {
 #[derive(Debug)]
 pub struct Writer {
     options: WriteOptions,
+    cluster: Cluster,
     pipelines: Pipelines,
+    /// The last `CW.LOAD` of the staged collection, while that is the only sent entry.
+    last_part: Option<Vec<Bytes>>,
     /// Entries to be sent, in order.
     backlog: VecDeque<Entry>,
     /// For each connection, its entries without an acknowledgement.
@@ -91,7 +97,9 @@ impl Writer {
     /// A writer.
     pub fn new(cluster: &Cluster, options: WriteOptions) -> Result<Writer> {
         Ok(Writer {
+            cluster: cluster.clone(),
             pipelines: Pipelines::new(cluster),
+            last_part: None,
             backlog: VecDeque::new(),
             sent: Vec::new(),
             sent_weight: 0,
@@ -160,11 +168,16 @@ impl Writer {
                 self.receive_down_to(self.window * 3 / 4)?;
                 continue;
             }
+            self.last_part = self.stage(entry)?;
+            if self.last_part.is_some() {
+                // A connection that has broken meanwhile would lose the staged parts.
+                self.pipelines.reset();
+            }
             let index = self.pipelines.choose(&entry.key, entry.key.database())?;
             let pipeline = &mut self.pipelines.open[index];
             large_bytes.map(|bytes| pipeline.allow_time_for(bytes)).transpose()?;
             let awaited = if let Some(sibling) = plain_value(entry) {
-                push_write(pipeline, b"SET", &entry.key, sibling, &[])?;
+                push_plain(pipeline, &entry.key, sibling, self.last_part.as_deref())?;
                 Awaited::Writes(1)
             } else {
                 pipeline.push(&[b"CW.DUMP", entry.key.name(), b"CONTEXT"])?;
@@ -180,6 +193,18 @@ impl Writer {
             }
         }
         Ok(())
+    }
+
+    /// See [`LargeTransfer::stage`]. `None`: the entry needs no parts. Only the oldest sibling can be a collection.
+    fn stage(&self, Entry { key, siblings }: &Entry) -> Result<Option<Vec<Bytes>>> {
+        let Some(Sibling { value: Value::Collection(collection), expires_ms, .. }) =
+            siblings.first().filter(|oldest| oldest.value.bytes() > UNDIVIDED_BYTES)
+        else {
+            return Ok(None);
+        };
+        let staged =
+            LargeTransfer::new(&self.cluster, &self.options.progress, key).stage(collection, *expires_ms);
+        staged.map(Some).map_err(|error| within(format_args!("key {key} could not be written"), error))
     }
 
     /// Takes replies from the connections with the most entries, until no more than this weight is unacknowledged.
@@ -201,9 +226,10 @@ impl Writer {
         let (pipeline, sent) = (&mut self.pipelines.open[index], &mut self.sent[index]);
         let (entry, awaited) = sent.front().expect("the caller has counted the entries");
         let next = match *awaited {
-            Awaited::Context => {
-                pipeline.receive().and_then(|context| push_siblings(pipeline, entry, &context)).map(Some)
-            }
+            Awaited::Context => pipeline
+                .receive()
+                .and_then(|context| push_siblings(pipeline, entry, &context, self.last_part.as_deref()))
+                .map(Some),
             Awaited::Writes(count) => {
                 (0..count).try_for_each(|_| pipeline.receive().map(drop)).map(|()| None)
             }
@@ -265,9 +291,13 @@ fn plain_value(entry: &Entry) -> Option<&Sibling> {
     }
 }
 
-/// The size of an entry with a collection that a server loads in steps.
+/// For an entry with a collection that a server loads in steps: how many bytes one command may have.
 fn large_bytes(entry: &Entry) -> Option<usize> {
-    entry.siblings.iter().any(|sibling| sibling.value.bytes() > VALUE_BYTES).then(|| entry.bytes())
+    entry
+        .siblings
+        .iter()
+        .any(|sibling| sibling.value.bytes() > VALUE_BYTES)
+        .then(|| entry.bytes().min(UNDIVIDED_BYTES))
 }
 
 fn weight(entry: &Entry) -> usize {
@@ -283,7 +313,12 @@ fn weight(entry: &Entry) -> usize {
 ///
 /// A plain value that is not the oldest becomes a causal one, because `SET` would replace the older siblings. Only the
 /// oldest can be a collection: see [`Entry::excess_siblings`].
-fn push_siblings(pipeline: &mut Pipeline, entry: &Entry, context: &Reply) -> Result<usize, Setback> {
+fn push_siblings(
+    pipeline: &mut Pipeline,
+    entry: &Entry,
+    context: &Reply,
+    last_part: Option<&[Bytes]>,
+) -> Result<usize, Setback> {
     let (key, name) = (&entry.key, &entry.key.name()[..]);
     let (oldest, later) = entry.siblings.split_first().expect("entries without siblings are not queued");
     let replacing =
@@ -297,13 +332,25 @@ fn push_siblings(pipeline: &mut Pipeline, entry: &Entry, context: &Reply) -> Res
         (None, _) => pipeline.push(&[b"DEL", name]).map(|()| true)?,
     };
     match oldest.kind {
-        Kind::Register => push_write(pipeline, b"SET", key, oldest, &[])?,
+        Kind::Register => push_plain(pipeline, key, oldest, last_part)?,
         Kind::Causal => {
             push_write(pipeline, b"CW.SET", key, oldest, replacing.as_deref().unwrap_or(&STRICT_QUORUM))?
         }
     }
     later.iter().try_for_each(|sibling| push_write(pipeline, b"CW.SET", key, sibling, &STRICT_QUORUM))?;
     Ok(usize::from(deletes) + entry.siblings.len())
+}
+
+fn push_plain(
+    pipeline: &mut Pipeline,
+    key: &Key,
+    sibling: &Sibling,
+    last_part: Option<&[Bytes]>,
+) -> Result<(), Setback> {
+    match last_part {
+        Some(command) => pipeline.push_owned(command),
+        None => push_write(pipeline, b"SET", key, sibling, &[]),
+    }
 }
 
 /// Queues the write of a sibling. `command` and `options` are those for a string.

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use clockwise_commands::{
     DumpDetail, WholeReply,
     collection::{Collection, Root},
+    limits::UNDIVIDED_BYTES,
     rdb,
 };
 use clockwise_core::{
@@ -35,6 +36,14 @@ pub(super) fn write(
         return writer.optional(sealed.map(|sealed| context::to_text(&sealed)).as_deref().map(str::as_bytes));
     }
     writer.reply(&values((key, record), detail, wall_ms, None));
+}
+
+/// Whether the reply has only the root of the record's collection. The client then reads the pages with `CW.FETCH`, which sees no root behind
+/// a newer sibling.
+#[cold]
+pub(super) fn answers_root(record: &Record, wall_ms: u64) -> bool {
+    let root = record.plain(wall_ms).and_then(Version::entry).as_ref().and_then(Root::of);
+    root.is_some_and(|root| root.item_bytes() > UNDIVIDED_BYTES)
 }
 
 /// The reply for a record with a collection in pages. The items may be newer than the digest. That only makes the
@@ -82,12 +91,13 @@ fn values(
             return Reply::Error("ERR the key has a value of a type that this server does not know".into());
         }
         let stored_bytes = entry.as_ref().map_or(0, |entry| entry.bytes.len());
+        let other_type = if root.is_some() { "root" } else { "string" };
         value_bytes += root.map_or(stored_bytes, |root| root.item_bytes());
         if detail != DumpDetail::Digest {
             let expires_ms = entry.as_ref().map_or(version.expires_ms, |entry| entry.expires_ms);
             let payload = collection.as_ref().map(|it| Bytes::from(rdb::encode_collection(it)));
             values.push(Reply::Array(vec![
-                Reply::Bulk(collection.map_or("string", |it| it.kind().name()).into()),
+                Reply::Bulk(collection.map_or(other_type, |it| it.kind().name()).into()),
                 Reply::Bulk(kind_name(version.kind).into()),
                 expires_ms
                     .map_or(Reply::Null, |at_ms| Reply::Integer(i64::try_from(at_ms).unwrap_or(i64::MAX))),

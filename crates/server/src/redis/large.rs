@@ -7,7 +7,7 @@
 use super::{
     atomicity::admit_non_atomic,
     connection::{Pending, PendingWork},
-    dump::WholeDump,
+    dump::{self, WholeDump},
     handler::{Counted, Handler},
     held,
     render::{ReplyKind, draft_for_read, next_seed},
@@ -75,7 +75,7 @@ pub(super) fn is_involved(kind: &ReplyKind, outcome: &Outcome, wall_ms: u64) -> 
         (ReplyKind::PagedRead(_), _) => true,
         (ReplyKind::Change, Outcome::Changed(changed)) => ChangeResult::is_too_large(&changed.reply),
         (ReplyKind::Dump(_, DumpDetail::Values), Outcome::Read(read)) => {
-            live_root(&read.record, wall_ms).is_some()
+            live_root(&read.record, wall_ms).is_some() && !dump::answers_root(&read.record, wall_ms)
         }
         (ReplyKind::Read(_), Outcome::Read(read)) => read.record.plain(wall_ms).is_some_and(is_root),
         (ReplyKind::Versions { any_type: true, .. }, Outcome::Read(read)) => {

@@ -8,12 +8,12 @@ use super::{
     object::{Location, Objects},
     prune::remove,
     record::Content,
-    stream::{Merge, Part, StreamWriter},
+    stream::{Merge, Part, StreamWriter, TARGET_BYTES},
     users,
 };
 use crate::{
     Cluster, Digest, Entry, Key, Pace, Progress, Reader,
-    entry::now_ms,
+    entry::{now_ms, take_leading_parts},
     reader::{self, ReadOptions, Stream},
 };
 use clockwise_admin::{
@@ -240,7 +240,11 @@ impl Run<'_, '_> {
         self.lease.renew_if_due()
     }
 
-    fn store(&mut self, (entry, digest): (Entry, Digest)) -> Result<()> {
+    fn store(&mut self, (mut entry, digest): (Entry, Digest)) -> Result<()> {
+        for part in take_leading_parts(&mut entry.siblings, TARGET_BYTES) {
+            self.data.push(&entry.key, &Content::LeadingItems(part))?;
+            self.lease.renew_if_due()?;
+        }
         self.summary.keys += 1;
         self.summary.changed_keys += 1;
         self.push(entry.key, &Content::Siblings(entry.siblings), &Content::Digest(digest))

@@ -2,11 +2,15 @@
 
 use crate::{Digest, Key, Kind, Sibling, Value, entry::Database};
 use bytes::{Buf, BufMut, Bytes};
-use clockwise_commands::rdb::{self, PayloadError};
+use clockwise_commands::{
+    collection::Collection,
+    rdb::{self, PayloadError},
+};
 
 const DELETED: u8 = 0;
 const DIGEST: u8 = 1;
 const SIBLINGS: u8 = 2;
+const LEADING_ITEMS: u8 = 3;
 /// The types of a value. A collection is kept as a payload of `DUMP`, which says what type it has.
 const STRING: u8 = 0;
 const COLLECTION: u8 = 1;
@@ -21,6 +25,8 @@ pub(super) enum Content {
     Deleted,
     Digest(Digest),
     Siblings(Vec<Sibling>),
+    /// A part of a large collection. Further parts follow, and then the siblings of the key with the last part.
+    LeadingItems(Collection),
 }
 
 /// Why bytes are no record.
@@ -45,6 +51,10 @@ pub(super) fn encode(out: &mut Vec<u8>, key: &Key, content: &Content) {
         Content::Digest(digest) => {
             out.put_u8(DIGEST);
             out.put_slice(&digest.0);
+        }
+        Content::LeadingItems(items) => {
+            out.put_u8(LEADING_ITEMS);
+            put_bytes(out, &rdb::encode_collection(items));
         }
         Content::Siblings(siblings) => {
             out.put_u8(SIBLINGS);
@@ -80,6 +90,7 @@ pub(super) fn decode(input: &mut Bytes) -> Result<(Key, Content), BadRecord> {
     let content = match input.try_get_u8()? {
         DELETED => Content::Deleted,
         DIGEST => Content::Digest(Digest(input.try_get_u128()?.to_be_bytes())),
+        LEADING_ITEMS => Content::LeadingItems(get_collection(input)?),
         SIBLINGS => match input.try_get_u32_le()? {
             0 => return Err(BadRecord::Malformed),
             count => Content::Siblings((0..count).map(|_| get_sibling(input)).collect::<Result<_, _>>()?),
@@ -97,16 +108,19 @@ fn get_sibling(input: &mut Bytes) -> Result<Sibling, BadRecord> {
     let expires_ms = (flags & EXPIRES != 0).then(|| input.try_get_u64_le()).transpose()?;
     let value = match input.try_get_u8()? {
         STRING => Value::String(get_bytes(input)?),
-        COLLECTION => match Value::from_payload(&get_slice(input)?) {
-            Ok(value) if value.is_collection() && flags & CAUSAL == 0 => value,
-            Ok(_) | Err(PayloadError::Checksum | PayloadError::Malformed) => {
-                return Err(BadRecord::Malformed);
-            }
-            Err(_) => return Err(BadRecord::Unknown),
-        },
+        COLLECTION if flags & CAUSAL != 0 => return Err(BadRecord::Malformed),
+        COLLECTION => Value::Collection(get_collection(input)?),
         _ => return Err(BadRecord::Unknown),
     };
     Ok(Sibling { value, kind: if flags & CAUSAL != 0 { Kind::Causal } else { Kind::Register }, expires_ms })
+}
+
+fn get_collection(input: &mut Bytes) -> Result<Collection, BadRecord> {
+    match Value::from_payload(&get_slice(input)?) {
+        Ok(Value::Collection(collection)) => Ok(collection),
+        Ok(_) | Err(PayloadError::Checksum | PayloadError::Malformed) => Err(BadRecord::Malformed),
+        Err(_) => Err(BadRecord::Unknown),
+    }
 }
 
 /// Copies, because a slice would keep the whole object in memory while a write waits.

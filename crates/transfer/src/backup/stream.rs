@@ -3,15 +3,15 @@
 
 use super::{
     error::{BackupError, Result},
-    manifest::Manifest,
+    manifest::{MANIFEST, Manifest},
     object::{CONTENT_BYTES, Location, ObjectFacts, Objects},
     record::{self, BadRecord, Content},
 };
-use crate::Key;
+use crate::{Key, entry::join_leading_parts};
 use bytes::Bytes;
 
 /// An object has at most this many bytes of records, or one larger record.
-const TARGET_BYTES: usize = if cfg!(test) { 16 * 1024 } else { 8 * 1024 * 1024 };
+pub(super) const TARGET_BYTES: usize = if cfg!(test) { 16 * 1024 } else { 8 * 1024 * 1024 };
 
 /// The two streams of a backup.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -115,7 +115,9 @@ impl<'a> ObjectRecords<'a> {
             }
             (Err(_), _)
             | (Ok((_, Content::Digest(_))), Part::Data)
-            | (Ok((_, Content::Siblings(_))), Part::Index) => Err(self.malformed()),
+            | (Ok((_, Content::Siblings(_) | Content::LeadingItems(_))), Part::Index) => {
+                Err(self.malformed())
+            }
             (Ok(record), _) => {
                 // Even an empty slice keeps the whole object in memory.
                 if self.content.is_empty() {
@@ -142,13 +144,35 @@ struct Cursor<'a> {
 }
 
 impl Cursor<'_> {
+    /// Returns the head's key with its whole collection.
+    fn take_key(&mut self) -> Result<Option<(Key, Content)>> {
+        let mut parts = Vec::new();
+        let joined = loop {
+            match self.advance()? {
+                Some((_, Content::LeadingItems(part))) => parts.push(part),
+                record if parts.is_empty() => return Ok(record),
+                Some((key, Content::Siblings(mut siblings))) => {
+                    break join_leading_parts(parts, &mut siblings)
+                        .map(|()| (key, Content::Siblings(siblings)));
+                }
+                _ => break None,
+            }
+        };
+        joined
+            .map(Some)
+            .ok_or_else(|| self.objects.damaged(MANIFEST, "names data with an incomplete collection"))
+    }
+
     /// Returns the head, and reads the next one.
     fn advance(&mut self) -> Result<Option<(Key, Content)>> {
         loop {
             if let Some(current) = &mut self.current
                 && let Some(next) = current.next_record()?
             {
-                let is_in_order = self.head.as_ref().is_none_or(|(key, _)| *key < next.0);
+                let is_in_order = self.head.as_ref().is_none_or(|head| match head {
+                    (key, Content::LeadingItems(_)) => *key == next.0,
+                    (key, _) => *key < next.0,
+                });
                 return if is_in_order { Ok(self.head.replace(next)) } else { Err(current.malformed()) };
             }
             self.current = None;
@@ -176,9 +200,12 @@ impl<'a> Merge<'a> {
             let keys = self.0.iter().filter_map(|cursor| Some(&cursor.head.as_ref()?.0));
             let Some(first) = keys.min().cloned() else { return Ok(None) };
             let mut newest = None;
-            for cursor in &mut self.0 {
-                if cursor.head.as_ref().is_some_and(|(key, _)| *key == first) {
-                    newest = cursor.advance()?;
+            for cursor in self.0.iter_mut().rev() {
+                while cursor.head.as_ref().is_some_and(|(key, _)| *key == first) {
+                    match newest {
+                        None => newest = cursor.take_key()?,
+                        Some(_) => drop(cursor.advance()?),
+                    }
                 }
             }
             if !matches!(newest, Some((_, Content::Deleted))) {

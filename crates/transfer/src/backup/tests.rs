@@ -475,3 +475,34 @@ fn the_golden_chain_is_restored_and_a_later_version_is_named() {
     assert!(newest(&location).unwrap_err().to_string().contains("upgrade this program"));
     assert!(matches!(prune(&*location.storage, &PruneOptions::default()), Err(BackupError::TooNew(_))));
 }
+
+#[test]
+fn a_collection_in_several_objects_is_restored_from_the_newest_backup_that_has_it() {
+    let folder = tempdir().unwrap();
+    let (location, mut model) = (at(folder.path(), None), Model::new("a", 20));
+    let rounds = [(3, 9_000), (4, 7_000), (3, 5_000), (4, 1), (4, 8_000), (3, 0)];
+    for (round, (number, len)) in (0..).zip(rounds) {
+        let names = Vec::from_iter((0..len).map(|it| format!("item {it} of round {round}")));
+        let items = names.iter().map(|name| Item::member(name.as_bytes())).collect();
+        let all = Collection::from_unordered(ValueType::ALL[1 + round as usize % 4], items).unwrap();
+        model.set(number);
+        let siblings = &mut model.entries.get_mut(&key(number)).unwrap().0.siblings;
+        siblings
+            .insert(0, Sibling { value: Value::Collection(all), kind: Kind::Register, expires_ms: Some(7) });
+        model.entries.retain(|other, _| len > 0 || *other != key(number));
+        let id = model.back_up(&location, false, 1_000 + round).unwrap().summary.id;
+        assert!(Manifest::open(&location, &id).unwrap().data.len() > len / 1_000);
+        assert!(newest(&location).unwrap() == model.state(), "round {round}");
+    }
+    assert_eq!(problems(&location), "");
+}
+
+#[test]
+fn leading_items_keep_their_bytes() {
+    let items = Collection::pack(ValueType::Hash, [Item { key: b"f", value: b"vw" }]).unwrap();
+    let (record, mut out) =
+        ((Key::new(Database::ZERO, "k".into()), Content::LeadingItems(items)), Vec::new());
+    record::encode(&mut out, &record.0, &record.1);
+    assert_eq!(hex(&out), "00010000006b0311000000040101660276770a003b7fedadeecb9d24");
+    assert_eq!(record::decode(&mut out.into()), Ok(record));
+}

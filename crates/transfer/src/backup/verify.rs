@@ -5,6 +5,7 @@ use super::{
     error::{BackupError, Result},
     manifest::{Manifest, POLICY},
     object::Location,
+    record::Content,
     stream::{ObjectRecords, Part},
 };
 use crate::Progress;
@@ -83,8 +84,11 @@ pub(super) fn check_objects(
     for part in parts {
         for (number, facts) in part.of(manifest).iter().enumerate() {
             let read = ObjectRecords::read(objects, *part, number, facts).and_then(|mut records| {
-                while records.next_record()?.is_some() {}
-                advance(if *part == Part::Data { facts.records } else { 0 }, facts.bytes);
+                let mut keys = 0;
+                while let Some((_, content)) = records.next_record()? {
+                    keys += u64::from(*part == Part::Data && !matches!(content, Content::LeadingItems(_)));
+                }
+                advance(keys, facts.bytes);
                 Ok(())
             });
             note(read)?;

@@ -1,6 +1,6 @@
 //! Parses one line, and checks it against the limits of a cluster.
 
-use super::{BASE64, TargetDatabase, VERSION, cause, collection::parse_collection};
+use super::{BASE64, PartNumber, TargetDatabase, VERSION, cause, collection::parse_collection};
 use crate::{
     Entry, Key, Kind, Sibling, Value,
     entry::{Database, Quoted},
@@ -27,6 +27,8 @@ struct LineFields {
     db: Option<Number>,
     key: Option<String>,
     key_base64: Option<String>,
+    part: Option<Number>,
+    parts: Option<Number>,
     #[serde(rename = "type")]
     type_name: Option<String>,
     value: Option<UnparsedJson>,
@@ -89,7 +91,7 @@ struct LineHead {
     type_name: Option<String>,
 }
 
-pub(super) fn parse_entry(line: &str, target: &mut TargetDatabase) -> Result<Entry, String> {
+pub(super) fn parse_entry(line: &str, target: &mut TargetDatabase) -> Result<(Entry, PartNumber), String> {
     if !line.starts_with('{') {
         return Err(if line.starts_with('[') {
             "this is a JSON array, but each line must be one object: convert the file with `jq -c '.[]'`"
@@ -106,6 +108,11 @@ pub(super) fn parse_entry(line: &str, target: &mut TargetDatabase) -> Result<Ent
     });
     let database = target.place(named.transpose()?)?;
     let name = bytes_of("key", either("key", fields.key.take(), fields.key_base64.take())?, KEY_BYTES)?;
+    let number = match [fields.part.take(), fields.parts.take()].map(|number| number.as_ref().map(whole)) {
+        [None, None] => PartNumber { part: 1, parts: 1 },
+        [Some(Some(part)), Some(Some(parts))] if (1..=parts).contains(&part) => PartNumber { part, parts },
+        _ => return Err("`part` must be a number from 1 to `parts`".to_owned()),
+    };
     let siblings = match fields.siblings.take() {
         None => vec![parse_sibling(fields)?],
         Some(_) if fields != LineFields::default() => {
@@ -115,7 +122,7 @@ pub(super) fn parse_entry(line: &str, target: &mut TargetDatabase) -> Result<Ent
         }
         Some(SiblingList(siblings)) => siblings.into_iter().map(parse_sibling).collect::<Result<_, _>>()?,
     };
-    Ok(Entry { key: Key::new(database, name), siblings })
+    Ok((Entry { key: Key::new(database, name), siblings }, number))
 }
 
 fn parse_sibling(mut fields: LineFields) -> Result<Sibling, String> {

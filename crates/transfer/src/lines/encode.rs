@@ -1,16 +1,39 @@
-//! Writes an entry as one line.
+//! Writes an entry as one line, or as several if no reader takes its collection in one.
 
-use super::VERSION;
-use crate::{Entry, Kind, Sibling, Value};
+use super::{PartNumber, VERSION};
+use crate::{Entry, Kind, Sibling, Value, entry::take_leading_parts};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_admin::view::is_text;
-use clockwise_commands::collection::{Collection, Score, ValueType};
+use clockwise_commands::{
+    collection::{Collection, Score, ValueType},
+    limits::{UNDIVIDED_BYTES, WHOLE_BYTES},
+};
 use std::io::{self, Write};
 
-/// Writes the line of an entry, with its line feed.
+/// Writes the lines of an entry, with their line feeds.
 pub fn write_entry(out: &mut impl Write, entry: &Entry) -> io::Result<()> {
+    if entry.bytes() > WHOLE_BYTES {
+        write_parts(out, entry.clone(), UNDIVIDED_BYTES)
+    } else {
+        write_line(out, entry, None)
+    }
+}
+
+pub(super) fn write_parts(out: &mut impl Write, mut entry: Entry, part_bytes: usize) -> io::Result<()> {
+    let leading = take_leading_parts(&mut entry.siblings, part_bytes);
+    let (parts, key) = (leading.len() as u64 + 1, entry.key.clone());
+    let lines = leading.into_iter().map(|items| Entry::single(key.clone(), Value::Collection(items), None));
+    (1..)
+        .zip(lines.chain([entry]))
+        .try_for_each(|(part, line)| write_line(out, &line, Some(PartNumber { part, parts })))
+}
+
+fn write_line(out: &mut impl Write, entry: &Entry, number: Option<PartNumber>) -> io::Result<()> {
     write!(out, "{{\"v\":{VERSION},\"db\":{},", entry.key.database())?;
     write_bytes(out, "key", entry.key.name())?;
+    if let Some(PartNumber { part, parts }) = number {
+        write!(out, ",\"part\":{part},\"parts\":{parts}")?;
+    }
     if let [only] = &entry.siblings[..] {
         out.write_all(b",")?;
         write_sibling(out, only)?;

@@ -1,6 +1,7 @@
 //! Entries as JSON lines, for `export` and `import`. `docs/formats/export.md` has the format.
 //!
-//! Each line is complete and carries the version, so files can be filtered, split and joined with the usual tools.
+//! Each line is complete and carries the version, so files can be filtered, split and joined with the usual tools. Only the lines of one
+//! very large collection must stay together.
 
 mod collection;
 mod decode;
@@ -14,7 +15,10 @@ mod tests;
 pub(crate) use encode::write_bytes;
 pub use encode::write_entry;
 
-use crate::{Entry, Error, ErrorKind, Result, entry::Database};
+use crate::{
+    Entry, Error, ErrorKind, Result, Sibling, Value,
+    entry::{Database, join_leading_parts},
+};
 use base64::{
     alphabet,
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
@@ -37,6 +41,13 @@ fn cause(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let why = text.rsplit_once(" at line ").map_or(&text[..], |(why, _)| why);
     why.chars().map(|c| if c.is_control() { '?' } else { c }).take(MESSAGE_CHARACTERS).collect()
+}
+
+/// Which of the lines of its key a line is, from 1.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct PartNumber {
+    part: u64,
+    parts: u64,
 }
 
 /// The database into which lines go.
@@ -92,6 +103,35 @@ impl<R: Read> LineReader<R> {
     }
 
     fn read(&mut self) -> Result<Option<Entry>, String> {
+        let Some((mut entry, PartNumber { part, parts })) = self.read_line()? else { return Ok(None) };
+        let missing = |part, entry: &Entry| {
+            format!(
+                "part {part} of {parts} of key {} is missing: keep the parts together and in order",
+                entry.key
+            )
+        };
+        if part != 1 {
+            return Err(missing(1, &entry));
+        }
+        let mut leading = Vec::new();
+        for part in 2..=parts {
+            let [Sibling { value: Value::Collection(items), expires_ms: None, .. }] = &entry.siblings[..]
+            else {
+                return Err("a part before the last has one collection, and no expiry".to_owned());
+            };
+            leading.push(items.clone());
+            entry = match self.read_line()? {
+                Some((next, number)) if next.key == entry.key && number == (PartNumber { part, parts }) => {
+                    next
+                }
+                _ => return Err(missing(part, &entry)),
+            };
+        }
+        join_leading_parts(leading, &mut entry.siblings).ok_or("the parts have different types")?;
+        Ok(Some(entry))
+    }
+
+    fn read_line(&mut self) -> Result<Option<(Entry, PartNumber)>, String> {
         self.lines.next_line()?.map(|line| decode::parse_entry(line, &mut self.target)).transpose()
     }
 }

@@ -231,3 +231,30 @@ fn siblings_beyond_the_limits_of_a_write_are_read_and_counted() {
     }
     assert!(read(line(1_025, 0).as_bytes()).unwrap_err().message.contains("1 to 1024 siblings"));
 }
+
+#[test]
+fn the_parts_of_a_collection_are_read_only_if_all_are_there() {
+    let golden = [
+        r#"{"v":1,"db":0,"key":"jobs","part":1,"parts":3,"type":"list","value":["b"]}"#,
+        r#"{"v":1,"db":0,"key":"jobs","part":2,"parts":3,"type":"list","value":["a"]}"#,
+        r#"{"v":1,"db":0,"key":"jobs","part":3,"parts":3,"siblings":[{"type":"list","value":["b"]},{"type":"string","value":"x","kind":"causal"}]}"#,
+    ];
+    let entries = |text: &[u8]| LineReader::new(text, TargetDatabase::AsNamed).collect::<Result<Vec<_>>>();
+    let mut out = Vec::new();
+    golden_entries().into_iter().for_each(|entry| encode::write_parts(&mut out, entry, 2).unwrap());
+    assert!(out.ends_with((golden.join("\n") + "\n").as_bytes()));
+    assert_eq!(entries(&out).unwrap(), golden_entries());
+    let [first, second, last] = golden;
+    for (lines, cause) in [
+        (&[second, last][..], "line 1: part 1 of 3 of key \"jobs\" is missing"),
+        (&[first, last], "line 2: part 2 of 3"),
+        (&[first, second], "part 3 of 3"),
+        (&[first, &second.replace("jobs", "other"), last], "part 2 of 3"),
+        (&[first, &second.replace("list", "set"), last], "different types"),
+        (&[&first.replace('}', ",\"expires_at_ms\":5}"), second, last], "no expiry"),
+        (&[&first.replace("\"parts\":3,", "")], "from 1 to `parts`"),
+    ] {
+        let message = entries(lines.join("\n").as_bytes()).unwrap_err().message;
+        assert!(message.contains(cause), "{message}");
+    }
+}

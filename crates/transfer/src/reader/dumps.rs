@@ -7,9 +7,11 @@ use crate::{
     Cluster, Digest, Entry, Error, Key, Kind, Pace, Progress, Result, Sibling, Value,
     entry::Database,
     error::{strange_reply, within},
+    large::LargeTransfer,
     pipelines::Pipelines,
     retry::{Retry, Setback},
 };
+use bytes::Bytes;
 use clockwise_commands::limits::WHOLE_BYTES;
 use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::resp::Reply;
@@ -28,6 +30,8 @@ pub(super) struct Dumped {
     pub(super) digest: Digest,
     /// The size of the name and all values.
     pub(super) bytes: usize,
+    /// The root of the newest sibling, if that is a large collection which is still to be fetched.
+    root: Option<Bytes>,
 }
 
 impl Dumped {
@@ -35,9 +39,17 @@ impl Dumped {
         let [Reply::Bulk(digest), Reply::Integer(bytes), values, ..] = reply.as_elements()? else {
             return None;
         };
-        let siblings = values.as_elements()?.iter().map(parse_sibling).collect::<Option<_>>()?;
+        let values = values.as_elements()?;
+        let root = match values.last().and_then(Reply::as_elements) {
+            Some([Reply::Bulk(name), _, _, Reply::Bulk(root), ..]) if name == "root" => Some(root.clone()),
+            _ => None,
+        };
+        let siblings = values[..values.len() - usize::from(root.is_some())]
+            .iter()
+            .map(parse_sibling)
+            .collect::<Option<_>>()?;
         let digest = Digest(digest[..].try_into().ok()?);
-        Some(Dumped { entry: Entry { key, siblings }, digest, bytes: usize::try_from(*bytes).ok()? })
+        Some(Dumped { entry: Entry { key, siblings }, digest, bytes: usize::try_from(*bytes).ok()?, root })
     }
 }
 
@@ -75,7 +87,7 @@ fn measure(cluster: &Cluster, address: &str, key: &Key) -> Option<usize> {
 fn with_remedy(mut error: Error) -> Error {
     if error.reply().is_some_and(|reply| reply.starts_with("TOOLARGE")) {
         error.message = format!(
-            "its collection exceeds the {} MiB that a backup or an export can hold for one key. Divide it among several keys, \
+            "a newer sibling hides its collection, and a hidden collection can be read only up to {} MiB. Merge the siblings, \
              or make a local copy with `clockwise backup DIR`, which has no such limit",
             WHOLE_BYTES >> 20
         );
@@ -194,15 +206,22 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
                 ..setback
             }
         })?;
-        let (key, _) = self.asked.pop_front().expect("the key was just seen");
+        let has_values = |it: &Dumped| !it.entry.siblings.is_empty() || it.root.is_some();
+        let mut dumped = Dumped::parse(key.clone(), &reply).filter(|it| has_values(it) == self.with_values);
+        if dumped.is_none() && reply != Reply::Null {
+            return Err(strange_reply(pipeline.address(), "CW.DUMP").into());
+        }
+        if let Some(Dumped { entry, root: Some(root), .. }) = &mut dumped {
+            let fetched = LargeTransfer::new(&self.cluster, &self.progress, key).fetch(root.clone());
+            entry
+                .siblings
+                .push(fetched.map_err(|error| within(format_args!("key {key} could not be read"), error))?);
+        }
         self.asked_bytes -= key.name().len() + REQUEST_BYTES;
+        self.asked.pop_front();
         self.window_bytes = (self.window_bytes + REQUEST_BYTES / 4).min(WINDOW_BYTES);
         self.retry.succeeded();
-        if reply == Reply::Null {
-            return Ok(None);
-        }
-        let dumped = Dumped::parse(key, &reply).filter(|it| it.entry.siblings.is_empty() != self.with_values);
-        let dumped = dumped.ok_or_else(|| strange_reply(pipeline.address(), "CW.DUMP"))?;
+        let Some(dumped) = dumped else { return Ok(None) };
         if dumped.entry.excess_siblings() > 0 {
             let key = &dumped.entry.key;
             self.progress.warn(format!(

@@ -9,6 +9,8 @@ use std::{
 
 /// With this many items a collection has 3 MB.
 const ITEMS: usize = 3_000;
+/// With this many it travels in parts.
+const DIVIDED_ITEMS: usize = 9_000;
 
 /// A string of 1,000 bytes.
 fn item(number: usize) -> String {
@@ -72,10 +74,10 @@ fn large_collections_survive_export_import_and_a_local_copy() {
 }
 
 /// Moves a window of numbers forward, in the list and in the hash. Each step is one transaction.
-fn slide(address: SocketAddr, steps: &AtomicUsize, stop: &AtomicBool) {
+fn slide(address: SocketAddr, items: usize, steps: &AtomicUsize, stop: &AtomicBool) {
     let mut pipe = connect(address);
     while !stop.load(Relaxed) {
-        let (old, new) = (steps.load(Relaxed), steps.load(Relaxed) + ITEMS);
+        let (old, new) = (steps.load(Relaxed), steps.load(Relaxed) + items);
         let commands = [
             "MULTI".to_owned(),
             "LPOP {t}list".to_owned(),
@@ -97,13 +99,22 @@ fn slide(address: SocketAddr, steps: &AtomicUsize, stop: &AtomicBool) {
 
 #[test]
 fn a_backup_has_a_changing_collection_as_it_was_at_one_moment() {
+    back_up_during_changes(ITEMS);
+}
+
+#[test]
+fn a_backup_in_parts_has_a_changing_collection_as_it_was_at_one_moment() {
+    back_up_during_changes(DIVIDED_ITEMS);
+}
+
+fn back_up_during_changes(items: usize) {
     let _turn = beside();
     let (source, target) = (TestCluster::ready(3, &FLAGS), TestCluster::ready(1, &FLAGS));
-    import(&source, &(line("{t}list", "list", ITEMS) + &line("{t}hash", "hash", ITEMS)));
+    import(&source, &(line("{t}list", "list", items) + &line("{t}hash", "hash", items)));
     let location = source.folder.path().join("backups").to_str().unwrap().to_owned();
     let (steps, stop, address) = (AtomicUsize::new(0), AtomicBool::new(false), source.plain(1));
     let (done, during) = thread::scope(|scope| {
-        let writer = scope.spawn(|| slide(address, &steps, &stop));
+        let writer = scope.spawn(|| slide(address, items, &steps, &stop));
         while steps.load(Relaxed) == 0 && !writer.is_finished() {
             thread::sleep(Duration::from_millis(10));
         }
@@ -125,7 +136,7 @@ fn a_backup_has_a_changing_collection_as_it_was_at_one_moment() {
     in_hash.sort_unstable();
     for numbers in [Vec::from_iter(list["value"].as_array().unwrap().iter().map(number)), in_hash] {
         assert!(during.contains(&numbers[0]), "{} is not in {during:?}", numbers[0]);
-        assert!(numbers.iter().copied().eq(numbers[0]..numbers[0] + ITEMS), "items of several moments");
+        assert!(numbers.iter().copied().eq(numbers[0]..numbers[0] + items), "items of several moments");
     }
 }
 
@@ -161,7 +172,7 @@ fn a_paged_collection_is_shown_whole_or_by_its_length() {
 fn a_collection_behind_a_newer_sibling_is_backed_up_and_exported() {
     let _turn = beside();
     let (source, target) = (TestCluster::ready(3, &FLAGS), TestCluster::ready(1, &FLAGS));
-    let lines = [("large", "list", ITEMS), ("medium", "zset", 500)]
+    let lines = [("divided", "zset", DIVIDED_ITEMS), ("large", "list", ITEMS), ("medium", "zset", 500)]
         .map(|(key, kind, count)| (key, line(key, kind, count)));
     for (key, line) in &lines {
         import(&source, line);
@@ -181,12 +192,32 @@ fn a_collection_behind_a_newer_sibling_is_backed_up_and_exported() {
 
 #[test]
 #[ignore = "long: a list of more than 256 MiB"]
-fn a_collection_that_no_backup_can_hold_is_named_with_a_remedy() {
+fn a_collection_that_no_reply_can_hold_is_backed_up_and_exported() {
     let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
-    let (mut pipe, push) = (connect(cluster.plain(0)), format!("RPUSH huge {}", "x".repeat(1_000_000)));
-    (0..270).for_each(|_| drop(say(&mut pipe, &push)));
+    let (mut pipe, element) = (connect(cluster.plain(0)), |number| item(number).repeat(1_000));
+    say(&mut pipe, "SELECT 3");
+    for number in 0..270 {
+        pipe.call(&[b"RPUSH", b"huge", element(number).as_bytes()]).unwrap();
+    }
+    say(&mut pipe, &format!("PEXPIREAT huge {LATER_MS}"));
     let location = cluster.folder.path().join("backups").to_str().unwrap().to_owned();
+    succeed(cluster.cluster(0), &["backup", "--to", &location]);
+    say(&mut pipe, "DEL huge");
+    succeed(cluster.cluster(0), &["restore", "--from", &location]);
+    let lines = succeed(cluster.cluster(0), &["export"]);
+    say(&mut pipe, "DEL huge");
+    import(&cluster, &lines);
+    assert_eq!(say(&mut pipe, "LLEN huge"), Reply::Integer(270));
+    assert_eq!(say(&mut pipe, "PEXPIRETIME huge"), Reply::Integer(LATER_MS as i64));
+    for number in 0..270 {
+        assert!(
+            say(&mut pipe, &format!("LINDEX huge {number}")).as_bytes() == Some(element(number).as_bytes())
+        );
+    }
+
+    // Only a server reads a collection behind a newer sibling.
+    say(&mut pipe, "CW.SET huge newer");
     for command in [&["backup", "--to", &location][..], &["export"]] {
         let done = run(cluster.cluster(0), command);
         let is_explained =

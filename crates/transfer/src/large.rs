@@ -1,0 +1,96 @@
+//! Reads and writes one large collection in parts. This program holds the whole collection, and a server only one part.
+//!
+//! A failed request is repeated by itself, so that a restart of a server does not lose the parts before it.
+
+use crate::{
+    Cluster, Error, ErrorKind, Key, Kind, Progress, Result, Sibling, Value,
+    pipelines::Pipelines,
+    retry::{Retry, Setback},
+};
+use bytes::Bytes;
+use clockwise_admin::random::os_random;
+use clockwise_commands::{
+    ChangeResult, LOAD_LOST, ReadProgress, WholeRead, collection::Collection, fetch_command, load_commands,
+};
+use clockwise_core::change;
+use clockwise_wire::{error::WireError, resp::Reply};
+
+/// The transfer of one key's collection, on a connection of its own.
+pub(crate) struct LargeTransfer<'a> {
+    key: &'a Key,
+    pipelines: Pipelines,
+    retry: Retry,
+}
+
+impl<'a> LargeTransfer<'a> {
+    pub(crate) fn new(cluster: &Cluster, progress: &Progress, key: &'a Key) -> LargeTransfer<'a> {
+        LargeTransfer { key, pipelines: Pipelines::new(cluster), retry: Retry::new(cluster, progress) }
+    }
+
+    /// The collection whose root `CW.DUMP` has answered, as it is at one later moment.
+    pub(crate) fn fetch(&mut self, root: Bytes) -> Result<Sibling> {
+        let failed = |error: WireError| refused(error.text());
+        let root = change::Entry { bytes: root, expires_ms: None, typed: true };
+        let (mut read, mut change) = WholeRead::begin_in_client(&root).map_err(failed)?;
+        loop {
+            let command = fetch_command(self.key.name(), &change).expect("a client's read only fetches");
+            let result = match self.call(&command) {
+                Err(error) if error.reply().is_some_and(|reply| reply.starts_with("TOOLARGE")) => {
+                    ChangeResult::TooLarge(Bytes::new())
+                }
+                reply => ChangeResult::Reply(reply?),
+            };
+            match read.on_result(result).map_err(failed)? {
+                ReadProgress::Ask(next) => change = next,
+                ReadProgress::Replaced => {
+                    return Err(refused("TRYAGAIN the key got another value while its collection was read"));
+                }
+                ReadProgress::Whole { value, .. } => {
+                    let collection = Collection::of(&value).expect("a whole read ends with a collection");
+                    let expires_ms = value.expires_ms;
+                    return Ok(Sibling {
+                        value: Value::Collection(collection),
+                        kind: Kind::Register,
+                        expires_ms,
+                    });
+                }
+            }
+        }
+    }
+
+    /// Stores all parts but the last, which no client sees. Returns the command that completes the collection and replaces the key.
+    pub(crate) fn stage(&mut self, collection: &Collection, expires_ms: Option<u64>) -> Result<Vec<Bytes>> {
+        let mut id = [0; size_of::<u64>()];
+        os_random(&mut id)?;
+        let mut commands = load_commands(self.key.name(), u64::from_le_bytes(id), collection, expires_ms);
+        let last = commands.pop().expect("a collection has items");
+        commands.into_iter().try_for_each(|command| self.call(&command).map(drop))?;
+        Ok(last)
+    }
+
+    fn call(&mut self, command: &[Bytes]) -> Result<Reply> {
+        loop {
+            match self.attempt(command) {
+                Ok(reply) => {
+                    self.retry.succeeded();
+                    return Ok(reply);
+                }
+                Err(setback) if setback.error.reply() == Some(LOAD_LOST) => return Err(setback.error),
+                Err(setback) => self.retry.failed(setback)?,
+            }
+            self.pipelines.reset();
+        }
+    }
+
+    fn attempt(&mut self, command: &[Bytes]) -> Result<Reply, Setback> {
+        let index = self.pipelines.choose(self.key, self.key.database())?;
+        let pipeline = &mut self.pipelines.open[index];
+        pipeline.push_owned(command)?;
+        pipeline.receive()
+    }
+}
+
+/// An error that is retried, or not, like this reply of a server.
+fn refused(text: &str) -> Error {
+    Error { kind: ErrorKind::Refused(text.to_owned()), message: text.to_owned() }
+}
