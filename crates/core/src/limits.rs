@@ -181,7 +181,8 @@ pub const CATCH_UP_CHECK_MS: u64 = 50;
 pub const LOST_SLOTS_A_TICK: usize = 64;
 /// Records in one page for an owner that rebuilds a slot.
 pub const REBUILD_RECORDS: usize = 256;
-/// Most lookups of rebuilds, exchanges and GC that wait for the disk in a shard. A page is requested again if one of its lookups is refused.
+/// Most lookups of rebuilds, exchanges, deliveries and GC that wait for the disk in a shard.
+/// A page is requested again if one of its lookups is refused.
 pub const BACKGROUND_LOOKUPS: usize = REBUILD_WINDOW * REBUILD_RECORDS;
 /// Bytes that a shard may receive, and bytes that it may send, for rebuilds per tick.
 pub const REBUILD_TICK_BYTES: usize = 512 * 1024;

@@ -171,10 +171,10 @@ impl Task {
         }
     }
 
-    /// Whether the task is a part of a rebuild, an exchange or a GC round. They look up all keys of a page at once.
+    /// Whether the task is a part of a rebuild, an exchange, a delivery or a GC round. They look up all keys of a page at once.
     pub(crate) fn is_background(&self) -> bool {
         match self {
-            Task::Exchange(_) | Task::Rebuild(_) | Task::Gc(_) => true,
+            Task::Exchange(_) | Task::Rebuild(_) | Task::Gc(_) | Task::TakeHint(..) => true,
             Task::Hint(task) => {
                 matches!(**task, HintTask::Buffer(BufferTask::Adopt(..) | BufferTask::Keep(_)))
             }

@@ -108,7 +108,10 @@ impl Coordinator {
                 }
                 write.hinted.clear();
                 write.beaten.clear();
-                write.uncompared.clear();
+                // A second round still relies on the comparisons of the first.
+                if !write.second_round {
+                    write.uncompared.clear();
+                }
                 write.contested_ms = None;
                 write.unwilling.clear();
                 let (minted, existed) =

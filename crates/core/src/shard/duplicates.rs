@@ -17,7 +17,7 @@ struct PeerProposals {
     highest: u64,
 }
 
-/// The latest proposals of one key that a shard has received.
+/// The latest single-key proposals that a shard has received.
 #[derive(Debug, Default)]
 pub(super) struct ReceivedProposals {
     peers: BTreeMap<MemberNumber, PeerProposals>,

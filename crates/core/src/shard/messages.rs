@@ -425,7 +425,11 @@ impl Machines {
             }
             Body::NotHeld { key } => decision::not_held(from, (message.slot, key), cx),
             Body::Wake { key } => cx.out.actions.push(Action::Wake(key)),
-            Body::BatchAck { round, answer } => self.coordinator.batches().answered(round, from, *answer, cx),
+            Body::BatchAck { round, answer } => {
+                let mut proposer = self.coordinator.batches();
+                message.slot.into_iter().for_each(|slot| proposer.note_voter(slot, from, &answer, cx));
+                proposer.answered(round, from, *answer, cx);
+            }
             // A release.
             Body::Batch { round, request } => {
                 if let Some(slot) = message.slot {

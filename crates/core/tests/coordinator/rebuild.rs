@@ -562,3 +562,15 @@ fn a_count_of_hints_that_damage_has_left_too_high_is_corrected_at_the_start() {
     cluster.pass_with_disks(50);
     assert_eq!(cluster.servers[0].store.live(hints), 0);
 }
+
+#[test]
+fn a_salvage_ends_although_a_delivery_has_more_keys_than_requests_may_wait_for_the_disk() {
+    let mut cluster = cluster(Bug::None);
+    cluster.shrink(clockwise_core::shard::Capacity { operations: 4, ..Default::default() }, Bug::None);
+    cluster.pass_with_disks(4_000);
+    (0..30).for_each(|number| set(&mut cluster, 1, &format!("{{tag}}{number}"), "value"));
+    cluster.servers.iter_mut().for_each(|server| server.store.flush());
+    damaged(&mut cluster, 1);
+    cluster.pass_with_disks(10_000);
+    assert_eq!(state(&cluster, 1), SlotState::Complete);
+}

@@ -36,6 +36,14 @@ pub(super) fn candidates<'a>(slot: Slot, cx: &'a Context<'_>) -> impl Iterator<I
     master.into_iter().chain(owners.iter().copied().filter(move |owner| Some(*owner) != master))
 }
 
+/// Whether this owner's state of a slot lets it propose. A change may turn out to need a batch, and the proposer of a batch must vote.
+#[inline]
+pub(super) fn may_propose(op: &Op, slot: Slot, cx: &Context<'_>) -> bool {
+    let may_be_batch =
+        || cx.config.rmw == Rmw::Linearizable && !matches!(op, Op::Delete { .. } | Op::Set { .. });
+    !(cx.withholds(slot) || cx.is_barred(slot) && may_be_batch())
+}
+
 /// The owner that proposes a request: the first candidate that is healthy and has not refused the request.
 pub(crate) fn proposer(
     request: &Request,
@@ -46,7 +54,7 @@ pub(crate) fn proposer(
     let owners = || candidates(slot, cx).filter(|owner| !refused.contains(owner));
     let me = cx.config.me;
     let serves = |owner: &MemberNumber| match *owner == me {
-        true => !cx.withholds(slot) && cx.config.confirmed,
+        true => may_propose(&request.op, slot, cx) && cx.config.confirmed,
         false => cx.is_live_with_good_clock(*owner),
     };
     // Servers often disagree on who is slow. Without Paxos that would lose updates, and a plain delete would count twice.

@@ -2,7 +2,12 @@
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
 use crate::cluster::Cluster;
-use clockwise_core::{bug::Bug, pages::PageId, slot::Slot};
+use clockwise_core::{
+    bug::Bug,
+    gossip::{ClusterProtocol, ProtocolLevel},
+    pages::PageId,
+    slot::Slot,
+};
 
 /// The batch has read x before the `DEL`. If GC removed the delete, the batch would bring the value back.
 #[test]
@@ -46,4 +51,28 @@ fn the_pages_of_an_overwritten_root_are_deleted() {
     scene.write(&ALL, "{k}x", Some("9"));
     scene.pass(30_000, &ALL, &[]);
     assert_eq!([0, 1].map(|number| scene.get(&ALL, page(number))), [""; 2]);
+}
+
+#[test]
+fn another_owner_proposes_and_sweeps_for_one_that_may_not_vote() {
+    // One of them is the first owner.
+    for barred in ALL {
+        let mut scene = BatchScene::new(3, Bug::None);
+        scene.leave_open(barred, "1YZ");
+        scene.cluster.servers[barred as usize - 1].store.damage(Slot::of(b"k").hints(), b"another proposal");
+        scene.cluster.start_again(barred, Bug::None);
+        for server in &mut scene.cluster.servers {
+            server.shard.set_routing_map(None);
+            server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V8));
+        }
+        scene.pass(10_000, &ALL, &[]);
+        for (at, change) in [(A, "2YZ"), (B, "3YZ"), (C, "4YZ"), (barred, "0x^")] {
+            let ticket = scene.begin(at, change);
+            scene.reply(ticket, &ALL);
+        }
+        assert_eq!(scene.get(&ALL, page(1)), "{k}x");
+        scene.write(&ALL, "{k}x", Some("9"));
+        scene.pass(30_000, &ALL, &[]);
+        assert_eq!([0, 1].map(|number| scene.get(&ALL, page(number))), [""; 2], "s{barred}");
+    }
 }

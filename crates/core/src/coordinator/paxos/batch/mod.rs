@@ -31,7 +31,10 @@ use crate::{
     replica::{Context, batch},
     slot::Slot,
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use queue::SlotQueue;
 use round::{Job, Round, RoundPhase, Votes, send};
 
@@ -42,6 +45,8 @@ pub(super) struct Batches {
     queues: BTreeMap<Slot, SlotQueue>,
     /// By the number in their messages. A queue has one round, and each held proposal at most one.
     rounds: BTreeMap<u64, Round>,
+    /// Slots whose usual proposer has refused its vote. It may be unable to propose too, so this server sweeps them.
+    refused_by_proposer: BTreeSet<Slot>,
     /// How many batches this server has decided as their proposer.
     pub(super) decided: u64,
 }
@@ -70,6 +75,23 @@ impl BatchProposer<'_> {
             votes.until_ms = round::backoff_end_ms(job.failures, cx);
         }
         self.paxos.batches.rounds.insert(number, Round { job, phase, votes });
+    }
+
+    /// Notes whether the usual proposer of a slot votes. Its answer may come after the end of the round.
+    pub(crate) fn note_voter(
+        &mut self,
+        slot: Slot,
+        from: MemberNumber,
+        answer: &BatchAnswer,
+        cx: &Context<'_>,
+    ) {
+        let slots = &mut self.paxos.batches.refused_by_proposer;
+        match answer {
+            _ if sweep::usual_proposer(slot, cx) != Some(from) => {}
+            BatchAnswer::Refused => _ = slots.insert(slot),
+            BatchAnswer::Report(_) => _ = slots.remove(&slot),
+            _ => {}
+        }
     }
 
     /// An owner has answered a round, or will not answer, which counts as [`BatchAnswer::Refused`].

@@ -160,7 +160,9 @@ impl BatchProposer<'_> {
             let reason =
                 self.operations.get(op).map(|operation| match reaches_majority(slot, operation.level, cx) {
                     Err(reason) => Some(reason),
-                    Ok(()) if !cx.owns(slot) || cx.withholds(slot) => Some(Rejected::NotReady),
+                    Ok(()) if !cx.owns(slot) || cx.withholds(slot) || cx.is_barred(slot) => {
+                        Some(Rejected::NotReady)
+                    }
                     Ok(()) => operation.is_late(cx.now.mono_ms).then_some(Rejected::Overloaded),
                 });
             match reason {

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     coordinator::operation::{Operation, OperationKind, Origin},
+    ids::MemberNumber,
     key::POLICY,
     limits::{
         DEFAULT_TIMEOUT_MS, PAGE_SWEEP_BUSY_MS, PAGE_SWEEP_PAGES, PAGE_SWEEP_PAUSE_MS, PAGE_SWEEP_WAITS,
@@ -68,8 +69,9 @@ impl PageSweep {
         if self.job.is_some() || !self.deleting.is_empty() || cx.now.mono_ms < self.from_ms {
             return;
         }
-        let Some(&slot) = self.slots.front() else { return self.begin_pass(cx) };
-        if !cx.owns(slot) || cx.withholds(slot) || self.is_read && self.found.is_empty() {
+        let Some(&slot) = self.slots.front() else { return self.begin_pass(&proposer, cx) };
+        if !cx.owns(slot) || cx.withholds(slot) || cx.is_barred(slot) || self.is_read && self.found.is_empty()
+        {
             return self.end_slot(cx);
         }
         if self.found.is_empty() {
@@ -80,9 +82,12 @@ impl PageSweep {
         self.judge(slot, &mut proposer, cx);
     }
 
-    fn begin_pass(&mut self, cx: &Context<'_>) {
+    fn begin_pass(&mut self, proposer: &BatchProposer<'_>, cx: &Context<'_>) {
         self.passes += 1;
-        let is_proposer = |slot: Slot| candidates(slot, cx).find(|it| cx.is_live(*it)) == Some(cx.config.me);
+        let is_proposer = |slot: Slot| {
+            usual_proposer(slot, cx) == Some(cx.config.me)
+                || proposer.paxos.batches.refused_by_proposer.contains(&slot)
+        };
         // The policy is an internal key too.
         let has_pages = |slot: Slot| cx.hidden(slot).internal() > u64::from(slot == Slot::of(POLICY));
         let may_read = |slot: Slot| self.passes.is_multiple_of(PAGE_SWEEP_WAITS) || !cx.page_is_costly(slot);
@@ -152,6 +157,10 @@ impl PageSweep {
             }
         }
     }
+}
+
+pub(super) fn usual_proposer(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> {
+    candidates(slot, cx).find(|it| cx.is_live(*it))
 }
 
 /// Whether this server's records lead from the header of a generation to its root.
