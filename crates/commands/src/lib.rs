@@ -85,12 +85,12 @@ pub use command::{
     spec::{CommandSpec, KeyRead},
 };
 pub use cw::{
-    large::{fetch_command, load_commands},
+    large::{LOAD_LOST, fetch_command, load_commands},
     read_need, read_timeout_ms,
 };
 pub use draft::Draft;
 pub use execute::{
-    RunScript, ScriptEnd, ScriptRefusal, ScriptState, UNKNOWN_COMMAND, apply, no_scripts, paged::LOAD_LOST,
+    RunScript, ScriptEnd, ScriptRefusal, ScriptState, UNKNOWN_COMMAND, apply, no_scripts,
     transaction::Guarded,
 };
 pub use expiry::Expiry;

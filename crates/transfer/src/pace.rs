@@ -9,6 +9,8 @@ use std::{
 
 /// Most time that a pause earns, and the least that is slept.
 const BURST: Duration = Duration::from_millis(50);
+/// The rest of a longer pause follows the next keys, so that a backup can renew its lease in between.
+const LONGEST_SLEEP: Duration = Duration::from_secs(120);
 
 /// A limit in bytes of names and values a second. Clones share the limit. The default has no limit.
 #[derive(Clone, Default, Debug)]
@@ -35,7 +37,7 @@ impl Pace {
             due.saturating_duration_since(now)
         };
         if ahead > BURST {
-            thread::sleep(ahead);
+            thread::sleep(ahead.min(LONGEST_SLEEP));
         }
     }
 }

@@ -83,6 +83,11 @@ impl Retry {
         }
     }
 
+    /// This time went into requests that have succeeded, so it is no part of a failure.
+    pub(crate) fn discount(&mut self, time: Duration) {
+        self.failing_since = self.failing_since.map(|since| since + time);
+    }
+
     /// Prepares the next attempt, or returns the error if there is none.
     pub(crate) fn failed(&mut self, setback: Setback) -> Result<()> {
         let may_pass = setback.may_pass();
@@ -113,7 +118,7 @@ impl Retry {
             return Ok(());
         }
         let message = format!(
-            "{server} lacks CW.LIST and CW.DUMP, and no other server answers them: upgrade the servers"
+            "{server} lacks CW.LIST and CW.DUMP, or CW.FETCH and CW.LOAD, and no other server answers them: upgrade the servers"
         );
         Err(Error { kind: ErrorKind::Incompatible, message })
     }

@@ -17,7 +17,7 @@ use crate::{
     retry::{Retry, Setback},
 };
 use bytes::Bytes;
-use clockwise_commands::{limits::UNDIVIDED_BYTES, rdb};
+use clockwise_commands::{LOAD_LOST, limits::UNDIVIDED_BYTES, rdb};
 use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::resp::Reply;
 use std::{
@@ -75,7 +75,7 @@ pub struct Writer {
     options: WriteOptions,
     cluster: Cluster,
     pipelines: Pipelines,
-    /// The last `CW.LOAD` of the staged collection, while that is the only sent entry.
+    /// The last `CW.LOAD` of the staged collection, until it is acknowledged. No other entry is sent meanwhile.
     last_part: Option<Vec<Bytes>>,
     /// Entries to be sent, in order.
     backlog: VecDeque<Entry>,
@@ -168,10 +168,10 @@ impl Writer {
                 self.receive_down_to(self.window * 3 / 4)?;
                 continue;
             }
-            self.last_part = self.stage(entry)?;
-            if self.last_part.is_some() {
-                // A connection that has broken meanwhile would lose the staged parts.
-                self.pipelines.reset();
+            if large_bytes.is_some() && self.last_part.is_none() {
+                let began = Instant::now();
+                self.last_part = self.stage(entry)?;
+                self.retry.discount(began.elapsed());
             }
             let index = self.pipelines.choose(&entry.key, entry.key.database())?;
             let pipeline = &mut self.pipelines.open[index];
@@ -246,6 +246,7 @@ impl Writer {
         if plain_value(&entry).is_none() {
             self.in_two_steps.remove(&entry.key);
         }
+        self.last_part = None;
         self.sent_weight -= weight(&entry);
         self.window = (self.window + 1).min(WINDOW);
         self.written.keys += 1;
@@ -270,6 +271,7 @@ impl Writer {
         for (entry, _) in self.sent.drain(..).flatten().rev() {
             self.backlog.push_front(entry);
         }
+        self.last_part.take_if(|_| setback.error.reply() == Some(LOAD_LOST));
         self.in_two_steps.clear();
         (self.sent_weight, self.window) = (0, (self.window / 2).max(1));
     }

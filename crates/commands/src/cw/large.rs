@@ -2,17 +2,16 @@
 //! collection may have any size.
 
 use crate::{
-    Change, Draft, Fault, PagedChange,
+    Change, Draft, Fault, PagedChange, SlotDraft,
     args::{LimitedArgs, integer_at, syntax},
     change::WANTED_PAGES,
-    collection::{BulkLoad, Collection, WhichTree},
+    collection::{BulkLoad, Collection, Root, WhichTree, changed_pages, read_page},
     command::row::*,
-    execute::paged::{self, LOAD_LOST},
-    limits::{LOAD_EXPIRY_MS, LOAD_PART_BYTES},
+    limits::{CHANGED_PAGE_BYTES, FETCH_BYTES, LOAD_EXPIRY_MS, LOAD_PART_BYTES},
     reply::{error, ok},
     stored::{free_generation, write_header},
 };
-use alloc::{string::ToString, vec, vec::Vec};
+use alloc::{collections::BTreeMap, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     change::Entry,
@@ -23,6 +22,10 @@ use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
+
+/// The error of a load that must begin again.
+pub const LOAD_LOST: &str =
+    "TRYAGAIN storing the collection was interrupted for too long; nothing was applied";
 
 pub(crate) static CW_FETCH: CommandSpec = readonly("cw.fetch", Group::Generic, &[NoScript], Metric::Dump)
     .args(-4, "key generation changes [number version [number version ...]]")
@@ -73,11 +76,55 @@ fn fetch(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
         return Ok(Reply::Null);
     }
     let (slot, _) = draft.place().ok_or(WireError::answer(Fault::NoBatches.text()))?;
-    paged::fetch(draft.entry(), slot, known, WhichTree::First, &wanted)
+    fetch_pages(draft.entry(), slot, known, WhichTree::First, &wanted)
 }
 
 // The text above contains this number.
 const _: () = assert!(WANTED_PAGES == 512);
+
+/// Answers the root, its expiry, and the number and the bytes of each page. Null: the key has no root of this generation.
+pub(crate) fn fetch_pages(
+    value: Option<&Entry>,
+    slot: &SlotDraft<'_>,
+    (generation, known_changes): (u64, u64),
+    tree: WhichTree,
+    wanted: &[(u64, u64)],
+) -> Result<Reply, WireError> {
+    let Some(entry) = value else { return Ok(Reply::Null) };
+    let Some(root) = Root::of(entry).filter(|root| root.generation() == generation) else {
+        return Ok(Reply::Null);
+    };
+    // After an error the other pages are asked for too, so that all that are not in memory are loaded together.
+    let changed = changed_pages(&root, tree, known_changes, slot, CHANGED_PAGE_BYTES);
+    let mut failure = changed.as_ref().err().cloned();
+    let mut pages: BTreeMap<u64, Bytes> = changed.into_iter().flatten().collect();
+    let mut bytes: usize = pages.values().map(Bytes::len).sum();
+    for &(number, version) in wanted {
+        if bytes >= FETCH_BYTES || slot.fault().is_some_and(|fault| fault != Fault::Unavailable) {
+            break;
+        }
+        if pages.contains_key(&number) {
+            continue;
+        }
+        match read_page(&root, number, version, slot) {
+            Ok(Some(page)) => {
+                bytes += page.len();
+                pages.insert(number, page);
+            }
+            Ok(None) if root.changes() == known_changes => return Err(slot.fail(Fault::Damaged)),
+            Ok(None) => {}
+            Err(error) => failure = Some(error),
+        }
+    }
+    let expiry = entry.expires_ms.map_or(Reply::Null, |ms| Reply::Integer(ms.cast_signed()));
+    let mut reply = vec![Reply::Bulk(entry.bytes.clone()), expiry];
+    reply.extend(
+        pages
+            .into_iter()
+            .flat_map(|(number, page)| [Reply::Integer(number.cast_signed()), Reply::Bulk(page)]),
+    );
+    failure.map_or(Ok(Reply::Array(reply)), Err)
+}
 
 /// The `CW.LOAD`s that store a collection, to be sent one after another. `id`: a random number.
 pub fn load_commands(

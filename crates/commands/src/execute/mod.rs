@@ -2,7 +2,7 @@
 
 mod executor;
 mod one_slot;
-pub(crate) mod paged;
+mod paged;
 mod script;
 mod several;
 pub(crate) mod transaction;

@@ -3,15 +3,16 @@
 use super::{Abort, executor::Executor};
 use crate::{
     Change, ChangeResult, Draft, Fault, PagedChange, SetReply, SlotDraft,
-    collection::{Root, SearchCursor, SearchStep, WhichTree, changed_pages, page_entry, read_page},
+    collection::{Root, SearchCursor, SearchStep, WhichTree, page_entry},
     command::Handler,
-    limits::{CHANGED_PAGE_BYTES, FETCH_BYTES, LOAD_EXPIRY_MS, SEARCH_BYTES},
+    cw::large::{LOAD_LOST, fetch_pages},
+    limits::{LOAD_EXPIRY_MS, SEARCH_BYTES},
     lists::ListSearch,
     reply::{error, ok},
     strings,
     table::resolve,
 };
-use alloc::{collections::BTreeMap, vec, vec::Vec};
+use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
     change::Entry,
@@ -21,10 +22,6 @@ use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
-
-/// The error of a load that must begin again.
-pub const LOAD_LOST: &str =
-    "TRYAGAIN storing the collection was interrupted for too long; nothing was applied";
 
 pub(super) fn apply(
     executor: &mut Executor<'_>,
@@ -62,12 +59,18 @@ pub(super) fn apply(
             })?
         }
         PagedChange::Fetch { generation, known_changes, wanted, tree } => executor
-            .on(key, |draft| fetch(draft.entry(), slot, (generation, known_changes), tree, &wanted))?,
+            .on(key, |draft| fetch_pages(draft.entry(), slot, (generation, known_changes), tree, &wanted))?,
         PagedChange::FetchHidden { root, wanted } => {
             let entry = Entry { bytes: root, expires_ms: None, typed: true };
             let root = Root::of(&entry).ok_or(Abort::Fault(Fault::Damaged))?;
             executor.on(key, |_| {
-                fetch(Some(&entry), slot, (root.generation(), root.changes()), WhichTree::First, &wanted)
+                fetch_pages(
+                    Some(&entry),
+                    slot,
+                    (root.generation(), root.changes()),
+                    WhichTree::First,
+                    &wanted,
+                )
             })?
         }
         PagedChange::Load { root, is_first, pages } => {
@@ -104,50 +107,6 @@ pub(super) fn limit_search(change: &mut Change, value: &Entry) {
         let (args, cursor) = (args.clone(), SearchCursor::default());
         *change = PagedChange::Search { budget_bytes: SEARCH_BYTES as u32, args, cursor }.into();
     }
-}
-
-/// Answers the root, its expiry, and the number and the bytes of each page. Null: the key has no root of this generation.
-pub(crate) fn fetch(
-    value: Option<&Entry>,
-    slot: &SlotDraft<'_>,
-    (generation, known_changes): (u64, u64),
-    tree: WhichTree,
-    wanted: &[(u64, u64)],
-) -> Result<Reply, WireError> {
-    let Some(entry) = value else { return Ok(Reply::Null) };
-    let Some(root) = Root::of(entry).filter(|root| root.generation() == generation) else {
-        return Ok(Reply::Null);
-    };
-    // After an error the other pages are asked for too, so that all that are not in memory are loaded together.
-    let changed = changed_pages(&root, tree, known_changes, slot, CHANGED_PAGE_BYTES);
-    let mut failure = changed.as_ref().err().cloned();
-    let mut pages: BTreeMap<u64, Bytes> = changed.into_iter().flatten().collect();
-    let mut bytes: usize = pages.values().map(Bytes::len).sum();
-    for &(number, version) in wanted {
-        if bytes >= FETCH_BYTES || slot.fault().is_some_and(|fault| fault != Fault::Unavailable) {
-            break;
-        }
-        if pages.contains_key(&number) {
-            continue;
-        }
-        match read_page(&root, number, version, slot) {
-            Ok(Some(page)) => {
-                bytes += page.len();
-                pages.insert(number, page);
-            }
-            Ok(None) if root.changes() == known_changes => return Err(slot.fail(Fault::Damaged)),
-            Ok(None) => {}
-            Err(error) => failure = Some(error),
-        }
-    }
-    let expiry = entry.expires_ms.map_or(Reply::Null, |ms| Reply::Integer(ms.cast_signed()));
-    let mut reply = vec![Reply::Bulk(entry.bytes.clone()), expiry];
-    reply.extend(
-        pages
-            .into_iter()
-            .flat_map(|(number, page)| [Reply::Integer(number.cast_signed()), Reply::Bulk(page)]),
-    );
-    failure.map_or(Ok(Reply::Array(reply)), Err)
 }
 
 /// `draft` is that of the temporary key.

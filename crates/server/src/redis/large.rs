@@ -132,7 +132,9 @@ pub(super) fn on_outcome(handler: &mut Handler<'_>, seq: Seq, outcome: Outcome) 
         {
             // An unfinished search goes on from its cursor.
             let search = echo_of(changed).and_then(|change| LargeSteps::instead_of(key, change, wall_ms));
-            search.or_else(|| whole(whole_read(read, wall_ms)))
+            // The client of `CW.FETCH` asks for fewer pages.
+            let is_fetch = read.args().get(0).is_some_and(|name| name.eq_ignore_ascii_case(b"cw.fetch"));
+            search.or_else(|| whole(whole_read(read, wall_ms))).filter(|_| !is_fetch)
         }
         // A read has no effect that could be unknown.
         (ReplyKind::PagedRead(_), &Outcome::Unknown { required, acked }) => {
