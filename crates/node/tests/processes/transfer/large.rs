@@ -192,7 +192,26 @@ fn a_collection_behind_a_newer_sibling_is_backed_up_and_exported() {
 
 #[test]
 #[ignore = "long: a list of more than 256 MiB"]
-fn a_collection_that_no_reply_can_hold_is_backed_up_and_exported() {
+fn a_collection_that_no_reply_can_hold_is_backed_up() {
+    move_huge_list(|cluster, pipe| {
+        let location = cluster.folder.path().join("backups").to_str().unwrap().to_owned();
+        succeed(cluster.cluster(0), &["backup", "--to", &location]);
+        say(pipe, "DEL huge");
+        succeed(cluster.cluster(0), &["restore", "--from", &location]);
+    });
+}
+
+#[test]
+#[ignore = "270 MB of JSON, for a release build"]
+fn by_hand_a_collection_that_no_reply_can_hold_is_exported() {
+    move_huge_list(|cluster, pipe| {
+        let lines = succeed(cluster.cluster(0), &["export"]);
+        say(pipe, "DEL huge");
+        import(cluster, &lines);
+    });
+}
+
+fn move_huge_list(out_and_in: fn(&TestCluster, &mut Pipe)) {
     let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     let (mut pipe, element) = (connect(cluster.plain(0)), |number| item(number).repeat(1_000));
@@ -201,13 +220,7 @@ fn a_collection_that_no_reply_can_hold_is_backed_up_and_exported() {
         pipe.call(&[b"RPUSH", b"huge", element(number).as_bytes()]).unwrap();
     }
     say(&mut pipe, &format!("PEXPIREAT huge {LATER_MS}"));
-    let location = cluster.folder.path().join("backups").to_str().unwrap().to_owned();
-    succeed(cluster.cluster(0), &["backup", "--to", &location]);
-    say(&mut pipe, "DEL huge");
-    succeed(cluster.cluster(0), &["restore", "--from", &location]);
-    let lines = succeed(cluster.cluster(0), &["export"]);
-    say(&mut pipe, "DEL huge");
-    import(&cluster, &lines);
+    out_and_in(&cluster, &mut pipe);
     assert_eq!(say(&mut pipe, "LLEN huge"), Reply::Integer(270));
     assert_eq!(say(&mut pipe, "PEXPIRETIME huge"), Reply::Integer(LATER_MS as i64));
     for number in 0..270 {
@@ -218,6 +231,7 @@ fn a_collection_that_no_reply_can_hold_is_backed_up_and_exported() {
 
     // Only a server reads a collection behind a newer sibling.
     say(&mut pipe, "CW.SET huge newer");
+    let location = cluster.folder.path().join("hidden").to_str().unwrap().to_owned();
     for command in [&["backup", "--to", &location][..], &["export"]] {
         let done = run(cluster.cluster(0), command);
         let is_explained =
