@@ -182,6 +182,8 @@ impl Context<'_> {
         let mut refused = Vec::new();
         for (&(slot, _), queue) in &mut parked.keys {
             refused.extend(queue.iter().filter_map(Task::requester).map(|(from, op)| (slot, from, op)));
+            let dropped = queue.iter().filter(|task| task.requester().is_some());
+            parked.background -= dropped.filter(|task| task.is_background()).count();
             queue.retain(|task| task.requester().is_none());
         }
         parked.tasks -= refused.len();
