@@ -180,7 +180,7 @@ pub struct ListRequest {
     pub from: Point,
     /// First and last slot of each range, ascending. Other slots are left out.
     pub ranges: Vec<(Slot, Slot)>,
-    /// Only keys of this database. `None`: of all. Any choice but database 0 needs protocol level V6.
+    /// Only keys of this database. `None`: of all. Any choice but database 0 needs protocol level V8Ready.
     pub database: Option<Database>,
     /// About how many keys the page should have. The answer has more if a slot has more, and fewer at the end of the cell.
     pub wanted: usize,

@@ -228,7 +228,7 @@ fn situation(shared: &Shared) -> Option<Situation> {
         })
         .collect();
     // Stricter than for databases: a server relies on there being no policy while any member could still run an old program.
-    let unready = peers.iter().find(|peer| membership.level(peer.member) < Some(ProtocolLevel::V6));
+    let unready = peers.iter().find(|peer| membership.level(peer.member) < Some(ProtocolLevel::V8Ready));
     let key_refusal = shared.allows_hidden_keys().err().or_else(|| {
         let member = unready?.member;
         Some(format!(

@@ -298,7 +298,7 @@ fn what_would_take_too_long_is_refused_as_a_whole() {
 #[test]
 fn a_proposer_that_has_not_heard_of_the_end_of_an_upgrade_asks_for_a_retry() {
     let push = Change::Command(Args::from_slices(&[b"rpush", b"list", b"a"])).encode();
-    for (level, code) in [(ProtocolLevel::V7, "ERR "), (ProtocolLevel::V8Ready, "TRYAGAIN ")] {
+    for (level, code) in [(ProtocolLevel::V5, "ERR "), (ProtocolLevel::V8Ready, "TRYAGAIN ")] {
         let changed =
             apply(&push, Target::alone(None), Conditions { level, ..Conditions::at(1_000) }, no_scripts);
         assert_eq!(changed.effect, Effect::None);

@@ -150,7 +150,7 @@ impl BodyRef<'_> {
         (receipt.epoch == epoch && receipt.required == 2).then_some(BodyRef::Changed { reply, acks })
     }
 
-    /// Whether the message is older than this form of it, which needs protocol level V7.
+    /// Whether the message is older than this form of it, which needs protocol level V8Ready.
     #[inline]
     pub fn is_forwarding(&self) -> bool {
         matches!(self, BodyRef::Forward { .. } | BodyRef::Changed { .. })

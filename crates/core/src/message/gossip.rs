@@ -78,6 +78,8 @@ pub(crate) const CONDITION: usize = HINTS + 1;
 const _: () = assert!(CONDITION < GOSSIP_LOADS);
 
 /// Which messages, records and commands a server knows. Each level includes the lower ones.
+///
+/// A release adds at most one level, and a ready level before it if the format of the folder changes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ProtocolLevel {
     /// Quorum reads and writes under one fixed layout. Release 818351a.
@@ -85,22 +87,16 @@ pub enum ProtocolLevel {
     /// Layout changes, levels and replicas by data centre, relayed writes, key listing, Paxos, overwrites, and frames with
     /// several messages. Release 5ee39405.
     V2,
-    /// Drain notices, proposers by routing map, and the messages and records that keep locks, watched keys and retry tokens
-    /// right at every consistency level.
-    V3,
-    /// Read-modify-writes that carry a command as its arguments.
-    V4,
-    /// TLS between servers, and the messages that spread the policy.
+    /// Drain notices, proposers by routing map, read-modify-writes that carry a command, TLS between servers, the messages of the
+    /// policy, and what keeps locks, watched keys and retry tokens right at every consistency level. Release a45fcef5 announces
+    /// this level while its folder has format 1.
     V5,
-    /// [Hidden keys](crate::key). A server announces this level only when its folder has a format that older programs refuse,
-    /// because they would put such keys into other slots.
-    V6,
-    /// The messages of the fast path for read-modify-writes.
-    V7,
-    /// The program knows V8, but its folder does not have the format for V8 yet. Adds no message.
+    /// [Hidden keys](crate::key), and the fast path for read-modify-writes. The folder has format 2, which older programs refuse
+    /// because they would put such keys into other slots. The program knows V8, and waits to raise the format again.
     V8Ready,
     /// Typed values, and the commands and messages for collections, blocking pops, publish/subscribe and eviction. A server
     /// announces this level only when its folder has a format that older programs refuse: they take a typed value for damage.
+    /// Release a45fcef5.
     V8,
 }
 
@@ -111,12 +107,8 @@ impl ProtocolLevel {
     /// The gossip bits that each level adds, newest first. Older servers test single bits, so all of them are sent.
     const LEVELS: &[(ProtocolLevel, u64)] = &[
         (ProtocolLevel::V8, 1 << 16),
-        (ProtocolLevel::V8Ready, 1 << 15),
-        (ProtocolLevel::V7, 0b100_0000_0000_0000),
-        (ProtocolLevel::V6, 0b10_0000_0000_0000),
-        (ProtocolLevel::V5, 0b1_0000_0000_0000),
-        (ProtocolLevel::V4, 0b1000_0000_0000),
-        (ProtocolLevel::V3, 0b100_0000_0000),
+        (ProtocolLevel::V8Ready, 0b111 << 13),
+        (ProtocolLevel::V5, 0b111 << 10),
         (ProtocolLevel::V2, 0b11_1001_1111),
     ];
 
@@ -288,15 +280,12 @@ impl GossipMessage {
 
 #[cfg(test)]
 mod tests {
-    use super::ProtocolLevel::{self, V1, V2, V3, V4, V5, V6, V7, V8, V8Ready};
+    use super::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready};
 
     #[test]
     fn levels_keep_their_released_bits_and_partial_bits_count_as_the_level_below() {
-        assert_eq!(
-            [V1, V2, V3, V4, V5, V6, V7, V8Ready, V8].map(ProtocolLevel::bits),
-            [0, 927, 1951, 3999, 8095, 16287, 32671, 65439, 130_975]
-        );
-        assert_eq!([0, 415, 927, 1024, 1951, 3999].map(ProtocolLevel::from_bits), [V1, V1, V2, V1, V3, V4]);
+        assert_eq!([V1, V2, V5, V8Ready, V8].map(ProtocolLevel::bits), [0, 927, 8095, 65439, 130_975]);
+        assert_eq!([0, 415, 927, 1024, 3999, 32671].map(ProtocolLevel::from_bits), [V1, V1, V2, V1, V2, V5]);
         assert_eq!(ProtocolLevel::from_bits(u64::MAX), ProtocolLevel::CURRENT);
     }
 }

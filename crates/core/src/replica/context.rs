@@ -279,7 +279,7 @@ impl Context<'_> {
     /// Whether storage accepts a write for this use. Deletes may use the reserved disk space only if all members have
     /// protocol level 3.
     pub(crate) fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
-        let is_older = usage == SpaceUse::Delete && !self.all_speak(ProtocolLevel::V3);
+        let is_older = usage == SpaceUse::Delete && !self.all_speak(ProtocolLevel::V5);
         self.store.admits_for(if is_older { SpaceUse::Data } else { usage })
     }
 
@@ -291,7 +291,7 @@ impl Context<'_> {
 
     /// Whether the disk is full, as this server reports it to its peers.
     pub(crate) fn reports_full(&mut self) -> bool {
-        let is_full = self.all_speak(ProtocolLevel::V3) && self.admits() == Err(Refusal::DiskFull);
+        let is_full = self.all_speak(ProtocolLevel::V5) && self.admits() == Err(Refusal::DiskFull);
         let since_ms = &mut self.replica.full_since_ms;
         *since_ms = is_full.then(|| since_ms.unwrap_or(self.now.mono_ms));
         is_full

@@ -89,7 +89,7 @@ pub(crate) fn may_answer_early(slot: Slot, level: Level, cx: &Context<'_>) -> bo
 
 /// The other owners, if it is enough to name a decided write to them. An owner that is down needs a hint with the write.
 pub(crate) fn owners_to_notify(slot: Slot, write: &Write, level: Level, cx: &Context<'_>) -> Option<Members> {
-    let is_usual = cx.all_speak(ProtocolLevel::V7)
+    let is_usual = cx.all_speak(ProtocolLevel::V8Ready)
         && may_answer_early(slot, level, cx)
         && write.epoch == cx.layout.epoch();
     let others = cx.layout.two_other_owners(slot, cx.config.me)?;

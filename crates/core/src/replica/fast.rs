@@ -215,7 +215,7 @@ impl Context<'_> {
                 None
             } else if before.is_lasting() && after.is_lasting() && write.lo == write.dot.counter {
                 Some((stored.slice(..before.head), change, self.replica.copies.of(&encoded)))
-            } else if self.all_speak(ProtocolLevel::V7) {
+            } else if self.all_speak(ProtocolLevel::V8Ready) {
                 let length = encoded.len();
                 encoded.push(WITH_DIGEST);
                 encoded.extend_from_slice(&old.digest.to_le_bytes());

@@ -28,7 +28,7 @@ impl Scene {
         let owners = owners(&cluster, "k");
         let others = (1..=servers).filter(|server| !owners.contains(server)).collect();
         let mut scene = Scene { cluster, owners, others, bug };
-        scene.speak(ProtocolLevel::V7);
+        scene.speak(ProtocolLevel::V8Ready);
         scene.cluster.pass(4_000);
         scene
     }
@@ -84,7 +84,7 @@ impl Scene {
 
     fn start_again(&mut self, server: u32) {
         self.cluster.start_again(server, self.bug);
-        self.speak(ProtocolLevel::V7);
+        self.speak(ProtocolLevel::V8Ready);
     }
 
     /// Delivers everything, and returns the kinds of the messages in order.
@@ -149,7 +149,7 @@ fn nothing_is_attached_for_older_members_at_level_all_or_without_a_write() {
     assert_eq!(scene.messages(), ["Prepare", "Prepare", "Vote", "Vote"]);
     scene.cluster.begin(a, "k", change("+1"), level(3, false));
     assert_eq!(scene.messages()[0], "Prepare");
-    scene.speak(ProtocolLevel::V6);
+    scene.speak(ProtocolLevel::V5);
     scene.cluster.pass(1_100);
     let ticket = scene.first("+1");
     assert_eq!((&scene.messages()[0][..], &scene.reply(ticket)[..]), ("Prepare", "3"));
@@ -411,8 +411,8 @@ fn a_doubled_proposal_is_not_accepted_after_it_was_declined() {
 #[test]
 fn a_duplicate_of_a_refused_proposal_does_not_apply_its_change_twice() {
     let (mut scene, [_, b, c]) = Scene::three(Bug::None);
-    // Below V7 the proposal is a message of its own.
-    scene.speak(ProtocolLevel::V6);
+    // Below V8Ready the proposal is a message of its own.
+    scene.speak(ProtocolLevel::V5);
     let ticket = scene.first("+1");
     let is_accept = |body: &Body| matches!(body, Body::Accept { .. });
     while !scene.cluster.queue.iter().any(|(.., message)| is_accept(&message.body)) {

@@ -33,7 +33,7 @@ pub(super) fn start_at(protocol: ProtocolLevel, servers: u32, bug: Bug) -> (Clus
 }
 
 pub(super) fn start(bug: Bug) -> (Cluster, [u32; 3]) {
-    start_at(ProtocolLevel::V7, 3, bug)
+    start_at(ProtocolLevel::V8Ready, 3, bug)
 }
 
 /// Runs a request for `k` until it is answered, and returns its commits, which are not delivered.
@@ -89,7 +89,8 @@ fn a_commit_has_no_value_no_answer_and_no_operation() {
 
 #[test]
 fn older_members_and_the_level_all_get_the_write() {
-    for (protocol, level) in [(ProtocolLevel::V6, Level::DEFAULT), (ProtocolLevel::V7, level(3, false))] {
+    for (protocol, level) in [(ProtocolLevel::V5, Level::DEFAULT), (ProtocolLevel::V8Ready, level(3, false))]
+    {
         let (mut cluster, owners) = start_at(protocol, 3, Bug::None);
         let ticket = cluster.begin(owners[0], "k", change("+1"), level);
         let held = settle_without(&mut cluster, |it| matches!(it, Body::Decided { .. } | Body::Write { .. }));
@@ -145,7 +146,7 @@ fn an_owner_without_the_proposal_gets_the_write() {
 
 #[test]
 fn an_owner_that_is_down_gets_a_hint() {
-    let (mut cluster, owners) = start_at(ProtocolLevel::V7, 5, Bug::None);
+    let (mut cluster, owners) = start_at(ProtocolLevel::V8Ready, 5, Bug::None);
     cluster.stop(owners[2]);
     cluster.run(owners[0], "k", change("+1"), Level::DEFAULT);
     cluster.start_again(owners[2], Bug::None);
@@ -250,7 +251,7 @@ fn a_delete_is_sent_whole_if_an_owner_may_lack_its_proposal() {
 
 #[test]
 fn a_read_waits_at_an_owner_that_has_promised_the_same_ballot_to_itself() {
-    let (mut cluster, [first, second, third]) = start_at(ProtocolLevel::V6, 3, Bug::None);
+    let (mut cluster, [first, second, third]) = start_at(ProtocolLevel::V5, 3, Bug::None);
     cluster.set(first, "k", "1", Basis::Plain, level(3, false));
     cluster.link(second, first, LinkState::Down);
     cluster.pass(10);

@@ -85,7 +85,7 @@ fn slow_replicas(cluster: &Cluster) -> u64 {
 
 #[test]
 fn new_deleted_and_expiring_keys_get_the_whole_record() {
-    let mut cluster = cluster_at(ProtocolLevel::V7, Bug::None);
+    let mut cluster = cluster_at(ProtocolLevel::V8Ready, Bug::None);
     let write = |cluster: &mut Cluster, at, op, value| {
         let slow = slow_replicas(cluster);
         assert_eq!((overwrites_sent(cluster, at, op), slow_replicas(cluster)), (2, slow), "{value}");
@@ -105,7 +105,7 @@ fn new_deleted_and_expiring_keys_get_the_whole_record() {
 
 #[test]
 fn a_write_of_a_new_key_does_not_replace_a_record_that_its_coordinator_lacks() {
-    let mut cluster = cluster_at(ProtocolLevel::V7, Bug::None);
+    let mut cluster = cluster_at(ProtocolLevel::V8Ready, Bug::None);
     cluster.begin(1, "k", expiring("late", 0), TWO);
     let late = cluster.hold(|body| matches!(body, Body::Overwrite { .. }));
     cluster.pass(10);
@@ -120,7 +120,7 @@ fn a_write_of_a_new_key_does_not_replace_a_record_that_its_coordinator_lacks() {
 #[test]
 fn a_write_that_claims_unused_counters_is_stored_whole_or_joined() {
     for gone in [0, 3, 7] {
-        let mut cluster = cluster_at(ProtocolLevel::V7, Bug::None);
+        let mut cluster = cluster_at(ProtocolLevel::V8Ready, Bug::None);
         let actor = Some(Actor { member: MemberNumber(1), incarnation: 1 });
         let mut meta = Vec::new();
         SlotMeta { actor, used: 7, gone, ..SlotMeta::default() }.encode(&mut meta);

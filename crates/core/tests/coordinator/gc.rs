@@ -193,7 +193,7 @@ fn full_disks_collect_what_is_deleted_or_has_expired() {
     cluster
         .servers
         .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V3)));
+        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V5)));
     set(&mut cluster, 1, "{a}deleted", "v");
     // The third owner is full first, and misses writes of the slot.
     cluster.servers[2].store.is_in_reserve = true;

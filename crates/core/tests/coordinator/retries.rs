@@ -153,7 +153,7 @@ fn upgraded() -> Cluster {
     cluster
         .servers
         .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V3)));
+        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V5)));
     cluster.pass(100);
     cluster
 }
@@ -194,7 +194,7 @@ fn a_token_in_use_outlasts_its_first_hour() {
     cluster
         .servers
         .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V3)));
+        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V5)));
     cluster.pass_with_disks(300);
     assert_eq!(count(&mut cluster, 1, 1).as_deref(), Some("1"));
     for number in 1..=4 {
@@ -216,7 +216,7 @@ fn the_second_form_waits_for_all_members_and_then_stays() {
     for (number, all_can, by_use) in [(1, false, false), (2, true, true), (3, false, true)] {
         cluster.servers.iter_mut().for_each(|server| {
             server.shard.set_protocol(ClusterProtocol::exactly(if all_can {
-                ProtocolLevel::V3
+                ProtocolLevel::V5
             } else {
                 ProtocolLevel::V2
             }))

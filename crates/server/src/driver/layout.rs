@@ -90,7 +90,7 @@ impl Driver {
             let topology = self
                 .shared
                 .topology()
-                .filter(|_| self.shared.membership().protocol().at_most >= ProtocolLevel::V3);
+                .filter(|_| self.shared.membership().protocol().at_most >= ProtocolLevel::V5);
             core.set_routing_map(topology.map(|topology| Arc::clone(&topology.map)));
             self.proposers_map = Some(number);
         }

@@ -131,7 +131,8 @@ impl Link {
 
     /// Records the lowest protocol level of the members, as gossip reports it.
     pub(super) fn note_protocol(&mut self, level: ProtocolLevel) {
-        for (count, least) in self.batch_confirmations.iter_mut().zip([ProtocolLevel::V2, ProtocolLevel::V7])
+        for (count, least) in
+            self.batch_confirmations.iter_mut().zip([ProtocolLevel::V2, ProtocolLevel::V8Ready])
         {
             *count = if level >= least { count.saturating_add(1) } else { 0 };
         }

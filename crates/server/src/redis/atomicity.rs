@@ -38,7 +38,7 @@ pub(super) fn plan(
     watched: &Watched,
 ) -> Result<(ExecPlan, bool), WireError> {
     let protocol = driver.shared.membership().protocol();
-    let has_command_code = protocol.at_least >= ProtocolLevel::V4;
+    let has_command_code = protocol.at_least >= ProtocolLevel::V5;
     let (allows_batches, is_atomic_alone) =
         (driver.shared.allows_batches(), Call::is_atomic_alone(calls, watched));
     // A change for one key would not make the later commands of the connection wait for the other keys.

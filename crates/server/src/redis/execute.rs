@@ -117,7 +117,7 @@ fn returns_value(command: &Command) -> bool {
 pub(super) fn protocol_level(change: &Change) -> ProtocolLevel {
     match change {
         _ if change.carries_collection() => ProtocolLevel::V8,
-        _ if change.needs_command_code() => ProtocolLevel::V4,
+        _ if change.needs_command_code() => ProtocolLevel::V5,
         _ => ProtocolLevel::V2,
     }
 }

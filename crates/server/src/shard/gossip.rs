@@ -206,7 +206,7 @@ impl GossipHost {
         }
         let protocol = driver.shared.membership().protocol();
         driver.core_mut().expect("checked above").set_protocol(protocol);
-        self.knows_versions = protocol.at_least >= ProtocolLevel::V3 || protocol.at_most < ProtocolLevel::V3;
+        self.knows_versions = protocol.at_least >= ProtocolLevel::V5 || protocol.at_most < ProtocolLevel::V5;
         if self.knows_versions && self.gossip.is_some() {
             driver.shared.mailboxes.broadcast(|| ShardMessage::VersionsKnown);
         }

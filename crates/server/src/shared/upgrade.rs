@@ -1,7 +1,7 @@
 //! The last steps of an upgrade from a program that does not know hidden keys or typed values.
 //!
 //! Such a program would put hidden keys into other slots, ignore the users, and take typed values for damage. So a server announces
-//! [`ProtocolLevel::V6`] or [`ProtocolLevel::V8`] only when that program refuses its folder, and the new data waits for all members to
+//! [`ProtocolLevel::V8Ready`] or [`ProtocolLevel::V8`] only when that program refuses its folder, and the new data waits for all members to
 //! announce the level. The format is raised when no member runs that program any more: until then each server can be set back.
 
 use super::{Control, MembershipView, Shared};
@@ -50,10 +50,10 @@ impl Upgrade {
     fn follow(&self, lowest: ClusterProtocol, highest: ProtocolLevel) -> Option<FormatVersion> {
         // A member at V5 raises its format within a moment, so it does not end what has begun.
         let needed =
-            if self.allows_hidden_keys.load(Relaxed) { ProtocolLevel::V5 } else { ProtocolLevel::V6 };
+            if self.allows_hidden_keys.load(Relaxed) { ProtocolLevel::V5 } else { ProtocolLevel::V8Ready };
         self.allows_hidden_keys.store(self.format() >= 2 && lowest.at_most >= needed, Relaxed);
         let (next, ready, raised) = match self.format() {
-            ..=1 => (FormatVersion::V2, ProtocolLevel::V5, ProtocolLevel::V6),
+            ..=1 => (FormatVersion::V2, ProtocolLevel::V5, ProtocolLevel::V8Ready),
             2 => (FormatVersion::V3, ProtocolLevel::V8Ready, ProtocolLevel::V8),
             _ => return None,
         };
@@ -118,21 +118,21 @@ mod tests {
         let step = |lowest, highest| {
             (upgrade.follow(lowest, highest).is_some(), upgrade.allows_hidden_keys.load(Relaxed))
         };
-        assert_eq!(step(ClusterProtocol::exactly(V2), V6), (false, false));
+        assert_eq!(step(ClusterProtocol::exactly(V2), V8Ready), (false, false));
         assert_eq!(step(unheard(V5), V5), (false, false));
-        assert_eq!(step(unheard(V5), V6), (true, false));
+        assert_eq!(step(unheard(V5), V8Ready), (true, false));
         assert_eq!(step(ClusterProtocol::exactly(V5), V5), (true, false));
         assert_eq!(upgrade.own_level(), V5);
         upgrade.note_raised(FormatVersion::V2);
         assert_eq!(upgrade.own_level(), V8Ready);
-        assert_eq!(step(ClusterProtocol::exactly(V5), V6), (false, false));
-        assert_eq!(step(ClusterProtocol::exactly(V6), V6), (false, true));
+        assert_eq!(step(ClusterProtocol::exactly(V5), V8Ready), (false, false));
+        assert_eq!(step(ClusterProtocol::exactly(V8Ready), V8Ready), (true, true));
     }
 
     #[test]
     fn format_3_waits_until_every_member_has_been_seen_with_a_program_that_reads_it() {
         let upgrade = started(FormatVersion::V2);
-        assert_eq!(upgrade.follow(ClusterProtocol::exactly(V7), V8), None);
+        assert_eq!(upgrade.follow(ClusterProtocol::exactly(V5), V8), None);
         assert_eq!(upgrade.follow(unheard(V8Ready), V8Ready), None);
         assert_eq!(upgrade.follow(unheard(V8Ready), V8), Some(FormatVersion::V3));
         assert_eq!(upgrade.follow(ClusterProtocol::exactly(V8Ready), V8Ready), Some(FormatVersion::V3));
@@ -144,9 +144,9 @@ mod tests {
     fn only_an_old_program_takes_hidden_keys_away() {
         let upgrade = started(FormatVersion::V2);
         for (lowest, allowed) in
-            [(unheard(V6), true), (unheard(V5), true), (unheard(V4), false), (unheard(V6), true)]
+            [(unheard(V8Ready), true), (unheard(V5), true), (unheard(V2), false), (unheard(V8Ready), true)]
         {
-            assert_eq!(upgrade.follow(lowest, V6), None);
+            assert_eq!(upgrade.follow(lowest, V8Ready), None);
             assert_eq!(upgrade.allows_hidden_keys.load(Relaxed), allowed, "{lowest:?}");
         }
     }

@@ -240,7 +240,7 @@ impl Proposer<'_> {
         );
         // The client of a checked write must learn of every existing value.
         let is_checked = matches!(rmw.request, RmwRequest::Replace(..));
-        let current = base.is_current && !is_checked && cx.all_speak(ProtocolLevel::V3);
+        let current = base.is_current && !is_checked && cx.all_speak(ProtocolLevel::V5);
         let proposal =
             Proposal { watermark: base.watermarks.watermark, repeats, current, write: Arc::new(write) };
         rmw.followers = Some(requests.iter().skip(1).map(|(follower, _)| *follower).collect());

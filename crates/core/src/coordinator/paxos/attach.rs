@@ -98,7 +98,7 @@ pub(super) fn may_attach(operation: &Operation, cx: &Context<'_>) -> bool {
         || cx.config.bug.is(Bug::AttachedWithFiveOwners))
         && !operation.level.need.is_by_dc()
         && cx.layout_record.next().is_none()
-        && cx.all_speak(ProtocolLevel::V7)
+        && cx.all_speak(ProtocolLevel::V8Ready)
 }
 
 /// Shows a proposal to the owners that are stopping. They are not asked to vote, but a proposer among them needs every proposal for its
@@ -106,7 +106,7 @@ pub(super) fn may_attach(operation: &Operation, cx: &Context<'_>) -> bool {
 pub(super) fn show_to_stopping(op: OpId, slot: Slot, write: &Write, left_ms: u32, cx: &mut Context<'_>) {
     let stops = |owner: &MemberNumber| cx.liveness.is_up(*owner) && cx.liveness.is_stopping(*owner);
     let stopping: Members = cx.counted_owners(slot).iter().copied().filter(stops).collect();
-    if !stopping.is_empty() && cx.all_speak(ProtocolLevel::V7) {
+    if !stopping.is_empty() && cx.all_speak(ProtocolLevel::V8Ready) {
         let (watermarks, write) = (Watermarks::default(), cx.encode_attached(write));
         cx.send_all(
             stopping,

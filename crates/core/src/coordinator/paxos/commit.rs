@@ -77,8 +77,8 @@ impl Coordinator {
             self.paxos.hot.insert(&key, write.dot, cx);
         }
         let existed = matches!(self.operations.get(op).map(|it| &it.kind), Some(OperationKind::Write(it)) if it.existed);
-        // Before V7, lists of keys leave out proposals. Then an early reply requires that the key has a value before and after the write.
-        let is_listed = existed && write.has_value() || cx.all_speak(ProtocolLevel::V7);
+        // Before V8Ready, lists of keys leave out proposals. Then an early reply requires that the key has a value before and after the write.
+        let is_listed = existed && write.has_value() || cx.all_speak(ProtocolLevel::V8Ready);
         let early = (is_stored && is_listed).then(|| self.early_reply(op, &write, cx)).flatten();
         let operation = self.operations.in_flight(op);
         let (level, is_missed) =

@@ -210,7 +210,7 @@ pub(super) fn repeat(results: Results, base: &Record, cx: &Context<'_>) -> Appli
 
 fn mark_repeat(mut applied: Applied, base: &Record, cx: &Context<'_>) -> Applied {
     // Clients that watch the key must not mistake a write that repeats the value for a modification.
-    let repeated = (applied.payload.is_none() && cx.all_speak(ProtocolLevel::V3)).then(|| Repeated::of(base));
+    let repeated = (applied.payload.is_none() && cx.all_speak(ProtocolLevel::V5)).then(|| Repeated::of(base));
     if repeated != applied.retries.as_ref().and_then(|retries| retries.repeated) {
         let retries = Arc::make_mut(applied.retries.get_or_insert_default());
         (retries.by_use, retries.repeated) = (true, repeated);
@@ -266,7 +266,7 @@ fn apply_each(
         if let RmwRequest::Once(token, _) = request {
             let retries = Arc::make_mut(retries.get_or_insert_default());
             let floor = retries.floor;
-            retries.by_use |= cx.all_speak(ProtocolLevel::V3);
+            retries.by_use |= cx.all_speak(ProtocolLevel::V5);
             retries.note(*token, &result.reply.slice(result.unstored_bytes..), wall_ms);
             if cx.config.bug.is(Bug::RetryFloorStays) {
                 retries.floor = floor;

@@ -27,7 +27,7 @@ fn start(servers: u32, bug: Bug) -> (Cluster, [u32; 3], Vec<u32>) {
     cluster
         .servers
         .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V3)));
+        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V5)));
     cluster.pass(4_000);
     let owners: [u32; 3] = owners(&cluster, "k").try_into().expect("three owners");
     (cluster, owners, (1..=servers).filter(|server| !owners.contains(server)).collect())

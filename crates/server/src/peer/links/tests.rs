@@ -149,11 +149,11 @@ fn a_peer_that_may_run_an_older_version_gets_no_batches() {
             links.connect(PEER, 0, session, output).expect("it is needed");
             for _ in 0..BATCHES_AFTER_CHECKS {
                 assert_eq!(are_batched(&mut links), [false, false]);
-                links.note_protocol(ProtocolLevel::V7);
+                links.note_protocol(ProtocolLevel::V8Ready);
             }
             assert_eq!(are_batched(&mut links), [true, true]);
         }
-        links.note_protocol(ProtocolLevel::V6);
+        links.note_protocol(ProtocolLevel::V5);
         assert_eq!(are_batched(&mut links), [true, false]);
         links.note_protocol(ProtocolLevel::V1);
         assert_eq!(are_batched(&mut links), [false, false]);
