@@ -5,7 +5,7 @@ use crate::{
     Credentials,
     client::{Client, connect},
     error::{Result, err},
-    view::{Identified, MemberView, Mismatch, StatusView},
+    view::{Identified, MemberView, Mismatch, StatusView, WeakeningView},
 };
 use clockwise_core::{layout::Member, layout_log::LayoutRecord};
 use serde_json::Value;
@@ -82,6 +82,11 @@ impl Survey {
     /// Whether a change of the cluster is under way.
     pub fn changes(&self) -> bool {
         self.record.as_ref().is_some_and(|record| record.next().is_some())
+    }
+
+    /// What has run with a weaker guarantee than in Redis, over all servers that answer.
+    pub fn weakenings(&self) -> Vec<WeakeningView> {
+        WeakeningView::merge(self.views().flat_map(|(_, view)| &view.weakenings))
     }
 }
 

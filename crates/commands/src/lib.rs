@@ -10,6 +10,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`limits`], `args`, `reply`, `expiry`, `metric` | limits, reading arguments, making replies, labels of the metrics |
+//! | `weakening` | the ways in which a command can be weaker than in Redis |
 //! | `slot_draft` | the keys of a slot while a change works on them |
 //! | [`collection`] | the stored forms of hashes, sets, sorted sets and lists: inline, and in pages |
 //! | [`rdb`] | the payloads of `DUMP` and `RESTORE` |
@@ -61,6 +62,7 @@ mod steps;
 mod stored;
 mod strings;
 mod table;
+mod weakening;
 
 pub use args::Keys;
 pub use blocking::{Notice, PopFinding, WaitList, WaiterId};
@@ -111,3 +113,4 @@ pub use steps::{
     watched::{Observation, Watch, Watched, watched_bytes},
 };
 pub use table::{COMMANDS, all_specs, describe::write_help, find, resolve, unsupported};
+pub use weakening::Weakening;

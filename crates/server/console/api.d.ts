@@ -25,6 +25,14 @@ export interface Finding {
   command: string | null;
 }
 
+export interface Weakening {
+  kind: string;
+  message: string;
+  remedy: string;
+  count: number;
+  clients: { server: string; address: string; name: string; library: string; user: string; command: string; age_ms: number }[];
+}
+
 export interface TrafficPoint {
   time_ms: number;
   reads: number;
@@ -42,6 +50,7 @@ export interface Cluster {
   grade: Grade;
   summary: string;
   findings: Finding[];
+  weakenings: Weakening[];
   servers: { name: string; state: string; safe_to_stop: boolean | null; not_safe_to_stop: string | null }[];
   slots: SlotCounts;
   keys: number;

@@ -14,6 +14,7 @@ mod scale;
 mod settings;
 mod status;
 mod tls;
+mod weakening;
 
 pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
 pub use collection::{CollectionView, Element, is_text};
@@ -33,6 +34,7 @@ pub use status::{
     ClockView, DefaultUserView, GossipView, HealthView, HintsView, LoadView, MemberView, StatusView, WaitView,
 };
 pub use tls::TlsView;
+pub use weakening::{WeakenedClient, WeakeningView};
 
 /// The refusal of `CW.BACKUP` while another backup uses the server's snapshot.
 pub const BACKUP_UNDER_WAY: &str = "a backup is being made already: wait until it is done";

@@ -61,6 +61,9 @@ pub struct StatusView {
     /// When the server was last told of a good backup, in milliseconds since 1970; `null` if never.
     #[serde(default)]
     pub last_backup_ms: Option<u64>,
+    /// The kinds of commands that have run with a weaker guarantee than in Redis.
+    #[serde(default)]
+    pub weakenings: Vec<super::WeakeningView>,
     /// All metrics.
     pub metrics: MetricsSnapshot,
 }

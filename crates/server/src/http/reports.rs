@@ -33,7 +33,7 @@ pub(super) fn routes() -> Router<Arc<dyn Served>> {
     Router::new()
         .route("/v1/openapi.json", get(openapi))
         .route("/v1/whoami", get(who_am_i))
-        .route("/v1/cluster", get(|served, head| surveyed(served, head, STATUS, report::cluster)))
+        .route("/v1/cluster", get(cluster))
         .route("/v1/servers", get(|served, head| surveyed(served, head, STATUS, report::servers)))
         .route("/v1/events", get(|served, head| surveyed(served, head, STATUS, report::events)))
         .route("/v1/change", get(|served, head| surveyed(served, head, CHANGE, report::change)))
@@ -86,6 +86,15 @@ async fn surveyed(
     guard::parameters(&head.uri, &[])?;
     let snapshot = reports(&*served)?.snapshot().await.ok_or_else(stopping)?;
     answer(&viewer, move || show(&snapshot)).await
+}
+
+async fn cluster(State(served): Backend, head: Parts) -> Answer {
+    let viewer = Viewer::of_status(&*served, &head).await?;
+    viewer.require(STATUS)?;
+    guard::parameters(&head.uri, &[])?;
+    let may_list_clients = viewer.may(Listing::Clients.command());
+    let snapshot = reports(&*served)?.snapshot().await.ok_or_else(stopping)?;
+    answer(&viewer, move || report::cluster(&snapshot, may_list_clients)).await
 }
 
 async fn ring(State(served): Backend, head: Parts) -> Answer {

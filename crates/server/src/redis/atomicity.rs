@@ -1,8 +1,9 @@
 //! Chooses how the commands of a transaction run, and counts or refuses a transaction that is not atomic.
 
-use crate::{driver::Driver, settings::NonAtomicTransactions};
+use super::connection::Connection;
+use crate::{driver::Driver, settings::NonAtomicTransactions, shared::ClientDescription};
 use bytes::Bytes;
-use clockwise_commands::{Call, Change, Fault, Guarded, Watched};
+use clockwise_commands::{Call, Change, Fault, Guarded, Watched, Weakening};
 use clockwise_core::gossip::ProtocolLevel;
 use clockwise_wire::{error::WireError, resp::Args};
 
@@ -22,11 +23,14 @@ pub(super) enum ExecPlan {
 
 /// Call this before the first command of a transaction that is not atomic. Counts the transaction, or returns the error with
 /// which the settings refuse it.
-pub(super) fn admit_non_atomic(driver: &Driver) -> Result<(), &'static str> {
+pub(super) fn admit_non_atomic(driver: &Driver, client: &Connection) -> Result<(), &'static str> {
     if driver.shared.settings.non_atomic_transactions == NonAtomicTransactions::Refuse {
         return Err(NOT_ATOMIC);
     }
-    driver.metrics.non_atomic_transactions.one();
+    driver.shared.weakenings.record(Weakening::NonAtomicTransaction, "exec", || {
+        let session = &client.session;
+        ClientDescription::new(client.remote, &session.name, &session.library, session.login.name())
+    });
     Ok(())
 }
 

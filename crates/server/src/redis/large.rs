@@ -148,7 +148,7 @@ pub(super) fn on_outcome(handler: &mut Handler<'_>, seq: Seq, outcome: Outcome) 
         (ReplyKind::Change, Outcome::Changed(changed)) => {
             let change = echo_of(changed);
             if matches!(change, Some(Change::Transaction(_)))
-                && let Err(text) = admit_non_atomic(handler.driver)
+                && let Err(text) = admit_non_atomic(handler.driver, handler.client)
             {
                 return Some(Outcome::Changed(RmwAnswer {
                     reply: ChangeResult::error(text).encode(),

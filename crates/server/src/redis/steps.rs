@@ -283,7 +283,7 @@ impl Handler<'_> {
             Step::Begin(unchanged) => {
                 let transaction = pending.transaction.take().filter(|_| unchanged);
                 if transaction.as_ref().is_some_and(|pending| pending.is_split)
-                    && let Err(text) = admit_non_atomic(self.driver)
+                    && let Err(text) = admit_non_atomic(self.driver, self.client)
                 {
                     return finish_with(self, seq, |writer| writer.error(text));
                 }

@@ -264,7 +264,7 @@ impl Handler<'_> {
             return self.start_steps(Steps::Compare { watched }, Some(transaction));
         }
         if transaction.is_split
-            && let Err(text) = atomicity::admit_non_atomic(self.driver)
+            && let Err(text) = atomicity::admit_non_atomic(self.driver, self.client)
         {
             return self.reply(|writer| writer.error(text));
         }

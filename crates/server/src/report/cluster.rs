@@ -4,13 +4,17 @@ use super::{Snapshot, ring, servers, traffic};
 use clockwise_admin::{
     findings::{Cause, Finding, Findings, Grade, unsafe_to_stop_of},
     survey::{Survey, Surveyed},
-    view::MetricGroup,
+    view::{MetricGroup, WeakeningView},
 };
 use serde_json::{Value, json};
 
-pub(crate) fn cluster(snapshot: &Snapshot) -> Value {
+pub(crate) fn cluster(snapshot: &Snapshot, may_list_clients: bool) -> Value {
     let (survey, own) = (&snapshot.survey, &snapshot.survey.first.view);
     let findings = Findings::of(survey);
+    let mut weakenings = survey.weakenings();
+    if !may_list_clients {
+        weakenings.iter_mut().for_each(WeakeningView::hide_clients);
+    }
     let known = || snapshot.answers.iter().map(|(name, answer)| (name, &answer.status));
     let expiry = known().filter_map(|(name, view)| Some((servers::certificate_expiry_ms(view)?, name))).min();
     let server = |server: &Surveyed| {
@@ -34,6 +38,7 @@ pub(crate) fn cluster(snapshot: &Snapshot) -> Value {
         "grade": findings.grade().name(),
         "summary": summary(findings.grade()),
         "findings": findings.iter().filter(|it| !is_repetition(survey, it)).map(finding).collect::<Vec<_>>(),
+        "weakenings": weakenings,
         "servers": survey.servers.iter().map(server).collect::<Vec<_>>(),
         "slots": ring::slot_counts(snapshot),
         "keys": keys(survey),

@@ -39,8 +39,8 @@ pub use text::read_text;
 pub use tls::{AuthClients, CertificateField, TlsMode, TlsSettings};
 pub(crate) use words::need_text;
 pub use words::{
-    DurabilityName, LogFormat, NonAtomicTransactions, PeerEncryption, compression_text, durability_text,
-    parse_compression, parse_level, rmw_text,
+    DurabilityName, LogFormat, NonAtomicTransactions, PeerEncryption, WritesInPieces, compression_text,
+    durability_text, parse_compression, parse_level, rmw_text,
 };
 
 use crate::limits::CLIENT_MEMORY_BYTES;
@@ -278,6 +278,10 @@ settings! {
         /// commands one after another, and `refuse` answers an error [default: allow]
         #[arg(ignore_case = true)]
         non_atomic_transactions: NonAtomicTransactions = NonAtomicTransactions::Allow => NonAtomicTransactions, "WHAT", "CLOCKWISE_NON_ATOMIC_TRANSACTIONS";
+        /// What happens to a write that is too large to be atomic, such as SADD of many thousand members: `allow` runs it in
+        /// pieces, and `refuse` answers an error [default: allow]
+        #[arg(ignore_case = true)]
+        writes_in_pieces: WritesInPieces = WritesInPieces::Allow => WritesInPieces, "WHAT", "CLOCKWISE_WRITES_IN_PIECES";
         /// Most entries that are shown of the vector clock of a value. It has nothing to do with the time of day [default: 10]
         clock_threshold: usize = CLOCK_PAIRS => usize, "N", "CLOCKWISE_CLOCK_THRESHOLD";
     }

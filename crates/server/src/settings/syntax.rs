@@ -5,7 +5,7 @@ use super::{
     AuthClients, ByteSize, CertificateField, DurabilityName, Eviction, LogFormat, PeerEncryption, TlsMode,
     parse_compression, parse_level, parse_ms,
     run_time::Value,
-    words::{NonAtomicTransactions, RmwName},
+    words::{NonAtomicTransactions, RmwName, WritesInPieces},
 };
 use clap::{
     ValueEnum,
@@ -94,6 +94,7 @@ syntaxes! {
     Durability => DurabilityName: value_parser!(DurabilityName).map(Durability::from), scalar(parse_word);
     Rmw => RmwName: value_parser!(RmwName).map(Rmw::from), scalar(parse_word);
     NonAtomicTransactions => NonAtomicTransactions: value_parser!(NonAtomicTransactions), scalar(parse_word);
+    WritesInPieces => WritesInPieces: value_parser!(WritesInPieces), scalar(parse_word);
     PeerEncryption => PeerEncryption: value_parser!(PeerEncryption), scalar(parse_word);
     TlsMode => TlsMode: value_parser!(TlsMode), scalar(parse_word);
     AuthClients => AuthClients: value_parser!(AuthClients), scalar(parse_word);

@@ -45,6 +45,15 @@ pub enum NonAtomicTransactions {
     Refuse,
 }
 
+/// What happens to a write that is too large to be atomic.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WritesInPieces {
+    /// It runs in pieces, which other clients can see
+    Allow,
+    /// It gets an error, and nothing is applied
+    Refuse,
+}
+
 /// How changes of a value take effect, by name.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RmwName {

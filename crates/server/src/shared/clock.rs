@@ -54,6 +54,11 @@ impl Clock {
         self.read_after(None)
     }
 
+    /// Monotonic milliseconds since the start. Cheaper than `read`.
+    pub(crate) fn mono_ms(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
     /// Like `read`, but reuses the wall clock of `last` within the same millisecond.
     pub(crate) fn read_after(&self, last: Option<Now>) -> Reading {
         let mono_us = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX);

@@ -14,11 +14,14 @@ pub(crate) use table::{Metric, NUMBERS};
 
 use crate::sync::Mutex;
 use clockwise_admin::view::Numbers;
-use clockwise_commands::{Access, Metric as CommandMetric};
+use clockwise_commands::{Access, Metric as CommandMetric, Weakening};
 use clockwise_core::outbox::Event;
 use clockwise_store::{LogStats, RecoveryReport};
 use counter::{Counter, Histogram};
-use std::sync::{Arc, OnceLock, atomic::AtomicU64};
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
 use traffic::{ServerTraffic, ShardTraffic};
 
 /// The outcomes and the total time of a command. `CommandCounts` explains the fields.
@@ -158,8 +161,8 @@ pub(crate) struct ShardMetrics {
     /// Pops of clients that had gone, by whether their elements were pushed back.
     pub(crate) pushed_back: Counter,
     pub(crate) not_pushed_back: Counter,
-    /// Transactions whose commands did not take effect together.
-    pub(crate) non_atomic_transactions: Counter,
+    /// Commands with a weaker guarantee than in Redis, by kind. All threads count them at shard 0.
+    weakenings: [AtomicU64; Weakening::ALL.len()],
     pub(crate) pubsub: PubSubMetrics,
     pub(crate) client_bytes_in: Counter,
     pub(crate) client_bytes_out: Counter,
@@ -197,6 +200,15 @@ impl ShardMetrics {
             Some(Access::Read) => self.reads.record(took_us),
             None => {}
         }
+    }
+
+    /// Returns the new count.
+    pub(super) fn count_weakening(&self, kind: Weakening) -> u64 {
+        self.weakenings[kind as usize].fetch_add(1, Relaxed) + 1
+    }
+
+    pub(super) fn weakenings(&self, kind: Weakening) -> u64 {
+        self.weakenings[kind as usize].load(Relaxed)
     }
 
     pub(crate) fn event(&self, event: Event) {

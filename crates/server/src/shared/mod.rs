@@ -48,6 +48,7 @@ mod slow_log;
 pub(crate) mod spare;
 mod topology;
 mod upgrade;
+mod weakenings;
 mod workers;
 
 pub(crate) use addresses::look_up_own_name;
@@ -75,6 +76,7 @@ pub(crate) use own_load::OwnLoad;
 pub(crate) use resolve::resolve;
 pub use run_time::RequestDefaults;
 pub(crate) use topology::{MapUpdater, Topology};
+pub(crate) use weakenings::ClientDescription;
 
 use self::{
     addresses::OwnAddress, admin::Admin, book::PeerBook, cache_parts::CacheParts, client_memory::ClientCount,
@@ -123,6 +125,7 @@ pub(crate) struct Shared {
     pub(crate) workers: workers::Workers,
     pub(crate) cache_parts: CacheParts,
     pub(crate) metrics: Metrics,
+    pub(crate) weakenings: weakenings::Weakenings,
     pub(crate) control: Arc<ControlQueue>,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) health: HealthBoard,
@@ -177,6 +180,7 @@ impl Shared {
             control.clone(),
         );
         let secrets = Arc::new(secrets::ClusterSecrets::new(&settings));
+        let metrics = Metrics::new(usize::from(shards));
         Shared {
             node,
             identity,
@@ -184,6 +188,7 @@ impl Shared {
             shards,
             cache_parts: CacheParts::new(cache_bytes, usize::from(shards)),
             policy: policy::PolicyCopy::new(mailboxes.clone()),
+            weakenings: weakenings::Weakenings::new(clock.clone(), metrics.shards[0].clone()),
             clock,
             mailboxes,
             gates: (0..shards).map(|_| Gate::default()).collect(),
@@ -199,7 +204,7 @@ impl Shared {
             log: Arc::new(LogQueue::default()),
             jobs: JobQueue::default(),
             workers: workers::Workers::default(),
-            metrics: Metrics::new(usize::from(shards)),
+            metrics,
             control,
             lifecycle: Lifecycle::default(),
             health: HealthBoard::new(shards),

@@ -78,6 +78,8 @@ pub(crate) fn snapshot(shared: &Shared) -> MetricsSnapshot {
 pub(crate) fn status(shared: &Shared) -> StatusView {
     let layout = shared.layout();
     let health = health::view(shared);
+    let members = members(shared);
+    let own_name = members.iter().find(|member| member.own).map_or("", |member| &member.member);
     StatusView {
         identity: identify(shared),
         incarnation: shared.identity.start_state().incarnation,
@@ -92,7 +94,8 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         waits_for: health::waits_for(shared, &health),
         health: Some(health),
         encryption: Some(encryption::encryption(shared)),
-        members: members(shared),
+        weakenings: shared.weakenings.view(own_name),
+        members,
         hints: hints(shared),
         collection_waits: waits(shared),
         tls: shared.tls.as_ref().map(|tls| tls.view()),

@@ -20,7 +20,7 @@ const ROUTES: [(&str, &str); 10] = [
 ];
 
 /// The password of a user is its name followed by `-password`.
-fn add_user(cluster: &TestCluster, name: &str, rules: &[impl AsRef<str>]) -> String {
+pub(super) fn add_user(cluster: &TestCluster, name: &str, rules: &[impl AsRef<str>]) -> String {
     let password = format!(">{name}-password");
     let mut command = vec!["ACL", "SETUSER", name, "on", &password];
     command.extend(rules.iter().map(AsRef::as_ref));

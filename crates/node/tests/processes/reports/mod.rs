@@ -6,6 +6,7 @@ mod collections;
 mod description;
 mod schema;
 mod states;
+mod weakenings;
 
 use crate::harness::TestCluster;
 use base64::{Engine, engine::general_purpose::STANDARD};

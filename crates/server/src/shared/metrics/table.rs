@@ -2,6 +2,7 @@
 
 use super::{ShardMetrics, gauges::Gauges};
 use clockwise_admin::view::MetricGroup;
+use clockwise_commands::Weakening;
 use clockwise_core::hlc::Hlc;
 
 /// One number of a shard.
@@ -116,8 +117,12 @@ numbers! {
             => counter("pops_pushed_back", "Blocking pops whose elements were pushed back because the client had gone");
         "pops_not_pushed_back" counters.not_pushed_back.get()
             => counter("pops_not_pushed_back", "Blocking pops whose client had gone, and whose elements may be lost");
-        "non_atomic_transactions" counters.non_atomic_transactions.get()
+        "non_atomic_transactions" counters.weakenings(Weakening::NonAtomicTransaction)
             => counter("non_atomic_transactions", "Transactions whose commands did not take effect together");
+        "watches_across_slots" counters.weakenings(Weakening::WatchAcrossSlots)
+            => counter("watches_across_slots", "Transactions whose WATCH spanned several slots");
+        "writes_in_pieces" counters.weakenings(Weakening::WriteInPieces)
+            => counter("writes_in_pieces", "Commands that were too large to be atomic, and ran in pieces");
         "pubsub_clients" counters.pubsub.subscribers.get() => gauge("pubsub_clients", "Connections with subscriptions");
         "pubsub_subscriptions" counters.pubsub.subscriptions.get()
             => gauge("pubsub_subscriptions", "Subscriptions to channels and patterns");
