@@ -240,6 +240,18 @@ pub enum Bug {
     BatchOutcomeGuessed,
     /// GC ignores held batches.
     CollectedUnderBatch,
+    /// `RENAME` across slots copies the value first, and takes the copy back by its digest if the source has gone.
+    RenameRolledBack,
+    /// `EXEC` goes on without its guard after a failed read of a watched key.
+    GuardDropped,
+    /// A transaction across slots runs all its waves at the same time.
+    WavesIgnored,
+    /// Pipelined commands wait only for those on their own key.
+    SlotOrderIgnored,
+    /// What is written from a read is read at the connection's level.
+    SourceReadSloppily,
+    /// A command that has applied a write answers the refusal of a later request.
+    PartRefused,
 }
 
 impl Bug {

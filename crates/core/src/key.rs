@@ -117,6 +117,33 @@ pub fn temporary(slot_number: u16, id: u128) -> Bytes {
     [&slot_prefix(TEMPORARY, slot_number)[..], &id.to_be_bytes()].concat().into()
 }
 
+/// A temporary key of a `RENAME` across slots.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RenameKey {
+    /// In the destination's slot: a `RENAMENX` is under way.
+    Reservation = 0,
+    /// In the destination's slot: whether the value was stored.
+    Receipt = 1,
+    /// In the source's slot: the value on its way.
+    Value = 2,
+    /// In the source's slot: where the value must go. It exists until the command is finished, and sorts behind all other temporary keys.
+    Intent = 3,
+}
+
+impl RenameKey {
+    /// The stored key. `id` names the command, and has its wall-clock milliseconds in the upper half.
+    pub fn key(self, slot_number: u16, id: u128) -> Bytes {
+        [&temporary(slot_number, u128::MAX)[..], &[self as u8], &id.to_be_bytes()].concat().into()
+    }
+
+    /// The id in a stored key of this kind.
+    pub fn id(self, key: &[u8]) -> Option<u128> {
+        let [TEMPORARY, _, _, rest @ ..] = key.strip_prefix(&MAGIC)? else { return None };
+        let id = rest.strip_prefix(&[u8::MAX; 16])?.strip_prefix(&[self as u8])?;
+        id.try_into().ok().map(u128::from_be_bytes)
+    }
+}
+
 /// The number of the slot, for a hidden key that names it.
 #[inline]
 pub(crate) fn slot_number(hidden: &[u8]) -> Option<u16> {

@@ -34,6 +34,8 @@ pub enum Action {
     Policy(MemberNumber, Bytes),
     /// This key, for which clients of this server may wait, has a new value.
     Wake(Bytes),
+    /// This [intent](crate::key::RenameKey::Intent) has existed for a while: finish its `RENAME`. Repeated until the intent is deleted.
+    FinishRename(Bytes),
     /// Pass this message of a peer, with its slot, to publish and subscribe.
     PubSub(MemberNumber, Slot, Bytes),
     /// This peer works under a newer layout: notify the server's [`LayoutLog`](crate::layout_log::LayoutLog).

@@ -216,7 +216,11 @@ impl Cluster {
                 Action::Ready(epoch) => {
                     self.ready.insert((number, epoch.0));
                 }
-                Action::LayoutLog(..) | Action::Wake(_) | Action::Script(_) | Action::Policy(..) => {}
+                Action::LayoutLog(..)
+                | Action::Wake(_)
+                | Action::FinishRename(_)
+                | Action::Script(_)
+                | Action::Policy(..) => {}
                 Action::PubSub(from, slot, bytes) => self.published.push((number, from.0, slot, bytes)),
             }
         }
