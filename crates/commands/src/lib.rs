@@ -18,13 +18,16 @@
 //! | `items` | what the commands on collections share: lookups, scans, random picks |
 //! | `change` | read-modify-writes and their results, as they travel between servers |
 //! | `steps` | commands that need several requests, and `WATCH` |
+//! | `runner` | the [`Runner`] of all commands with several requests: levels, retries, guards and outcomes |
 //! | `command` | [`CommandSpec`] and its builders, [`Call`], and the forms of parsed commands |
 //! | `strings`, `bits`, `hashes`, `lists`, `sets`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
 //! | `sorted_sets`, `combinations` | the same for one sorted set, and for commands on several sets or sorted sets |
 //! | `blocking` | pops that try several keys or wait, and the [`WaitList`] of a server |
 //! | `table` | all commands by name, parsing, and the commands about other commands |
 //! | `execute` | applies changes at the proposer, in transactions and in scripts |
-//! | `large` | steps for collections in pages: whole reads, loads, and writes in pieces |
+//! | `large` | procedures for collections in pages: whole reads, loads, and writes in pieces |
+//! | `procedures` | all other procedures: many keys, scans, `RENAME`, groups of commands on one slot |
+//! | `exec`, `lanes` | the planner of `EXEC`, and the order of a connection's commands on each slot |
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -41,19 +44,25 @@ mod combinations;
 mod command;
 mod cw;
 mod draft;
+mod exec;
 mod execute;
 mod expiry;
 mod hashes;
 mod items;
 mod keys;
+mod lanes;
 mod large;
 pub mod limits;
 mod lists;
+#[cfg(test)]
+mod memory_store;
 mod metric;
 #[cfg(test)]
 mod page_tests;
+mod procedures;
 pub mod rdb;
 mod reply;
+mod runner;
 mod server;
 mod sets;
 mod slot_draft;
@@ -91,13 +100,16 @@ pub use cw::{
     read_need, read_timeout_ms,
 };
 pub use draft::Draft;
-pub use execute::{
-    RunScript, ScriptEnd, ScriptRefusal, ScriptState, UNKNOWN_COMMAND, apply, no_scripts,
-    transaction::Guarded,
-};
+pub use exec::{ExecStep, Execution};
+pub use execute::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, apply, no_scripts};
 pub use expiry::Expiry;
-pub use large::{LargeSteps, ReadProgress, WholeRead, WholeReply};
+pub use lanes::{LaneAccess, LaneId, LaneUse, Lanes, Round};
+pub use large::{ReadProgress, WholeRead};
 pub use metric::{Access, Metric};
+pub use procedures::{KeyFilter, KeySelection, Permits, ScanGoal, WholeReply};
+pub use runner::{
+    Answer, CommandResult, Dispatch, Ending, Environment, Failure, Forecast, RunState, RunThread, Runner,
+};
 pub use server::{
     connection::{HelloReply, REDIS_VERSION},
     scripts::NO_SCRIPT,

@@ -114,3 +114,31 @@ pub(crate) const SHARD_VALUE_BYTES: usize = 128 * 1024;
 
 // The last page may be as long as a value.
 const _: () = assert!(FETCH_BYTES + VALUE_BYTES < CHANGE_BYTES && LOAD_BYTES + VALUE_BYTES < CHANGE_BYTES);
+
+/// Requests in flight for one command over many keys.
+pub const RUN_WINDOW: usize = 256;
+/// Most keys that one `SCAN` examines, whatever its `COUNT` is, ...
+pub const SCAN_KEYS: u64 = 100_000;
+/// ... and bytes of keys after which it ends.
+pub const SCAN_BYTES: usize = 1024 * 1024;
+/// Most key scans on a server that list several cells concurrently. Further scans list one cell after another.
+pub const PREFETCHING_SCANS: usize = 8;
+/// Reply bytes of one command with many keys.
+pub const GATHER_BYTES: usize = 48 * 1024 * 1024;
+/// A write that has waited this long for admission is refused, in milliseconds, unless the client has set a deadline.
+/// Common clients wait no longer.
+pub const SLOWED_MS: u64 = 10_000;
+
+/// The most pipelined commands that share a round, ...
+pub(crate) const ROUND_COMMANDS: usize = 1_000;
+/// ... and the most arguments of each.
+pub(crate) const ROUND_COMMAND_ARGUMENTS: usize = 256;
+
+/// How long the receipt of a `RENAME` is kept if its intent cannot be deleted, in milliseconds, ...
+pub(crate) const RECEIPT_MS: u64 = 30 * 24 * 3_600_000;
+/// ... and how long after that deletion, for servers that have read the parked value before.
+pub(crate) const SPENT_RECEIPT_MS: i64 = 600_000;
+/// How long a `RENAMENX` keeps others from its destination at most, in milliseconds.
+pub(crate) const RESERVATION_MS: u64 = 5_000;
+/// A `RENAME` has one millisecond for so many bytes of a large collection, before another server moves them too.
+pub(crate) const RENAME_BYTES_PER_MS: usize = 4_096;

@@ -43,3 +43,14 @@ pub(crate) fn integer(number: impl TryInto<i64>) -> Reply {
 pub(crate) fn score(score: f64) -> Reply {
     Reply::Double(Score::text(score).into())
 }
+
+/// About how much memory a reply holds, in bytes. That is more than its encoding takes.
+pub(crate) fn memory_bytes(reply: &Reply) -> usize {
+    32 + match reply {
+        Reply::Bulk(bytes) | Reply::Simple(bytes) | Reply::Error(bytes) => bytes.len(),
+        Reply::Map(pairs) | Reply::Pairs(pairs) => {
+            pairs.iter().map(|(a, b)| memory_bytes(a) + memory_bytes(b)).sum()
+        }
+        other => other.as_elements().unwrap_or_default().iter().map(memory_bytes).sum(),
+    }
+}

@@ -97,6 +97,7 @@ pub struct SlotDraft<'a> {
     used_bytes: Cell<usize>,
     peeked_bytes: Cell<usize>,
     fault: Cell<Option<Fault>>,
+    overwritten: RefCell<Vec<Bytes>>,
     pub(crate) scope: ChangeScope,
 }
 
@@ -116,6 +117,7 @@ impl<'a> SlotDraft<'a> {
             anchor,
             conditions,
             used: RefCell::default(),
+            overwritten: RefCell::default(),
             used_bytes,
             peeked_bytes,
             fault,
@@ -212,6 +214,11 @@ impl<'a> SlotDraft<'a> {
         self.insert(key, Used { entry, is_written: true })
     }
 
+    /// Notes a key for [`View::overwrite`], which must not hear of a change that is aborted later.
+    pub(crate) fn overwrite(&self, key: &Bytes) {
+        self.overwritten.borrow_mut().push(key.clone());
+    }
+
     fn check(&self, key: &[u8]) -> Result<(), WireError> {
         match () {
             () if !self.conditions.allows_batches => Err(self.fail(Fault::NoBatches)),
@@ -232,6 +239,7 @@ impl<'a> SlotDraft<'a> {
     /// What the change does to the keys that it has written.
     #[inline]
     pub fn effects(self) -> Vec<(Bytes, Effect)> {
+        self.overwritten.into_inner().iter().for_each(|key| self.view.overwrite(key));
         let written = self.used.into_inner().into_iter().filter(|(_, used)| used.is_written);
         written.map(|(key, used)| (key, used.entry.map_or(Effect::Delete, Effect::Set))).collect()
     }

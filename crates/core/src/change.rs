@@ -76,6 +76,12 @@ pub trait View {
     fn peek(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
         self.get(key)
     }
+
+    /// The change stands for a plain write of this key, which may be that of the request. The key gets a write even if its value stays, and
+    /// the write ranks among plain writes by its time (rule R38).
+    fn overwrite(&self, key: &Bytes) {
+        let _needs_batch = self.get(key);
+    }
 }
 
 /// A view in which every key is unavailable.

@@ -1,5 +1,6 @@
 //! All limits of the data path, with the relations that must hold between them.
 
+pub use clockwise_commands::limits::{GATHER_BYTES, RUN_WINDOW, SLOWED_MS};
 use clockwise_core::limits::{
     CLOCK_SETTLE_MS, CLOCK_SKEW_MS, DEFAULT_TIMEOUT_MS, GOSSIP_INTERVAL_MS, KEY_BYTES, OPERATIONS, PING_MS,
     RECORD_BYTES, ROUND_MARGIN_MS, SILENT_MS, VALUE_BYTES,
@@ -19,8 +20,6 @@ pub const CONNECTION_REPLY_BYTES: usize = 4 * 1024 * 1024;
 pub const COLD_REPLY_BYTES: usize = 128 * 1024;
 /// The lowest estimate for a reply from another shard or server, where the value is probably in memory.
 pub const FOREIGN_REPLY_BYTES: usize = 40 * 1024;
-/// Requests in flight for one command over many keys.
-pub const GATHER_WINDOW: usize = 256;
 /// Rendered bytes that the socket has not accepted, at which the connection renders no further reply and starts no
 /// further command.
 pub const OUTPUT_SOFT_BYTES: usize = 1024 * 1024;
@@ -105,20 +104,12 @@ pub const PREFETCH_INPUT_BYTES: usize = 256;
 /// Read buffers of all connections of a shard together, in bytes. Each connection gets an equal share, between
 /// `CLIENT_READ_BYTES` and `CLIENT_READ_MOST_BYTES`.
 pub const READS_BYTES: usize = 16 * 1024 * 1024;
-/// Most keys that one `SCAN` examines, whatever its `COUNT` is, ...
-pub const SCAN_KEYS: u64 = 100_000;
-/// ... and bytes of keys after which it ends.
-pub const SCAN_BYTES: usize = 1024 * 1024;
-/// Most key scans on a server that list several cells concurrently. Further scans list one cell after another.
-pub const PREFETCHING_SCANS: usize = 8;
 /// Most commands in the slow log.
 pub const SLOW_COMMANDS: usize = 1_024;
 /// The most entries of `ACL LOG`. Each may hold a key.
 pub(crate) const ACL_LOG_ENTRIES: usize = 4_096;
 /// Longest part of a key that the slow log keeps, in bytes, as in Redis.
 pub const SLOW_ARGUMENT_BYTES: usize = 128;
-/// Reply bytes of one command with many keys.
-pub const GATHER_BYTES: usize = 48 * 1024 * 1024;
 /// Reply bytes of one command on a whole collection. The output of its connection may exceed `OUTPUT_HARD_BYTES` by that reply.
 pub const WHOLE_REPLY_BYTES: usize = clockwise_wire::limits::REPLY_BYTES;
 /// Threads that work on whole collections at the same time.
@@ -192,9 +183,6 @@ pub const LOG_LARGE_BYTES: usize = 1024 * 1024;
 pub const LARGE_PRESSURE: u32 = 200;
 /// ... and before all writes of clients wait. At 1,000 they would be refused.
 pub const WRITE_PRESSURE: u32 = 800;
-/// A write that has waited this long for admission is refused, in milliseconds, unless the client has set a deadline.
-/// Common clients wait no longer.
-pub const SLOWED_MS: u64 = 10_000;
 /// Bytes that answers may take on a link beyond [`LINK_BYTES`].
 pub const LINK_ANSWER_BYTES: usize = 4 * 1024 * 1024;
 /// Foreground links of a server above which a shard no longer has a link to each shard of its peers.
@@ -417,7 +405,7 @@ const _: () = assert!(LINK_LEAVES_MS >= DEFAULT_TIMEOUT_MS);
 const _: () = assert!(REST_MS - REST_EARLY_MS > PING_MS && PING_MS > GOSSIP_INTERVAL_MS * 9 / 8);
 const _: () = assert!(REST_MS * 3 < SILENT_MS && REST_MS * 2 < CLOCK_SETTLE_MS);
 const _: () = assert!(REST_MS * 4 < SHARD_STALL_MS && SHARD_STALL_MS < SHARD_HUNG_MS);
-const _: () = assert!(GATHER_WINDOW <= CONNECTION_OPERATIONS && CONNECTION_OPERATIONS < OPERATIONS);
+const _: () = assert!(RUN_WINDOW <= CONNECTION_OPERATIONS && CONNECTION_OPERATIONS < OPERATIONS);
 const _: () = assert!(REDIAL_FIRST_MS < REDIAL_LAST_MS && REDIAL_LAST_MS <= SILENT_MS);
 // The longest key with every byte encoded as `%XX`, a context, a password in base64, and other headers.
 const _: () = assert!(HTTP_HEAD_BYTES > 3 * KEY_BYTES + CONTEXT_TEXT_BYTES + 2 * CREDENTIAL_BYTES + 4096);

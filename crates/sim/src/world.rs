@@ -101,6 +101,8 @@ pub struct World {
     pub inbox: Vec<(u64, ClientAnswer)>,
     /// The keys for which servers were woken, for scenarios with blocking pops.
     pub wakes: Vec<(usize, bytes::Bytes)>,
+    /// The intents that servers were told to finish.
+    pub unfinished_renames: Vec<(usize, bytes::Bytes)>,
     /// The verdicts of gossip.
     pub verdicts: Vec<LoggedVerdict>,
     /// Why the run cannot go on.
@@ -135,6 +137,7 @@ impl World {
             idle: false,
             inbox: Vec::new(),
             wakes: Vec::new(),
+            unfinished_renames: Vec::new(),
             verdicts: Vec::new(),
             broken: None,
             servers,

@@ -45,30 +45,35 @@ const fn move_row(name: &'static str) -> CommandSpec {
 const COST: &str = "O(K+N) for K keys, and N bytes in the key that has elements";
 
 pub(crate) static BLPOP: CommandSpec = list_row("blpop", &[Blocking])
+    .split(Division::Never)
     .args(-3, "key [key ...] timeout")
     .docs("2.0.0", "Removes the first element of the first list that has one, or waits for one")
     .key_range(1, -2, 1)
     .parse(|args| parse_one(args, Side::Left));
 
 pub(crate) static BRPOP: CommandSpec = list_row("brpop", &[Blocking])
+    .split(Division::Never)
     .args(-3, "key [key ...] timeout")
     .docs("2.0.0", "Removes the last element of the first list that has one, or waits for one")
     .key_range(1, -2, 1)
     .parse(|args| parse_one(args, Side::Right));
 
 pub(crate) static BZPOPMIN: CommandSpec = sorted_row("bzpopmin", &[Blocking, Fast])
+    .split(Division::Never)
     .args(-3, "key [key ...] timeout")
     .docs("5.0.0", "Removes the lowest member of the first sorted set that has one, or waits for one")
     .key_range(1, -2, 1)
     .parse(|args| parse_one(args, Side::Lowest));
 
 pub(crate) static BZPOPMAX: CommandSpec = sorted_row("bzpopmax", &[Blocking, Fast])
+    .split(Division::Never)
     .args(-3, "key [key ...] timeout")
     .docs("5.0.0", "Removes the highest member of the first sorted set that has one, or waits for one")
     .key_range(1, -2, 1)
     .parse(|args| parse_one(args, Side::Highest));
 
 pub(crate) static LMPOP: CommandSpec = list_row("lmpop", &[MovableKeys])
+    .split(Division::Pop { arguments: 6 })
     .args(-4, "numkeys key [key ...] LEFT|RIGHT [COUNT count]")
     .docs("7.0.0", "Removes elements from the first list that has some")
     .key_range(0, 0, 0)
@@ -76,6 +81,7 @@ pub(crate) static LMPOP: CommandSpec = list_row("lmpop", &[MovableKeys])
     .parse(|args| parse_many(args, 1, LIST_SIDES));
 
 pub(crate) static BLMPOP: CommandSpec = list_row("blmpop", &[Blocking, MovableKeys])
+    .split(Division::Pop { arguments: 7 })
     .args(-5, "timeout numkeys key [key ...] LEFT|RIGHT [COUNT count]")
     .docs("7.0.0", "Removes elements from the first list that has some, or waits for some")
     .key_range(0, 0, 0)
@@ -83,6 +89,7 @@ pub(crate) static BLMPOP: CommandSpec = list_row("blmpop", &[Blocking, MovableKe
     .parse(|args| parse_many(args, 2, LIST_SIDES));
 
 pub(crate) static ZMPOP: CommandSpec = sorted_row("zmpop", &[MovableKeys])
+    .split(Division::Pop { arguments: 6 })
     .args(-4, "numkeys key [key ...] MIN|MAX [COUNT count]")
     .docs("7.0.0", "Removes members from the first sorted set that has some")
     .key_range(0, 0, 0)
@@ -90,6 +97,7 @@ pub(crate) static ZMPOP: CommandSpec = sorted_row("zmpop", &[MovableKeys])
     .parse(|args| parse_many(args, 1, SORTED_SIDES));
 
 pub(crate) static BZMPOP: CommandSpec = sorted_row("bzmpop", &[Blocking, MovableKeys])
+    .split(Division::Pop { arguments: 7 })
     .args(-5, "timeout numkeys key [key ...] MIN|MAX [COUNT count]")
     .docs("7.0.0", "Removes members from the first sorted set that has some, or waits for some")
     .key_range(0, 0, 0)
@@ -97,11 +105,17 @@ pub(crate) static BZMPOP: CommandSpec = sorted_row("bzmpop", &[Blocking, Movable
     .parse(|args| parse_many(args, 2, SORTED_SIDES));
 
 pub(crate) static BLMOVE: CommandSpec = move_row("blmove")
+    .split(Division::Never)
+    .hands_over(HandOver::Always)
+    .moves(MoveKind::NamedEnds)
     .args(6, "source destination LEFT|RIGHT LEFT|RIGHT timeout")
     .docs("6.2.0", "Like LMOVE, but waits for an element; both keys must be in one slot")
     .parse(|args| parse_move(args, side_at(args, 3, LIST_SIDES)?, side_at(args, 4, LIST_SIDES)?));
 
 pub(crate) static BRPOPLPUSH: CommandSpec = move_row("brpoplpush")
+    .split(Division::Never)
+    .hands_over(HandOver::Always)
+    .moves(MoveKind::TailToHead)
     .args(4, "source destination timeout")
     .docs("2.2.0", "Like RPOPLPUSH, but waits for an element; both keys must be in one slot")
     .parse(|args| parse_move(args, Side::Right, Side::Left));

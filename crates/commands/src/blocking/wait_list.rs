@@ -5,7 +5,9 @@
 
 use crate::{
     Change, ChangeResult,
-    collection::{ValueType, WRONG_TYPE},
+    change::Refusal,
+    collection::ValueType,
+    runner::{Answer, Ending, Failure, ending_of},
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -65,14 +67,18 @@ pub enum PopFinding {
 impl PopFinding {
     /// What the outcome of a pop means.
     pub fn of(outcome: &Outcome) -> PopFinding {
-        match outcome {
-            Outcome::Changed(changed) => match ChangeResult::decode(&changed.reply) {
-                Some(result) if result.is_null() => PopFinding::Nothing,
-                Some(ChangeResult::Reply(Reply::Error(text))) if text == WRONG_TYPE => PopFinding::OtherType,
-                Some(result) if !result.is_error() => PopFinding::Elements,
-                _ => PopFinding::Failed,
-            },
-            Outcome::Rejected(Rejected::NoQuorum { .. } | Rejected::Overloaded | Rejected::NotReady) => {
+        PopFinding::of_ending(&ending_of(outcome.clone()))
+    }
+
+    /// What the ending of a [turn](crate::Runner::of_turn) means.
+    pub fn of_ending(ending: &Ending) -> PopFinding {
+        match ending {
+            Ok(Answer::Result(result)) if result.is_null() => PopFinding::Nothing,
+            Ok(Answer::Result(result)) if Refusal::of(result) == Some(Refusal::WrongType) => {
+                PopFinding::OtherType
+            }
+            Ok(Answer::Result(result)) if !result.is_error() => PopFinding::Elements,
+            Err(Failure::Rejected(Rejected::NoQuorum { .. } | Rejected::Overloaded | Rejected::NotReady)) => {
                 PopFinding::Refused
             }
             _ => PopFinding::Failed,

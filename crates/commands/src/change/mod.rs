@@ -6,13 +6,15 @@
 mod codec;
 mod paged;
 mod publication;
+mod refusal;
 mod verbatim;
 
 pub use paged::PagedChange;
 pub(crate) use paged::WANTED_PAGES;
 pub use publication::Publication;
+pub(crate) use refusal::Refusal;
 
-use crate::{Fault, args::is, expiry::Expiry, limits::ENCODING_BYTES};
+use crate::{Fault, expiry::Expiry, limits::ENCODING_BYTES};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{key, limits::VALUE_BYTES, version::RetryToken};
@@ -112,6 +114,12 @@ pub enum Change {
     On { key: Bytes, change: Box<Change> },
     /// One request of a command on a large collection.
     Paged(Box<PagedChange>),
+    /// A plain `SET`, or without a value a plain `DEL`, beside other commands. Like a plain write, it wins over earlier plain writes that
+    /// no owner has yet.
+    Overwrite { value: Option<Bytes>, expiry: Option<Expiry> },
+    /// Moves the value with its expiry to a stored key of the slot that has none, and answers 1 if it did. A move also stores the
+    /// `note`: a stored key of the slot, and its value.
+    MoveTo { to: Bytes, note: Option<Box<(Bytes, Bytes)>> },
 }
 
 impl From<PagedChange> for Change {
@@ -240,6 +248,10 @@ impl Change {
             Change::Transaction(changes) => changes.iter().map(Change::value_bytes).sum(),
             Change::Once { change, .. } => change.value_bytes(),
             Change::Paged(paged) => paged.encoded_bytes(),
+            Change::Overwrite { value, .. } => value.as_ref().map_or(0, Bytes::len),
+            Change::MoveTo { to, note } => {
+                to.len() + note.as_ref().map_or(0, |note| note.0.len() + note.1.len())
+            }
             Change::On { key, change } => key.len() + change.value_bytes(),
             Change::Eval(script) => {
                 let rights = script.rights.as_deref();
@@ -260,18 +272,9 @@ impl Change {
         }
     }
 
-    /// Whether no client can tell if the change was applied. It may then be sent again after an unknown outcome.
-    #[inline]
-    pub fn is_repeatable(&self) -> bool {
-        let Change::Paged(paged) = self else { return false };
-        match &**paged {
-            PagedChange::Read { .. }
-            | PagedChange::Fetch { .. }
-            | PagedChange::FetchHidden { .. }
-            | PagedChange::Load { .. } => true,
-            PagedChange::Search { args, .. } => args.get(0).is_some_and(|name| is(name, "lpos")),
-            PagedChange::Adopt { .. } | PagedChange::Remove { .. } => false,
-        }
+    /// This change of `key`, as a part of a transaction whose request has the key `anchor`.
+    pub(crate) fn on(self, key: &Bytes, anchor: &Bytes) -> Change {
+        if key == anchor { self } else { Change::On { key: key.clone(), change: Box::new(self) } }
     }
 
     /// The key and the inner change of [`Change::On`], or no key and this change.
@@ -420,6 +423,15 @@ impl ChangeResult {
                 command.len() + key.as_ref().map_or(0, Bytes::len) + ENCODING_BYTES + result.value_bytes()
             }
             ChangeResult::Reply(_) | ChangeResult::Transaction(_) | ChangeResult::Conflict => 0,
+        }
+    }
+
+    /// About how much memory the result of one command holds, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        if let ChangeResult::Reply(reply) = self {
+            crate::reply::memory_bytes(reply)
+        } else {
+            self.value_bytes()
         }
     }
 

@@ -60,7 +60,6 @@ impl Store {
                     StepOutcome::Changed(result)
                 }
                 Step::Reply(reply) => return text(&reply),
-                other => panic!("{other:?}"),
             };
             self.peak_bytes = self.peak_bytes.max(steps.memory_bytes());
         }

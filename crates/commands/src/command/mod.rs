@@ -4,6 +4,7 @@
 pub(crate) mod attributes;
 pub(crate) mod connection;
 mod database;
+pub(crate) mod division;
 pub(crate) mod key_query;
 pub(crate) mod keyspace;
 pub(crate) mod pubsub;
@@ -23,7 +24,7 @@ use alloc::{boxed::Box, format, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     key::{self, Database},
-    request::{Level, Need},
+    request::{Basis, Level, Need, Op},
     slot::Slot,
     version::RetryToken,
 };
@@ -200,6 +201,27 @@ impl Call {
         }
     }
 
+    /// Whether the reply of a command with one request certainly contains no value.
+    #[inline]
+    pub fn has_small_reply(&self) -> bool {
+        match &self.command {
+            Command::Modify { change, .. } => {
+                change.has_small_reply()
+                    || matches!(self.spec.division, Some(division::Division::Items { .. }))
+            }
+            command => matches!(command, Command::Set { .. } | Command::Delete { .. }),
+        }
+    }
+
+    /// Whether the command may write a key.
+    pub fn may_write(&self) -> bool {
+        match &self.command {
+            Command::Get { .. } | Command::Read { .. } => false,
+            Command::Modify { .. } => !self.spec.has_flag(Flag::ReadOnly),
+            _ => self.spec.has_flag(Flag::Write),
+        }
+    }
+
     /// The key for which a cluster client may get `MOVED` instead of a reply.
     pub fn redirected_key(&self) -> Option<&Bytes> {
         self.command.key().filter(|_| self.spec.redirects)
@@ -248,6 +270,48 @@ impl Command {
             | Command::Server(_)
             | Command::Admin(_) => None,
         }
+    }
+
+    /// Whether the command names exactly one key.
+    pub(crate) fn has_one_key(&self) -> bool {
+        match self {
+            Command::Exists { keys } | Command::MultiGet { keys } => keys.len() == 1,
+            Command::Steps(Steps::Pop(pop)) => pop.keys.len() == 1,
+            command => command.key().is_some(),
+        }
+    }
+
+    /// Whether the command is [one request](Command::into_request) at the levels of its connection.
+    #[inline]
+    pub fn is_simple(&self) -> bool {
+        match self {
+            Command::Get { .. } | Command::Set { .. } | Command::Read { .. } => true,
+            Command::Modify { change, .. } => !matches!(change, Change::Once { .. }),
+            Command::Delete { keys } => keys.len() == 1,
+            _ => false,
+        }
+    }
+
+    /// The key and the operation of a [simple](Command::is_simple) command that starts at this wall-clock time.
+    #[inline(always)]
+    pub fn into_request(self, wall_ms: u64) -> Option<(Bytes, Op)> {
+        Some(match self {
+            Command::Get { key } | Command::Read { key, .. } => (key, Op::Get),
+            Command::Set { key, value, expiry } => (
+                key,
+                Op::Set {
+                    basis: Basis::Plain,
+                    value,
+                    expires_ms: expiry.map(|expiry| expiry.at_ms(wall_ms)),
+                },
+            ),
+            Command::Modify { change: Change::Once { .. }, .. } => return None,
+            Command::Modify { key, change } => (key, Op::Rmw { change: change.encode() }),
+            Command::Delete { mut keys } if keys.len() == 1 => {
+                (keys.pop()?, Op::Delete { basis: Basis::Plain })
+            }
+            _ => return None,
+        })
     }
 
     /// Whether the command makes no request, whatever its row says: its reply is known, or it must first become another command.

@@ -4,7 +4,8 @@
 //! only what differs from the defaults: no arguments, O(1), and ACL categories that follow from group and flags.
 
 pub(crate) use super::attributes::{Category, Flag::*, Group, KeyFlag::*, Tip::*};
-pub(crate) use crate::{CommandSpec, Metric};
+pub(crate) use super::division::{Division, HandOver, ListSearch};
+pub(crate) use crate::{CommandSpec, Metric, items::moves::MoveKind};
 
 use super::{
     Handler, ParseFn, ReadFn, WriteFn,
@@ -54,6 +55,10 @@ pub(crate) const fn command(name: &'static str, group: Group, flags: &[Flag]) ->
         queued: true,
         redirects: true,
         reads_age: false,
+        division: None,
+        hand_over: HandOver::Never,
+        moves: None,
+        has_two_databases: false,
         // A container keeps this handler but never runs it: without a subcommand, the arity check fails first.
         handler: Handler::Parse(|_| Err(syntax())),
     };
@@ -120,6 +125,10 @@ impl CommandSpec {
         not_queued() { queued: false }
         not_redirected() { redirects: false }
         reads_age() { reads_age: true }
+        split(division: Division) { division: Some(division) }
+        hands_over(hand_over: HandOver) { hand_over }
+        moves(kind: MoveKind) { moves: Some(kind) }
+        two_databases() { has_two_databases: true }
         subcommands(subcommands: &'static [CommandSpec]) { subcommands }
         parse(function: ParseFn) { handler: Handler::Parse(function) }
         read(function: ReadFn) { handler: Handler::Read(function) }

@@ -1,6 +1,7 @@
 //! The description of a command. Parsing, `COMMAND`, metrics and the order in pipelines all follow from it.
 
-use crate::{Category, Command, Draft, Flag, Group, KeyFlag, Metric, Tip};
+use super::division::{Division, HandOver};
+use crate::{Category, Command, Draft, Flag, Group, KeyFlag, Metric, Tip, items::moves::MoveKind};
 use alloc::{format, vec::Vec};
 use bytes::Bytes;
 use clockwise_wire::{
@@ -60,6 +61,14 @@ pub struct CommandSpec {
     pub redirects: bool,
     /// The reply depends on when the value was written. A proposer does not know that time, so the command is never part of a change.
     pub(crate) reads_age: bool,
+    /// How the command goes on if it is too large for one change. Every write of a collection must say so.
+    pub(crate) division: Option<Division>,
+    /// Its wave in a transaction across slots.
+    pub(crate) hand_over: HandOver,
+    /// The command moves an item from its first key to its second.
+    pub(crate) moves: Option<MoveKind>,
+    /// The command uses its key in two databases.
+    pub(crate) has_two_databases: bool,
     pub(crate) handler: Handler,
 }
 
@@ -127,13 +136,13 @@ impl CommandSpec {
         self.first > 0 || self.counted_keys.is_some()
     }
 
-    /// Whether the command may use more than one key. `MOVE` uses one name in two databases.
+    /// Whether the command may use more than one key.
     #[inline]
     pub(crate) fn has_several_keys(&self) -> bool {
         self.first != self.last
             || self.counted_keys.is_some()
             || self.trailing_key.is_some()
-            || self.name == "move"
+            || self.has_two_databases
     }
 
     /// Whether the row's positions of keys are those of shard channels, by which cluster clients choose a server.

@@ -28,6 +28,7 @@ pub const LOAD_LOST: &str =
     "TRYAGAIN storing the collection was interrupted for too long; nothing was applied";
 
 pub(crate) static CW_FETCH: CommandSpec = readonly("cw.fetch", Group::Generic, &[NoScript], Metric::Dump)
+    .split(Division::ByClient)
     .args(-4, "key generation changes [number version [number version ...]]")
     .docs("0.1.0", "Answers the root and some pages of a large collection")
     .complexity("O(N) for N pages")
@@ -35,6 +36,7 @@ pub(crate) static CW_FETCH: CommandSpec = readonly("cw.fetch", Group::Generic, &
     .read(fetch);
 
 pub(crate) static CW_LOAD: CommandSpec = write("cw.load", Group::Generic, &[DenyOom, NoScript], Metric::Set)
+    .split(Division::ByClient)
     .args(7, "key id length offset expiry items")
     .docs("0.1.0", "Stores a part of a large collection; the last part replaces the key")
     .complexity("O(N) for N bytes")

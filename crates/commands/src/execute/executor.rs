@@ -43,7 +43,7 @@ pub(super) struct Executor<'a> {
 }
 
 /// The database of a stored key.
-pub(super) fn database_of(key: &[u8]) -> Database {
+pub(crate) fn database_of(key: &[u8]) -> Database {
     match StoredKey::parse(key) {
         StoredKey::Client(database, _) => database,
         StoredKey::Internal => Database::ZERO,
@@ -115,6 +115,11 @@ impl<'a> Executor<'a> {
             Change::Paged(paged) => super::paged::apply(self, key, *paged),
             Change::Eval(script) => self.script(&script),
             Change::IfUnchanged { .. } => Ok(ChangeResult::Conflict),
+            Change::MoveTo { to, note } => self.move_to(key, &to, note).map(|moved| integer(moved).into()),
+            Change::Overwrite { value, expiry } => {
+                self.slot.overwrite(key);
+                self.change(key, value.map_or(Change::Delete, |value| Change::set(value, expiry)))
+            }
             change => self.on(key, |draft| change_value(change, draft).into()),
         }
     }
@@ -122,8 +127,8 @@ impl<'a> Executor<'a> {
     /// Runs a command that was sent as its arguments. `key` is its first key, and names the database of the others.
     pub(super) fn args(&mut self, key: &Bytes, args: &Args) -> Result<Reply, Abort> {
         let spec = resolve(args).map_err(|_| Abort::UnknownCommand)?;
-        if spec.has_several_keys()
-            && let Some(step) = Move::between_keys(spec.name, args)
+        if spec.moves.is_some()
+            && let Some(step) = Move::between_keys(spec.moves, args)
         {
             return self.move_item(key, step);
         }
@@ -293,6 +298,8 @@ fn change_value(change: Change, draft: &mut Draft) -> Reply {
         Change::Command(_)
         | Change::On { .. }
         | Change::Paged(_)
+        | Change::MoveTo { .. }
+        | Change::Overwrite { .. }
         | Change::Once { .. }
         | Change::Transaction(_)
         | Change::Eval(_)

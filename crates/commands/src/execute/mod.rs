@@ -5,18 +5,20 @@ mod one_slot;
 mod paged;
 mod script;
 mod several;
-pub(crate) mod transaction;
 
 #[cfg(test)]
 mod slot_tests;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use executor::database_of;
 pub use script::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, no_scripts};
 
 use crate::{
     Change, ChangeResult, Draft, Fault, PagedChange, SlotDraft,
-    limits::{DRAFT_BYTES, ECHO_BYTES, ENCODING_BYTES},
+    change::Refusal,
+    cw::large::LOAD_LOST,
+    limits::{ECHO_BYTES, ENCODING_BYTES},
     slot_draft::ChangeScope,
 };
 use alloc::{format, vec::Vec};
@@ -28,9 +30,6 @@ use clockwise_core::{
 };
 use clockwise_wire::limits::CHANGE_BYTES;
 use executor::Executor;
-
-/// The error of a proposer that does not know a part of a change. Older releases have the same text.
-pub const UNKNOWN_COMMAND: &str = "ERR the server that changes this key does not know the command";
 
 /// Applies an encoded change, for [`ShardConfig::apply`](clockwise_core::shard::ShardConfig).
 pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions, run: RunScript) -> Changed {
@@ -63,20 +62,20 @@ enum Abort {
     Fault(Fault),
     /// A command of a script names a second key, and the cluster allows no batches.
     OtherKey,
+    /// The pages of a new collection have expired before their root was stored.
+    LoadLost,
 }
 
 impl Abort {
     #[cold]
     fn result(self) -> ChangeResult {
-        let (writes, answers) = (DRAFT_BYTES >> 20, CHANGE_BYTES >> 20);
+        let answers = CHANGE_BYTES >> 20;
         let text = match self {
-            Abort::UnknownCommand => UNKNOWN_COMMAND.into(),
+            Abort::UnknownCommand => Refusal::UnknownCommand.text().into(),
+            Abort::LoadLost => LOAD_LOST.into(),
             Abort::Fault(fault) => fault.text().into(),
             Abort::OtherKey => Fault::NoBatches.text().into(),
-            Abort::TooLarge => format!(
-                "ERR the transaction writes or answers too many bytes (it may write {writes} MiB and answer \
-                 {answers} MiB); nothing was applied"
-            ),
+            Abort::TooLarge => Refusal::TooManyBytes.text().into(),
             Abort::ReplyTooLarge => {
                 format!("ERR the reply of a write may have at most {answers} MiB; nothing was applied")
             }

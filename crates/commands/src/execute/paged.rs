@@ -7,10 +7,9 @@ use crate::{
     command::Handler,
     cw::large::{LOAD_LOST, fetch_pages},
     limits::{LOAD_EXPIRY_MS, SEARCH_BYTES},
-    lists::ListSearch,
     reply::{error, ok},
     strings,
-    table::resolve,
+    table::{list_search_of, resolve},
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -35,7 +34,7 @@ pub(super) fn apply(
             return executor.args(key, &args).map(ChangeResult::from);
         }
         PagedChange::Search { budget_bytes, args, cursor } => {
-            let command = ListSearch::of(&args).ok_or(Abort::UnknownCommand)?;
+            let command = list_search_of(&args).ok_or(Abort::UnknownCommand)?;
             let mut step = SearchStep {
                 cursor,
                 budget_bytes: budget_bytes as usize,
@@ -78,7 +77,8 @@ pub(super) fn apply(
         }
         PagedChange::Adopt { temporary, expiry, only_if, reply } => {
             let taken = executor.on(&temporary, |draft| draft.entry().cloned().filter(|_| draft.delete()))?;
-            let Some(root) = taken else { return Ok(error(LOAD_LOST).into()) };
+            // The other changes of a transaction rely on the value, so none may be applied without it.
+            let root = taken.ok_or(Abort::LoadLost)?;
             let expires_ms = expiry.map(|expiry| expiry.at_ms(executor.own.wall_ms()));
             executor.on(key, |draft| adopt(Entry { expires_ms, ..root }, only_if, reply, draft))?
         }
@@ -95,7 +95,7 @@ fn search_args(change: &Change) -> Option<&Args> {
         },
         _ => return None,
     };
-    ListSearch::of(args).map(|_| args)
+    list_search_of(args).map(|_| args)
 }
 
 /// Turns a request that searches a long list into the first step of its search. `value`: that of its key.

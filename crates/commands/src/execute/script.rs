@@ -159,13 +159,11 @@ impl ScriptState {
 
 impl Command {
     /// Whether the command uses keys, and can be a part of a script or of a transaction on one slot.
-    pub(super) fn runs_in_changes(&self) -> bool {
+    pub(crate) fn runs_in_changes(&self) -> bool {
         match self {
             // The retry token is checked before anything is applied.
             Command::Modify { change, .. } => !matches!(change, Change::Once { .. }),
-            Command::Steps(steps) => {
-                !matches!(steps, Steps::Watch { .. } | Steps::Compare { .. } | Steps::Restore(_))
-            }
+            Command::Steps(steps) => !matches!(steps, Steps::Watch { .. } | Steps::Restore(_)),
             Command::Get { .. }
             | Command::Set { .. }
             | Command::Read { .. }

@@ -11,8 +11,9 @@ use crate::{
     limits::{CHANGE_PAUSES, COMMAND_PAUSES, SCRIPT_STEP_WORK},
     reply::{error, integer, ok},
     slot_draft::ChangeScope,
-    steps::SAME_KEY,
+    steps::{SAME_KEY, rename::NO_SUCH_KEY},
 };
+use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::{change::Entry, key, pages::generation_of};
 use clockwise_wire::{
@@ -26,7 +27,7 @@ impl Executor<'_> {
         if let Steps::Rename(rename) = &steps {
             return self.rename(rename);
         }
-        let needs_items = matches!(steps, Steps::Copy { .. } | Steps::Derive(_) | Steps::Sort(_));
+        let needs_items = steps.needs_items();
         let is_script = self.run.is_none();
         let most_pauses = if self.slot.scope == ChangeScope::Write { COMMAND_PAUSES } else { CHANGE_PAUSES };
         let mut outcome = StepOutcome::Begun;
@@ -45,7 +46,6 @@ impl Executor<'_> {
                     StepOutcome::Begun
                 }
                 Step::Reply(reply) => return Ok(reply),
-                _ => return Err(Abort::UnknownCommand),
             };
         }
         Err(Abort::TooLarge)
@@ -68,7 +68,7 @@ impl Executor<'_> {
         }
         let done = |moved: bool| if *only_new { integer(moved) } else { ok() };
         let Some(entry) = self.on(from, |draft| draft.entry().cloned())? else {
-            return Ok(if database.is_some() { done(false) } else { error("ERR no such key") });
+            return Ok(if database.is_some() { done(false) } else { error(NO_SUCH_KEY) });
         };
         if from == to || *only_new && self.on(to, |draft| draft.exists())? {
             return Ok(done(false));
@@ -76,6 +76,20 @@ impl Executor<'_> {
         self.on(from, |draft| draft.delete())?;
         self.on(to, |draft| draft.adopt(entry))?.map_err(|_| Abort::Fault(Fault::NoBatches))?;
         Ok(done(true))
+    }
+
+    /// [`Change::MoveTo`].
+    pub(super) fn move_to(
+        &mut self,
+        from: &Bytes,
+        to: &Bytes,
+        note: Option<Box<(Bytes, Bytes)>>,
+    ) -> Result<bool, Abort> {
+        let is_moved = self.rename(&Rename::new(from.clone(), to.clone(), true))? == integer(true);
+        if is_moved && let Some(note) = note {
+            self.on(&note.0, |draft| draft.set(note.1.clone(), None))?;
+        }
+        Ok(is_moved)
     }
 
     /// Moves an element or a member to another key, with the checks of Redis in their order.

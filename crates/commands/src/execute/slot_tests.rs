@@ -1,7 +1,9 @@
 //! Commands and transactions on several keys of a slot.
 
 use crate::{
-    Call, Change, ChangeResult, Command, Guarded, Observation, Watch, Watched, apply, no_scripts,
+    Call, Change, ChangeResult, Command, Step, apply,
+    memory_store::{Store, words},
+    no_scripts,
     sorted_sets::tests::{args, text},
 };
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
@@ -20,11 +22,6 @@ fn call(line: &str, database: Database) -> Call {
     let mut call = Call::parse(&args(line)).unwrap_or_else(|error| Call::failed(&error));
     let _is_hidden = call.command.enter(database);
     call
-}
-
-fn plan(lines: &[&str], watched: &Watched) -> Option<(Bytes, Guarded, Change)> {
-    let mut calls: Vec<Call> = lines.iter().map(|line| call(line, Database::ZERO)).collect();
-    Guarded::in_slot(&mut calls, &lines.iter().map(|line| args(line)).collect::<Vec<_>>(), watched)
 }
 
 impl Values {
@@ -178,29 +175,22 @@ fn only_writes_in_one_slot_are_joined() {
 
 #[test]
 fn a_transaction_compares_every_watched_key() {
-    let mut values = Values::default();
-    values.converse(&["mset {t}a 5 {t}b 5 {t}c 0 => OK"]);
-    let watch = |(key, entry): (&Bytes, &Entry)| {
-        (key.clone(), Watch::new(Observation::at(0, Some(entry.digest()), 1)))
+    let (mut store, lines) = (Store::default(), ["decr {t}a", "ping", "incr {t}b", "mget {t}a {t}b"]);
+    store.run("mset {t}a 5 {t}b 5 {t}c 0");
+    let watched = store.watch("{t}a {t}b {t}c");
+    let write = |store: &mut Store, step: &Step| {
+        drop(matches!(step, Step::Change(..)).then(|| store.run("incr {t}c")))
     };
-    let watched: Watched = values.0.iter().map(watch).collect();
-    let (key, guarded, change) =
-        plan(&["decr {t}a", "ping", "incr {t}b", "mget {t}a {t}b"], &watched).unwrap();
-    assert_eq!(guarded.commands(), 3);
-    assert_eq!(text(&values.clone().apply(&key, &change).into_reply()), "4 6 4 6");
-    values.converse(&["incr {t}c => 1"]);
-    let before = values.clone();
-    assert_eq!((values.apply(&key, &change), values), (ChangeResult::Conflict, before));
-    for lines in [["incr {t}a", "incr other"], ["incr {t}a", "dbsize"], ["incr {t}a", "lcs {t}a {t}b"]] {
-        assert_eq!(plan(&lines, &Watched::new()), None);
-    }
-    assert_eq!(plan(&["incr other", "incr other"], &watched), None);
+    assert_eq!(words(&store.exec(watched, &lines, write)), "nil");
+    let watched = store.watch("{t}a {t}b {t}c");
+    assert_eq!(words(&store.exec(watched, &lines, |_, _| {})), "4 PONG 6 4 6");
 }
 
 #[test]
 fn a_guard_does_not_overtake_a_move_into_its_key() {
-    let calls = ["lpush {t}b 1", "rpoplpush {t}a {t}b", "lpop {t}b", "set other 1"]
-        .map(|line| call(line, Database::ZERO));
-    let (guarded, _) = Guarded::plan(&calls, &"{t}b".into(), None, true).unwrap();
-    assert!(guarded.commands() == 1 && !guarded.covers(&calls));
+    let mut store = Store::default();
+    store.run("lpush {t}a 2");
+    let (watched, lines) =
+        (store.watch("{t}b"), ["lpush {t}b 1", "rpoplpush {t}a {t}b", "lpop {t}b", "set other 1"]);
+    assert_eq!(words(&store.exec(watched, &lines, |_, _| {})), "1 2 2 OK");
 }

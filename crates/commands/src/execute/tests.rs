@@ -1,7 +1,14 @@
 //! Changes by themselves and in transactions. The expected replies are those of Redis 7.
 
 use super::*;
-use crate::{args::NOT_AN_INTEGER, draft::TOO_LONG, reply::ok, table::tests::call, *};
+use crate::{
+    args::NOT_AN_INTEGER,
+    draft::TOO_LONG,
+    memory_store::{Store, args, words},
+    reply::ok,
+    table::tests::call,
+    *,
+};
 use alloc::{string::String, vec};
 use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::resp::{Args, Reply};
@@ -117,10 +124,15 @@ fn command(line: &str) -> Change {
 }
 
 /// The change that a transaction becomes, as its proposer decodes it.
-fn atomic(lines: &[&str], watched: &Watched) -> Option<Change> {
-    let calls: Vec<Call> =
-        lines.iter().map(|line| call(line).unwrap_or_else(|error| Call::failed(&error))).collect();
-    let atomic = Call::atomic(calls.iter(), watched, true)?.unwrap();
+fn atomic(lines: &[&str]) -> Option<Change> {
+    atomic_in(lines, Environment::with_defaults(0))
+}
+
+fn atomic_in(lines: &[&str], env: Environment) -> Option<Change> {
+    let calls = lines.iter().map(|line| call(line).unwrap_or_else(|error| Call::failed(&error))).collect();
+    let mut execution =
+        Execution::plan(calls, lines.iter().map(|line| args(line)).collect(), Watched::new(), &env).unwrap();
+    let ExecStep::Command(atomic, _) = execution.next_step() else { return None };
     assert_eq!(atomic.metric(), Metric::Exec);
     let Command::Modify { key, change } = atomic.command else { panic!("{atomic:?}") };
     assert_eq!(key, "k");
@@ -129,33 +141,28 @@ fn atomic(lines: &[&str], watched: &Watched) -> Option<Change> {
 
 #[test]
 fn every_read_joins_a_transaction_if_all_members_can_decode_it() {
-    let change = atomic(&["setbit k 7 1", "getbit k 7", "getex k ex 0"], &Watched::new()).unwrap();
+    let change = atomic(&["setbit k 7 1", "getbit k 7", "getex k ex 0"]).unwrap();
     let refusal = Reply::Error("ERR invalid expire time in 'getex' command".into());
     let replies = Reply::Array(vec![Reply::Integer(0), Reply::Integer(1), refusal]);
     assert_eq!(change.apply(None, 1_000, no_scripts).0.into_reply(), replies);
-    let with_old_member =
-        |read| Call::atomic([call("incr k").unwrap(), call(read).unwrap()].iter(), &Watched::new(), false);
+    let with_old_member = |read| {
+        atomic_in(
+            &["incr k", read],
+            Environment { allows_batches: false, has_command_code: false, ..Environment::with_defaults(0) },
+        )
+    };
     assert!(with_old_member("getbit k 7").is_none() && with_old_member("strlen k").is_some());
-    assert_eq!(atomic(&["incr k", "object idletime k"], &Watched::new()), None, "a proposer knows no age");
+    assert_eq!(atomic(&["incr k", "object idletime k"]), None, "a proposer knows no age");
 }
 
 #[test]
 fn reads_that_would_make_a_change_too_large_stay_apart() {
-    let key = Bytes::from("k");
-    let calls = |read, times| [vec![call("incr k").unwrap()], vec![call(read).unwrap(); times]].concat();
-    let joined = |calls: &[Call]| match Guarded::plan(calls, &key, None, true) {
-        Some((_, Change::Transaction(changes))) => changes.len() - 1,
-        other => panic!("{other:?}"),
-    };
-    let most_scans = calls("bitcount k", limits::SCANS);
-    assert!(matches!(Call::atomic(most_scans.iter(), &Watched::new(), true), Some(Ok(_))));
-    assert_eq!(joined(&most_scans), most_scans.len());
+    let lines = |read, times| [vec!["incr k"], vec![read; times]].concat();
+    assert!(atomic(&lines("bitcount k", limits::SCANS)).is_some());
     let too_many = limits::SCANS + 1;
     for (read, times) in [("getbit k 7", limits::CHANGES), ("bitcount k", too_many), ("bitpos k 1", too_many)]
     {
-        let calls = calls(read, times);
-        assert!(Call::atomic(calls.iter(), &Watched::new(), true).is_none(), "{read}");
-        assert_eq!(joined(&calls), 1, "the write still compares the watched value: {read}");
+        assert_eq!(atomic(&lines(read, times)), None, "{read}");
     }
 }
 
@@ -193,7 +200,7 @@ fn lasting(text: &'static str) -> Entry {
 fn each_command_sees_what_those_before_it_have_done() {
     let lines =
         ["set k 41", "incr k", "get k", "getrange k 0 0", "ttl k", "del k", "type k", "set k x", "incr k"];
-    let change = atomic(&lines, &Watched::new()).expect("they have one key");
+    let change = atomic(&lines).expect("they have one key");
     let (result, effect) = change.apply(Some(&lasting("old")), 1_000, no_scripts);
     let expected = vec![
         ChangeResult::Reply(ok()),
@@ -211,29 +218,25 @@ fn each_command_sees_what_those_before_it_have_done() {
 
 #[test]
 fn wrong_arguments_are_answered_in_their_place() {
-    let change =
-        atomic(&["set k v foo", "incr k", "set k v foo"], &Watched::new()).expect("there is one key");
-    let (result, effect) = change.apply(None, 1_000, no_scripts);
-    let error = ChangeResult::error("ERR syntax error");
-    let expected =
-        ChangeResult::Transaction(vec![error.clone(), ChangeResult::Reply(Reply::Integer(1)), error]);
-    assert_eq!((result, effect), (expected, Effect::Set(lasting("1"))));
-    assert_eq!(atomic(&["set k v foo"; 2], &Watched::new()), None, "no key");
+    let reply =
+        Store::default().exec(Watched::new(), &["set k v foo", "incr k", "set k v foo", "get k"], |_, _| {});
+    assert_eq!(words(&reply), "ERR syntax error 1 ERR syntax error 1");
+    assert_eq!(atomic(&["set k v foo"; 2]), None, "no key");
 }
 
 #[test]
 fn commands_with_several_keys_stay_apart() {
-    let none = Watched::new();
-    assert_eq!(atomic(&["get a", "get b"], &none), None);
-    assert_eq!(atomic(&["get a"], &none), None, "one command is atomic by itself");
-    assert_eq!(atomic(&["get a", "time"], &none), None);
+    assert_eq!(atomic(&["get a", "get b"]), None);
+    assert_eq!(atomic(&["get a"]), None, "one command is atomic by itself");
+    assert_eq!(atomic(&["get a", "time"]), None);
 }
 
 #[test]
 fn nothing_is_done_if_a_watched_value_has_changed() {
-    let watched =
-        Watched::from([(Bytes::from("k"), Watch::new(Observation::at(0, Some(lasting("1").digest()), 1)))]);
-    let change = atomic(&["incr k"], &watched).expect("it has one key");
+    let change = Change::Transaction(vec![
+        Change::IfUnchanged { digest: Some(lasting("1").digest()) },
+        Change::IncrBy { by: 1 },
+    ]);
     let run = |old: Option<&Entry>| change.clone().apply(old, 1_000, no_scripts);
     assert_eq!(
         run(Some(&lasting("1"))),
@@ -291,8 +294,11 @@ fn what_would_take_too_long_is_refused_as_a_whole() {
             "{result:?}"
         );
     }
-    let set = Call::parse(&Args::from_slices(&[b"set", b"k", &long])).unwrap();
-    assert!(matches!(Call::atomic(vec![set; 5].iter(), &Watched::new(), true), Some(Err(_))));
+    let sets = vec![format!("set k {}", "x".repeat(long.len())); 5];
+    assert!(
+        words(&Store::default().exec(Watched::new(), &sets, |_, _| {}))
+            .starts_with("ERR a transaction on one key")
+    );
 }
 
 #[test]

@@ -45,6 +45,7 @@ fn value_of<'a>(hash: &'a Entries, args: &Args) -> Result<Option<&'a [u8]>, Wire
 }
 
 pub(crate) static HMGET: CommandSpec = row("hmget", &[Fast])
+    .split(Division::Lookup)
     .args(-3, "key field [field ...]")
     .docs("2.0.0", "Answers the values of several fields")
     .read(get_many);
@@ -92,6 +93,7 @@ pub(crate) static HVALS: CommandSpec =
     );
 
 pub(crate) static HRANDFIELD: CommandSpec = row("hrandfield", &[])
+    .split(Division::Picks)
     .args(-2, "key [count [WITHVALUES]]")
     .docs("6.2.0", "Answers random fields of a hash; a negative count allows repetitions")
     .tips(&[Nondeterministic])

@@ -22,12 +22,14 @@ const fn row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
 }
 
 pub(crate) static HSET: CommandSpec = row("hset", &[DenyOom, Fast])
+    .split(Division::counted(2))
     .args(-4, "key field value [field value ...]")
     .docs("2.0.0", "Sets fields of a hash, and answers how many are new")
     .key_flags(&[Rw, Update])
     .modify(|args, draft| set_fields("hset", args, draft).map(integer));
 
 pub(crate) static HMSET: CommandSpec = row("hmset", &[DenyOom, Fast])
+    .split(Division::items(2))
     .args(-4, "key field value [field value ...]")
     .docs("2.0.0", "Sets fields of a hash")
     .key_flags(&[Rw, Update])
@@ -79,6 +81,7 @@ fn put_field(hash: &mut Entries, rank: Option<usize>, item: Item<'_>) -> Result<
 }
 
 pub(crate) static HSETNX: CommandSpec = row("hsetnx", &[DenyOom, Fast])
+    .split(Division::Never)
     .args(4, "key field value")
     .docs("2.0.0", "Sets a field that does not exist; answers 1 if it did")
     .key_flags(&[Rw, Insert])
@@ -93,12 +96,14 @@ pub(crate) static HSETNX: CommandSpec = row("hsetnx", &[DenyOom, Fast])
     });
 
 pub(crate) static HDEL: CommandSpec = row("hdel", &[Fast])
+    .split(Division::counted(1))
     .args(-3, "key field [field ...]")
     .docs("2.0.0", "Deletes fields of a hash, and answers how many existed")
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| remove_all(args, draft, ValueType::Hash));
 
 pub(crate) static HINCRBY: CommandSpec = row("hincrby", &[DenyOom, Fast])
+    .split(Division::Never)
     .args(4, "key field increment")
     .docs("2.0.0", "Adds to the number in a field, and answers the new number")
     .modify(incr_by);
@@ -122,6 +127,7 @@ fn incr_by(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
 }
 
 pub(crate) static HINCRBYFLOAT: CommandSpec = row("hincrbyfloat", &[DenyOom, Fast])
+    .split(Division::Never)
     .args(4, "key field increment")
     .docs("2.6.0", "Adds to the number in a field, which may have a fraction, and answers the new number")
     .modify(incr_by_float);

@@ -16,6 +16,16 @@ pub(crate) fn require_same_slot(args: &Args) -> Result<(), WireError> {
     Err(WireError::Refuse(Fault::OtherSlot.text().into()))
 }
 
+/// What a command moves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum MoveKind {
+    /// The member of a set in the third argument.
+    Member,
+    TailToHead,
+    /// An element, between the ends in the third and fourth argument.
+    NamedEnds,
+}
+
 /// A move between two different keys, as the commands on one key that make it up.
 pub(crate) struct Move {
     /// The key as the client names it.
@@ -31,18 +41,23 @@ pub(crate) struct Move {
 }
 
 impl Move {
-    /// `name`: that of the command's row. `None`: the command is no move, or both its keys are the same.
-    pub(crate) fn between_keys(name: &str, args: &Args) -> Option<Move> {
+    /// `kind`: from the command's row. `None`: the command is no move, or both its keys are the same.
+    pub(crate) fn between_keys(kind: Option<MoveKind>, args: &Args) -> Option<Move> {
         let is_left = |index| args.get(index).is_some_and(|word| is(word, "left"));
-        let (length, take, add) = match name {
-            "smove" => ("scard", "srem", "sadd"),
-            "rpoplpush" | "brpoplpush" => ("llen", "rpop", "lpush"),
-            "lmove" | "blmove" => {
+        let (length, take, add) = match kind? {
+            MoveKind::Member => ("scard", "srem", "sadd"),
+            MoveKind::TailToHead => ("llen", "rpop", "lpush"),
+            MoveKind::NamedEnds => {
                 ("llen", if is_left(3) { "lpop" } else { "rpop" }, if is_left(4) { "lpush" } else { "rpush" })
             }
-            _ => return None,
         };
         let destination = args.bytes(2).filter(|destination| args.get(1) != Some(destination))?;
-        Some(Move { destination, member: args.bytes(3).filter(|_| name == "smove"), length, take, add })
+        Some(Move {
+            destination,
+            member: args.bytes(3).filter(|_| kind == Some(MoveKind::Member)),
+            length,
+            take,
+            add,
+        })
     }
 }

@@ -24,6 +24,7 @@ use clockwise_wire::{
 };
 
 pub(crate) static DEL: CommandSpec = write("del", Group::Generic, &[], Metric::Del)
+    .hands_over(HandOver::AsLastWrite)
     .args(-2, "key [key ...]")
     .docs("1.0.0", "Deletes keys and answers how many of them existed")
     .complexity("O(N) for N keys")
@@ -33,6 +34,7 @@ pub(crate) static DEL: CommandSpec = write("del", Group::Generic, &[], Metric::D
     .parse(parse_del);
 
 pub(crate) static UNLINK: CommandSpec = write("unlink", Group::Generic, &[Fast], Metric::Del)
+    .hands_over(HandOver::AsLastWrite)
     .args(-2, "key [key ...]")
     .docs("4.0.0", "Another name of DEL")
     .complexity("O(N) for N keys")
@@ -106,6 +108,7 @@ pub(crate) static RENAMENX: CommandSpec = write("renamenx", Group::Generic, &[Fa
     .parse(|args| parse_rename(args, true));
 
 pub(crate) static MOVE: CommandSpec = write("move", Group::Generic, &[Fast], Metric::Rename)
+    .two_databases()
     .args(3, "key db")
     .docs("1.0.0", "Moves a value with its expiry to another database that lacks the key, in several steps")
     .key_flags(&[Rw, Access, Update])

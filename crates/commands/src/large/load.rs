@@ -4,80 +4,82 @@
 //! key expires, so the pages of a load that is never finished are swept too. The last change moves the root to its key.
 
 use crate::{
-    Change, Expiry, PagedChange, Step,
-    collection::{Collection, ValueType, build, needs_pages, too_large, wrong_type},
+    Change, PagedChange,
+    collection::{Collection, build, needs_pages, too_large},
     limits::{LOAD_BYTES, LOAD_PAGES},
+    runner::{Event, Failure, Impact, Next, Procedure, RunContext},
 };
 use alloc::vec::{IntoIter, Vec};
 use bytes::Bytes;
 use clockwise_core::{change::Entry, key, limits::VALUE_BYTES, slot::Slot};
-use clockwise_wire::error::WireError;
 
 /// Set in the generation of every load. A proposer derives its generations from the clock, and they never have this bit.
 const LOADED: u64 = 1 << 63;
 
-/// The write of one collection with its progress.
+/// Sends a change. If the change ends with a [`Change::Put`] that needs pages, the pages are loaded first.
 #[derive(Debug)]
-pub(super) struct Load {
+pub(crate) struct StoreWhole {
     key: Bytes,
+    /// `None` once it is sent.
+    change: Option<Change>,
+    impact: Impact,
+    /// The size of the change has been counted as work.
+    is_counted: bool,
     temporary: Bytes,
     root: Bytes,
     pages: IntoIter<(u64, Bytes)>,
     page_bytes: usize,
-    has_begun: bool,
-    /// The change that moves the root.
-    last: Change,
 }
 
-/// The value of a [`Change::Put`], alone or behind one comparison, if it needs pages.
-pub(super) fn large_value(change: &Change) -> Option<Entry> {
-    match change {
-        Change::Put { value, expiry, .. } => {
-            // Only commands with an absolute expiry compare the value later.
-            let expires_ms = if let Some(Expiry::AtMs(ms)) = expiry { Some(*ms) } else { None };
-            let entry = Entry { bytes: value.clone(), expires_ms, typed: true };
-            Collection::of(&entry).is_some_and(|collection| needs_pages(&collection)).then_some(entry)
+impl StoreWhole {
+    pub(crate) fn new(key: Bytes, change: Change, impact: Impact) -> StoreWhole {
+        let (temporary, root, pages) = Default::default();
+        StoreWhole {
+            key,
+            change: Some(change),
+            impact,
+            is_counted: false,
+            temporary,
+            root,
+            pages,
+            page_bytes: 0,
         }
-        Change::Transaction(changes) => match &changes[..] {
-            [Change::IfUnchanged { .. }, put] => large_value(put),
-            _ => None,
-        },
-        _ => None,
     }
-}
 
-/// In a cluster without pages, a collection must fit into one value.
-pub(super) fn check_inline(value: &Entry) -> Result<(), WireError> {
-    if value.bytes.len() <= VALUE_BYTES { Ok(()) } else { Err(too_large(ValueType::of(value))) }
-}
-
-impl Load {
-    /// Builds the pages. `value`: the [`large_value`] of `change`. `id`: a random number.
-    pub(super) fn new(key: Bytes, mut change: Change, value: &Entry, id: u128) -> Result<Load, WireError> {
-        let (root, pages) = build(&Collection::of(value).ok_or_else(wrong_type)?, id as u64 | LOADED);
-        let temporary = key::temporary(Slot::of(&key).number(), id);
-        let put = match &mut change {
-            Change::Transaction(changes) => changes.last_mut().expect("it has the value"),
-            put => put,
+    /// Builds the pages, if the change needs some. Returns false if that must wait for the runner to choose a thread.
+    fn build(&mut self, cx: &mut RunContext) -> Result<bool, Failure> {
+        let last = match &mut self.change {
+            Some(Change::Transaction(changes)) => changes.last_mut(),
+            change => change.as_mut(),
         };
-        if let Change::Put { expiry, only_if, reply, .. } = *put {
-            *put = PagedChange::Adopt { temporary: temporary.clone(), expiry, only_if, reply }.into();
+        let Some(last) = last else { return Ok(true) };
+        let Change::Put { ref value, expiry, only_if, reply } = *last else { return Ok(true) };
+        let entry = Entry { bytes: value.clone(), expires_ms: None, typed: true };
+        let Some(collection) = Collection::of(&entry).filter(needs_pages) else { return Ok(true) };
+        if !cx.env.allows_batches {
+            return if value.len() <= VALUE_BYTES {
+                Ok(true)
+            } else {
+                Err(too_large(collection.kind()).into())
+            };
         }
-        let page_bytes = pages.iter().map(|(_, page)| page.len()).sum();
-        let pages = pages.into_iter();
-        Ok(Load { key, temporary, root: root.bytes, pages, page_bytes, has_begun: false, last: change })
+        if !core::mem::replace(&mut self.is_counted, true) {
+            cx.work_bytes = cx.work_bytes.max(value.len());
+            cx.is_patient = true;
+            return Ok(false);
+        }
+        let id = cx.unique_id();
+        let (root, pages) = build(&collection, id as u64 | LOADED);
+        self.temporary = key::temporary(Slot::of(&self.key).number(), id);
+        *last = PagedChange::Adopt { temporary: self.temporary.clone(), expiry, only_if, reply }.into();
+        self.page_bytes = pages.iter().map(|(_, page)| page.len()).sum();
+        self.root = root.bytes;
+        self.pages = pages.into_iter();
+        Ok(true)
     }
 
-    pub(super) fn root(&self) -> Bytes {
-        self.root.clone()
-    }
-
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.page_bytes
-    }
-
-    /// The change with the next pages. `None`: all are stored.
-    pub(super) fn next_pages(&mut self) -> Option<Step> {
+    /// The change with the next pages, or else the last change.
+    fn send(&mut self, is_first: bool) -> Next {
         let (mut pages, mut bytes) = (Vec::new(), 0);
         while bytes < LOAD_BYTES
             && pages.len() < LOAD_PAGES
@@ -87,16 +89,27 @@ impl Load {
             pages.push(page);
         }
         self.page_bytes -= bytes;
-        let is_first = !core::mem::replace(&mut self.has_begun, true);
-        (!pages.is_empty()).then(|| {
-            Step::Change(
-                self.temporary.clone(),
-                PagedChange::Load { root: self.root(), is_first, pages }.into(),
-            )
-        })
+        match self.change.take_if(|_| pages.is_empty()) {
+            Some(change) => Next::change(&self.key, change, self.impact),
+            None => Next::change(
+                &self.temporary,
+                PagedChange::Load { root: self.root.clone(), is_first, pages }.into(),
+                Impact::Unseen,
+            ),
+        }
+    }
+}
+
+impl Procedure for StoreWhole {
+    fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
+        match event {
+            Event::Ready => Ok(if self.build(cx)? { self.send(true) } else { Next::Continue }),
+            Event::Ended(_, ending) if self.change.is_none() => ending.map(Next::Done),
+            Event::Ended(_, ending) => ending?.into_success().map(|_| self.send(false)),
+        }
     }
 
-    pub(super) fn finish(self) -> Step {
-        Step::Change(self.key, self.last)
+    fn memory_bytes(&self) -> usize {
+        self.page_bytes
     }
 }

@@ -2,18 +2,23 @@
 //! states in between.
 
 use crate::{
-    Change, ChangeResult, Fault, Group, PagedChange,
+    Change, ChangeResult, Fault, Group, PagedChange, Weakening,
     args::is,
-    command::Handler,
-    limits::{FIRST_PIECE_ITEMS, PIECE_BYTES, PIECE_ITEMS},
+    command::{
+        Handler,
+        division::{Division, ListSearch},
+    },
+    limits::{FIRST_PIECE_ITEMS, PIECE_BYTES, PIECE_ITEMS, SHARD_VALUE_BYTES},
     reply::{error, ok},
     resolve,
+    runner::{Answer, Event, Failure, Impact, Next, Procedure, RunContext},
+    table::division_of,
 };
 use alloc::{
-    format,
     string::{String, ToString},
     vec::Vec,
 };
+use bytes::Bytes;
 use clockwise_wire::{
     decimal,
     resp::{Args, Reply},
@@ -21,29 +26,29 @@ use clockwise_wire::{
 
 /// How many items or commands the next piece may have. It adapts to what the proposer accepts.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct PieceSize {
+pub(crate) struct PieceSize {
     items: usize,
     was_too_large: bool,
 }
 
 impl PieceSize {
     /// `refused`: so many were too many for one change.
-    pub(super) fn below(refused: usize) -> PieceSize {
+    pub(crate) fn below(refused: usize) -> PieceSize {
         PieceSize { items: (refused / 2).clamp(1, FIRST_PIECE_ITEMS), was_too_large: false }
     }
 
-    pub(super) fn items(self) -> usize {
+    pub(crate) fn items(self) -> usize {
         self.items
     }
 
     /// Grows slowly after a refusal, because each refused piece costs as much as one that is applied.
-    pub(super) fn grow(&mut self) {
+    pub(crate) fn grow(&mut self) {
         let growth = if self.was_too_large { self.items.div_ceil(16) } else { self.items / 2 + 1 };
         self.items = (self.items + growth).min(PIECE_ITEMS);
     }
 
     /// A piece of `refused` items was too large. Returns whether a smaller one is possible.
-    pub(super) fn shrink(&mut self, refused: usize) -> bool {
+    pub(crate) fn shrink(&mut self, refused: usize) -> bool {
         *self = PieceSize { items: (refused / 2).max(1), was_too_large: true };
         refused > 1
     }
@@ -68,7 +73,8 @@ enum Rest {
 
 /// One command with its progress.
 #[derive(Debug)]
-pub(super) struct Pieces {
+pub(crate) struct Pieces {
+    key: Bytes,
     args: Args,
     rest: Rest,
     size: PieceSize,
@@ -77,37 +83,34 @@ pub(super) struct Pieces {
     /// The sum of the replies so far.
     total: i64,
     popped_bytes: usize,
-    has_applied: bool,
 }
 
 impl Pieces {
     /// `None`: the command cannot be divided.
-    pub(super) fn of(args: &Args) -> Option<Pieces> {
-        let name = args.get(0)?.to_ascii_lowercase();
+    pub(crate) fn of(key: &Bytes, args: &Args) -> Option<Pieces> {
         let number = |index| args.get(index).and_then(decimal::parse_i64);
-        let items = |first, width, adds_replies| Rest::Items { first, next: first, width, adds_replies };
-        let pop = || Some(Rest::Pop { count: number(args.len() - 1)?.try_into().ok()?, popped: None });
-        let rest = match &name[..] {
-            b"hset" => items(2, 2, true),
-            b"hmset" => items(2, 2, false),
-            b"sadd" | b"srem" | b"hdel" | b"zrem" => items(2, 1, true),
-            b"lpush" | b"rpush" | b"lpushx" | b"rpushx" => items(2, 1, false),
-            b"zadd" => {
-                let is_option = |word: &&[u8]| ["nx", "xx", "gt", "lt", "ch"].iter().any(|it| is(word, it));
-                let first = 2 + args.iter().skip(2).take_while(is_option).count();
-                Some(items(first, 2, true)).filter(|_| (args.len() - first).is_multiple_of(2))?
+        let rest = match division_of(args)? {
+            Division::Items { options, width, sums_replies } => {
+                let first =
+                    2 + args.iter().skip(2).take_while(|word| options.iter().any(|it| is(word, it))).count();
+                (args.len() - first).is_multiple_of(width).then_some(Rest::Items {
+                    first,
+                    next: first,
+                    width,
+                    adds_replies: sums_replies,
+                })?
             }
-            b"lpop" | b"rpop" | b"spop" | b"zpopmin" | b"zpopmax" if args.len() == 3 => pop()?,
-            b"lmpop" | b"zmpop" if number(1) == Some(1) => pop()?,
-            b"blmpop" | b"bzmpop" if number(2) == Some(1) => pop()?,
-            b"lrem" => {
+            Division::Pop { arguments } if args.len() == arguments => {
+                Rest::Pop { count: number(arguments - 1)?.try_into().ok()?, popped: None }
+            }
+            Division::Search(ListSearch::Remove) => {
                 let count = number(2)?;
                 let most = usize::try_from(count.unsigned_abs()).ok().filter(|most| *most > 0);
                 Rest::Occurrences { count: most.unwrap_or(usize::MAX), from_tail: count < 0 }
             }
-            b"ltrim" => Rest::Trim { start: number(2)?, stop: number(3)? },
-            b"zremrangebyrank" => Rest::Ranks { start: number(2)?, stop: number(3)? },
-            b"zremrangebyscore" | b"zremrangebylex" => Rest::Span,
+            Division::Trim => Rest::Trim { start: number(2)?, stop: number(3)? },
+            Division::Ranks => Rest::Ranks { start: number(2)?, stop: number(3)? },
+            Division::Span => Rest::Span,
             _ => return None,
         };
         let size = PieceSize::below(match rest {
@@ -115,19 +118,12 @@ impl Pieces {
             Rest::Pop { count, .. } | Rest::Occurrences { count, .. } => count,
             Rest::Trim { .. } | Rest::Ranks { .. } | Rest::Span => usize::MAX,
         });
-        Some(Pieces {
-            args: args.clone(),
-            rest,
-            size,
-            asked: 0,
-            total: 0,
-            popped_bytes: 0,
-            has_applied: false,
-        })
+        Some(Pieces { key: key.clone(), args: args.clone(), rest, size, asked: 0, total: 0, popped_bytes: 0 })
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.args.frame_bytes() + self.popped_bytes
+    /// The elements that a pop has removed so far. An error in their place would lose them.
+    fn popped(&mut self) -> Option<Reply> {
+        if let Rest::Pop { popped, .. } = &mut self.rest { popped.take() } else { None }
     }
 
     /// The next piece.
@@ -175,15 +171,9 @@ impl Pieces {
             ChangeResult::TooLarge(_) => error(Fault::TooLarge.text()),
             result => result.into_reply(),
         };
-        if let Reply::Error(text) = &reply {
-            return Some(match &mut self.rest {
-                _ if !self.has_applied => reply,
-                // The elements are removed already, and an error would lose them.
-                Rest::Pop { popped, .. } => popped.take().unwrap_or(reply),
-                _ => in_part(text),
-            });
+        if let Reply::Error(_) = reply {
+            return Some(self.popped().unwrap_or(reply));
         }
-        self.has_applied = true;
         self.size.grow();
         self.advance(reply, bytes)
     }
@@ -229,11 +219,28 @@ impl Pieces {
     }
 }
 
-/// The error of a command that has failed after some of its pieces. Clients must not take it for one that allows a retry.
-pub(super) fn in_part(text: &[u8]) -> Reply {
-    let text = String::from_utf8_lossy(text);
-    let text = text.trim_end_matches("; nothing was applied");
-    Reply::Error(format!("UNKNOWN a part of the command was applied, and then: {text}").into())
+impl Procedure for Pieces {
+    fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
+        let reply = match event {
+            Event::Ready => {
+                cx.weaken(Weakening::WriteInPieces)?;
+                // Without a worker between them, the pieces of a server that is alone would leave no time for other clients.
+                cx.work_bytes += SHARD_VALUE_BYTES + 1;
+                cx.is_patient = true;
+                None
+            }
+            Event::Ended(_, ending) => match ending.and_then(Answer::into_result) {
+                Ok(result) => self.on_result(result),
+                Err(failure @ Failure::Rejected(_)) => Some(self.popped().ok_or(failure)?),
+                Err(failure) => return Err(failure),
+            },
+        };
+        Ok(reply.map_or_else(|| Next::change(&self.key.clone(), self.change(), Impact::Write), Next::reply))
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.args.frame_bytes() + self.popped_bytes
+    }
 }
 
 fn integer_of(reply: Option<&Reply>) -> i64 {

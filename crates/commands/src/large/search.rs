@@ -2,19 +2,23 @@
 
 use super::pieces::Pieces;
 use crate::{
-    Change, ChangeResult, PagedChange,
+    Change, ChangeResult, PagedChange, Weakening,
     collection::SearchCursor,
-    limits::{MOST_SEARCH_BYTES, SEARCH_BYTES, STALLED_SEARCHES},
-    lists::ListSearch,
+    command::division::ListSearch,
+    limits::{MOST_SEARCH_BYTES, SEARCH_BYTES, SHARD_VALUE_BYTES, STALLED_SEARCHES},
+    runner::{Answer, Event, Failure, Impact, Next, Procedure, RunContext},
+    table::list_search_of,
 };
-use clockwise_wire::resp::{Args, Reply};
+use bytes::Bytes;
+use clockwise_wire::resp::Args;
 
 const OUTRUN: &str =
     "TRYAGAIN other clients change the list faster than it can be searched; nothing was applied";
 
 /// One command with its progress.
 #[derive(Debug)]
-pub(super) struct LongSearch {
+pub(crate) struct LongSearch {
+    key: Bytes,
     args: Args,
     cursor: SearchCursor,
     /// The fewest items that were left to search after any step, and the number of steps since.
@@ -25,18 +29,9 @@ pub(super) struct LongSearch {
     pieces: Option<Pieces>,
 }
 
-/// What follows from the result of a step.
-#[derive(Debug)]
-pub(super) enum SearchProgress {
-    GoOn,
-    Done(Reply),
-    /// This command has more matches than one change may read, and has no pieces.
-    TooManyMatches(Args),
-}
-
 impl LongSearch {
     /// Goes on after a change that was too large. `None`: it is no search.
-    pub(super) fn of(change: &Change) -> Option<LongSearch> {
+    pub(crate) fn of(key: &Bytes, change: &Change) -> Option<LongSearch> {
         let (args, cursor) = match change {
             Change::Command(args) => (args, SearchCursor::default()),
             Change::Paged(paged) => match &**paged {
@@ -45,7 +40,8 @@ impl LongSearch {
             },
             _ => return None,
         };
-        ListSearch::of(args).map(|_| LongSearch {
+        list_search_of(args).map(|_| LongSearch {
+            key: key.clone(),
             args: args.clone(),
             cursor,
             least_unsearched: usize::MAX,
@@ -55,16 +51,17 @@ impl LongSearch {
         })
     }
 
-    pub(super) fn writes(&self) -> bool {
-        ListSearch::of(&self.args).is_some_and(ListSearch::writes)
+    /// The same for the encoded change in a result.
+    pub(crate) fn of_echo(key: &Bytes, echo: &Bytes) -> Option<LongSearch> {
+        LongSearch::of(key, &Change::decode(echo)?)
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
-        self.args.frame_bytes() + 32 * (self.cursor.unsearched.len() + self.cursor.matches.len())
+    pub(crate) fn writes(&self) -> bool {
+        list_search_of(&self.args).is_some_and(ListSearch::writes)
     }
 
     /// The next step.
-    pub(super) fn change(&mut self) -> Change {
+    fn change(&mut self) -> Change {
         let args = match self.pieces.as_mut().map(Pieces::change) {
             Some(Change::Command(piece)) => piece,
             _ => self.args.clone(),
@@ -73,31 +70,27 @@ impl LongSearch {
             .into()
     }
 
-    pub(super) fn on_result(&mut self, mut result: ChangeResult) -> SearchProgress {
+    /// Returns the result of the command when it is finished. It is too large if a command without pieces has too many matches.
+    fn on_result(&mut self, mut result: ChangeResult) -> Option<ChangeResult> {
         // A change that is too large for another reason comes back as it was sent.
         if let ChangeResult::TooLarge(echo) = &result
-            && let Some(next) = Change::decode(echo).as_ref().and_then(LongSearch::of)
+            && let Some(next) = LongSearch::of_echo(&self.key, echo)
             && next.cursor != self.cursor
         {
             self.advance(next.cursor);
             if self.stalls < STALLED_SEARCHES {
-                return SearchProgress::GoOn;
+                return None;
             }
             result = ChangeResult::error(OUTRUN);
         }
         (self.least_unsearched, self.stalls) = (usize::MAX, 0);
         match (&mut self.pieces, result) {
-            (Some(pieces), result) => {
-                pieces.on_result(result).map_or(SearchProgress::GoOn, SearchProgress::Done)
+            (Some(pieces), result) => pieces.on_result(result).map(ChangeResult::Reply),
+            (None, result @ ChangeResult::TooLarge(_)) => {
+                self.pieces = Pieces::of(&self.key, &self.args);
+                self.pieces.is_none().then_some(result)
             }
-            (None, ChangeResult::TooLarge(_)) => {
-                self.pieces = Pieces::of(&self.args);
-                match self.pieces {
-                    Some(_) => SearchProgress::GoOn,
-                    None => SearchProgress::TooManyMatches(self.args.clone()),
-                }
-            }
-            (None, result) => SearchProgress::Done(result.into_reply()),
+            (None, result) => Some(result),
         }
     }
 
@@ -110,5 +103,27 @@ impl LongSearch {
             self.budget_bytes = (self.budget_bytes + SEARCH_BYTES).min(MOST_SEARCH_BYTES);
         }
         self.cursor = cursor;
+    }
+}
+
+impl Procedure for LongSearch {
+    fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
+        // Without a worker between them, the steps of a server that is alone would leave no time for other clients.
+        cx.work_bytes = cx.work_bytes.max(SHARD_VALUE_BYTES + 1);
+        cx.is_patient = true;
+        if let Event::Ended(_, ending) = event
+            && let Some(result) = self.on_result(ending?.into_result()?)
+        {
+            return Ok(Next::Done(Answer::Result(result)));
+        }
+        if self.pieces.is_some() {
+            cx.weaken(Weakening::WriteInPieces)?;
+        }
+        let change = self.change();
+        Ok(Next::change(&self.key, change, if self.writes() { Impact::Write } else { Impact::Unseen }))
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.args.frame_bytes() + 32 * (self.cursor.unsearched.len() + self.cursor.matches.len())
     }
 }

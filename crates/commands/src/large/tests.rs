@@ -1,38 +1,31 @@
-//! Runs commands as a client's server does, against a proposer with all keys in memory.
+//! Commands on large collections, against a proposer with all keys in memory.
 
 mod searches;
 
-use super::*;
 use crate::{
-    Call, Command, PagedChange, Restore,
+    Call, Change, ChangeResult, Command, Draft, Environment, KeyRead, PagedChange, Restore, Runner, Step,
+    Steps, WholeReply,
     collection::{Collection, Item, Root, ValueType},
-    no_scripts, rdb,
+    memory_store::{Store, args},
+    rdb,
     reply::{integer, ok},
 };
 use alloc::{
+    boxed::Box,
     format,
     string::{String, ToString},
     vec,
     vec::Vec,
 };
-use clockwise_core::{
-    change::{Conditions, Effect, Target},
-    pages::PageId,
-    slot::Slot,
-};
-use clockwise_wire::resp::Args;
+use bytes::Bytes;
+use clockwise_core::{change::Entry, pages::PageId, slot::Slot};
+use clockwise_wire::resp::Reply;
 use core::ops::Range;
 
-#[derive(Default)]
-struct Store {
-    keys: BTreeMap<Bytes, Entry>,
-    wall_ms: u64,
-    /// How many commands have gone on in steps.
-    divided: usize,
-}
-
-fn args(line: &str) -> Args {
-    Args::from_slices(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+impl WholeReply for KeyRead {
+    fn reply(&self, value: Option<Entry>) -> Reply {
+        KeyRead::reply(self, &Draft::new(value, 0))
+    }
 }
 
 fn command(line: &str) -> Change {
@@ -58,67 +51,10 @@ fn text(reply: &Reply) -> String {
 }
 
 impl Store {
-    fn live(&self, key: &[u8]) -> Option<Entry> {
-        self.keys.get(key).filter(|entry| entry.expires_ms.is_none_or(|at_ms| at_ms > self.wall_ms)).cloned()
-    }
-
-    fn change(&mut self, key: &Bytes, change: &Change) -> ChangeResult {
-        self.wall_ms += 1;
-        let old = self.live(key);
-        let target = Target { key, old: old.as_ref(), others: &self.keys };
-        let changed = crate::apply(&change.encode(), target, Conditions::at(self.wall_ms), no_scripts);
-        for (key, effect) in changed.others.into_iter().chain([(key.clone(), changed.effect)]) {
-            match effect {
-                Effect::None => {}
-                Effect::Delete => drop(self.keys.remove(&key)),
-                Effect::Set(entry) => drop(self.keys.insert(key, entry)),
-            }
-        }
-        ChangeResult::decode(&changed.reply).unwrap()
-    }
-
-    /// `meanwhile` is called before each request.
-    fn steps(&mut self, steps: LargeSteps, mut meanwhile: impl FnMut(&mut Store, &Step)) -> Reply {
-        let (mut steps, mut outcome) = (steps.with_pages(u128::from(self.wall_ms) << 8), StepOutcome::Begun);
-        loop {
-            let step = steps.next(outcome);
-            if matches!(step, Step::Read(_) | Step::Change(..)) {
-                meanwhile(self, &step);
-            }
-            outcome = match step {
-                Step::Read(key) => StepOutcome::Value(self.live(&key)),
-                Step::Change(key, change) => StepOutcome::Changed(self.change(&key, &change)),
-                Step::Pause => StepOutcome::Begun,
-                Step::Reply(reply) => return reply,
-                other => panic!("{other:?}"),
-            };
-        }
-    }
-
-    fn send(&mut self, key: &Bytes, change: Change, meanwhile: impl FnMut(&mut Store, &Step)) -> Reply {
-        match self.change(key, &change) {
-            ChangeResult::TooLarge(echo) => {
-                self.divided += 1;
-                let change = Change::decode(&echo).unwrap();
-                self.steps(LargeSteps::instead_of(key, change, self.wall_ms).unwrap(), meanwhile)
-            }
-            result => result.into_reply(),
-        }
-    }
-
-    fn run_with(&mut self, line: &str, meanwhile: impl FnMut(&mut Store, &Step)) -> Reply {
-        match Call::parse(&args(line)).unwrap().command {
-            Command::Steps(steps) => self.steps(LargeSteps::new(steps), meanwhile),
-            Command::Modify { key, change } => self.send(&key, change, meanwhile),
-            Command::Read { key, read } => {
-                self.steps(LargeSteps::read(key, Box::new((*read, 0, 0))), meanwhile)
-            }
-            other => panic!("{other:?}"),
-        }
-    }
-
-    fn run(&mut self, line: &str) -> Reply {
-        self.run_with(line, |_, _| {})
+    /// Answers a read from all items, also if the proposer could answer it.
+    fn read_whole(&mut self, line: &str, meanwhile: impl FnMut(&mut Store, &Step)) -> Reply {
+        let Command::Read { key, read } = Call::parse(&args(line)).unwrap().command else { panic!("{line}") };
+        self.steps(Runner::of_whole_reply(key, None, read, self.env()), meanwhile)
     }
 
     /// Runs a command that must be too large for one change.
@@ -134,7 +70,10 @@ impl Store {
         let items = names.iter().map(|name| Item::member(name.as_bytes())).collect();
         let payload = rdb::encode_collection(&Collection::from_unordered(kind, items).unwrap());
         let restore = Restore::new(key.into(), payload.into(), None, false);
-        self.steps(LargeSteps::new(Steps::Restore(restore)), |_, _| {})
+        self.steps(
+            Runner::of_command(Command::Steps(Steps::Restore(restore)), self.env()).unwrap(),
+            |_, _| {},
+        )
     }
 
     fn with(key: &'static str, kind: ValueType, len: usize) -> Store {
@@ -158,7 +97,7 @@ fn is_fetch(step: &Step) -> bool {
 #[test]
 fn a_whole_read_shows_one_moment_of_a_collection_that_keeps_changing() {
     let (mut store, mut moves) = (Store::with("l", ValueType::List, 20_000), 0);
-    let reply = store.run_with("LRANGE l 0 -1", |store, _| {
+    let reply = store.read_whole("LRANGE l 0 -1", |store, _| {
         for _ in 0..50 {
             store.run("LPOP l");
             store.run(&format!("RPUSH l {}", name(20_000 + moves)));
@@ -172,7 +111,7 @@ fn a_whole_read_shows_one_moment_of_a_collection_that_keeps_changing() {
 #[test]
 fn a_whole_read_follows_a_key_that_is_replaced_and_reports_a_lost_page() {
     let mut store = Store::with("s", ValueType::Set, 2_000);
-    let reply = store.run_with("SMEMBERS s", |store, step| {
+    let reply = store.read_whole("SMEMBERS s", |store, step| {
         if is_fetch(step) {
             store.keys.remove("s".as_bytes());
             store.run("SADD s a");
@@ -181,7 +120,7 @@ fn a_whole_read_follows_a_key_that_is_replaced_and_reports_a_lost_page() {
     assert_eq!(reply, Reply::Set(vec![Reply::Bulk("a".into())]));
 
     let mut store = Store::with("s", ValueType::Set, 200);
-    let reply = store.run_with("SMEMBERS s", |store, step| {
+    let reply = store.read_whole("SMEMBERS s", |store, step| {
         if is_fetch(step) {
             store.keys.remove("s".as_bytes());
             store.restore("s", ValueType::Set, 0..200);
@@ -196,7 +135,7 @@ fn a_whole_read_follows_a_key_that_is_replaced_and_reports_a_lost_page() {
 #[test]
 fn a_whole_read_gives_up_if_it_never_gets_all_pages() {
     let (mut store, mut round) = (Store::with("l", ValueType::List, 2_000), 0);
-    let reply = store.run_with("LRANGE l 0 -1", |store, step| {
+    let reply = store.read_whole("LRANGE l 0 -1", |store, step| {
         // While the root changes, the proposer cannot tell a lost page from one that was removed.
         if is_fetch(step) {
             round += 1;
@@ -319,22 +258,16 @@ fn pops_with_a_large_count_answer_all_elements_in_order() {
 
 #[test]
 fn a_transaction_in_pieces_keeps_its_order_and_its_watch() {
-    let (mut store, key) = (Store::with("{t}s", ValueType::Set, 20_000), Bytes::from("{t}s"));
-    let on = |key: &'static str, line: &str| Change::On { key: key.into(), change: Box::new(command(line)) };
-    let transaction = |store: &Store| {
-        let mut changes =
-            vec![Change::IfUnchanged { digest: store.live(b"{t}s").as_ref().map(Entry::digest) }];
-        changes.push(command(&format!("SADD {{t}}s {}", words(20_000..23_000, name))));
-        changes.extend((0..3_000).map(|number| command(&format!("SREM {{t}}s {}", name(number)))));
-        changes.extend([
-            on("{t}l", "RPUSH {t}l a"),
-            command("SMEMBERS {t}s"),
-            on("{t}c", "SUNIONSTORE {t}c {t}s"),
-        ]);
-        Change::Transaction(changes)
-    };
-    let mut others = 0;
-    let aborted = store.send(&key, transaction(&store), |store, _| {
+    let mut store = Store::with("{t}s", ValueType::Set, 20_000);
+    let mut lines = vec![format!("SADD {{t}}s {}", words(20_000..23_000, name))];
+    lines.extend((0..3_000).map(|number| format!("SREM {{t}}s {}", name(number))));
+    lines.extend(["RPUSH {t}l a", "SMEMBERS {t}s", "SUNIONSTORE {t}c {t}s"].map(String::from));
+    let (watched, mut requests, mut others) = (store.watch("{t}s"), 0.., 0);
+    let aborted = store.exec(watched, &lines, |store, _| {
+        // After the read of the watched key, and after the attempt to be atomic.
+        if requests.next() < Some(2) {
+            return;
+        }
         others += 1;
         store.run(&format!("SADD {{t}}s {others}"));
     });
@@ -344,7 +277,8 @@ fn a_transaction_in_pieces_keeps_its_order_and_its_watch() {
     let mut expected = vec![integer(3_000)];
     expected.extend(vec![integer(1); 3_001]);
     expected.extend([Reply::Set(names(3_000..23_000)), integer(20_000)]);
-    assert!(store.send(&key, transaction(&store), |_, _| {}) == Reply::Array(expected));
+    let watched = store.watch("{t}s");
+    assert!(store.exec(watched, &lines, |_, _| {}) == Reply::Array(expected));
     assert_eq!(store.root("{t}c").len(), 20_000);
 }
 
@@ -363,15 +297,17 @@ fn a_failure_after_the_first_piece_is_no_reason_to_retry() {
 #[test]
 fn without_pages_a_result_must_fit_into_one_value() {
     let first_write = |bytes: usize| {
-        let Command::Steps(steps) = Call::parse(&args("SUNIONSTORE to a")).unwrap().command else { panic!() };
+        let command = Call::parse(&args("SUNIONSTORE to a")).unwrap().command;
         let members = ["x".repeat(bytes), "y".repeat(bytes)];
         let set = Collection::pack(ValueType::Set, members.iter().map(|it| Item::member(it.as_bytes())));
-        let mut steps = LargeSteps::new(steps);
-        assert_eq!(steps.next(StepOutcome::Begun), Step::Read("a".into()));
-        steps.next(StepOutcome::Value(Some(set.unwrap().into_entry(None))))
+        let mut store =
+            Store { keys: [("a".into(), set.unwrap().into_entry(None))].into(), ..Store::default() };
+        let runner =
+            Runner::of_command(command, Environment { allows_batches: false, ..store.env() }).unwrap();
+        (store.steps(runner, |_, _| {}), store.keys.len())
     };
-    assert!(matches!(first_write(500_000), Step::Change(_, Change::Put { .. })));
-    assert!(matches!(first_write(600_000), Step::Reply(reply) if text(&reply).contains("limit of 1 MiB")));
+    assert_eq!(first_write(500_000), (integer(2), 2));
+    assert!(text(&first_write(600_000).0).contains("limit of 1 MiB"));
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use crate::{
     Change, ChangeResult, Fault, PagedChange,
     args::answer,
-    change::WANTED_PAGES,
+    change::{Refusal, WANTED_PAGES},
     collection::{Root, Snapshot},
     limits::{FETCH_BYTES, FETCH_ROUNDS, SPARE_FETCHES, WHOLE_BYTES},
 };
@@ -113,9 +113,7 @@ impl WholeRead {
     pub fn on_result(&mut self, result: ChangeResult) -> Result<ReadProgress, WireError> {
         let root = match result {
             ChangeResult::Reply(Reply::Null) => return Ok(ReadProgress::Replaced),
-            ChangeResult::Reply(Reply::Error(text))
-                if self.hidden.is_some() && text == Fault::Damaged.text() =>
-            {
+            _ if self.hidden.is_some() && Refusal::of(&result) == Some(Refusal::Damaged) => {
                 return Err(WireError::answer(
                     "TRYAGAIN a collection behind a newer sibling was replaced while it was read, or has lost a page",
                 ));

@@ -7,6 +7,7 @@ use crate::{
     Draft,
     args::{is, syntax},
     collection::{Entries, Item, SearchStep, Sought, ValueType},
+    command::division::ListSearch,
 };
 use alloc::vec::Vec;
 use clockwise_wire::{
@@ -68,25 +69,7 @@ pub(crate) fn rotate(draft: &mut Draft, from: End, to: End) -> Result<Reply, Wir
     Ok(slice.bulk(element))
 }
 
-/// A command that searches a list.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ListSearch {
-    Positions,
-    Insert,
-    Remove,
-}
-
 impl ListSearch {
-    /// `None`: it is another command.
-    pub(crate) fn of(args: &Args) -> Option<ListSearch> {
-        match args.get(0)? {
-            name if is(name, "lpos") => Some(ListSearch::Positions),
-            name if is(name, "linsert") => Some(ListSearch::Insert),
-            name if is(name, "lrem") => Some(ListSearch::Remove),
-            _ => None,
-        }
-    }
-
     pub(crate) fn writes(self) -> bool {
         self != ListSearch::Positions
     }

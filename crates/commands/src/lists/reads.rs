@@ -50,6 +50,7 @@ pub(crate) static LRANGE: CommandSpec = row("lrange", &[])
     });
 
 pub(crate) static LPOS: CommandSpec = row("lpos", &[])
+    .split(Division::Search(ListSearch::Positions))
     .args(-3, "key element [RANK rank] [COUNT num-matches] [MAXLEN len]")
     .docs("6.0.6", "Answers the indices at which a list has an element")
     .read(|args, draft| positions(args, draft, None));

@@ -25,18 +25,26 @@ const fn push_row(name: &'static str) -> CommandSpec {
 }
 
 pub(crate) static LPUSH: CommandSpec = push_row("lpush")
+    .split(Division::items(1))
+    .hands_over(HandOver::Always)
     .docs("1.0.0", "Adds elements at the head of a list, and answers the new length")
     .modify(|args, draft| push(args, draft, End::Left));
 
 pub(crate) static RPUSH: CommandSpec = push_row("rpush")
+    .split(Division::items(1))
+    .hands_over(HandOver::Always)
     .docs("1.0.0", "Adds elements at the tail of a list, and answers the new length")
     .modify(|args, draft| push(args, draft, End::Right));
 
 pub(crate) static LPUSHX: CommandSpec = push_row("lpushx")
+    .split(Division::items(1))
+    .hands_over(HandOver::Always)
     .docs("2.2.0", "Adds elements at the head of a list that exists, and answers the new length")
     .modify(|args, draft| push_if_exists(args, draft, End::Left));
 
 pub(crate) static RPUSHX: CommandSpec = push_row("rpushx")
+    .split(Division::items(1))
+    .hands_over(HandOver::Always)
     .docs("2.2.0", "Adds elements at the tail of a list that exists, and answers the new length")
     .modify(|args, draft| push_if_exists(args, draft, End::Right));
 
@@ -61,12 +69,14 @@ fn element_at(args: &Args, index: usize) -> Item<'_> {
 }
 
 pub(crate) static LPOP: CommandSpec = row("lpop", &[Fast])
+    .split(Division::Pop { arguments: 3 })
     .args(-2, "key [count]")
     .docs("1.0.0", "Removes and answers the first elements of a list")
     .key_flags(&[Rw, Access, Delete])
     .modify(|args, draft| pop_command("lpop", args, draft, End::Left));
 
 pub(crate) static RPOP: CommandSpec = row("rpop", &[Fast])
+    .split(Division::Pop { arguments: 3 })
     .args(-2, "key [count]")
     .docs("1.0.0", "Removes and answers the last elements of a list")
     .key_flags(&[Rw, Access, Delete])
@@ -89,6 +99,9 @@ const fn move_row(name: &'static str) -> CommandSpec {
 }
 
 pub(crate) static LMOVE: CommandSpec = move_row("lmove")
+    .split(Division::Never)
+    .hands_over(HandOver::Always)
+    .moves(MoveKind::NamedEnds)
     .args(5, "source destination LEFT|RIGHT LEFT|RIGHT")
     .docs("6.2.0", "Moves an element from a list to a list, and answers it; both keys must be in one slot")
     .modify(|args, draft| {
@@ -98,11 +111,15 @@ pub(crate) static LMOVE: CommandSpec = move_row("lmove")
     });
 
 pub(crate) static RPOPLPUSH: CommandSpec = move_row("rpoplpush")
+    .split(Division::Never)
+    .hands_over(HandOver::Always)
+    .moves(MoveKind::TailToHead)
     .args(3, "source destination")
     .docs("1.2.0", "Moves the last element of a list to the head of a list, and answers it; both keys must be in one slot")
     .modify(|args, draft| require_same_slot(args).and_then(|()| rotate(draft, End::Right, End::Left)));
 
 pub(crate) static LSET: CommandSpec = row("lset", &[DenyOom])
+    .split(Division::Never)
     .args(4, "key index element")
     .docs("1.0.0", "Replaces the element at an index")
     .key_flags(&[Rw, Update])
@@ -120,6 +137,8 @@ pub(crate) static LSET: CommandSpec = row("lset", &[DenyOom])
     });
 
 pub(crate) static LINSERT: CommandSpec = row("linsert", &[DenyOom])
+    .split(Division::Search(ListSearch::Insert))
+    .hands_over(HandOver::Always)
     .args(5, "key BEFORE|AFTER pivot element")
     .docs("2.2.0", "Adds an element beside another, and answers the new length, or -1 without the other")
     .key_flags(&[Rw, Insert])
@@ -146,6 +165,7 @@ pub(super) fn insert(
 }
 
 pub(crate) static LREM: CommandSpec = row("lrem", &[])
+    .split(Division::Search(ListSearch::Remove))
     .args(4, "key count element")
     .docs(
         "1.0.0",
@@ -175,6 +195,7 @@ pub(super) fn remove(
 }
 
 pub(crate) static LTRIM: CommandSpec = row("ltrim", &[])
+    .split(Division::Trim)
     .args(4, "key start stop")
     .docs("1.0.0", "Keeps only the elements between two indices, both included")
     .key_flags(&[Rw, Delete])

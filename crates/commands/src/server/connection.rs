@@ -3,7 +3,7 @@
 //! A connection may still write after `READONLY`, because several clients rely on it.
 
 use crate::{
-    Command, ConnectionCommand, Flag, Hello, Steps, Watched,
+    Command, ConnectionCommand, Flag, Hello, Steps,
     args::{LimitedArgs, Params, answer, is, syntax},
     command::{constant, row::*, wrong_arity},
     reply::simple,
@@ -212,7 +212,7 @@ pub(crate) static WATCH: CommandSpec = command("watch", Group::Transactions, TRA
     .key_flags(&[Ro])
     .metric(Metric::Watch)
     .not_queued()
-    .parse(|args| Ok(Command::Steps(Steps::Watch { keys: args.keys()?, read: 0, watched: Watched::new() })));
+    .parse(|args| Ok(Command::Steps(Steps::Watch { keys: args.keys()? })));
 
 pub(crate) static UNWATCH: CommandSpec = command("unwatch", Group::Transactions, TRANSACTION)
     .docs("2.2.0", "Forgets the watched keys")

@@ -31,6 +31,7 @@ const fn write_row(name: &'static str, flags: &[crate::Flag]) -> CommandSpec {
 }
 
 pub(crate) static SADD: CommandSpec = write_row("sadd", &[DenyOom, Fast])
+    .split(Division::counted(1))
     .args(-3, "key member [member ...]")
     .docs("1.0.0", "Adds members to a set, and answers how many are new")
     .key_flags(&[Rw, Insert])
@@ -81,12 +82,14 @@ fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
 }
 
 pub(crate) static SREM: CommandSpec = write_row("srem", &[Fast])
+    .split(Division::counted(1))
     .args(-3, "key member [member ...]")
     .docs("1.0.0", "Removes members from a set, and answers how many existed")
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| remove_all(args, draft, ValueType::Set));
 
 pub(crate) static SPOP: CommandSpec = write_row("spop", &[Fast])
+    .split(Division::Pop { arguments: 3 })
     .args(-2, "key [count]")
     .docs("1.0.0", "Removes and answers random members of a set")
     .key_flags(&[Rw, Access, Delete])
@@ -128,6 +131,8 @@ fn pop(draft: &mut Draft, count: usize) -> Result<Vec<Reply>, WireError> {
 }
 
 pub(crate) static SMOVE: CommandSpec = write_row("smove", &[Fast])
+    .split(Division::Never)
+    .moves(MoveKind::Member)
     .args(4, "source destination member")
     .docs("1.0.0", "Moves a member from a set to a set; both keys must be in one slot")
     .key_range(1, 2, 1)
@@ -146,6 +151,7 @@ fn has_member(args: &Args, index: usize, draft: &Draft) -> Result<Reply, WireErr
 }
 
 pub(crate) static SMISMEMBER: CommandSpec = read_row("smismember", &[Fast])
+    .split(Division::Lookup)
     .args(-3, "key member [member ...]")
     .docs("6.2.0", "Answers for each of several members whether a set has it")
     .read(|args, draft| {
@@ -172,6 +178,7 @@ pub(crate) static SMEMBERS: CommandSpec = read_row("smembers", &[])
     });
 
 pub(crate) static SRANDMEMBER: CommandSpec = read_row("srandmember", &[])
+    .split(Division::Picks)
     .args(-2, "key [count]")
     .docs("1.0.0", "Answers random members of a set; a negative count allows repetitions")
     .tips(&[Nondeterministic])

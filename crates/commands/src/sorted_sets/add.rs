@@ -15,6 +15,8 @@ use clockwise_wire::{
 };
 
 pub(crate) static ZADD: CommandSpec = writes("zadd", &[DenyOom, Fast])
+    .split(Division::Items { options: &["nx", "xx", "gt", "lt", "ch"], width: 2, sums_replies: true })
+    .hands_over(HandOver::Always)
     .args(-4, "key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]")
     .docs("1.2.0", "Adds members or changes their scores; answers how many are new")
     .key_flags(&[Rw, Update])
@@ -25,6 +27,7 @@ pub(crate) static ZADD: CommandSpec = writes("zadd", &[DenyOom, Fast])
     .modify(|args, draft| add(Options::read(args), args, draft));
 
 pub(crate) static ZINCRBY: CommandSpec = writes("zincrby", &[DenyOom, Fast])
+    .split(Division::Never)
     .args(4, "key increment member")
     .docs("1.2.0", "Adds a number to the score of a member, and answers the sum")
     .modify(|args, draft| add(Options { increments: true, ..Options::read(args) }, args, draft));

@@ -54,6 +54,7 @@ fn one_score(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
 }
 
 pub(crate) static ZMSCORE: CommandSpec = reads("zmscore", &[Fast])
+    .split(Division::Lookup)
     .args(-3, "key member [member ...]")
     .docs("6.2.0", "Answers the scores of members")
     .read(scores);
@@ -93,12 +94,14 @@ fn rank(spec: &CommandSpec, args: &Args, draft: &Draft) -> Result<Reply, WireErr
 }
 
 pub(crate) static ZREM: CommandSpec = writes("zrem", &[Fast])
+    .split(Division::counted(1))
     .args(-3, "key member [member ...]")
     .docs("1.2.0", "Removes members, and answers how many existed")
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| remove_all(args, draft, ValueType::SortedSet));
 
 pub(crate) static ZRANDMEMBER: CommandSpec = reads("zrandmember", &[])
+    .split(Division::Picks)
     .args(-2, "key [count [WITHSCORES]]")
     .docs("6.2.0", "Answers random members; a negative count allows repetitions")
     .tips(&[Nondeterministic])
@@ -115,12 +118,14 @@ pub(crate) static ZSCAN: CommandSpec = reads("zscan", &[])
     });
 
 pub(crate) static ZPOPMIN: CommandSpec = writes("zpopmin", &[Fast])
+    .split(Division::Pop { arguments: 3 })
     .args(-2, "key [count]")
     .docs("5.0.0", "Removes and answers the members with the lowest scores")
     .key_flags(&[Rw, Access, Delete])
     .modify(|args, draft| pop_command(args, draft, false));
 
 pub(crate) static ZPOPMAX: CommandSpec = writes("zpopmax", &[Fast])
+    .split(Division::Pop { arguments: 3 })
     .args(-2, "key [count]")
     .docs("5.0.0", "Removes and answers the members with the highest scores")
     .key_flags(&[Rw, Access, Delete])

@@ -131,18 +131,21 @@ fn count(by: By, args: &Args, draft: &Draft) -> Result<Reply, WireError> {
 }
 
 pub(crate) static ZREMRANGEBYRANK: CommandSpec = writes("zremrangebyrank", &[])
+    .split(Division::Ranks)
     .args(4, "key start stop")
     .docs("2.0.0", "Removes the members between two ranks, and answers their number")
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| remove(By::Rank, args, draft));
 
 pub(crate) static ZREMRANGEBYSCORE: CommandSpec = writes("zremrangebyscore", &[])
+    .split(Division::Span)
     .args(4, "key min max")
     .docs("1.2.0", "Removes the members between two scores, and answers their number")
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| remove(By::Score, args, draft));
 
 pub(crate) static ZREMRANGEBYLEX: CommandSpec = writes("zremrangebylex", &[])
+    .split(Division::Span)
     .args(4, "key min max")
     .docs(
         "2.8.9",

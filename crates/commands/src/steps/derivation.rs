@@ -80,10 +80,6 @@ impl Derivation {
         self.sources.iter_mut().chain(&mut self.destination)
     }
 
-    pub(crate) fn uses(&self, key: &Bytes) -> bool {
-        self.sources.contains(key) || self.destination.as_ref() == Some(key)
-    }
-
     pub(crate) fn writes(&self) -> bool {
         self.destination.is_some()
     }
@@ -98,7 +94,7 @@ impl Derivation {
 
     fn try_next(&mut self, outcome: StepOutcome) -> Result<Step, WireError> {
         match outcome {
-            StepOutcome::Begun | StepOutcome::Observed(_) => {}
+            StepOutcome::Begun => {}
             StepOutcome::Value(value) => {
                 self.guard(value.as_ref());
                 match &self.recipe {

@@ -1,7 +1,7 @@
 //! Commands that need several requests, one after another: each may depend on the outcome of the one before.
 //!
 //! Nothing locks the keys, so other clients may see intermediate states. Each command documents how it handles concurrent
-//! writes. This module only chooses the next request; the server sends it.
+//! writes. This module only chooses the next request; the runner sends it, or the proposer runs it inside one change.
 
 pub(crate) mod algebra;
 pub(crate) mod derivation;
@@ -12,10 +12,9 @@ pub(crate) mod sort;
 pub(crate) mod watched;
 
 use crate::{
-    Change, ChangeResult, Derivation, Expiry, Keys, Rename, SetReply, Watch, Watched, collection::WRONG_TYPE,
-    reply::error, steps::watched::Observation, watched_bytes,
+    Change, ChangeResult, Derivation, Expiry, Keys, Rename, SetReply, collection::WRONG_TYPE, reply::error,
 };
-use alloc::{boxed::Box, collections::BTreeMap, vec, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{change::Entry, key::Database};
 use clockwise_wire::resp::Reply;
@@ -66,15 +65,6 @@ pub enum Steps {
     Watch {
         /// The keys.
         keys: Keys,
-        /// How many keys have been read.
-        read: usize,
-        /// The state of the keys read so far.
-        watched: Watched,
-    },
-    /// `EXEC` after `WATCH`.
-    Compare {
-        /// The watched keys that have not been read again.
-        watched: Watched,
     },
 }
 
@@ -83,18 +73,12 @@ pub enum Steps {
 pub enum Step {
     /// Read the value of a key.
     Read(Bytes),
-    /// Read the digest and revision of a watched key.
-    Observe(Bytes),
     /// Run a read-modify-write on a key.
     Change(Bytes, Change),
     /// Let other clients run, then go on with [`StepOutcome::Begun`].
     Pause,
     /// Finished, with this reply.
     Reply(Reply),
-    /// Finished: the connection watches these keys.
-    Watch(Watched),
-    /// Finished: whether to execute the transaction.
-    Begin(bool),
 }
 
 /// The outcome of the last step.
@@ -104,27 +88,19 @@ pub enum StepOutcome {
     Begun,
     /// The value of the key.
     Value(Option<Entry>),
-    /// The digest and revision of a watched key.
-    Observed(Observation),
     /// The result of the read-modify-write.
     Changed(ChangeResult),
 }
 
 impl Steps {
-    /// Whether the command reads or writes this key.
-    pub fn uses(&self, key: &Bytes) -> bool {
-        match self {
-            Steps::Copy { from, to, .. } => from == key || to == key,
-            Steps::Rename(rename) => rename.uses(key),
-            Steps::Combine { to, from, .. } => to == key || from.contains(key),
-            Steps::Derive(derivation) => derivation.uses(key),
-            Steps::SetNew(new) => new.uses(key),
-            Steps::Sort(sort) => sort.uses(key),
-            Steps::Pop(pop) => pop.keys.contains(key),
-            Steps::Restore(restore) => restore.key == key,
-            Steps::Watch { keys, .. } => keys.contains(key),
-            Steps::Compare { watched } => watched.contains_key(key),
-        }
+    /// Whether the command looks into the collections that it reads.
+    pub(crate) fn needs_items(&self) -> bool {
+        matches!(self, Steps::Copy { .. } | Steps::Rename(_) | Steps::Derive(_) | Steps::Sort(_))
+    }
+
+    /// Whether the command may write under the condition that a key still has a value.
+    pub(crate) fn compares_values(&self) -> bool {
+        matches!(self, Steps::Rename(_) | Steps::Derive(_)) && self.writes()
     }
 
     /// Whether the command may write a key.
@@ -132,7 +108,7 @@ impl Steps {
         match self {
             Steps::Derive(derivation) => derivation.writes(),
             Steps::Sort(sort) => sort.stores(),
-            Steps::Watch { .. } | Steps::Compare { .. } => false,
+            Steps::Watch { .. } => false,
             _ => true,
         }
     }
@@ -152,8 +128,6 @@ impl Steps {
             Steps::Watch { keys, .. } => keys.iter_mut().for_each(|key| visit(key, None)),
             Steps::Pop(pop) => pop.keys.iter_mut().for_each(|key| visit(key, None)),
             Steps::Restore(restore) => visit(&mut restore.key, None),
-            // No client sends this command. Its keys come from `WATCH`.
-            Steps::Compare { .. } => {}
         }
     }
 
@@ -161,14 +135,12 @@ impl Steps {
     pub fn memory_bytes(&self) -> usize {
         match self {
             Steps::Combine { result, .. } => result.as_ref().map_or(0, Vec::len),
-            Steps::Watch { watched, .. } | Steps::Compare { watched, .. } => watched_bytes(watched),
-            Steps::Rename(rename) => rename.memory_bytes(),
             Steps::Derive(derivation) => derivation.memory_bytes(),
-            Steps::SetNew(new) => new.memory_bytes(),
+
             Steps::Sort(sort) => sort.memory_bytes(),
             Steps::Pop(pop) => pop.memory_bytes(),
             Steps::Restore(restore) => restore.payload.len(),
-            Steps::Copy { .. } => 0,
+            Steps::Copy { .. } | Steps::Rename(_) | Steps::SetNew(_) | Steps::Watch { .. } => 0,
         }
     }
 
@@ -180,7 +152,7 @@ impl Steps {
         match self {
             Steps::Copy { from, to, .. } if from == to => Step::Reply(Reply::Error(SAME_KEY.into())),
             Steps::Copy { from, to, replaces, .. } => match answer {
-                StepOutcome::Begun | StepOutcome::Observed(_) => Step::Read(from.clone()),
+                StepOutcome::Begun => Step::Read(from.clone()),
                 StepOutcome::Value(None) => Step::Reply(Reply::Integer(0)),
                 StepOutcome::Value(Some(value)) => {
                     Step::Change(to.clone(), set_entry(value, (!*replaces).then_some(false)))
@@ -190,7 +162,7 @@ impl Steps {
             Steps::Rename(rename) => rename.next(answer),
             Steps::Combine { operation, to, from, read, result } => {
                 match answer {
-                    StepOutcome::Begun | StepOutcome::Observed(_) => {}
+                    StepOutcome::Begun => {}
                     StepOutcome::Value(Some(Entry { typed: true, .. })) => {
                         return Step::Reply(error(WRONG_TYPE));
                     }
@@ -219,28 +191,7 @@ impl Steps {
             Steps::Sort(sort) => sort.next(answer),
             Steps::Pop(pop) => pop.next(answer),
             Steps::Restore(restore) => restore.next(answer),
-            Steps::Watch { keys, read, watched } => {
-                if let (StepOutcome::Observed(first), Some(key)) = (answer, keys.get(*read)) {
-                    // Copy the key: a slice would keep the command's whole input buffer alive.
-                    watched.entry(Bytes::copy_from_slice(key)).or_insert(Watch::new(first));
-                    *read += 1;
-                }
-                match keys.get(*read) {
-                    Some(key) => Step::Observe(key.clone()),
-                    None => Step::Watch(core::mem::take(watched)),
-                }
-            }
-            Steps::Compare { watched } => {
-                if let StepOutcome::Observed(now) = answer
-                    && let Some((_, mut watch)) = watched.pop_first()
-                {
-                    watch.observe(now);
-                    if !watch.holds() {
-                        return Step::Begin(false);
-                    }
-                }
-                watched.keys().next().map_or(Step::Begin(true), |key| Step::Observe(key.clone()))
-            }
+            Steps::Watch { .. } => Step::Reply(error("ERR WATCH inside MULTI is not allowed")),
         }
     }
 }
@@ -287,224 +238,39 @@ impl BitOperation {
     }
 }
 
-/// `MSETNX` with its progress. If a key appears between the existence check and its write, the command deletes the keys
-/// that it has written, except those that another client has changed since.
+/// `MSETNX` with its progress inside one change, where no key can appear between the check and the write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SetNew {
-    pairs: Vec<(Bytes, Bytes)>,
-    /// How many keys have been checked and found absent.
+    /// In the order of their distinct keys.
+    pub(crate) pairs: Vec<(Bytes, Bytes)>,
     checked: usize,
-    /// How many keys have the new value.
-    written: usize,
-    rolls_back: bool,
 }
 
 impl SetNew {
     pub(crate) fn new(pairs: Vec<(Bytes, Bytes)>) -> SetNew {
         // For a repeated key, the last value wins.
         let pairs: BTreeMap<_, _> = pairs.into_iter().collect();
-        SetNew { pairs: pairs.into_iter().collect(), checked: 0, written: 0, rolls_back: false }
+        SetNew { pairs: pairs.into_iter().collect(), checked: 0 }
     }
 
-    pub(crate) fn uses(&self, key: &Bytes) -> bool {
-        self.pairs.iter().any(|(other, _)| other == key)
-    }
-
-    pub(crate) fn memory_bytes(&self) -> usize {
-        self.pairs.iter().map(|(key, value)| key.len() + value.len() + size_of::<(Bytes, Bytes)>()).sum()
-    }
-
-    pub(crate) fn next(&mut self, answer: StepOutcome) -> Step {
+    fn next(&mut self, answer: StepOutcome) -> Step {
         match answer {
-            StepOutcome::Begun | StepOutcome::Observed(_) => {}
             StepOutcome::Value(None) => self.checked += 1,
             StepOutcome::Value(Some(_)) => return Step::Reply(Reply::Integer(0)),
-            StepOutcome::Changed(_) if self.rolls_back => self.written -= 1,
-            StepOutcome::Changed(ChangeResult::Reply(Reply::Integer(0))) => self.rolls_back = true,
-            StepOutcome::Changed(_) => self.written += 1,
+            StepOutcome::Begun | StepOutcome::Changed(_) => {}
         }
-        if self.rolls_back {
-            return self.roll_back();
+        if let Some((key, _)) = self.pairs.get(self.checked) {
+            return Step::Read(key.clone());
         }
-        // A single key needs no existence check: the write itself is conditional.
-        match (self.pairs.get(self.checked), self.pairs.get(self.written)) {
-            (Some((key, _)), _) if self.pairs.len() > 1 => Step::Read(key.clone()),
-            (_, Some((key, value))) => Step::Change(key.clone(), set_entry(persistent(value), Some(false))),
-            _ => Step::Reply(Reply::Integer(1)),
-        }
+        self.pairs.pop().map_or(Step::Reply(Reply::Integer(1)), |(key, value)| {
+            Step::Change(key, Change::set(value, None))
+        })
     }
-
-    fn roll_back(&self) -> Step {
-        let Some((key, value)) = self.written.checked_sub(1).and_then(|last| self.pairs.get(last)) else {
-            return Step::Reply(Reply::Integer(0));
-        };
-        let unless_changed =
-            vec![Change::IfUnchanged { digest: Some(persistent(value).digest()) }, Change::Delete];
-        Step::Change(key.clone(), Change::Transaction(unless_changed))
-    }
-}
-
-fn persistent(value: &Bytes) -> Entry {
-    Entry { bytes: value.clone(), expires_ms: None, typed: false }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reply::ok;
-    use clockwise_core::change::Effect;
-
-    type Keys = BTreeMap<Bytes, Entry>;
-
-    fn carry_out(keys: &mut Keys, step: Step) -> Result<StepOutcome, Box<Step>> {
-        match step {
-            Step::Observe(key) => {
-                Ok(StepOutcome::Observed(Observation::at(0, keys.get(&key).map(Entry::digest), 1)))
-            }
-            Step::Read(key) => Ok(StepOutcome::Value(keys.get(&key).cloned())),
-            Step::Change(key, change) => {
-                let (result, effect) = change.apply(keys.get(&key), 1_000, crate::no_scripts);
-                match effect {
-                    Effect::None => {}
-                    Effect::Delete => drop(keys.remove(&key)),
-                    Effect::Set(value) => drop(keys.insert(key, value)),
-                }
-                Ok(StepOutcome::Changed(result))
-            }
-            end => Err(Box::new(end)),
-        }
-    }
-
-    /// Runs a command; `meanwhile` gets the number of the step after which it is called.
-    fn run(keys: &mut Keys, mut steps: Steps, meanwhile: impl Fn(usize, &mut Keys)) -> Step {
-        let mut answer = StepOutcome::Begun;
-        for number in 0..60 {
-            answer = match carry_out(keys, steps.next(answer)) {
-                Ok(answer) => answer,
-                Err(end) => return *end,
-            };
-            meanwhile(number, keys);
-        }
-        panic!("it does not end");
-    }
-
-    fn keys(pairs: &[(&'static str, &'static str)]) -> Keys {
-        let entry = |text: &'static str| Entry { bytes: text.into(), expires_ms: Some(5_000), typed: false };
-        pairs.iter().map(|(key, value)| (Bytes::from(*key), entry(value))).collect()
-    }
-
-    fn rename_to(to: &'static str, only_new: bool) -> Steps {
-        Steps::Rename(Rename::new("a".into(), to.into(), only_new))
-    }
-
-    #[test]
-    fn a_key_is_renamed_with_its_expiry_and_with_writes_that_come_meanwhile() {
-        let mut store = keys(&[("a", "1"), ("b", "2")]);
-        let ok = Step::Reply(ok());
-        assert_eq!(run(&mut store, rename_to("b", false), |_, _| {}), ok);
-        assert_eq!(store, keys(&[("b", "1")]));
-        let missing = Step::Reply(Reply::Error("ERR no such key".into()));
-        assert_eq!(run(&mut store, rename_to("c", false), |_, _| {}), missing);
-
-        let mut store = keys(&[("a", "1")]);
-        let write = |number, store: &mut Keys| {
-            if number == 2 {
-                store.extend(keys(&[("a", "new")]));
-            }
-        };
-        assert_eq!(run(&mut store, rename_to("b", false), write), ok);
-        assert_eq!(store, keys(&[("b", "new")]));
-
-        let mut store = keys(&[("a", "1"), ("b", "2")]);
-        assert_eq!(run(&mut store, rename_to("b", true), |_, _| {}), Step::Reply(Reply::Integer(0)));
-        assert_eq!(run(&mut store, rename_to("a", true), |_, _| {}), Step::Reply(Reply::Integer(0)));
-        assert_eq!(store, keys(&[("a", "1"), ("b", "2")]));
-        assert_eq!(run(&mut store, rename_to("c", true), |_, _| {}), Step::Reply(Reply::Integer(1)));
-        assert_eq!(store, keys(&[("b", "2"), ("c", "1")]));
-    }
-
-    #[test]
-    fn one_of_several_clients_renames_a_key() {
-        // Another client takes the key after this one has copied it.
-        for before in [None, Some(("b", "2"))] {
-            let mut store = keys(&[("a", "1")]);
-            store.extend(keys(before.as_slice()));
-            let take = |number, store: &mut Keys| {
-                if number == 2 {
-                    store.remove("a".as_bytes());
-                }
-            };
-            let missing = Step::Reply(Reply::Error("ERR no such key".into()));
-            assert_eq!(run(&mut store, rename_to("b", false), take), missing);
-            assert_eq!(store, keys(before.as_slice()));
-        }
-        // A write to the new key is not replaced.
-        let mut store = keys(&[("a", "1")]);
-        let write = |number, store: &mut Keys| {
-            if number == 1 {
-                store.extend(keys(&[("a", "2"), ("b", "3")]));
-            }
-        };
-        let Step::Reply(Reply::Error(_)) = run(&mut store, rename_to("b", true), write) else {
-            panic!("both keys exist")
-        };
-        assert_eq!(store, keys(&[("a", "2"), ("b", "3")]));
-        // Somebody writes the old key all the time.
-        let mut store = keys(&[("a", "1")]);
-        let count = |number: usize, store: &mut Keys| {
-            store.get_mut("a".as_bytes()).expect("it exists").bytes = alloc::format!("{number}").into();
-        };
-        let Step::Reply(Reply::Error(_)) = run(&mut store, rename_to("b", false), count) else {
-            panic!("it gives up")
-        };
-    }
-
-    #[test]
-    fn a_copy_replaces_only_if_it_may() {
-        let mut store = keys(&[("a", "1"), ("b", "2")]);
-        let copy = |replaces| Steps::Copy { from: "a".into(), to: "b".into(), database: None, replaces };
-        assert_eq!(run(&mut store, copy(false), |_, _| {}), Step::Reply(Reply::Integer(0)));
-        assert_eq!(run(&mut store, copy(true), |_, _| {}), Step::Reply(Reply::Integer(1)));
-        assert_eq!(store, keys(&[("a", "1"), ("b", "1")]));
-    }
-
-    #[test]
-    fn several_new_keys_are_set_together_or_not_at_all() {
-        let set_new = |line: &str| {
-            let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-            let pair = |pair: &[&[u8]]| (Bytes::copy_from_slice(pair[0]), Bytes::copy_from_slice(pair[1]));
-            Steps::SetNew(SetNew::new(args[1..].chunks(2).map(pair).collect()))
-        };
-        let [no, yes] = [0, 1].map(|number| Step::Reply(Reply::Integer(number)));
-        let mut store = keys(&[("a", "1")]);
-        assert_eq!(run(&mut store, set_new("MSETNX b 2 a 2"), |_, _| {}), no);
-        assert_eq!(store, keys(&[("a", "1")]));
-        assert_eq!(run(&mut store, set_new("MSETNX b 2 c 3 b 4"), |_, _| {}), yes);
-        let values = store.iter().map(|(key, entry)| (&key[..], &entry.bytes[..]));
-        assert!(values.eq([(&b"a"[..], &b"1"[..]), (b"b", b"4"), (b"c", b"3")]));
-
-        // Another client sets the last key after the first look.
-        let mut store = keys(&[]);
-        let write = |number, store: &mut Keys| {
-            if number == 2 {
-                store.extend(keys(&[("a", "other")]));
-            }
-        };
-        assert_eq!(run(&mut store, set_new("MSETNX a 1 b 2 c 3"), write), no);
-        assert_eq!(store, keys(&[("a", "other")]));
-    }
-
-    #[test]
-    fn watched_values_are_compared_when_the_transaction_begins() {
-        let mut store = keys(&[("a", "1")]);
-        let names: crate::args::Keys = ["a", "b"].map(Bytes::from).into_iter().collect();
-        let watch = Steps::Watch { keys: names, read: 0, watched: Watched::new() };
-        let Step::Watch(watched) = run(&mut store, watch, |_, _| {}) else { panic!("it watches") };
-        let compare = || Steps::Compare { watched: watched.clone() };
-        assert_eq!(run(&mut store, compare(), |_, _| {}), Step::Begin(true));
-        store.extend(keys(&[("b", "new")]));
-        assert_eq!(run(&mut store, compare(), |_, _| {}), Step::Begin(false));
-    }
 
     #[test]
     fn shorter_values_end_with_zeros() {

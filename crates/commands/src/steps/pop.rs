@@ -116,6 +116,12 @@ impl Pop {
         Change::Command(Args::from_slices(&args))
     }
 
+    /// The same pop with only one of its keys.
+    pub(crate) fn of_key(&self, key: usize) -> Pop {
+        let (names, keys) = (Keys::from(&self.names[key..=key]), Keys::from(&self.keys[key..=key]));
+        Pop { args: self.args.clone(), key_args: self.key_args.clone(), names, keys, ..*self }
+    }
+
     /// Asks for fewer elements, after a change that was too large. Returns whether that is possible.
     pub fn lower_count(&mut self) -> bool {
         let Take::Many(count @ 2..) = &mut self.take else { return false };

@@ -1,8 +1,8 @@
 //! The steps of `RENAME`, `RENAMENX` and `MOVE`, which is a `RENAMENX` into another database.
 //!
-//! The value is written to the new key first, so that it is never lost. Then the old key is deleted, if it still has that
-//! value. If another client has removed the old key in between, the command rolls its write back. So of several clients
-//! that rename the same key, only one succeeds.
+//! These steps are for clusters that cannot park a value: with `rmw = available`, and during an upgrade. The value is copied to the new
+//! key, and the old key is deleted if it still has that value. The copy is never taken back, because another client that renames the
+//! same key may rely on it. So a race ends with `UNKNOWN`, and loses nothing.
 
 use crate::{
     Change, ChangeResult, Step, StepOutcome,
@@ -11,8 +11,10 @@ use crate::{
 };
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{change::Entry, key::Database};
+use clockwise_core::{bug::Bug, key::Database, slot::Slot};
 use clockwise_wire::resp::Reply;
+
+pub(crate) const NO_SUCH_KEY: &str = "ERR no such key";
 
 /// The maximum number of attempts to move the value while other clients keep overwriting the old key.
 const MOVES: usize = 16;
@@ -28,8 +30,7 @@ pub struct Rename {
     pub(crate) only_new: bool,
     /// The last step.
     last: Last,
-    /// The previous value of the new key, for a rollback.
-    replaced: Option<Entry>,
+    pub(crate) bug: Bug,
     /// The digest of the value written to the new key.
     moved: Option<u128>,
     moves: usize,
@@ -39,8 +40,7 @@ pub struct Rename {
 enum Last {
     /// Reads the old key.
     Source,
-    /// Reads the new key.
-    Target,
+
     /// Writes the new key.
     Write,
     /// Writes the new key again, if nobody else has.
@@ -49,8 +49,6 @@ enum Last {
     Delete,
     /// Reads the old key again, because another client has changed it.
     SourceAgain,
-    /// Rolls back the write to the new key.
-    RollBack,
 }
 
 impl Rename {
@@ -61,7 +59,7 @@ impl Rename {
             database: None,
             only_new,
             last: Last::Source,
-            replaced: None,
+            bug: Bug::None,
             moved: None,
             moves: 0,
         }
@@ -77,18 +75,14 @@ impl Rename {
         visit(&mut self.to, self.database);
     }
 
-    pub(crate) fn uses(&self, key: &Bytes) -> bool {
-        self.from == key || self.to == key
-    }
-
-    pub(crate) fn memory_bytes(&self) -> usize {
-        self.replaced.as_ref().map_or(0, |value| value.bytes.len())
+    pub(crate) fn crosses_slots(&self) -> bool {
+        Slot::of(&self.from) != Slot::of(&self.to)
     }
 
     pub(crate) fn next(&mut self, answer: StepOutcome) -> Step {
         let is_move = self.database.is_some();
         let missing =
-            || if is_move { Step::Reply(Reply::Integer(0)) } else { error_step(b"ERR no such key") };
+            || if is_move { Step::Reply(Reply::Integer(0)) } else { error_step(NO_SUCH_KEY.as_bytes()) };
         match (self.last, answer) {
             (_, StepOutcome::Begun) if is_move && self.from == self.to => error_step(SAME_KEY.as_bytes()),
             (_, StepOutcome::Begun) => Step::Read(self.from.clone()),
@@ -96,23 +90,11 @@ impl Rename {
             (Last::Source, StepOutcome::Value(Some(_))) if self.from == self.to => self.done(false),
             (Last::Source, StepOutcome::Value(Some(value))) => {
                 self.moved = Some(value.digest());
-                if self.only_new {
-                    return self.write(set_entry(value, Some(false)), Last::Write);
-                }
-                // `replaced` temporarily stores the value to move while the new key is read.
-                self.replaced = Some(value);
-                self.last = Last::Target;
-                Step::Read(self.to.clone())
-            }
-            (Last::Target, StepOutcome::Value(before)) => {
-                match core::mem::replace(&mut self.replaced, before) {
-                    Some(value) => self.write(set_entry(value, None), Last::Write),
-                    None => missing(),
-                }
+                self.write(set_entry(value, self.only_new.then_some(false)), Last::Write)
             }
             (Last::Write, StepOutcome::Changed(ChangeResult::Reply(Reply::Integer(0)))) => self.done(false),
             (Last::WriteAgain, StepOutcome::Changed(ChangeResult::Conflict)) => {
-                error_step(b"TRYAGAIN other clients write both keys; both exist now")
+                error_step(b"other clients write both keys; both exist now")
             }
             (Last::Write | Last::WriteAgain, _) => {
                 self.last = Last::Delete;
@@ -126,21 +108,20 @@ impl Rename {
             (Last::SourceAgain, StepOutcome::Value(Some(value))) => {
                 self.moves += 1;
                 if self.moves == MOVES {
-                    return error_step(
-                        b"TRYAGAIN other clients write the key all the time; both keys exist now",
-                    );
+                    return error_step(b"other clients write the key all the time; both keys exist now");
                 }
                 let digest = value.digest();
                 let change = self.unless_changed(set_entry(value, None));
                 self.moved = Some(digest);
                 self.write(change, Last::WriteAgain)
             }
-            (Last::SourceAgain, _) => {
-                let before = self.replaced.take().map_or(Change::Delete, |value| set_entry(value, None));
-                let change = self.unless_changed(before);
-                self.write(change, Last::RollBack)
+            (Last::SourceAgain, _) if self.bug.is(Bug::RenameRolledBack) => {
+                self.write(self.unless_changed(Change::Delete), Last::Source)
             }
-            (Last::Source | Last::Target | Last::RollBack, _) => missing(),
+            (Last::SourceAgain, _) => {
+                error_step(b"another client has removed the old key; the new key has a copy")
+            }
+            (Last::Source, _) => missing(),
         }
     }
 

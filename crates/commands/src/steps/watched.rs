@@ -10,7 +10,7 @@ use clockwise_core::{
     limits::{CLOCK_SKEW_MS, ROUND_MARGIN_MS},
     request::{Basis, Op},
     tree::kept_until,
-    version::Revision,
+    version::{Record, Revision},
 };
 
 /// The keys that a connection watches.
@@ -31,6 +31,15 @@ pub struct Observation {
     pub is_sloppy: bool,
 }
 
+impl Observation {
+    /// What a read by a majority has found.
+    pub fn of(record: &Record, asked_ms: u64, answered_ms: u64) -> Observation {
+        let digest =
+            record.plain(answered_ms).and_then(|version| version.entry()).map(|value| value.digest());
+        Observation { digest, revision: record.revision(), asked_ms, answered_ms, is_sloppy: false }
+    }
+}
+
 /// One watched key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Watch {
@@ -43,6 +52,14 @@ impl Watch {
     /// Begins with the read of `WATCH`.
     pub fn new(first: Observation) -> Watch {
         Watch { last: first, is_broken: false }
+    }
+
+    /// The watch of a key that `WATCH` could not read. It never holds.
+    pub(crate) fn unread() -> Watch {
+        Watch {
+            last: Observation { is_sloppy: true, ..Observation::of(&Record::default(), 0, 0) },
+            is_broken: true,
+        }
     }
 
     /// The digest of the watched value; `None`: the key did not exist.

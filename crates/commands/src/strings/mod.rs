@@ -137,6 +137,7 @@ pub(crate) static SETNX: CommandSpec = write("setnx", Group::String, &[DenyOom, 
     .parse(|args| conditional_set(args, Some(false), SetReply::Number));
 
 pub(crate) static GETDEL: CommandSpec = write("getdel", Group::String, &[Fast], Metric::Getdel)
+    .hands_over(HandOver::AsLastWrite)
     .args(2, "key")
     .docs("6.2.0", "Answers a value, and deletes the key")
     .key_flags(&[Rw, Access, Delete])

@@ -16,6 +16,7 @@ use crate::{
     bits::{self, fields},
     blocking, combinations,
     command::Handler,
+    command::division::{Division, ListSearch},
     cw::{self, admin},
     hashes,
     keys::{self, dump, expire, keyspace},
@@ -337,6 +338,16 @@ pub fn resolve(args: &Args) -> Result<&'static CommandSpec, WireError> {
         }
         _ => Ok(spec),
     }
+}
+
+/// How the command in these arguments is divided.
+pub(crate) fn division_of(args: &Args) -> Option<Division> {
+    resolve(args).ok()?.division
+}
+
+/// `None`: the command searches no list.
+pub(crate) fn list_search_of(args: &Args) -> Option<ListSearch> {
+    if let Division::Search(search) = division_of(args)? { Some(search) } else { None }
 }
 
 const STREAM_COMMANDS: &str = "xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup \

@@ -15,7 +15,11 @@ const ALLOWED: [(&str, &[&str], Outside); 14] = [
     ("tls", &[], Outside::Except(NETWORK)),
     ("core", &[], Outside::Only(&["bytes", "safe_arch", "siphasher", "smallvec"])),
     ("wire", &["core"], Outside::Only(&["base64", "bytes", "crc32c", "memchr", "smallvec"])),
-    ("commands", &["core", "wire"], Outside::Only(&["base64", "bytes", "memchr", "smallvec"])),
+    (
+        "commands",
+        &["core", "wire"],
+        Outside::Only(&["base64", "bytes", "hashbrown", "memchr", "slab", "smallvec"]),
+    ),
     ("store", &["core", "kernel"], Outside::Except(NETWORK)),
     ("script", &["core", "wire", "commands", "policy"], Outside::Except(NETWORK)),
     ("policy", &["core", "wire", "commands"], Outside::Except(NETWORK)),

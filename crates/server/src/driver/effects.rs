@@ -92,6 +92,14 @@ impl Driver {
                     self.shared.policy.on_peer(from, Some(message));
                     continue;
                 }
+                Action::FinishRename(intent) => {
+                    tokio::task::spawn_local(crate::shared::runs::finish_rename(
+                        self.shared.clone(),
+                        self.id,
+                        intent,
+                    ));
+                    continue;
+                }
                 Action::Wake(key) => {
                     self.shared.admin.blocked.update(&self.shared.mailboxes, |list| list.wake(&key));
                     continue;

@@ -53,6 +53,17 @@ impl Driver {
     /// Sends a request to the shard that owns the key. The outcome goes to `requester`, which needs this much `detail`.
     /// Returns the expected size of the answer.
     pub(crate) fn submit(&mut self, detail: Detail, requester: Requester, request: Request) -> ReplySize {
+        self.submit_in(request.slot(), detail, requester, request)
+    }
+
+    /// The same for a caller that knows the slot of the key.
+    pub(crate) fn submit_in(
+        &mut self,
+        slot: Slot,
+        detail: Detail,
+        requester: Requester,
+        request: Request,
+    ) -> ReplySize {
         let is_overloaded = self.requests.len() >= OPERATIONS;
         let large_bytes = match &request.op {
             Op::Set { value, .. } if value.len() >= LARGE_BYTES => value.len(),
@@ -66,7 +77,6 @@ impl Driver {
             () if is_overloaded => Rejected::Overloaded,
             () if self.core.is_none() || is_too_late => Rejected::NotReady,
             () => {
-                let slot = request.slot();
                 let owner = self.owner_of(slot);
                 // Answers to writes are small, but a read-modify-write may return a value.
                 let is_small = request.op.is_write() && !request.op.is_decided();

@@ -5,22 +5,22 @@
 
 use super::{
     Clients, access,
-    connection::{Connection, Pending, PendingWork, Ready, outcome_bytes},
-    failure::Failure,
+    connection::{Connection, PendingWork},
     handler::{Counted, Handler},
-    render::ReplyKind,
-    resend::may_keep_retrying,
+    running::environment,
+    runs::PendingRun,
 };
 use crate::{
     driver::{Driver, Requester},
     shared::{Seq, blocked::PopAddress},
 };
 use clockwise_commands::{
-    Change, ChangeResult, Notice, Pop, PopFinding, PopTimeout, WaitList, WaiterId, collection::WRONG_TYPE,
+    Answer, CommandResult, Ending, Failure, Notice, Pop, PopFinding, PopTimeout, Runner, WaitList, WaiterId,
+    collection::WRONG_TYPE,
 };
 use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
-    request::{Detail, Level, Need, Op, Outcome, Rejected, Request},
+    request::{Detail, Level, Need, Rejected, Request},
 };
 use clockwise_wire::resp::Reply;
 
@@ -47,12 +47,8 @@ enum PopState {
         key: usize,
         ending: Option<Reply>,
     },
-    /// The elements go back to the key with this index. `since_ms`: when that began, in wall-clock milliseconds.
-    PushingBack {
-        key: usize,
-        change: Change,
-        since_ms: u64,
-    },
+    /// The elements go back to their key.
+    PushingBack,
 }
 
 impl PendingPop {
@@ -87,6 +83,9 @@ fn update<T>(driver: &Driver, input: impl FnOnce(&mut WaitList<PopAddress>) -> T
 
 /// Starts a blocking pop. All commands before it are finished.
 pub(super) fn begin(handler: &mut Handler<'_>, pop: Pop) {
+    if handler.client.has_hung_up {
+        return handler.disconnect();
+    }
     if handler.refuses_level(handler.client.session.write) {
         return;
     }
@@ -122,6 +121,7 @@ pub(crate) fn on_notice(handler: &mut Handler<'_>, seq: Seq, notice: Notice) {
         Notice::TimedOut => answer(handler, seq, &Reply::NullArray),
         Notice::WrongType => answer(handler, seq, &Reply::Error(WRONG_TYPE.into())),
     }
+    handler.go_on();
 }
 
 fn take_turn(handler: &mut Handler<'_>, seq: Seq, key: usize) {
@@ -141,85 +141,53 @@ fn take_turn(handler: &mut Handler<'_>, seq: Seq, key: usize) {
             list.end_turn(pending.waiter, PopFinding::Refused, reading.now.mono_ms)
         });
     }
-    let op = Op::Await { change: pending.pop.change(key).encode() };
+    let (runner, name) = (
+        Runner::of_turn(&pending.pop, key, environment(&client.session, handler.driver)),
+        pending.pop.keys()[key].clone(),
+    );
     // Latency metrics and the slow log count the last pop, and not the wait.
-    handler.client.replies.get_mut(seq).expect("the caller has found the pop").started_us = reading.mono_us;
-    send(handler, seq, key, op, PopState::Popping { key, ending: None });
+    let place = handler.client.replies.get_mut(seq).expect("the caller has found the pop");
+    place.started_us = reading.mono_us;
+    place.key = name;
+    run(handler.client, seq, runner, PopState::Popping { key, ending: None });
 }
 
-/// Sends a request for the key with this index, and enters a state.
-fn send(handler: &mut Handler<'_>, seq: Seq, key: usize, op: Op, state: PopState) {
-    let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
-    pending.state = state;
-    let key = pending.pop.keys()[key].clone();
-    let (level, timeout_ms) = (handler.client.session.write, handler.client.session.timeout_ms);
-    handler.submit(Detail::Full, seq, 0, Request { key, op, level, timeout_ms });
+fn run(client: &mut Connection, seq: Seq, runner: Runner, state: PopState) {
+    pop_at(client, seq).expect("the caller has found the pop").state = state;
+    client.runs.start(seq, PendingRun::new(runner, true));
 }
 
-/// The request of the pop at `seq` has ended.
-pub(super) fn on_outcome(handler: &mut Handler<'_>, seq: Seq, outcome: Outcome) {
-    let (now, finding) = (handler.driver.reading.now, PopFinding::of(&outcome));
-    let is_gone = handler.client.broken || handler.client.ended;
+/// The runner of the pop at `seq` has ended. Returns the result if it is the reply.
+pub(super) fn on_ending(handler: &mut Handler<'_>, seq: Seq, ending: Ending) -> Option<CommandResult> {
+    let (finding, result) = (PopFinding::of_ending(&ending), ending.and_then(Answer::into_result));
+    let gone = (handler.client.broken || handler.client.ended)
+        .then(|| environment(&handler.client.session, handler.driver));
     let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
-    // Pieces could lose their elements if the client goes between them, so the reply has fewer elements.
-    if matches!(&outcome, Outcome::Changed(changed) if ChangeResult::is_too_large(&changed.reply))
-        && let PopState::Popping { key, ending } = &mut pending.state
-        && pending.pop.lower_count()
-    {
-        let (key, ending, op) =
-            (*key, ending.take(), Op::Await { change: pending.pop.change(*key).encode() });
-        return send(handler, seq, key, op, PopState::Popping { key, ending });
-    }
-    let (key, ending) = match &mut pending.state {
-        PopState::Popping { key, ending } => (*key, ending.take()),
-        PopState::PushingBack { since_ms, .. } => {
-            if finding == PopFinding::Refused && may_keep_retrying(*since_ms, None, now.wall_ms) {
-                return handler.queues.retries.push((handler.connection, seq));
-            }
-            return pushed_back(handler, seq, &outcome, finding);
-        }
-        PopState::Waiting => unreachable!("a waiting client has no request"),
+    let PopState::Popping { key, ending } = std::mem::replace(&mut pending.state, PopState::Waiting) else {
+        pushed_back(handler, seq, result.err(), finding);
+        return None;
     };
-    pending.state = PopState::Waiting;
-    update(handler.driver, |list| list.end_turn(pending.waiter, finding, now.mono_ms));
-    if let (true, PopFinding::Elements, Outcome::Changed(changed)) = (is_gone, finding, &outcome)
-        && let Some(change) =
-            ChangeResult::decode(&changed.reply).and_then(|result| pending.pop.push_back(result.into_reply()))
+    update(handler.driver, |list| list.end_turn(pending.waiter, finding, handler.driver.reading.now.mono_ms));
+    if let (Some(env), PopFinding::Elements, Ok(elements)) = (gone, finding, &result)
+        && let Some(runner) = Runner::of_push_back(&pending.pop, key, elements.clone(), env)
     {
-        pending.state = PopState::PushingBack { key, change, since_ms: now.wall_ms };
-        return push_back(handler, seq);
-    }
-    if finding.is_final() {
-        let key = pending.pop.keys()[key].clone();
+        run(handler.client, seq, runner, PopState::PushingBack);
+    } else if finding.is_final() {
         forget(handler, seq);
-        handler.client.barrier = None;
-        let next = handler.client.finish(seq, outcome_bytes(&outcome), |pending| {
-            Ready::One(
-                Pending { key, work: PendingWork::One(ReplyKind::Change), ..pending },
-                Box::new(outcome),
-            )
-        });
-        handler.render(next);
+        return Some(result);
     } else if let Some(reply) = ending {
         answer(handler, seq, &reply);
     }
+    None
 }
 
-/// Sends the change that puts back the elements of a client that has gone.
-pub(super) fn push_back(handler: &mut Handler<'_>, seq: Seq) {
-    let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
-    let state = std::mem::replace(&mut pending.state, PopState::Waiting);
-    let PopState::PushingBack { key, change, .. } = &state else { unreachable!("only a push is retried") };
-    send(handler, seq, *key, Op::Rmw { change: change.encode() }, state);
-}
-
-fn pushed_back(handler: &mut Handler<'_>, seq: Seq, outcome: &Outcome, finding: PopFinding) {
+fn pushed_back(handler: &mut Handler<'_>, seq: Seq, failure: Option<Failure>, finding: PopFinding) {
     if finding == PopFinding::Elements {
         handler.driver.metrics.pushed_back.one();
     } else {
         handler.driver.metrics.not_pushed_back.one();
         let why =
-            Failure::of(outcome).map_or_else(|| "the key is full or has another type".into(), Failure::text);
+            failure.as_ref().map_or_else(|| "the key is full or has another type".into(), Failure::text);
         tracing::warn!(
             remote = %handler.client.remote,
             why,
@@ -236,7 +204,7 @@ pub(super) fn interrupt(handler: &mut Handler<'_>, reply: Reply) -> bool {
     match &mut pending.state {
         PopState::Waiting => answer(handler, seq, &reply),
         PopState::Popping { ending, .. } => _ = ending.get_or_insert(reply),
-        PopState::PushingBack { .. } => return false,
+        PopState::PushingBack => return false,
     }
     true
 }

@@ -4,7 +4,7 @@
 //! An event names its connection, which may have closed meanwhile. The connection is looked up here, once; all further
 //! code gets a [`Handler`].
 
-use super::{connection::Connection, handler::Handler, held, memory::LargeGathers, reads::ReadBatcher};
+use super::{connection::Connection, handler::Handler, memory::LargeGathers, reads::ReadBatcher};
 use crate::{
     driver::{Arena, Driver, DriverRef},
     shared::{ConnectionId, RequestDefaults, Seq},
@@ -60,7 +60,7 @@ pub(super) struct Queues {
     pub(super) waits: Vec<(ConnectionId, Seq)>,
     /// How many connections have a blocking pop.
     pub(super) pops: usize,
-    /// Commands that overload or their own pause has held up until the next tick; at most one for each connection.
+    /// Runners that sleep until the next tick.
     pub(super) retries: Vec<(ConnectionId, Seq)>,
     /// Connections whose command waits for the end of a pause, or for room among the published messages.
     pub(super) paused: Vec<ConnectionId>,
@@ -81,7 +81,8 @@ pub(super) struct Queues {
 
 /// Lets a connection check again whether it may go on.
 fn resume(handler: &mut Handler<'_>) {
-    held::resume(handler);
+    handler.client.held.is_paused = false;
+    handler.go_on();
     handler.client.wake();
 }
 
@@ -205,7 +206,11 @@ impl Clients {
         }
         let mut waits = std::mem::take(&mut self.queues.waits);
         waits.retain(|&(connection, seq)| {
-            self.handler(driver, connection).is_some_and(|mut handler| !handler.poll_wait(seq))
+            self.handler(driver, connection).is_some_and(|mut handler| {
+                let is_answered = super::wait::poll(&mut handler, seq);
+                handler.go_on();
+                !is_answered
+            })
         });
         driver.metrics.traffic.blocked.set(waits.len() as u64);
         self.queues.waits = waits;

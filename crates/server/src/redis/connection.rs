@@ -12,19 +12,17 @@ use super::{
     audited::AuditedCommands,
     blocking::PendingPop,
     client_control::ClientList,
-    gather::Gather,
     held::HeldCommands,
-    large::LargeCommands,
+    info::Report,
     login::Login,
     pubsub::Subscriber,
     reads::Reader,
-    render::ReplyKind,
+    render::{ReplyKind, Verdict},
     replies::ReplyQueue,
     reply_mode::Silence,
     routing::ClientMap,
-    scan::KeyScan,
-    steps::PendingSteps,
-    transaction::Transaction,
+    runs::Runs,
+    transaction::{DueTransaction, Transaction},
     wait::{PendingWait, Written},
 };
 use crate::{
@@ -34,11 +32,11 @@ use crate::{
         FOREIGN_REPLY_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_HARD_BYTES, OUTPUT_SOFT_BYTES, SMALL_REPLY_BYTES,
         SUBSCRIBER_OUTPUT_BYTES, UNAUTHENTICATED_REPLY_BYTES, UNCOUNTED_BYTES,
     },
-    shared::{Port, RequestDefaults, Seq, Shared, logins::LoginTurn},
+    shared::{ClientDescription, Port, RequestDefaults, Seq, Shared, logins::LoginTurn},
     transport::{Output, Transport},
 };
 use bytes::Bytes;
-use clockwise_commands::{Metric, SessionChange, Watched, watched_bytes};
+use clockwise_commands::{LaneId, Metric, SessionChange, Watched, Weakening, watched_bytes};
 use clockwise_core::{
     change::Entry,
     copies::detached,
@@ -116,13 +114,15 @@ pub(crate) struct Pending {
     pub(crate) started_us: u64,
     /// The key, for the slow log; empty if there is none or there are several.
     pub(crate) key: Bytes,
+    /// The lane that the command keeps busy until it is finished.
+    pub(crate) lane: Option<LaneId>,
     pub(crate) work: PendingWork,
 }
 
 impl Pending {
     /// A command without a single key.
     pub(crate) fn new(metric: Metric, started_us: u64, work: PendingWork) -> Pending {
-        Pending { metric, started_us, key: Bytes::new(), work }
+        Pending { metric, started_us, key: Bytes::new(), lane: None, work }
     }
 }
 
@@ -131,33 +131,29 @@ impl Pending {
 pub(crate) enum PendingWork {
     /// One request.
     One(ReplyKind),
-    /// Several requests.
-    Many(Box<Gather>),
+    /// A runner, whose answer is the reply. Also a command that is held, or is a part of a round.
+    Run,
+    /// The runner of a shared round, with the places of its commands.
+    Round(Vec<Seq>),
+    /// The waves of a transaction.
+    Waves,
+    /// `INFO`, which waits for the number of keys.
+    Info(Option<Box<Report>>),
     /// `CLIENT LIST`.
     ClientList(Box<ClientList>),
     /// `WAIT`.
     Wait(Box<PendingWait>),
-    /// `SCAN`, `KEYS`, `RANDOMKEY`, `FLUSHALL`.
-    KeyScan(Box<KeyScan>),
-    /// Several requests, one after another.
-    Steps(Box<PendingSteps>),
     /// `BLPOP` and its relatives.
     Pop(Box<PendingPop>),
 }
 
-impl PendingWork {
-    /// The requests in flight, for a command that may have several.
-    pub(crate) fn gather(&mut self) -> Option<&mut Gather> {
-        match self {
-            PendingWork::Many(gather) => Some(gather),
-            PendingWork::Wait(waiter) => waiter.reads.as_mut().map(|(_, gather)| gather),
-            PendingWork::KeyScan(scan) => scan.requests.as_mut(),
-            PendingWork::One(_)
-            | PendingWork::ClientList(_)
-            | PendingWork::Steps(_)
-            | PendingWork::Pop(_) => None,
-        }
-    }
+/// The reply of a command that a runner has executed.
+#[derive(Debug)]
+pub(crate) struct Rendered {
+    pub(super) bytes: Vec<u8>,
+    pub(super) verdict: Verdict,
+    /// How many requests have contributed to it.
+    pub(super) requests: usize,
 }
 
 /// A reply that waits for its turn.
@@ -173,8 +169,8 @@ pub(crate) enum Ready {
     Done(Pending),
     /// An `EXPIRE` is done, as a part of the `SET` before it.
     ExpirySet(Pending),
-    /// To be rendered; the result is in the pending command.
-    Many(Pending),
+    /// Rendered, and not counted yet.
+    Ran(Pending, Box<Rendered>),
     /// Rendered already.
     Bytes(Vec<u8>),
 }
@@ -201,10 +197,10 @@ impl Ready {
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Ready::One(_, outcome) => outcome_bytes(outcome),
-            Ready::Many(Pending { work: PendingWork::Many(gather), .. }) => gather.value_bytes(),
+            Ready::Ran(_, reply) => reply.bytes.len(),
             Ready::Value(_, value) => value.as_ref().map_or(0, Bytes::len),
             Ready::Entry(_, entry) => entry.as_ref().map_or(0, |entry| entry.bytes.len()),
-            Ready::Many(_) | Ready::Done(_) | Ready::ExpirySet(_) => 0,
+            Ready::Done(_) | Ready::ExpirySet(_) => 0,
             Ready::Bytes(bytes) => bytes.len(),
         }
     }
@@ -257,15 +253,16 @@ pub(crate) struct Connection {
     pub(crate) admission: Admission,
     /// How long the next write has waited for admission, in milliseconds.
     pub(crate) waited_ms: u64,
-    /// Commands that have a place in `replies`, and wait for an earlier command on their key.
+    /// Commands that have a place in `replies`, and wait for an earlier command on their slot.
     pub(super) held: HeldCommands,
-    /// Commands that have a place in `replies`, and have turned into steps.
-    pub(super) large: LargeCommands,
+    pub(super) runs: Runs,
     /// The last place in the reply queue that may still start requests after the server began to stop: see [`Connection::last_begun`].
     pub(crate) begun_before_stop: Option<Seq>,
     /// The transaction that is being executed.
-    pub(crate) due: Option<Box<Transaction>>,
-    /// The socket is closed. Only what has begun is finished: see [`Connection::is_writing`].
+    pub(super) due: Option<Box<DueTransaction>>,
+    /// The client has closed its socket. The commands that have arrived still run, and their replies are dropped.
+    pub(super) has_hung_up: bool,
+    /// The server has closed the socket. Only what has begun is finished: see [`Connection::is_writing`].
     pub(crate) broken: bool,
     /// The client was informed that the connection ends; nothing more starts.
     pub(crate) ended: bool,
@@ -299,7 +296,7 @@ impl Connection {
         remote: SocketAddr,
         transport: Transport,
         session: Session,
-        map_number: u64,
+        shared: &Shared,
     ) -> Connection {
         Connection {
             id,
@@ -317,8 +314,9 @@ impl Connection {
             wrote: false,
             admission: Admission::None,
             waited_ms: 0,
-            held: HeldCommands::default(),
-            large: LargeCommands::default(),
+            held: HeldCommands::new(shared.settings.rmw),
+            runs: Runs::default(),
+            has_hung_up: false,
             begun_before_stop: None,
             due: None,
             broken: false,
@@ -327,7 +325,7 @@ impl Connection {
             took_ms: 0,
             charged: 0,
             written: Written::default(),
-            map: (port == Port::Cluster).then(|| ClientMap::new(map_number)),
+            map: (port == Port::Cluster).then(|| ClientMap::new(shared.map_number())),
             active_ms: 0,
             last_command: "NULL",
             audited: AuditedCommands::default(),
@@ -370,6 +368,9 @@ impl Connection {
         self.barrier.take_if(|barrier| *barrier == seq);
         let leaves = self.can_render(bytes) && self.replies.is_first(seq);
         self.replies.finish(seq, leaves, bytes, |pending| {
+            if let Some(lane) = pending.lane {
+                self.held.lanes.end(lane);
+            }
             let mut ready = reply(pending);
             if !leaves {
                 ready.detach();
@@ -393,23 +394,19 @@ impl Connection {
     /// Whether to read commands ahead because the client does not read its replies: many clients send all their
     /// commands before they read the first reply. Never true for a client that is not authenticated.
     pub(crate) fn may_send_ahead(&self) -> bool {
-        self.output.blocked && self.session.login.is_authenticated() && !self.ended && !self.broken
+        self.output.blocked
+            && self.session.login.is_authenticated()
+            && !self.ended
+            && !self.broken
+            && !self.has_hung_up
     }
 
     /// The memory that the connection uses, in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
-        let gathered = self.large.running().or(self.barrier).and_then(|seq| self.replies.get(seq)).map_or(
-            0,
-            |pending| match &pending.work {
-                PendingWork::Many(gather) => gather.memory_bytes(),
-                PendingWork::KeyScan(scan) => scan.memory_bytes(),
-                PendingWork::Steps(steps) => steps.memory_bytes(),
-                PendingWork::Pop(pop) => pop.memory_bytes(),
-                _ => 0,
-            },
-        );
-        let queued = [&self.session.transaction, &self.due].into_iter().flatten();
-        let queued: usize = queued.map(|transaction| transaction.bytes()).sum();
+        let gathered =
+            self.runs.memory_bytes() + super::blocking::pop_of(self).map_or(0, PendingPop::memory_bytes);
+        let queued = self.session.transaction.as_ref().map_or(0, |it| it.bytes())
+            + self.due.as_ref().map_or(0, |it| it.bytes());
         let watched = watched_bytes(&self.session.watched);
         self.output.held()
             + self.replies.memory_bytes()
@@ -421,12 +418,12 @@ impl Connection {
             + self.input
     }
 
-    /// Whether `EXEC` is reading the watched keys again. No other command may start meanwhile.
-    pub(super) fn compares(&self) -> bool {
-        let pending = self.barrier.and_then(|seq| self.replies.get(seq));
-        pending.is_some_and(
-            |pending| matches!(&pending.work, PendingWork::Steps(steps) if steps.has_transaction()),
-        )
+    /// Counts the guarantees of Redis that a command of this client did not get.
+    pub(super) fn record_weakenings(&self, shared: &Shared, weakenings: &[Weakening], command: &str) {
+        let session = &self.session;
+        let client =
+            || ClientDescription::new(self.remote, &session.name, &session.library, session.login.name());
+        weakenings.iter().for_each(|weakening| shared.weakenings.record(*weakening, command, client));
     }
 
     /// Whether an edit of the policy or a command about subscriptions has no reply yet. No other barrier has this form.
@@ -437,7 +434,7 @@ impl Connection {
 
     /// Whether a transaction has begun and has commands that have not started.
     pub(super) fn is_executing(&self) -> bool {
-        self.due.is_some() || self.compares()
+        self.due.is_some()
     }
 
     /// Whether the connection starts no further command.
@@ -449,30 +446,17 @@ impl Connection {
     /// without its client: nobody else would complete a half-done `MSET`, `RENAME` or `FLUSHALL`. Held commands count too,
     /// because later commands have overtaken them.
     pub(crate) fn is_writing(&self) -> bool {
-        let writes = |pending: &Pending| match &pending.work {
-            PendingWork::Many(_) => pending.metric.is_write(),
-            PendingWork::KeyScan(scan) => scan.is_flush(),
-            PendingWork::Steps(_) | PendingWork::Pop(_) => true,
-            PendingWork::One(_) | PendingWork::ClientList(_) | PendingWork::Wait(_) => false,
-        };
         self.due.is_some()
             || !self.held.is_empty()
-            || self.large.has_write()
-            || self.barrier.and_then(|seq| self.replies.get(seq)).is_some_and(writes)
+            || self.runs.has_write()
+            || super::blocking::pop_of(self).is_some()
     }
 
     /// The last place in the reply queue that the running multi-key command or transaction can take, or that a held command has.
     pub(crate) fn last_begun(&self) -> Option<Seq> {
-        let compared = || match &self.replies.get(self.barrier?)?.work {
-            PendingWork::Steps(steps) => steps.transaction_commands(),
-            _ => None,
-        };
-        let commands = self.due.as_ref().map(|transaction| transaction.len()).or_else(compared);
-        // One more command of the transaction may be waiting.
-        commands
-            .map(|commands| self.replies.next_seq() + commands as Seq)
-            .or(self.barrier)
-            .or(self.held.last().max(self.large.last()))
+        let of_transaction =
+            self.due.as_ref().map(|due| self.replies.next_seq() + due.execution.steps_left() as Seq);
+        of_transaction.or(self.barrier).or(self.held.last().max(self.runs.open.keys().next_back().copied()))
     }
 
     /// Estimates the size of the reply to a request. `large` is the largest recent reply of the shard.
@@ -489,15 +473,15 @@ impl Connection {
 
     /// Whether the unsent output exceeds the hard limit, so that the connection must be closed.
     pub(crate) fn is_over(&self) -> bool {
-        self.output.waiting() > OUTPUT_HARD_BYTES + self.large.reply_bytes
+        self.output.waiting() > OUTPUT_HARD_BYTES + self.runs.reply_bytes
     }
 
     /// Starts nothing more and drops all replies that are not rendered yet.
     pub(super) fn end(&mut self) {
         self.ended = true;
         self.replies = ReplyQueue::new();
-        self.held = HeldCommands::default();
-        self.large = LargeCommands::default();
+        self.held.clear();
+        self.runs = Runs::default();
         self.barrier = None;
         self.due = None;
         self.session.transaction = None;

@@ -1,29 +1,26 @@
 //! Executes one command of a connection: it is answered immediately, started, or delayed until it may start.
 //!
-//! Commands start in order. A plain `SET` does not wait for earlier plain `SET`s, because `core` keeps their order.
-//! Every other command waits for unfinished writes of its key, and every write waits for unfinished reads of its key.
+//! Commands start in order, and those on one slot take effect in order: a command whose lane is busy is [held](super::held).
 //! A command that may use several keys waits for everything before it and holds back everything after it until it is done.
-//! Nothing starts beyond the connection's budgets. A command that waits here holds up all later ones; the fast path
-//! [holds](super::held) such a command and goes on.
+//! Nothing starts beyond the connection's budgets. A command that waits here holds up all later ones.
 
 use super::{
     authentication::waits_for_login,
     blocking,
     connection::{Connection, Pending, PendingWork, Ready, outcome_bytes},
-    gather::{GatherKind, KeysLeft},
     handler::Handler,
-    large, pubsub,
+    held, large, pubsub,
     render::ReplyKind,
-    replies::Access,
-    scan::{ScanGoal, random_cursor},
+    running::environment,
+    scan::random_cursor,
     scripts::ScriptRunner,
-    watch::watch_level,
 };
 use crate::driver::{Admission, WriteIntent};
 use bytes::Bytes;
 use clockwise_commands::{
-    Call, Change, ClusterCommand, Command, ConnectionCommand, Cursor, Expiry, KeyspaceCommand, Metric,
-    PipelineOrder, PopTimeout, RequestOptions, ServerCommand, Steps,
+    Call, Change, ClusterCommand, Command, ConnectionCommand, Cursor, Environment, Expiry, Flag,
+    KeyspaceCommand, LaneAccess, Metric, PipelineOrder, PopTimeout, RequestOptions, ScanGoal, ServerCommand,
+    Steps,
 };
 use clockwise_core::{
     gossip::ProtocolLevel,
@@ -32,7 +29,10 @@ use clockwise_core::{
     shard::Rmw,
     version::{RetryToken, Token},
 };
-use clockwise_wire::error::{NOT_AUTHENTICATED, WireError};
+use clockwise_wire::{
+    error::{NOT_AUTHENTICATED, WireError},
+    resp::Args,
+};
 
 const STRICT_QUORUM: RequestOptions =
     RequestOptions { need: Some(Level::MAJORITY.need), strict: Some(true), timeout_ms: None };
@@ -51,28 +51,23 @@ pub(crate) enum Step {
 }
 
 /// Whether `MULTI`, `EXEC`, `DISCARD`, `UNWATCH` or `SELECT` must wait. A `WATCH` or a scan of the database may still be
-/// running, and `EXEC` compares the watched keys only after all earlier commands have finished. Other
-/// commands wait only for an edit of the policy or a change of subscriptions, which may change their rights or their reply, and
+/// running. Other commands wait only for an edit of the policy or a change of subscriptions, which may change their rights or their reply, and
 /// for a blocking pop.
 fn waits_for_barrier(command: &Command, client: &Connection) -> bool {
     use ConnectionCommand::{Discard, Exec, Multi, Select, Unwatch};
-    let Command::Connection(command @ (Multi | Exec | Discard | Unwatch | Select(_))) = command else {
+    let Command::Connection(Multi | Exec | Discard | Unwatch | Select(_)) = command else {
         return client.holds_all_commands() || blocking::pop_of(client).is_some();
     };
-    client.barrier.is_some() || *command == Exec && exec_makes_requests(client) && !client.replies.is_empty()
+    client.barrier.is_some()
 }
 
-/// Whether `EXEC` itself may read and change a key: after `WATCH`, and before commands without keys.
-fn exec_makes_requests(client: &Connection) -> bool {
-    let session = &client.session;
-    !session.watched.is_empty()
-        || session.transaction.as_ref().is_some_and(|transaction| transaction.may_be_guarded())
-}
-
-/// Whether a command may change the login, begin a pause or kill the connection. That must not affect earlier commands.
+/// Whether a command may change the login or the levels, begin a pause or kill the connection. That must not affect earlier commands.
 fn affects_held(call: &Call) -> bool {
     call.needs_no_authentication()
-        || matches!(call.command, Command::Connection(ConnectionCommand::Client(_)))
+        || matches!(
+            call.command,
+            Command::Connection(ConnectionCommand::Client(_) | ConnectionCommand::Session(_))
+        )
 }
 
 /// The length of the value that a write of one key carries, and the deadline that the command names.
@@ -134,7 +129,7 @@ fn needs_map(command: &Command) -> bool {
 
 impl Handler<'_> {
     /// Answers or starts one command, or returns it if it must wait or be queued.
-    pub(super) fn execute(&mut self, mut call: Call) -> Step {
+    pub(super) fn execute(&mut self, mut call: Call, args: &Args) -> Step {
         let session = &self.client.session;
         // Scripts are prepared only after authentication. Inside `MULTI` they are queued unchanged.
         if session.login.is_authenticated()
@@ -169,6 +164,9 @@ impl Handler<'_> {
         if self.client.session.transaction.is_some() && call.spec.queued {
             return Step::Queued(call);
         }
+        if self.client.has_hung_up && call.spec.has_flag(Flag::ReadOnly) {
+            return Step::Taken;
+        }
         if self.waits_in_pipeline(&call)
             || needs_map(&call.command) && self.waits_for_map()
             || self.is_paused(&call.command)
@@ -200,6 +198,17 @@ impl Handler<'_> {
             self.reply(|writer| writer.error(&text));
             return Step::Taken;
         }
+        self.start_in_order(call, args)
+    }
+
+    /// Starts a command that has passed all checks, or holds it.
+    fn start_in_order(&mut self, call: Call, args: &Args) -> Step {
+        let lanes = &self.client.held.lanes;
+        if let Some(uses) = lanes.blocked_use(&call) {
+            self.client.waited_ms = 0;
+            held::start_or_hold(self, call, args, uses);
+            return Step::Taken;
+        }
         let barrier = (call.uses_several_keys() && call.command.key().is_some())
             .then(|| self.client.replies.next_seq());
         let step = self.start(call.command);
@@ -220,50 +229,41 @@ impl Handler<'_> {
             PipelineOrder::Free if !client.held.is_empty() && affects_held(call) => return true,
             PipelineOrder::Free => return waits_for_barrier(&call.command, client),
             PipelineOrder::Barrier => !replies.is_empty(),
-            PipelineOrder::Key(key) => {
-                let access = match call.command {
-                    Command::Set { .. } => Access::Set,
-                    _ if self.metric.is_write() => Access::Change,
-                    _ => Access::Read,
-                };
-                replies.blocker(access, key).is_some()
-            }
+            PipelineOrder::Key(_) => client.held.lanes.blocked_use(call).is_some() && !self.may_hold(call),
         };
         conflicts
-            || client.held.is_paused()
+            || client.held.is_paused
             || client.barrier.is_some()
             || !self.driver.allows_request(replies.open())
+    }
+
+    /// Whether nothing but its lane keeps a command from becoming a request.
+    fn may_hold(&self, call: &Call) -> bool {
+        let level = if let Command::Modify { change, .. } = &call.command {
+            protocol_level(change)
+        } else {
+            ProtocolLevel::V2
+        };
+        call.command.is_simple()
+            && self.client.held.has_room()
+            && self.client.session.watched.is_empty()
+            && self.lacking_level(level).is_none()
     }
 
     fn start(&mut self, command: Command) -> Step {
         let wall_ms = self.driver.reading.now.wall_ms;
         let expires_ms = |expiry: Option<Expiry>| expiry.map(|expiry| expiry.at_ms(wall_ms));
         match command {
-            Command::Get { key } => self.start_one(key, Op::Get, None, ReplyKind::Value),
-            Command::Read { key, read } => self.start_one(key, Op::Get, None, ReplyKind::Read(read)),
-            Command::Set { key, value, expiry } => {
-                let op = Op::Set { basis: Basis::Plain, value, expires_ms: expires_ms(expiry) };
-                self.start_one(key, op, None, ReplyKind::Done);
-            }
             Command::Modify { key, change } => self.modify(key, &change),
-            Command::Delete { mut keys } if keys.len() == 1 => {
-                self.start_one(keys.remove(0), Op::Delete { basis: Basis::Plain }, None, ReplyKind::Number);
+            Command::Delete { ref keys } if keys.len() > 1 => self.start_many(command),
+            Command::Get { .. } | Command::Read { .. } | Command::Set { .. } | Command::Delete { .. } => {
+                let (key, op, kind) = ReplyKind::request_of(command, wall_ms);
+                self.start_one(key, op, None, kind);
             }
-            Command::Delete { keys } => {
-                self.start_many(GatherKind::Present, KeysLeft::Delete(keys.into_iter()), true)
-            }
-            Command::Exists { keys } => {
-                self.start_many(GatherKind::Present, KeysLeft::Get(keys.into_iter()), false)
-            }
-            Command::MultiGet { keys } => {
-                self.start_many(GatherKind::Values, KeysLeft::Get(keys.into_iter()), false)
-            }
-            Command::Lcs { keys, options } => {
-                self.start_many(GatherKind::Lcs(options), KeysLeft::Get(keys.into_iter()), false)
-            }
-            Command::MultiSet { pairs } => {
-                self.start_many(GatherKind::Done, KeysLeft::Set(pairs.into_iter()), true)
-            }
+            Command::Exists { .. }
+            | Command::MultiGet { .. }
+            | Command::Lcs { .. }
+            | Command::MultiSet { .. } => self.start_many(command),
             Command::CausalGet { key, options, any_type } => {
                 self.start_one(key.clone(), Op::Get, Some(options), ReplyKind::Versions { key, any_type });
             }
@@ -286,7 +286,7 @@ impl Handler<'_> {
             Command::Steps(Steps::Pop(pop)) if pop.timeout != PopTimeout::NoWait => {
                 blocking::begin(self, *pop)
             }
-            Command::Steps(steps) => self.start_steps(steps, None),
+            Command::Steps(_) => self.start_many(command),
             Command::Reply(reply) => pubsub::reply(self, &reply),
             Command::PubSub(command) => pubsub::execute(self, command),
             Command::Keyspace(command) => self.keyspace_command(command),
@@ -352,7 +352,8 @@ impl Handler<'_> {
         self.client.session.note_own(&key, &op);
         let is_watched = op == Op::Get && self.client.session.watches(&key);
         let level = if is_watched {
-            watch_level(self.driver, options.level(default))
+            Environment { read: options.level(default), ..environment(&self.client.session, self.driver) }
+                .guard_level()
         } else {
             options.level(default)
         };
@@ -364,12 +365,14 @@ impl Handler<'_> {
         {
             let outcome = Outcome::Read(answer);
             if large::is_involved(&kind, &outcome, self.driver.reading.now.wall_ms) {
-                let seq = self.reserve_place(&Request { key, op, level, timeout_ms }, kind);
+                let seq =
+                    self.reserve_place(&key, self.client.held.lanes.use_of(LaneAccess::Read, &key), kind);
                 return self.on_outcome(seq, 0, outcome);
             }
             return self.answer_read(kind, outcome);
         }
-        self.begin_request(Request { key, op, level, timeout_ms }, kind, 0);
+        let uses = self.client.held.lanes.use_of(LaneAccess::of(&op), &key);
+        self.begin_request(Request { key, op, level, timeout_ms }, uses, kind, 0);
     }
 
     /// Refuses a command whose level some members do not know, because they run an older version.
@@ -427,10 +430,7 @@ impl Handler<'_> {
 
     /// Whether a command must wait for the end of a pause. `CLIENT` itself never does, so that a pause can be ended.
     pub(super) fn is_paused(&mut self, command: &Command) -> bool {
-        let is_write = self.metric.is_write()
-            || command.publishes()
-            || matches!(command, Command::Connection(ConnectionCommand::Exec))
-                && exec_makes_requests(self.client);
+        let is_write = self.metric.is_write() || command.publishes();
         let holds = !matches!(command, Command::Connection(ConnectionCommand::Client(_)))
             && self.driver.shared.admin.pause.holds(is_write, self.driver.reading.now.mono_ms);
         if holds {

@@ -1,15 +1,13 @@
 //! The fast path of commands with one key and one request. It is for connections on which nothing but an earlier command on the
-//! same key can delay a command, and nothing can change its reply. [`Handler::allows_fast_path`] is its only guard; everything
+//! same slot can delay a command, and nothing can change its reply. [`Handler::allows_fast_path`] is its only guard; everything
 //! else takes the slow path, [`Handler::execute`]. The user's rights are checked before either path.
 
 use super::{
     connection::{Pending, PendingWork, Ready},
     execute::protocol_level,
     handler::Handler,
-    held::{self, Prepared},
-    large,
+    held, large,
     render::ReplyKind,
-    replies::{Access, KeyUse},
     reply_mode::Silence,
     set_expire,
 };
@@ -19,7 +17,7 @@ use crate::{
     shared::{Seq, metrics::SlowReason},
 };
 use bytes::{Bytes, BytesMut};
-use clockwise_commands::{Call, Change, Command, Metric};
+use clockwise_commands::{Call, Change, Command, LaneAccess, LaneUse, Metric};
 use clockwise_core::{
     gossip::ProtocolLevel,
     key::{self, Database},
@@ -31,24 +29,23 @@ use std::sync::atomic::Ordering::Relaxed;
 /// What the guard needs to know of a command.
 #[derive(Clone, Copy)]
 struct Demand {
-    access: Access,
+    access: LaneAccess,
     value_bytes: usize,
     has_small_reply: bool,
 }
 
 impl Demand {
-    const READ: Demand = Demand { access: Access::Read, value_bytes: 0, has_small_reply: false };
+    const READ: Demand = Demand { access: LaneAccess::Read, value_bytes: 0, has_small_reply: false };
 
-    fn write(access: Access, value_bytes: usize) -> Demand {
+    fn write(access: LaneAccess, value_bytes: usize) -> Demand {
         Demand { access, value_bytes, has_small_reply: true }
     }
 }
 
 impl Handler<'_> {
-    /// Whether a command may take the fast path, or else the first reason against it. `Some`: it must be held until the command at
-    /// this place has ended.
+    /// Whether a command may take the fast path, or else the first reason against it. Its lane may still be busy.
     #[inline(always)]
-    fn allows_fast_path(&mut self, key: &[u8], demand: Demand) -> Result<Option<Seq>, SlowReason> {
+    fn allows_fast_path(&mut self, demand: Demand) -> Result<(), SlowReason> {
         let require = |holds: bool, reason| if holds { Ok(()) } else { Err(reason) };
         let (client, shared) = (&*self.client, &self.driver.shared);
         let (session, replies) = (&client.session, &client.replies);
@@ -56,8 +53,11 @@ impl Handler<'_> {
         require(session.transaction.is_none() && session.watched.is_empty(), SlowReason::Transaction)?;
         require(session.silence == Silence::Nothing && client.subscriber.is_none(), SlowReason::ReplyMode)?;
         require(!session.read.need.is_by_dc() && !session.write.need.is_by_dc(), SlowReason::DcLevel)?;
-        require(!client.broken && !client.ended && client.spare.is_none(), SlowReason::Closing)?;
-        require(client.barrier.is_none() && !client.held.is_paused(), SlowReason::Ordering)?;
+        require(
+            !client.broken && !client.ended && !client.has_hung_up && client.spare.is_none(),
+            SlowReason::Closing,
+        )?;
+        require(client.barrier.is_none() && !client.held.is_paused, SlowReason::Ordering)?;
         require(client.admission == Admission::None && client.waited_ms == 0, SlowReason::Admission)?;
         let owes_little = replies.len() < CONNECTION_READS
             && client.output.waiting() + replies.bytes() < OUTPUT_CROWDED_BYTES;
@@ -69,11 +69,9 @@ impl Handler<'_> {
         )?;
         require(!shared.admin.pause.holds(true, self.driver.reading.now.mono_ms), SlowReason::Paused)?;
         require(shared.admin.slow_log.from_us.load(Relaxed) != 0, SlowReason::SlowLog)?;
-        let blocker = replies.blocker(demand.access, key);
-        require(blocker.is_none() || client.held.has_room(key), SlowReason::Ordering)?;
         let is_admitted = self.driver.allows_request(replies.open())
-            && (demand.access == Access::Read || self.driver.admits_small_write(demand.value_bytes));
-        require(is_admitted, SlowReason::Admission).map(|()| blocker)
+            && (demand.access == LaneAccess::Read || self.driver.admits_small_write(demand.value_bytes));
+        require(is_admitted, SlowReason::Admission)
     }
 
     fn needs_one(&self, level: Level) -> bool {
@@ -90,19 +88,17 @@ impl Handler<'_> {
         first_try: bool,
         input: &mut BytesMut,
     ) -> Option<Call> {
-        let allowed = match &call.command {
-            Command::Get { key } => self.allows_fast_path(key, Demand::READ),
-            Command::Set { key, value, .. } => {
-                self.allows_fast_path(key, Demand::write(Access::Set, value.len()))
-            }
+        let (key, demand) = match &call.command {
+            Command::Get { key } => (key, Demand::READ),
+            Command::Set { key, value, .. } => (key, Demand::write(LaneAccess::Set, value.len())),
             _ => return self.try_other(call, args),
         };
-        if allowed != Ok(None) {
+        let (allowed, uses) =
+            (self.allows_fast_path(demand), self.client.held.lanes.use_of(demand.access, key));
+        if allowed.is_err() || !self.client.held.lanes.is_free(&uses) {
             let reason = allowed.err().unwrap_or(SlowReason::Ordering);
             self.driver.metrics.slow_path[reason as usize].add(u64::from(first_try));
-            let Ok(blocker) = allowed else { return Some(call) };
-            self.begin_or_hold(call, args, blocker);
-            return None;
+            return if allowed.is_ok() { self.begin_or_hold(call, args, uses) } else { Some(call) };
         }
         let (now, session) = (self.driver.reading.now, &self.client.session);
         let (read, write, timeout_ms) = (session.read, session.write, session.timeout_ms);
@@ -110,7 +106,12 @@ impl Handler<'_> {
         match call.command {
             Command::Get { key } => {
                 self.metric = Metric::Get;
-                self.begin_request(Request { key, op: Op::Get, level: read, timeout_ms }, ReplyKind::Value, 0)
+                self.begin_request(
+                    Request { key, op: Op::Get, level: read, timeout_ms },
+                    uses,
+                    ReplyKind::Value,
+                    0,
+                )
             }
             Command::Set { key, value, expiry } => {
                 (self.metric, self.client.wrote) = (Metric::Set, true);
@@ -118,8 +119,8 @@ impl Handler<'_> {
                 let op = Op::Set { basis: Basis::Plain, value, expires_ms };
                 let request = Request { key, op, level: write, timeout_ms };
                 match peek_expire(input).filter(|_| expiry.is_none()) {
-                    Some(length) => set_expire::begin(self, request, input, length),
-                    None => self.begin_request(request, ReplyKind::Done, 0),
+                    Some(length) => set_expire::begin(self, request, uses, input, length),
+                    None => self.begin_request(request, uses, ReplyKind::Done, 0),
                 }
             }
             _ => unreachable!("other commands were given back"),
@@ -137,70 +138,50 @@ impl Handler<'_> {
             Command::Modify { change: Change::Once { .. }, .. } => return Some(call),
             _ if call.uses_several_keys() => return Some(call),
             Command::Modify { key, change } if self.lacking_level(protocol_level(change)).is_none() => {
-                let has_small_reply = change.has_small_reply();
-                (key, Demand { has_small_reply, ..Demand::write(Access::Change, change.value_bytes()) })
+                let has_small_reply = call.has_small_reply();
+                (key, Demand { has_small_reply, ..Demand::write(LaneAccess::Change, change.value_bytes()) })
             }
-            Command::Delete { keys } if keys.len() == 1 => (&keys[0], Demand::write(Access::Change, 0)),
-            Command::Read { key, .. } => (key, Demand::READ),
+            Command::Delete { keys } if keys.len() == 1 => (&keys[0], Demand::write(LaneAccess::Change, 0)),
+            // Otherwise the slow path may answer the read from memory.
+            Command::Read { key, .. } if !self.client.held.lanes.may_read(key) => (key, Demand::READ),
             _ => return Some(call),
         };
-        match self.allows_fast_path(key, demand) {
-            // The slow path may answer a read from memory.
-            Ok(None) if demand.access == Access::Read => return Some(call),
-            Ok(blocker) => self.begin_or_hold(call, args, blocker),
-            Err(_) => return Some(call),
+        let uses = self.client.held.lanes.use_of(demand.access, key);
+        if self.allows_fast_path(demand).is_ok() { self.begin_or_hold(call, args, uses) } else { Some(call) }
+    }
+
+    /// Begins a command that the guard has admitted, or holds it. Returns the command if there is no room for that.
+    #[inline(always)]
+    fn begin_or_hold(&mut self, call: Call, args: &Args, uses: LaneUse) -> Option<Call> {
+        if !self.client.held.has_room() {
+            return Some(call);
         }
+        self.metric = call.metric();
+        (self.client.active_ms, self.client.last_command) = (self.driver.reading.now.mono_ms, call.spec.name);
+        self.client.wrote |= self.metric.is_write();
+        held::start_or_hold(self, call, args, uses);
         None
     }
 
-    /// Begins a command that the guard has admitted, or holds it behind `blocker`. A `SET` is always held.
-    #[inline(never)]
-    fn begin_or_hold(&mut self, call: Call, args: &Args, blocker: Option<Seq>) {
-        self.metric = call.metric();
-        (self.client.active_ms, self.client.last_command) = (self.driver.reading.now.mono_ms, call.spec.name);
-        let (key, op, kind, expiry, has_small_reply) = match call.command {
-            Command::Get { key } => (key, Op::Get, ReplyKind::Value, None, false),
-            Command::Read { key, read } => (key, Op::Get, ReplyKind::Read(read), None, false),
-            Command::Set { key, value, expiry } => {
-                (key, Op::Set { basis: Basis::Plain, value, expires_ms: None }, ReplyKind::Done, expiry, true)
-            }
-            Command::Modify { key, change } => {
-                (key, Op::Rmw { change: change.encode() }, ReplyKind::Change, None, change.has_small_reply())
-            }
-            Command::Delete { mut keys } => {
-                (keys.remove(0), Op::Delete { basis: Basis::Plain }, ReplyKind::Number, None, true)
-            }
-            _ => unreachable!("the guard admits no other command"),
-        };
-        let session = &self.client.session;
-        let level = if op.is_write() { session.write } else { session.read };
-        let (request, detail) = (Request { key, op, level, timeout_ms: session.timeout_ms }, kind.detail());
-        self.client.wrote |= request.op.is_write();
-        let seq = self.reserve_place(&request, kind);
-        if let Some(blocker) = blocker {
-            return held::hold(self, seq, blocker, Prepared { request, expiry, has_small_reply }, args);
-        }
-        let bytes = self.submit(detail, seq, 0, request);
-        self.client.replies.charge(seq, if has_small_reply { 0 } else { bytes });
-    }
-
-    /// Reserves the place of the reply to a command with one request.
+    /// Reserves the place of the reply to a command with one request, whose lane is free.
     #[inline(always)]
-    pub(super) fn reserve_place(&mut self, request: &Request, kind: ReplyKind) -> Seq {
-        let pending = Pending {
-            metric: self.metric,
-            started_us: self.driver.reading.mono_us,
-            key: request.key.clone(),
+    pub(super) fn reserve_place(&mut self, key: &Bytes, uses: LaneUse, kind: ReplyKind) -> Seq {
+        let (metric, started_us) = (self.metric, self.driver.reading.mono_us);
+        self.client.held.lanes.start(uses);
+        self.client.replies.start(Pending {
+            metric,
+            started_us,
+            key: key.clone(),
+            lane: Some(uses.lane),
             work: PendingWork::One(kind),
-        };
-        self.client.replies.start(pending, Some(KeyUse::new(Access::of(&request.op), &request.key)))
+        })
     }
 
     /// Begins the only request of a command, and reserves the place of its reply. The outcome comes with `part`.
-    pub(super) fn begin_request(&mut self, request: Request, kind: ReplyKind, part: u32) {
+    pub(super) fn begin_request(&mut self, request: Request, uses: LaneUse, kind: ReplyKind, part: u32) {
         let detail = kind.detail();
-        let seq = self.reserve_place(&request, kind);
-        let bytes = self.submit(detail, seq, part, request);
+        let seq = self.reserve_place(&request.key, uses, kind);
+        let bytes = self.submit(detail, (seq, part), uses.slot, request);
         self.client.replies.charge(seq, bytes);
     }
 
@@ -234,7 +215,7 @@ impl Handler<'_> {
     fn answer_get(&mut self, key: &[u8]) -> Option<()> {
         let level = self.client.session.read;
         // The reason for the slow path is counted later, in `try_fast_path`.
-        self.allows_fast_path(key, Demand::READ).ok().filter(Option::is_none)?;
+        self.allows_fast_path(Demand::READ).ok().filter(|()| self.client.held.lanes.may_read(key))?;
         let value = self.driver.value_from_memory(key, level)?;
         (self.client.active_ms, self.client.last_command) = (self.driver.reading.now.mono_ms, "get");
         self.driver.metrics.traffic.looked_up(value.is_some());
@@ -275,7 +256,7 @@ impl Handler<'_> {
             FastKind::Typed => {
                 self.driver.metrics.traffic.looked_up(true);
                 if large::follows_fast_root(self, seq, &outcome) {
-                    return;
+                    return self.go_on();
                 }
                 (outcome.record.len(), Some(outcome))
             }
@@ -300,6 +281,6 @@ impl Handler<'_> {
             None => Ready::Done(pending),
         });
         self.render(next);
-        held::release(self, seq);
+        self.go_on();
     }
 }

@@ -3,15 +3,17 @@
 use super::{
     clients::Queues,
     connection::{Connection, Pending, PendingWork, Ready},
-    failure::Failure,
 };
 use crate::{
     driver::{Admission, Driver, RequestPart, Requester, WriteIntent},
     limits::CONNECTION_REPLY_BYTES,
     shared::{ConnectionId, Seq},
 };
-use clockwise_commands::Metric;
-use clockwise_core::request::{Detail, Rejected, Request};
+use clockwise_commands::{Failure, Metric};
+use clockwise_core::{
+    request::{Detail, Rejected, Request},
+    slot::Slot,
+};
 use clockwise_wire::resp::ReplyWriter;
 
 /// One connection with the parts of its shard, borrowed for one input.
@@ -67,7 +69,7 @@ impl Handler<'_> {
 
     /// Reserves the place of the reply to a command without a single key.
     pub(super) fn begin(&mut self, work: PendingWork) -> Seq {
-        self.client.replies.start(Pending::new(self.metric, self.driver.reading.mono_us, work), None)
+        self.client.replies.start(Pending::new(self.metric, self.driver.reading.mono_us, work))
     }
 
     /// Like [`Self::begin`], for a command that holds back all later commands until it is finished.
@@ -91,7 +93,8 @@ impl Handler<'_> {
 
     /// Finishes the command at `seq` with a reply that is already rendered.
     pub(super) fn finish(&mut self, seq: Seq, counted: Counted, bytes: Vec<u8>) {
-        self.client.barrier.take_if(|barrier| *barrier == seq);
+        // A `WAIT` can end before its reads.
+        self.client.runs.open.remove(&seq);
         self.client.audited.replied(&self.driver.shared.audit, seq, &bytes);
         let next = self.client.finish(seq, bytes.len(), |pending| {
             if counted != Counted::No {
@@ -113,7 +116,13 @@ impl Handler<'_> {
 
     /// Starts one request of the command at `seq`. Returns the expected bytes of its answer.
     #[inline]
-    pub(super) fn submit(&mut self, detail: Detail, seq: Seq, part: u32, request: Request) -> usize {
+    pub(super) fn submit(
+        &mut self,
+        detail: Detail,
+        (seq, part): (Seq, u32),
+        slot: Slot,
+        request: Request,
+    ) -> usize {
         if request.op.is_write() {
             self.client.written.note_write(&request.key, self.connections);
         }
@@ -123,7 +132,7 @@ impl Handler<'_> {
             self.driver.reject(requester, Rejected::NotReady);
             return 0;
         }
-        let size = self.driver.submit(detail, requester, request);
+        let size = self.driver.submit_in(slot, detail, requester, request);
         self.client.estimate(size, self.queues.large_reply)
     }
 
@@ -164,11 +173,28 @@ impl Handler<'_> {
         if next.is_some() {
             self.render(next);
         }
-        super::large::resume(self);
+        if self.client.runs.reply_bytes > 0 && self.client.is_idle() && self.client.due.is_none() {
+            self.client.runs.reply_bytes = 0;
+        }
+        self.client.runs.offer_turn();
+        self.go_on();
         if self.client.subscriber.is_some() {
             super::pubsub::settle(self);
         }
         self.account();
+    }
+
+    /// The socket takes no more replies. The connection ends when the commands that have arrived are finished.
+    pub(crate) fn on_hang_up(&mut self) {
+        if self.client.subscriber.is_some()
+            || super::blocking::pop_of(self.client).is_some()
+            || self.client.broken
+        {
+            return self.disconnect();
+        }
+        self.client.has_hung_up = true;
+        self.client.output.discard();
+        self.after_write();
     }
 
     /// Closes the socket; the connection's task sees the end and cleans up.

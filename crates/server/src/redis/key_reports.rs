@@ -3,7 +3,6 @@
 use super::{
     access,
     connection::PendingWork,
-    failure::Failure,
     handler::{Counted, Handler},
     render::ReplyKind,
 };
@@ -12,7 +11,7 @@ use crate::{
     shared::{ReplyTo, audit::AuditContext},
 };
 use bytes::Bytes;
-use clockwise_commands::{KeyQuery, find};
+use clockwise_commands::{Failure, KeyQuery, find};
 use clockwise_core::request::Rejected;
 use clockwise_policy::User;
 use std::sync::Arc;

@@ -279,11 +279,6 @@ impl Login {
 pub(crate) struct KeyRights(Arc<User>);
 
 impl KeyRights {
-    #[cfg(test)]
-    pub(super) fn all() -> KeyRights {
-        KeyRights(Arc::new(User::unrestricted(b"test")))
-    }
-
     pub(crate) fn may_read(&self, key: &[u8]) -> bool {
         self.0.may_use_key(key, KeyAccess::Read)
     }

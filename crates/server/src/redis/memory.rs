@@ -12,16 +12,10 @@
 //!
 //! Every shard counts its own connections after each write to a socket, and leaves out those that use very little.
 
-use super::{
-    Clients,
-    connection::{Connection, Pending, PendingWork},
-};
+use super::{Clients, connection::Connection};
 use crate::{
     driver::Driver,
-    limits::{
-        CLIENT_MEMORY_EXCESS, GATHER_PATIENCE_MS, OUTPUT_CROWDED_BYTES, SLOWED_MS, STALLED_MS,
-        UNCOUNTED_BYTES,
-    },
+    limits::{CLIENT_MEMORY_EXCESS, GATHER_PATIENCE_MS, SLOWED_MS, STALLED_MS, UNCOUNTED_BYTES},
     shared::{ClientMemory, ConnectionId, Seq},
 };
 use clockwise_wire::limits::COMMAND_BYTES;
@@ -68,7 +62,7 @@ impl Connection {
 /// Commands over several keys with large replies, which wait until other such commands are done.
 #[derive(Default)]
 pub(super) struct LargeGathers {
-    waiting: Vec<(ConnectionId, Seq)>,
+    pub(super) waiting: Vec<(ConnectionId, Seq)>,
     /// When a waiting command last continued, in monotonic milliseconds.
     continued_ms: u64,
     /// When the memory of clients last shrank while commands were waiting, in monotonic milliseconds.
@@ -82,31 +76,14 @@ impl LargeGathers {
         self.waiting.is_empty()
     }
 
-    /// Whether a large reply must wait for others. This is checked again with every answer and every tick.
-    pub(super) fn must_wait(
-        &mut self,
-        connection: ConnectionId,
-        client: &Connection,
-        seq: Seq,
-        driver: &Driver,
-    ) -> bool {
+    /// Whether a large reply, of which so many bytes are yet to come, need not wait for others. Checked with every answer and every tick.
+    pub(super) fn may_go_on(&self, client: u64, rest_bytes: usize, driver: &Driver) -> bool {
         let now_ms = driver.reading.now.mono_ms;
         // As long as clients read their replies, memory will become free.
         let waited =
             self.clients_read_ms + GATHER_PATIENCE_MS < now_ms || self.continued_ms + SLOWED_MS < now_ms;
 
-        let Some(Pending { work: PendingWork::Many(gather), .. }) = client.replies.get(seq) else {
-            return false;
-        };
-        if gather.memory_bytes() <= OUTPUT_CROWDED_BYTES
-            || driver.shared.client_memory.may_go_on(client.id, gather.to_come(), waited, now_ms)
-        {
-            return false;
-        }
-        if gather.running() == 0 {
-            self.waiting.push((connection, seq));
-        }
-        true
+        driver.shared.client_memory.may_go_on(client, rest_bytes, waited, now_ms)
     }
 }
 
@@ -118,7 +95,7 @@ impl Clients {
         let waiting = std::mem::take(&mut self.queues.large_gathers.waiting);
         let before = waiting.len();
         for (connection, seq) in waiting {
-            self.with(driver, connection, |handler| handler.start_parts(seq));
+            self.with(driver, connection, |handler| handler.advance_run(seq));
         }
         let (gathers, bytes) = (&mut self.queues.large_gathers, driver.shared.client_memory.held());
         if gathers.waiting.len() < before || before == 0 {

@@ -227,7 +227,8 @@ fn check_rights(handler: &mut Handler<'_>, args: &Args) -> Result<(), Option<Wir
 fn execute(handler: &mut Handler<'_>, call: Call, args: &Args) -> Step {
     let is_audited =
         handler.driver.shared.audit.file.is_open() && handler.client.begin_audit(call.spec, args);
-    let step = handler.execute(call);
+    let step = handler.execute(call, args);
+    handler.go_on();
     if is_audited && !matches!(step, Step::Taken) {
         handler.client.audited.cancel();
     }

@@ -3,8 +3,6 @@
 use super::{
     connection::{Pending, PendingWork, Ready},
     dump,
-    failure::Failure,
-    gather::{Gather, GatherKind},
     handler::Handler,
     watch::live_entry,
 };
@@ -16,13 +14,13 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{
-    ChangeResult, Draft, DumpDetail, KeyRead, Metric, Publication, collection::WRONG_TYPE,
+    ChangeResult, Command, Draft, DumpDetail, Failure, KeyRead, Metric, Publication, collection::WRONG_TYPE,
 };
 use clockwise_core::{
     change::Entry,
     key::Database,
     layout::Layout,
-    request::{Detail, Explanation, Holding, Outcome, ReadAnswer, Receipt, WriteAnswer},
+    request::{Detail, Explanation, Holding, Op, Outcome, ReadAnswer, Receipt, WriteAnswer},
     slot::Slot,
     version::{Record, Version},
 };
@@ -42,8 +40,6 @@ pub(crate) enum ReplyKind {
     Number,
     /// Any other read of one key: the command makes the reply from the value.
     Read(Box<KeyRead>),
-    /// Such a read of a collection in pages, which the proposer answers.
-    PagedRead(Box<KeyRead>),
     /// The result of a read-modify-write.
     Change,
     /// `CW.GET`, or with `any_type` `CW.READ`.
@@ -59,6 +55,20 @@ pub(crate) enum ReplyKind {
 }
 
 impl ReplyKind {
+    /// The key, the operation and the reply of a [simple](Command::is_simple) command.
+    #[inline(always)]
+    pub(super) fn request_of(command: Command, wall_ms: u64) -> (Bytes, Op, ReplyKind) {
+        let kind = match command {
+            Command::Read { key, read } => return (key, Op::Get, ReplyKind::Read(read)),
+            Command::Get { .. } => ReplyKind::Value,
+            Command::Set { .. } => ReplyKind::Done,
+            Command::Delete { .. } => ReplyKind::Number,
+            _ => ReplyKind::Change,
+        };
+        let (key, op) = command.into_request(wall_ms).expect("the command is simple");
+        (key, op, kind)
+    }
+
     /// How much of the outcome the reply needs.
     #[inline]
     pub(super) fn detail(&self) -> Detail {
@@ -123,15 +133,16 @@ impl Handler<'_> {
                     self.queues.pubsub.outgoing.push_all(self.driver, &published);
                     Some((pending, verdict))
                 }
-                Ready::Many(pending @ Pending { work: PendingWork::Many(gather), .. }) => {
-                    parts = gather.started().max(1);
-                    Some((pending, many(gather, cx.shared, writer)))
+                Ready::Ran(pending, reply) => {
+                    parts = reply.requests.max(1);
+                    out.extend_from_slice(&reply.bytes);
+                    Some((pending, reply.verdict))
                 }
                 Ready::Bytes(bytes) => {
                     out.extend_from_slice(bytes);
                     None
                 }
-                Ready::One(..) | Ready::Many(_) => None,
+                Ready::One(..) => None,
             };
             self.driver.metrics.traffic.replied(&out[begin..]);
             if let Some((pending, verdict)) = counted {
@@ -163,6 +174,7 @@ impl Handler<'_> {
 fn make_room(out: &mut Vec<u8>, ready: &mut Ready, expected: usize) {
     match ready {
         Ready::Bytes(bytes) if out.is_empty() => std::mem::swap(out, bytes),
+        Ready::Ran(_, reply) if out.is_empty() => std::mem::swap(out, &mut reply.bytes),
         // Reserved exactly: a buffer that grows by doubling takes up to twice the memory.
         _ => out.reserve_exact(expected + expected / 64),
     }
@@ -194,18 +206,15 @@ impl RenderContext<'_> {
 
 /// How a command ended, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Verdict {
+pub(super) enum Verdict {
     Done,
     Rejected,
     Unknown,
 }
 
-fn fail(failure: Failure, shared: &Shared, writer: &mut ReplyWriter<'_>) -> Verdict {
-    writer.error(&failure.explained(shared));
-    match failure {
-        Failure::Rejected(_) | Failure::ReplyTooLarge => Verdict::Rejected,
-        Failure::Unknown { .. } => Verdict::Unknown,
-    }
+pub(super) fn fail(failure: &Failure, shared: &Shared, writer: &mut ReplyWriter<'_>) -> Verdict {
+    writer.error(&shared.explain(failure));
+    if failure.may_be_applied() { Verdict::Unknown } else { Verdict::Rejected }
 }
 
 /// Writes the reply to a command that has ended on the fast path.
@@ -216,7 +225,7 @@ fn fast_reply(ready: &Ready, reading: &Reading, writer: &mut ReplyWriter<'_>) {
         Ready::Entry(pending, entry) => entry_reply(pending, entry.as_deref(), reading, writer),
         Ready::Done(_) => writer.ok(),
         Ready::ExpirySet(_) => writer.integer(1),
-        Ready::One(..) | Ready::Many(_) | Ready::Bytes(_) => {
+        Ready::One(..) | Ready::Ran(..) | Ready::Bytes(_) => {
             unreachable!("the caller has matched the variant")
         }
     }
@@ -229,7 +238,7 @@ fn entry_reply(pending: &Pending, entry: Option<&Entry>, reading: &Reading, writ
     writer.reply(&read.reply(&draft_for_read(entry.cloned(), reading)));
 }
 
-pub(super) fn draft_for_read(entry: Option<Entry>, reading: &Reading) -> Draft<'static> {
+fn draft_for_read(entry: Option<Entry>, reading: &Reading) -> Draft<'static> {
     Draft::new(entry, reading.now.wall_ms).with_seed(next_seed())
 }
 
@@ -249,7 +258,7 @@ fn one(
     writer: &mut ReplyWriter<'_>,
 ) -> Verdict {
     if let Some(failure) = Failure::of(outcome) {
-        return fail(failure, cx.shared, writer);
+        return fail(&failure, cx.shared, writer);
     }
     let wall_ms = cx.reading.now.wall_ms;
     match (kind, outcome) {
@@ -262,7 +271,7 @@ fn one(
         (ReplyKind::Count(database), Outcome::Counted(keys)) => {
             writer.integer(i64::try_from(keys[*database]).unwrap_or(i64::MAX))
         }
-        (ReplyKind::Change | ReplyKind::PagedRead(_), Outcome::Changed(changed)) => {
+        (ReplyKind::Change, Outcome::Changed(changed)) => {
             return change_result(&changed.reply, published, writer);
         }
         (ReplyKind::Change, Outcome::Written(_)) => {
@@ -324,34 +333,6 @@ fn change_result(bytes: &Bytes, published: &mut Vec<Publication>, writer: &mut R
     result.take_publications(published);
     result.write(writer);
     if result.is_error() { Verdict::Rejected } else { Verdict::Done }
-}
-
-/// Writes the reply to a command over several keys.
-fn many(gather: &Gather, shared: &Shared, writer: &mut ReplyWriter<'_>) -> Verdict {
-    if let Some(failure) = gather.failure() {
-        return fail(failure, shared, writer);
-    }
-    match gather.kind() {
-        GatherKind::Done => writer.ok(),
-        GatherKind::Present | GatherKind::Sum(_) | GatherKind::OfType(_) => {
-            writer.integer(i64::try_from(gather.count()).unwrap_or(i64::MAX))
-        }
-        GatherKind::Values => {
-            // Reserved in one step: a large buffer that grows by doubling takes up to twice the memory.
-            writer.reserve(gather.value_bytes() + 32 * gather.values().len());
-            writer.array(gather.values().len());
-            gather.values().iter().for_each(|value| writer.optional(value.as_deref()));
-        }
-        // The keys that hold collections are counted.
-        GatherKind::Lcs(_) if gather.count() > 0 => {
-            writer.error("ERR The specified keys must contain string values")
-        }
-        GatherKind::Lcs(options) => {
-            let value = |at: usize| gather.values().get(at).cloned().flatten().unwrap_or_default();
-            options.answer(&value(0), &value(1), writer);
-        }
-    }
-    Verdict::Done
 }
 
 fn field(name: &str, writer: &mut ReplyWriter<'_>) {

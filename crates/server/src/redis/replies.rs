@@ -1,68 +1,20 @@
 //! The replies that a connection owes, in the order of its commands.
 //!
 //! Every command that is not answered immediately takes a *place* in the queue. Its reply is sent when all earlier
-//! replies have been sent. The queue also knows which keys are being written and read: a read waits for earlier writes
-//! of its key, and a write waits for earlier reads, which could otherwise return the new value. The queue counts the
+//! replies have been sent. The queue counts the
 //! bytes that its places hold or are expected to need. It does not render replies and does not use the socket.
 
 use crate::shared::Seq;
-use clockwise_core::request::Op;
+
 use std::collections::VecDeque;
 
 /// Places for which an empty queue keeps memory.
 const KEPT_PLACES: usize = 16;
 
-/// What a command does with its key.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Access {
-    Read,
-    /// A plain `SET`.
-    Set,
-    /// Any other write.
-    Change,
-}
-
-impl Access {
-    pub(crate) fn of(op: &Op) -> Access {
-        match () {
-            () if op.may_overlap() => Access::Set,
-            () if op.is_write() => Access::Change,
-            () => Access::Read,
-        }
-    }
-
-    /// Whether two commands on one key must not run at the same time. `core` keeps plain `SET`s in order. But a change or a read that
-    /// waits for a slow server could find the value of a later write.
-    fn excludes(self, other: Access) -> bool {
-        self != other || self == Access::Change
-    }
-}
-
-/// How a command uses its key.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct KeyUse {
-    access: Access,
-    /// A collision only causes an unnecessary wait.
-    pub(super) hash: u32,
-}
-
-impl KeyUse {
-    #[inline]
-    pub(crate) fn new(access: Access, key: &[u8]) -> KeyUse {
-        let mix = |hash: u64, word: u64| (hash.rotate_left(5) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95);
-        let (words, rest) = key.as_chunks::<8>();
-        let hash = words.iter().fold(key.len() as u64, |hash, word| mix(hash, u64::from_le_bytes(*word)));
-        let hash = rest.iter().fold(hash, |hash, &byte| mix(hash, u64::from(byte)));
-        KeyUse { access, hash: (hash >> 32) as u32 }
-    }
-}
-
 /// The place of a command. `O` is the state of an open command, `D` a reply that waits for its turn.
 #[derive(Debug)]
 struct ReplyPlace<O, D> {
     state: ReplyState<O, D>,
-    /// The key that the command reads or writes. Cleared when the command is finished.
-    uses: Option<KeyUse>,
     /// The expected bytes of an open command's reply, or those of a finished reply.
     bytes: usize,
 }
@@ -82,8 +34,6 @@ pub(crate) struct ReplyQueue<O, D> {
     places: VecDeque<ReplyPlace<O, D>>,
     /// Commands without a result yet.
     open: usize,
-    /// How many of these have each kind of [`Access`].
-    unfinished: [usize; 3],
     bytes: usize,
     /// Bytes of the replies that wait for their turn.
     finished_bytes: usize,
@@ -91,14 +41,7 @@ pub(crate) struct ReplyQueue<O, D> {
 
 impl<O, D> ReplyQueue<O, D> {
     pub(crate) fn new() -> ReplyQueue<O, D> {
-        ReplyQueue {
-            first: 0,
-            places: VecDeque::new(),
-            open: 0,
-            unfinished: [0; 3],
-            bytes: 0,
-            finished_bytes: 0,
-        }
+        ReplyQueue { first: 0, places: VecDeque::new(), open: 0, bytes: 0, finished_bytes: 0 }
     }
 
     /// The most memory that an empty queue uses, in bytes.
@@ -136,12 +79,9 @@ impl<O, D> ReplyQueue<O, D> {
     }
 
     /// Takes a place for a command that is about to start.
-    pub(crate) fn start(&mut self, open: O, uses: Option<KeyUse>) -> Seq {
+    pub(crate) fn start(&mut self, open: O) -> Seq {
         self.open += 1;
-        if let Some(uses) = uses {
-            self.unfinished[uses.access as usize] += 1;
-        }
-        self.places.push_back(ReplyPlace { state: ReplyState::Open(open), uses, bytes: 0 });
+        self.places.push_back(ReplyPlace { state: ReplyState::Open(open), bytes: 0 });
         self.first + self.places.len() as u64 - 1
     }
 
@@ -157,21 +97,7 @@ impl<O, D> ReplyQueue<O, D> {
     pub(crate) fn push(&mut self, done: D, bytes: usize) {
         self.bytes += bytes;
         self.finished_bytes += bytes;
-        self.places.push_back(ReplyPlace { state: ReplyState::Done(done), uses: None, bytes });
-    }
-
-    /// The latest unfinished command that a new command must wait for.
-    #[inline]
-    pub(crate) fn blocker(&self, access: Access, key: &[u8]) -> Option<Seq> {
-        let alike = if access.excludes(access) { 0 } else { self.unfinished[access as usize] };
-        if self.open == alike { None } else { self.blocker_before(self.next_seq(), KeyUse::new(access, key)) }
-    }
-
-    /// The latest unfinished command that the command at `seq` must wait for.
-    pub(crate) fn blocker_before(&self, seq: Seq, uses: KeyUse) -> Option<Seq> {
-        let blocks = |other: KeyUse| other.hash == uses.hash && other.access.excludes(uses.access);
-        let mut earlier = self.places.range(..(seq - self.first) as usize);
-        Some(self.first + earlier.rposition(|place| place.uses.is_some_and(blocks))? as Seq)
+        self.places.push_back(ReplyPlace { state: ReplyState::Done(done), bytes });
     }
 
     /// The number of the next place.
@@ -216,12 +142,9 @@ impl<O, D> ReplyQueue<O, D> {
         let ReplyState::Open(open) = std::mem::replace(&mut place.state, ReplyState::Moved) else {
             return None;
         };
-        let used = place.uses.take();
+
         let done = reply(open);
         self.open -= 1;
-        if let Some(used) = used {
-            self.unfinished[used.access as usize] -= 1;
-        }
         if first {
             self.pop();
             return Some(done);
@@ -280,10 +203,10 @@ mod tests {
     #[test]
     fn replies_leave_in_the_order_of_the_commands() {
         let mut queue = ReplyQueue::new();
-        let a = queue.start("a", None);
-        let b = queue.start("b", None);
+        let a = queue.start("a");
+        let b = queue.start("b");
         queue.push("ping", 4);
-        let c = queue.start("c", None);
+        let c = queue.start("c");
         assert_eq!(queue.len(), 4);
         assert!(finish(&mut queue, b).is_empty());
         assert!(queue.len() == 4 && queue.get(b).is_none());
@@ -297,8 +220,8 @@ mod tests {
     #[test]
     fn bytes_are_counted_from_the_start_of_a_command_until_its_reply_is_sent() {
         let mut queue = ReplyQueue::new();
-        let a = queue.start("a", None);
-        let b = queue.start("bb", None);
+        let a = queue.start("a");
+        let b = queue.start("bb");
         queue.charge(a, 100);
         queue.charge(b, 50);
         queue.push("ping", 4);
@@ -313,37 +236,11 @@ mod tests {
     #[test]
     fn the_first_reply_is_kept_while_nothing_may_be_sent() {
         let mut queue = ReplyQueue::new();
-        let a = queue.start("a", None);
-        let b = queue.start("b", None);
+        let a = queue.start("a");
+        let b = queue.start("b");
         assert_eq!(queue.finish(a, false, 1, |open| open), None);
         assert!(finish(&mut queue, b).is_empty());
         assert_eq!((queue.next(), queue.next(), queue.next()), (Some("a"), Some("b"), None));
         assert_eq!(queue.bytes(), 0);
-    }
-
-    #[test]
-    fn a_key_is_in_use_until_its_last_command_is_finished() {
-        let mut queue = ReplyQueue::new();
-        let mut start = |access, key: &[u8]| queue.start("", Some(KeyUse::new(access, key)));
-        let (first, second) = (start(Access::Set, b"set"), start(Access::Set, b"set"));
-        let (read, change) = (start(Access::Read, b"read"), start(Access::Change, b"change"));
-        let blockers = |queue: &ReplyQueue<_, _>, key: &[u8]| {
-            [Access::Read, Access::Set, Access::Change].map(|access| queue.blocker(access, key))
-        };
-        assert_eq!(blockers(&queue, b"set"), [Some(second), None, Some(second)]);
-        assert_eq!(blockers(&queue, b"read"), [None, Some(read), Some(read)]);
-        assert_eq!(blockers(&queue, b"change"), [Some(change); 3]);
-        assert_eq!(blockers(&queue, b"other"), [None; 3]);
-        assert_eq!(queue.blocker_before(change, KeyUse::new(Access::Change, b"change")), None);
-        finish(&mut queue, second);
-        assert_eq!(queue.blocker(Access::Read, b"set"), Some(first));
-        finish(&mut queue, first);
-        assert_eq!(blockers(&queue, b"set"), [None; 3]);
-    }
-
-    #[test]
-    fn similar_keys_have_different_hashes() {
-        let hash = |key| KeyUse::new(Access::Read, key).hash;
-        assert_ne!(hash(b"key:000000000001"), hash(b"key:000000000002"));
     }
 }

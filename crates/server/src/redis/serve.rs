@@ -62,8 +62,7 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
     let input = ClientInput::new(transport.clone());
     let mut session = Session::new(shared, remote);
     session.login.log_in_by_certificate(shared, &transport);
-    let mut client =
-        Connection::new(shared.clients.next_id(), port, remote, transport, session, shared.map_number());
+    let mut client = Connection::new(shared.clients.next_id(), port, remote, transport, session, shared);
     client.spare = spare;
     let connection = clients.connections.insert(client);
     driver.metrics.clients.set(clients.connections.len() as u64);
@@ -140,7 +139,7 @@ impl ConnectionTask {
                 NextStep::Wait(command) => {
                     held = command;
                     if self.wait(input).await.is_err() {
-                        self.with(|handler| handler.disconnect());
+                        self.with(|handler| handler.on_hang_up());
                     }
                 }
                 NextStep::Read => {

@@ -6,13 +6,11 @@
 use super::{
     connection::{Pending, PendingWork, Ready},
     handler::Handler,
-    held,
     render::ReplyKind,
-    replies::{Access, KeyUse},
 };
 use crate::shared::Seq;
 use bytes::{Buf, Bytes, BytesMut};
-use clockwise_commands::{Call, Change, Command, Metric};
+use clockwise_commands::{Call, Change, Command, LaneUse, Metric};
 use clockwise_core::{
     gossip::ProtocolLevel,
     request::{Op, Outcome, Request},
@@ -25,20 +23,31 @@ pub(super) const PART: u32 = 1;
 
 /// Begins a plain `SET` without an expiry, together with the command of `length` bytes at the start of `input` if that is possible.
 #[inline(never)]
-pub(super) fn begin(handler: &mut Handler<'_>, mut request: Request, input: &mut BytesMut, length: usize) {
+pub(super) fn begin(
+    handler: &mut Handler<'_>,
+    mut request: Request,
+    uses: LaneUse,
+    input: &mut BytesMut,
+    length: usize,
+) {
     let (Some((name, at_ms)), Op::Set { expires_ms, .. }) =
         (expiry(handler, &request, &input[..length]), &mut request.op)
     else {
-        return handler.begin_request(request, ReplyKind::Done, 0);
+        return handler.begin_request(request, uses, ReplyKind::Done, 0);
     };
     input.advance(length);
     (*expires_ms, handler.client.last_command) = (Some(at_ms), name);
     let key = request.key.clone();
-    handler.begin_request(request, ReplyKind::Done, PART);
-    let (started_us, uses) = (handler.driver.reading.mono_us, KeyUse::new(Access::Set, &key));
-    let pending =
-        Pending { metric: Metric::Expire, started_us, key, work: PendingWork::One(ReplyKind::Done) };
-    handler.client.replies.start(pending, Some(uses));
+    handler.begin_request(request, uses, ReplyKind::Done, PART);
+    let started_us = handler.driver.reading.mono_us;
+    let pending = Pending {
+        metric: Metric::Expire,
+        started_us,
+        key,
+        lane: None,
+        work: PendingWork::One(ReplyKind::Done),
+    };
+    handler.client.replies.start(pending);
 }
 
 /// The name of the command and the instant that it sets, if it may be joined with the `SET` of `request`.
@@ -98,5 +107,4 @@ pub(super) fn on_written(handler: &mut Handler<'_>, set: Seq) {
 /// The `SET` is still open, so the reply waits for its turn.
 fn finish(handler: &mut Handler<'_>, set: Seq, reply: impl FnOnce(Pending) -> Ready) {
     handler.client.finish(set + 1, 0, reply);
-    held::release(handler, set + 1);
 }

@@ -1,26 +1,18 @@
 //! Transactions: the commands between `MULTI` and `EXEC` are queued, and `EXEC` starts them.
 //!
-//! Commands whose keys are all in one slot become one read-modify-write, so they take effect atomically. In any other
-//! transaction the commands are executed one after another, like a pipeline. [`atomicity`] chooses.
-//!
-//! After `WATCH`, `EXEC` first reads the watched keys again: that finds every write that the client can have seen. The
-//! read-modify-write also compares the watched values, in the same step in which its commands take effect.
+//! [`Execution`] plans the transaction, and says what the connection does next.
 
 use super::{
-    access::check_again,
-    atomicity::{self, ExecPlan},
-    execute::protocol_level,
-    handler::Handler,
-    scripts::ScriptRunner,
+    access::check_again, connection::PendingWork, execute::protocol_level, handler::Handler,
+    running::environment, runs::PendingRun, scripts::ScriptRunner,
 };
 use crate::limits::TRANSACTION_BYTES;
 use bytes::Bytes;
 use clockwise_commands::{
-    Call, Change, ChangeResult, ClientCommand, Command, ConnectionCommand, Fault, Guarded, PopTimeout, Steps,
+    Call, ClientCommand, Command, ConnectionCommand, ExecStep, Execution, Fault, Metric, PopTimeout, Steps,
 };
 use clockwise_core::{gossip::ProtocolLevel, key::Database};
 use clockwise_wire::{error::WireError, resp::Args};
-use std::collections::VecDeque;
 
 /// The estimated memory of a queued command besides its arguments, in bytes.
 const COMMAND_BYTES: usize = 64;
@@ -28,43 +20,31 @@ const COMMAND_BYTES: usize = 64;
 /// Why `EXEC` with arguments is refused.
 const EXEC_ARGUMENTS: &str = "wrong number of arguments for 'exec' command";
 
-/// Commands that wait for `EXEC`, or have begun with it.
+/// Commands that wait for `EXEC`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Transaction {
-    commands: VecDeque<Call>,
+    commands: Vec<Call>,
     /// The arguments of each command, for the check of rights at `EXEC` and for the audit log.
-    arguments: VecDeque<Args>,
+    arguments: Vec<Args>,
     /// About how much memory the commands took when they were queued, in bytes.
     bytes: usize,
     /// A command was refused, so none will be executed.
     aborted: bool,
-    /// One of the commands is `PUBLISH` or `SPUBLISH`.
-    publishes: bool,
-    /// One of the commands has no key.
-    has_keyless: bool,
-    /// How many requests the commands would need one by one, at least.
-    requests: usize,
-    /// The commands with keys do not take effect together.
-    pub(super) is_split: bool,
     /// The database of the last queued `SELECT`.
     pub(super) selected: Option<Database>,
-    /// How the commands are executed if no watched key was written.
-    pub(super) form: Form,
 }
 
-/// How the commands of a transaction are executed.
-#[derive(Clone, Debug, Default)]
-pub(super) enum Form {
-    /// One after another. Each adds its answer to a list.
-    #[default]
-    OneByOne,
-    /// They have become one command, whose answer is that of the transaction.
-    Atomic,
-    /// The commands with keys, or those on the watched key, form this read-modify-write, which has not started. The other
-    /// commands follow one by one.
-    Guarded(Bytes, Guarded, Change),
-    /// The read-modify-write of `Guarded` is in flight.
-    Guarding(Guarded),
+/// A transaction from `EXEC` until its last command has started.
+#[derive(Debug)]
+pub(super) struct DueTransaction {
+    pub(super) execution: Execution,
+    queued_bytes: usize,
+}
+
+impl DueTransaction {
+    pub(super) fn bytes(&self) -> usize {
+        self.queued_bytes + self.execution.result_bytes()
+    }
 }
 
 /// What a connection has to execute before its further input.
@@ -73,7 +53,7 @@ pub(super) enum Form {
 pub(super) enum Due {
     /// A command of a transaction.
     Next(Call, Args),
-    /// It is not known yet whether the transaction begins.
+    /// The waves of a transaction are running, or wait for earlier commands.
     Later,
     /// Nothing.
     Nothing,
@@ -90,11 +70,6 @@ impl Transaction {
         self.bytes
     }
 
-    /// Whether `EXEC` may run the commands with keys as one change before the other commands.
-    pub(super) fn may_be_guarded(&self) -> bool {
-        self.publishes || self.has_keyless && self.requests > 1
-    }
-
     /// Adds a command, if it fits the limit.
     fn push(&mut self, call: Call, args: Args) -> bool {
         let bytes = held_bytes(&args) + size_of::<Call>() + COMMAND_BYTES;
@@ -103,27 +78,11 @@ impl Transaction {
             if let Command::Connection(ConnectionCommand::Select(database)) = call.command {
                 self.selected = Some(database);
             }
-            self.publishes |= call.command.publishes();
-            self.has_keyless |= call.command.is_keyless();
-            self.requests += match &call.command {
-                Command::Eval(_) => 1,
-                command if command.is_keyless() => 0,
-                command => 1 + usize::from(command.key().is_none()),
-            };
             self.bytes += bytes;
-            self.commands.push_back(call);
-            self.arguments.push_back(args);
+            self.commands.push(call);
+            self.arguments.push(args);
         }
         fits
-    }
-
-    /// Fills in the results of the commands on the watched key, after their read-modify-write has taken effect.
-    pub(super) fn fill_in(&mut self, guarded: Guarded, results: Vec<ChangeResult>) {
-        guarded.fill_in(self.commands.make_contiguous(), results);
-    }
-
-    fn pop(&mut self) -> Option<(Call, Args)> {
-        self.commands.pop_front().zip(self.arguments.pop_front())
     }
 
     /// Replaces the commands that `check` refuses with their errors. Fails if the transaction cannot go on without one.
@@ -243,50 +202,57 @@ impl Handler<'_> {
             let text = format!("EXECABORT Transaction discarded because of: {error}");
             return self.reply(|writer| writer.error(&text));
         }
-        let calls = transaction.commands.make_contiguous();
-        ScriptRunner::new(self.driver, self.client).prepare(calls, !watched.is_empty());
-        match atomicity::plan(self.driver, calls, transaction.arguments.make_contiguous(), &watched) {
-            Err(error) => return self.reply(|writer| writer.error(error.text())),
-            Ok((plan, is_atomic)) => {
-                transaction.is_split = !is_atomic;
-                match plan {
-                    ExecPlan::Atomic(call) => {
-                        (transaction.commands, transaction.form) = ([call].into(), Form::Atomic)
-                    }
-                    ExecPlan::Guarded(key, guarded, change) => {
-                        transaction.form = Form::Guarded(key, guarded, change)
-                    }
-                    ExecPlan::OneByOne => {}
-                }
-            }
+        if self.refuses_level(self.client.session.write) || self.refuses_level(self.client.session.read) {
+            return;
         }
-        if !watched.is_empty() || matches!(transaction.form, Form::Guarded(..)) {
-            return self.start_steps(Steps::Compare { watched }, Some(transaction));
+        let Transaction { mut commands, arguments, bytes: queued_bytes, .. } = *transaction;
+        ScriptRunner::new(self.driver, self.client).prepare(&mut commands, !watched.is_empty());
+        match Execution::plan(commands, arguments, watched, &environment(&self.client.session, self.driver)) {
+            Ok(execution) => self.client.due = Some(Box::new(DueTransaction { execution, queued_bytes })),
+            Err(error) => self.reply(|writer| writer.error(error.text())),
         }
-        if transaction.is_split
-            && let Err(text) = atomicity::admit_non_atomic(self.driver, self.client)
-        {
-            return self.reply(|writer| writer.error(text));
-        }
-        if matches!(transaction.form, Form::OneByOne) {
-            self.reply(|writer| writer.array(transaction.len()));
-        }
-        self.client.due = Some(transaction);
     }
 
     /// The next command of a transaction that is being executed. It comes before any further input.
+    #[inline]
     pub(super) fn next_due(&mut self) -> Due {
-        if self.client.compares() {
-            return Due::Later;
-        }
-        match self.client.due.as_mut().and_then(|transaction| transaction.pop()) {
-            Some((call, args)) => Due::Next(call, args),
-            None => {
-                if self.client.due.take().is_some() {
+        while let Some(due) = &mut self.client.due {
+            match due.execution.next_step() {
+                ExecStep::Command(call, args) => return Due::Next(call, args),
+                ExecStep::Waves => {
+                    self.start_waves();
+                    return Due::Later;
+                }
+                ExecStep::Array(replies, weakenings) => {
+                    self.client.record_weakenings(&self.driver.shared, &weakenings, "exec");
+                    self.metric = Metric::Connection;
+                    self.reply(|writer| writer.array(replies));
+                }
+                ExecStep::Done => {
+                    self.client.due = None;
                     super::pubsub::on_transaction_end(self);
                 }
-                Due::Nothing
             }
         }
+        Due::Nothing
+    }
+
+    /// Starts the waves that are due, unless they are running or must wait.
+    fn start_waves(&mut self) {
+        if !self.client.replies.is_empty() {
+            return;
+        }
+        if self.driver.shared.admin.pause.holds(true, self.driver.reading.now.mono_ms) {
+            return self.queues.paused.push(self.connection);
+        }
+        let env = environment(&self.client.session, self.driver);
+        let runner = self.client.due.as_mut().and_then(|due| due.execution.start_waves(env));
+        self.metric = Metric::Exec;
+        self.client.wrote = true;
+        self.begin_run(
+            PendingWork::Waves,
+            PendingRun::new(runner.expect("running waves have a place"), true),
+        );
+        self.go_on();
     }
 }

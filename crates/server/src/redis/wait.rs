@@ -7,19 +7,20 @@
 //! number of replicas, as in Redis.
 
 use super::{
-    failure::Failure,
-    gather::{Gather, GatherKind, KeysLeft, Requests},
+    connection::{Pending, PendingWork},
+    handler::{Counted, Handler},
+    running::environment,
+    runs::PendingRun,
 };
 use crate::{
-    driver::Driver,
     limits::{WAIT_AGAIN_MS, WRITTEN_CONNECTION_BYTES, WRITTEN_SHARD_BYTES},
-    shared::Shared,
+    shared::{Seq, Shared},
 };
 use bytes::Bytes;
-use clockwise_commands::Keys;
+use clockwise_commands::{Environment, Failure, Keys, Runner};
 use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
-    request::{Level, Need, Outcome, Rejected},
+    request::{Outcome, Rejected},
     slot::Slot,
 };
 use std::collections::BTreeSet;
@@ -64,6 +65,7 @@ impl Written {
     pub(crate) fn answered(&mut self, outcome: &Outcome) {
         let copies = match outcome {
             Outcome::Written(written) => written.receipt.acks.len(),
+            Outcome::Changed(changed) if !changed.receipt.acks.is_empty() => changed.receipt.acks.len(),
             Outcome::Unknown { acked, .. } => usize::from(*acked),
             _ => return,
         };
@@ -97,8 +99,8 @@ pub(crate) struct PendingWait {
     replicas: u64,
     /// In monotonic milliseconds. `None`: wait forever.
     deadline_ms: Option<u64>,
-    /// The reads in flight, and how many copies they ask for.
-    pub(super) reads: Option<(usize, Gather)>,
+    /// How many copies the reads in flight ask for.
+    reads: Option<usize>,
     /// The number of owners that answered the last read, if they were too few.
     alive: Option<usize>,
     /// When to read again after a failure, in monotonic milliseconds.
@@ -106,7 +108,7 @@ pub(crate) struct PendingWait {
 }
 
 /// What to do about a `WAIT` now.
-pub(super) enum WaitStep {
+enum WaitStep {
     Answer(usize),
     Read(usize),
     Nothing,
@@ -131,41 +133,64 @@ impl PendingWait {
         let deadline_ms = (timeout_ms > 0).then(|| now_ms.saturating_add(timeout_ms));
         PendingWait { replicas, deadline_ms, reads: None, alive: None, again_ms: 0 }
     }
+}
 
-    /// Decides what to do now. After [`WaitStep::Read`] the caller starts [`PendingWait::reads`].
-    pub(super) fn poll(&mut self, written: &Written, driver: &Driver) -> WaitStep {
-        let (now_ms, (owners, live)) = (driver.reading.now.mono_ms, copies(&driver.shared));
-        let step = self.now(written.copies.unwrap_or(live), owners, now_ms, driver.is_stopping());
-        let WaitStep::Read(copies) = step else { return step };
-        if written.copies.is_none() {
-            return WaitStep::Nothing;
+/// Answers the `WAIT` at `seq`, or reads again. Returns whether it is answered, now or earlier.
+pub(super) fn poll(handler: &mut Handler<'_>, seq: Seq) -> bool {
+    let (client, driver) = (&mut *handler.client, &*handler.driver);
+    let Some(Pending { work: PendingWork::Wait(wait), .. }) = client.replies.get_mut(seq) else {
+        return true;
+    };
+    let (now_ms, (owners, live)) = (driver.reading.now.mono_ms, copies(&driver.shared));
+    match wait.now(
+        client.written.copies.unwrap_or(live),
+        owners,
+        now_ms,
+        driver.is_stopping() || client.has_hung_up,
+    ) {
+        WaitStep::Answer(replicas) => {
+            handler.finish_with(seq, Counted::Done, |writer| {
+                writer.integer(i64::try_from(replicas).unwrap_or(i64::MAX))
+            });
+            return true;
         }
-        let left_ms = self.deadline_ms.map_or(DEFAULT_TIMEOUT_MS, |at_ms| at_ms - now_ms);
-        let requests = Requests {
-            keys: KeysLeft::Get(written.distinct().into_iter()),
-            level: Level { need: Need::Count(copies.min(255) as u8), strict: true },
-            timeout_ms: left_ms.min(DEFAULT_TIMEOUT_MS),
-        };
-        self.reads = Some((copies, Gather::new(GatherKind::Done, requests)));
-        step
+        WaitStep::Read(copies) if client.written.copies.is_some() => {
+            let timeout_ms =
+                wait.deadline_ms.map_or(u64::MAX, |at_ms| at_ms - now_ms).min(DEFAULT_TIMEOUT_MS);
+            let env = Environment { timeout_ms, ..environment(&client.session, driver) };
+            wait.reads = Some(copies);
+            client.runs.start(
+                seq,
+                PendingRun::new(
+                    Runner::of_copies(client.written.distinct(), copies.min(255) as u8, env),
+                    false,
+                ),
+            );
+        }
+        WaitStep::Read(_) | WaitStep::Nothing => {}
     }
+    false
+}
 
-    /// Learns from the finished reads how many copies the writes have.
-    pub(super) fn on_reads_ended(&mut self, written: &mut Written, driver: &Driver) {
-        let (owners, _) = copies(&driver.shared);
-        let (copies, gather) = self.reads.take().expect("the caller has seen them end");
-        self.alive = None;
-        match gather.failure() {
-            None if copies >= owners => *written = Written::default(),
-            None => written.copies = Some(copies),
-            Some(Failure::Rejected(Rejected::NoQuorum { alive, .. }))
-                if Some(usize::from(alive)) > written.copies =>
-            {
-                self.alive = Some(usize::from(alive))
-            }
-            Some(_) => self.again_ms = driver.reading.now.mono_ms + WAIT_AGAIN_MS,
+/// Learns from the finished reads how many copies the writes have.
+pub(super) fn on_reads_ended(handler: &mut Handler<'_>, seq: Seq, failure: Option<Failure>) {
+    let Some(Pending { work: PendingWork::Wait(wait), .. }) = handler.client.replies.get_mut(seq) else {
+        return;
+    };
+    let (written, (owners, _)) = (&mut handler.client.written, copies(&handler.driver.shared));
+    let copies = wait.reads.take().expect("the caller has seen them end");
+    wait.alive = None;
+    match failure {
+        None if copies >= owners => *written = Written::default(),
+        None => written.copies = Some(copies),
+        Some(Failure::Rejected(Rejected::NoQuorum { alive, .. }))
+            if Some(usize::from(alive)) > written.copies =>
+        {
+            wait.alive = Some(usize::from(alive))
         }
+        Some(_) => wait.again_ms = handler.driver.reading.now.mono_ms + WAIT_AGAIN_MS,
     }
+    poll(handler, seq);
 }
 
 /// The number of copies of a slot, and how many of them are on servers that answer: the lowest number for any slot.

@@ -1,10 +1,10 @@
-//! The reads behind `WATCH`: their level, and the repeated reads that keep the watch of an absent key alive.
+//! The repeated reads that keep the watch of an absent key alive.
 //!
 //! `WATCH` reads a majority of the owners, and repairs them until a majority has the record that it found. The connection's
 //! further reads of the key and the read of `EXEC` do so too. So no read returns an older record than an earlier read, and `EXEC`
 //! finds every write that the client has seen. [`Watch`] decides from the reads whether the key was written.
 
-use super::{Clients, ClientsRef, connection::Session};
+use super::{Clients, ClientsRef, connection::Session, running::environment};
 use crate::{
     driver::Driver,
     limits::{WATCH_AGAIN_MS, WATCH_READS, WATCH_TRIES},
@@ -14,8 +14,7 @@ use bytes::Bytes;
 use clockwise_commands::{Observation, Watch};
 use clockwise_core::{
     change::Entry,
-    request::{Level, Need, Op, Outcome, Request},
-    shard::Rmw,
+    request::{Op, Outcome, Request},
     version::Record,
 };
 use std::time::Duration;
@@ -26,14 +25,8 @@ pub(super) fn live_entry(record: &Record, wall_ms: u64) -> Option<Entry> {
     record.plain(wall_ms)?.entry()
 }
 
-/// What a read has found. Its times are in wall-clock milliseconds.
-pub(super) fn observation(record: &Record, asked_ms: u64, answered_ms: u64, is_sloppy: bool) -> Observation {
-    let digest = live_entry(record, answered_ms).map(|value| value.digest());
-    Observation { digest, revision: record.revision(), asked_ms, answered_ms, is_sloppy }
-}
-
 impl Session {
-    /// Whether reads of this key need [`watch_level`].
+    /// Whether reads of this key need the level of `WATCH`.
     pub(super) fn watches(&self, key: &Bytes) -> bool {
         self.watched.get(key).is_some_and(|watch| !watch.is_sloppy())
     }
@@ -78,29 +71,8 @@ async fn read_again(shard: &ClientsRef, keys: &[(ConnectionId, Bytes)]) {
         let watch = state.connections.get_mut(*connection).and_then(|it| it.session.watched.get_mut(key));
         // A watch that was not due when the read started is newer than the read.
         if let Some(watch) = watch.filter(|watch| is_due(watch, asked_ms)) {
-            watch.observe(observation(&read.record, asked_ms, wall_ms(), false));
+            watch.observe(Observation::of(&read.record, asked_ms, wall_ms()));
         }
-    }
-}
-
-/// The level of a read that must see what a majority has decided.
-pub(super) fn majority_level(driver: &Driver, level: Level) -> Level {
-    let replicas = driver.core().map_or(0, |core| core.layout().replicas());
-    let need = match level.need {
-        Need::Count(count) if 2 * usize::from(count) > replicas => level.need,
-        Need::One | Need::Count(_) => Need::Quorum,
-        need => need,
-    };
-    Level { need, ..level }
-}
-
-/// The level of reads of a watched key.
-pub(super) fn watch_level(driver: &Driver, level: Level) -> Level {
-    match (majority_level(driver, level), driver.shared.settings.rmw) {
-        // With `rmw = available`, read-modify-writes need no majority, so the reads of a watch need not be strict.
-        (level, Rmw::Available) => level,
-        (Level { need: Need::LocalQuorum, .. }, _) => Level { need: Need::Quorum, strict: true },
-        (level, _) => Level { strict: true, ..level },
     }
 }
 
@@ -123,7 +95,8 @@ impl Clients {
     ) -> oneshot::Receiver<Outcome> {
         let (reply, outcome) = oneshot::channel();
         if let Some(client) = self.connections.get(connection) {
-            let (level, timeout_ms) = (watch_level(driver, client.session.read), client.session.timeout_ms);
+            let (level, timeout_ms) =
+                (environment(&client.session, driver).guard_level(), client.session.timeout_ms);
             let request = Request { key: key.clone(), op: Op::Get, level, timeout_ms };
             let ask = ExternalRequest { request, deadline_ms: None, reply, held: None };
             driver.shared.mailboxes[usize::from(driver.id)].post(ShardMessage::External(Box::new(ask)));

@@ -220,7 +220,7 @@ impl EventLoop<'_> {
     /// Closes a broken connection; its task sees the end and cleans up.
     fn disconnect(&mut self, writer: Writer) {
         match writer {
-            Writer::Client(id) => self.clients.with(&mut self.driver, id, |client| client.disconnect()),
+            Writer::Client(id) => self.clients.with(&mut self.driver, id, |client| client.on_hang_up()),
             Writer::Link(peer, shard) => {
                 self.links.output(peer, shard).into_iter().for_each(Output::shut_down)
             }

@@ -153,8 +153,8 @@ fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Answer { connection, seq, result } => {
             clients().with(&mut driver(), connection, |client| client.on_answer(seq, result))
         }
-        ShardMessage::Worked { connection, seq, step } => {
-            clients().with(&mut driver(), connection, |client| client.on_worked(seq, *step))
+        ShardMessage::Worked { connection, seq, worked } => {
+            clients().with(&mut driver(), connection, |client| client.on_worked(seq, worked))
         }
         ShardMessage::PopNotice { connection, seq, notice } => {
             clients()

@@ -21,7 +21,9 @@ pub(crate) struct Admin {
     pub(crate) scripts: Scripts,
     pub(crate) maps: Maps,
     pub(crate) fetches: Fetches,
-    pub(crate) look_ahead: Permits,
+    pub(crate) look_ahead: clockwise_commands::Permits,
+    /// The intents of the renames that this server is finishing.
+    pub(crate) rename_recoveries: std::sync::Mutex<std::collections::BTreeSet<bytes::Bytes>>,
     since: Mutex<Arc<MetricsSnapshot>>,
 }
 
@@ -57,10 +59,6 @@ impl Pause {
         now_ms < self.until_ms.load(Acquire) && (is_write || !self.writes_only.load(Relaxed))
     }
 }
-
-/// Limits how many key scans on a server prefetch pages, so that they leave capacity for other scans.
-#[derive(Debug, Default)]
-pub(crate) struct Permits(pub(crate) Arc<()>);
 
 #[cfg(test)]
 mod tests {

@@ -3,7 +3,7 @@
 use super::{control::InstallError, crossing::Crossing, pubsub::MessageBatch};
 use crate::transport::Detached;
 use bytes::{Bytes, BytesMut};
-use clockwise_commands::{ClientFilter, ClientKill, LargeSteps, Step};
+use clockwise_commands::{ClientFilter, ClientKill, Ending, Runner, Weakening};
 use clockwise_core::{
     gossip::Verdict,
     hlc::Hlc,
@@ -82,7 +82,7 @@ pub(crate) enum ShardMessage {
     /// The answer to a command of a client that another thread has worked on, or why nothing was done.
     Answer { connection: ConnectionId, seq: Seq, result: Result<String, String> },
     /// A worker thread has computed a step of a client's command.
-    Worked { connection: ConnectionId, seq: Seq, step: Box<WorkedStep> },
+    Worked { connection: ConnectionId, seq: Seq, worked: WorkedRun },
     /// The wait list has a notice for a blocking pop.
     PopNotice { connection: ConnectionId, seq: Seq, notice: clockwise_commands::Notice },
     /// This server has a newer policy, or its copy of the policy is current again.
@@ -137,13 +137,20 @@ pub(crate) enum ShardMessage {
     Stop,
 }
 
-/// What a worker thread has made of the outcome of a step.
-#[allow(clippy::large_enum_variant, reason = "the message has it in a box")]
-pub(crate) enum WorkedStep {
-    /// The command goes on.
-    Next(LargeSteps, Step),
-    /// The command is finished, with this rendered reply.
-    Reply(Vec<u8>),
+/// What a worker thread has made of a runner.
+#[derive(Debug)]
+pub(crate) enum WorkedRun {
+    Running(Box<Runner>),
+    Ended(Box<RunEnd>),
+}
+
+/// What is left of a runner.
+#[derive(Debug)]
+pub(crate) struct RunEnd {
+    pub(crate) ending: Ending,
+    /// A large reply, which takes the place of `ending`. It is rendered where the runner has ended.
+    pub(crate) rendered: Option<Vec<u8>>,
+    pub(crate) weakenings: Vec<Weakening>,
 }
 
 /// Messages to the log thread.

@@ -41,6 +41,7 @@ pub(crate) mod policy;
 pub(crate) mod pubsub;
 mod resolve;
 pub(crate) mod run_time;
+pub(crate) mod runs;
 pub(crate) mod scaling;
 mod scripts;
 pub(crate) mod secrets;
@@ -52,7 +53,7 @@ mod weakenings;
 mod workers;
 
 pub(crate) use addresses::look_up_own_name;
-pub(crate) use admin::Permits;
+
 pub(crate) use book::{DialTarget, Refusals, SECRETS_DIFFER};
 pub(crate) use client_memory::{ClientMemory, SetAside};
 pub use client_tls::ClientTls;
@@ -70,7 +71,7 @@ pub(crate) use membership::MembershipView;
 pub use message::ResourceGuard;
 pub(crate) use message::{
     ClientListQuery, ConnectionId, CountTargets, ExternalRequest, Handover, Lines, LogMessage, Port, Purpose,
-    Seq, ShardMessage, WorkedStep,
+    RunEnd, Seq, ShardMessage, WorkedRun,
 };
 pub(crate) use own_load::OwnLoad;
 pub(crate) use resolve::resolve;
@@ -156,6 +157,16 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// The error for a client, which also says why eviction has not kept the disk from filling.
+    pub(crate) fn explain(&self, failure: &clockwise_commands::Failure) -> String {
+        let is_full =
+            *failure == clockwise_commands::Failure::Rejected(clockwise_core::request::Rejected::DiskFull);
+        match is_full.then(|| self.explain_full_disk()).flatten() {
+            Some(why) => format!("{}; {why}", failure.text()),
+            None => failure.text(),
+        }
+    }
+
     pub(crate) fn new(
         settings: Settings,
         node: NodeId,

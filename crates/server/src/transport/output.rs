@@ -164,6 +164,13 @@ impl Output {
         (progress, taken)
     }
 
+    /// Drops the bytes that wait, because nobody is going to read them.
+    pub(crate) fn discard(&mut self) {
+        self.bytes = Vec::new();
+        self.sent = 0;
+        self.sealed.iter_mut().for_each(|sealed| **sealed = SealedBytes::default());
+    }
+
     /// Closes the sending direction only: the other side learns that nothing more follows, and its input can still be
     /// read.
     pub(crate) fn finish(&self) {

@@ -155,6 +155,7 @@ impl World {
             Action::LayoutLog(from, message) => self.layout_message(server, from, message),
             Action::PeerHasNewer(from) => self.peer_has_newer(server, from),
             Action::Script(_) | Action::Policy(..) | Action::PubSub(..) => {}
+            Action::FinishRename(intent) => self.unfinished_renames.push((server, intent)),
             Action::Wake(key) => self.wakes.push((server, key)),
             Action::Ready(epoch) => self.shard_ready(server, epoch),
             Action::TakeIncarnation(incarnation, _) => {

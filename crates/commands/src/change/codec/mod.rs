@@ -31,6 +31,9 @@ const LIMITED_SCRIPT_CODE: u8 = 19;
 const ON_CODE: u8 = 21;
 /// The code of a script that declares different keys.
 const NAMES_SCRIPT_CODE: u8 = 22;
+/// Release a45fcef5 lacks these two codes, and refuses a change with one of them as an unknown command.
+const OVERWRITE_CODE: u8 = 23;
+const MOVE_CODE: u8 = 24;
 /// The code of a request of a command on a large collection.
 const PAGED_CODE: u8 = 30;
 /// The code of a result that repeats its change.
@@ -247,6 +250,13 @@ impl Encoder {
                 paged.encode(&mut self.byte(PAGED_CODE).0);
                 self
             }
+            Change::Overwrite { value, expiry } => {
+                self.byte(OVERWRITE_CODE).option(value.as_deref(), Self::bytes).expiry(*expiry)
+            }
+            Change::MoveTo { to, note } => self
+                .byte(MOVE_CODE)
+                .bytes(to)
+                .option(note.as_deref(), |out, (key, value)| out.bytes(key).bytes(value)),
             Change::On { key, change } => self.byte(ON_CODE).bytes(key).change(change),
             Change::Command(args) => match read_form(args) {
                 Some(form) => {
@@ -402,6 +412,11 @@ impl Decoder {
             },
             17 => Change::Error { error: self.value()? },
             PAGED_CODE => PagedChange::decode(&mut self.0)?.into(),
+            OVERWRITE_CODE => Change::Overwrite { value: self.option(Self::value)?, expiry: self.expiry()? },
+            MOVE_CODE => Change::MoveTo {
+                to: self.value()?,
+                note: self.option(|input| Some((input.value()?, input.value()?).into()))?,
+            },
             ON_CODE if within == Within::Transaction => {
                 Change::On { key: self.value()?, change: self.change(Within::On)?.into() }
             }

@@ -125,17 +125,12 @@ fn transactions_and_retry_tokens_search_in_one_change() {
 
 #[test]
 fn a_watch_holds_through_all_steps_of_a_search() {
-    let (mut store, key) = (Store::with("l", ValueType::List, LONG), Bytes::from("l"));
-    let transaction = |store: &Store| {
-        Change::Transaction(vec![
-            Change::IfUnchanged { digest: store.live(b"l").as_ref().map(Entry::digest) },
-            command(&format!("LPOS l {}", name(LONG - 1))),
-            command(&format!("LREM l 1 {}", name(LONG - 1))),
-        ])
-    };
+    let mut store = Store::with("l", ValueType::List, LONG);
+    let lines = [format!("LPOS l {}", name(LONG - 1)), format!("LREM l 1 {}", name(LONG - 1))];
     for at in [10, 50] {
         let mut steps = 0;
-        let reply = store.send(&key, transaction(&store), |store, _| {
+        let watched = store.watch("l");
+        let reply = store.exec(watched, &lines, |store, _| {
             steps += 1;
             if steps == at {
                 store.run("LSET l 0 other");
@@ -144,5 +139,6 @@ fn a_watch_holds_through_all_steps_of_a_search() {
         assert_eq!((reply, store.root("l").len()), (Reply::NullArray, LONG));
     }
     let expected = Reply::Array(vec![integer(LONG - 1), integer(1)]);
-    assert_eq!(store.send(&key, transaction(&store), |_, _| {}), expected);
+    let watched = store.watch("l");
+    assert_eq!(store.exec(watched, &lines, |_, _| {}), expected);
 }

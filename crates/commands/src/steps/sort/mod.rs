@@ -74,8 +74,8 @@ impl Sort {
         !self.stores() && !self.options.names_keys()
     }
 
-    pub(crate) fn uses(&self, key: &Bytes) -> bool {
-        self.key == key || self.options.destination.as_ref() == Some(key) || self.options.names_keys()
+    pub(crate) fn names_keys(&self) -> bool {
+        self.options.names_keys()
     }
 
     pub(crate) fn for_each_key(&mut self, mut visit: impl FnMut(&mut Bytes, Option<Database>)) {

@@ -1,13 +1,12 @@
 //! Reads the items of a collection in pages, for an answer that shows them.
 
-use super::{Failure, KeyService, without_code};
-use crate::version_view::{put_whole, shown_root};
-use bytes::Bytes;
-use clockwise_commands::{ChangeResult, ReadProgress, WholeRead};
-use clockwise_core::{
-    change::Entry,
-    request::{Level, Op, Outcome, ReadAnswer, Rejected, Request},
+use super::{Failure, KeyService};
+use crate::{
+    shared::runs::run_to_end,
+    version_view::{put_whole, shown_root},
 };
+use clockwise_commands::{Answer, Environment, Runner};
+use clockwise_core::request::{Outcome, ReadAnswer, Request};
 
 /// How often a key is read again because its collection was replaced, or has outgrown what is shown.
 const REREADS: usize = 4;
@@ -23,45 +22,28 @@ pub(in crate::http) async fn complete(
     for _ in 0..REREADS {
         let wall_ms = keys.wall_ms();
         let Some(root) = shown_root(&read.record, wall_ms) else { return Ok(()) };
-        if let Some(whole) = read_whole(keys, &get.key, &root, get.timeout_ms).await? {
-            put_whole(&mut read.record, wall_ms, Some(whole));
-            return Ok(());
-        }
-        // The first read may have been answered by an owner that is behind.
-        match keys.request(Request { level: Level::MAJORITY, ..get.clone() }, None, None).await {
-            Outcome::Read(again) => *read = again,
-            other => return Err(Failure::of(&other)),
+        let env = Environment {
+            timeout_ms: get.timeout_ms,
+            deadline_ms: Some(get.timeout_ms),
+            ..Environment::with_defaults(0)
+        };
+        let runner = Runner::of_items(get.key.clone(), root, GROWN_BYTES, env);
+        match run_to_end(runner, None, |request| keys.request(request, env.deadline_ms, None)).await {
+            Ok(Answer::Whole(whole, _)) => {
+                put_whole(&mut read.record, wall_ms, whole);
+                return Ok(());
+            }
+            Ok(Answer::Record(again)) => read.record = again,
+            Ok(_) => break,
+            Err(clockwise_commands::Failure::Rejected(why)) => {
+                return Err(Failure::of(&Outcome::Rejected(why)));
+            }
+            Err(failure) => {
+                return Err(Failure::not_ready(
+                    failure.text().split_once(' ').map_or("", |(_code, why)| why),
+                ));
+            }
         }
     }
     Err(Failure::not_ready("other clients replace the collection faster than it can be read"))
-}
-
-/// `None`: the key must be read again.
-async fn read_whole(
-    keys: &dyn KeyService,
-    key: &Bytes,
-    root: &Entry,
-    timeout_ms: u64,
-) -> Result<Option<Entry>, Failure> {
-    let failed = |error| Failure::not_ready(without_code(&error));
-    let (mut read, mut change) = WholeRead::begin(root).map_err(failed)?;
-    loop {
-        let op = Op::Rmw { change: change.encode() };
-        let request = Request { key: key.clone(), op, level: Level::MAJORITY, timeout_ms };
-        let result = match keys.request(request, Some(timeout_ms), None).await {
-            Outcome::Changed(changed) => ChangeResult::decode(&changed.reply),
-            // A read has no effect that could be unknown.
-            Outcome::Unknown { required, acked } => {
-                return Err(Failure::of(&Outcome::Rejected(Rejected::ReadTimeout { required, acked })));
-            }
-            other => return Err(Failure::of(&other)),
-        };
-        let result =
-            result.ok_or_else(|| Failure::not_ready("the pages of the collection cannot be read"))?;
-        match read.on_result(result).map_err(failed)? {
-            ReadProgress::Ask(next) if read.expected_bytes() <= GROWN_BYTES => change = next,
-            ReadProgress::Ask(_) | ReadProgress::Replaced => return Ok(None),
-            ReadProgress::Whole { value, .. } => return Ok(Some(value)),
-        }
-    }
 }

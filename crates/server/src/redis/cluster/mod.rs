@@ -15,9 +15,8 @@ mod nodes;
 mod shards;
 mod slots;
 
-use super::failure::Failure;
 use crate::shared::{Shared, Topology};
-use clockwise_commands::ClusterCommand;
+use clockwise_commands::{ClusterCommand, Failure};
 use clockwise_core::{
     ids::MemberNumber,
     layout::{Addresses, Member},

@@ -9,9 +9,10 @@
 
 use crate::{
     driver::Driver,
-    redis::{connection::Connection, failure::Failure},
+    redis::connection::Connection,
     shared::{map_fetches::Program, map_history::Ranges},
 };
+use clockwise_commands::Failure;
 use clockwise_core::request::Rejected;
 
 const OUTDATED: &str = "CLUSTERDOWN a server has joined or come back, and this client may not know it: fetch the \

@@ -8,6 +8,7 @@ use super::super::{
 use crate::{
     bug::Bug,
     change::{Changed, Effect, Entry, Target, Unavailable, View},
+    coordinator::mint::residue,
     hlc::Hlc,
     limits::{BATCH_BYTES, BATCH_KEYS, BATCH_RUN_BYTES, LOADED_BYTES, RECORD_BYTES},
     message::OpId,
@@ -33,6 +34,8 @@ struct KeyState {
     is_changed: bool,
     /// The key gets a write even if its value stays.
     is_pinned: bool,
+    /// See [`View::overwrite`].
+    is_overwritten: bool,
     retries: Option<Arc<Retries>>,
 }
 
@@ -94,8 +97,14 @@ impl Keys<'_, '_> {
             }
             let value = record.plain(wall_ms).and_then(Version::entry);
             let retries = record.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
-            let state =
-                KeyState { record: Arc::new(record), value, is_changed: false, is_pinned: false, retries };
+            let state = KeyState {
+                record: Arc::new(record),
+                value,
+                is_changed: false,
+                is_pinned: false,
+                is_overwritten: false,
+                retries,
+            };
             self.used.insert(key.clone(), state);
             self.undo.push((key.clone(), None));
         }
@@ -174,6 +183,13 @@ pub(super) fn names(record: &Record, generation: u64, wall_ms: u64) -> bool {
 impl View for RefCell<Keys<'_, '_>> {
     fn get(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
         Ok(self.borrow_mut().state(key)?.value.clone())
+    }
+
+    fn overwrite(&self, key: &Bytes) {
+        if let Ok(state) = self.borrow_mut().state_to_change(key) {
+            state.is_changed = true;
+            state.is_overwritten = true;
+        }
     }
 
     fn peek(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
@@ -313,11 +329,19 @@ impl Run {
         number: u64,
         watermark: Hlc,
         earliest: Hlc,
-        cx: &Context<'_>,
+        cx: &mut Context<'_>,
     ) -> (Vec<Bytes>, Vec<Arc<Write>>) {
+        let overwritten = self.keys.iter().find(|(_, state)| state.is_overwritten);
+        let rank = overwritten.map_or(Hlc::ZERO, |(key, _)| {
+            // No other owner may use this time for a plain write (rule R45).
+            let rank = residue(Slot::of(key), cx).round_up(earliest);
+            cx.clock.observe(rank, cx.now);
+            rank
+        });
+        let earliest = earliest.max(rank.next());
         let time = self.records().map(|(_, record)| record.hi.next()).fold(earliest, Hlc::max);
         let (mut reads, mut writes) = (Vec::new(), Vec::new());
-        for (key, KeyState { record, value, is_changed, is_pinned, retries }) in &self.keys {
+        for (key, KeyState { record, value, is_changed, is_pinned, is_overwritten, retries }) in &self.keys {
             if !is_changed && !is_pinned {
                 reads.push(key.clone());
                 continue;
@@ -332,7 +356,8 @@ impl Run {
                 let retries = Arc::make_mut(retries.get_or_insert_default());
                 (retries.by_use, retries.repeated) = (true, repeated);
             }
-            let draft = Draft { key: key.clone(), number, ctx, payload, retries, deletes_from: Hlc::ZERO };
+            let deletes_from = if *is_overwritten { rank } else { Hlc::ZERO };
+            let draft = Draft { key: key.clone(), number, ctx, payload, retries, deletes_from };
             writes.push(Arc::new(draft.over((&record.seen, record.mark, record.hi), watermark, time, cx)));
         }
         (reads, writes)

@@ -5,19 +5,36 @@
 //! codes: `UNKNOWN`, because the write may have been applied; `READTIMEOUT`, because each attempt takes until the
 //! deadline; and all errors that a retry would not change.
 
-use crate::{limits::GATHER_BYTES, shared::Shared};
+use crate::{ChangeResult, Weakening, limits::GATHER_BYTES};
+use alloc::{borrow::ToOwned, format, string::String};
+use bytes::Bytes;
 use clockwise_core::{
     limits::SIBLINGS,
     request::{Outcome, Rejected},
 };
+use clockwise_wire::{error::WireError, resp::Reply};
 
-/// Why a request was not done.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Failure {
+const NOT_ATOMIC: &str = "ERR the transaction cannot be atomic: it is too large, or has a command that must run by itself, and \
+                          the setting non-atomic-transactions is refuse; nothing was applied";
+const NO_PIECES: &str = "TOOLARGE the command is too large to be atomic, and the setting writes-in-pieces is refuse; nothing was applied";
+
+/// Why a request or a command was not done.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Failure {
     /// Certainly not applied.
     Rejected(Rejected),
     /// The values that a command over several keys reads are too large for one reply.
     ReplyTooLarge,
+    /// Not applied, with this error.
+    Refused(Bytes),
+    /// Not applied, because a watched key was written. The reply is null.
+    Conflict,
+    /// Not applied, because the settings forbid this weaker guarantee.
+    Forbidden(Weakening),
+    /// Not applied, because an earlier part of the transaction has failed.
+    Skipped,
+    /// Applied in part, before this error.
+    InPart(Bytes),
     /// May have been applied.
     Unknown {
         /// Acknowledgements needed.
@@ -29,7 +46,7 @@ pub(crate) enum Failure {
 
 impl Failure {
     /// The failure in an outcome, if it is one.
-    pub(crate) fn of(outcome: &Outcome) -> Option<Failure> {
+    pub fn of(outcome: &Outcome) -> Option<Failure> {
         match *outcome {
             Outcome::Rejected(why) => Some(Failure::Rejected(why)),
             Outcome::Unknown { required, acked } => Some(Failure::Unknown { required, acked }),
@@ -44,39 +61,66 @@ impl Failure {
 
     /// The failure to report if another write of the command was already applied: the outcome of the command as a whole
     /// is then unknown.
-    pub(crate) fn in_part(self) -> Failure {
+    pub fn in_part(self) -> Failure {
         match self {
             Failure::Rejected(Rejected::NoQuorum { required, .. }) => Failure::Unknown { required, acked: 0 },
             Failure::Rejected(_) => Failure::Unknown { required: 1, acked: 0 },
-            // Only reads fail in this way.
-            Failure::ReplyTooLarge => self,
-            unknown => unknown,
+            Failure::Unknown { .. } | Failure::InPart(_) => self,
+            _ => Failure::InPart(self.text().trim_end_matches("; nothing was applied").to_owned().into()),
         }
     }
 
-    /// Like [`Failure::text`], and says why eviction has not kept the disk from filling.
-    pub(crate) fn explained(self, shared: &Shared) -> String {
-        let is_full = self == Failure::Rejected(Rejected::DiskFull);
-        match is_full.then(|| shared.explain_full_disk()).flatten() {
-            Some(why) => format!("{}; {why}", self.text()),
-            None => self.text(),
+    /// The failure for a result that is an error.
+    pub(crate) fn of_error(result: ChangeResult) -> Failure {
+        if let Reply::Error(text) = result.into_reply() {
+            Failure::Refused(text)
+        } else {
+            Failure::mismatch()
         }
+    }
+
+    pub(crate) fn mismatch() -> Failure {
+        Failure::Refused("ERR internal: an outcome that does not fit its command".into())
+    }
+
+    /// Whether the client must reckon with an effect.
+    pub fn may_be_applied(&self) -> bool {
+        matches!(self, Failure::Unknown { .. } | Failure::InPart(_))
+    }
+
+    pub(crate) fn lacks_majority(&self) -> bool {
+        matches!(self, Failure::Rejected(Rejected::NoQuorum { .. } | Rejected::ReadTimeout { .. }))
     }
 
     /// The text of the error, which begins with its code.
-    pub(crate) fn text(self) -> String {
-        let why = match self {
+    pub fn text(&self) -> String {
+        match self {
+            Failure::Refused(text) => String::from_utf8_lossy(text).into(),
+            Failure::InPart(text) => format!(
+                "UNKNOWN a part of the command was applied, and then: {}",
+                String::from_utf8_lossy(text)
+            ),
+            Failure::Conflict => "ERR another client has written a watched key".into(),
+            Failure::Skipped => {
+                "TRYAGAIN this command was not applied, because an earlier part of its transaction has failed"
+                    .into()
+            }
+            Failure::Forbidden(Weakening::WriteInPieces) => NO_PIECES.into(),
+            Failure::Forbidden(_) => NOT_ATOMIC.into(),
             Failure::Unknown { required, acked } => {
-                return format!("UNKNOWN required={required} acked={acked} applied=maybe");
+                format!("UNKNOWN required={required} acked={acked} applied=maybe")
             }
             Failure::ReplyTooLarge => {
-                return format!(
+                format!(
                     "TOOLARGE the values of these keys are longer than {GATHER_BYTES} bytes together, the most for one \
                      reply: ask for fewer keys at a time"
-                );
+                )
             }
-            Failure::Rejected(why) => why,
-        };
+            Failure::Rejected(why) => Failure::rejection_text(*why),
+        }
+    }
+
+    fn rejection_text(why: Rejected) -> String {
         match why {
             Rejected::NoQuorum { required, alive } => {
                 return format!("TRYAGAIN NOQUORUM required={required} alive={alive}");
@@ -107,6 +151,12 @@ impl Failure {
             Rejected::BadRequest => "ERR key, value or level out of bounds",
         }
         .to_owned()
+    }
+}
+
+impl From<WireError> for Failure {
+    fn from(error: WireError) -> Failure {
+        Failure::Refused(Bytes::copy_from_slice(error.text().as_bytes()))
     }
 }
 

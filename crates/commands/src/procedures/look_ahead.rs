@@ -4,9 +4,14 @@
 //! servers, which is slow across data centres. So once a whole cell has fitted into one page, the first pages of the next cells
 //! are requested concurrently. A prefetch that fails is forgotten, and the page is requested again when the scan reaches it.
 
-use crate::{limits::PREFETCHING_SCANS, shared::Permits};
-use clockwise_core::request::{KeyPage, Outcome};
-use std::{collections::BTreeMap, sync::Arc};
+use crate::limits::PREFETCHING_SCANS;
+use alloc::{collections::BTreeMap, sync::Arc};
+use clockwise_core::request::KeyPage;
+
+/// Counts the scans of a server that prefetch.
+#[derive(Clone, Debug, Default)]
+#[allow(clippy::redundant_allocation, reason = "the inner count is that of the permits")]
+pub struct Permits(Arc<Arc<()>>);
 
 /// The first pages of the next cells of one scan.
 #[derive(Debug, Default)]
@@ -31,10 +36,10 @@ impl LookAhead {
     /// Notes that the first pages of these cells are requested. False if the scan may not prefetch them.
     pub(super) fn begin(&mut self, cells: &[u16], permits: &Permits) -> bool {
         // `Permits` itself holds one reference, so the count is the number of prefetching scans plus one.
-        if self.permit.is_some() || cells.len() < 2 || Arc::strong_count(&permits.0) > PREFETCHING_SCANS {
+        if self.permit.is_some() || cells.len() < 2 || Arc::strong_count(&*permits.0) > PREFETCHING_SCANS {
             return false;
         }
-        self.permit = Some(Arc::clone(&permits.0));
+        self.permit = Some(Arc::clone(&*permits.0));
         self.pages.extend(cells.iter().map(|cell| (*cell, None)));
         true
     }
@@ -52,9 +57,9 @@ impl LookAhead {
     }
 
     /// Stores the prefetched page of a cell. Returns whether the scan is waiting for that page.
-    pub(super) fn arrived(&mut self, cell: u16, outcome: Outcome) -> bool {
-        match outcome {
-            Outcome::Listed(page) => self.pages.insert(cell, Some(page)),
+    pub(super) fn arrived(&mut self, cell: u16, page: Option<KeyPage>) -> bool {
+        match page {
+            Some(page) => self.pages.insert(cell, Some(page)),
             _ => self.pages.remove(&cell),
         };
         self.awaited.take_if(|awaited| *awaited == cell).is_some()
@@ -70,16 +75,16 @@ impl LookAhead {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clockwise_core::request::Rejected;
+    use alloc::vec::Vec;
 
     #[test]
     fn pages_wait_for_their_turn_and_failed_ones_are_asked_for_again() {
         let mut ahead = LookAhead::default();
         assert!(ahead.begin(&[1, 2, 3], &Permits::default()));
         assert!(matches!(ahead.take(1), FirstPage::Coming));
-        assert!(!ahead.arrived(2, Outcome::Rejected(Rejected::Overloaded)));
-        assert!(!ahead.arrived(3, Outcome::Listed(KeyPage::default())));
-        assert!(ahead.arrived(1, Outcome::Listed(KeyPage::default())));
+        assert!(!ahead.arrived(2, None));
+        assert!(!ahead.arrived(3, Some(KeyPage::default())));
+        assert!(ahead.arrived(1, Some(KeyPage::default())));
         let pages = [1, 2, 3].map(|cell| ahead.take(cell));
         assert!(matches!(pages, [FirstPage::Here(_), FirstPage::Missing, FirstPage::Here(_)]));
     }

@@ -1,0 +1,49 @@
+//! The errors of a proposer on which the client's server acts. Released servers send them as text, so this is their only decoder.
+
+use super::ChangeResult;
+use crate::{Fault, collection::WRONG_TYPE, limits::DRAFT_BYTES};
+use clockwise_wire::{limits::CHANGE_BYTES, resp::Reply};
+
+/// Why a change has applied nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Refusal {
+    /// The proposer runs an older release.
+    UnknownCommand,
+    /// The change exceeds the limits of a batch.
+    TooLarge,
+    /// A transaction on one inline value writes or answers too much.
+    TooManyBytes,
+    Damaged,
+    /// The key of the request has another type.
+    WrongType,
+}
+
+// The text of `TooManyBytes` contains these numbers.
+const _: () = assert!(DRAFT_BYTES >> 20 == 16 && CHANGE_BYTES >> 20 == 4);
+
+impl Refusal {
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            Refusal::UnknownCommand => "ERR the server that changes this key does not know the command",
+            Refusal::TooLarge => Fault::TooLarge.text(),
+            Refusal::TooManyBytes => {
+                "ERR the transaction writes or answers too many bytes (it may write 16 MiB and answer 4 MiB); nothing was applied"
+            }
+            Refusal::Damaged => Fault::Damaged.text(),
+            Refusal::WrongType => WRONG_TYPE,
+        }
+    }
+
+    pub(crate) fn of(result: &ChangeResult) -> Option<Refusal> {
+        use Refusal::{Damaged, TooLarge, TooManyBytes, UnknownCommand, WrongType};
+        match result {
+            ChangeResult::TooLarge(_) => Some(TooLarge),
+            ChangeResult::Reply(Reply::Error(text)) => {
+                [UnknownCommand, TooLarge, TooManyBytes, Damaged, WrongType]
+                    .into_iter()
+                    .find(|it| text == it.text())
+            }
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! The planner of `EXEC`: one atomic change if that is possible, and otherwise waves.
+
+use super::{
+    units::{Domain, ResultPlace, Unit, Units},
+    waves::{Wave, WaveKind, WaveUnit, Waves},
+};
+use crate::{
+    Call, Change, Command, Fault, Flag, Watched, Weakening,
+    args::answer,
+    limits::CHANGES,
+    procedures::{Cohesion, CommandGroup, fitting, procedure_of},
+    resolve,
+    runner::{Environment, Failure, Guard, Guards},
+};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    format, vec,
+    vec::Vec,
+};
+use bytes::Bytes;
+use clockwise_core::{bug::Bug, key, limits::BATCH_KEYS, slot::Slot};
+use clockwise_wire::{error::WireError, limits::CHANGE_BYTES, resp::Args};
+use core::mem::take;
+
+/// The waves between two barriers.
+#[derive(Debug, Default)]
+pub(super) struct ExecStage {
+    /// The waves run before the command at this position.
+    pub(super) position: usize,
+    pub(super) waves: Option<Waves>,
+    /// Where the results of the waves belong.
+    pub(super) places: Vec<ResultPlace>,
+    /// The positions of commands that follow in the pipeline, unless a wave has failed.
+    pub(super) followers: Vec<usize>,
+}
+
+#[derive(Debug)]
+pub(super) enum ExecPlan {
+    /// One request, whose reply is that of the transaction.
+    Atomic(Call),
+    /// Commands that are in no stage run in the connection's pipeline.
+    Staged(VecDeque<ExecStage>, Vec<Weakening>),
+}
+
+/// The error is the reply to `EXEC`.
+pub(super) fn plan(
+    calls: &mut [Call],
+    arguments: &[Args],
+    watched: Watched,
+    env: &Environment,
+) -> Result<ExecPlan, WireError> {
+    let keys: Vec<Vec<Bytes>> = calls.iter_mut().map(|call| call.command.stored_keys()).collect();
+    let guards = guards_of(calls, &keys, &watched, env);
+    let units =
+        Units::of(calls, arguments, &keys, guards.0.first().map(|guard| Domain::of(&guard.key, env)), env);
+    let has_keys = !units.list.is_empty() || !units.barriers.is_empty();
+    let is_exact = !has_keys || guards.0.len() == watched.len() && !units.cuts_guards;
+    let cohesion = match (&units.list[..], &units.barriers[..]) {
+        ([], []) => Some(Cohesion::Slot),
+        ([], &[only]) if watched.is_empty() && calls[only].command.key().is_some() => Some(Cohesion::Slot),
+        ([unit], []) if watched.is_empty() && is_one_request(unit, calls) => Some(Cohesion::Slot),
+        ([unit], []) if is_exact && !unit.members.is_empty() => cohesion_of(unit, calls, &guards)?,
+        _ => None,
+    };
+    let mut weakenings = Vec::new();
+    if cohesion.is_none() {
+        if env.refuses(Weakening::NonAtomicTransaction) {
+            let slots: BTreeSet<Slot> =
+                keys.iter().flatten().chain(watched.keys()).map(|key| Slot::of(key)).collect();
+            let forbidden = Failure::Forbidden(Weakening::NonAtomicTransaction);
+            return Err(if slots.len() > 1 {
+                WireError::answer(Fault::OtherSlot.text())
+            } else {
+                answer(forbidden.text())
+            });
+        }
+        weakenings.push(Weakening::NonAtomicTransaction);
+        weakenings.extend((!is_exact).then_some(Weakening::WatchAcrossSlots));
+    }
+    let (mut units, cohesion) = (units.list, cohesion.unwrap_or(Cohesion::Slot));
+    let is_whole = |unit: &Unit| {
+        unit.places.len() == calls.len() && unit.places.iter().all(|(_, index)| index.is_none())
+    };
+    if cohesion != Cohesion::Slot && watched.is_empty() && is_whole(&units[0]) {
+        return Ok(ExecPlan::Atomic(one_request(units.remove(0), cohesion)));
+    }
+    Ok(ExecPlan::Staged(stages(units, calls, (watched, guards), cohesion, env), weakenings))
+}
+
+/// The guards of one watched slot: the lowest in which the transaction writes a watched key, or else the lowest that it uses.
+fn guards_of(calls: &[Call], keys: &[Vec<Bytes>], watched: &Watched, env: &Environment) -> Guards {
+    if watched.is_empty() {
+        return Guards::default();
+    }
+    // For each slot in use: whether a command may write any of its keys.
+    let (mut used, mut written) = (BTreeMap::new(), BTreeSet::new());
+    for (call, keys) in calls.iter().zip(keys) {
+        for key in keys {
+            *used.entry(Domain::of(key, env)).or_insert(false) |=
+                call.may_write() && call.uses_several_keys();
+            written.extend(call.may_write().then_some(key));
+        }
+    }
+    let mut guards: BTreeMap<Domain, Vec<Guard>> = BTreeMap::new();
+    for (key, watch) in watched {
+        let domain = Domain::of(key, env);
+        if let Some(writes_any) = used.get(&domain) {
+            let is_written = *writes_any || written.contains(key);
+            guards.entry(domain).or_default().push(Guard {
+                key: key.clone(),
+                digest: watch.digest(),
+                written_by: is_written.then_some(writes_key),
+            });
+        }
+    }
+    let is_unwritten = |guard: &Guard| guard.written_by.is_none();
+    let mut guards =
+        guards.into_values().min_by_key(|guards| guards.iter().all(is_unwritten)).unwrap_or_default();
+    // A batch needs room for the commands too.
+    guards.sort_by_key(is_unwritten);
+    guards.truncate(BATCH_KEYS - 2);
+    Guards(guards)
+}
+
+fn is_one_request(unit: &Unit, calls: &[Call]) -> bool {
+    matches!(unit.places[..], [(position, None)] if calls[position].command.key().is_some())
+}
+
+/// For the only unit of a transaction. `None`: it is too large for one change.
+fn cohesion_of(unit: &Unit, calls: &[Call], guards: &Guards) -> Result<Option<Cohesion>, WireError> {
+    let key = &unit.members[0].key;
+    let has_one_key = guards.0.iter().all(|guard| guard.key == key)
+        && unit.members.iter().all(|member| member.key == key)
+        && calls
+            .iter()
+            .all(|call| call.has_failed() || call.command.has_one_key() && !call.uses_several_keys());
+    if fitting(unit.members.iter(), guards) == unit.members.len() {
+        return Ok(Some(if has_one_key { Cohesion::OneKey } else { Cohesion::Atomic }));
+    }
+    if !has_one_key || unit.members.iter().any(|member| !member.writes && member.change.needs_command_code())
+    {
+        return Ok(None);
+    }
+    let most = CHANGE_BYTES >> 20;
+    Err(answer(format!(
+        "ERR a transaction on one key has at most {CHANGES} commands and {most} MiB; nothing was applied"
+    )))
+}
+
+fn one_request(unit: Unit, cohesion: Cohesion) -> Call {
+    let key = unit.members[0].key.clone();
+    let changes = unit.members.into_iter().enumerate().map(|(at, member)| match at {
+        // A named key tells pipeline and proposer that the change may use several keys.
+        0 if cohesion == Cohesion::Atomic => Change::On { key: member.key, change: Box::new(member.change) },
+        _ => member.change.on(&member.key, &key),
+    });
+    Call::of_transaction(key.clone(), Change::Transaction(changes.collect()))
+}
+
+/// The wave of each unit. Units that hand work over follow the data, first those that also write other keys. The last two have
+/// a wave each, because a transaction often ends with an index, a queue and a lock.
+fn waves_of(units: &[Unit], calls: &[Call], is_atomic: bool, env: &Environment) -> Vec<Wave> {
+    let mut waves = vec![(WaveKind::Data, 0); units.len()];
+    let may_wait = |(_, unit): &(usize, &Unit)| !unit.is_watched && !env.bug.is(Bug::WavesIgnored);
+    let mut hand_overs: Vec<_> = units
+        .iter()
+        .enumerate()
+        .filter(may_wait)
+        .filter_map(|(at, unit)| Some((unit.hand_over(calls)?, at)))
+        .collect();
+    hand_overs.sort_unstable();
+    for (from_end, ((is_pure, _), at)) in hand_overs.into_iter().rev().enumerate() {
+        waves[at].0 = WaveKind::HandOver(if from_end < 2 { 3 - from_end as u8 } else { is_pure.into() });
+    }
+    for (at, unit) in units.iter().enumerate() {
+        let earlier = unit.after.iter().filter(|earlier| units[**earlier].stage == unit.stage);
+        waves[at] = match unit.is_watched || is_atomic && unit.stage == 0 {
+            true => (WaveKind::Deciding, at),
+            false => {
+                earlier.map(|earlier| (waves[*earlier].0, waves[*earlier].1 + 1)).fold(waves[at], Wave::max)
+            }
+        };
+    }
+    waves
+}
+
+fn stages(
+    units: Vec<Unit>,
+    calls: &[Call],
+    mut watch: (Watched, Guards),
+    cohesion: Cohesion,
+    env: &Environment,
+) -> VecDeque<ExecStage> {
+    let waves = waves_of(&units, calls, cohesion != Cohesion::Slot, env);
+    let may_publish = |call: &Call| {
+        call.command.publishes()
+            || matches!(call.command, Command::Eval(_) | Command::Modify { change: Change::Eval(_), .. })
+    };
+    let publishes = calls.len() > 1 && calls.iter().any(may_publish);
+    let mut by_stage: BTreeMap<usize, Vec<(usize, Unit)>> = [(0, Vec::new())].into();
+    units.into_iter().enumerate().for_each(|unit| by_stage.entry(unit.1.stage).or_default().push(unit));
+    let mut stages = VecDeque::new();
+    for (position, mut units) in by_stage {
+        units.sort_by_key(|(number, _)| waves[*number]);
+        let last = units.last().map(|(number, _)| waves[*number]);
+        let (mut stage, mut list) = (ExecStage { position, ..ExecStage::default() }, Vec::new());
+        for (number, unit) in units {
+            let (wave, first) = (waves[number], unit.places[0].0);
+            // Nothing waits for the last wave, so its single commands can take the fast path. Only waves wait for earlier stages.
+            let may_follow = wave.0 == WaveKind::Data || wave.0 != WaveKind::Deciding && position == 0;
+            if Some(wave) == last && may_follow && !publishes && is_one_request(&unit, calls) {
+                stage.followers.extend((wave != (WaveKind::Data, 0)).then_some(first));
+                continue;
+            }
+            let results = stage.places.len()..stage.places.len() + unit.places.len();
+            stage.places.extend(unit.places);
+            let cohesion =
+                if cohesion == Cohesion::Slot && unit.is_watched { Cohesion::Guarded } else { cohesion };
+            let procedure = match unit.members.is_empty() {
+                true => procedure_of(calls[first].command.clone(), env).expect("other commands are barriers"),
+                false => Box::new(CommandGroup::new(unit.members, cohesion)),
+            };
+            list.push(WaveUnit { wave, number, after: unit.after, procedure: Some(procedure), results });
+        }
+        let (watched, guards) = take(&mut watch);
+        if !list.is_empty() || !watched.is_empty() {
+            stages.push_back(ExecStage { waves: Some(Waves::new(watched, guards, list)), ..stage });
+        }
+    }
+    stages
+}
+
+/// Whether a change of `key` may write `watched`.
+fn writes_key(key: &Bytes, change: &Change, watched: &Bytes) -> bool {
+    match change {
+        Change::Transaction(changes) => changes.iter().any(|change| writes_key(key, change, watched)),
+        Change::On { key, change } => writes_key(key, change, watched),
+        Change::IfUnchanged { .. } | Change::Error { .. } => false,
+        Change::Eval(script) => !script.reads_only,
+        Change::Command(args) => resolve(args).is_ok_and(|spec| {
+            !spec.has_flag(Flag::ReadOnly)
+                && spec.key_indices(args, 0).any(|at| args.get(at) == Some(key::name(watched)))
+        }),
+        _ => key == watched,
+    }
+}

@@ -1,0 +1,300 @@
+//! Transactions, renames and rounds against keys in memory, with failures and other clients between their requests.
+
+use crate::{
+    Call, Environment, Failure, LaneAccess, Lanes, Runner, Step, Watched, all_specs,
+    command::row::{Group, Write},
+    limits::{CHANGES, RUN_WINDOW, SCANS, SLOWED_MS},
+    memory_store::{Store, args, words},
+};
+use alloc::{format, string::String, vec, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::{
+    bug::Bug,
+    key::{self, RenameKey},
+    request::{Outcome, Rejected},
+    shard::Rmw,
+};
+
+const NO_QUORUM: Outcome = Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 });
+const OVERLOADED: Outcome = Outcome::Rejected(Rejected::Overloaded);
+const UNKNOWN: Outcome = Outcome::Unknown { required: 2, acked: 1 };
+
+fn with(lines: &str) -> Store {
+    let mut store = Store::default();
+    lines.split("; ").for_each(|line| drop(store.run(line)));
+    store
+}
+
+fn say(store: &mut Store, line: &str) -> String {
+    words(&store.run(line))
+}
+
+fn exec(
+    store: &mut Store,
+    watched: Watched,
+    lines: &str,
+    meanwhile: impl FnMut(&mut Store, &Step),
+) -> String {
+    words(&store.exec(watched, &lines.split("; ").collect::<Vec<_>>(), meanwhile))
+}
+
+/// Acts before the request with this number.
+fn before(request: usize, mut act: impl FnMut(&mut Store)) -> impl FnMut(&mut Store, &Step) {
+    let mut numbers = 0..;
+    move |store, _| {
+        if numbers.next() == Some(request) {
+            act(store);
+        }
+    }
+}
+
+fn is_change_of(step: &Step, name: &str) -> bool {
+    matches!(step, Step::Change(key, _) if key == name)
+}
+
+fn recover(store: &mut Store) {
+    let intents: Vec<Bytes> =
+        store.keys.keys().filter(|key| RenameKey::Intent.id(key).is_some()).cloned().collect();
+    for intent in intents {
+        store.steps(Runner::of_unfinished_rename(intent, store.env()), |_, _| {});
+    }
+}
+
+/// The sum of all counters that clients can see.
+fn total(store: &Store) -> i64 {
+    let visible = store.keys.iter().filter(|(key, _)| !key::is_hidden(key));
+    visible.map(|(_, value)| String::from_utf8_lossy(&value.bytes).parse::<i64>().unwrap()).sum()
+}
+
+#[test]
+fn every_write_of_a_collection_says_how_it_is_divided() {
+    let groups = [Group::Hash, Group::Set, Group::SortedSet, Group::List];
+    for spec in all_specs().filter(|spec| groups.contains(&spec.group) && spec.has_flag(Write)) {
+        assert!(spec.division.is_some(), "{} needs `.split(…)`", spec.name);
+    }
+}
+
+#[test]
+fn a_rename_neither_loses_nor_doubles_whenever_another_client_comes() {
+    for request in 0..10 {
+        for (rename, other, added) in [
+            ("RENAME a b", "RENAME a b", 0),
+            ("RENAME a b", "RENAME a c", 0),
+            ("RENAME a b", "RENAME b c", 0),
+            ("RENAME a b", "INCR a", 1),
+            ("RENAMENX a b", "INCR b", 1),
+            ("RENAMENX a b", "INCR a; INCR b", 2),
+        ] {
+            let (mut store, mut expected) = (with("SET a 100"), 100);
+            let act = |store: &mut Store| {
+                other.split("; ").for_each(|line| drop(store.run(line)));
+                expected += added;
+            };
+            let reply = words(&store.run_with(rename, before(request, act)));
+            assert_eq!(total(&store), expected, "{rename} beside {other} at {request}: {reply}");
+            assert!(
+                ["OK", "0", "1", "ERR no such key"].contains(&&*reply)
+                    || added == 2 && reply.contains("a:rename-conflict:"),
+                "{reply}"
+            );
+            assert!(store.keys.iter().all(|(key, value)| !key::is_hidden(key) || value.expires_ms.is_some()));
+        }
+    }
+}
+
+#[test]
+fn a_rename_is_finished_once_wherever_it_fails_and_whenever_a_recovery_comes() {
+    for request in 0..8 {
+        for failure in [NO_QUORUM, OVERLOADED, UNKNOWN] {
+            for is_lasting in [false, true] {
+                let (mut store, mut numbers) = (with("SET a 100 PXAT 9000000"), 0..);
+                let reply = words(&store.run_with("RENAME a b", |store, _| {
+                    let number = numbers.next().unwrap();
+                    store.failure =
+                        (number == request || is_lasting && number > request).then(|| failure.clone());
+                }));
+                store.wall_ms += SLOWED_MS;
+                recover(&mut store);
+                let place = if store.live(b"b").is_some() { "b" } else { "a" };
+                assert_eq!(
+                    (total(&store), say(&mut store, &format!("PEXPIRETIME {place}"))),
+                    (100, "9000000".into())
+                );
+                assert!(
+                    reply.starts_with("UNKNOWN") || (reply == "OK") == (place == "b"),
+                    "{request}: {reply}"
+                );
+            }
+        }
+        let (mut store, mut taken) = (with("SET a 100"), 0);
+        let act = |store: &mut Store| {
+            recover(store);
+            taken = say(store, "GETDEL b").parse().unwrap_or(0);
+        };
+        assert_eq!(words(&store.run_with("RENAME a b", before(request, act))), "OK");
+        assert_eq!(total(&store) + taken, 100);
+    }
+}
+
+#[test]
+fn a_recovery_keeps_what_was_written_after_the_crash() {
+    let mut store = with("SET a 100; SET b 1");
+    store.run_with("RENAME a b", |store, _| store.failure = store.live(b"a").is_none().then_some(NO_QUORUM));
+    store.run("SET b 2");
+    store.wall_ms += SLOWED_MS;
+    recover(&mut store);
+    assert_eq!(say(&mut store, "MGET a b"), "100 2");
+}
+
+#[test]
+fn msetnx_takes_back_only_its_own_values() {
+    for (other, reply, values) in [
+        ("SET x 0", "1", "4 2 3"),
+        ("SET c 7", "0", "nil nil 7"),
+        ("MSET a 4 c 7", "0", "4 nil 7"),
+        ("INCR a", "1", "5 2 3"),
+    ] {
+        let mut store = Store::default();
+        let act = |store: &mut Store, step: &Step| drop(is_change_of(step, "c").then(|| store.run(other)));
+        assert_eq!(words(&store.run_with("MSETNX a 1 b 2 c 3 a 4", act)), reply);
+        assert_eq!(say(&mut store, "MGET a b c"), values);
+        assert!(store.keys.values().all(|value| value.expires_ms.is_none()));
+    }
+    let mut store = Store::default();
+    let reply = store.run_with("MSETNX a 1 b 2", |store, step| {
+        store.failure = is_change_of(step, "b").then_some(NO_QUORUM)
+    });
+    assert!(words(&reply).starts_with("TRYAGAIN") && store.keys.is_empty());
+}
+
+#[test]
+fn many_keys_are_refused_only_as_a_whole_and_slowed_down_by_overload() {
+    let fails =
+        |request, failure: Outcome| before(request, move |store| store.failure = Some(failure.clone()));
+    let mut store = Store::default();
+    assert!(words(&store.run_with("MSET a 1 b 1", fails(1, NO_QUORUM))).starts_with("UNKNOWN"));
+    assert!(
+        words(&store.run_with("MSET a 1 b 1", |store, _| store.failure = Some(OVERLOADED)))
+            .starts_with("OVERLOADED")
+    );
+    assert_eq!(words(&store.run_with("MSET a 2 b 2 a 3", fails(0, OVERLOADED))), "OK");
+    assert_eq!(say(&mut store, "MGET a b"), "3 2");
+
+    let (mut store, pairs) =
+        (Store::default(), (0..1_000).map(|key| format!(" {key} 1")).collect::<String>());
+    store.run_with(&format!("MSET{pairs}"), fails(0, NO_QUORUM));
+    assert_eq!(store.keys.len(), RUN_WINDOW - 1, "nothing starts after a failure");
+    store.run(&format!("SET large {}", "v".repeat(1 << 20)));
+    assert_eq!(say(&mut store, &format!("MGET{}", " large".repeat(49))), Failure::ReplyTooLarge.text());
+}
+
+#[test]
+fn work_is_handed_over_after_the_data_and_not_after_a_failure() {
+    let lines = "RPUSH queue job; DEL lock; DEL job; HSET job a 1; SET x 1; INCR stock";
+    let (mut store, mut order) = (Store::default(), Vec::new());
+    let watched = store.watch("stock");
+    let note = |_: &mut Store, step: &Step| {
+        order.extend(if let Step::Change(key, _) = step { Some(key.clone()) } else { None })
+    };
+    assert_eq!(exec(&mut store, watched, lines, note), "1 0 0 1 OK 1");
+    assert_eq!(order, ["stock", "job", "x", "queue", "lock"]);
+
+    let mut store = with("SET lock 1");
+    exec(&mut store, Watched::new(), lines, |store, step| {
+        store.failure = is_change_of(step, "job").then_some(NO_QUORUM)
+    });
+    assert_eq!([say(&mut store, "EXISTS queue job"), say(&mut store, "EXISTS lock x stock")], ["0", "3"]);
+}
+
+#[test]
+fn a_watch_is_exact_whatever_else_the_transaction_holds() {
+    let many: String = (0..1_500).map(|key| format!("SET {{k}}{key} 1; ")).collect();
+    let scans = "BITCOUNT k; ".repeat(SCANS + 1);
+    let reads = "GETBIT k 1; ".repeat(CHANGES);
+    for lines in [
+        "DECR k",
+        "INCR other; PING; DECR k",
+        "DBSIZE; DECR k",
+        "MGET k other; DEL other k",
+        "RENAME x y; MSET other 1 k 0",
+        "RENAME k y",
+        "RENAME x k",
+        "COPY x k REPLACE",
+        "LCS k x; DECR k",
+        &format!("{scans}DECR k"),
+        &format!("{reads}DECR k"),
+        &format!("{many}DECR k"),
+    ] {
+        for request in 0..6 {
+            let (mut store, mut is_overtaken) = (with("MSET k 1 x 5"), false);
+            let watched = store.watch("k");
+            let act = |store: &mut Store| {
+                is_overtaken = say(store, "GET k") == "1" && say(store, "SET k 9") == "OK"
+            };
+            let reply = exec(&mut store, watched, lines, before(request, act));
+            assert_eq!(
+                reply == "nil" || reply.starts_with("UNKNOWN"),
+                is_overtaken,
+                "{lines:.40} at {request}: {reply:.80}"
+            );
+            assert!(!is_overtaken || say(&mut store, "GET k") == "9");
+            assert!(
+                reply != "nil" || total(&store) == 14,
+                "{lines:.40}: null means that nothing was applied"
+            );
+        }
+        let mut store = with("MSET k 1 x 5");
+        let watched = store.watch("k");
+        assert!(
+            exec(&mut store, watched, lines, before(0, |store| store.failure = Some(NO_QUORUM)))
+                .starts_with("TRYAGAIN")
+        );
+        store.failure = Some(NO_QUORUM);
+        let unread = store.watch("k");
+        assert_eq!((exec(&mut store, unread, lines, |_, _| {}), total(&store)), ("nil".into(), 6));
+    }
+}
+
+#[test]
+fn plain_commands_of_a_transaction_across_slots_need_no_majority() {
+    let mut store = Store { has_no_majority: true, ..Store::default() };
+    assert_eq!(
+        exec(&mut store, Watched::new(), "SET {a}1 1; SET {a}2 2; MSET b 3 {a}1 4; MGET b {a}1", |_, _| {}),
+        "OK OK OK 3 4"
+    );
+}
+
+#[test]
+fn a_lane_holds_commands_until_they_can_start_together() {
+    let (mut lanes, env) = (Lanes::new(Rmw::Linearizable, Bug::None), Environment::with_defaults(0));
+    let lines = [
+        "SET {t}a 1",
+        "SET {t}a 2",
+        "SET other 1",
+        "SET {t}b 1",
+        "GET {t}a",
+        "INCR {t}b",
+        "GET {t}a",
+        "GET {t}b",
+    ];
+    for (number, call) in lines.map(|line| Call::parse(&args(line)).unwrap()).into_iter().enumerate() {
+        match lanes.blocked_use(&call) {
+            Some(uses) => lanes.hold(uses, call, number),
+            None => lanes.start(lanes.use_of(call.lane_access(), call.command.key().unwrap())),
+        }
+    }
+    let (lane, mut running) = (lanes.use_of(LaneAccess::Read, b"t").lane, 2);
+    for (numbers, is_shared) in [(vec![3, 4, 5], true), (vec![6, 7], false)] {
+        for _ in 0..running {
+            assert!(!lanes.has_round());
+            lanes.end(lane);
+        }
+        let round = lanes.next_round(&env).unwrap();
+        running = numbers.len();
+        assert_eq!(
+            (round.commands.iter().map(|it| it.1).collect::<Vec<_>>(), round.is_shared),
+            (numbers, is_shared)
+        );
+    }
+    assert!(lanes.may_read(b"t") && !lanes.may_read(b"other"));
+}

@@ -1,0 +1,216 @@
+//! Divides the commands of a transaction into *units*: the commands on one slot, or one command that cannot join them.
+
+use crate::{
+    Call, Change, Command, ConnectionCommand, Steps, command::division::HandOver, limits::ECHO_BYTES,
+    procedures::GroupMember, runner::Environment,
+};
+use alloc::{collections::BTreeMap, vec, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::{key, limits::BATCH_KEYS, slot::Slot};
+use clockwise_wire::resp::Args;
+use smallvec::smallvec;
+
+/// The keys that one change can have: a slot, or in a cluster without batches one key.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Domain(Slot, Option<Bytes>);
+
+impl Domain {
+    pub(super) fn of(key: &Bytes, env: &Environment) -> Domain {
+        Domain(Slot::of(key), (!env.allows_batches).then(|| key.clone()))
+    }
+}
+
+/// Where a result belongs: the position of its command, and the index of its key if the command is split.
+pub(super) type ResultPlace = (usize, Option<usize>);
+
+#[derive(Debug, Default)]
+pub(super) struct Unit {
+    pub(super) places: Vec<ResultPlace>,
+    /// Empty for a command that runs by itself.
+    pub(super) members: Vec<GroupMember>,
+    /// The earlier units on its slots.
+    pub(super) after: Vec<usize>,
+    /// The position behind the last barrier before the unit, or 0.
+    pub(super) stage: usize,
+    /// It uses the watched slot, or a unit that does so must wait for it.
+    pub(super) is_watched: bool,
+}
+
+impl Unit {
+    /// If the unit hands work over: whether it writes no other key, and the position of the last such command.
+    pub(super) fn hand_over(&self, calls: &[Call]) -> Option<(bool, usize)> {
+        let mut keys = BTreeMap::new();
+        for (member, (position, _)) in
+            self.members.iter().zip(&self.places).rev().filter(|(member, _)| member.writes)
+        {
+            let hands_over = match calls[*position].spec.hand_over {
+                HandOver::Never => false,
+                HandOver::Always => true,
+                HandOver::AsLastWrite => !keys.contains_key(&member.key),
+            };
+            let last: &mut Option<usize> = keys.entry(&member.key).or_default();
+            *last = last.or(hands_over.then_some(*position));
+        }
+        Some((keys.values().all(Option::is_some), *keys.values().flatten().max()?))
+    }
+}
+
+/// The units of a transaction, in an order that keeps the order of each slot.
+#[derive(Debug, Default)]
+pub(super) struct Units {
+    pub(super) list: Vec<Unit>,
+    /// The positions of the *barriers* that use keys: commands that only the server can execute, and that no wave passes.
+    pub(super) barriers: Vec<usize>,
+    /// A barrier uses the watched slot, so the guards end there.
+    pub(super) cuts_guards: bool,
+    latest: BTreeMap<Domain, usize>,
+    stage: usize,
+    watched: Option<Domain>,
+}
+
+impl Units {
+    /// `keys`: those of each call.
+    pub(super) fn of(
+        calls: &[Call],
+        arguments: &[Args],
+        keys: &[Vec<Bytes>],
+        watched: Option<Domain>,
+        env: &Environment,
+    ) -> Units {
+        let mut units = Units { watched, ..Units::default() };
+        let mut all = keys.iter().flatten().map(|key| Domain::of(key, env));
+        let is_one_domain = all.next().is_some_and(|first| all.all(|other| other == first));
+        for (position, ((call, args), keys)) in calls.iter().zip(arguments).zip(keys).enumerate() {
+            match &call.command {
+                // The connection's levels apply to the commands after them.
+                Command::Connection(ConnectionCommand::Session(_)) => units.stage = position + 1,
+                command if command.is_keyless() => {}
+                // A pattern may name any key.
+                Command::Steps(Steps::Sort(sort)) if sort.names_keys() && !is_one_domain => {
+                    units.add_barrier(position, call, keys, env)
+                }
+                Command::Modify { .. } if call.spec.trailing_key.is_some() && !is_one_domain => {
+                    units.add_barrier(position, call, keys, env)
+                }
+                Command::Lcs { .. } | Command::Steps(Steps::Restore(_)) => {
+                    units.add_alone(position, keys, env)
+                }
+                command if command.runs_in_changes() && env.has_changes => {
+                    units.add(position, call, args, keys, env)
+                }
+                _ => units.add_barrier(position, call, keys, env),
+            }
+        }
+        for at in (0..units.list.len()).rev() {
+            if units.list[at].is_watched {
+                units.list[at].stage = 0;
+                units.list[at]
+                    .after
+                    .clone()
+                    .into_iter()
+                    .for_each(|earlier| units.list[earlier].is_watched = true);
+            }
+        }
+        units
+    }
+
+    fn add(&mut self, position: usize, call: &Call, args: &Args, keys: &[Bytes], env: &Environment) {
+        if let Some((key, change)) = call.as_change() {
+            return self.add_member((position, None), GroupMember::new(call, key.clone(), change), env);
+        }
+        let (change, domain) = (Change::Command(args.clone()), Domain::of(&keys[0], env));
+        let fits = keys.len() < BATCH_KEYS && change.value_bytes() < ECHO_BYTES;
+        if env.allows_batches
+            && fits
+            && !call.spec.reads_age
+            && keys.iter().all(|key| Domain::of(key, env) == domain)
+        {
+            return self.add_member((position, None), GroupMember::new(call, keys[0].clone(), change), env);
+        }
+        for (index, key) in keys.iter().enumerate() {
+            let read = || Change::Command(Args::from_slices(&[call.spec.name.as_bytes(), key::name(key)]));
+            let only = smallvec![key.clone()];
+            let (command, change) = match &call.command {
+                Command::MultiSet { pairs } => {
+                    let value = pairs[index].1.clone();
+                    (
+                        Command::Set { key: key.clone(), value: value.clone(), expiry: None },
+                        Change::set(value, None),
+                    )
+                }
+                Command::Delete { .. } => (Command::Delete { keys: only }, Change::Delete),
+                Command::Exists { .. } => (Command::Exists { keys: only }, read()),
+                Command::MultiGet { .. } if env.allows_batches => (Command::MultiGet { keys: only }, read()),
+                _ => return self.add_alone(position, keys, env),
+            };
+            self.add_member(
+                (position, Some(index)),
+                GroupMember::new(&Call { spec: call.spec, command }, key.clone(), change),
+                env,
+            );
+        }
+    }
+
+    fn add_member(&mut self, place: ResultPlace, member: GroupMember, env: &Environment) {
+        if !env.has_command_code && member.change.needs_command_code() {
+            return self.add_alone(place.0, &[member.key], env);
+        }
+        let domain = Domain::of(&member.key, env);
+        let (is_watched, latest) =
+            (self.watched.as_ref() == Some(&domain), self.latest.get(&domain).copied());
+        match latest.map(|at| &mut self.list[at]) {
+            Some(unit) if !unit.members.is_empty() && (unit.stage == self.stage || is_watched) => {
+                unit.places.push(place);
+                unit.members.push(member);
+            }
+            _ => {
+                self.latest.insert(domain, self.list.len());
+                let after = latest.into_iter().collect();
+                self.list.push(Unit {
+                    places: vec![place],
+                    members: vec![member],
+                    after,
+                    stage: self.stage,
+                    is_watched,
+                });
+            }
+        }
+    }
+
+    fn add_alone(&mut self, position: usize, keys: &[Bytes], env: &Environment) {
+        let (at, is_watched) = (self.list.len(), self.uses_watched(keys, env));
+        // The command has keys of other slots too, which a barrier before it may have written.
+        if is_watched && !self.barriers.is_empty() {
+            self.cut_guards();
+        }
+        let after = keys
+            .iter()
+            .filter_map(|key| self.latest.insert(Domain::of(key, env), at))
+            .filter(|other| *other != at)
+            .collect();
+        let is_watched = is_watched && self.watched.is_some();
+        self.list.push(Unit {
+            places: vec![(position, None)],
+            members: Vec::new(),
+            after,
+            stage: self.stage,
+            is_watched,
+        });
+    }
+
+    fn add_barrier(&mut self, position: usize, call: &Call, keys: &[Bytes], env: &Environment) {
+        if self.uses_watched(keys, env) || keys.is_empty() && call.may_write() {
+            self.cut_guards();
+        }
+        self.barriers.push(position);
+        self.stage = position + 1;
+    }
+
+    fn cut_guards(&mut self) {
+        self.cuts_guards |= self.watched.take().is_some();
+    }
+
+    fn uses_watched(&self, keys: &[Bytes], env: &Environment) -> bool {
+        self.watched.as_ref().is_some_and(|watched| keys.iter().any(|key| Domain::of(key, env) == *watched))
+    }
+}

@@ -1,0 +1,283 @@
+//! Keeps the commands of a connection on one slot in their order. Each slot in use has a *lane*, and lanes do not wait for each other.
+//!
+//! Reads run beside reads, and plain `SET`s beside those of the same key, which `core` keeps in order. Any other command is *held*
+//! until its lane is idle. The held commands then start as one *round*, and share a change if that saves round trips.
+
+use crate::{
+    Call, Change, Command,
+    command::division::Division,
+    limits::{ROUND_COMMAND_ARGUMENTS, ROUND_COMMANDS},
+    runner::Environment,
+};
+use alloc::{
+    collections::{BTreeMap, VecDeque},
+    vec::Vec,
+};
+use clockwise_core::{bug::Bug, request::Op, shard::Rmw, slot::Slot};
+use hashbrown::HashTable;
+
+/// Lanes for which an idle connection keeps memory.
+const KEPT_LANES: usize = 64;
+
+/// What a command does with its key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LaneAccess {
+    /// Any read.
+    Read,
+    /// A plain `SET`.
+    Set,
+    /// Any other write.
+    Change,
+}
+
+impl LaneAccess {
+    /// The access of a request.
+    #[inline]
+    pub fn of(op: &Op) -> LaneAccess {
+        match () {
+            () if op.may_overlap() => LaneAccess::Set,
+            () if op.is_write() => LaneAccess::Change,
+            () => LaneAccess::Read,
+        }
+    }
+}
+
+/// The place of a command in the order of its connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LaneUse {
+    /// The slot of its key.
+    pub slot: Slot,
+    /// Its lane.
+    pub lane: LaneId,
+    access: LaneAccess,
+    /// For a `SET`: a hash of the key.
+    key: u64,
+}
+
+impl LaneUse {
+    #[inline]
+    fn overlaps(&self, other: &LaneUse) -> bool {
+        self.access == other.access && self.key == other.key && self.access != LaneAccess::Change
+    }
+}
+
+/// Names a lane.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct LaneId(u16);
+
+impl LaneId {
+    #[inline]
+    fn hash(self) -> u64 {
+        u64::from(self.0).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+    }
+}
+
+#[derive(Debug)]
+struct Lane {
+    /// What a command must overlap with to start at once. A change while commands are held.
+    current: LaneUse,
+    running: u32,
+    has_held: bool,
+}
+
+/// Held commands that start together, each with what its caller keeps of it.
+#[derive(Debug)]
+pub struct Round<T> {
+    /// The commands in their order. Each must [end](Lanes::end).
+    pub commands: Vec<(Call, T)>,
+    /// They run [as one](crate::Runner::of_round). Otherwise each starts by itself.
+    pub is_shared: bool,
+}
+
+/// The lanes of one connection.
+#[derive(Debug)]
+pub struct Lanes<T> {
+    lanes: HashTable<Lane>,
+    held: BTreeMap<LaneId, VecDeque<(LaneUse, Call, T)>>,
+    /// The idle lanes with held commands.
+    ready: VecDeque<LaneId>,
+    /// A write has started or was held since the lanes were last empty.
+    has_writes: bool,
+    /// Each key has a lane of its own.
+    is_by_key: bool,
+}
+
+impl<T> Lanes<T> {
+    /// With `rmw = available` no change has several keys, so the order of a slot would cost a round trip for each command.
+    pub fn new(rmw: Rmw, bug: Bug) -> Lanes<T> {
+        let is_by_key = rmw == Rmw::Available || bug.is(Bug::SlotOrderIgnored);
+        Lanes {
+            lanes: HashTable::new(),
+            held: BTreeMap::new(),
+            ready: VecDeque::new(),
+            has_writes: false,
+            is_by_key,
+        }
+    }
+
+    /// The place of a command on a stored key.
+    #[inline(always)]
+    pub fn use_of(&self, access: LaneAccess, key: &[u8]) -> LaneUse {
+        let slot = Slot::of(key);
+        let lane = LaneId(if self.is_by_key { (hash_of(key) >> 48) as u16 } else { slot.number() });
+        LaneUse { slot, lane, access, key: if access == LaneAccess::Set { hash_of(key) } else { 0 } }
+    }
+
+    /// Whether a command may start now.
+    #[inline(always)]
+    pub fn is_free(&self, uses: &LaneUse) -> bool {
+        let find = || self.lanes.find(uses.lane.hash(), |lane| lane.current.lane == uses.lane);
+        !self.has_writes && uses.access == LaneAccess::Read
+            || find().is_none_or(|lane| lane.current.overlaps(uses))
+    }
+
+    /// The same for a read, without the cost of its slot if there are no writes.
+    #[inline(always)]
+    pub fn may_read(&self, key: &[u8]) -> bool {
+        !self.has_writes || self.is_free(&self.use_of(LaneAccess::Read, key))
+    }
+
+    /// The place of a command with one key, if the command must wait.
+    pub fn blocked_use(&self, call: &Call) -> Option<LaneUse> {
+        let (key, access) = (call.command.key()?, call.lane_access());
+        (self.has_writes || access != LaneAccess::Read)
+            .then(|| self.use_of(access, key))
+            .filter(|uses| !self.is_free(uses))
+    }
+
+    /// A command starts whose lane is free.
+    #[inline(always)]
+    pub fn start(&mut self, uses: LaneUse) {
+        self.has_writes |= uses.access != LaneAccess::Read;
+        let entry = self.lanes.entry(
+            uses.lane.hash(),
+            |lane| lane.current.lane == uses.lane,
+            |lane| lane.current.lane.hash(),
+        );
+        entry.or_insert(Lane { current: uses, running: 0, has_held: false }).into_mut().running += 1;
+    }
+
+    /// Holds a command whose lane is not free. The caller limits their memory.
+    pub fn hold(&mut self, uses: LaneUse, call: Call, kept: T) {
+        let lane = self.lane(uses.lane);
+        lane.current.access = LaneAccess::Change;
+        lane.has_held = true;
+        self.has_writes = true;
+        self.held.entry(uses.lane).or_default().push_back((uses, call, kept));
+    }
+
+    /// A command that has started has its outcome.
+    #[inline(always)]
+    pub fn end(&mut self, id: LaneId) {
+        let Ok(mut entry) = self.lanes.find_entry(id.hash(), |lane| lane.current.lane == id) else {
+            unreachable!("a lane exists while it has commands")
+        };
+        let lane = entry.get_mut();
+        lane.running -= 1;
+        match (lane.running, lane.has_held) {
+            (0, true) => self.ready.push_back(id),
+            (0, false) => {
+                entry.remove();
+                if self.lanes.is_empty() {
+                    self.has_writes = false;
+                    if self.lanes.capacity() > KEPT_LANES {
+                        self.lanes = HashTable::new();
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether [`Lanes::next_round`] has a round.
+    #[inline]
+    pub fn has_round(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
+    /// The held commands.
+    pub fn held(&self) -> impl Iterator<Item = (&Call, &T)> {
+        self.held.values().flatten().map(|(_, call, kept)| (call, kept))
+    }
+
+    /// Starts the next commands of an idle lane.
+    pub fn next_round(&mut self, env: &Environment) -> Option<Round<T>> {
+        let id = self.ready.pop_front()?;
+        let held = self.held.get_mut(&id).expect("a ready lane has held commands");
+        let mut current = held[0].0;
+        let overlapping = held.iter().take_while(|(uses, ..)| uses.overlaps(&current)).count();
+        let shared = if env.allows_batches && !self.is_by_key { shared_commands(held, env) } else { 0 };
+        let is_shared = shared > overlapping;
+        let commands: Vec<_> =
+            held.drain(..shared.max(overlapping).max(1)).map(|(_, call, kept)| (call, kept)).collect();
+        let has_held = !held.is_empty();
+        if !has_held {
+            self.held.remove(&id);
+        }
+        if has_held || is_shared {
+            current.access = LaneAccess::Change;
+        }
+        *self.lane(id) = Lane { current, running: commands.len() as u32, has_held };
+        Some(Round { commands, is_shared })
+    }
+
+    /// Forgets all commands.
+    pub fn clear(&mut self) {
+        *self = Lanes { is_by_key: self.is_by_key, ..Lanes::new(Rmw::Linearizable, Bug::None) };
+    }
+
+    fn lane(&mut self, id: LaneId) -> &mut Lane {
+        self.lanes
+            .find_mut(id.hash(), |lane| lane.current.lane == id)
+            .expect("a lane exists while it has commands")
+    }
+}
+
+/// How many commands at the front should share a change, or 0. Reads at either end need only one round trip without it.
+fn shared_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment) -> usize {
+    let (mut count, mut changes, mut has_several_keys) = (0, 0, false);
+    for (at, (uses, call, _)) in held.iter().take(ROUND_COMMANDS).enumerate() {
+        let is_read = uses.access == LaneAccess::Read;
+        if !call.may_share_round() || is_read && (at == 0 || !env.reads_in_changes()) {
+            break;
+        }
+        has_several_keys |= call.command.key() != held[0].1.command.key();
+        changes += usize::from(matches!(call.command, Command::Modify { .. }));
+        count = if is_read { count } else { at + 1 };
+    }
+    // A batch takes two round trips, and a plain write that joins one needs a majority to be deleted.
+    if changes > 1 || count > 2 && has_several_keys { count } else { 0 }
+}
+
+impl Call {
+    /// What a command with one key does with it.
+    pub fn lane_access(&self) -> LaneAccess {
+        match self.command {
+            Command::Set { .. } => LaneAccess::Set,
+            Command::Modify { .. } => LaneAccess::Change,
+            _ if self.may_write() => LaneAccess::Change,
+            _ => LaneAccess::Read,
+        }
+    }
+
+    /// Commands that may take long keep the limits of a change for themselves.
+    fn may_share_round(&self) -> bool {
+        let is_short = match &self.command {
+            Command::Modify { change: Change::Command(args), .. } => args.len() <= ROUND_COMMAND_ARGUMENTS,
+            Command::Read { read, .. } => read.args.len() <= ROUND_COMMAND_ARGUMENTS && !read.reads_age,
+            Command::Modify {
+                change: Change::Eval(_) | Change::Transaction(_) | Change::Put { .. }, ..
+            } => false,
+            command => command.is_simple(),
+        };
+        is_short && !matches!(self.spec.division, Some(Division::Search(_) | Division::ByClient))
+    }
+}
+
+#[inline]
+fn hash_of(key: &[u8]) -> u64 {
+    let mix = |hash: u64, word: u64| (hash.rotate_left(29) ^ word).wrapping_mul(0x517c_c1b7_2722_0a95);
+    let (words, rest) = key.as_chunks::<8>();
+    let hash = words.iter().fold(key.len() as u64, |hash, word| mix(hash, u64::from_le_bytes(*word)));
+    rest.iter().fold(hash, |hash, &byte| mix(hash, u64::from(byte)))
+}

@@ -1,0 +1,124 @@
+//! The commands of several requests as procedures, and the constructors of their [`Runner`]s. All keys are stored keys.
+
+mod count;
+mod fan_out;
+mod group;
+mod look_ahead;
+mod pop;
+mod reading;
+mod rename;
+mod scan;
+mod set_new;
+mod single;
+mod stepwise;
+mod watch;
+
+pub(crate) use group::{Cohesion, CommandGroup, GroupMember, fitting};
+pub use look_ahead::Permits;
+pub use reading::WholeReply;
+pub use scan::{KeyFilter, KeySelection, ScanGoal};
+pub(crate) use single::procedure_of;
+
+use crate::{
+    Call, Change, ChangeResult, Command, Cursor, KeyRead, Keys, Pop,
+    large::ReadWhole,
+    runner::{Environment, ReadFor, Runner},
+};
+use alloc::boxed::Box;
+use bytes::Bytes;
+use clockwise_core::change::Entry;
+use fan_out::{EachKey, FanOut};
+
+impl Runner {
+    /// A command that names its keys. `None`: only a server can execute the command.
+    pub fn of_command(command: Command, env: Environment) -> Option<Runner> {
+        Some(Runner::new(procedure_of(command, &env)?, env))
+    }
+
+    /// Goes on with a change of `key` whose encoded result says that it was too large. A transaction ends with several results.
+    pub fn after_too_large(key: &Bytes, result: &Bytes, env: Environment) -> Option<Runner> {
+        let ChangeResult::TooLarge(echo) = ChangeResult::decode(result)? else { return None };
+        Some(match Change::decode(&echo)? {
+            Change::Transaction(changes) => {
+                let members = changes.into_iter().map(|change| GroupMember::of_change(key, change));
+                Runner::new(Box::new(CommandGroup::too_large(members.collect())), env)
+            }
+            change => Runner::new(Box::new(single::OneChange::too_large(key.clone(), change)), env),
+        })
+    }
+
+    /// Goes on with a read that has found the root of a collection in pages.
+    pub fn after_root(key: Bytes, read: KeyRead, root: Entry, env: Environment) -> Runner {
+        Runner::new(Box::new(reading::KeyReading::new(key, read, Some(root))), env)
+    }
+
+    /// A reply that needs all items of a key. `hidden`: the root to read, if a newer sibling hides it.
+    pub fn of_whole_reply(
+        key: Bytes,
+        hidden: Option<Entry>,
+        reply: Box<dyn WholeReply>,
+        env: Environment,
+    ) -> Runner {
+        let read = match hidden {
+            Some(root) => ReadWhole::hidden(&key, root),
+            None => ReadWhole::new(key, ReadFor::Derivation),
+        };
+        Runner::new(Box::new(reading::WholeReading { read: Some(read), reply }), env)
+    }
+
+    /// Reads the items of a root. Ends with the value, or with the key's record if the collection was replaced or has outgrown `most_bytes`.
+    pub fn of_items(key: Bytes, root: Entry, most_bytes: usize, env: Environment) -> Runner {
+        Runner::new(Box::new(ReadWhole::of_root(key, root, most_bytes)), env)
+    }
+
+    /// The commands of a [shared round](crate::Round). Ends with the result of each.
+    pub fn of_round<'a>(calls: impl Iterator<Item = &'a Call>, env: Environment) -> Runner {
+        let members = calls.map(|call| {
+            let (key, change) = call.as_change().expect("only such commands share a round");
+            GroupMember::new(call, key.clone(), change)
+        });
+        Runner::new(Box::new(CommandGroup::new(members.collect(), Cohesion::Pipeline)), env)
+    }
+
+    /// A command that goes through the keys.
+    pub fn of_scan(
+        goal: ScanGoal,
+        selection: KeySelection,
+        from: Cursor,
+        permits: &Permits,
+        env: Environment,
+    ) -> Runner {
+        Runner::new(Box::new(scan::KeyScan::new(goal, selection, from, permits.clone())), env)
+    }
+
+    /// Counts the keys.
+    pub fn of_count(with_expiring: bool, env: Environment) -> Runner {
+        Runner::new(Box::new(count::KeyCount::new(with_expiring)), env)
+    }
+
+    /// For `WAIT`: succeeds when so many owners have each key.
+    pub fn of_copies(keys: Keys, copies: u8, env: Environment) -> Runner {
+        Runner::new(Box::new(FanOut::new(keys, EachKey::Exists(ReadFor::Copies(copies)))), env)
+    }
+
+    /// The turn of a blocking pop at the key with this index.
+    pub fn of_turn(pop: &Pop, key: usize, env: Environment) -> Runner {
+        Runner::new(Box::new(pop::PopTurn { pop: pop.of_key(key) }), env)
+    }
+
+    /// Puts back what a turn has taken for a client that has gone. `None`: the result has removed no element.
+    pub fn of_push_back(pop: &Pop, key: usize, result: ChangeResult, env: Environment) -> Option<Runner> {
+        let push = pop::PushBack {
+            key: pop.keys[key].clone(),
+            change: pop.push_back(result.into_reply())?,
+            since_ms: None,
+        };
+        Some(Runner::new(Box::new(push), Environment { deadline_ms: None, ..env }))
+    }
+
+    /// Finishes the `RENAME` of an [intent](clockwise_core::outbox::Action::FinishRename). Ends with 1 if the destination has the value,
+    /// with 0 if the source has it again, and with null if there was nothing to do yet.
+    pub fn of_unfinished_rename(intent: Bytes, env: Environment) -> Runner {
+        Runner::new(Box::new(rename::RenameRecovery::new(intent)), env)
+    }
+}

@@ -1,0 +1,127 @@
+//! A read of one key that may hold a collection in pages. The reply comes from the root, else from the proposer, else from all items.
+
+use crate::{
+    ChangeResult, Draft, Fault, KeyRead, PagedChange, SlotDraft,
+    collection::Root,
+    command::division::Division,
+    large::{LongSearch, ReadWhole},
+    limits::{OPTIONAL_WHOLE_BYTES, SCATTERED_PICKS, SCATTERED_READS, SLICE_ITEMS},
+    runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
+    table::division_of,
+};
+use alloc::boxed::Box;
+use bytes::Bytes;
+use clockwise_core::{
+    change::{Conditions, Entry, NoKeys},
+    limits::CHANGE_BYTES,
+};
+use clockwise_wire::{decimal, resp::Reply};
+use core::fmt::Debug;
+
+#[derive(Debug)]
+pub(super) struct KeyReading {
+    key: Bytes,
+    read: KeyRead,
+    division: Option<Division>,
+    /// What a first request of the caller has found.
+    found: Option<Entry>,
+    has_searched: bool,
+}
+
+impl KeyReading {
+    pub(super) fn new(key: Bytes, read: KeyRead, found: Option<Entry>) -> KeyReading {
+        KeyReading { key, division: division_of(&read.args), read, found, has_searched: false }
+    }
+
+    fn on_value(&self, value: Option<Entry>, age_ms: u64, cx: &mut RunContext) -> Next {
+        let root = value.as_ref().and_then(Root::of);
+        let slot = SlotDraft::new(&self.key, &NoKeys, Conditions::at(cx.wall_ms));
+        let draft = Draft::new(value, cx.wall_ms).with_seed(cx.random()).with_age_ms(age_ms);
+        let reply = self.read.reply(&if root.is_some() { draft.in_slot(&slot, &self.key) } else { draft });
+        let (Some(fault), Some(root)) = (slot.fault(), root) else { return Next::reply(reply) };
+        if fault == Fault::TooLarge
+            || self.is_scattered(&root)
+            || self.read.args.frame_bytes() > CHANGE_BYTES / 2
+        {
+            return self.read_whole();
+        }
+        Next::change(
+            &self.key,
+            PagedChange::Read { seed: cx.random(), args: self.read.args.clone() }.into(),
+            Impact::Unseen,
+        )
+    }
+
+    /// Whether the read needs only the items that follow its key, and these are few enough to be sorted on a shard.
+    fn is_lookup(&self) -> bool {
+        matches!(self.division, Some(Division::Lookup)) && self.read.args.len() <= SLICE_ITEMS
+    }
+
+    /// Whether the read needs many items that are each in another page. That would take the proposer too long.
+    fn is_scattered(&self, root: &Root) -> bool {
+        let args = &self.read.args;
+        let picks = args.get(2).and_then(decimal::parse_i64).map_or(0, i64::unsigned_abs);
+        let needs_many = match self.division {
+            Some(Division::Picks) => {
+                picks > SCATTERED_PICKS as u64 && root.item_bytes() <= OPTIONAL_WHOLE_BYTES
+            }
+            _ => self.is_lookup() && args.len() > 2 + SCATTERED_READS,
+        };
+        needs_many && root.pages() > SCATTERED_READS
+    }
+
+    fn read_whole(&self) -> Next {
+        let whole = ReadWhole::new(self.key.clone(), ReadFor::Derivation);
+        Next::run(if self.is_lookup() { whole.only(self.read.args.clone()) } else { whole })
+    }
+}
+
+impl Procedure for KeyReading {
+    fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
+        let Event::Ended(_, ending) = event else {
+            return Ok(match self.found.take() {
+                Some(root) => self.on_value(Some(root), 0, cx),
+                None => Next::read(&self.key, ReadFor::Client),
+            });
+        };
+        Ok(match ending? {
+            Answer::Record(record) => {
+                let version = record.plain(cx.wall_ms);
+                let age_ms = version.map_or(0, |version| cx.wall_ms.saturating_sub(version.time.wall_ms()));
+                self.on_value(version.and_then(|version| version.entry()), age_ms, cx)
+            }
+            Answer::Whole(value, _) => self.on_value(value, 0, cx),
+            Answer::Result(ChangeResult::TooLarge(echo))
+                if !matches!(self.division, Some(Division::ByClient)) =>
+            {
+                match LongSearch::of_echo(&self.key, &echo) {
+                    Some(search) if !core::mem::replace(&mut self.has_searched, true) => Next::run(search),
+                    _ => self.read_whole(),
+                }
+            }
+            answer => Next::Done(answer),
+        })
+    }
+}
+
+/// Makes the reply of a command that needs a whole value. It may run on any thread.
+pub trait WholeReply: Debug + Send {
+    /// `value`: a string, or a collection with all its items. `None`: the key does not exist any more.
+    fn reply(&self, value: Option<Entry>) -> Reply;
+}
+
+/// A whole read whose reply the caller makes.
+#[derive(Debug)]
+pub(super) struct WholeReading {
+    pub(super) read: Option<ReadWhole>,
+    pub(super) reply: Box<dyn WholeReply>,
+}
+
+impl Procedure for WholeReading {
+    fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
+        Ok(match event {
+            Event::Ready => Next::run(self.read.take().expect("a procedure begins once")),
+            Event::Ended(_, ending) => Next::reply(self.reply.reply(ending?.into_value(cx.wall_ms)?)),
+        })
+    }
+}

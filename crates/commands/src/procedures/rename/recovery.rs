@@ -1,0 +1,95 @@
+//! Finishes a `RENAME` whose server has stopped, or is cut off.
+//!
+//! The client may have written the destination since. A recovery therefore replaces only the value that the command has seen there.
+
+use super::{delivery::Delivery, intent::RenameIntent};
+use crate::{
+    Change, ChangeResult,
+    collection::Root,
+    limits::{RENAME_BYTES_PER_MS, SLOWED_MS},
+    runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
+};
+use alloc::vec;
+use bytes::Bytes;
+use clockwise_core::key::RenameKey;
+use clockwise_wire::resp::Reply;
+
+#[derive(Clone, Copy, Debug)]
+enum RecoveryPhase {
+    Intent,
+    Value,
+    /// With the time that the command's own server gets to move the value.
+    Destination {
+        grace_ms: u64,
+    },
+    /// With the digest that the destination must have.
+    Claim {
+        digest: Option<u128>,
+    },
+    Deliver,
+    Refuse,
+}
+
+/// Answers as a [`Delivery`] does, or null if there is nothing to do yet.
+#[derive(Debug)]
+pub(crate) struct RenameRecovery {
+    key: Bytes,
+    intent: RenameIntent,
+    phase: RecoveryPhase,
+}
+
+impl RenameRecovery {
+    pub(crate) fn new(key: Bytes) -> RenameRecovery {
+        RenameRecovery { key, intent: RenameIntent::default(), phase: RecoveryPhase::Intent }
+    }
+
+    /// The next phase with its query. `None`: the recovery ends without a delivery.
+    fn prepare(&mut self, answer: Answer, wall_ms: u64) -> Result<Option<(RecoveryPhase, Next)>, Failure> {
+        if let RecoveryPhase::Claim { digest } = self.phase {
+            let delivery = Delivery::new(self.intent.clone(), Some(Change::IfUnchanged { digest }));
+            return Ok((answer.into_success()? != ChangeResult::Conflict)
+                .then(|| (RecoveryPhase::Deliver, Next::run(delivery))));
+        }
+        Ok(match (self.phase, answer.into_value(wall_ms)?) {
+            (RecoveryPhase::Intent, None) => None,
+            (RecoveryPhase::Intent, Some(value)) => {
+                self.intent = RenameIntent::decode(&self.key, value.bytes).ok_or_else(Failure::mismatch)?;
+                Some((RecoveryPhase::Value, Next::read(&self.intent.key(RenameKey::Value), ReadFor::Write)))
+            }
+            (RecoveryPhase::Destination { grace_ms }, value) => {
+                let found = value.map(|value| value.digest());
+                let digest = found.and(self.intent.replaced);
+                // A refusal would fail a command that is only slow.
+                let grace_ms = if found == digest { grace_ms } else { grace_ms + SLOWED_MS };
+                let unchanged = Change::IfUnchanged { digest: Some(self.intent.entry().digest()) };
+                self.intent.is_claimed = true;
+                let claim =
+                    Change::Transaction(vec![unchanged, Change::set(self.intent.entry().bytes, None)]);
+                (self.intent.age_ms(wall_ms) >= grace_ms).then(|| {
+                    (RecoveryPhase::Claim { digest }, Next::change(&self.key, claim, Impact::Unseen))
+                })
+            }
+            (_, value) => {
+                let bytes = value.as_ref().and_then(Root::of).map_or(0, |root| root.item_bytes());
+                let grace_ms = (bytes / RENAME_BYTES_PER_MS) as u64;
+                Some((RecoveryPhase::Destination { grace_ms }, Next::read(&self.intent.to, ReadFor::Write)))
+            }
+        })
+    }
+}
+
+impl Procedure for RenameRecovery {
+    fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
+        let Event::Ended(_, ending) = event else { return Ok(Next::read(&self.key, ReadFor::Write)) };
+        let step = match (self.phase, ending) {
+            (RecoveryPhase::Deliver, Err(Failure::Refused(_))) => {
+                Some((RecoveryPhase::Refuse, Next::run(Delivery::refusal(self.intent.clone()))))
+            }
+            (RecoveryPhase::Deliver | RecoveryPhase::Refuse, ending) => return ending.map(Next::Done),
+            (_, ending) => self.prepare(ending?, cx.wall_ms)?,
+        };
+        let Some((phase, next)) = step else { return Ok(Next::reply(Reply::Null)) };
+        self.phase = phase;
+        Ok(next)
+    }
+}

@@ -1,0 +1,148 @@
+//! Chooses the procedure of one command, and divides a change that is too large.
+
+use super::{
+    fan_out::{EachKey, FanOut},
+    reading::KeyReading,
+    rename::Renaming,
+    set_new::SetAllNew,
+    stepwise::Stepwise,
+    watch::WatchKeys,
+};
+use crate::{
+    Call, Change, ChangeResult, Command, Draft, Fault, Steps, Weakening,
+    execute::database_of,
+    large::{LongSearch, Pieces, StoreWhole},
+    reply::{error, ok},
+    runner::{Answer, Environment, Event, Failure, Impact, Next, Procedure, Query, ReadFor, RunContext},
+    strings,
+};
+use alloc::boxed::Box;
+use bytes::Bytes;
+use clockwise_core::bug::Bug;
+
+/// The procedure of a command with stored keys. `None`: only a server can execute the command.
+pub(crate) fn procedure_of(command: Command, env: &Environment) -> Option<Box<dyn Procedure>> {
+    Some(match command {
+        Command::Get { .. } | Command::Set { .. } => Box::new(PlainRequest(Some(command))),
+        Command::Read { key, read } => Box::new(KeyReading::new(key, *read, None)),
+        Command::Modify { change: Change::Once { .. }, .. } => return None,
+        Command::Modify { key, change } => Box::new(OneChange::new(key, change, Impact::Write)),
+        Command::Delete { keys } => Box::new(FanOut::new(keys, EachKey::Delete)),
+        Command::Exists { keys } => Box::new(FanOut::new(keys, EachKey::Exists(ReadFor::Client))),
+        Command::MultiGet { keys } => Box::new(FanOut::new(keys, EachKey::Get)),
+        Command::Lcs { keys, options } => Box::new(FanOut::new(keys, EachKey::Lcs(options))),
+        Command::MultiSet { pairs } => {
+            let (keys, values) = pairs.into_iter().unzip();
+            Box::new(FanOut::new(keys, EachKey::Set(values)))
+        }
+        Command::Steps(Steps::Watch { keys }) => Box::new(WatchKeys::new(keys)),
+        Command::Steps(Steps::SetNew(new)) => Box::new(SetAllNew::new(new.pairs)),
+        Command::Steps(Steps::Rename(mut rename)) => {
+            rename.bug = env.bug;
+            match env.allows_batches && rename.crosses_slots() && !env.bug.is(Bug::RenameRolledBack) {
+                true => Box::new(Renaming::new(rename)),
+                false => Box::new(Stepwise::new(Steps::Rename(rename))),
+            }
+        }
+        Command::Steps(steps) => Box::new(Stepwise::new(steps)),
+        _ => return None,
+    })
+}
+
+/// `GET` or `SET`, until it has started.
+#[derive(Debug)]
+struct PlainRequest(Option<Command>);
+
+impl Procedure for PlainRequest {
+    fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
+        let Event::Ended(_, ending) = event else {
+            let (key, op) = self
+                .0
+                .take()
+                .and_then(|command| command.into_request(cx.wall_ms))
+                .expect("it is one request");
+            return Ok(Next::Ask(if op.is_write() {
+                Query::Write(key, op)
+            } else {
+                Query::Read(key, ReadFor::Client)
+            }));
+        };
+        Ok(Next::reply(match ending? {
+            Answer::Result(_) => ok(),
+            read => strings::get(&Draft::new(read.into_value(cx.wall_ms)?, cx.wall_ms)),
+        }))
+    }
+}
+
+/// One command as a change of a stored key.
+#[derive(Debug)]
+pub(super) struct OneChange {
+    key: Bytes,
+    /// `None` once it is divided.
+    change: Option<Change>,
+    /// `None`: the caller has sent the change, and it was too large.
+    impact: Option<Impact>,
+    bytes: usize,
+}
+
+impl OneChange {
+    pub(super) fn new(key: Bytes, change: Change, impact: Impact) -> OneChange {
+        OneChange { impact: Some(impact), ..OneChange::too_large(key, change) }
+    }
+
+    pub(super) fn too_large(key: Bytes, change: Change) -> OneChange {
+        OneChange { key, bytes: change.value_bytes(), change: Some(change), impact: None }
+    }
+
+    fn divide(&self, change: Change, cx: &mut RunContext) -> Result<Next, Failure> {
+        let key = &self.key;
+        if let Some(search) = LongSearch::of(key, &change).filter(LongSearch::writes) {
+            return Ok(Next::run(search));
+        }
+        let indivisible = Next::reply(error(Fault::TooLarge.text()));
+        let args = match change {
+            Change::Put { .. } => {
+                return Ok(Next::run(StoreWhole::new(key.clone(), change, Impact::Conditional)));
+            }
+            Change::Command(args) => args,
+            _ => return Ok(indivisible),
+        };
+        if let Some(pieces) = Pieces::of(key, &args) {
+            return Ok(Next::run(pieces));
+        }
+        let mut command = Call::parse(&args)?.command;
+        // The cluster has accepted the same keys in the change.
+        let _is_hidden = command.enter(database_of(key));
+        match &mut command {
+            Command::Modify { .. } => return Ok(indivisible),
+            Command::Delete { .. } | Command::MultiSet { .. } | Command::Steps(Steps::SetNew(_)) => {
+                cx.weaken(Weakening::WriteInPieces)?
+            }
+            // The encoding of some reads leaves out their key.
+            Command::Get { key: named } | Command::Read { key: named, .. } => named.clone_from(key),
+            _ => {}
+        }
+        Ok(procedure_of(command, &cx.env).map_or(indivisible, |procedure| Next::Ask(Query::Run(procedure))))
+    }
+}
+
+impl Procedure for OneChange {
+    fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
+        match (event, self.change.take(), self.impact) {
+            (Event::Ready, Some(change), Some(impact)) => {
+                Ok(Next::change(&self.key, self.change.insert(change).clone(), impact))
+            }
+            (
+                Event::Ready | Event::Ended(_, Ok(Answer::Result(ChangeResult::TooLarge(_)))),
+                Some(change),
+                _,
+            ) => self.divide(change, cx),
+            (Event::Ended(_, ending), ..) => ending.map(Next::Done),
+            (Event::Ready, None, _) => unreachable!("a procedure begins once"),
+        }
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+}

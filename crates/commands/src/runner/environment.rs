@@ -1,0 +1,124 @@
+//! What the runner knows of its connection and its cluster, and the levels that follow from that.
+
+use crate::{Weakening, limits::SLOWED_MS};
+use clockwise_core::{
+    bug::Bug,
+    limits::DEFAULT_TIMEOUT_MS,
+    request::{Level, Need},
+    shard::Rmw,
+};
+
+/// The settings under which a command runs, from its start to its end.
+#[derive(Clone, Copy, Debug)]
+pub struct Environment {
+    /// The level of the connection's reads.
+    pub read: Level,
+    /// The level of the connection's writes.
+    pub write: Level,
+    /// The timeout of each request.
+    pub timeout_ms: u64,
+    /// The deadline that the client has set, if any. It limits retries too.
+    pub deadline_ms: Option<u64>,
+    /// How many owners a slot has.
+    pub replicas: usize,
+    /// How read-modify-writes are decided.
+    pub rmw: Rmw,
+    /// Whether a change may use several keys.
+    pub allows_batches: bool,
+    /// Whether all members decode changes at all.
+    pub has_changes: bool,
+    /// Whether all members decode [commands as arguments](crate::Change::needs_command_code).
+    pub has_command_code: bool,
+    /// The setting `non-atomic-transactions = refuse`.
+    pub refuses_non_atomic: bool,
+    /// The setting `writes-in-pieces = refuse`.
+    pub refuses_pieces: bool,
+    /// Random, and different for each command.
+    pub seed: u64,
+    /// The injected bug.
+    pub bug: Bug,
+}
+
+/// What a read is for, which determines its level.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ReadFor {
+    /// The client gets the value.
+    Client,
+    /// The client gets a result that is computed from several values.
+    Derivation,
+    /// A write depends on the value.
+    Write,
+    /// `WAIT` asks whether so many owners have the value.
+    Copies(u8),
+    /// A backup or an export.
+    Transfer,
+}
+
+impl Environment {
+    /// The default settings, in a cluster in which all members run this build.
+    pub fn with_defaults(seed: u64) -> Environment {
+        Environment {
+            read: Level::DEFAULT,
+            write: Level::DEFAULT,
+            timeout_ms: DEFAULT_TIMEOUT_MS,
+            deadline_ms: None,
+            replicas: 3,
+            rmw: Rmw::Linearizable,
+            allows_batches: true,
+            has_changes: true,
+            has_command_code: true,
+            refuses_non_atomic: false,
+            refuses_pieces: false,
+            seed,
+            bug: Bug::None,
+        }
+    }
+
+    /// The level of a read on which a write depends, such as every read of a watched key: a majority of the owners, or more.
+    pub fn guard_level(&self) -> Level {
+        match (self.majority_level(), self.rmw) {
+            // Read-modify-writes need no majority then, so a strict read would protect nothing.
+            (level, Rmw::Available) => level,
+            (Level { need: Need::LocalQuorum, .. }, _) => Level::MAJORITY,
+            (level, _) => Level { strict: true, ..level },
+        }
+    }
+
+    fn majority_level(&self) -> Level {
+        let need = match self.read.need {
+            Need::Count(count) if 2 * usize::from(count) > self.replicas => self.read.need,
+            Need::One | Need::Count(_) => Need::Quorum,
+            need => need,
+        };
+        Level { need, ..self.read }
+    }
+
+    pub(super) fn level_of(&self, purpose: ReadFor, is_watched: bool) -> Level {
+        match purpose {
+            ReadFor::Copies(copies) => Level { need: Need::Count(copies), strict: true },
+            ReadFor::Transfer => Level::MAJORITY,
+            _ if is_watched => self.guard_level(),
+            ReadFor::Write if self.bug.is(Bug::SourceReadSloppily) => self.read,
+            ReadFor::Write => self.guard_level(),
+            ReadFor::Derivation => self.majority_level(),
+            ReadFor::Client => self.read,
+        }
+    }
+
+    /// Whether a change, which a majority confirms, may stand for a read of the connection.
+    pub(crate) fn reads_in_changes(&self) -> bool {
+        self.read.need != Need::EachQuorum && self.read.need.of(self.replicas) <= self.replicas / 2 + 1
+    }
+
+    /// Whether a command without progress since `since_ms` should keep waiting. Times are wall-clock milliseconds.
+    pub fn has_patience(&self, since_ms: u64, wall_ms: u64) -> bool {
+        wall_ms.abs_diff(since_ms) < self.deadline_ms.unwrap_or(SLOWED_MS)
+    }
+
+    pub(crate) fn refuses(&self, weakening: Weakening) -> bool {
+        match weakening {
+            Weakening::NonAtomicTransaction | Weakening::WatchAcrossSlots => self.refuses_non_atomic,
+            Weakening::WriteInPieces => self.refuses_pieces,
+        }
+    }
+}

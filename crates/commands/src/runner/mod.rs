@@ -1,0 +1,272 @@
+//! Runs every command that needs several requests, without I/O. Server, HTTP and simulator drive the same [`Runner`].
+//!
+//! A command is a tree of [procedures](Procedure), which choose requests. The runner alone gives each request its level, sends it
+//! again after overload, attaches the guards of `WATCH`, and turns a failure after a write into `UNKNOWN`.
+
+mod environment;
+mod failure;
+mod guards;
+mod procedure;
+mod requests;
+
+pub use environment::Environment;
+pub(crate) use environment::ReadFor;
+pub use failure::Failure;
+pub(crate) use guards::{Guard, Guards};
+pub use procedure::{Answer, CommandResult, Ending, Forecast};
+pub(crate) use procedure::{Event, Impact, Next, Procedure, Query, RunContext};
+pub use requests::Dispatch;
+pub(crate) use requests::ending_of;
+
+use crate::{
+    Watched, Weakening,
+    limits::{RUN_WINDOW, SHARD_VALUE_BYTES},
+};
+use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
+use clockwise_core::{
+    bug::Bug,
+    request::{Outcome, Rejected},
+};
+use requests::{Caller, OpenRequests, Trace};
+use slab::Slab;
+
+/// What the caller of [`Runner::advance`] must do.
+#[derive(Debug)]
+pub enum RunState {
+    /// [Take](Runner::take) a request and send it, as soon as there is room for it. Then advance again.
+    Send,
+    /// Wait for an outcome.
+    Wait,
+    /// [Wake](Runner::wake) the runner with the next tick. Outcomes may arrive meanwhile.
+    Sleep,
+    /// The next step would hold up other clients: advance on a worker thread.
+    Slow,
+    /// The command has ended. Outcomes that still arrive are of reads, and can be dropped.
+    Ended(Ending),
+}
+
+/// Where a runner is advanced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RunThread {
+    /// On a thread that serves other clients.
+    Shared,
+    /// On a thread that may compute for long.
+    Worker,
+}
+
+/// A procedure that has not ended.
+#[derive(Debug)]
+struct Frame {
+    procedure: Box<dyn Procedure>,
+    /// `None`: the command itself.
+    caller: Option<Caller>,
+    trace: Trace,
+    /// Queries that have not ended.
+    open: usize,
+    bytes: usize,
+}
+
+/// One command with its progress.
+#[derive(Debug)]
+pub struct Runner {
+    cx: RunContext,
+    frames: Slab<Frame>,
+    requests: OpenRequests,
+    outcomes: VecDeque<(usize, Outcome)>,
+    /// The frames that wait for room. The latest goes first, so that a parent starts no more children than can run.
+    ready: Vec<usize>,
+    sleeping: Vec<usize>,
+    bytes: usize,
+    ending: Option<Ending>,
+}
+
+impl Runner {
+    pub(crate) fn new(procedure: Box<dyn Procedure>, env: Environment) -> Runner {
+        let cx = RunContext {
+            env,
+            wall_ms: 0,
+            guards: Guards::default(),
+            forecast: Forecast::default(),
+            work_bytes: 0,
+            is_patient: false,
+            weakenings: Vec::new(),
+        };
+        let mut runner = Runner {
+            cx,
+            frames: Slab::new(),
+            requests: OpenRequests::default(),
+            outcomes: VecDeque::new(),
+            ready: Vec::new(),
+            sleeping: Vec::new(),
+            bytes: 0,
+            ending: None,
+        };
+        runner.push_frame(procedure, None);
+        runner
+    }
+
+    /// Makes the command read these keys as `WATCH` does, so that it returns nothing older than the watch has seen.
+    pub fn watching(mut self, watched: &Watched) -> Runner {
+        let exact = watched.iter().filter(|(_, watch)| !watch.is_sloppy());
+        self.requests.watched = exact.map(|(key, _)| key.clone()).collect();
+        self
+    }
+
+    /// Computes until the caller has something to do. `wall_ms`: the wall clock.
+    pub fn advance(&mut self, wall_ms: u64, thread: RunThread) -> RunState {
+        self.cx.wall_ms = wall_ms;
+        let most_unsent = if thread == RunThread::Worker { RUN_WINDOW } else { 1 };
+        loop {
+            if let Some(ending) = self.ending.take() {
+                return RunState::Ended(ending);
+            }
+            let may_start = !self.ready.is_empty() && self.requests.has_room(most_unsent);
+            if thread == RunThread::Shared && self.is_slow() && (may_start || !self.outcomes.is_empty()) {
+                return RunState::Slow;
+            }
+            if let Some((id, outcome)) = self.outcomes.pop_front() {
+                if let Some((caller, ending, trace)) = self.requests.end(id, outcome, &mut self.cx) {
+                    self.answer(caller, ending, trace, thread);
+                }
+            } else if let Some(frame) = self.ready.pop_if(|_| may_start) {
+                self.deliver(frame, Event::Ready, thread);
+            } else if let Some(caller) = self.requests.give_up(&self.cx) {
+                self.answer(caller, Err(Failure::Rejected(Rejected::Overloaded)), Trace::Nothing, thread);
+            } else if self.requests.peek().is_some() {
+                return RunState::Send;
+            } else if self.requests.is_stalled() || !self.sleeping.is_empty() {
+                return RunState::Sleep;
+            } else {
+                assert!(self.in_flight() > 0, "a procedure waits only for its queries");
+                return RunState::Wait;
+            }
+        }
+    }
+
+    /// The next request to send.
+    pub fn peek(&self) -> Option<&Dispatch> {
+        self.requests.peek()
+    }
+
+    /// Takes the next request, with the number under which its outcome must come back.
+    pub fn take(&mut self) -> Option<(u32, Dispatch)> {
+        self.requests.take().map(|(id, dispatch)| (id as u32, dispatch))
+    }
+
+    /// Notes the outcome of a request for the next [`Runner::advance`].
+    pub fn on_outcome(&mut self, number: u32, outcome: Outcome) {
+        self.outcomes.push_back((number as usize, outcome));
+    }
+
+    /// A tick has passed since [`RunState::Sleep`].
+    pub fn wake(&mut self) {
+        self.requests.wake();
+        self.ready.append(&mut self.sleeping);
+    }
+
+    /// The number of requests without an outcome.
+    pub fn in_flight(&self) -> usize {
+        self.requests.in_flight() - self.outcomes.len()
+    }
+
+    /// The memory of the command's values, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The memory that the command is going to need.
+    pub fn forecast(&self) -> Forecast {
+        self.cx.forecast
+    }
+
+    /// The settings of the command.
+    pub fn environment(&self) -> &Environment {
+        &self.cx.env
+    }
+
+    /// Whether the caller may give the command up as not applied.
+    pub fn may_be_refused(&self) -> bool {
+        !self.requests.may_have_applied && self.requests.in_flight() == 0
+    }
+
+    /// Whether the command works on large values.
+    pub fn is_slow(&self) -> bool {
+        self.cx.work_bytes > SHARD_VALUE_BYTES
+    }
+
+    /// The guarantees of Redis that the command did not get.
+    pub fn weakenings(&self) -> &[Weakening] {
+        &self.cx.weakenings
+    }
+
+    fn push_frame(&mut self, procedure: Box<dyn Procedure>, caller: Option<Caller>) {
+        let bytes = procedure.memory_bytes();
+        self.bytes += bytes;
+        self.ready.push(self.frames.insert(Frame {
+            procedure,
+            caller,
+            trace: Trace::Nothing,
+            open: 0,
+            bytes,
+        }));
+    }
+
+    fn answer(&mut self, (id, tag): Caller, ending: Ending, trace: Trace, thread: RunThread) {
+        let frame = &mut self.frames[id];
+        frame.open -= 1;
+        frame.trace = frame.trace.max(trace);
+        self.ready.retain(|other| *other != id);
+        self.deliver(id, Event::Ended(tag, ending), thread);
+    }
+
+    fn deliver(&mut self, id: usize, event: Event, thread: RunThread) {
+        let frame = &mut self.frames[id];
+        let next = frame.procedure.next(event, &mut self.cx);
+        let bytes = frame.procedure.memory_bytes();
+        self.bytes = self.bytes + bytes - core::mem::replace(&mut frame.bytes, bytes);
+        match next {
+            Ok(Next::Ask(query)) => self.start((id, 0), query),
+            Ok(Next::Start(tag, query)) => {
+                self.ready.push(id);
+                self.start((id, tag), query);
+            }
+            Ok(Next::Yield) if thread == RunThread::Shared => self.sleeping.push(id),
+            Ok(Next::Sleep) => self.sleeping.push(id),
+            Ok(Next::Continue | Next::Yield) => self.ready.push(id),
+            Ok(Next::Wait) => {}
+            Ok(Next::Done(answer)) => self.end(id, Ok(answer), thread),
+            Ok(Next::Undone(ending)) => {
+                if frame.trace == Trace::Applied {
+                    frame.trace = Trace::Nothing;
+                }
+                self.end(id, ending, thread);
+            }
+            Err(failure) => self.end(id, Err(failure), thread),
+        }
+    }
+
+    fn start(&mut self, caller: Caller, query: Query) {
+        self.frames[caller.0].open += 1;
+        match query {
+            Query::Run(procedure) => self.push_frame(procedure, Some(caller)),
+            query => self.requests.add(caller, query, &self.cx),
+        }
+    }
+
+    /// Ends a procedure. Once it has written, no error may say that nothing was applied.
+    fn end(&mut self, id: usize, ending: Ending, thread: RunThread) {
+        let Frame { caller, trace, open, bytes, .. } = self.frames.remove(id);
+        self.bytes -= bytes;
+        let ending = match ending {
+            _ if trace == Trace::Nothing || self.cx.env.bug.is(Bug::PartRefused) => ending,
+            Ok(Answer::Result(result)) if result.is_error() => Err(Failure::of_error(result).in_part()),
+            ending => ending.map_err(Failure::in_part),
+        };
+        let Some(caller) = caller else {
+            self.ending = Some(ending);
+            return;
+        };
+        assert_eq!(open, 0, "only a whole command may abandon its reads");
+        self.answer(caller, ending, trace, thread);
+    }
+}

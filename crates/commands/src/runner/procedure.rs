@@ -1,0 +1,213 @@
+//! The interface between the runner and the commands that it runs.
+
+use super::{
+    environment::{Environment, ReadFor},
+    failure::Failure,
+    guards::Guards,
+};
+use crate::{Change, ChangeResult, Watched, Weakening};
+use alloc::{boxed::Box, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::{
+    change::Entry,
+    counts::DatabaseCounts,
+    request::{KeyPage, ListRequest, Op},
+    version::Record,
+};
+use clockwise_wire::resp::Reply;
+use core::fmt::Debug;
+
+/// A command of several requests, or a part of one. It chooses requests, and neither levels nor retries.
+pub(crate) trait Procedure: Debug + Send {
+    /// An error ends the procedure. Only the procedure of the whole command may end while queries are open, and only reads.
+    fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure>;
+
+    /// The memory of its values, in bytes. Called after every event.
+    fn memory_bytes(&self) -> usize {
+        0
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Event {
+    /// The procedure begins, or may go on.
+    Ready,
+    /// The query with this tag has ended.
+    Ended(usize, Ending),
+}
+
+/// What a procedure wants after an event.
+#[derive(Debug)]
+pub(crate) enum Next {
+    /// Start a query with tag 0, and wait.
+    Ask(Query),
+    /// Start a query with this tag. [`Event::Ready`] follows when there is room for another one.
+    Start(usize, Query),
+    /// [`Event::Ready`] follows when there is room for a query.
+    Continue,
+    /// Wait for a query that has started.
+    Wait,
+    /// Let other clients run before [`Event::Ready`].
+    Yield,
+    /// [`Event::Ready`] follows with the next tick.
+    Sleep,
+    Done(Answer),
+    /// The procedure has taken all its writes back, and ends as if it had made none.
+    Undone(Ending),
+}
+
+impl Next {
+    pub(crate) fn reply(reply: Reply) -> Next {
+        Next::Done(Answer::Result(ChangeResult::Reply(reply)))
+    }
+
+    pub(crate) fn change(key: &Bytes, change: Change, impact: Impact) -> Next {
+        Next::Ask(Query::Change(key.clone(), change, impact))
+    }
+
+    pub(crate) fn read(key: &Bytes, purpose: ReadFor) -> Next {
+        Next::Ask(Query::Read(key.clone(), purpose))
+    }
+
+    pub(crate) fn run(procedure: impl Procedure + 'static) -> Next {
+        Next::Ask(Query::Run(Box::new(procedure)))
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Query {
+    Read(Bytes, ReadFor),
+    /// A plain write, or the pop of a client that may wait.
+    Write(Bytes, Op),
+    Change(Bytes, Change, Impact),
+    /// The runner sets level and timeout.
+    List(ListRequest, ReadFor),
+    Count {
+        cell: u16,
+        expiring: bool,
+    },
+    Run(Box<dyn Procedure>),
+}
+
+/// What a request does to the data of clients. Retries and the outcome of the command follow from that.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Impact {
+    Read,
+    /// A change that no client can see, and that may be repeated.
+    Unseen,
+    Write,
+    /// A write, unless its result is null or 0.
+    Conditional,
+    /// A write that takes effect once, however often it is sent.
+    Idempotent,
+}
+
+/// How a query or a whole command ends.
+pub type Ending = Result<Answer, Failure>;
+
+/// How one of several commands ends.
+pub type CommandResult = Result<ChangeResult, Failure>;
+
+/// The result of a query or of a whole command.
+#[derive(Debug)]
+pub enum Answer {
+    /// A reply. For a plain write: whether the key existed, as 1 or 0.
+    Result(ChangeResult),
+    /// The replies of several commands.
+    Results(Vec<CommandResult>),
+    /// What a read has found.
+    Record(Record),
+    /// A value with all its items, and the root under which they are stored, if there is one.
+    Whole(Option<Entry>, Option<Entry>),
+    /// Listed keys.
+    Page(KeyPage),
+    /// Numbers of keys: all, and those that expire.
+    Counts(Box<(DatabaseCounts, DatabaseCounts)>),
+    /// The watches of `WATCH`, which the connection keeps even if the reply is this failure.
+    Watched(Watched, Option<Failure>),
+}
+
+impl Answer {
+    /// The reply of a command. A peer can answer a request with an outcome of another kind, so that is no panic.
+    pub fn into_result(self) -> CommandResult {
+        match self {
+            Answer::Result(result) => Ok(result),
+            Answer::Results(results) => {
+                let reply = |result: CommandResult| {
+                    result.unwrap_or_else(|failure| ChangeResult::error(failure.text()))
+                };
+                Ok(ChangeResult::Transaction(results.into_iter().map(reply).collect()))
+            }
+            _ => Err(Failure::mismatch()),
+        }
+    }
+
+    /// The result of a change, whose error is a failure.
+    pub(crate) fn into_success(self) -> CommandResult {
+        match self.into_result()? {
+            result if result.is_error() => Err(Failure::of_error(result)),
+            result => Ok(result),
+        }
+    }
+
+    pub(crate) fn into_record(self) -> Result<Record, Failure> {
+        if let Answer::Record(record) = self { Ok(record) } else { Err(Failure::mismatch()) }
+    }
+
+    pub(crate) fn into_value(self, wall_ms: u64) -> Result<Option<Entry>, Failure> {
+        match self {
+            Answer::Whole(value, _) => Ok(value),
+            other => Ok(other.into_record()?.plain(wall_ms).and_then(|version| version.entry())),
+        }
+    }
+}
+
+/// The memory that a command is going to need, so that its server can make it wait for others.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Forecast {
+    /// The size of the collections that are being read as a whole.
+    pub whole_bytes: usize,
+    /// The command holds the values of many keys.
+    pub is_fan_out: bool,
+    /// The average size of the values that a read of many keys has got.
+    pub value_bytes: usize,
+    /// The size of the values that such a read has yet to ask for.
+    pub rest_bytes: usize,
+}
+
+/// What all procedures of one command share.
+#[derive(Debug)]
+pub(crate) struct RunContext {
+    pub(crate) env: Environment,
+    pub(crate) wall_ms: u64,
+    pub(crate) guards: Guards,
+    pub(crate) forecast: Forecast,
+    /// The size of the values that the command computes on.
+    pub(crate) work_bytes: usize,
+    /// Overload only slows the command down.
+    pub(crate) is_patient: bool,
+    pub(super) weakenings: Vec<Weakening>,
+}
+
+impl RunContext {
+    /// Must be called before a command gives up a guarantee. Fails if the settings forbid that.
+    pub(crate) fn weaken(&mut self, weakening: Weakening) -> Result<(), Failure> {
+        if self.env.refuses(weakening) {
+            return Err(Failure::Forbidden(weakening));
+        }
+        if !self.weakenings.contains(&weakening) {
+            self.weakenings.push(weakening);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn random(&mut self) -> u64 {
+        self.env.seed = self.env.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        self.env.seed ^ self.env.seed >> 32
+    }
+
+    /// A number that no other command has, with the wall clock in its upper half.
+    pub(crate) fn unique_id(&mut self) -> u128 {
+        u128::from(self.wall_ms) << 64 | u128::from(self.random())
+    }
+}

@@ -1,0 +1,243 @@
+//! The requests of one command from their query to their ending: levels, guards and retries.
+
+use super::{
+    failure::Failure,
+    guards::Guards,
+    procedure::{Answer, Ending, Impact, Query, RunContext},
+};
+use crate::{Change, ChangeResult, limits::RUN_WINDOW, reply::integer};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeSet, VecDeque},
+    vec::Vec,
+};
+use bytes::Bytes;
+use clockwise_core::request::{Level, ListRequest, Op, Outcome, Rejected, Request};
+use clockwise_wire::resp::Reply;
+use slab::Slab;
+
+/// What the runner's caller must pass to `core`.
+#[derive(Clone, Debug)]
+pub enum Dispatch {
+    /// A request on behalf of the client.
+    Request(Request),
+    /// A request that changes nothing that clients can see. `WAIT` and admission control need not know it.
+    Unseen(Request),
+    /// A listing of keys.
+    List(ListRequest),
+    /// A count of keys.
+    Count {
+        /// The cell whose keys are counted.
+        cell: u16,
+        /// Only the keys that expire.
+        expiring: bool,
+    },
+}
+
+/// The procedure that waits for a query, and its tag for the query.
+pub(super) type Caller = (usize, usize);
+
+/// What a request or a procedure has done to the data of clients.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Trace {
+    Nothing,
+    Applied,
+    InDoubt,
+}
+
+#[derive(Debug)]
+struct OpenQuery {
+    caller: Caller,
+    dispatch: Dispatch,
+    impact: Impact,
+    /// If the change carries guards: those that are left after it, and whether they have made it a transaction.
+    guarded: Option<(Guards, bool)>,
+    /// The outcome of an earlier attempt, if that was unknown.
+    doubt: Option<Failure>,
+    since_ms: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct OpenRequests {
+    open: Slab<OpenQuery>,
+    unsent: VecDeque<usize>,
+    /// Failed requests that are sent again with the next tick.
+    resting: Vec<usize>,
+    in_flight: usize,
+    /// When a request last succeeded, in wall-clock milliseconds.
+    progress_ms: u64,
+    has_applied: bool,
+    pub(super) may_have_applied: bool,
+    /// The keys that the connection watches.
+    pub(super) watched: BTreeSet<Bytes>,
+}
+
+impl OpenRequests {
+    pub(super) fn add(&mut self, caller: Caller, query: Query, cx: &RunContext) {
+        let (env, mut guarded) = (&cx.env, None);
+        let request = |key, op, level| Request { key, op, level, timeout_ms: env.timeout_ms };
+        let (dispatch, impact) = match query {
+            Query::Read(key, purpose) => {
+                let level = env.level_of(purpose, self.watched.contains(&key));
+                (Dispatch::Request(request(key, Op::Get, level)), Impact::Read)
+            }
+            Query::Write(key, op) => {
+                assert!(!cx.guards.cover(&key, env.allows_batches), "a plain write cannot carry guards");
+                (Dispatch::Request(request(key, op, env.write)), Impact::Write)
+            }
+            Query::Change(key, change, Impact::Unseen) => (
+                Dispatch::Unseen(request(key, Op::Rmw { change: change.encode() }, Level::MAJORITY)),
+                Impact::Unseen,
+            ),
+            Query::Change(key, mut change, impact) => {
+                if cx.guards.cover(&key, env.allows_batches) {
+                    guarded =
+                        Some((cx.guards.after(&key, &change), !matches!(change, Change::Transaction(_))));
+                    change = cx.guards.attach(&key, change);
+                }
+                (Dispatch::Request(request(key, Op::Rmw { change: change.encode() }, env.write)), impact)
+            }
+            Query::List(list, purpose) => {
+                let level = env.level_of(purpose, false);
+                (Dispatch::List(ListRequest { level, timeout_ms: env.timeout_ms, ..list }), Impact::Read)
+            }
+            Query::Count { cell, expiring } => (Dispatch::Count { cell, expiring }, Impact::Read),
+            Query::Run(_) => unreachable!("the runner starts procedures"),
+        };
+        let query = OpenQuery { caller, dispatch, impact, guarded, doubt: None, since_ms: cx.wall_ms };
+        self.unsent.push_back(self.open.insert(query));
+    }
+
+    /// Whether a procedure may start a further query, while at most `most_unsent` wait for the caller.
+    pub(super) fn has_room(&self, most_unsent: usize) -> bool {
+        self.unsent.len() < most_unsent
+            && self.resting.is_empty()
+            && self.in_flight + self.unsent.len() < RUN_WINDOW
+    }
+
+    pub(super) fn peek(&self) -> Option<&Dispatch> {
+        self.unsent.front().map(|id| &self.open[*id].dispatch)
+    }
+
+    pub(super) fn take(&mut self) -> Option<(usize, Dispatch)> {
+        let id = self.unsent.pop_front()?;
+        self.in_flight += 1;
+        Some((id, self.open[id].dispatch.clone()))
+    }
+
+    pub(super) fn in_flight(&self) -> usize {
+        self.in_flight
+    }
+
+    /// Whether only retries are left.
+    pub(super) fn is_stalled(&self) -> bool {
+        !self.resting.is_empty() && self.in_flight == 0 && self.unsent.is_empty()
+    }
+
+    pub(super) fn wake(&mut self) {
+        self.unsent.extend(self.resting.drain(..));
+    }
+
+    /// A request that has waited to see whether another one is applied. None was, so the command can be refused as a whole.
+    pub(super) fn give_up(&mut self, cx: &RunContext) -> Option<Caller> {
+        if !self.is_stalled() || self.has_applied || cx.is_patient {
+            return None;
+        }
+        let is_repeatable = |id: &usize| matches!(self.open[*id].impact, Impact::Unseen | Impact::Idempotent);
+        let at = self.resting.iter().rposition(|id| !is_repeatable(id))?;
+        Some(self.open.remove(self.resting.remove(at)).caller)
+    }
+
+    /// Takes the outcome of a request. `None`: the request is going to be sent again.
+    pub(super) fn end(
+        &mut self,
+        id: usize,
+        outcome: Outcome,
+        cx: &mut RunContext,
+    ) -> Option<(Caller, Ending, Trace)> {
+        self.in_flight -= 1;
+        let mut ending = ending_of(outcome);
+        match &ending {
+            Err(failure) if self.retries(id, failure, cx) => return None,
+            Err(_) => {}
+            Ok(_) => self.progress_ms = cx.wall_ms,
+        }
+        let OpenQuery { caller, impact, guarded, doubt, .. } = self.open.remove(id);
+        match (&guarded, &mut ending) {
+            (Some(_), Ok(Answer::Result(ChangeResult::Conflict))) => {
+                // What is left of the command takes its writes back.
+                cx.guards = Guards::default();
+                ending = Err(Failure::Conflict);
+            }
+            (Some((_, true)), Ok(Answer::Result(ChangeResult::Transaction(results)))) => {
+                ending = results.pop().map(Answer::Result).ok_or_else(Failure::mismatch);
+            }
+            _ => {}
+        }
+        let is_refused =
+            matches!(&ending, Ok(Answer::Result(result)) if result.is_error()) || ending.is_err();
+        match (impact, doubt, &ending) {
+            (Impact::Unseen, _, &Err(Failure::Unknown { required, acked })) => {
+                ending = Err(Failure::Rejected(Rejected::ReadTimeout { required, acked }));
+            }
+            (Impact::Idempotent, Some(doubt), _) if is_refused => ending = Err(doubt),
+            _ => {}
+        }
+        let trace = trace_of(impact, &ending);
+        self.may_have_applied |= trace != Trace::Nothing;
+        if trace == Trace::Applied {
+            self.has_applied = true;
+            if let Some((left, _)) = guarded {
+                cx.guards = left;
+            }
+        }
+        Some((caller, ending, trace))
+    }
+
+    /// Queues a failed request for the next tick, if a second attempt is safe and may help.
+    fn retries(&mut self, id: usize, failure: &Failure, cx: &RunContext) -> bool {
+        let query = &mut self.open[id];
+        let may_help = match failure {
+            Failure::Rejected(Rejected::Overloaded) => true,
+            Failure::Rejected(Rejected::ReadTimeout { .. }) => self.has_applied,
+            Failure::Unknown { .. } => {
+                query.doubt = Some(failure.clone());
+                matches!(query.impact, Impact::Unseen | Impact::Idempotent)
+            }
+            _ => false,
+        };
+        let retries = may_help && cx.env.has_patience(query.since_ms.max(self.progress_ms), cx.wall_ms);
+        self.resting.extend(retries.then_some(id));
+        retries
+    }
+}
+
+/// What an outcome says, without its receipt.
+pub(crate) fn ending_of(outcome: Outcome) -> Ending {
+    match outcome {
+        Outcome::Read(read) => Ok(Answer::Record(read.record)),
+        Outcome::Written(written) => Ok(Answer::Result(integer(written.existed).into())),
+        Outcome::Changed(changed) => ChangeResult::decode(&changed.reply)
+            .map(Answer::Result)
+            .ok_or(Failure::Unknown { required: changed.receipt.required, acked: 0 }),
+        Outcome::Counted(keys) => Ok(Answer::Counts(Box::new((keys, Default::default())))),
+        Outcome::Listed(page) => Ok(Answer::Page(page)),
+        other => Err(Failure::of(&other).unwrap_or_else(Failure::mismatch)),
+    }
+}
+
+fn trace_of(impact: Impact, ending: &Ending) -> Trace {
+    match (impact, ending) {
+        (Impact::Read | Impact::Unseen, _) => Trace::Nothing,
+        (_, Err(Failure::Unknown { .. })) => Trace::InDoubt,
+        (_, Err(_)) => Trace::Nothing,
+        (_, Ok(Answer::Result(result))) if result.is_error() || *result == ChangeResult::Conflict => {
+            Trace::Nothing
+        }
+        (
+            Impact::Conditional,
+            Ok(Answer::Result(ChangeResult::Reply(Reply::Null | Reply::NullArray | Reply::Integer(0)))),
+        ) => Trace::Nothing,
+        (_, Ok(_)) => Trace::Applied,
+    }
+}
