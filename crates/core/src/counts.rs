@@ -69,6 +69,11 @@ impl HiddenCounts {
         self.rows.last().filter(|row| row.database == INTERNAL).map_or(0, |row| row.live.max(0) as u64)
     }
 
+    /// Whether any of those keys has no expiry.
+    pub(crate) fn has_lasting_internal(&self) -> bool {
+        self.rows.last().is_some_and(|row| row.database == INTERNAL && row.lasting > 0)
+    }
+
     /// Adds the slot's live keys to `counts`. `all` is their number, hidden or not.
     pub fn count_live(&self, all: u64, counts: &mut DatabaseCounts) {
         self.divide(all, |row| row.live, counts);

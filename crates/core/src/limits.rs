@@ -314,6 +314,12 @@ pub const PAGE_SWEEP_PAUSE_MS: u64 = 5_000;
 pub const PAGE_SWEEP_BUSY_MS: u64 = 50;
 /// A slot whose scan would close a memtable is swept only in one of so many passes.
 pub const PAGE_SWEEP_WAITS: u64 = 12;
+/// How long the proposer of a slot waits before each attempt to finish a `RENAME` across slots, in milliseconds.
+pub const INTENT_WAIT_MS: u64 = 1_000;
+/// Most intents of such renames that a shard keeps in memory. A scan finds the others when half of these are gone.
+pub const NOTED_INTENTS: usize = 1_024;
+/// Most intents that a shard reports in one tick.
+pub const INTENTS_PER_TICK: usize = 16;
 /// With so many owners a proposer and any other owner are a majority, so a proposal can be attached to its prepare.
 pub const ATTACHING_OWNERS: usize = 3;
 /// How often a read-modify-write is recomputed because others have written the key meanwhile.

@@ -46,7 +46,7 @@ pub(crate) use fast::ClientRequest;
 pub(crate) use forward::Again;
 pub(crate) use operation::Origin;
 pub use paxos::AttachedStats;
-pub(crate) use paxos::PageSweep;
+pub(crate) use paxos::{IntentFinder, PageSweep};
 pub(crate) use queries::count_live;
 
 use crate::{

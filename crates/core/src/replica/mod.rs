@@ -19,6 +19,7 @@
 //! | `quorum` | how many answers a level needs, also by data centre |
 //! | `trees` | the sums of slots, which are counted again from time to time |
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
+//! | `intents` | which intents of `RENAME` are in the records |
 //! | `reader` | reading a slot page by page, past damage |
 //! | `places` | the slots of this shard, in scan order |
 //!
@@ -30,6 +31,7 @@ mod quorum;
 pub(crate) mod batch;
 pub(crate) mod decision;
 mod fast;
+mod intents;
 mod join;
 mod observed;
 mod places;
@@ -51,6 +53,7 @@ pub(crate) use context::{Context, Load, ShardEnv};
 pub(crate) use acceptor::PROPOSALS_PER_PROMISE;
 pub(crate) use decision::Replaced;
 pub(crate) use fast::{RecordUse, Replacement};
+pub(crate) use intents::NotedIntents;
 pub(crate) use observed::Fate;
 pub(crate) use reader::{Cursor, Progress};
 pub(crate) use recent::hash as key_hash;
@@ -79,6 +82,7 @@ pub(crate) struct Replica {
     batches: batch::BatchAcceptor,
     awaited: DecisionWaiters,
     observed: Observed,
+    intents: NotedIntents,
     /// Since when the disk is known to be full, in monotonic milliseconds.
     full_since_ms: Option<u64>,
     /// Memory for encoding the next record.

@@ -246,6 +246,8 @@ impl Context<'_> {
             self.replica.trees.regular_ms = self.now.mono_ms + SCRUB_PAUSE_MS;
         }
         count.take(self, page);
+        // Wrong counts may have kept the start from scanning this slot for intents.
+        self.replica.intents.note_page(page, self.now.mono_ms);
         match page.result {
             Ok(PageEnd::More) if in_turn => self.replica.trees.regular = Some(count),
             Ok(PageEnd::More) => {

@@ -30,7 +30,7 @@ use crate::{
     anti_entropy::AntiEntropy,
     bug::Bug,
     catch_up::CatchUp,
-    coordinator::{Coordinator, PageSweep},
+    coordinator::{Coordinator, IntentFinder, PageSweep},
     drain::Drain,
     gc::GarbageCollector,
     gossip::{ClusterProtocol, Gossip, GossipOut, Verdict},
@@ -80,6 +80,7 @@ struct Machines {
     comparer: AntiEntropy,
     gc: GarbageCollector,
     sweep: PageSweep,
+    renames: IntentFinder,
     lister: Lister,
     layouts: Layouts,
     catch_up: CatchUp,
@@ -102,6 +103,7 @@ impl Shard {
             comparer: AntiEntropy::new(seed),
             gc: GarbageCollector::default(),
             sweep: PageSweep::default(),
+            renames: IntentFinder::default(),
             lister: Lister::default(),
             layouts: Layouts::default(),
             catch_up: CatchUp::default(),
@@ -194,6 +196,7 @@ impl Shard {
             machines.gc.tick(&mut machines.hints, cx);
             if !machines.drain.has_begun() {
                 machines.sweep.tick(machines.coordinator.batches(), cx);
+                machines.renames.tick(cx);
             }
             machines.catch_up.tick(&mut machines.gc, cx);
             machines.report_ready(cx);

@@ -4,6 +4,7 @@
 //! Every test also checks that no request is answered twice.
 
 mod memory;
+mod renames;
 mod several;
 
 pub use memory::Memory;
@@ -55,6 +56,8 @@ pub struct Cluster {
     pub events: Vec<(MemberNumber, Event)>,
     /// The messages of publish and subscribe that have arrived, each with its receiver and its sender.
     pub published: Vec<(u32, u32, clockwise_core::slot::Slot, Bytes)>,
+    /// The intents that servers were told to finish.
+    pub renames: Vec<(u32, Bytes)>,
     /// Links that lose every message, as (from, to).
     pub cut: Vec<(u32, u32)>,
     /// Which messages the network loses, on all links.
@@ -96,10 +99,13 @@ fn first(layout: Arc<Layout>) -> Arc<LayoutRecord> {
 }
 
 /// Changes for tests: `+` adds a number, `?` sets a value if there is none, `=` only reads. Each returns the value after
-/// it. `#` and a text stores the text as a typed value. `&` begins a change of [`several`].
+/// it. `#` and a text stores the text as a typed value. `&` begins a change of [`several`], and `>` one of [`renames`].
 fn apply(change: &Bytes, target: Target<'_>, _: Conditions) -> Changed {
     if let Some(change) = change.strip_prefix(b"&") {
         return several::apply(change, target).unwrap_or_else(|_| Changed::new(Effect::None, Bytes::new()));
+    }
+    if let Some(change) = change.strip_prefix(b">") {
+        return renames::apply(change, Slot::of(target.key));
     }
     let old = target.old.map(|old| old.bytes.clone());
     let number = |bytes: &[u8]| {
@@ -161,6 +167,7 @@ impl Cluster {
             fast_replies: BTreeMap::new(),
             events: Vec::new(),
             published: Vec::new(),
+            renames: Vec::new(),
             cut: Vec::new(),
             lost: None,
             ready: BTreeSet::new(),
@@ -216,11 +223,8 @@ impl Cluster {
                 Action::Ready(epoch) => {
                     self.ready.insert((number, epoch.0));
                 }
-                Action::LayoutLog(..)
-                | Action::Wake(_)
-                | Action::FinishRename(_)
-                | Action::Script(_)
-                | Action::Policy(..) => {}
+                Action::LayoutLog(..) | Action::Wake(_) | Action::Script(_) | Action::Policy(..) => {}
+                Action::FinishRename(intent) => self.renames.push((number, intent)),
                 Action::PubSub(from, slot, bytes) => self.published.push((number, from.0, slot, bytes)),
             }
         }

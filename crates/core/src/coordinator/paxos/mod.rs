@@ -44,7 +44,7 @@ mod roles;
 mod wake;
 
 pub use attach::AttachedStats;
-pub(crate) use batch::PageSweep;
+pub(crate) use batch::{IntentFinder, PageSweep};
 pub(crate) use commit::GroupReply;
 pub(crate) use request::{Results, RmwResult};
 pub(super) use roles::{needs_proposer, proposer, reaches_majority};

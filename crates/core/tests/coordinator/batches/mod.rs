@@ -5,5 +5,6 @@
 
 mod garbage;
 mod proposing;
+mod renames;
 mod scene;
 mod settling;

@@ -13,14 +13,17 @@
 //! | `decide` | accept, commit and release |
 //! | `settle` | proposals without a known decision |
 //! | `sweep` | the search for pages without a root |
+//! | `renames` | the search for unfinished renames across slots |
 
 mod decide;
 mod queue;
+mod renames;
 mod round;
 mod run;
 mod settle;
 mod sweep;
 
+pub(crate) use renames::IntentFinder;
 pub(crate) use sweep::PageSweep;
 
 use super::{Paxos, roles::voters};

@@ -88,13 +88,11 @@ impl PageSweep {
             usual_proposer(slot, cx) == Some(cx.config.me)
                 || proposer.paxos.batches.refused_by_proposer.contains(&slot)
         };
-        // The policy is an internal key too.
-        let has_pages = |slot: Slot| cx.hidden(slot).internal() > u64::from(slot == Slot::of(POLICY));
         let may_read = |slot: Slot| self.passes.is_multiple_of(PAGE_SWEEP_WAITS) || !cx.page_is_costly(slot);
-        let slots = cx.summed_slots(0).map(|(_, slot)| slot).filter(|slot| cx.hidden(*slot).internal() > 0);
+        let slots =
+            cx.summed_slots(0).map(|(_, slot)| slot).filter(|slot| has_lasting_internal_keys(*slot, cx));
         let may_sweep = cx.conditions().allows_batches;
-        self.slots =
-            slots.filter(|it| may_sweep && has_pages(*it) && is_proposer(*it) && may_read(*it)).collect();
+        self.slots = slots.filter(|it| may_sweep && is_proposer(*it) && may_read(*it)).collect();
         self.skips = true;
         if self.slots.is_empty() {
             self.from_ms = cx.now.mono_ms + PAGE_SWEEP_PAUSE_MS;
@@ -157,6 +155,15 @@ impl PageSweep {
             }
         }
     }
+}
+
+/// Whether a slot may have pages or intents, which never expire. Receipts of `RENAME` expire, and may be in all slots.
+pub(super) fn has_lasting_internal_keys(slot: Slot, cx: &Context<'_>) -> bool {
+    let hidden = cx.hidden(slot);
+    // Expiries are counted only while the sums are known. The policy is an internal key too.
+    hidden.internal() > 0
+        && (hidden.has_lasting_internal() || !cx.has_sums(slot))
+        && hidden.internal() > u64::from(slot == Slot::of(POLICY))
 }
 
 pub(super) fn usual_proposer(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> {

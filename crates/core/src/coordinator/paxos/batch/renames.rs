@@ -1,0 +1,112 @@
+//! Reports each `RENAME` across slots whose [intent](RenameKey::Intent) stays, so that this server finishes the command.
+//!
+//! The replica notes intents as it stores them. So slots are scanned only after a start, and after the table of intents was full. Rare
+//! ticks are enough: each page of a scan asks for the next one.
+
+use super::{super::roles::candidates, sweep::has_lasting_internal_keys};
+use crate::{
+    key::RenameKey,
+    limits::{INTENT_WAIT_MS, INTENTS_PER_TICK, NOTED_INTENTS, SCRUB_BYTES},
+    outbox::Action,
+    replica::{
+        Context, NotedIntents,
+        batch::{NotLoaded, load},
+    },
+    slot::Slot,
+    storage::{JobId, LoadError, Page, PageEnd, PageLimit},
+};
+use alloc::{collections::BTreeSet, vec::Vec};
+use bytes::Bytes;
+
+const PAGE_LIMIT: PageLimit = PageLimit { records: 128, bytes: SCRUB_BYTES };
+
+/// A shard's search for unfinished renames.
+#[derive(Debug, Default)]
+pub(crate) struct IntentFinder {
+    has_begun: bool,
+    job: Option<JobId>,
+    /// Slots whose scan has failed. They are scanned again from `retry_ms` on, in monotonic milliseconds.
+    failed: BTreeSet<Slot>,
+    retry_ms: u64,
+}
+
+impl IntentFinder {
+    /// Time passed.
+    pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
+        if !core::mem::replace(&mut self.has_begun, true) {
+            let slots = cx.summed_slots(0).map(|(_, slot)| slot);
+            let slots: Vec<Slot> = slots.filter(|slot| has_lasting_internal_keys(*slot, cx)).collect();
+            NotedIntents::of(cx).unscanned.extend(slots);
+        }
+        if self.job.is_none() {
+            if cx.now.mono_ms >= self.retry_ms {
+                NotedIntents::of(cx).unscanned.extend(core::mem::take(&mut self.failed));
+            }
+            self.scan_next_slot(cx);
+        }
+        report_overdue(cx);
+    }
+
+    fn scan_next_slot(&mut self, cx: &mut Context<'_>) {
+        let intents = NotedIntents::of(cx);
+        if intents.since_ms.len() <= NOTED_INTENTS / 2
+            && let Some(slot) = intents.unscanned.pop_first()
+        {
+            let before_intents = RenameKey::Value.key(slot.number(), u128::MAX);
+            self.job = Some(cx.page(slot, Some(before_intents), PAGE_LIMIT));
+        }
+    }
+
+    /// Takes the result of a scan. Returns false if it was read for something else.
+    pub(crate) fn paged(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
+        if self.job.take_if(|job| *job == page.job).is_none() {
+            return false;
+        }
+        let now_ms = cx.now.mono_ms;
+        NotedIntents::of(cx).note_page(page, now_ms);
+        let last = page.records.last().filter(|(key, _)| RenameKey::Intent.id(key).is_some());
+        match (page.result, last) {
+            (Err(LoadError::Io), _) => {
+                self.failed.insert(page.slot);
+                self.retry_ms = now_ms + INTENT_WAIT_MS;
+                self.scan_next_slot(cx);
+            }
+            // The rebuild brings the intents that damage hides.
+            (Ok(PageEnd::More) | Err(LoadError::Damaged), Some((key, _))) => {
+                self.job = Some(cx.page(page.slot, Some(Bytes::copy_from_slice(key)), PAGE_LIMIT));
+            }
+            _ => self.scan_next_slot(cx),
+        }
+        true
+    }
+}
+
+/// Reports the intents that have waited longest, as far as they still exist.
+fn report_overdue(cx: &mut Context<'_>) {
+    let now_ms = cx.now.mono_ms;
+    let noted = NotedIntents::of(cx).since_ms.iter().map(|(name, since_ms)| (*since_ms, *name));
+    let mut due: Vec<_> = noted.filter(|(since_ms, _)| since_ms + INTENT_WAIT_MS <= now_ms).collect();
+    due.retain(|&(since_ms, (slot, _))| since_ms + wait_ms(slot, cx) <= now_ms && !cx.withholds(slot));
+    due.sort_unstable();
+    for (_, (slot, id)) in due.into_iter().take(INTENTS_PER_TICK) {
+        let key = RenameKey::Intent.key(slot.number(), id);
+        match load(slot, &key, cx) {
+            Err(NotLoaded::Pending) => {}
+            Ok(current) if current.record.versions.is_empty() => {
+                NotedIntents::of(cx).since_ms.remove(&(slot, id));
+            }
+            // Other owners may be able to read the intent.
+            Ok(_) | Err(NotLoaded::Failed(_)) => {
+                NotedIntents::of(cx).since_ms.insert((slot, id), now_ms);
+                cx.out.actions.extend(cx.holds(slot).then_some(Action::FinishRename(key)));
+            }
+        }
+    }
+}
+
+/// How long this server waits before each report. All owners report, because the proposer may lack the intent or run an older release.
+/// Later candidates wait longer, so that they rarely compete.
+fn wait_ms(slot: Slot, cx: &Context<'_>) -> u64 {
+    let ahead = candidates(slot, cx).take_while(|it| *it != cx.config.me).filter(|it| cx.is_live(*it));
+    INTENT_WAIT_MS * (1 + 2 * ahead.count() as u64)
+}

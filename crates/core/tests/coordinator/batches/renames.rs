@@ -1,0 +1,184 @@
+//! Owners find the intents of unfinished renames, however the intents have reached them.
+
+use super::scene::{A, ALL, BatchScene, Step};
+use crate::{
+    cluster::Cluster,
+    layout_changes::{Change, MOVES_MS},
+    paxos::{change, owners},
+};
+use bytes::Bytes;
+use clockwise_core::{
+    bug::Bug,
+    counts::{DatabaseCounts, HiddenCounts},
+    gossip::{ClusterProtocol, ProtocolLevel},
+    key::RenameKey,
+    limits::{INTENTS_PER_TICK, NOTED_INTENTS},
+    pages::PageId,
+    request::{Level, Outcome},
+    slot::Slot,
+    storage::{Mutation, Storage},
+};
+use std::{collections::BTreeSet, mem::take, ops::Range};
+
+fn allow_batches(cluster: &mut Cluster) {
+    for server in &mut cluster.servers {
+        server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V8));
+    }
+    cluster.pass_with_disks(4_000);
+}
+
+/// A cluster with the owners of the key `k`, the proposer first.
+fn start() -> (Cluster, [u32; 3]) {
+    let mut cluster = Cluster::new(3, 3, Bug::None);
+    allow_batches(&mut cluster);
+    let owners = owners(&cluster, "k").try_into().expect("three owners");
+    (cluster, owners)
+}
+
+/// Runs a step of [`crate::cluster::renames`] in the slot of `k`.
+fn run(cluster: &mut Cluster, at: u32, step: &str, ids: Range<usize>) {
+    let outcome = cluster.run(at, "k", change(&format!(">{step} {} {}", ids.start, ids.end)), Level::DEFAULT);
+    assert!(matches!(outcome, Outcome::Changed(_)), "{outcome:?}");
+}
+
+fn stored(kind: RenameKey) -> Bytes {
+    kind.key(Slot::of(b"k").number(), 0)
+}
+
+/// How often each of these servers reports an intent in the next milliseconds.
+fn reports<const N: usize>(cluster: &mut Cluster, ms: u64, servers: [u32; N]) -> [usize; N] {
+    cluster.renames.clear();
+    cluster.pass_with_disks(ms);
+    servers.map(|server| cluster.renames.iter().filter(|(at, _)| *at == server).count())
+}
+
+#[test]
+fn an_intent_is_reported_mostly_by_the_proposer_until_it_is_deleted() {
+    let (mut cluster, owners) = start();
+    run(&mut cluster, A, "park", 0..1);
+    assert_eq!(reports(&mut cluster, 990, owners), [0; 3]);
+    assert_eq!(reports(&mut cluster, 10, owners), [1, 0, 0]);
+    assert_eq!(cluster.renames[0].1, stored(RenameKey::Intent));
+    assert_eq!(reports(&mut cluster, 6_000, owners), [6, 2, 1]);
+    cluster.stop(owners[0]);
+    assert_eq!(reports(&mut cluster, 3_000, owners), [0, 3, 1]);
+    run(&mut cluster, owners[1], "finish", 0..1);
+    assert_eq!(reports(&mut cluster, 6_000, owners), [0; 3]);
+}
+
+#[test]
+fn a_start_finds_an_intent_behind_deleted_ones_despite_a_disk_error() {
+    for (failing_pages, ms) in [(0, 1_100), (1, 2_100)] {
+        let (mut cluster, owners) = start();
+        run(&mut cluster, A, "park", 0..201);
+        run(&mut cluster, A, "finish", 0..200);
+        for at in ALL {
+            cluster.servers[at as usize - 1].store.flush();
+            cluster.servers[at as usize - 1].store.failing_pages = failing_pages;
+            cluster.restart(at);
+            // Without batches there is no sweep that could take the error.
+            cluster.servers[at as usize - 1].shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V7));
+        }
+        assert_eq!(reports(&mut cluster, ms, owners), [1, 0, 0]);
+        assert_eq!(RenameKey::Intent.id(&cluster.renames[0].1), Some(200));
+    }
+}
+
+#[test]
+fn the_intent_of_a_settled_batch_is_reported() {
+    let (mut cluster, owners) = start();
+    cluster.begin(owners[0], "k", change(">park 0 1"), Level::DEFAULT);
+    let mut scene = BatchScene { cluster, late: Vec::new() };
+    scene.talk(&ALL, &[Step::Commit]);
+    assert!(scene.holds(owners[1]));
+    scene.cluster.stop(owners[0]);
+    assert_ne!(reports(&mut scene.cluster, 6_000, owners), [0; 3]);
+}
+
+#[test]
+fn an_intent_from_a_repair_or_a_rebuild_is_reported() {
+    for is_rebuilt in [false, true] {
+        let (mut cluster, [first, second, _]) = start();
+        cluster.stop(first);
+        run(&mut cluster, second, "park", 0..1);
+        cluster.start_again(first, Bug::None);
+        ALL.into_iter().for_each(|at| cluster.restart(at));
+        assert_eq!(reports(&mut cluster, 4_000, [first]), [0]);
+        let mut scene = BatchScene { cluster, late: Vec::new() };
+        if is_rebuilt {
+            let slots = [Slot::of(b"k")].into_iter();
+            scene
+                .cluster
+                .with(first, |shard, now, store, out| shard.on_slots_damaged(slots, now, store, out));
+        } else {
+            scene.get(&[first, second], stored(RenameKey::Intent));
+        }
+        assert_eq!(reports(&mut scene.cluster, 1_900, [first]), [1], "{is_rebuilt}");
+    }
+}
+
+#[test]
+fn the_scrub_finds_an_intent_that_the_counts_have_lost() {
+    let (mut cluster, [first, ..]) = start();
+    run(&mut cluster, A, "park", 0..1);
+    let store = &mut cluster.servers[first as usize - 1].store;
+    store.apply(Slot::of(b"k"), &[Mutation::Tree { live: 0, hidden: HiddenCounts::NONE, sums: &[] }]);
+    store.unknown.insert(Slot::of(b"k"));
+    cluster.exchange(Bug::None);
+    assert_eq!(reports(&mut cluster, 1_900, [first]), [1]);
+}
+
+#[test]
+fn a_parked_collection_moves_with_its_slot_and_is_neither_swept_nor_counted() {
+    let mut change = Change::begin(&[1, 2, 3], &[2, 3, 4], (3, 3), Bug::None);
+    allow_batches(&mut change.cluster);
+    run(&mut change.cluster, A, "park-pages", 0..1);
+    change.copy();
+    change.join();
+    change.cluster.pass_with_disks(MOVES_MS);
+    change.complete();
+    assert_eq!(reports(&mut change.cluster, 8_000, [1, 4]).map(|count| count > 0), [false, true]);
+    let (store, slot) = (&change.cluster.servers[3].store, Slot::of(b"k"));
+    for key in [stored(RenameKey::Value), PageId::header(1).key(slot)] {
+        assert!(store.records().contains_key(&(slot, key.to_vec())));
+    }
+    let mut counts = DatabaseCounts::default();
+    store.hidden(slot).count_live(store.live(slot), &mut counts);
+    assert_eq!((store.live(slot), counts), (3, DatabaseCounts::default()));
+}
+
+#[test]
+fn intents_beyond_the_limit_are_reported_when_others_are_finished() {
+    let (mut cluster, [first, ..]) = start();
+    let batches = |end| (0..end).step_by(128).map(|from| from..from + 128);
+    let reported = |cluster: &mut Cluster| {
+        let mut ids = BTreeSet::new();
+        for _ in 0..200 {
+            assert!(reports(cluster, 10, [first])[0] <= INTENTS_PER_TICK);
+            ids.extend(
+                take(&mut cluster.renames).iter().map(|(_, key)| RenameKey::Intent.id(key).unwrap() as usize),
+            );
+        }
+        ids
+    };
+    batches(NOTED_INTENTS + 128).for_each(|ids| run(&mut cluster, A, "park", ids));
+    assert_eq!(reported(&mut cluster), (0..NOTED_INTENTS).collect());
+    batches(NOTED_INTENTS).for_each(|ids| run(&mut cluster, A, "finish", ids));
+    assert_eq!(reported(&mut cluster), (NOTED_INTENTS..NOTED_INTENTS + 128).collect());
+}
+
+#[test]
+fn slots_with_receipts_are_not_scanned() {
+    let (mut cluster, _) = start();
+    for step in ["park", "receipt", "finish"] {
+        run(&mut cluster, A, step, 0..2);
+    }
+    for at in ALL {
+        cluster.restart(at);
+        cluster.servers[at as usize - 1].shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V8));
+    }
+    cluster.pass(6_000);
+    for server in &cluster.servers {
+        assert_eq!((server.store.hidden(Slot::of(b"k")).internal(), server.store.jobs.len()), (2, 0));
+    }
+}
