@@ -9,7 +9,8 @@ use super::{
 use crate::{Progress, entry::now_ms, storage::Storage, utc::DAY_MS};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Which backups of a cluster are kept, besides the newest. Days and weeks without a backup do not count.
+/// Which backups of a cluster are kept, besides the newest and, unless both numbers are 0, those of the 24 hours before it.
+/// Days and weeks without a backup do not count.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Retention {
     /// The last backup of each of this many days, in UTC.
@@ -25,6 +26,8 @@ pub struct PruneOptions {
     pub retention: Option<Retention>,
     /// Only backups of the cluster whose id begins so.
     pub cluster: Option<String>,
+    /// Also removes backups that have at least twice the keys of the newest.
+    pub accept_fewer_keys: bool,
     /// Removes nothing, and reports what would be removed.
     pub dry_run: bool,
     /// Gets the share of the backups that are removed.
@@ -40,6 +43,8 @@ pub struct Pruned {
     pub freed_bytes: u64,
     /// How many complete backups the location still has.
     pub kept: u64,
+    /// For each cluster that has lost half of its keys or more, which backups stay because of that.
+    pub warnings: Vec<String>,
 }
 
 /// Removes each chain that has no backup to keep and on which no running backup builds.
@@ -53,10 +58,22 @@ pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
         }
     }
     let (claims, mut doomed) = unfinished(storage, &catalog)?;
+    let mut warnings = Vec::new();
     if let Some(retention) = options.retention {
         for cluster in catalog.clusters(options.cluster.as_deref()) {
             let backups = catalog.of_cluster(cluster);
-            let kept = retention.chains(&backups);
+            let mut kept = retention.chains(&backups);
+            let larger = before_key_loss(&backups);
+            if let Some(last) = larger.first()
+                && !options.accept_fewer_keys
+            {
+                kept.extend(larger.iter().map(|it| it.full()));
+                warnings.push(format!(
+                    "the cluster has lost half of its keys or more since backup {}, which has {}. Such backups are not pruned. \
+                     If the loss is intended, run `clockwise backups prune` with --accept-fewer-keys",
+                    last.id, last.keys
+                ));
+            }
             let is_needed =
                 |chain: &String| kept.contains(chain) || claims.iter().any(|it| it.covers(cluster, chain));
             // Newest first, so that an interruption leaves no backup without those that it builds on.
@@ -74,7 +91,16 @@ pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
         removed: gone.iter().map(|it| it.id.clone()).collect(),
         freed_bytes: gone.iter().map(|it| it.stored_bytes).sum(),
         kept: kept.iter().filter(|it| it.state == BackupState::Complete).count() as u64,
+        warnings,
     })
+}
+
+/// The backups with at least twice the keys of the newest complete one. After an accidental flush only they have the data,
+/// however many backups follow. `backups` are those of one cluster, newest first.
+fn before_key_loss<'a>(backups: &[(&'a Summary, bool)]) -> Vec<&'a Summary> {
+    let mut older = backups.iter().skip_while(|(_, is_complete)| !is_complete).map(|(it, _)| *it);
+    let Some(newest) = older.next() else { return Vec::new() };
+    older.filter(|it| it.keys > 0 && it.keys / 2 >= newest.keys).collect()
 }
 
 /// Lists the location again. Returns the claims of the backups that the catalog does not know as finished, and the ids of
@@ -112,6 +138,16 @@ impl Retention {
             backups.iter().position(|(_, is_complete)| *is_complete).unwrap_or(backups.len());
         let mut kept: BTreeSet<_> =
             backups.iter().take(newest_complete + 1).map(|(it, _)| it.full()).collect();
+        // A backup with warnings may lack writes, so it does not replace the last one without.
+        let flawless = backups.iter().find(|(it, is_complete)| *is_complete && it.warnings.is_empty());
+        kept.extend(flawless.map(|(it, _)| it.full()));
+        // Otherwise the first backup after a mistake would replace all earlier ones of its day.
+        if let Some((newest, _)) = backups.first()
+            && (self.daily > 0 || self.weekly > 0)
+        {
+            let recent = backups.iter().filter(|(it, _)| it.started_ms.abs_diff(newest.started_ms) < DAY_MS);
+            kept.extend(recent.map(|(it, _)| it.full()));
+        }
         // The first day of 1970 was a Thursday.
         for (count, days, shift) in [(self.daily, 1, 0), (self.weekly, 7, 3)] {
             let mut periods = BTreeSet::new();
@@ -153,4 +189,20 @@ pub(super) fn remove(storage: &dyn Storage, id: &str) -> Result<()> {
     }
     files.sort_by_key(|file| (file != MANIFEST, file == RUNNING || file == PRUNED));
     Ok(files.iter().try_for_each(|file| storage.delete(id, file))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Retention, Summary};
+
+    #[test]
+    fn the_last_backup_without_warnings_stays() {
+        let backups = [("d", 1), ("c", 1), ("b", 0), ("a", 0)].map(|(id, warnings)| Summary {
+            id: id.to_owned(),
+            warnings: vec!["writes may be missing".to_owned(); warnings],
+            ..Summary::default()
+        });
+        let kept = Retention::default().chains(&backups.each_ref().map(|it| (it, true)));
+        assert_eq!(Vec::from_iter(kept), ["b", "d"]);
+    }
 }

@@ -313,6 +313,38 @@ fn pruning_keeps_whole_chains_for_each_cluster() {
 }
 
 #[test]
+fn pruning_keeps_the_backups_of_the_last_24_hours() {
+    let folder = tempdir().unwrap();
+    let (location, model) = (at(folder.path(), None), Model::new("a", 5));
+    let at_hour = |hour: u64| model.back_up(&location, true, hour * DAY_MS / 24).unwrap().summary.id;
+    let ids = [1, 2, 3].map(at_hour);
+    assert!(pruned(&location, 1, 0).is_empty());
+    at_hour(26);
+    assert_eq!(pruned(&location, 1, 0), ids[..2]);
+}
+
+#[test]
+fn pruning_keeps_the_backups_before_a_loss_of_keys_until_that_is_accepted() {
+    for (keys_left, daily) in [(0, 0), (0, 2), (3, 2), (10, 2)] {
+        let folder = tempdir().unwrap();
+        let (location, whole) = (at(folder.path(), None), Model::new("a", 20));
+        let good = whole.back_up(&location, true, DAY_MS).unwrap().summary.id;
+        let options =
+            PruneOptions { retention: Some(Retention { daily, weekly: 0 }), ..PruneOptions::default() };
+        for day in 2..8 {
+            Model::new("a", keys_left).back_up(&location, true, day * DAY_MS).unwrap();
+            let Pruned { kept, warnings, .. } = prune(&*location.storage, &options).unwrap();
+            assert!(kept <= 3, "the later backups are pruned as usual");
+            assert!(warnings.concat().contains(&good), "{keys_left} keys on day {day}: {warnings:?}");
+        }
+        let choice = Choice { id: Some(good.clone()), ..Choice::default() };
+        assert_eq!(restored(&location, &choice).unwrap(), whole.state());
+        let accepting = PruneOptions { accept_fewer_keys: true, ..options };
+        assert_eq!(prune(&*location.storage, &accepting).unwrap().removed, [good]);
+    }
+}
+
+#[test]
 fn pruning_spares_a_running_backup_and_removes_a_killed_one() {
     let folder = tempdir().unwrap();
     let (location, mut model) = (at(folder.path(), None), Model::new("a", 5));

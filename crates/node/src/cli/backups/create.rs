@@ -53,7 +53,7 @@ impl BackupTo {
             let (cluster, progress) = (Some(created.summary.cluster.clone()), options.progress);
             backup::prune(
                 &*location.storage,
-                &PruneOptions { retention: Some(retention), cluster, dry_run: false, progress },
+                &PruneOptions { retention: Some(retention), cluster, progress, ..PruneOptions::default() },
             )
         });
         drop(line);
@@ -65,6 +65,9 @@ impl BackupTo {
             out::complain(&format!("warning: a server's metrics will not show this backup: {why}"))
         });
         let good_pruning = pruned.as_ref().and_then(|pruned| pruned.as_ref().ok());
+        for warning in good_pruning.iter().flat_map(|pruned| &pruned.warnings) {
+            out::complain(&format!("warning: {warning}"));
+        }
         if self.json {
             let mut json = pages::summary_json(&created.summary);
             json["stored_bytes"] = json!(created.stored_bytes);

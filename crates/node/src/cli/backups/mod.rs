@@ -76,6 +76,9 @@ enum BackupsCommand {
         /// Only backups of the cluster whose id begins so
         #[arg(long, value_name = "ID")]
         cluster: Option<String>,
+        /// Also remove old backups that have at least twice the keys of the newest
+        #[arg(long)]
+        accept_fewer_keys: bool,
         /// Show what would be removed, and remove nothing
         #[arg(long)]
         dry_run: bool,
@@ -109,16 +112,28 @@ impl Backups {
                 drop(line);
                 print_verdicts(&verdicts, place.json, location.key.is_some())
             }
-            BackupsCommand::Prune { place, retention, cluster, dry_run, storage, quiet } => {
+            BackupsCommand::Prune {
+                place,
+                retention,
+                cluster,
+                accept_fewer_keys,
+                dry_run,
+                storage,
+                quiet,
+            } => {
                 let (storage, line) = (storage.open(&place.location)?, ProgressLine::start(!quiet));
                 let options = PruneOptions {
                     retention: retention.retention(),
                     cluster,
+                    accept_fewer_keys,
                     dry_run,
                     progress: line.progress(),
                 };
                 let pruned = backup::prune(&*storage, &options)?;
                 drop(line);
+                for warning in &pruned.warnings {
+                    out::complain(&format!("warning: {warning}"));
+                }
                 out::done(if place.json {
                     format!("{:#}", json!(pruned))
                 } else {

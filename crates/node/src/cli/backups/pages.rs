@@ -74,7 +74,7 @@ pub(super) fn list(backups: &[Listing]) -> String {
     std::iter::once(columns(&rows)).chain(problems).chain(warned).collect()
 }
 
-pub(super) fn pruned(Pruned { removed, freed_bytes, kept }: &Pruned, is_dry_run: bool) -> String {
+pub(super) fn pruned(Pruned { removed, freed_bytes, kept, .. }: &Pruned, is_dry_run: bool) -> String {
     let verb = if is_dry_run { "Would remove" } else { "Removed" };
     let ids: String = removed.iter().map(|id| format!("\n  {id}")).collect();
     format!("{verb} {} backups ({}); {kept} stay{ids}", removed.len(), size(*freed_bytes))

@@ -214,6 +214,20 @@ fn a_chain_in_a_folder_is_restored_whole_by_pattern_and_after_an_interruption() 
 }
 
 #[test]
+fn a_backup_after_a_flush_does_not_prune_the_one_before() {
+    let _turn = beside();
+    let cluster = TestCluster::ready(1, &FLAGS);
+    let place = Place::folder(cluster.folder.path().join("backups"));
+    cluster.call_when_able(0, &["SET", "cart", "milk"]);
+    let before = good(place.back_up(&cluster, &[]));
+    cluster.call_when_able(0, &["FLUSHALL"]);
+    let after = place.back_up(&cluster, &["--full", "--keep-daily", "0"]);
+    assert!(after.code == Some(0) && after.err.contains("--accept-fewer-keys"), "{after:?}");
+    let accepted = good(place.backups("prune", &["--keep-daily", "0", "--accept-fewer-keys"]));
+    assert_eq!(accepted["removed"], json!([before["id"]]));
+}
+
+#[test]
 fn users_and_settings_are_backed_up_by_the_role_backup_and_restored_on_request() {
     let _turn = beside();
     let (source, target) = (TestCluster::ready(1, &FLAGS), TestCluster::ready(1, &FLAGS));
