@@ -1,25 +1,19 @@
 //! Who may use the read-only routes: the login, the right to the matching command, and the check of `Host`.
-//!
-//! A web page can point its own name at this server (DNS rebinding), and then read what needs no password. So without a
-//! password only names are served that no stranger controls.
 
 use super::{
     ErrorBody, KeyService, Served,
     connection::ConnectionState,
     keys::{self, Failure, Login},
+    web_pages,
 };
 use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use clockwise_policy::{DEFAULT_USER, User};
+use clockwise_policy::User;
 use clockwise_wire::resp::Args;
 use serde::Serialize;
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, net::Ipv4Addr, sync::Arc};
 
 /// An error response whose 401 does not open the login dialog of a browser.
 #[derive(Debug)]
@@ -77,6 +71,9 @@ impl<'a> Viewer<'a> {
         // Not "without `Authorization`": a user without a password accepts any.
         if viewer.needs_no_password() {
             check_host(service, &head.headers)?;
+            if let Some(why) = web_pages::foreign_page(&head.headers) {
+                return Err(Failure::host_not_allowed(why).into());
+            }
         }
         if !viewer.state.become_client(service) {
             return Err(Failure::too_many_clients().into());
@@ -94,10 +91,7 @@ impl<'a> Viewer<'a> {
 
     /// Whether anybody at the viewer's address could log in as this user.
     pub(super) fn needs_no_password(&self) -> bool {
-        match self.user.name() == DEFAULT_USER {
-            true => is_open(self.service, self.state.remote),
-            false => self.user.is_nopass(None),
-        }
+        keys::needs_no_password(self.service, &self.user, self.state.remote)
     }
 
     /// Whether the user may run the command with these words.
@@ -125,42 +119,16 @@ fn connection(head: &Parts) -> &ConnectionState {
     head.extensions.get::<Arc<ConnectionState>>().expect("every connection adds its own")
 }
 
-/// Whether a client at this address is `default` without a password.
-fn is_open(service: &dyn KeyService, address: SocketAddr) -> bool {
-    service.log_in_without_password(&service.known_policy().users, None, address).is_some()
-}
-
 /// The check of `Host` for files that need no login. A server that is reading its data has nothing to reveal yet.
 pub(super) fn refuse_host(served: &dyn Served, headers: &HeaderMap) -> Option<Response> {
-    let service = served.keys().ok().filter(|service| is_open(*service, (Ipv4Addr::LOCALHOST, 0).into()))?;
+    let service =
+        served.keys().ok().filter(|service| keys::is_open(*service, (Ipv4Addr::LOCALHOST, 0).into()))?;
     check_host(service, headers).err().map(IntoResponse::into_response)
 }
 
 fn check_host(service: &dyn KeyService, headers: &HeaderMap) -> Result<(), Refusal> {
-    let advertised = &service.settings().advertise.http;
-    // Browsers always send the header.
-    let hosts = headers.get_all(header::HOST).iter().map(|host| String::from_utf8_lossy(host.as_bytes()));
-    let Some(host) = hosts.into_iter().find(|host| !is_own_name(host, advertised)) else { return Ok(()) };
-    let message = format!(
-        "without a password this server does not answer under the name `{}`, because a web page could read it that way \
-         (DNS rebinding). Use localhost, an IP address or the name of --advertise-host, or give the user `default` a password",
-        host_name(&host)
-    );
-    Err(Refusal::new(StatusCode::FORBIDDEN, "host_not_allowed", message))
-}
-
-/// Whether `host` is an IP address, a name that resolvers keep on the machine, or the name that the operator has chosen.
-fn is_own_name(host: &str, advertised: &str) -> bool {
-    let name = host_name(host);
-    let is_local = name == "localhost" || name.ends_with(".localhost");
-    is_local || name.parse::<IpAddr>().is_ok() || name == host_name(advertised)
-}
-
-/// `HOST[:PORT]` without the port, brackets and a final dot, in lower case.
-fn host_name(host: &str) -> String {
-    let is_port = |(_, port): &(&str, &str)| port.bytes().all(|byte| byte.is_ascii_digit());
-    let name = host.rsplit_once(':').filter(is_port).map_or(host, |(name, _)| name);
-    name.trim_start_matches('[').trim_end_matches([']', '.']).to_ascii_lowercase()
+    let refusal = web_pages::foreign_host(headers, &service.settings().advertise.http);
+    refusal.map_or(Ok(()), |why| Err(Failure::host_not_allowed(why).into()))
 }
 
 /// The decoded parameters of a query, in which `+` is a space. Unknown and repeated ones are refused, so that a misspelt one is not ignored.
@@ -195,30 +163,4 @@ pub(super) fn json(value: &impl Serialize) -> Response {
 /// The same for text that is JSON already.
 pub(super) fn json_text(text: String) -> Response {
     ([(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")], text).into_response()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_own_name;
-
-    #[test]
-    fn only_names_that_no_stranger_controls_are_own() {
-        let is_own = |host| is_own_name(host, "db1.example:8001");
-        for host in [
-            "localhost",
-            "LocalHost.:8001",
-            "a.localhost:1",
-            "127.0.0.1:8001",
-            "[::1]",
-            "[::1]:8",
-            "DB1.example",
-        ] {
-            assert!(is_own(host), "{host}");
-        }
-        for host in
-            ["", "example.org", "localhost.example.org:8001", "127.0.0.1.example.org", "notlocalhost", "db1"]
-        {
-            assert!(!is_own(host), "{host}");
-        }
-    }
 }

@@ -22,6 +22,7 @@ mod reports;
 mod routes;
 mod stall;
 mod tls;
+mod web_pages;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -12,11 +12,18 @@ use bytes::Bytes;
 pub(super) fn split(line: Bytes) -> Result<Args, WireError> {
     let quoted = line.iter().any(|byte| matches!(byte, b'"' | b'\''));
     let args = if quoted { split_quoted(&line)? } else { split_plain(line) };
-    match args.get(0) {
-        Some(first) if first.eq_ignore_ascii_case(b"post") || first.eq_ignore_ascii_case(b"host:") => {
-            Err(WireError::close("ERR Protocol error: this is not an HTTP port"))
-        }
-        _ => Ok(args),
+    if is_http(&args) {
+        return Err(WireError::close("ERR Protocol error: this is not an HTTP port"));
+    }
+    Ok(args)
+}
+
+/// A page that has pointed its own name at this server chooses the method, so `DEL /key HTTP/1.1` must not run either.
+fn is_http(args: &Args) -> bool {
+    match [0, 1, 2, 3].map(|at| args.get(at)) {
+        [_, Some([b'/', ..]), Some(b"HTTP/1.0" | b"HTTP/1.1"), None] => true,
+        [Some(first), ..] => first.eq_ignore_ascii_case(b"post") || first.eq_ignore_ascii_case(b"host:"),
+        _ => false,
     }
 }
 

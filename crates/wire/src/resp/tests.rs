@@ -97,6 +97,7 @@ fn protocol_errors_are_those_of_redis_whatever_the_split() {
         (b"\"a\"b\r\n", "unbalanced quotes in request"),
         (b"'a\r\n", "unbalanced quotes in request"),
         (b"POST / HTTP/1.1\r\n", "this is not an HTTP port"),
+        (b"DEL /key HTTP/1.1\r\n", "this is not an HTTP port"),
         (b"Host: localhost:7001\r\n", "this is not an HTTP port"),
     ];
     for (input, text) in cases {

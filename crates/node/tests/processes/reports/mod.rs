@@ -7,6 +7,7 @@ mod description;
 mod schema;
 mod states;
 mod weakenings;
+mod web_pages;
 
 use crate::harness::TestCluster;
 use base64::{Engine, engine::general_purpose::STANDARD};

@@ -77,6 +77,10 @@ impl Failure {
         Failure::rejected(StatusCode::FORBIDDEN, "forbidden", message)
     }
 
+    pub(in crate::http) fn host_not_allowed(message: String) -> Failure {
+        Failure::rejected(StatusCode::FORBIDDEN, "host_not_allowed", message)
+    }
+
     pub(super) fn too_many_logins() -> Failure {
         let message = "too many failed logins from this address: the password was not checked";
         let failure = Failure::rejected(StatusCode::TOO_MANY_REQUESTS, "too_many_logins", message);

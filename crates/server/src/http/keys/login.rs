@@ -3,7 +3,7 @@
 //! Every request logs in anew, so a changed or removed user counts at once, also on a connection that is kept alive.
 
 use super::{CONTEXT, Failure, Form, KeyService, Target, Verb};
-use crate::http::{LoginRefusal, connection::ConnectionState, tls::CertificateName};
+use crate::http::{LoginRefusal, connection::ConnectionState, tls::CertificateName, web_pages};
 use axum::http::{HeaderMap, header, request::Parts};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_policy::{ClusterPolicy, DEFAULT_USER, Denial, User};
@@ -29,6 +29,16 @@ struct Authorization {
     /// `None` for `Bearer` and for an empty name.
     name: Option<Vec<u8>>,
     password: Vec<u8>,
+}
+
+/// Whether a client at this address is `default` without a password.
+pub(in crate::http) fn is_open(keys: &dyn KeyService, address: SocketAddr) -> bool {
+    keys.log_in_without_password(&keys.known_policy().users, None, address).is_some()
+}
+
+/// Whether anybody at this address could log in as the user.
+pub(in crate::http) fn needs_no_password(keys: &dyn KeyService, user: &User, address: SocketAddr) -> bool {
+    if user.name() == DEFAULT_USER { is_open(keys, address) } else { user.is_nopass(None) }
 }
 
 impl Login {
@@ -77,6 +87,16 @@ impl Login {
 
     pub(in crate::http) fn into_user(self) -> Arc<User> {
         self.user
+    }
+
+    /// Refuses a stranger's web page unless it knows a password. Other programs may use any name for the server.
+    pub(super) fn check_browser(&self, keys: &dyn KeyService, headers: &HeaderMap) -> Result<(), Failure> {
+        if !web_pages::is_from_browser(headers) || !needs_no_password(keys, &self.user, self.address) {
+            return Ok(());
+        }
+        let refusal = web_pages::foreign_host(headers, &keys.settings().advertise.http)
+            .or_else(|| web_pages::foreign_page(headers));
+        refusal.map_or(Ok(()), |why| Err(Failure::host_not_allowed(why)))
     }
 
     /// Whether the policy may have changed since the login.

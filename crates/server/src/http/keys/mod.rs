@@ -48,7 +48,7 @@ use clockwise_core::{
 use clockwise_wire::context;
 pub(super) use failure::Failure;
 use input::RequestBody;
-pub(super) use login::Login;
+pub(super) use login::{Login, is_open, needs_no_password};
 pub(super) use paged::complete;
 use std::{sync::Arc, time::Duration};
 pub(super) use target::decode;
@@ -90,6 +90,7 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
     let keys = served.keys().map_err(Failure::not_ready)?;
     let state = head.extensions.get::<Arc<ConnectionState>>().expect("every connection adds its own");
     let login = Login::of(keys, head, state).await?;
+    login.check_browser(keys, &head.headers)?;
     if !state.become_client(keys) {
         return Err(Failure::too_many_clients());
     }
