@@ -5,6 +5,7 @@
 
 mod facts;
 mod follow;
+mod moves;
 mod plan;
 mod possible;
 mod progress;
@@ -19,7 +20,8 @@ mod warnings;
 mod tests;
 
 pub use follow::follow;
-pub use plan::{ChangePlan, Move, Share, plan};
+pub use moves::Move;
+pub use plan::{ChangePlan, Share, plan};
 pub use progress::{ChangeProgress, MemberProgress, Obstacle};
 pub use recover::{Recovery, slot_ranges};
 pub use request::{ChangeRequest, WAITING};

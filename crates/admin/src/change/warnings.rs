@@ -2,7 +2,7 @@
 
 use super::{
     facts::ClusterFacts,
-    plan::{Move, received},
+    moves::{Move, received},
 };
 use crate::{
     amounts::size,

@@ -2,8 +2,9 @@
 
 use super::{
     orders::Orders,
-    plan::{DevPlan, ServerSpec, command_name, quoted},
-    process::{Ended, POLL, STOP_TIMEOUT, ServerProcess, find},
+    plan::DevPlan,
+    process::{Ended, POLL, STOP_TIMEOUT, ServerProcess, ServerSpec, find},
+    shell::{command_name, quoted},
 };
 use crate::out::CommandResult;
 use clockwise::{folder, stderr};

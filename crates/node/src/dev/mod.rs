@@ -12,7 +12,9 @@ mod place;
 mod plan;
 mod process;
 mod refill;
+mod scaling;
 mod shape;
+mod shell;
 mod watch;
 mod welcome;
 

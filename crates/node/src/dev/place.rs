@@ -3,8 +3,8 @@
 //! A lock keeps two `dev` processes from using the same folder. Only the servers write to their own folders.
 
 use super::{
-    plan::quoted,
     shape::{Shape, ShapeFlags},
+    shell::quoted,
 };
 use clockwise_admin::hex::hex;
 use std::{

@@ -4,7 +4,7 @@ use super::{
     Dev,
     certificates::Certificates,
     place::DevFolder,
-    process::find,
+    process::{ServerSpec, find},
     shape::{SERVERS, Shape},
 };
 use clap::{Args, ValueEnum};
@@ -21,21 +21,6 @@ use std::{
     os::unix::ffi::OsStrExt,
     path::{Path, PathBuf},
 };
-
-/// One server.
-#[derive(Clone, Debug)]
-pub(super) struct ServerSpec {
-    /// The server's number, from 1.
-    pub(super) number: u16,
-    /// Its sockets.
-    pub(super) listen: Listen,
-    /// Its data folder.
-    pub(super) folder: PathBuf,
-    /// Where its log goes.
-    pub(super) log: PathBuf,
-    /// The arguments of `clockwise`.
-    pub(super) flags: Vec<OsString>,
-}
 
 /// The whole cluster.
 #[derive(Debug)]
@@ -247,25 +232,6 @@ fn value_of(words: &[OsString], flag: &str) -> Option<PathBuf> {
     })
 }
 
-/// How to call this binary from any folder: by its name if `PATH` leads to it, otherwise by its path.
-pub(super) fn command_name(program: &Path) -> String {
-    let name = program.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    let search = std::env::var_os("PATH").unwrap_or_default();
-    if std::env::split_paths(&search).any(|folder| folder.join(&name) == program) {
-        return name;
-    }
-    quoted(&program.to_string_lossy())
-}
-
-/// Quotes a word for a shell if that is necessary.
-pub(super) fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_alphanumeric() || "_@%+=:,./-".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', "'\\''"))
-}
-
 /// Environment variables that `dev` does not pass on, because they differ between servers or `dev` sets them itself.
 const NOT_PASSED_ON: [&str; 11] = [
     "CLOCKWISE_CONFIG",
@@ -306,11 +272,4 @@ fn listen(shape: Shape, at: u16) -> Option<Listen> {
         Some(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
     };
     Some(Listen { peer: socket(2_000)?, cluster: socket(0)?, plain: socket(-1_000)?, http: socket(1_000)? })
-}
-
-#[test]
-fn words_reach_a_shell_as_they_are() {
-    assert_eq!(quoted("/a/b-c_1.2"), "/a/b-c_1.2");
-    assert_eq!(quoted("$HOME (it's)"), "'$HOME (it'\\''s)'");
-    assert_eq!(quoted(""), "''");
 }

@@ -1,19 +1,34 @@
 //! One server process, started here or found running.
 
-use super::plan::ServerSpec;
-use clockwise::stderr;
+use clockwise::{settings::Listen, stderr};
 use clockwise_admin::{Credentials, client::Client};
 use clockwise_wire::resp::Reply;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::{
+    ffi::OsString,
     fs::{File, OpenOptions},
     io::{self, BufRead, BufReader, Read, Seek, SeekFrom},
     os::unix::process::CommandExt,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     thread,
     time::{Duration, Instant},
 };
+
+/// One server.
+#[derive(Clone, Debug)]
+pub(super) struct ServerSpec {
+    /// The server's number, from 1.
+    pub(super) number: u16,
+    /// Its sockets.
+    pub(super) listen: Listen,
+    /// Its data folder.
+    pub(super) folder: PathBuf,
+    /// Where its log goes.
+    pub(super) log: PathBuf,
+    /// The arguments of `clockwise`.
+    pub(super) flags: Vec<OsString>,
+}
 
 /// A server that takes longer to stop is killed.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,8 +2,7 @@
 
 use super::{
     cluster::{DevCluster, address, connect},
-    plan::ServerSpec,
-    process::ServerProcess,
+    process::{ServerProcess, ServerSpec},
 };
 use crate::{out::CommandResult, rejoining::prepare_folder};
 use clockwise::{folder, stderr};

@@ -2,7 +2,8 @@
 
 use super::{
     certificates::Certificates,
-    plan::{DevPlan, command_name, quoted},
+    plan::DevPlan,
+    shell::{command_name, quoted},
 };
 use clockwise::settings::Listen;
 use std::time::Duration;

@@ -7,6 +7,7 @@ mod code;
 mod dependencies;
 mod documents;
 mod exceptions;
+mod imports;
 mod licences;
 mod links;
 mod modules;

@@ -1,27 +1,45 @@
-//! Checks that the top-level modules of every crate form layers: there are no circular imports.
+//! Checks that the children of every folder of a crate form layers: there are no circular imports.
 
 use crate::{
-    code::code,
+    imports::{Import, Segments, imports, module_of},
     repository::{Finding, Repository},
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The top-level modules of a crate, each a file or a folder, with the modules that they import.
-type Graph = BTreeMap<String, BTreeSet<String>>;
+/// The children of one folder, each a file or a folder, with the siblings that they import and a place where they do.
+type Graph = BTreeMap<String, BTreeMap<String, String>>;
 
-/// Finds modules that import each other.
+/// Finds siblings that import each other. A finding names their folder, and the imports of their shortest circle.
 pub fn circles(repository: &Repository) -> Vec<Finding> {
     let mut findings = Vec::new();
     for name in repository.crates() {
-        let graph = graph(repository, name);
-        for module in graph.keys().filter(|module| reached(&graph, module).contains(*module)) {
-            let in_circle = |other: &String| other != module && reached(&graph, other).contains(module);
-            let others: Vec<String> = reached(&graph, module).into_iter().filter(in_circle).collect();
-            let what = format!("{module} is in a circle of imports with {}", others.join(", "));
-            findings.push(Finding { path: format!("crates/{name}/src/{module}"), line: 0, what });
+        for (folder, graph) in graphs(repository, name) {
+            let path = [vec![format!("crates/{name}/src")], folder].concat().join("/");
+            findings.extend(describe_circles(&graph).into_iter().map(|what| Finding {
+                path: path.clone(),
+                line: 0,
+                what,
+            }));
         }
     }
     findings
+}
+
+/// A text for each group of modules that all reach each other.
+fn describe_circles(graph: &Graph) -> Vec<String> {
+    let routes: BTreeMap<_, _> =
+        graph.keys().map(|module| (module.as_str(), routes(graph, module))).collect();
+    let group_of = |module: &str| -> Vec<&str> {
+        let is_mutual =
+            |other: &&str| routes[module].contains_key(other) && routes[other].contains_key(module);
+        routes.keys().copied().filter(is_mutual).collect()
+    };
+    let groups: BTreeSet<_> = routes.keys().copied().map(group_of).collect();
+    let describe = |group: Vec<&str>| {
+        let shortest = group.iter().map(|module| &routes[module][module]).min_by_key(|route| route.len())?;
+        Some(format!("{} import each other in a circle: {}", group.join(", "), shortest.join("; ")))
+    };
+    groups.into_iter().filter_map(describe).collect()
 }
 
 /// The table in the documentation of `server` lists its modules from the bottom up. Finds modules that the table lacks,
@@ -32,95 +50,50 @@ pub fn layers(repository: &Repository) -> Vec<Finding> {
     let rows: Vec<Vec<&str>> = first_cells.map(|cell| cell.split('`').skip(1).step_by(2).collect()).collect();
     let row_of = |module: &str| rows.iter().position(|row| row.contains(&module));
     let mut findings = Vec::new();
-    for (module, imports) in graph(repository, "server") {
+    let mut graph = graphs(repository, "server").remove(&Vec::new()).unwrap_or_default();
+    let files =
+        repository.crate_sources("server/").filter_map(|(path, _)| path.strip_prefix("crates/server/src/"));
+    for module in BTreeSet::from_iter(files.filter_map(|file| module_of(file).into_iter().next())) {
+        let imports = graph.remove(&module).unwrap_or_default();
         let finding = |what| Finding { path: format!("crates/server/src/{module}"), line: 0, what };
         let Some(row) = row_of(&module) else {
             findings.push(finding("is not in the table of lib.rs".to_owned()));
             continue;
         };
-        let above = imports.iter().filter(|import| row_of(import).is_some_and(|other| other > row));
-        findings.extend(above.map(|import| finding(format!("imports {import}, which is above it"))));
+        let above = imports.iter().filter(|(import, _)| row_of(import).is_some_and(|other| other > row));
+        findings.extend(
+            above.map(|(import, place)| finding(format!("imports {import}, which is above it: {place}"))),
+        );
     }
     findings
 }
 
-fn graph(repository: &Repository, name: &str) -> Graph {
-    let folder = format!("crates/{name}/src/");
-    let exported = exported(repository.files.get(&format!("{folder}lib.rs")).map_or("", String::as_str));
-    let mut graph = Graph::new();
-    for (path, text) in repository.crate_sources(&format!("{name}/")) {
-        let path = path.strip_prefix(&folder).unwrap_or(path);
-        let module = path.split(['/', '.']).next().unwrap_or_default();
-        if module == "lib" || module == "main" {
-            continue;
-        }
-        // Enough `super::` reach the root of the crate too.
-        let depth = path.trim_end_matches("/mod.rs").split('/').count();
-        let code = code(text).replace(&"super::".repeat(depth), "crate::");
-        let homes = imports(&code).into_iter().map(|name| exported.get(&name).cloned().unwrap_or(name));
-        graph.entry(module.to_owned()).or_default().extend(homes.filter(|home| home != module));
-    }
-    graph
-}
-
-/// The names that the root of a crate takes from its modules, each with its module.
-fn exported(root: &str) -> BTreeMap<String, String> {
-    let root = code(root);
-    let is_module = |name: &str| root.contains(&format!("mod {name};"));
-    let mut exported = BTreeMap::new();
-    for path in root.split("use ").skip(1).filter_map(|rest| rest.split(';').next()) {
-        let mut names =
-            path.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|name| *name != "crate");
-        if let Some(module) = names.find(|name| !name.is_empty()).filter(|name| is_module(name)) {
-            exported.extend(names.filter(|name| !is_module(name)).map(|name| (name.into(), module.into())));
+/// The graph of each folder. What a folder's own `mod.rs` declares or uses belongs to none of its children.
+fn graphs(repository: &Repository, name: &str) -> BTreeMap<Segments, Graph> {
+    let mut graphs: BTreeMap<Segments, Graph> = BTreeMap::new();
+    for Import { from, to, place } in imports(repository, name) {
+        if let Some(fork) = from.iter().zip(&to).position(|(from, to)| from != to) {
+            let graph = graphs.entry(from[..fork].to_vec()).or_default();
+            graph.entry(from[fork].clone()).or_default().entry(to[fork].clone()).or_insert(place);
         }
     }
-    exported
+    graphs
 }
 
-/// The modules that the code names after `crate::`, alone or as the first part of each item of a list.
-fn imports(code: &str) -> Vec<String> {
-    let mut names = Vec::new();
-    for rest in code.split("crate::").skip(1) {
-        let Some(list) = rest.strip_prefix('{') else {
-            names.push(word(rest));
-            continue;
-        };
-        let (mut depth, mut starts) = (0, true);
-        for (at, character) in list.char_indices() {
-            match character {
-                '{' => depth += 1,
-                '}' if depth == 0 => break,
-                '}' => depth -= 1,
-                ',' if depth == 0 => starts = true,
-                _ if starts && !character.is_whitespace() => {
-                    names.push(word(&list[at..]));
-                    starts = false;
-                }
-                _ => {}
-            }
+/// All modules that a module imports, directly and indirectly, each with the shortest chain of imports that leads there.
+fn routes<'a>(graph: &'a Graph, from: &'a str) -> BTreeMap<&'a str, Vec<&'a str>> {
+    let mut routes = BTreeMap::new();
+    let mut open = VecDeque::from([(from, Vec::new())]);
+    while let Some((module, route)) = open.pop_front() {
+        for (import, place) in graph.get(module).into_iter().flatten() {
+            routes.entry(import.as_str()).or_insert_with(|| {
+                let longer = [&route[..], &[place.as_str()]].concat();
+                open.push_back((import, longer.clone()));
+                longer
+            });
         }
     }
-    names
-}
-
-/// The identifier at the beginning of a text.
-pub fn word(text: &str) -> String {
-    text.chars().take_while(|character| character.is_alphanumeric() || *character == '_').collect()
-}
-
-/// All modules that a module imports, directly and indirectly.
-fn reached(graph: &Graph, from: &str) -> BTreeSet<String> {
-    let mut reached = BTreeSet::new();
-    let mut open = vec![from.to_owned()];
-    while let Some(module) = open.pop() {
-        for import in graph.get(&module).into_iter().flatten() {
-            if reached.insert(import.clone()) {
-                open.push(import.clone());
-            }
-        }
-    }
-    reached
+    routes
 }
 
 #[cfg(test)]
@@ -135,7 +108,11 @@ mod tests {
         let line = ("crates/core/src/c/deep.rs", "use super::Other;\n");
         assert!(found(circles, &[a, b, line]).is_empty());
         let back = ("crates/core/src/c/deep.rs", "use crate::a;\n");
-        assert_eq!(found(circles, &[a, b, back]).len(), 3);
+        let text = "a, b, c import each other in a circle: a/mod.rs:2 uses crate::b::X; b.rs:2 uses crate::c::Z; \
+                    c/deep.rs:1 uses crate::a";
+        let files = [a, b, back].map(|(path, text)| (path.to_owned(), text.to_owned())).into();
+        let finding = Finding { path: "crates/core/src".to_owned(), line: 0, what: text.to_owned() };
+        assert_eq!(circles(&Repository { files }), [finding]);
     }
 
     #[test]
@@ -143,7 +120,41 @@ mod tests {
         let root = ("crates/store/src/lib.rs", "mod a;\nmod b;\npub use a::{Other, Thing};\n");
         let a = ("crates/store/src/a/deep.rs", "use super::super::b::Part;\n");
         assert!(found(circles, &[root, a, ("crates/store/src/b.rs", "use std::fmt;\n")]).is_empty());
-        assert_eq!(found(circles, &[root, a, ("crates/store/src/b.rs", "use crate::Thing;\n")]).len(), 2);
+        assert_eq!(found(circles, &[root, a, ("crates/store/src/b.rs", "use crate::Thing;\n")]).len(), 1);
+    }
+
+    #[test]
+    fn circles_are_seen_in_nested_folders() {
+        let with = |text| {
+            let files = [
+                ("crates/core/src/lib.rs", "pub use x::y::Thing as Exported;"),
+                (
+                    "crates/core/src/x/y/mod.rs",
+                    "pub use self::a::Thing;\nuse {a::Private, time::time};\nstruct Own;",
+                ),
+                ("crates/core/src/x/y/a/deep.rs", "use super::super::b::Part;"),
+                ("crates/core/src/x/y/b.rs", text),
+            ];
+            found(circles, &files)
+        };
+        for text in [
+            "use super::a::Thing;",
+            "use super::{c::{A, B,}, Thing,};",
+            "use super::Private;",
+            "use crate::Exported;",
+            "fn f() { crate::x::y::a::make::<u8>() }",
+            "use crate::x::{self as top};\nfn f(_: top::y::Thing) {}",
+        ] {
+            assert_eq!(with(text), [("crates/core/src/x/y".to_owned(), 0)], "{text}");
+        }
+        for text in [
+            "use super::{Own, time};",
+            "use other::a::Thing;",
+            "pub(in crate::x::y) fn f(a: u8) {} // super::a",
+            "#[cfg(test)]\nmod tests {\n use crate::Exported;\n}\n",
+        ] {
+            assert_eq!(with(text), [], "{text}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 use super::{
     IDENTITY, LAYOUT, LAYOUT_RECORDS, VOTE, WITNESS,
     contents::{CONTENTS, DataSummary},
+    error::unread,
     format, layout_record, policy,
 };
 use clockwise_core::{
@@ -19,7 +20,6 @@ use clockwise_store::{
     check::{CheckReport, What},
     meta,
 };
-use std::io;
 
 /// The result of a check.
 pub struct Checked {
@@ -142,8 +142,4 @@ fn record<T, E>(
         }
         Err(MetaError::Io(error)) => Err(unread(name, &error)),
     }
-}
-
-pub(super) fn unread(name: &str, error: &io::Error) -> String {
-    format!("{name} cannot be read: {error}")
 }

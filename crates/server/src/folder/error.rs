@@ -124,3 +124,7 @@ fn advice(error: &io::Error) -> &'static str {
 }
 
 impl std::error::Error for BootError {}
+
+pub(super) fn unread(name: &str, error: &io::Error) -> String {
+    format!("{name} cannot be read: {error}")
+}

@@ -84,7 +84,7 @@ pub(super) fn read(disk: &dyn Disk) -> Result<Format, String> {
         Err(MetaError::Damaged) => {
             Err("its record `format` is damaged: nothing says what the rest is".to_owned())
         }
-        Err(MetaError::Io(error)) => Err(super::check::unread(FORMAT, &error)),
+        Err(MetaError::Io(error)) => Err(super::error::unread(FORMAT, &error)),
     }
 }
 

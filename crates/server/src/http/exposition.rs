@@ -13,7 +13,7 @@ pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; cha
 
 /// One number, or one histogram.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Value {
+pub enum SampleValue {
     /// Only grows; its name gets the suffix `_total`.
     Counter(u64),
     /// Time that only grows, in seconds; its name gets `_total` as well.
@@ -36,7 +36,7 @@ pub struct Sample {
     /// Names and values.
     pub labels: Vec<(&'static str, String)>,
     /// The value.
-    pub value: Value,
+    pub value: SampleValue,
 }
 
 /// All values of one name. They are of one type; a family without values is not written.
@@ -54,7 +54,7 @@ pub struct Family {
 
 impl Sample {
     /// A value with these labels.
-    pub fn new<const LABELS: usize>(labels: [(&'static str, &str); LABELS], value: Value) -> Sample {
+    pub fn new<const LABELS: usize>(labels: [(&'static str, &str); LABELS], value: SampleValue) -> Sample {
         Sample { labels: labels.map(|(label, of)| (label, of.to_owned())).to_vec(), value }
     }
 }
@@ -66,7 +66,7 @@ impl Family {
     }
 
     /// A family of one value without labels.
-    pub fn one(name: &'static str, help: &'static str, value: Value) -> Family {
+    pub fn one(name: &'static str, help: &'static str, value: SampleValue) -> Family {
         Family::new(name, help, [Sample::new([], value)])
     }
 
@@ -99,9 +99,9 @@ impl Collector for Snapshot {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         for family in &self.0 {
             let kind = match family.samples.first().map(|sample| &sample.value) {
-                Some(Value::Counter(_) | Value::Seconds(_)) => MetricType::Counter,
-                Some(Value::Gauge(_)) => MetricType::Gauge,
-                Some(Value::Histogram { .. }) => MetricType::Histogram,
+                Some(SampleValue::Counter(_) | SampleValue::Seconds(_)) => MetricType::Counter,
+                Some(SampleValue::Gauge(_)) => MetricType::Gauge,
+                Some(SampleValue::Histogram { .. }) => MetricType::Histogram,
                 None => continue,
             };
             let unit = family.unit.map(|unit| Unit::Other(unit.to_owned()));
@@ -118,12 +118,12 @@ impl Collector for Snapshot {
     }
 }
 
-fn write_value(metric: &mut MetricEncoder<'_>, value: &Value) -> Result<(), fmt::Error> {
+fn write_value(metric: &mut MetricEncoder<'_>, value: &SampleValue) -> Result<(), fmt::Error> {
     match value {
-        Value::Counter(count) => metric.encode_counter::<NoLabelSet, _, u64>(count, None),
-        Value::Seconds(time) => metric.encode_counter::<NoLabelSet, _, f64>(time, None),
-        Value::Gauge(now) => metric.encode_gauge(now),
-        Value::Histogram { sum, buckets } => {
+        SampleValue::Counter(count) => metric.encode_counter::<NoLabelSet, _, u64>(count, None),
+        SampleValue::Seconds(time) => metric.encode_counter::<NoLabelSet, _, f64>(time, None),
+        SampleValue::Gauge(now) => metric.encode_gauge(now),
+        SampleValue::Histogram { sum, buckets } => {
             let count = buckets.iter().map(|(_, count)| count).sum();
             metric.encode_histogram::<NoLabelSet>(*sum, count, buckets, None)
         }

@@ -1,11 +1,11 @@
 //! The metrics of encryption between servers, and of the cluster secrets.
 
-use super::{Family, Sample, Value};
+use super::{Family, Sample, SampleValue};
 use clockwise_admin::view::StatusView;
 
 pub(super) fn families(status: &StatusView) -> Vec<Family> {
     let Some(view) = &status.encryption else { return Vec::new() };
-    let gauge = |value: u64| Value::Gauge(value as f64);
+    let gauge = |value: u64| SampleValue::Gauge(value as f64);
     let (encrypted, plain) = view.totals();
     let links = [("tls", encrypted), ("none", plain)];
     let links = links.map(|(encryption, count)| Sample::new([("encryption", encryption)], gauge(count)));

@@ -1,6 +1,6 @@
 //! The metrics of a server, as families of samples.
 
-use super::{Family, Sample, Value};
+use super::{Family, Sample, SampleValue};
 use crate::{
     folder::last_backup,
     process,
@@ -23,7 +23,7 @@ pub(crate) fn families(
     scaling: &ScaleView,
     data_dir: &Path,
 ) -> Vec<Family> {
-    let backup = Value::Gauge(last_backup::time(data_dir).unwrap_or_default().as_secs_f64());
+    let backup = SampleValue::Gauge(last_backup::time(data_dir).unwrap_or_default().as_secs_f64());
     let backup_help = "When the last good backup was made, since 1970; 0 if none was";
     let mut families = server(&status.metrics);
     families.extend(health(status, change));
@@ -43,30 +43,31 @@ macro_rules! singles {
 }
 
 fn counter(name: &'static str, help: &'static str, count: u64) -> Family {
-    Family::one(name, help, Value::Counter(count))
+    Family::one(name, help, SampleValue::Counter(count))
 }
 
 fn gauge(name: &'static str, help: &'static str, value: u64) -> Family {
-    Family::one(name, help, Value::Gauge(value as f64))
+    Family::one(name, help, SampleValue::Gauge(value as f64))
 }
 
 fn duration(name: &'static str, help: &'static str, ms: u64) -> Family {
     Family::one(name, help, seconds(ms)).in_unit("seconds")
 }
 
-fn seconds(ms: u64) -> Value {
-    Value::Gauge(ms as f64 / 1e3)
+fn seconds(ms: u64) -> SampleValue {
+    SampleValue::Gauge(ms as f64 / 1e3)
 }
 
 fn sample<const LABELS: usize>(labels: [(&'static str, &str); LABELS], value: u64) -> Sample {
-    Sample::new(labels, Value::Gauge(value as f64))
+    Sample::new(labels, SampleValue::Gauge(value as f64))
 }
 
 fn policy(status: &StatusView) -> [Family; 4] {
     let counts = status.policy;
     let edits =
         [("done", counts.edits_done), ("rejected", counts.edits_rejected), ("unknown", counts.edits_unknown)];
-    let edits = edits.map(|(outcome, count)| Sample::new([("outcome", outcome)], Value::Counter(count)));
+    let edits =
+        edits.map(|(outcome, count)| Sample::new([("outcome", outcome)], SampleValue::Counter(count)));
     [
         gauge(
             "policy_version",
@@ -90,15 +91,15 @@ fn policy(status: &StatusView) -> [Family; 4] {
 fn server(numbers: &MetricsSnapshot) -> Vec<Family> {
     let outcomes = numbers.commands.iter().flat_map(|of| {
         [("done", of.done), ("rejected", of.rejected), ("unknown", of.unknown)].map(|(outcome, count)| {
-            Sample::new([("command", &of.command), ("outcome", outcome)], Value::Counter(count))
+            Sample::new([("command", &of.command), ("outcome", outcome)], SampleValue::Counter(count))
         })
     });
     let slow_path = numbers.slow_path.iter().map(|&(layer, reason, count)| {
-        Sample::new([("layer", layer), ("reason", reason)], Value::Counter(count))
+        Sample::new([("layer", layer), ("reason", reason)], SampleValue::Counter(count))
     });
     let ages = numbers.heartbeat_ages.iter();
     let ages = ages.map(|(member, age_ms)| Sample::new([("member", member)], seconds(*age_ms)));
-    let level = |value| Value::Gauge(value as f64);
+    let level = |value| SampleValue::Gauge(value as f64);
     let mut families = vec![
         Family::new("commands", "Commands of clients by outcome", outcomes),
         Family::new("slow_path", "Requests that did not take the fast path, by layer and reason", slow_path),
@@ -128,7 +129,7 @@ fn server(numbers: &MetricsSnapshot) -> Vec<Family> {
             "Upper bound for the age of the oldest write that an owner lacks, as far as this server knows",
             numbers.oldest_unreplicated_ms,
         ),
-        labelled("events", "Events of replication, by name", "event", &numbers.events, Value::Counter),
+        labelled("events", "Events of replication, by name", "event", &numbers.events, SampleValue::Counter),
         labelled("recovery", "What recovery found at the start, by name", "number", &numbers.recovery, level),
     ];
     families.extend(audit(&numbers.audit));
@@ -140,7 +141,7 @@ fn audit(counts: &AuditCounts) -> [Family; 2] {
     let by = |label, counts: &[(&str, u64)]| {
         counts
             .iter()
-            .map(|&(name, count)| Sample::new([(label, name)], Value::Counter(count)))
+            .map(|&(name, count)| Sample::new([(label, name)], SampleValue::Counter(count)))
             .collect::<Vec<_>>()
     };
     let denied = [
@@ -162,7 +163,7 @@ fn audit(counts: &AuditCounts) -> [Family; 2] {
 }
 
 fn tls(view: &TlsView) -> Vec<Family> {
-    let expiry = Sample::new([("serial", &view.serial)], Value::Gauge(view.expires_s as f64));
+    let expiry = Sample::new([("serial", &view.serial)], SampleValue::Gauge(view.expires_s as f64));
     let expiry = Family::new(
         "tls_certificate_expiry_timestamp",
         "When the certificate in use expires, since 1970",
@@ -184,7 +185,7 @@ fn labelled(
     help: &'static str,
     label: &'static str,
     numbers: &Numbers,
-    value: fn(u64) -> Value,
+    value: fn(u64) -> SampleValue,
 ) -> Family {
     Family::new(name, help, numbers.iter().map(|(of, number)| Sample::new([(label, of)], value(number))))
 }
@@ -194,7 +195,7 @@ fn latency(name: &'static str, help: &'static str, histogram: &HistogramSnapshot
     let last = HistogramSnapshot::BUCKETS - 1;
     let bound = |at: usize| if at == last { f64::INFINITY } else { (1u64 << at) as f64 / 1e6 };
     let buckets = histogram.buckets.iter().enumerate().map(|(at, count)| (bound(at), *count)).collect();
-    Family::one(name, help, Value::Histogram { sum: histogram.sum_us as f64 / 1e6, buckets })
+    Family::one(name, help, SampleValue::Histogram { sum: histogram.sum_us as f64 / 1e6, buckets })
         .in_unit("seconds")
 }
 
@@ -229,12 +230,12 @@ fn shards(numbers: &MetricsSnapshot) -> Vec<Family> {
     metrics.chain(parts).collect()
 }
 
-fn convert(metric: &Metric, value: u64) -> Value {
+fn convert(metric: &Metric, value: u64) -> SampleValue {
     match (metric.counts, metric.unit) {
-        (true, Some("seconds")) => Value::Seconds(value as f64 / 1e3),
-        (true, _) => Value::Counter(value),
-        (false, Some("seconds")) => Value::Gauge(value as f64 / 1e3),
-        (false, _) => Value::Gauge(value as f64),
+        (true, Some("seconds")) => SampleValue::Seconds(value as f64 / 1e3),
+        (true, _) => SampleValue::Counter(value),
+        (false, Some("seconds")) => SampleValue::Gauge(value as f64 / 1e3),
+        (false, _) => SampleValue::Gauge(value as f64),
     }
 }
 
@@ -277,7 +278,7 @@ fn members(status: &StatusView) -> Vec<Family> {
 fn clocks(status: &StatusView) -> [Family; 2] {
     let is = |state| sample([("state", state)], u64::from(status.clock.state == state));
     let off = status.members.iter().filter_map(|it| {
-        Some(Sample::new([("member", &it.member)], Value::Gauge(it.clock_off_ms? as f64 / 1e3)))
+        Some(Sample::new([("member", &it.member)], SampleValue::Gauge(it.clock_off_ms? as f64 / 1e3)))
     });
     let off_help = "How far the clock of a member's machine is ahead of the time that this server uses";
     [
@@ -321,7 +322,7 @@ fn autoscale(scaling: &ScaleView) -> Vec<Family> {
         return Vec::new();
     }
     let load = |ScaleLoad { dc, resource, permille }: &ScaleLoad| {
-        Sample::new([("dc", dc), ("resource", resource)], Value::Gauge(f64::from(*permille) / 1e3))
+        Sample::new([("dc", dc), ("resource", resource)], SampleValue::Gauge(f64::from(*permille) / 1e3))
     };
     let load_help = "Load of a data centre that is expected within a minute; 1 is the target";
     let mut families =
@@ -343,16 +344,28 @@ fn autoscale(scaling: &ScaleView) -> Vec<Family> {
 fn process_families(uptime_ms: u64) -> Vec<Family> {
     let (memory, cpu) = (process::memory(), process::cpu());
     let started_s = (clock::wall_ms().saturating_sub(uptime_ms)) as f64 / 1_000.0;
-    let version = Sample::new([("version", env!("CARGO_PKG_VERSION"))], Value::Gauge(1.0));
+    let version = Sample::new([("version", env!("CARGO_PKG_VERSION"))], SampleValue::Gauge(1.0));
     vec![
         Family::new("build_info", "1, with the version of this program", [version]),
-        Family::one("process_resident_memory", "Memory of the process", Value::Gauge(memory.resident as f64))
-            .in_unit("bytes"),
-        Family::one("process_cpu", "CPU time of the process", Value::Seconds(cpu.user + cpu.system))
+        Family::one(
+            "process_resident_memory",
+            "Memory of the process",
+            SampleValue::Gauge(memory.resident as f64),
+        )
+        .in_unit("bytes"),
+        Family::one("process_cpu", "CPU time of the process", SampleValue::Seconds(cpu.user + cpu.system))
             .in_unit("seconds"),
-        Family::one("process_start_time", "When the process started, since 1970", Value::Gauge(started_s))
-            .in_unit("seconds"),
-        Family::one("process_open_fds", "Open files and sockets", Value::Gauge(process::open_files() as f64)),
+        Family::one(
+            "process_start_time",
+            "When the process started, since 1970",
+            SampleValue::Gauge(started_s),
+        )
+        .in_unit("seconds"),
+        Family::one(
+            "process_open_fds",
+            "Open files and sockets",
+            SampleValue::Gauge(process::open_files() as f64),
+        ),
         duration("uptime", "Time since this server started", uptime_ms),
         counter(
             "log_lines_dropped",

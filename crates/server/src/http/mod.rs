@@ -31,7 +31,7 @@ pub use crate::key_reports::KeyReports;
 pub use crate::report::Reports;
 pub use crate::shared::{ClientTls, ResourceGuard, logins::LoginRefusal};
 pub use error::ErrorBody;
-pub use exposition::{Family, Sample, Value};
+pub use exposition::{Family, Sample, SampleValue};
 pub use listener::HttpListener;
 pub(crate) use metrics::families;
 

@@ -3,7 +3,7 @@
 
 use super::{
     accept,
-    exposition::{Family, Value, prefix},
+    exposition::{Family, SampleValue, prefix},
 };
 use axum::http::HeaderMap;
 use std::fmt::{self, Write};
@@ -20,9 +20,9 @@ pub(super) fn encode(families: &[Family]) -> Result<String, fmt::Error> {
     let mut text = String::new();
     for family in families {
         let kind = match family.samples.first().map(|sample| &sample.value) {
-            Some(Value::Counter(_) | Value::Seconds(_)) => "counter",
-            Some(Value::Gauge(_)) => "gauge",
-            Some(Value::Histogram { .. }) => "histogram",
+            Some(SampleValue::Counter(_) | SampleValue::Seconds(_)) => "counter",
+            Some(SampleValue::Gauge(_)) => "gauge",
+            Some(SampleValue::Histogram { .. }) => "histogram",
             None => continue,
         };
         let unit = family.unit.map(|unit| format!("_{unit}")).unwrap_or_default();
@@ -34,9 +34,11 @@ pub(super) fn encode(families: &[Family]) -> Result<String, fmt::Error> {
             let labels = sample.labels.iter().map(|(label, value)| format!("{label}=\"{}\"", escape(value)));
             let labels: Vec<String> = labels.collect();
             match &sample.value {
-                Value::Counter(count) => line(&mut text, &name, &labels, count)?,
-                Value::Seconds(now) | Value::Gauge(now) => line(&mut text, &name, &labels, now)?,
-                Value::Histogram { sum, buckets } => histogram(&mut text, &name, &labels, *sum, buckets)?,
+                SampleValue::Counter(count) => line(&mut text, &name, &labels, count)?,
+                SampleValue::Seconds(now) | SampleValue::Gauge(now) => line(&mut text, &name, &labels, now)?,
+                SampleValue::Histogram { sum, buckets } => {
+                    histogram(&mut text, &name, &labels, *sum, buckets)?
+                }
             }
         }
     }
@@ -98,12 +100,12 @@ mod tests {
         let buckets = vec![(0.5, 2), (f64::INFINITY, 1)];
         let text = encode(&[
             Family {
-                samples: vec![Sample { labels, value: Value::Counter(7) }],
-                ..Family::one("reads", "Reads", Value::Counter(0))
+                samples: vec![Sample { labels, value: SampleValue::Counter(7) }],
+                ..Family::one("reads", "Reads", SampleValue::Counter(0))
             },
-            Family::one("empty", "Nothing", Value::Gauge(0.0)).in_unit("bytes"),
-            Family::one("took", "Times", Value::Histogram { sum: 1.5, buckets }).in_unit("seconds"),
-            Family::one("process_open_fds", "Files", Value::Gauge(3.0)),
+            Family::one("empty", "Nothing", SampleValue::Gauge(0.0)).in_unit("bytes"),
+            Family::one("took", "Times", SampleValue::Histogram { sum: 1.5, buckets }).in_unit("seconds"),
+            Family::one("process_open_fds", "Files", SampleValue::Gauge(3.0)),
         ]);
         let expected = "\
 # HELP clockwise_reads_total Reads.

@@ -1,6 +1,6 @@
 //! The listener over real sockets.
 
-use super::{Check, ErrorBody, Family, HttpListener, KeyService, Sample, Served, Value};
+use super::{Check, ErrorBody, Family, HttpListener, KeyService, Sample, SampleValue, Served};
 use std::{
     io::{Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},
@@ -38,11 +38,11 @@ impl Served for Pretend {
                 help: "Requests by kind",
                 unit: None,
                 samples: ["read", "write"]
-                    .map(|op| Sample { labels: vec![("op", op.to_owned())], value: Value::Counter(7) })
+                    .map(|op| Sample { labels: vec![("op", op.to_owned())], value: SampleValue::Counter(7) })
                     .to_vec(),
             },
-            Family::one("memtable", "Memory of memtables", Value::Gauge(4096.0)).in_unit("bytes"),
-            Family::one("latency", "Time to answer", Value::Histogram { sum: 2.5, buckets })
+            Family::one("memtable", "Memory of memtables", SampleValue::Gauge(4096.0)).in_unit("bytes"),
+            Family::one("latency", "Time to answer", SampleValue::Histogram { sum: 2.5, buckets })
                 .in_unit("seconds"),
         ]
     }

@@ -1,6 +1,6 @@
 //! A running server, as the rest of the process sees it.
 
-use super::served::HttpMemory;
+use super::http_memory::HttpMemory;
 use crate::{
     limits::PROVIDER_SEEDS,
     report::Reports,

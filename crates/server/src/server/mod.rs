@@ -9,6 +9,7 @@
 //! | `supervisor` | the order in which all of them end (`start`) |
 
 mod handle;
+mod http_memory;
 mod reload;
 mod served;
 mod start;

@@ -3,7 +3,7 @@
 use super::ServerHandle;
 use crate::{
     http::{self, BoxFuture, Check, Family, KeyService, LoginRefusal, Served},
-    limits::{HTTP_MEMORY_PART, UNCOUNTED_BYTES},
+    limits::UNCOUNTED_BYTES,
     settings::Settings,
     shared::{
         ClientTls, ResourceGuard, Shared,
@@ -24,7 +24,7 @@ use std::{
     os::fd::RawFd,
     sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 
 /// The listener opens before the server has read its data: until then the server is alive, but not ready.
 impl Served for OnceLock<ServerHandle> {
@@ -162,26 +162,6 @@ impl KeyService for ServerHandle {
         memory: Option<ResourceGuard>,
     ) -> BoxFuture<'_, Outcome> {
         Box::pin(self.submit(request, deadline_ms, memory))
-    }
-}
-
-/// The part of the client memory that HTTP clients may use, counted in KiB.
-#[derive(Clone, Debug)]
-pub(super) struct HttpMemory {
-    free: Arc<Semaphore>,
-    total_kib: u32,
-}
-
-impl HttpMemory {
-    pub(super) fn new(client_memory_bytes: usize) -> HttpMemory {
-        let total_kib = u32::try_from(client_memory_bytes / HTTP_MEMORY_PART / 1024).unwrap_or(u32::MAX);
-        HttpMemory { free: Arc::new(Semaphore::new(total_kib as usize)), total_kib }
-    }
-
-    /// Waits until `bytes` are free, or the whole budget if `bytes` exceeds it.
-    async fn acquire(&self, bytes: usize) -> OwnedSemaphorePermit {
-        let kib = u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX).min(self.total_kib);
-        Arc::clone(&self.free).acquire_many_owned(kib).await.expect("the semaphore is never closed")
     }
 }
 

@@ -5,7 +5,7 @@
 
 use super::{
     Listen,
-    check::{SettingsError, refuse},
+    error::{SettingsError, refuse},
 };
 use crate::limits::SEEDS;
 use clockwise_admin::address::without_password;

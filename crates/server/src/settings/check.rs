@@ -4,6 +4,7 @@ use super::{
     ByteSize, Listen, LogFormat, RunTimeValues, Settings,
     advertise::{advertise, seeds},
     autoscale::policy,
+    error::{SettingsError, refuse},
     filter::parse_filter,
     machine, read_text,
 };
@@ -23,18 +24,6 @@ const MEMORY_BYTES_MIN: usize = 10 << 20;
 
 /// Lowest limit for copying between data centres, in bytes a second: a single answer may take 256 KiB.
 const DC_COPY_LIMIT_MIN: u64 = 64 << 10;
-
-/// Why the settings are refused, as a message for the user.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SettingsError(pub String);
-
-impl fmt::Display for SettingsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for SettingsError {}
 
 /// How logs are written.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -294,8 +283,4 @@ fn safety(settings: &Settings) -> Result<(), SettingsError> {
         }
     }
     Ok(())
-}
-
-pub(super) fn refuse<T>(message: impl Into<String>) -> Result<T, SettingsError> {
-    Err(SettingsError(message.into()))
 }

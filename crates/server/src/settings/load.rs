@@ -2,7 +2,8 @@
 
 use super::{
     Settings,
-    check::{Checked, SettingsError, check},
+    check::{Checked, check},
+    error::SettingsError,
     read_text,
 };
 use clap::{ArgMatches, Args, Command, FromArgMatches, parser::ValueSource};

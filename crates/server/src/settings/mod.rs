@@ -11,6 +11,7 @@ mod advertise;
 mod autoscale;
 mod check;
 mod duration;
+mod error;
 mod eviction;
 mod filter;
 mod load;
@@ -27,8 +28,9 @@ mod words;
 mod tests;
 
 pub use check::read_cluster_secret;
-pub use check::{Checked, LogSettings, SettingsError};
+pub use check::{Checked, LogSettings};
 pub use duration::parse_ms;
+pub use error::SettingsError;
 pub use eviction::Eviction;
 pub(crate) use filter::parse_filter;
 pub use load::{Flags, load};

@@ -2,7 +2,7 @@
 
 use super::{
     Settings,
-    check::{SettingsError, refuse},
+    error::{SettingsError, refuse},
 };
 use clap::ValueEnum;
 use clockwise_tls::{CertifiedPair, PemFile, now_s};
