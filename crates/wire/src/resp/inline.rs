@@ -8,8 +8,15 @@ use crate::error::WireError;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+/// The first bytes of a TLS handshake.
+const TLS_HANDSHAKE: [u8; 2] = [0x16, 3];
+
 /// Splits a line, with or without its line end. An empty line has no words and is not an error.
 pub(super) fn split(line: Bytes) -> Result<Args, WireError> {
+    // A page can choose parts of its browser's handshake, such as the session ticket, and hide commands there.
+    if line.starts_with(&TLS_HANDSHAKE) {
+        return Err(WireError::close("ERR this port does not speak TLS"));
+    }
     let quoted = line.iter().any(|byte| matches!(byte, b'"' | b'\''));
     let args = if quoted { split_quoted(&line)? } else { split_plain(line) };
     if is_http(&args) {

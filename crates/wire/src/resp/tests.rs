@@ -108,6 +108,12 @@ fn protocol_errors_are_those_of_redis_whatever_the_split() {
 }
 
 #[test]
+fn no_line_of_a_tls_handshake_is_a_command() {
+    let refusal = WireError::close("ERR this port does not speak TLS");
+    assert_eq!(every_split(b"\x16\x03\x01\nFLUSHALL\n"), (vec![], Some(refusal)));
+}
+
+#[test]
 fn inline_words_follow_the_quotes() {
     let (commands, error) = every_split(b"  set \"a\\x41\\n\\\"\\q\" 'it\\'s \\n'  \"\" b'c d'\t\r\n");
     assert_eq!(error, None);
