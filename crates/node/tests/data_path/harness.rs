@@ -294,3 +294,10 @@ pub fn text(reply: &Reply) -> String {
         other => String::from_utf8_lossy(other.as_bytes().unwrap_or_default()).into_owned(),
     }
 }
+
+/// Sends commands that are separated by semicolons, without waiting. Returns the last answer.
+pub fn run(client: &mut Client, commands: &str) -> String {
+    let lines: Vec<String> = commands.split("; ").map(str::to_owned).collect();
+    client.send(&lines);
+    lines.iter().map(|_| text(&client.reply())).last().unwrap_or_default()
+}

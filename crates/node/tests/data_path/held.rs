@@ -12,6 +12,11 @@ fn lines(text: &str) -> Vec<String> {
     text.split("; ").map(str::to_owned).collect()
 }
 
+/// Nine commands that run one after another, because scripts share no round.
+fn increments(key: &str) -> Vec<String> {
+    vec![format!("EVAL return(redis.call('incr',KEYS[1])) 1 {key}"); 9]
+}
+
 #[test]
 fn a_pipeline_gives_the_same_replies_as_its_commands_one_by_one() {
     const COMMANDS: [&str; 14] = [
@@ -33,13 +38,14 @@ fn a_pipeline_gives_the_same_replies_as_its_commands_one_by_one() {
     let cluster = Cluster::start_with(&[2, 1, 1], |settings| settings.own.set("timeout-ms", "9s").unwrap());
     let mut client = cluster.servers[0].plain_client();
     let mut rng = fastrand::Rng::with_seed(1);
-    // Many keys, and so few that more commands wait than may be held.
-    for keys in [12, 2] {
+    // Many slots, few slots, and many keys in one slot.
+    for (keys, tag) in [(12, ""), (2, ""), (6, "{tag}")] {
         let script: Vec<_> =
             (0..120).map(|_| (COMMANDS[rng.usize(..COMMANDS.len())], rng.u8(..keys))).collect();
         let all = |name: &str| -> Vec<String> {
-            let of =
-                |(command, key): &(&str, u8)| lines(&command.replace('#', &format!("{name}:{keys}:{key}")));
+            let of = |(command, key): &(&str, u8)| {
+                lines(&command.replace('#', &format!("{tag}{name}:{keys}:{key}")))
+            };
             script.iter().flat_map(of).collect()
         };
         let expected: Vec<String> = all("single").iter().map(|line| client.text(line)).collect();
@@ -53,11 +59,11 @@ fn held_commands_let_other_keys_pass_wait_for_a_pause_and_outlive_their_client_u
     let server = &cluster.servers[0];
     let mut admin = server.plain_client();
     assert_eq!(admin.text("CW.SESSION R 1"), "OK");
-    // Each `INCR` takes at least 200 ms, and the `SET` is visible on this server as soon as it has started.
+    // Each increment takes at least 200 ms, and the `SET` is visible on this server as soon as it has started.
     let begin = |admin: &mut Client, key: &str| {
         let mut client = server.plain_client();
         assert_eq!(client.text("CW.SESSION TIMEOUT 9000"), "OK");
-        client.send(&[vec![format!("INCR {key}"); 9], vec![format!("SET {key}:last v")]].concat());
+        client.send(&[increments(key), vec![format!("SET {key}:last v")]].concat());
         wait_until("the last command has started", || admin.text(&format!("GET {key}:last")) == "v");
         client
     };
@@ -111,9 +117,9 @@ fn held_and_joined_commands_need_the_rights_of_their_user() {
     assert!(answers[0] == "OK" && answers[1].starts_with("NOPERM") && answers[2] == "-1", "{answers:?}");
 
     // An edit of the users takes about as long as two of these commands.
-    client.send(&vec!["INCR counter".to_owned(); 9]);
+    client.send(&increments("counter"));
     assert_eq!(text(&client.reply()), "1");
-    assert_eq!(admin.text("ACL SETUSER app -incr"), "OK");
+    assert_eq!(admin.text("ACL SETUSER app -eval"), "OK");
     let rest: Vec<String> = (1..9).map(|_| text(&client.reply())).collect();
     let done = rest.iter().take_while(|reply| !reply.starts_with("NOPERM")).count();
     assert!(done < 8 && rest[done..].iter().all(|reply| reply.starts_with("NOPERM")), "{rest:?}");

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod across_slots;
 mod administration;
 mod batches;
 mod blocking;

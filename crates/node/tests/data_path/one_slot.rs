@@ -1,6 +1,6 @@
 //! Scripts, transactions and moves on several keys of a slot, and the transactions that are not atomic.
 
-use crate::harness::{Client, Cluster, text};
+use crate::harness::{Cluster, run, text};
 use clockwise::settings::NonAtomicTransactions;
 use clockwise_admin::view::MetricGroup;
 use clockwise_core::config::Durability;
@@ -10,13 +10,6 @@ fn start(setting: NonAtomicTransactions) -> Cluster {
     Cluster::start_with(&[1, 2, 1], |settings| {
         (settings.durability, settings.non_atomic_transactions) = (Durability::Periodic, setting);
     })
-}
-
-/// Sends commands that are separated by semicolons, without waiting. Returns the last answer.
-fn run(client: &mut Client, commands: &str) -> String {
-    let lines: Vec<String> = commands.split("; ").map(str::to_owned).collect();
-    client.send(&lines);
-    lines.iter().map(|_| text(&client.reply())).last().unwrap_or_default()
 }
 
 fn non_atomic(cluster: &Cluster) -> u64 {

@@ -18,12 +18,13 @@ mod finale;
 mod jobs;
 mod latency;
 mod namespaces;
-mod one_slot;
+mod orders;
 mod proxy;
 mod recorder;
 mod repair;
 mod roaming;
 mod run;
+mod several_keys;
 mod spoil;
 mod transfers;
 

@@ -10,9 +10,9 @@ use super::{
     finale,
     harness::{TestCluster, finish},
     namespaces::Namespaces,
-    one_slot::SlotClients,
     proxy::{FRONT, Proxy},
     recorder::{Recorded, Recorder},
+    several_keys::SlotClients,
 };
 use clockwise_admin::{client::Client, view::Identified};
 use clockwise_core::layout::Layout;
@@ -240,7 +240,7 @@ impl Run {
             ),
         );
         line(&mut text, "answers", format!("{:?}, {} GETs without a name", recorded.codes, recorded.unnamed));
-        line(&mut text, "one slot", slot_figures);
+        line(&mut text, "many keys", slot_figures);
         line(&mut text, "faults", format!("{faults}: {:?}", self.faults.counts));
         line(&mut text, "between", self.faults.between.figures());
         let hints: u64 = self.delivered.values().sum();

@@ -1,8 +1,9 @@
-//! Runs the clients whose commands cover several keys of a slot, `transfers` and `jobs`, and judges what they saw.
+//! Runs the clients whose commands cover several keys, `transfers`, `jobs` and `orders`, and judges what they saw.
 
 use super::{
     clients::World,
     jobs::{self, JobEvent},
+    orders::{self, OrderEvent},
     roaming::Roaming,
     transfers::{self, Booking},
 };
@@ -14,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-/// Clients of each of the two workloads.
+/// Clients of each workload.
 const CLIENTS: u64 = 4;
 /// Each kind of operation must succeed once in so many seconds, on average.
 const SECONDS_PER_SUCCESS: u64 = 10;
@@ -24,6 +25,7 @@ const SECONDS_PER_SUCCESS: u64 = 10;
 pub struct SlotClients {
     tellers: Vec<JoinHandle<Vec<Booking>>>,
     movers: Vec<JoinHandle<Vec<JobEvent>>>,
+    buyers: Vec<JoinHandle<Vec<OrderEvent>>>,
     /// The client that creates the keys, and reads them in the end.
     owner: Roaming,
 }
@@ -33,6 +35,7 @@ pub struct SlotClients {
 pub struct SlotHistory {
     bookings: Vec<Booking>,
     events: Vec<JobEvent>,
+    orders: Vec<OrderEvent>,
     owner: Roaming,
 }
 
@@ -42,12 +45,22 @@ impl SlotClients {
         let mut owner = Roaming::new(servers, stream(world.seed, "owner", 0));
         transfers::open(&mut owner).and_then(|()| jobs::fill(&mut owner)).expect("there are no faults yet");
         let tellers = spawn(world, servers, "teller", transfers::act);
-        SlotClients { tellers, movers: spawn(world, servers, "mover", jobs::act), owner }
+        SlotClients {
+            tellers,
+            movers: spawn(world, servers, "mover", jobs::act),
+            buyers: spawn(world, servers, "buyer", orders::act),
+            owner,
+        }
     }
 
     /// Waits for the end of the clients.
     pub fn join(self) -> SlotHistory {
-        SlotHistory { bookings: join(self.tellers), events: join(self.movers), owner: self.owner }
+        SlotHistory {
+            bookings: join(self.tellers),
+            events: join(self.movers),
+            orders: join(self.buyers),
+            owner: self.owner,
+        }
     }
 }
 
@@ -59,7 +72,12 @@ impl SlotHistory {
             Ok(places) => jobs::check(&self.events, &places),
             Err(why) => vec![format!("the last read: {why}")],
         };
+        let of_orders = match orders::last_lists(&mut self.owner, &self.orders) {
+            Ok(lists) => orders::check(&self.orders, &lists),
+            Err(why) => vec![format!("the last read: {why}")],
+        };
         let workloads = [
+            ("orders", of_orders, &orders::tally(&self.orders)[..]),
             ("transfers", transfers::check(&self.bookings), &transfers::tally(&self.bookings)[..]),
             ("jobs", of_jobs, &jobs::tally(&self.events)[..]),
         ];

@@ -1,0 +1,89 @@
+//! Commands of several requests beside other clients, with more servers than copies.
+
+use crate::harness::{Cluster, run, text, wait_until};
+use clockwise::settings::WritesInPieces;
+use clockwise_admin::view::MetricGroup;
+use clockwise_core::config::Durability;
+use std::thread;
+
+fn cluster() -> Cluster {
+    Cluster::start_with(&[1, 2, 1, 1], |settings| settings.durability = Durability::Periodic)
+}
+
+#[test]
+fn renames_of_a_busy_counter_neither_lose_nor_double_a_count() {
+    let cluster = cluster();
+    let collect = |server: usize| {
+        let (mut client, mut sum) = (cluster.servers[server].plain_client(), 0);
+        let rename = ["RENAME views mine", "RENAMENX views ours"][server.min(1)];
+        for _ in 0..15 {
+            match &*run(&mut client, &format!("INCR views; {rename}")) {
+                "OK" | "1" => {
+                    sum += client
+                        .text(&format!("GETDEL {}", &rename[rename.len() - 4..]))
+                        .parse::<i64>()
+                        .unwrap()
+                }
+                other => assert!(other == "0" || other == "ERR no such key", "{other}"),
+            }
+        }
+        sum
+    };
+    let sums = thread::scope(|scope| {
+        [0, 1, 2].map(|at| scope.spawn(move || collect(at))).map(|it| it.join().unwrap())
+    });
+    let left = cluster.servers[3].plain_client().text("GET views").parse().unwrap_or(0);
+    assert_eq!(sums.iter().sum::<i64>() + left, 45);
+}
+
+#[test]
+fn a_worker_finds_the_whole_job_that_it_has_popped() {
+    let cluster = cluster();
+    let [mut producer, mut worker] = [0, 1].map(|at| cluster.servers[at].plain_client());
+    let writes = "HSET @job a 1; HSET @job b 1; SET @state new; HSET @job c 1; LPUSH @queue job";
+    for round in 0..10 {
+        for (prefix, lines) in
+            [(format!("{round}"), format!("MULTI; {writes}; EXEC")), (format!("{{t}}{round}"), writes.into())]
+        {
+            worker
+                .send(&["BRPOP @queue 20", "HLEN @job", "GET @state"].map(|line| line.replace('@', &prefix)));
+            run(&mut producer, &lines.replace('@', &prefix));
+            assert_eq!([(); 3].map(|()| text(&worker.reply()))[1..], ["3", "new"], "{lines}");
+        }
+    }
+}
+
+#[test]
+fn commands_that_have_arrived_run_although_the_client_has_closed() {
+    let cluster = cluster();
+    let mut client = cluster.servers[0].plain_client();
+    // Each `MSET` waits for the reply before it, and the closed socket refuses that reply.
+    client.send(
+        &(0..30)
+            .flat_map(|at| [format!("MSET a {at} b {at}"), format!("RPUSH list {at}")])
+            .collect::<Vec<_>>(),
+    );
+    drop(client);
+    let mut other = cluster.servers[1].plain_client();
+    wait_until("all commands have run", || other.text("LLEN list") == "30");
+}
+
+#[test]
+fn weaker_guarantees_are_counted_or_refused() {
+    let sadd =
+        format!("SADD set {}", (0..20_000).map(|member| member.to_string()).collect::<Vec<_>>().join(" "));
+    for (setting, reply, count) in [(WritesInPieces::Allow, "20000", 1), (WritesInPieces::Refuse, "0", 0)] {
+        let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.writes_in_pieces = setting);
+        let mut client = cluster.servers[0].plain_client();
+        assert_eq!(run(&mut client, &format!("{sadd}; SCARD set")), reply);
+        assert_eq!(
+            run(&mut client, "WATCH a; MULTI; INCR a; INCR b; EXEC; WATCH a b; MULTI; INCR a; INCR b; EXEC"),
+            "2 2"
+        );
+        let metrics = cluster.servers[0].handle().metrics();
+        assert_eq!(
+            ["writes_in_pieces", "watches_across_slots"].map(|name| metrics.total(MetricGroup::Own, name)),
+            [count, 1]
+        );
+    }
+}
