@@ -6,7 +6,7 @@ use crate::{
     no_scripts,
     sorted_sets::tests::{args, text},
 };
-use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
+use alloc::{collections::BTreeMap, format, string::String};
 use bytes::Bytes;
 use clockwise_core::{
     change::{Conditions, Effect, Entry, Target},

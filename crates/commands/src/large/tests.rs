@@ -11,7 +11,6 @@ use crate::{
     reply::{integer, ok},
 };
 use alloc::{
-    boxed::Box,
     format,
     string::{String, ToString},
     vec,
@@ -228,7 +227,7 @@ fn removals_in_pieces_remove_what_one_change_would() {
     let mut full = Store::default();
     full.run(&format!("ZADD z {}", words(0..9_000, |number| format!("{number} {}", name(number)))));
     for span in ranks {
-        let mut store = Store { keys: full.keys.clone(), ..full };
+        let mut store = Store { keys: full.keys.clone(), failure: None, ..full };
         assert_eq!(store.run_divided(&format!("ZREMRANGEBY{span}")), integer(3_000));
         assert!(store.run("ZRANGE z 0 -1") == Reply::Array(names((0..3_000).chain(6_000..9_000))));
     }
@@ -340,8 +339,6 @@ fn a_lookup_fetches_only_its_pages_and_shows_one_moment() {
     for (read, write, key) in [("ZMSCORE", "ZREM", "z"), ("HMGET", "HDEL", "h"), ("SMISMEMBER", "SREM", "s")]
     {
         let line = format!("{read} {key} {}", words(19_000..20_100, name));
-        let Command::Read { read, .. } = Call::parse(&args(&line)).unwrap().command else { panic!() };
-        assert!(read.is_scattered(&store.live(key.as_bytes()).unwrap()));
         let (mut next, mut fetches) = (19_000, 0);
         let reply = store.run_with(&line, |store, step| {
             store.run(&format!("{write} {key} {}", words(next..next + 10, name)));
@@ -352,7 +349,7 @@ fn a_lookup_fetches_only_its_pages_and_shows_one_moment() {
                 == store
                     .change(&key.into(), &PagedChange::Read { seed: 0, args: args(&line) }.into())
                     .into_reply()
-                && fetches <= 4,
+                && (1..=4).contains(&fetches),
             "{key}: {fetches}"
         );
     }

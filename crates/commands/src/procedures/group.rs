@@ -187,8 +187,13 @@ impl CommandGroup {
         Ok(Next::change(&first.key, Change::Transaction(changes.collect()), impact))
     }
 
-    fn finish_first(&mut self, result: CommandResult) {
-        self.rest.pop_front();
+    fn finish_first(&mut self, mut result: CommandResult) {
+        // A read has no effect that could be unknown.
+        if let (Some(GroupMember { writes: false, .. }), &Err(Failure::Unknown { required, acked })) =
+            (self.rest.pop_front(), &result)
+        {
+            result = Err(Failure::Rejected(Rejected::ReadTimeout { required, acked }));
+        }
         self.bytes += result.as_ref().map_or(0, ChangeResult::memory_bytes);
         self.results.push(result);
     }

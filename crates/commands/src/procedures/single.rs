@@ -9,7 +9,7 @@ use super::{
     watch::WatchKeys,
 };
 use crate::{
-    Call, Change, ChangeResult, Command, Draft, Fault, Steps, Weakening,
+    Call, Change, ChangeResult, Command, Draft, Fault, PagedChange, Steps, Weakening,
     execute::database_of,
     large::{LongSearch, Pieces, StoreWhole},
     reply::{error, ok},
@@ -96,6 +96,8 @@ impl OneChange {
 
     fn divide(&self, change: Change, cx: &mut RunContext) -> Result<Next, Failure> {
         let key = &self.key;
+        // The change would have read from a majority.
+        cx.env.read = cx.env.guard_level();
         if let Some(search) = LongSearch::of(key, &change).filter(LongSearch::writes) {
             return Ok(Next::run(search));
         }
@@ -105,6 +107,10 @@ impl OneChange {
                 return Ok(Next::run(StoreWhole::new(key.clone(), change, Impact::Conditional)));
             }
             Change::Command(args) => args,
+            Change::Paged(paged) => match *paged {
+                PagedChange::Search { args, .. } => args,
+                _ => return Ok(indivisible),
+            },
             _ => return Ok(indivisible),
         };
         if let Some(pieces) = Pieces::of(key, &args) {

@@ -175,6 +175,6 @@ mod tests {
         );
         let unknown = Failure::Unknown { required: 2, acked: 1 };
         assert_eq!(unknown.text(), "UNKNOWN required=2 acked=1 applied=maybe");
-        assert_eq!(unknown.in_part(), unknown);
+        assert_eq!(unknown.clone().in_part(), unknown);
     }
 }

@@ -8,6 +8,22 @@ fn command(words: &[&[u8]]) -> Change {
 }
 
 #[test]
+fn overwrites_and_moves_keep_their_bytes() {
+    let note = Some(("k".into(), "v".into()).into());
+    for (change, bytes) in [
+        (
+            Change::Overwrite { value: Some("v".into()), expiry: Some(Expiry::InMs(5)) },
+            &b"\x17\x01\x01v\x01\x00\x05"[..],
+        ),
+        (Change::Overwrite { value: None, expiry: None }, b"\x17\x00\x00"),
+        (Change::MoveTo { to: "t".into(), note }, b"\x18\x01t\x01\x01k\x01v"),
+    ] {
+        assert_eq!(change.encode(), bytes);
+        assert_eq!(Change::decode(&Bytes::from_static(bytes)), Some(change));
+    }
+}
+
+#[test]
 fn messages_come_before_the_result_of_their_script_so_that_a_retry_token_can_leave_them_out() {
     let message = Publication { is_sharded: true, channel: "c".into(), message: "hi".into() };
     let result = ChangeResult::Published((vec![message], Reply::Null.into()).into());
