@@ -86,7 +86,7 @@ impl EventLoop<'_> {
         if self.driver.take_woken_by_peer() {
             self.tick_if_near();
         }
-        crate::redis::send_published(&mut self.clients, &mut self.driver);
+        self.clients.send_published(&mut self.driver);
         self.driver.begin_flush();
         let mut wrote = false;
         for _ in 0..FLUSH_ROUNDS {

@@ -129,8 +129,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::PeerShards => peer::follow(&shard.links),
         ShardMessage::Stop => {
             driver().stop();
-            clients().stop();
-            redis::blocking::stop(&mut clients(), &mut driver());
+            clients().stop(&mut driver());
         }
     }
     if changes_links {
@@ -142,10 +141,10 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
 fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
     let (driver, clients) = (|| shard.driver.borrow_mut(), || shard.clients.borrow_mut());
     match message {
-        ShardMessage::Published(batch) => redis::on_published(&mut clients(), batch),
-        ShardMessage::Delivered(batch) => redis::on_delivered(&mut clients(), &mut driver(), &batch),
+        ShardMessage::Published(batch) => clients().on_published(batch),
+        ShardMessage::Delivered(batch) => clients().on_delivered(&mut driver(), &batch),
         ShardMessage::PubSubQuery(from, cell, bytes) => {
-            redis::on_peer_query(&mut clients(), &mut driver(), from, cell, bytes)
+            clients().on_peer_query(&mut driver(), from, cell, bytes)
         }
         ShardMessage::Installed { connection, seq, result } => {
             clients().with(&mut driver(), connection, |client| client.on_installed(seq, result))
@@ -157,8 +156,7 @@ fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
             clients().with(&mut driver(), connection, |client| client.on_worked(seq, worked))
         }
         ShardMessage::PopNotice { connection, seq, notice } => {
-            clients()
-                .with(&mut driver(), connection, |client| redis::blocking::on_notice(client, seq, notice))
+            clients().with(&mut driver(), connection, |client| client.on_pop_notice(seq, notice))
         }
         ShardMessage::PolicyEdited { connection, seq, result } => {
             clients().with(&mut driver(), connection, |client| client.on_policy_edited(seq, result))

@@ -6,21 +6,13 @@
 use crate::{
     driver::Driver,
     limits::{PUBLISHED_BATCH_BYTES, PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES, PUBLISHERS_WAIT_BYTES},
-    redis::{
-        Clients,
-        connection::PendingWork,
-        handler::{Counted, Handler},
-        render::ReplyKind,
-    },
     shared::{
         ConnectionId, Seq,
-        pubsub::{BatchNumber, MessageBatch, Publishers, post_own},
+        pubsub::{BatchNumber, Publishers, post_own},
     },
 };
 use bytes::Bytes;
 use clockwise_commands::Publication;
-use clockwise_core::request::Rejected;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// The messages that a shard has yet to send.
 pub(crate) struct PublishQueue {
@@ -48,7 +40,12 @@ impl PublishQueue {
         self.bytes + driver.shared.pubsub.own_bytes()
     }
 
-    fn push(&mut self, driver: &Driver, message: &Publication, place: Option<(ConnectionId, Seq)>) {
+    pub(crate) fn push(
+        &mut self,
+        driver: &Driver,
+        message: &Publication,
+        place: Option<(ConnectionId, Seq)>,
+    ) {
         let has_room = |batch: &OpenBatch| {
             batch.messages < PUBLISHED_BATCH_MESSAGES
                 && batch.encoded.len() + message.encoded_bytes() <= PUBLISHED_BATCH_BYTES
@@ -73,61 +70,29 @@ impl PublishQueue {
         }
         messages.iter().for_each(|message| self.push(driver, message, None));
     }
-}
 
-/// Whether a command that publishes must wait: for all earlier commands but `PUBLISH`, so that a subscriber can read what
-/// they have written, or for the shards to deliver what is queued.
-pub(crate) fn must_wait(handler: &mut Handler<'_>) -> bool {
-    if handler.client.replies.len() > handler.client.publishing {
-        return true;
+    /// Whether publishers must wait until the shards have delivered what is queued.
+    pub(crate) fn is_full(&self, driver: &Driver) -> bool {
+        self.waiting_bytes(driver) >= PUBLISHERS_WAIT_BYTES
     }
-    let is_full = handler.queues.pubsub.outgoing.waiting_bytes(handler.driver) >= PUBLISHERS_WAIT_BYTES;
-    // An answer to an earlier `PUBLISH` wakes the connection sooner than a tick.
-    if is_full && handler.client.publishing == 0 {
-        handler.queues.paused.push(handler.connection);
-        handler.driver.flush_later();
-    }
-    is_full
-}
 
-/// `PUBLISH` and `SPUBLISH`.
-pub(super) fn publish(handler: &mut Handler<'_>, message: &Publication) {
-    if handler.driver.core().is_none() {
-        return handler.refuse(Rejected::NotReady);
+    /// Passes the queued messages to the other servers, and to the shards of this one.
+    #[inline]
+    pub(crate) fn send(&mut self, driver: &mut Driver) {
+        if !self.batches.is_empty() {
+            self.send_batches(driver);
+        }
     }
-    let seq = handler.begin(PendingWork::One(ReplyKind::Done));
-    handler.client.publishing += 1;
-    handler.queues.pubsub.outgoing.push(handler.driver, message, Some((handler.connection, seq)));
-    handler.driver.flush_later();
-}
 
-/// Passes the queued messages to the other servers, and to the shards of this one.
-#[inline]
-pub(crate) fn send_published(clients: &mut Clients, driver: &mut Driver) {
-    if !clients.queues.pubsub.outgoing.batches.is_empty() {
-        send_batches(&mut clients.queues.pubsub.outgoing, driver);
-    }
-}
-
-#[inline(never)]
-fn send_batches(queue: &mut PublishQueue, driver: &mut Driver) {
-    queue.bytes = 0;
-    // Also those that are silent for a moment: a link keeps a limited amount for them.
-    let peers = driver.linked_peers();
-    for OpenBatch { encoded, places, .. } in std::mem::take(&mut queue.batches) {
-        let encoded = Bytes::from(encoded);
-        driver.send_pubsub(&peers, driver.own_cell(), encoded.clone());
-        post_own(&driver.shared, encoded, Publishers { shard: driver.id, places });
-    }
-}
-
-/// Answers the `PUBLISH` commands of a batch that all shards have delivered.
-pub(crate) fn on_delivered(clients: &mut Clients, driver: &mut Driver, batch: &MessageBatch) {
-    for &(index, connection, seq) in batch.publishers.iter().flat_map(|publishers| &publishers.places) {
-        let receivers = batch.messages[index].1.load(Relaxed);
-        clients.with(driver, connection, |handler| {
-            handler.client.publishing -= 1;
-            handler.finish_with(seq, Counted::DoneWithTime, |writer| writer.integer(receivers as i64));
-        });
+    #[inline(never)]
+    fn send_batches(&mut self, driver: &mut Driver) {
+        self.bytes = 0;
+        // Also those that are silent for a moment: a link keeps a limited amount for them.
+        let peers = driver.linked_peers();
+        for OpenBatch { encoded, places, .. } in std::mem::take(&mut self.batches) {
+            let encoded = Bytes::from(encoded);
+            driver.send_pubsub(&peers, driver.own_cell(), encoded.clone());
+            post_own(&driver.shared, encoded, Publishers { shard: driver.id, places });
+        }
     }
 }

@@ -3,11 +3,11 @@
 //!
 //! Questions and answers stay in their encoded form (`docs/formats/peer.md`), and are read one name at a time.
 
-use super::TimeSlice;
+use super::time_slice::TimeSlice;
 use crate::{
     driver::Driver,
     limits::{GATHER_BYTES, PUBSUB_ANSWER_MS, PUBSUB_QUESTIONS},
-    redis::{Clients, handler::Handler},
+    redis::session::Session,
     shared::{
         ConnectionId, Port,
         pubsub::{ANSWER, PubSub, QUESTION},
@@ -115,7 +115,7 @@ impl LocalAnswer {
 
 /// A shard's questions to other servers, and their questions to the shard.
 #[derive(Default)]
-pub(super) struct Questions {
+pub(crate) struct Questions {
     /// By number: the connection, and until when it waits for answers, in monotonic milliseconds.
     asked: BTreeMap<u64, (ConnectionId, u64)>,
     latest: u64,
@@ -126,7 +126,7 @@ pub(super) struct Questions {
 }
 
 impl Questions {
-    pub(super) fn awaits_answers(&self) -> bool {
+    pub(crate) fn awaits_answers(&self) -> bool {
         !self.asked.is_empty()
     }
 
@@ -135,7 +135,7 @@ impl Questions {
     }
 
     /// Answers the questions of other servers until the time slice ends.
-    pub(super) fn answer(&mut self, driver: &mut Driver, mut slice: TimeSlice) {
+    pub(crate) fn answer(&mut self, driver: &mut Driver, mut slice: TimeSlice) {
         while let Some((from, cell, question)) = self.received.front() {
             self.answer = self.answer.take().or_else(|| LocalAnswer::new(question));
             if self.answer.as_mut().is_some_and(|answer| !answer.advance(&driver.shared.pubsub, &mut slice)) {
@@ -147,62 +147,75 @@ impl Questions {
             self.received.pop_front();
         }
     }
-}
 
-/// A question or an answer of another server has arrived.
-pub(crate) fn on_peer_query(
-    clients: &mut Clients,
-    driver: &mut Driver,
-    from: MemberNumber,
-    cell: Slot,
-    bytes: Bytes,
-) {
-    let pubsub = &mut clients.queues.pubsub;
-    pubsub.has_work.notify_one();
-    let Some(&[kind, number @ .., _]) = bytes.first_chunk::<HEAD_BYTES>() else { return };
-    if kind == QUESTION {
-        let received = &mut pubsub.questions.received;
-        let waiting_bytes: usize = received.iter().map(|(.., question)| question.len()).sum();
-        match received.len() < PUBSUB_QUESTIONS && waiting_bytes < PUBSUB_MESSAGE_BYTES {
-            true => received.push_back((from, cell, Bytes::copy_from_slice(&bytes))),
+    /// Sends the question to the other servers, if they are to be asked.
+    pub(super) fn ask(
+        &mut self,
+        driver: &mut Driver,
+        connection: ConnectionId,
+        port: Port,
+        query: &PubSubQuery,
+    ) -> RunningQuery {
+        // The clock keeps an answer to the previous process from being taken for one to this.
+        self.latest = (self.latest + 1).max(driver.reading.now.wall_ms << 16);
+        let (number, question) = (self.latest, encode_question(self.latest, query));
+        let awaited = if port == Port::Plain { driver.live_peers() } else { Vec::new() };
+        if !awaited.is_empty() {
+            driver.send_pubsub(&awaited, driver.own_cell(), question.clone());
+            self.asked.insert(number, (connection, driver.reading.now.mono_ms + PUBSUB_ANSWER_MS));
+        }
+        let local = LocalAnswer::new(&question).expect("the question was just encoded");
+        RunningQuery {
+            number,
+            asked: local.asked,
+            names: Reader::new(question.slice(HEAD_BYTES..)),
+            awaited,
+            local: Some(local),
+            answers: Vec::new(),
+            is_too_large: false,
+            elements: (Vec::new(), 0),
+        }
+    }
+
+    /// Queues a question of another server. For an answer, returns the connection that waits for it.
+    pub(super) fn receive(
+        &mut self,
+        driver: &Driver,
+        from: MemberNumber,
+        cell: Slot,
+        bytes: &[u8],
+    ) -> Option<ConnectionId> {
+        let &[kind, number @ .., _] = bytes.first_chunk::<HEAD_BYTES>()?;
+        if kind != QUESTION {
+            return self.asked.get(&u64::from_le_bytes(number)).map(|(connection, _)| *connection);
+        }
+        let waiting_bytes: usize = self.received.iter().map(|(.., question)| question.len()).sum();
+        match self.received.len() < PUBSUB_QUESTIONS && waiting_bytes < PUBSUB_MESSAGE_BYTES {
+            true => self.received.push_back((from, cell, Bytes::copy_from_slice(bytes))),
             false => driver.metrics.pubsub.dropped.one(),
         }
-    } else if let Some(&(connection, _)) = pubsub.questions.asked.get(&u64::from_le_bytes(number)) {
-        with_query(clients, driver, connection, |query| {
-            if query.awaited.extract_if(.., |member| *member == from).count() > 0 {
-                query.add_answer(bytes);
+        None
+    }
+
+    /// The next connection that has waited too long. All wait equally long, so the earliest question ends first.
+    pub(crate) fn pop_late(&mut self, now_ms: u64) -> Option<ConnectionId> {
+        self.asked.first_entry().filter(|first| first.get().1 <= now_ms).map(|first| first.remove().0)
+    }
+
+    /// Adds an answer to a command. With `None` the command goes on without the servers that have not answered.
+    pub(super) fn on_answer(&mut self, query: &mut RunningQuery, answer: Option<(MemberNumber, Bytes)>) {
+        match answer {
+            Some((from, bytes)) => {
+                if query.awaited.extract_if(.., |member| *member == from).count() > 0 {
+                    query.add_answer(bytes);
+                }
             }
-        });
-    }
-}
-
-/// Lets the commands go on that have waited too long, without the servers that have not answered.
-pub(super) fn end_late_waits(clients: &mut Clients, driver: &mut Driver) {
-    let (asked, now_ms) = (&mut clients.queues.pubsub.questions.asked, driver.reading.now.mono_ms);
-    // All wait equally long, so the earliest question ends first.
-    let next = || asked.first_entry().filter(|first| first.get().1 <= now_ms).map(|first| first.remove().0);
-    for connection in std::iter::from_fn(next).collect::<Vec<_>>() {
-        with_query(clients, driver, connection, |query| query.awaited.clear());
-    }
-}
-
-/// Changes the waiting command of a connection, and schedules the command if it waits for nobody any more.
-fn with_query(
-    clients: &mut Clients,
-    driver: &mut Driver,
-    connection: ConnectionId,
-    change: impl FnOnce(&mut RunningQuery),
-) {
-    clients.with(driver, connection, |handler| {
-        let command = handler.client.subscriber.as_mut().and_then(|it| it.command.as_mut());
-        let Some(query) = command.and_then(|command| command.query()) else { return };
-        change(query);
-        if query.awaited.is_empty() {
-            handler.queues.pubsub.questions.asked.remove(&query.number);
-            handler.queues.pubsub.busy.push_back(connection);
+            None => query.awaited.clear(),
         }
-        handler.account();
-    });
+        if !query.waits() {
+            self.asked.remove(&query.number);
+        }
+    }
 }
 
 /// A `PUBSUB` command that is not finished.
@@ -222,32 +235,6 @@ pub(super) struct RunningQuery {
 }
 
 impl RunningQuery {
-    /// Sends the question to the other servers, if they are to be asked.
-    pub(super) fn begin(handler: &mut Handler<'_>, query: &PubSubQuery) -> RunningQuery {
-        let (driver, questions) = (&mut *handler.driver, &mut handler.queues.pubsub.questions);
-        // The clock keeps an answer to the previous process from being taken for one to this.
-        questions.latest = (questions.latest + 1).max(driver.reading.now.wall_ms << 16);
-        let (number, question) = (questions.latest, encode_question(questions.latest, query));
-        let awaited = if handler.client.port == Port::Plain { driver.live_peers() } else { Vec::new() };
-        if !awaited.is_empty() {
-            driver.send_pubsub(&awaited, driver.own_cell(), question.clone());
-            questions
-                .asked
-                .insert(number, (handler.connection, driver.reading.now.mono_ms + PUBSUB_ANSWER_MS));
-        }
-        let local = LocalAnswer::new(&question).expect("the question was just encoded");
-        RunningQuery {
-            number,
-            asked: local.asked,
-            names: Reader::new(question.slice(HEAD_BYTES..)),
-            awaited,
-            local: Some(local),
-            answers: Vec::new(),
-            is_too_large: false,
-            elements: (Vec::new(), 0),
-        }
-    }
-
     pub(super) fn waits(&self) -> bool {
         !self.awaited.is_empty()
     }
@@ -266,14 +253,20 @@ impl RunningQuery {
     }
 
     /// Returns whether the command goes on. If not, `reply` has its reply.
-    pub(super) fn step(&mut self, handler: &Handler<'_>, slice: &mut TimeSlice, reply: &mut Vec<u8>) -> bool {
-        if let Some(local) = self.local.take_if(|local| local.advance(&handler.driver.shared.pubsub, slice)) {
+    pub(super) fn step(
+        &mut self,
+        session: &Session,
+        pubsub: &PubSub,
+        slice: &mut TimeSlice,
+        reply: &mut Vec<u8>,
+    ) -> bool {
+        if let Some(local) = self.local.take_if(|local| local.advance(pubsub, slice)) {
             self.add_answer(local.encoded.into());
         }
         if self.local.is_some() {
             return true;
         }
-        let (protocol, (elements, count)) = (handler.client.session.protocol, &mut self.elements);
+        let (protocol, (elements, count)) = (session.protocol, &mut self.elements);
         if self.is_too_large || elements.len() > GATHER_BYTES {
             ReplyWriter::new(reply, protocol).error(TOO_LARGE);
             return false;
@@ -303,7 +296,7 @@ impl RunningQuery {
             {
                 *first = answer.bytes().ok();
             }
-            if handler.client.session.login.user().may_use_channel(topic, &name) {
+            if session.login.user().may_use_channel(topic, &name) {
                 writer.bulk(&name);
                 *count += 1;
             }

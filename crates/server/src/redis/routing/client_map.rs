@@ -4,7 +4,10 @@
 //! connection's keys, can show that its map is older. A fetch on the connection itself, or its keys, can confirm a newer map.
 
 use super::evidence::{Finding, KeyEvidence};
-use crate::shared::{map_fetches::Fetch, map_history::MapHistory};
+use crate::shared::{
+    map_fetches::{Fetch, Program},
+    map_history::MapHistory,
+};
 use clockwise_core::{ids::MemberNumber, slot::Slot};
 
 /// What is known of the routing map that a cluster client follows. The `u64` fields are version numbers of routing maps.
@@ -21,7 +24,7 @@ pub(crate) struct ClientMap {
     pub(super) sent_members: Option<Vec<MemberNumber>>,
     evidence: Option<Box<KeyEvidence>>,
     /// More input has arrived behind the present command.
-    pub(super) is_followed: bool,
+    pub(crate) is_followed: bool,
 }
 
 impl ClientMap {
@@ -89,4 +92,13 @@ impl ClientMap {
         let fetched = fetch.filter(|_| !self.is_confirmed).map_or(u64::MAX, |it| it.number.max(it.warned));
         self.oldest(history).min(fetched).max(self.warned)
     }
+}
+
+/// The parts of a connection from which the client's routing map is inferred.
+pub(crate) struct RoutedClient<'a> {
+    /// `None` on the plain port.
+    pub(crate) map: Option<&'a mut ClientMap>,
+    pub(crate) program: Option<Program>,
+    /// What `CLIENT SETINFO LIB-NAME` has set.
+    pub(crate) library: &'a [u8],
 }

@@ -12,11 +12,14 @@
 //! | [`client_map`] | the oldest map that the client of a connection may have |
 //! | [`moved`] | `MOVED`, so that the client fetches the map |
 //! | [`part`] | the slots of `SCAN`, `KEYS`, `DBSIZE`, `RANDOMKEY` and `FLUSHALL` |
+//! | [`scan`] | the slots of a scan whose map may have changed since it began |
 
 mod client_map;
 mod evidence;
 mod moved;
 mod part;
+mod scan;
 
-pub(super) use client_map::ClientMap;
+pub(super) use client_map::{ClientMap, RoutedClient};
 pub(super) use part::KeylessCommand;
+pub(super) use scan::slots_of;

@@ -6,24 +6,14 @@
 //! - One whose program has fetched a map here, and whose keys prove that it follows an outdated one. Only a command that comes
 //!   alone is refused: clients do not repeat the commands of a pipeline, or not in their order.
 
-use super::evidence::Finding;
-use crate::{
-    redis::{cluster, connection::Connection},
-    shared::{Shared, map_fetches::Program},
-};
-use clockwise_commands::{Call, ClusterCommand};
+use super::{client_map::RoutedClient, evidence::Finding};
+use crate::{redis::render::cluster, shared::Shared};
+use clockwise_commands::ClusterCommand;
 use clockwise_core::slot::Slot;
 
-impl Connection {
-    /// Notes whether more input has arrived behind the command that is executed next.
-    pub(in crate::redis) fn note_following(&mut self, is_followed: bool) {
-        if let Some(map) = &mut self.map {
-            map.is_followed = is_followed;
-        }
-    }
-
+impl RoutedClient<'_> {
     /// Notes which map a connection is sent, if the answer to the command has the map.
-    pub(in crate::redis) fn note_sent_map(&mut self, shared: &Shared, command: ClusterCommand) {
+    pub(crate) fn note_sent_map(&mut self, shared: &Shared, command: ClusterCommand) {
         if !matches!(command, ClusterCommand::Slots | ClusterCommand::Shards | ClusterCommand::Nodes) {
             return;
         }
@@ -31,7 +21,7 @@ impl Connection {
         // another check. In the opposite order, a change of the map could be missed.
         let number = shared.map_number();
         let Some(topology) = shared.topology() else { return };
-        if let Some(program) = Program::of(self.remote.ip(), &self.session.library) {
+        if let Some(program) = self.program {
             shared.admin.fetches.note(program, number);
         }
         let Some(map) = &mut self.map else { return };
@@ -42,19 +32,10 @@ impl Connection {
         }
     }
 
-    /// The error to answer instead of executing a command, if its key has moved.
-    pub(in crate::redis) fn moved(&mut self, shared: &Shared, call: &Call) -> Option<String> {
-        let number = shared.map_number();
-
-        // A transaction that has begun is finished here.
-        if self.map.as_ref()?.is_settled(number) || self.due.is_some() {
-            return None;
-        }
-        let slot = Slot::of_client(call.redirected_key()?);
+    /// The error to answer instead of executing a command, if its slot has moved. `is_idle`: the connection has nothing under way.
+    pub(crate) fn moved(&mut self, shared: &Shared, slot: Slot, is_idle: bool) -> Option<String> {
         let (history, topology) = (shared.admin.maps.history()?, shared.topology()?);
-        let is_idle = self.is_idle() && self.session.transaction.is_none() && self.session.watched.is_empty();
-        let (program, fetches) =
-            (Program::of(self.remote.ip(), &self.session.library), &shared.admin.fetches);
+        let (program, fetches) = (self.program, &shared.admin.fetches);
         let map = self.map.as_mut()?;
         let master = history.map.row(slot).master;
         let lacks = |member| map.sent_members.as_ref().is_some_and(|sent| !sent.contains(member));

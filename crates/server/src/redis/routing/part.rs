@@ -7,11 +7,8 @@
 //! - For others the server also covers the slots of the newcomer. They may get a key twice, but miss none.
 //! - A count must not include a slot twice, so every client gets the error once.
 
-use crate::{
-    driver::Driver,
-    redis::connection::Connection,
-    shared::{map_fetches::Program, map_history::Ranges},
-};
+use super::client_map::RoutedClient;
+use crate::{driver::Driver, shared::map_history::Ranges};
 use clockwise_commands::Failure;
 use clockwise_core::request::Rejected;
 
@@ -38,13 +35,13 @@ pub(crate) struct Part {
     /// The slots for which the routing map names this server.
     pub(crate) own: Ranges,
     /// A superset of `own`, if the client's map may lack a server that the routing map has named recently.
-    pub(crate) covering: Option<Ranges>,
+    pub(super) covering: Option<Ranges>,
 }
 
-impl Connection {
+impl RoutedClient<'_> {
     /// Returns the text of an error if refusing the command lets the client get an exact answer on its retry. Otherwise
     /// returns the number of the oldest map that the client may have.
-    pub(in crate::redis) fn check_map(
+    pub(crate) fn check_map(
         &mut self,
         driver: &Driver,
         command: KeylessCommand,
@@ -53,9 +50,9 @@ impl Connection {
         let Some(history) = admin.maps.history() else {
             return Ok(u64::MAX);
         };
-        let program = Program::of(self.remote.ip(), &self.session.library);
+        let program = self.program;
         let fetch = program.and_then(|program| admin.fetches.get(program));
-        let repeats = REPEATING_LIBRARIES.iter().any(|name| self.session.library.starts_with(name));
+        let repeats = REPEATING_LIBRARIES.iter().any(|name| self.library.starts_with(name));
         let Some(map) = &mut self.map else { return Ok(u64::MAX) };
         let since = map.since(&history, fetch);
         if command == KeylessCommand::Other || !history.has_newcomer(since) {
@@ -78,11 +75,7 @@ impl Connection {
     }
 
     /// The slots of a command that goes through the keys, or the text of its error.
-    pub(in crate::redis) fn slot_part(
-        &mut self,
-        driver: &Driver,
-        command: KeylessCommand,
-    ) -> Result<Part, String> {
+    pub(super) fn slot_part(&mut self, driver: &Driver, command: KeylessCommand) -> Result<Part, String> {
         let not_ready = || Failure::Rejected(Rejected::NotReady).text();
         let since = self.check_map(driver, command)?;
         let history = driver.shared.admin.maps.history().ok_or_else(not_ready)?;

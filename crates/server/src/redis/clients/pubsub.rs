@@ -1,0 +1,127 @@
+//! Passes the events of publish and subscribe to the connections of a shard, and runs their work in time slices.
+
+use super::table::{Clients, ClientsRef};
+use crate::{
+    driver::Driver,
+    limits::PUBSUB_ANSWER_MS,
+    redis::{pubsub::TimeSlice, requests::Counted},
+    shared::{
+        ConnectionId,
+        pubsub::{MessageBatch, note_delivered},
+    },
+};
+use bytes::Bytes;
+use clockwise_core::{ids::MemberNumber, slot::Slot};
+use std::{
+    rc::Rc,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+use tokio::{task::yield_now, time::timeout};
+
+/// The task of a shard that delivers messages and changes subscriptions.
+pub(crate) async fn pubsub_loop(shard: ClientsRef) {
+    let has_work = Rc::clone(&shard.borrow_mut().queues.pubsub.has_work);
+    loop {
+        let awaits_answers = shard.borrow_mut().queues.pubsub.questions.awaits_answers();
+        match awaits_answers {
+            true => _ = timeout(Duration::from_millis(PUBSUB_ANSWER_MS / 10), has_work.notified()).await,
+            false => has_work.notified().await,
+        }
+        while work(&shard) {
+            yield_now().await;
+        }
+    }
+}
+
+/// Gives each kind of work one time slice. Returns whether work is left.
+fn work(shard: &ClientsRef) -> bool {
+    let (driver, clients) = (&mut *shard.driver.borrow_mut(), &mut *shard.borrow_mut());
+    driver.begin();
+    while let Some(connection) = clients.queues.pubsub.questions.pop_late(driver.reading.now.mono_ms) {
+        clients.pass_answer(driver, connection, None);
+    }
+    clients.queues.pubsub.questions.answer(driver, TimeSlice(TimeSlice::WHOLE));
+    clients.queues.pubsub.remove_ended(driver, TimeSlice(TimeSlice::WHOLE));
+    clients.continue_commands(driver, TimeSlice(TimeSlice::WHOLE));
+    clients.deliver(driver, TimeSlice(TimeSlice::WHOLE));
+    !clients.queues.pubsub.is_idle()
+}
+
+impl Clients {
+    /// Passes the queued messages to the other servers, and to the shards of this one.
+    #[inline]
+    pub(crate) fn send_published(&mut self, driver: &mut Driver) {
+        self.queues.pubsub.outgoing.send(driver);
+    }
+
+    /// A batch has arrived in the shard's mailbox.
+    pub(crate) fn on_published(&mut self, batch: Arc<MessageBatch>) {
+        self.queues.pubsub.on_published(batch);
+    }
+
+    /// Answers the `PUBLISH` commands of a batch that all shards have delivered.
+    pub(crate) fn on_delivered(&mut self, driver: &mut Driver, batch: &MessageBatch) {
+        for &(index, connection, seq) in batch.publishers.iter().flat_map(|publishers| &publishers.places) {
+            let receivers = batch.messages[index].1.load(Relaxed);
+            self.with(driver, connection, |handler| {
+                handler.client.publishing -= 1;
+                handler.finish_with(seq, Counted::DoneWithTime, |writer| writer.integer(receivers as i64));
+            });
+        }
+    }
+
+    /// A question or an answer of another server has arrived.
+    pub(crate) fn on_peer_query(
+        &mut self,
+        driver: &mut Driver,
+        from: MemberNumber,
+        cell: Slot,
+        bytes: Bytes,
+    ) {
+        if let Some(connection) = self.queues.pubsub.on_peer_query(driver, from, cell, &bytes) {
+            self.pass_answer(driver, connection, Some((from, bytes)));
+        }
+    }
+
+    fn pass_answer(
+        &mut self,
+        driver: &mut Driver,
+        connection: ConnectionId,
+        answer: Option<(MemberNumber, Bytes)>,
+    ) {
+        self.with(driver, connection, |handler| {
+            handler.pubsub(|it| it.on_peer_answer(answer));
+            handler.account();
+        });
+    }
+
+    fn continue_commands(&mut self, driver: &mut Driver, mut slice: TimeSlice) {
+        while !slice.is_over()
+            && let Some(connection) = self.queues.pubsub.busy.pop_front()
+        {
+            slice.spend(TimeSlice::WRITE);
+            self.with(driver, connection, |handler| {
+                if let Some((seq, reply)) = handler.pubsub(|it| it.advance(&mut slice)) {
+                    handler.finish(seq, Counted::Done, reply);
+                }
+            });
+        }
+    }
+
+    /// Delivers messages until none is left or the time slice ends.
+    fn deliver(&mut self, driver: &mut Driver, mut slice: TimeSlice) {
+        while let Some(batch) = self.queues.pubsub.inbox.first() {
+            while let Some(recipient) = self.queues.pubsub.next_recipient(&mut slice) {
+                self.with(driver, recipient.connection, |handler| {
+                    handler.pubsub(|it| it.deliver(&batch, &recipient, &mut slice));
+                });
+            }
+            if slice.is_over() {
+                return;
+            }
+            self.queues.pubsub.inbox.pop();
+            note_delivered(&driver.shared, batch);
+        }
+    }
+}

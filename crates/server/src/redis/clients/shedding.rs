@@ -1,0 +1,69 @@
+//! Closes connections when the server is full.
+
+use super::table::Clients;
+use crate::{
+    driver::Driver,
+    limits::UNAUTHENTICATED_KEEP_MS,
+    redis::connection::{Connection, TOO_MANY},
+    shared::{clock::wall_ms, spare},
+};
+use std::sync::atomic::Ordering::Relaxed;
+
+/// How long a spare connection stays open while it waits for no reply.
+const KEEP_MS: u64 = 5_000;
+
+impl Clients {
+    /// Called once a second. If clients were refused since the last call, ends the connections of this shard that have
+    /// not authenticated for a while.
+    pub(super) fn evict_unauthenticated(&mut self, driver: &mut Driver) {
+        let refused = driver.shared.metrics.refused_clients.load(Relaxed);
+        if std::mem::replace(&mut self.refusals_seen, refused) == refused {
+            return;
+        }
+        let now_ms = crate::shared::clock::wall_ms();
+        let is_stale = |client: &Connection| {
+            !client.session.login.is_authenticated() && client.connected_ms + UNAUTHENTICATED_KEEP_MS < now_ms
+        };
+        let stale: Vec<_> =
+            self.iter().filter(|(_, client)| is_stale(client)).map(|(connection, _)| connection).collect();
+        let text = "NOAUTH the server is full, and this connection did not say the password";
+        for connection in stale {
+            self.with(driver, connection, |handler| handler.close_with_error(text));
+        }
+    }
+
+    /// Closes the newest connections of this shard if the server needs their file descriptors.
+    pub(super) fn shed_connections(&mut self, driver: &mut Driver) {
+        let lacking = driver.shared.files.lacking().div_ceil(u64::from(driver.shared.shards));
+        if lacking == 0 {
+            return;
+        }
+        let mut newest: Vec<_> = self.iter().map(|(connection, client)| (client.id, connection)).collect();
+        newest.sort_unstable_by(|(a, _), (b, _)| b.cmp(a));
+        for (_, connection) in newest.into_iter().take(usize::try_from(lacking).unwrap_or(usize::MAX)) {
+            driver.shared.metrics.refused_clients.fetch_add(1, Relaxed);
+            self.with(driver, connection, |handler| handler.close_with_error(TOO_MANY));
+        }
+    }
+
+    /// Called once a second: ends the spare connections of this shard whose time is up.
+    pub(super) fn expire_spares(&mut self, driver: &mut Driver) {
+        if !spare::any(&driver.shared) {
+            return;
+        }
+        let spares = self.iter().filter(|(_, client)| client.spare.is_some());
+        let spares: Vec<_> = spares.map(|(connection, _)| connection).collect();
+        for connection in spares {
+            self.with(driver, connection, |handler| {
+                if spare::has_room(&handler.driver.shared) {
+                    handler.client.spare = None;
+                } else if handler.client.connected_ms + KEEP_MS < wall_ms()
+                    && handler.client.barrier.is_none()
+                {
+                    handler.driver.shared.metrics.refused_clients.fetch_add(1, Relaxed);
+                    handler.close_with_error(TOO_MANY);
+                }
+            });
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! What Redis connections report to the audit trail: administration commands with their replies, and refusals in scripts.
+
+use super::{
+    audited::{AuditedCommand, failure},
+    state::Connection,
+};
+use crate::{
+    driver::Driver,
+    shared::audit::{Actor, Audit, AuditContext, AuditEvent, text},
+};
+use clockwise_commands::{ChangeResult, CommandSpec, Flag, resolve};
+use clockwise_core::request::Outcome;
+use clockwise_policy::Rules;
+use clockwise_wire::resp::Args;
+
+/// Administration commands that change nothing and show no secret. Tools poll them, which would drown the log.
+const QUERIES: [&str; 17] = [
+    "acl|dryrun",
+    "acl|users",
+    "client|list",
+    "client|no-evict",
+    "config|get",
+    "cw.change|status",
+    "lastsave",
+    "cw.config|show",
+    "cw.identify",
+    "cw.keys|local",
+    "cw.policy",
+    "cw.scale|status",
+    "cw.status",
+    "module|list",
+    "role",
+    "slowlog|get",
+    "slowlog|len",
+];
+
+/// The most arguments of a command that are logged.
+const ARGUMENTS: usize = 64;
+
+impl Connection {
+    /// The connection as the cause of an event. `user`: its user, or the name that it has tried.
+    pub(crate) fn actor(&self, user: &[u8], now_ms: u64) -> Actor {
+        Actor::redis(user, self.remote, self.describe(now_ms))
+    }
+
+    fn audited_command(&self, spec: &'static CommandSpec, args: &Args) -> Option<AuditedCommand> {
+        is_audited(spec, args).then(|| AuditedCommand {
+            seq: self.replies.next_seq(),
+            actor: Actor::redis(self.session.login.name(), self.remote, String::new()),
+            command: spec.name,
+            arguments: shown_arguments(spec, args),
+        })
+    }
+
+    /// Notes a command that is about to start. Returns whether the command is audited.
+    #[cold]
+    pub(crate) fn begin_audit(&mut self, spec: &'static CommandSpec, args: &Args) -> bool {
+        self.audited_command(spec, args).map(|command| self.audited.push(command)).is_some()
+    }
+
+    /// Logs an administration command that its parser has refused.
+    #[cold]
+    pub(crate) fn audit_failure(&self, audit: &Audit, args: &Args, error: &str) {
+        let spec = resolve(args).ok().filter(|_| audit.file.is_open());
+        if let Some(command) = spec.and_then(|spec| self.audited_command(spec, args)) {
+            command.end(audit, failure(error.as_bytes()));
+        }
+    }
+
+    /// Like [`Self::audit_scripts`], for an encoded result. Only that of a limited user is decoded.
+    pub(super) fn audit_outcome(&self, driver: &Driver, outcome: &Outcome) {
+        if self.session.login.script_rights().is_some()
+            && let Outcome::Changed(changed) = outcome
+            && let Some(result) = ChangeResult::decode(&changed.reply)
+        {
+            self.audit_scripts(driver, &result);
+        }
+    }
+
+    /// Logs the commands that were refused in the scripts of a read-modify-write.
+    pub(crate) fn audit_scripts(&self, driver: &Driver, result: &ChangeResult) {
+        for denial in result.denials() {
+            let (command, key) = (text(&denial.command), denial.key.as_deref().map(<[u8]>::to_vec));
+            let actor = self.actor(self.session.login.name(), driver.reading.now.mono_ms);
+            driver
+                .shared
+                .audit
+                .record(actor, AuditEvent::Refusal { command, key, context: AuditContext::Lua });
+        }
+    }
+}
+
+fn is_audited(spec: &CommandSpec, args: &Args) -> bool {
+    match spec.name {
+        "flushall" | "flushdb" | "script|flush" => true,
+        "acl|log" => args.get(2).is_some_and(|word| word.eq_ignore_ascii_case(b"reset")),
+        // A row with subcommands stands for `HELP`.
+        name => {
+            spec.has_flag(Flag::Admin)
+                && spec.subcommands.is_empty()
+                && !QUERIES.contains(&name)
+                && !name.starts_with("latency|")
+        }
+    }
+}
+
+/// The arguments that are known to hold no value and no password. A command that is not listed shows none.
+fn shown_arguments(spec: &CommandSpec, args: &Args) -> Vec<String> {
+    let words = args.iter().skip(if spec.name.contains('|') { 2 } else { 1 });
+    match spec.name.split_once('|').unwrap_or((spec.name, "")) {
+        ("acl", "setuser") => {
+            // Rules that cannot be parsed are left out: a password without its `>` is among them.
+            let rules = Rules::parse(&args.iter().skip(3).collect::<Vec<_>>(), None);
+            let rules = rules.map(|rules| rules.to_string()).unwrap_or_default();
+            words
+                .take(1)
+                .chain(rules.split_whitespace().map(str::as_bytes))
+                .take(ARGUMENTS)
+                .map(text)
+                .collect()
+        }
+        ("config" | "cw.config", "set") => words.step_by(2).take(ARGUMENTS).map(text).collect(),
+        // Layouts hold the keys of contexts and digests.
+        ("cw.change", "begin") => words.take(1).map(text).collect(),
+        ("acl", "deluser" | "getuser" | "log")
+        | ("cw.config", "unset")
+        | ("client" | "cw.change" | "cw.meet" | "cw.backup" | "cw.force-complete", _) => {
+            words.take(ARGUMENTS).map(text).collect()
+        }
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,62 @@
+//! The commands of a connection that wait for earlier commands on their slot.
+
+use crate::shared::Seq;
+use clockwise_commands::Lanes;
+use clockwise_core::{bug::Bug, shard::Rmw, slot::Slot};
+use clockwise_wire::resp::Args;
+
+/// Memory of a connection's held commands at which no further command is held, in bytes.
+const HELD_BYTES: usize = 512 * 1024;
+
+#[derive(Debug)]
+pub(crate) struct Held {
+    pub(crate) seq: Seq,
+    pub(crate) slot: Slot,
+    pub(crate) bytes: usize,
+    /// The arguments, and the revision of the login that has allowed them. `None` in a transaction, which runs to its end.
+    pub(crate) checked: Option<(Args, u64)>,
+}
+
+/// The order of a connection's commands, with those that are held.
+#[derive(Debug)]
+pub(crate) struct HeldCommands {
+    pub(crate) lanes: Lanes<Held>,
+    pub(crate) bytes: usize,
+    /// Commands wait for the end of a pause. No other command of the connection starts meanwhile.
+    pub(crate) is_paused: bool,
+    pub(crate) is_killed: bool,
+}
+
+impl HeldCommands {
+    pub(crate) fn new(rmw: Rmw) -> HeldCommands {
+        HeldCommands { lanes: Lanes::new(rmw, Bug::None), bytes: 0, is_paused: false, is_killed: false }
+    }
+
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.bytes == 0
+    }
+
+    /// An operator has closed the connection: only the commands of a transaction may still start.
+    pub(crate) fn kill(&mut self) {
+        self.is_killed = true;
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.lanes.clear();
+        self.bytes = 0;
+    }
+
+    /// The place of the last held command.
+    pub(crate) fn last(&self) -> Option<Seq> {
+        self.lanes.held().map(|(_, held)| held.seq).max()
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.bytes < HELD_BYTES
+    }
+}

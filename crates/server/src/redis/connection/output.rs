@@ -1,0 +1,124 @@
+//! Renders outcomes as replies in a connection's output, and counts them.
+
+use super::{
+    pending::{Pending, PendingWork, Ready},
+    queues::Queues,
+    state::Connection,
+};
+use crate::{
+    driver::Driver,
+    limits::CLIENT_READ_BYTES,
+    redis::render::{RenderContext, ReplyKind, Verdict, draft_for_read, write_outcome},
+    shared::clock::Reading,
+};
+use clockwise_commands::{Metric, collection::WRONG_TYPE};
+use clockwise_core::change::Entry;
+use clockwise_wire::resp::ReplyWriter;
+
+/// Renders a reply and the replies that waited for it, as far as they fit the output.
+#[inline(always)]
+pub(crate) fn render_replies(
+    mut next: Option<Ready>,
+    client: &mut Connection,
+    driver: &Driver,
+    queues: &mut Queues,
+) {
+    let cx = RenderContext {
+        shared: &driver.shared,
+        layout: driver.core().map(|core| &**core.layout()),
+        clock_threshold: driver.shared.settings.clock_threshold,
+        metrics: &driver.metrics,
+        reading: driver.reading,
+    };
+    let protocol = client.session.protocol;
+    let ended = &mut queues.ended;
+    while let Some(mut ready) = next {
+        if let Ready::One(Pending { metric: Metric::Eval | Metric::Exec, .. }, outcome) = &ready {
+            client.audit_outcome(driver, outcome);
+        }
+        let (out, expected) = (client.output.buffer(), ready.bytes());
+        let begin = out.len();
+        if expected > CLIENT_READ_BYTES {
+            make_room(out, &mut ready, expected);
+        }
+        let mut parts = 1;
+        let writer = &mut ReplyWriter::new(out, protocol);
+        let counted = match &ready {
+            Ready::Value(pending, _)
+            | Ready::Entry(pending, _)
+            | Ready::Done(pending)
+            | Ready::ExpirySet(pending) => {
+                fast_reply(&ready, &cx.reading, writer);
+                Some((pending, Verdict::Done))
+            }
+            Ready::One(pending @ Pending { work: PendingWork::One(kind), .. }, outcome) => {
+                let mut published = Vec::new();
+                let verdict = write_outcome(kind, outcome, &cx, &mut published, writer);
+                queues.pubsub.outgoing.push_all(driver, &published);
+                Some((pending, verdict))
+            }
+            Ready::Ran(pending, reply) => {
+                parts = reply.requests.max(1);
+                out.extend_from_slice(&reply.bytes);
+                Some((pending, reply.verdict))
+            }
+            Ready::Bytes(bytes) => {
+                out.extend_from_slice(bytes);
+                None
+            }
+            Ready::One(..) => None,
+        };
+        driver.metrics.traffic.replied(&out[begin..]);
+        if let Some((pending, verdict)) = counted {
+            cx.count(pending.metric, verdict);
+            ended.push((pending.metric, pending.started_us));
+            driver.shared.admin.slow_log.note(
+                pending.metric,
+                &pending.key,
+                cx.reading.mono_us.saturating_sub(pending.started_us),
+                client.remote,
+                &client.session.name,
+            );
+        }
+        // For a command over several keys, the size per key.
+        let bytes = (client.output.buffer().len() - begin) / parts;
+        if client.is_silent() {
+            client.output.buffer().truncate(begin);
+        }
+        client.replied(bytes);
+        queues.large_reply = queues.large_reply.max(bytes);
+        next = client.next_reply();
+    }
+}
+
+/// Prepares the output for a large reply. A rendered reply becomes the buffer of an empty output, which saves a copy.
+#[inline(never)]
+fn make_room(out: &mut Vec<u8>, ready: &mut Ready, expected: usize) {
+    match ready {
+        Ready::Bytes(bytes) if out.is_empty() => std::mem::swap(out, bytes),
+        Ready::Ran(_, reply) if out.is_empty() => std::mem::swap(out, &mut reply.bytes),
+        // Reserved exactly: a buffer that grows by doubling takes up to twice the memory.
+        _ => out.reserve_exact(expected + expected / 64),
+    }
+}
+
+/// Writes the reply to a command that has ended on the fast path.
+#[inline(always)]
+fn fast_reply(ready: &Ready, reading: &Reading, writer: &mut ReplyWriter<'_>) {
+    match ready {
+        Ready::Value(_, value) => writer.optional(value.as_deref()),
+        Ready::Entry(pending, entry) => entry_reply(pending, entry.as_deref(), reading, writer),
+        Ready::Done(_) => writer.ok(),
+        Ready::ExpirySet(_) => writer.integer(1),
+        Ready::One(..) | Ready::Ran(..) | Ready::Bytes(_) => {
+            unreachable!("the caller has matched the variant")
+        }
+    }
+}
+
+/// Writes the reply to a read on the fast path: to a `GET` that has found a collection, or to any other command.
+#[inline(never)]
+fn entry_reply(pending: &Pending, entry: Option<&Entry>, reading: &Reading, writer: &mut ReplyWriter<'_>) {
+    let PendingWork::One(ReplyKind::Read(read)) = &pending.work else { return writer.error(WRONG_TYPE) };
+    writer.reply(&read.reply(&draft_for_read(entry.cloned(), reading)));
+}

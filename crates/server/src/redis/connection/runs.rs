@@ -1,0 +1,85 @@
+//! The commands of a connection that the runner is executing, each under the place of its reply.
+
+use crate::shared::{CountTargets, Seq, SetAside};
+use clockwise_commands::Runner;
+use clockwise_core::request::Outcome;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// A runner with what its shard keeps beside it.
+#[derive(Debug, Default)]
+pub(crate) struct PendingRun {
+    /// `None` while a worker thread has it.
+    pub(crate) runner: Option<Runner>,
+    /// Its memory at that time, and the outcomes that have arrived since.
+    pub(crate) lent_bytes: usize,
+    pub(crate) arrived: Vec<(u32, Outcome)>,
+    /// The command is finished also without its client, because nobody else would complete its writes.
+    pub(crate) writes: bool,
+    /// For a count: the servers that count, with their slots.
+    pub(crate) targets: Option<Arc<CountTargets>>,
+    /// Memory that is reserved until the first answer shows how large the values are.
+    pub(crate) first: Option<SetAside>,
+    /// Expected bytes of the answers to the requests in flight.
+    pub(crate) running_bytes: usize,
+    /// The memory that is counted in advance for a whole read.
+    pub(crate) reserved_bytes: usize,
+    /// Since when a whole read waits for memory, in wall-clock milliseconds.
+    pub(crate) starved_since_ms: Option<u64>,
+    /// How many requests have started.
+    pub(crate) requests: usize,
+    /// It is queued for the next tick.
+    pub(crate) is_asleep: bool,
+    /// It may work on large values, which only the connection's first command does.
+    pub(crate) has_turn: bool,
+    pub(crate) awaits_turn: bool,
+}
+
+impl PendingRun {
+    pub(crate) fn new(runner: Runner, writes: bool) -> PendingRun {
+        PendingRun { runner: Some(runner), writes, ..PendingRun::default() }
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.runner.as_ref().map_or(self.lent_bytes, Runner::memory_bytes).max(self.reserved_bytes)
+            + self.running_bytes
+    }
+
+    pub(crate) fn on_outcome(&mut self, number: u32, outcome: Outcome) {
+        let Some(runner) = &mut self.runner else { return self.arrived.push((number, outcome)) };
+        // The expected bytes are not kept for each request, so an equal share is subtracted.
+        self.running_bytes -= self.running_bytes / runner.in_flight();
+        self.first = None;
+        runner.on_outcome(number, outcome);
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Runs {
+    pub(crate) open: BTreeMap<Seq, Box<PendingRun>>,
+    /// The runners that must be driven before the present input ends.
+    pub(crate) due: Vec<Seq>,
+    /// The size of the largest reply of a runner, while the output may hold it.
+    pub(crate) reply_bytes: usize,
+}
+
+impl Runs {
+    pub(crate) fn start(&mut self, seq: Seq, run: PendingRun) {
+        self.open.insert(seq, Box::new(run));
+        self.due.push(seq);
+    }
+
+    /// Replies have left, so the earliest runner may get its turn.
+    #[inline]
+    pub(crate) fn offer_turn(&mut self) {
+        self.due.extend(self.open.first_key_value().filter(|(_, run)| run.awaits_turn).map(|(seq, _)| *seq));
+    }
+
+    #[inline]
+    pub(crate) fn memory_bytes(&self) -> usize {
+        if self.open.is_empty() { 0 } else { self.open.values().map(|run| run.memory_bytes()).sum() }
+    }
+
+    pub(super) fn has_write(&self) -> bool {
+        self.open.values().any(|run| run.writes)
+    }
+}

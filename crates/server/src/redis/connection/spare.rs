@@ -1,0 +1,25 @@
+//! Restricts spare connections: they may log in, look at the server and change settings, for a few seconds.
+
+use crate::shared::{Shared, spare};
+use clockwise_commands::{Call, Command, ServerCommand};
+use std::sync::atomic::Ordering::Relaxed;
+
+pub(crate) const TOO_MANY: &str = "ERR max number of clients reached";
+/// What `clockwise config` needs to find the servers.
+const LOOKS: [&str; 2] = ["cw.identify", "cw.status"];
+
+/// Whether a command of a spare connection gets the error of a full server. The
+/// connection becomes a regular one if there is room.
+#[cold]
+pub(crate) fn refuses(place: &mut Option<spare::Spare>, shared: &Shared, call: &Call) -> bool {
+    if spare::has_room(shared) {
+        *place = None;
+        return false;
+    }
+    let is_config = matches!(call.command, Command::Server(ServerCommand::Config(_)));
+    if is_config || call.needs_no_authentication() || LOOKS.contains(&call.spec.name) {
+        return false;
+    }
+    shared.metrics.refused_clients.fetch_add(1, Relaxed);
+    true
+}

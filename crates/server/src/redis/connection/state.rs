@@ -1,0 +1,404 @@
+//! One client connection as its shard keeps it: the session, the output, and the replies that it owes.
+//!
+//! The connection's task reads and parses. Everything else happens in a `Handler` and in the shard's flush.
+//!
+//! A connection that owes too many bytes starts no further command. Bytes that the socket has not accepted count, and
+//! so do replies that wait for their turn and the expected replies of commands in flight. The size of a reply is known
+//! when its command starts if this shard's copy of the key is in memory. It is estimated if the key is on disk, in
+//! another shard or on another server. Replies to writes are small, so writes have a higher limit. A client that is not
+//! authenticated is never owed more than a few KiB.
+
+use super::{
+    audited::AuditedCommands,
+    held::HeldCommands,
+    pending::{Pending, PendingWork, Ready},
+    pop::PendingPop,
+    reader::Reader,
+    replies::ReplyQueue,
+    runs::Runs,
+    wait::Written,
+};
+use crate::{
+    driver::{Admission, Driver, ReplySize},
+    limits::{
+        COLD_REPLY_BYTES, CONNECTION_OPERATIONS, CONNECTION_READS, CONNECTION_REPLY_BYTES,
+        FOREIGN_REPLY_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_HARD_BYTES, OUTPUT_SOFT_BYTES, SMALL_REPLY_BYTES,
+        SUBSCRIBER_OUTPUT_BYTES, UNAUTHENTICATED_REPLY_BYTES, UNCOUNTED_BYTES,
+    },
+    redis::{
+        pubsub::Subscriber,
+        render::ReplyKind,
+        routing::{ClientMap, RoutedClient},
+        session::{DueTransaction, Session},
+    },
+    shared::{ClientDescription, ClientMemory, Port, Seq, Shared, logins::LoginTurn, map_fetches::Program},
+    transport::{Output, Transport},
+};
+use clockwise_commands::{Call, Weakening, watched_bytes};
+use clockwise_core::slot::Slot;
+use clockwise_wire::limits::COMMAND_BYTES;
+use std::{net::SocketAddr, task::Waker};
+
+// An idle connection must stay below the threshold of memory accounting: a shard keeps its fast tick while any client is counted.
+const _: () = assert!(ReplyQueue::<Pending, Ready>::EMPTY_BYTES < UNCOUNTED_BYTES / 2);
+
+/// The state of one client connection.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    /// As in `CLIENT ID`.
+    pub(crate) id: u64,
+    pub(crate) port: Port,
+    pub(crate) remote: SocketAddr,
+    pub(crate) connected_ms: u64,
+    pub(crate) session: Session,
+    /// The turn of the login that is about to run.
+    pub(crate) login_turn: Option<Box<LoginTurn>>,
+    /// `None` before the first read, and during each.
+    pub(crate) reader: Option<Box<Reader>>,
+    pub(crate) output: Output,
+    pub(crate) replies: ReplyQueue<Pending, Ready>,
+    /// A command over several keys that is not finished. Until then no other command starts.
+    pub(crate) barrier: Option<Seq>,
+    /// Set while the connection is beyond `max-connections`.
+    pub(crate) spare: Option<crate::shared::spare::Spare>,
+    /// Wakes the connection's task while the task waits to continue.
+    pub(crate) resume: Option<Waker>,
+    /// A write has started since the last read from the socket.
+    pub(crate) wrote: bool,
+    /// Whether the next write may start.
+    pub(crate) admission: Admission,
+    /// How long the next write has waited for admission, in milliseconds.
+    pub(crate) waited_ms: u64,
+    /// Commands that have a place in `replies`, and wait for an earlier command on their slot.
+    pub(crate) held: HeldCommands,
+    pub(crate) runs: Runs,
+    /// The last place in the reply queue that may still start requests after the server began to stop: see [`Connection::last_begun`].
+    pub(crate) begun_before_stop: Option<Seq>,
+    /// The transaction that is being executed.
+    pub(crate) due: Option<Box<DueTransaction>>,
+    /// The client has closed its socket. The commands that have arrived still run, and their replies are dropped.
+    pub(crate) has_hung_up: bool,
+    /// The server has closed the socket. Only what has begun is finished: see [`Connection::is_writing`].
+    pub(crate) broken: bool,
+    /// The client was informed that the connection ends; nothing more starts.
+    pub(crate) ended: bool,
+    /// Bytes that the client has sent and that are not executed yet.
+    pub(crate) input: usize,
+    /// When the socket last accepted bytes, in monotonic milliseconds.
+    pub(crate) took_ms: u64,
+    /// The bytes that this connection adds to the memory total of all clients.
+    pub(crate) charged: usize,
+    /// The writes that a later `WAIT` asks about.
+    pub(crate) written: Written,
+    /// On the cluster port: the routing map that the client may have.
+    pub(crate) map: Option<ClientMap>,
+    /// When the latest command started, in monotonic milliseconds.
+    pub(crate) active_ms: u64,
+    /// The name of the latest command.
+    pub(crate) last_command: &'static str,
+    pub(crate) audited: AuditedCommands,
+    /// Set while the connection has subscriptions, or a command about them.
+    pub(crate) subscriber: Option<Box<Subscriber>>,
+    /// How many places in `replies` are those of unanswered `PUBLISH` commands.
+    pub(crate) publishing: usize,
+    /// The largest recent reply, in bytes: the estimate for replies of unknown size.
+    largest_reply: usize,
+}
+
+impl Connection {
+    pub(crate) fn new(
+        id: u64,
+        port: Port,
+        remote: SocketAddr,
+        transport: Transport,
+        session: Session,
+        shared: &Shared,
+    ) -> Connection {
+        Connection {
+            id,
+            port,
+            remote,
+            connected_ms: crate::shared::clock::wall_ms(),
+            session,
+            login_turn: None,
+            reader: None,
+            output: Output::to_client(transport),
+            replies: ReplyQueue::new(),
+            barrier: None,
+            spare: None,
+            resume: None,
+            wrote: false,
+            admission: Admission::None,
+            waited_ms: 0,
+            held: HeldCommands::new(shared.settings.rmw),
+            runs: Runs::default(),
+            has_hung_up: false,
+            begun_before_stop: None,
+            due: None,
+            broken: false,
+            ended: false,
+            input: 0,
+            took_ms: 0,
+            charged: 0,
+            written: Written::default(),
+            map: (port == Port::Cluster).then(|| ClientMap::new(shared.map_number())),
+            active_ms: 0,
+            last_command: "NULL",
+            audited: AuditedCommands::default(),
+            subscriber: None,
+            publishing: 0,
+            largest_reply: 0,
+        }
+    }
+
+    /// Whether the connection's budgets allow another command. `crowded`: clients use more than half of their memory limit.
+    pub(crate) fn has_budget(&self, is_write: bool, crowded: bool) -> bool {
+        let (places, unsent) = match () {
+            () if !self.session.login.is_authenticated() => (CONNECTION_READS, UNAUTHENTICATED_REPLY_BYTES),
+            () if is_write => (CONNECTION_OPERATIONS, CONNECTION_REPLY_BYTES),
+            () if crowded => (CONNECTION_READS, OUTPUT_CROWDED_BYTES),
+            () => (CONNECTION_READS, OUTPUT_SOFT_BYTES),
+        };
+        // Messages have a limit of their own, and must not keep a subscriber from unsubscribing.
+        let messages = if self.is_subscribed() { SUBSCRIBER_OUTPUT_BYTES } else { 0 };
+        let waiting = self.output.waiting().saturating_sub(messages);
+        self.replies.len() < places
+            && waiting < unsent
+            && self.replies.bytes() + waiting < CONNECTION_REPLY_BYTES
+    }
+
+    /// Whether a reply of about this many bytes may be rendered: that depends on how much waits for the socket.
+    pub(crate) fn can_render(&self, bytes: usize) -> bool {
+        let most = if bytes <= SMALL_REPLY_BYTES { CONNECTION_REPLY_BYTES } else { OUTPUT_SOFT_BYTES };
+        self.output.waiting() < most
+    }
+
+    /// Finishes a command with a reply of about this many bytes. Returns the reply if it may be rendered now.
+    #[inline]
+    pub(crate) fn finish(
+        &mut self,
+        seq: Seq,
+        bytes: usize,
+        reply: impl FnOnce(Pending) -> Ready,
+    ) -> Option<Ready> {
+        self.barrier.take_if(|barrier| *barrier == seq);
+        let leaves = self.can_render(bytes) && self.replies.is_first(seq);
+        self.replies.finish(seq, leaves, bytes, |pending| {
+            if let Some(lane) = pending.lane {
+                self.held.lanes.end(lane);
+            }
+            let mut ready = reply(pending);
+            if !leaves {
+                ready.detach();
+            }
+            ready
+        })
+    }
+
+    /// Keeps the reply of a command that needed no request until its turn.
+    pub(crate) fn keep(&mut self, mut ready: Ready, bytes: usize) {
+        ready.detach();
+        self.replies.push(ready, bytes);
+    }
+
+    /// The next reply whose turn it is, if it fits the output.
+    pub(crate) fn next_reply(&mut self) -> Option<Ready> {
+        let bytes = self.replies.next_bytes()?;
+        if self.can_render(bytes) { self.replies.next() } else { None }
+    }
+
+    /// Whether to read commands ahead because the client does not read its replies: many clients send all their
+    /// commands before they read the first reply. Never true for a client that is not authenticated.
+    pub(crate) fn may_send_ahead(&self) -> bool {
+        self.output.blocked
+            && self.session.login.is_authenticated()
+            && !self.ended
+            && !self.broken
+            && !self.has_hung_up
+    }
+
+    /// The memory that the connection uses, in bytes.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let gathered = self.runs.memory_bytes() + self.blocking_pop().map_or(0, PendingPop::memory_bytes);
+        let queued = self.session.transaction.as_ref().map_or(0, |it| it.bytes())
+            + self.due.as_ref().map_or(0, |it| it.bytes());
+        let watched = watched_bytes(&self.session.watched);
+        self.output.held()
+            + self.replies.memory_bytes()
+            + self.held.memory_bytes()
+            + gathered
+            + queued
+            + watched
+            + self.subscriber.as_ref().map_or(0, |subscriber| subscriber.memory_bytes())
+            + self.input
+    }
+
+    /// Counts the guarantees of Redis that a command of this client did not get.
+    pub(crate) fn record_weakenings(&self, shared: &Shared, weakenings: &[Weakening], command: &str) {
+        let session = &self.session;
+        let client =
+            || ClientDescription::new(self.remote, &session.name, &session.library, session.login.name());
+        weakenings.iter().for_each(|weakening| shared.weakenings.record(*weakening, command, client));
+    }
+
+    /// Whether an edit of the policy or a command about subscriptions has no reply yet. No other barrier has this form.
+    pub(crate) fn holds_all_commands(&self) -> bool {
+        let pending = self.barrier.and_then(|seq| self.replies.get(seq));
+        pending.is_some_and(|pending| matches!(pending.work, PendingWork::One(ReplyKind::Done)))
+    }
+
+    /// Whether a transaction has begun and has commands that have not started.
+    pub(crate) fn is_executing(&self) -> bool {
+        self.due.is_some()
+    }
+
+    /// Whether the connection starts no further command.
+    pub(crate) fn is_closed(&self) -> bool {
+        (self.broken || self.ended) && !self.is_executing()
+    }
+
+    /// Whether a command is under way that may write in several steps. The connection is kept until the command is finished, also
+    /// without its client: nobody else would complete a half-done `MSET`, `RENAME` or `FLUSHALL`. Held commands count too,
+    /// because later commands have overtaken them.
+    pub(crate) fn is_writing(&self) -> bool {
+        self.due.is_some() || !self.held.is_empty() || self.runs.has_write() || self.blocking_pop().is_some()
+    }
+
+    /// The last place in the reply queue that the running multi-key command or transaction can take, or that a held command has.
+    pub(crate) fn last_begun(&self) -> Option<Seq> {
+        let of_transaction =
+            self.due.as_ref().map(|due| self.replies.next_seq() + due.execution.steps_left() as Seq);
+        of_transaction.or(self.barrier).or(self.held.last().max(self.runs.open.keys().next_back().copied()))
+    }
+
+    /// Estimates the size of the reply to a request. `large` is the largest recent reply of the shard.
+    pub(crate) fn estimate(&self, expected: ReplySize, large: usize) -> usize {
+        match expected {
+            ReplySize::Known(bytes) => bytes,
+            ReplySize::Cold => self.largest_reply.max(COLD_REPLY_BYTES),
+            ReplySize::Foreign => {
+                let least = large.clamp(FOREIGN_REPLY_BYTES, COLD_REPLY_BYTES);
+                self.largest_reply.max(least)
+            }
+        }
+    }
+
+    /// Whether the unsent output exceeds the hard limit, so that the connection must be closed.
+    pub(crate) fn is_over(&self) -> bool {
+        self.output.waiting() > OUTPUT_HARD_BYTES + self.runs.reply_bytes
+    }
+
+    /// Starts nothing more and drops all replies that are not rendered yet.
+    pub(crate) fn end(&mut self) {
+        self.ended = true;
+        self.replies = ReplyQueue::new();
+        self.held.clear();
+        self.runs = Runs::default();
+        self.barrier = None;
+        self.due = None;
+        self.session.transaction = None;
+        self.input = 0;
+    }
+
+    /// Updates the estimate of reply sizes: a maximum that decays with each reply.
+    #[inline]
+    pub(crate) fn replied(&mut self, bytes: usize) {
+        self.largest_reply = bytes.max(self.largest_reply - self.largest_reply / 8);
+    }
+
+    /// Whether no command is in flight and no reply is waiting.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.replies.is_empty() && self.output.waiting() == 0
+    }
+
+    /// Whether a connection that is to be closed stays open for a reply. It does not for `WAIT` or a blocking pop, which may never end.
+    pub(crate) fn owes_last_reply(&self) -> bool {
+        let barrier = self.barrier.and_then(|seq| self.replies.get(seq));
+        let waits =
+            barrier.is_some_and(|pending| matches!(pending.work, PendingWork::Wait(_) | PendingWork::Pop(_)));
+        !self.broken && (self.output.waiting() > 0 || !self.replies.is_empty() && !waits)
+    }
+
+    /// Wakes the connection's task, so that it checks again whether it may go on.
+    pub(crate) fn wake(&mut self) {
+        if let Some(waker) = self.resume.take() {
+            waker.wake();
+        }
+    }
+
+    pub(crate) fn is_subscribed(&self) -> bool {
+        self.subscriber.as_ref().is_some_and(|subscriber| subscriber.is_subscribed())
+    }
+
+    /// What the server knows about the client's routing map.
+    pub(crate) fn routing(&mut self) -> RoutedClient<'_> {
+        RoutedClient {
+            map: self.map.as_mut(),
+            program: Program::of(self.remote.ip(), &self.session.library),
+            library: &self.session.library,
+        }
+    }
+
+    /// The error to answer instead of executing a command, if its key has moved.
+    pub(crate) fn moved(&mut self, shared: &Shared, call: &Call) -> Option<String> {
+        // A transaction that has begun is finished here.
+        if self.map.as_ref()?.is_settled(shared.map_number()) || self.due.is_some() {
+            return None;
+        }
+        let slot = Slot::of_client(call.redirected_key()?);
+        let is_idle = self.is_idle() && self.session.transaction.is_none() && self.session.watched.is_empty();
+        self.routing().moved(shared, slot, is_idle)
+    }
+
+    /// Notes whether more input has arrived behind the command that is executed next.
+    pub(crate) fn note_following(&mut self, is_followed: bool) {
+        if let Some(map) = &mut self.map {
+            map.is_followed = is_followed;
+        }
+    }
+
+    /// Updates the counted memory of the connection.
+    pub(crate) fn account(&mut self, memory: &ClientMemory) {
+        let bytes = self.memory_bytes();
+        let counted = if bytes < UNCOUNTED_BYTES { 0 } else { bytes };
+        if counted.abs_diff(self.charged) >= UNCOUNTED_BYTES || (counted == 0 && self.charged > 0) {
+            memory.change(self.charged, counted);
+            self.charged = counted;
+        }
+    }
+
+    /// Notes how many bytes of the client's input wait to be executed.
+    pub(crate) fn note_input(&mut self, memory: &ClientMemory, bytes: usize) {
+        if std::mem::replace(&mut self.input, bytes).max(bytes) >= UNCOUNTED_BYTES {
+            self.account(memory);
+        }
+    }
+
+    /// Whether the connection may read more of a large command, of which `bytes` have arrived.
+    pub(crate) fn may_keep_reading(&mut self, driver: &Driver, bytes: usize, waited: bool) -> bool {
+        let memory = &driver.shared.client_memory;
+        self.note_input(memory, bytes);
+        self.broken
+            || memory.may_go_on(
+                self.id,
+                COMMAND_BYTES.saturating_sub(bytes),
+                waited,
+                driver.reading.now.mono_ms,
+            )
+    }
+
+    /// The connection is closed, and its memory is free.
+    pub(crate) fn release(&self, memory: &ClientMemory) {
+        memory.change(self.charged, 0);
+        memory.gathered(self.id);
+    }
+
+    /// The blocking pop that has no reply yet.
+    #[inline]
+    pub(crate) fn blocking_pop(&self) -> Option<&PendingPop> {
+        match &self.replies.get(self.barrier?)?.work {
+            PendingWork::Pop(pending) => Some(pending),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Runs local commands and those of publish and subscribe, and gives their replies a place in the pipeline.
+
+use crate::{
+    driver::Driver,
+    redis::{
+        connection::{ClientList, Connection, PendingWork},
+        local::LocalReply,
+        render::ReplyKind,
+        requests::{Counted, Handler},
+    },
+    shared::{ClientListQuery, InstallError, Purpose, ReplyTo, Seq, ShardMessage},
+};
+use clockwise_commands::{PubSubCommand, Publication, Topic};
+use clockwise_core::request::Rejected;
+use clockwise_policy::EditResult;
+use clockwise_wire::resp::Reply;
+
+impl Handler<'_> {
+    /// Runs a local command, and carries out its answer.
+    pub(super) fn run_local(&mut self, command: impl FnOnce(&mut Connection, &Driver) -> LocalReply) {
+        let answer = command(self.client, self.driver);
+        self.give_reply(answer);
+    }
+
+    fn give_reply(&mut self, answer: LocalReply) {
+        match answer {
+            LocalReply::Now(write) => self.reply(write),
+            LocalReply::Silent => self.driver.metrics.commands[self.metric].done.one(),
+            LocalReply::Later { is_barrier, start } => {
+                let work = PendingWork::One(ReplyKind::Done);
+                let seq = if is_barrier { self.begin_barrier(work) } else { self.begin(work) };
+                let to = ReplyTo { shard: self.driver.id, connection: self.connection, seq };
+                if let Err(text) = start(&self.driver.shared, to) {
+                    self.finish_with(seq, Counted::No, |writer| writer.error(&text));
+                }
+            }
+            LocalReply::FromShards(purpose) => self.query_all_shards(purpose),
+            LocalReply::WithKeyCount(report) => self.count_keys(Some(report)),
+            LocalReply::KeysInSlot(slot) => self.count_slot(slot),
+        }
+    }
+
+    /// `CLIENT LIST` and others: asks all shards.
+    fn query_all_shards(&mut self, purpose: Purpose) {
+        let list = ClientList::new(purpose.clone(), self.driver.shared.shards);
+        let seq = self.begin(PendingWork::ClientList(Box::new(list)));
+        let call = ClientListQuery { shard: self.driver.id, connection: self.connection, seq, purpose };
+        self.driver.shared.mailboxes.broadcast(|| ShardMessage::ListClients(Box::new(call.clone())));
+    }
+
+    /// The answer to a command that the control thread has worked on.
+    pub(crate) fn on_answer(&mut self, seq: Seq, result: Result<String, String>) {
+        self.finish_with(seq, Counted::No, |writer| match result {
+            Ok(text) => writer.bulk(text.as_bytes()),
+            Err(why) => writer.error(&format!("ERR {why}")),
+        });
+    }
+
+    /// The answer to an edit of the policy.
+    pub(crate) fn on_policy_edited(&mut self, seq: Seq, result: EditResult) {
+        self.finish_with(seq, Counted::Done, |writer| match result.map(|edited| edited.count) {
+            Ok(None) => writer.ok(),
+            Ok(Some(count)) => writer.integer(count as i64),
+            Err(error) => writer.error(&error.to_string()),
+        });
+    }
+
+    /// The answer to `CW.INSTALL`.
+    pub(crate) fn on_installed(&mut self, seq: Seq, result: Result<(), InstallError>) {
+        self.finish_with(seq, Counted::No, |writer| match result {
+            Ok(()) => writer.ok(),
+            Err(why) => writer.error(&format!("ERR {why}")),
+        });
+    }
+
+    /// Answers a command whose reply is known. In subscriber mode, that of `PING` has the form of a message.
+    #[inline]
+    pub(super) fn reply_known(&mut self, reply: &Reply) {
+        let client = &*self.client;
+        let is_restricted =
+            client.subscriber.as_ref().is_some_and(|it| it.is_restricted(client.session.protocol));
+        if !is_restricted || client.last_command != "ping" {
+            return self.reply(|writer| writer.reply(reply));
+        }
+        self.reply(|writer| {
+            writer.array(2);
+            writer.bulk(b"pong");
+            writer.bulk(if let Reply::Bulk(text) = reply { text } else { b"" });
+        });
+    }
+
+    pub(super) fn pubsub_command(&mut self, command: PubSubCommand) {
+        match command {
+            PubSubCommand::Publish(message) => self.publish(&message),
+            PubSubCommand::ScriptResult(result) => {
+                self.queues.pubsub.outgoing.push_all(self.driver, &result.0);
+                self.reply(|writer| writer.reply(&result.1));
+            }
+            PubSubCommand::Subscribe(Topic::ShardChannel, _) if self.client.due.is_some() => {
+                self.reply(|writer| writer.error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
+            }
+            command => {
+                let (seq, port) = (self.begin_barrier(PendingWork::One(ReplyKind::Done)), self.client.port);
+                self.pubsub(|it| it.start(command, seq, port));
+            }
+        }
+    }
+
+    /// Whether a command that publishes must wait: for all earlier commands but `PUBLISH`, so that a subscriber can read what
+    /// they have written, or for the shards to deliver what is queued.
+    pub(super) fn waits_to_publish(&mut self) -> bool {
+        if self.client.replies.len() > self.client.publishing {
+            return true;
+        }
+        let is_full = self.queues.pubsub.outgoing.is_full(self.driver);
+        // An answer to an earlier `PUBLISH` wakes the connection sooner than a tick.
+        if is_full && self.client.publishing == 0 {
+            self.queues.paused.push(self.connection);
+            self.driver.flush_later();
+        }
+        is_full
+    }
+
+    /// `PUBLISH` and `SPUBLISH`.
+    fn publish(&mut self, message: &Publication) {
+        if self.driver.core().is_none() {
+            return self.refuse(Rejected::NotReady);
+        }
+        let seq = self.begin(PendingWork::One(ReplyKind::Done));
+        self.client.publishing += 1;
+        self.queues.pubsub.outgoing.push(self.driver, message, Some((self.connection, seq)));
+        self.driver.flush_later();
+    }
+}

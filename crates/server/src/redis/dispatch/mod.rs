@@ -1,0 +1,8 @@
+//! Parses the input of a connection, decides when each command may start, and passes it to the code that runs it.
+
+mod execute;
+mod fast_path;
+mod keyless;
+mod pipeline;
+
+pub(super) use pipeline::{NextStep, Turn, prefetch_keys, run_commands};

@@ -1,0 +1,331 @@
+//! Parses the input of a connection and executes its commands, until one must wait or it is the turn of other connections.
+
+use super::execute::Step;
+use crate::{
+    driver::Driver,
+    limits::{
+        CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES, PREFETCH_KEYS, READS_BYTES, ROUND_US, TURN_COMMANDS,
+        TURN_LEAST_US, TURN_MOST_US,
+    },
+    redis::{
+        connection::{Clearance, PendingRun, PendingWork, access},
+        requests::Handler,
+        session::environment,
+    },
+};
+use bytes::{Buf, Bytes, BytesMut};
+use clockwise_commands::{Call, Command, ConnectionCommand, ExecStep, Flag, Metric};
+use clockwise_core::{
+    key::{self, Database},
+    slot::Slot,
+};
+use clockwise_wire::{
+    error::WireError,
+    resp::{Args, RequestParser, peek_keys},
+};
+
+/// What the task does next.
+#[allow(clippy::large_enum_variant, reason = "a box would allocate for every command that waits")]
+pub(crate) enum NextStep {
+    /// There is no complete command left.
+    Read,
+    /// Nothing more starts for now; a command may be waiting.
+    Wait(Option<WaitingCommand>),
+    /// There are more commands, but it is the turn of other connections.
+    Yield,
+    /// The connection ends.
+    Close,
+}
+
+/// A command that may not start yet.
+pub(crate) struct WaitingCommand {
+    /// `None`: the command waits for the check of its rights.
+    call: Option<Call>,
+    args: Args,
+    /// The revision of the login with which `call` was checked.
+    revision: u64,
+}
+
+impl WaitingCommand {
+    fn step(handler: &Handler<'_>, call: Option<Call>, args: Args) -> NextStep {
+        NextStep::Wait(Some(WaitingCommand { call, args, revision: handler.client.session.login.revision() }))
+    }
+
+    /// The call and its arguments. After a change of rights only the arguments, so that they are checked and parsed again. But
+    /// a transaction that `EXEC` has checked runs to its end.
+    fn resume(self, handler: &Handler<'_>) -> (Option<Call>, Option<Args>) {
+        let is_checked =
+            self.revision == handler.client.session.login.revision() || handler.client.due.is_some();
+        (self.call.filter(|_| is_checked), Some(self.args))
+    }
+}
+
+/// One time slice of a connection, after which other connections run.
+pub(crate) struct Turn {
+    /// The client is authenticated, or needs no password.
+    pub(crate) is_known: bool,
+    pub(crate) commands: usize,
+    /// How many of the next commands have had their keys prefetched.
+    pub(crate) expected: usize,
+    /// The longest time that the turn may take, in microseconds.
+    most_us: u64,
+    /// The size of the next read after the turn.
+    pub(crate) read_bytes: usize,
+}
+
+impl Turn {
+    /// The more connections a shard has, the shorter each turn is.
+    pub(crate) fn new(is_known: bool, connections: usize, expected: usize) -> Turn {
+        let connections = connections.max(1);
+        let most_us = (ROUND_US / connections as u64).clamp(TURN_LEAST_US, TURN_MOST_US);
+        let read_bytes = (READS_BYTES / connections).clamp(CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES);
+        Turn {
+            is_known,
+            commands: 0,
+            expected,
+            most_us,
+            read_bytes: if is_known { read_bytes } else { CLIENT_READ_BYTES },
+        }
+    }
+
+    /// Prefetches the keys of further commands, unless the key of the next command is already prefetched.
+    fn prefetch_next(&mut self, driver: &mut Driver, database: Database, input: &[u8]) {
+        let expected = if self.expected > 0 { self.expected } else { prefetch_keys(driver, database, input) };
+        self.expected = expected.saturating_sub(1);
+    }
+
+    /// Applies the limits for strangers, or lifts them.
+    #[inline]
+    fn follow_login(&mut self, handler: &Handler<'_>, parser: &mut RequestParser) {
+        self.is_known = handler.client.session.login.is_authenticated();
+        parser.set_authenticated(self.is_known);
+    }
+
+    /// Whether it is the turn of other connections.
+    fn is_over(&self, driver: &Driver) -> bool {
+        self.commands > 0
+            && self.commands.is_multiple_of(TURN_COMMANDS)
+            && driver.shared.clock.read().mono_us > driver.reading.mono_us + self.most_us
+    }
+}
+
+/// Executes all complete commands, until one must wait.
+pub(crate) fn run_commands(
+    handler: &mut Handler<'_>,
+    parser: &mut RequestParser,
+    input: &mut BytesMut,
+    waiting: Option<WaitingCommand>,
+    turn: &mut Turn,
+) -> NextStep {
+    handler.follow_policy();
+    turn.follow_login(handler, parser);
+    if handler.client.is_closed() {
+        return NextStep::Close;
+    }
+    let (mut next, mut next_args) = waiting.map_or((None, None), |waiting| waiting.resume(handler));
+    let mut in_transaction = true;
+    // Input that cannot be parsed is answered as well, so it must be limited while the client reads nothing.
+    if next_args.is_none() && !may_reply(handler) {
+        return NextStep::Wait(None);
+    }
+    loop {
+        if (in_transaction || !input.is_empty()) && turn.is_over(handler.driver) {
+            return NextStep::Yield;
+        }
+        if next_args.is_none() && in_transaction {
+            match handler.next_due() {
+                Due::Next(call, args) => (next, next_args) = (Some(call), Some(args)),
+                Due::Later => return NextStep::Wait(None),
+                Due::Nothing => in_transaction = false,
+            }
+        }
+        let first_try = next_args.is_none();
+        if first_try {
+            turn.prefetch_next(handler.driver, handler.client.session.database, input);
+            if parser.is_between_commands()
+                && let Some(length) = handler.try_get(input)
+            {
+                input.advance(length);
+                turn.commands += 1;
+                continue;
+            }
+        }
+        let args = match if first_try { parser.next(input) } else { Ok(next_args.take()) } {
+            Ok(Some(args)) => args,
+            Ok(None) => return NextStep::Read,
+            Err(error) => match refuse(handler, &error, turn) {
+                Some(step) => return step,
+                None => continue,
+            },
+        };
+        // A client can delay its transaction for any time, so `EXEC` does not vouch for the right to administer.
+        let checked = next.take().filter(|call| !call.spec.has_flag(Flag::Admin));
+        let call = match checked.map_or_else(|| check_and_parse(handler, &args), Ok) {
+            Ok(call) => call,
+            Err(None) => return WaitingCommand::step(handler, None, args),
+            Err(Some(error)) => match refuse(handler, &error, turn) {
+                Some(step) => return step,
+                None => continue,
+            },
+        };
+        turn.commands += 1;
+        let unparsed = input.len();
+        let Some(call) = handler.try_fast_path(call, &args, first_try, input) else {
+            if input.len() < unparsed {
+                // The next command has started too.
+                turn.expected = turn.expected.saturating_sub(1);
+            }
+            continue;
+        };
+        in_transaction |= matches!(call.command, Command::Connection(ConnectionCommand::Exec));
+        handler.client.note_following(!input.is_empty());
+        match execute(handler, call, &args) {
+            Step::Taken => {}
+            Step::Wait(call) => return WaitingCommand::step(handler, Some(call), args),
+            Step::Queued(call) => handler.queue(call, args),
+            Step::Close => return NextStep::Close,
+        }
+        turn.follow_login(handler, parser);
+    }
+}
+
+/// Checks the rights for a command, and parses it. `Err(None)`: the check must wait.
+#[inline(always)]
+fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Option<WireError>> {
+    if !handler.client.session.login.is_unrestricted() {
+        check_rights(handler, args)?;
+    }
+    // As in Redis, a transaction that subscribes runs to its end.
+    if handler.client.subscriber.is_some() && handler.client.due.is_none() {
+        handler.pubsub(|it| it.check_command(args))?;
+    }
+    let (client, shared) = (&*handler.client, &handler.driver.shared);
+    let mut call =
+        Call::parse(args).inspect_err(|error| client.audit_failure(&shared.audit, args, error.text()))?;
+    client.session.enter_database(shared, &mut call)?;
+    if matches!(call.command, Command::Steps(_)) && shared.allows_batches() {
+        call.join_steps(args);
+    }
+    // Channels are checked apart, so that a user who lacks only channels needs no check for other commands.
+    if matches!(call.command, Command::PubSub(_)) && client.session.login.lacks_only_channels() {
+        check_rights(handler, args)?;
+    }
+    Ok(call)
+}
+
+#[inline(always)]
+fn check_rights(handler: &mut Handler<'_>, args: &Args) -> Result<(), Option<WireError>> {
+    match access::check(handler.client, handler.driver, args) {
+        Clearance::Allowed => Ok(()),
+        Clearance::Wait => Err(None),
+        Clearance::WaitForPolicy => {
+            handler.queues.paused.push(handler.connection);
+            Err(None)
+        }
+        Clearance::Refused(error) => Err(Some(error)),
+    }
+}
+
+/// Executes a command. The reply of an administration command goes to the audit log too.
+#[inline(always)]
+fn execute(handler: &mut Handler<'_>, call: Call, args: &Args) -> Step {
+    let is_audited =
+        handler.driver.shared.audit.file.is_open() && handler.client.begin_audit(call.spec, args);
+    let step = handler.execute(call, args);
+    handler.go_on();
+    if is_audited && !matches!(step, Step::Taken) {
+        handler.client.audited.cancel();
+    }
+    step
+}
+
+/// Answers a command with an error. Returns the next step if the turn ends with the error.
+#[cold]
+fn refuse(handler: &mut Handler<'_>, error: &WireError, turn: &mut Turn) -> Option<NextStep> {
+    turn.commands += 1;
+    handler.refuse_unparsable(error);
+    match () {
+        () if error.closes() => Some(NextStep::Close),
+        () if !may_reply(handler) => Some(NextStep::Wait(None)),
+        () => None,
+    }
+}
+
+/// Prefetches the keys of the next commands in a client's input. Returns the number of these commands.
+pub(crate) fn prefetch_keys(driver: &mut Driver, database: Database, input: &[u8]) -> usize {
+    let mut commands = 0;
+    for (key, changes) in peek_keys(input).take(PREFETCH_KEYS) {
+        if database == Database::ZERO {
+            driver.prefetch_key(Slot::of(key), key, changes);
+        } else {
+            let stored = key::stored(database, Bytes::copy_from_slice(key));
+            driver.prefetch_key(Slot::of(&stored), &stored, changes);
+        }
+        commands += 1;
+    }
+    commands
+}
+
+/// Whether the connection may owe another small reply. Also true if it is closed or broken, so that its task goes on and
+/// ends.
+fn may_reply(handler: &Handler<'_>) -> bool {
+    let client = &handler.client;
+    client.broken || client.ended || client.has_budget(true, handler.driver.shared.client_memory.is_crowded())
+}
+
+/// What a connection has to execute before its further input.
+#[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "a box would allocate for every command of a transaction")]
+enum Due {
+    /// A command of a transaction.
+    Next(Call, Args),
+    /// The waves of a transaction are running, or wait for earlier commands.
+    Later,
+    /// Nothing.
+    Nothing,
+}
+
+impl Handler<'_> {
+    /// The next command of a transaction that is being executed. It comes before any further input.
+    #[inline]
+    fn next_due(&mut self) -> Due {
+        while let Some(due) = &mut self.client.due {
+            match due.execution.next_step() {
+                ExecStep::Command(call, args) => return Due::Next(call, args),
+                ExecStep::Waves => {
+                    self.start_waves();
+                    return Due::Later;
+                }
+                ExecStep::Array(replies, weakenings) => {
+                    self.client.record_weakenings(&self.driver.shared, &weakenings, "exec");
+                    self.metric = Metric::Connection;
+                    self.reply(|writer| writer.array(replies));
+                }
+                ExecStep::Done => {
+                    self.client.due = None;
+                    self.pubsub(|it| it.on_transaction_end());
+                }
+            }
+        }
+        Due::Nothing
+    }
+
+    /// Starts the waves that are due, unless they are running or must wait.
+    fn start_waves(&mut self) {
+        if !self.client.replies.is_empty() {
+            return;
+        }
+        if self.driver.shared.admin.pause.holds(true, self.driver.reading.now.mono_ms) {
+            return self.queues.paused.push(self.connection);
+        }
+        let env = environment(&self.client.session, self.driver);
+        let runner = self.client.due.as_mut().and_then(|due| due.execution.start_waves(env));
+        self.metric = Metric::Exec;
+        self.client.wrote = true;
+        self.begin_run(
+            PendingWork::Waves,
+            PendingRun::new(runner.expect("running waves have a place"), true),
+        );
+        self.go_on();
+    }
+}

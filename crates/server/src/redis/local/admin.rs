@@ -1,0 +1,100 @@
+//! The commands with which tools operate a cluster, such as `CW.STATUS`, `CW.CHANGE` and `CW.BACKUP`.
+
+use super::reply::LocalReply;
+use crate::{
+    redis::session::Login,
+    shared::{Control, InstallError, InstallRequester, Proposal, ReplyTo, ShardMessage, Shared},
+};
+use bytes::Bytes;
+use clockwise_commands::{AdminCommand, LayoutCommand, ScaleCommand};
+use clockwise_core::key::Database;
+
+pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> LocalReply {
+    match command {
+        AdminCommand::Status => {
+            let mut status = crate::status::status(shared);
+            login.keys().filter_errors(&mut status.metrics.traffic);
+            LocalReply::json(&status)
+        }
+        AdminCommand::History => LocalReply::json(&shared.history.view()),
+        AdminCommand::Identify => LocalReply::json(&crate::status::identify(shared)),
+        AdminCommand::Policy => LocalReply::json(&crate::status::policy(shared)),
+        AdminCommand::Install { layout } => install(layout),
+        AdminCommand::Layout(command) => change_layout(command, shared),
+        AdminCommand::Scale(command) => scale(command, shared),
+        AdminCommand::Backup { release } => ask_control(move |to| Control::Backup { release, to }),
+        AdminCommand::BackupPolicy => policy_for_backup(login, shared),
+        AdminCommand::BackupDone => ask_control(|to| Control::BackupDone { to }),
+        AdminCommand::Meet { addresses } => {
+            shared.book.add_given(&addresses);
+            shared.store_addresses();
+            LocalReply::ok()
+        }
+        AdminCommand::ForceComplete { slots } => {
+            let slots: Option<std::sync::Arc<[_]>> = slots.map(Into::into);
+            shared.mailboxes.broadcast(|| ShardMessage::ForceComplete(slots.clone()));
+            LocalReply::ok()
+        }
+    }
+}
+
+/// `CW.CHANGE`: a proposal is answered when it has begun.
+fn change_layout(command: LayoutCommand, shared: &Shared) -> LocalReply {
+    match command {
+        LayoutCommand::Status => {
+            let change = crate::status::change(shared);
+            LocalReply::json(&change)
+        }
+        LayoutCommand::Pace { bytes_per_s } => {
+            shared.copy_limit.set(bytes_per_s);
+            shared.mailboxes.broadcast(|| ShardMessage::CopyLimit);
+            // If the queue of the control thread is full, a restart lifts the limit.
+            let _kept = shared.control.send(Control::CopyLimit);
+            LocalReply::ok()
+        }
+        LayoutCommand::Begin { .. }
+        | LayoutCommand::Abort { .. }
+        | LayoutCommand::Recover { .. }
+        | LayoutCommand::Renew { .. } => {
+            ask_control(|to| Control::ChangeLayout(Proposal::Client(command, to)))
+        }
+    }
+}
+
+/// `CW.SCALE`: shows, pauses and resumes automatic scaling.
+fn scale(command: ScaleCommand, shared: &Shared) -> LocalReply {
+    if command == ScaleCommand::Status {
+        let scaling = crate::shared::scaling::scaling(shared);
+        return LocalReply::json(&scaling);
+    }
+    crate::shared::scaling::pause_scaling(shared, command == ScaleCommand::Pause);
+    LocalReply::ok()
+}
+
+/// `CW.BACKUP POLICY`, the first step of a backup. Listings leave out what a user may not read, so a backup by a user with
+/// fewer rights would lack keys without an error.
+fn policy_for_backup(login: &Login, shared: &Shared) -> LocalReply {
+    let rights = login.keys();
+    if !rights.reads_all() || !Database::all().all(|database| rights.may_select(database)) {
+        return LocalReply::error("NOPERM a backup needs the right to read all keys in all databases");
+    }
+    let policy = shared.policy.current();
+    LocalReply::json(&serde_json::json!({ "users": policy.users, "settings": policy.settings }))
+}
+
+/// `CW.INSTALL`: answered when the layout is durable and every shard has been informed.
+fn install(layout: Bytes) -> LocalReply {
+    LocalReply::later(|shared, ReplyTo { shard, connection, seq }| {
+        let asker = InstallRequester::Client { shard, connection, seq };
+        let is_sent = shared.control.send(Control::Layout { layout, asker });
+        if is_sent { Ok(()) } else { Err(format!("ERR {}", InstallError::Unavailable)) }
+    })
+}
+
+/// Passes a command to the control thread, which answers later.
+fn ask_control(step: impl FnOnce(ReplyTo) -> Control + 'static) -> LocalReply {
+    LocalReply::later(|shared, to| {
+        let is_sent = shared.control.send(step(to));
+        if is_sent { Ok(()) } else { Err("ERR the server is stopping or busy".to_owned()) }
+    })
+}

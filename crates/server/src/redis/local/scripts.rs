@@ -1,0 +1,180 @@
+//! `EVAL`, `EVALSHA` and `SCRIPT`: a script becomes a read-modify-write of its key, and runs on the proposer. A script
+//! that declares no key runs at the client's server. If it uses a key, that run is discarded, and the key's proposer runs it.
+//!
+//! Servers send each other new scripts, so that a client can name a script by its digest at any server. A server that
+//! does not know the script answers `NOSCRIPT`, and the client sends the source.
+//!
+//! Scripts of `SCRIPT LOAD` are cached apart from those of `EVAL`, so that a client that puts its values into the source cannot
+//! evict them. The message between servers has no field for the kind: a loaded script is sent twice, any other script once.
+
+use crate::{
+    driver::Driver,
+    limits::SCRIPTS_BYTES,
+    redis::connection::Connection,
+    shared::{ShardMessage, Shared},
+};
+use bytes::Bytes;
+use clockwise_commands::{
+    Call, Change, ChangeResult, Command, Eval, NO_SCRIPT, Script, ScriptCommand, ScriptEnd, ScriptState,
+    Source,
+};
+use clockwise_core::{
+    change::{Conditions, NoKeys},
+    gossip::ProtocolLevel,
+};
+use clockwise_wire::{error::WireError, resp::Reply};
+use std::sync::atomic::Ordering::Relaxed;
+
+/// Turns script commands into read-modify-writes or replies, using the scripts that this server knows.
+pub(crate) struct ScriptRunner<'a> {
+    driver: &'a Driver,
+    client: &'a Connection,
+    shared: &'a Shared,
+    wall_ms: u64,
+}
+
+impl<'a> ScriptRunner<'a> {
+    pub(crate) fn new(driver: &'a Driver, client: &'a Connection) -> ScriptRunner<'a> {
+        ScriptRunner { driver, client, shared: &driver.shared, wall_ms: driver.reading.now.wall_ms }
+    }
+
+    /// The command that runs a script: a read-modify-write of its key, or a ready reply if the script names no key or cannot run.
+    pub(crate) fn command(&self, eval: Eval) -> Command {
+        clockwise_script::begin_in(self.wall_ms);
+        self.command_in_time(eval)
+    }
+
+    /// Turns the scripts of a transaction that use keys into read-modify-writes. The others run later, each in its turn.
+    pub(crate) fn prepare(&self, calls: &mut [Call], is_watched: bool) {
+        // The scripts share the time for checking their syntax.
+        clockwise_script::begin();
+        for Call { command, .. } in &mut *calls {
+            if let Command::Eval(eval) = command
+                && !eval.keys.is_empty()
+            {
+                *command = self.command_in_time(eval.clone());
+            }
+        }
+        if calls.len() == 1 && !is_watched || !self.shared.allows_batches() {
+            return;
+        }
+        // Only a run shows whether a script without declared keys has a slot.
+        for Call { command, .. } in calls {
+            if let Command::Eval(eval @ Eval { once: None, .. }) = command
+                && let Ok(script) = self.script(eval.clone())
+                && self.run_here(&script, true).is_err()
+            {
+                *command = self.command_in_time(eval.clone());
+            }
+        }
+    }
+
+    /// Like `command`, but without a new time budget: uses the time that earlier scripts have left.
+    fn command_in_time(&self, eval: Eval) -> Command {
+        let (has_text, once) = (matches!(eval.source, Source::Text(_)), eval.once);
+        let script = match self.script(eval) {
+            Ok(script) => script,
+            Err(error) => return Command::Reply(Reply::from(&error)),
+        };
+        if has_text {
+            match self.shared.admin.scripts.check(&script.text) {
+                Ok(is_new) => self.share_with_others(&script.text, usize::from(is_new)),
+                Err(error) => return Command::Reply(Reply::Error(error.into())),
+            }
+        }
+        if script.keys == 0 {
+            // A retry token belongs to one key, and a second run might begin with another key.
+            let result = match self.run_here(&script, once.is_none()) {
+                Ok(result) => result,
+                Err(key) => return Command::Modify { key, change: Change::Eval(script) },
+            };
+            self.client.audit_scripts(self.driver, &result);
+            let refusal = || match once {
+                Some(_) => Some("ERR CW.ONCE needs a key to remember that a script has published".to_owned()),
+                None => self.shared.membership().require(ProtocolLevel::V8, "does not know PUBLISH").err(),
+            };
+            return match result.publishes().then(refusal).flatten() {
+                Some(refusal) => Command::Reply(Reply::Error(refusal.into())),
+                None => Command::of_result(result),
+            };
+        }
+        let (key, change) = (script.key.clone(), Change::Eval(script));
+        let change = match once {
+            Some(token) => Change::Once { token, change: change.into() },
+            None => change,
+        };
+        Command::Modify { key, change }
+    }
+
+    fn script(&self, eval: Eval) -> Result<Script, WireError> {
+        let rights = self.client.session.login.script_rights().cloned();
+        self.source(&eval.source).and_then(|text| eval.with_text(text, rights, self.shared.allows_batches()))
+    }
+
+    /// Runs a script that declares no key. If `may_use_keys`, it ends at its first key, which is the error.
+    fn run_here(&self, script: &Script, may_use_keys: bool) -> Result<ChangeResult, Bytes> {
+        let allows_batches = may_use_keys && self.shared.allows_batches();
+        let state =
+            ScriptState::without_slot(script, Conditions { allows_batches, ..Conditions::at(self.wall_ms) });
+        match clockwise_script::run(script, &state, &NoKeys) {
+            Ok((result, _)) => Ok(result),
+            Err(ScriptEnd::Error(text)) => Ok(ChangeResult::error(text)),
+            Err(ScriptEnd::Fault(fault)) => Ok(ChangeResult::error(fault.text())),
+            Err(ScriptEnd::NeedsKey(key)) => Err(key),
+        }
+    }
+
+    /// Sends a script to the other servers this many times.
+    fn share_with_others(&self, text: &[u8], times: usize) {
+        let scripts = &self.shared.admin.scripts;
+        // Over the limit the script is not shared: a client sends the source again to a server that does not know it.
+        let fits = scripts.sharing.load(Relaxed) + times * text.len() <= SCRIPTS_BYTES;
+        if times > 0 && fits && self.shared.membership().protocol().at_least >= ProtocolLevel::V2 {
+            scripts.sharing.fetch_add(times * text.len(), Relaxed);
+            for text in std::iter::repeat_n(Bytes::copy_from_slice(text), times) {
+                self.shared.mailboxes[0].post(ShardMessage::Script(text));
+            }
+        }
+    }
+
+    /// `SCRIPT LOAD`. Returns the digest.
+    fn load_script(&self, text: &[u8]) -> Result<String, String> {
+        clockwise_script::begin();
+        clockwise_script::check(text)?;
+        let digest = clockwise_script::digest(text);
+        self.shared.admin.scripts.load(&digest, text);
+        // Shared even if this server knows the script: another server may have restarted and answered `NOSCRIPT`.
+        self.share_with_others(text, 2);
+        Ok(digest)
+    }
+
+    fn source(&self, source: &Source) -> Result<Bytes, WireError> {
+        match source {
+            Source::Text(text) => Ok(text.clone()),
+            Source::Digest(digest) => {
+                self.shared.admin.scripts.find(digest).ok_or(WireError::Answer(NO_SCRIPT.into()))
+            }
+        }
+    }
+
+    /// `SCRIPT`.
+    pub(super) fn administer(&self, command: ScriptCommand) -> Reply {
+        let scripts = &self.shared.admin.scripts;
+        match command {
+            ScriptCommand::Load(text) => match self.load_script(&text) {
+                Ok(digest) => Reply::Bulk(digest.into()),
+                Err(error) => Reply::Error(error.into()),
+            },
+            ScriptCommand::Exists(digests) => Reply::Array(
+                digests
+                    .iter()
+                    .map(|digest| Reply::Integer(i64::from(scripts.find(digest).is_some())))
+                    .collect(),
+            ),
+            ScriptCommand::Flush => {
+                scripts.flush();
+                Reply::Simple("OK".into())
+            }
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The `ACL` commands about users. Reads are answered from this server's copy of the policy; changes edit the policy.
+
+use super::reply::LocalReply;
+use crate::{
+    redis::session::Login,
+    shared::{Shared, clock::wall_ms},
+};
+use bytes::Bytes;
+use clockwise_commands::{CommandSpec, UserCommand, find, resolve};
+use clockwise_policy::{DEFAULT_USER, PolicyEdit, Rules, Users};
+use clockwise_wire::{
+    error::echo,
+    resp::{Args, ReplyWriter},
+};
+use std::sync::Arc;
+
+/// Answers the command, or starts its edit.
+pub(super) fn run(command: UserCommand, login: &Login, shared: &Arc<Shared>) -> LocalReply {
+    let (policy, startup) = (shared.policy.current(), shared.logins.startup().copied());
+    match command {
+        UserCommand::Set { name, rules } => set_user(login, shared, &name, &rules),
+        UserCommand::Delete(names) => LocalReply::edit_policy(login, PolicyEdit::DeleteUsers(names)),
+        UserCommand::Get(name) => LocalReply::with(move |writer| match policy.users.get(&name) {
+            Some(user) => user.describe(startup.as_ref(), writer),
+            None => writer.null(),
+        }),
+        UserCommand::List => LocalReply::with(move |writer| {
+            writer.array(policy.users.iter().len());
+            policy.users.iter().for_each(|user| writer.bulk(&user.line(startup.as_ref())));
+        }),
+        UserCommand::Names => LocalReply::with(move |writer| {
+            writer.array(policy.users.iter().len());
+            policy.users.iter().for_each(|user| writer.bulk(user.name()));
+        }),
+        UserCommand::WhoAmI => {
+            let name = login.name().clone();
+            LocalReply::with(move |writer| writer.bulk(&name))
+        }
+        UserCommand::DryRun { name, command } => {
+            LocalReply::with(move |writer| dry_run(&policy.users, &name, &command, writer))
+        }
+        UserCommand::Log(count) => {
+            let (shared, user) = (Arc::clone(shared), Arc::clone(login.user()));
+            LocalReply::with(move |writer| shared.audit.acl_log.write(count, wall_ms(), &user, writer))
+        }
+        UserCommand::ResetLog => {
+            shared.audit.acl_log.reset();
+            LocalReply::ok()
+        }
+        UserCommand::NewPassword { digits } => LocalReply::with(move |writer| new_password(digits, writer)),
+    }
+}
+
+/// `CONFIG SET requirepass password`: replaces all passwords of `default`. An empty password makes the user `nopass`.
+pub(super) fn require_password(pairs: &[(Bytes, Bytes)], login: &Login, shared: &Shared) -> LocalReply {
+    let user = login.user();
+    // Otherwise the right to change settings would be enough to become `default`.
+    let allowed = user.check(&Args::from_slices(&[b"acl", b"setuser", DEFAULT_USER]));
+    let refusal = match (allowed, pairs) {
+        (Err(denial), _) => denial.error(user.name()),
+        (Ok(()), [(_, password)]) => {
+            let rule = if password.is_empty() { b"nopass".to_vec() } else { [b">", &password[..]].concat() };
+            return set_user(login, shared, DEFAULT_USER, &[&b"resetpass"[..], &rule]);
+        }
+        (Ok(()), _) => {
+            "ERR CONFIG SET failed (possibly related to argument 'requirepass') - must be set alone"
+                .to_owned()
+        }
+    };
+    LocalReply::error(refusal)
+}
+
+/// Hashes the passwords in the rules, and starts the edit.
+fn set_user(login: &Login, shared: &Shared, name: &[u8], rules: &[impl AsRef<[u8]>]) -> LocalReply {
+    let startup = shared.logins.startup();
+    match Users::check_name(name).and_then(|()| Rules::parse(rules, startup)) {
+        Ok(rules) => {
+            LocalReply::edit_policy(login, PolicyEdit::SetUser { name: Bytes::copy_from_slice(name), rules })
+        }
+        Err(text) => LocalReply::error(text),
+    }
+}
+
+fn dry_run(users: &Users, name: &[u8], command: &Args, writer: &mut ReplyWriter<'_>) {
+    let Some(user) = users.get(name) else {
+        return writer.error(&format!("ERR User '{}' not found", echo(name)));
+    };
+    let (word, second) = (command.get(0).unwrap_or_default(), command.get(1));
+    let is_subcommand = |spec: &CommandSpec, word: &[u8]| {
+        spec.subcommands.is_empty() || spec.subcommand(word).is_some() || word.eq_ignore_ascii_case(b"help")
+    };
+    if !find(word).is_some_and(|spec| second.is_none_or(|second| is_subcommand(spec, second))) {
+        return writer.error(&format!("ERR Command '{}' not found", echo(word)));
+    }
+    match resolve(command).map(|_| user.check(command)) {
+        Ok(Ok(())) => writer.ok(),
+        Ok(Err(denial)) => writer.bulk(denial.explanation(name).as_bytes()),
+        Err(error) => writer.error(error.text()),
+    }
+}
+
+fn new_password(digits: usize, writer: &mut ReplyWriter<'_>) {
+    let mut random = vec![0; digits];
+    if getrandom::fill(&mut random).is_err() {
+        return writer.error("ERR this machine has no random numbers");
+    }
+    random.iter_mut().for_each(|byte| *byte = b"0123456789abcdef"[usize::from(*byte % 16)]);
+    writer.bulk(&random);
+}

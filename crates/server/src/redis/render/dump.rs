@@ -1,0 +1,123 @@
+//! The reply to `CW.DUMP`: what a backup keeps of a key.
+
+use super::values::is_root;
+use crate::version_view::kind_name;
+use bytes::Bytes;
+use clockwise_commands::{
+    DumpDetail, WholeReply,
+    collection::{Collection, Root},
+    limits::UNDIVIDED_BYTES,
+    rdb,
+};
+use clockwise_core::{
+    change::Entry,
+    key,
+    layout::Layout,
+    version::{Record, Version},
+};
+use clockwise_wire::{
+    context,
+    resp::{Reply, ReplyWriter},
+};
+use sha2::{Digest, Sha256};
+
+const DIGEST_BYTES: usize = 16;
+
+/// Writes the reply for the record that a read of the stored `key` has found.
+pub(crate) fn write(
+    (key, record): (&[u8], &Record),
+    detail: DumpDetail,
+    layout: Option<&Layout>,
+    wall_ms: u64,
+    writer: &mut ReplyWriter<'_>,
+) {
+    if detail == DumpDetail::Context {
+        let sealed = layout.and_then(|layout| record.token().seal(&layout.spec().token_key, key).ok());
+        return writer.optional(sealed.map(|sealed| context::to_text(&sealed)).as_deref().map(str::as_bytes));
+    }
+    writer.reply(&values((key, record), detail, wall_ms, None));
+}
+
+/// Whether the reply has only the root of the record's collection. The client then reads the pages with `CW.FETCH`, which sees no root behind
+/// a newer sibling.
+#[cold]
+pub(crate) fn answers_root(record: &Record, wall_ms: u64) -> bool {
+    let root = record.plain(wall_ms).and_then(Version::entry).as_ref().and_then(Root::of);
+    root.is_some_and(|root| root.item_bytes() > UNDIVIDED_BYTES)
+}
+
+/// The reply for a record with a collection in pages. The items may be newer than the digest. That only makes the
+/// next backup fetch them again.
+#[derive(Debug)]
+pub(crate) struct WholeDump {
+    pub(crate) key: Bytes,
+    pub(crate) record: Record,
+    pub(crate) wall_ms: u64,
+}
+
+impl WholeReply for WholeDump {
+    fn reply(&self, value: Option<Entry>) -> Reply {
+        let record = (&self.key[..], &self.record);
+        match value {
+            None => Reply::Null,
+            // The string may be a sibling that only hides the collection.
+            Some(Entry { typed: false, .. }) => {
+                Reply::Error("TRYAGAIN the key got another value while its collection was read".into())
+            }
+            whole => values(record, DumpDetail::Values, self.wall_ms, whole),
+        }
+    }
+}
+
+/// `whole` takes the place of the root. A record has at most one, because a root is a plain value.
+fn values(
+    (key, record): (&[u8], &Record),
+    detail: DumpDetail,
+    wall_ms: u64,
+    mut whole: Option<Entry>,
+) -> Reply {
+    let mut live: Vec<&Version> =
+        record.versions.iter().filter(|version| !version.expired(wall_ms)).collect();
+    // `GET` answers the last one.
+    live.sort_unstable_by_key(|version| (version.time, version.dot));
+    if live.is_empty() {
+        return Reply::Null;
+    }
+    let (mut value_bytes, mut values) = (0, Vec::new());
+    for version in &live {
+        let entry = whole.take_if(|_| is_root(version)).or_else(|| version.entry());
+        let (root, collection) = (entry.as_ref().and_then(Root::of), entry.as_ref().and_then(Collection::of));
+        if entry.as_ref().is_some_and(|entry| entry.typed) && root.is_none() && collection.is_none() {
+            return Reply::Error("ERR the key has a value of a type that this server does not know".into());
+        }
+        let stored_bytes = entry.as_ref().map_or(0, |entry| entry.bytes.len());
+        let other_type = if root.is_some() { "root" } else { "string" };
+        value_bytes += root.map_or(stored_bytes, |root| root.item_bytes());
+        if detail != DumpDetail::Digest {
+            let expires_ms = entry.as_ref().map_or(version.expires_ms, |entry| entry.expires_ms);
+            let payload = collection.as_ref().map(|it| Bytes::from(rdb::encode_collection(it)));
+            values.push(Reply::Array(vec![
+                Reply::Bulk(collection.map_or(other_type, |it| it.kind().name()).into()),
+                Reply::Bulk(kind_name(version.kind).into()),
+                expires_ms
+                    .map_or(Reply::Null, |at_ms| Reply::Integer(i64::try_from(at_ms).unwrap_or(i64::MAX))),
+                payload.or(entry.map(|entry| entry.bytes)).map_or(Reply::Null, Reply::Bulk),
+            ]));
+        }
+    }
+    let (digest, size) = (Bytes::copy_from_slice(&digest(&live)), key::name(key).len() + value_bytes);
+    Reply::Array(vec![Reply::Bulk(digest), Reply::Integer(size as i64), Reply::Array(values)])
+}
+
+/// A dot names one write of a key, and so its value. The values are not hashed, because 8 MiB would hold up the shard. The times
+/// tell the writes of different clusters apart.
+fn digest(versions: &[&Version]) -> [u8; DIGEST_BYTES] {
+    let mut hash = Sha256::new();
+    for Version { dot, time, expires_ms, .. } in versions {
+        let actor = u64::from(dot.actor.member.0) << 32 | u64::from(dot.actor.incarnation);
+        for word in [actor, dot.counter, time.0, expires_ms.unwrap_or(0)] {
+            hash.update(word.to_le_bytes());
+        }
+    }
+    *hash.finalize().first_chunk().expect("SHA-256 has 32 bytes")
+}

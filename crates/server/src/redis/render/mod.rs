@@ -1,0 +1,16 @@
+//! Turns outcomes and the state of the server into the bytes of replies. Nothing here knows a connection.
+
+pub(super) mod cluster;
+pub(super) mod dump;
+mod info;
+mod kind;
+mod outcome;
+mod values;
+mod whole_versions;
+
+pub(super) use dump::WholeDump;
+pub(super) use info::Report;
+pub(super) use kind::ReplyKind;
+pub(super) use outcome::{RenderContext, Verdict, draft_for_read, fail, write_outcome};
+pub(super) use values::{is_root, live_entry};
+pub(super) use whole_versions::WholeVersions;

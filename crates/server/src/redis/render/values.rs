@@ -1,0 +1,18 @@
+//! Finds the values of a record that replies show.
+
+use crate::version_view::bytes_of;
+use clockwise_core::{
+    change::Entry,
+    pages::ROOT_BIT,
+    version::{Record, Version},
+};
+
+/// The value that `GET` returns.
+pub(crate) fn live_entry(record: &Record, wall_ms: u64) -> Option<Entry> {
+    record.plain(wall_ms)?.entry()
+}
+
+#[inline]
+pub(crate) fn is_root(version: &Version) -> bool {
+    version.typed && bytes_of(version).and_then(<[u8]>::first).is_some_and(|byte| byte & ROOT_BIT != 0)
+}

@@ -1,0 +1,200 @@
+//! Blocking pops. The server's [`WaitList`] says when a client pops, and this module sends the pop and the reply.
+//!
+//! A pop that is under way is never given up. Whatever ends the wait meanwhile takes effect only if the pop gets nothing, and elements
+//! for a client that has gone are pushed back.
+
+use super::handler::{Counted, Handler};
+use crate::{
+    driver::{Driver, Requester},
+    redis::{
+        connection::{Connection, PendingPop, PendingRun, PendingWork, PopState, access},
+        session::environment,
+    },
+    shared::{Seq, blocked::PopAddress},
+};
+use clockwise_commands::{
+    Answer, CommandResult, Ending, Failure, Notice, Pop, PopFinding, PopTimeout, Runner, WaitList,
+    collection::WRONG_TYPE,
+};
+use clockwise_core::{
+    limits::DEFAULT_TIMEOUT_MS,
+    request::{Detail, Level, Need, Rejected, Request},
+};
+use clockwise_wire::resp::Reply;
+
+fn pop_at(client: &mut Connection, seq: Seq) -> Option<&mut PendingPop> {
+    match &mut client.replies.get_mut(seq)?.work {
+        PendingWork::Pop(pending) => Some(pending),
+        _ => None,
+    }
+}
+
+fn update<T>(driver: &Driver, input: impl FnOnce(&mut WaitList<PopAddress>) -> T) -> T {
+    driver.shared.admin.blocked.update(&driver.shared.mailboxes, input)
+}
+
+/// Starts a blocking pop. All commands before it are finished.
+pub(crate) fn begin(handler: &mut Handler<'_>, pop: Pop) {
+    if handler.client.has_hung_up {
+        return handler.disconnect();
+    }
+    if handler.refuses_level(handler.client.session.write) {
+        return;
+    }
+    if handler.driver.is_stopping() || handler.driver.core().is_none() {
+        return handler.refuse(Rejected::NotReady);
+    }
+    let (now_ms, seq) = (handler.driver.reading.now.mono_ms, handler.client.replies.next_seq());
+    let deadline_ms =
+        if let PopTimeout::AfterMs(timeout_ms) = pop.timeout { now_ms.checked_add(timeout_ms) } else { None };
+    let address = PopAddress { shard: handler.driver.id, connection: handler.connection, seq };
+    let waiter =
+        update(handler.driver, |list| list.add(address, (pop.kind(), pop.keys()), deadline_ms, now_ms));
+    let revision = handler.client.session.login.revision();
+    let pending = PendingPop { pop, waiter, revision, state: PopState::Waiting, is_blocked: false };
+    handler.begin_barrier(PendingWork::Pop(Box::new(pending)));
+    handler.queues.pops += 1;
+    handler.account();
+    // The flush ends the rest of the shard, whose ticks bring the timeout.
+    handler.driver.flush_later();
+}
+
+/// Carries out a notice of the wait list. The pop may have ended since.
+pub(super) fn on_notice(handler: &mut Handler<'_>, seq: Seq, notice: Notice) {
+    let Some(pending) = pop_at(handler.client, seq).filter(|it| matches!(it.state, PopState::Waiting)) else {
+        return;
+    };
+    match notice {
+        Notice::Turn(key) => take_turn(handler, seq, key),
+        Notice::Blocked => {
+            pending.is_blocked = true;
+            handler.driver.metrics.blocked_pops.one();
+        }
+        Notice::TimedOut => answer(handler, seq, &Reply::NullArray),
+        Notice::WrongType => answer(handler, seq, &Reply::Error(WRONG_TYPE.into())),
+    }
+}
+
+fn take_turn(handler: &mut Handler<'_>, seq: Seq, key: usize) {
+    handler.follow_policy();
+    let (client, reading) = (&*handler.client, handler.driver.reading);
+    let pending = client.blocking_pop().expect("the caller has found the pop");
+    let allowed = match () {
+        () if client.broken || client.ended => return answer(handler, seq, &Reply::NullArray),
+        () if client.session.login.revision() == pending.revision => Ok(()),
+        () => access::check_held(client, handler.driver, pending.pop.args()),
+    };
+    if let Err(text) = allowed {
+        return answer(handler, seq, &Reply::Error(text.into()));
+    }
+    if handler.driver.shared.admin.pause.holds(true, reading.now.mono_ms) {
+        return update(handler.driver, |list| {
+            list.end_turn(pending.waiter, PopFinding::Refused, reading.now.mono_ms)
+        });
+    }
+    let (runner, name) = (
+        Runner::of_turn(&pending.pop, key, environment(&client.session, handler.driver)),
+        pending.pop.keys()[key].clone(),
+    );
+    // Latency metrics and the slow log count the last pop, and not the wait.
+    let place = handler.client.replies.get_mut(seq).expect("the caller has found the pop");
+    place.started_us = reading.mono_us;
+    place.key = name;
+    run(handler.client, seq, runner, PopState::Popping { key, ending: None });
+}
+
+fn run(client: &mut Connection, seq: Seq, runner: Runner, state: PopState) {
+    pop_at(client, seq).expect("the caller has found the pop").state = state;
+    client.runs.start(seq, PendingRun::new(runner, true));
+}
+
+/// The runner of the pop at `seq` has ended. Returns the result if it is the reply.
+pub(super) fn on_ending(handler: &mut Handler<'_>, seq: Seq, ending: Ending) -> Option<CommandResult> {
+    let (finding, result) = (PopFinding::of_ending(&ending), ending.and_then(Answer::into_result));
+    let gone = (handler.client.broken || handler.client.ended)
+        .then(|| environment(&handler.client.session, handler.driver));
+    let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
+    let PopState::Popping { key, ending } = std::mem::replace(&mut pending.state, PopState::Waiting) else {
+        pushed_back(handler, seq, result.err(), finding);
+        return None;
+    };
+    update(handler.driver, |list| list.end_turn(pending.waiter, finding, handler.driver.reading.now.mono_ms));
+    if let (Some(env), PopFinding::Elements, Ok(elements)) = (gone, finding, &result)
+        && let Some(runner) = Runner::of_push_back(&pending.pop, key, elements.clone(), env)
+    {
+        run(handler.client, seq, runner, PopState::PushingBack);
+    } else if finding.is_final() {
+        forget(handler, seq);
+        return Some(result);
+    } else if let Some(reply) = ending {
+        answer(handler, seq, &reply);
+    }
+    None
+}
+
+fn pushed_back(handler: &mut Handler<'_>, seq: Seq, failure: Option<Failure>, finding: PopFinding) {
+    if finding == PopFinding::Elements {
+        handler.driver.metrics.pushed_back.one();
+    } else {
+        handler.driver.metrics.not_pushed_back.one();
+        let why =
+            failure.as_ref().map_or_else(|| "the key is full or has another type".into(), Failure::text);
+        tracing::warn!(
+            remote = %handler.client.remote,
+            why,
+            "a client has gone during its blocking pop, and pushing its elements back has failed"
+        );
+    }
+    answer(handler, seq, &Reply::NullArray);
+}
+
+/// Ends the wait of a connection with this reply, unless a pop that is under way gets elements. Returns whether the connection waited.
+pub(crate) fn interrupt(handler: &mut Handler<'_>, reply: Reply) -> bool {
+    let Some(seq) = handler.client.barrier else { return false };
+    let Some(pending) = pop_at(handler.client, seq) else { return false };
+    match &mut pending.state {
+        PopState::Waiting => answer(handler, seq, &reply),
+        PopState::Popping { ending, .. } => _ = ending.get_or_insert(reply),
+        PopState::PushingBack => return false,
+    }
+    true
+}
+
+/// The input of a connection has ended. A client that waits counts as gone, also if it has closed only its sending side.
+pub(crate) fn abandon(handler: &mut Handler<'_>) {
+    if handler.client.blocking_pop().is_some() {
+        handler.disconnect();
+        interrupt(handler, Reply::NullArray);
+    }
+}
+
+/// Finishes a pop that has got no elements.
+fn answer(handler: &mut Handler<'_>, seq: Seq, reply: &Reply) {
+    forget(handler, seq);
+    handler.finish_with(seq, Counted::Done, |writer| writer.reply(reply));
+}
+
+/// Takes a pop out of the wait list and of the counts.
+fn forget(handler: &mut Handler<'_>, seq: Seq) {
+    let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
+    update(handler.driver, |list| list.remove(pending.waiter));
+    let blocked = &handler.driver.metrics.blocked_pops;
+    blocked.set(blocked.get() - u64::from(pending.is_blocked));
+    handler.queues.pops -= 1;
+}
+
+/// Time passed, in a shard that has blocking pops: times out clients, and probes keys.
+pub(crate) fn on_tick(driver: &mut Driver) {
+    let now_ms = driver.reading.now.mono_ms;
+    let is_paused = driver.shared.admin.pause.holds(true, now_ms);
+    let keys = update(driver, |list| {
+        list.expire(now_ms);
+        if is_paused { Vec::new() } else { list.due_probes(now_ms) }
+    });
+    // The lowest level, which is a majority for a change: a client may need fewer owners than the default level does.
+    let level = Level { need: Need::One, strict: false };
+    for key in keys {
+        let (requester, op) = (Requester::Probe(Box::new(key.clone())), WaitList::<PopAddress>::probe());
+        driver.submit(Detail::Full, requester, Request { key, op, level, timeout_ms: DEFAULT_TIMEOUT_MS });
+    }
+}

@@ -1,0 +1,15 @@
+//! Starts the requests of a command, and turns their outcomes into its reply.
+//!
+//! [`Handler`] borrows one connection and the shard's driver for that. The command has passed all checks when it arrives here.
+
+pub(super) mod blocking;
+mod handler;
+pub(super) mod held;
+pub(super) mod large;
+mod multi_request;
+mod outcomes;
+mod running;
+pub(super) mod set_expire;
+mod single;
+
+pub(super) use handler::{Counted, Handler};

@@ -1,0 +1,169 @@
+//! Starts the commands that need several requests. Each is a barrier: later commands of the connection wait until it is finished.
+
+use super::handler::{Counted, Handler};
+use crate::{
+    limits::WATCHED_KEYS,
+    redis::{
+        connection::{Pending, PendingRun, PendingWait, PendingWork, WaitStep},
+        render::{ReplyKind, Report},
+        routing::{KeylessCommand, slots_of},
+        session::environment,
+    },
+    shared::{CountTargets, Port, Seq},
+};
+use bytes::Bytes;
+use clockwise_commands::{Command, Cursor, KeySelection, Runner, Scan, ScanGoal, Steps};
+use clockwise_core::{gossip::ProtocolLevel, ids::MemberNumber, request::Rejected, slot::Slot};
+use clockwise_wire::glob::Pattern;
+use std::{collections::BTreeMap, sync::Arc};
+
+impl Handler<'_> {
+    /// Starts a command that names its keys.
+    pub(crate) fn start_many(&mut self, command: Command) {
+        let (session, mut first) = (&self.client.session, None);
+        let writes =
+            if let Command::Steps(steps) = &command { steps.writes() } else { self.metric.is_write() };
+        let level = if writes { session.write } else { session.read };
+        let mut protocol = ProtocolLevel::V1;
+        match &command {
+            Command::Steps(Steps::Watch { .. }) if session.transaction.is_some() => {
+                return self.reply(|writer| writer.error("ERR WATCH inside MULTI is not allowed"));
+            }
+            Command::Steps(Steps::Watch { keys }) if session.watched.len() + keys.len() > WATCHED_KEYS => {
+                let text = format!("ERR a connection can watch at most {WATCHED_KEYS} keys");
+                return self.reply(|writer| writer.error(&text));
+            }
+            Command::Steps(Steps::Restore(_)) => protocol = ProtocolLevel::V8,
+            Command::Steps(_) if writes => protocol = ProtocolLevel::V2,
+            Command::MultiGet { keys } | Command::Lcs { keys, .. } => {
+                first = Some(self.driver.shared.client_memory.set_aside(keys.len()))
+            }
+            _ => {}
+        }
+        if self.refuses_command(protocol) || self.refuses_level(level) {
+            return;
+        }
+        let session = &self.client.session;
+        let runner = Runner::of_command(command, environment(session, self.driver))
+            .expect("the command names its keys");
+        let run = PendingRun { first, ..PendingRun::new(runner.watching(&session.watched), writes) };
+        self.begin_run(PendingWork::Run, run);
+    }
+
+    pub(crate) fn begin_run(&mut self, work: PendingWork, run: PendingRun) {
+        let seq = self.begin_barrier(work);
+        self.client.runs.start(seq, run);
+    }
+
+    /// `DBSIZE`, and the number of keys for `INFO`. On the cluster port, only the slots for which the routing map names
+    /// this server are counted, else all.
+    pub(crate) fn count_keys(&mut self, report: Option<Report>) {
+        // `INFO` describes only this server, so an outdated routing map of the client does not matter.
+        if report.is_none()
+            && let Err(text) = self.client.routing().check_map(self.driver, KeylessCommand::Count)
+        {
+            return self.reply(|writer| writer.error(text));
+        }
+        let me = self.driver.me();
+        let only_mine = self.client.port == Port::Cluster;
+        let Some(topology) = self.driver.shared.topology() else { return self.refuse(Rejected::NotReady) };
+        let mut by_master: BTreeMap<MemberNumber, Vec<(Slot, Slot)>> = BTreeMap::new();
+        for row in topology.map.rows.iter().filter(|row| !only_mine || Some(row.master) == me) {
+            by_master.entry(row.master).or_default().push((row.first, row.last));
+        }
+        let targets: Arc<CountTargets> = Arc::new(by_master.into_iter().collect());
+        let runner = Runner::of_count(report.is_some(), environment(&self.client.session, self.driver));
+        let work = report.map_or(PendingWork::Run, |report| PendingWork::Info(Some(Box::new(report))));
+        self.begin_run(work, PendingRun { targets: Some(targets), ..PendingRun::new(runner, false) });
+    }
+
+    /// `CLUSTER COUNTKEYSINSLOT`.
+    pub(crate) fn count_slot(&mut self, slot: Slot) {
+        let Some(topology) = self.driver.shared.topology() else { return self.refuse(Rejected::NotReady) };
+        let targets = Arc::new(vec![(topology.map.row(slot).master, vec![(slot, slot)])]);
+        let seq = self.begin(PendingWork::One(ReplyKind::Count(self.client.session.database)));
+        self.driver.submit_count(self.requester(seq, 0), slot.cell(), &targets, false);
+    }
+
+    /// `SCAN`.
+    pub(crate) fn scan(&mut self, scan: Scan) {
+        match scan.from {
+            Some(from) => self.start_scan(ScanGoal::Some(scan.count, scan.value_type), from, scan.pattern),
+            // The cursor is past the end, or no key has the requested type.
+            None => self.reply(|writer| {
+                writer.array(2);
+                writer.bulk(b"0");
+                writer.array(0);
+            }),
+        }
+    }
+
+    /// Starts a command that goes through the keys.
+    pub(crate) fn start_scan(&mut self, goal: ScanGoal, from: Cursor, pattern: Option<Bytes>) {
+        if let Err(text) = self.driver.shared.membership().require(ProtocolLevel::V2, "cannot list its keys")
+        {
+            return self.reply(|writer| writer.error(&text));
+        }
+        if self.refuses_level(self.client.session.read) {
+            return;
+        }
+        let (ranges, part) = match slots_of(self.client.routing(), self.driver, goal, from) {
+            Ok(slots) => slots,
+            Err(text) => return self.reply(|writer| writer.error(&text)),
+        };
+        // Members of older versions have only database 0, and do not know the message that asks for all.
+        let is_all = matches!(goal, ScanGoal::DeleteAll | ScanGoal::List(_))
+            && self.driver.shared.allows_hidden_keys().is_ok();
+        let database = (!is_all).then_some(self.client.session.database);
+        let (session, permits) = (&self.client.session, &self.driver.shared.admin.look_ahead);
+        let selection = KeySelection {
+            ranges,
+            database,
+            pattern: pattern.map(Pattern::new),
+            rights: Box::new(session.login.keys()),
+        };
+        let runner = Runner::of_scan(
+            goal,
+            selection,
+            Cursor { part, ..from },
+            permits,
+            environment(session, self.driver),
+        );
+        self.begin_run(
+            PendingWork::Run,
+            PendingRun::new(runner, matches!(goal, ScanGoal::Delete | ScanGoal::DeleteAll)),
+        );
+    }
+
+    /// Starts a `WAIT`. All commands before it are finished.
+    pub(crate) fn wait(&mut self, replicas: u64, timeout_ms: u64) {
+        let wait = PendingWait::new(replicas, timeout_ms, self.driver.reading.now.mono_ms);
+        let seq = self.begin_barrier(PendingWork::Wait(Box::new(wait)));
+        if !self.poll_wait(seq) {
+            self.queues.waits.push((self.connection, seq));
+        }
+        self.driver.metrics.traffic.blocked.set(self.queues.waits.len() as u64);
+    }
+
+    /// Answers the `WAIT` at `seq`, or reads again. Returns whether it is answered, now or earlier.
+    pub(crate) fn poll_wait(&mut self, seq: Seq) -> bool {
+        let (client, driver) = (&mut *self.client, &*self.driver);
+        let Some(Pending { work: PendingWork::Wait(wait), .. }) = client.replies.get_mut(seq) else {
+            return true;
+        };
+        match wait.poll(&client.written, driver, driver.is_stopping() || client.has_hung_up) {
+            WaitStep::Answer(replicas) => {
+                let replicas = i64::try_from(replicas).unwrap_or(i64::MAX);
+                self.finish_with(seq, Counted::Done, |writer| writer.integer(replicas));
+                return true;
+            }
+            WaitStep::Read(copies) => {
+                let env = environment(&client.session, driver);
+                let runner = wait.read(&client.written, copies, env, driver.reading.now.mono_ms);
+                client.runs.start(seq, PendingRun::new(runner, false));
+            }
+            WaitStep::Nothing => {}
+        }
+        false
+    }
+}

@@ -1,0 +1,251 @@
+//! Passes each outcome to its command, and the end of each runner to the command that has started the runner.
+//!
+//! A command starts a runner by leaving it among the connection's runs. [`Handler::go_on`] then drives the runner.
+
+use super::{
+    blocking,
+    handler::{Counted, Handler},
+    held, large, running, set_expire,
+};
+use crate::{
+    driver::Admission,
+    redis::{
+        connection::{PendingWork, Ready, Rendered, outcome_bytes},
+        render::{Verdict, fail},
+    },
+    shared::{RunEnd, Seq, WorkedRun},
+};
+use clockwise_commands::{Answer, ChangeResult, CommandResult, Ending, Failure, Notice};
+use clockwise_core::request::Outcome;
+use clockwise_wire::resp::{Reply, ReplyWriter};
+use std::mem::take;
+
+impl Handler<'_> {
+    /// Passes the outcome of a request to the command at `seq`.
+    pub(crate) fn on_outcome(&mut self, seq: Seq, part: u32, outcome: Outcome) {
+        let wall_ms = self.driver.reading.now.wall_ms;
+        // A prefetched page may arrive after its command has ended.
+        let Some(pending) = self.client.replies.get(seq) else { return };
+        if pending.metric.is_write() {
+            self.client.written.answered(&outcome);
+        }
+        if let Outcome::Read(read) = &outcome
+            && !matches!(pending.work, PendingWork::Wait(_))
+        {
+            self.driver.metrics.traffic.looked_up(read.record.plain(wall_ms).is_some());
+        }
+        let PendingWork::One(kind) = &pending.work else {
+            self.client
+                .runs
+                .open
+                .get_mut(&seq)
+                .expect("other commands have a runner")
+                .on_outcome(part, outcome);
+            return self.advance_run(seq);
+        };
+        if !(large::is_involved(kind, &outcome, wall_ms)
+            && large::goes_on(self.client, self.driver, seq, &outcome))
+        {
+            if part == set_expire::PART {
+                set_expire::on_outcome(self.client, seq, &outcome);
+            }
+            let bytes = outcome_bytes(&outcome);
+            let next = self.client.finish(seq, bytes, |pending| Ready::One(pending, Box::new(outcome)));
+            self.render(next);
+        }
+        self.go_on();
+    }
+
+    /// Delivers the decision on a queued write: the write may start, or has waited for too long.
+    pub(crate) fn on_admission(&mut self, admission: Admission) {
+        self.client.admission = admission;
+        match self.client.barrier.filter(|seq| self.client.runs.open.contains_key(seq)) {
+            Some(seq) => self.advance_run(seq),
+            None => self.client.wake(),
+        }
+    }
+
+    /// Continues a runner that has slept until this tick.
+    pub(crate) fn retry(&mut self, seq: Seq) {
+        let Some(run) = self.client.runs.open.get_mut(&seq) else { return };
+        run.is_asleep = false;
+        run.runner.iter_mut().for_each(|runner| runner.wake());
+        self.advance_run(seq);
+    }
+
+    /// A worker thread has advanced a runner.
+    pub(crate) fn on_worked(&mut self, seq: Seq, worked: WorkedRun) {
+        let Some(run) = self.client.runs.open.get_mut(&seq) else { return };
+        match worked {
+            WorkedRun::Running(runner) => {
+                run.runner = Some(*runner);
+                take(&mut run.arrived)
+                    .into_iter()
+                    .for_each(|(number, outcome)| run.on_outcome(number, outcome));
+                self.client.runs.due.push(seq);
+            }
+            WorkedRun::Ended(end) => self.end_run(seq, *end),
+        }
+        self.go_on();
+    }
+
+    pub(crate) fn advance_run(&mut self, seq: Seq) {
+        self.client.runs.due.push(seq);
+        self.go_on();
+    }
+
+    /// Drives the runners that are due, and starts the held commands whose lanes are idle.
+    #[inline]
+    pub(crate) fn go_on(&mut self) {
+        if !self.client.runs.due.is_empty() || self.client.held.lanes.has_round() {
+            self.run_due();
+        }
+    }
+
+    #[inline(never)]
+    fn run_due(&mut self) {
+        loop {
+            held::start_rounds(self);
+            let Some(seq) = self.client.runs.due.pop() else { return };
+            if let Some(end) = running::drive(self, seq) {
+                self.end_run(seq, end);
+            }
+        }
+    }
+
+    fn end_run(&mut self, seq: Seq, RunEnd { ending, rendered, weakenings }: RunEnd) {
+        let run = self.client.runs.open.remove(&seq).expect("the caller has driven it");
+        self.driver.shared.client_memory.gathered(self.client.id);
+        let pending = self.client.replies.get_mut(seq).expect("a runner keeps the place of its command");
+        let name = pending.metric.label();
+        match (&mut pending.work, ending, rendered) {
+            (.., Some(bytes)) => {
+                self.finish_run(seq, Rendered { bytes, verdict: Verdict::Done, requests: 1 })
+            }
+            (PendingWork::Wait(wait), ending, _) => {
+                wait.on_reads_ended(&mut self.client.written, self.driver, ending.err());
+                self.poll_wait(seq);
+            }
+            (PendingWork::Pop(_), ending, _) => {
+                if let Some(result) = blocking::on_ending(self, seq, ending) {
+                    self.answer(seq, result, 1);
+                }
+            }
+            (PendingWork::Waves, ending, _) => self.end_waves(seq, ending),
+            (PendingWork::Info(report), ending, _) => {
+                let keys = if let Ok(Answer::Counts(keys)) = ending { Some(*keys) } else { None };
+                let text = report.take().expect("a count ends once").finish(self.driver, keys);
+                self.finish_with(seq, Counted::Done, |writer| writer.verbatim(text.as_bytes()));
+            }
+            (PendingWork::Round(places), ending, _) => {
+                let results = match ending {
+                    Ok(Answer::Results(results)) => results,
+                    ending => vec![ending.and_then(Answer::into_result); places.len()],
+                };
+                take(places).into_iter().zip(results).for_each(|(seq, result)| self.answer(seq, result, 1));
+            }
+            (_, ending, _) => {
+                let result = ending.and_then(|answer| self.result_of(answer));
+                self.answer(seq, result, run.requests);
+            }
+        }
+        self.client.record_weakenings(&self.driver.shared, &weakenings, name);
+    }
+
+    fn result_of(&mut self, answer: Answer) -> CommandResult {
+        let session = &mut self.client.session;
+        match answer {
+            Answer::Counts(keys) => {
+                Ok(Reply::Integer(i64::try_from(keys.0[session.database]).unwrap_or(i64::MAX)).into())
+            }
+            Answer::Watched(watched, failure) => {
+                // A key that is watched again keeps its first watch.
+                watched.into_iter().for_each(|(key, watch)| _ = session.watched.entry(key).or_insert(watch));
+                failure.map_or(Ok(Reply::Simple("OK".into()).into()), Err)
+            }
+            answer => answer.into_result(),
+        }
+    }
+
+    fn end_waves(&mut self, seq: Seq, ending: Ending) {
+        if let Ok(Answer::Results(results)) = &ending {
+            results.iter().flatten().for_each(|result| self.client.audit_scripts(self.driver, result));
+        }
+        let execution = &mut self.client.due.as_mut().expect("waves belong to a transaction").execution;
+        let ended = execution.end_waves(ending, |failure| self.driver.shared.explain(failure));
+        self.client.runs.reply_bytes += execution.result_bytes();
+        match ended {
+            // The commands write the reply, each in its turn.
+            Ok(()) => {
+                self.finish_run(seq, Rendered { bytes: Vec::new(), verdict: Verdict::Done, requests: 1 })
+            }
+            Err(Failure::Conflict) => self.answer(seq, Ok(ChangeResult::Conflict), 1),
+            Err(failure) => self.answer(seq, Err(failure), 1),
+        }
+    }
+
+    fn answer(&mut self, seq: Seq, result: CommandResult, requests: usize) {
+        // Reserved in one step: a large buffer that grows by doubling takes up to twice the memory.
+        let mut bytes = Vec::with_capacity(result.as_ref().map_or(0, ChangeResult::memory_bytes));
+        let writer = &mut ReplyWriter::new(&mut bytes, self.client.session.protocol);
+        let verdict = match result {
+            Ok(mut result) => {
+                let mut published = Vec::new();
+                self.client.audit_scripts(self.driver, &result);
+                result.take_publications(&mut published);
+                self.queues.pubsub.outgoing.push_all(self.driver, &published);
+                result.write(writer);
+                if result.is_error() { Verdict::Rejected } else { Verdict::Done }
+            }
+            Err(failure) => fail(&failure, &self.driver.shared, writer),
+        };
+        self.finish_run(seq, Rendered { bytes, verdict, requests });
+    }
+
+    fn finish_run(&mut self, seq: Seq, reply: Rendered) {
+        let bytes = reply.bytes.len();
+        self.client.runs.reply_bytes = self.client.runs.reply_bytes.max(bytes);
+        self.client.audited.replied(&self.driver.shared.audit, seq, &reply.bytes);
+        let next = self.client.finish(seq, bytes, |pending| Ready::Ran(pending, Box::new(reply)));
+        self.render(next);
+    }
+
+    /// Passes a notice of the wait list to the blocking pop at `seq`.
+    pub(crate) fn on_pop_notice(&mut self, seq: Seq, notice: Notice) {
+        blocking::on_notice(self, seq, notice);
+        self.go_on();
+    }
+
+    /// After a write to the socket: wakes the connection's task, or closes the connection if too many bytes wait.
+    pub(crate) fn after_write(&mut self) {
+        if self.client.is_over() {
+            self.driver.metrics.slow_clients.one();
+            return self.disconnect();
+        }
+        self.client.wake();
+        // Further replies may have waited for space in the output.
+        let next = self.client.next_reply();
+        if next.is_some() {
+            self.render(next);
+        }
+        if self.client.runs.reply_bytes > 0 && self.client.is_idle() && self.client.due.is_none() {
+            self.client.runs.reply_bytes = 0;
+        }
+        self.client.runs.offer_turn();
+        self.go_on();
+        if self.client.subscriber.is_some() {
+            self.pubsub(|it| it.settle());
+        }
+        self.account();
+    }
+
+    /// The socket takes no more replies. The connection ends when the commands that have arrived are finished.
+    pub(crate) fn on_hang_up(&mut self) {
+        if self.client.subscriber.is_some() || self.client.blocking_pop().is_some() || self.client.broken {
+            return self.disconnect();
+        }
+        self.client.has_hung_up = true;
+        self.client.output.discard();
+        self.after_write();
+    }
+}

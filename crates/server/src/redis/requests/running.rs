@@ -1,0 +1,206 @@
+//! Does the I/O of a [`Runner`]: sends its requests as far as admission control and the memory of clients allow, and lends the runner
+//! to a worker thread for steps on large values. Nothing here knows which command is running.
+
+use super::handler::Handler;
+use crate::{
+    driver::{Admission, WriteIntent},
+    limits::{
+        CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_SOFT_BYTES,
+        WHOLE_REPLY_BYTES,
+    },
+    redis::connection::PendingRun,
+    shared::{RunEnd, Seq, ShardMessage, WorkedRun},
+};
+use clockwise_commands::{Answer, ChangeResult, Dispatch, Ending, Failure, RunState, RunThread, Runner};
+use clockwise_core::request::{Detail, Op, Rejected, Request};
+use clockwise_wire::resp::{Protocol, ReplyWriter};
+use std::sync::Arc;
+
+/// Advances the runner at `seq` until it must wait. Returns its end; the run stays until its command is finished.
+pub(super) fn drive(handler: &mut Handler<'_>, seq: Seq) -> Option<RunEnd> {
+    let mut run = handler.client.runs.open.remove(&seq)?;
+    let end = run.runner.take().and_then(|runner| RunHost { handler, seq, run: &mut run }.drive(runner));
+    handler.client.runs.open.insert(seq, run);
+    handler.account();
+    end
+}
+
+/// One run with its connection, borrowed for one input.
+struct RunHost<'a, 'b> {
+    handler: &'a mut Handler<'b>,
+    seq: Seq,
+    run: &'a mut PendingRun,
+}
+
+impl RunHost<'_, '_> {
+    fn drive(&mut self, mut runner: Runner) -> Option<RunEnd> {
+        let (wall_ms, protocol) =
+            (self.handler.driver.reading.now.wall_ms, self.handler.client.session.protocol);
+        loop {
+            match runner.advance(wall_ms, RunThread::Shared) {
+                RunState::Ended(ending) => return Some(end_of(&runner, ending, protocol)),
+                RunState::Send | RunState::Slow if runner.is_slow() && !self.has_turn() => {}
+                RunState::Slow => {
+                    self.lend(runner);
+                    return None;
+                }
+                RunState::Send if !self.reserve_whole(&runner) => {
+                    if !runner
+                        .environment()
+                        .has_patience(*self.run.starved_since_ms.get_or_insert(wall_ms), wall_ms)
+                    {
+                        return Some(end_of(&runner, Err(Failure::Rejected(Rejected::Overloaded)), protocol));
+                    }
+                    self.sleep();
+                }
+                RunState::Send if self.has_room(&runner) && self.send(&mut runner) => continue,
+                RunState::Sleep => self.sleep(),
+                RunState::Send | RunState::Wait => {}
+            }
+            self.run.runner = Some(runner);
+            return None;
+        }
+    }
+
+    fn sleep(&mut self) {
+        if !std::mem::replace(&mut self.run.is_asleep, true) {
+            self.handler.queues.retries.push((self.handler.connection, self.seq));
+            self.handler.driver.flush_later();
+        }
+    }
+
+    /// A command may hold a whole collection only when all earlier replies of its connection have left.
+    fn has_turn(&mut self) -> bool {
+        let client = &self.handler.client;
+        // A client may send all its writes before it reads a reply.
+        self.run.has_turn |= client.replies.is_first(self.seq)
+            && (self.run.writes || client.output.waiting() < OUTPUT_SOFT_BYTES);
+        self.run.awaits_turn = !self.run.has_turn;
+        self.run.has_turn
+    }
+
+    /// Counts the memory of a whole read before it begins. Otherwise many reads at once would exceed the memory of clients, and none
+    /// would finish. Returns false if the read must wait for others.
+    fn reserve_whole(&mut self, runner: &Runner) -> bool {
+        let (memory, whole_bytes) =
+            (&self.handler.driver.shared.client_memory, runner.forecast().whole_bytes);
+        let bytes = whole_bytes + runner.memory_bytes();
+        if whole_bytes == 0 || bytes <= OUTPUT_SOFT_BYTES {
+            self.run.reserved_bytes = 0;
+        } else if self.run.reserved_bytes == 0 {
+            let others = memory.held().saturating_sub(self.handler.client.charged);
+            // A reply takes up to twice the bytes of its items.
+            let is_crowded = others + 2 * bytes > memory.most && others > memory.most / CLIENT_MEMORY_EXCESS;
+            if is_crowded && runner.may_be_refused() {
+                return false;
+            }
+            self.run.reserved_bytes = bytes.max((2 * bytes).min(memory.most / 2));
+            self.run.starved_since_ms = None;
+        }
+        true
+    }
+
+    /// Whether a further request may be in flight. If not, an outcome or a tick is going to drive the runner again.
+    fn has_room(&mut self, runner: &Runner) -> bool {
+        let (Handler { connection, client, driver, queues, .. }, run) = (&mut *self.handler, &mut *self.run);
+        let (in_flight, forecast) = (runner.in_flight(), runner.forecast());
+        run.running_bytes = run.running_bytes.max(in_flight * forecast.value_bytes);
+        let is_large = client.barrier == Some(self.seq)
+            && runner.memory_bytes() + run.running_bytes > OUTPUT_CROWDED_BYTES;
+        if is_large
+            && forecast.is_fan_out
+            && !queues.large_gathers.may_go_on(client.id, forecast.rest_bytes, driver)
+        {
+            queues.large_gathers.waiting.extend((in_flight == 0).then_some((*connection, self.seq)));
+            return false;
+        }
+        run.running_bytes < CONNECTION_REPLY_BYTES
+            && run.first.as_ref().is_none_or(|first| in_flight < first.values())
+            && driver.allows_request(in_flight)
+    }
+
+    /// A connection has one place in the queue of admission control. So only its barrier asks: other commands were admitted as a whole.
+    fn admit(&mut self, runner: &Runner) -> Admission {
+        let (key, bytes) = match runner.peek().filter(|_| self.handler.client.barrier == Some(self.seq)) {
+            Some(Dispatch::Request(Request {
+                key,
+                op: Op::Set { value, .. } | Op::Rmw { change: value },
+                ..
+            })) => (key, value.len()),
+            Some(Dispatch::Request(Request { key, op: Op::Delete { .. }, .. })) => (key, 0),
+            _ => return Admission::Granted(0),
+        };
+        self.handler.admit(WriteIntent::new(key, bytes, runner.environment().deadline_ms))
+    }
+
+    /// Returns false if the request waits for admission.
+    fn send(&mut self, runner: &mut Runner) -> bool {
+        let admission = self.admit(runner);
+        if admission == Admission::Queued {
+            return false;
+        }
+        let (number, dispatch) = runner.take().expect("the runner has asked for it");
+        let (handler, run) = (&mut *self.handler, &mut *self.run);
+        let requester = handler.requester(self.seq, number);
+        run.requests += 1;
+        match dispatch {
+            _ if admission == Admission::Expired => handler.driver.reject(requester, Rejected::Overloaded),
+            Dispatch::Request(request) => {
+                handler.client.session.note_own(&request.key, &request.op);
+                run.running_bytes +=
+                    handler.submit(Detail::Full, (self.seq, number), request.slot(), request);
+            }
+            Dispatch::Unseen(request) => {
+                let size = handler.driver.submit(Detail::Full, requester, request);
+                let bytes = handler.client.estimate(size, handler.queues.large_reply);
+                handler.client.replies.charge(self.seq, bytes);
+            }
+            Dispatch::List(list) => handler.driver.submit_list(requester, list),
+            Dispatch::Count { cell, expiring } => handler.driver.submit_count(
+                requester,
+                cell,
+                run.targets.as_ref().expect("a count has targets"),
+                expiring,
+            ),
+        }
+        true
+    }
+
+    /// The end of a command frees its values on the worker too.
+    fn lend(&mut self, mut runner: Runner) {
+        let Handler { connection, ref client, ref driver, .. } = *self.handler;
+        let (shared, shard, seq, protocol) =
+            (Arc::clone(&driver.shared), usize::from(driver.id), self.seq, client.session.protocol);
+        let wall_ms = driver.reading.now.wall_ms;
+        self.run.lent_bytes = runner.memory_bytes();
+        driver.shared.workers.run(move || {
+            let worked = match runner.advance(wall_ms, RunThread::Worker) {
+                RunState::Ended(ending) => WorkedRun::Ended(Box::new(end_of(&runner, ending, protocol))),
+                _ => WorkedRun::Running(Box::new(runner)),
+            };
+            shared.mailboxes[shard].post(ShardMessage::Worked { connection, seq, worked });
+        });
+    }
+}
+
+fn end_of(runner: &Runner, ending: Ending, protocol: Protocol) -> RunEnd {
+    let weakenings = runner.weakenings().to_vec();
+    let result = match ending {
+        Ok(Answer::Result(result @ ChangeResult::Reply(_))) if runner.is_slow() && !result.is_error() => {
+            result
+        }
+        ending => return RunEnd { ending, rendered: None, weakenings },
+    };
+    let mut bytes = Vec::new();
+    result.write(&mut ReplyWriter::new(&mut bytes, protocol));
+    if bytes.len() > WHOLE_REPLY_BYTES {
+        let failure = Failure::Refused(
+            format!("TOOLARGE the reply would be longer than {} MiB", WHOLE_REPLY_BYTES >> 20).into(),
+        );
+        let ending = Err(if runner.may_be_refused() { failure } else { failure.in_part() });
+        return RunEnd { ending, rendered: None, weakenings };
+    }
+    // The client's memory is counted by capacity.
+    bytes.shrink_to_fit();
+    RunEnd { ending: Ok(Answer::Results(Vec::new())), rendered: Some(bytes), weakenings }
+}

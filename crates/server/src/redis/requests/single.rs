@@ -1,0 +1,158 @@
+//! Starts the commands that need one request.
+
+use super::{handler::Handler, large};
+use crate::{
+    redis::{
+        connection::{Pending, PendingWork, Ready, outcome_bytes},
+        render::ReplyKind,
+        session::{environment, protocol_level},
+    },
+    shared::Seq,
+};
+use bytes::Bytes;
+use clockwise_commands::{Change, Environment, LaneAccess, LaneUse, RequestOptions};
+use clockwise_core::{
+    gossip::ProtocolLevel,
+    limits::RETRY_AHEAD_MS,
+    request::{Basis, Op, Outcome, Rejected, Request},
+    shard::Rmw,
+    version::{RetryToken, Token},
+};
+
+impl Handler<'_> {
+    /// Starts a command that needs a single request. The level and the timeout come from `options`, and default to the
+    /// settings of the connection.
+    pub(crate) fn start_one(&mut self, key: Bytes, op: Op, options: Option<RequestOptions>, kind: ReplyKind) {
+        let mut options = options.unwrap_or_default();
+        // The time that a write has waited for admission counts against a deadline that the client has set.
+        if self.client.waited_ms > 0 {
+            let waited_ms = std::mem::take(&mut self.client.waited_ms);
+            let named = self.named_deadline_ms(options.timeout_ms);
+            options.timeout_ms = named.map(|named| named.saturating_sub(waited_ms).max(1));
+        }
+        let default = if op.is_write() { self.client.session.write } else { self.client.session.read };
+        let timeout_ms = options.timeout_ms.unwrap_or(self.client.session.timeout_ms);
+        self.client.session.note_own(&key, &op);
+        let is_watched = op == Op::Get && self.client.session.watches(&key);
+        let level = if is_watched {
+            Environment { read: options.level(default), ..environment(&self.client.session, self.driver) }
+                .guard_level()
+        } else {
+            options.level(default)
+        };
+        if self.refuses_level(level) {
+            return;
+        }
+        if op == Op::Get
+            && let Some(answer) = self.driver.read_from_memory(&key, level)
+        {
+            let outcome = Outcome::Read(answer);
+            if large::is_involved(&kind, &outcome, self.driver.reading.now.wall_ms) {
+                let seq =
+                    self.reserve_place(&key, self.client.held.lanes.use_of(LaneAccess::Read, &key), kind);
+                return self.on_outcome(seq, 0, outcome);
+            }
+            return self.answer_read(kind, outcome);
+        }
+        let uses = self.client.held.lanes.use_of(LaneAccess::of(&op), &key);
+        self.begin_request(Request { key, op, level, timeout_ms }, uses, kind, 0);
+    }
+
+    /// Reserves the place of the reply to a command with one request, whose lane is free.
+    #[inline(always)]
+    pub(super) fn reserve_place(&mut self, key: &Bytes, uses: LaneUse, kind: ReplyKind) -> Seq {
+        let (metric, started_us) = (self.metric, self.driver.reading.mono_us);
+        self.client.held.lanes.start(uses);
+        self.client.replies.start(Pending {
+            metric,
+            started_us,
+            key: key.clone(),
+            lane: Some(uses.lane),
+            work: PendingWork::One(kind),
+        })
+    }
+
+    /// Begins the only request of a command, and reserves the place of its reply. The outcome comes with `part`.
+    pub(crate) fn begin_request(&mut self, request: Request, uses: LaneUse, kind: ReplyKind, part: u32) {
+        let detail = kind.detail();
+        let seq = self.reserve_place(&request.key, uses, kind);
+        let bytes = self.submit(detail, (seq, part), uses.slot, request);
+        self.client.replies.charge(seq, bytes);
+    }
+
+    /// Answers a read that needed no request.
+    fn answer_read(&mut self, kind: ReplyKind, outcome: Outcome) {
+        let wall_ms = self.driver.reading.now.wall_ms;
+        let exists = matches!(&outcome, Outcome::Read(answer) if answer.record.plain(wall_ms).is_some());
+        self.driver.metrics.traffic.looked_up(exists);
+        let pending = Pending::new(self.metric, self.driver.reading.mono_us, PendingWork::One(kind));
+        let bytes = outcome_bytes(&outcome);
+        let ready = Ready::One(pending, Box::new(outcome));
+        if self.client.replies.is_empty() && self.client.can_render(bytes) {
+            return self.render(Some(ready));
+        }
+        self.client.keep(ready, bytes);
+        self.account();
+    }
+
+    /// Starts a read-modify-write, if all members can decode it and take part in its Paxos round.
+    pub(crate) fn modify(&mut self, key: Bytes, change: &Change) {
+        if self.refuses_command(protocol_level(change)) {
+            return;
+        }
+        if let Some(op) = self.op_of(change) {
+            self.start_one(key, op, None, ReplyKind::Change);
+        }
+    }
+
+    /// The operation for a read-modify-write. `None`: the command was refused, and the error is already the reply.
+    fn op_of(&mut self, change: &Change) -> Option<Op> {
+        let Change::Once { token, change: inner } = change else {
+            return Some(Op::Rmw { change: change.encode() });
+        };
+        let refusal = if self.driver.shared.settings.rmw == Rmw::Available {
+            "ERR CW.ONCE needs the setting rmw = linearizable: otherwise nobody can tell what took effect"
+        } else if RetryToken::made_ms(token.name) > self.driver.reading.now.wall_ms + RETRY_AHEAD_MS {
+            "ERR the token is from a clock that is more than a minute ahead: use CW.TOKEN"
+        } else {
+            // A token covers one request. Inside `Once`, a command keeps the full limits of a change.
+            let change = if matches!(**inner, Change::Command(_)) { change } else { inner };
+            return Some(Op::Once { token: *token, change: change.encode() });
+        };
+        self.reply(|writer| writer.error(refusal));
+        None
+    }
+
+    /// Starts a write that replaces the versions that its context covers. `checked`: only if the key has no other versions.
+    pub(crate) fn write_causal(
+        &mut self,
+        key: Bytes,
+        (context, checked): (Option<Bytes>, bool),
+        options: RequestOptions,
+        op: impl FnOnce(Basis) -> Op,
+    ) {
+        if checked && self.driver.shared.settings.rmw == Rmw::Available {
+            let text =
+                "ERR IF needs the setting rmw = linearizable: otherwise no majority compares the context";
+            return self.reply(|writer| writer.error(text));
+        }
+        if checked && self.refuses_command(ProtocolLevel::V2) {
+            return;
+        }
+        let token = match self.open_context(&key, context) {
+            Ok(token) => token,
+            Err(why) => return self.refuse(why),
+        };
+        let (basis, kind) = match checked {
+            true => (Basis::Checked(token), ReplyKind::Checked(key.clone())),
+            false => (Basis::Causal(token), ReplyKind::Context(key.clone())),
+        };
+        self.start_one(key, op(basis), Some(options), kind);
+    }
+
+    fn open_context(&self, key: &[u8], context: Option<Bytes>) -> Result<Token, Rejected> {
+        let Some(context) = context else { return Ok(Token::EMPTY) };
+        let core = self.driver.core().ok_or(Rejected::NotReady)?;
+        Token::open(context, &core.layout().spec().token_key, key).map_err(|_| Rejected::BadContext)
+    }
+}

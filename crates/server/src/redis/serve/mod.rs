@@ -1,0 +1,12 @@
+//! The sockets: accepts clients, and reads their input.
+
+mod accept;
+mod handshake_places;
+mod input;
+mod reads;
+mod task;
+mod tls_accept;
+
+pub(crate) use accept::accept;
+pub(crate) use task::welcome;
+pub(crate) use tls_accept::accept_with_tls;

@@ -1,0 +1,304 @@
+//! The task of a client connection: it reads, parses commands and passes each one to the shard.
+//!
+//! The task stops reading while a command must wait, so that TCP applies backpressure to a client that sends faster than it is
+//! served. It reads ahead only for a client that does not read its replies. After a short turn it yields to other connections. It
+//! does not write to the socket. It outlives its client until a command of several steps is finished.
+
+use super::input::ClientInput;
+use crate::{
+    limits::{
+        DRAIN_MS, INPUT_LARGE_BYTES, INPUT_POLL_MS, LINGER_MS, READ_AHEAD_AFTER_MS, SLOW_WRITES_MS,
+        SLOWED_MS, UNAUTHENTICATED_COMMANDS, UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
+    },
+    redis::{
+        clients::ClientsRef,
+        connection::{Connection, TOO_MANY},
+        dispatch::{NextStep, Turn, run_commands},
+        requests::{Handler, blocking},
+        session::Session,
+    },
+    shared::{ClientTls, ConnectionId, PlainClient, Port},
+    transport::{Detached, TLS_FIRST_BYTE},
+};
+use clockwise_wire::resp::RequestParser;
+use std::{
+    future::poll_fn,
+    io,
+    task::Poll,
+    time::{Duration, Instant},
+};
+use tokio::{
+    task::{spawn_local, yield_now},
+    time::{sleep, timeout},
+};
+
+const NO_TLS: &str = "ERR this port does not speak TLS: the server has no --tls-cert-file";
+
+/// Whether a client has begun a TLS handshake in place of a command. The parser would wait for the end of the line.
+fn is_tls_handshake(parser: &RequestParser, input: &[u8]) -> bool {
+    parser.is_between_commands() && input.starts_with(&[TLS_FIRST_BYTE, 3])
+}
+
+/// Adds an accepted connection to this shard.
+pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
+    let (driver, mut clients) = (shard.driver.borrow(), shard.borrow_mut());
+    let shared = &driver.shared;
+    let Ok((remote, transport)) =
+        socket.attach().and_then(|transport| Ok((transport.remote_address()?, transport)))
+    else {
+        // The client has already disconnected.
+        shared.clients.release();
+        return;
+    };
+
+    let Ok(spare) = crate::shared::spare::take(shared) else {
+        transport.write_and_finish(format!("-{}\r\n", TOO_MANY).as_bytes());
+        shared.metrics.refused_clients.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        shared.clients.release();
+        return;
+    };
+    let plain_client =
+        shared.tls.as_ref().filter(|_| !transport.is_encrypted()).map(ClientTls::count_plain_client);
+    let input = ClientInput::new(transport.clone());
+    let mut session = Session::new(shared, remote);
+    session.login.log_in_by_certificate(shared, &transport);
+    let mut client = Connection::new(shared.clients.next_id(), port, remote, transport, session, shared);
+    client.spare = spare;
+    let connection = clients.connections.insert(client);
+    driver.metrics.clients.set(clients.connections.len() as u64);
+    spawn_local(ConnectionTask { shard: shard.clone(), connection }.serve(input, plain_client));
+}
+
+/// The task of one connection. The connection exists until the task removes it.
+struct ConnectionTask {
+    shard: ClientsRef,
+    connection: ConnectionId,
+}
+
+impl ConnectionTask {
+    /// Borrows the connection for one step.
+    fn with<T>(&self, step: impl FnOnce(&mut Handler<'_>) -> T) -> T {
+        let (mut driver, mut clients) = (self.shard.driver.borrow_mut(), self.shard.borrow_mut());
+        step(
+            &mut clients
+                .handler(&mut driver, self.connection)
+                .expect("only its own task removes a connection"),
+        )
+    }
+
+    /// Reads the clocks after the task has slept.
+    fn begin(&self) {
+        self.shard.driver.borrow_mut().begin();
+    }
+
+    fn note_input(&self, bytes: usize) {
+        self.with(|handler| handler.client.note_input(&handler.driver.shared.client_memory, bytes));
+    }
+
+    async fn serve(self, mut input: ClientInput, _plain_client: Option<PlainClient>) {
+        self.execute_all(&mut input).await;
+        self.with(blocking::abandon);
+        self.with(|handler| handler.pubsub(|it| it.leave()));
+        input.forget();
+        self.note_input(0);
+        while self.with(|handler| handler.client.is_writing()) {
+            self.resumed().await;
+        }
+        self.linger(&mut input).await;
+        // A `SUBSCRIBE` may have gone on meanwhile.
+        self.with(|handler| handler.pubsub(|it| it.leave()));
+        let (driver, mut clients) = (self.shard.driver.borrow(), self.shard.borrow_mut());
+        let mut client =
+            clients.connections.remove(self.connection).expect("only its own task removes a connection");
+        client.output.shut_down();
+        client.audited.abandon(&driver.shared.audit);
+        client.release(&driver.shared.client_memory);
+        driver.shared.clients.release();
+        driver.metrics.clients.set(clients.connections.len() as u64);
+    }
+
+    /// Reads and executes commands until the connection ends.
+    async fn execute_all(&self, input: &mut ClientInput) {
+        let mut is_authenticated = self.with(|handler| handler.client.session.login.is_authenticated());
+        let client_memory_bytes = self.shard.driver.borrow().shared.client_memory.most;
+        let mut parser = RequestParser::new(is_authenticated).within_memory(client_memory_bytes);
+        let (mut held, mut owed) = (None, Duration::ZERO);
+        let (mut unauthenticated_commands, mut read_bytes, mut prefetched) = (0, 0, 0);
+        loop {
+            let (next, turn) = self.with(|handler| {
+                let mut turn = Turn::new(is_authenticated, handler.connections, prefetched);
+                (run_commands(handler, &mut parser, &mut input.buffer, held.take(), &mut turn), turn)
+            });
+            (is_authenticated, prefetched) = (turn.is_known, turn.expected);
+            match next {
+                NextStep::Close => return,
+                NextStep::Yield => {
+                    yield_now().await;
+                    self.begin();
+                }
+                NextStep::Wait(command) => {
+                    held = command;
+                    if self.wait(input).await.is_err() {
+                        self.with(|handler| handler.on_hang_up());
+                    }
+                }
+                NextStep::Read => {
+                    if let Some(pause) = self.backpressure(&mut owed, read_bytes, input.waiting()) {
+                        sleep(pause).await;
+                    }
+                    if !is_authenticated {
+                        unauthenticated_commands += turn.commands as u64;
+                        if unauthenticated_commands > UNAUTHENTICATED_COMMANDS {
+                            self.throttle(turn.commands as u64).await;
+                        }
+                    }
+                    if input.waiting() > INPUT_LARGE_BYTES {
+                        self.wait_for_memory(input.waiting()).await;
+                    }
+                    let at_command_start = parser.is_between_commands() && input.buffer.is_empty();
+                    if !at_command_start && is_tls_handshake(&parser, &input.buffer) {
+                        return self.with(|handler| handler.close_with_error(NO_TLS));
+                    }
+                    let Ok(Some(arrived)) =
+                        input.next(&self.shard, self.connection, turn.read_bytes, at_command_start).await
+                    else {
+                        return;
+                    };
+                    (read_bytes, prefetched) = (arrived.bytes, arrived.prefetched);
+                    self.begin();
+                }
+            }
+        }
+    }
+
+    /// Waits until the connection may go on. If the client reads nothing for a moment, its input is read meanwhile: the
+    /// client may start to read only after it has sent everything. Behind a blocking pop the input is read too, to notice its end.
+    async fn wait(&self, input: &mut ClientInput) -> io::Result<()> {
+        let (sends_ahead, pops) =
+            self.with(|handler| (handler.client.may_send_ahead(), handler.client.blocking_pop().is_some()));
+        let read_ahead = async {
+            if !pops {
+                sleep(Duration::from_millis(READ_AHEAD_AFTER_MS)).await;
+            }
+            loop {
+                if pops && input.has_ended() {
+                    return io::ErrorKind::UnexpectedEof.into();
+                }
+                match input.read_ahead().await {
+                    Err(error) => return error,
+                    Ok(bytes) => self.shard.driver.borrow().metrics.client_bytes_in.add(bytes as u64),
+                }
+                self.note_input(input.waiting());
+                // A fast client could send many megabytes before the next tick closes the connections that use the most memory.
+                while self.shard.driver.borrow().shared.client_memory.is_exceeded() {
+                    sleep(Duration::from_millis(INPUT_POLL_MS)).await;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.resumed() => {}
+            error = read_ahead, if sends_ahead || pops => return Err(error),
+        }
+        self.begin();
+        Ok(())
+    }
+
+    /// Waits until the client has received the last replies, as long as it reads. Its further input is read and dropped: if
+    /// a socket is closed with unread bytes, the client may lose those replies.
+    async fn linger(&self, input: &mut ClientInput) {
+        let owed = || {
+            self.with(|handler| match &handler.client {
+                client if client.broken => (0, DRAIN_MS),
+                client => (
+                    client.replies.len() + client.output.waiting(),
+                    if client.ended { LINGER_MS } else { DRAIN_MS },
+                ),
+            })
+        };
+        loop {
+            let (before, patience_ms) = owed();
+            if timeout(Duration::from_millis(patience_ms), self.last_replies(input)).await.is_ok()
+                || owed().0 >= before
+            {
+                return;
+            }
+        }
+    }
+
+    /// Ends when everything is sent and the client has closed its side.
+    async fn last_replies(&self, input: &mut ClientInput) {
+        let drained = async {
+            while !self.with(|handler| handler.client.broken || handler.client.is_idle()) {
+                self.resumed().await;
+            }
+        };
+        let drop_input = async {
+            input.drop_all().await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = drained => {}
+            () = drop_input => {}
+        }
+        self.with(|handler| {
+            if !handler.client.broken {
+                handler.client.output.finish();
+            }
+        });
+        input.drop_all().await;
+    }
+
+    /// How long to wait before a connection with writes is read again.
+    fn backpressure(&self, owed: &mut Duration, read_bytes: usize, input_bytes: usize) -> Option<Duration> {
+        self.with(|handler| {
+            handler.client.note_input(&handler.driver.shared.client_memory, input_bytes);
+            let wrote = std::mem::take(&mut handler.client.wrote);
+            if wrote { handler.driver.backpressure_pause(SLOW_WRITES_MS, read_bytes, owed) } else { None }
+        })
+    }
+
+    /// Stops reading a large, incomplete command while clients use much memory, until it is the connection's turn.
+    async fn wait_for_memory(&self, bytes: usize) {
+        let began = Instant::now();
+        loop {
+            let waited = began.elapsed() > Duration::from_millis(SLOWED_MS);
+            self.begin();
+            if self.with(|handler| handler.client.may_keep_reading(handler.driver, bytes, waited)) {
+                return;
+            }
+            sleep(Duration::from_millis(INPUT_POLL_MS)).await;
+        }
+    }
+
+    /// Slows down a client that sends many commands without authentication. All such clients together get a limited part of
+    /// the shard's time.
+    async fn throttle(&self, commands: u64) {
+        let pause_us = self.with(|handler| {
+            let (now_us, until_us) =
+                (handler.driver.reading.mono_us, &mut handler.queues.unauthenticated_until_us);
+            *until_us = now_us.max(*until_us) + commands * 1_000_000 / UNAUTHENTICATED_RATE;
+            *until_us - now_us
+        });
+        sleep(Duration::from_micros(pause_us.min(UNAUTHENTICATED_PAUSE_MS * 1_000))).await;
+    }
+
+    /// Waits until the shard wakes the connection.
+    async fn resumed(&self) {
+        let mut registered = false;
+        poll_fn(|cx| {
+            self.with(|handler| {
+                let client = &mut *handler.client;
+                if !std::mem::replace(&mut registered, true) {
+                    if client.broken && !client.is_writing() {
+                        return Poll::Ready(());
+                    }
+                    client.resume = Some(cx.waker().clone());
+                }
+                // A wake-up removes the waker.
+                if client.resume.is_some() { Poll::Pending } else { Poll::Ready(()) }
+            })
+        })
+        .await;
+    }
+}

@@ -1,0 +1,313 @@
+//! The user of a connection, and its rights as of the server's current policy.
+//!
+//! A connection compares its login with the policy once before it works on input that it has read. So every command that was
+//! sent after an edit was answered meets the new rights, and a command of a user with all rights costs one branch.
+
+use crate::{
+    shared::{
+        Shared,
+        policy::{EditAuthor, PolicyCopy},
+    },
+    transport::Transport,
+};
+use bytes::Bytes;
+use clockwise_admin::view::Traffic;
+use clockwise_commands::{KeyFilter, find};
+use clockwise_core::key::Database;
+use clockwise_policy::{KeyAccess, User};
+use clockwise_wire::resp::Args;
+use std::{net::IpAddr, sync::Arc};
+
+/// The name that logs and `CLIENT LIST` show for a login by cluster secret.
+pub(crate) const CLUSTER_SECRET: &[u8] = b"(cluster-secret)";
+
+/// The codes of the server's own errors.
+const SERVER_ERRORS: &str = "APPLIED BADCONTEXT BUSYKEY CLUSTERDOWN DAMAGED DISKFULL ERR EXECABORT LOADING MOVED NOAUTH NOPERM NOPROTO \
+                             NOSCRIPT NOTBUSY OVERLOADED READTIMEOUT SIBLINGS TOOLARGE TRYAGAIN UNBLOCKED UNKNOWN WRONGPASS";
+
+/// How a connection got its user.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Proof {
+    /// It has not logged in. It acts as `default` only while that user needs no password.
+    None,
+    /// `default` needed no password when the connection began. As in Redis, a later password does not log it out.
+    Implicit,
+    /// A password or a certificate.
+    Credentials,
+    /// The cluster secret. The policy does not apply.
+    ClusterSecret,
+    /// The user was deleted.
+    Revoked,
+}
+
+/// The state of a server's policy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct PolicyState {
+    is_current: bool,
+    generation: u64,
+}
+
+impl PolicyState {
+    #[inline]
+    fn of(policy: &PolicyCopy, now_ms: u64) -> PolicyState {
+        PolicyState { is_current: policy.is_current(now_ms), generation: policy.generation() }
+    }
+}
+
+/// Who a connection is, and what it may do.
+#[derive(Clone, Debug)]
+pub(crate) struct Login {
+    user: Arc<User>,
+    proof: Proof,
+    address: IpAddr,
+    /// The name in the client's certificate, while an outdated policy lacks such a user.
+    certificate_name: Option<Box<str>>,
+    /// The policy from which `user` was taken.
+    seen: PolicyState,
+    /// The number of that policy's version.
+    version: u64,
+    /// The login was judged by a policy that may have been outdated, or before the server joined its cluster. The current
+    /// policy must confirm it.
+    is_provisional: bool,
+    /// Counts the changes of this login.
+    revision: u64,
+    /// When a command first waited for the current policy, in monotonic milliseconds.
+    waits_since_ms: Option<u64>,
+    // The other fields follow from those above.
+    is_authenticated: bool,
+    is_unrestricted: bool,
+    may_get: bool,
+    may_set: bool,
+    /// What the scripts of a limited user take along.
+    script_rights: Option<Arc<Bytes>>,
+}
+
+impl Login {
+    /// The login of a new connection.
+    pub(crate) fn new(shared: &Shared, address: IpAddr) -> Login {
+        let seen = PolicyState::of(&shared.policy, shared.clock.read().now.mono_ms);
+        let policy = shared.policy.current();
+        let user = Arc::clone(policy.users.default_user());
+        let is_open = shared.logins.anonymous(&policy.users, address).is_some();
+        let mut login = Login {
+            user,
+            proof: if is_open { Proof::Implicit } else { Proof::None },
+            address,
+            certificate_name: None,
+            seen,
+            version: policy.version.number,
+            is_provisional: !seen.is_current,
+            revision: 0,
+            waits_since_ms: None,
+            is_authenticated: false,
+            is_unrestricted: false,
+            may_get: false,
+            may_set: false,
+            script_rights: None,
+        };
+        login.derive(is_open);
+        login
+    }
+
+    /// Makes the connection a user whose password or certificate was checked just now.
+    pub(crate) fn log_in(&mut self, user: Arc<User>) {
+        // `user` is at least as new as `seen`, so the next comparison with the policy notices any later edit.
+        (self.user, self.proof, self.is_provisional) = (user, Proof::Credentials, !self.seen.is_current);
+        self.derive(true);
+    }
+
+    /// Logs a new connection in as the user that its TLS certificate names, if there is such a user.
+    pub(crate) fn log_in_by_certificate(&mut self, shared: &Shared, transport: &Transport) {
+        let name = shared.tls.as_ref().and_then(|tls| tls.user_name(|| transport.remote_certificate()));
+        self.certificate_name = name.map(String::into_boxed_str);
+        self.try_certificate(shared);
+    }
+
+    fn try_certificate(&mut self, shared: &Shared) {
+        let name =
+            self.certificate_name.take().filter(|_| matches!(self.proof, Proof::None | Proof::Implicit));
+        let Some(name) = name else { return };
+        match shared.logins.by_certificate(&shared.policy.current().users, name.as_bytes()) {
+            Some(user) => self.log_in(user),
+            None => self.certificate_name = Some(name).filter(|_| !self.seen.is_current),
+        }
+    }
+
+    /// Gives all rights to a connection that has proven the cluster secret.
+    pub(crate) fn log_in_with_secret(&mut self) {
+        (self.user, self.proof) = (Arc::new(User::unrestricted(CLUSTER_SECRET)), Proof::ClusterSecret);
+        self.derive(true);
+    }
+
+    /// Whether the policy is unchanged since the last [`Self::update`].
+    #[inline]
+    pub(crate) fn is_up_to_date(&self, policy: &PolicyCopy, now_ms: u64) -> bool {
+        self.seen == PolicyState::of(policy, now_ms)
+    }
+
+    /// Takes the user from the server's policy again. False: the login is revoked, and the connection must be closed.
+    pub(crate) fn update(&mut self, shared: &Shared, now_ms: u64) -> bool {
+        let before = std::mem::replace(&mut self.seen, PolicyState::of(&shared.policy, now_ms));
+        self.is_provisional |= shared.policy.precedes_join(before.generation);
+        self.waits_since_ms.take_if(|_| self.seen.is_current);
+        let policy = shared.policy.current();
+        let since = std::mem::replace(&mut self.version, policy.version.number);
+        if matches!(self.proof, Proof::ClusterSecret | Proof::Revoked) {
+            return true;
+        }
+        self.try_certificate(shared);
+        // A server that has missed some versions may find a new user with the name of the deleted one.
+        let user = policy.users.get(self.user.name()).filter(|user| !policy.has_deleted(user.name(), since));
+        let is_open = shared.logins.anonymous(&policy.users, self.address).is_some();
+        let accepts_again = |user: &User| user.accepts_logins_of(&self.user, shared.logins.startup());
+        self.proof = match (self.proof, user) {
+            (_, None) => Proof::Revoked,
+            (Proof::Implicit, _) if self.is_provisional && !is_open => Proof::None,
+            (Proof::Credentials, Some(user)) if self.is_provisional && !accepts_again(user) => Proof::Revoked,
+            (proof, _) => proof,
+        };
+        self.is_provisional &= !self.seen.is_current;
+        self.user = Arc::clone(user.unwrap_or(&self.user));
+        self.derive(match self.proof {
+            Proof::None => is_open,
+            proof => proof != Proof::Revoked,
+        });
+        self.proof != Proof::Revoked
+    }
+
+    fn derive(&mut self, is_authenticated: bool) {
+        let (user, is_ready) = (&self.user, is_authenticated && !self.awaits_policy());
+        let may = |name: &[u8]| is_ready && find(name).is_some_and(|spec| user.check_command(spec).is_ok());
+        (self.may_get, self.may_set) = (may(b"get"), may(b"set"));
+        self.is_authenticated = is_authenticated;
+        self.is_unrestricted = is_ready && user.is_unrestricted();
+        self.script_rights = (!user.is_unrestricted() || !user.may_use_all_channels())
+            .then(|| Arc::new(user.rights_line().into()));
+        self.revision += 1;
+    }
+
+    /// Whether the server's policy may be outdated, and applies to this connection.
+    pub(crate) fn awaits_policy(&self) -> bool {
+        !self.seen.is_current && self.proof != Proof::ClusterSecret
+    }
+
+    /// How long the connection has waited for the current policy, in milliseconds. The first call starts the time.
+    pub(crate) fn waited_ms(&mut self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(*self.waits_since_ms.get_or_insert(now_ms))
+    }
+
+    /// Changes whenever the rights may have changed.
+    #[inline]
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// Whether the connection has logged in, or need not.
+    #[inline]
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.is_authenticated
+    }
+
+    /// Whether no command needs a check, except for its channels.
+    #[inline]
+    pub(crate) fn is_unrestricted(&self) -> bool {
+        self.is_unrestricted
+    }
+
+    /// Whether only the channels of commands need a check.
+    pub(crate) fn lacks_only_channels(&self) -> bool {
+        self.is_unrestricted && !self.user.may_use_all_channels()
+    }
+
+    /// Whether the connection may `GET` this key of a client now.
+    #[inline]
+    pub(crate) fn may_get(&self, key: &[u8]) -> bool {
+        self.is_unrestricted || self.may_get_by_pattern(key)
+    }
+
+    #[inline(never)]
+    fn may_get_by_pattern(&self, key: &[u8]) -> bool {
+        self.may_get && self.user.may_use_key(key, KeyAccess::Read)
+    }
+
+    /// Whether this is an allowed `GET`, or an allowed `SET` without options. Needs no search in the table.
+    pub(crate) fn allows_plain(&self, args: &Args) -> bool {
+        let (Some(name), Some(key)) = (args.get(0), args.get(1)) else { return false };
+        match args.len() {
+            2 => name.eq_ignore_ascii_case(b"get") && self.may_get(key),
+            3 => {
+                name.eq_ignore_ascii_case(b"set")
+                    && self.may_set
+                    && self.user.may_use_key(key, KeyAccess::Write)
+            }
+            _ => false,
+        }
+    }
+
+    /// The user; `default` before a login.
+    pub(crate) fn user(&self) -> &Arc<User> {
+        &self.user
+    }
+
+    /// The name of [`Self::user`].
+    pub(crate) fn name(&self) -> &Bytes {
+        self.user.name()
+    }
+
+    /// The login as the author of an edit.
+    pub(crate) fn author(&self) -> EditAuthor {
+        EditAuthor {
+            name: String::from_utf8_lossy(self.name()).into_owned(),
+            generation: self.seen.generation,
+        }
+    }
+
+    /// The rights that a script takes along. `None`: all.
+    #[inline]
+    pub(crate) fn script_rights(&self) -> Option<&Arc<Bytes>> {
+        self.script_rights.as_ref()
+    }
+
+    /// The keys that the user may use, for a command that names none.
+    pub(crate) fn keys(&self) -> KeyRights {
+        KeyRights(Arc::clone(&self.user))
+    }
+}
+
+/// A filter of keys, as clients name them.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyRights(Arc<User>);
+
+impl KeyRights {
+    pub(crate) fn may_read(&self, key: &[u8]) -> bool {
+        self.0.may_use_key(key, KeyAccess::Read)
+    }
+
+    pub(crate) fn may_select(&self, database: Database) -> bool {
+        self.0.check_database(database.to_string().as_bytes()).is_ok()
+    }
+
+    pub(crate) fn may_write(&self, key: &[u8]) -> bool {
+        self.0.may_use_key(key, KeyAccess::Write)
+    }
+
+    pub(crate) fn reads_all(&self) -> bool {
+        self.0.may_read_all_keys()
+    }
+
+    /// Removes the error codes that scripts have chosen, unless the user may read all keys. The code is the first word of an
+    /// error, and a script may begin its error with its key.
+    pub(crate) fn filter_errors(&self, traffic: &mut Traffic) {
+        traffic.errors.retain(|code, _| self.reads_all() || SERVER_ERRORS.split(' ').any(|own| own == code));
+    }
+}
+
+impl KeyFilter for KeyRights {
+    fn allows(&self, name: &[u8], deletes: bool) -> bool {
+        if deletes { self.may_write(name) } else { self.may_read(name) }
+    }
+
+    fn allows_database(&self, database: Database) -> bool {
+        self.may_select(database)
+    }
+}

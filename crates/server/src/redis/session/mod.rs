@@ -1,0 +1,16 @@
+//! What a client has chosen or proven: its user, its database, its levels, and the transaction that it is sending.
+
+mod database;
+mod environment;
+mod login;
+mod random;
+mod settings;
+mod transaction;
+mod upgrade;
+
+pub(super) use environment::environment;
+pub(super) use login::{CLUSTER_SECRET, KeyRights, Login};
+pub(super) use random::{next_seed, random_cursor};
+pub(super) use settings::{Session, Silence};
+pub(super) use transaction::{DueTransaction, Transaction};
+pub(super) use upgrade::{check_level, lacking_level, protocol_level};

@@ -1,0 +1,95 @@
+//! The settings of a connection.
+
+use super::{login::Login, transaction::Transaction};
+use crate::shared::{RequestDefaults, Shared};
+use bytes::Bytes;
+use clockwise_commands::{SessionChange, Watched};
+use clockwise_core::{
+    key::Database,
+    request::{Level, Op},
+};
+use clockwise_wire::resp::Protocol;
+use std::net::SocketAddr;
+
+/// The settings of a connection.
+#[derive(Clone, Debug)]
+pub(crate) struct Session {
+    pub(crate) protocol: Protocol,
+    pub(crate) login: Login,
+    /// The challenge of `CW.PROVE` that the client has yet to answer.
+    pub(crate) challenge: Option<Box<[u8; 32]>>,
+    /// The database that `SELECT` has chosen. It does not change while a barrier is running.
+    pub(crate) database: Database,
+    pub(crate) name: Vec<u8>,
+    pub(crate) library: Vec<u8>,
+    pub(crate) library_version: Vec<u8>,
+    /// The level of the connection's plain reads.
+    pub(crate) read: Level,
+    /// The level of the connection's plain writes.
+    pub(crate) write: Level,
+    /// The timeout of the connection's requests, in milliseconds.
+    pub(crate) timeout_ms: u64,
+    /// What `CW.SESSION` has set. The rest of the levels and the timeout follows the server's settings.
+    pub(crate) chosen: SessionChange,
+    /// The commands since `MULTI`. `None` outside of a transaction.
+    pub(crate) transaction: Option<Box<Transaction>>,
+    /// What `WATCH` has read since the last `EXEC`.
+    pub(crate) watched: Watched,
+    /// Which replies are not sent.
+    pub(crate) silence: Silence,
+}
+
+impl Session {
+    /// Takes the server's defaults where the connection has not chosen.
+    pub(crate) fn follow(&mut self, defaults: RequestDefaults) {
+        (self.read, self.write) = self.chosen.levels(defaults.read, defaults.write);
+        self.timeout_ms = self.chosen.timeout_ms.unwrap_or(defaults.timeout_ms);
+    }
+
+    /// The session of a new connection.
+    pub(crate) fn new(shared: &Shared, remote: SocketAddr) -> Session {
+        let RequestDefaults { read, write, timeout_ms } = shared.run_time.requests();
+        Session {
+            protocol: Protocol::Resp2,
+            login: Login::new(shared, remote.ip()),
+            challenge: None,
+            database: Database::ZERO,
+            name: Vec::new(),
+            library: Vec::new(),
+            library_version: Vec::new(),
+            read,
+            write,
+            timeout_ms,
+            chosen: SessionChange::default(),
+            transaction: None,
+            watched: Watched::default(),
+            silence: Silence::default(),
+        }
+    }
+
+    /// Whether reads of this key need the level of `WATCH`.
+    pub(crate) fn watches(&self, key: &Bytes) -> bool {
+        self.watched.get(key).is_some_and(|watch| !watch.is_sloppy())
+    }
+
+    /// Reports a starting request of this connection to the watch of its key, if there is one.
+    pub(crate) fn note_own(&mut self, key: &Bytes, op: &Op) {
+        if let Some(watch) = self.watched.get_mut(key) {
+            watch.note_own(op);
+        }
+    }
+}
+
+/// Which replies are dropped.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Silence {
+    /// None.
+    #[default]
+    Nothing,
+    /// The reply to the next command.
+    Next,
+    /// The reply to the command that started last.
+    Last,
+    /// All.
+    All,
+}
