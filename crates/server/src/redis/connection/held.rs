@@ -22,6 +22,8 @@ pub(crate) struct Held {
 pub(crate) struct HeldCommands {
     pub(crate) lanes: Lanes<Held>,
     pub(crate) bytes: usize,
+    /// How many commands are held, or share the request of a round. The limit on requests in flight does not count them.
+    pub(crate) without_request: usize,
     /// Commands wait for the end of a pause. No other command of the connection starts meanwhile.
     pub(crate) is_paused: bool,
     pub(crate) is_killed: bool,
@@ -29,7 +31,13 @@ pub(crate) struct HeldCommands {
 
 impl HeldCommands {
     pub(crate) fn new(rmw: Rmw) -> HeldCommands {
-        HeldCommands { lanes: Lanes::new(rmw, Bug::None), bytes: 0, is_paused: false, is_killed: false }
+        HeldCommands {
+            lanes: Lanes::new(rmw, Bug::None),
+            bytes: 0,
+            without_request: 0,
+            is_paused: false,
+            is_killed: false,
+        }
     }
 
     #[inline]
@@ -45,6 +53,7 @@ impl HeldCommands {
     pub(crate) fn clear(&mut self) {
         self.lanes.clear();
         self.bytes = 0;
+        self.without_request = 0;
     }
 
     /// The place of the last held command.

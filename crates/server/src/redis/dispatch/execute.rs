@@ -222,7 +222,7 @@ impl Handler<'_> {
         conflicts
             || client.held.is_paused
             || client.barrier.is_some()
-            || !self.driver.allows_request(replies.open())
+            || !self.driver.allows_request(replies.open() - client.held.without_request)
     }
 
     /// Whether nothing but its lane keeps a command from becoming a request.

@@ -66,7 +66,7 @@ impl Handler<'_> {
         )?;
         require(!shared.admin.pause.holds(true, self.driver.reading.now.mono_ms), SlowReason::Paused)?;
         require(shared.admin.slow_log.from_us.load(Relaxed) != 0, SlowReason::SlowLog)?;
-        let is_admitted = self.driver.allows_request(replies.open())
+        let is_admitted = self.driver.allows_request(replies.open() - client.held.without_request)
             && (demand.access == LaneAccess::Read || self.driver.admits_small_write(demand.value_bytes));
         require(is_admitted, SlowReason::Admission)
     }

@@ -38,6 +38,7 @@ pub(crate) fn start_or_hold(handler: &mut Handler<'_>, call: Call, args: &Args, 
     let bytes = size_of::<(Call, Held)>() + args.frame_bytes().max(change_bytes);
     let checked = client.due.is_none().then(|| (args.clone(), client.session.login.revision()));
     client.held.bytes += bytes;
+    client.held.without_request += 1;
     client.held.lanes.hold(uses, call, Held { seq, slot: uses.slot, bytes, checked });
     handler.account();
 }
@@ -63,6 +64,7 @@ pub(super) fn start_rounds(handler: &mut Handler<'_>) {
         }
         let places: Vec<Seq> = round.commands.iter().map(|(_, held)| held.seq).collect();
         let first = places[0];
+        client.held.without_request += places.len() - 1;
         client.replies.get_mut(first).expect("a held command keeps its place").work =
             PendingWork::Round(places);
         client.runs.start(
@@ -86,6 +88,7 @@ fn waits_for_pause(handler: &mut Handler<'_>) -> bool {
 /// Answers a command with an error if the connection was killed, or if the rights have changed and forbid it.
 fn is_still_allowed(handler: &mut Handler<'_>, held: &Held) -> bool {
     handler.client.held.bytes -= held.bytes;
+    handler.client.held.without_request -= 1;
     let checked = match &held.checked {
         Some(_) if handler.client.held.is_killed => Err("ERR the connection was killed".to_owned()),
         Some((args, revision)) if handler.client.session.login.revision() != *revision => {

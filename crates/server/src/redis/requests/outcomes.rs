@@ -138,6 +138,7 @@ impl Handler<'_> {
                 self.finish_with(seq, Counted::Done, |writer| writer.verbatim(text.as_bytes()));
             }
             (PendingWork::Round(places), ending, _) => {
+                self.client.held.without_request -= places.len() - 1;
                 let results = match ending {
                     Ok(Answer::Results(results)) => results,
                     ending => vec![ending.and_then(Answer::into_result); places.len()],
