@@ -56,5 +56,8 @@ fn only_a_user_who_may_list_clients_sees_them() {
         };
         let login = add_user(&cluster, role.name(), &role.rules(&["*"]));
         check(send(cluster.http(0), "GET /v1/cluster", &[&login]).json);
+        let (mut client, name) = (cluster.pipe(0), role.name());
+        client.call(&[b"AUTH", name.as_bytes(), format!("{name}-password").as_bytes()]).unwrap();
+        check(serde_json::from_slice(client.call(&[b"CW.STATUS"]).unwrap().as_bytes().unwrap()).unwrap());
     }
 }

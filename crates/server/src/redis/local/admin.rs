@@ -14,6 +14,9 @@ pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> Loca
         AdminCommand::Status => {
             let mut status = crate::status::status(shared);
             login.keys().filter_errors(&mut status.metrics.traffic);
+            if login.user().check(&clockwise_wire::resp::Args::from_slices(&[b"client", b"list"])).is_err() {
+                status.weakenings.iter_mut().for_each(|weakening| weakening.hide_clients());
+            }
             LocalReply::json(&status)
         }
         AdminCommand::History => LocalReply::json(&shared.history.view()),
