@@ -82,7 +82,7 @@ struct Lane {
 
 /// Held commands that start together, each with what its caller keeps of it.
 #[derive(Debug)]
-pub struct Round<T> {
+pub struct LaneRound<T> {
     /// The commands in their order. Each must [end](Lanes::end).
     pub commands: Vec<(Call, T)>,
     /// They run [as one](crate::Runner::of_round). Otherwise each starts by itself.
@@ -201,7 +201,7 @@ impl<T> Lanes<T> {
     }
 
     /// Starts the next commands of an idle lane.
-    pub fn next_round(&mut self, env: &Environment) -> Option<Round<T>> {
+    pub fn next_round(&mut self, env: &Environment) -> Option<LaneRound<T>> {
         let id = self.ready.pop_front()?;
         let held = self.held.get_mut(&id).expect("a ready lane has held commands");
         let mut current = held[0].0;
@@ -218,7 +218,7 @@ impl<T> Lanes<T> {
             current.access = LaneAccess::Change;
         }
         *self.lane(id) = Lane { current, running: commands.len() as u32, has_held };
-        Some(Round { commands, is_shared })
+        Some(LaneRound { commands, is_shared })
     }
 
     /// Forgets all commands.

@@ -103,7 +103,7 @@ pub use draft::Draft;
 pub use exec::{ExecStep, Execution};
 pub use execute::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, apply, no_scripts};
 pub use expiry::Expiry;
-pub use lanes::{LaneAccess, LaneId, LaneUse, Lanes, Round};
+pub use lanes::{LaneAccess, LaneId, LaneRound, LaneUse, Lanes};
 pub use large::{ReadProgress, WholeRead};
 pub use metric::{Access, Metric};
 pub use procedures::{KeyFilter, KeySelection, Permits, ScanGoal, WholeReply};

@@ -5,7 +5,7 @@
 
 use crate::{
     Change, ChangeResult,
-    change::Refusal,
+    change::ChangeRefusal,
     collection::ValueType,
     runner::{Answer, Ending, Failure, ending_of},
 };
@@ -74,7 +74,7 @@ impl PopFinding {
     pub fn of_ending(ending: &Ending) -> PopFinding {
         match ending {
             Ok(Answer::Result(result)) if result.is_null() => PopFinding::Nothing,
-            Ok(Answer::Result(result)) if Refusal::of(result) == Some(Refusal::WrongType) => {
+            Ok(Answer::Result(result)) if ChangeRefusal::of(result) == Some(ChangeRefusal::WrongType) => {
                 PopFinding::OtherType
             }
             Ok(Answer::Result(result)) if !result.is_error() => PopFinding::Elements,

@@ -12,7 +12,7 @@ mod verbatim;
 pub use paged::PagedChange;
 pub(crate) use paged::WANTED_PAGES;
 pub use publication::Publication;
-pub(crate) use refusal::Refusal;
+pub(crate) use refusal::ChangeRefusal;
 
 use crate::{Fault, expiry::Expiry, limits::ENCODING_BYTES};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};

@@ -6,7 +6,7 @@ use clockwise_wire::{limits::CHANGE_BYTES, resp::Reply};
 
 /// Why a change has applied nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Refusal {
+pub(crate) enum ChangeRefusal {
     /// The proposer runs an older release.
     UnknownCommand,
     /// The change exceeds the limits of a batch.
@@ -21,21 +21,21 @@ pub(crate) enum Refusal {
 // The text of `TooManyBytes` contains these numbers.
 const _: () = assert!(DRAFT_BYTES >> 20 == 16 && CHANGE_BYTES >> 20 == 4);
 
-impl Refusal {
+impl ChangeRefusal {
     pub(crate) fn text(self) -> &'static str {
         match self {
-            Refusal::UnknownCommand => "ERR the server that changes this key does not know the command",
-            Refusal::TooLarge => Fault::TooLarge.text(),
-            Refusal::TooManyBytes => {
+            ChangeRefusal::UnknownCommand => "ERR the server that changes this key does not know the command",
+            ChangeRefusal::TooLarge => Fault::TooLarge.text(),
+            ChangeRefusal::TooManyBytes => {
                 "ERR the transaction writes or answers too many bytes (it may write 16 MiB and answer 4 MiB); nothing was applied"
             }
-            Refusal::Damaged => Fault::Damaged.text(),
-            Refusal::WrongType => WRONG_TYPE,
+            ChangeRefusal::Damaged => Fault::Damaged.text(),
+            ChangeRefusal::WrongType => WRONG_TYPE,
         }
     }
 
-    pub(crate) fn of(result: &ChangeResult) -> Option<Refusal> {
-        use Refusal::{Damaged, TooLarge, TooManyBytes, UnknownCommand, WrongType};
+    pub(crate) fn of(result: &ChangeResult) -> Option<ChangeRefusal> {
+        use ChangeRefusal::{Damaged, TooLarge, TooManyBytes, UnknownCommand, WrongType};
         match result {
             ChangeResult::TooLarge(_) => Some(TooLarge),
             ChangeResult::Reply(Reply::Error(text)) => {

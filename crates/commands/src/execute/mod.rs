@@ -16,7 +16,7 @@ pub use script::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, no_scripts};
 
 use crate::{
     Change, ChangeResult, Draft, Fault, PagedChange, SlotDraft,
-    change::Refusal,
+    change::ChangeRefusal,
     cw::large::LOAD_LOST,
     limits::{ECHO_BYTES, ENCODING_BYTES},
     slot_draft::ChangeScope,
@@ -71,11 +71,11 @@ impl Abort {
     fn result(self) -> ChangeResult {
         let answers = CHANGE_BYTES >> 20;
         let text = match self {
-            Abort::UnknownCommand => Refusal::UnknownCommand.text().into(),
+            Abort::UnknownCommand => ChangeRefusal::UnknownCommand.text().into(),
             Abort::LoadLost => LOAD_LOST.into(),
             Abort::Fault(fault) => fault.text().into(),
             Abort::OtherKey => Fault::NoBatches.text().into(),
-            Abort::TooLarge => Refusal::TooManyBytes.text().into(),
+            Abort::TooLarge => ChangeRefusal::TooManyBytes.text().into(),
             Abort::ReplyTooLarge => {
                 format!("ERR the reply of a write may have at most {answers} MiB; nothing was applied")
             }

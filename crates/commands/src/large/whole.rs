@@ -6,7 +6,7 @@
 use crate::{
     Change, ChangeResult, Fault, PagedChange,
     args::answer,
-    change::{Refusal, WANTED_PAGES},
+    change::{ChangeRefusal, WANTED_PAGES},
     collection::{Root, Snapshot},
     limits::{FETCH_BYTES, FETCH_ROUNDS, SPARE_FETCHES, WHOLE_BYTES},
 };
@@ -113,7 +113,7 @@ impl WholeRead {
     pub fn on_result(&mut self, result: ChangeResult) -> Result<ReadProgress, WireError> {
         let root = match result {
             ChangeResult::Reply(Reply::Null) => return Ok(ReadProgress::Replaced),
-            _ if self.hidden.is_some() && Refusal::of(&result) == Some(Refusal::Damaged) => {
+            _ if self.hidden.is_some() && ChangeRefusal::of(&result) == Some(ChangeRefusal::Damaged) => {
                 return Err(WireError::answer(
                     "TRYAGAIN a collection behind a newer sibling was replaced while it was read, or has lost a page",
                 ));

@@ -3,7 +3,7 @@
 use super::single::{OneChange, procedure_of};
 use crate::{
     Call, Change, ChangeResult, Command, Flag, Metric, Weakening,
-    change::Refusal,
+    change::ChangeRefusal,
     large::PieceSize,
     limits::{CHANGES, ECHO_BYTES, ENCODING_BYTES, SCANS, SHARD_VALUE_BYTES},
     resolve,
@@ -204,7 +204,7 @@ impl CommandGroup {
         match result {
             _ if self.apart > 0 => self.apart -= 1,
             _ if self.cohesion == Cohesion::Pipeline => {}
-            Ok(result) if !has_begun && Refusal::of(&result) == Some(Refusal::TooLarge) => {
+            Ok(result) if !has_begun && ChangeRefusal::of(&result) == Some(ChangeRefusal::TooLarge) => {
                 return Err(Failure::of_error(result));
             }
             // As in Redis, a command with an error does not stop the others.
@@ -226,10 +226,10 @@ impl CommandGroup {
             Ok(result) => result,
             Err(failure) => return self.on_failure(failure).map(|()| None),
         };
-        match (Refusal::of(&result), self.cohesion) {
-            (Some(Refusal::TooManyBytes), Cohesion::OneKey) => Err(Failure::of_error(result)),
-            (Some(Refusal::TooLarge | Refusal::TooManyBytes), _) => self.shrink(cx),
-            (Some(Refusal::UnknownCommand), Cohesion::Slot) if take(&mut self.overwrites) => Ok(None),
+        match (ChangeRefusal::of(&result), self.cohesion) {
+            (Some(ChangeRefusal::TooManyBytes), Cohesion::OneKey) => Err(Failure::of_error(result)),
+            (Some(ChangeRefusal::TooLarge | ChangeRefusal::TooManyBytes), _) => self.shrink(cx),
+            (Some(ChangeRefusal::UnknownCommand), Cohesion::Slot) if take(&mut self.overwrites) => Ok(None),
             _ => self.on_failure(Failure::of_error(result)).map(|()| None),
         }
     }

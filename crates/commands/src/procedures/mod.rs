@@ -71,7 +71,7 @@ impl Runner {
         Runner::new(Box::new(ReadWhole::of_root(key, root, most_bytes)), env)
     }
 
-    /// The commands of a [shared round](crate::Round). Ends with the result of each.
+    /// The commands of a [shared round](crate::LaneRound). Ends with the result of each.
     pub fn of_round<'a>(calls: impl Iterator<Item = &'a Call>, env: Environment) -> Runner {
         let members = calls.map(|call| {
             let (key, change) = call.as_change().expect("only such commands share a round");

@@ -12,7 +12,7 @@ pub(super) use recovery::RenameRecovery;
 use super::stepwise::Stepwise;
 use crate::{
     Change, ChangeResult, Rename, Steps,
-    change::Refusal,
+    change::ChangeRefusal,
     large::WholeRead,
     limits::RESERVATION_MS,
     reply::{error, integer, ok},
@@ -98,7 +98,7 @@ impl Renaming {
     }
 
     fn on_parked(&mut self, result: ChangeResult) -> Result<Next, Failure> {
-        if Refusal::of(&result) == Some(Refusal::UnknownCommand) {
+        if ChangeRefusal::of(&result) == Some(ChangeRefusal::UnknownCommand) {
             return Ok(
                 self.enter(RenamePhase::Copy, Next::run(Stepwise::new(Steps::Rename(self.command.clone()))))
             );
