@@ -41,6 +41,8 @@ use std::{
 
 /// Low, so that repairs between data centres often wait.
 const FAR_BYTES_PER_S: u64 = 200_000;
+/// A shard's invariants are checked after one of this many inputs. A prime, so that the ticks of all shards have their turn.
+const CHECK_EVERY: u64 = 31;
 
 /// An input of a shard.
 #[derive(Debug)]
@@ -153,6 +155,8 @@ pub struct SimServer {
     map: Option<Arc<RoutingMap>>,
     /// Requests that its processes ended on the fast path.
     pub fast_replies: u64,
+    /// Inputs that its shards have handled.
+    inputs: u64,
     /// Hints that its earlier processes refused.
     refused: u64,
     /// [`SimServer::attached`] of its earlier processes.
@@ -225,6 +229,7 @@ impl SimServer {
             apply: config.apply,
             map: config.map,
             fast_replies: 0,
+            inputs: 0,
             refused: 0,
             attached: [0; 2],
             bug: config.bug,
@@ -408,6 +413,11 @@ impl SimServer {
             ShardInput::Incarnation(incarnation) => shard.on_incarnation(incarnation),
             ShardInput::Stop => shard.begin_stop(now, store, out),
             ShardInput::Reserved(reserved) => shard.on_hlc_reserved(reserved),
+        }
+        self.inputs += 1;
+        // An injected bug must be found by the checkers of clients, which it tests.
+        if self.inputs.is_multiple_of(CHECK_EVERY) && self.bug == Bug::None {
+            shard.check_invariants();
         }
         self.fast_replies += out.fast_replies.len() as u64;
         requests::complete_replies(shard.record().epoch(), now, out);

@@ -157,4 +157,9 @@ impl CoalescedReads {
             self.waiting -= before - hot.waiting.len();
         }
     }
+
+    pub(super) fn check_invariants(&self) {
+        let waiting: usize = self.keys.iter().map(|hot| hot.waiting.len()).sum();
+        assert_eq!(self.waiting, waiting, "coalesced reads are counted");
+    }
 }

@@ -373,6 +373,20 @@ impl Coordinator {
     pub(crate) fn waits_for(&mut self, op: OpId, member: MemberNumber) -> bool {
         self.operations.expand_mut(op).is_some_and(|operation| operation.waits_for(member))
     }
+
+    /// No queue waits for an operation that has ended, and the counts behind the limits are exact.
+    pub(crate) fn check_invariants(&self) {
+        let operations = &self.operations;
+        operations.check_invariants();
+        self.queues.check_invariants(operations);
+        self.read_phase.check_invariants(operations);
+        self.paxos.check_invariants(operations);
+        self.coalesced.check_invariants();
+        self.pending_relays.check_invariants();
+        let all = operations.ids().into_iter().filter_map(|op| operations.get(op));
+        let lists = all.filter(|operation| matches!(operation.kind, OperationKind::List(_)));
+        assert_eq!(self.lists, lists.count(), "lists in flight are counted");
+    }
 }
 
 /// How many answers are enough to continue: `required`, unless a bug is injected.

@@ -522,6 +522,20 @@ impl Operations {
         expired.retain(|&op| self.expand_mut(op).is_some());
         expired
     }
+
+    pub(super) fn check_invariants(&self) {
+        let (ids, mut local) = (self.ids(), BTreeMap::<Slot, u16>::new());
+        assert_eq!(ids.len(), self.len(), "an entry is in use or free");
+        for op in ids {
+            let Operation { slot, kind, deadline_ms, .. } = self.get(op).expect(IN_FLIGHT);
+            let mut buckets = self.deadlines.range(..=deadline_ms >> TICK_SHIFT).rev();
+            assert!(buckets.any(|(_, ops)| ops.contains(&op)), "an operation ends by its deadline: {kind:?}");
+            *local.entry(*slot).or_default() += u16::from(!matches!(kind, OperationKind::Forward(_)));
+        }
+        for (slot, count) in local {
+            assert_eq!(self.local[usize::from(slot.number())], count, "local operations are counted");
+        }
+    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,10 @@
 //! nothing more is sent until it has answered all writes. Then the refused writes are resent in order. A refused write that a later write
 //! has overtaken must be rejected.
 
-use super::{Again, operation::Origin};
+use super::{
+    Again,
+    operation::{OperationKind, Operations, Origin},
+};
 use crate::{ids::MemberNumber, limits::LARGE_MESSAGE_BYTES, message::OpId, slot::Slot};
 use alloc::{
     collections::{BTreeMap, VecDeque},
@@ -176,5 +179,19 @@ impl Queues {
     pub(super) fn resume(&mut self) -> Vec<QueueId> {
         self.queues.values_mut().for_each(|queue| queue.is_paused = false);
         self.queues.iter().filter(|(_, queue)| queue.next().is_some()).map(|(id, _)| id.clone()).collect()
+    }
+
+    pub(super) fn check_invariants(&self, operations: &Operations) {
+        for (id, queue) in &self.queues {
+            let sent = || queue.sent.iter();
+            assert_eq!(queue.large, sent().filter(|it| it.is_large).count(), "large writes are counted");
+            assert_eq!(queue.back, sent().filter(|it| it.is_handed_back).count(), "refusals are counted");
+            assert!(queue.is_idle() || queue.back < queue.sent.len(), "refused writes are sent again");
+            for op in sent().map(|it| it.op).chain(queue.waiting.iter().copied()) {
+                let operation = operations.get(op).expect("a write leaves its queue when it ends");
+                assert!(matches!(operation.kind, OperationKind::Forward(_)), "a queued write is not minted");
+                assert_eq!(operation.queue(), *id, "a write is in the queue of its key and source");
+            }
+        }
     }
 }

@@ -9,7 +9,7 @@
 //!
 //! Writes of one key are created in the order in which they were requested.
 
-use super::operation::{Operation, OperationKind};
+use super::operation::{Operation, OperationKind, Operations};
 use crate::{
     bug::Bug,
     message::OpId,
@@ -52,6 +52,13 @@ impl WritesInReadPhase {
         waiting.retain(|&other| other != op);
         if waiting.is_empty() {
             self.keys.remove(key);
+        }
+    }
+
+    pub(super) fn check_invariants(&self, operations: &Operations) {
+        for (key, waiting) in &self.keys {
+            let is_open = |op: &OpId| operations.get(*op).is_some_and(|operation| operation.key == key);
+            assert!(!waiting.is_empty() && waiting.iter().all(is_open), "a read phase ends with its write");
         }
     }
 }

@@ -174,6 +174,12 @@ impl PendingRelays {
     pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
         self.take_all(|_| true).iter().for_each(|(op, pending)| send_directly(*op, pending, cx));
     }
+
+    pub(super) fn check_invariants(&self) {
+        let bytes: usize = self.writes.values().map(PendingWrite::bytes).sum();
+        assert_eq!(self.bytes, bytes, "relayed writes are counted");
+        assert!(bytes <= RELAY_BYTES && self.writes.len() <= RELAY_WRITES, "relayed writes have a limit");
+    }
 }
 
 /// Sends a write directly to the targets of its relays. Stand-ins keep it for targets that are down.

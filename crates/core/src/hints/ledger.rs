@@ -245,6 +245,22 @@ impl Ledger {
             behind: 0,
         }
     }
+
+    pub(super) fn check_invariants(&self) {
+        let add = |(hints, bytes), count: &Count| (hints + count.hints, bytes + count.bytes);
+        assert_eq!((self.held, self.bytes), self.counts.values().fold((0, 0), add), "hints are counted");
+        assert_eq!(
+            (self.held, self.bytes),
+            self.targets.values().fold((0, 0), add),
+            "each hint has a target"
+        );
+        for (&target, total) in &self.targets {
+            let slots = self.counts.range((target, Slot::FIRST)..=(target, Slot::LAST));
+            let sum = slots.map(|(_, count)| count).fold((0, 0), add);
+            assert_eq!((total.hints, total.bytes), sum, "the hints for {target} are counted");
+        }
+        assert!(self.counts.keys().all(|(_, slot)| self.lowest(*slot).is_some()), "hints hold GC back");
+    }
 }
 
 /// Decrements the count for this timestamp.

@@ -81,4 +81,9 @@ impl Hints {
     pub(crate) fn slots_behind(&self) -> impl Iterator<Item = (MemberNumber, Slot)> + '_ {
         self.behind.iter()
     }
+
+    /// The totals on which the budget relies are the sums of their parts, and GC sees every slot with hints.
+    pub(crate) fn check_invariants(&self) {
+        self.ledger.check_invariants();
+    }
 }

@@ -114,4 +114,12 @@ impl Replica {
     pub(crate) fn counts(&self) -> (u64, u64, u64) {
         self.trees.figures()
     }
+
+    /// Whatever waits is counted and will be resumed, and a batch is held with all its keys or not at all.
+    pub(crate) fn check_invariants(&self) {
+        self.parked.check_invariants();
+        self.awaited.check_invariants();
+        self.acceptor.proposals.check_invariants();
+        self.batches.held.check_invariants(&self.acceptor.proposals);
+    }
 }

@@ -171,6 +171,17 @@ impl Proposals {
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (Slot, &mut Accepted)> {
         self.lists.iter_mut().flat_map(|(slot, list)| list.iter_mut().map(|accepted| (*slot, accepted)))
     }
+
+    pub(super) fn check_invariants(&self) {
+        assert_eq!(self.len, self.iter().count(), "proposals are counted");
+        for (place, (slot, list)) in self.lists.iter().enumerate() {
+            assert!(
+                self.place(*slot) == Some(place) && !list.is_empty(),
+                "the proposals of a slot are found"
+            );
+            assert!(list.is_sorted_by(|a, b| a.write.key < b.write.key), "a key has at most one proposal");
+        }
+    }
 }
 
 fn search(list: &[Accepted], key: &[u8]) -> Result<usize, usize> {

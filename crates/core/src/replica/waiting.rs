@@ -48,6 +48,14 @@ impl Parked {
         self.background += usize::from(has_room && task.is_background());
         has_room
     }
+
+    pub(super) fn check_invariants(&self) {
+        let tasks = || self.keys.values().flatten();
+        assert_eq!(self.tasks, tasks().count(), "parked tasks are counted");
+        assert_eq!(self.background, tasks().filter(|it| it.is_background()).count(), "so is background work");
+        let has_keys = self.jobs.values().all(|at| self.keys.contains_key(at));
+        assert!(has_keys && self.jobs.len() == self.keys.len(), "each parked key has one disk read");
+    }
 }
 
 /// A read that waits, and whether its level is strict.
@@ -65,6 +73,14 @@ impl DecisionWaiters {
     /// Whether reads wait for a key.
     pub(super) fn has(&self, at: &(Slot, Bytes)) -> bool {
         self.reads.contains_key(at)
+    }
+
+    pub(super) fn check_invariants(&self) {
+        assert_eq!(
+            self.count,
+            self.reads.values().flatten().count(),
+            "reads that await decisions are counted"
+        );
     }
 }
 

@@ -11,9 +11,11 @@
 //! | `duplicates` | recognises proposals that arrive twice |
 //! | `route` | routes steps between state machines, what storage has read, and answers that waited for the log |
 //! | `layouts` | refuses messages under another layout, and exchanges layouts with other servers |
+//! | `invariants` | what holds between any two inputs |
 //! | `stats` | numbers for metrics |
 
 mod duplicates;
+mod invariants;
 mod layouts;
 mod messages;
 

@@ -130,6 +130,10 @@ impl<V> KeyMap<V> {
         let gone: Vec<Bytes> = all.filter(|(_, value)| !stays(value)).map(|(key, _)| key.clone()).collect();
         gone.iter().for_each(|key| _ = self.remove(key));
     }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.entries.iter().flatten().map(|(key, _)| key).chain(self.overflow.keys())
+    }
 }
 
 #[cfg(test)]

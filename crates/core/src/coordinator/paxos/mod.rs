@@ -257,6 +257,10 @@ impl Paxos {
     fn dequeue(&mut self, key: &Bytes, op: OpId) {
         self.queues.remove(key, op);
     }
+
+    pub(super) fn check_invariants(&self, operations: &Operations) {
+        self.queues.check_invariants(operations);
+    }
 }
 
 impl OperationKind {

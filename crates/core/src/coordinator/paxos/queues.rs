@@ -1,7 +1,7 @@
 //! The queues in which the requests of a key wait for each other.
 
 use super::key_map::KeyMap;
-use crate::message::OpId;
+use crate::{coordinator::operation::Operations, message::OpId};
 use alloc::collections::VecDeque;
 use bytes::Bytes;
 
@@ -62,6 +62,14 @@ impl RmwQueues {
             .get(key)
             .into_iter()
             .flat_map(|queue| core::iter::once(queue.first).chain(queue.rest.iter().copied()))
+    }
+
+    /// A request that stayed in its queue after its end would block the key for ever.
+    pub(super) fn check_invariants(&self, operations: &Operations) {
+        for key in self.0.keys() {
+            let is_open = |op| operations.get(op).is_some_and(|operation| operation.key == key);
+            assert!(self.iter(key).all(is_open), "a read-modify-write leaves its queue when it ends");
+        }
     }
 }
 

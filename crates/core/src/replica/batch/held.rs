@@ -11,7 +11,7 @@ use crate::{
     message::{Batch, BatchId, HeldProposal},
     replica::{
         Context,
-        proposals::{Accepted, StoredName},
+        proposals::{Accepted, Proposals, StoredName},
     },
     slot::Slot,
     storage::{Mutation, Page},
@@ -63,6 +63,19 @@ impl HeldBatches {
         self.batches.get(&(slot, origin)).is_some_and(|held| {
             !held.is_entered && (held.is_disturbed || held.accepted_ms + SETTLE_AWAITED_MS <= now_ms)
         })
+    }
+
+    pub(in crate::replica) fn check_invariants(&self, proposals: &Proposals) {
+        let mut keys = 0;
+        for ((slot, origin), held) in &self.batches {
+            for key in held.batch.keys() {
+                let holder = proposals.get(*slot, key).and_then(|accepted| accepted.batch.as_deref());
+                assert_eq!(holder, Some(origin), "a batch holds each of its keys");
+                keys += 1;
+            }
+        }
+        let listed = proposals.iter().filter(|(_, accepted)| accepted.batch.is_some());
+        assert_eq!(listed.count(), keys, "no key is held by a batch that was dropped");
     }
 }
 
