@@ -4,6 +4,8 @@ mod cluster;
 
 #[path = "coordinator/anti_entropy.rs"]
 mod anti_entropy;
+#[path = "coordinator/at_v2.rs"]
+mod at_v2;
 #[path = "coordinator/attached.rs"]
 mod attached;
 #[path = "coordinator/batches/mod.rs"]
@@ -71,6 +73,7 @@ mod speed;
 
 use clockwise_core::{
     bug::Bug,
+    gossip::ProtocolLevel,
     ids::MemberNumber,
     message::Body,
     outbox::Event,
@@ -78,6 +81,9 @@ use clockwise_core::{
     version::{Record, Value, Version, print_clock},
 };
 use cluster::{BLIND, Cluster, layout, level};
+
+/// The level of the scenes that `at_v2` repeats.
+const PROTOCOL: ProtocolLevel = ProtocolLevel::CURRENT;
 
 /// The values of all versions, sorted.
 fn values(record: &Record) -> Vec<String> {

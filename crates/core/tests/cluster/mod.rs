@@ -1,8 +1,10 @@
 //! A few shards that talk to each other directly, without delay or loss. Their disks answer when a test says so. This
 //! is for tests of single rules; everything else is tested in the simulator.
 //!
-//! Every test also checks that no request is answered twice.
+//! All servers speak the current protocol level unless a test chooses another. Every test also checks the invariants of the shards,
+//! and that no request is answered twice.
 
+pub mod kinds;
 mod memory;
 mod renames;
 mod several;
@@ -13,6 +15,7 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     change::{Changed, Conditions, Effect, Entry, Target},
+    gossip::{ClusterProtocol, ProtocolLevel},
     hints::HintBudget,
     hlc::{Hlc, Now},
     ids::{Epoch, MemberNumber, NodeId},
@@ -68,6 +71,8 @@ pub struct Cluster {
     answered: BTreeSet<Ticket>,
     /// How often a server has asked a peer for a newer layout.
     pub asked_for_layouts: usize,
+    protocol: ProtocolLevel,
+    inputs: usize,
     next: u64,
 }
 
@@ -172,15 +177,24 @@ impl Cluster {
             lost: None,
             ready: BTreeSet::new(),
             answered: BTreeSet::new(),
+            protocol: ProtocolLevel::CURRENT,
+            inputs: 0,
             next: 0,
             asked_for_layouts: 0,
         };
+        cluster.speak(ProtocolLevel::CURRENT);
         for a in 1..=count {
             for b in (1..=count).filter(|&b| b != a) {
                 cluster.link(a, b, LinkState::Up);
             }
         }
         cluster
+    }
+
+    /// Sets the lowest level of the members, for all servers and their later processes.
+    pub fn speak(&mut self, level: ProtocolLevel) {
+        self.protocol = level;
+        self.servers.iter_mut().for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(level)));
     }
 
     fn now(&self, number: u32) -> Now {
@@ -199,6 +213,11 @@ impl Cluster {
         let server = &mut self.servers[number as usize - 1];
         let mut out = Outbox::default();
         let result = input(&mut server.shard, now, &mut server.store, &mut out);
+        self.inputs += 1;
+        // After every input of a short scene. Scenes with thousands of requests would take quadratic time.
+        if self.inputs.is_multiple_of(1 + self.next as usize / 32) {
+            server.shard.check_invariants();
+        }
         let from = MemberNumber(number);
         let mut newer = Vec::new();
         for send in out.sends {
@@ -276,6 +295,7 @@ impl Cluster {
         let server = &mut self.servers[number as usize - 1];
         let record = server.shard.record().clone();
         server.shard = Shard::new(config, record);
+        server.shard.set_protocol(ClusterProtocol::exactly(self.protocol));
         for peer in 1..=self.servers.len() as u32 {
             if peer != number && self.servers[peer as usize - 1].up {
                 self.link(number, peer, LinkState::Up);

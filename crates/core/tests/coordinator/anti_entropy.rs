@@ -3,6 +3,7 @@
 #[path = "anti_entropy/cost.rs"]
 mod cost;
 
+use crate::cluster::kinds::is_write;
 use crate::cluster::{Cluster, level};
 use bytes::Bytes;
 use clockwise_core::{
@@ -139,7 +140,7 @@ fn the_oldest_write_that_a_server_may_lack_has_an_age() {
     assert!(oldest_lacks(&cluster).iter().all(|age| *age < 2 * ROUND_MS), "{:?}", oldest_lacks(&cluster));
     // A slot that always differs because it is written all the time must not count as old.
     for _ in 0..6 * ROUND_MS / 10 {
-        cluster.lost = Some(|to, body| to.0 == 3 && matches!(body, Body::Write { .. }));
+        cluster.lost = Some(|to, body| to.0 == 3 && is_write(body));
         set(&mut cluster, 1, "key", "again");
         cluster.lost = None;
         cluster.pass_with_disks(10);

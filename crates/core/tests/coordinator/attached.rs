@@ -6,7 +6,7 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
+    gossip::ProtocolLevel,
     message::{Body, Vote},
     request::{Basis, Level, Op, Outcome, Ticket},
     shard::LinkState,
@@ -28,7 +28,6 @@ impl Scene {
         let owners = owners(&cluster, "k");
         let others = (1..=servers).filter(|server| !owners.contains(server)).collect();
         let mut scene = Scene { cluster, owners, others, bug };
-        scene.speak(ProtocolLevel::V8Ready);
         scene.cluster.pass(4_000);
         scene
     }
@@ -37,11 +36,6 @@ impl Scene {
         let scene = Scene::new(3, bug);
         let owners = scene.owners.clone().try_into().expect("three owners");
         (scene, owners)
-    }
-
-    fn speak(&mut self, level: ProtocolLevel) {
-        let protocol = ClusterProtocol::exactly(level);
-        self.cluster.servers.iter_mut().for_each(|server| server.shard.set_protocol(protocol));
     }
 
     /// The first owner has just served a client, so its ticks are frequent.
@@ -84,7 +78,6 @@ impl Scene {
 
     fn start_again(&mut self, server: u32) {
         self.cluster.start_again(server, self.bug);
-        self.speak(ProtocolLevel::V8Ready);
     }
 
     /// Delivers everything, and returns the kinds of the messages in order.
@@ -149,7 +142,7 @@ fn nothing_is_attached_for_older_members_at_level_all_or_without_a_write() {
     assert_eq!(scene.messages(), ["Prepare", "Prepare", "Vote", "Vote"]);
     scene.cluster.begin(a, "k", change("+1"), level(3, false));
     assert_eq!(scene.messages()[0], "Prepare");
-    scene.speak(ProtocolLevel::V5);
+    scene.cluster.speak(ProtocolLevel::V5);
     scene.cluster.pass(1_100);
     let ticket = scene.first("+1");
     assert_eq!((&scene.messages()[0][..], &scene.reply(ticket)[..]), ("Prepare", "3"));
@@ -412,7 +405,7 @@ fn a_doubled_proposal_is_not_accepted_after_it_was_declined() {
 fn a_duplicate_of_a_refused_proposal_does_not_apply_its_change_twice() {
     let (mut scene, [_, b, c]) = Scene::three(Bug::None);
     // Below V8Ready the proposal is a message of its own.
-    scene.speak(ProtocolLevel::V5);
+    scene.cluster.speak(ProtocolLevel::V5);
     let ticket = scene.first("+1");
     let is_accept = |body: &Body| matches!(body, Body::Accept { .. });
     while !scene.cluster.queue.iter().any(|(.., message)| is_accept(&message.body)) {

@@ -60,7 +60,7 @@ fn decide_unseen(cluster: &mut Cluster, [first, second, third]: [u32; 3], miss: 
 /// The reply to an increment whose proposer gets no vote, and then misses two proposals. If the third owner holds the increment, the
 /// second owner adopts it in an accept phase. Otherwise the second owner's attached proposal is accepted.
 fn reply_in_doubt(is_held: bool, miss: Miss, relay: Relay) -> String {
-    let (mut cluster, owners @ [first, second, third]) = start_at(ProtocolLevel::V8Ready, 5, Bug::None);
+    let (mut cluster, owners @ [first, second, third]) = start_at(ProtocolLevel::CURRENT, 5, Bug::None);
     cluster.cut = if is_held { vec![(first, second)] } else { vec![(first, second), (first, third)] };
     let ticket = cluster.begin(first, "k", change("+1"), Level::DEFAULT);
     settle_without(&mut cluster, |body| matches!(body, Body::AttachedAck { .. }));

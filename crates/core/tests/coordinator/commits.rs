@@ -10,7 +10,7 @@ use super::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
+    gossip::ProtocolLevel,
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
     message::{Body, Exchange, Message, Watermarks},
@@ -26,14 +26,14 @@ const DELETE: Op = Op::Delete { basis: Basis::Plain };
 /// A cluster with the owners of the key `k`, the proposer first.
 pub(super) fn start_at(protocol: ProtocolLevel, servers: u32, bug: Bug) -> (Cluster, [u32; 3]) {
     let mut cluster = Cluster::new(servers, 3, bug);
-    cluster.servers.iter_mut().for_each(|it| it.shard.set_protocol(ClusterProtocol::exactly(protocol)));
+    cluster.speak(protocol);
     cluster.pass(4_000);
     let owners = owners(&cluster, "k").try_into().expect("three owners");
     (cluster, owners)
 }
 
 pub(super) fn start(bug: Bug) -> (Cluster, [u32; 3]) {
-    start_at(ProtocolLevel::V8Ready, 3, bug)
+    start_at(ProtocolLevel::CURRENT, 3, bug)
 }
 
 /// Runs a request for `k` until it is answered, and returns its commits, which are not delivered.
@@ -89,7 +89,7 @@ fn a_commit_has_no_value_no_answer_and_no_operation() {
 
 #[test]
 fn older_members_and_the_level_all_get_the_write() {
-    for (protocol, level) in [(ProtocolLevel::V5, Level::DEFAULT), (ProtocolLevel::V8Ready, level(3, false))]
+    for (protocol, level) in [(ProtocolLevel::V5, Level::DEFAULT), (ProtocolLevel::CURRENT, level(3, false))]
     {
         let (mut cluster, owners) = start_at(protocol, 3, Bug::None);
         let ticket = cluster.begin(owners[0], "k", change("+1"), level);
@@ -146,7 +146,7 @@ fn an_owner_without_the_proposal_gets_the_write() {
 
 #[test]
 fn an_owner_that_is_down_gets_a_hint() {
-    let (mut cluster, owners) = start_at(ProtocolLevel::V8Ready, 5, Bug::None);
+    let (mut cluster, owners) = start_at(ProtocolLevel::CURRENT, 5, Bug::None);
     cluster.stop(owners[2]);
     cluster.run(owners[0], "k", change("+1"), Level::DEFAULT);
     cluster.start_again(owners[2], Bug::None);

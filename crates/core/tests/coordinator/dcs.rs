@@ -6,7 +6,6 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
     ids::MemberNumber,
     layout::Layout,
     limits::RELAY_MS,
@@ -171,10 +170,6 @@ fn requests_go_to_a_near_owner_and_without_one_all_use_the_same_data_centre() {
 /// Writes at `each_quorum` while all members are able to pass writes on.
 fn each_quorum_write(prepare: fn(&mut Cluster)) -> Cluster {
     let mut cluster = cluster(Bug::None);
-    cluster
-        .servers
-        .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V2)));
     prepare(&mut cluster);
     cluster.set(1, "key", "v", PLAIN, EACH);
     cut(&mut cluster, &[1, 2, 3], &[4, 5]);
@@ -200,10 +195,6 @@ fn a_write_that_is_not_passed_on_is_sent_directly() {
 fn a_write_goes_on_when_the_owner_that_passes_it_on_fails() {
     for fails in [4, 5] {
         let mut cluster = cluster(Bug::None);
-        cluster
-            .servers
-            .iter_mut()
-            .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V2)));
         cut(&mut cluster, &[1], &[fails]);
         let written = cluster.set(1, "key", "v", PLAIN, Level { need: Need::Count(4), strict: true });
         assert_eq!(written.receipt.acks.len(), 4, "all but server {fails}");
@@ -213,10 +204,6 @@ fn a_write_goes_on_when_the_owner_that_passes_it_on_fails() {
 /// Writes at [`LOCAL`] through server 1. The owner that should pass the write on within the east does not get it. Returns that
 /// owner and the other one in the east.
 fn acknowledged_but_not_passed_on(cluster: &mut Cluster) -> (u32, u32) {
-    cluster
-        .servers
-        .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V2)));
     let ticket =
         cluster.begin(1, "key", Op::Set { basis: PLAIN, value: "v".into(), expires_ms: None }, LOCAL);
     let mut passing = cluster.hold(|body| matches!(body, Body::SharedWrite { .. }));
@@ -253,10 +240,6 @@ fn an_acknowledged_write_arrives_though_nobody_passes_it_on() {
 #[test]
 fn a_write_that_was_passed_on_is_not_sent_again() {
     let mut cluster = cluster(Bug::None);
-    cluster
-        .servers
-        .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V2)));
     cluster.set(1, "key", "v", PLAIN, LOCAL);
     cluster.lost = Some(|to, body| {
         assert!(to.0 <= 3 || !matches!(body, Body::Write { .. }), "sent again");

@@ -5,6 +5,7 @@ use super::{
     cluster::{Cluster, Memory, level},
     layout_changes::{Change, MOVES_MS, SLOPPY, STRICT, set},
 };
+use crate::cluster::kinds::is_write;
 use clockwise_core::{
     bug::Bug,
     ids::{MemberNumber, NodeId},
@@ -45,7 +46,7 @@ fn old_acknowledgement_counts(bug: Bug) -> bool {
     let ticket = change.cluster.begin(1, &key, set("v"), SLOPPY);
     change.cluster.settle();
     assert!(!change.cluster.replies.contains_key(&ticket), "one of two");
-    change.cluster.lost = Some(|_, body| matches!(body, Body::Write { .. }));
+    change.cluster.lost = Some(|_, body| is_write(body));
     let next = change.next.spec().clone();
     let copy = change.cluster.record(1).begin(next, Vec::new()).expect("a valid layout");
     change.cluster.enter(copy);
@@ -67,7 +68,7 @@ fn an_acknowledgement_counts_for_one_record() {
 fn last_write(bug: Bug) -> Option<String> {
     let mut change = Change::begin(&[1, 2, 3], &[1, 2, 3], (3, 3), bug);
     let key = change.key(&[1, 2, 3], &[1, 2, 3]);
-    change.cluster.lost = Some(|_, body| matches!(body, Body::Write { .. }));
+    change.cluster.lost = Some(|_, body| is_write(body));
     let ticket = change.cluster.begin(1, &key, set("first"), SLOPPY);
     change.cluster.settle();
     assert_eq!(
@@ -184,7 +185,7 @@ fn read_before_repair(bug: Bug) -> bool {
     change.copy();
     change.join();
     change.cluster.pass_with_disks(MOVES_MS);
-    change.cluster.lost = Some(|_, body| matches!(body, Body::Write { .. } | Body::Repair { .. }));
+    change.cluster.lost = Some(|_, body| is_write(body) || matches!(body, Body::Repair { .. }));
     assert!(!change.writes(1, &key, "v"));
     let read = change.cluster.run(1, &key, Op::Get, STRICT);
     change.cluster.lost = None;
@@ -258,7 +259,6 @@ fn a_lost_disk_makes_reports_void() {
 fn read_after_a_lost_disk(bug: Bug) -> Option<Option<String>> {
     let mut cluster = Cluster::new(5, 5, bug);
     cluster.pass_with_disks(100);
-    let is_write = |body: &Body| matches!(body, Body::Write { .. });
     let ticket = cluster.begin(1, "k", set("v"), level(3, false));
     let (to_second, rest): (Vec<_>, Vec<_>) =
         cluster.hold(is_write).into_iter().partition(|(_, to, _)| *to == MemberNumber(2));

@@ -4,9 +4,9 @@ use super::{
     cluster::{Cluster, Sent},
     dcs::in_two_dcs,
 };
+use crate::cluster::kinds::is_write;
 use clockwise_core::{
     bug::Bug,
-    message::Body,
     request::{Basis, Level, Need},
 };
 use std::collections::VecDeque;
@@ -70,7 +70,7 @@ impl Far {
 fn trips(keys: usize) -> u64 {
     let mut far = Far::new();
     far.pass(1_000);
-    far.cluster.lost = Some(|to, body| to.0 > 3 && matches!(body, Body::Write { .. }));
+    far.cluster.lost = Some(|to, body| to.0 > 3 && is_write(body));
     for key in 0..keys {
         let level = Level { need: Need::LocalQuorum, strict: false };
         far.cluster.set(1, &format!("key-{key}"), "value", Basis::Plain, level);

@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, layout};
 use clockwise_core::{
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
+    gossip::ProtocolLevel,
     request::{Basis, Detail, FastKind, Level, Op, Outcome},
     shard::LinkState,
     version::Record,
@@ -14,18 +14,15 @@ use std::mem::discriminant;
 fn run(seed: u64, detail: Detail) -> (Vec<String>, usize) {
     let mut rng = fastrand::Rng::with_seed(seed);
     let members: Vec<u32> = (1..=3 + seed as u32 % 2).collect();
-    let protocol = if seed % 4 < 2 { ProtocolLevel::V2 } else { ProtocolLevel::V8Ready };
+    let protocol = if seed % 4 < 2 { ProtocolLevel::V2 } else { ProtocolLevel::CURRENT };
     let mut cluster = Cluster::new(members.len() as u32, 3, Bug::None);
-    cluster
-        .servers
-        .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(protocol)));
+    cluster.speak(protocol);
     cluster.pass(10_000);
     let (mut seen, mut fast, mut epoch) = (Vec::new(), 0, 1);
     for step in 0..1_500 {
         let (at, key) = (members[rng.usize(..members.len())], ["a", "b", "c"][rng.usize(..3)]);
         // From V8Ready on, new keys and values that expire have fast operations too.
-        let is_varied = protocol == ProtocolLevel::V8Ready;
+        let is_varied = protocol == ProtocolLevel::CURRENT;
         let key = &if is_varied { format!("{key}{}", step / 100) } else { key.to_owned() };
         let expires_ms = (is_varied && rng.bool()).then(|| rng.u64(1_000_000..1_300_000));
         let set = Op::Set { basis: Basis::Plain, value: step.to_string().into(), expires_ms };

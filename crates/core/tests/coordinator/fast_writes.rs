@@ -4,7 +4,7 @@
 use super::cluster::{BLIND, Cluster, level};
 use clockwise_core::{
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
+    gossip::ProtocolLevel,
     ids::{Actor, MemberNumber},
     message::Body,
     request::{Basis, Detail, Level, Op},
@@ -22,15 +22,12 @@ fn cluster() -> Cluster {
 }
 
 fn cluster_with(bug: Bug) -> Cluster {
-    cluster_at(ProtocolLevel::V2, bug)
+    cluster_at(ProtocolLevel::CURRENT, bug)
 }
 
 fn cluster_at(protocol: ProtocolLevel, bug: Bug) -> Cluster {
     let mut cluster = Cluster::new(3, 3, bug);
-    cluster
-        .servers
-        .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(protocol)));
+    cluster.speak(protocol);
     cluster.pass(10_000);
     cluster
 }
@@ -68,7 +65,7 @@ fn assert_equal(cluster: &mut Cluster, value: Option<&str>) {
 #[test]
 fn owners_in_step_get_the_whole_record() {
     let mut cluster = cluster();
-    assert_eq!(overwrites_sent(&mut cluster, 1, plain("first")), 0, "there is no record to replace");
+    assert_eq!(overwrites_sent(&mut cluster, 1, plain("first")), 2, "also for a new key");
     for (at, value) in [(1, "a"), (2, "b"), (2, "c"), (3, "d"), (1, "")] {
         assert_eq!(overwrites_sent(&mut cluster, at, plain(value)), 2, "{value}");
         assert_equal(&mut cluster, Some(value));
@@ -85,7 +82,7 @@ fn slow_replicas(cluster: &Cluster) -> u64 {
 
 #[test]
 fn new_deleted_and_expiring_keys_get_the_whole_record() {
-    let mut cluster = cluster_at(ProtocolLevel::V8Ready, Bug::None);
+    let mut cluster = cluster_at(ProtocolLevel::CURRENT, Bug::None);
     let write = |cluster: &mut Cluster, at, op, value| {
         let slow = slow_replicas(cluster);
         assert_eq!((overwrites_sent(cluster, at, op), slow_replicas(cluster)), (2, slow), "{value}");
@@ -105,7 +102,7 @@ fn new_deleted_and_expiring_keys_get_the_whole_record() {
 
 #[test]
 fn a_write_of_a_new_key_does_not_replace_a_record_that_its_coordinator_lacks() {
-    let mut cluster = cluster_at(ProtocolLevel::V8Ready, Bug::None);
+    let mut cluster = cluster_at(ProtocolLevel::CURRENT, Bug::None);
     cluster.begin(1, "k", expiring("late", 0), TWO);
     let late = cluster.hold(|body| matches!(body, Body::Overwrite { .. }));
     cluster.pass(10);
@@ -120,7 +117,7 @@ fn a_write_of_a_new_key_does_not_replace_a_record_that_its_coordinator_lacks() {
 #[test]
 fn a_write_that_claims_unused_counters_is_stored_whole_or_joined() {
     for gone in [0, 3, 7] {
-        let mut cluster = cluster_at(ProtocolLevel::V8Ready, Bug::None);
+        let mut cluster = cluster_at(ProtocolLevel::CURRENT, Bug::None);
         let actor = Some(Actor { member: MemberNumber(1), incarnation: 1 });
         let mut meta = Vec::new();
         SlotMeta { actor, used: 7, gone, ..SlotMeta::default() }.encode(&mut meta);
@@ -139,8 +136,8 @@ fn a_write_that_claims_unused_counters_is_stored_whole_or_joined() {
 
 #[test]
 fn with_older_servers_everything_else_is_sent_as_a_write() {
-    let mut cluster = cluster();
-    overwrites_sent(&mut cluster, 1, plain("a"));
+    let mut cluster = cluster_at(ProtocolLevel::V2, Bug::None);
+    assert_eq!(overwrites_sent(&mut cluster, 1, plain("a")), 0, "there is no record to replace");
     let expiring = Op::Set { basis: Basis::Plain, value: "b".into(), expires_ms: Some(2_000_000) };
     assert_eq!(overwrites_sent(&mut cluster, 1, expiring), 0, "it expires");
     assert_eq!(overwrites_sent(&mut cluster, 2, plain("c")), 0, "what it replaces expires");
@@ -187,16 +184,17 @@ fn each_request_on_the_slow_path_counts_once_with_its_reason() {
         let changed = after.iter().zip(before.iter()).map(|(new, old)| (new.0, new.1, new.2 - old.2));
         changed.filter(|(.., count)| *count > 0).collect::<Vec<_>>()
     };
-    assert_eq!(counted(plain("new"), TWO), [("coordinator", "record", 1)]);
+    assert_eq!(counted(plain("new"), TWO), []);
     assert_eq!(counted(plain("fast"), TWO), []);
     assert_eq!(counted(plain("all"), level(3, false)), [("coordinator", "level", 1)]);
     assert_eq!(counted(Op::Get, level(2, true)), [("coordinator", "level", 1)]);
     let causal = Op::Set { basis: BLIND, value: "v".into(), expires_ms: None };
     assert_eq!(counted(causal, TWO), [("coordinator", "command", 1)]);
+    assert_eq!(counted(plain("over siblings"), TWO), [("coordinator", "record", 1)]);
     assert_eq!(
         cluster.servers[1].shard.stats().slow_path.replica.of(SlowReason::Record),
-        1,
-        "the causal write"
+        2,
+        "the causal write, and the write over its siblings"
     );
 }
 

@@ -6,7 +6,6 @@ mod rules;
 use crate::cluster::{Cluster, level};
 use clockwise_core::{
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
     limits::ROUND_SILENCE_MS,
     request::{Basis, Level, Op, Outcome},
     shard::LinkState,
@@ -190,10 +189,6 @@ fn a_quiet_cluster_says_nothing_about_rounds() {
 #[test]
 fn full_disks_collect_what_is_deleted_or_has_expired() {
     let mut cluster = cluster(3, Bug::None);
-    cluster
-        .servers
-        .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V5)));
     set(&mut cluster, 1, "{a}deleted", "v");
     // The third owner is full first, and misses writes of the slot.
     cluster.servers[2].store.is_in_reserve = true;

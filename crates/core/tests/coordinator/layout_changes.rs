@@ -1,6 +1,7 @@
 //! What must not go wrong while slots move to other servers: for each rule a run in which breaking it loses a write.
 
 use super::cluster::{Cluster, layout, level};
+use crate::cluster::kinds::is_write;
 use clockwise_core::{
     bug::Bug,
     ids::MemberNumber,
@@ -266,7 +267,7 @@ fn hint_reaches_the_new_owner(bug: Bug, restarts: bool) -> bool {
     let key = change.key(&[1, 2, 5], &[1, 2, 6]);
     change.copy();
     // s2 and s5 do not get it, so a stand-in keeps it for one of them.
-    change.cluster.lost = Some(|to, body| matches!(body, Body::Write { .. }) && [2, 5].contains(&to.0));
+    change.cluster.lost = Some(|to, body| is_write(body) && [2, 5].contains(&to.0));
     assert!(matches!(change.cluster.run(1, &key, set("v"), SLOPPY), Outcome::Written(_)));
     change.cluster.lost = Some(|to, body| matches!(body, Body::Exchange(_)) && to.0 == 1);
     change.join();

@@ -1,18 +1,28 @@
 //! Read-modify-writes, which the owners decide with Paxos.
 
 use super::{
+    PROTOCOL,
     cluster::{BLIND, Cluster, Sent, layout, level},
     values,
 };
+use crate::cluster::kinds::{is_acceptance, is_prepare, is_proposal, is_vote, is_write};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    message::{Body, Vote},
+    gossip::ProtocolLevel,
+    message::Body,
     request::{Basis, Op, Outcome, Ticket},
     shard::LinkState,
     slot::Slot,
     version::Token,
 };
+
+fn start(servers: u32, bug: Bug) -> Cluster {
+    let mut cluster = Cluster::new(servers, 3, bug);
+    cluster.speak(PROTOCOL);
+    cluster.pass(100);
+    cluster
+}
 
 pub(super) fn change(text: &str) -> Op {
     Op::Rmw { change: Bytes::copy_from_slice(text.as_bytes()) }
@@ -57,8 +67,7 @@ pub(super) fn owners(cluster: &Cluster, key: &str) -> Vec<u32> {
 
 #[test]
 fn a_counter_counts_through_every_server() {
-    let mut cluster = Cluster::new(5, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(5, Bug::None);
     for round in 0..4 {
         for at in 1..=5 {
             assert_eq!(run(&mut cluster, at, "k", "+1"), (round * 5 + at).to_string());
@@ -69,8 +78,7 @@ fn a_counter_counts_through_every_server() {
 
 #[test]
 fn of_many_who_want_a_lock_one_gets_it() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     let tickets: Vec<Ticket> =
         (1..=3).map(|at| cluster.begin(at, "k", change(&format!("?s{at}")), level(2, false))).collect();
     cluster.settle();
@@ -81,8 +89,7 @@ fn of_many_who_want_a_lock_one_gets_it() {
 
 #[test]
 fn a_plain_write_between_two_changes_counts() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     assert_eq!(run(&mut cluster, 1, "k", "+1"), "1");
     for at in 1..=3 {
         cluster.set(at, "k", "40", Basis::Plain, level(2, false));
@@ -94,11 +101,10 @@ fn a_plain_write_between_two_changes_counts() {
 
 #[test]
 fn a_plain_write_that_meets_a_proposal_is_not_lost() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     run(&mut cluster, 1, "k", "+1");
     let ticket = cluster.begin(1, "k", change("+1"), level(2, false));
-    let held = settle_without(&mut cluster, |body| matches!(body, Body::Accept { .. }));
+    let held = settle_without(&mut cluster, is_proposal);
     assert!(!held.is_empty(), "it has promises");
     cluster.set(2, "k", "10", Basis::Plain, level(2, false));
     cluster.queue.extend(held);
@@ -110,12 +116,11 @@ fn a_plain_write_that_meets_a_proposal_is_not_lost() {
 
 #[test]
 fn a_proposal_without_its_proposer_is_decided_by_another_server() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     run(&mut cluster, 1, "k", "+1");
     let owners = owners(&cluster, "k");
     let ticket = cluster.begin(owners[0], "k", change("+1"), level(2, false));
-    let votes = settle_without(&mut cluster, |body| matches!(body, Body::Vote { vote: Vote::Accepted, .. }));
+    let votes = settle_without(&mut cluster, is_acceptance);
     assert_eq!(votes.len(), 2, "both others have accepted");
     cluster.stop(owners[0]);
     assert_eq!(cluster.value(owners[1], "k", level(1, false)).as_deref(), Some("1"), "it is in no record");
@@ -125,10 +130,11 @@ fn a_proposal_without_its_proposer_is_decided_by_another_server() {
 
 /// Two servers propose at the same time, because the second takes the first for dead. Returns what each was told.
 fn compete(bug: Bug) -> [Option<String>; 2] {
-    let mut cluster = Cluster::new(3, 3, bug);
+    // With five owners each proposal follows its promises. `attached` has the scenes for three.
+    let mut cluster = Cluster::new(5, 5, bug);
+    cluster.speak(PROTOCOL);
     cluster.pass(100);
     let owners = owners(&cluster, "k");
-    let is_proposal = |body: &Body| matches!(body, Body::Accept { .. });
     let first = cluster.begin(owners[0], "k", change("?first"), level(2, false));
     let firsts = settle_without(&mut cluster, is_proposal);
     cluster.link(owners[1], owners[0], LinkState::Down);
@@ -155,11 +161,10 @@ fn two_proposers_do_not_both_get_the_lock() {
 /// `docs/formats/hints.md` describes the bytes.
 #[test]
 fn the_bytes_of_a_stored_proposal_are_golden() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     let owners = owners(&cluster, "k");
-    cluster.begin(owners[0], "k", change("+1"), level(2, false));
-    let votes = settle_without(&mut cluster, |body| matches!(body, Body::Vote { vote: Vote::Accepted, .. }));
+    cluster.begin(owners[0], "k", change("+1"), level(3, false));
+    let votes = settle_without(&mut cluster, is_acceptance);
     assert!(!votes.is_empty());
     let server = &cluster.servers[owners[1] as usize - 1];
     let slot = Slot::of(b"k");
@@ -175,11 +180,10 @@ fn the_bytes_of_a_stored_proposal_are_golden() {
 
 #[test]
 fn one_vote_decides_nothing_at_any_level() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     let owner = owners(&cluster, "k")[0];
     let ticket = cluster.begin(owner, "k", change("?lock"), level(1, false));
-    let votes = settle_without(&mut cluster, |body| matches!(body, Body::Vote { .. }));
+    let votes = settle_without(&mut cluster, is_vote);
     assert!(!votes.is_empty() && !cluster.replies.contains_key(&ticket));
     cluster.queue.extend(votes);
     cluster.settle();
@@ -188,11 +192,10 @@ fn one_vote_decides_nothing_at_any_level() {
 
 #[test]
 fn changes_that_wait_for_each_other_go_on_under_a_new_layout() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     let owner = owners(&cluster, "k")[0];
     let tickets = [(); 2].map(|()| cluster.begin(owner, "k", change("+1"), level(2, false)));
-    assert!(!settle_without(&mut cluster, |body| matches!(body, Body::Prepare { .. })).is_empty());
+    assert!(!settle_without(&mut cluster, is_prepare).is_empty());
     let after = layout(2, &[1, 2, 3], 3);
     (1..=3).for_each(|number| cluster.install_with_copies(number, after.clone()));
     cluster.settle();
@@ -202,12 +205,13 @@ fn changes_that_wait_for_each_other_go_on_under_a_new_layout() {
 
 #[test]
 fn a_deadline_between_decision_and_record_holds_up_no_later_change() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
+    // Above V5 this commit replaces the record without reading it.
+    cluster.speak(PROTOCOL.min(ProtocolLevel::V5));
     let owner = owners(&cluster, "k")[0];
     run(&mut cluster, owner, "k", "+1");
     let ticket = cluster.begin(owner, "k", change("+1"), level(2, false));
-    let votes = settle_without(&mut cluster, |body| matches!(body, Body::Vote { vote: Vote::Accepted, .. }));
+    let votes = settle_without(&mut cluster, is_acceptance);
     cluster.servers[owner as usize - 1].store.flush();
     cluster.queue.extend(votes);
     cluster.settle();
@@ -235,8 +239,7 @@ fn checked(cluster: &mut Cluster, at: u32, token: &Token, value: &str) -> Result
 
 #[test]
 fn a_checked_write_takes_effect_only_if_its_token_covers_all() {
-    let mut cluster = Cluster::new(5, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(5, Bug::None);
     let first = checked(&mut cluster, 1, &Token::EMPTY, "1").expect("nothing was there");
     assert_eq!(checked(&mut cluster, 2, &Token::EMPTY, "x"), Err(vec!["1".into()]));
     let second = checked(&mut cluster, 3, &first, "2").expect("it has seen the first");
@@ -256,8 +259,7 @@ fn a_checked_write_takes_effect_only_if_its_token_covers_all() {
 
 #[test]
 fn of_checked_writes_that_wait_for_each_other_one_takes_effect() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     let token = checked(&mut cluster, 1, &Token::EMPTY, "1").expect("nothing was there");
     let owner = owners(&cluster, "k")[0];
     let write = |value: &'static str| {
@@ -274,8 +276,7 @@ fn of_checked_writes_that_wait_for_each_other_one_takes_effect() {
 
 /// The values that are left after a change that changes nothing, while the owners do not all have them.
 fn left_by_a_look(bug: Bug) -> Vec<String> {
-    let mut cluster = Cluster::new(3, 3, bug);
-    cluster.pass(100);
+    let mut cluster = start(3, bug);
     let owners = owners(&cluster, "k");
     cluster.set(owners[0], "k", "a", BLIND, level(3, false));
     cluster.cut = vec![(owners[0], owners[1]), (owners[0], owners[2])];
@@ -297,7 +298,7 @@ fn promises_asked(cluster: &mut Cluster, at: u32, changes: usize) -> usize {
     for _ in 0..changes {
         let ticket = cluster.begin(at, "k", change("+1"), level(2, false));
         while !cluster.queue.is_empty() {
-            let held = cluster.hold(|body| matches!(body, Body::Prepare { .. }));
+            let held = cluster.hold(is_prepare);
             asked += held.len();
             cluster.queue.extend(held);
             cluster.deliver();
@@ -309,8 +310,7 @@ fn promises_asked(cluster: &mut Cluster, at: u32, changes: usize) -> usize {
 
 #[test]
 fn a_hot_key_needs_no_new_promises() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     let owners = owners(&cluster, "k");
     assert!(promises_asked(&mut cluster, owners[0], 1) > 0);
     assert_eq!(promises_asked(&mut cluster, owners[0], 50), 0);
@@ -325,8 +325,7 @@ fn a_hot_key_needs_no_new_promises() {
 
 #[test]
 fn a_proposer_that_has_lost_its_promises_asks_again() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     let owners = owners(&cluster, "k");
     assert_eq!(run(&mut cluster, owners[0], "k", "+1"), "1");
     // The second owner takes the first one for dead and does not reach it.
@@ -347,8 +346,7 @@ fn a_proposer_that_has_lost_its_promises_asks_again() {
 
 #[test]
 fn a_plain_write_counts_while_an_owner_is_down() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     let owners = owners(&cluster, "k");
     assert_eq!(run(&mut cluster, owners[0], "k", "+1"), "1");
     cluster.stop(owners[2]);
@@ -362,7 +360,7 @@ fn a_plain_write_counts_while_an_owner_is_down() {
 fn change_without_its_write(cluster: &mut Cluster, text: &str, answer: &str) -> Vec<u32> {
     let owners = owners(cluster, "k");
     let ticket = cluster.begin(owners[0], "k", change(text), level(2, false));
-    let writes = settle_without(cluster, |body| matches!(body, Body::Write { .. }));
+    let writes = settle_without(cluster, is_write);
     assert!(!writes.is_empty(), "it is decided");
     assert_eq!(rmw_reply(cluster, ticket), answer, "the client need not wait for the write");
     owners
@@ -370,8 +368,7 @@ fn change_without_its_write(cluster: &mut Cluster, text: &str, answer: &str) -> 
 
 /// What the other owners read after a change of a hot key was answered, when its proposer is gone.
 fn read_without_the_proposer(bug: Bug) -> Option<String> {
-    let mut cluster = Cluster::new(3, 3, bug);
-    cluster.pass(100);
+    let mut cluster = start(3, bug);
     let first = owners(&cluster, "k")[0];
     assert_eq!(run(&mut cluster, first, "k", "+1"), "1");
     let owners = change_without_its_write(&mut cluster, "+1", "2");
@@ -387,8 +384,7 @@ fn a_read_waits_for_a_change_that_was_answered() {
 
 #[test]
 fn a_read_waits_for_an_answered_change_also_after_a_restart() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     let first = owners(&cluster, "k")[0];
     assert_eq!(run(&mut cluster, first, "k", "+1"), "1");
     let owners = change_without_its_write(&mut cluster, "+1", "2");
@@ -408,15 +404,14 @@ fn a_read_waits_for_an_answered_change_also_after_a_restart() {
 
 #[test]
 fn a_plain_write_after_an_answered_change_wins_whatever_the_clocks_say() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     let [first, second, third] = owners(&cluster, "k")[..] else { panic!("three owners") };
     assert_eq!(run(&mut cluster, first, "k", "+1"), "1");
     // Only the proposer has the write from which the change is computed, and that write is from a clock that is ahead.
     cluster.cut = vec![(first, third), (third, first)];
     cluster.servers[first as usize - 1].skew_ms = 400;
     let ticket = cluster.begin(first, "k", set("40"), level(1, false));
-    settle_without(&mut cluster, |body| matches!(body, Body::Write { .. }));
+    settle_without(&mut cluster, is_write);
     assert!(matches!(cluster.replies[&ticket], Outcome::Written(_)));
     change_without_its_write(&mut cluster, "+2", "42");
     cluster.set(third, "k", "50", Basis::Plain, level(2, false));
@@ -429,12 +424,11 @@ fn a_plain_write_after_an_answered_change_wins_whatever_the_clocks_say() {
 
 #[test]
 fn a_change_that_cannot_reach_its_level_is_rejected_and_leaves_nothing() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.pass(100);
+    let mut cluster = start(3, Bug::None);
     let owners = owners(&cluster, "k");
     assert_eq!(run(&mut cluster, owners[0], "k", "+1"), "1");
     let first = cluster.begin(owners[0], "k", change("+1"), level(2, false));
-    let votes = settle_without(&mut cluster, |body| matches!(body, Body::Vote { .. }));
+    let votes = settle_without(&mut cluster, is_vote);
     // The next change waits, and an owner is lost meanwhile.
     let second = cluster.begin(owners[0], "k", change("+10"), level(3, true));
     cluster.stop(owners[2]);

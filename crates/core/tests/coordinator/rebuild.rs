@@ -6,7 +6,6 @@ use bytes::Bytes;
 use clockwise_core::{
     anti_entropy::Exchange,
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
     hlc::Hlc,
     ids::{Actor, Dot, Epoch, MemberNumber},
     limits::{EXCHANGE_BYTES, HEDGE_MS, REBUILD_REST_MS, REBUILD_TICK_BYTES},
@@ -519,8 +518,6 @@ fn a_rebuild_ends_although_a_page_has_more_records_than_requests_may_wait() {
 /// s1 rebuilds, and has acknowledged a write of s2, whose clock is ahead. s3 has missed that write, and begins a later one.
 fn later_write_beside_a_rebuild() -> (Cluster, clockwise_core::request::Ticket) {
     let mut cluster = cluster(Bug::None);
-    let protocol = ClusterProtocol::exactly(ProtocolLevel::CURRENT);
-    cluster.servers.iter_mut().for_each(|server| server.shard.set_protocol(protocol));
     cluster.lost = Some(|to, body| to == MemberNumber(3) && matches!(body, Body::Exchange(_)));
     damaged(&mut cluster, 1);
     cluster.pass_with_disks(500);

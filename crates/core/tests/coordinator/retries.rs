@@ -5,12 +5,12 @@ use super::{
     paxos::{change, owners, settle_without},
     values,
 };
+use crate::cluster::kinds::{is_acceptance, is_proposal};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
+    gossip::ProtocolLevel,
     limits::{RETRIES, RETRIES_IN_USE, RETRY_MS},
-    message::{Body, Vote},
     request::{Basis, Op, Outcome, Ticket},
     version::{RetryToken, Revision},
 };
@@ -92,8 +92,7 @@ fn repeated_elsewhere(bug: Bug) -> (Option<String>, Vec<String>) {
     cluster.pass(100);
     let owners = owners(&cluster, "k");
     cluster.begin(owners[0], "k", named(1, "+1"), level(2, false));
-    let is_vote = |body: &Body| matches!(body, Body::Vote { vote: Vote::Accepted, .. });
-    let votes: Vec<Sent> = settle_without(&mut cluster, is_vote);
+    let votes: Vec<Sent> = settle_without(&mut cluster, is_acceptance);
     assert_eq!(votes.len(), 2);
     cluster.stop(owners[0]);
     let answer = run(&mut cluster, owners[1], 1, "+1");
@@ -114,8 +113,9 @@ fn repeated_after_a_plain_write(bug: Bug) -> Option<String> {
     cluster.pass(100);
     let owners = owners(&cluster, "k");
     cluster.set(owners[0], "k", "1", Basis::Plain, level(3, false));
-    let _lost: Ticket = cluster.begin(owners[0], "k", named(1, "+1"), level(2, false));
-    let lost = settle_without(&mut cluster, |body| matches!(body, Body::Accept { .. }));
+    // At this level the proposal is not attached, so its proposer accepts it first.
+    let _lost: Ticket = cluster.begin(owners[0], "k", named(1, "+1"), level(3, false));
+    let lost = settle_without(&mut cluster, is_proposal);
     assert_eq!(lost.len(), 2);
     cluster.stop(owners[0]);
     cluster.set(owners[1], "k", "5", Basis::Plain, level(2, true));
@@ -135,6 +135,8 @@ fn an_answer_that_may_be_wrong_is_not_repeated() {
 /// Makes a key forget its first change, and sends that change again.
 fn repeated_after_many(bug: Bug) -> Option<String> {
     let mut cluster = Cluster::new(3, 3, bug);
+    // The first form of the tokens, which keeps only the newest names.
+    cluster.speak(ProtocolLevel::V2);
     cluster.pass(100);
     for made_ms in 0..=RETRIES as u64 {
         assert_eq!(run(&mut cluster, 1, made_ms, "+1"), Some((made_ms + 1).to_string()));
@@ -150,10 +152,6 @@ fn what_is_forgotten_is_not_done_again() {
 
 fn upgraded() -> Cluster {
     let mut cluster = Cluster::new(5, 3, Bug::None);
-    cluster
-        .servers
-        .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V5)));
     cluster.pass(100);
     cluster
 }
@@ -191,10 +189,6 @@ fn many_clients_count_on_one_key_in_any_order() {
 fn a_token_in_use_outlasts_its_first_hour() {
     let mut cluster = upgraded();
     cluster.collect(Bug::None);
-    cluster
-        .servers
-        .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V5)));
     cluster.pass_with_disks(300);
     assert_eq!(count(&mut cluster, 1, 1).as_deref(), Some("1"));
     for number in 1..=4 {
@@ -214,13 +208,7 @@ fn the_second_form_waits_for_all_members_and_then_stays() {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.pass(100);
     for (number, all_can, by_use) in [(1, false, false), (2, true, true), (3, false, true)] {
-        cluster.servers.iter_mut().for_each(|server| {
-            server.shard.set_protocol(ClusterProtocol::exactly(if all_can {
-                ProtocolLevel::V5
-            } else {
-                ProtocolLevel::V2
-            }))
-        });
+        cluster.speak(if all_can { ProtocolLevel::V5 } else { ProtocolLevel::V2 });
         assert_eq!(count(&mut cluster, 0, number), Some(number.to_string()));
         cluster.run(1, "k", numbered(1, number, "="), level(2, false));
         let (_, retries) = cluster.get(2, "k", level(3, true)).record.retries.expect("it has names");

@@ -2,12 +2,7 @@
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
 use crate::cluster::Cluster;
-use clockwise_core::{
-    bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
-    pages::PageId,
-    slot::Slot,
-};
+use clockwise_core::{bug::Bug, pages::PageId, slot::Slot};
 
 /// The batch has read x before the `DEL`. If GC removed the delete, the batch would bring the value back.
 #[test]
@@ -63,7 +58,6 @@ fn another_owner_proposes_and_sweeps_for_one_that_may_not_vote() {
         scene.cluster.start_again(barred, Bug::None);
         for server in &mut scene.cluster.servers {
             server.shard.set_routing_map(None);
-            server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V8));
         }
         scene.pass(10_000, &ALL, &[]);
         for (at, change) in [(A, "2YZ"), (B, "3YZ"), (C, "4YZ"), (barred, "0x^")] {

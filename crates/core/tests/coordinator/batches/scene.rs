@@ -8,7 +8,6 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
     ids::MemberNumber,
     layout::{MapRow, RoutingMap},
     message::{BatchRequest, Body, Purpose},
@@ -68,7 +67,6 @@ impl BatchScene {
             let slot = Slot::of(b"k");
             let rows = vec![MapRow { first: slot, last: slot, master: MemberNumber(number) }];
             server.shard.set_routing_map(Some(Arc::new(RoutingMap { rows, owned_slots: 0 })));
-            server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V8));
         }
         cluster.pass_with_disks(4_000);
         BatchScene { cluster, late: Vec::new() }

@@ -76,10 +76,10 @@ fn a_deleted_value_does_not_come_back_with_a_proposal() {
         link(&mut cluster, &[third], &[first, second], LinkState::Down);
         cluster.run(third, "k", DELETE, level(1, false));
         cluster.pass_with_disks(20_000);
-        // Only the proposer accepts, and for a long time nobody can have the key decided.
+        // Only the second owner accepts, and for a long time nobody can have the key decided.
         begin(&mut cluster, first, change("+1"));
-        settle_without(&mut cluster, is_proposal);
-        cluster.lost = Some(|_, body| matches!(body, Body::Prepare { .. } | Body::Accept { .. }));
+        settle_without(&mut cluster, is_acceptance);
+        cluster.lost = Some(|_, body| is_prepare(body) || is_proposal(body));
         cluster.pass_with_disks(6_000);
         link(&mut cluster, &[third], &[first, second], LinkState::Up);
         cluster.pass_with_disks(25_000);

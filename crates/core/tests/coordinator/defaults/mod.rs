@@ -7,13 +7,12 @@ mod outcomes;
 mod plain;
 
 use super::{
-    cluster::{Cluster, level},
+    cluster::{Cluster, kinds::*, level},
     paxos::{change, owners, rmw_reply, settle_without},
 };
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
     message::Body,
     request::{Basis, Level, Op, Outcome, Ticket},
     shard::LinkState,
@@ -24,10 +23,6 @@ const DELETE: Op = Op::Delete { basis: Basis::Plain };
 /// A cluster of present servers that have met, with the owners of the key `k`, the proposer first, and the other servers.
 fn start(servers: u32, bug: Bug) -> (Cluster, [u32; 3], Vec<u32>) {
     let mut cluster = Cluster::new(servers, 3, bug);
-    cluster
-        .servers
-        .iter_mut()
-        .for_each(|server| server.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V5)));
     cluster.pass(4_000);
     let owners: [u32; 3] = owners(&cluster, "k").try_into().expect("three owners");
     (cluster, owners, (1..=servers).filter(|server| !owners.contains(server)).collect())
@@ -75,8 +70,4 @@ fn link(cluster: &mut Cluster, these: &[u32], those: &[u32], state: LinkState) {
             cluster.link(pair.0, pair.1, state);
         }
     }
-}
-
-fn is_proposal(body: &Body) -> bool {
-    matches!(body, Body::Accept { .. })
 }

@@ -10,7 +10,7 @@ fn a_change_sees_a_write_that_was_complete_when_it_arrived() {
     let scene = |bug| {
         let (mut cluster, [first, second, _], _) = start(3, bug);
         begin(&mut cluster, first, change("="));
-        let votes = settle_without(&mut cluster, |body| matches!(body, Body::Vote { .. }));
+        let votes = settle_without(&mut cluster, is_vote);
         run(&mut cluster, second, set("v"));
         let late = begin(&mut cluster, first, change("="));
         cluster.queue.extend(votes);
@@ -51,7 +51,8 @@ fn a_proposal_that_was_never_sent_leaves_no_doubt() {
 fn a_change_that_another_proposer_has_adopted_counts_once_and_gets_its_answer() {
     let scene = |bug| {
         let (mut cluster, [first, second, _], _) = start(3, bug);
-        let ticket = begin(&mut cluster, first, change("+1"));
+        // At this level the proposal is not attached, so its proposer accepts it first.
+        let ticket = cluster.begin(first, "k", change("+1"), level(3, false));
         let proposals = settle_without(&mut cluster, is_proposal);
         // The second owner has the key decided for a read, and counts on from there.
         cluster.with(second, |shard, _, _, _| {
@@ -70,10 +71,8 @@ fn a_change_that_another_proposer_has_adopted_counts_once_and_gets_its_answer() 
 fn a_change_outlasts_a_new_layout() {
     let (mut cluster, [first, ..], _) = start(3, Bug::None);
     let ticket = begin(&mut cluster, first, change("+1"));
-    let accepted =
-        |body: &Body| matches!(body, Body::Vote { vote: clockwise_core::message::Vote::Accepted, .. });
     assert_eq!(
-        settle_without(&mut cluster, accepted).len(),
+        settle_without(&mut cluster, is_acceptance).len(),
         2,
         "all have accepted it, and the votes get lost"
     );
@@ -85,7 +84,8 @@ fn a_change_outlasts_a_new_layout() {
 #[test]
 fn plain_writes_that_keep_coming_do_not_starve_a_change() {
     let (mut cluster, [first, second, _], _) = start(3, Bug::None);
-    let ticket = begin(&mut cluster, first, change("+1"));
+    // At this level the proposal follows its promises.
+    let ticket = cluster.begin(first, "k", change("+1"), level(3, false));
     let mut rounds = 0;
     loop {
         let proposals = settle_without(&mut cluster, is_proposal);
@@ -190,7 +190,7 @@ fn full_disks_refuse_clearly() {
 fn a_read_waits_for_an_answered_change_also_while_its_owner_has_the_key_decided_again() {
     let (mut cluster, [first, second, third], _) = start(3, Bug::None);
     run(&mut cluster, first, change("+1"));
-    cluster.lost = Some(|_, body| matches!(body, Body::Write { .. }));
+    cluster.lost = Some(|_, body| is_write(body));
     assert_eq!(run(&mut cluster, first, change("+1")), "2");
     cluster.stop(first);
     // Each of the others adopts the proposal, and its own proposal gets nowhere.

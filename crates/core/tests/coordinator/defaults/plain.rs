@@ -1,6 +1,7 @@
 //! Plain writes take effect once, and in the order of their client.
 
 use super::*;
+use clockwise_core::version::Record;
 
 #[test]
 fn a_write_that_a_change_was_computed_from_has_no_second_round() {
@@ -98,7 +99,7 @@ fn changes_of_another_write_with_the_same_time_do_not_spare_the_second_round() {
     }
     assert_eq!(end(&mut cluster, ticket), "102");
     let ticket = begin(&mut cluster, third, set("5"));
-    let has_time = |body: &Body| matches!(body, Body::Write { write, .. } if write.time == earlier.time);
+    let has_time = |body: &Body| matches!(body, Body::Overwrite { record, .. } if Record::decode(record.clone()).unwrap().hi == earlier.time);
     assert!(cluster.queue.iter().any(|(.., message)| has_time(&message.body)), "{:?}", cluster.queue);
     late.into_iter().rev().for_each(|sent| cluster.queue.push_front(sent));
     assert_eq!(end(&mut cluster, ticket), "new");

@@ -1,0 +1,10 @@
+//! The scenes of Paxos once more, as they run while a member has release 5ee39405: no attached proposals, and commits with their values.
+
+#[allow(clippy::duplicate_mod, reason = "the same scenes, with another `PROTOCOL`")]
+#[path = "paxos.rs"]
+mod paxos;
+
+use super::{cluster, values};
+use clockwise_core::gossip::ProtocolLevel;
+
+const PROTOCOL: ProtocolLevel = ProtocolLevel::V2;
