@@ -252,6 +252,14 @@ pub enum Bug {
     SourceReadSloppily,
     /// A command that has applied a write answers the refusal of a later request.
     PartRefused,
+    /// A server raises the format of its folder although it has not heard from every member.
+    FormatRaisedEarly,
+    /// A server sends new kinds of messages whatever the levels of the members are.
+    OlderMembersIgnored,
+    /// Eviction deletes a key whatever value it has by then.
+    EvictionUnchecked,
+    /// Eviction deletes its whole share of a cell, although replaced records free a part of that.
+    EvictionFreesTwice,
 }
 
 impl Bug {
@@ -297,6 +305,12 @@ impl Bug {
     /// Bugs in the repair of damaged slots. Random runs inject no damage, so only scripted tests catch these.
     pub const OF_DAMAGE: [Bug; 4] =
         [Bug::FillAckBeforeItsLine, Bug::FillingServes, Bug::FillKeptAboveItsLine, Bug::SalvageSkipped];
+
+    /// Bugs in rolling upgrades, which random runs catch.
+    pub const OF_UPGRADES: [Bug; 2] = [Bug::FormatRaisedEarly, Bug::OlderMembersIgnored];
+
+    /// Bugs in eviction, which random runs catch.
+    pub const OF_EVICTION: [Bug; 2] = [Bug::EvictionUnchecked, Bug::EvictionFreesTwice];
 
     /// Bugs in the ballot for the next layout, which `core/tests/layout_log` catches.
     pub const OF_BALLOTS: [Bug; 8] = [

@@ -25,6 +25,7 @@
 //! | `catch_up` | new owners fetch what they lack before the old owners give a slot up |
 //! | `drain` | the orderly stop of a server |
 //! | [`gc`] | GC rounds, and the removal of deleted and expired records |
+//! | [`eviction`] | which keys go when disk space is short, and how they are deleted |
 //! | `task` | what state machines ask of each other, and what waits for the disk |
 //! | `rate_limit` | a token bucket for received bytes |
 //! | [`version`] | concurrent versions of a key: dots, records, joins, new writes, tokens |
@@ -32,6 +33,7 @@
 //! | [`layout`] | members, the ring, the owners of each slot, the routing map for clients |
 //! | [`layout_log`] | the replicated log of layouts, decided by Paxos |
 //! | [`gossip`] | heartbeats, and the verdict which members are down |
+//! | [`upgrade`] | when a server raises the format of its folder, and which protocol level it announces |
 //! | `liveness` | which peers answer pings |
 //! | [`scale`] | automatic scaling: when the cluster grows or shrinks |
 //! | [`timekeeper`] | which time a server uses, and whose clock is wrong |
@@ -68,6 +70,7 @@ mod coordinator;
 pub mod copies;
 pub mod counts;
 mod drain;
+pub mod eviction;
 mod fetch;
 pub mod gc;
 pub mod gossip;
@@ -100,6 +103,7 @@ pub mod storage;
 mod task;
 pub mod timekeeper;
 pub mod tree;
+pub mod upgrade;
 pub mod varint;
 pub mod version;
 pub mod witness;

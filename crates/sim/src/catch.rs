@@ -62,6 +62,8 @@ pub fn profile_against(bug: Bug) -> Profile {
         Bug::DigestNotCompared => Profile::AppsThree,
         Bug::ForwardsOvertake | Bug::DecidedValueDeletedPlainly => Profile::AppsFive,
         Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
+        _ if Bug::OF_UPGRADES.contains(&bug) => Profile::Upgrade,
+        _ if Bug::OF_EVICTION.contains(&bug) => Profile::Eviction,
         _ if Bug::OF_BATCHES.contains(&bug) => Profile::BatchesThree,
         _ if Bug::OF_DEFAULTS.contains(&bug) => Profile::AppsFive,
         _ => Profile::Layout,

@@ -15,6 +15,7 @@
 //! | `network`, `frame` | links and the frames on them |
 //! | [`apps`] | clients that use locks, counters, tokens, `WATCH` and pipelines, with their checkers |
 //! | [`batches`] | clients that use transactions on one slot and large collections, with their checkers |
+//! | `upgrade`, `eviction` | a rolling upgrade; servers that evict the keys of a cache. Each has its checker |
 //! | `event` | virtual time and the queue of events |
 //! | `client`, [`workload`] | the state of a client, and what it does next |
 //! | [`history`], [`checkers`] | what clients saw, and checks of what they were promised |
@@ -33,6 +34,7 @@ pub mod client;
 pub mod clock;
 #[doc(hidden)]
 pub mod event;
+mod eviction;
 #[doc(hidden)]
 pub mod frame;
 pub mod history;
@@ -45,6 +47,8 @@ pub mod run;
 pub mod server;
 #[doc(hidden)]
 pub mod trace;
+#[doc(hidden)]
+pub mod upgrade;
 pub mod workload;
 #[doc(hidden)]
 pub mod world;

@@ -104,6 +104,8 @@ fn bugs(name: &str) -> Option<Vec<Bug>> {
     let all = std::iter::once(Bug::None)
         .chain(Bug::ALL)
         .chain(Bug::OF_DAMAGE)
+        .chain(Bug::OF_UPGRADES)
+        .chain(Bug::OF_EVICTION)
         .chain(Bug::OF_BALLOTS)
         .chain(Bug::OF_CHANGES)
         .chain(Bug::OF_DECISIONS)

@@ -14,6 +14,8 @@ use crate::{
 };
 use clockwise_core::{
     bug::Bug,
+    eviction::Eviction,
+    gossip::ProtocolLevel,
     hints::HintBudget,
     shard::{Capacity, Rmw},
 };
@@ -52,6 +54,10 @@ pub enum Profile {
     Rot,
     /// All kinds of faults together, including disks that rot or get lost, on five or seven servers.
     Storm,
+    /// A rolling upgrade from release 818351a or 5ee39405, under faults of servers and links.
+    Upgrade,
+    /// Servers evict keys that clients keep writing, under faults of servers and links.
+    Eviction,
     /// Applications at the default level on three servers, under faults of servers and links.
     AppsThree,
     /// Like `AppsThree`, with more servers than replicas, and layout changes.
@@ -62,6 +68,8 @@ pub enum Profile {
     AppsHealthy,
     /// Like `AppsHealthy`, during a rolling restart.
     AppsRestarts,
+    /// Applications during a rolling upgrade from release 5ee39405, under faults of servers and links.
+    AppsUpgrade,
     /// Batches and large collections, and no fault: no outcome may be unknown.
     BatchesHealthy,
     /// Batches on three servers, under faults of servers and links.
@@ -80,7 +88,7 @@ pub enum Profile {
 
 /// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
 /// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 26] = [
+pub const TESTED: [(Profile, u64); 29] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -95,11 +103,14 @@ pub const TESTED: [(Profile, u64); 26] = [
     (Profile::Deletes, 30),
     (Profile::Rot, 20),
     (Profile::Storm, 188),
+    (Profile::Upgrade, 20),
+    (Profile::Eviction, 30),
     (Profile::AppsThree, 150),
     (Profile::AppsFive, 100),
     (Profile::AppsStrict, 60),
     (Profile::AppsHealthy, 100),
     (Profile::AppsRestarts, 40),
+    (Profile::AppsUpgrade, 20),
     (Profile::BatchesHealthy, 30),
     (Profile::BatchesThree, 100),
     (Profile::BatchesFive, 30),
@@ -116,7 +127,7 @@ impl Profile {
     }
 
     /// All profiles.
-    pub const ALL: [Profile; 26] = [
+    pub const ALL: [Profile; 29] = [
         Profile::Calm,
         Profile::Network,
         Profile::Crash,
@@ -131,11 +142,14 @@ impl Profile {
         Profile::Deletes,
         Profile::Rot,
         Profile::Storm,
+        Profile::Upgrade,
+        Profile::Eviction,
         Profile::AppsThree,
         Profile::AppsFive,
         Profile::AppsStrict,
         Profile::AppsHealthy,
         Profile::AppsRestarts,
+        Profile::AppsUpgrade,
         Profile::BatchesHealthy,
         Profile::BatchesThree,
         Profile::BatchesFive,
@@ -172,6 +186,9 @@ impl Profile {
             Profile::Rot => "rot",
             Profile::Storm => "storm",
             Profile::Deletes => "deletes",
+            Profile::Upgrade => "upgrade",
+            Profile::Eviction => "eviction",
+            Profile::AppsUpgrade => "apps-upgrade",
             Profile::AppsThree => "apps-three",
             Profile::AppsFive => "apps-five",
             Profile::AppsStrict => "apps-strict",
@@ -260,6 +277,10 @@ pub struct RunPlan {
     pub capacity: Capacity,
     /// How read-modify-writes take effect.
     pub rmw: Rmw,
+    /// The level of the program with which the servers begin, if they are upgraded during the run.
+    pub upgrade_from: Option<ProtocolLevel>,
+    /// Which keys servers evict. If any, the users of a cache take the place of the clients.
+    pub eviction: Eviction,
     /// The routing maps of the servers.
     pub maps: Maps,
     /// What applications do, if they take the place of the clients.
@@ -365,6 +386,8 @@ impl RunPlan {
             hints: budget(profile, seed),
             capacity: Capacity::default(),
             rmw: Rmw::Linearizable,
+            upgrade_from: upgrade_from(profile, seed),
+            eviction: Eviction::None,
             maps: Maps::None,
             apps: None,
             batches: None,
@@ -405,9 +428,25 @@ impl RunPlan {
 /// Adapts a plan to the kind of clients that its profile has.
 fn for_its_clients(plan: RunPlan) -> RunPlan {
     match plan.profile {
+        Profile::Upgrade => RunPlan { gap_us: 2 * plan.gap_us, ..plan },
+        Profile::Eviction => RunPlan {
+            gap_us: 3 * plan.gap_us,
+            eviction: if plan.seed.is_multiple_of(2) { Eviction::All } else { Eviction::Volatile },
+            rmw: if plan.seed.is_multiple_of(5) { Rmw::Available } else { Rmw::Linearizable },
+            ..plan
+        },
         profile if profile.has_apps() => apps::plan(plan),
         profile if profile.has_batches() => batches::plan(apps::plan(plan)),
         _ => plan,
+    }
+}
+
+/// Applications need read-modify-writes, which V1 lacks.
+fn upgrade_from(profile: Profile, seed: u64) -> Option<ProtocolLevel> {
+    match profile {
+        Profile::Upgrade if seed.is_multiple_of(2) => Some(ProtocolLevel::V1),
+        Profile::Upgrade | Profile::AppsUpgrade => Some(ProtocolLevel::V2),
+        _ => None,
     }
 }
 

@@ -4,6 +4,7 @@ use crate::{
     checkers::{self, Violation},
     profile::{OPERATIONS, Profile, RunPlan},
     server::SimServer,
+    upgrade::RollingUpgrade,
     world::World,
 };
 use clockwise_core::{bug::Bug, gossip::Verdict};
@@ -71,6 +72,8 @@ pub struct RunReport {
     pub collected: u64,
     /// GC rounds of these processes: how many raised a GC watermark, and how many were void.
     pub rounds: [u64; 2],
+    /// Values that eviction has deleted.
+    pub evicted: u64,
     /// Verdicts of gossip that a server is down.
     pub downs: u64,
     /// How often a server found that it had forgotten writes of its own.
@@ -126,8 +129,10 @@ fn judge(world: &mut World) -> Vec<Violation> {
     let mut violations = checkers::check(&world.history);
     if let Some(applications) = world.apps.take() {
         world.stats.repeats = applications.repeats();
+        world.stats.evicted = applications.evicted();
         violations.extend(applications.judge(&mut |line| world.note(line)));
     }
+    violations.extend(world.upgrade.take().and_then(RollingUpgrade::judge));
     if let Some(what) = world.broken.take() {
         violations.insert(0, Violation { checker: "run", key: String::new(), what });
     }
@@ -177,6 +182,7 @@ pub fn run(options: RunOptions) -> RunReport {
         collected: world.stats.collected,
         rounds: world.stats.rounds,
         downs: world.verdicts.iter().filter(|logged| logged.verdict == Verdict::Down).count() as u64,
+        evicted: world.stats.evicted,
         amnesia: world.stats.amnesia,
         simulated_us: world.queue.now_us(),
         hash: world.trace.hash(),

@@ -25,6 +25,7 @@ use crate::{
     random::{span, stream},
     server::{MemberState, ProcessState, ShardInput, SimServer, Stop},
     trace::Trace,
+    upgrade::RollingUpgrade,
     world::setup::{first_layout, new_server},
 };
 use clockwise_core::{
@@ -63,6 +64,8 @@ pub struct Stats {
     pub repeats: u64,
     /// Hints delivered by processes that ran at the end.
     pub hints: u64,
+    /// Values that eviction has deleted.
+    pub evicted: u64,
     pub amnesia: u64,
     /// Records collected by processes that ran at the end.
     pub collected: u64,
@@ -84,6 +87,8 @@ pub struct World {
     pub clients: Vec<Client>,
     /// In profiles with applications, these take the place of `clients`.
     pub apps: Option<Box<dyn Users>>,
+    /// Without an upgrade, all servers know that all are at the current level.
+    pub upgrade: Option<RollingUpgrade>,
     pub history: History,
     /// The newest layout record that a server has begun to work under.
     pub record: Arc<LayoutRecord>,
@@ -125,6 +130,9 @@ impl World {
             network: Network::new(count, plan.style, stream(plan.seed, "network", 0)),
             clients: Vec::new(),
             apps: setup::users(&plan),
+            upgrade: plan
+                .upgrade_from
+                .map(|from| RollingUpgrade::new(from, count, stream(plan.seed, "upgrade", 0), plan.bug)),
             history: History::default(),
             record,
             trace: Trace::new(text),
@@ -254,6 +262,12 @@ impl World {
             return;
         }
         self.fault();
+        if let Some(upgrade) = &mut self.upgrade
+            && self.fault_rng.bool()
+            && let Some(server) = upgrade.next_restart(self.queue.now_us())
+        {
+            self.begin_stop(server);
+        }
         let gap = span(&mut self.fault_rng, 10_000, self.plan.gap_us);
         self.queue.after(gap, Event::Fault);
     }
@@ -285,6 +299,9 @@ impl World {
     pub fn process_begins(&mut self, server: usize) {
         let process_number = self.servers[server].process_number;
         self.note(|| format!("s{} starts its process {process_number}", server + 1));
+        if let Some(upgrade) = &mut self.upgrade {
+            upgrade.on_start(server, &mut self.servers[server]);
+        }
         self.queue.after(TICK_US, Event::Tick { server, process_number });
         self.settle(server);
     }
@@ -323,7 +340,13 @@ impl World {
         let at_us = self.queue.now_us();
         self.servers[server].tick_stores(at_us);
         self.trace.number(self.servers[server].disk.files.changes());
+        if let Some(apps) = self.apps.as_mut().filter(|_| !self.healing) {
+            apps.on_tick(server, &mut self.servers[server], &mut self.queue);
+        }
         self.drive_all(server, || ShardInput::Tick);
+        if let Some(upgrade) = &mut self.upgrade {
+            upgrade.on_tick(server, &mut self.servers[server], at_us);
+        }
         self.tick_layout_log(server);
         if self.plan.turn_us > 0 && !self.healing && self.servers[server].is_in_round() {
             self.strike(server);

@@ -224,6 +224,20 @@ fn refusal_leaves_doubt() {
     catch_by_seed(Bug::RefusalLeavesDoubt);
 }
 
+#[test]
+fn the_checkers_of_upgrades_and_eviction_find_bugs() {
+    for (bugs, checker) in [(Bug::OF_UPGRADES, "upgrade"), (Bug::OF_EVICTION, "eviction")] {
+        for bug in bugs {
+            let profile = profile_against(bug);
+            let finds = |seed| {
+                let report = run(RunOptions { profile, seed, bug, operations: 0, trace: false });
+                report.violations.iter().any(|violation| violation.checker == checker)
+            };
+            assert!((1..=profile.tested()).any(finds), "{bug:?}: no seed of {} finds it", profile.name());
+        }
+    }
+}
+
 /// Scenes in `core` catch every bug of batches. These bugs need no rare order of events, so they also test the checkers.
 #[test]
 #[ignore = "long: runs seeds until one finds each bug"]

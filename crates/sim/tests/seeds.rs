@@ -61,6 +61,10 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
         "{declined} of {attached} proposals are declined"
     );
     assert!(sum(|it| it.syncs_failed) > 0 || profile != Profile::Storm, "syncs fail in some seeds");
+    assert!(
+        sum(|it| it.evicted) > 10 * reports.len() as u64 || profile != Profile::Eviction,
+        "many values are evicted"
+    );
     if profile.has_batches() {
         assert!(2 * sum(|it| it.outcomes[0]) > operations, "most operations are done");
         assert!(sum(|it| it.repeats) > 0 || profile == Profile::BatchesHealthy, "clients send batches again");
@@ -165,6 +169,24 @@ fn deletes() {
 #[ignore = "long: all seeds of the profile"]
 fn everything() {
     pass(Profile::Everything);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn upgrade() {
+    pass(Profile::Upgrade);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn apps_upgrade() {
+    pass(Profile::AppsUpgrade);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn eviction() {
+    pass(Profile::Eviction);
 }
 
 #[test]

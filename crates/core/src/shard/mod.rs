@@ -35,7 +35,7 @@ use crate::{
     coordinator::{Coordinator, IntentFinder, PageSweep},
     drain::Drain,
     gc::GarbageCollector,
-    gossip::{ClusterProtocol, Gossip, GossipOut, Verdict},
+    gossip::{ClusterProtocol, Gossip, GossipOut, ProtocolLevel, Verdict},
     hints::{Hints, HintsFor},
     hlc::{Hlc, Now},
     ids::{Epoch, MemberNumber},
@@ -297,6 +297,9 @@ impl Shard {
     /// Sets the members' protocol levels, as known from gossip. If a member's level has no Paxos, `DEL` is a plain write.
     pub fn set_protocol(&mut self, protocol: ClusterProtocol) {
         self.env.protocol = protocol;
+        if self.env.config.bug.is(Bug::OlderMembersIgnored) {
+            self.env.protocol.at_least = ProtocolLevel::CURRENT;
+        }
     }
 
     /// Whether this shard has applied the last layout record durably. Until all shards have, this server must not note the record as
@@ -464,7 +467,7 @@ impl Shard {
         });
     }
 
-    /// Sends a message of publish and subscribe, once. All members must have [`ProtocolLevel::V8`](crate::gossip::ProtocolLevel::V8).
+    /// Sends a message of publish and subscribe, once. All members must have [`ProtocolLevel::V8`].
     pub fn send_pubsub(
         &mut self,
         (to, slot): (&[MemberNumber], Slot),

@@ -7,12 +7,10 @@
 //! | file | owns |
 //! |---|---|
 //! | `space` | whether space is short, and which cell is next |
-//! | `choice` | which keys of the cell go |
-//! | `turn` | reading, deleting and merging |
+//! | `turn` | reading, deleting and merging. [`clockwise_core::eviction`] decides which keys go |
 //! | `pace` | backpressure on clients |
 //! | `shards` | requests to the shards |
 
-mod choice;
 mod pace;
 mod shards;
 mod space;
@@ -21,9 +19,13 @@ mod turn;
 use crate::{
     folder::kept::BACKUP,
     settings::Eviction,
-    shared::{ShardMessage, Shared, eviction::Blocked},
+    shared::{ShardMessage, Shared},
 };
-use clockwise_core::{gossip::ProtocolLevel, limits::CELLS};
+use clockwise_core::{
+    eviction::{Blocked, Rank},
+    gossip::ProtocolLevel,
+    limits::CELLS,
+};
 use clockwise_store::Disk;
 use shards::{Interrupted, ShardAccess};
 use space::{DiskUse, Remedy, Round};
@@ -95,7 +97,7 @@ struct Evictor<'a> {
     /// The turns in a row that have freed nothing.
     fruitless_turns: u16,
     /// The highest rank that the last turn with deletes has evicted.
-    reached: choice::Rank,
+    reached: Rank,
     /// When evicted keys were last logged, and their number until then.
     logged: (Option<Instant>, u64),
 }
@@ -112,7 +114,7 @@ impl<'a> Evictor<'a> {
             last_turn: Duration::ZERO,
             last_flush: None,
             fruitless_turns: 0,
-            reached: choice::Rank::default(),
+            reached: Rank::default(),
             logged: (None, shared.metrics.evicted_keys()),
         }
     }

@@ -1,19 +1,12 @@
 //! One turn of eviction: reads a cell, deletes its lowest ranks, and merges its tables.
 
-use super::{
-    choice::{Census, Order, Rank},
-    shards::{Interrupted, ShardAccess},
-};
-use crate::{
-    settings::Eviction,
-    shared::eviction::{Blocked, EvictionRequest},
-    version_view::value_bytes,
-};
+use super::shards::{Interrupted, ShardAccess};
+use crate::{settings::Eviction, shared::eviction::EvictionRequest, version_view::value_bytes};
 use bytes::Bytes;
 use clockwise_core::{
-    limits::DEFAULT_TIMEOUT_MS,
-    request::{Basis, Level, Op, Outcome, Request},
-    shard::Rmw,
+    bug::Bug,
+    eviction::{Blocked, Census, Order, Rank},
+    request::Outcome,
     slot::Slot,
     storage::{Page, PageEnd},
     version::Record,
@@ -45,7 +38,7 @@ pub(super) fn run(
     let of = Slot::of_cell(cell).next().expect("a cell has slots");
     let size = |cells: &[CellSize]| cells.iter().find(|it| it.cell == cell).copied().unwrap_or_default();
     let began_ms = shards.wall_ms();
-    let order = Order { eviction, began_ms, now_ms: began_ms };
+    let order = Order { eviction, began_ms, now_ms: began_ms, bug: Bug::None };
     let disk = shards.shrink(of, false)?;
     let before = size(&disk.cells);
     let (reply, answer) = channel();
@@ -147,15 +140,15 @@ impl Deletes {
             && let Some(page) = pages.next(shards)?
         {
             let (slot, order) = (page.slot, Order { now_ms: shards.wall_ms(), ..order });
-            let is_chosen =
-                |key: &[u8], record: &Record| order.rank(key, record).is_some_and(|it| it <= cutoff);
-            for (key, record, _) in decoded(page).filter(|(key, record, _)| is_chosen(key, record)) {
+            for (key, record, _) in decoded(page) {
+                let Some(request) = order.delete(key, &record, cutoff, shards.shared.settings.rmw) else {
+                    continue;
+                };
                 while self.open.len() >= DELETES || self.open_bytes >= DELETE_BYTES {
                     self.finish_one(shards)?;
                 }
                 let bytes = record.versions.iter().map(value_bytes).sum();
-                let (request, (reply, outcome)) =
-                    (delete(key, &record, shards.shared.settings.rmw), channel());
+                let (reply, outcome) = channel();
                 shards.request(slot, EvictionRequest::Delete { request: Box::new(request), reply });
                 self.open.push_back((slot, bytes, outcome));
                 self.open_bytes += bytes;
@@ -187,14 +180,4 @@ impl Deletes {
         }
         Ok(())
     }
-}
-
-/// Deletes the versions of a record, and no version that the record has not seen (rule R48).
-fn delete(key: Bytes, record: &Record, rmw: Rmw) -> Request {
-    let (basis, level) = match rmw {
-        // Decided among the changes of the key, so that no change builds on the value after a reader has missed it.
-        Rmw::Linearizable => (Basis::Checked(record.token()), Level::MAJORITY),
-        Rmw::Available => (Basis::Causal(record.token()), Level::DEFAULT),
-    };
-    Request { key, op: Op::Delete { basis }, level, timeout_ms: 2 * DEFAULT_TIMEOUT_MS }
 }

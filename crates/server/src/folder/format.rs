@@ -1,27 +1,12 @@
 //! The record `format`: it distinguishes a data folder from other folders, and one version of the format from the next.
 
 use super::{BootError, Problem};
+pub use clockwise_core::upgrade::FormatVersion;
 use clockwise_store::{Disk, MetaError, meta, spare, table};
 use std::{io, path::Path};
 
 /// The name of the record, which is the first one that is written to a new folder.
 pub(super) const FORMAT: &str = "format";
-
-/// The version of a data folder or a backup.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum FormatVersion {
-    /// All releases read it.
-    V1 = 1,
-    /// May hold hidden keys and a policy, which programs that know only version 1 would misplace and ignore.
-    V2 = 2,
-    /// May hold typed values, which older programs would take for damage.
-    V3 = 3,
-}
-
-impl FormatVersion {
-    /// The version of a new folder.
-    pub(super) const NEWEST: FormatVersion = FormatVersion::V3;
-}
 
 /// The content of the record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

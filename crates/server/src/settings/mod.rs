@@ -12,7 +12,6 @@ mod autoscale;
 mod check;
 mod duration;
 mod error;
-mod eviction;
 mod filter;
 mod load;
 mod login;
@@ -29,9 +28,9 @@ mod tests;
 
 pub use check::read_cluster_secret;
 pub use check::{Checked, LogSettings};
+pub use clockwise_core::eviction::Eviction;
 pub use duration::parse_ms;
 pub use error::SettingsError;
-pub use eviction::Eviction;
 pub(crate) use filter::parse_filter;
 pub use load::{Flags, load};
 pub(crate) use machine::{memory_bytes as machine_memory_bytes, millicores as machine_millicores};

@@ -2,6 +2,7 @@
 
 use crate::{settings::Eviction, sync::Mutex};
 use clockwise_core::{
+    eviction::Blocked,
     request::{Outcome, Request},
     slot::Slot,
 };
@@ -35,39 +36,6 @@ pub(crate) struct ShardUsage {
     pub(crate) engine: EngineStats,
     pub(crate) is_shrinking: bool,
     pub(crate) has_replaced_tables: bool,
-}
-
-/// Why eviction frees no space although space is short.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Blocked {
-    OldMember,
-    Backup,
-    OtherFiles,
-    NoSpaceToMerge,
-    MergeFails,
-    DeletesFail,
-    Tombstones,
-    NoExpiringKeys,
-    NoKeys,
-}
-
-impl Blocked {
-    /// A sentence without its full stop, for errors, status and logs.
-    pub(crate) fn text(self) -> &'static str {
-        match self {
-            Blocked::OldMember => "eviction waits until all servers are upgraded",
-            Blocked::Backup => "eviction waits for the end of a backup, which keeps old files on the disk",
-            Blocked::OtherFiles => {
-                "eviction has stopped, because other files or the reserve leave room for less than half of the data"
-            }
-            Blocked::NoSpaceToMerge => "eviction has too little free space to merge tables",
-            Blocked::MergeFails => "eviction cannot merge tables, because they are damaged or the disk fails",
-            Blocked::DeletesFail => "eviction cannot delete, because too few owners answer or have space",
-            Blocked::Tombstones => "eviction waits for garbage collection, which needs all owners",
-            Blocked::NoExpiringKeys => "eviction is volatile, and too few keys have an expiry",
-            Blocked::NoKeys => "eviction finds too few keys to free space",
-        }
-    }
 }
 
 /// The state of the eviction thread, as other threads see it.

@@ -6,6 +6,7 @@ use clockwise_core::{
     gossip::{ClusterProtocol, Gossip, MemberState, MemberView, ProtocolLevel},
     ids::MemberNumber,
     scale::ScaleReport,
+    upgrade::member_levels,
 };
 use std::fmt::Display;
 
@@ -21,6 +22,7 @@ pub(crate) struct MembershipView {
     /// The protocol level of each member, this server included. `None`: gossip has not heard from it since the start.
     levels: Vec<(MemberNumber, Option<ProtocolLevel>)>,
     protocol: ClusterProtocol,
+    highest: Option<ProtocolLevel>,
     stalls: u64,
 }
 
@@ -29,14 +31,10 @@ impl MembershipView {
         let members = gossip.views(now_ms).map(|view| (view.member, view.state, gossip_view(view))).collect();
         let level = |member| gossip.contents(member).map(|contents| contents.protocol());
         let levels: Vec<_> = gossip.reports().map(|(member, _)| (member, level(member))).collect();
-        let lowest = |unknown| {
-            levels.iter().map(|(_, level)| level.unwrap_or(unknown)).min().unwrap_or(ProtocolLevel::CURRENT)
-        };
-        let protocol =
-            ClusterProtocol { at_least: lowest(ProtocolLevel::V1), at_most: lowest(ProtocolLevel::CURRENT) };
+        let (protocol, highest) = member_levels(gossip);
         let contents = gossip.reports().filter_map(|(member, _)| Some((member, gossip.contents(member)?)));
         let reports = contents.map(|(member, contents)| (member, contents.report())).collect();
-        MembershipView { members, reports, levels, protocol, stalls: gossip.stalls() }
+        MembershipView { members, reports, levels, protocol, highest: Some(highest), stalls: gossip.stalls() }
     }
 
     /// What a member, or this server, reports for automatic scaling. Empty if it has not been heard.
@@ -52,7 +50,7 @@ impl MembershipView {
 
     /// The highest protocol level that a member is known to have.
     pub(crate) fn highest_level(&self) -> ProtocolLevel {
-        self.levels.iter().filter_map(|(_, level)| *level).max().unwrap_or(ProtocolLevel::V1)
+        self.highest.unwrap_or(ProtocolLevel::V1)
     }
 
     /// The protocol level of a member. `None`: gossip has not heard from it since the start.

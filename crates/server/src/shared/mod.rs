@@ -83,7 +83,7 @@ use self::{
     addresses::OwnAddress, admin::Admin, book::PeerBook, cache_parts::CacheParts, client_memory::ClientCount,
     clock::Clock, copy_limit::CopyLimit, crossing::Gate, crowding::Crowding, health::HealthBoard,
     identity::Identity, job_queue::JobQueue, joining::Joining, layouts::Layouts, lifecycle::Lifecycle,
-    mailbox::Mailboxes, metrics::Metrics, scaling::Scaling, upgrade::Upgrade,
+    mailbox::Mailboxes, metrics::Metrics, scaling::Scaling, upgrade::UpgradeBoard,
 };
 use crate::{folder::KnownAddresses, settings::Settings, sync::Published};
 use clockwise_core::{
@@ -140,7 +140,7 @@ pub(crate) struct Shared {
     own_address: OwnAddress,
     pub(crate) joining: Joining,
     pub(crate) scaling: Scaling,
-    pub(crate) upgrade: Upgrade,
+    pub(crate) upgrade: UpgradeBoard,
     /// `None` without a certificate.
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) clients: ClientCount,
@@ -211,7 +211,7 @@ impl Shared {
             link_claims: Default::default(),
             joining: Joining::default(),
             scaling: Scaling::default(),
-            upgrade: Upgrade::default(),
+            upgrade: UpgradeBoard::default(),
             log: Arc::new(LogQueue::default()),
             jobs: JobQueue::default(),
             workers: workers::Workers::default(),

@@ -1,64 +1,57 @@
-//! The last steps of an upgrade from a program that does not know hidden keys or typed values.
-//!
-//! Such a program would put hidden keys into other slots, ignore the users, and take typed values for damage. So a server announces
-//! [`ProtocolLevel::V8Ready`] or [`ProtocolLevel::V8`] only when that program refuses its folder, and the new data waits for all members to
-//! announce the level. The format is raised when no member runs that program any more: until then each server can be set back.
+//! Runs the [upgrade](clockwise_core::upgrade) of this server, and tells all threads what it allows.
 
 use super::{Control, MembershipView, Shared};
-use crate::folder::FormatVersion;
-use clockwise_core::gossip::{ClusterProtocol, ProtocolLevel};
+use crate::sync::Mutex;
+use clockwise_core::{
+    bug::Bug,
+    gossip::ProtocolLevel,
+    upgrade::{FormatVersion, Upgrade},
+};
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
 
-/// Whether this server and its cluster are ready for hidden keys and typed values.
-#[derive(Debug, Default)]
-pub(crate) struct Upgrade {
-    /// The number of the folder's format.
-    format: AtomicU8,
+/// The state of the upgrade, as all threads see it.
+#[derive(Debug)]
+pub(crate) struct UpgradeBoard {
+    state: Mutex<Upgrade>,
     /// The highest format that the control thread was asked for.
     requested: AtomicU8,
+    /// A copy from `state`, so that commands take no lock.
     allows_hidden_keys: AtomicBool,
 }
 
-impl Upgrade {
-    /// Sets the format that the folder has at the start. From format 2 on, members that have not been heard count as
-    /// upgraded, so that a restart while a member is down takes no database away.
+impl Default for UpgradeBoard {
+    fn default() -> UpgradeBoard {
+        let state = Mutex::new(Upgrade::new(FormatVersion::V1, Bug::None));
+        UpgradeBoard { state, requested: AtomicU8::new(0), allows_hidden_keys: AtomicBool::new(false) }
+    }
+}
+
+impl UpgradeBoard {
+    /// Sets the format that the folder has at the start.
     pub(crate) fn start(&self, format: FormatVersion) {
-        self.note_raised(format);
-        self.allows_hidden_keys.store(format >= FormatVersion::V2, Relaxed);
+        self.update(|state| *state = Upgrade::new(format, Bug::None));
     }
 
     /// Notes that a format is durable.
     pub(crate) fn note_raised(&self, format: FormatVersion) {
-        self.format.store(format as u8, Relaxed);
+        self.update(|state| state.note_raised(format));
     }
 
     /// The number of the folder's format.
     pub(crate) fn format(&self) -> u8 {
-        self.format.load(Relaxed)
+        self.state.lock().format() as u8
     }
 
     /// The level that this server announces.
     pub(crate) fn own_level(&self) -> ProtocolLevel {
-        match self.format() {
-            ..=1 => ProtocolLevel::V5,
-            2 => ProtocolLevel::V8Ready,
-            _ => ProtocolLevel::CURRENT,
-        }
+        self.state.lock().own_level()
     }
 
-    /// Follows the levels of the members. `highest` is the highest one. Returns the format to which the folder is to be raised.
-    fn follow(&self, lowest: ClusterProtocol, highest: ProtocolLevel) -> Option<FormatVersion> {
-        // A member at V5 raises its format within a moment, so it does not end what has begun.
-        let needed =
-            if self.allows_hidden_keys.load(Relaxed) { ProtocolLevel::V5 } else { ProtocolLevel::V8Ready };
-        self.allows_hidden_keys.store(self.format() >= 2 && lowest.at_most >= needed, Relaxed);
-        let (next, ready, raised) = match self.format() {
-            ..=1 => (FormatVersion::V2, ProtocolLevel::V5, ProtocolLevel::V8Ready),
-            2 => (FormatVersion::V3, ProtocolLevel::V8Ready, ProtocolLevel::V8),
-            _ => return None,
-        };
-        // A member that has raised its format may have heard members that have been down since this server started.
-        (lowest.at_least >= ready || lowest.at_most >= ready && highest >= raised).then_some(next)
+    fn update<T>(&self, change: impl FnOnce(&mut Upgrade) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = change(&mut state);
+        self.allows_hidden_keys.store(state.allows_hidden_keys(), Relaxed);
+        result
     }
 }
 
@@ -66,7 +59,7 @@ impl Shared {
     /// Takes the next step of the upgrade if the levels of the members allow it.
     pub(super) fn follow_upgrade(&self, view: &MembershipView) {
         let upgrade = &self.upgrade;
-        if let Some(next) = upgrade.follow(view.protocol(), view.highest_level())
+        if let Some(next) = upgrade.update(|state| state.follow(view.protocol(), view.highest_level()))
             && upgrade.requested.load(Relaxed) < next as u8
             && self.control.send(Control::RaiseFormat(next))
         {
@@ -95,59 +88,5 @@ impl Shared {
              servers run this version"
                 .to_owned()
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{ProtocolLevel::*, *};
-
-    fn started(format: FormatVersion) -> Upgrade {
-        let upgrade = Upgrade::default();
-        upgrade.start(format);
-        upgrade
-    }
-
-    fn unheard(at_most: ProtocolLevel) -> ClusterProtocol {
-        ClusterProtocol { at_least: V1, at_most }
-    }
-
-    #[test]
-    fn an_old_folder_is_raised_after_the_last_upgrade_and_hidden_keys_wait_for_all_folders() {
-        let upgrade = started(FormatVersion::V1);
-        let step = |lowest, highest| {
-            (upgrade.follow(lowest, highest).is_some(), upgrade.allows_hidden_keys.load(Relaxed))
-        };
-        assert_eq!(step(ClusterProtocol::exactly(V2), V8Ready), (false, false));
-        assert_eq!(step(unheard(V5), V5), (false, false));
-        assert_eq!(step(unheard(V5), V8Ready), (true, false));
-        assert_eq!(step(ClusterProtocol::exactly(V5), V5), (true, false));
-        assert_eq!(upgrade.own_level(), V5);
-        upgrade.note_raised(FormatVersion::V2);
-        assert_eq!(upgrade.own_level(), V8Ready);
-        assert_eq!(step(ClusterProtocol::exactly(V5), V8Ready), (false, false));
-        assert_eq!(step(ClusterProtocol::exactly(V8Ready), V8Ready), (true, true));
-    }
-
-    #[test]
-    fn format_3_waits_until_every_member_has_been_seen_with_a_program_that_reads_it() {
-        let upgrade = started(FormatVersion::V2);
-        assert_eq!(upgrade.follow(ClusterProtocol::exactly(V5), V8), None);
-        assert_eq!(upgrade.follow(unheard(V8Ready), V8Ready), None);
-        assert_eq!(upgrade.follow(unheard(V8Ready), V8), Some(FormatVersion::V3));
-        assert_eq!(upgrade.follow(ClusterProtocol::exactly(V8Ready), V8Ready), Some(FormatVersion::V3));
-        upgrade.note_raised(FormatVersion::V3);
-        assert_eq!((upgrade.own_level(), upgrade.follow(ClusterProtocol::exactly(V8), V8)), (V8, None));
-    }
-
-    #[test]
-    fn only_an_old_program_takes_hidden_keys_away() {
-        let upgrade = started(FormatVersion::V2);
-        for (lowest, allowed) in
-            [(unheard(V8Ready), true), (unheard(V5), true), (unheard(V2), false), (unheard(V8Ready), true)]
-        {
-            assert_eq!(upgrade.follow(lowest, V8Ready), None);
-            assert_eq!(upgrade.allows_hidden_keys.load(Relaxed), allowed, "{lowest:?}");
-        }
     }
 }

@@ -47,6 +47,8 @@ pub struct Workload {
     pub strict: bool,
     /// What goes wrong in the cluster.
     pub health: Health,
+    /// Whether the run begins with servers that refuse collections.
+    pub is_upgrade: bool,
     /// How often clients take a lock, count on a hot key, count on many keys, issue a token, watch a key, send a
     /// pipeline and use a mixed key.
     pub weights: [u32; WORKS],
@@ -227,16 +229,17 @@ impl Users for Applications {
         }
         let (number, count, again) = (attempt.call, attempt.count, attempt.again.take());
         let call = &mut self.calls[number as usize];
+        let form = Form::of(call.key, self.keys.all[call.key].used_as);
         let (reply, by_stand_in) = match answer {
-            Some(ClientAnswer::Outcome { outcome, wall_ms }) => protocol::reply(
-                &call.command,
-                Form::of(call.key, self.keys.all[call.key].used_as),
-                &outcome,
-                wall_ms,
-            )?,
+            Some(ClientAnswer::Outcome { outcome, wall_ms }) => {
+                protocol::reply(&call.command, form, &outcome, wall_ms)?
+            }
             Some(ClientAnswer::Refused) => (Reply::Rejected, false),
             _ => (Reply::Missing, false),
         };
+        // A repeat whose answer is not known any more: during an upgrade, that answer may have been a refusal.
+        let may_be_refused = self.workload.is_upgrade && count > 1 && form != Form::String;
+        let reply = if may_be_refused && reply == Reply::Done { Reply::Unknown } else { reply };
         // After a try that may have been applied, a rejection does not prove that the call had no effect.
         if count == 1 || reply != Reply::Rejected {
             (call.reply, call.by_stand_in) = (reply, by_stand_in);

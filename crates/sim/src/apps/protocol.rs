@@ -12,7 +12,7 @@ use clockwise_core::{
     request::{Basis, Op, Outcome, Receipt},
     version::{RetryToken, Version},
 };
-use clockwise_wire::resp::Reply::{Bulk, Integer, Null};
+use clockwise_wire::resp::Reply::{Bulk, Error, Integer, Null};
 
 /// A time to live that is longer than any run, in milliseconds.
 const LONG_MS: i64 = 24 * 3_600_000;
@@ -89,12 +89,19 @@ pub fn reply(
         (Command::Get | Command::Set | Command::Del, _) => None,
         // A repeated read-modify-write whose answer is not known any more.
         (_, Outcome::Written(_)) => Some((Reply::Done, false)),
+        (_, Outcome::Changed(changed)) if awaits_upgrade(&changed.reply) => Some((Reply::Rejected, false)),
         (_, Outcome::Changed(changed)) => ChangeResult::decode(&changed.reply)
             .and_then(|result| reply_of(command, form.as_for_string(command, result)?))
             .map(|reply| (reply, false)),
         _ => None,
     };
     fitting.ok_or_else(|| format!("{command:?} ends with {outcome:?}"))
+}
+
+/// Whether the proposer has refused to write a collection, because not all members are upgraded.
+fn awaits_upgrade(reply: &Bytes) -> bool {
+    let Some(ChangeResult::Reply(Error(text))) = ChangeResult::decode(reply) else { return false };
+    text.starts_with(b"TRYAGAIN the upgrade") || text.ends_with(b"upgrade it first")
 }
 
 fn reply_of(command: &Command, result: ChangeResult) -> Option<Reply> {

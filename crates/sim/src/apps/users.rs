@@ -5,6 +5,7 @@ use crate::{
     client::ClientAnswer,
     clock::WALL_BASE_MS,
     event::{Event, Queue},
+    server::SimServer,
 };
 use clockwise_core::{request::Request, slot::Slot};
 
@@ -59,6 +60,14 @@ pub trait Users {
 
     /// How many read-modify-writes were sent again.
     fn repeats(&self) -> u64;
+
+    /// A server's timer fires, before the healing. For work that the server starts by itself.
+    fn on_tick(&mut self, _index: usize, _server: &mut SimServer, _queue: &mut Queue) {}
+
+    /// How many values were evicted.
+    fn evicted(&self) -> u64 {
+        0
+    }
 
     /// Checks what the clients saw. `note` gets a line for each call.
     fn judge(self: Box<Self>, note: &mut dyn FnMut(&dyn Fn() -> String)) -> Vec<Violation>;

@@ -38,7 +38,12 @@ pub fn plan(base: RunPlan) -> RunPlan {
         _ => (0, OPERATIONS),
     };
     RunPlan {
-        apps: Some(Workload { strict: profile == Profile::AppsStrict, health, weights: works(&mut rng) }),
+        apps: Some(Workload {
+            strict: profile == Profile::AppsStrict,
+            health,
+            is_upgrade: base.upgrade_from.is_some(),
+            weights: works(&mut rng),
+        }),
         shards: (0..servers).map(|_| rng.u16(1..=2)).collect(),
         replicas: 3,
         style: Style {

@@ -148,6 +148,8 @@ impl Profile {
             Profile::BatchesLayout => LAYOUT_AND_LOST_DISK,
             Profile::AppsHealthy | Profile::BatchesHealthy => &[],
             Profile::AppsRestarts => &[(FaultKind::Orderly, 1)],
+            Profile::Upgrade | Profile::AppsUpgrade => &APPS[..APPS.len() - OF_MORE_SERVERS],
+            Profile::Eviction => APPS,
             Profile::Long => LONG,
             Profile::Storm | Profile::BatchesStorm => STORM,
             Profile::Rot => ROT,

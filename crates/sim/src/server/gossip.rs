@@ -1,9 +1,9 @@
 //! A server's gossip and its timekeeper. As in production, the first shard runs both, and all shards learn their
 //! verdicts.
 
-use crate::server::Process;
+use crate::server::{Process, SimServer};
 use clockwise_core::{
-    gossip::{Gossip, GossipConfig, Membership},
+    gossip::{ClusterProtocol, Gossip, GossipConfig, Membership, ProtocolLevel},
     hlc::Now,
     ids::MemberNumber,
     layout_log::LayoutRecord,
@@ -22,6 +22,18 @@ pub fn new_gossip(me: MemberNumber, starts: u32, record: &LayoutRecord, now: Now
         seed: (at_us << 20) ^ (u64::from(me.0) << 10) ^ u64::from(starts),
     };
     Gossip::new(config, &Membership::of(record), now.mono_ms)
+}
+
+impl SimServer {
+    /// Announces the server's own level, and tells its shards that of the members. Older releases choose proposers without a map.
+    pub(crate) fn speak(&mut self, own: ProtocolLevel, members: ClusterProtocol) {
+        let Some(process) = &mut self.process else { return };
+        process.gossip.set_protocol(own);
+        for unit in &mut process.units {
+            unit.shard.set_protocol(members);
+            unit.shard.set_routing_map(self.map.clone().filter(|_| members.at_most >= ProtocolLevel::V5));
+        }
+    }
 }
 
 impl Process {

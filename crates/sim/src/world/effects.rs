@@ -113,6 +113,9 @@ impl World {
             self.broken = Some("a frame does not come out as it went in".to_owned());
             return;
         };
+        if let Some(upgrade) = &mut self.upgrade {
+            upgrade.on_message(from, to, &message.body);
+        }
         let shard = self.servers[to].shard_of(message.slot);
         let from = self.servers[from].number;
         self.drive(to, shard, ShardInput::Message(from, message));

@@ -93,7 +93,7 @@ impl World {
                 layout_log.reported_ready(member, epoch);
                 units.iter_mut().for_each(|unit| unit.shard.on_report(member, epoch));
             }
-            for unit in units {
+            for unit in units.iter_mut().filter(|_| self.upgrade.is_none()) {
                 unit.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::CURRENT));
             }
         }

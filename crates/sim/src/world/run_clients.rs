@@ -28,6 +28,8 @@ const LONG_MS: u64 = 24 * 3_600_000;
 
 /// After how many operations clients change to new keys.
 const PHASE_OPERATIONS: u64 = 2_000;
+/// How many operations meet the data of the old program after an upgrade.
+const AFTER_UPGRADE_OPERATIONS: u64 = 150;
 
 impl World {
     /// Begins a new phase: from now on, clients use new keys.
@@ -312,6 +314,9 @@ impl World {
 
     /// Ends the faults if the run has had enough of them, and enough operations.
     pub fn heal_when_due(&mut self) {
+        if self.upgrade.as_ref().is_some_and(|upgrade| !upgrade.has_ended()) {
+            self.plan.operations = self.plan.operations.max(self.stats.operations + AFTER_UPGRADE_OPERATIONS);
+        }
         let done = self.stats.operations >= self.plan.operations && self.stats.faults >= self.plan.faults;
         if done && !self.healing {
             self.heal();

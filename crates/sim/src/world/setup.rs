@@ -4,6 +4,7 @@ use crate::{
     apps::{self, Applications, Users},
     batches::{self, BatchClients},
     clock::Clock,
+    eviction::Cache,
     history::append,
     profile::{Maps, RunPlan},
     random::stream,
@@ -11,6 +12,7 @@ use crate::{
     world::layout_log::WEIGHT,
 };
 use clockwise_core::{
+    eviction::Eviction,
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Addresses, Layout, LayoutSpec, MapRow, Member, RoutingMap},
     layout_log::LayoutRecord,
@@ -51,6 +53,9 @@ pub fn first_layout(servers: usize, dcs: usize, replicas: u8, rng: &mut Rng) -> 
 /// The clients of a plan for applications or for batches.
 pub fn users(plan: &RunPlan) -> Option<Box<dyn Users>> {
     let (seed, clients, servers) = (plan.seed, plan.clients, plan.shards.len());
+    if plan.eviction != Eviction::None {
+        return Some(Box::new(Cache::new(plan)));
+    }
     if let Some(work) = plan.batches.clone() {
         return Some(Box::new(BatchClients::new(
             work,
@@ -78,6 +83,7 @@ pub fn new_server(plan: &RunPlan, index: usize, record: &LayoutRecord, rng: &mut
         apply: match (&plan.apps, &plan.batches) {
             (Some(_), _) => apps::apply,
             (_, Some(_)) => batches::apply,
+            _ if plan.eviction != Eviction::None => apps::apply,
             _ => append,
         },
         map: match plan.maps {

@@ -77,7 +77,7 @@ fn a_start_finds_an_intent_behind_deleted_ones_despite_a_disk_error() {
             cluster.servers[at as usize - 1].store.failing_pages = failing_pages;
             cluster.restart(at);
             // Without batches there is no sweep that could take the error.
-            cluster.servers[at as usize - 1].shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V7));
+            cluster.servers[at as usize - 1].shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::V5));
         }
         assert_eq!(reports(&mut cluster, ms, owners), [1, 0, 0]);
         assert_eq!(RenameKey::Intent.id(&cluster.renames[0].1), Some(200));

@@ -1,5 +1,7 @@
 //! The setting `eviction`, and its names in Redis' `maxmemory-policy`.
 
+use alloc::{format, string::String};
+
 /// Which keys a server deletes when its disk space is short.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Eviction {
@@ -33,7 +35,7 @@ impl Eviction {
     }
 
     /// The policy of Redis that chooses keys in the same way.
-    pub(crate) fn redis_text(self) -> &'static str {
+    pub fn redis_text(self) -> &'static str {
         match self {
             Eviction::None => "noeviction",
             Eviction::Volatile => "volatile-ttl",
@@ -42,7 +44,7 @@ impl Eviction {
     }
 
     /// Reads both kinds of names.
-    pub(super) fn parse(text: &str) -> Result<Eviction, String> {
+    pub fn parse(text: &str) -> Result<Eviction, String> {
         let lower = text.trim().to_ascii_lowercase();
         let policies = [Eviction::None, Eviction::Volatile, Eviction::All];
         policies.into_iter().find(|it| lower == it.text() || lower == it.redis_text()).ok_or_else(|| {

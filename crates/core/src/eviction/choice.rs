@@ -2,15 +2,20 @@
 //!
 //! Pages are never chosen. They count as bytes of their root, and the sweep deletes them once the root is gone.
 
-use crate::{settings::Eviction, shared::eviction::Blocked};
-use clockwise_core::{
+use super::{Blocked, Eviction};
+use crate::{
+    bug::Bug,
+    config::Rmw,
     hlc::Hlc,
     key::StoredKey,
+    limits::DEFAULT_TIMEOUT_MS,
     pages::{PageId, generation_of},
+    request::{Basis, Level, Op, Request},
     slot::Slot,
     version::Record,
 };
-use std::collections::BTreeMap;
+use alloc::{collections::BTreeMap, vec::Vec};
+use bytes::Bytes;
 
 /// A turn frees this part of its cell. A larger part wastes space, and a smaller one needs more merges for the same writes.
 const FREED_PART: u64 = 8;
@@ -28,20 +33,38 @@ const SLOT_BYTES: usize = 2;
 const STEPS: usize = 4_096;
 
 /// Lower ranks are evicted first: by expiry, then by the time of the last write.
-pub(super) type Rank = (u64, Hlc);
+pub type Rank = (u64, Hlc);
 
 /// The policy, and the moment at which a turn has begun. Records that are written later stay.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Order {
-    pub(super) eviction: Eviction,
-    pub(super) began_ms: u64,
+pub struct Order {
+    /// The policy.
+    pub eviction: Eviction,
+    /// When the turn began, by the wall clock.
+    pub began_ms: u64,
     /// When the page of the record was read.
-    pub(super) now_ms: u64,
+    pub now_ms: u64,
+    /// The injected bug.
+    pub bug: Bug,
 }
 
 impl Order {
+    /// The request that evicts a record, if its rank is at most `cutoff`. It deletes no version that the record has not seen.
+    pub fn delete(self, key: Bytes, record: &Record, cutoff: Rank, rmw: Rmw) -> Option<Request> {
+        if self.rank(&key, record)? > cutoff {
+            return None;
+        }
+        let (basis, level) = match rmw {
+            _ if self.bug.is(Bug::EvictionUnchecked) => (Basis::Plain, Level::MAJORITY),
+            // Decided among the changes of the key, so that no change builds on the value after a reader has missed it.
+            Rmw::Linearizable => (Basis::Checked(record.token()), Level::MAJORITY),
+            Rmw::Available => (Basis::Causal(record.token()), Level::DEFAULT),
+        };
+        Some(Request { key, op: Op::Delete { basis }, level, timeout_ms: 2 * DEFAULT_TIMEOUT_MS })
+    }
+
     /// `None`: the key must not be evicted.
-    pub(super) fn rank(self, key: &[u8], record: &Record) -> Option<Rank> {
+    pub fn rank(self, key: &[u8], record: &Record) -> Option<Rank> {
         if StoredKey::parse(key) == StoredKey::Internal || record.versions.is_empty() || self.is_new(record) {
             return None;
         }
@@ -63,7 +86,7 @@ impl Order {
 
 /// What the tables of a cell consist of, in bytes before compression. The rest of `stored` is replaced records.
 #[derive(Debug)]
-pub(super) struct Census {
+pub struct Census {
     order: Order,
     stored: u64,
     /// Records that must stay, and slots that could not be read.
@@ -92,15 +115,16 @@ struct PagedValue {
 
 /// What a turn does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Choice {
+pub struct Choice {
     /// The highest rank that is evicted. `None`: replaced records free enough.
-    pub(super) cutoff: Option<Rank>,
+    pub cutoff: Option<Rank>,
     /// A merge is worthwhile if the deleted values have at least this many bytes.
-    pub(super) least_deleted_bytes: u64,
+    pub least_deleted_bytes: u64,
 }
 
 impl Census {
-    pub(super) fn new(order: Order, stored: u64) -> Census {
+    /// Begins to count a cell whose tables have `stored` bytes.
+    pub fn new(order: Order, stored: u64) -> Census {
         Census {
             order,
             stored,
@@ -117,12 +141,12 @@ impl Census {
 
     /// Spares a collection that is larger than what a turn frees, unless its rank is at most the one that eviction has `reached`
     /// in other cells. Else its size alone would evict the rest of its cell and then itself, while other cells have older keys.
-    pub(super) fn sparing(self, reached: Option<Rank>) -> Census {
+    pub fn sparing(self, reached: Option<Rank>) -> Census {
         Census { reached, ..self }
     }
 
     /// Counts the large collections of a slot that has been read to its end.
-    pub(super) fn end_slot(&mut self, slot: Slot) {
+    pub fn end_slot(&mut self, slot: Slot) {
         for PagedValue { has_root, rank, bytes } in self.paged.remove(&slot).unwrap_or_default().into_values()
         {
             let is_spared = bytes > self.stored / FREED_PART
@@ -153,11 +177,13 @@ impl Census {
         true
     }
 
-    pub(super) fn add_unread(&mut self, bytes: u64) {
+    /// Counts hints, and slots that this server cannot read.
+    pub fn add_unread(&mut self, bytes: u64) {
         self.fixed += bytes;
     }
 
-    pub(super) fn add(&mut self, key: &[u8], record: &Record, record_bytes: usize, now_ms: u64) {
+    /// Counts a record that was read at `now_ms`.
+    pub fn add(&mut self, key: &[u8], record: &Record, record_bytes: usize, now_ms: u64) {
         self.order.now_ms = now_ms;
         let bytes = (SLOT_BYTES + key.len() + record_bytes) as u64;
         if self.add_paged(key, record, bytes) {
@@ -192,7 +218,7 @@ impl Census {
     }
 
     /// `table_bytes`: the size of the cell's files. `free_bytes`: the free space of the disk, which the merged table must fit into.
-    pub(super) fn choose(mut self, table_bytes: u64, free_bytes: u64) -> Result<Choice, Blocked> {
+    pub fn choose(mut self, table_bytes: u64, free_bytes: u64) -> Result<Choice, Blocked> {
         let fitting =
             u128::from(self.stored) * u128::from(free_bytes / 4 * 3) / u128::from(table_bytes.max(1));
         let fitting = u64::try_from(fitting).unwrap_or(u64::MAX);
@@ -206,7 +232,9 @@ impl Census {
         }
         let freed = self.stored.saturating_sub(self.spared) / FREED_PART;
         let (present, kept) = (staying + self.candidates, fitting.min(self.stored - freed));
-        let evicted = present.saturating_sub(kept).min(self.candidates);
+        let surplus =
+            if self.order.bug.is(Bug::EvictionFreesTwice) { freed } else { present.saturating_sub(kept) };
+        let evicted = surplus.min(self.candidates);
         let (gain, least_gain) =
             (self.stored.saturating_sub(present - evicted), self.stored / LEAST_GAIN_PART);
         if gain <= least_gain {

@@ -1,8 +1,7 @@
 //! Tests of the order of keys, and of how much a turn deletes.
 
 use super::*;
-use bytes::Bytes;
-use clockwise_core::{
+use crate::{
     ids::{Actor, Dot, MemberNumber},
     key::{Database, POLICY, stored},
     version::{DotSet, Kind, Value, Version},
@@ -13,7 +12,7 @@ const NOW_MS: u64 = 1_000_000_000;
 const RECORD_BYTES: usize = 97;
 
 fn order(eviction: Eviction) -> Order {
-    Order { eviction, began_ms: NOW_MS, now_ms: NOW_MS + 10 }
+    Order { eviction, began_ms: NOW_MS, now_ms: NOW_MS + 10, bug: Bug::None }
 }
 
 /// A record with a version for each expiry.
@@ -119,7 +118,7 @@ fn with_pages(keys: u64, root_ms: Option<u64>, reached_ms: Option<u64>) -> Censu
     }
     if let Some(ms) = root_ms {
         let mut root = record(ms, &[None]);
-        let bytes = [&[clockwise_core::pages::ROOT_BIT | 4][..], &7u64.to_le_bytes()].concat();
+        let bytes = [&[crate::pages::ROOT_BIT | 4][..], &7u64.to_le_bytes()].concat();
         (root.versions[0].value, root.versions[0].typed) = (Value::Bytes(bytes.into()), true);
         census.add(b"q", &root, RECORD_BYTES, NOW_MS);
     }

@@ -1,0 +1,143 @@
+//! The last steps of an upgrade from a program that does not know hidden keys or typed values.
+//!
+//! Such a program would put hidden keys into other slots, ignore the users, and take typed values for damage. So a server announces
+//! [`ProtocolLevel::V8Ready`] or [`ProtocolLevel::V8`] only when that program refuses its folder, and the new data waits for all members to
+//! announce the level. The format is raised when no member runs that program any more: until then each server can be set back.
+
+use crate::{
+    bug::Bug,
+    gossip::{ClusterProtocol, Gossip, ProtocolLevel},
+};
+
+/// The version of a data folder or a backup.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum FormatVersion {
+    /// All releases read it.
+    V1 = 1,
+    /// May hold hidden keys and a policy, which programs that know only version 1 would misplace and ignore.
+    V2 = 2,
+    /// May hold typed values, which older programs would take for damage.
+    V3 = 3,
+}
+
+impl FormatVersion {
+    /// The version of a new folder.
+    pub const NEWEST: FormatVersion = FormatVersion::V3;
+}
+
+/// The lowest level among the members, this server included, and the highest level that a member is known to have.
+pub fn member_levels(gossip: &Gossip) -> (ClusterProtocol, ProtocolLevel) {
+    let levels = || gossip.reports().map(|(member, _)| Some(gossip.contents(member)?.protocol()));
+    let lowest = |unheard| levels().map(|it| it.unwrap_or(unheard)).min().unwrap_or(ProtocolLevel::CURRENT);
+    (
+        ClusterProtocol { at_least: lowest(ProtocolLevel::V1), at_most: lowest(ProtocolLevel::CURRENT) },
+        levels().flatten().max().unwrap_or(ProtocolLevel::V1),
+    )
+}
+
+/// Whether a server and its cluster are ready for hidden keys and typed values.
+#[derive(Debug)]
+pub struct Upgrade {
+    format: FormatVersion,
+    allows_hidden_keys: bool,
+    bug: Bug,
+}
+
+impl Upgrade {
+    /// Begins with the format that the folder has at the start. From format 2 on, members that have not been heard count as
+    /// upgraded, so that a restart while a member is down takes no database away.
+    pub fn new(format: FormatVersion, bug: Bug) -> Upgrade {
+        Upgrade { format, allows_hidden_keys: format >= FormatVersion::V2, bug }
+    }
+
+    /// Notes that a format is durable.
+    pub fn note_raised(&mut self, format: FormatVersion) {
+        self.format = format;
+    }
+
+    /// The format of the folder.
+    pub fn format(&self) -> FormatVersion {
+        self.format
+    }
+
+    /// Whether other databases than 0, and the policy, may be used.
+    pub fn allows_hidden_keys(&self) -> bool {
+        self.allows_hidden_keys
+    }
+
+    /// The level that this server announces.
+    pub fn own_level(&self) -> ProtocolLevel {
+        match self.format {
+            FormatVersion::V1 => ProtocolLevel::V5,
+            FormatVersion::V2 => ProtocolLevel::V8Ready,
+            FormatVersion::V3 => ProtocolLevel::CURRENT,
+        }
+    }
+
+    /// Follows the [`member_levels`]. Returns the format to which the folder is to be raised.
+    pub fn follow(&mut self, lowest: ClusterProtocol, highest: ProtocolLevel) -> Option<FormatVersion> {
+        // A member at V5 raises its format within a moment, so it does not end what has begun.
+        let needed = if self.allows_hidden_keys { ProtocolLevel::V5 } else { ProtocolLevel::V8Ready };
+        self.allows_hidden_keys = self.format >= FormatVersion::V2 && lowest.at_most >= needed;
+        let (next, ready, raised) = match self.format {
+            FormatVersion::V1 => (FormatVersion::V2, ProtocolLevel::V5, ProtocolLevel::V8Ready),
+            FormatVersion::V2 => (FormatVersion::V3, ProtocolLevel::V8Ready, ProtocolLevel::V8),
+            FormatVersion::V3 => return None,
+        };
+        // A member that has raised its format may have heard members that have been down since this server started.
+        let has_witness = highest >= raised || self.bug.is(Bug::FormatRaisedEarly);
+        (lowest.at_least >= ready || lowest.at_most >= ready && has_witness).then_some(next)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ProtocolLevel::*, *};
+
+    fn started(format: FormatVersion) -> Upgrade {
+        Upgrade::new(format, Bug::None)
+    }
+
+    fn unheard(at_most: ProtocolLevel) -> ClusterProtocol {
+        ClusterProtocol { at_least: V1, at_most }
+    }
+
+    #[test]
+    fn an_old_folder_is_raised_after_the_last_upgrade_and_hidden_keys_wait_for_all_folders() {
+        let mut upgrade = started(FormatVersion::V1);
+        let step = |upgrade: &mut Upgrade, lowest, highest| {
+            (upgrade.follow(lowest, highest).is_some(), upgrade.allows_hidden_keys)
+        };
+        assert_eq!(step(&mut upgrade, ClusterProtocol::exactly(V2), V8Ready), (false, false));
+        assert_eq!(step(&mut upgrade, unheard(V5), V5), (false, false));
+        assert_eq!(step(&mut upgrade, unheard(V5), V8Ready), (true, false));
+        assert_eq!(step(&mut upgrade, ClusterProtocol::exactly(V5), V5), (true, false));
+        assert_eq!(upgrade.own_level(), V5);
+        upgrade.note_raised(FormatVersion::V2);
+        assert_eq!(upgrade.own_level(), V8Ready);
+        assert_eq!(step(&mut upgrade, ClusterProtocol::exactly(V5), V8Ready), (false, false));
+        assert_eq!(step(&mut upgrade, ClusterProtocol::exactly(V8Ready), V8Ready), (true, true));
+    }
+
+    #[test]
+    fn format_3_waits_until_every_member_has_been_seen_with_a_program_that_reads_it() {
+        let mut upgrade = started(FormatVersion::V2);
+        assert_eq!(upgrade.follow(ClusterProtocol::exactly(V5), V8), None);
+        assert_eq!(upgrade.follow(unheard(V8Ready), V8Ready), None);
+        assert_eq!(upgrade.follow(unheard(V8Ready), V8), Some(FormatVersion::V3));
+        assert_eq!(upgrade.follow(ClusterProtocol::exactly(V8Ready), V8Ready), Some(FormatVersion::V3));
+        upgrade.note_raised(FormatVersion::V3);
+        assert_eq!((upgrade.own_level(), upgrade.follow(ClusterProtocol::exactly(V8), V8)), (V8, None));
+    }
+
+    #[test]
+    fn only_an_old_program_takes_hidden_keys_away() {
+        let mut upgrade = started(FormatVersion::V2);
+        for (lowest, allowed) in
+            [(unheard(V8Ready), true), (unheard(V5), true), (unheard(V2), false), (unheard(V8Ready), true)]
+        {
+            assert_eq!(upgrade.follow(lowest, V8Ready), None);
+            assert_eq!(upgrade.allows_hidden_keys, allowed, "{lowest:?}");
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! Which messages the released programs can decode, as `docs/formats/peer.md` lists them. The senders do not use this table, so that it
+//! can check them.
+
+use clockwise_core::{
+    gossip::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready},
+    message::Body,
+    request::Op,
+    version::{Payload, Write},
+};
+
+/// The lowest level at which a server understands a message.
+pub fn level_of(body: &Body) -> ProtocolLevel {
+    match body {
+        Body::Write { write, .. } | Body::Hint { write, .. } => level_of_write(write),
+        Body::Deliver { writes, .. } => writes.iter().map(level_of_write).max().unwrap_or(V1),
+        Body::Accept { write, current: true, .. } => level_of_write(write).max(V5),
+        Body::Accept { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => {
+            level_of_write(write).max(V2)
+        }
+        Body::Forward { request, .. } if matches!(request.op, Op::Await { .. }) => V8,
+        Body::Forward { request, .. } if request.op.is_decided() => V2,
+        // The form with the digest of the old record.
+        Body::Overwrite { over, .. } if over.first() == Some(&0) => V8Ready,
+        Body::WriteAck { .. }
+        | Body::Read { .. }
+        | Body::ReadAck { .. }
+        | Body::Repair { .. }
+        | Body::RepairAck { .. }
+        | Body::Forward { .. }
+        | Body::ForwardAck { .. }
+        | Body::Probe { .. }
+        | Body::ProbeAck { .. }
+        | Body::DeliverAck { .. }
+        | Body::Behind
+        | Body::StaleEpoch { .. }
+        | Body::NeedLayout { .. }
+        | Body::Count { .. }
+        | Body::CountAck { .. }
+        | Body::Exchange(_)
+        | Body::Rounds(_)
+        | Body::Ping { .. }
+        | Body::Pong { .. }
+        | Body::Gossip(_) => V1,
+        Body::Overwrite { .. }
+        | Body::List { .. }
+        | Body::ListAck { .. }
+        | Body::Prepare { .. }
+        | Body::Vote { .. }
+        | Body::LayoutLog(_)
+        | Body::Script(_) => V2,
+        Body::DiskFull | Body::DiskExhausted | Body::Stopping | Body::Drained | Body::Policy(_) => V5,
+        Body::Attached { .. }
+        | Body::AttachedAck { .. }
+        | Body::Decided { .. }
+        | Body::NotHeld { .. }
+        | Body::DatabasesAck { .. }
+        | Body::ListDatabase { .. } => V8Ready,
+        Body::Wake { .. } | Body::Batch { .. } | Body::BatchAck { .. } | Body::PubSub(_) => V8,
+    }
+}
+
+fn level_of_write(write: &Write) -> ProtocolLevel {
+    match (&write.payload, &write.retries) {
+        (Payload::Value { typed: true, .. }, _) => V8,
+        (_, Some(retries)) if retries.by_use => V5,
+        (_, Some(_)) => V2,
+        (_, None) => V1,
+    }
+}
