@@ -174,6 +174,8 @@ pub enum Bug {
     AdoptionNotNoticed,
     /// A request is rejected if the first owner that gets it has no quorum.
     OnlyFirstOwnerAsked,
+    /// A read or a list counts stand-ins although the client's server reaches enough owners.
+    StandInsCountBesideOwners,
     /// A tombstone is collected although a proposal for its key is pending.
     CollectedUnderProposal,
     /// The first read-modify-write after GC ranks below the tombstone that some owners still have.
@@ -379,7 +381,7 @@ impl Bug {
     ];
 
     /// Bugs that break the guarantees of the default level. `core/tests/coordinator/defaults` catches each step by step.
-    pub const OF_DEFAULTS: [Bug; 14] = [
+    pub const OF_DEFAULTS: [Bug; 15] = [
         Bug::TimesShared,
         Bug::LateChangesAnswered,
         Bug::ForwardsOvertake,
@@ -391,6 +393,7 @@ impl Bug {
         Bug::RefusalLeavesDoubt,
         Bug::AdoptionNotNoticed,
         Bug::OnlyFirstOwnerAsked,
+        Bug::StandInsCountBesideOwners,
         Bug::CollectedUnderProposal,
         Bug::CollectedMarkForgotten,
         Bug::MasterDoesNotPropose,

@@ -30,7 +30,7 @@ pub fn profile_against(bug: Bug) -> Profile {
         Bug::TornTailAccepted => Profile::Crash,
         Bug::ExchangeIgnoresTombstones => Profile::Deletes,
         Bug::SumsNotKept => Profile::Network,
-        Bug::StandInsCountAtStrictLevels => Profile::StandIn,
+        Bug::StandInsCountAtStrictLevels | Bug::StandInsCountBesideOwners => Profile::StandIn,
         Bug::HintDroppedWhenSent => Profile::Storm,
         Bug::HintLeavesNoLines => Profile::StandIn,
         Bug::StandInForgetsUsed => Profile::StandIn,

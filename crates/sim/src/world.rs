@@ -9,6 +9,7 @@ mod final_checks;
 mod joining;
 mod layout_log;
 mod links;
+mod reach;
 mod retry;
 mod run_clients;
 mod setup;
@@ -110,6 +111,7 @@ pub struct World {
     pub unfinished_renames: Vec<(usize, bytes::Bytes)>,
     /// The verdicts of gossip.
     pub verdicts: Vec<LoggedVerdict>,
+    reach: reach::ReachCheck,
     /// Why the run cannot go on.
     pub broken: Option<String>,
 }
@@ -147,6 +149,7 @@ impl World {
             wakes: Vec::new(),
             unfinished_renames: Vec::new(),
             verdicts: Vec::new(),
+            reach: Default::default(),
             broken: None,
             servers,
             plan,

@@ -28,7 +28,7 @@ fn catch_by_seed(bug: Bug) {
 }
 
 /// How many bugs the seeds catch. Each has a test below.
-const BY_SEEDS: usize = 31;
+const BY_SEEDS: usize = 32;
 
 /// The effort to catch each bug: operations and virtual milliseconds.
 static CAUGHT: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
@@ -118,6 +118,12 @@ fn sums_not_kept() {
 #[ignore = "long: runs seeds until one finds the bug"]
 fn stand_ins_count_at_strict_levels() {
     catch_by_seed(Bug::StandInsCountAtStrictLevels);
+}
+
+#[test]
+#[ignore = "long: runs seeds until one finds the bug"]
+fn stand_ins_count_beside_owners() {
+    catch_by_seed(Bug::StandInsCountBesideOwners);
 }
 
 #[test]

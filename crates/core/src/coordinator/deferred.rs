@@ -83,6 +83,11 @@ impl DeferredRequests {
         self.started_ms.is_none_or(|started_ms| now.mono_ms < started_ms + ms)
     }
 
+    /// Whether members that this process has not met yet may well be up.
+    pub(super) fn is_starting(&self, now: Now) -> bool {
+        self.is_younger(STARTING_MS, now)
+    }
+
     /// Whether writes wait only for the confirmation of this process by other members.
     pub(super) fn wants_confirmation(&self) -> bool {
         self.unconfirmed
@@ -164,7 +169,7 @@ impl DeferredRequests {
         let live = cx.live_owners(slot);
         // Stand-ins replace owners that are down, not owners that this process has not met yet.
         let unmet = |owner: &&MemberNumber| **owner != cx.config.me && !cx.liveness.was_met(**owner);
-        let starting = self.is_younger(STARTING_MS, cx.now) && owners.iter().any(|owner| unmet(&owner));
+        let starting = self.is_starting(cx.now) && owners.iter().any(|owner| unmet(&owner));
         // An owner without a link to this server may still propose for the key. That owner would miss this server's proposals, which it
         // needs to learn whether its own proposals took effect (rule R39).
         if starting && self.is_younger(STARTING_PROPOSER_MS, cx.now) && needs_proposer(request, slot, cx) {

@@ -11,7 +11,7 @@ use super::{
     paxos::{proposer, reaches_majority},
     read::take,
     remaining_ms,
-    stand_in::healthy_stand_ins,
+    stand_in::{healthy_stand_ins, reaches_owners},
 };
 use crate::{
     bug::Bug,
@@ -20,7 +20,7 @@ use crate::{
     limits::ANSWER_MS,
     message::{Body, OpId},
     replica::Context,
-    request::{Level, Need, Op, Outcome, Rejected, Request},
+    request::{Level, Need, Op, Outcome, Receipt, Rejected, Request},
     slot::Slot,
     task::Members,
 };
@@ -154,6 +154,13 @@ impl Coordinator {
         if !forward.to.contains(&from) {
             return;
         }
+        if let Outcome::Read(read) = &outcome
+            && counts_stand_ins(&read.receipt, operation.slot, operation.level, cx)
+            && forward.request.op == Op::Get
+            && reaches_owners(operation.slot, operation.level, cx)
+        {
+            return self.read_from_owners(op, read, cx);
+        }
         let Outcome::Rejected(reason) = outcome else { return self.finish(op, outcome, cx) };
         let again = match reason {
             _ if forward.to.len() > 1 => Again::Elsewhere,
@@ -216,6 +223,12 @@ impl Coordinator {
         }
         self.hand_back(op, member, Again::Elsewhere, cx);
     }
+}
+
+/// Whether a level was met only with stand-ins.
+fn counts_stand_ins(receipt: &Receipt, slot: Slot, level: Level, cx: &Context<'_>) -> bool {
+    let owners = receipt.acks.iter().filter(|ack| ack.owner).map(|ack| ack.member);
+    receipt.acks.iter().any(|ack| !ack.owner) && cx.tally(slot, level, owners) < cx.needed(slot, level.need)
 }
 
 /// The owner or stand-in that gets a read or plain write next.

@@ -7,7 +7,11 @@
 //!
 //! No state is kept between two pages.
 
-use super::{read::take, remaining_ms, stand_in::healthy_stand_ins};
+use super::{
+    read::take,
+    remaining_ms,
+    stand_in::{healthy_stand_ins, reaches_owners},
+};
 use crate::{
     ids::MemberNumber,
     key::Database,
@@ -74,20 +78,18 @@ impl ListOp {
         }
     }
 
-    /// The request to resend to a member. `None` if the member has answered or is slow.
+    /// The request to resend to a member. `None` if the member has answered.
     pub(super) fn request_for(&self, op: OpId, member: MemberNumber) -> Option<Body> {
-        self.outstanding.contains(&member).then(|| self.question(op))
+        self.waits_for(member).then(|| self.question(op))
     }
 
     pub(super) fn waits_for(&self, member: MemberNumber) -> bool {
         self.outstanding.contains(&member) || self.slow.contains(&member)
     }
 
-    /// Marks all members that have not answered as slow. Returns false if there are none.
-    pub(super) fn hedge(&mut self) -> bool {
-        let any = !self.outstanding.is_empty();
+    /// Marks all members that have not answered as slow.
+    pub(super) fn hedge(&mut self) {
         self.slow.append(&mut self.outstanding);
-        any
     }
 
     /// Forgets all answers, because the layout has changed.
@@ -108,13 +110,19 @@ impl ListOp {
     }
 
     /// Asks more servers if needed, or compares the lists if enough servers have answered.
-    pub(super) fn advance(&mut self, op: OpId, deadline_ms: u64, cx: &mut Context<'_>) -> ListStep {
+    pub(super) fn advance(
+        &mut self,
+        op: OpId,
+        deadline_ms: u64,
+        is_starting: bool,
+        cx: &mut Context<'_>,
+    ) -> ListStep {
         let ListRequest { from, ref ranges, wanted, level, database, .. } = self.request;
         let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
         if self.reading > 0 {
             return ListStep::Wait;
         }
-        match sources(self, level, cx) {
+        match sources(self, level, is_starting, cx) {
             Sources::Lacking(members) => {
                 self.outstanding.extend(members.iter().copied());
                 if members.contains(&cx.config.me) {
@@ -205,14 +213,14 @@ fn slots(request: &ListRequest, cx: &Context<'_>) -> Vec<Slot> {
     slots
 }
 
-/// Whether the answer of a member counts for a slot at this level.
-fn counts(member: MemberNumber, slot: Slot, level: Level, cx: &Context<'_>) -> bool {
+/// Whether the keys that a member lists in a slot may exist for a read at this level.
+fn is_source(member: MemberNumber, slot: Slot, level: Level, cx: &Context<'_>) -> bool {
     let stands_in = || !level.is_owners_only() && cx.layout_record.stand_ins(slot).contains(&member);
     cx.counted_owners(slot).contains(&member) || stands_in()
 }
 
 /// Checks, slot by slot, whether enough servers have answered. Stops where the shortest list ends.
-fn sources(list: &ListOp, level: Level, cx: &Context<'_>) -> Sources {
+fn sources(list: &ListOp, level: Level, is_starting: bool, cx: &Context<'_>) -> Sources {
     let upto = list.lists.iter().filter_map(|(_, list)| list.upto).min();
     let (mut more, mut waits, mut gap) = (Members::new(), false, None);
     for &slot in &list.slots {
@@ -220,10 +228,18 @@ fn sources(list: &ListOp, level: Level, cx: &Context<'_>) -> Sources {
             break;
         }
         let needed = cx.needed(slot, level.need);
+        // Stand-ins replace owners that are down, not owners that this process has not met yet.
+        let is_unmet = |owner: &MemberNumber| *owner != cx.config.me && !cx.liveness.was_met(*owner);
+        let expects_owner = is_starting && cx.counted_owners(slot).iter().any(is_unmet);
+        // A server that was asked as the owner of one slot also answers as a stand-in of others.
+        let counts = |member: &MemberNumber| {
+            cx.counted_owners(slot).contains(member)
+                || is_source(*member, slot, level, cx) && !expects_owner && !reaches_owners(slot, level, cx)
+        };
         let mut having: Members = list
             .lists
             .iter()
-            .filter(|(member, list)| counts(*member, slot, level, cx) && !list.lacking.contains(&slot))
+            .filter(|(member, list)| counts(member) && !list.lacking.contains(&slot))
             .map(|(member, _)| *member)
             .collect();
         // Stand-ins alone do not know which keys exist.
@@ -236,7 +252,7 @@ fn sources(list: &ListOp, level: Level, cx: &Context<'_>) -> Sources {
             continue;
         }
         let expected = list.outstanding.iter().chain(&more);
-        having.extend(expected.copied().filter(|member| counts(*member, slot, level, cx)));
+        having.extend(expected.copied().filter(counts));
         if enough(&having) {
             waits = true;
             continue;
@@ -253,9 +269,7 @@ fn sources(list: &ListOp, level: Level, cx: &Context<'_>) -> Sources {
         let mut free: Members = owners().filter(|member| *member == me).collect();
         free.extend(owners().filter(near));
         free.extend(owners().filter(far));
-        if !level.is_owners_only() {
-            free.extend(healthy_stand_ins(slot, cx).filter(live));
-        }
+        free.extend(healthy_stand_ins(slot, cx).filter(live).filter(counts));
         let mut added = Members::new();
         for member in free {
             if enough(&having) {
@@ -266,7 +280,7 @@ fn sources(list: &ListOp, level: Level, cx: &Context<'_>) -> Sources {
         }
         if enough(&having) {
             more.extend(added);
-        } else if list.slow.iter().any(|member| counts(*member, slot, level, cx)) {
+        } else if expects_owner || list.slow.iter().any(counts) {
             waits = true;
         } else {
             gap = Some(slot);
@@ -304,7 +318,7 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
         for (key, digest) in &list.keys {
             let point = Point::of(&cx.layout.spec().digest_key, key);
             let is_before = upto.is_none_or(|upto| point < upto);
-            if is_before && counts(*member, point.slot, level, cx) && !list.lacking.contains(&point.slot) {
+            if is_before && is_source(*member, point.slot, level, cx) && !list.lacking.contains(&point.slot) {
                 found.entry((point, key)).or_default().push((*member, *digest));
             }
         }

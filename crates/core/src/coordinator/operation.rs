@@ -293,6 +293,8 @@ pub(crate) struct ReadOp {
     pub(crate) outstanding: Members,
     /// The other replicas have been asked.
     pub(crate) asked: bool,
+    /// Too few owners were healthy then, so stand-ins count even if an owner is back.
+    pub(crate) lacked_owners: bool,
     /// Owners in reserve: not asked, because fewer are enough.
     pub(crate) reserve: Members,
     /// Members that have not answered a repair yet.

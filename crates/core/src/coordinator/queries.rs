@@ -208,7 +208,7 @@ impl Coordinator {
         else {
             unreachable!("{IN_FLIGHT}")
         };
-        match list.advance(op, *deadline_ms, cx) {
+        match list.advance(op, *deadline_ms, self.deferred.is_starting(cx.now), cx) {
             ListStep::Wait => {}
             ListStep::Read(reads) => {
                 (0..)

@@ -3,7 +3,10 @@
 
 use super::coalesce::ReadPlace;
 use super::operation::{IN_FLIGHT, Operation, OperationKind, Origin, ReadOp, ReplicaRead};
-use super::{Coordinator, deadline_ms, enough, remaining_ms, stand_in::healthy_stand_ins};
+use super::{
+    Coordinator, deadline_ms, enough, remaining_ms,
+    stand_in::{healthy_stand_ins, reaches_owners},
+};
 use crate::{
     bug::Bug,
     hlc::Hlc,
@@ -11,7 +14,7 @@ use crate::{
     limits::READS_AGAIN,
     message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, Watermarks},
     replica::{Context, Current, RecordUse},
-    request::{Ack, Need, Outcome, ReadAnswer, Receipt, Rejected, Request},
+    request::{Ack, Level, Need, Outcome, ReadAnswer, Receipt, Rejected, Request},
     slot::Slot,
     storage::SpaceUse,
     task::{HintTask, Members, Task, Waiter},
@@ -42,13 +45,36 @@ impl Coordinator {
         self.ask(op, cx);
     }
 
+    /// Repeats a forwarded read whose coordinator has counted stand-ins, although this server reaches enough owners. The first answer stays
+    /// a part of the result: it may have a write that only that coordinator and stand-ins have acknowledged.
+    pub(super) fn read_from_owners(&mut self, forwarded: OpId, first: &ReadAnswer, cx: &mut Context<'_>) {
+        let mut operation = self.operations.remove(forwarded).expect(IN_FLIGHT);
+        let stand_ins = first.receipt.acks.iter().filter(|ack| !ack.owner);
+        let answer = |ack: &Ack| ReplicaRead {
+            member: ack.member,
+            stamp: None,
+            encoded: Bytes::new(),
+            record: Some(first.record.clone()),
+        };
+        // Under another layout, the stand-ins of the first answer may be owners.
+        let stand_ins = stand_ins.filter(|ack| !cx.counted_owners(operation.slot).contains(&ack.member));
+        let read = ReadOp { answers: stand_ins.map(answer).collect(), ..ReadOp::default() };
+        operation.kind = OperationKind::Read(Box::new(read));
+        let op = self.operations.insert(operation);
+        self.ask(op, cx);
+    }
+
     /// Asks this server's own replica. The others are asked when it has answered, or has taken too long.
     pub(crate) fn ask(&mut self, op: OpId, cx: &mut Context<'_>) {
         let me = cx.config.me;
         let operation = self.operations.in_flight(op);
         let (slot, key) = (operation.slot, operation.key.clone());
-        let owner = cx.layout.owners(slot).contains(&me);
-        if !owner && (operation.level.is_owners_only() || !cx.stands_in(slot)) {
+        let owner = cx.counted_owners(slot).contains(&me);
+        if !owner
+            && (operation.level.is_owners_only()
+                || !cx.stands_in(slot)
+                || operation.kind.read().has_answer(me))
+        {
             return self.ask_others(op, None, cx);
         }
         let level = operation.level;
@@ -148,7 +174,9 @@ impl Coordinator {
             if level.is_owners_only() { 0 } else { required.saturating_sub(cx.tally(slot, level, live)) };
         if missing > 0 {
             let stand_ins = healthy_stand_ins(slot, cx).filter(|&member| member != cx.config.me);
-            others.extend(stand_ins.take(missing));
+            let read = operation.kind.read();
+            read.lacked_owners = true;
+            others.extend(stand_ins.filter(|member| !read.has_answer(*member)).take(missing));
         }
         others.retain(|member| cx.liveness.is_up(*member));
         if operation.kind.read().asked {
@@ -227,7 +255,7 @@ impl Coordinator {
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let read = operation.kind.read();
         let answered: Members = match read.joined {
-            None => read.answers.iter().map(|answer| answer.member).collect(),
+            None => read.counted(slot, level, cx).collect(),
             Some(_) => read.fresh.iter().chain(&read.repairing).copied().collect(),
         };
         let have = cx.tally(slot, level, answered.iter().copied());
@@ -248,8 +276,8 @@ impl Coordinator {
         }
     }
 
-    /// An answer has arrived. Continues once there are enough.
-    fn advance_read(&mut self, op: OpId, cx: &mut Context<'_>) {
+    /// An answer has arrived, or stand-ins may count by now. Continues once there are enough answers.
+    pub(super) fn advance_read(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
         let (required, slot, level) = (operation.required, operation.slot, operation.level);
         let strict = level.strict;
@@ -258,7 +286,7 @@ impl Coordinator {
         if read.joined.is_some() {
             return self.late_answer(op, cx);
         }
-        let answered = read.answers.iter().map(|answer| answer.member);
+        let answered = read.counted(slot, level, cx);
         let have = cx.tally(slot, level, answered.clone());
         let expected = cx.tally(slot, level, answered.chain(read.outstanding.iter().copied()));
         if have < enough(required, cx) {
@@ -359,13 +387,14 @@ impl Coordinator {
     /// The deadline of a read has passed.
     pub(crate) fn read_timed_out(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
-        let required = operation.required.min(255) as u8;
+        let (required, slot, level) = (operation.required.min(255) as u8, operation.slot, operation.level);
         let read = operation.kind.read();
         if read.answered {
             self.operations.remove(op);
             return;
         }
-        let have = if read.joined.is_none() { read.answers.len() } else { read.fresh.len() };
+        let have =
+            if read.joined.is_none() { read.counted(slot, level, cx).count() } else { read.fresh.len() };
         self.finish(op, Outcome::Rejected(Rejected::ReadTimeout { required, acked: have as u8 }), cx);
     }
 
@@ -453,6 +482,32 @@ impl Coordinator {
             }
             RepairVerdict::Refused => self.read_failed(op, from, cx),
         }
+    }
+}
+
+impl ReadOp {
+    fn has_answer(&self, member: MemberNumber) -> bool {
+        self.answers.iter().any(|answer| answer.member == member)
+    }
+
+    /// Whether a stand-in has answered.
+    pub(super) fn has_stand_in(&self) -> bool {
+        self.answers.iter().any(|answer| answer.stamp.is_none())
+    }
+
+    /// The members whose answers count towards the level.
+    #[inline]
+    fn counted<'a>(
+        &'a self,
+        slot: Slot,
+        level: Level,
+        cx: &Context<'_>,
+    ) -> impl Iterator<Item = MemberNumber> + Clone + use<'a> {
+        let all_count = self.lacked_owners || !self.has_stand_in() || !reaches_owners(slot, level, cx);
+        self.answers
+            .iter()
+            .filter(move |answer| all_count || answer.stamp.is_some())
+            .map(|answer| answer.member)
     }
 }
 

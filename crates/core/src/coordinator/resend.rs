@@ -238,16 +238,18 @@ impl Coordinator {
                     self.hedged += 1;
                     self.ask_others(op, None, cx);
                 }
+                // The owners that the read waits for may have fallen silent.
+                OperationKind::Read(read) if read.asked && read.joined.is_none() && read.has_stand_in() => {
+                    self.advance_read(op, cx);
+                }
                 OperationKind::Forward(forward)
                     if forward.request.op == Op::Get && forward.to.len() == 1 && !crowded =>
                 {
                     self.hedged += u64::from(self.forward_to_next(op, cx));
                 }
                 OperationKind::List(list) => {
-                    let was_waiting = list.hedge();
-                    if was_waiting {
-                        self.advance_list(op, cx);
-                    }
+                    list.hedge();
+                    self.advance_list(op, cx);
                 }
                 _ => {}
             }

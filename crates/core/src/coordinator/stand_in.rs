@@ -1,7 +1,7 @@
 //! Sloppy quorums: chooses stand-ins for owners that do not answer.
 //!
-//! Stand-ins count only at sloppy levels, and only if fewer owners than needed answer in time. Each keeps the write as
-//! a hint for one owner that has missed it.
+//! Stand-ins count only at sloppy levels. For a read they count if the client's server reaches too few owners, and for a write if too
+//! few owners answer in time. Each keeps the write as a hint for one owner that has missed it.
 //!
 //! When a write is done, other healthy stand-ins get hints for owners that are down and have none yet, at strict levels
 //! too. The client does not wait for that.
@@ -149,6 +149,18 @@ impl WriteOp {
 
 fn owners_only(level: Level, cx: &Context<'_>) -> bool {
     level.is_owners_only() && !cx.config.bug.is(Bug::StandInsCountAtStrictLevels)
+}
+
+/// Whether this server reaches enough owners for a read or a list. Then stand-ins do not count, however slow the owners are: a stand-in
+/// knows nothing of what the owners have acknowledged.
+pub(super) fn reaches_owners(slot: Slot, level: Level, cx: &Context<'_>) -> bool {
+    let answers = |owner: &MemberNumber| match *owner == cx.config.me {
+        true => !cx.withholds(slot),
+        false => cx.is_live(*owner) && !cx.liveness.is_deaf(*owner, cx.now),
+    };
+    let owners = cx.counted_owners(slot).iter().copied().filter(answers);
+    cx.tally(slot, level, owners) >= cx.needed(slot, level.need)
+        && !cx.config.bug.is(Bug::StandInsCountBesideOwners)
 }
 
 /// Whether this server coordinates as a stand-in: it is one, and no owner answers.

@@ -61,6 +61,7 @@ impl World {
         }
         let process_number = host.process_number;
         let shard = host.shard_of(Some(slot));
+        self.reach.note_request((server, operation), &request, at_us);
         if let Some(record) = self.history.operations.get_mut(operation as usize) {
             record.server = server;
             record.process_number = process_number;
@@ -98,6 +99,11 @@ impl World {
 
     /// A shard answers a request.
     pub fn reply(&mut self, server: usize, ticket: Ticket, outcome: Outcome) {
+        if let Err(why) =
+            self.reach.check((server, ticket.0), &outcome, &self.servers[server], self.queue.now_us())
+        {
+            self.broken = Some(why);
+        }
         let at_us = self.queue.now_us();
         let wall_ms = self.servers[server].clock.steady_ms(at_us);
         let Some(process) = &mut self.servers[server].process else { return };

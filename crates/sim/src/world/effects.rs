@@ -68,6 +68,7 @@ impl World {
                 self.servers[server].drive(shard, unsent, at_us);
             }
         }
+        self.reach.note_events(server, &out.events);
         for (ticket, outcome) in out.replies {
             self.reply(server, ticket, outcome);
         }
@@ -118,6 +119,7 @@ impl World {
         }
         let shard = self.servers[to].shard_of(message.slot);
         let from = self.servers[from].number;
+        self.reach.note_message((to, from, shard), &message.body, self.queue.now_us());
         self.drive(to, shard, ShardInput::Message(from, message));
     }
 
@@ -181,6 +183,7 @@ impl World {
         let Some(process) = &mut self.servers[by].process else { return };
         let at_us = self.queue.now_us();
         for (of, verdict) in std::mem::take(&mut process.verdicts) {
+            self.reach.forget(by, of);
             self.verdicts.push(LoggedVerdict { at_us, by, of, verdict });
         }
     }

@@ -5,6 +5,7 @@ mod deletes;
 mod order;
 mod outcomes;
 mod plain;
+mod stand_ins;
 
 use super::{
     cluster::{Cluster, kinds::*, level},
