@@ -262,6 +262,8 @@ pub enum Bug {
     EvictionUnchecked,
     /// Eviction deletes its whole share of a cell, although replaced records free a part of that.
     EvictionFreesTwice,
+    /// A round of a batch is given up after a fixed time, whatever its size, and its late answers do not count.
+    SlowRoundsAbandoned,
 }
 
 impl Bug {
@@ -400,7 +402,7 @@ impl Bug {
     ];
 
     /// Bugs in batches and in the sweep of pages.
-    pub const OF_BATCHES: [Bug; 16] = [
+    pub const OF_BATCHES: [Bug; 17] = [
         Bug::ReadKeysFree,
         Bug::BaseNotAgreed,
         Bug::OpenProposalIgnored,
@@ -417,6 +419,7 @@ impl Bug {
         Bug::SweepAlone,
         Bug::BatchOutcomeGuessed,
         Bug::CollectedUnderBatch,
+        Bug::SlowRoundsAbandoned,
     ];
 
     /// Whether `bug` is the injected one. Always false without the feature `bugs`.

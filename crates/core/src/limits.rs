@@ -288,11 +288,18 @@ pub const BATCH_KEYS: usize = 1_024;
 pub const BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// No further change joins a batch whose changes have read and answered so many bytes. It bounds the time of one step.
 pub const BATCH_RUN_BYTES: usize = 4 * 1024 * 1024;
-/// How long the proposer of a batch waits for the answers to a round, in milliseconds. The time doubles with each of the first three failures.
+/// After this time without enough answers, the proposer of a batch repeats the request of a round, in milliseconds. The time doubles with
+/// each of the first three repetitions or failures.
 pub const BATCH_ROUND_MS: u64 = 400;
+/// How often that request is repeated if no client waits for a proposal.
+pub const BATCH_REPEATS: u8 = 2;
+/// Waits for the work of other owners grow by this for each key of a batch, in milliseconds.
+pub const BATCH_KEY_MS: u64 = 3;
+/// So many bytes of a batch take about as long as one key.
+pub const BATCH_KEY_BYTES: usize = 4_096;
 /// How often a batch runs again without a back-off, when records differ or its ballot is preempted.
 pub const BATCH_QUICK_TRIES: u8 = 3;
-/// How often a commit is repeated. After that the owners settle the batch.
+/// How many failed rounds end a commit for which no client waits. After that the owners settle the batch.
 pub const BATCH_COMMIT_TRIES: u8 = 3;
 /// How many failed rounds end an attempt to settle a proposal for which no client waits.
 pub const BATCH_SETTLE_TRIES: u8 = 3;
@@ -331,7 +338,7 @@ pub const PAXOS_BACKOFF_MS: u64 = 10;
 pub const PAXOS_PATIENCE_MS: u64 = 50;
 /// Proposals of other servers that a proposer remembers, to find out whether one of its own has taken effect.
 pub const ATTEMPT_LINKS: usize = 4_096;
-/// If a proposer cannot tell after this many failed rounds whether its proposal took effect, the outcome is unknown.
+/// If a proposer cannot tell in this many rounds whether its proposal took effect, the outcome is unknown.
 pub const UNCLEAR_TRIES: u8 = 16;
 /// A write is neither forwarded nor proposed in the last third of its timeout. That margin is capped at this many milliseconds.
 pub const LAST_START_MS: u64 = 500;

@@ -4,7 +4,7 @@ use super::{Stamp, Watermarks};
 use crate::{
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
-    limits::{BATCH_KEYS, STORED_KEY_BYTES},
+    limits::{BATCH_KEY_BYTES, BATCH_KEY_MS, BATCH_KEYS, STORED_KEY_BYTES},
     varint::{Malformed, Reader, put_bytes, put_u64},
     version::Write,
 };
@@ -47,6 +47,11 @@ impl Batch {
     /// The length of its keys and values.
     pub(crate) fn bytes(&self) -> usize {
         self.keys().map(Bytes::len).chain(self.writes.iter().map(|write| write.value_bytes())).sum()
+    }
+
+    /// How long a busy owner may work on the batch in one round, in milliseconds.
+    pub(crate) fn work_ms(&self) -> u64 {
+        (self.writes.len() + self.reads.len()).max(self.bytes() / BATCH_KEY_BYTES) as u64 * BATCH_KEY_MS
     }
 
     /// Appends the form in messages and on disk.

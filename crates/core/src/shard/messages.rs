@@ -147,6 +147,7 @@ impl Machines {
         if let Some(op) = asks(&message.body) {
             if message.epoch != epoch && !(message.epoch < epoch && old_is_fine) {
                 self.layouts.peer_has_newer(from, message.epoch, cx);
+                self.coordinator.proposer().saw_refused(&message.body);
                 let requester = match message.body {
                     Body::PassedWrite { coordinator, .. } => coordinator,
                     _ => from,
@@ -393,6 +394,12 @@ impl Machines {
                 }
             }
             Body::NeedLayout { op: Some(op) } => self.coordinator.offer_later(op, from, true, cx),
+            Body::NeedLayout { op: None } => {
+                message
+                    .slot
+                    .into_iter()
+                    .for_each(|slot| self.coordinator.batches().owner_lags(slot, from, cx));
+            }
             Body::Behind => {
                 if let Some(slot) = message.slot {
                     self.comparer.slot_behind(slot, cx);

@@ -59,6 +59,8 @@ pub(super) struct Attempts {
     attempts: Vec<Attempt>,
     /// The proposals for the key that this server has seen since the first attempt.
     links: BTreeMap<Dot, Link>,
+    /// How many rounds have found a link missing.
+    pub(super) unclear_rounds: u8,
 }
 
 impl Attempts {

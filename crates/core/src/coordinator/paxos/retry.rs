@@ -17,12 +17,13 @@ use crate::{
         remaining_ms,
     },
     limits::{PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS, RMW_TRIES, UNCLEAR_TRIES},
-    message::{OpId, Watermarks},
+    message::{BatchRequest, Body, OpId, Watermarks},
     random::Random,
     replica::Context,
     request::{Level, Outcome, Rejected, Request},
     storage::SpaceUse,
     task::{Step, Task},
+    version::Write,
 };
 use alloc::{boxed::Box, vec::Vec};
 
@@ -162,7 +163,35 @@ impl Proposer<'_> {
     pub(super) fn fate_unclear(&mut self, op: OpId, cx: &mut Context<'_>) {
         let rmw = self.operations.in_flight(op).kind.rmw();
         rmw.failures = rmw.failures.saturating_add(1);
-        if rmw.failures < UNCLEAR_TRIES { self.back_off(op, cx) } else { self.timed_out(op, cx) }
+        rmw.attempts.unclear_rounds += 1;
+        if rmw.attempts.unclear_rounds < UNCLEAR_TRIES {
+            self.back_off(op, cx)
+        } else {
+            self.timed_out(op, cx)
+        }
+    }
+
+    /// Notes the proposals in a message that this server refuses for its epoch. Other owners may accept them, and then they are links of
+    /// the chain (rule R39).
+    #[cold]
+    pub(crate) fn saw_refused(&mut self, body: &Body) {
+        match body {
+            Body::Accept { write, .. }
+            | Body::Write { write, .. }
+            | Body::SharedWrite { write, .. }
+            | Body::PassedWrite { write, .. } => self.saw_proposal(write),
+            Body::Attached { write, .. } => {
+                Write::from_encoded(write).iter().for_each(|write| self.saw_proposal(write))
+            }
+            Body::Batch { request, .. } => {
+                if let BatchRequest::Accept(batch) | BatchRequest::Commit { batch: Some(batch), .. } =
+                    &**request
+                {
+                    batch.writes.iter().for_each(|write| self.saw_proposal(write));
+                }
+            }
+            _ => {}
+        }
     }
 
     /// Begins the rounds whose backoff has ended, and gives up rounds that take too long.

@@ -63,13 +63,17 @@ pub(crate) fn proposer(
         (Rmw::Linearizable, Op::Delete { basis: Basis::Plain }) => cx.liveness.is_stalled(owner, cx.now),
         (Rmw::Linearizable, _) => cx.is_slow(owner),
     };
+    // An owner that loses the slot sees no further proposals, which it needs to learn an outcome (rule R39).
+    let next = cx.layout_record.joint_owners(slot).filter(|_| cx.config.rmw == Rmw::Linearizable);
+    let keeps = |owner: &MemberNumber| serves(owner) && next.is_none_or(|next| next.contains(owner));
     // An owner that leaves may be gone before it knows the outcome.
     let is_fit = |owner: &MemberNumber| {
         let leaves = cx.config.rmw == Rmw::Linearizable && cx.layout_record.leaves(*owner);
-        serves(owner) && !lags(*owner) && !leaves && !is_full(*owner, cx)
+        keeps(owner) && !lags(*owner) && !leaves && !is_full(*owner, cx)
     };
     owners()
         .find(is_fit)
+        .or_else(|| owners().find(keeps))
         .or_else(|| owners().find(serves))
         .or_else(|| owners().find(|owner| *owner != me && cx.liveness.is_live(*owner)))
 }

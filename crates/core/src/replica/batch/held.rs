@@ -284,8 +284,16 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
     let mut due = Vec::new();
     for (&(slot, _), held) in &mut replica.batches.held.batches {
         let has_readers = || held.batch.writes.iter().any(|it| replica.awaited.has(&(slot, it.key.clone())));
-        if is_due(slot, held.since_ms, SETTLE_MS)
-            || is_due(slot, held.since_ms, SETTLE_AWAITED_MS) && (held.is_awaited || has_readers())
+        if !is_due(slot, held.since_ms, SETTLE_AWAITED_MS) {
+            continue;
+        }
+        // A proposer that is up gets the time for its accept and its commit. Sloppy reads would not wait that long.
+        let proposer = held.batch.origin.proposer;
+        let is_at_work = cx.liveness.is_up(proposer)
+            && !cx.liveness.is_down(proposer)
+            && !cx.config.bug.is(Bug::SlowRoundsAbandoned);
+        let from_ms = held.since_ms + if is_at_work { 2 * held.batch.work_ms() } else { 0 };
+        if is_due(slot, from_ms, if held.is_awaited { SETTLE_AWAITED_MS } else { SETTLE_MS }) || has_readers()
         {
             held.since_ms = now_ms;
             due.push((slot, Unsettled::Batch(Arc::clone(&held.batch))));

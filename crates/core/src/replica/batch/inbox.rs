@@ -15,14 +15,18 @@ use alloc::{
     collections::{BTreeMap, VecDeque},
 };
 
+/// How often a request may wait for the disk, however long that takes. Each load can push other records of the request out of the cache.
+const LOADS: u8 = 8;
+
 #[derive(Debug)]
 struct Waiting {
     from: MemberNumber,
     round: u64,
     request: BatchRequest,
     bytes: usize,
-    /// It is refused if its records are not in memory by then, in monotonic milliseconds.
+    /// It is refused if its records are not in memory by then, nor after [`LOADS`] loads. In monotonic milliseconds.
     until_ms: u64,
+    loads: u8,
 }
 
 /// The requests that wait for records.
@@ -57,12 +61,17 @@ pub(crate) fn receive(
     cx: &mut Context<'_>,
 ) {
     let inbox = &mut cx.replica.batches.inbox;
+    // A repeated request that still waits for the disk gets its answer anyway.
+    let is_same = |it: &Waiting| (it.from, it.round) == (from, round) && it.request == request;
+    if inbox.slots.get(&slot).is_some_and(|queue| queue.iter().any(is_same)) {
+        return;
+    }
     let Some(bytes) = size(slot, &request).filter(|bytes| inbox.bytes + bytes <= BATCH_INBOX_BYTES) else {
         return send_answer(from, slot, round, BatchAnswer::Refused, cx);
     };
     inbox.bytes += bytes;
     let queue = inbox.slots.entry(slot).or_default();
-    queue.push_back(Waiting { from, round, request, bytes, until_ms: cx.now.mono_ms + LOADED_MS });
+    queue.push_back(Waiting { from, round, request, bytes, until_ms: cx.now.mono_ms + LOADED_MS, loads: 0 });
     if queue.len() == 1 {
         serve(slot, cx);
     }
@@ -71,7 +80,7 @@ pub(crate) fn receive(
 /// Answers the requests of a slot, up to the first one that waits for the disk.
 pub(crate) fn serve(slot: Slot, cx: &mut Context<'_>) {
     let Some(mut queue) = cx.replica.batches.inbox.slots.remove(&slot) else { return };
-    while let Some(&Waiting { from, round, ref request, bytes, until_ms }) = queue.front() {
+    while let Some(&Waiting { from, round, ref request, bytes, until_ms, loads }) = queue.front() {
         let answered = match request {
             BatchRequest::Ask(question) => Some(votes::report(from, slot, question, cx)),
             BatchRequest::Accept(batch) => Some(votes::accept(from, slot, batch, None, cx)),
@@ -84,7 +93,8 @@ pub(crate) fn serve(slot: Slot, cx: &mut Context<'_>) {
             }
         };
         match answered {
-            Some(Err(NotLoaded::Pending)) if cx.now.mono_ms < until_ms => {
+            Some(Err(NotLoaded::Pending)) if cx.now.mono_ms < until_ms || loads < LOADS => {
+                queue[0].loads = loads.saturating_add(1);
                 cx.replica.batches.inbox.slots.insert(slot, queue);
                 return;
             }

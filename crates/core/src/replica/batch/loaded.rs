@@ -62,9 +62,14 @@ impl LoadedRecords {
         });
     }
 
-    /// Time passed. An error is kept only until the next tick, so that the next try reads again.
+    /// Time passed. An error is kept only until the next tick, so that the next try reads again. The records of a slot stay
+    /// while others are being loaded: a slow server would otherwise lose the first records of a batch before it has the last.
     pub(super) fn expire(&mut self, now_ms: u64) {
-        self.retain(|_, looked, since_ms| looked.is_ok() && now_ms < since_ms + LOADED_MS);
+        let pending = core::mem::take(&mut self.pending);
+        self.retain(|slot, looked, since_ms| {
+            looked.is_ok() && (now_ms < since_ms + LOADED_MS || pending.contains_key(&slot))
+        });
+        self.pending = pending;
     }
 }
 

@@ -8,3 +8,4 @@ mod proposing;
 mod renames;
 mod scene;
 mod settling;
+mod slow;

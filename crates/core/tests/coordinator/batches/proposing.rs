@@ -83,6 +83,7 @@ fn a_proposer_in_doubt_does_not_run_its_requests_again() {
         scene.talk(&ALL, &[Step::Accept]);
         scene.resend(Step::Accept, &ALL);
         scene.talk(&ALL, &[Step::Answer]);
+        scene.reset_links(A);
         (scene.reply(ticket, &ALL), scene.end())
     };
     assert_eq!(values(Bug::None), (",".into(), "1,1".into()));

@@ -191,9 +191,19 @@ impl BatchScene {
         self.talk(&ALL, &[Step::Accept]);
         self.late.clear();
         self.cluster.mono_ms += 6_000;
-        self.tick(&[at]);
+        self.reset_links(at);
         self.talk(&[], &[]);
         assert!(self.holds(at));
+    }
+
+    /// The links of a server break and come back, so that it gives up its rounds.
+    pub fn reset_links(&mut self, at: u32) {
+        self.tick(&[at]);
+        self.cluster.hold(|body| step_of(body) == Step::Accept);
+        for peer in ALL.into_iter().filter(|peer| *peer != at) {
+            self.cluster.link(at, peer, LinkState::Down);
+            self.cluster.link(at, peer, LinkState::Up);
+        }
     }
 
     /// Whether a server holds a proposal.

@@ -133,6 +133,7 @@ fn a_batch_that_fills_the_table_of_proposals_is_settled() {
     scene.talk(&ALL, &[Step::Accept]);
     scene.resend(Step::Accept, &ALL);
     scene.talk(&ALL, &[Step::Answer]);
+    scene.reset_links(A);
     assert_eq!(scene.reply(ticket, &ALL), ",,");
     assert_eq!(scene.end(), "1,1");
 }

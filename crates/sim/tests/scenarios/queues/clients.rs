@@ -57,6 +57,7 @@ pub struct Clients {
     requests: BTreeMap<u64, Asker>,
     /// The commands that have ended, by their numbers.
     pub ended: BTreeMap<u64, Ending>,
+    pub timeout_ms: u64,
     numbers: u64,
     tick_us: u64,
 }
@@ -69,7 +70,16 @@ impl Clients {
         let world = World::new(RunPlan { apps, clients: 0, ..plan }, false);
         let lists = world.servers.iter().map(|server| (server.process_number, WaitList::default())).collect();
         let (blocked, requests, ended) = Default::default();
-        Clients { world, lists, blocked, requests, ended, numbers: 0, tick_us: 0 }
+        Clients {
+            world,
+            lists,
+            blocked,
+            requests,
+            ended,
+            timeout_ms: DEFAULT_TIMEOUT_MS,
+            numbers: 0,
+            tick_us: 0,
+        }
     }
 
     pub fn now_ms(&self) -> u64 {
@@ -99,25 +109,30 @@ impl Clients {
     pub fn run_ms(&mut self, span_ms: u64) {
         let until_ms = self.now_ms() + span_ms;
         while self.now_ms() < until_ms {
-            assert!(self.world.step(), "{:?}", self.world.broken);
-            self.notice_deaths();
-            for (server, key) in std::mem::take(&mut self.world.wakes) {
-                self.lists[server].1.wake(&key);
-            }
-            for (ticket, answer) in std::mem::take(&mut self.world.inbox) {
-                self.answered(ticket, answer);
-            }
-            if self.world.queue.now_us() >= self.tick_us {
-                self.tick();
-            }
-            self.follow_notices();
+            self.step();
         }
+    }
+
+    /// Handles the next event of the cluster.
+    pub fn step(&mut self) {
+        assert!(self.world.step(), "{:?}", self.world.broken);
+        self.notice_deaths();
+        for (server, key) in std::mem::take(&mut self.world.wakes) {
+            self.lists[server].1.wake(&key);
+        }
+        for (ticket, answer) in std::mem::take(&mut self.world.inbox) {
+            self.answered(ticket, answer);
+        }
+        if self.world.queue.now_us() >= self.tick_us {
+            self.tick();
+        }
+        self.follow_notices();
     }
 
     fn request(&mut self, server: usize, key: Bytes, op: Op, asker: Asker) {
         self.numbers += 1;
         self.requests.insert(self.numbers, asker);
-        let request = Request { key, op, level: Level::DEFAULT, timeout_ms: DEFAULT_TIMEOUT_MS };
+        let request = Request { key, op, level: Level::DEFAULT, timeout_ms: self.timeout_ms };
         self.world.send_request(server, self.numbers, request, None);
     }
 

@@ -2,6 +2,7 @@
 
 mod clients;
 mod faults;
+mod starved;
 
 use clients::{Clients, Ending};
 use clockwise_core::{bug::Bug, limits::AWAIT_MS, shard::Rmw, slot::Slot};

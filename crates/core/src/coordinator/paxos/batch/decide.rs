@@ -43,11 +43,18 @@ impl BatchProposer<'_> {
         mut job: Job,
         run: Run,
         check: (&KeysQuestion, u64),
+        round_ms: u64,
         cx: &mut Context<'_>,
     ) {
         let ((question, ballot), slot, me) = (check, job.slot, cx.config.me);
-        // A request that has ended meanwhile was rejected, and must not take effect.
-        let is_in_time = |op| self.operations.get(op).is_some_and(|it| !it.is_late(cx.now.mono_ms));
+        // A request that has ended meanwhile was rejected, and must not take effect. One that would end before its answer can still be rejected.
+        let rounds = if may_answer_early(slot, job.level, cx) { 1 } else { 2 };
+        let answer_ms = cx.now.mono_ms + rounds * round_ms;
+        let is_in_time = |op| {
+            self.operations
+                .get(op)
+                .is_some_and(|it| !it.is_late(cx.now.mono_ms) && answer_ms <= it.deadline_ms)
+        };
         if !run.results.iter().all(|(op, _)| is_in_time(*op)) {
             return self.check_failed(job, false, cx);
         }
@@ -72,9 +79,10 @@ impl BatchProposer<'_> {
         job.clients.insert(Clients { results: run.results, owners: Vec::new() }).note_owners(slot, cx);
         let (number, owners) = (cx.next_request_id(), voters(slot, cx));
         let others: Members = owners.iter().copied().filter(|owner| *owner != me).collect();
-        send(&others, (slot, number), BatchRequest::Accept(Arc::clone(&batch)), cx);
+        let request = BatchRequest::Accept(Arc::clone(&batch));
+        send(&others, (slot, number), request.clone(), cx);
         answer(me, (slot, number), lsn, BatchAnswer::Stored, cx);
-        let votes = Votes::expect(owners, job.failures, cx);
+        let votes = Votes::expect(owners, Some(request), job.failures, cx);
         self.paxos.batches.rounds.insert(number, Round { job, phase: RoundPhase::Accept(batch), votes });
     }
 
@@ -153,7 +161,7 @@ impl BatchProposer<'_> {
         };
         send(&named, (slot, number), commit(None), cx);
         send(&sent, (slot, number), commit(Some(&batch)), cx);
-        let votes = Votes::expect(owners, job.failures, cx);
+        let votes = Votes::expect(owners, Some(commit(Some(&batch))), job.failures, cx);
         self.paxos
             .batches
             .rounds
@@ -168,8 +176,8 @@ impl BatchProposer<'_> {
         is_released: bool,
         cx: &mut Context<'_>,
     ) {
-        job.failures += 1;
-        if job.failures > BATCH_COMMIT_TRIES || is_released && !self.has_clients(&job) {
+        job.failures = job.failures.saturating_add(1);
+        if (job.failures > BATCH_COMMIT_TRIES || is_released) && !self.has_clients(&job) {
             return self.end_job(job, cx);
         }
         self.commit(job, (batch, is_released), &Members::new(), cx);

@@ -26,7 +26,10 @@ mod sweep;
 pub(crate) use renames::IntentFinder;
 pub(crate) use sweep::PageSweep;
 
-use super::{Paxos, roles::voters};
+use super::{
+    Paxos,
+    roles::{reaches_majority, voters},
+};
 use crate::{
     coordinator::operation::Operations,
     ids::MemberNumber,
@@ -48,6 +51,8 @@ pub(super) struct Batches {
     queues: BTreeMap<Slot, SlotQueue>,
     /// By the number in their messages. A queue has one round, and each held proposal at most one.
     rounds: BTreeMap<u64, Round>,
+    /// Rounds, each with an owner that has lacked the layout, and when to ask that owner again, in monotonic milliseconds.
+    lagging: BTreeMap<(u64, MemberNumber), u64>,
     /// Slots whose usual proposer has refused its vote. It may be unable to propose too, so this server sweeps them.
     refused_by_proposer: BTreeSet<Slot>,
     /// How many batches this server has decided as their proposer.
@@ -70,11 +75,9 @@ impl BatchProposer<'_> {
     /// Sends a request to all voters.
     fn begin_round(&mut self, job: Job, phase: RoundPhase, request: BatchRequest, cx: &mut Context<'_>) {
         let (number, owners) = (cx.next_request_id(), voters(job.slot, cx));
-        send(&owners, (job.slot, number), request, cx);
-        let mut votes = Votes::expect(owners, job.failures, cx);
-        if cx.tally(job.slot, job.level, votes.outstanding.iter().copied())
-            < cx.needed(job.slot, job.level.need)
-        {
+        send(&owners, (job.slot, number), request.clone(), cx);
+        let mut votes = Votes::expect(owners, Some(request), job.failures, cx);
+        if !votes.can_meet(&job, cx) {
             votes.until_ms = round::backoff_end_ms(job.failures, cx);
         }
         self.paxos.batches.rounds.insert(number, Round { job, phase, votes });
@@ -126,6 +129,31 @@ impl BatchProposer<'_> {
         self.paxos.batches.rounds.extend(unfinished.map(|round| (number, round)));
     }
 
+    /// An owner has refused a message about a slot, because it has an older layout. It fetches the newer one at once.
+    pub(crate) fn owner_lags(&mut self, slot: Slot, owner: MemberNumber, cx: &Context<'_>) {
+        let Batches { rounds, lagging, .. } = &mut self.paxos.batches;
+        for (number, round) in rounds.iter().filter(|(_, round)| round.job.slot == slot) {
+            lagging.entry((*number, owner)).or_insert(round.votes.ask_again_ms(cx));
+        }
+    }
+
+    /// The time of a round is over: repeats its request if answers are still of use.
+    fn round_overdue(&mut self, number: u64, cx: &mut Context<'_>) {
+        let Some(mut round) = self.paxos.batches.rounds.remove(&number) else { return };
+        let is_awaited = self.has_clients(&round.job);
+        let is_of_use = match round.phase {
+            RoundPhase::Commit { is_released: true, .. } => is_awaited,
+            // Nothing is proposed yet, so the clients can get a refusal with its reason.
+            RoundPhase::Check { .. } => reaches_majority(round.job.slot, round.job.level, cx).is_ok(),
+            _ => true,
+        };
+        if is_of_use && round.votes.repeat(number, &round.job, is_awaited, cx) {
+            self.paxos.batches.rounds.insert(number, round);
+        } else {
+            self.round_failed(round, cx);
+        }
+    }
+
     /// A round cannot succeed, or has taken too long.
     fn round_failed(&mut self, Round { job, phase, .. }: Round, cx: &mut Context<'_>) {
         match phase {
@@ -151,8 +179,17 @@ impl BatchProposer<'_> {
     /// Time passed.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
         let now_ms = cx.now.mono_ms;
-        for round in self.take_rounds(|round| round.votes.until_ms <= now_ms) {
-            self.round_failed(round, cx);
+        let Batches { rounds, lagging, .. } = &mut self.paxos.batches;
+        lagging.retain(|&(number, owner), due_ms| {
+            let Some(round) = rounds.get(&number) else { return false };
+            if *due_ms <= now_ms {
+                round.votes.ask_again(owner, (round.job.slot, number), cx);
+            }
+            *due_ms > now_ms
+        });
+        let overdue = rounds.iter().filter(|(_, round)| round.votes.until_ms <= now_ms);
+        for number in overdue.map(|(number, _)| *number).collect::<Vec<_>>() {
+            self.round_overdue(number, cx);
         }
         for (slot, subject) in batch::tick(cx) {
             self.settle_held(slot, subject, cx);

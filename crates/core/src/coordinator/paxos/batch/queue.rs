@@ -234,11 +234,13 @@ impl BatchProposer<'_> {
         if !round.votes.meet(slot, round.job.level, cx) {
             return Some(round);
         }
-        let Round { job, phase: RoundPhase::Check { run, question, .. }, .. } = round else {
+        let Round { job, phase: RoundPhase::Check { run, question, .. }, votes } = round else {
             unreachable!("the caller has checked the phase")
         };
         match question.purpose {
-            Purpose::Prepare { ballot } => self.propose(job, run, (&question, ballot), cx),
+            Purpose::Prepare { ballot } => {
+                self.propose(job, run, (&question, ballot), votes.next_round_ms(cx), cx)
+            }
             _ => {
                 self.answer(run.results, &Acks::new(), cx);
                 self.end_job(job, cx);

@@ -1,9 +1,16 @@
 //! One request to the owners of a slot, and their answers so far.
+//!
+//! Silence does not end a round. Its request is repeated under the same number, so the answer of a slow owner still counts. A new round
+//! would give that owner the same work again, and would be just as late.
 
-use super::{super::Results, run::Run};
+use super::{
+    super::{Results, roles::voters},
+    run::Run,
+};
 use crate::{
+    bug::Bug,
     ids::MemberNumber,
-    limits::{BATCH_ROUND_MS, PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS},
+    limits::{BATCH_KEY_MS, BATCH_REPEATS, BATCH_ROUND_MS, PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS},
     message::{Batch, BatchRequest, Body, KeysQuestion, KeysReport, StampedRecord},
     random::Random,
     replica::{
@@ -82,20 +89,96 @@ pub(super) struct Votes {
     pub(super) outstanding: Members,
     /// The owners whose answers count.
     pub(super) counted: Members,
-    /// When the round is given up, in monotonic milliseconds.
+    /// When the round is repeated or given up, in monotonic milliseconds.
     pub(super) until_ms: u64,
+    began_ms: u64,
+    /// What is repeated. `None` for a pause, and after a refusal: the same request would be refused again.
+    request: Option<BatchRequest>,
+    repeats: u8,
+    /// How long a busy owner may work on the request, in milliseconds.
+    work_ms: u64,
 }
 
 impl Votes {
-    /// Waits for these owners. The time for that doubles with the first failures.
-    pub(super) fn expect(outstanding: Members, failures: u8, cx: &Context<'_>) -> Votes {
-        let until_ms = cx.now.mono_ms + (BATCH_ROUND_MS << failures.min(3)) + trip_ms(&outstanding, cx);
-        Votes { outstanding, counted: Members::new(), until_ms }
+    /// Waits for the answers of these owners to a request, or without one for this server's disk.
+    pub(super) fn expect(
+        outstanding: Members,
+        request: Option<BatchRequest>,
+        failures: u8,
+        cx: &Context<'_>,
+    ) -> Votes {
+        let mut request = request.filter(|_| !cx.config.bug.is(Bug::SlowRoundsAbandoned));
+        let work_ms = match &mut request {
+            Some(BatchRequest::Ask(question)) => question.keys.len() as u64 * BATCH_KEY_MS,
+            Some(BatchRequest::Accept(batch)) => batch.work_ms(),
+            // A repeated commit only names the batch. An owner that lacks it says so.
+            Some(BatchRequest::Commit { batch, .. }) => batch.take().map_or(0, |batch| batch.work_ms()),
+            Some(BatchRequest::Release { .. }) | None => 0,
+        };
+        let mut votes = Votes { outstanding, request, work_ms, ..Votes::pause(failures, cx) };
+        votes.wait(failures, cx);
+        votes
+    }
+
+    fn wait(&mut self, failures: u8, cx: &Context<'_>) {
+        let doublings = failures.saturating_add(self.repeats).min(3);
+        self.until_ms =
+            cx.now.mono_ms + (BATCH_ROUND_MS << doublings) + self.work_ms + trip_ms(&self.outstanding, cx);
+    }
+
+    /// Sends the request again to the owners that have not answered. False: the round must be given up. `is_awaited`: clients wait for
+    /// a proposal that may take effect.
+    pub(super) fn repeat(&mut self, number: u64, job: &Job, is_awaited: bool, cx: &mut Context<'_>) -> bool {
+        let may_repeat = is_awaited || self.repeats < BATCH_REPEATS;
+        // An owner that has come back is asked in a new round.
+        let is_asked = |owner| self.counted.contains(owner) || self.outstanding.contains(owner);
+        if !may_repeat
+            || self.request.is_none()
+            || !self.can_meet(job, cx)
+            || !voters(job.slot, cx).iter().all(is_asked)
+        {
+            return false;
+        }
+        self.outstanding.iter().for_each(|owner| self.ask_again(*owner, (job.slot, number), cx));
+        self.repeats = self.repeats.saturating_add(1);
+        self.wait(job.failures, cx);
+        true
+    }
+
+    /// Sends the request again to another owner, unless it has answered.
+    pub(super) fn ask_again(&self, owner: MemberNumber, round: (Slot, u64), cx: &mut Context<'_>) {
+        if let Some(request) = &self.request
+            && owner != cx.config.me
+            && self.outstanding.contains(&owner)
+        {
+            send(&[owner], round, request.clone(), cx);
+        }
+    }
+
+    /// When an owner that lacks this server's layout is asked again, in monotonic milliseconds. A large request waits longer, so that it
+    /// does not fill the link.
+    pub(super) fn ask_again_ms(&self, cx: &Context<'_>) -> u64 {
+        cx.now.mono_ms + PAXOS_BACKOFF_MS + self.work_ms / 16
+    }
+
+    /// How long a round that writes is likely to take, judging by this round, which has just ended, in milliseconds. To write is about
+    /// twice the work of reading.
+    pub(super) fn next_round_ms(&self, cx: &Context<'_>) -> u64 {
+        let took_ms = cx.now.mono_ms - self.began_ms;
+        took_ms + took_ms.saturating_sub(trip_ms(&self.counted, cx))
     }
 
     /// Waits for nobody, but only for a time with jitter, so that duelling proposers do not retry in lockstep.
     pub(super) fn pause(failures: u8, cx: &Context<'_>) -> Votes {
-        Votes { outstanding: Members::new(), counted: Members::new(), until_ms: backoff_end_ms(failures, cx) }
+        Votes {
+            outstanding: Members::new(),
+            counted: Members::new(),
+            until_ms: backoff_end_ms(failures, cx),
+            began_ms: cx.now.mono_ms,
+            request: None,
+            repeats: 0,
+            work_ms: 0,
+        }
     }
 
     /// Whether the answers so far meet a level.
@@ -104,10 +187,18 @@ impl Votes {
     }
 
     /// An answer does not count. Returns whether the other owners can still meet the level. They may be stalled, so the wait for them is
-    /// short.
+    /// short. For a proposal it doubles with each failure until it is long enough for slow owners.
     pub(super) fn may_succeed(&mut self, job: &Job, cx: &Context<'_>) -> bool {
-        let patience_ms = (PAXOS_PATIENCE_MS << job.failures.min(3)) + trip_ms(&self.outstanding, cx);
+        let doublings = job.failures.min(if job.clients.is_some() { 6 } else { 3 });
+        let work_ms = if self.outstanding.iter().all(|owner| cx.is_live(*owner)) { self.work_ms } else { 0 };
+        let patience_ms = (PAXOS_PATIENCE_MS << doublings) + work_ms + trip_ms(&self.outstanding, cx);
         self.until_ms = self.until_ms.min(cx.now.mono_ms + patience_ms);
+        self.request = None;
+        self.can_meet(job, cx)
+    }
+
+    /// Whether the level is met if all outstanding answers count.
+    pub(super) fn can_meet(&self, job: &Job, cx: &Context<'_>) -> bool {
         let possible = self.counted.iter().chain(&self.outstanding).copied();
         cx.tally(job.slot, job.level, possible) >= cx.needed(job.slot, job.level.need)
     }

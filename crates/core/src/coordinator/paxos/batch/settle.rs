@@ -60,7 +60,9 @@ impl BatchProposer<'_> {
         if let Some(clients) = job.clients.take_if(|_| cx.config.bug.is(Bug::BatchOutcomeGuessed)) {
             self.set_proposed(job.slot, &clients.results, false, cx);
         }
-        if !self.has_clients(&job) && job.failures > BATCH_SETTLE_TRIES {
+        // Two owners that keep preempting each other would never finish, so the one without clients waits for its next turn.
+        let tries = if job.preempted > 0 { 1 } else { BATCH_SETTLE_TRIES };
+        if !self.has_clients(&job) && job.failures > tries {
             return self.end_job(job, cx);
         }
         let round = Round { votes: Votes::pause(job.failures, cx), job, phase: RoundPhase::Backoff(subject) };
@@ -139,11 +141,17 @@ impl BatchProposer<'_> {
         cx: &mut Context<'_>,
     ) {
         let (slot, own, bug) = (job.slot, subject.name(), cx.config.bug);
+        if !self.has_clients(&job) && subject.as_held(slot, cx).is_none() {
+            // A slow proposer has finished meanwhile. To propose its batch again would only hold up the next one.
+            return self.end_job(job, cx);
+        }
         let told =
             reports.iter().filter_map(|report| report.held).filter(|_| !bug.is(Bug::LowerBatchAdopted));
-        let highest = told.fold(own, Ord::max);
+        let highest = told.clone().fold(own, Ord::max);
+        // A busy rival always has a proposal above the latest decision. That must not keep this one in doubt.
+        let latest = told.filter(|it| it.origin == own.origin).fold(own, Ord::max);
         let decided = reports.iter().filter_map(|report| report.decided).max();
-        let is_obsolete = decided > Some(highest.dot) && !bug.is(Bug::ObsoleteBatchAdopted);
+        let is_obsolete = decided > Some(latest.dot) && !bug.is(Bug::ObsoleteBatchAdopted);
         if is_obsolete || highest.origin != own.origin {
             let fetch = Fetch { subject, done: 0, is_obsolete };
             return match job.clients {
@@ -215,7 +223,7 @@ impl BatchProposer<'_> {
             Ok(true) if fetch.done < fetch.subject.keys().len() => self.fetch(job, fetch, cx),
             Ok(true) => self.dropped(job, fetch.subject, cx),
             Err(NotLoaded::Pending) => {
-                let votes = Votes::expect(Default::default(), job.failures, cx);
+                let votes = Votes::expect(Default::default(), None, job.failures, cx);
                 let round = Round { job, phase: RoundPhase::Join { fetch, records }, votes };
                 self.paxos.batches.rounds.insert(cx.next_request_id(), round);
             }
