@@ -64,6 +64,9 @@ pub fn profile_against(bug: Bug) -> Profile {
         Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
         _ if Bug::OF_UPGRADES.contains(&bug) => Profile::Upgrade,
         _ if Bug::OF_EVICTION.contains(&bug) => Profile::Eviction,
+        Bug::RenameRolledBack | Bug::WavesIgnored | Bug::SlotOrderIgnored => Profile::CommandsHealthy,
+        Bug::GuardDropped | Bug::PartRefused => Profile::CommandsThree,
+        Bug::SourceReadSloppily => Profile::CommandsFive,
         _ if Bug::OF_BATCHES.contains(&bug) => Profile::BatchesThree,
         _ if Bug::OF_DEFAULTS.contains(&bug) => Profile::AppsFive,
         _ => Profile::Layout,
@@ -94,6 +97,16 @@ pub const BY_SCENARIO: [Bug; 21] = [
     Bug::CollectedMarkForgotten,
     Bug::MasterDoesNotPropose,
     Bug::OverwriteNotCompared,
+];
+
+/// The bugs in commands of several requests.
+pub const OF_COMMANDS: [Bug; 6] = [
+    Bug::RenameRolledBack,
+    Bug::GuardDropped,
+    Bug::WavesIgnored,
+    Bug::SlotOrderIgnored,
+    Bug::SourceReadSloppily,
+    Bug::PartRefused,
 ];
 
 /// The effort to catch a bug once.

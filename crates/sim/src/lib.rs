@@ -16,6 +16,7 @@
 //! | [`apps`] | clients that use locks, counters, tokens, `WATCH` and pipelines, with their checkers |
 //! | [`batches`] | clients that use transactions on one slot and large collections, with their checkers |
 //! | `upgrade`, `eviction` | a rolling upgrade; servers that evict the keys of a cache. Each has its checker |
+//! | [`commands`] | clients that send Redis commands through the production runner, with their checkers |
 //! | `event` | virtual time and the queue of events |
 //! | `client`, [`workload`] | the state of a client, and what it does next |
 //! | [`history`], [`checkers`] | what clients saw, and checks of what they were promised |
@@ -32,6 +33,7 @@ pub mod checkers;
 pub mod client;
 #[doc(hidden)]
 pub mod clock;
+pub mod commands;
 #[doc(hidden)]
 pub mod event;
 mod eviction;

@@ -4,7 +4,7 @@
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
     Profile, RunOptions, RunReport,
-    catch::{BY_SCENARIO, Catch, catch_often, median, profile_against},
+    catch::{BY_SCENARIO, Catch, OF_COMMANDS, catch_often, median, profile_against},
     run,
 };
 use std::{process::ExitCode, time::Instant};
@@ -20,7 +20,8 @@ usage: cargo run --release -p clockwise-sim --example sim --
                  deletes, rot, storm, apps-three, apps-five, apps-strict, apps-healthy, apps-restarts,
                  batches-healthy, batches-three, batches-five, batches-layout, batches-deletes, batches-storm or
                  batches-members;
-                 `apps` and `batches` run the profiles that begin so in turn (default: each in turn)
+                 commands-healthy, commands-three, commands-five, commands-slow or commands-members;
+                 `apps`, `batches` and `commands` run the profiles that begin so in turn (default: each in turn)
   --bug NAME     switch on a known bug; `all` runs the same seeds with each of them
   --operations N more client operations in each seed than the thousand that it has by itself
   --trace        print what happens
@@ -76,6 +77,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
                 arguments.profiles = match name.as_str() {
                     "apps" => Profile::ALL.into_iter().filter(|profile| profile.has_apps()).collect(),
                     "batches" => Profile::ALL.into_iter().filter(|profile| profile.has_batches()).collect(),
+                    "commands" => Profile::ALL.into_iter().filter(|profile| profile.has_commands()).collect(),
                     _ => vec![Profile::parse(&name).ok_or(format!("there is no profile {name}"))?],
                 };
             }
@@ -111,6 +113,7 @@ fn bugs(name: &str) -> Option<Vec<Bug>> {
         .chain(Bug::OF_DECISIONS)
         .chain(Bug::OF_ATTACHING)
         .chain(Bug::OF_BATCHES)
+        .chain(OF_COMMANDS)
         .chain(Bug::OF_COMMITS)
         .chain(Bug::OF_DEFAULTS);
     all.into_iter().find(|bug| format!("{bug:?}").eq_ignore_ascii_case(name)).map(|bug| vec![bug])

@@ -3,6 +3,7 @@
 
 mod apps;
 mod batches;
+mod commands;
 pub mod faults;
 
 use crate::{
@@ -84,11 +85,21 @@ pub enum Profile {
     BatchesStorm,
     /// Batches while servers join, leave and are replaced.
     BatchesMembers,
+    /// Redis commands within and across slots, and no fault: no request may have an unknown outcome.
+    CommandsHealthy,
+    /// Redis commands on three servers, under partitions, reset links and crashes.
+    CommandsThree,
+    /// Like `CommandsThree`, with more servers than replicas.
+    CommandsFive,
+    /// Redis commands while servers, links and disks are slow.
+    CommandsSlow,
+    /// Redis commands while servers join and leave: no outcome may be unknown.
+    CommandsMembers,
 }
 
 /// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
 /// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 29] = [
+pub const TESTED: [(Profile, u64); 34] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -118,6 +129,11 @@ pub const TESTED: [(Profile, u64); 29] = [
     (Profile::BatchesDeletes, 10),
     (Profile::BatchesStorm, 40),
     (Profile::BatchesMembers, 20),
+    (Profile::CommandsHealthy, 40),
+    (Profile::CommandsThree, 80),
+    (Profile::CommandsFive, 80),
+    (Profile::CommandsSlow, 20),
+    (Profile::CommandsMembers, 10),
 ];
 
 impl Profile {
@@ -127,7 +143,7 @@ impl Profile {
     }
 
     /// All profiles.
-    pub const ALL: [Profile; 29] = [
+    pub const ALL: [Profile; 34] = [
         Profile::Calm,
         Profile::Network,
         Profile::Crash,
@@ -157,6 +173,11 @@ impl Profile {
         Profile::BatchesDeletes,
         Profile::BatchesStorm,
         Profile::BatchesMembers,
+        Profile::CommandsHealthy,
+        Profile::CommandsThree,
+        Profile::CommandsFive,
+        Profile::CommandsSlow,
+        Profile::CommandsMembers,
     ];
 
     /// Whether its clients are applications.
@@ -167,6 +188,11 @@ impl Profile {
     /// Whether its clients use batches.
     pub fn has_batches(self) -> bool {
         self.name().starts_with("batches-")
+    }
+
+    /// Whether its clients send Redis commands.
+    pub fn has_commands(self) -> bool {
+        self.name().starts_with("commands-")
     }
 
     /// Its name on the command line.
@@ -201,6 +227,11 @@ impl Profile {
             Profile::BatchesDeletes => "batches-deletes",
             Profile::BatchesStorm => "batches-storm",
             Profile::BatchesMembers => "batches-members",
+            Profile::CommandsHealthy => "commands-healthy",
+            Profile::CommandsThree => "commands-three",
+            Profile::CommandsFive => "commands-five",
+            Profile::CommandsSlow => "commands-slow",
+            Profile::CommandsMembers => "commands-members",
         }
     }
 
@@ -437,6 +468,7 @@ fn for_its_clients(plan: RunPlan) -> RunPlan {
         },
         profile if profile.has_apps() => apps::plan(plan),
         profile if profile.has_batches() => batches::plan(apps::plan(plan)),
+        profile if profile.has_commands() => commands::plan(apps::plan(plan)),
         _ => plan,
     }
 }

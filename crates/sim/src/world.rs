@@ -10,6 +10,7 @@ mod joining;
 mod layout_log;
 mod links;
 mod reach;
+mod renames;
 mod retry;
 mod run_clients;
 mod setup;

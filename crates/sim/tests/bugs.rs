@@ -4,7 +4,7 @@
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
     Profile, RunOptions,
-    catch::{BY_SCENARIO, catch, median, profile_against},
+    catch::{BY_SCENARIO, OF_COMMANDS, catch, median, profile_against},
     run,
 };
 use std::{io::Write, sync::Mutex};
@@ -264,6 +264,20 @@ fn the_checkers_of_batches_find_bugs() {
         let finds = |seed| {
             let report = run(RunOptions { profile, seed, bug, operations: 0, trace: false });
             report.violations.iter().any(|violation| violation.checker == "serializable")
+        };
+        assert!((1..=profile.tested()).any(finds), "{bug:?}: no seed of {} finds it", profile.name());
+    }
+}
+
+#[test]
+#[ignore = "long: runs seeds until one finds each bug"]
+fn the_checkers_of_commands_find_bugs() {
+    let checkers: [_; OF_COMMANDS.len()] = ["rename-race", "watch", "jobs", "jobs", "derived", "not-applied"];
+    for (bug, checker) in OF_COMMANDS.into_iter().zip(checkers) {
+        let profile = profile_against(bug);
+        let finds = |seed| {
+            let report = run(RunOptions { profile, seed, bug, operations: 0, trace: false });
+            report.violations.iter().any(|violation| violation.checker == checker)
         };
         assert!((1..=profile.tested()).any(finds), "{bug:?}: no seed of {} finds it", profile.name());
     }

@@ -28,10 +28,14 @@ fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<RunReport> {
     for report in &reports {
         let RunReport { seed, servers, operations, faults, .. } = *report;
         assert!(servers >= 3, "seed {seed} has {servers} servers");
-        let least = if profile.has_apps() || profile.has_batches() { OPERATIONS / 2 } else { OPERATIONS };
+        let least = if profile.has_apps() || profile.has_batches() || profile.has_commands() {
+            OPERATIONS / 2
+        } else {
+            OPERATIONS
+        };
         assert!(operations >= least, "seed {seed}: {operations} operations");
         let least = match profile {
-            Profile::AppsHealthy | Profile::BatchesHealthy => 0,
+            Profile::AppsHealthy | Profile::BatchesHealthy | Profile::CommandsHealthy => 0,
             Profile::AppsRestarts => 3,
             _ => FAULTS,
         };
@@ -65,6 +69,9 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
         sum(|it| it.evicted) > 10 * reports.len() as u64 || profile != Profile::Eviction,
         "many values are evicted"
     );
+    if profile.has_commands() {
+        assert!(sum(|it| it.outcomes[0]) > 2 * sum(|it| it.outcomes[2]), "most outcomes are known");
+    }
     if profile.has_batches() {
         assert!(2 * sum(|it| it.outcomes[0]) > operations, "most operations are done");
         assert!(sum(|it| it.repeats) > 0 || profile == Profile::BatchesHealthy, "clients send batches again");
@@ -101,6 +108,12 @@ fn there_are_1000_seeds() {
 #[ignore = "long: all seeds of the profile"]
 fn calm() {
     pass(Profile::Calm);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profiles"]
+fn commands() {
+    Profile::ALL.into_iter().filter(|profile| profile.has_commands()).for_each(pass);
 }
 
 #[test]

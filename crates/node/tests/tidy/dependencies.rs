@@ -23,7 +23,7 @@ const ALLOWED: [(&str, &[&str], Outside); 14] = [
     ("store", &["core", "kernel"], Outside::Except(NETWORK)),
     ("script", &["core", "wire", "commands", "policy"], Outside::Except(NETWORK)),
     ("policy", &["core", "wire", "commands"], Outside::Except(NETWORK)),
-    ("sim", &["core", "wire", "commands", "store"], Outside::Except(NETWORK)),
+    ("sim", &["core", "wire", "commands", "script", "store"], Outside::Except(NETWORK)),
     ("admin", &["core", "wire", "tls"], Outside::Except(&["tokio", "clap"])),
     (
         "transfer",

@@ -7,7 +7,9 @@ use crate::{
     event::{Event, Queue},
     server::SimServer,
 };
+use bytes::Bytes;
 use clockwise_core::{request::Request, slot::Slot};
+use std::collections::BTreeSet;
 
 /// The ticket of the first request. Lower tickets belong to the operations of other clients.
 pub const FIRST_TICKET: u64 = 1 << 32;
@@ -29,10 +31,25 @@ pub enum Ending {
     Unclear,
 }
 
+/// What a connection knows of the server that it runs in.
+#[derive(Clone, Copy, Debug)]
+pub struct ServerView {
+    /// `None`: no process serves clients.
+    pub process_number: Option<u64>,
+    /// Its wall clock.
+    pub wall_ms: u64,
+}
+
 /// All clients of a run.
 pub trait Users {
     /// The slots for which clients compete now. Faults aim at their owners.
     fn contended(&self) -> Vec<Slot>;
+
+    /// Precedes `wake` and `end`, for clients that also play the servers' part of a command. These take the intents of unfinished renames.
+    fn see_servers(&mut self, _: &mut dyn Iterator<Item = ServerView>, _intents: &mut Vec<(usize, Bytes)>) {}
+
+    /// Tells such clients the keys for their last reads.
+    fn see_keys(&mut self, _: BTreeSet<Bytes>) {}
 
     /// A client sends its next commands, unless it waits for replies.
     fn wake(&mut self, client: usize, queue: &mut Queue);

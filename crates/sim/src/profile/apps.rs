@@ -21,7 +21,10 @@ pub fn plan(base: RunPlan) -> RunPlan {
     let (profile, seed) = (base.profile, base.seed);
     let mut rng = stream(seed, "applications", 0);
     let health = match profile {
-        Profile::AppsHealthy | Profile::BatchesHealthy => Health::Healthy,
+        Profile::AppsHealthy
+        | Profile::BatchesHealthy
+        | Profile::CommandsHealthy
+        | Profile::CommandsMembers => Health::Healthy,
         Profile::AppsRestarts => Health::Restarts,
         _ => Health::Faults,
     };

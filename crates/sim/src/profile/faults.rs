@@ -146,7 +146,10 @@ impl Profile {
             Profile::AppsThree | Profile::BatchesThree => &APPS[..APPS.len() - OF_MORE_SERVERS],
             Profile::AppsFive | Profile::AppsStrict | Profile::BatchesFive => APPS,
             Profile::BatchesLayout => LAYOUT_AND_LOST_DISK,
-            Profile::AppsHealthy | Profile::BatchesHealthy => &[],
+            Profile::AppsHealthy | Profile::BatchesHealthy | Profile::CommandsHealthy => &[],
+            Profile::CommandsThree | Profile::CommandsFive => COMMANDS,
+            Profile::CommandsSlow => APPS_LINKS_STAY,
+            Profile::CommandsMembers => &[(FaultKind::Operators, 1)],
             Profile::AppsRestarts => &[(FaultKind::Orderly, 1)],
             Profile::Upgrade | Profile::AppsUpgrade => &APPS[..APPS.len() - OF_MORE_SERVERS],
             Profile::Eviction => APPS,
@@ -193,6 +196,21 @@ const APPS: &[(FaultKind, u32)] = &[
 ];
 /// How many faults at the end of [`APPS`] need more servers than replicas.
 const OF_MORE_SERVERS: usize = 2;
+
+/// Commands lose their server or their majority between two requests.
+const COMMANDS: &[(FaultKind, u32)] = &[
+    (FaultKind::Kill, 3),
+    (FaultKind::Power, 2),
+    (FaultKind::Restart, 1),
+    (FaultKind::Pause, 2),
+    (FaultKind::Reset, 4),
+    (FaultKind::OneWay, 2),
+    (FaultKind::Bridge, 2),
+    (FaultKind::Split, 4),
+    (FaultKind::CutOwners, 2),
+    (FaultKind::Lag, 2),
+    (FaultKind::Jump, 1),
+];
 
 /// Servers, links and disks are slow, but no link breaks.
 pub const APPS_LINKS_STAY: &[(FaultKind, u32)] =

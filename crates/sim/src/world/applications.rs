@@ -1,9 +1,11 @@
 //! Connects the applications of a run to its servers, and ends such a run.
 
 use crate::{
+    apps::ServerView,
     client::ClientAnswer,
     event::Event,
-    world::{World, sweep::await_sweep},
+    server::{MemberState, ProcessState},
+    world::{World, renames::await_renames, sweep::await_sweep},
 };
 use clockwise_core::limits::AWAIT_MS;
 
@@ -28,8 +30,21 @@ impl World {
         }
     }
 
+    fn show_servers(&mut self) {
+        let Some(apps) = &mut self.apps else { return };
+        let mut servers = self.servers.iter_mut().map(|server| {
+            let serves = server.state != ProcessState::Down && server.member_state == MemberState::Member;
+            ServerView {
+                process_number: serves.then_some(server.process_number),
+                wall_ms: server.clock.steady_ms(self.queue.now_us()),
+            }
+        });
+        apps.see_servers(&mut servers, &mut self.unfinished_renames);
+    }
+
     /// An application sends its next commands. After the healing it sends only the last reads.
     pub fn wake_application(&mut self, client: usize) {
+        self.show_servers();
         if let Some(apps) = self.apps.as_mut().filter(|apps| !self.healing || apps.unread().is_some()) {
             apps.wake(client, &mut self.queue);
         }
@@ -37,6 +52,7 @@ impl World {
 
     /// An application gets an answer, or gives up waiting.
     pub fn notify_application(&mut self, ticket: u64, answer: Option<ClientAnswer>) {
+        self.show_servers();
         let Some(apps) = &mut self.apps else { return };
         let is_taken = !matches!(answer, Some(ClientAnswer::Refused));
         let outcome = match apps.end(ticket, answer, &mut self.queue) {
@@ -60,6 +76,9 @@ impl World {
         while !self.all_serve() && self.queue.now_us() < until_us && self.step() {}
         self.await_layout();
         self.drain_hints();
+        if self.plan.profile.has_commands() {
+            await_renames(self);
+        }
         let Some(apps) = &mut self.apps else { return };
         apps.begin_last_reads(&mut self.queue);
         let has_read_all =

@@ -4,6 +4,7 @@ use crate::{
     apps::{self, Applications, Users},
     batches::{self, BatchClients},
     clock::Clock,
+    commands::{self, CommandClients},
     eviction::Cache,
     history::append,
     profile::{Maps, RunPlan},
@@ -50,11 +51,14 @@ pub fn first_layout(servers: usize, dcs: usize, replicas: u8, rng: &mut Rng) -> 
     Layout::new(spec).expect("numbers and ids are distinct and N is small")
 }
 
-/// The clients of a plan for applications or for batches.
+/// The clients of a plan for applications, batches or commands.
 pub fn users(plan: &RunPlan) -> Option<Box<dyn Users>> {
     let (seed, clients, servers) = (plan.seed, plan.clients, plan.shards.len());
     if plan.eviction != Eviction::None {
         return Some(Box::new(Cache::new(plan)));
+    }
+    if plan.profile.has_commands() {
+        return Some(Box::new(CommandClients::new(plan)));
     }
     if let Some(work) = plan.batches.clone() {
         return Some(Box::new(BatchClients::new(
@@ -84,6 +88,7 @@ pub fn new_server(plan: &RunPlan, index: usize, record: &LayoutRecord, rng: &mut
             (Some(_), _) => apps::apply,
             (_, Some(_)) => batches::apply,
             _ if plan.eviction != Eviction::None => apps::apply,
+            _ if plan.profile.has_commands() => commands::apply,
             _ => append,
         },
         map: match plan.maps {

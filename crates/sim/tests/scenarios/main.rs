@@ -5,6 +5,7 @@ mod anti_entropy;
 mod blind;
 mod changes;
 mod clocks;
+mod commands;
 mod databases;
 mod disks;
 mod dynamo;

@@ -1,0 +1,327 @@
+//! The server's side of a Redis connection, without a socket. Order, transactions and retries are those of the crate `commands`.
+
+use bytes::Bytes;
+use clockwise_commands::{
+    Answer, Call, Change, ChangeResult, Command, ConnectionCommand, Dispatch, Ending, Environment, ExecStep,
+    Execution, Failure, LaneId, Lanes, PipelineOrder, RunState, RunThread, Runner, Source, Watched,
+};
+use clockwise_core::request::{Op, Outcome, Request};
+use clockwise_wire::resp::{Args, Reply};
+use fastrand::Rng;
+use std::{
+    collections::{BTreeMap, VecDeque},
+    mem::take,
+};
+
+/// Names a request: its job, and the number that the job has given it.
+pub type RequestId = (usize, u32);
+
+/// The place of a reply, and the lane of its command.
+type ReplyPlace = (usize, Option<LaneId>);
+
+#[derive(Debug)]
+enum JobState {
+    /// A change of this key is under way. It gets a runner only if it is too large.
+    Change(Bytes),
+    Running(Box<Runner>),
+}
+
+/// What gets the ending of a job.
+#[derive(Debug)]
+enum JobOwner {
+    Command(ReplyPlace),
+    Round(Vec<ReplyPlace>),
+    Waves,
+}
+
+/// One connection. It takes a pipeline, and returns all its replies together.
+#[derive(Debug)]
+pub struct SimConnection {
+    env: Environment,
+    rng: Rng,
+    input: VecDeque<(Call, Args)>,
+    queued: Option<Vec<(Call, Args)>>,
+    execution: Option<Execution>,
+    /// The next command. It waits for earlier ones.
+    waiting: Option<(Call, Args)>,
+    watched: Watched,
+    lanes: Lanes<ReplyPlace>,
+    jobs: BTreeMap<usize, (JobState, JobOwner)>,
+    started: usize,
+    /// Nothing may start until the jobs have ended.
+    has_barrier: bool,
+    requests: Vec<(RequestId, Request)>,
+    replies: Vec<Option<Reply>>,
+    /// The replies that are the elements of an array: the first one, and their number.
+    arrays: Vec<(usize, usize)>,
+}
+
+impl SimConnection {
+    /// An idle connection.
+    pub fn new(env: Environment) -> SimConnection {
+        SimConnection {
+            env,
+            rng: Rng::with_seed(env.seed),
+            input: VecDeque::new(),
+            queued: None,
+            execution: None,
+            waiting: None,
+            watched: Watched::new(),
+            lanes: Lanes::new(env.rmw, env.bug),
+            jobs: BTreeMap::new(),
+            started: 0,
+            has_barrier: false,
+            requests: Vec::new(),
+            replies: Vec::new(),
+            arrays: Vec::new(),
+        }
+    }
+
+    /// Adds a command to the pipeline. Spaces divide its arguments.
+    pub fn send(&mut self, line: &str) {
+        let args = Args::from_slices(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+        let mut call = Call::parse(&args).expect("clients send valid commands");
+        call.join_steps(&args);
+        if let Command::Eval(eval) = &call.command
+            && let Source::Text(text) = &eval.source
+        {
+            let script = eval.clone().with_text(text.clone(), None, true).expect("its keys are in one slot");
+            call.command = Command::Modify { key: script.key.clone(), change: Change::Eval(script) };
+        }
+        self.input.push_back((call, args));
+    }
+
+    /// Starts the recovery of a `RENAME`, as if it were a command.
+    pub fn finish_rename(&mut self, intent: Bytes) {
+        let (place, env) = (self.place(None), self.environment());
+        self.run(Runner::of_unfinished_rename(intent, env), JobOwner::Command(place));
+    }
+
+    /// Does all that needs no outcome. Returns the requests to send, in their order.
+    pub fn advance(&mut self, wall_ms: u64) -> Vec<(RequestId, Request)> {
+        while self.advance_runners(wall_ms) || self.start_round() || self.start_next() {}
+        take(&mut self.requests)
+    }
+
+    /// Takes the outcome of a request.
+    pub fn on_outcome(&mut self, (job, number): RequestId, outcome: Outcome) {
+        let env = self.environment();
+        let Some((state, _)) = self.jobs.get_mut(&job) else { return };
+        match (&mut *state, outcome) {
+            (JobState::Running(runner), outcome) => runner.on_outcome(number, outcome),
+            (JobState::Change(key), Outcome::Changed(changed)) => {
+                match Runner::after_too_large(key, &changed.reply, env) {
+                    Some(runner) => *state = JobState::Running(Box::new(runner.watching(&self.watched))),
+                    None => {
+                        let result = ChangeResult::decode(&changed.reply).expect("this build has encoded it");
+                        self.end(job, Ok(Answer::Result(result)));
+                    }
+                }
+            }
+            (_, outcome) => {
+                self.end(job, Err(Failure::of(&outcome).expect("a change is done or has failed")))
+            }
+        }
+    }
+
+    /// A tick has passed.
+    pub fn tick(&mut self, wall_ms: u64) {
+        for (state, _) in self.jobs.values_mut() {
+            if let JobState::Running(runner) = state
+                && matches!(runner.advance(wall_ms, RunThread::Shared), RunState::Sleep)
+            {
+                runner.wake();
+            }
+        }
+    }
+
+    /// The replies of the pipeline, if the last [advance](SimConnection::advance) has finished it.
+    pub fn take_replies(&mut self) -> Option<Vec<Reply>> {
+        if !self.jobs.is_empty() {
+            return None;
+        }
+        let mut replies: Vec<Reply> =
+            self.replies.drain(..).map(|reply| reply.expect("no command is held without a job")).collect();
+        for (first, count) in self.arrays.drain(..).rev() {
+            let elements = replies.drain(first..first + count).collect();
+            replies.insert(first, Reply::Array(elements));
+        }
+        Some(replies)
+    }
+
+    fn environment(&mut self) -> Environment {
+        Environment { seed: self.rng.u64(..), ..self.env }
+    }
+
+    fn place(&mut self, lane: Option<LaneId>) -> ReplyPlace {
+        self.replies.push(None);
+        (self.replies.len() - 1, lane)
+    }
+
+    /// Returns whether a runner has ended.
+    fn advance_runners(&mut self, wall_ms: u64) -> bool {
+        let ended = self.jobs.iter_mut().find_map(|(job, (state, _))| {
+            let JobState::Running(runner) = state else { return None };
+            let mut thread = RunThread::Shared;
+            loop {
+                match runner.advance(wall_ms, thread) {
+                    RunState::Wait | RunState::Sleep => return None,
+                    RunState::Ended(ending) => return Some((*job, ending)),
+                    RunState::Slow => thread = RunThread::Worker,
+                    RunState::Send => match runner.take() {
+                        Some((number, Dispatch::Request(request) | Dispatch::Unseen(request))) => {
+                            self.requests.push(((*job, number), request))
+                        }
+                        other => unreachable!("no client lists or counts keys: {other:?}"),
+                    },
+                }
+            }
+        });
+        ended.map(|(job, ending)| self.end(job, ending)).is_some()
+    }
+
+    fn start_round(&mut self) -> bool {
+        let Some(round) = self.lanes.next_round(&self.env) else { return false };
+        if round.is_shared {
+            let runner = Runner::of_round(round.commands.iter().map(|(call, _)| call), self.environment());
+            self.run(runner, JobOwner::Round(round.commands.iter().map(|(_, place)| *place).collect()));
+        } else {
+            round.commands.into_iter().for_each(|(call, place)| self.start(call.command, place));
+        }
+        true
+    }
+
+    /// Takes one step in the transaction or in the input. False if there is none, or if it must wait.
+    fn start_next(&mut self) -> bool {
+        self.has_barrier &= !self.jobs.is_empty();
+        if self.has_barrier {
+            return false;
+        }
+        if let Some((call, args)) = self.waiting.take() {
+            self.execute(call, args);
+            return self.waiting.is_none();
+        }
+        let env = self.environment();
+        let Some(execution) = &mut self.execution else {
+            self.waiting = self.input.pop_front();
+            return self.waiting.is_some();
+        };
+        match execution.next_step() {
+            ExecStep::Waves if !self.jobs.is_empty() => return false,
+            ExecStep::Waves => {
+                let runner = execution.start_waves(env).expect("running waves are a job");
+                self.run(runner, JobOwner::Waves);
+            }
+            ExecStep::Array(count, _) => self.arrays.push((self.replies.len(), count)),
+            ExecStep::Command(call, args) => self.waiting = Some((call, args)),
+            ExecStep::Done => self.execution = None,
+        }
+        true
+    }
+
+    fn execute(&mut self, call: Call, args: Args) {
+        match (&call.command, &mut self.queued) {
+            (Command::Connection(ConnectionCommand::Multi), _) => self.queued = Some(Vec::new()),
+            (Command::Connection(ConnectionCommand::Exec), queued) => {
+                let (calls, arguments) = queued.take().expect("clients send MULTI first").into_iter().unzip();
+                let execution = Execution::plan(calls, arguments, take(&mut self.watched), &self.env);
+                return self.execution = Some(execution.expect("the settings allow every transaction"));
+            }
+            (_, Some(queued)) => queued.push((call, args)),
+            (Command::Reply(reply), _) => return self.replies.push(Some(reply.clone())),
+            _ => return self.start_in_order(call, args),
+        }
+        self.replies.push(Some(ok()));
+    }
+
+    fn start_in_order(&mut self, call: Call, args: Args) {
+        let PipelineOrder::Key(key) = call.order() else {
+            if !self.jobs.is_empty() {
+                return self.waiting = Some((call, args));
+            }
+            self.has_barrier = true;
+            let place = self.place(None);
+            return self.start(call.command, place);
+        };
+        let uses = self.lanes.use_of(call.lane_access(), key);
+        if self.lanes.is_free(&uses) {
+            self.lanes.start(uses);
+            let place = self.place(Some(uses.lane));
+            self.start(call.command, place);
+        } else if self.watched.is_empty() {
+            let place = self.place(Some(uses.lane));
+            self.lanes.hold(uses, call, place);
+        } else {
+            self.waiting = Some((call, args));
+        }
+    }
+
+    fn start(&mut self, command: Command, place: ReplyPlace) {
+        match command {
+            // There are no subscribers.
+            Command::PubSub(_) => self.answer(place, Reply::Integer(0)),
+            Command::Modify { key, change } => {
+                let job = self.add_job(JobState::Change(key.clone()), JobOwner::Command(place));
+                let op = Op::Rmw { change: change.encode() };
+                let request = Request { key, op, level: self.env.write, timeout_ms: self.env.timeout_ms };
+                self.requests.push(((job, 0), request));
+            }
+            command => {
+                let runner = Runner::of_command(command, self.environment()).expect("it names its keys");
+                self.run(runner, JobOwner::Command(place));
+            }
+        }
+    }
+
+    fn run(&mut self, runner: Runner, owner: JobOwner) {
+        self.add_job(JobState::Running(Box::new(runner.watching(&self.watched))), owner);
+    }
+
+    fn add_job(&mut self, state: JobState, owner: JobOwner) -> usize {
+        self.started += 1;
+        self.jobs.insert(self.started, (state, owner));
+        self.started
+    }
+
+    fn end(&mut self, job: usize, ending: Ending) {
+        match (self.jobs.remove(&job).expect("a job ends once").1, ending) {
+            (JobOwner::Waves, ending) => {
+                let execution = self.execution.as_mut().expect("waves belong to a transaction");
+                if let Err(failure) = execution.end_waves(ending, Failure::text) {
+                    self.replies.push(Some(reply_of(Err(failure))));
+                }
+            }
+            (JobOwner::Round(places), Ok(Answer::Results(results))) => {
+                for (place, result) in places.into_iter().zip(results) {
+                    self.answer(place, reply_of(result.map(Answer::Result)));
+                }
+            }
+            (JobOwner::Round(places), ending) => {
+                let reply = reply_of(ending);
+                places.into_iter().for_each(|place| self.answer(place, reply.clone()));
+            }
+            (JobOwner::Command(place), Ok(Answer::Watched(watched, failure))) => {
+                watched.into_iter().for_each(|(key, watch)| _ = self.watched.entry(key).or_insert(watch));
+                self.answer(place, failure.map_or(ok(), |failure| reply_of(Err(failure))));
+            }
+            (JobOwner::Command(place), ending) => self.answer(place, reply_of(ending)),
+        }
+    }
+
+    fn answer(&mut self, (at, lane): ReplyPlace, reply: Reply) {
+        self.replies[at] = Some(reply);
+        lane.into_iter().for_each(|lane| self.lanes.end(lane));
+    }
+}
+
+fn ok() -> Reply {
+    Reply::Simple("OK".into())
+}
+
+fn reply_of(ending: Ending) -> Reply {
+    match ending.and_then(Answer::into_result) {
+        Ok(result) => result.into_reply(),
+        Err(Failure::Conflict) => Reply::NullArray,
+        Err(failure) => Reply::Error(failure.text().into()),
+    }
+}

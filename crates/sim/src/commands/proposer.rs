@@ -1,0 +1,38 @@
+//! Applies changes as a server does, with Lua, but with limits so low that short commands run in pieces.
+
+use bytes::Bytes;
+use clockwise_commands::{Change, ChangeResult};
+use clockwise_core::change::{Changed, Conditions, Effect, Target};
+use clockwise_wire::decimal::parse_i64;
+
+/// The most commands in one change, without the comparisons of `WATCH`.
+pub const COMMANDS: usize = 6;
+/// The most items or keys of one command.
+pub const ITEMS: usize = 4;
+
+/// Applies an encoded change.
+pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed {
+    if Change::decode(change).is_some_and(|change| is_too_large(&change)) {
+        return Changed::new(Effect::None, ChangeResult::TooLarge(change.clone()).encode());
+    }
+    // The budget is real CPU time, but no script of a run comes near it.
+    clockwise_script::begin();
+    clockwise_commands::apply(change, target, conditions, clockwise_script::run)
+}
+
+fn is_too_large(change: &Change) -> bool {
+    match change.target().1 {
+        Change::Transaction(changes) => {
+            let commands = changes.iter().filter(|it| !matches!(it.target().1, Change::IfUnchanged { .. }));
+            commands.count() > COMMANDS || changes.iter().any(is_too_large)
+        }
+        Change::Command(args) => match &args.get(0).unwrap_or_default().to_ascii_uppercase()[..] {
+            b"RPUSH" | b"SADD" => args.len() - 2 > ITEMS,
+            b"MSET" | b"MSETNX" => args.len() / 2 > ITEMS,
+            b"DEL" => args.len() - 1 > ITEMS,
+            b"LPOP" => args.get(2).and_then(parse_i64) > Some(ITEMS as i64),
+            _ => false,
+        },
+        _ => false,
+    }
+}

@@ -1,0 +1,42 @@
+//! The rules for errors, which hold in every trial.
+
+use crate::{
+    apps::{Ending, history::Health},
+    commands::history::{ABORTED, CLOSED, SentCommand, TrialHistory},
+};
+use std::collections::BTreeMap;
+
+/// Parts of the errors that other clients can cause. The last two follow `UNKNOWN`: for a watched transaction in pieces, and for a
+/// `RENAMENX` whose keys were both created meanwhile.
+const OF_RACES: [&str; 4] = [ABORTED, "ERR no such key", "has written a watched key", ":rename-conflict:"];
+/// The codes of the refusals that faults can cause. A read without a majority gets `DAMAGED` whenever its own replica refuses it.
+const OF_FAULTS: [&str; 6] = ["DAMAGED", "TRYAGAIN", "READTIMEOUT", "OVERLOADED", "CLUSTERDOWN", "DISKFULL"];
+
+/// Finds a value that was read, although the reply to its write said "not applied".
+pub fn applied_refusal(history: &TrialHistory) -> Option<String> {
+    let refused = history.commands().filter(|command| command.ending() == Ending::Rejected);
+    let writers: BTreeMap<_, _> =
+        refused.flat_map(|write| write.values().map(move |it| (it, write))).collect();
+    history.commands().chain(&history.last).find_map(|read| {
+        let write = read.found().iter().find_map(|value| writers.get(value))?;
+        Some(format!("{read} shows {write}"))
+    })
+}
+
+/// Finds an error that neither other clients nor the faults of the run explain.
+pub fn needless_error(history: &TrialHistory, health: Health) -> Option<String> {
+    let is_explained = |command: &SentCommand, error: &String| {
+        let is_refusal = OF_FAULTS.iter().any(|code| error.starts_with(code));
+        OF_RACES.iter().any(|part| error.contains(part))
+            || match health {
+                // The small memtables fill, and no admission control holds a write back. `RENAME` waits by itself.
+                Health::Healthy => error.starts_with("OVERLOADED") && !command.is("RENAME"),
+                Health::Restarts => is_refusal || error == CLOSED,
+                Health::Faults => is_refusal || error.starts_with("UNKNOWN"),
+            }
+    };
+    history
+        .commands()
+        .find(|it| it.reply.as_ref().is_err_and(|error| !is_explained(it, error)))
+        .map(SentCommand::to_string)
+}

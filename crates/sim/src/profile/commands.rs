@@ -1,0 +1,42 @@
+//! The plans of the profiles whose clients send Redis commands.
+
+use super::{FAULTS, Profile, RunPlan};
+use crate::{
+    network::Style,
+    random::{chance, stream},
+};
+use clockwise_core::{hints::HintBudget, limits::OPERATIONS, shard::Capacity};
+
+/// Turns a plan for applications into one for commands.
+pub fn plan(base: RunPlan) -> RunPlan {
+    let mut rng = stream(base.seed, "commands", 0);
+    let (servers, spares) = match base.profile {
+        Profile::CommandsThree => (3, 0),
+        Profile::CommandsFive => (5, 0),
+        Profile::CommandsMembers => (5, 2),
+        _ => (base.shards.len(), 0),
+    };
+    let has_failures = matches!(base.profile, Profile::CommandsThree | Profile::CommandsFive);
+    // A full table refuses requests in the middle of a command.
+    let operations = if has_failures && chance(&mut rng, 300) { rng.usize(4..=8) } else { OPERATIONS };
+    RunPlan {
+        apps: None,
+        shards: (0..servers).map(|_| rng.u16(1..=2)).collect(),
+        spares,
+        faults: if spares > 0 { FAULTS } else { base.faults },
+        style: match has_failures {
+            true => base.style,
+            false => Style { straggle_per_mille: 0, budget: 512, answer_budget: OPERATIONS, ..base.style },
+        },
+        clients: rng.usize(4..=10),
+        think_us: if base.profile == Profile::CommandsHealthy {
+            base.think_us / 4
+        } else {
+            2 * base.think_us
+        },
+        anti_entropy: chance(&mut rng, 100),
+        capacity: Capacity { operations, ..Capacity::default() },
+        hints: HintBudget::default(),
+        ..base
+    }
+}

@@ -1,0 +1,56 @@
+//! Checks that every `RENAME` is finished after healing. No client can see intents and parked values, so this check reads the stores.
+
+use crate::{clock::WALL_BASE_MS, server::ProcessState, world::World};
+use bytes::Bytes;
+use clockwise_core::{
+    key::{self, RenameKey},
+    version::Record,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long the recoveries may take, in microseconds.
+const RECOVERY_US: u64 = 40_000_000;
+/// How often the stores are read, in microseconds.
+const STEP_US: u64 = 1_000_000;
+
+/// Waits until no intent and no parked value is left. Then tells the clients which keys exist, because a recovery can create some.
+pub fn await_renames(world: &mut World) {
+    let until_us = world.queue.now_us() + RECOVERY_US;
+    let is_left = |key: &&Bytes| RenameKey::Intent.id(key).or(RenameKey::Value.id(key)).is_some();
+    while world.broken.is_none() {
+        let copies = live_copies(world);
+        // One owner may have missed a delete.
+        let left = copies.keys().filter(is_left).find(|key| copies[*key] > 1);
+        if let Some(apps) = world.apps.as_mut().filter(|apps| left.is_none() && !apps.waits()) {
+            return apps.see_keys(BTreeSet::from_iter(copies.into_keys().filter(|it| !key::is_hidden(it))));
+        }
+        if world.queue.now_us() >= until_us {
+            world.broken =
+                Some(format!("a command is not finished long after healing; left of a RENAME: {left:?}"));
+        }
+        world.idle = true;
+        world.run_for(STEP_US);
+        world.idle = false;
+        world.drain_hints();
+    }
+}
+
+/// For each key in the slots of the clients: how many owners have a value.
+fn live_copies(world: &mut World) -> BTreeMap<Bytes, usize> {
+    let (at_us, mut copies) = (world.queue.now_us(), BTreeMap::new());
+    for slot in BTreeSet::from_iter(world.slots_in_use()) {
+        for at in 0..world.servers.len() {
+            if world.servers[at].state != ProcessState::Running || !world.servers[at].owns(slot) {
+                continue;
+            }
+            for (key, record) in world.servers[at].records_of(slot, at_us).expect("no disk is damaged") {
+                let record = Record::decode(record).expect("no disk is damaged");
+                if record.plain(WALL_BASE_MS + at_us / 1_000).is_some() {
+                    *copies.entry(key).or_default() += 1;
+                }
+            }
+            world.settle(at);
+        }
+    }
+    copies
+}
