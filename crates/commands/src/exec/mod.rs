@@ -108,12 +108,20 @@ impl Execution {
 
     /// Takes the ending of the waves. An error ends the transaction, and is its whole reply. `explain` makes the text of a failure.
     pub fn end_waves(&mut self, ending: Ending, explain: impl Fn(&Failure) -> String) -> Result<(), Failure> {
-        let stage = self.stages.pop_front().expect("its waves have started");
+        let mut stage = self.stages.pop_front().expect("its waves have started");
         let results = match ending {
             Ok(Answer::Results(results)) => results,
             Ok(_) => unreachable!("waves end with results"),
-            // The array has begun.
-            Err(failure) if self.position > 0 => alloc::vec![Err(failure); stage.places.len()],
+            // The array has begun, so each command that is left gets an error.
+            Err(failure) if self.position > 0 => {
+                let mut results = alloc::vec![Err(failure); stage.places.len()];
+                stage.places.extend(self.stages.drain(..).flat_map(|later| later.places));
+                results.resize(stage.places.len(), Err(Failure::Skipped));
+                let left =
+                    (self.position..).zip(&self.commands).filter(|(_, (call, _))| !call.command.is_keyless());
+                stage.followers = left.map(|(position, _)| position).collect();
+                results
+            }
             Err(failure) => {
                 *self = Execution::default();
                 return Err(failure);

@@ -1,7 +1,7 @@
 //! The planner of `EXEC`: one atomic change if that is possible, and otherwise waves.
 
 use super::{
-    units::{Domain, ResultPlace, Unit, Units},
+    units::{Domain, ResultPlace, Unit, Units, WatchedSlot},
     waves::{Wave, WaveKind, WaveUnit, Waves},
 };
 use crate::{
@@ -52,8 +52,7 @@ pub(super) fn plan(
 ) -> Result<ExecPlan, WireError> {
     let keys: Vec<Vec<Bytes>> = calls.iter_mut().map(|call| call.command.stored_keys()).collect();
     let guards = guards_of(calls, &keys, &watched, env);
-    let units =
-        Units::of(calls, arguments, &keys, guards.0.first().map(|guard| Domain::of(&guard.key, env)), env);
+    let units = Units::of(calls, arguments, &keys, WatchedSlot::of(&guards, calls, &keys, env), env);
     let has_keys = !units.list.is_empty() || !units.barriers.is_empty();
     let is_exact = !has_keys || guards.0.len() == watched.len() && !units.cuts_guards;
     let cohesion = match (&units.list[..], &units.barriers[..]) {
@@ -188,7 +187,7 @@ fn waves_of(units: &[Unit], calls: &[Call], is_atomic: bool, env: &Environment) 
 fn stages(
     units: Vec<Unit>,
     calls: &[Call],
-    mut watch: (Watched, Guards),
+    (mut watched, mut guards): (Watched, Guards),
     cohesion: Cohesion,
     env: &Environment,
 ) -> VecDeque<ExecStage> {
@@ -223,7 +222,9 @@ fn stages(
             };
             list.push(WaveUnit { wave, number, after: unit.after, procedure: Some(procedure), results });
         }
-        let (watched, guards) = take(&mut watch);
+        let decides = list.first().is_some_and(|unit| unit.wave.0 == WaveKind::Deciding);
+        let (watched, guards) =
+            (take(&mut watched), if decides { take(&mut guards) } else { Guards::default() });
         if !list.is_empty() || !watched.is_empty() {
             stages.push_back(ExecStage { waves: Some(Waves::new(watched, guards, list)), ..stage });
         }

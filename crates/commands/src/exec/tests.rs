@@ -214,7 +214,8 @@ fn a_watch_is_exact_whatever_else_the_transaction_holds() {
     for lines in [
         "DECR k",
         "INCR other; PING; DECR k",
-        "DBSIZE; DECR k",
+        "DECR k; DBSIZE",
+        "CW.GET other; DECR k",
         "MGET k other; DEL other k",
         "RENAME x y; MSET other 1 k 0",
         "RENAME k y",
@@ -252,6 +253,21 @@ fn a_watch_is_exact_whatever_else_the_transaction_holds() {
         store.failure = Some(NO_QUORUM);
         let unread = store.watch("k");
         assert_eq!((exec(&mut store, unread, lines, |_, _| {}), total(&store)), ("nil".into(), 6));
+    }
+}
+
+#[test]
+fn a_listing_stays_before_the_watched_slot_which_keeps_its_guard() {
+    for lines in ["KEYS *; INCR other; DECR k; DBSIZE; INCR x", "GET k; CW.GET k; MSET k 0 other 1 x 6"] {
+        let mut store = with("MSET k 1 x 5");
+        let watched = store.watch("k");
+        let overtake =
+            |store: &mut Store, step: &Step| drop(is_change_of(step, "k").then(|| store.run("SET k 9")));
+        assert!(exec(&mut store, watched, lines, overtake).contains(&Failure::Conflict.text()));
+        assert_eq!(say(&mut store, "MGET k other x"), "9 nil 5");
+        let watched = store.watch("k");
+        exec(&mut store, watched, lines, |_, _| {});
+        assert_eq!(say(&mut store, "MGET other x"), "1 6");
     }
 }
 

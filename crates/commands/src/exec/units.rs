@@ -1,10 +1,17 @@
 //! Divides the commands of a transaction into *units*: the commands on one slot, or one command that cannot join them.
 
 use crate::{
-    Call, Change, Command, ConnectionCommand, Steps, command::division::HandOver, limits::ECHO_BYTES,
-    procedures::GroupMember, runner::Environment,
+    Call, Change, Command, ConnectionCommand, Steps,
+    command::division::HandOver,
+    limits::ECHO_BYTES,
+    procedures::GroupMember,
+    runner::{Environment, Guards},
 };
-use alloc::{collections::BTreeMap, vec, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec,
+    vec::Vec,
+};
 use bytes::Bytes;
 use clockwise_core::{key, limits::BATCH_KEYS, slot::Slot};
 use clockwise_wire::resp::Args;
@@ -55,17 +62,46 @@ impl Unit {
     }
 }
 
+/// The slot that has the guards.
+#[derive(Debug)]
+pub(super) struct WatchedSlot {
+    domain: Domain,
+    /// The position of the first write of a watched key, or else of the slot, and that of the slot's last write.
+    writes: Option<(usize, usize)>,
+}
+
+impl WatchedSlot {
+    pub(super) fn of(
+        guards: &Guards,
+        calls: &[Call],
+        keys: &[Vec<Bytes>],
+        env: &Environment,
+    ) -> Option<WatchedSlot> {
+        let domain = Domain::of(&guards.0.first()?.key, env);
+        let watched: BTreeSet<&Bytes> = guards.0.iter().map(|guard| &guard.key).collect();
+        let writes_slot =
+            |at: &usize| calls[*at].may_write() && keys[*at].iter().any(|key| Domain::of(key, env) == domain);
+        let writes: Vec<usize> = (0..calls.len()).filter(writes_slot).collect();
+        let first = writes
+            .iter()
+            .find(|at| calls[**at].uses_several_keys() || keys[**at].iter().any(|key| watched.contains(key)));
+        Some(WatchedSlot { domain, writes: first.or(writes.first()).copied().zip(writes.last().copied()) })
+    }
+}
+
 /// The units of a transaction, in an order that keeps the order of each slot.
 #[derive(Debug, Default)]
 pub(super) struct Units {
     pub(super) list: Vec<Unit>,
     /// The positions of the *barriers* that use keys: commands that only the server can execute, and that no wave passes.
     pub(super) barriers: Vec<usize>,
-    /// A barrier uses the watched slot, so the guards end there.
+    /// The stage that begins with the watched slot: the first one, unless a barrier must read that slot before.
+    guarded_stage: usize,
+    /// The guards end at a barrier, before the last write of their slot.
     pub(super) cuts_guards: bool,
     latest: BTreeMap<Domain, usize>,
     stage: usize,
-    watched: Option<Domain>,
+    watched: Option<WatchedSlot>,
 }
 
 impl Units {
@@ -74,7 +110,7 @@ impl Units {
         calls: &[Call],
         arguments: &[Args],
         keys: &[Vec<Bytes>],
-        watched: Option<Domain>,
+        watched: Option<WatchedSlot>,
         env: &Environment,
     ) -> Units {
         let mut units = Units { watched, ..Units::default() };
@@ -102,8 +138,9 @@ impl Units {
             }
         }
         for at in (0..units.list.len()).rev() {
+            units.list[at].is_watched &= units.list[at].stage >= units.guarded_stage;
             if units.list[at].is_watched {
-                units.list[at].stage = 0;
+                units.list[at].stage = units.guarded_stage;
                 units.list[at]
                     .after
                     .clone()
@@ -156,10 +193,15 @@ impl Units {
             return self.add_alone(place.0, &[member.key], env);
         }
         let domain = Domain::of(&member.key, env);
-        let (is_watched, latest) =
-            (self.watched.as_ref() == Some(&domain), self.latest.get(&domain).copied());
+        let (is_watched, latest) = (
+            self.watched.as_ref().is_some_and(|watched| watched.domain == domain),
+            self.latest.get(&domain).copied(),
+        );
         match latest.map(|at| &mut self.list[at]) {
-            Some(unit) if !unit.members.is_empty() && (unit.stage == self.stage || is_watched) => {
+            Some(unit)
+                if !unit.members.is_empty()
+                    && (unit.stage == self.stage || is_watched && unit.stage >= self.guarded_stage) =>
+            {
                 unit.places.push(place);
                 unit.members.push(member);
             }
@@ -180,8 +222,8 @@ impl Units {
     fn add_alone(&mut self, position: usize, keys: &[Bytes], env: &Environment) {
         let (at, is_watched) = (self.list.len(), self.uses_watched(keys, env));
         // The command has keys of other slots too, which a barrier before it may have written.
-        if is_watched && !self.barriers.is_empty() {
-            self.cut_guards();
+        if is_watched && self.barriers.last().is_some_and(|barrier| *barrier >= self.guarded_stage) {
+            self.cut_guards(position);
         }
         let after = keys
             .iter()
@@ -199,18 +241,30 @@ impl Units {
     }
 
     fn add_barrier(&mut self, position: usize, call: &Call, keys: &[Bytes], env: &Environment) {
-        if self.uses_watched(keys, env) || keys.is_empty() && call.may_write() {
-            self.cut_guards();
+        // The watched slot cannot run ahead of a command that sees it.
+        let uses_slot = keys.is_empty() || self.uses_watched(keys, env);
+        let may_have_patterns =
+            call.spec.trailing_key.is_some() || matches!(call.command, Command::Steps(Steps::Sort(_)));
+        if uses_slot || may_have_patterns {
+            match self.watched.as_ref().and_then(|watched| watched.writes) {
+                Some((first, _)) if position < first && !(uses_slot && call.may_write()) => {
+                    self.guarded_stage = position + 1
+                }
+                _ => self.cut_guards(position),
+            }
         }
         self.barriers.push(position);
         self.stage = position + 1;
     }
 
-    fn cut_guards(&mut self) {
-        self.cuts_guards |= self.watched.take().is_some();
+    fn cut_guards(&mut self, position: usize) {
+        self.cuts_guards |=
+            self.watched.take().and_then(|watched| watched.writes).is_some_and(|(_, last)| position <= last);
     }
 
     fn uses_watched(&self, keys: &[Bytes], env: &Environment) -> bool {
-        self.watched.as_ref().is_some_and(|watched| keys.iter().any(|key| Domain::of(key, env) == *watched))
+        self.watched
+            .as_ref()
+            .is_some_and(|watched| keys.iter().any(|key| Domain::of(key, env) == watched.domain))
     }
 }

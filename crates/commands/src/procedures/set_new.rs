@@ -19,7 +19,7 @@ use clockwise_wire::resp::Reply;
 const MARKERS_FROM_MS: u64 = 200_000_000_000_000;
 const MARKERS: u64 = 1 << 44;
 
-const USED: &str = "another client has created one key of MSETNX, and has used one that was set already";
+const USED: &str = "MSETNX could not set all keys, and another client may have used one that was set";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum SetNewPhase {
