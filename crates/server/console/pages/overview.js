@@ -135,7 +135,7 @@ function charts(cluster) {
 /** @param {Weakening} weakening */
 function weakening({ message: text, remedy, count: times, clients }) {
   return [
-    notice("warn", h("p", h("strong", message(`${text}: ${count(times)}`))), h("p", message(remedy))),
+    notice("warn", h("p", h("strong", message(`${capitalised(text)}: ${count(times)}`))), h("p", message(remedy))),
     clients.length > 0 &&
       table(clients, (client) => clients.indexOf(client), [
         ["Client", (client) => client.address],
