@@ -1,4 +1,4 @@
-# Three servers of Clockwise. Build the image and create the two files in secrets/ first: see docs/containers.md.
+# Three servers of Clockwise. Build the image and create the two files in secrets/ first: see docs/operate/containers.md.
 name: clockwise
 
 x-container: &container

@@ -23,7 +23,7 @@ const REDIS: &str = "\
 
 /// The lines of the table: name in lower case, and the word in the second column.
 fn table() -> BTreeMap<String, String> {
-    let manual = include_str!("../../../docs/commands.md");
+    let manual = include_str!("../../../docs/reference/commands.md");
     let (_, rest) = manual.split_once("## Redis commands").expect("the section is there");
     let section = rest.split("\n## ").next().expect("it ends");
     let mut lines = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! The policy document, its version, and its bytes. The format is described in `docs/formats/policy.md`.
+//! The policy document, its version, and its bytes. The format is described in `docs/internals/formats/policy.md`.
 
 use crate::Users;
 use bytes::{Buf, BufMut, Bytes};

@@ -33,7 +33,7 @@ impl std::fmt::Debug for PolicyMessage {
 }
 
 impl PolicyMessage {
-    /// The bytes, as `docs/formats/policy.md` describes them.
+    /// The bytes, as `docs/internals/formats/policy.md` describes them.
     pub fn encode(&self) -> Bytes {
         let flags =
             u8::from(self.is_current) | u8::from(self.is_stored) << 1 | u8::from(self.wants_document) << 2;

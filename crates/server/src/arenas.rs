@@ -2,7 +2,7 @@
 //!
 //! By default each thread gets a heap of its own, and memory that another thread frees stays in the heap that it came from. So a
 //! server's memory grows for as long as it is written to, although its live data does not grow. With two heaps memory stays flat
-//! (`docs/decisions/allocator.md`). glibc reads the number from the environment before `main` begins, and the call that could
+//! (`docs/internals/decisions/allocator.md`). glibc reads the number from the environment before `main` begins, and the call that could
 //! change it later is unsafe. So the process executes its own program again, with the variable set.
 
 use std::{

@@ -3,7 +3,7 @@
 //!
 //! What [`Log::synced`] reports survives a power loss. After the first error nothing more is reported. A segment is
 //! freed when every cell has flushed everything in it, the oldest one first. The format is described in
-//! `docs/formats/log.md`, the rule for torn tails in [`scan`].
+//! `docs/internals/formats/log.md`, the rule for torn tails in [`scan`].
 
 use crate::{
     disk::{Disk, DiskFile},

@@ -1,6 +1,6 @@
 //! The manifest of a cell: its tables, the log position up to which they contain everything, and the state of each slot at that
 //! position, such as slot metadata and the number of live keys. It is one meta record per cell, which is replaced as a whole.
-//! The format is described in `docs/formats/manifest.md`.
+//! The format is described in `docs/internals/formats/manifest.md`.
 
 use crate::{
     disk::Disk,

@@ -1,7 +1,7 @@
 //! Small durable records that are replaced as a whole: a node's identity, incarnation and layout, and the manifests of
 //! cells. A reader gets the old record or the new one, never a mixture and never a damaged one.
 //!
-//! The format is described in `docs/formats/meta.md`.
+//! The format is described in `docs/internals/formats/meta.md`.
 
 use crate::{
     checksum,

@@ -2,7 +2,7 @@
 //! Of a large index, only the list of its partitions is.
 //!
 //! A table never changes. For keys that a damaged part could contain, the answer is [`LoadError::Damaged`] and never
-//! "absent". Other keys are not affected. The format is described in `docs/formats/sstable.md`. A table does not cache
+//! "absent". Other keys are not affected. The format is described in `docs/internals/formats/sstable.md`. A table does not cache
 //! blocks, does not know which tables make up a cell, and does not remove files.
 
 use crate::{

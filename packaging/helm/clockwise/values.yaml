@@ -1,4 +1,4 @@
-# The manual of this chart is docs/kubernetes.md.
+# The manual of this chart is docs/operate/kubernetes.md.
 
 image:
   # No image is published: build one from packaging/container, and push it to a registry of yours.
@@ -18,7 +18,7 @@ copies: 3
 # Default: the name of the StatefulSet.
 existingSecret: ""
 
-# Settings of the servers, by the flags of docs/settings.md: { memory: 2GiB, log-format: json }.
+# Settings of the servers, by the flags of docs/reference/settings.md: { memory: 2GiB, log-format: json }.
 settings:
   # Equal pods get equal shares, whatever the size of their nodes.
   weight: 1

@@ -19,7 +19,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The defaults of `--memory` and `--client-memory`, and the log's share (`docs/settings.md`).
+/// The defaults of `--memory` and `--client-memory`, and the log's share (`docs/reference/settings.md`).
 const MEMORY_BOUND_MIB: f64 = 320.0 + 256.0 + 64.0;
 const READY_BOUND_S: f64 = 10.0;
 const P99_BOUND_MS: f64 = 20.0;

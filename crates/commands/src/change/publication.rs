@@ -1,4 +1,4 @@
-//! A published message, and its encoding in the result of a script and between servers (`docs/formats/peer.md`).
+//! A published message, and its encoding in the result of a script and between servers (`docs/internals/formats/peer.md`).
 
 use alloc::vec::Vec;
 use bytes::Bytes;

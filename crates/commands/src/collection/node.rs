@@ -1,4 +1,4 @@
-//! The nodes of a tree of pages, their stored form, and how they are cut; see `docs/formats/collections.md`.
+//! The nodes of a tree of pages, their stored form, and how they are cut; see `docs/internals/formats/collections.md`.
 
 use super::{Collection, Item, ValueType};
 use alloc::{boxed::Box, vec::Vec};

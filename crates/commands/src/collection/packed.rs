@@ -1,4 +1,4 @@
-//! The stored form of a collection: `type · count · item …`; see `docs/formats/collections.md`. Items are searched from the front.
+//! The stored form of a collection: `type · count · item …`; see `docs/internals/formats/collections.md`. Items are searched from the front.
 
 use super::{Score, ValueType, member_order, member_sort_key, score_order};
 use crate::limits::{ITEM_BYTES, WHOLE_BYTES};

@@ -1,4 +1,4 @@
-//! `CW.PROVE`: the login by cluster secret. `docs/formats/login.md` describes the exchange.
+//! `CW.PROVE`: the login by cluster secret. `docs/internals/formats/login.md` describes the exchange.
 
 use crate::{
     Command, ConnectionCommand, SecretProof, args::unhex, command::row::*, command::wrong_arity,

@@ -1,4 +1,4 @@
-//! Payloads of `DUMP` and `RESTORE`: one value in the format of a Redis snapshot (RDB). See `docs/formats/dump.md`.
+//! Payloads of `DUMP` and `RESTORE`: one value in the format of a Redis snapshot (RDB). See `docs/internals/formats/dump.md`.
 //!
 //! Values are written in the plain encodings, which every Redis and Valkey reads. All encodings of the five types are read.
 //! The version of a payload is ignored: a type byte has never changed its meaning.

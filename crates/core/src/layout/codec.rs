@@ -1,4 +1,4 @@
-//! The stored form of a layout, which `docs/formats/layout.md` describes.
+//! The stored form of a layout, which `docs/internals/formats/layout.md` describes.
 //!
 //! Every layout has exactly one stored form. The owners are not stored, only their checksum. It ensures that a server
 //! that reads a layout has computed the same owners as the server that wrote it.

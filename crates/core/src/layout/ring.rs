@@ -9,7 +9,7 @@
 //!
 //! The result depends only on the replica counts and on each member's token seed, weight, data centre and rack, so
 //! every server computes the same owners. The algorithms never change: a new algorithm would get a new number.
-//! `docs/formats/layout.md` describes them for other programs, `docs/internals/ring.md` explains them.
+//! `docs/internals/formats/layout.md` describes them for other programs, `docs/internals/ring.md` explains them.
 
 use super::{LayoutSpec, Member, spread::Spread};
 use crate::{

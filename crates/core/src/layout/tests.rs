@@ -1,4 +1,4 @@
-//! Golden values of ring algorithm 1, computed by an independent program from `docs/formats/layout.md`.
+//! Golden values of ring algorithm 1, computed by an independent program from `docs/internals/formats/layout.md`.
 
 use super::ring::position;
 

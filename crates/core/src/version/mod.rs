@@ -19,7 +19,7 @@
 //! | `slot_meta` | what a replica remembers of a slot beside its records |
 //! | `digest` | the digest of a record, to compare replicas |
 //! | `clock` | the clock of a version, as clients see it |
-//! | `codec` | the stored and sent forms (`docs/formats/record.md`, `docs/formats/token.md`) |
+//! | `codec` | the stored and sent forms (`docs/internals/formats/record.md`, `docs/internals/formats/token.md`) |
 //! | `trim` | which ranges are dropped from an oversized token in the reply to a write |
 //!
 //! Sources: Preguiça, Baquero et al., "Dotted Version Vectors" (2010, 2012); Kulkarni et al. (2014) for hybrid logical

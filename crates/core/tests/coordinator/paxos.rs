@@ -158,7 +158,7 @@ fn two_proposers_do_not_both_get_the_lock() {
     assert_eq!(compete(Bug::PromiseNotKept), [Some("first".into()), Some("second".into())], "the bug shows");
 }
 
-/// `docs/formats/hints.md` describes the bytes.
+/// `docs/internals/formats/hints.md` describes the bytes.
 #[test]
 fn the_bytes_of_a_stored_proposal_are_golden() {
     let mut cluster = start(3, Bug::None);

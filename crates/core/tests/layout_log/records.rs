@@ -149,7 +149,7 @@ fn the_stored_form_is_read_back_and_malformed_bytes_are_refused() {
     }
 }
 
-/// The forms in `docs/formats/layout.md` and `docs/formats/folder.md`, put together by hand.
+/// The forms in `docs/internals/formats/layout.md` and `docs/internals/formats/folder.md`, put together by hand.
 #[test]
 fn golden_bytes() {
     let prefixed = |bytes: Vec<u8>| {

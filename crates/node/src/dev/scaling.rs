@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::json;
 use std::{fs, io};
 
-/// A request of automatic scaling; `docs/autoscale.md` describes it.
+/// A request of automatic scaling; `docs/operate/autoscale.md` describes it.
 #[derive(Deserialize)]
 #[serde(tag = "action", rename_all = "kebab-case")]
 enum ProviderRequest {

@@ -88,7 +88,7 @@ fn many_blocked_clients_are_all_served_and_hold_up_nobody() {
 }
 
 #[test]
-#[ignore = "a measurement with 10,000 connections: docs/blocking.md"]
+#[ignore = "a measurement with 10,000 connections: docs/develop/queues.md"]
 fn by_hand_cost_of_blocked_clients() {
     let _turn = alone();
     let (cluster, clients) = (start(), setting("CLOCKWISE_BLOCKED_CLIENTS", 10_000));
@@ -112,7 +112,7 @@ fn by_hand_cost_of_blocked_clients() {
 }
 
 #[test]
-#[ignore = "a measurement: docs/blocking.md"]
+#[ignore = "a measurement: docs/develop/queues.md"]
 fn by_hand_a_blocked_client_gets_its_element_within_5_ms() {
     let _turn = alone();
     let cluster = start();

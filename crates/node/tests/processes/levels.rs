@@ -1,5 +1,5 @@
 //! All nine pairs of R and W with N = 3 and no, one or two servers stopped: whether reads and writes succeed, how long
-//! they take, and which pairs may read stale values (`docs/consistency.md`). To see the table, run this test with
+//! they take, and which pairs may read stale values (`docs/develop/consistency.md`). To see the table, run this test with
 //! `--nocapture`.
 
 use super::harness::{Pipe, TestCluster, alone, beside};

@@ -1,4 +1,4 @@
-//! The tables in `docs/settings.md` and `docs/metrics.md` list all settings and metrics, and no others.
+//! The tables in `docs/reference/settings.md` and `docs/reference/metrics.md` list all settings and metrics, and no others.
 
 use super::{
     harness::{TestCluster, beside, finish, ok},
@@ -14,8 +14,8 @@ use std::{
 
 type Names = BTreeSet<String>;
 
-const SETTINGS: &str = include_str!("../../../../docs/settings.md");
-const METRICS: &str = include_str!("../../../../docs/metrics.md");
+const SETTINGS: &str = include_str!("../../../../docs/reference/settings.md");
+const METRICS: &str = include_str!("../../../../docs/reference/metrics.md");
 /// Low, because the disk of a test machine may be nearly full, and that is not tested here.
 const FLAGS: [&str; 4] = ["--disk-reserve", "16MiB", "--autoscale-max", "4"];
 const KEYS: usize = 60;

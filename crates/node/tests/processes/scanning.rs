@@ -92,7 +92,7 @@ fn scan(cluster: &mut TestCluster, kills: bool) -> Scanned {
 }
 
 #[test]
-#[ignore = "a measurement of a minute: docs/performance.md"]
+#[ignore = "a measurement of a minute: docs/performance/figures.md"]
 fn by_hand_a_scan_sees_each_of_a_million_keys() {
     let _turn = alone();
     let mut cluster = TestCluster::ready(3, &FLAGS);

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/tutorial.md` on ports of its own, and looks for each line that the page shows.
+//! Runs the commands of `docs/start/tutorial.md` on ports of its own, and looks for each line that the page shows.
 
 use super::harness::{Pipe, Ports, Process, beside, clockwise, eventually, send_signal};
 use std::{
@@ -9,7 +9,7 @@ use std::{
 };
 use tempfile::TempDir;
 
-const PAGE: &str = include_str!("../../../../docs/tutorial.md");
+const PAGE: &str = include_str!("../../../../docs/start/tutorial.md");
 /// Words that the reader copies from an output into later commands.
 const PLACEHOLDERS: [&str; 2] = ["PID", "CONTEXT"];
 /// Subcommands that change nothing. They are repeated until the cluster has caught up with the page.

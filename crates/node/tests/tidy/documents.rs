@@ -11,7 +11,9 @@ pub fn decisions(repository: &Repository) -> Vec<Finding> {
     repository
         .files
         .keys()
-        .filter(|path| path.starts_with("docs/decisions/") && path.ends_with(".md") && !linked(path))
+        .filter(|path| {
+            path.starts_with("docs/internals/decisions/") && path.ends_with(".md") && !linked(path)
+        })
         .map(|path| Finding {
             path: path.clone(),
             line: 0,
@@ -27,8 +29,8 @@ mod tests {
 
     #[test]
     fn lost_pages_are_seen() {
-        let page = ("docs/decisions/a.md", "");
+        let page = ("docs/internals/decisions/a.md", "");
         assert_eq!(found(decisions, &[page, ("README.md", "nothing")]).len(), 1);
-        assert!(found(decisions, &[page, ("README.md", "[a](docs/decisions/a.md)")]).is_empty());
+        assert!(found(decisions, &[page, ("README.md", "[a](docs/internals/decisions/a.md)")]).is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! Users and their rights, in the rule language of Redis 7. `docs/users.md` describes the rules.
+//! Users and their rights, in the rule language of Redis 7. `docs/security/users.md` describes the rules.
 //!
 //! | module | contents |
 //! |---|---|

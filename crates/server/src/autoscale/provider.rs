@@ -1,5 +1,5 @@
 //! The operator's program that starts and stops servers. It gets a JSON object on standard input, and answers with one on
-//! standard output; `docs/autoscale.md` describes both.
+//! standard output; `docs/operate/autoscale.md` describes both.
 //!
 //! The program runs without a shell, and in a process group of its own, so that it can be killed with all its children
 //! if it hangs. The size of its captured output is limited.

@@ -72,7 +72,7 @@ fn a_clean_stop_keeps_the_incarnation_and_any_other_stop_needs_a_new_one() {
     assert_eq!(third.identity.starts, 3, "clean starts count too");
 }
 
-/// As drawn in `docs/formats/folder.md`.
+/// As drawn in `docs/internals/formats/folder.md`.
 #[test]
 fn the_stored_identity_is_as_drawn() {
     let identity = Identity {

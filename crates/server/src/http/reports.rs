@@ -1,5 +1,5 @@
 //! The read-only routes about the cluster and its users. Each needs the right to the command that shows the same.
-//! `docs/http-cluster.md` is the manual.
+//! `docs/reference/http-cluster.md` is the manual.
 
 use super::{
     Served,

@@ -1,4 +1,4 @@
-//! Reports about the keys of the whole cluster: hot keys, largest keys, keys with siblings, and a search. `docs/keys.md` is the
+//! Reports about the keys of the whole cluster: hot keys, largest keys, keys with siblings, and a search. `docs/operate/keys.md` is the
 //! manual.
 //!
 //! A report has a thread of its own, which may block. It sends a [`Question`] to each member, with `CW.KEYS LOCAL` on the member's

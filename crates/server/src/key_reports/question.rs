@@ -1,4 +1,4 @@
-//! What a server asks the members for a report, and the filter that a member makes of it. `docs/formats/key-reports.md` has the format.
+//! What a server asks the members for a report, and the filter that a member makes of it. `docs/internals/formats/key-reports.md` has the format.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_commands::{KeyQuery, KeyReport};

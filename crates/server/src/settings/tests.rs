@@ -289,11 +289,11 @@ fn levels_are_read() {
 
 #[test]
 fn every_setting_is_documented() {
-    let page = include_str!("../../../../docs/settings.md");
+    let page = include_str!("../../../../docs/reference/settings.md");
     let command = CommandLine::command();
     // Hidden flags are for tests and for `dev`.
     let shown = command.get_arguments().filter(|flag| !flag.is_hide_set());
     let names = shown.filter_map(clap::Arg::get_long).filter(|name| *name != "help");
     let missing: Vec<&str> = names.filter(|name| !page.contains(&format!("`{name}`"))).collect();
-    assert!(missing.is_empty(), "docs/settings.md lacks {missing:?}");
+    assert!(missing.is_empty(), "docs/reference/settings.md lacks {missing:?}");
 }

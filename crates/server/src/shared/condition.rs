@@ -1,5 +1,5 @@
 //! What keeps a running server from serving as an owner. It fits into one number, which gossip carries:
-//! `docs/formats/peer.md` has the bits.
+//! `docs/internals/formats/peer.md` has the bits.
 
 use clockwise_core::slot::Slot;
 

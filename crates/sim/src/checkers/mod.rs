@@ -1,7 +1,7 @@
 //! Checks what clients were promised against what they saw. Each file checks one property.
 //!
 //! Checkers do not look into servers. They get only the history of the clients and the reads after healing.
-//! `docs/promises.md` explains the promises.
+//! `docs/contributing/promises.md` explains the promises.
 
 mod checked;
 mod collected;

@@ -1,4 +1,4 @@
-//! Which messages the released programs can decode, as `docs/formats/peer.md` lists them. The senders do not use this table, so that it
+//! Which messages the released programs can decode, as `docs/internals/formats/peer.md` lists them. The senders do not use this table, so that it
 //! can check them.
 
 use clockwise_core::{

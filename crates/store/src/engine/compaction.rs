@@ -1,5 +1,5 @@
 //! Chooses which tables of a cell to merge, by their sizes alone. A merge takes the newest tables, without gaps. For
-//! the reasons see `docs/decisions/own-engine.md`.
+//! the reasons see `docs/internals/decisions/own-engine.md`.
 //!
 //! There are two rules:
 //! - *Space*: if the newer tables together are as large as the oldest one, all tables are merged. So outdated entries

@@ -1,6 +1,6 @@
 //! Reads blocks that the operating system has in its page cache, on the caller's thread and without an allocation. Such a read
 //! does not wait for the block, and never reports an error: the caller starts a job instead, which finds the same error or damage.
-//! A miss can wait for the file's extent tree (`docs/decisions/page-cache.md`).
+//! A miss can wait for the file's extent tree (`docs/internals/decisions/page-cache.md`).
 
 use super::{
     Place, Table,

@@ -1,4 +1,4 @@
-//! Backups of a whole cluster. The format is described in `docs/formats/backup.md`.
+//! Backups of a whole cluster. The format is described in `docs/internals/formats/backup.md`.
 //!
 //! A *chain* is a full backup and the incremental backups that build on it. Each backup has two streams of records in the order
 //! of their keys: the *data*, and the *index* with the digests, which the next backup compares with the cluster.

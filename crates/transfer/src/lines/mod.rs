@@ -1,4 +1,4 @@
-//! Entries as JSON lines, for `export` and `import`. `docs/formats/export.md` has the format.
+//! Entries as JSON lines, for `export` and `import`. `docs/internals/formats/export.md` has the format.
 //!
 //! Each line is complete and carries the version, so files can be filtered, split and joined with the usual tools. Only the lines of one
 //! very large collection must stay together.

@@ -1,6 +1,6 @@
 //! The protocol between servers: a handshake, then frames with one message or a [`batch`] of them.
 //!
-//! `docs/formats/peer.md` describes the bytes. Both handshake steps and frames are in an [`envelope`] (length, version,
+//! `docs/internals/formats/peer.md` describes the bytes. Both handshake steps and frames are in an [`envelope`] (length, version,
 //! kind, checksum). A frame that is damaged, of another version or of another cluster closes the link. So does a
 //! message that does not have the form of its kind. Keys, values and records are slices of the link's buffer.
 //!

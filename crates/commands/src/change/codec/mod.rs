@@ -1,4 +1,4 @@
-//! The encoding of read-modify-writes and their results, as in `docs/formats/peer.md`. It is frozen: servers of different
+//! The encoding of read-modify-writes and their results, as in `docs/internals/formats/peer.md`. It is frozen: servers of different
 //! releases exchange it, and results are stored with retry tokens. A new command needs no edit here.
 
 use crate::{

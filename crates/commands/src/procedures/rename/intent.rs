@@ -1,4 +1,4 @@
-//! The record of a `RENAME` under way (`docs/formats/rename.md`), and the keys that follow from it.
+//! The record of a `RENAME` under way (`docs/internals/formats/rename.md`), and the keys that follow from it.
 
 use alloc::{format, vec};
 use bytes::Bytes;

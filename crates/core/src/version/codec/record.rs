@@ -1,5 +1,5 @@
 //! The stored form of a record: `format · hi · seen · mark · number of versions · version … · [dot · retries]`; see
-//! `docs/formats/record.md`.
+//! `docs/internals/formats/record.md`.
 //!
 //! If a record has only one version, its context is usually everything in `seen` except its own dot. Then a flag
 //! replaces the context. With siblings that cannot happen, because each sibling's dot would be in the context of the

@@ -14,7 +14,7 @@ use std::{
     sync::Arc,
 };
 
-/// Written by a separate program that follows only `docs/formats/layout.md`.
+/// Written by a separate program that follows only `docs/internals/formats/layout.md`.
 const GOLDEN: &str = "0202000102030405060708090a0b0c0d0e0fac0203\
     03016102016201016300\
     a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b005\

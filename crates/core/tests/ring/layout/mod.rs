@@ -47,7 +47,7 @@ fn golden_spec() -> LayoutSpec {
     }
 }
 
-/// Written by a separate program that follows only `docs/formats/layout.md`. It ends with the checksum of the owners of
+/// Written by a separate program that follows only `docs/internals/formats/layout.md`. It ends with the checksum of the owners of
 /// all slots, so it fixes the ring too.
 const GOLDEN: &str = "0101000102030405060708090a0b0c0d0e0fac0202a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0\
     b0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b003\

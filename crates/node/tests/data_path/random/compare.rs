@@ -1,6 +1,6 @@
 //! Decides whether two replies to a command say the same. Mostly they must be the same bytes.
 //!
-//! The exceptions are replies that depend on the clock or on the server, and the differences in `docs/commands.md`.
+//! The exceptions are replies that depend on the clock or on the server, and the differences in `docs/reference/commands.md`.
 
 use super::{
     arguments::Words,

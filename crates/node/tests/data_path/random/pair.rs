@@ -231,7 +231,7 @@ fn ours_aborts(name: &str, ours: &[u8]) -> bool {
     name == "exec" && matches!(ours, b"*-1\r\n" | b"_\r\n")
 }
 
-/// Whether a `DEL` since the last `WATCH` has found no key. That may count as a write here: `docs/commands.md`.
+/// Whether a `DEL` since the last `WATCH` has found no key. That may count as a write here: `docs/reference/commands.md`.
 fn deletes_absent(commands: &[Words], replies: &[(Vec<u8>, Vec<u8>)]) -> bool {
     let since_watch = commands.iter().zip(replies).rev().take_while(|(words, _)| name(words) != "watch");
     since_watch.filter(|(words, _)| name(words) == "del").any(|(_, (ours, _))| ours == b":0\r\n")

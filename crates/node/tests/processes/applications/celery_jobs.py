@@ -27,7 +27,7 @@ QUEUE = "{celery}celery"
 
 [(host, port)] = ADDRESSES
 app = Celery("shop", broker=f"redis://{host}:{port}")
-# As in docs/applications.md:
+# As in docs/develop/applications.md:
 app.conf.broker_transport_options = {"global_keyprefix": "{celery}"}
 
 client = redis.Redis(host, port, socket_timeout=60)

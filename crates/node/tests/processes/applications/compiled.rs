@@ -111,8 +111,8 @@ fn java_and_go_pause_briefly_and_list_all_keys_after_a_failure() {
 #[test]
 fn the_manual_has_the_settings_of_the_applications() {
     let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let clients = ("clients", include_str!("../../../../../docs/clients.md"));
-    let applications = ("applications", include_str!("../../../../../docs/applications.md"));
+    let clients = ("clients", include_str!("../../../../../docs/develop/clients.md"));
+    let applications = ("applications", include_str!("../../../../../docs/develop/applications.md"));
     for ((page, manual), source) in [
         (clients, include_str!("java/JedisApplication.java")),
         (clients, include_str!("java/LettuceApplication.java")),
@@ -123,7 +123,7 @@ fn the_manual_has_the_settings_of_the_applications() {
         (applications, include_str!("java/RedissonLocks.java")),
         (applications, include_str!("celery_jobs.py")),
     ] {
-        let marked: Vec<&str> = source.split(&format!("As in docs/{page}.md:\n")).skip(1).collect();
+        let marked: Vec<&str> = source.split(&format!("As in docs/develop/{page}.md:\n")).skip(1).collect();
         assert!(!marked.is_empty());
         for rest in marked {
             // The lines end with their paragraph or their block.

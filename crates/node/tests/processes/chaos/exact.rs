@@ -140,7 +140,7 @@ fn work(mut caller: Caller, me: usize, until: Instant) -> Vec<Turn> {
 }
 
 #[test]
-#[ignore = "takes three minutes: docs/testing.md"]
+#[ignore = "takes three minutes: docs/contributing/testing.md"]
 fn by_hand_counters_and_fenced_locks_are_exact_under_faults() {
     let _turn = alone();
     let times = setting("CLOCKWISE_COUNT", 100_000).div_ceil(COUNTERS as u64);

@@ -165,7 +165,7 @@ fn load_average() -> String {
 }
 
 #[test]
-#[ignore = "a measurement: docs/performance.md"]
+#[ignore = "a measurement: docs/performance/figures.md"]
 fn by_hand_latency_from_a_kill_to_the_recovery() {
     let _turn = alone();
     println!("load average before: {}", load_average());
@@ -201,7 +201,7 @@ fn by_hand_latency_from_a_kill_to_the_recovery() {
 }
 
 #[test]
-#[ignore = "a measurement: docs/performance.md"]
+#[ignore = "a measurement: docs/performance/figures.md"]
 fn by_hand_latency_while_hints_are_handed_over() {
     let _turn = alone();
     println!("load average before: {}", load_average());

@@ -2,7 +2,7 @@
 //!
 //! Between the servers is a proxy, which can delay, throttle, silence or cut each direction of a link. Processes are
 //! killed, paused and restarted, and disks are filled. `CLOCKWISE_CHAOS_SECONDS` and `CLOCKWISE_CHAOS_SEED` set the
-//! length and the seed of a run; `docs/testing.md` describes long runs. The same seed injects the same faults, but the
+//! length and the seed of a run; `docs/contributing/testing.md` describes long runs. The same seed injects the same faults, but the
 //! result differs, because threads and kernel are real.
 //!
 //! A run takes two minutes and keeps two processors busy for a quarter of that time. Other tests run beside it, even
@@ -73,7 +73,7 @@ fn five_servers_keep_their_promises_under_faults() {
 }
 
 #[test]
-#[ignore = "needs root, `ip` and `nft`, and half a minute: docs/testing.md"]
+#[ignore = "needs root, `ip` and `nft`, and half a minute: docs/contributing/testing.md"]
 fn by_hand_five_servers_keep_their_promises_in_network_namespaces() {
     let _turn = alone();
     plays(plan(20, true));

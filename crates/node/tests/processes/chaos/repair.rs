@@ -56,7 +56,7 @@ fn quiet(cluster: &TestCluster) {
 }
 
 #[test]
-#[ignore = "a measurement: docs/performance.md"]
+#[ignore = "a measurement: docs/performance/figures.md"]
 fn by_hand_repair_costs_what_differs() {
     let _turn = alone();
     let keys = setting("CLOCKWISE_REPAIR_KEYS", 1_000_000);

@@ -8,7 +8,7 @@ use crate::{
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, fs};
 
-const MANUAL: &str = include_str!("../../../../../docs/monitoring.md");
+const MANUAL: &str = include_str!("../../../../../docs/operate/monitoring.md");
 
 fn read(name: &str) -> String {
     fs::read_to_string(packaged(&format!("monitoring/{name}"))).unwrap()

@@ -1,4 +1,4 @@
-//! Measures how long commands on a million items hold up other clients; see `docs/performance.md`.
+//! Measures how long commands on a million items hold up other clients; see `docs/performance/figures.md`.
 //!
 //! `CLOCKWISE_TEST_ONLY` chooses the commands that contain its text, and `CLOCKWISE_TEST_SERVERS` the number of servers.
 

@@ -90,7 +90,7 @@ fn west() -> TestCluster {
 }
 
 #[test]
-#[ignore = "a measurement of four minutes: docs/performance.md"]
+#[ignore = "a measurement of four minutes: docs/performance/figures.md"]
 fn by_hand_a_cluster_spreads_over_three_data_centres_and_comes_back() {
     let _turn = alone();
     let mut cluster = west();
@@ -136,7 +136,7 @@ fn by_hand_a_cluster_spreads_over_three_data_centres_and_comes_back() {
 }
 
 #[test]
-#[ignore = "a measurement of a minute: docs/performance.md"]
+#[ignore = "a measurement of a minute: docs/performance/figures.md"]
 fn by_hand_a_data_centre_is_filled_within_its_limit() {
     const LIMIT: f64 = 2.0 * 1024.0 * 1024.0;
     let _turn = alone();

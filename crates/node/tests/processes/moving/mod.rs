@@ -1,5 +1,5 @@
 //! What clients notice while servers join, leave and are replaced, with figures. Run these measurements by hand, with a
-//! release build: `docs/performance.md` has the command.
+//! release build: `docs/performance/figures.md` has the command.
 //!
 //! Clients send 400 requests a second, and everything that was acknowledged is read at the end through every server.
 
@@ -101,7 +101,7 @@ fn compare(cluster: &TestCluster, servers: &[usize], plan: &Value, keys: f64) {
 }
 
 #[test]
-#[ignore = "a measurement of five minutes: docs/performance.md"]
+#[ignore = "a measurement of five minutes: docs/performance/figures.md"]
 fn by_hand_a_cluster_grows_and_shrinks_under_load() {
     let _turn = alone();
     let (mut cluster, bulk, load, mut windows) = quiet(200_000);
@@ -140,7 +140,7 @@ fn by_hand_a_cluster_grows_and_shrinks_under_load() {
 }
 
 #[test]
-#[ignore = "a measurement of two minutes: docs/performance.md"]
+#[ignore = "a measurement of two minutes: docs/performance/figures.md"]
 fn by_hand_a_killed_server_is_replaced_under_load() {
     let _turn = alone();
     let (mut cluster, bulk, load, mut windows) = quiet(50_000);
@@ -174,7 +174,7 @@ fn percent(cluster: &TestCluster) -> u64 {
 }
 
 #[test]
-#[ignore = "a measurement of five minutes: docs/performance.md"]
+#[ignore = "a measurement of five minutes: docs/performance/figures.md"]
 fn by_hand_a_join_survives_the_death_of_any_server() {
     let _turn = alone();
     for (at, victim) in [(10, 3), (10, 0), (50, 3), (50, 1), (90, 3), (90, 2)] {
@@ -220,7 +220,7 @@ fn by_hand_a_join_survives_the_death_of_any_server() {
 }
 
 #[test]
-#[ignore = "a measurement of a minute: docs/performance.md"]
+#[ignore = "a measurement of a minute: docs/performance/figures.md"]
 fn by_hand_keys_and_requests_follow_the_weights() {
     let _turn = alone();
     let cluster = TestCluster::ready(3, &FLAGS);
@@ -247,7 +247,7 @@ fn by_hand_keys_and_requests_follow_the_weights() {
 }
 
 #[test]
-#[ignore = "a run of two minutes: docs/performance.md"]
+#[ignore = "a run of two minutes: docs/performance/figures.md"]
 fn by_hand_one_of_two_operators_wins_and_a_minority_changes_nothing() {
     let _turn = alone();
     let mut cluster = TestCluster::ready(3, &FLAGS);

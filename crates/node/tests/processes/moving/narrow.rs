@@ -36,7 +36,7 @@ fn memory(pids: &[u32]) -> Vec<u64> {
 }
 
 #[test]
-#[ignore = "a measurement of five minutes, or of an hour with 20 GB: docs/performance.md"]
+#[ignore = "a measurement of five minutes, or of an hour with 20 GB: docs/performance/figures.md"]
 fn by_hand_a_server_joins_over_narrow_links() {
     let _turn = alone();
     let namespaces = match Namespaces::new(SERVERS) {

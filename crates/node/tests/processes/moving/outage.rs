@@ -42,7 +42,7 @@ fn median_ms(pipe: &mut Pipe, command: &[&[u8]]) -> f64 {
 }
 
 #[test]
-#[ignore = "a measurement of a minute: docs/performance.md"]
+#[ignore = "a measurement of a minute: docs/performance/figures.md"]
 fn by_hand_near_levels_are_fast_and_one_copy_crosses() {
     const VALUE_BYTES: usize = 10_000;
     const WRITES: usize = 300;
@@ -88,7 +88,7 @@ fn same_everywhere(cluster: &TestCluster, told: &Told) {
 }
 
 #[test]
-#[ignore = "a measurement of three minutes: docs/performance.md"]
+#[ignore = "a measurement of three minutes: docs/performance/figures.md"]
 fn by_hand_a_data_centre_is_away_for_a_minute() {
     let _turn = alone();
     let mut cluster = three_by_two(&FLAGS);

@@ -1,10 +1,10 @@
-//! Runs the `sh` blocks of `docs/security.md` as printed, and checks that they lock a cluster.
+//! Runs the `sh` blocks of `docs/security/overview.md` as printed, and checks that they lock a cluster.
 
 use super::{Files, PASSWORD, PATIENCE, fails, json, run, succeeds, words};
 use crate::harness::{TestCluster, beside, clockwise, eventually, skipped};
 use std::{fs, os::unix::fs::symlink, process::Command};
 
-const PAGE: &str = include_str!("../../../../../docs/security.md");
+const PAGE: &str = include_str!("../../../../../docs/security/overview.md");
 
 fn blocks() -> Vec<&'static str> {
     PAGE.split("```sh\n").skip(1).map(|rest| rest.split_once("```").unwrap().0).collect()

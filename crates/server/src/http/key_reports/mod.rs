@@ -1,4 +1,4 @@
-//! `/v1/keys/…`: hot keys, largest keys, keys with siblings, a search, and one key in detail. `docs/keys.md` is the manual.
+//! `/v1/keys/…`: hot keys, largest keys, keys with siblings, a search, and one key in detail. `docs/operate/keys.md` is the manual.
 
 mod one_key;
 mod preview;

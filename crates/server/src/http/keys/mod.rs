@@ -1,4 +1,4 @@
-//! `/v1/kv/KEY`: reads, writes and deletes a key. `docs/http.md` is the manual.
+//! `/v1/kv/KEY`: reads, writes and deletes a key. `docs/reference/http.md` is the manual.
 
 mod answer;
 mod contents;

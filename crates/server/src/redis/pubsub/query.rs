@@ -1,7 +1,7 @@
 //! `PUBSUB`. Each server answers a question from its own subscriptions, and the client's server merges the answers. On the
 //! plain port all live servers are asked. On the cluster port none is, because cluster clients ask each server themselves.
 //!
-//! Questions and answers stay in their encoded form (`docs/formats/peer.md`), and are read one name at a time.
+//! Questions and answers stay in their encoded form (`docs/internals/formats/peer.md`), and are read one name at a time.
 
 use super::time_slice::TimeSlice;
 use crate::{

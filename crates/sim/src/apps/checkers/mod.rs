@@ -1,4 +1,4 @@
-//! Checks what applications were promised against what they saw. `docs/promises.md` explains the promises.
+//! Checks what applications were promised against what they saw. `docs/contributing/promises.md` explains the promises.
 //!
 //! `linearizable` judges every key. The checkers for one use (lock, counter, token, watch) report violations in the application's terms.
 

@@ -1,4 +1,4 @@
-//! Checks what the clients of batches were promised against what they saw. `docs/promises.md` explains the promises.
+//! Checks what the clients of batches were promised against what they saw. `docs/contributing/promises.md` explains the promises.
 
 mod items;
 mod serializable;

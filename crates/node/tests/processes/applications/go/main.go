@@ -38,7 +38,7 @@ type application struct {
 }
 
 func connect(mode string, seeds []string) redis.UniversalClient {
-	// As in docs/clients.md:
+	// As in docs/develop/clients.md:
 	options := &redis.UniversalOptions{
 		Addrs:       seeds,
 		DialTimeout: 500 * time.Millisecond,
@@ -51,7 +51,7 @@ func connect(mode string, seeds []string) redis.UniversalClient {
 	if mode == "plain" {
 		return redis.NewClient(options.Simple())
 	}
-	// As in docs/clients.md:
+	// As in docs/develop/clients.md:
 	cluster := options.Cluster()
 	cluster.MaxRedirects = 2
 	cluster.ClusterStateReloadInterval = 500 * time.Millisecond
@@ -65,7 +65,7 @@ func secure(options *redis.UniversalOptions, caFile, password string) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// As in docs/clients.md:
+	// As in docs/develop/clients.md:
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	options.TLSConfig = &tls.Config{RootCAs: roots}

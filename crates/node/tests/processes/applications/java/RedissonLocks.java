@@ -63,7 +63,7 @@ final class RedissonLocks {
     if (mode.equals("plain")) {
       config.useSingleServer().setAddress(addresses[0]);
     } else {
-      // As in docs/applications.md:
+      // As in docs/develop/applications.md:
       config.useClusterServers().addNodeAddress(addresses).setScanInterval(500);
     }
     return Redisson.create(config);

@@ -67,7 +67,7 @@ final class SpringSessions<S extends Session> {
     if (mode.equals("cluster")) {
       return new LettuceConnectionFactory(new RedisClusterConfiguration(seeds));
     }
-    // As in docs/applications.md:
+    // As in docs/develop/applications.md:
     Duration timeout = Duration.ofMillis(500);
     LettuceClientConfiguration lettuce = LettuceClientConfiguration.builder()
         .commandTimeout(Duration.ofSeconds(2))
