@@ -1,4 +1,4 @@
-//! Bytes that must never change without a new format number. `docs/formats/` describes them.
+//! Bytes that must never change without a new format number. `docs/internals/formats/` describes them.
 
 use super::Server;
 use bytes::Bytes;
