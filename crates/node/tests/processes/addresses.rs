@@ -1,6 +1,6 @@
 //! Servers that all move at the same time, and a member whose data folder is empty.
 
-use super::harness::{Pipe, TestCluster, beside, eventually, finish, ok};
+use super::harness::{Pipe, TestCluster, eventually, finish, ok};
 use clockwise_admin::client::has_quorum;
 use clockwise_wire::resp::Reply;
 use std::{fs, net::SocketAddr, time::Duration};
@@ -13,7 +13,6 @@ fn wait_for_quorum(http: SocketAddr, limit: Duration) {
 
 #[test]
 fn servers_that_all_move_find_each_other_again() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     assert_eq!(cluster.call(0, &["SET", "a", "1"]), ok());
     (0..3).for_each(|server| cluster.stop(server));
@@ -48,7 +47,6 @@ fn servers_that_all_move_find_each_other_again() {
 
 #[test]
 fn an_empty_server_at_a_members_address_says_how_to_replace_the_member() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     assert_eq!(cluster.call(0, &["SET", "a", "1"]), ok());
     cluster.stop(2);

@@ -1,6 +1,6 @@
 //! `clockwise autoscale` and providers against real servers. How the size follows the load is tested in `core/tests/scale`.
 
-use super::harness::{TestCluster, beside, eventually, finish};
+use super::harness::{TestCluster, eventually, finish};
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, time::Duration};
 use tempfile::TempDir;
@@ -71,7 +71,6 @@ fn has_grown(cluster: &TestCluster) -> bool {
 #[test]
 #[ignore = "long: the scaler waits before it acts"]
 fn the_server_of_a_failed_order_is_added_and_another_one_is_named() {
-    let _turn = beside();
     let provider = Provider::new("echo the cloud does not answer >&2; exit 1");
     let mut cluster = provider.cluster(3, &["--autoscale-min", "2", "--autoscale-max", "2"]);
     begin_alone(&mut cluster);
@@ -90,7 +89,6 @@ fn the_server_of_a_failed_order_is_added_and_another_one_is_named() {
 #[test]
 #[ignore = "long: the scaler waits before it acts"]
 fn a_server_is_known_by_its_identity_however_the_provider_spells_it() {
-    let _turn = beside();
     let provider = Provider::new("");
     let mut cluster = provider.cluster(2, &["--autoscale-min", "2", "--autoscale-max", "2"]);
     provider.answers(&format!(r#"echo '{{"servers":["localhost:{}"]}}'"#, cluster.cluster(1).port()));
@@ -104,7 +102,6 @@ fn a_server_is_known_by_its_identity_however_the_provider_spells_it() {
 #[test]
 #[ignore = "long: the scaler waits before it acts"]
 fn neither_a_member_nor_a_server_of_another_cluster_is_stopped() {
-    let _turn = beside();
     let other = TestCluster::ready(1, &["--disk-reserve", "16MiB"]);
     let provider = Provider::new("");
     let flags = ["--autoscale-min", "2", "--autoscale-max", "4", "--autoscale-timeout-ms", "8000"];
@@ -126,7 +123,6 @@ fn neither_a_member_nor_a_server_of_another_cluster_is_stopped() {
 #[test]
 #[ignore = "long: the shortest cool-down is a minute"]
 fn the_server_leaves_that_the_provider_agrees_to() {
-    let _turn = beside();
     let provider = Provider::new("");
     let flags = ["--autoscale-max", "4", "--autoscale-cool-down-ms", "60000", "--autoscale-cpu", "95%"];
     let mut cluster = provider.cluster(4, &[&flags[..], &["--autoscale-disk", "95%"]].concat());
@@ -144,7 +140,6 @@ fn the_server_leaves_that_the_provider_agrees_to() {
 
 #[test]
 fn a_pause_of_scaling_outlives_a_restart() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(1, &["--autoscale-max", "3", "--disk-reserve", "16MiB"]);
     let paused = |cluster: &TestCluster| run(cluster, "status")["s1"]["scaling"]["paused"].clone();
     assert_eq!(paused(&cluster), false);

@@ -1,6 +1,6 @@
 //! Sends invalid and excessive input to every port.
 
-use super::harness::{Pipe, TestCluster, alone, beside, clockwise, eventually, finish, ok, read_some};
+use super::harness::{Pipe, TestCluster, clockwise, eventually, finish, ok, read_some};
 use bytes::Bytes;
 use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
 use clockwise_wire::resp::Reply;
@@ -53,7 +53,6 @@ fn answer(cluster: &TestCluster, bytes: &[u8]) -> String {
 
 #[test]
 fn random_bytes_on_every_port_do_no_harm() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &[]);
     let before = cluster.process(0).memory_bytes();
     let mut noise = Noise(0x9E37_79B9_7F4A_7C15);
@@ -76,7 +75,6 @@ fn random_bytes_on_every_port_do_no_harm() {
 
 #[test]
 fn announced_lengths_allocate_nothing() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &[]);
     let before = cluster.process(0).memory_bytes();
     for bytes in [
@@ -118,7 +116,6 @@ fn announced_lengths_allocate_nothing() {
 
 #[test]
 fn keys_and_values_have_limits() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &[]);
     let mut pipe = cluster.pipe(0);
     let largest = vec![b'v'; VALUE_BYTES];
@@ -193,8 +190,7 @@ fn set_large(cluster: &TestCluster, keys: usize, value: &[u8]) {
 
 #[test]
 #[ignore = "long: ten seconds, with no other test beside it"]
-fn a_client_that_never_reads_costs_little() {
-    let _turn = alone();
+fn timed_a_client_that_never_reads_costs_little() {
     for shards in ["1", "2"] {
         let cluster = TestCluster::ready(1, &["--shards", shards, "--client-memory", "96MiB"]);
         for bytes in [64 << 10, 512 << 10, VALUE_BYTES] {
@@ -221,7 +217,6 @@ fn a_client_that_never_reads_costs_little() {
 /// As the test above, but with values from tables and from other servers, whose sizes are known only when they arrive.
 #[test]
 fn a_client_that_never_reads_costs_little_on_cold_data_too() {
-    let _turn = alone();
     let cluster = TestCluster::ready(3, &["--shards", "2", "--memory", "10MiB"]);
     set_large(&cluster, 48, &vec![b'x'; 512 << 10]);
     let grown = cost_of_a_client_that_never_reads(&cluster, &gets(48));
@@ -232,7 +227,6 @@ fn a_client_that_never_reads_costs_little_on_cold_data_too() {
 /// Budgets may delay a client. They must not change its answers or their order.
 #[test]
 fn large_replies_come_in_order_to_a_client_that_reads_late() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &["--shards", "2"]);
     let value = |key: usize| vec![b'a' + key as u8; 300 << 10];
     let mut pipe = cluster.pipe(0);
@@ -254,7 +248,6 @@ fn large_replies_come_in_order_to_a_client_that_reads_late() {
 /// goes on.
 #[test]
 fn clients_beyond_the_limit_on_open_files_are_refused() {
-    let _turn = beside();
     let limited = |files: &str| {
         let server = clockwise();
         let mut command = Command::new("sh");

@@ -2,7 +2,7 @@
 
 use crate::{
     chaos::setting,
-    harness::{Pipe, TestCluster, alone, beside, eventually},
+    harness::{Pipe, TestCluster, eventually},
 };
 use clockwise_wire::resp::Reply;
 use std::time::{Duration, Instant};
@@ -80,7 +80,6 @@ fn with_blocked(cluster: &TestCluster, clients: u64, keys: u64, meanwhile: impl 
 
 #[test]
 fn many_blocked_clients_are_all_served_and_hold_up_nobody() {
-    let _turn = beside();
     let (cluster, clients) = (start(), setting("CLOCKWISE_BLOCKED_CLIENTS", 300));
     for keys in [1, clients] {
         with_blocked(&cluster, clients, keys, || cluster.serves());
@@ -90,7 +89,6 @@ fn many_blocked_clients_are_all_served_and_hold_up_nobody() {
 #[test]
 #[ignore = "a measurement with 10,000 connections: docs/develop/queues.md"]
 fn by_hand_cost_of_blocked_clients() {
-    let _turn = alone();
     let (cluster, clients) = (start(), setting("CLOCKWISE_BLOCKED_CLIENTS", 10_000));
     let total = |name| (0..4).map(|server| cluster.metric(server, name)).sum::<f64>();
     let report = |what: &str| {
@@ -114,7 +112,6 @@ fn by_hand_cost_of_blocked_clients() {
 #[test]
 #[ignore = "a measurement: docs/develop/queues.md"]
 fn by_hand_a_blocked_client_gets_its_element_within_5_ms() {
-    let _turn = alone();
     let cluster = start();
     let (mut consumer, mut producer) = (cluster.pipe(0), cluster.pipe(1));
     let times = (0..1_000).map(|round| {

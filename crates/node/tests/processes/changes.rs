@@ -1,6 +1,6 @@
 //! Counters and locks through all servers, while one of them is killed with `kill -9` and comes back.
 
-use super::harness::{Pipe, TestCluster, beside, finish};
+use super::harness::{Pipe, TestCluster, finish};
 use clockwise_wire::resp::Reply;
 use std::{
     net::SocketAddr,
@@ -95,7 +95,6 @@ impl Drop for Stops<'_> {
 
 #[test]
 fn counters_and_locks_are_right_while_a_server_is_killed() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     let (stop, counted) = (AtomicBool::new(false), AtomicUsize::new(0));
     let servers: Vec<SocketAddr> = (0..6).map(|client| cluster.plain(client % 3)).collect();
@@ -154,7 +153,6 @@ fn counters_and_locks_are_right_while_a_server_is_killed() {
 
 #[test]
 fn a_token_in_use_is_remembered_as_soon_as_init_has_ended() {
-    let _turn = beside();
     let cluster = TestCluster::servers(3, &[]);
     assert_eq!(finish(cluster.init_command()).code, Some(0));
     let mut pipe = cluster.pipe(0);

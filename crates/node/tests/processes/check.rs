@@ -2,7 +2,7 @@
 
 use super::{
     cluster::{done, start_new},
-    harness::{Finished, TestCluster, beside, eventually, finish, ok},
+    harness::{Finished, TestCluster, eventually, finish, ok},
 };
 use std::{
     fs,
@@ -37,7 +37,6 @@ fn image(folder: &Path) -> Vec<(std::path::PathBuf, Vec<u8>)> {
 
 #[test]
 fn check_reads_a_folder_without_changing_it_and_names_damage() {
-    let _turn = beside();
     let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
     let began_ms = now_ms();
     let mut cluster = TestCluster::ready(1, &["--memory", "10MiB"]);
@@ -92,7 +91,6 @@ fn check_reads_a_folder_without_changing_it_and_names_damage() {
 
 #[test]
 fn damage_to_the_last_synced_write_is_not_taken_for_a_torn_tail() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(1, &[]);
     assert_eq!(cluster.call(0, &["SET", "key", "the last value"]), ok());
     thread::sleep(Duration::from_secs(1));
@@ -110,7 +108,6 @@ fn damage_to_the_last_synced_write_is_not_taken_for_a_torn_tail() {
 
 #[test]
 fn the_folder_of_a_server_that_joins_or_has_left_is_good() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(2, &["--disk-reserve", "16MiB"]);
     cluster.serves();
     let joins = start_new(&mut cluster, &[]);
@@ -144,7 +141,6 @@ fn the_folder_of_a_server_that_joins_or_has_left_is_good() {
 
 #[test]
 fn the_layout_of_another_cluster_is_damage() {
-    let _turn = beside();
     let [one, other] = [(); 2].map(|()| {
         let mut cluster = TestCluster::ready(1, &[]);
         cluster.stop(0);

@@ -1,6 +1,6 @@
 //! `clockwise cluster` against real servers, while clients write.
 
-use super::harness::{Finished, TestCluster, Writers, alone, beside, clockwise, eventually, finish};
+use super::harness::{Finished, TestCluster, Writers, clockwise, eventually, finish};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
 use std::{
@@ -61,7 +61,6 @@ fn epoch(cluster: &TestCluster, server: usize) -> u64 {
 #[test]
 #[ignore = "long: half a minute of processor time"]
 fn a_cluster_shrinks_and_changes_weights_while_clients_write() {
-    let _turn = alone();
     let cluster = TestCluster::ready(4, &FLAGS);
     let writers =
         Writers::start("cluster", 4, &(0..3).map(|server| cluster.cluster(server)).collect::<Vec<_>>());
@@ -108,7 +107,6 @@ pub fn start_new(cluster: &mut TestCluster, more: &[&str]) -> String {
 
 #[test]
 fn a_server_with_a_member_as_seed_waits_until_it_is_added_and_joins_no_other_cluster() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(2, &FLAGS);
     let seed = cluster.peer(0).to_string();
     let new = start_new(&mut cluster, &["--seeds", &seed]);
@@ -140,7 +138,6 @@ fn a_server_with_a_member_as_seed_waits_until_it_is_added_and_joins_no_other_clu
 #[test]
 #[ignore = "long: most of a minute of processor time"]
 fn servers_join_replace_a_dead_one_and_leave_while_clients_write() {
-    let _turn = alone();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     fill(&cluster);
     let writers = Writers::start("grow", 1, &[cluster.cluster(0), cluster.cluster(2)]);
@@ -174,7 +171,6 @@ fn servers_join_replace_a_dead_one_and_leave_while_clients_write() {
 
 #[test]
 fn a_join_can_be_given_up_and_begun_again() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     fill(&cluster);
     let joins = start_new(&mut cluster, &[]);
@@ -197,7 +193,6 @@ fn a_join_can_be_given_up_and_begun_again() {
 
 #[test]
 fn a_join_goes_on_after_the_new_server_was_killed() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     fill(&cluster);
     let joins = start_new(&mut cluster, &[]);
@@ -226,7 +221,6 @@ fn a_join_goes_on_after_the_new_server_was_killed() {
 #[test]
 #[ignore = "long: several changes, one of them slowed down"]
 fn a_change_can_be_paused_and_given_up() {
-    let _turn = beside();
     let cluster = TestCluster::ready(4, &FLAGS);
     fill(&cluster);
     done(&cluster, 0, &["pace", "100MiB"]);
@@ -258,7 +252,6 @@ fn a_change_can_be_paused_and_given_up() {
 
 #[test]
 fn of_two_operators_one_is_told_to_plan_again() {
-    let _turn = beside();
     let cluster = TestCluster::ready(3, &FLAGS);
     races(&cluster, 3);
 }
@@ -283,7 +276,6 @@ pub fn races(cluster: &TestCluster, rounds: usize) {
 
 #[test]
 fn mistakes_are_refused_with_their_cause() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     let member = cluster.cluster(1).to_string();
     for (arguments, why) in [
@@ -325,7 +317,6 @@ fn mistakes_are_refused_with_their_cause() {
 #[test]
 #[ignore = "long: waits until a server is declared down"]
 fn a_dead_server_is_removed_without_waiting_for_it() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(4, &FLAGS);
     fill(&cluster);
     cluster.kill(3);
@@ -340,7 +331,6 @@ fn a_dead_server_is_removed_without_waiting_for_it() {
 
 #[test]
 fn one_server_goes_on_when_the_others_are_gone_for_good() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     assert_eq!(cluster.call(0, &["SET", "before", "1"]), Reply::Simple("OK".into()));
     fails(&cluster, 0, &["recover", "--accept-loss"], "3 of the 3 members answer");
@@ -362,7 +352,6 @@ fn one_server_goes_on_when_the_others_are_gone_for_good() {
 
 #[test]
 fn slots_that_no_server_has_any_more_begin_empty_after_a_recovery() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(5, &FLAGS);
     let keys: Vec<String> = (0..50).map(|key| format!("key-{key}")).collect();
     for key in &keys {

@@ -1,6 +1,6 @@
 //! The subcommands against real servers.
 
-use super::harness::{Finished, TestCluster, beside, finish};
+use super::harness::{Finished, TestCluster, finish};
 use clockwise_admin::client::{has_quorum, is_ready};
 use std::{fs, net::TcpListener};
 
@@ -11,7 +11,6 @@ fn run(cluster: &TestCluster, server: usize, arguments: &[&str]) -> Finished {
 
 #[test]
 fn values_versions_and_contexts_from_the_command_line() {
-    let _turn = beside();
     let cluster = TestCluster::ready(3, &[]);
     let put = run(&cluster, 0, &["put", "key", "first", "--w", "all", "--level", "strict"]);
     assert_eq!((put.code, put.out.trim()), (Some(0), "OK"), "{put:?}");
@@ -53,7 +52,6 @@ fn values_versions_and_contexts_from_the_command_line() {
 
 #[test]
 fn status_shows_which_servers_answer() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     super::harness::eventually("all are live", std::time::Duration::from_secs(5), || {
         let table = run(&cluster, 0, &["status"]);
@@ -82,7 +80,6 @@ fn status_shows_which_servers_answer() {
 
 #[test]
 fn init_warns_of_fewer_servers_than_replicas_unless_they_are_accepted() {
-    let _turn = beside();
     let cluster = TestCluster::servers(1, &[]);
     cluster.wait_until_it_answers(0);
     let server = cluster.cluster(0).to_string();
@@ -96,7 +93,6 @@ fn init_warns_of_fewer_servers_than_replicas_unless_they_are_accepted() {
 
 #[test]
 fn init_can_be_repeated_and_refuses_servers_of_other_clusters() {
-    let _turn = beside();
     let mut cluster = TestCluster::servers(3, &[]);
     let command = cluster.init_command();
     let before = cluster.call(0, &["SET", "a", "1"]);
@@ -129,7 +125,6 @@ fn init_can_be_repeated_and_refuses_servers_of_other_clusters() {
 
 #[test]
 fn a_server_refuses_to_start_on_folders_ports_and_settings_that_do_not_fit() {
-    let _turn = beside();
     let mut cluster = TestCluster::servers(2, &[]);
     (0..2).for_each(|server| cluster.wait_until_it_answers(server));
     let data = cluster.data(0).to_string_lossy().into_owned();
@@ -164,7 +159,6 @@ fn a_server_refuses_to_start_on_folders_ports_and_settings_that_do_not_fit() {
 
 #[test]
 fn commands_need_the_password() {
-    let _turn = beside();
     let cluster = TestCluster::servers(1, &["--password", "open sesame"]);
     cluster.wait_until_it_answers(0);
     let address = cluster.cluster(0).to_string();

@@ -1,7 +1,7 @@
 //! Changes bytes on one server's disk while all servers are down. The server must report the damage and return no
 //! damaged data, and all acknowledged writes come back from the others.
 
-use super::harness::{TestCluster, beside, eventually, finish};
+use super::harness::{TestCluster, eventually, finish};
 use bytes::Bytes;
 use clockwise_wire::resp::Reply;
 use std::{fs, os::unix::fs::FileExt, path::PathBuf, time::Duration};
@@ -34,7 +34,6 @@ fn longest_segment(cluster: &TestCluster, server: usize) -> (PathBuf, usize) {
 
 #[test]
 fn damage_in_the_middle_of_a_log_is_reported_and_repaired() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &["--durability", "sync"]);
     for key in 0..KEYS {
         // Each write has its own sync, so that later frames confirm it, and is on all three servers, so that one may
@@ -89,7 +88,6 @@ fn damage_in_the_middle_of_a_log_is_reported_and_repaired() {
 
 #[test]
 fn a_damaged_value_without_another_replica_is_an_error_until_the_loss_is_accepted() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(1, &[]);
     assert_eq!(cluster.call(0, &["SET", "precious", "gold in a bar"]), super::harness::ok());
     (0..20)

@@ -1,7 +1,7 @@
 //! Clients of a cluster with three data centres.
 
 use super::{
-    harness::{TestCluster, beside, finish},
+    harness::{TestCluster, finish},
     redis_clients::{output, redis_py},
 };
 
@@ -46,7 +46,6 @@ fn counts(cluster: &TestCluster, name: &str) -> Option<Vec<f64>> {
 #[test]
 #[ignore = "long: needs redis-py"]
 fn a_cluster_client_uses_the_servers_of_its_data_centre() {
-    let _turn = beside();
     // One answer is enough, so that no request waits for another data centre.
     let levels = ["--read-level", "one", "--write-level", "one"];
     let mut cluster =

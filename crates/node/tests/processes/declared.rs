@@ -1,7 +1,7 @@
 //! What tools need that declare servers and have no operator: `init --grow`, `init --check`, `start --rejoin-if-empty`,
 //! `/health/ready?complete` and the login by cluster secret.
 
-use super::harness::{Finished, TestCluster, beside, eventually, finish, ok};
+use super::harness::{Finished, TestCluster, eventually, finish, ok};
 use clockwise_admin::{client::Client, hex::hex};
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
@@ -52,7 +52,6 @@ fn lose_folder(cluster: &mut TestCluster, server: usize) {
 
 #[test]
 fn init_grows_a_cluster_and_names_members_that_are_left_out() {
-    let _turn = beside();
     let cluster = TestCluster::servers(3, &[&FLAGS[..], &["--password", "not known to init"]].concat());
     let grow = ["--grow", "--timeout-ms", "60s", "--replicas", "1"];
     assert_ends(&init(&cluster, &[0], &["--check", "--timeout-ms", "100"]), 0, "nothing was checked");
@@ -74,7 +73,6 @@ fn init_grows_a_cluster_and_names_members_that_are_left_out() {
 
 #[test]
 fn growing_completes_an_interrupted_init_first() {
-    let _turn = beside();
     let cluster = TestCluster::servers(3, &FLAGS);
     let member = |server: usize| {
         cluster.wait_until_it_answers(server);
@@ -108,7 +106,6 @@ fn growing_completes_an_interrupted_init_first() {
 
 #[test]
 fn an_empty_server_neither_accepts_a_loss_nor_joins_as_a_new_member() {
-    let _turn = beside();
     let mut cluster = TestCluster::servers(2, &FLAGS);
     assert_ends(&init(&cluster, &[0, 1], &["--replicas", "1"]), 0, "made of 2 servers");
     lose_folder(&mut cluster, 1);
@@ -132,7 +129,6 @@ fn assert_waits(cluster: &TestCluster, server: usize, reason: &str) {
 
 #[test]
 fn an_empty_server_does_not_become_a_member_that_has_another_name() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(2, &FLAGS);
     lose_folder(&mut cluster, 1);
     // The address of s2 leads to this server, as after an outdated answer of the DNS.
@@ -142,7 +138,6 @@ fn an_empty_server_does_not_become_a_member_that_has_another_name() {
 
 #[test]
 fn an_empty_server_waits_while_no_other_owner_of_a_slot_answers() {
-    let _turn = beside();
     let mut cluster = TestCluster::servers(4, &FLAGS);
     assert_ends(&init(&cluster, &[0, 1, 2, 3], &["--replicas", "2"]), 0, "made of 4 servers");
     cluster.wait_until_all_meet();
@@ -157,7 +152,6 @@ fn an_empty_server_waits_while_no_other_owner_of_a_slot_answers() {
 #[test]
 #[ignore = "long: waits for a rebuild"]
 fn an_empty_server_rejoins_and_is_complete_only_with_all_its_slots() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(4, &FLAGS);
     assert_eq!(cluster.call_when_able(0, &["SET", "key", "value"]), ok());
     // Only one of the three other members runs.

@@ -1,6 +1,6 @@
 //! Deleted data disappears from the disks and the memory of all servers without help.
 
-use super::harness::{TestCluster, beside, eventually, ok};
+use super::harness::{TestCluster, eventually, ok};
 use clockwise_wire::resp::Reply;
 use memchr::memmem;
 use std::{
@@ -53,7 +53,6 @@ fn in_memory(process: u32) -> usize {
 #[test]
 #[ignore = "long: waits half a minute for the collection"]
 fn deleted_values_leave_the_disks_and_the_memory() {
-    let _turn = beside();
     let cluster = TestCluster::ready(3, &[]);
     let mut pipe = cluster.pipe(0);
     let (keys, value) =

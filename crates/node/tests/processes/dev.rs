@@ -1,6 +1,6 @@
 //! `clockwise dev`, as users run it.
 
-use super::harness::{Pipe, Ports, Process, alone, beside, clockwise, eventually, finish, send_signal};
+use super::harness::{Pipe, Ports, Process, clockwise, eventually, finish, send_signal};
 use bytes::Bytes;
 use clockwise_wire::resp::Reply;
 use std::{
@@ -104,7 +104,6 @@ fn refuses(port: SocketAddr) -> bool {
 
 #[test]
 fn a_cluster_is_ready_in_time_and_its_data_comes_back() {
-    let _turn = alone();
     let dev = Dev::start(Ports::reserve(), tempfile::tempdir().unwrap(), READY);
     let ports: Vec<[SocketAddr; 4]> = (0..3).map(|server| dev.ports.of(server)).collect();
     assert_eq!(dev.call(ports[0][0], &[b"SET", b"a", b"1"]), Reply::Simple(Bytes::from_static(b"OK")));
@@ -132,7 +131,6 @@ fn a_cluster_is_ready_in_time_and_its_data_comes_back() {
 
 #[test]
 fn it_reports_when_a_server_ends_and_does_not_restart_it() {
-    let _turn = beside();
     let mut dev = Dev::new();
     let victim = dev.pids()[1].clone();
     dev.kill_server(&victim);
@@ -153,7 +151,6 @@ fn it_reports_when_a_server_ends_and_does_not_restart_it() {
 #[test]
 #[ignore = "long: waits for restarts and a rebuild"]
 fn the_printed_command_restarts_a_server_and_a_lost_folder_is_rebuilt() {
-    let _turn = beside();
     let flags = ["--password", PASSWORD];
     let dev = Dev::start_with(Ports::reserve(), tempfile::tempdir().unwrap(), BACK, &flags);
     let second = dev.ports.of(1)[0];
@@ -208,7 +205,6 @@ fn the_printed_command_restarts_a_server_and_a_lost_folder_is_rebuilt() {
 
 #[test]
 fn servers_do_not_outlive_a_killed_dev() {
-    let _turn = beside();
     let dev = Dev::new();
     let ports = [dev.ports.of(0)[0], dev.ports.of(1)[0], dev.ports.of(2)[0]];
     let Dev { process, ports: reserved, folder } = dev;
@@ -226,7 +222,6 @@ fn servers_do_not_outlive_a_killed_dev() {
 
 #[test]
 fn a_port_in_use_is_found_before_anything_starts() {
-    let _turn = beside();
     let ports = Ports::reserve();
     let folder = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind(ports.of(2)[2]).unwrap();
@@ -239,7 +234,6 @@ fn a_port_in_use_is_found_before_anything_starts() {
 
 #[test]
 fn two_devs_do_not_share_a_folder() {
-    let _turn = beside();
     let dev = Dev::new();
     let other = Ports::reserve();
     let mut second = run(&other, &dev.folder.path().join("data"), &dev.folder.path().join("second.log"));
@@ -250,7 +244,6 @@ fn two_devs_do_not_share_a_folder() {
 
 #[test]
 fn only_levels_that_need_other_data_centres_wait_for_them() {
-    let _turn = beside();
     let flags = ["--data-centres", "3x1", "--delay-ms", "30"];
     let dev = Dev::start_with(Ports::reserve(), tempfile::tempdir().unwrap(), BACK, &flags);
     let there_and_back = Duration::from_millis(60);
@@ -279,7 +272,6 @@ fn only_levels_that_need_other_data_centres_wait_for_them() {
 
 #[test]
 fn automatic_scaling_gets_servers_from_dev_and_gives_them_back() {
-    let _turn = beside();
     let flags = ["--autoscale", "--max", "4"];
     let dev = Dev::start_with(Ports::reserve(), tempfile::tempdir().unwrap(), BACK, &flags);
     let ask = |dev: &Dev, request: String| {

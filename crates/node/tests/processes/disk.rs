@@ -1,6 +1,6 @@
 //! A disk that is nearly full, and one that fails: no acknowledged write is lost, and the rest goes on.
 
-use super::harness::{TestCluster, Writers, alone, beside, clockwise, eventually, ok, skipped};
+use super::harness::{TestCluster, Writers, clockwise, eventually, ok, skipped};
 use clockwise_store::{Disk, RealDisk};
 use clockwise_wire::resp::Reply;
 use std::{
@@ -37,8 +37,7 @@ fn fill(file: &mut File, space: &RealDisk, until_bytes: u64) {
 
 #[test]
 #[ignore = "long: needs a disk whose free space other programs leave alone"]
-fn on_a_nearly_full_disk_only_writes_are_refused() {
-    let _turn = alone();
+fn timed_on_a_nearly_full_disk_only_writes_are_refused() {
     let scratch = tempfile::tempdir().unwrap();
     let space = RealDisk::open(scratch.path()).unwrap();
     let available = space.space().unwrap().available_bytes;
@@ -116,7 +115,6 @@ fn strace(from: u32) -> Command {
 #[test]
 #[ignore = "long: needs strace"]
 fn a_failed_sync_ends_a_server_and_loses_nothing() {
-    let _turn = beside();
     let probe = strace(1).arg("true").stdin(Stdio::null()).stderr(Stdio::null()).status();
     if !probe.is_ok_and(|status| status.success()) {
         return skipped(

@@ -2,7 +2,7 @@
 
 use super::{
     chaos::disks::SmallDisk,
-    harness::{Pipe, TestCluster, beside, eventually, finish, ok, skipped},
+    harness::{Pipe, TestCluster, eventually, finish, ok, skipped},
 };
 use clockwise_wire::resp::Reply;
 use std::{ops::Range, time::Duration};
@@ -197,7 +197,6 @@ impl MixedLoad {
 #[test]
 #[ignore = "long: mounts small disks, and fills them three times"]
 fn a_cache_stays_writable_and_loses_its_oldest_keys_also_while_a_server_is_down() {
-    let _turn = beside();
     let variable = |name| std::env::var(name).ok().map(|text| text.parse::<usize>().unwrap());
     let disk_bytes = variable("CLOCKWISE_EVICTION_DISK_MIB").map_or(DISK_BYTES, |mib| (mib as u64) << 20);
     let value_bytes = variable("CLOCKWISE_EVICTION_VALUE_BYTES").unwrap_or(VALUE_BYTES);
@@ -250,7 +249,6 @@ fn a_cache_stays_writable_and_loses_its_oldest_keys_also_while_a_server_is_down(
 #[test]
 #[ignore = "long: mounts small disks, and fills them"]
 fn nothing_is_evicted_by_default_and_volatile_takes_only_the_nearest_expiries() {
-    let _turn = beside();
     let Some(cache) = Cache::new("nothing_is_evicted_by_default", 1, SERVERS, DISK_BYTES, &[]) else {
         return;
     };
@@ -292,7 +290,6 @@ fn nothing_is_evicted_by_default_and_volatile_takes_only_the_nearest_expiries() 
 #[test]
 #[ignore = "long: mounts a small disk"]
 fn a_server_with_old_copies_evicts_no_newer_value_and_gives_way_to_other_files_only_in_part() {
-    let _turn = beside();
     // Without hints, the server that returns has its old copies until anti-entropy has compared the slots.
     let flags = ["--eviction", "volatile", "--hints", "0"];
     let Some(mut cache) = Cache::new("a_server_with_old_copies", 2, 1, DISK_BYTES, &flags) else { return };
@@ -327,7 +324,6 @@ fn a_server_with_old_copies_evicts_no_newer_value_and_gives_way_to_other_files_o
 
 #[test]
 fn maxmemory_policy_is_the_setting_eviction() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &[]);
     let shown = || text(&cluster.call(0, &["CONFIG", "GET", "maxmemory-policy"]));
     let change = |policy| text(&cluster.call_when_able(0, &["CONFIG", "SET", "maxmemory-policy", policy]));

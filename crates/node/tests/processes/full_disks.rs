@@ -2,7 +2,7 @@
 
 use super::{
     chaos::disks::SmallDisk,
-    harness::{TestCluster, beside, eventually, finish, ok, skipped},
+    harness::{TestCluster, eventually, finish, ok, skipped},
 };
 use clockwise_wire::resp::Reply;
 use std::time::{Duration, Instant};
@@ -64,7 +64,6 @@ impl Full {
 #[test]
 #[ignore = "long: mounts small disks, and waits for garbage collection"]
 fn a_full_cluster_recovers_when_keys_are_deleted() {
-    let _turn = beside();
     let Some(full) = Full::new("a_full_cluster_recovers_when_keys_are_deleted", &[]) else { return };
     for key in (0..full.keys / 2).map(|key| format!("key-{key}")) {
         assert_eq!(full.cluster.call_when_able(1, &["DEL", &key]), Reply::Integer(1), "{key}");
@@ -75,7 +74,6 @@ fn a_full_cluster_recovers_when_keys_are_deleted() {
 #[test]
 #[ignore = "long: mounts small disks, and waits for garbage collection"]
 fn a_full_cluster_recovers_when_values_expire() {
-    let _turn = beside();
     let Some(full) = Full::new("a_full_cluster_recovers_when_values_expire", &[b"EX", b"30"]) else { return };
     full.recovers();
 }
@@ -83,7 +81,6 @@ fn a_full_cluster_recovers_when_values_expire() {
 #[test]
 #[ignore = "long: mounts small disks, and moves data"]
 fn a_full_cluster_recovers_when_it_grows() {
-    let _turn = beside();
     let Some(mut full) = Full::new("a_full_cluster_recovers_when_it_grows", &[]) else { return };
     let seed = full.cluster.cluster(0).to_string();
     let peer = full.cluster.peer(0).to_string();

@@ -1,6 +1,6 @@
 //! Health checks, `status --check` and `wait` say yes only if requests would succeed.
 
-use super::harness::{Finished, TestCluster, beside, eventually, finish, ok};
+use super::harness::{Finished, TestCluster, eventually, finish, ok};
 use clockwise_admin::client::{has_quorum, is_ready, is_safe_to_stop};
 use clockwise_wire::resp::Reply;
 use std::{fs, io, time::Duration};
@@ -35,7 +35,6 @@ fn info_has(cluster: &TestCluster, server: usize, line: &str) -> bool {
 
 #[test]
 fn the_documented_rolling_restart_keeps_a_quorum() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready_sharded(3, 2, &[]);
     assert_eq!(cluster.call_when_able(0, &["SET", "a", "1"]), ok());
     for server in 0..3 {
@@ -58,7 +57,6 @@ fn the_documented_rolling_restart_keeps_a_quorum() {
 
 #[test]
 fn an_owner_that_is_being_filled_is_no_part_of_a_quorum() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     cluster.kill(2);
     fs::remove_dir_all(cluster.data(2)).unwrap();
@@ -86,7 +84,6 @@ fn an_owner_that_is_being_filled_is_no_part_of_a_quorum() {
 
 #[test]
 fn a_stranger_at_the_address_of_a_member_is_not_believed() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(2, &[]);
     says_no(&cluster, 0, is_safe_to_stop, "keys have 2 replicas", true);
     cluster.kill(1);
@@ -119,7 +116,6 @@ fn other_secret(cluster: &TestCluster) -> String {
 
 #[test]
 fn a_server_with_another_secret_is_not_ready() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     cluster.stop(0);
     let secret = other_secret(&cluster);
@@ -130,7 +126,6 @@ fn a_server_with_another_secret_is_not_ready() {
 
 #[test]
 fn status_lists_a_server_that_joins() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     assert_eq!(run(&cluster, 0, "cluster pause").code, Some(0));
     cluster.servers.push(None);
@@ -149,7 +144,6 @@ fn status_lists_a_server_that_joins() {
 
 #[test]
 fn wait_ends_at_once_if_waiting_cannot_help() {
-    let _turn = beside();
     let cluster = TestCluster::servers(1, &["--password", "right"]);
     let wrong = run(&cluster, 0, "wait --password wrong --timeout-ms 60000");
     assert!(wrong.code == Some(1) && wrong.err.contains("WRONGPASS"), "{wrong:?}");
@@ -161,7 +155,6 @@ fn wait_ends_at_once_if_waiting_cannot_help() {
 
 #[test]
 fn only_a_good_backup_sets_the_time_of_the_last_one() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &[]);
     let last = || cluster.metric(0, "clockwise_last_backup_timestamp_seconds");
     let back_up =

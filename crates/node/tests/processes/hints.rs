@@ -1,7 +1,7 @@
 //! Hints in a cluster of five servers with three replicas: while one server is down, writes at the default level go on
 //! without errors. Other servers keep what it misses and deliver it when it is back.
 
-use super::harness::{TestCluster, beside, eventually, finish, ok};
+use super::harness::{TestCluster, eventually, finish, ok};
 use bytes::Bytes;
 use clockwise_wire::resp::Reply;
 use std::time::Duration;
@@ -29,7 +29,6 @@ fn owners(cluster: &TestCluster, key: &str) -> Vec<usize> {
 
 #[test]
 fn stand_ins_deliver_what_a_killed_server_missed() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(5, &FLAGS);
     let key = |number: usize| format!("key-{number}");
     let gone = 4;
@@ -75,7 +74,6 @@ fn stand_ins_deliver_what_a_killed_server_missed() {
 
 #[test]
 fn with_two_owners_gone_only_sloppy_levels_take_writes() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(5, &FLAGS);
     let two = owners(&cluster, "k");
     assert_eq!(two.len(), 3, "three replicas");

@@ -1,6 +1,6 @@
 //! Servers on outdated or copied data folders.
 
-use super::harness::{TestCluster, beside, eventually, finish, ok};
+use super::harness::{TestCluster, eventually, finish, ok};
 use clockwise_admin::client::is_ready;
 use clockwise_wire::resp::Reply;
 use std::{fs, path::Path, process::Command, time::Duration};
@@ -12,7 +12,6 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn a_server_does_not_serve_an_outdated_folder() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     assert_eq!(cluster.call(2, &["SET", "a", "old"]), ok());
     cluster.stop(2);
@@ -46,7 +45,6 @@ fn a_server_does_not_serve_an_outdated_folder() {
 /// outdated.
 #[test]
 fn a_cluster_restored_from_copies_that_were_made_in_turn_works() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     for key in ["kept", "gone", "changed"] {
         assert_eq!(cluster.call(0, &["SET", key, "old"]), ok());
@@ -88,7 +86,6 @@ fn a_cluster_restored_from_copies_that_were_made_in_turn_works() {
 
 #[test]
 fn a_copy_beside_the_original_stops() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(4, &[]);
     // The fourth server starts on a copy of the third one's folder.
     cluster.stop(3);
@@ -110,7 +107,6 @@ fn a_copy_beside_the_original_stops() {
 
 #[test]
 fn a_server_that_is_not_confirmed_takes_a_unique_incarnation() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     assert_eq!(cluster.call(0, &["SET", "a", "1"]), ok());
     (0..3).for_each(|server| cluster.stop(server));
@@ -129,7 +125,6 @@ fn a_server_that_is_not_confirmed_takes_a_unique_incarnation() {
 /// The data folder holds the identity of a server, so swapped disks swap the servers' addresses.
 #[test]
 fn servers_with_swapped_disks_swap_their_identities() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     let everywhere = |cluster: &TestCluster, server, key: &str, value: &str| {
         let reply = cluster.call_when_able(server, &["CW.SET", key, value, "W", "all", "STRICT"]);

@@ -1,6 +1,6 @@
 //! Threads without work sleep, whatever the clients have done before.
 
-use super::harness::{TestCluster, beside, eventually, ok};
+use super::harness::{TestCluster, eventually, ok};
 use std::{fs, thread::sleep, time::Duration};
 
 /// Commands of one pipeline.
@@ -22,7 +22,6 @@ fn sleeps(cluster: &TestCluster, name: &str) -> u64 {
 
 #[test]
 fn a_shard_rests_after_a_long_pipeline_although_the_client_stays() {
-    let _turn = beside();
     let cluster = TestCluster::ready_sharded(1, 1, &[]);
     let mut pipe = cluster.pipe(0);
     let (keys, value) = ((0..COMMANDS).map(|at| format!("key:{at}")).collect::<Vec<_>>(), vec![b'x'; 2_000]);
@@ -43,7 +42,6 @@ fn a_shard_rests_after_a_long_pipeline_although_the_client_stays() {
 /// With periodic durability a shard writes to the log itself, and the log's thread only syncs.
 #[test]
 fn writes_do_not_wake_the_thread_of_the_log() {
-    let _turn = beside();
     let cluster = TestCluster::ready_sharded(1, 1, &["--durability", "periodic"]);
     let mut pipe = cluster.pipe(0);
     let before = sleeps(&cluster, "log");

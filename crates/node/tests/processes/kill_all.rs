@@ -1,6 +1,6 @@
 //! Kills all three servers under load with `kill -9`, twenty times. Every acknowledged write must survive.
 
-use super::harness::{TestCluster, Writers, beside, eventually};
+use super::harness::{TestCluster, Writers, eventually};
 use std::time::Duration;
 
 const ROUNDS: usize = 20;
@@ -8,7 +8,6 @@ const WRITES: usize = 1_000;
 
 #[test]
 fn acknowledged_writes_survive_a_kill_of_all_servers() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &["--durability", "sync"]);
     let servers: Vec<_> = (0..3).map(|server| cluster.cluster(server)).collect();
     let mut all = Vec::new();

@@ -1,7 +1,7 @@
 //! Kills one of three servers under load with `kill -9`: the others go on, no acknowledged write is lost, and the
 //! server comes back.
 
-use super::harness::{TestCluster, Writers, alone, beside};
+use super::harness::{TestCluster, Writers};
 use clockwise_wire::resp::Reply;
 use std::{
     thread::sleep,
@@ -10,7 +10,6 @@ use std::{
 
 #[test]
 fn a_quorum_goes_on_while_one_server_is_down_and_accepts_it_again() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     let servers: Vec<_> = (0..3).map(|server| cluster.cluster(server)).collect();
     let writers = Writers::start("one", 6, &servers);
@@ -37,7 +36,6 @@ fn a_quorum_goes_on_while_one_server_is_down_and_accepts_it_again() {
 /// Clients go back to a server as soon as it listens, and then wait until it has reached the others.
 #[test]
 fn a_server_that_is_back_reaches_the_others_at_once() {
-    let _turn = alone();
     let mut cluster = TestCluster::ready(5, &[]);
     // Of two servers the one with the lower id dials, so this one waits for all others.
     let id = |server: &usize| format!("{:?}", cluster.call(*server, &["CLUSTER", "MYID"]));

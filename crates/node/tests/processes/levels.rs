@@ -2,7 +2,7 @@
 //! they take, and which pairs may read stale values (`docs/develop/consistency.md`). To see the table, run this test with
 //! `--nocapture`.
 
-use super::harness::{Pipe, TestCluster, alone, beside};
+use super::harness::{Pipe, TestCluster};
 use clockwise_wire::resp::Reply;
 use std::time::{Duration, Instant};
 
@@ -47,7 +47,6 @@ fn sees(cluster: &TestCluster, server: usize, alive: usize) {
 
 #[test]
 fn levels_decide_who_must_answer() {
-    let _turn = alone();
     let mut cluster = TestCluster::ready(3, &[]);
     let mut rows: Vec<Vec<String>> = vec![Vec::new(); 9];
     for stopped in 0..3 {
@@ -106,7 +105,6 @@ fn reads_after(cluster: &mut TestCluster, w: usize, r: usize, away: &[usize], re
 #[test]
 #[ignore = "long: waits for twenty seconds"]
 fn reads_are_stale_only_if_r_and_w_do_not_overlap() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     let values = |reply: &Reply| reply.field(b"values").and_then(Reply::as_elements).map(<[Reply]>::len);
     // The readers are servers that were down during the write.

@@ -1,7 +1,7 @@
 //! Links between servers with different numbers of shards. If there are more pairs of shards than a server may have
 //! links, each shard has one link to each server, and messages cross to their shard.
 
-use super::harness::{TestCluster, Writers, beside, eventually, skipped};
+use super::harness::{TestCluster, Writers, eventually, skipped};
 use std::{
     collections::BTreeSet,
     fs,
@@ -63,7 +63,6 @@ fn restart(cluster: &mut TestCluster, server: usize, shards: &str, links: usize)
 #[test]
 #[ignore = "long: six servers with up to seven shards"]
 fn shards_are_linked_to_servers_if_there_would_be_too_many_links_between_shards() {
-    let _turn = beside();
     if !Path::new("/proc/net/tcp").exists() {
         return skipped("link cap", "only Linux tells which sockets a process holds");
     }
@@ -104,7 +103,6 @@ fn shards_are_linked_to_servers_if_there_would_be_too_many_links_between_shards(
 
 #[test]
 fn with_few_servers_shards_are_linked_to_shards() {
-    let _turn = beside();
     if !Path::new("/proc/net/tcp").exists() {
         return skipped("few links", "only Linux tells which sockets a process holds");
     }

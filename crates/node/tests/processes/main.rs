@@ -1,7 +1,6 @@
 //! Tests with real server processes: what users see, and what is left after `kill -9`.
 //!
-//! Each test starts its own cluster on free ports in a temporary folder. Tests that measure time run alone, except for
-//! the long run with faults in `chaos`.
+//! Each test starts its own cluster on free ports in a temporary folder.
 #![allow(clippy::unwrap_used, reason = "all of this is test code")]
 
 mod addresses;

@@ -1,7 +1,7 @@
 //! The tables in `docs/reference/settings.md` and `docs/reference/metrics.md` list all settings and metrics, and no others.
 
 use super::{
-    harness::{TestCluster, beside, finish, ok},
+    harness::{TestCluster, finish, ok},
     tls::Pki,
 };
 use std::{
@@ -81,7 +81,6 @@ fn the_manual_has_every_setting() {
 #[test]
 #[ignore = "long: waits half a minute for the last metric"]
 fn the_manual_has_every_metric() {
-    let _turn = beside();
     let manual = table(METRICS, "\n| name | type |", 2);
     // Some metrics exist only with a certificate.
     let pki = Pki::new();

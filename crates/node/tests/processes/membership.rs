@@ -1,7 +1,7 @@
 //! Verdicts of gossip among real processes: a killed server is down for the others, one that pauses for two seconds is
 //! not.
 
-use super::harness::{TestCluster, alone, eventually, finish};
+use super::harness::{TestCluster, eventually, finish};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
@@ -22,8 +22,7 @@ fn verdicts(cluster: &TestCluster, by: usize) -> f64 {
 
 #[test]
 #[ignore = "long: ten seconds, with no other test beside it"]
-fn a_killed_server_is_down_for_the_others_until_it_is_back() {
-    let _turn = alone();
+fn timed_a_killed_server_is_down_for_the_others_until_it_is_back() {
     let mut cluster = TestCluster::ready(3, &[]);
     eventually("all know each other", Duration::from_secs(10), || {
         (0..3).all(|by| (0..3).all(|of| by == of || is(&cluster, by, of, "up")))
@@ -53,8 +52,7 @@ fn a_killed_server_is_down_for_the_others_until_it_is_back() {
 
 #[test]
 #[ignore = "long: ten seconds, with no other test beside it"]
-fn a_server_that_is_stopped_for_two_seconds_is_not_declared_down() {
-    let _turn = alone();
+fn timed_a_server_that_is_stopped_for_two_seconds_is_not_declared_down() {
     let cluster = TestCluster::ready(3, &[]);
     for victim in [2, 0] {
         cluster.process(victim).signal("-STOP");

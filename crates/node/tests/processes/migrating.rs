@@ -2,7 +2,7 @@
 //! later version or Valkey.
 
 use super::{
-    harness::{Pipe, Ports, Process, TestCluster, beside, eventually, ok, skipped},
+    harness::{Pipe, Ports, Process, TestCluster, eventually, ok, skipped},
     redis_clients::is_here,
 };
 use clockwise_admin::client::is_ready;
@@ -103,7 +103,6 @@ fn moves(source: &mut Pipe, target: &mut Pipe, address: SocketAddr) {
 #[test]
 #[ignore = "long: needs redis-server"]
 fn redis_migrates_its_keys_to_either_port() {
-    let _turn = beside();
     let program = std::env::var("CLOCKWISE_TEST_REDIS").unwrap_or_else(|_| "redis-server".to_owned());
     if !is_here(&program) {
         return skipped("redis_migrates_its_keys_to_either_port", "redis-server is not installed");

@@ -1,6 +1,6 @@
 //! An application gets a new password while it runs.
 
-use crate::harness::{Pipe, TestCluster, beside, eventually, ok};
+use crate::harness::{Pipe, TestCluster, eventually, ok};
 use clockwise_wire::resp::Reply;
 use std::{
     net::SocketAddr,
@@ -63,7 +63,6 @@ impl Application {
 
 #[test]
 fn a_password_is_replaced_under_load_without_a_failed_request() {
-    let _beside = beside();
     let cluster = TestCluster::ready(SERVERS, &["--timeout-ms", "10000"]);
     let change = |through: usize, rules: &[&str], password: &str, logs_in: bool| {
         assert_eq!(cluster.call_when_able(through, &[&["ACL", "SETUSER", "shop"], rules].concat()), ok());

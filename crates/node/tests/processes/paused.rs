@@ -1,7 +1,7 @@
 //! One server is paused with SIGSTOP: it neither answers nor refuses connections. The others go on, messages for it do not
 //! pile up in their memory, and pipelines keep their order.
 
-use super::harness::{TestCluster, Writers, alone, beside, eventually, ok};
+use super::harness::{TestCluster, Writers, eventually, ok};
 use clockwise_wire::resp::Reply;
 use std::time::{Duration, Instant};
 
@@ -16,8 +16,7 @@ fn pause() -> Duration {
 
 #[test]
 #[ignore = "long: ten seconds, with no other test beside it"]
-fn a_paused_server_costs_the_others_little_memory() {
-    let _turn = alone();
+fn timed_a_paused_server_costs_the_others_little_memory() {
     // With small memtables, memory does not grow because of the data.
     let cluster = TestCluster::ready(3, &["--memory", "20MiB", "--durability", "periodic"]);
     let servers = [cluster.cluster(0), cluster.cluster(1)];
@@ -63,7 +62,6 @@ fn a_paused_server_costs_the_others_little_memory() {
 /// A read that waits for the paused server asks another one after a while. That one may have the next write by then.
 #[test]
 fn a_read_does_not_see_the_write_after_it_in_the_pipeline() {
-    let _turn = beside();
     let cluster = TestCluster::ready(3, &["--durability", "periodic"]);
     let keys: Vec<String> = (0..100).map(|number| format!("key:{number}")).collect();
     let mut pipe = cluster.pipe(0);

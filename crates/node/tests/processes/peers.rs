@@ -1,6 +1,6 @@
 //! Servers with another secret, of another cluster, with swapped folders, and at new addresses.
 
-use super::harness::{TestCluster, beside, eventually, finish};
+use super::harness::{TestCluster, eventually, finish};
 use std::{fs, net::SocketAddr, time::Duration};
 
 /// The line about a server in the status of the first one.
@@ -27,7 +27,6 @@ fn wait_until_it_is_back(cluster: &TestCluster, of: &str, at: SocketAddr) {
 
 #[test]
 fn a_server_with_another_secret_is_kept_out() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     cluster.stop(2);
     let wrong = cluster.folder.path().join("wrong");
@@ -49,7 +48,6 @@ fn a_server_with_another_secret_is_kept_out() {
 
 #[test]
 fn a_server_of_another_cluster_on_the_same_address_is_kept_out() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     assert_eq!(cluster.call(0, &["SET", "ours", "1"]), clockwise_wire::resp::Reply::Simple("OK".into()));
     cluster.stop(2);
@@ -75,7 +73,6 @@ fn a_server_of_another_cluster_on_the_same_address_is_kept_out() {
 
 #[test]
 fn two_servers_with_swapped_folders_are_found_at_their_new_addresses() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     let mut pipe = cluster.pipe(0);
     for key in 0..100 {
@@ -107,7 +104,6 @@ fn two_servers_with_swapped_folders_are_found_at_their_new_addresses() {
 
 #[test]
 fn a_server_that_moved_is_found_again() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     cluster.call(0, &["SET", "a", "1"]);
     cluster.stop(2);

@@ -2,7 +2,7 @@
 
 use super::{
     cluster::{done, run},
-    harness::{Pipe, TestCluster, beside, eventually, finish, ok},
+    harness::{Pipe, TestCluster, eventually, finish, ok},
 };
 use clockwise_admin::{
     hex::unhex,
@@ -178,7 +178,6 @@ fn servers_that_were_away_catch_up_first(cluster: &mut TestCluster) {
 #[test]
 #[ignore = "long: five servers through kills, a stall and a lost disk"]
 fn users_count_on_all_servers_and_on_those_that_were_away() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready_sharded(5, 2, &[RESERVE]);
     assert!(policy(&cluster, 0).version == 0 && !cluster.data(0).join("policy").exists());
     close(&cluster);
@@ -192,7 +191,6 @@ fn users_count_on_all_servers_and_on_those_that_were_away() {
 #[test]
 #[ignore = "long: five servers, a recovery and a change of the layout"]
 fn the_policy_outlives_all_owners_of_its_key() {
-    let _turn = beside();
     let flags = [RESERVE, "--rmw=available", "--read-level=one", "--write-level=one"];
     let mut cluster = TestCluster::ready(5, &flags);
     close(&cluster);
@@ -235,7 +233,6 @@ fn the_policy_outlives_all_owners_of_its_key() {
 
 #[test]
 fn a_restored_server_has_the_newest_users_of_all_copies_even_alone() {
-    let _turn = beside();
     let cluster = TestCluster::ready(3, &[RESERVE]);
     let backup = cluster.folder.path().join("backup");
     let back_up = |server| {
@@ -266,7 +263,6 @@ fn a_restored_server_has_the_newest_users_of_all_copies_even_alone() {
 
 #[test]
 fn a_single_server_heals_its_damaged_record_from_the_key() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(1, &[RESERVE]);
     close(&cluster);
     cluster.kill(0);

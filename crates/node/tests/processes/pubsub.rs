@@ -1,6 +1,6 @@
 //! Publish and subscribe while servers fail.
 
-use crate::harness::{Pipe, TestCluster, beside, eventually};
+use crate::harness::{Pipe, TestCluster, eventually};
 use clockwise_wire::resp::Reply;
 use std::time::Duration;
 
@@ -48,7 +48,6 @@ fn subscribers(pipe: &mut Pipe) -> Option<Reply> {
 
 #[test]
 fn a_killed_server_costs_the_others_no_message_and_gets_new_ones_when_it_is_back() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready_sharded(3, 2, &[]);
     let mut listeners = [0, 1, 2].map(|server| Listener::new(&cluster, server));
     let mut publisher = connect(&cluster, 0);
@@ -80,7 +79,6 @@ fn a_killed_server_costs_the_others_no_message_and_gets_new_ones_when_it_is_back
 
 #[test]
 fn a_flood_for_a_paused_server_is_dropped_and_leaves_its_link_to_replication() {
-    let _turn = beside();
     let cluster = TestCluster::ready(3, &["--timeout-ms", "30000"]);
     let (mut listener, mut publisher) = (Listener::new(&cluster, 2), connect(&cluster, 0));
     cluster.process(2).signal("-STOP");

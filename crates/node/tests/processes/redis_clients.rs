@@ -1,6 +1,6 @@
 //! Tests with the tools and libraries of Redis users, if they are installed.
 
-use super::harness::{TestCluster, beside, skipped};
+use super::harness::{TestCluster, skipped};
 use std::process::{Command, Stdio};
 
 pub fn is_here(tool: &str) -> bool {
@@ -23,7 +23,6 @@ pub fn output(command: &mut Command) -> String {
 #[test]
 #[ignore = "long: needs redis-cli and redis-benchmark"]
 fn redis_cli_and_redis_benchmark() {
-    let _turn = beside();
     if !is_here("redis-cli") || !is_here("redis-benchmark") {
         return skipped("redis_cli_and_redis_benchmark", "redis-cli and redis-benchmark are not installed");
     }
@@ -117,7 +116,6 @@ pub fn redis_py(test: &str) -> Option<Command> {
 #[test]
 #[ignore = "long: needs redis-py"]
 fn redis_py_routes_ten_thousand_keys() {
-    let _turn = beside();
     let Some(mut python) = redis_py("redis_py_routes_ten_thousand_keys") else { return };
     let cluster = TestCluster::ready(3, &["--durability", "periodic"]);
     let port = cluster.cluster(0).port().to_string();

@@ -1,6 +1,6 @@
 //! A server whose data folder is lost gets an empty one and rebuilds its data from the others.
 
-use super::harness::{Finished, TestCluster, beside, eventually, finish, ok};
+use super::harness::{Finished, TestCluster, eventually, finish, ok};
 use clockwise_wire::resp::Reply;
 use std::{fs, time::Duration};
 
@@ -19,7 +19,6 @@ fn slots_to_fill(cluster: &TestCluster, server: usize) -> f64 {
 
 #[test]
 fn a_lost_folder_is_replaced_and_rebuilt_and_never_served_again() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     let mut pipe = cluster.pipe(2);
     for key in 0..KEYS {
@@ -75,7 +74,6 @@ fn a_lost_folder_is_replaced_and_rebuilt_and_never_served_again() {
 
 #[test]
 fn a_folder_is_not_replaced_without_a_majority_of_the_others() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(5, &[]);
     (2..5).for_each(|server| cluster.kill(server));
     let data = cluster.folder.path().join("new");

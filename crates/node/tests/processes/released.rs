@@ -9,7 +9,7 @@
 
 use super::{
     clocks::Clocks,
-    harness::{TestCluster, beside, finish, skipped},
+    harness::{TestCluster, finish, skipped},
 };
 use clockwise_wire::resp::Reply;
 use std::{
@@ -39,7 +39,6 @@ fn assert_good(cluster: &TestCluster) {
 
 #[test]
 fn the_data_folder_of_the_first_release_opens_without_loss() {
-    let _turn = beside();
     let mut cluster = unpacked("818351a");
     cluster.start(0, &[]);
     cluster.wait_until_ready();
@@ -67,7 +66,6 @@ fn the_data_folder_of_the_first_release_opens_without_loss() {
 
 #[test]
 fn the_data_folder_of_5ee39405_opens_without_loss() {
-    let _turn = beside();
     let mut cluster = unpacked("5ee39405");
     assert_good(&cluster);
     cluster.start(0, &[]);
@@ -116,7 +114,6 @@ fn the_data_folder_of_5ee39405_opens_without_loss() {
 #[test]
 #[ignore = "long: needs libfaketime"]
 fn tokens_and_locks_of_5ee39405_hold_a_minute_after_they_were_written() {
-    let _turn = beside();
     let mut cluster = unpacked("5ee39405");
     let clocks = match Clocks::new(cluster.folder.path(), 1) {
         Ok(clocks) => clocks,

@@ -1,6 +1,6 @@
 //! `SCAN` over a million keys, while one of three servers is killed and other keys come and go.
 
-use super::harness::{Pipe, TestCluster, alone, ok};
+use super::harness::{Pipe, TestCluster, ok};
 use clockwise_wire::resp::Reply;
 use std::{
     net::SocketAddr,
@@ -94,7 +94,6 @@ fn scan(cluster: &mut TestCluster, kills: bool) -> Scanned {
 #[test]
 #[ignore = "a measurement of a minute: docs/performance/figures.md"]
 fn by_hand_a_scan_sees_each_of_a_million_keys() {
-    let _turn = alone();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     load(&mut cluster.pipe(0));
     for kills in [false, true] {

@@ -1,6 +1,6 @@
 //! Run-time settings: each one is changed at one server and observed at another.
 
-use super::harness::{Finished, Pipe, TestCluster, beside, eventually, finish, ok};
+use super::harness::{Finished, Pipe, TestCluster, eventually, finish, ok};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
 use std::{
@@ -75,7 +75,6 @@ fn write_values(cluster: &TestCluster, count: usize, mut value: impl FnMut() -> 
 
 #[test]
 fn settings_take_effect_at_other_servers() {
-    let _turn = beside();
     let mut cluster = TestCluster::planned(3, 2, &["--memory", "10MiB", "--durability", "periodic"]);
     cluster.start(0, &[]);
     cluster.start(1, &[]);
@@ -257,7 +256,6 @@ fn values_hold_after_a_restart_without_a_majority(cluster: &mut TestCluster) {
 
 #[test]
 fn limits_for_hints_and_for_other_data_centres_change() {
-    let _turn = beside();
     const FAR: usize = 3;
     const WRITES: usize = 200;
     let mut cluster = TestCluster::planned(4, 1, &["--disk-reserve", "16MiB", "--durability", "periodic"]);

@@ -1,7 +1,7 @@
 //! One server is slow but not dead: it runs for a few milliseconds and then stands still for half a second, again and
 //! again. It answers often enough to count as up. Requests through the others must not wait for it.
 
-use super::harness::{Pipe, TestCluster, alone};
+use super::harness::{Pipe, TestCluster};
 use clockwise_wire::resp::Reply;
 use std::{
     net::SocketAddr,
@@ -60,8 +60,7 @@ impl Drop for Ends<'_> {
 
 #[test]
 #[ignore = "long: measures latency, with no other test beside it"]
-fn a_slow_server_delays_no_request_through_the_others() {
-    let _turn = alone();
+fn timed_a_slow_server_delays_no_request_through_the_others() {
     // A quarter of the requests are forwarded to an owner.
     let cluster = TestCluster::ready(4, &["--durability", "periodic"]);
     let healthy: Vec<SocketAddr> = (1..4).map(|server| cluster.cluster(server)).collect();

@@ -2,7 +2,7 @@
 
 use super::{
     cluster::{done, run, start_new, told},
-    harness::{Finished, TestCluster, beside, eventually, finish, ok},
+    harness::{Finished, TestCluster, eventually, finish, ok},
 };
 use clockwise_wire::resp::Reply;
 use std::{fs, time::Duration};
@@ -25,7 +25,6 @@ fn assert_refused(refused: &Finished, why: &str) {
 
 #[test]
 fn a_cluster_at_the_addresses_of_members_stays_untouched() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     (1..3).for_each(|server| lose_disk(&mut cluster, server, &[]));
     let [ours, second, third] = [0, 1, 2].map(|server| cluster.cluster(server).to_string());
@@ -58,7 +57,6 @@ fn a_cluster_at_the_addresses_of_members_stays_untouched() {
 
 #[test]
 fn an_empty_server_replaces_the_member_at_whose_address_it_runs() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     assert_eq!(cluster.call_when_able(0, &["SET", "key", "kept"]), ok());
     let seed = cluster.peer(0).to_string();
@@ -73,7 +71,6 @@ fn an_empty_server_replaces_the_member_at_whose_address_it_runs() {
 
 #[test]
 fn a_plan_is_not_committed_with_another_new_server() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(1, &FLAGS);
     let new = start_new(&mut cluster, &[]);
     done(&cluster, 0, &["plan", "--add", &new]);
@@ -84,7 +81,6 @@ fn a_plan_is_not_committed_with_another_new_server() {
 
 #[test]
 fn rejoin_before_every_start_acts_only_on_a_lost_folder() {
-    let _turn = beside();
     let mut cluster = TestCluster::planned(3, 1, &FLAGS);
     let (own, data) = (cluster.cluster(2).to_string(), cluster.data(2));
     let others = format!("{},{}", cluster.cluster(0), cluster.cluster(1));

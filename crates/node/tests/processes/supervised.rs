@@ -1,13 +1,12 @@
 //! A server under a service manager: `sd_notify`, and the exit codes of `start --supervised`.
 
-use super::harness::{NotifySocket, TestCluster, beside, finish};
+use super::harness::{NotifySocket, TestCluster, finish};
 use std::{fs, net::TcpListener, process::Command, time::Duration};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
 #[test]
 fn the_service_manager_learns_of_start_health_and_stop() {
-    let _turn = beside();
     let mut cluster = TestCluster::planned(2, 1, &[]);
     let systemd = NotifySocket::bind(&cluster.folder.path().join("notify"));
     // The second server's socket is missing, which must not keep it from serving.
@@ -35,7 +34,6 @@ fn the_socket_may_be_abstract_and_learns_why_a_start_fails() {
         linux::net::SocketAddrExt,
         unix::net::{SocketAddr, UnixDatagram},
     };
-    let _turn = beside();
     let mut cluster = TestCluster::planned(1, 1, &[]);
     let name = cluster.folder.path().display().to_string();
     let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
@@ -49,7 +47,6 @@ fn the_socket_may_be_abstract_and_learns_why_a_start_fails() {
 
 #[test]
 fn wrong_settings_and_folders_end_with_78_only_if_supervised() {
-    let _turn = beside();
     let mut cluster = TestCluster::planned(1, 1, &[]);
     fs::create_dir(cluster.data(0)).unwrap();
     fs::write(cluster.data(0).join("notes.txt"), "").unwrap();
@@ -69,7 +66,6 @@ fn wrong_settings_and_folders_end_with_78_only_if_supervised() {
 
 #[test]
 fn a_folder_that_was_set_back_ends_with_78() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &["--supervised"]);
     cluster.stop(2);
     let old = cluster.folder.path().join("old");

@@ -1,7 +1,7 @@
 //! Servers in difficult environments: their log cannot be written, their terminal is closed, or their environment
 //! variables are removed or have other meanings.
 
-use super::harness::{TestCluster, beside, clockwise, eventually};
+use super::harness::{TestCluster, clockwise, eventually};
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Write},
@@ -35,7 +35,6 @@ fn pipe(path: &Path) -> File {
 
 #[test]
 fn a_log_that_cannot_be_written_does_not_delay_a_server() {
-    let _turn = beside();
     let mut cluster = TestCluster::planned(3, 1, &["--log-level", "debug"]);
     let (left, stalled) = (cluster.folder.path().join("left"), cluster.folder.path().join("stalled"));
     let (reader, mut nobody_reads) = (pipe(&left), pipe(&stalled));
@@ -65,7 +64,6 @@ fn a_log_that_cannot_be_written_does_not_delay_a_server() {
 
 #[test]
 fn a_closed_terminal_and_a_program_with_more_rights_change_nothing() {
-    let _turn = beside();
     let mut cluster = TestCluster::planned(1, 1, &[]);
     // As with a file capability: the process has executed itself again, but the variable with the allocator's limit is
     // missing.

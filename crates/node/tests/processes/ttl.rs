@@ -2,7 +2,7 @@
 
 use super::{
     clocks::{Clocks, SKEW_MS},
-    harness::{Pipe, TestCluster, alone, finish, ok, skipped},
+    harness::{Pipe, TestCluster, finish, ok, skipped},
 };
 use clockwise_core::limits::CLOCK_SKEW_MS;
 use clockwise_wire::resp::Reply;
@@ -32,8 +32,7 @@ fn number(reply: std::io::Result<Reply>) -> i64 {
 
 #[test]
 #[ignore = "long: needs libfaketime"]
-fn servers_with_different_clocks_agree_on_an_expiry_within_the_limit() {
-    let _turn = alone();
+fn timed_servers_with_different_clocks_agree_on_an_expiry_within_the_limit() {
     let (cluster, clocks) = match cluster() {
         Ok(cluster) => cluster,
         Err(why) => return skipped("expiries under skew", &why),

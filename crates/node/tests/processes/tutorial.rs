@@ -1,6 +1,6 @@
 //! Runs the commands of `docs/start/tutorial.md` on ports of its own, and looks for each line that the page shows.
 
-use super::harness::{Pipe, Ports, Process, beside, clockwise, eventually, send_signal};
+use super::harness::{Pipe, Ports, Process, clockwise, eventually, send_signal};
 use std::{
     collections::BTreeMap,
     process::Command,
@@ -133,7 +133,6 @@ impl Terminals {
 
 #[test]
 fn the_tutorial_prints_what_it_shows() {
-    let _turn = beside();
     let ports = Ports::reserve();
     // Two passes, because a port of the test may contain the digits of one of the page.
     let mut page = PAGE.replace(" 700", " {port}").replace(":700", ":{port}");

@@ -1,6 +1,6 @@
 //! Collections keep their type on every way between servers and disks, and wait for the end of an upgrade.
 
-use super::harness::{TestCluster, beside, eventually, finish, ok};
+use super::harness::{TestCluster, eventually, finish, ok};
 use clockwise_store::{RealDisk, meta};
 use clockwise_wire::resp::Reply;
 use std::{fs, time::Duration};
@@ -48,7 +48,6 @@ fn is_error(reply: &Reply, begins: &str) -> bool {
 
 #[test]
 fn missed_writes_a_rebuild_and_a_crash_keep_the_types() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     cluster.kill(2);
     write_all(&cluster, 0);
@@ -79,7 +78,6 @@ fn missed_writes_a_rebuild_and_a_crash_keep_the_types() {
 
 #[test]
 fn without_consensus_the_types_stay_too() {
-    let _turn = beside();
     let cluster = TestCluster::ready(4, &["--rmw", "available"]);
     write_all(&cluster, 0);
     for server in 0..4 {
@@ -89,7 +87,6 @@ fn without_consensus_the_types_stay_too() {
 
 #[test]
 fn collections_wait_until_every_member_has_been_seen_upgraded() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     for server in 0..3 {
         cluster.stop(server);

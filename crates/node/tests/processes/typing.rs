@@ -2,7 +2,7 @@
 
 use super::{
     cluster::{done, start_new, told},
-    harness::{Ports, Process, TestCluster, beside, clockwise, eventually, finish},
+    harness::{Ports, Process, TestCluster, clockwise, eventually, finish},
 };
 use std::time::Duration;
 
@@ -10,7 +10,6 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 #[test]
 fn init_waits_for_servers_and_commands_take_urls_and_lists() {
-    let _turn = beside();
     let mut cluster = TestCluster::planned(3, 1, &["--password", "open,sesame@", "--disk-reserve", "16MiB"]);
     let [first, second, down] = [0, 1, 2].map(|server| cluster.cluster(server));
     let url = |server| format!("redis://:open,sesame%40@{server}/0");
@@ -81,7 +80,6 @@ fn mistakes_on_the_command_line_do_not_repeat_secrets() {
 
 #[test]
 fn flags_after_the_dashes_of_dev_win_or_are_refused_with_advice() {
-    let _turn = beside();
     let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::reserve());
     let (data, port) = (folder.path().join("dev"), ports.base.to_string());
     let words = ["dev", "--servers", "1", "--port", &port, "--data", data.to_str().unwrap(), "--"];
@@ -101,7 +99,6 @@ fn flags_after_the_dashes_of_dev_win_or_are_refused_with_advice() {
 
 #[test]
 fn a_change_says_that_the_disk_of_a_new_server_is_full() {
-    let _turn = beside();
     let mut cluster = TestCluster::planned(1, 1, &[]);
     cluster.start(0, &["--disk-reserve", "16MiB"]);
     cluster.init();

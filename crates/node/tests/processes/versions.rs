@@ -1,7 +1,7 @@
 //! Versions as clients see them on three real servers: the clocks of the example in the Dynamo paper, conflicts, and a
 //! key with more writers than its printed clock may show.
 
-use super::harness::{TestCluster, beside};
+use super::harness::TestCluster;
 use clockwise_wire::resp::Reply;
 use std::collections::BTreeSet;
 
@@ -36,7 +36,6 @@ fn set(cluster: &TestCluster, server: usize, key: &str, value: &str, context: Op
 
 #[test]
 fn clocks_match_the_example_of_the_dynamo_paper() {
-    let _turn = beside();
     let cluster = TestCluster::ready(3, &[]);
     let clocks = |seen: &Seen| seen.values.iter().map(|(_, clock)| clock.clone()).collect::<Vec<_>>();
 
@@ -57,7 +56,6 @@ fn clocks_match_the_example_of_the_dynamo_paper() {
 
 #[test]
 fn blind_writes_stay_until_a_write_that_has_seen_them() {
-    let _turn = beside();
     let cluster = TestCluster::ready(3, &[]);
     for (server, value) in [(0, "mine"), (1, "yours"), (0, "theirs")] {
         set(&cluster, server, "k", value, None);
@@ -81,7 +79,6 @@ fn blind_writes_stay_until_a_write_that_has_seen_them() {
 /// pairs than the threshold. The printed clock is cut, but no value is lost and none returns.
 #[test]
 fn long_clocks_are_cut_only_when_printed() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &["--clock-threshold", "4"]);
     let mut context = get(&cluster, 0, "k").context;
     for round in 0..4 {

@@ -8,7 +8,7 @@ use super::{
     here,
 };
 use crate::{
-    harness::{Process, TestCluster, beside, skipped},
+    harness::{Process, TestCluster, skipped},
     redis_clients::{is_here, output, redis_py},
 };
 use clockwise_wire::resp::Reply;
@@ -84,7 +84,6 @@ fn redisson_locks_and_a_long_celery_queue_outlast_a_killed_server() {
 
 /// Runs the programs on three servers, of which one is down for at least `outage`.
 fn outlast_a_killed_server(programs: Vec<Program>, outage: Duration) {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     // Plain clients begin on the server that is killed, and go on with the last one.
     let balancer = Balancer::start(vec![cluster.plain(0), cluster.plain(2)]);
@@ -136,7 +135,6 @@ fn redis_benchmark_runs_its_default_tests() {
     }
     // Each element has three bytes, so the list needs pages.
     let requests = std::env::var("CLOCKWISE_BENCHMARK_REQUESTS").unwrap_or_else(|_| "3000".to_owned());
-    let _turn = beside();
     let cluster = TestCluster::ready(3, &[]);
     let port = cluster.plain(0).port().to_string();
     let text = output(Command::new("redis-benchmark").args(["-p", &port, "-n", &requests, "--csv"]));

@@ -3,7 +3,7 @@
 //! `.ci/run` builds the applications in `java/` and `go/`, and names the results in two variables.
 
 use super::Application;
-use crate::harness::{Process, TestCluster, alone, eventually, skipped};
+use crate::harness::{Process, TestCluster, eventually, skipped};
 use clockwise_wire::resp::Reply;
 use std::{env, ffi::OsString, process::Command, thread::sleep, time::Duration};
 
@@ -71,12 +71,11 @@ fn list_keys(cluster: &TestCluster, applications: &mut [Application], times: usi
 
 #[test]
 #[ignore = "long: needs Java, Go and their libraries"]
-fn java_and_go_pause_briefly_and_list_all_keys_after_a_failure() {
+fn timed_java_and_go_pause_briefly_and_list_all_keys_after_a_failure() {
     let commands = commands();
     if commands.is_empty() {
         return;
     }
-    let _turn = alone();
     let mut cluster = TestCluster::ready_sharded(3, 1, &["--durability", "periodic"]);
     let seeds: Vec<String> = (0..3).map(|server| cluster.cluster(server).to_string()).collect();
     let mut applications = Vec::new();

@@ -8,7 +8,7 @@ mod redis_rs;
 mod secured;
 
 use super::{
-    harness::{Process, TestCluster, alone, beside, eventually, skipped},
+    harness::{Process, TestCluster, eventually, skipped},
     redis_clients::{is_here, output, redis_py},
 };
 use names::Names;
@@ -17,7 +17,6 @@ use std::{ffi::OsString, path::Path, process::Command, thread::sleep, time::Dura
 #[test]
 #[ignore = "long: needs redis-py and libraries above it"]
 fn locks_scripts_and_caches_of_python_work() {
-    let _turn = beside();
     let test = "locks_scripts_and_caches_of_python_work";
     let Some(mut python) = redis_py(test) else { return };
     let cluster = TestCluster::ready(3, &["--durability", "periodic"]);
@@ -53,8 +52,7 @@ const ERRORS_MAX: Duration = Duration::from_secs(2);
 
 #[test]
 #[ignore = "long: needs the libraries of Redis users"]
-fn applications_go_on_while_a_server_is_killed() {
-    let _turn = alone();
+fn timed_applications_go_on_while_a_server_is_killed() {
     let mut cluster = TestCluster::planned(3, 1, &[]);
     // All plain ports have the same number, so that one name can lead to all of them.
     let port = cluster.plain(0).port();

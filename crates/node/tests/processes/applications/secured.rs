@@ -7,7 +7,7 @@ use super::{
     names::{NAME, Names},
 };
 use crate::{
-    harness::{Process, TestCluster, alone, eventually, finish},
+    harness::{Process, TestCluster, eventually, finish},
     redis_clients::{output, redis_py},
     tls::Pki,
 };
@@ -73,7 +73,7 @@ fn initialise(cluster: &TestCluster, seeds: &[String], pki: &Pki) {
 
 #[test]
 #[ignore = "long: needs the libraries and tools of Redis users"]
-fn applications_with_tls_and_a_user_go_on_while_a_server_is_killed() {
+fn timed_applications_with_tls_and_a_user_go_on_while_a_server_is_killed() {
     let (programs, pki) = (programs(), Pki::new());
     pki.issue("server", &CertificateRequest::new("server", &[&[NAME][..], &HOSTS].concat()));
     let (ca, trust_store) = (pki.path("ca.pem"), pki.path("ca.jks"));
@@ -82,7 +82,6 @@ fn applications_with_tls_and_a_user_go_on_while_a_server_is_killed() {
             ["-importcert", "-noprompt", "-file", &ca, "-keystore", &trust_store, "-storepass", "changeit"];
         output(Command::new("keytool").args(words).args(["-storetype", "JKS"]));
     }
-    let _turn = alone();
     let (certificate, key) = (pki.path("server.pem"), pki.path("server.key"));
     let flags = ["--tls-cert-file", &certificate, "--tls-key-file", &key, "--password", ADMIN_PASSWORD];
     let mut cluster = TestCluster::planned(3, 1, &[&flags[..], &["--durability", "periodic"]].concat());

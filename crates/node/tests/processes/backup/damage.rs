@@ -1,7 +1,7 @@
 //! Backups that are damaged, incomplete, or put together from several.
 
 use super::{FLAGS, back_up, names, restore, text};
-use crate::harness::{TestCluster, beside, finish, ok};
+use crate::harness::{TestCluster, finish, ok};
 use clockwise_wire::resp::Reply;
 use serde_json::Value;
 use std::{fs, path::Path};
@@ -15,7 +15,6 @@ fn assert_refused(copies: &Path, what: &str) {
 
 #[test]
 fn a_changed_missing_or_foreign_file_is_found_by_check_and_refused_by_restore() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     let [earlier, copies] = ["earlier", "copies"].map(|name| cluster.folder.path().join(name));
     for (to, value) in [(&earlier, "old"), (&copies, "new")] {
@@ -68,7 +67,6 @@ fn a_changed_missing_or_foreign_file_is_found_by_check_and_refused_by_restore() 
 
 #[test]
 fn damage_in_a_running_server_makes_its_backup_fail() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     assert_eq!(cluster.call(0, &["SET", "key", "value"]), ok());
     assert_eq!(back_up(&cluster, 0, &cluster.folder.path().join("first"), &[]).code, Some(0));
@@ -84,7 +82,6 @@ fn damage_in_a_running_server_makes_its_backup_fail() {
 
 #[test]
 fn the_data_folder_of_a_killed_server_is_restored_with_its_commit_log() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(1, &FLAGS);
     assert_eq!(cluster.call(0, &["SET", "key", "value"]), ok());
     cluster.kill(0);

@@ -3,7 +3,7 @@
 use super::{FLAGS, back_up, names, restore, text};
 use crate::{
     cluster::{done, run},
-    harness::{Acknowledged, TestCluster, Writers, alone, eventually, finish, ok},
+    harness::{Acknowledged, TestCluster, Writers, eventually, finish, ok},
 };
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;
@@ -211,7 +211,6 @@ impl Live {
 #[test]
 #[ignore = "long: each change and its restore take some seconds"]
 fn backups_around_random_changes_are_restored_with_every_write_or_refused() {
-    let _turn = alone();
     let changes = variable("CLOCKWISE_BACKUP_CHANGES").unwrap_or(3);
     let seed = variable("CLOCKWISE_BACKUP_SEED").unwrap_or(1);
     let mut cluster = TestCluster::ready(4, &FLAGS);

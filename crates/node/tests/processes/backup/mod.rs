@@ -6,7 +6,7 @@ mod others;
 mod s3;
 mod whole;
 
-use super::harness::{Finished, TestCluster, Writers, beside, finish, ok};
+use super::harness::{Finished, TestCluster, Writers, finish, ok};
 use clockwise_wire::resp::Reply;
 use std::{fs, path::Path, time::Duration};
 
@@ -51,7 +51,6 @@ fn restore(copies: &Path, more: &[&str]) -> Result<(TestCluster, Vec<usize>), Fi
 
 #[test]
 fn a_restored_backup_has_every_write_from_before_the_backup() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &[]);
     let addresses: Vec<_> = (0..3).map(|server| cluster.cluster(server)).collect();
     let before = Writers::start("before", 2, &addresses);

@@ -1,7 +1,7 @@
 //! Backups beside other backups, other clusters, and targets that are no folders.
 
 use super::{FLAGS, back_up, names, text};
-use crate::harness::{Process, TestCluster, beside, clockwise, eventually, finish};
+use crate::harness::{Process, TestCluster, clockwise, eventually, finish};
 use clockwise_wire::resp::Reply;
 use std::{
     fs::{self, File},
@@ -21,7 +21,6 @@ fn begin_to_copy(cluster: &TestCluster) -> File {
 
 #[test]
 fn data_that_is_being_copied_stays_until_its_reader_is_gone() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(1, &FLAGS);
     cluster.serves();
     let (kept, to) = (cluster.data(0).join("backup"), cluster.folder.path().join("second"));
@@ -49,7 +48,6 @@ fn data_that_is_being_copied_stays_until_its_reader_is_gone() {
 
 #[test]
 fn a_backup_names_the_members_that_it_lacks_and_copies_no_stranger() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(2, &FLAGS);
     let [one, all, none] = ["one", "all", "none"].map(|name| cluster.folder.path().join(name));
     let done = back_up(&cluster, 0, &one, &[]);

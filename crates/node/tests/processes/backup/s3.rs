@@ -5,7 +5,7 @@ use super::{
     whole::{LIMIT, Place, check_damage, check_special_keys, fill, get, good, refused, write_special_keys},
 };
 use crate::{
-    harness::{Ports, Process, TestCluster, Writers, beside, eventually, finish, skipped},
+    harness::{Ports, Process, TestCluster, Writers, eventually, finish, skipped},
     tls::Pki,
 };
 use clockwise_wire::resp::Reply;
@@ -78,7 +78,6 @@ impl S3Server {
 #[test]
 #[ignore = "long: needs rclone"]
 fn a_backup_under_writes_and_a_kill_is_restored_into_one_server_and_into_five() {
-    let _turn = beside();
     let Some(s3) = S3Server::start("backup::s3 under writes", None, &[]) else { return };
     // The backup is on the second page of a listing, after objects that are none of its own.
     fs::create_dir_all(s3.place.files.join("1")).unwrap();
@@ -123,7 +122,7 @@ fn a_backup_under_writes_and_a_kill_is_restored_into_one_server_and_into_five() 
 #[test]
 #[ignore = "long: needs rclone"]
 fn encrypted_increments_over_tls_are_small_verified_and_pruned() {
-    let (_turn, pki) = (beside(), Pki::new());
+    let pki = Pki::new();
     let cache_time = format!("{}ms", CACHE_TIME.as_millis());
     let Some(mut s3) =
         S3Server::start("backup::s3 increments", Some(&pki), &["--dir-cache-time", &cache_time])

@@ -1,7 +1,7 @@
 //! `backup --to`, `backups` and `restore --from` with a folder, and what the tests with S3 share with these.
 
 use super::{FLAGS, names, text};
-use crate::harness::{Finished, Process, TestCluster, beside, clockwise, eventually, finish, ok};
+use crate::harness::{Finished, Process, TestCluster, clockwise, eventually, finish, ok};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
 use std::{
@@ -164,7 +164,6 @@ pub(super) fn check_damage(place: &Place, object: &Path, empty: &TestCluster, de
 
 #[test]
 fn a_chain_in_a_folder_is_restored_whole_by_pattern_and_after_an_interruption() {
-    let _turn = beside();
     let (source, target) = (TestCluster::ready(1, &FLAGS), TestCluster::ready(1, &FLAGS));
     let place = Place::folder(source.folder.path().join("backups/prod"));
     fill(&source, 0..300, "old");
@@ -215,7 +214,6 @@ fn a_chain_in_a_folder_is_restored_whole_by_pattern_and_after_an_interruption() 
 
 #[test]
 fn a_backup_after_a_flush_does_not_prune_the_one_before() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     let place = Place::folder(cluster.folder.path().join("backups"));
     cluster.call_when_able(0, &["SET", "cart", "milk"]);
@@ -229,7 +227,6 @@ fn a_backup_after_a_flush_does_not_prune_the_one_before() {
 
 #[test]
 fn users_and_settings_are_backed_up_by_the_role_backup_and_restored_on_request() {
-    let _turn = beside();
     let (source, target) = (TestCluster::ready(1, &FLAGS), TestCluster::ready(1, &FLAGS));
     let (mut place, key) =
         (Place::folder(source.folder.path().join("backups")), source.folder.path().join("key"));
@@ -301,7 +298,6 @@ fn wrong_locations_and_mixed_flags_are_refused() {
 
 #[test]
 fn the_variables_of_whole_backups_do_not_disturb_local_copies_and_a_restore_names_its_backup() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     let [whole, copy, data] = ["whole", "copy", "data"].map(|name| cluster.folder.path().join(name));
     let variables = [("TO", text(&whole)), ("KEEP_DAILY", "7"), ("KEY_FILE", "key"), ("PACE", "1MiB")];

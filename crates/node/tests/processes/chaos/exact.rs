@@ -3,7 +3,7 @@
 
 use super::{
     clocks::SKEW_MS,
-    harness::{Pipe, alone, skipped},
+    harness::{Pipe, skipped},
     plan,
     run::Run,
     setting,
@@ -142,7 +142,6 @@ fn work(mut caller: Caller, me: usize, until: Instant) -> Vec<Turn> {
 #[test]
 #[ignore = "takes three minutes: docs/contributing/testing.md"]
 fn by_hand_counters_and_fenced_locks_are_exact_under_faults() {
-    let _turn = alone();
     let times = setting("CLOCKWISE_COUNT", 100_000).div_ceil(COUNTERS as u64);
     let plan = plan(120, false);
     let mut run = match Run::new(plan) {

@@ -8,7 +8,7 @@
 //! it delayed.
 
 use super::{
-    harness::{Pipe, TestCluster, alone, eventually},
+    harness::{Pipe, TestCluster, eventually},
     setting,
 };
 use clockwise_wire::resp::Reply;
@@ -167,7 +167,6 @@ fn load_average() -> String {
 #[test]
 #[ignore = "a measurement: docs/performance/figures.md"]
 fn by_hand_latency_from_a_kill_to_the_recovery() {
-    let _turn = alone();
     println!("load average before: {}", load_average());
     for servers in [3, 5] {
         let mut cluster = TestCluster::ready(servers, &FLAGS);
@@ -203,7 +202,6 @@ fn by_hand_latency_from_a_kill_to_the_recovery() {
 #[test]
 #[ignore = "a measurement: docs/performance/figures.md"]
 fn by_hand_latency_while_hints_are_handed_over() {
-    let _turn = alone();
     println!("load average before: {}", load_average());
     let megabytes = setting("CLOCKWISE_HINT_MB", 100);
     let mut cluster = TestCluster::ready(5, &FLAGS);

@@ -30,7 +30,7 @@ mod transfers;
 
 use crate::{
     clocks,
-    harness::{self, alone, skipped},
+    harness::{self, skipped},
 };
 pub use between::Between;
 pub use faults::{FaultKind, Faults};
@@ -75,6 +75,5 @@ fn five_servers_keep_their_promises_under_faults() {
 #[test]
 #[ignore = "needs root, `ip` and `nft`, and half a minute: docs/contributing/testing.md"]
 fn by_hand_five_servers_keep_their_promises_in_network_namespaces() {
-    let _turn = alone();
     plays(plan(20, true));
 }

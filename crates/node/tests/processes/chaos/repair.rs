@@ -4,7 +4,7 @@
 //! `CLOCKWISE_TEST_BINARY=$PWD/target/release/clockwise cargo test --release -p clockwise-node --test processes repair -- --ignored --nocapture`
 
 use super::{
-    harness::{TestCluster, alone, eventually},
+    harness::{TestCluster, eventually},
     setting,
 };
 use clockwise_wire::resp::Reply;
@@ -58,7 +58,6 @@ fn quiet(cluster: &TestCluster) {
 #[test]
 #[ignore = "a measurement: docs/performance/figures.md"]
 fn by_hand_repair_costs_what_differs() {
-    let _turn = alone();
     let keys = setting("CLOCKWISE_REPAIR_KEYS", 1_000_000);
     let mut cluster = TestCluster::ready(3, &FLAGS);
     write(&cluster, keys, 1, &[b'a'; 100]);

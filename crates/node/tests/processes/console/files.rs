@@ -1,6 +1,6 @@
 //! The files of the console, as a server sends them.
 
-use crate::harness::{TestCluster, beside};
+use crate::harness::TestCluster;
 use std::{
     fs,
     io::{Read, Write},
@@ -28,7 +28,6 @@ fn files_below(folder: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn every_file_is_served_under_a_strict_policy_and_all_are_small() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &[]);
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../server/console");
     let (mut files, mut bytes) = (0, 0);
@@ -66,7 +65,6 @@ fn every_file_is_served_under_a_strict_policy_and_all_are_small() {
 
 #[test]
 fn only_browsers_are_led_to_the_console_and_only_under_the_servers_own_names() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &[]);
     let browser = "text/html,application/xhtml+xml,*/*;q=0.8";
     for (path, host, accept, status, part) in [

@@ -3,7 +3,7 @@
 mod browser;
 mod files;
 
-use super::harness::{Pipe, TestCluster, beside, eventually, finish, lock_interfaces, ok};
+use super::harness::{Pipe, TestCluster, eventually, finish, lock_interfaces, ok};
 use browser::Browser;
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
@@ -21,7 +21,6 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[test]
 #[ignore = "long: needs Chromium and playwright-core"]
 fn the_console_shows_a_cluster_through_a_failure_and_a_join() {
-    let _turn = beside();
     let _interfaces = lock_interfaces();
     let mut cluster = TestCluster::planned(5, 1, &["--durability", "periodic", "--timeout-ms", "10000"]);
     let facts = json!({

@@ -5,7 +5,7 @@ use super::{
     curl, has_tools, output, retry, run, tool,
 };
 use crate::{
-    harness::{Finished, Ports, Process, beside},
+    harness::{Finished, Ports, Process},
     tls::Pki,
 };
 use serde_json::{Value, json};
@@ -107,7 +107,6 @@ fn custom_kind(kind: &str) -> Value {
 #[test]
 #[ignore = "long: needs kube-apiserver, etcd, kubectl and helm"]
 fn an_api_server_accepts_the_chart_and_its_upgrades() {
-    let _turn = beside();
     if !has_tools("the API server", &["kube-apiserver", "etcd", "kubectl", "helm", "curl"]) {
         return;
     }

@@ -1,7 +1,7 @@
 //! Renders the Helm chart, and checks what needs no cluster.
 
 use super::{has_tools, output, packaged, run, text, tool};
-use crate::harness::{Finished, beside};
+use crate::harness::Finished;
 use serde_json::{Value, json};
 use std::{fs, path::Path};
 
@@ -72,7 +72,6 @@ fn selects(selector: &Value, labels: &Value) -> bool {
 #[test]
 #[ignore = "long: needs helm and kubectl"]
 fn the_chart_passes_lint_and_refuses_bad_values() {
-    let _turn = beside();
     if !has_tools("the values of the chart", &["helm", "kubectl", "promtool"]) {
         return;
     }

@@ -5,7 +5,6 @@ use super::{
     runtime::{Container, RedisCli, Running, Runtime},
     text, texts, tool,
 };
-use crate::harness::beside;
 use serde_json::Value;
 use std::fs;
 
@@ -78,7 +77,6 @@ impl Project {
 #[test]
 #[ignore = "long: needs root, buildah, bubblewrap and docker-compose"]
 fn the_compose_file_forms_a_cluster_that_survives_a_lost_volume() {
-    let _turn = beside();
     let Some(runtime) = Runtime::new("the Compose file", 4, &["docker-compose"]) else { return };
     let project = Project::new(runtime);
     let servers = project.up();

@@ -5,7 +5,7 @@ use super::{
     runtime::{Container, Runtime},
     text, texts, tool,
 };
-use crate::harness::{beside, in_repository, static_program};
+use crate::harness::{in_repository, static_program};
 use serde_json::Value;
 use std::{
     fs,
@@ -98,7 +98,6 @@ impl Image {
 #[test]
 #[ignore = "long: needs root, buildah and bubblewrap"]
 fn the_image_runs_as_process_1_without_root() {
-    let _turn = beside();
     let Some(runtime) = Runtime::new("the image", 1, &[]) else { return };
     let image = &runtime.image;
     let files = image.files();

@@ -2,7 +2,7 @@
 
 use super::{curl, has_tools, list, output, packaged, retry, run, text, tool};
 use crate::{
-    harness::{Ports, Process, TestCluster, beside, finish},
+    harness::{Ports, Process, TestCluster, finish},
     tls::Pki,
 };
 use serde_json::{Value, json};
@@ -32,7 +32,6 @@ fn every_alert_has_a_remedy_and_a_test() {
 #[test]
 #[ignore = "long: needs promtool"]
 fn the_alert_rules_pass_their_tests() {
-    let _turn = beside();
     let home = tempfile::tempdir().unwrap();
     if has_tools("the alert rules", &["promtool"]) {
         for (verb, file) in [("check", "monitoring/alerts.yml"), ("test", "monitoring/alerts.test.yml")] {
@@ -138,7 +137,6 @@ fn queries_of_board() -> Vec<String> {
 #[test]
 #[ignore = "long: needs prometheus"]
 fn prometheus_has_data_for_the_board_and_alerts_when_a_server_is_killed() {
-    let _turn = beside();
     if !has_tools("Prometheus", &["prometheus", "curl"]) {
         return;
     }

@@ -6,7 +6,7 @@ use super::{
     runtime::{Container, RedisCli, Running, Runtime},
     text, texts,
 };
-use crate::harness::{Finished, beside};
+use crate::harness::Finished;
 use clockwise_tls::{Authority, CertificateRequest};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, fs, path::PathBuf};
@@ -199,7 +199,6 @@ impl Release {
 #[test]
 #[ignore = "long: needs root, buildah, bubblewrap, helm and kubectl"]
 fn the_default_chart_forms_a_cluster_that_survives_a_lost_volume() {
-    let _turn = beside();
     let Some(mut release) = Release::new("the default chart", 5, &json!({})) else { return };
     release.apply();
     release.client(0, false).write_keys();
@@ -220,7 +219,6 @@ fn the_default_chart_forms_a_cluster_that_survives_a_lost_volume() {
 #[test]
 #[ignore = "long: needs root, buildah, bubblewrap, helm and kubectl"]
 fn a_locked_chart_grows_rejoins_backs_up_and_keeps_its_members() {
-    let _turn = beside();
     let values = |servers: usize| {
         json!({
             "servers": servers,

@@ -20,22 +20,9 @@ pub use writers::{Acknowledged, Writers};
 
 use std::{
     io::Write,
-    sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
-
-/// Blocks all other tests of this program while the returned guard exists, except the long run in `chaos`.
-pub fn alone() -> RwLockWriteGuard<'static, ()> {
-    // A test that failed while it held the lock has reported that itself.
-    TURN.write().unwrap_or_else(PoisonError::into_inner)
-}
-
-static TURN: RwLock<()> = RwLock::new(());
-
-/// For tests that measure no time: they run at the same time as each other, but not beside one that calls [`alone`].
-pub fn beside() -> RwLockReadGuard<'static, ()> {
-    TURN.read().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Held to change the machine's network interfaces, or to keep other tests from that: Chromium aborts its requests at each change.
 pub fn lock_interfaces() -> MutexGuard<'static, ()> {

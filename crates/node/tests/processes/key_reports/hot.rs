@@ -1,7 +1,7 @@
 //! Hot keys under real load.
 
 use super::{FLAGS, PATIENCE, get, keys_command, keys_of, send_lines};
-use crate::harness::{Pipe, TestCluster, beside, eventually};
+use crate::harness::{Pipe, TestCluster, eventually};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
 use std::{
@@ -72,7 +72,6 @@ fn http_batch(cluster: &TestCluster, key: &str, number: usize) {
 #[test]
 #[ignore = "long: waits until the hot keys have faded"]
 fn hot_keys_are_found_with_their_rates_and_fade() {
-    let _turn = beside();
     let cluster = TestCluster::ready_sharded(4, 2, &FLAGS);
 
     // Every other request goes to one key: a fixed distance of 64 would sample all of these requests or none.

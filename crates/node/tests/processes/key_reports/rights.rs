@@ -1,13 +1,12 @@
 //! A user sees only the names of keys that the user may read, also those on other servers.
 
 use super::{FLAGS, PATIENCE, get_as, keys_command, names, parts, send_lines};
-use crate::harness::{Process, TestCluster, beside, clockwise, eventually};
+use crate::harness::{Process, TestCluster, clockwise, eventually};
 use clockwise_policy::Role;
 use clockwise_wire::resp::Reply;
 
 #[test]
 fn reports_show_only_keys_and_databases_that_the_user_may_read() {
-    let _turn = beside();
     let cluster = TestCluster::ready(2, &FLAGS);
     let (http, mut admin) = (cluster.http(0), cluster.pipe(0));
     let users = [
@@ -64,7 +63,6 @@ fn reports_show_only_keys_and_databases_that_the_user_may_read() {
 
 #[test]
 fn a_user_without_scan_lists_no_names() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     let (http, mut pipe) = (cluster.http(0), cluster.pipe(0));
     let user = "ACL SETUSER tokens on >tokens-password ~* +@all -keys -scan -randomkey";
@@ -85,7 +83,6 @@ fn a_user_without_scan_lists_no_names() {
 
 #[test]
 fn a_server_without_a_secret_tries_no_login_that_must_fail() {
-    let _turn = beside();
     let mut cluster = TestCluster::planned(2, 1, &[]);
     for server in 0..2 {
         let mut command = clockwise();

@@ -1,7 +1,7 @@
 //! Largest keys, keys with siblings, the search and one key, with more servers than copies and with servers down.
 
 use super::{FLAGS, PATIENCE, get, get_as, keys_command, keys_of, names, parts, send_all, send_lines};
-use crate::harness::{TestCluster, beside, eventually, finish};
+use crate::harness::{TestCluster, eventually, finish};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
 use std::{net::SocketAddr, thread};
@@ -96,7 +96,6 @@ fn shows_one_key(cluster: &TestCluster) {
 #[test]
 #[ignore = "long: five servers"]
 fn scans_find_each_key_once_while_servers_are_down() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready_sharded(5, 2, &FLAGS);
     fill(&cluster);
     finds_each_key_once(&cluster);
@@ -150,7 +149,6 @@ fn patient_search(http: SocketAddr) -> Vec<Value> {
 #[test]
 #[ignore = "long: many scans at a time"]
 fn a_busy_owner_delays_a_scan_and_loses_no_slot() {
-    let _turn = beside();
     let cluster = TestCluster::servers(2, &FLAGS);
     let done = finish(cluster.init_command().into_iter().chain(["--replicas".to_owned(), "1".to_owned()]));
     assert_eq!(done.code, Some(0), "{done:?}");
@@ -169,7 +167,6 @@ fn a_busy_owner_delays_a_scan_and_loses_no_slot() {
 
 #[test]
 fn odd_names_stay_text_and_bad_options_are_named() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     let (http, long) = (cluster.http(0), "k".repeat(4_096));
     // The last name begins like the keys that the cluster keeps for itself.

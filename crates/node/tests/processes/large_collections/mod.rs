@@ -2,7 +2,7 @@
 
 mod stalls;
 
-use crate::harness::{Pipe, TestCluster, beside, eventually};
+use crate::harness::{Pipe, TestCluster, eventually};
 use clockwise_wire::resp::Reply;
 use std::{
     ops::Range,
@@ -48,7 +48,6 @@ fn sorted(reply: &Reply) -> Vec<&[u8]> {
 
 #[test]
 fn pages_are_no_keys() {
-    let _turn = beside();
     let cluster = TestCluster::ready(3, &FLAGS);
     let pipe = &mut connect(&cluster, 0);
     for database in [0, 3] {
@@ -82,7 +81,6 @@ fn pages_are_no_keys() {
 #[test]
 #[ignore = "long: a list of 30 MB"]
 fn a_long_list_is_searched_while_others_push_and_pop() {
-    let _turn = beside();
     let cluster = TestCluster::ready(3, &FLAGS);
     let (mut pipe, mut other) = (connect(&cluster, 0), connect(&cluster, 1));
     for first in (0..30_000).step_by(500) {

@@ -3,7 +3,7 @@
 //! `CLOCKWISE_TEST_ONLY` chooses the commands that contain its text, and `CLOCKWISE_TEST_SERVERS` the number of servers.
 
 use super::*;
-use crate::harness::{alone, ok};
+use crate::harness::ok;
 use clockwise_commands::{
     collection::{Collection, Item, Score, ValueType},
     rdb,
@@ -144,7 +144,6 @@ fn measure(cluster: &TestCluster, name: &str, command: impl FnOnce(&mut Pipe) + 
 #[test]
 #[ignore = "a measurement, for a release build"]
 fn by_hand_no_command_holds_up_other_clients() {
-    let _turn = alone();
     let servers = env::var("CLOCKWISE_TEST_SERVERS").map_or(3, |count| count.parse().unwrap());
     let (mut cluster, mut misses) = (TestCluster::ready_sharded(servers, 1, &FLAGS), Vec::new());
     let only = env::var("CLOCKWISE_TEST_ONLY").unwrap_or_default();

@@ -8,7 +8,7 @@ mod upgrade;
 
 use super::{
     cluster::{done, start_new, told},
-    harness::{TestCluster, beside, eventually, finish, ok},
+    harness::{TestCluster, eventually, finish, ok},
 };
 use clockwise_admin::view::{EncryptionView, StatusView};
 use clockwise_wire::resp::Reply;
@@ -80,7 +80,6 @@ fn assert_no_link(cluster: &TestCluster, relay: &Relay, mode: Mode, reason: &str
 
 #[test]
 fn a_rolling_restart_encrypts_the_links_and_a_relay_neither_reads_nor_joins_them() {
-    let _turn = beside();
     let mut cluster = TestCluster::planned(3, 2, &[&RESERVE[..], &["--advertise-host", FRONT]].concat());
     let relay = Relay::start(&cluster);
     (0..3).for_each(|server| cluster.start(server, &[]));
@@ -129,7 +128,6 @@ fn a_rolling_restart_encrypts_the_links_and_a_relay_neither_reads_nor_joins_them
 
 #[test]
 fn servers_join_leave_and_learn_of_lost_and_old_folders_inside_tls() {
-    let _turn = beside();
     let mut cluster = TestCluster::planned(3, 1, &RESERVE);
     // The new server knows only the extra secret of the members.
     let extra = cluster.folder.path().join("extra").to_str().unwrap().to_owned();

@@ -3,13 +3,12 @@
 use super::{RESERVE, page, wait_for_links, wait_for_record};
 use crate::{
     chaos::Namespaces,
-    harness::{TestCluster, beside, skipped},
+    harness::{TestCluster, skipped},
 };
 
 #[test]
 #[ignore = "long: needs root, ip and nft"]
 fn links_beyond_loopback_are_encrypted_by_default() {
-    let _turn = beside();
     let namespaces = match Namespaces::new(2) {
         Ok(namespaces) => namespaces,
         Err(why) => return skipped("links beyond loopback", &why),

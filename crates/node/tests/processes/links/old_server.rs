@@ -5,7 +5,7 @@ use super::{
     relay::{read_step, write_step},
     start_new, wait_for_links, wait_for_log, wait_for_record,
 };
-use crate::harness::{SECRET, TestCluster, beside};
+use crate::harness::{SECRET, TestCluster};
 use clockwise_core::ids::NodeId;
 use clockwise_wire::peer::{Handshake, Hello, LinkPurpose, NO_CLUSTER, PlainMark, Side, signed_bytes};
 use hmac::{Hmac, KeyInit, Mac};
@@ -67,7 +67,6 @@ fn dial(server: SocketAddr, ours: &Hello) -> Result<TcpStream, String> {
 
 #[test]
 fn an_older_server_gets_plain_links_until_all_are_upgraded() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(2, &RESERVE);
     let old = hello_of(cluster.peer(1));
     (0..2).for_each(|server| cluster.stop(server));

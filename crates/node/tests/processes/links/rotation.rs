@@ -3,7 +3,7 @@
 use super::{ALWAYS, LIMIT, RESERVE, encryption, page, status, wait_for_links, wait_for_log};
 use crate::{
     cluster::start_new,
-    harness::{SECRET, TestCluster, Writers, beside, eventually, finish},
+    harness::{SECRET, TestCluster, Writers, eventually, finish},
 };
 use std::{
     fs,
@@ -39,7 +39,6 @@ fn wait_for_line(cluster: &TestCluster, line: &str) {
 
 #[test]
 fn a_rotation_under_load_fails_no_request_and_closes_no_link() {
-    let _turn = beside();
     let mut cluster = cluster_of(4, &[&ALWAYS[..], &["--timeout-ms", "10s"]].concat());
     let lost_links = |cluster: &TestCluster| -> usize {
         (0..4).map(|server| cluster.log(server).matches("link down").count()).sum()
@@ -95,7 +94,6 @@ fn a_rotation_under_load_fails_no_request_and_closes_no_link() {
 
 #[test]
 fn links_are_closed_when_the_last_common_secret_is_removed() {
-    let _turn = beside();
     let cluster = cluster_of(2, &[]);
     wait_for_links(&cluster, 0, (0, 2));
 

@@ -1,13 +1,12 @@
 //! A rolling upgrade from a released program without TLS.
 
 use super::{ALWAYS, LIMIT, RESERVE, encryption, page, wait_for_links, wait_for_record};
-use crate::harness::{TestCluster, Writers, alone, eventually};
+use crate::harness::{TestCluster, Writers, eventually};
 use std::{process::Command, time::Duration};
 
 #[test]
 #[ignore = "needs a released program without TLS, whose path is in RELEASED_CLOCKWISE"]
 fn by_hand_a_rolling_upgrade_under_load_ends_with_encrypted_links() {
-    let _turn = alone();
     let released = std::env::var_os("RELEASED_CLOCKWISE").expect("RELEASED_CLOCKWISE names the program");
     let mut cluster = TestCluster::planned(4, 2, &[&RESERVE[..], &["--timeout-ms", "10000"]].concat());
     (0..4).for_each(|server| cluster.start_with(Command::new(&released), server, &[]));

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     cluster::{start_new, told},
-    harness::{Pipe, TestCluster, alone, eventually, finish},
+    harness::{Pipe, TestCluster, eventually, finish},
 };
 use clockwise_wire::resp::Reply;
 use std::{
@@ -92,7 +92,6 @@ fn west() -> TestCluster {
 #[test]
 #[ignore = "a measurement of four minutes: docs/performance/figures.md"]
 fn by_hand_a_cluster_spreads_over_three_data_centres_and_comes_back() {
-    let _turn = alone();
     let mut cluster = west();
     let bulk = Bulk::write(&cluster, 20_000, 1_000);
     sleep(SETTLES);
@@ -139,7 +138,6 @@ fn by_hand_a_cluster_spreads_over_three_data_centres_and_comes_back() {
 #[ignore = "a measurement of a minute: docs/performance/figures.md"]
 fn by_hand_a_data_centre_is_filled_within_its_limit() {
     const LIMIT: f64 = 2.0 * 1024.0 * 1024.0;
-    let _turn = alone();
     let mut cluster = west();
     let bulk = Bulk::write(&cluster, 40_000, 1_000);
     sleep(SETTLES);

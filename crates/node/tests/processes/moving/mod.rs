@@ -12,7 +12,7 @@ mod outage;
 
 use crate::{
     cluster::{races, run, start_new, told},
-    harness::{TestCluster, alone, eventually},
+    harness::{TestCluster, eventually},
 };
 use bulk::Bulk;
 use clockwise_wire::resp::Reply;
@@ -103,7 +103,6 @@ fn compare(cluster: &TestCluster, servers: &[usize], plan: &Value, keys: f64) {
 #[test]
 #[ignore = "a measurement of five minutes: docs/performance/figures.md"]
 fn by_hand_a_cluster_grows_and_shrinks_under_load() {
-    let _turn = alone();
     let (mut cluster, bulk, load, mut windows) = quiet(200_000);
     for server in 3..5 {
         let new = start_new(&mut cluster, &[]);
@@ -142,7 +141,6 @@ fn by_hand_a_cluster_grows_and_shrinks_under_load() {
 #[test]
 #[ignore = "a measurement of two minutes: docs/performance/figures.md"]
 fn by_hand_a_killed_server_is_replaced_under_load() {
-    let _turn = alone();
     let (mut cluster, bulk, load, mut windows) = quiet(50_000);
     let killed = load.now();
     cluster.kill(1);
@@ -176,7 +174,6 @@ fn percent(cluster: &TestCluster) -> u64 {
 #[test]
 #[ignore = "a measurement of five minutes: docs/performance/figures.md"]
 fn by_hand_a_join_survives_the_death_of_any_server() {
-    let _turn = alone();
     for (at, victim) in [(10, 3), (10, 0), (50, 3), (50, 1), (90, 3), (90, 2)] {
         let mut cluster = TestCluster::ready(3, &FLAGS);
         let bulk = Bulk::write(&cluster, 50_000, 1_000);
@@ -222,7 +219,6 @@ fn by_hand_a_join_survives_the_death_of_any_server() {
 #[test]
 #[ignore = "a measurement of a minute: docs/performance/figures.md"]
 fn by_hand_keys_and_requests_follow_the_weights() {
-    let _turn = alone();
     let cluster = TestCluster::ready(3, &FLAGS);
     let bulk = Bulk::write(&cluster, 100_000, 100);
     let plan = ["plan", "--replicas", "1", "--weight", "s1=1", "--weight", "s2=2", "--weight", "s3=4"];
@@ -249,7 +245,6 @@ fn by_hand_keys_and_requests_follow_the_weights() {
 #[test]
 #[ignore = "a run of two minutes: docs/performance/figures.md"]
 fn by_hand_one_of_two_operators_wins_and_a_minority_changes_nothing() {
-    let _turn = alone();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     races(&cluster, 20);
     println!("of 20 pairs of operators one won, and the other was told to plan again");

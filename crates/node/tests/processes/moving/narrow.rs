@@ -7,7 +7,7 @@ use super::{
 use crate::{
     chaos::{Namespaces, setting},
     cluster::start_new,
-    harness::{TestCluster, alone, finish, skipped},
+    harness::{TestCluster, finish, skipped},
 };
 use std::{
     sync::{
@@ -38,7 +38,6 @@ fn memory(pids: &[u32]) -> Vec<u64> {
 #[test]
 #[ignore = "a measurement of five minutes, or of an hour with 20 GB: docs/performance/figures.md"]
 fn by_hand_a_server_joins_over_narrow_links() {
-    let _turn = alone();
     let namespaces = match Namespaces::new(SERVERS) {
         Ok(namespaces) => namespaces,
         Err(why) => return skipped("narrow links", &why),

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     data_centres::three_by_two,
-    harness::{Pipe, TestCluster, alone, eventually},
+    harness::{Pipe, TestCluster, eventually},
 };
 use clockwise_wire::resp::Reply;
 use std::{
@@ -46,7 +46,6 @@ fn median_ms(pipe: &mut Pipe, command: &[&[u8]]) -> f64 {
 fn by_hand_near_levels_are_fast_and_one_copy_crosses() {
     const VALUE_BYTES: usize = 10_000;
     const WRITES: usize = 300;
-    let _turn = alone();
     let cluster = three_by_two(&FLAGS);
     for (level, least, most) in
         [("local_quorum", 0.0, 5.0), ("quorum", 80.0, 200.0), ("each_quorum", 80.0, 200.0)]
@@ -90,7 +89,6 @@ fn same_everywhere(cluster: &TestCluster, told: &Told) {
 #[test]
 #[ignore = "a measurement of three minutes: docs/performance/figures.md"]
 fn by_hand_a_data_centre_is_away_for_a_minute() {
-    let _turn = alone();
     let mut cluster = three_by_two(&FLAGS);
     let mut everywhere = at_level(&cluster, 0, "each_quorum");
     let old: Vec<String> = (0..200).map(|number| format!("old-{number}")).collect();

@@ -18,14 +18,11 @@ mod schedule;
 mod stand_ins;
 mod world;
 
-use crate::{
-    chaos::{
-        FaultKind::{
-            Bridge, Delay, Kill, KillAll, OneWay, Pair, Pause, Reset, Restart, Split, SplitOneWay, Throttle,
-        },
-        setting,
+use crate::chaos::{
+    FaultKind::{
+        Bridge, Delay, Kill, KillAll, OneWay, Pair, Pause, Reset, Restart, Split, SplitOneWay, Throttle,
     },
-    harness::beside,
+    setting,
 };
 use history::Workload;
 use run::Plan;
@@ -62,7 +59,6 @@ fn check(plan: Plan) -> Result<String, String> {
 /// A layout change takes longer than this whole run, so only the long test has them.
 #[test]
 fn five_servers_at_the_default_level() {
-    let _turn = beside();
     match check(Plan { menu: Menu { changes_layout: false, ..ALL_FAULTS }, ..plan(5, false, 12) }) {
         Ok(report) => println!("{report}"),
         Err(report) => panic!("{report}"),
@@ -72,7 +68,6 @@ fn five_servers_at_the_default_level() {
 #[test]
 #[ignore = "long: four clusters under faults for a minute"]
 fn three_and_five_servers_at_default_and_strict_levels() {
-    let _turn = beside();
     let only = setting("CLOCKWISE_OUTSIDE_ONLY", 0);
     let clusters = (1..).zip([(3, false), (3, true), (5, false), (5, true)]);
     let start = |(number, (servers, is_strict))| {
@@ -97,7 +92,6 @@ fn three_and_five_servers_at_default_and_strict_levels() {
 #[test]
 #[ignore = "long: a cluster under partitions for ten seconds"]
 fn a_cluster_that_promises_less_fails_the_check() {
-    let _turn = beside();
     let fails = |seed| {
         let record = run::play(Plan {
             servers: 3,

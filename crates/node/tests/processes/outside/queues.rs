@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     chaos::FaultKind::{Bridge, Kill, OneWay, Pause, Reset, Restart, Split},
-    harness::{Pipe, beside, eventually},
+    harness::{Pipe, eventually},
 };
 use clockwise_sim::random::stream;
 use clockwise_wire::resp::Reply;
@@ -113,7 +113,6 @@ impl Client<'_> {
 #[test]
 #[ignore = "long: a cluster under faults for 12 seconds"]
 fn queues_give_no_element_twice_and_lose_only_those_of_doubtful_pops() {
-    let _turn = beside();
     let required = &[Kill, Restart, Pause, Split];
     let menu = Menu { required, more: &[Bridge, OneWay, Reset], changes_layout: true };
     let plan = Plan { menu, ..plan(4, false, 12) };

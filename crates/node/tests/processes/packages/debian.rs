@@ -1,13 +1,12 @@
 //! The Debian package, from its installation to its purge.
 
 use super::{LIMIT, has_tools, is_root, package, root::Root, run, try_dev, unit::Unit};
-use crate::harness::{NotifySocket, Ports, Process, beside};
+use crate::harness::{NotifySocket, Ports, Process};
 use std::{fs, process::Command};
 
 #[test]
 #[ignore = "long: needs lintian"]
 fn lintian_finds_nothing() {
-    let _turn = beside();
     if has_tools("lintian", &["lintian"]) {
         run(Command::new("lintian").args(["--no-cfg", "--fail-on", "error,warning"]).arg(package(".deb")));
     }
@@ -16,7 +15,6 @@ fn lintian_finds_nothing() {
 #[test]
 #[ignore = "long: needs root, debootstrap, systemd and strace"]
 fn the_package_installs_serves_backs_up_upgrades_and_purges() {
-    let _turn = beside();
     let test = "the Debian package";
     if !is_root(test) || !has_tools(test, &["debootstrap", "systemd-analyze", "strace", "unshare"]) {
         return;

@@ -1,7 +1,7 @@
 //! The static program, the archives, and the files in them.
 
 use super::{LIMIT, PACKAGES, has_tools, is_root, package, run};
-use crate::harness::{Pipe, Ports, Process, beside, eventually, in_repository, static_program};
+use crate::harness::{Pipe, Ports, Process, eventually, in_repository, static_program};
 use clockwise_wire::resp::Reply;
 use std::{env, fs, net::TcpStream, path::PathBuf, process::Command, sync::LazyLock};
 
@@ -20,7 +20,6 @@ static FILES: LazyLock<PathBuf> = LazyLock::new(|| {
 #[test]
 #[ignore = "long: builds the packages"]
 fn the_folder_has_all_packages_with_checksums_and_licences() {
-    let _turn = beside();
     if !has_tools("the packages", &[]) {
         return;
     }
@@ -44,7 +43,6 @@ fn the_folder_has_all_packages_with_checksums_and_licences() {
 #[test]
 #[ignore = "long: needs the tools of packaging/build"]
 fn a_dynamic_program_and_a_foreign_folder_are_refused() {
-    let _turn = beside();
     if !has_tools("refusals of packaging/build", &[]) {
         return;
     }
@@ -64,7 +62,6 @@ fn a_dynamic_program_and_a_foreign_folder_are_refused() {
 #[test]
 #[ignore = "long: needs root"]
 fn the_static_program_serves_and_resolves_names_in_an_empty_root() {
-    let _turn = beside();
     if !is_root("an empty root") || !has_tools("an empty root", &["chroot"]) {
         return;
     }
@@ -109,7 +106,6 @@ fn the_static_program_serves_and_resolves_names_in_an_empty_root() {
 #[test]
 #[ignore = "long: needs systemd-analyze"]
 fn systemd_accepts_the_units_and_finds_them_hardened() {
-    let _turn = beside();
     if !has_tools("the units", &["systemd-analyze"]) {
         return;
     }
@@ -132,7 +128,6 @@ fn systemd_accepts_the_units_and_finds_them_hardened() {
 #[test]
 #[ignore = "long: needs mandoc"]
 fn the_man_pages_are_well_formed_and_have_every_flag() {
-    let _turn = beside();
     if !has_tools("man pages", &["mandoc"]) {
         return;
     }
@@ -166,7 +161,6 @@ print -r -- ${${seen##*BEGIN }%% END*}
 #[test]
 #[ignore = "long: needs zsh and fish"]
 fn bash_zsh_and_fish_complete_commands_flags_values_and_files() {
-    let _turn = beside();
     if !has_tools("completions", &["bash", "zsh", "fish"]) {
         return;
     }

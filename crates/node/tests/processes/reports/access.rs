@@ -1,7 +1,7 @@
 //! Who may see which report, and under which names a server answers.
 
 use super::{FLAGS, column, list, login, report, send, until};
-use crate::harness::{Process, TestCluster, beside, clockwise, ok};
+use crate::harness::{Process, TestCluster, clockwise, ok};
 use clockwise_policy::Role;
 use serde_json::{Value, json};
 
@@ -30,7 +30,6 @@ pub(super) fn add_user(cluster: &TestCluster, name: &str, rules: &[impl AsRef<st
 
 #[test]
 fn each_role_sees_what_its_commands_show() {
-    let _turn = beside();
     let cluster = TestCluster::ready(2, &[&FLAGS[..], &["--slowlog-log-slower-than", "0"]].concat());
     let logins = Role::ALL.map(|role| add_user(&cluster, role.name(), &role.rules(&["cart:*"])));
     let limited = add_user(&cluster, "limited", &["%R~cart:*", "+slowlog"]);
@@ -141,7 +140,6 @@ fn an_administrator_sees_all(cluster: &TestCluster, login: &str) {
 
 #[test]
 fn without_a_password_only_own_names_are_served() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     assert_eq!(cluster.call_when_able(0, &["ACL", "SETUSER", "open", "on", "nopass", "+@all"]), ok());
     let status = |request: &str, headers: &[&str]| send(cluster.http(0), request, headers).status;
@@ -170,7 +168,6 @@ fn without_a_password_only_own_names_are_served() {
 
 #[test]
 fn servers_without_a_secret_ask_each_other_only_while_default_lets_them() {
-    let _turn = beside();
     let mut cluster = TestCluster::planned(2, 1, &[]);
     for server in 0..2 {
         let mut command = clockwise();
@@ -194,7 +191,6 @@ fn servers_without_a_secret_ask_each_other_only_while_default_lets_them() {
 
 #[test]
 fn a_server_that_starts_alone_reports_before_it_knows_the_current_users() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     let monitor = add_user(&cluster, "monitor", &Role::Monitor.rules(&[""; 0]));
     add_user(&cluster, "admin", &["+@all"]);

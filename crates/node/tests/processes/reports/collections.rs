@@ -2,7 +2,7 @@
 
 use super::{FLAGS, LIMIT, column, list, login, send};
 use crate::{
-    harness::{Finished, TestCluster, beside, eventually, finish, ok, skipped},
+    harness::{Finished, TestCluster, eventually, finish, ok, skipped},
     redis_clients::{is_here, output},
 };
 use clockwise_admin::client::to_json;
@@ -69,7 +69,6 @@ fn content(object: &Value) -> Value {
 
 #[test]
 fn collections_are_shown_with_their_type_and_never_as_stored_bytes() {
-    let _turn = beside();
     // With more servers than copies, some reads come from other servers.
     let cluster = TestCluster::ready(4, &FLAGS);
     let keys = fill(&cluster);
@@ -225,7 +224,6 @@ fn the_right_to_get_shows_no_collection(cluster: &TestCluster) {
 #[test]
 #[ignore = "long: needs redis-cli"]
 fn redis_cli_finds_the_biggest_key_of_each_type() {
-    let _turn = beside();
     if !is_here("redis-cli") {
         return skipped("redis_cli_finds_the_biggest_key_of_each_type", "redis-cli is not installed");
     }

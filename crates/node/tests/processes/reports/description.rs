@@ -1,7 +1,7 @@
 //! `/v1/openapi.json` against the router, and against requests that schemathesis makes up.
 
 use super::{FLAGS, login, schema::DESCRIPTION, send, until};
-use crate::harness::{TestCluster, beside, ok, skipped};
+use crate::harness::{TestCluster, ok, skipped};
 use std::{
     collections::BTreeSet,
     fs,
@@ -32,7 +32,6 @@ fn routed_paths(folder: &Path) -> BTreeSet<String> {
 
 #[test]
 fn the_description_has_the_paths_and_methods_of_the_router() {
-    let _turn = beside();
     let mut routed = routed_paths(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../server/src/http"));
     // This route only explains that the key is missing.
     assert!(routed.remove("/v1/kv/"));
@@ -70,7 +69,6 @@ fn the_description_has_the_paths_and_methods_of_the_router() {
 #[test]
 #[ignore = "long: needs schemathesis"]
 fn schemathesis_finds_nothing() {
-    let _turn = beside();
     let python = std::env::var("CLOCKWISE_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let find = "import importlib.util, sys; sys.exit(importlib.util.find_spec('schemathesis') is None)";
     if !Command::new(&python).args(["-c", find]).status().is_ok_and(|status| status.success()) {

@@ -3,7 +3,7 @@
 use super::{FLAGS, LIMIT, column, list, report, send};
 use crate::{
     cluster::{done, start_new},
-    harness::{TestCluster, beside, eventually, finish, ok},
+    harness::{TestCluster, eventually, finish, ok},
 };
 use clockwise_core::slot::Slot;
 use clockwise_wire::resp::Reply;
@@ -35,7 +35,6 @@ fn groups(ring: &Value) -> Vec<&Value> {
 
 #[test]
 fn five_servers_show_their_health_an_outage_and_the_return() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(5, &FLAGS);
     write_keys(&cluster);
     let ring = all_is_well(&cluster);
@@ -130,7 +129,6 @@ fn one_is_down(cluster: &TestCluster, ring: &Value) {
 
 #[test]
 fn a_paused_server_is_asked_once_and_two_leave_no_quorum() {
-    let _turn = beside();
     let cluster = TestCluster::ready(3, &FLAGS);
     report(&cluster, "/v1/cluster", is_healthy);
     cluster.process(2).signal("-STOP");
@@ -179,7 +177,6 @@ fn survey_threads(cluster: &TestCluster) -> usize {
 
 #[test]
 fn a_join_shows_its_progress_and_is_remembered() {
-    let _turn = beside();
     let mut cluster = TestCluster::servers(3, &FLAGS);
     cluster.wait_until_it_answers(0);
     let alone = report(&cluster, "/v1/cluster", |_| true);

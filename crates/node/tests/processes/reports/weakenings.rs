@@ -1,7 +1,7 @@
 //! Commands that are weaker than in Redis appear in the metrics, the log, `status` and the report of the console.
 
 use super::{FLAGS, access::add_user, column, report, send};
-use crate::harness::{TestCluster, beside, eventually, finish};
+use crate::harness::{TestCluster, eventually, finish};
 use clockwise_policy::Role;
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
@@ -17,7 +17,6 @@ fn send_transaction_across_slots(cluster: &TestCluster, server: usize, name: &st
 
 #[test]
 fn non_atomic_transactions_are_named_with_their_clients() {
-    let _turn = beside();
     let cluster = TestCluster::ready(2, &FLAGS);
     let address = cluster.cluster(0).to_string();
     let status = |flags: &[&str]| finish([&["status", "--server", &address], flags].concat());
@@ -46,7 +45,6 @@ fn non_atomic_transactions_are_named_with_their_clients() {
 
 #[test]
 fn only_a_user_who_may_list_clients_sees_them() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     send_transaction_across_slots(&cluster, 0, "shop");
     for (role, names) in [(Role::Monitor, json!([])), (Role::Admin, json!(["shop"]))] {

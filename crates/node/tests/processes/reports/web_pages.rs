@@ -1,7 +1,7 @@
 //! A stranger's web page cannot use the keys of a server without a password.
 
 use super::{FLAGS, LIMIT, access::add_user, login, send};
-use crate::harness::{TestCluster, beside, ok};
+use crate::harness::{TestCluster, ok};
 use clockwise_wire::resp::Reply;
 use std::{
     io::{Read, Write},
@@ -13,7 +13,6 @@ const BROWSER: &str = "User-Agent: Mozilla/5.0";
 
 #[test]
 fn the_http_port_refuses_foreign_pages_and_serves_programs() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     assert_eq!(cluster.call_when_able(0, &["SET", "k", "private"]), ok());
     for headers in [
@@ -47,7 +46,6 @@ fn the_http_port_refuses_foreign_pages_and_serves_programs() {
 
 #[test]
 fn a_redis_port_runs_no_part_of_a_request_of_a_browser() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     for port in [cluster.plain(0), cluster.cluster(0)] {
         // The last one begins a TLS handshake, whose session ticket a page's own server has chosen.

@@ -1,7 +1,7 @@
 //! `--audit-log`.
 
 use super::{Caller, PATIENCE, one_server};
-use crate::harness::{beside, eventually};
+use crate::harness::eventually;
 use serde_json::Value;
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
@@ -26,7 +26,6 @@ fn events(path: &Path, last: &str) -> Vec<String> {
 
 #[test]
 fn the_audit_log_has_commands_and_refusals_but_no_secrets() {
-    let _turn = beside();
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("audit.log");
     let mut cluster = one_server(&["--audit-log", path.to_str().unwrap()]);

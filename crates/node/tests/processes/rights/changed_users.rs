@@ -3,13 +3,12 @@
 use super::{Caller, FLAGS, PATIENCE, one_server};
 use crate::{
     cluster::done,
-    harness::{TestCluster, beside, eventually},
+    harness::{TestCluster, eventually},
 };
 use std::{fs, net::SocketAddr};
 
 #[test]
 fn open_connections_follow_their_user() {
-    let _turn = beside();
     let cluster = one_server(&[]);
     let (address, mut admin) = (cluster.plain(0), Caller::open(cluster.plain(0)));
     limited_users_take_the_fast_path(&cluster, &mut admin);
@@ -22,7 +21,6 @@ fn open_connections_follow_their_user() {
 
 #[test]
 fn a_server_without_the_policy_refuses_instead_of_using_the_open_default() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(2, &FLAGS);
     Caller::open(cluster.plain(0)).expect("ACL SETUSER default >default-password", "OK");
     (0..2).for_each(|server| cluster.stop(server));
@@ -45,7 +43,6 @@ fn a_server_without_the_policy_refuses_instead_of_using_the_open_default() {
 
 #[test]
 fn logins_from_before_a_join_count_only_if_the_cluster_accepts_them() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(1, &FLAGS);
     Caller::open(cluster.plain(0)).expect("ACL SETUSER default >default-password", "OK");
     let seed = cluster.peer(0).to_string();
@@ -67,7 +64,6 @@ fn logins_from_before_a_join_count_only_if_the_cluster_accepts_them() {
 
 #[test]
 fn local_commands_wait_for_an_edit_of_their_pipeline() {
-    let _turn = beside();
     let cluster = one_server(&[]);
     let mut admin = Caller::open(cluster.plain(0));
     admin.add_user("shop", "+@all");
@@ -81,7 +77,6 @@ fn local_commands_wait_for_an_edit_of_their_pipeline() {
 
 #[test]
 fn a_delayed_transaction_keeps_no_right_to_administer() {
-    let _turn = beside();
     let cluster = one_server(&[]);
     let mut admin = Caller::open(cluster.plain(0));
     admin.add_user("former", "~* +@all");

@@ -1,7 +1,7 @@
 //! Sends every row of the command table as users who lack rights. A new command is covered without a change here.
 
 use super::{Caller, FLAGS};
-use crate::harness::{TestCluster, beside};
+use crate::harness::TestCluster;
 use clockwise_commands::{CommandSpec, Flag, all_specs};
 use std::{
     io::{Read, Write},
@@ -100,7 +100,6 @@ impl Target {
 
 #[test]
 fn no_command_passes_without_its_right_or_reveals_another_key() {
-    let _turn = beside();
     let cluster = TestCluster::ready(4, &[&FLAGS[..], &["--log-level", "debug"]].concat());
     let mut target = Target::new(&cluster);
     for (name, rules) in [

@@ -2,7 +2,7 @@
 
 mod hostile;
 
-use super::harness::{Pipe, TestCluster, beside, clockwise, eventually, ok};
+use super::harness::{Pipe, TestCluster, clockwise, eventually, ok};
 use clockwise_wire::resp::Reply;
 use std::{
     collections::BTreeMap,
@@ -67,7 +67,6 @@ fn ending(reply: &Reply) -> &'static str {
 #[test]
 #[ignore = "long: many scripts use all of their time"]
 fn hostile_scripts_end_soon_and_the_server_lives() {
-    let _turn = beside();
     let (first, count) = (setting("CLOCKWISE_LUA_SEED", 0), setting("CLOCKWISE_LUA_SCRIPTS", 500));
     let cluster = capped();
     let (pid, mut pipe) = (cluster.process(0).pid(), cluster.pipe(0));
@@ -107,7 +106,6 @@ fn hostile_scripts_end_soon_and_the_server_lives() {
 
 #[test]
 fn the_generator_knows_every_function_of_the_libraries() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &[]);
     for (library, _) in hostile::LIBRARIES.iter().filter(|(library, _)| *library != "_G") {
         let script = format!(
@@ -123,7 +121,6 @@ fn the_generator_knows_every_function_of_the_libraries() {
 
 #[test]
 fn a_script_cannot_forge_or_flood_the_log() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &[]);
     let script = "for i = 1, 300 do redis.log(redis.LOG_WARNING, 'first\\r\\nforged', i) end";
     assert_eq!(cluster.call(0, &["EVAL", script, "0"]), Reply::Null);
@@ -137,7 +134,6 @@ fn a_script_cannot_forge_or_flood_the_log() {
 
 #[test]
 fn a_loaded_script_outlives_other_scripts_on_all_servers() {
-    let _turn = beside();
     let cluster = TestCluster::ready(2, &[]);
     let is_known = |server: usize, script: &str| {
         let digest = clockwise_script::digest(script.as_bytes());

@@ -1,7 +1,7 @@
 //! What the command line says when TLS does not fit, client certificates, and the proof of the cluster secret.
 
 use super::{Files, PASSWORD, PATIENCE, fails, json, run, succeeds, words};
-use crate::harness::{Ports, Process, TestCluster, beside, clockwise, eventually};
+use crate::harness::{Ports, Process, TestCluster, clockwise, eventually};
 use clockwise_admin::{
     Credentials,
     client::Client,
@@ -18,7 +18,6 @@ use std::{fs, net::TcpListener, path::Path, process::Command, thread};
 
 #[test]
 fn errors_of_tls_name_their_remedy() {
-    let _turn = beside();
     let files = Files::new();
     let ca = files.path("ca.crt");
     let mut cluster = TestCluster::planned(2, 1, &[]);
@@ -93,7 +92,6 @@ fn expired_server(files: &Files) -> String {
 #[test]
 #[ignore = "long: needs openssl"]
 fn a_self_signed_certificate_of_openssl_is_its_own_ca() {
-    let _turn = beside();
     let files = Files::new();
     let (certificate, key) = (files.path("server.crt"), files.path("server.key"));
     let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db -addext subjectAltName=IP:127.0.0.1";
@@ -112,7 +110,6 @@ fn a_self_signed_certificate_of_openssl_is_its_own_ca() {
 
 #[test]
 fn a_proof_of_the_secret_counts_once_and_only_on_its_connection() {
-    let _turn = beside();
     let files = Files::new();
     let audit = files.path("audit.log");
     let flags = format!("{} --tls optional --audit-log {audit}", files.server_flags());
@@ -159,7 +156,6 @@ fn a_proof_of_the_secret_counts_once_and_only_on_its_connection() {
 
 #[test]
 fn without_a_secret_nobody_logs_in_by_one_and_a_local_cluster_gets_no_reminder() {
-    let _turn = beside();
     let (files, ports) = (Files::new(), Ports::reserve());
     let server = ports.of(0)[0];
     let start = format!(

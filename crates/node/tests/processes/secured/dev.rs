@@ -1,7 +1,7 @@
 //! `dev --tls`, and `dev` on a cluster with users.
 
 use super::{Files, PATIENCE, generated, json, run, succeeds, words};
-use crate::harness::{Ports, Process, beside, clockwise, eventually};
+use crate::harness::{Ports, Process, clockwise, eventually};
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
 fn start(files: &Files, ports: &Ports, log: &str, more: &str) -> Process {
@@ -19,7 +19,6 @@ fn start(files: &Files, ports: &Ports, log: &str, more: &str) -> Process {
 #[test]
 #[ignore = "long: needs redis-cli and curl, and waits for a rebuild"]
 fn the_printed_lines_work_and_dev_goes_on_after_user_secure() {
-    let _turn = beside();
     let (files, ports) = (Files::new(), Ports::reserve());
     let dev = start(&files, &ports, "first.log", "");
     let welcome = dev.out();

@@ -1,7 +1,7 @@
 //! Runs the `sh` blocks of `docs/security/overview.md` as printed, and checks that they lock a cluster.
 
 use super::{Files, PASSWORD, PATIENCE, fails, json, run, succeeds, words};
-use crate::harness::{TestCluster, beside, clockwise, eventually, skipped};
+use crate::harness::{TestCluster, clockwise, eventually, skipped};
 use std::{fs, os::unix::fs::symlink, process::Command};
 
 const PAGE: &str = include_str!("../../../../../docs/security/overview.md");
@@ -70,7 +70,6 @@ fn locks(files: &Files, more_flags: &str, blocks: &[&str]) {
 #[test]
 #[ignore = "long: needs openssl"]
 fn the_security_page_locks_a_cluster() {
-    let _turn = beside();
     if Command::new("openssl").arg("version").output().is_err() {
         return skipped("the_security_page_locks_a_cluster", "openssl is not installed");
     }

@@ -1,7 +1,7 @@
 //! Automatic scaling logs in by the cluster secret.
 
 use super::{Files, PASSWORD, PATIENCE, fails, generated, json, succeeds, words};
-use crate::harness::{TestCluster, beside, eventually};
+use crate::harness::{TestCluster, eventually};
 use clockwise_admin::{Credentials, client::Client};
 use clockwise_tls::{Authority, CertificateRequest, client::Connector};
 use std::{fs, os::unix::fs::PermissionsExt, thread::sleep, time::Duration};
@@ -9,7 +9,6 @@ use std::{fs, os::unix::fs::PermissionsExt, thread::sleep, time::Duration};
 #[test]
 #[ignore = "long: the scaler waits before it acts"]
 fn a_cluster_grows_without_default_and_with_client_certificates_of_another_ca() {
-    let _turn = beside();
     let (files, clients) = (Files::new(), Authority::new("CA of the clients").unwrap());
     files.issue("client", &clients, &CertificateRequest::new("operator", &[]));
     let clients_ca = files.write("clients.crt", &clients.certificate_pem());

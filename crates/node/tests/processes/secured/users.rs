@@ -1,7 +1,7 @@
 //! `clockwise user`, and the other commands as users with roles. One cluster with TLS goes through all steps.
 
 use super::{Files, PASSWORD, PATIENCE, fails, generated, json, run, succeeds, with_variables, words};
-use crate::harness::{TestCluster, beside, eventually};
+use crate::harness::{TestCluster, eventually};
 use serde_json::json;
 
 const NAG: &str = "clockwise user secure";
@@ -44,7 +44,6 @@ impl Scene {
 
 #[test]
 fn a_cluster_is_secured_and_run_by_users_with_roles() {
-    let _turn = beside();
     let files = Files::new();
     let mut scene = Scene { cluster: TestCluster::planned(4, 1, &words(&files.server_flags())), files };
     (0..3).for_each(|server| scene.cluster.start(server, &[]));

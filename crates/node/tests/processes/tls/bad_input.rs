@@ -1,7 +1,7 @@
 //! Files that cannot be used, clients without TLS, and handshakes that stall.
 
 use super::{LIMIT, Pki, client::http, expired, server_request, socket};
-use crate::harness::{Pipe, TestCluster, beside, eventually, finish};
+use crate::harness::{Pipe, TestCluster, eventually, finish};
 use clockwise_admin::{
     hex::{hex, unhex},
     proof::{Prover, Transcript},
@@ -58,7 +58,6 @@ fn a_server_does_not_start_with_settings_that_cannot_work() {
 
 #[test]
 fn clients_without_tls_are_told_and_stalled_handshakes_lock_nobody_out() {
-    let _turn = beside();
     let pki = Pki::new();
     let cluster = pki.servers(1, &[]);
     let mut good = pki.client(cluster.cluster(0));
@@ -105,7 +104,6 @@ fn clients_without_tls_are_told_and_stalled_handshakes_lock_nobody_out() {
 
 #[test]
 fn at_a_full_server_silent_sockets_make_room_and_further_clients_are_told() {
-    let _turn = beside();
     let pki = Pki::new();
     let cluster = pki.servers(1, &["--tls", "optional", "--max-connections", "3"]);
     let silent = [(); 3].map(|()| socket(cluster.plain(0)));
@@ -122,7 +120,6 @@ fn at_a_full_server_silent_sockets_make_room_and_further_clients_are_told() {
 
 #[test]
 fn a_client_with_tls_at_a_server_without_fails_at_once() {
-    let _turn = beside();
     let cluster = TestCluster::servers(1, &[]);
     cluster.wait_until_it_answers(0);
     let mut client = stalled(cluster.plain(0));
@@ -135,7 +132,6 @@ fn a_client_with_tls_at_a_server_without_fails_at_once() {
 
 #[test]
 fn a_damaged_record_does_not_make_a_proof_of_plain_text_count() {
-    let _turn = beside();
     let pki = Pki::new();
     let cluster = pki.cluster(1, &[]);
     let mut reader = pki.client(cluster.plain(0));

@@ -1,13 +1,12 @@
 //! Certificates of clients: who gets in, and as which user.
 
 use super::{LIMIT, Pki, client::TlsClient, expired};
-use crate::harness::{beside, eventually, ok};
+use crate::harness::{eventually, ok};
 use clockwise_tls::{Authority, CertificateRequest};
 use rustls::version::{TLS12, TLS13};
 
 #[test]
 fn only_valid_certificates_of_the_authority_get_in_and_log_in_their_user() {
-    let _turn = beside();
     let pki = Pki::new();
     let cluster =
         pki.cluster(1, &["--tls-ca-cert-file", &pki.path("ca.pem"), "--tls-auth-clients-user", "CN"]);
@@ -74,7 +73,6 @@ fn only_valid_certificates_of_the_authority_get_in_and_log_in_their_user() {
 
 #[test]
 fn optional_certificates_name_users_by_uri() {
-    let _turn = beside();
     let (pki, uri) = (Pki::new(), "spiffe://example.org/shop");
     let ca = pki.path("ca.pem");
     let flags =

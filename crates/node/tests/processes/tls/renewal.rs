@@ -1,7 +1,7 @@
 //! New certificates under load, while clients with and without TLS are connected.
 
 use super::{LIMIT, Pki, client::facts, expired, server_request};
-use crate::harness::{Pipe, TestCluster, beside, eventually, finish, ok};
+use crate::harness::{Pipe, TestCluster, eventually, finish, ok};
 use clockwise_tls::CertificateRequest;
 use clockwise_wire::resp::Reply;
 use std::{
@@ -28,7 +28,6 @@ fn load(pki: &Pki, cluster: &TestCluster, stop: &Receiver<()>) -> usize {
 #[test]
 #[ignore = "long: waits for the periodic reload"]
 fn certificates_are_renewed_under_load_and_bad_ones_are_ignored() {
-    let _turn = beside();
     let pki = Pki::new();
     let cluster = pki.cluster(4, &["--tls", "optional", "--timeout-ms", "10000"]);
     cluster.wait_until_all_meet();

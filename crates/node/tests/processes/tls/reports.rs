@@ -1,14 +1,10 @@
 //! The reports of a cluster whose ports require TLS and client certificates.
 
 use super::{Pki, client::TlsClient, server_request};
-use crate::{
-    harness::beside,
-    reports::{exchange, until},
-};
+use crate::reports::{exchange, until};
 
 #[test]
 fn servers_that_require_tls_survey_each_other() {
-    let _turn = beside();
     let pki = Pki::new();
     let cluster = pki.cluster(
         2,

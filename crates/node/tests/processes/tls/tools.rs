@@ -1,7 +1,7 @@
 //! openssl, redis-cli and curl against a server with TLS, with keys that openssl has made.
 
 use super::{LIMIT, Pki};
-use crate::harness::{beside, eventually, skipped};
+use crate::harness::{eventually, skipped};
 use std::process::{Command, Stdio};
 
 /// Runs a command in the folder of the certificates. Returns whether it succeeded, and all its output.
@@ -23,7 +23,6 @@ fn succeeds(pki: &Pki, line: &str) -> String {
 #[test]
 #[ignore = "long: needs openssl, redis-cli and curl"]
 fn openssl_redis_cli_and_curl() {
-    let _turn = beside();
     let pki = Pki::new();
     if !["openssl version", "redis-cli --version", "curl --version"].iter().all(|line| run(&pki, line).0) {
         return skipped("openssl_redis_cli_and_curl", "openssl, redis-cli or curl is not installed");

@@ -1,7 +1,7 @@
 //! Large values, deep pipelines and slow readers over TLS, with and without io_uring.
 
 use super::{LIMIT, Pki, client::TlsClient};
-use crate::harness::{beside, eventually, ok};
+use crate::harness::{eventually, ok};
 use clockwise_wire::resp::Reply;
 use rustls::version::{TLS12, TLS13};
 use std::{io::Write, net::SocketAddr, thread};
@@ -58,7 +58,6 @@ fn half_close(mut client: TlsClient) {
 
 #[test]
 fn large_values_pipelines_and_many_clients_with_and_without_io_uring() {
-    let _turn = beside();
     let pki = Pki::new();
     for (io_uring, shards) in [("true", "2"), ("false", "1")] {
         let mut cluster = pki.cluster(1, &["--io-uring", io_uring, "--shards", shards]);
@@ -87,7 +86,6 @@ fn large_values_pipelines_and_many_clients_with_and_without_io_uring() {
 #[test]
 #[ignore = "long: fills the client memory"]
 fn clients_that_do_not_read_are_closed_for_memory_and_others_go_on() {
-    let _turn = beside();
     let pki = Pki::new();
     let cluster = pki.cluster(1, &["--client-memory", "96MiB"]);
     let mut good = pki.client(cluster.plain(0));

@@ -1,7 +1,7 @@
 //! Hashes, sets, sorted sets and lists in exports, backups and copies of a Redis. Only `DUMP` and `RESTORE` touch them.
 
 use super::{from_redis::SourceRedis, *};
-use crate::harness::{Ports, beside, ok};
+use crate::harness::{Ports, ok};
 use clockwise_store::{RealDisk, meta};
 use std::{collections::BTreeMap, process::Command};
 
@@ -34,7 +34,6 @@ fn payload(pipe: &mut Pipe, key: &str) -> Vec<u8> {
 
 #[test]
 fn collections_keep_their_types_in_exports_and_backups() {
-    let _turn = beside();
     let (source, target) = (TestCluster::ready(3, &FLAGS), TestCluster::ready(1, &FLAGS));
     let mut pipe = connect(source.plain(1));
     for command in ["CW.SET user a", "CW.SET user b", "SET both old"] {
@@ -112,7 +111,6 @@ fn older_siblings_of_a_collection_are_named(cluster: &TestCluster) {
 #[test]
 fn no_collection_is_restored_before_the_end_of_an_upgrade() {
     const LIST: &[u8] = b"\x01\x01\x01a\x0a\x00\xf5\xb0\x52\x93\x8d\xc0\xe4\x62";
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     for server in 0..3 {
         cluster.stop(server);
@@ -194,7 +192,6 @@ fn items(redis: &mut Pipe, read: &str) -> Vec<Vec<Vec<u8>>> {
 #[test]
 #[ignore = "long: needs redis-server"]
 fn collections_come_from_a_redis_and_go_back_unchanged() {
-    let _turn = beside();
     let ports = Ports::reserve();
     let test = "collections_come_from_a_redis_and_go_back_unchanged";
     let Some(SourceRedis { address, pipe: redis, .. }) = &mut SourceRedis::start(test, ports.of(0)[0], &[])
@@ -243,7 +240,6 @@ fn collections_come_from_a_redis_and_go_back_unchanged() {
 #[test]
 #[ignore = "needs a program with backups but without collections, whose path is in RELEASED_CLOCKWISE"]
 fn by_hand_an_older_program_fails_where_it_would_lose_a_type() {
-    let _turn = beside();
     let released = std::env::var_os("RELEASED_CLOCKWISE").expect("RELEASED_CLOCKWISE names the program");
     let (source, target) = (TestCluster::ready(1, &FLAGS), TestCluster::ready(1, &FLAGS));
     let older = |arguments: &[&str], why: Option<&str>| {

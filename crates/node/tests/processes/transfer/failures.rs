@@ -1,7 +1,7 @@
 //! Export and import on five servers with three replicas, while servers are killed.
 
 use super::*;
-use crate::harness::{Writers, beside};
+use crate::harness::Writers;
 use std::io::{BufRead, BufReader, Read};
 
 /// More than the reader's window and the buffers of pipes hold, so that a kill comes in the middle.
@@ -23,7 +23,6 @@ fn line(at: usize) -> String {
 #[test]
 #[ignore = "long: kills servers under load"]
 fn import_and_export_go_on_when_the_given_server_is_killed() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(5, &FLAGS);
     let (first, rest): (String, String) =
         ((0..KEYS - 500).map(line).collect(), (KEYS - 500..KEYS).map(line).collect());
@@ -60,7 +59,6 @@ fn import_and_export_go_on_when_the_given_server_is_killed() {
 #[test]
 #[ignore = "long: waits for two servers to be down, and to come back"]
 fn an_export_needs_a_quorum_and_has_the_writes_that_stand_ins_acknowledged() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(5, &FLAGS);
     let file = save(&cluster, "all.jsonl", "an earlier export");
     cluster.kill(3);

@@ -1,7 +1,6 @@
 //! Export and import while all servers run: what arrives, the forms of files, rights, and digests.
 
 use super::*;
-use crate::harness::beside;
 use clockwise_admin::Credentials;
 use clockwise_transfer::{
     Cluster, Entry, Key, Reader, Result, Writer,
@@ -38,7 +37,6 @@ fn fill(cluster: &TestCluster) -> String {
 
 #[test]
 fn keys_move_from_five_servers_to_one_with_siblings_expiries_and_databases() {
-    let _turn = beside();
     let (source, target) = (TestCluster::ready(5, &FLAGS), TestCluster::ready_sharded(1, 2, &FLAGS));
     let expected = fill(&source);
     let file = save(&source, "all.jsonl", "an earlier export");
@@ -117,7 +115,6 @@ fn digests_change_with_their_keys(source: &TestCluster) {
 
 #[test]
 fn a_file_is_imported_as_people_save_it_and_a_bad_line_is_named() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     let server = cluster.cluster(0);
     let bad = "{\"key\":\"first\",\"value\":\"0\"}\r\n\r\n{\"key\":\"b\",\"value\":2}\r\n";
@@ -172,7 +169,6 @@ fn a_file_is_imported_as_people_save_it_and_a_bad_line_is_named() {
 #[test]
 #[ignore = "long: starts two clusters"]
 fn an_address_in_the_map_that_leads_to_another_cluster_is_not_used() {
-    let _turn = beside();
     let mut cluster = TestCluster::ready(3, &FLAGS);
     let mut other = TestCluster::planned(1, 1, &FLAGS);
     let target = Cluster::connect(&cluster.cluster(0).to_string(), &Credentials::default()).unwrap();

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    harness::{Ports, Process, beside, skipped},
+    harness::{Ports, Process, skipped},
     redis_clients::is_here,
     tls::Pki,
 };
@@ -73,7 +73,6 @@ fn fill(redis: &mut Pipe) -> String {
 #[test]
 #[ignore = "long: needs redis-server"]
 fn a_redis_is_copied_and_each_key_that_is_left_is_named() {
-    let _turn = beside();
     let (ports, pki) = (Ports::reserve(), Pki::new());
     let [address, tls, ..] = ports.of(0);
     let (tls_port, certificate, key) =
@@ -143,7 +142,6 @@ fn a_redis_is_copied_and_each_key_that_is_left_is_named() {
 #[test]
 #[ignore = "long: needs redis-server"]
 fn all_masters_of_a_redis_cluster_are_copied() {
-    let _turn = beside();
     let ports = Ports::reserve();
     let bus = |at: usize| ports.of(at)[3].port().to_string();
     let start = |at: usize| {

@@ -1,7 +1,7 @@
 //! Collections of several mebibytes in backups, exports, payloads, and what shows a key.
 
 use super::*;
-use crate::harness::{beside, ok};
+use crate::harness::ok;
 use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     thread,
@@ -41,7 +41,6 @@ fn exported(cluster: &TestCluster, key: &str) -> Value {
 
 #[test]
 fn large_collections_survive_export_import_and_a_local_copy() {
-    let _turn = beside();
     let (source, mut copy) = (TestCluster::ready(1, &FLAGS), TestCluster::planned(1, 1, &FLAGS));
     let lines = ["hash", "set", "zset", "list"].map(|kind| (kind, line(kind, kind, ITEMS)));
     let expiring = lines[3].1.replace("]}", &format!("],\"expires_at_ms\":{LATER_MS}}}"));
@@ -108,7 +107,6 @@ fn a_backup_in_parts_has_a_changing_collection_as_it_was_at_one_moment() {
 }
 
 fn back_up_during_changes(items: usize) {
-    let _turn = beside();
     let (source, target) = (TestCluster::ready(3, &FLAGS), TestCluster::ready(1, &FLAGS));
     import(&source, &(line("{t}list", "list", items) + &line("{t}hash", "hash", items)));
     let location = source.folder.path().join("backups").to_str().unwrap().to_owned();
@@ -142,7 +140,6 @@ fn back_up_during_changes(items: usize) {
 
 #[test]
 fn a_paged_collection_is_shown_whole_or_by_its_length() {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     import(&cluster, &(line("medium", "zset", 500) + &line("large", "list", ITEMS)));
     let http = |path: &str| crate::key_reports::get(cluster.http(0), path);
@@ -170,7 +167,6 @@ fn a_paged_collection_is_shown_whole_or_by_its_length() {
 
 #[test]
 fn a_collection_behind_a_newer_sibling_is_backed_up_and_exported() {
-    let _turn = beside();
     let (source, target) = (TestCluster::ready(3, &FLAGS), TestCluster::ready(1, &FLAGS));
     let lines = [("divided", "zset", DIVIDED_ITEMS), ("large", "list", ITEMS), ("medium", "zset", 500)]
         .map(|(key, kind, count)| (key, line(key, kind, count)));
@@ -212,7 +208,6 @@ fn by_hand_a_collection_that_no_reply_can_hold_is_exported() {
 }
 
 fn move_huge_list(out_and_in: fn(&TestCluster, &mut Pipe)) {
-    let _turn = beside();
     let cluster = TestCluster::ready(1, &FLAGS);
     let (mut pipe, element) = (connect(cluster.plain(0)), |number| item(number).repeat(1_000));
     say(&mut pipe, "SELECT 3");

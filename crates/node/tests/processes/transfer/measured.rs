@@ -4,7 +4,7 @@ use super::{
     from_redis::{SourceRedis, numbered, set_numbered},
     *,
 };
-use crate::harness::{Ports, alone};
+use crate::harness::Ports;
 use clockwise_core::slot::Slot;
 use clockwise_wire::resp::encode_command;
 use std::{fs, thread, time::Instant};
@@ -60,7 +60,6 @@ fn pipelined_sets(cluster: &TestCluster, keys: usize) -> Duration {
 #[test]
 #[ignore = "a measurement: needs an optimised program and a quiet machine"]
 fn by_hand_a_million_keys_of_a_redis_arrive_equal_and_fast() {
-    let _turn = alone();
     let keys = std::env::var("CLOCKWISE_TEST_KEYS").map_or(1_000_000, |keys| keys.parse().unwrap());
     let ports = Ports::reserve();
     let Some(mut redis) = SourceRedis::start("by_hand_a_million_keys", ports.of(0)[0], &[]) else { return };
@@ -99,7 +98,6 @@ fn a_copy_of_large_values_needs_less_memory_than_they_have() {
 
 /// Copies values of 1 MiB from a Redis to one server. `then` gets the server and the path of an empty file.
 fn copy_large_values(test: &str, count: usize, then: impl FnOnce(SocketAddr, &str)) {
-    let _turn = crate::harness::beside();
     let ports = Ports::reserve();
     let Some(mut redis) = SourceRedis::start(test, ports.of(0)[0], &[]) else { return };
     let value = "x".repeat(1 << 20);
