@@ -1,4 +1,4 @@
-//! The table of commands in the manual: one line for every command of Redis, and the truth about each.
+//! The manual lists every command of Redis once, and says truly whether Clockwise has it.
 
 use clockwise_commands::all_specs;
 use std::collections::BTreeMap;
@@ -21,35 +21,43 @@ const REDIS: &str = "\
     setbit setex setnx setrange shutdown slaveof slowlog|get slowlog|len slowlog|reset sort sort_ro \
     strlen substr swapdb sync time touch ttl type unlink wait";
 
-/// The lines of the table: name in lower case, and the word in the second column.
-fn table() -> BTreeMap<String, String> {
+/// The commands in the lists and in the first columns of the tables, in lower case, and whether each is said to exist.
+fn listed() -> BTreeMap<String, bool> {
     let manual = include_str!("../../../docs/reference/commands.md");
     let (_, rest) = manual.split_once("## Redis commands").expect("the section is there");
     let section = rest.split("\n## ").next().expect("it ends");
-    let mut lines = BTreeMap::new();
-    for line in section.lines().filter_map(|line| line.strip_prefix("| `")) {
-        let mut cells = line.split('|').map(str::trim);
-        let name = cells.next().expect("a name").trim_end_matches('`').to_lowercase().replace(' ', "|");
-        let state = cells.next().expect("three columns").to_owned();
-        assert!(["yes", "differs", "no"].contains(&&state[..]), "{line}");
-        assert!(state == "yes" || cells.next().is_some_and(|why| !why.is_empty()), "no reason: {line}");
-        assert!(lines.insert(name, state).is_none(), "twice: {line}");
+    let (present, missing) = section.split_once("### Missing commands").expect("the heading is there");
+    let mut commands = BTreeMap::new();
+    for (text, exists) in [(present, true), (missing, false)] {
+        for name in text.lines().filter_map(names).flat_map(|names| names.split(", ")) {
+            let key = name.trim_matches('`').to_lowercase().replace(' ', "|");
+            assert!(commands.insert(key, exists).is_none(), "twice: {name}");
+        }
     }
-    lines
+    commands
+}
+
+/// The part of a line that names commands. A row of a table must also give the difference or the reason.
+fn names(line: &str) -> Option<&str> {
+    if let Some(list) = line.strip_prefix("As in Redis: ") {
+        return Some(list.trim_end_matches('.'));
+    }
+    let mut cells = line.strip_prefix("| `")?.split('|').map(str::trim);
+    let names = cells.next();
+    assert!(cells.next().is_some_and(|why| !why.is_empty()), "no reason: {line}");
+    names
 }
 
 #[test]
 fn the_manual_has_every_command_and_says_whether_it_is_there() {
-    let mut lines = table();
+    let mut commands = listed();
+    for name in REDIS.split_whitespace() {
+        assert!(commands.contains_key(name), "{name} is not listed");
+    }
     let all = all_specs().filter(|row| row.subcommands.is_empty() || row.name == "command");
     for row in all.filter(|row| !row.name.starts_with("cw.")) {
-        let state = lines.remove(row.name);
-        assert!(state.as_deref().is_some_and(|state| state != "no"), "{}: {state:?}", row.name);
+        assert_eq!(commands.remove(row.name), Some(true), "{}", row.name);
     }
     // What is left is not there.
-    assert!(lines.values().all(|state| state == "no"), "{lines:?}");
-    let is_there = |name: &str| table().contains_key(name);
-    for name in REDIS.split_whitespace() {
-        assert!(is_there(name), "{name} has no line");
-    }
+    assert!(commands.values().all(|exists| !exists), "{commands:?}");
 }
