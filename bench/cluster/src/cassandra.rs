@@ -1,4 +1,4 @@
-//! Starts three nodes of Cassandra on loopback, with all keys in their tables. `docs/performance/cassandra.md` has the method.
+//! Starts three nodes of Cassandra on loopback, with all keys in their tables. `docs/contributing/benchmarks.md` has the method.
 //!
 //! The cache holds the jars, and one SSTable for each size of data. Nodes get hard links to the files of the SSTable,
 //! which Cassandra never changes. So every run begins in the same state, and needs no load.
