@@ -1,4 +1,4 @@
-//! Counts clients and the memory that they use together. Each protocol enforces the limit on its own connections.
+//! Counts the memory that clients use together. Each protocol enforces the limit on its own connections.
 
 use crate::limits::{GATHER_FIRST, GATHER_PATIENCE_MS, SHARDS};
 use clockwise_core::limits::VALUE_BYTES;
@@ -119,32 +119,5 @@ impl SetAside {
 impl Drop for SetAside {
     fn drop(&mut self) {
         self.all.fetch_sub(self.values, Relaxed);
-    }
-}
-
-/// The number of client connections, and their ids. [`super::Shared::admit_client`] adds to it.
-#[derive(Debug, Default)]
-pub(crate) struct ClientCount {
-    open: AtomicUsize,
-    last_id: AtomicU64,
-}
-
-impl ClientCount {
-    pub(crate) fn open(&self) -> usize {
-        self.open.load(Relaxed)
-    }
-
-    pub(super) fn add(&self) {
-        self.open.fetch_add(1, Relaxed);
-    }
-
-    /// Counts that an admitted connection has closed.
-    pub(crate) fn release(&self) {
-        self.open.fetch_sub(1, Relaxed);
-    }
-
-    /// The id for a new connection, from 1 up.
-    pub(crate) fn next_id(&self) -> u64 {
-        self.last_id.fetch_add(1, Relaxed) + 1
     }
 }

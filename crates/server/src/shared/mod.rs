@@ -6,6 +6,7 @@ pub(crate) mod audit;
 pub(crate) mod blocked;
 mod book;
 mod cache_parts;
+mod client_count;
 mod client_memory;
 mod client_tls;
 pub(crate) mod clock;
@@ -46,7 +47,6 @@ pub(crate) mod scaling;
 mod scripts;
 pub(crate) mod secrets;
 mod slow_log;
-pub(crate) mod spare;
 mod topology;
 mod upgrade;
 mod weakenings;
@@ -80,7 +80,7 @@ pub(crate) use topology::{MapUpdater, Topology};
 pub(crate) use weakenings::ClientDescription;
 
 use self::{
-    addresses::OwnAddress, admin::Admin, book::PeerBook, cache_parts::CacheParts, client_memory::ClientCount,
+    addresses::OwnAddress, admin::Admin, book::PeerBook, cache_parts::CacheParts, client_count::ClientCount,
     clock::Clock, copy_limit::CopyLimit, crossing::Gate, crowding::Crowding, health::HealthBoard,
     identity::Identity, job_queue::JobQueue, joining::Joining, layouts::Layouts, lifecycle::Lifecycle,
     mailbox::Mailboxes, metrics::Metrics, scaling::Scaling, upgrade::UpgradeBoard,
@@ -144,7 +144,6 @@ pub(crate) struct Shared {
     /// `None` without a certificate.
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) clients: ClientCount,
-    spares: spare::Spares,
     pub(crate) client_memory: ClientMemory,
     pub(crate) admin: Admin,
     pub(crate) logins: logins::Logins,
@@ -229,7 +228,6 @@ impl Shared {
             copy_limit: CopyLimit::default(),
             tls: ClientTls::new(&settings, Some(secrets)),
             clients: ClientCount::default(),
-            spares: spare::Spares::default(),
             client_memory: ClientMemory::new(settings.client_memory_bytes),
             admin: Admin::default(),
             logins: logins::Logins::new(&settings),
@@ -285,9 +283,9 @@ impl Shared {
         self.follow_upgrade(&view);
     }
 
-    /// Whether connections and files suffice for one more client. `may_be_spare`: it may become a [spare] connection.
+    /// Whether connections and files suffice for one more client. `may_be_spare`: it may become a spare connection.
     pub(crate) fn has_room_for_client(&self, socket: RawFd, may_be_spare: bool) -> bool {
-        (spare::has_room(self) || may_be_spare && spare::is_free(self)) && self.files.allow_client(socket)
+        self.clients.has_room(self.run_time.client_limit(), may_be_spare) && self.files.allow_client(socket)
     }
 
     /// Admission of a Redis or HTTP connection: counts it as a client, or as refused if connections or files are short.

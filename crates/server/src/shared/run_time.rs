@@ -2,7 +2,7 @@
 //!
 //! [`refresh`] computes the values and applies those that concern the whole process. Each shard applies the rest.
 
-use super::Shared;
+use super::{Shared, client_count::ClientLimit};
 use crate::{
     logging,
     settings::{
@@ -68,7 +68,7 @@ pub(crate) struct RunTime {
     requests: AtomicU64,
     max_connections: AtomicUsize,
     /// Whether the server's own flag, variable or file sets `max-connections`.
-    pub(super) has_own_max_connections: bool,
+    has_own_max_connections: bool,
     state: Mutex<State>,
 }
 
@@ -104,6 +104,10 @@ impl RunTime {
 
     pub(crate) fn max_connections(&self) -> usize {
         self.max_connections.load(Relaxed)
+    }
+
+    pub(crate) fn client_limit(&self) -> ClientLimit {
+        ClientLimit { regular: self.max_connections(), has_spares: !self.has_own_max_connections }
     }
 }
 

@@ -5,7 +5,7 @@ use crate::{
     driver::Driver,
     limits::UNAUTHENTICATED_KEEP_MS,
     redis::connection::{Connection, TOO_MANY},
-    shared::{clock::wall_ms, spare},
+    shared::clock::wall_ms,
 };
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -48,15 +48,16 @@ impl Clients {
 
     /// Called once a second: ends the spare connections of this shard whose time is up.
     pub(super) fn expire_spares(&mut self, driver: &mut Driver) {
-        if !spare::any(&driver.shared) {
+        if !driver.shared.clients.has_spares() {
             return;
         }
-        let spares = self.iter().filter(|(_, client)| client.spare.is_some());
+        let spares = self.iter().filter(|(_, client)| client.is_spare);
         let spares: Vec<_> = spares.map(|(connection, _)| connection).collect();
         for connection in spares {
             self.with(driver, connection, |handler| {
-                if spare::has_room(&handler.driver.shared) {
-                    handler.client.spare = None;
+                let shared = &handler.driver.shared;
+                if shared.clients.promote(shared.run_time.client_limit()) {
+                    handler.client.is_spare = false;
                 } else if handler.client.connected_ms + KEEP_MS < wall_ms()
                     && handler.client.barrier.is_none()
                 {

@@ -1,6 +1,6 @@
 //! Restricts spare connections: they may log in, look at the server and change settings, for a few seconds.
 
-use crate::shared::{Shared, spare};
+use crate::shared::Shared;
 use clockwise_commands::{Call, Command, ServerCommand};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -11,9 +11,9 @@ const LOOKS: [&str; 2] = ["cw.identify", "cw.status"];
 /// Whether a command of a spare connection gets the error of a full server. The
 /// connection becomes a regular one if there is room.
 #[cold]
-pub(crate) fn refuses(place: &mut Option<spare::Spare>, shared: &Shared, call: &Call) -> bool {
-    if spare::has_room(shared) {
-        *place = None;
+pub(crate) fn refuses(is_spare: &mut bool, shared: &Shared, call: &Call) -> bool {
+    if shared.clients.promote(shared.run_time.client_limit()) {
+        *is_spare = false;
         return false;
     }
     let is_config = matches!(call.command, Command::Server(ServerCommand::Config(_)));

@@ -60,7 +60,7 @@ pub(crate) struct Connection {
     /// A command over several keys that is not finished. Until then no other command starts.
     pub(crate) barrier: Option<Seq>,
     /// Set while the connection is beyond `max-connections`.
-    pub(crate) spare: Option<crate::shared::spare::Spare>,
+    pub(crate) is_spare: bool,
     /// Wakes the connection's task while the task waits to continue.
     pub(crate) resume: Option<Waker>,
     /// A write has started since the last read from the socket.
@@ -125,7 +125,7 @@ impl Connection {
             output: Output::to_client(transport),
             replies: ReplyQueue::new(),
             barrier: None,
-            spare: None,
+            is_spare: false,
             resume: None,
             wrote: false,
             admission: Admission::None,

@@ -128,7 +128,7 @@ impl Handler<'_> {
         if self.client.is_closed() {
             return Step::Close;
         }
-        if self.client.spare.is_some() && spare::refuses(&mut self.client.spare, &self.driver.shared, &call) {
+        if self.client.is_spare && spare::refuses(&mut self.client.is_spare, &self.driver.shared, &call) {
             self.reply(|writer| writer.error(TOO_MANY));
             return Step::Close;
         }

@@ -51,7 +51,7 @@ impl Handler<'_> {
         require(session.silence == Silence::Nothing && client.subscriber.is_none(), SlowReason::ReplyMode)?;
         require(!session.read.need.is_by_dc() && !session.write.need.is_by_dc(), SlowReason::DcLevel)?;
         require(
-            !client.broken && !client.ended && !client.has_hung_up && client.spare.is_none(),
+            !client.broken && !client.ended && !client.has_hung_up && !client.is_spare,
             SlowReason::Closing,
         )?;
         require(client.barrier.is_none() && !client.held.is_paused, SlowReason::Ordering)?;

@@ -51,7 +51,7 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
         return;
     };
 
-    let Ok(spare) = crate::shared::spare::take(shared) else {
+    let Ok(is_spare) = shared.clients.demote(shared.run_time.client_limit()) else {
         transport.write_and_finish(format!("-{}\r\n", TOO_MANY).as_bytes());
         shared.metrics.refused_clients.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         shared.clients.release();
@@ -63,7 +63,7 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
     let mut session = Session::new(shared, remote);
     session.login.log_in_by_certificate(shared, &transport);
     let mut client = Connection::new(shared.clients.next_id(), port, remote, transport, session, shared);
-    client.spare = spare;
+    client.is_spare = is_spare;
     let connection = clients.connections.insert(client);
     driver.metrics.clients.set(clients.connections.len() as u64);
     spawn_local(ConnectionTask { shard: shard.clone(), connection }.serve(input, plain_client));
@@ -113,7 +113,11 @@ impl ConnectionTask {
         client.output.shut_down();
         client.audited.abandon(&driver.shared.audit);
         client.release(&driver.shared.client_memory);
-        driver.shared.clients.release();
+        if client.is_spare {
+            driver.shared.clients.release_spare();
+        } else {
+            driver.shared.clients.release();
+        }
         driver.metrics.clients.set(clients.connections.len() as u64);
     }
 
