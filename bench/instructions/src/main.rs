@@ -21,10 +21,6 @@ use figures::{Figures, Verdict};
 use harness::{machine::find_program, output::exit_code};
 use std::{path::PathBuf, process::ExitCode};
 
-/// As in the product: freed memory is overwritten.
-#[global_allocator]
-static HEAP: clockwise_heap::Wiping = clockwise_heap::Wiping;
-
 /// Counts the instructions of requests with callgrind, and compares them with the last figures.
 #[derive(Parser)]
 #[command(name = "instructions", version)]

@@ -11,7 +11,11 @@ mod thread_cache;
 mod wiping;
 
 pub use thread_cache::ThreadCache;
-pub use wiping::Wiping;
+
+/// Every program that uses this crate gets the allocator. Its entry points are compiled where it is declared, and the crate of the
+/// command line is not optimised.
+#[global_allocator]
+static HEAP: wiping::Wiping = wiping::Wiping;
 
 /// Returns all unused pages to the system. Threads that allocate meanwhile wait, for some milliseconds with a few
 /// hundred megabytes. True if there was something to return.

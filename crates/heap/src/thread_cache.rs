@@ -100,7 +100,7 @@ pub(crate) unsafe fn keep(class: SizeClass, block: *mut u8) {
     });
 }
 
-/// While this exists, [`Wiping`](crate::Wiping) keeps up to 1 MiB of the small blocks that this thread frees for its next allocations.
+/// While this exists, the allocator keeps up to 1 MiB of the small blocks that this thread frees for its next allocations.
 #[derive(Debug)]
 pub struct ThreadCache(PhantomData<*mut u8>);
 

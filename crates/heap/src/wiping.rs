@@ -12,7 +12,7 @@ const PAGE: usize = 4 << 10;
 
 /// The system's allocator, which also overwrites freed blocks. A [`ThreadCache`](crate::ThreadCache) makes small blocks cheaper.
 #[derive(Clone, Copy, Debug)]
-pub struct Wiping;
+pub(crate) struct Wiping;
 
 #[expect(unsafe_code, reason = "an allocator can only be declared so")]
 // SAFETY: the system's allocator keeps the contract of `GlobalAlloc`. A small block is allocated and freed with the layout of its class,
@@ -52,11 +52,8 @@ unsafe impl GlobalAlloc for Wiping {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
-    use super::Wiping;
-    use std::{fs::File, os::unix::fs::FileExt};
 
-    #[global_allocator]
-    static HEAP: Wiping = Wiping;
+    use std::{fs::File, os::unix::fs::FileExt};
 
     /// Reads this process's memory, freed blocks too.
     fn look(from: u64, bytes: &mut [u8]) {

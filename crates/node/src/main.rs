@@ -9,9 +9,6 @@ mod rejoining;
 
 use std::process::ExitCode;
 
-#[global_allocator]
-static HEAP: clockwise_heap::Wiping = clockwise_heap::Wiping;
-
 fn main() -> ExitCode {
     if cfg!(target_feature = "crt-static") {
         clockwise::use_built_in_resolvers();
