@@ -1,4 +1,4 @@
-//! The seeds that every change must pass. They are split by profile, so that several cores share them. The quick tier
+//! The fixed seeds. They are split by profile, so that several cores share them. The quick tier
 //! runs only the first ones.
 
 use clockwise_core::bug::Bug;
@@ -44,8 +44,20 @@ fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<RunReport> {
     reports
 }
 
+/// `CLOCKWISE_SEEDS_PERCENT` limits each profile to the first part of its seeds.
+fn percent() -> u64 {
+    let percent = std::env::var("CLOCKWISE_SEEDS_PERCENT").map_or(Ok(100), |text| text.parse());
+    percent.ok().filter(|percent| (1..=100).contains(percent)).expect("CLOCKWISE_SEEDS_PERCENT is 1 to 100")
+}
+
 /// Runs so many seeds that everything which the profile is about must happen in some of them.
 fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
+    if let percent @ ..100 = percent() {
+        let (first, last) = seeds.into_inner();
+        // Rare events need all seeds.
+        run_seeds(profile, first..=first + (last - first) * percent / 100);
+        return;
+    }
     let reports = run_seeds(profile, seeds);
     let sum = |count: fn(&RunReport) -> u64| reports.iter().map(count).sum::<u64>();
     let (operations, faults) = (sum(|it| it.operations), sum(|it| it.faults));
