@@ -27,7 +27,8 @@ fn server(answers: &'static [&'static str]) -> String {
     address
 }
 
-const SECOND: Duration = Duration::from_secs(1);
+/// Only a test that hangs waits so long.
+const HANG: Duration = Duration::from_secs(60);
 
 #[test]
 fn answers_errors_and_json_are_told_apart() {
@@ -37,7 +38,7 @@ fn answers_errors_and_json_are_told_apart() {
         "$8\r\n{\"a\": 7}\r\n",
         "*2\r\n:1\r\n$1\r\n\u{7f}\r\n",
     ]);
-    let mut client = Client::connect(&address, Some("secret"), SECOND).unwrap();
+    let mut client = Client::connect(&address, Some("secret"), HANG).unwrap();
     assert_eq!(client.call(&[b"X"]).unwrap_err().reply(), Some("ERR no"));
     assert_eq!(client.json::<serde_json::Value>(&[b"Y"]).unwrap(), json!({ "a": 7 }));
     assert_eq!(to_json(&client.call(&[b"Z"]).unwrap()), json!([1, "\u{7f}"]));
@@ -49,9 +50,9 @@ fn answers_errors_and_json_are_told_apart() {
 fn only_a_member_falls_back_from_the_secret_to_the_password() {
     const OLDER: &[&str] = &["-ERR unknown command 'CW.PROVE'\r\n", "%1\r\n+proto\r\n:3\r\n"];
     let strict = Credentials { secrets: vec![b"secret".to_vec()], ..Credentials::with_password(Some("pw")) };
-    assert!(Client::open(&server(OLDER), &strict, SECOND).unwrap_err().message.contains("older"));
+    assert!(Client::open(&server(OLDER), &strict, HANG).unwrap_err().message.contains("older"));
     let member = Credentials { fallbacks: Fallbacks { plain_text: false, password: true }, ..strict };
-    Client::open(&server(OLDER), &member, SECOND).unwrap();
+    Client::open(&server(OLDER), &member, HANG).unwrap();
 }
 
 #[test]
@@ -59,14 +60,15 @@ fn a_server_that_cannot_prove_the_secret_is_not_used() {
     const BLOCK: &str = "+0101010101010101010101010101010101010101010101010101010101010101\r\n";
     let fallbacks = Fallbacks { plain_text: true, password: true };
     let member = Credentials { secrets: vec![b"secret".to_vec()], fallbacks, ..Credentials::default() };
-    let refusal = Client::open(&server(&[BLOCK, BLOCK, "+OK\r\n"]), &member, SECOND).unwrap_err();
+    let refusal = Client::open(&server(&[BLOCK, BLOCK, "+OK\r\n"]), &member, HANG).unwrap_err();
     assert_eq!(refusal.kind, ErrorKind::WrongServer, "{refusal}");
 }
 
 #[test]
 fn silence_ends_in_time() {
     let address = server(&["+OK\r\n", ""]);
-    let mut client = Client::connect(&address, None, Duration::from_millis(100)).unwrap();
+    let mut client = Client::connect(&address, None, HANG).unwrap();
+    client.set_patience(Duration::from_millis(100)).unwrap();
     assert!(client.call(&[b"X"]).is_err());
 }
 
@@ -81,7 +83,7 @@ fn errors_say_what_helps() {
         (&server(&["HTTP/1.1 400 Bad Request\r\n"]), "HTTP port"),
         (&server(&[]), "port for other servers"),
     ] {
-        let error = Client::connect(address, None, SECOND).unwrap_err().to_string();
+        let error = Client::connect(address, None, HANG).unwrap_err().to_string();
         assert!(error.contains(word), "{address}: {error}");
     }
 }

@@ -158,6 +158,8 @@ mod tests {
         time::{Duration, Instant},
     };
 
+    const HANG: Duration = Duration::from_secs(20);
+
     /// Runs a script as the provider.
     fn call(script: &str) -> (tempfile::TempDir, Call) {
         let folder = tempfile::tempdir().unwrap();
@@ -175,7 +177,7 @@ mod tests {
             if let Some(result) = call.result() {
                 return result;
             }
-            assert!(began.elapsed() < Duration::from_secs(20), "no answer");
+            assert!(began.elapsed() < HANG, "no answer");
             sleep(Duration::from_millis(10));
         }
     }
@@ -193,9 +195,12 @@ mod tests {
     fn a_hanging_program_is_ended() {
         let (_folder, mut call) = call("sleep 600");
         assert_eq!(call.result(), None);
-        let began = Instant::now();
-        call.end();
-        assert!(began.elapsed() < Duration::from_secs(20));
+        let (ended, has_ended) = std::sync::mpsc::channel();
+        std::thread::spawn(move || {
+            call.end();
+            ended.send(())
+        });
+        has_ended.recv_timeout(HANG).expect("the program is killed");
     }
 
     #[test]

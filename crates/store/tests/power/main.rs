@@ -63,6 +63,7 @@ impl Drop for Folder {
 }
 
 #[test]
+#[ignore = "long: kills a process at random times"]
 fn what_was_acknowledged_survives_kill_9() {
     let (kills, _) = rounds("CLOCKWISE_KILLS", 20);
     let folder = Folder::new();

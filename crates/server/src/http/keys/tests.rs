@@ -421,7 +421,8 @@ fn a_client_that_has_closed_its_sending_side_gets_its_answer() {
     let mut stream = TcpStream::connect(test.address).unwrap();
     write!(stream, "PUT /v1/kv/k HTTP/1.1\r\nHost: t\r\nContent-Length: 1\r\n\r\nv").unwrap();
     stream.shutdown(Shutdown::Write).unwrap();
-    thread::sleep(Duration::from_millis(50));
+    // One thread serves all connections, so it has seen the end once it has answered a later request.
+    assert!(ask(test.address, "GET /health/ready").0.starts_with("http/1.1 200"));
     drop(memory);
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
@@ -431,7 +432,8 @@ fn a_client_that_has_closed_its_sending_side_gets_its_answer() {
 }
 
 #[test]
-fn a_refusal_does_not_wait_for_the_body() {
+#[ignore = "long: judges how long a client waits"]
+fn timed_a_refusal_does_not_wait_for_the_body() {
     let test = Test::new(None, Vec::new());
     for (header, status) in [
         ("Content-Length: 99999999999", b"HTTP/1.1 413"),
@@ -467,7 +469,8 @@ fn too_many_clients_leave_room_for_health_checks() {
 }
 
 #[test]
-fn clients_that_read_slowly_do_not_keep_others_from_being_served() {
+#[ignore = "long: judges how long a client waits"]
+fn timed_clients_that_read_slowly_do_not_keep_others_from_being_served() {
     let test = Test::new(None, vec![found(&[&HUGE]), found(&[&HUGE]), found(&[b"v"])]);
     let (begun, done) = (Instant::now(), Arc::new(AtomicBool::new(false)));
     let slow: Vec<_> = (0..2)

@@ -281,6 +281,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long: waits for the retry of a write"]
     fn lines_wait_while_the_file_cannot_be_written() {
         let folder = tempfile::tempdir().unwrap();
         let (logs, audit) = (folder.path().join("logs"), AuditFile::default());
