@@ -1,4 +1,4 @@
-//! The server: sockets, clocks, threads, and settings.
+//! The server: sockets, clocks and threads.
 //!
 //! This is the only crate that serves connections. It makes no decision that belongs to `core`.
 //!
@@ -9,7 +9,6 @@
 //! | `limits`, `sync` | the limits of the data path; locks |
 //! | [`stderr`], [`signals`], [`arenas`], `process`, `sched_policy`, `sockets` | the process and its threads, as the system sees them |
 //! | `version_view`, `collection_view` | what clients see of a version and of a collection, in both protocols |
-//! | [`settings`] | flags, environment, file and defaults, made into one checked value |
 //! | [`logging`] | structured logs |
 //! | [`folder`] | the data folder: its lock, the identity and the layout, durable before they are used |
 //! | `transport` | buffers and sockets |
@@ -49,7 +48,6 @@ mod report;
 mod sched_policy;
 pub mod server;
 pub mod service_manager;
-pub mod settings;
 mod shard;
 mod shared;
 pub mod signals;
@@ -61,4 +59,5 @@ mod transport;
 mod version_view;
 
 pub use clockwise_kernel::use_built_in_resolvers;
+pub use clockwise_settings as settings;
 pub use limits::{BACKUP_MS, DELAY_MS};

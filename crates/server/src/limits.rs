@@ -5,10 +5,11 @@ use clockwise_core::limits::{
     CLOCK_SETTLE_MS, CLOCK_SKEW_MS, DEFAULT_TIMEOUT_MS, GOSSIP_INTERVAL_MS, KEY_BYTES, OPERATIONS, PING_MS,
     RECORD_BYTES, ROUND_MARGIN_MS, SILENT_MS, VALUE_BYTES,
 };
+pub use clockwise_settings::limits::{
+    CLIENT_MEMORY_BYTES, CLIENT_MEMORY_LEAST_BYTES, DELAY_MS, SEEDS, SHARDS, SLOW_COMMANDS,
+};
 use clockwise_wire::limits::{CONTEXT_TEXT_BYTES, CREDENTIAL_BYTES};
 
-/// Most shards of a server: a shard owns at least one cell.
-pub const SHARDS: usize = clockwise_core::limits::CELLS as usize;
 /// Commands in flight per client connection. Further ones wait in the socket.
 pub const CONNECTION_OPERATIONS: usize = 1_024;
 /// Commands in flight per client connection at which no further read starts.
@@ -40,10 +41,6 @@ pub const UNAUTHENTICATED_KEEP_MS: u64 = 3_000;
 pub const UNAUTHENTICATED_RATE: u64 = 10_000;
 /// Longest pause of a client that is slowed down, in milliseconds.
 pub const UNAUTHENTICATED_PAUSE_MS: u64 = 1_000;
-/// Default limit on the memory of all clients together: replies that wait, and commands that were read ahead.
-pub const CLIENT_MEMORY_BYTES: usize = 256 * 1024 * 1024;
-/// The lowest value of `--client-memory`.
-pub const CLIENT_MEMORY_LEAST_BYTES: usize = 96 * 1024 * 1024;
 /// Most memory that the queued commands of one transaction may hold.
 pub const TRANSACTION_BYTES: usize = 32 * 1024 * 1024;
 /// Most keys that a connection can watch.
@@ -104,10 +101,6 @@ pub const PREFETCH_INPUT_BYTES: usize = 256;
 /// Read buffers of all connections of a shard together, in bytes. Each connection gets an equal share, between
 /// `CLIENT_READ_BYTES` and `CLIENT_READ_MOST_BYTES`.
 pub const READS_BYTES: usize = 16 * 1024 * 1024;
-/// Most commands in the slow log.
-pub const SLOW_COMMANDS: usize = 1_024;
-/// The most entries of `ACL LOG`. Each may hold a key.
-pub(crate) const ACL_LOG_ENTRIES: usize = 4_096;
 /// Longest part of a key that the slow log keeps, in bytes, as in Redis.
 pub const SLOW_ARGUMENT_BYTES: usize = 128;
 /// Reply bytes of one command on a whole collection. The output of its connection may exceed `OUTPUT_HARD_BYTES` by that reply.
@@ -205,9 +198,6 @@ pub const BATCHES_AFTER_CHECKS: u8 = 3;
 pub const PEER_READ_BYTES: usize = 64 * 1024;
 /// Least free space in a peer's read buffer.
 pub const PEER_SPARE_BYTES: usize = 16 * 1024;
-/// Longest delay of messages between data centres that `--delay-ms` may set, in milliseconds. That is more than the
-/// one-way latency to the other side of the world.
-pub const DELAY_MS: u64 = 250;
 /// Bytes of one connection that may wait because of that delay.
 pub const DELAYED_BYTES: usize = 4 * 1024 * 1024;
 /// Requests that wait in a shard's mailbox; more are refused as overload.
@@ -248,8 +238,6 @@ pub const SHARD_HUNG_MS: u64 = 5_000;
 pub const LAYOUT_LAG_MS: u64 = 3_000;
 /// Shards publish their gauges this often, in milliseconds.
 pub const PUBLISH_MS: u64 = 1_000;
-/// Addresses of peers that operators may name.
-pub const SEEDS: usize = 256;
 /// Longest stored text of the reason why a peer cannot be reached, in characters.
 pub const TROUBLE_BYTES: usize = 512;
 /// Most bytes that are kept of the output of the provider, the program that starts servers.

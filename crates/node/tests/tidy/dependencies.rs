@@ -9,7 +9,7 @@ use crate::{
 const NETWORK: &[&str] = &["tokio", "mio", "socket2", "hyper", "axum"];
 
 /// Each crate, the crates of the workspace that it may use, and the outside ones. Dev-dependencies do not count.
-const ALLOWED: [(&str, &[&str], Outside); 14] = [
+const ALLOWED: [(&str, &[&str], Outside); 15] = [
     ("kernel", &[], Outside::Only(&["bytes", "io-uring", "libc"])),
     ("heap", &[], Outside::Only(&[])),
     ("tls", &[], Outside::Except(NETWORK)),
@@ -24,6 +24,7 @@ const ALLOWED: [(&str, &[&str], Outside); 14] = [
     ("script", &["core", "wire", "commands", "policy"], Outside::Except(NETWORK)),
     ("policy", &["core", "wire", "commands"], Outside::Except(NETWORK)),
     ("sim", &["core", "wire", "commands", "script", "store"], Outside::Except(NETWORK)),
+    ("settings", &["core", "wire", "store", "tls", "admin"], Outside::Except(NETWORK)),
     ("admin", &["core", "wire", "tls"], Outside::Except(&["tokio", "clap"])),
     (
         "transfer",
@@ -32,12 +33,15 @@ const ALLOWED: [(&str, &[&str], Outside); 14] = [
     ),
     (
         "server",
-        &["core", "wire", "commands", "store", "script", "policy", "tls", "admin", "heap", "kernel"],
+        &[
+            "core", "wire", "commands", "store", "script", "policy", "tls", "admin", "settings", "heap",
+            "kernel",
+        ],
         Outside::Except(&[]),
     ),
     (
         "node",
-        &["core", "wire", "store", "policy", "tls", "admin", "transfer", "server", "heap"],
+        &["core", "wire", "store", "policy", "tls", "admin", "transfer", "server"],
         Outside::Except(&[]),
     ),
 ];

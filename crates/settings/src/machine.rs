@@ -12,12 +12,12 @@ use std::{
 const GROUPS: &str = "sys/fs/cgroup";
 
 /// Memory of the machine, or the limit of a control group if that is lower, in bytes; `None` if neither is known.
-pub(crate) fn memory_bytes() -> Option<u64> {
+pub fn memory_bytes() -> Option<u64> {
     System(Path::new("/")).memory_bytes()
 }
 
 /// The CPU time that this process may use, in thousandths of a core; `None` if it is not known.
-pub(crate) fn millicores() -> Option<u64> {
+pub fn millicores() -> Option<u64> {
     // The standard library rounds a quota down to whole cores, and up to one.
     let whole = || available_parallelism().ok().map(|cores| cores.get() as u64 * 1_000);
     System(Path::new("/")).limited_millicores().or_else(whole)

@@ -11,9 +11,9 @@ mod value;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use edit::{Edit, SettingRefusal};
-pub(crate) use names::{START_ONLY, find_row, is_start_only, redis_name, suggestion, unknown_name};
-pub(crate) use resolve::{Effective, Texts};
+pub use edit::{Edit, SettingRefusal};
+pub use names::{START_ONLY, find_row, is_start_only, redis_name, suggestion, unknown_name};
+pub use resolve::{Effective, Texts};
 pub(super) use value::Value;
 
 use super::{OwnValues, RUN_TIME_ROWS, RunTimeValues};
@@ -21,15 +21,15 @@ use clockwise_core::scale::Policy;
 
 /// One run-time setting.
 #[derive(Debug)]
-pub(crate) struct Row {
+pub struct Row {
     /// The name of the flag, under which the policy stores the value.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// Sets the value from its text. It does not check the range.
     pub(super) parse: fn(&mut RunTimeValues, &str) -> Result<(), String>,
     /// The value as a flag takes it.
-    pub(crate) text: fn(&RunTimeValues) -> String,
+    pub text: fn(&RunTimeValues) -> String,
     /// The value as `CONFIG GET` shows it.
-    pub(crate) redis_text: fn(&RunTimeValues) -> String,
+    pub redis_text: fn(&RunTimeValues) -> String,
     pub(super) parse_own: fn(&mut OwnValues, &str) -> Result<(), String>,
     /// Copies the server's own value. Returns whether there is one.
     pub(super) take_own: fn(&mut RunTimeValues, &OwnValues) -> bool,
@@ -42,7 +42,7 @@ pub fn standard_name(name: &str) -> &str {
 
 impl Row {
     /// Whether `text` is a spelling of the setting's value in `values`.
-    pub(crate) fn has_value(&self, values: &RunTimeValues, text: &str) -> bool {
+    pub fn has_value(&self, values: &RunTimeValues, text: &str) -> bool {
         let mut changed = values.clone();
         (self.parse)(&mut changed, text).is_ok() && changed == *values
     }
@@ -54,7 +54,8 @@ impl OwnValues {
         (find_row(name).ok_or_else(|| unknown_name(name))?.parse_own)(self, text)
     }
 
-    pub(crate) fn has_max_connections(&self) -> bool {
+    /// Whether the server has its own value of `max-connections`.
+    pub fn has_max_connections(&self) -> bool {
         self.max_connections.is_some()
     }
 
@@ -70,7 +71,7 @@ impl OwnValues {
 
 impl RunTimeValues {
     /// The policy of automatic scaling. `None`: scaling is off.
-    pub(crate) fn autoscale(&self) -> Option<Policy> {
+    pub fn autoscale(&self) -> Option<Policy> {
         // Values that fail this check never take effect.
         super::autoscale::policy(self).ok().flatten()
     }

@@ -131,7 +131,7 @@ fn seed_address(seed: &str, own_port: u16) -> Result<String, SettingsError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::Settings;
+    use crate::Settings;
 
     fn told(host: &str) -> Result<String, String> {
         let addresses =

@@ -1,7 +1,7 @@
 //! Which value holds, and which changes are refused.
 
 use super::{Edit, Effective, Texts, find_row, redis_name, unknown_name};
-use crate::settings::{OwnValues, RUN_TIME_ROWS, RunTimeValues};
+use crate::{OwnValues, RUN_TIME_ROWS, RunTimeValues};
 use clockwise_admin::view::SettingSource;
 
 fn texts(pairs: &[(&str, &str)]) -> Texts {

@@ -6,7 +6,7 @@
 use tracing_subscriber::filter::Targets;
 
 /// The filter for `tracing-subscriber`.
-pub(crate) fn parse_filter(text: &str) -> Result<String, String> {
+pub fn parse_filter(text: &str) -> Result<String, String> {
     if text.trim().is_empty() {
         return Ok("info".to_owned());
     }

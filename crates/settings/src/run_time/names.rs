@@ -1,11 +1,11 @@
 //! Finds a run-time setting by any of its names, and explains names that are none.
 
 use super::Row;
-use crate::settings::{RUN_TIME_ROWS, Settings};
+use crate::{RUN_TIME_ROWS, Settings};
 use clap::{Arg, Args, Command};
 
 /// Why a setting that is no run-time setting cannot be changed.
-pub(crate) const START_ONLY: &str = "it is only read when the server starts: change the flag, the variable or the \
+pub const START_ONLY: &str = "it is only read when the server starts: change the flag, the variable or the \
                                      configuration file, and restart the server";
 
 /// The settings that Redis has too: the name here, and the name in Redis.
@@ -24,7 +24,7 @@ const NAME_CHARS: usize = 64;
 const TYPOS: usize = 2;
 
 /// The name in `CONFIG GET`.
-pub(crate) fn redis_name(row: &Row) -> String {
+pub fn redis_name(row: &Row) -> String {
     let known = REDIS_NAMES.iter().find(|(name, _)| *name == row.name);
     known.map_or_else(|| format!("cw-{}", row.name), |(_, redis)| (*redis).to_owned())
 }
@@ -39,13 +39,13 @@ fn normalised(name: &str) -> String {
 }
 
 /// The run-time setting with this name.
-pub(crate) fn find_row(name: &str) -> Option<&'static Row> {
+pub fn find_row(name: &str) -> Option<&'static Row> {
     let name = normalised(name);
     RUN_TIME_ROWS.iter().find(|row| row.name == name)
 }
 
 /// The run-time setting that a name resembles most, if any does.
-pub(crate) fn suggestion(name: &str) -> Option<&'static Row> {
+pub fn suggestion(name: &str) -> Option<&'static Row> {
     let name = normalised(name);
     let typos = |row: &Row| match row.name.strip_suffix("-ms") == Some(&name) {
         true => 0,
@@ -55,13 +55,13 @@ pub(crate) fn suggestion(name: &str) -> Option<&'static Row> {
 }
 
 /// Whether a name that [`find_row`] does not find is that of another setting.
-pub(crate) fn is_start_only(name: &str) -> bool {
+pub fn is_start_only(name: &str) -> bool {
     let (flag, start) = (normalised(name), Settings::augment_args(Command::new("start")));
     flag == "config" || start.get_arguments().filter_map(Arg::get_long).any(|long| long == flag)
 }
 
 /// The error for a name that [`find_row`] does not find.
-pub(crate) fn unknown_name(name: &str) -> String {
+pub fn unknown_name(name: &str) -> String {
     if is_start_only(name) {
         return format!("{}: {START_ONLY}", normalised(name));
     }

@@ -134,7 +134,7 @@ pub fn parse_level(text: &str) -> Result<Level, String> {
 }
 
 /// R or W as text.
-pub(crate) fn need_text(need: Need) -> String {
+pub fn need_text(need: Need) -> String {
     match need {
         Need::Count(count) => count.to_string(),
         Need::One => "one".to_owned(),

@@ -1,6 +1,6 @@
 //! The values of run-time settings as text, read with the parsers of the flags.
 
-use crate::settings::{
+use crate::{
     ByteSize, Eviction, compression_text, need_text, parse_compression, parse_level, parse_ms,
     syntax::{Millis, Name, OrAuto, OrNone, Percent, Size, parse_number, parse_percent, parse_size},
 };
@@ -8,7 +8,7 @@ use clockwise_core::request::Level;
 use clockwise_store::Compression;
 
 /// A syntax that a run-time setting can have. `parse` reads both kinds of text.
-pub(in crate::settings) trait Value {
+pub(crate) trait Value {
     type Parsed;
 
     fn parse(text: &str) -> Result<Self::Parsed, String>;

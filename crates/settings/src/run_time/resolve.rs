@@ -1,33 +1,29 @@
 //! Combines a server's own values, the cluster's values and the defaults.
 
 use super::Row;
-use crate::settings::{OwnValues, RUN_TIME_ROWS, RunTimeValues, check::run_time_bounds, need_text};
+use crate::{OwnValues, RUN_TIME_ROWS, RunTimeValues, check::run_time_bounds, need_text};
 use clockwise_admin::view::{SettingSource, SettingView};
 use std::collections::BTreeMap;
 
 /// Texts by the names of settings.
-pub(crate) type Texts = BTreeMap<String, String>;
+pub type Texts = BTreeMap<String, String>;
 
 /// The run-time settings of one server: the values that hold, and where they come from.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Effective {
-    pub(crate) values: RunTimeValues,
+pub struct Effective {
+    /// The values that hold.
+    pub values: RunTimeValues,
     /// The cluster's values, also those that do not hold here.
-    pub(crate) stored: Texts,
+    pub stored: Texts,
     /// For each stored value that this server cannot use, the reason.
-    pub(crate) skipped: Texts,
+    pub skipped: Texts,
     sources: BTreeMap<&'static str, SettingSource>,
 }
 
 impl Effective {
     /// `temporary` has values that were set for this server only, which win over `stored`. `replicas` is `None` without a
     /// layout.
-    pub(crate) fn new(
-        own: &OwnValues,
-        temporary: &Texts,
-        stored: &Texts,
-        replicas: Option<usize>,
-    ) -> Effective {
+    pub fn new(own: &OwnValues, temporary: &Texts, stored: &Texts, replicas: Option<usize>) -> Effective {
         let mut values = own.over_defaults();
         let is_unknown = |name: &&String| RUN_TIME_ROWS.iter().all(|row| row.name != *name);
         let unknown = stored.keys().filter(is_unknown);
@@ -56,12 +52,12 @@ impl Effective {
     }
 
     /// Where the value of a setting comes from.
-    pub(crate) fn source(&self, row: &Row) -> SettingSource {
+    pub fn source(&self, row: &Row) -> SettingSource {
         self.sources.get(row.name).copied().unwrap_or_default()
     }
 
     /// All settings, and then the stored values that this version does not know.
-    pub(crate) fn view(&self) -> Vec<SettingView> {
+    pub fn view(&self) -> Vec<SettingView> {
         let defaults = RunTimeValues::default();
         let stored = |name: &str| SettingView {
             name: name.to_owned(),

@@ -1,11 +1,14 @@
 //! The settings of one server: declared, read and checked.
 //!
 //! Flags win over `CLOCKWISE_*` environment variables, these over the TOML file, and the file over the defaults.
-//! [`load()`] puts them together and returns only settings that pass every check. This module starts nothing and opens
+//! [`load()`] puts them together and returns only settings that pass every check. This crate starts nothing and opens
 //! no files except the configuration and the secrets that it names.
 //!
 //! The *run-time settings* can also be set for the whole cluster while it runs. They are no fields of [`Settings`], so
 //! that nobody reads an outdated value. [`run_time`] says which value holds.
+//!
+//! The generated parsers are large and run rarely. In a crate of their own they are compiled without optimisation.
+#![forbid(unsafe_code)]
 
 mod advertise;
 mod autoscale;
@@ -13,10 +16,11 @@ mod check;
 mod duration;
 mod error;
 mod filter;
+pub mod limits;
 mod load;
 mod login;
 mod machine;
-pub(crate) mod run_time;
+pub mod run_time;
 mod size;
 mod syntax;
 mod text;
@@ -31,14 +35,14 @@ pub use check::{Checked, LogSettings};
 pub use clockwise_core::eviction::Eviction;
 pub use duration::parse_ms;
 pub use error::SettingsError;
-pub(crate) use filter::parse_filter;
+pub use filter::parse_filter;
 pub use load::{Flags, load};
-pub(crate) use machine::{memory_bytes as machine_memory_bytes, millicores as machine_millicores};
+pub use machine::{memory_bytes as machine_memory_bytes, millicores as machine_millicores};
 pub use run_time::standard_name;
 pub use size::ByteSize;
 pub use text::read_text;
 pub use tls::{AuthClients, CertificateField, TlsMode, TlsSettings};
-pub(crate) use words::need_text;
+pub use words::need_text;
 pub use words::{
     DurabilityName, LogFormat, NonAtomicTransactions, PeerEncryption, WritesInPieces, compression_text,
     durability_text, parse_compression, parse_level, rmw_text,
@@ -121,8 +125,8 @@ macro_rules! settings {
 
         /// A value for each run-time setting.
         #[derive(Clone, PartialEq, Eq, Debug)]
-        pub(crate) struct RunTimeValues {
-            $($(pub(crate) $run_field: $run_type,)+)+
+        pub struct RunTimeValues {
+            $($(#[doc = concat!("The value of `", stringify!($run_field), "`.")] pub $run_field: $run_type,)+)+
         }
 
         impl Default for RunTimeValues {
@@ -132,7 +136,7 @@ macro_rules! settings {
         }
 
         /// All run-time settings.
-        pub(crate) static RUN_TIME_ROWS: &[Row] = &[$($(Row {
+        pub static RUN_TIME_ROWS: &[Row] = &[$($(Row {
             name: $name,
             parse: |values, text| <$run_syntax as Value>::parse(text).map(|value| values.$run_field = value),
             text: |values| <$run_syntax as Value>::text(&values.$run_field),
@@ -411,12 +415,12 @@ settings! {
 
 impl Settings {
     /// How many shards the server runs.
-    pub(crate) fn shard_count(&self) -> usize {
+    pub fn shard_count(&self) -> usize {
         self.shards.clamp(1, crate::limits::SHARDS)
     }
 
     /// The options of the storage engine that follow from the settings.
-    pub(crate) fn store_options(&self, values: &RunTimeValues) -> Options {
+    pub fn store_options(&self, values: &RunTimeValues) -> Options {
         let shards = self.shard_count();
         let part_bytes = match self.durability {
             Durability::Sync => clockwise_store::limits::PART_BYTES,

@@ -1,7 +1,7 @@
 //! Checks a change of the cluster's values before it is written.
 
 use super::{Effective, Row, Texts};
-use crate::settings::{OwnValues, RunTimeValues};
+use crate::{OwnValues, RunTimeValues};
 use clockwise_core::limits::MEMBERS;
 use std::collections::BTreeMap;
 
@@ -10,22 +10,23 @@ const VALUE_BYTES: usize = 1_024;
 
 /// Why a change is refused.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct SettingRefusal {
+pub struct SettingRefusal {
     /// The setting whose value would not be usable.
-    pub(crate) name: String,
-    pub(crate) why: String,
+    pub name: String,
+    /// The reason, for the user.
+    pub why: String,
 }
 
 /// A change of several settings, which takes effect as a whole or not at all.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Edit {
+pub struct Edit {
     /// The new texts by name. `None` removes the cluster's value.
-    pub(crate) texts: BTreeMap<String, Option<String>>,
+    pub texts: BTreeMap<String, Option<String>>,
 }
 
 impl Edit {
     /// Adds a new value, in its standard spelling.
-    pub(crate) fn set(&mut self, row: &Row, text: &str) -> Result<(), SettingRefusal> {
+    pub fn set(&mut self, row: &Row, text: &str) -> Result<(), SettingRefusal> {
         let refusal = |why: String| SettingRefusal { name: row.name.to_owned(), why };
         if text.len() > VALUE_BYTES || text.trim().contains(char::is_control) {
             return Err(refusal(format!("a value is one line of at most {VALUE_BYTES} bytes")));
@@ -39,12 +40,12 @@ impl Edit {
     }
 
     /// Adds the removal of a value.
-    pub(crate) fn unset(&mut self, name: &str) {
+    pub fn unset(&mut self, name: &str) {
         self.texts.insert(name.to_owned(), None);
     }
 
     /// Refuses the change if a server without own values would skip a new value, or another value because of the change.
-    pub(crate) fn check(&self, stored: &Texts, replicas: Option<usize>) -> Result<(), SettingRefusal> {
+    pub fn check(&self, stored: &Texts, replicas: Option<usize>) -> Result<(), SettingRefusal> {
         let mut after = stored.clone();
         for (name, text) in &self.texts {
             match text {

@@ -46,15 +46,20 @@ pub enum CertificateField {
 /// The settings of TLS with their defaults, and the contents of the files at the start. The contents have passed the checks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TlsSettings {
-    pub(crate) mode: TlsMode,
-    pub(crate) auth_clients: AuthClients,
-    pub(crate) user_field: CertificateField,
-    pub(crate) certificate: PemFile,
-    pub(crate) key: PemFile,
+    /// Whether clients must use TLS.
+    pub mode: TlsMode,
+    /// Whether clients must show a certificate.
+    pub auth_clients: AuthClients,
+    /// The field of a client's certificate that names its user.
+    pub user_field: CertificateField,
+    /// The server's certificate chain.
+    pub certificate: PemFile,
+    /// The private key of the certificate.
+    pub key: PemFile,
     /// `None` if the server asks clients for no certificate.
-    pub(crate) authorities: Option<PemFile>,
+    pub authorities: Option<PemFile>,
     /// When the certificate was found valid, in seconds since 1970.
-    pub(crate) checked_s: i64,
+    pub checked_s: i64,
 }
 
 /// Reads and checks the files. `None` without a certificate.

@@ -289,7 +289,7 @@ fn levels_are_read() {
 
 #[test]
 fn every_setting_is_documented() {
-    let page = include_str!("../../../../docs/reference/settings.md");
+    let page = include_str!("../../../docs/reference/settings.md");
     let command = CommandLine::command();
     // Hidden flags are for tests and for `dev`.
     let shown = command.get_arguments().filter(|flag| !flag.is_hide_set());
