@@ -1,8 +1,9 @@
 //! Commands with which tools look after a server and its connections.
 
+use super::fast_path::slow;
 use crate::harness::{Client, Cluster, RedisServer, wait_until};
 use clockwise_wire::resp::{Reply, encode_command};
-use std::{io::Write, time::Duration};
+use std::io::Write;
 
 #[test]
 fn connections_act_on_others() {
@@ -24,8 +25,9 @@ fn connections_act_on_others() {
     assert_eq!(other.text("SET a 1"), "OK");
     assert_eq!(clients[0].text("CLIENT PAUSE 60000 WRITE"), "OK");
     assert_eq!(other.text("GET a"), "1");
+    let held = slow(&cluster, "redis", "paused");
     other.send(&["SET a 2".to_owned()]);
-    std::thread::sleep(Duration::from_millis(30));
+    wait_until("the write is held", || slow(&cluster, "redis", "paused") > held);
     assert_eq!(clients[0].text("GET a"), "1");
     assert_eq!(clients[0].text("CLIENT UNPAUSE"), "OK");
     assert_eq!(other.reply(), Reply::Simple("OK".into()));
@@ -92,7 +94,7 @@ fn raw(client: &mut Client, line: &str) -> Vec<u8> {
     let mut reply = Vec::new();
     while !reply.ends_with(MARK) {
         let mut chunk = [0; 4096];
-        let read = crate::read::read_some(&mut client.stream, &mut chunk).unwrap();
+        let read = crate::harness::read_some(&mut client.stream, &mut chunk).unwrap();
         assert!(read > 0, "{line}: closed after {:?}", String::from_utf8_lossy(&reply));
         reply.extend_from_slice(&chunk[..read]);
     }

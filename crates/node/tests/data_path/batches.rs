@@ -15,7 +15,6 @@ fn each_client_gets_its_own_replies(io_uring: bool) {
     let cluster = Cluster::start_with(&[1, 2, 3], |settings| {
         (settings.io_uring, settings.batch_scheduling) = (io_uring, io_uring);
         settings.durability = Durability::Periodic;
-        settings.own.set("timeout-ms", "9s").unwrap();
     });
     let mut clients: Vec<Client> = (0..CLIENTS).map(|_| cluster.servers[0].plain_client()).collect();
     clients.iter_mut().step_by(2).for_each(|client| assert_eq!(client.text("CW.SESSION R 1"), "OK"));
@@ -61,11 +60,13 @@ fn each_client_gets_its_own_replies(io_uring: bool) {
 }
 
 #[test]
+#[ignore = "long: links change to batches only after some seconds"]
 fn each_client_gets_its_own_replies_with_io_uring() {
     each_client_gets_its_own_replies(true);
 }
 
 #[test]
+#[ignore = "long: links change to batches only after some seconds"]
 fn each_client_gets_its_own_replies_without_io_uring() {
     each_client_gets_its_own_replies(false);
 }

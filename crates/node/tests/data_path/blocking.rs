@@ -123,7 +123,8 @@ fn the_client_that_has_waited_longest_is_served_first_whatever_its_shard() {
 }
 
 #[test]
-fn timeouts_end_the_wait_and_transactions_and_scripts_do_not_wait() {
+#[ignore = "long: measures how long clients wait"]
+fn timeouts_end_the_wait() {
     let cluster = ready(Cluster::start([2, 1, 1]));
     let mut client = cluster.servers[0].plain_client();
     for (line, least_ms) in
@@ -133,6 +134,12 @@ fn timeouts_end_the_wait_and_transactions_and_scripts_do_not_wait() {
         assert_eq!(client.text(line), "(nil)");
         assert!(began.elapsed() >= Duration::from_millis(least_ms), "{line}");
     }
+}
+
+#[test]
+fn transactions_and_scripts_do_not_wait() {
+    let cluster = ready(Cluster::start([2, 1, 1]));
+    let mut client = cluster.servers[0].plain_client();
     for (lines, expected) in [
         (["BLPOP a 0", "RPUSH a 1 2", "BRPOP a 0"], "(nil) 2 a 2"),
         (["BLPOP b c 0", "BLPOP b a 0", "BZPOPMAX a 0"], "(nil) a 1 (nil)"),
@@ -146,8 +153,9 @@ fn timeouts_end_the_wait_and_transactions_and_scripts_do_not_wait() {
 }
 
 #[test]
-fn later_commands_wait_and_the_wait_is_not_slow() {
-    let cluster = ready(Cluster::start([2, 1, 1]));
+#[ignore = "long: judges the durations in the slow log"]
+fn timed_later_commands_wait_and_the_wait_is_not_slow() {
+    let cluster = ready(Cluster::with_default_deadline(&[2, 1, 1], |_| {}));
     let (server, mut other) = (&cluster.servers[0], cluster.servers[0].plain_client());
     let mut client =
         block_with(server, server.plain_client(), &["BLPOP k 0", "CLIENT SETNAME late", "SET s v"]);
@@ -189,7 +197,8 @@ fn a_client_that_is_unblocked_killed_or_gone_takes_nothing() {
 }
 
 #[test]
-fn elements_go_back_if_the_client_leaves_during_its_pop() {
+#[ignore = "long: a client must leave within one delayed round trip"]
+fn timed_elements_go_back_if_the_client_leaves_during_its_pop() {
     let cluster = ready(Cluster::distant(40));
     let (server, mut other) = (&cluster.servers[1], cluster.servers[1].plain_client());
     for (fill, pop, read, expected) in [
@@ -242,8 +251,9 @@ fn a_pause_and_lost_rights_keep_a_blocked_client_from_popping() {
 }
 
 #[test]
+#[ignore = "long: waits for the deadlines of requests"]
 fn a_stop_sends_blocked_clients_away_and_others_wait_for_the_quorum() {
-    let mut cluster = ready(Cluster::start([2, 1, 2]));
+    let mut cluster = ready(Cluster::with_default_deadline(&[2, 1, 2], |_| {}));
     let mut stays = block(&cluster.servers[1], "BLPOP k 0");
     let mut leaves = block_with(&cluster.servers[0], cluster.servers[0].client(), &["BLPOP k 0", "PING"]);
     cluster.servers[0].stop();

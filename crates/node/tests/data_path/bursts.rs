@@ -14,8 +14,9 @@ fn pipeline(server: &RunningServer, lines: &[String]) {
 }
 
 #[test]
+#[ignore = "long: a burst must meet the default deadline"]
 fn bursts_of_large_values_and_long_pipelines_succeed() {
-    let cluster = Cluster::start_with(&[2, 1, 1], |settings| {
+    let cluster = Cluster::with_default_deadline(&[2, 1, 1], |settings| {
         settings.durability = Durability::Periodic;
         settings.memory_bytes = 64 << 20;
     });

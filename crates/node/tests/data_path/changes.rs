@@ -25,8 +25,9 @@ fn the_longest_values_are_changed_through_every_server() {
 }
 
 #[test]
+#[ignore = "long: requests must meet the default deadline"]
 fn changes_do_not_wait_for_periodic_syncs() {
-    let cluster = Cluster::start_with(&[1, 1, 1], |settings| {
+    let cluster = Cluster::with_default_deadline(&[1, 1, 1], |settings| {
         settings.durability = Durability::Periodic;
         settings.sync_every_ms = 60_000;
     });
@@ -38,8 +39,9 @@ fn changes_do_not_wait_for_periodic_syncs() {
 
 /// The only owner of a key enters a change in its record as soon as the proposal is in the log.
 #[test]
-fn changes_at_a_single_server_do_not_wait_for_periodic_syncs() {
-    let cluster = Cluster::start_with(&[2], |settings| {
+#[ignore = "long: judges latency"]
+fn timed_changes_at_a_single_server_do_not_wait_for_periodic_syncs() {
+    let cluster = Cluster::with_default_deadline(&[2], |settings| {
         settings.durability = Durability::Periodic;
         settings.sync_every_ms = 60_000;
     });

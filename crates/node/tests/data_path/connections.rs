@@ -20,7 +20,6 @@ fn a_client_may_send_everything_before_it_reads() {
     let cluster = Cluster::start_with(&[1], |_| {});
     let mut client = cluster.servers[0].client();
     // Neither the commands nor the replies fit into the socket buffers.
-    client.stream.set_write_timeout(Some(Duration::from_secs(10))).unwrap();
     client.stream.write_all(&echo().repeat(300)).unwrap();
     client.send(&["SET after 1".to_owned()]);
     for at in 0..300 {
@@ -31,12 +30,12 @@ fn a_client_may_send_everything_before_it_reads() {
 }
 
 #[test]
+#[ignore = "long: depends on the time after which a client counts as stalled"]
 fn the_largest_connection_is_closed_with_a_reason_if_all_together_use_too_much_memory() {
-    let cluster = Cluster::start_with(&[2], |settings| settings.client_memory_bytes = 8 << 20);
+    let cluster = Cluster::with_default_deadline(&[2], |settings| settings.client_memory_bytes = 8 << 20);
     let mut other = cluster.servers[0].client();
     assert_eq!(other.text("SET a 1"), "OK");
     let mut client = cluster.servers[0].client();
-    client.stream.set_write_timeout(Some(Duration::from_secs(10))).unwrap();
     client.stream.write_all(&echo().repeat(600)).unwrap();
     let mut replies = 0;
     let last = loop {
@@ -55,8 +54,10 @@ fn the_largest_connection_is_closed_with_a_reason_if_all_together_use_too_much_m
 }
 
 #[test]
-fn unauthenticated_clients_do_not_delay_others() {
-    let cluster = Cluster::start_with(&[1], |settings| settings.password = Some("open".to_owned()));
+#[ignore = "long: judges latency"]
+fn timed_unauthenticated_clients_do_not_delay_others() {
+    let cluster =
+        Cluster::with_default_deadline(&[1], |settings| settings.password = Some("open".to_owned()));
     let known = |client: &mut Client| assert_eq!(client.text("AUTH open"), "OK");
     let mut other = cluster.servers[0].client();
     known(&mut other);
@@ -187,8 +188,9 @@ fn silent_clients_are_checked_by_keepalive() {
 }
 
 #[test]
+#[ignore = "long: waits until the server closes silent connections"]
 fn a_full_server_closes_unauthenticated_connections() {
-    let cluster = Cluster::start_with(&[1], |settings| {
+    let cluster = Cluster::with_default_deadline(&[1], |settings| {
         settings.password = Some("open".to_owned());
         settings.own.set("max-connections", "3").unwrap();
     });
@@ -209,7 +211,8 @@ fn a_full_server_closes_unauthenticated_connections() {
 }
 
 #[test]
-fn large_replies_to_many_clients_share_the_memory() {
+#[ignore = "long: a client that gets no CPU for a second counts as stalled"]
+fn timed_large_replies_to_many_clients_share_the_memory() {
     let cluster = Cluster::start_with(&[2], |settings| settings.client_memory_bytes = 128 << 20);
     let value = vec![b'v'; 1 << 20];
     assert_eq!(text(&cluster.servers[0].client().call(&[b"SET", b"big", &value])), "OK");

@@ -77,7 +77,6 @@ fn pipeline(client: &mut Client, commands: &str) -> String {
 fn cluster() -> Cluster {
     Cluster::start_with(&[2, 1, 1, 1], |settings| {
         settings.durability = Durability::Periodic;
-        settings.own.set("timeout-ms", "9s").unwrap();
     })
 }
 

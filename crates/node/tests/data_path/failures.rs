@@ -1,6 +1,6 @@
 //! Servers that stop and come back, and one that does not belong to the cluster.
 
-use crate::harness::{Cluster, wait_until};
+use crate::harness::{Cluster, PATIENT, wait_until};
 use bytes::Bytes;
 use clockwise::server::Exit;
 use clockwise_core::{
@@ -9,9 +9,11 @@ use clockwise_core::{
 };
 
 #[test]
+#[ignore = "long: requests must meet the default deadline while a server stops"]
 fn two_of_three_go_on_and_the_third_comes_back_with_its_data() {
     for durability in [Durability::Sync, Durability::Periodic] {
-        let mut cluster = Cluster::start_with(&[2, 1, 3], |settings| settings.durability = durability);
+        let mut cluster =
+            Cluster::with_default_deadline(&[2, 1, 3], |settings| settings.durability = durability);
         let mut client = cluster.servers[0].client();
         for key in 0..200 {
             assert_eq!(client.text(&format!("SET k:{key} {key}")), "OK");
@@ -70,6 +72,7 @@ fn all_three_come_back_from_their_folders() {
 }
 
 #[test]
+#[ignore = "long: waits a fixed time for a link that must not come up"]
 fn a_server_with_another_secret_is_kept_out() {
     let mut cluster = Cluster::uninitialised(&[1, 1, 1], |_| {});
     let layout = Bytes::from(cluster.layout([5; 16]).encode());
@@ -90,8 +93,9 @@ fn a_server_with_another_secret_is_kept_out() {
 }
 
 #[test]
+#[ignore = "long: waits for the deadlines of requests"]
 fn a_minority_refuses_and_says_how_many_answer() {
-    let mut cluster = Cluster::start([1, 2, 1]);
+    let mut cluster = Cluster::with_default_deadline(&[1, 2, 1], |_| {});
     cluster.servers[1].stop();
     cluster.servers[2].stop();
     let mut client = cluster.servers[0].client();
@@ -114,7 +118,7 @@ fn other_threads_reach_the_shards_through_the_handle() {
         key: Bytes::from(key),
         op,
         level: Level { need: Need::Quorum, strict: true },
-        timeout_ms: 1_000,
+        timeout_ms: PATIENT[1].parse().unwrap(),
     };
     for key in ["a", "b", "c", "d", "e"] {
         let set = Op::Set {

@@ -1,10 +1,10 @@
 //! Each layer counts why requests leave its fast path.
 
-use super::harness::{Cluster, text, wait_for, wait_until};
+use super::harness::{Cluster, text, wait_until};
 use std::{thread::sleep, time::Duration};
 
 /// The count of a layer's reason on all servers; of all its reasons if `reason` is empty.
-fn slow(cluster: &Cluster, layer: &str, reason: &str) -> u64 {
+pub fn slow(cluster: &Cluster, layer: &str, reason: &str) -> u64 {
     let counts = cluster.servers.iter().flat_map(|server| server.handle().metrics().slow_path);
     counts
         .filter(|(of, why, _)| *of == layer && (reason.is_empty() || *why == reason))
@@ -14,7 +14,7 @@ fn slow(cluster: &Cluster, layer: &str, reason: &str) -> u64 {
 
 #[test]
 fn the_redis_layer_counts_each_command_once_with_its_reason() {
-    let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.own.set("timeout-ms", "9s").unwrap());
+    let cluster = Cluster::start_with(&[1, 1, 1], |_| {});
     let mut client = cluster.servers[0].plain_client();
     for _ in 0..20 {
         assert_eq!([client.text("SET k v"), client.text("GET k")], ["OK", "v"]);
@@ -37,8 +37,9 @@ fn the_redis_layer_counts_each_command_once_with_its_reason() {
 }
 
 #[test]
-fn plain_commands_take_the_fast_path_and_others_are_counted() {
-    let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.own.set("timeout-ms", "9s").unwrap());
+#[ignore = "long: a slow server makes reads leave the fast path"]
+fn timed_plain_commands_take_the_fast_path_and_others_are_counted() {
+    let cluster = Cluster::start_with(&[1, 1, 1], |_| {});
     let mut client = cluster.servers[0].plain_client();
     let total = || ["redis", "coordinator", "replica"].map(|layer| slow(&cluster, layer, ""));
     assert_eq!(client.text("SET k v NX"), "OK");
@@ -47,7 +48,7 @@ fn plain_commands_take_the_fast_path_and_others_are_counted() {
     // The first reads of an idle shard, reads beside a slow server and samples for read repair always count. If any command
     // had no fast path, a round would count 100.
     let mut round = 0;
-    wait_for(Duration::from_secs(90), "most commands of a round take the fast path", || {
+    wait_until("most commands of a round take the fast path", || {
         let before = total();
         round += 1;
         for number in 0..100 {
@@ -65,7 +66,7 @@ fn plain_commands_take_the_fast_path_and_others_are_counted() {
             .map(|(layer, reason)| slow(&cluster, layer, reason))
     };
     let (before, mut number) = (counts(), 0);
-    wait_for(Duration::from_secs(30), "siblings, read-modify-writes and deletes are counted", || {
+    wait_until("siblings, read-modify-writes and deletes are counted", || {
         number += 1;
         (0..2).for_each(|_| drop(client.say(&format!("CW.SET new:{number} sibling"))));
         let replies = ["SET", "APPEND"].map(|command| client.text(&format!("{command} new:{number} v")));

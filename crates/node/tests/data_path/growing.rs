@@ -1,6 +1,6 @@
 //! A cluster grows and shrinks while clients write.
 
-use super::harness::{Cluster, wait_for, wait_until};
+use super::harness::{Cluster, wait_until};
 use clockwise::server::Exit;
 use clockwise_core::{
     ids::{Epoch, MemberNumber},
@@ -13,7 +13,6 @@ use std::{
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     thread,
-    time::Duration,
 };
 
 fn epoch(cluster: &Cluster, server: usize) -> u64 {
@@ -36,6 +35,7 @@ pub fn three_of_four() -> (Cluster, LayoutSpec) {
 }
 
 #[test]
+#[ignore = "long: moves data under load for half a minute"]
 fn a_server_joins_and_another_leaves_while_clients_write() {
     let (mut cluster, all) = three_of_four();
     let mut client = cluster.servers[1].client();
@@ -59,8 +59,7 @@ fn a_server_joins_and_another_leaves_while_clients_write() {
     let change = LayoutChange::Begin { on: Epoch(1), wanted: all.clone(), dead: Vec::new() };
     cluster.servers[0].handle().change_layout(change).unwrap();
     // Copying yields to the client, which writes without a pause.
-    let moves = Duration::from_secs(60);
-    wait_for(moves, "the fourth server is a member", || (0..4).all(|server| epoch(&cluster, server) == 4));
+    wait_until("the fourth server is a member", || (0..4).all(|server| epoch(&cluster, server) == 4));
 
     let members = all.members.iter().filter(|member| member.number != MemberNumber(1)).cloned().collect();
     let change =
@@ -68,7 +67,7 @@ fn a_server_joins_and_another_leaves_while_clients_write() {
     wait_until("the next change begins", || {
         cluster.servers[2].handle().change_layout(change.clone()).is_ok()
     });
-    wait_for(moves, "the first server has left", || (1..4).all(|server| epoch(&cluster, server) == 7));
+    wait_until("the first server has left", || (1..4).all(|server| epoch(&cluster, server) == 7));
 
     ends.store(true, Relaxed);
     let written = writer.join().unwrap();

@@ -1,6 +1,6 @@
 //! Pipelines with several commands on each key: held commands, and a `SET` that is joined with its `EXPIRE`.
 
-use crate::harness::{Client, Cluster, text, wait_for, wait_until};
+use crate::harness::{Client, Cluster, text, wait_until};
 use std::{thread::sleep, time::Duration};
 
 fn replies(client: &mut Client, lines: &[String]) -> Vec<String> {
@@ -35,7 +35,7 @@ fn a_pipeline_gives_the_same_replies_as_its_commands_one_by_one() {
         "GETDEL #",
         "MULTI; SET # 9; EXPIREAT # 5000000000; INCR #:other; EXEC",
     ];
-    let cluster = Cluster::start_with(&[2, 1, 1], |settings| settings.own.set("timeout-ms", "9s").unwrap());
+    let cluster = Cluster::start_with(&[2, 1, 1], |_| {});
     let mut client = cluster.servers[0].plain_client();
     let mut rng = fastrand::Rng::with_seed(1);
     // Many slots, few slots, and many keys in one slot.
@@ -54,7 +54,8 @@ fn a_pipeline_gives_the_same_replies_as_its_commands_one_by_one() {
 }
 
 #[test]
-fn held_commands_let_other_keys_pass_wait_for_a_pause_and_outlive_their_client_unless_it_is_killed() {
+#[ignore = "long: acts between delayed round trips"]
+fn timed_held_commands_let_other_keys_pass_wait_for_a_pause_and_outlive_their_client_unless_it_is_killed() {
     let cluster = Cluster::distant(100);
     let server = &cluster.servers[0];
     let mut admin = server.plain_client();
@@ -76,14 +77,13 @@ fn held_commands_let_other_keys_pass_wait_for_a_pause_and_outlive_their_client_u
     sleep(Duration::from_secs(4));
     assert!(count(&mut admin, "gone") < 8);
     assert_eq!(admin.text("CLIENT UNPAUSE"), "OK");
-    wait_for(Duration::from_secs(60), "all held commands have run", || count(&mut admin, "gone") == 9);
+    wait_until("all held commands have run", || count(&mut admin, "gone") == 9);
     assert!(count(&mut admin, "killed") < 8);
 }
 
 #[test]
 fn expire_is_a_part_of_the_set_before_it_if_a_majority_of_the_owners_must_acknowledge_both() {
-    let mut cluster =
-        Cluster::start_with(&[1, 1, 1], |settings| settings.own.set("timeout-ms", "9s").unwrap());
+    let mut cluster = Cluster::start_with(&[1, 1, 1], |_| {});
     let mut client = cluster.servers[0].plain_client();
     // The dot of a plain write names its coordinator, and that of a change does not.
     let writer = |client: &mut Client, key: &str| {
@@ -108,7 +108,8 @@ fn expire_is_a_part_of_the_set_before_it_if_a_majority_of_the_owners_must_acknow
 }
 
 #[test]
-fn held_and_joined_commands_need_the_rights_of_their_user() {
+#[ignore = "long: acts between delayed round trips"]
+fn timed_held_and_joined_commands_need_the_rights_of_their_user() {
     let cluster = Cluster::distant(100);
     let (mut client, mut admin) = (cluster.servers[0].plain_client(), cluster.servers[0].plain_client());
     wait_until("the user exists", || admin.text("ACL SETUSER app on >secret ~* +@all -expire") == "OK");

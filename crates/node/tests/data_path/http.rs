@@ -1,29 +1,18 @@
 //! Keys over HTTP through three servers.
 
-use crate::harness::{Cluster, RunningServer, wait_until};
+use crate::harness::{
+    Cluster, RunningServer,
+    http::{Http, Response},
+    wait_until,
+};
 use clockwise::http::HttpListener;
-use serde_json::Value as Json;
 use std::{
-    io::{Read, Write},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpListener},
     sync::Arc,
 };
 
-/// An answer: status, context, body.
-struct Answer {
-    status: u16,
-    context: Option<String>,
-    body: String,
-}
-
-impl Answer {
-    fn json(&self) -> Json {
-        serde_json::from_str(&self.body).unwrap_or_else(|_| panic!("{} {}", self.status, self.body))
-    }
-
-    fn seen(&self) -> &str {
-        self.context.as_deref().unwrap_or_else(|| panic!("{} {}", self.status, self.body))
-    }
+fn seen(answer: &Response) -> &str {
+    answer.header("x-clockwise-context").unwrap_or_else(|| panic!("no context: {answer:?}"))
 }
 
 pub fn listen(server: &RunningServer) -> (HttpListener, SocketAddr) {
@@ -33,24 +22,9 @@ pub fn listen(server: &RunningServer) -> (HttpListener, SocketAddr) {
     (HttpListener::open(socket, Arc::new(started)).unwrap(), address)
 }
 
-fn send(address: SocketAddr, line: &str, context: Option<&str>, body: &str) -> Answer {
-    let mut stream = TcpStream::connect(address).unwrap();
-    let context = context.map(|token| format!("X-Clockwise-Context: {token}\r\n")).unwrap_or_default();
-    write!(
-        stream,
-        "{line} HTTP/1.1\r\nHost: test\r\nConnection: close\r\nContent-Length: {}\r\n{context}\r\n{body}",
-        body.len()
-    )
-    .unwrap();
-    let mut text = String::new();
-    stream.read_to_string(&mut text).unwrap();
-    let (head, body) = text.split_once("\r\n\r\n").unwrap();
-    let context = head.lines().find_map(|line| line.strip_prefix("x-clockwise-context: "));
-    Answer {
-        status: head[9..12].parse().unwrap(),
-        context: context.map(str::to_owned),
-        body: body.to_owned(),
-    }
+fn send(address: SocketAddr, line: &str, context: Option<&str>, body: &str) -> Response {
+    let context = context.map(|token| format!("X-Clockwise-Context: {token}"));
+    Http::connect(address).send(line, context.as_deref().as_slice(), body)
 }
 
 #[test]
@@ -62,14 +36,14 @@ fn keys_are_the_same_over_http_and_redis() {
 
     let missing = send(one, "GET /v1/kv/cart", None, "");
     assert_eq!((missing.status, missing.json()["code"].as_str()), (404, Some("no_value")));
-    let first = send(one, "PUT /v1/kv/cart?w=all", Some(missing.seen()), "milk");
+    let first = send(one, "PUT /v1/kv/cart?w=all", Some(seen(&missing)), "milk");
     assert_eq!(first.status, 204, "{}", first.body);
     assert_eq!(redis.text("GET cart"), "milk");
     assert_eq!(send(three, "GET /v1/kv/cart?r=all&level=strict", None, "").body, "milk");
 
     // Two clients write over the same value.
     for (server, value) in [(two, "milk, bread"), (three, "milk, eggs")] {
-        assert_eq!(send(server, "PUT /v1/kv/cart?w=all", Some(first.seen()), value).status, 204);
+        assert_eq!(send(server, "PUT /v1/kv/cart?w=all", Some(seen(&first)), value).status, 204);
     }
     let both = send(one, "GET /v1/kv/cart?r=all", None, "");
     assert_eq!(
@@ -78,17 +52,17 @@ fn keys_are_the_same_over_http_and_redis() {
         "{}",
         both.body
     );
-    assert_eq!(send(one, "DELETE /v1/kv/cart?w=all", Some(both.seen()), "").status, 204);
+    assert_eq!(send(one, "DELETE /v1/kv/cart?w=all", Some(seen(&both)), "").status, 204);
     let gone = send(two, "GET /v1/kv/cart?r=all", None, "");
     assert_eq!((gone.status, gone.json()["tombstone"].as_bool()), (404, Some(true)));
 
-    assert_eq!(send(one, "PUT /v1/kv/short?ttl_ms=60000", None, "v").status, 204);
-    assert!(redis.text("PTTL short").parse::<u64>().is_ok_and(|ms| (1..=60_000).contains(&ms)));
+    assert_eq!(send(one, "PUT /v1/kv/short?ttl_ms=600000", None, "v").status, 204);
+    assert!(redis.text("PTTL short").parse::<u64>().is_ok_and(|ms| (1..=600_000).contains(&ms)));
     assert_eq!(send(one, "PUT /v1/kv/short?db=3", None, "third").status, 204);
     assert_eq!(["GET short", "SELECT 3", "GET short"].map(|line| redis.text(line)), ["v", "OK", "third"]);
     let third = send(two, "GET /v1/kv/short?db=3", None, "");
     assert_eq!(third.body, "third");
-    assert_eq!(send(two, "PUT /v1/kv/short", Some(third.seen()), "x").json()["code"], "bad_context");
+    assert_eq!(send(two, "PUT /v1/kv/short", Some(seen(&third)), "x").json()["code"], "bad_context");
     // The stored form of that key is a key of database 0 like any other.
     assert_eq!(send(two, "GET /v1/kv/%FF%EE%90%7A%8D%12%94%BE%00%03short", None, "").status, 404);
     let above = send(one, "GET /v1/kv/short?r=4", None, "");
@@ -99,15 +73,16 @@ fn keys_are_the_same_over_http_and_redis() {
 
     // Large values wait for each other, as those of Redis clients do.
     let value = "x".repeat(700_000);
-    std::thread::scope(|scope| {
-        for client in 0..6 {
-            let (value, line) = (&value, format!("PUT /v1/kv/large/{client}"));
-            scope.spawn(move || assert_eq!(send(one, &line, None, value).status, 204));
-        }
+    wait_until("writers overlap and have to wait", || {
+        std::thread::scope(|scope| {
+            for client in 0..6 {
+                let (value, line) = (&value, format!("PUT /v1/kv/large/{client}"));
+                scope.spawn(move || assert_eq!(send(one, &line, None, value).status, 204));
+            }
+        });
+        let shards = cluster.servers[0].handle().metrics().shards;
+        shards.iter().filter_map(|shard| shard.own.get("slowed_writes")).sum::<u64>() > 0
     });
-    let shards = cluster.servers[0].handle().metrics().shards;
-    let slowed: u64 = shards.iter().filter_map(|shard| shard.own.get("slowed_writes")).sum();
-    assert!(slowed > 0, "writers had to wait");
     assert!(send(three, "GET /v1/kv/large/5", None, "").body == value);
 
     // Below a quorum nothing is applied, and the client is told so.

@@ -1,55 +1,32 @@
 //! Users over HTTP: logins, and the right that each route and method needs.
 
 use super::{
-    harness::{Client, Cluster, wait_until},
+    harness::{
+        Client, Cluster,
+        http::{Http, RawHttp, head},
+        wait_until,
+    },
     http::listen,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_core::shard::Durability;
 use serde_json::Value as Json;
 use std::{
-    io::{BufRead, BufReader, Read, Write},
-    net::{SocketAddr, TcpStream},
-    time::Duration,
+    io::{BufRead, Write},
+    net::SocketAddr,
 };
 
 const PASSWORD: &str = "startup";
 const JSON: &str = "Accept: application/json\r\n";
 
-/// A connection that is kept alive.
-struct Http(BufReader<TcpStream>);
+/// Sends a request without a body. Returns the status and the body of the response.
+fn send(http: &Http, line: &str, headers: &str) -> (u16, String) {
+    let answer = http.send(line, &Vec::from_iter(headers.lines()), "");
+    (answer.status, answer.body)
+}
 
-impl Http {
-    fn connect(address: SocketAddr) -> Http {
-        let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-        Http(BufReader::new(stream))
-    }
-
-    fn write(&mut self, text: &str) {
-        self.0.get_mut().write_all(text.as_bytes()).unwrap();
-    }
-
-    /// Sends a request without a body. Returns the status and the body of the response.
-    fn send(&mut self, line: &str, headers: &str) -> (u16, String) {
-        self.write(&format!("{line} HTTP/1.1\r\nHost: test\r\nContent-Length: 0\r\n{headers}\r\n"));
-        self.response(!line.starts_with("HEAD"))
-    }
-
-    fn status(&mut self, line: &str, headers: &str) -> u16 {
-        self.send(line, headers).0
-    }
-
-    fn response(&mut self, has_body: bool) -> (u16, String) {
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            assert!(self.0.read_line(&mut head).unwrap() > 0, "closed after {head:?}");
-        }
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).filter(|_| has_body);
-        let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
-        self.0.read_exact(&mut body).unwrap();
-        (head[9..12].parse().unwrap(), String::from_utf8(body).unwrap())
-    }
+fn status(http: &Http, line: &str, headers: &str) -> u16 {
+    send(http, line, headers).0
 }
 
 fn basic(pair: &str) -> String {
@@ -66,7 +43,6 @@ fn requests_need_the_rights_of_their_commands() {
     let cluster = Cluster::start_with(&[1], |settings| {
         settings.password = Some(PASSWORD.to_owned());
         settings.durability = Durability::Periodic;
-        settings.own.set("timeout-ms", "9s").unwrap();
     });
     let (listener, address) = listen(&cluster.servers[0]);
     let mut admin = cluster.servers[0].plain_client();
@@ -81,7 +57,7 @@ fn requests_need_the_rights_of_their_commands() {
 }
 
 fn every_route_and_method(admin: &mut Client, address: SocketAddr) {
-    let (mut http, shop) = (Http::connect(address), basic("shop:pw"));
+    let (http, shop) = (Http::connect(address), basic("shop:pw"));
     let read = admin.say("CW.GET cart:1");
     let context = String::from_utf8_lossy(read.field(b"context").unwrap().as_bytes().unwrap());
     let context = format!("X-Clockwise-Context: {context}\r\n");
@@ -97,7 +73,7 @@ fn every_route_and_method(admin: &mut Client, address: SocketAddr) {
     ];
     set_shop(admin, "-@all");
     for (method, headers, _) in requests {
-        let (status, body) = http.send(&format!("{method} /v1/kv/cart:1"), &format!("{shop}{headers}"));
+        let (status, body) = send(&http, &format!("{method} /v1/kv/cart:1"), &format!("{shop}{headers}"));
         assert_eq!(status, 403, "{method} {headers}{body}");
         if method != "HEAD" {
             let error: Json = serde_json::from_str(&body).unwrap();
@@ -105,26 +81,26 @@ fn every_route_and_method(admin: &mut Client, address: SocketAddr) {
         }
     }
     for method in ["POST", "PATCH", "OPTIONS", "TRACE"] {
-        assert_eq!(http.status(&format!("{method} /v1/kv/cart:1"), &shop), 405);
+        assert_eq!(status(&http, &format!("{method} /v1/kv/cart:1"), &shop), 405);
     }
     assert_eq!(admin.text("GET cart:1"), "secret");
     for path in ["/health/live", "/health/ready", "/health/quorum", "/health/safe-to-stop", "/metrics"] {
         for headers in [&shop, "", &basic("shop:wrong")] {
-            let (status, body) = http.send(&format!("GET {path}"), headers);
+            let (status, body) = send(&http, &format!("GET {path}"), headers);
             assert!([200, 503].contains(&status) && !body.contains("cart:1"), "{path}: {status} {body}");
         }
     }
     for (method, headers, command) in requests {
         let (line, headers) = (format!("{method} /v1/kv/cart:1"), format!("{shop}{headers}"));
         set_shop(admin, &format!("~* +@all -{command}"));
-        assert_eq!(http.status(&line, &headers), 403, "{line} without {command}");
+        assert_eq!(status(&http, &line, &headers), 403, "{line} without {command}");
         set_shop(admin, &format!("~* +{command}"));
-        assert!([200, 204].contains(&http.status(&line, &headers)), "{line} with {command}");
+        assert!([200, 204].contains(&status(&http, &line, &headers)), "{line} with {command}");
     }
 }
 
 fn keys_and_databases(admin: &mut Client, address: SocketAddr) {
-    let (mut http, shop) = (Http::connect(address), basic("shop:pw"));
+    let (http, shop) = (Http::connect(address), basic("shop:pw"));
     set_shop(admin, "~cart:* %R~price:* %W~log:* +@read +@write +select|2");
     for value in ["one", "two"] {
         assert!(admin.say(&format!("CW.SET log:1 sibling-{value}")).field(b"context").is_some());
@@ -145,7 +121,7 @@ fn keys_and_databases(admin: &mut Client, address: SocketAddr) {
         ("GET /v1/kv/cart:3?db=3", 403),
         ("PUT /v1/kv/cart:3?db=3", 403),
     ] {
-        let (found, body) = http.send(line, &shop);
+        let (found, body) = send(&http, line, &shop);
         assert!(found == status && !body.contains("sibling-"), "{line}: {found} {body}");
     }
     let log = admin.text("ACL LOG 100");
@@ -155,8 +131,8 @@ fn keys_and_databases(admin: &mut Client, address: SocketAddr) {
 }
 
 fn logins(admin: &mut Client, address: SocketAddr) {
-    let mut http = Http::connect(address);
-    let mut status = |headers: &str| http.status("GET /v1/kv/other", headers);
+    let http = Http::connect(address);
+    let status = |headers: &str| status(&http, "GET /v1/kv/other", headers);
     for default in
         [basic(":startup"), basic("anyone:startup"), format!("Authorization: Bearer {PASSWORD}\r\n")]
     {
@@ -179,26 +155,21 @@ fn logins(admin: &mut Client, address: SocketAddr) {
 
 fn rights_that_end_before_the_value_arrives(admin: &mut Client, address: SocketAddr) {
     set_shop(admin, "~* +set");
-    let (mut http, shop) = (Http::connect(address), basic("shop:pw"));
-    http.write(&format!(
-        "PUT /v1/kv/late HTTP/1.1\r\nHost: test\r\nContent-Length: 1\r\nExpect: 100-continue\r\n{shop}\r\n"
-    ));
-    assert_eq!(http.response(false).0, 100);
+    let (mut http, shop) = (RawHttp::connect(address), basic("shop:pw"));
+    http.write(&head("PUT /v1/kv/late", &format!("Content-Length: 1\r\nExpect: 100-continue\r\n{shop}")));
+    assert_eq!(http.status(), 100);
     set_shop(admin, "-@all");
     http.write("v");
-    assert_eq!((http.response(true).0, admin.text("EXISTS late")), (403, "0".to_owned()));
+    assert_eq!((http.status(), admin.text("EXISTS late")), (403, "0".to_owned()));
 }
 
 /// Of many wrong passwords at a time, some are not compared at all.
 fn guesses_are_throttled(admin: &mut Client, address: SocketAddr) {
     set_shop(admin, "~* +get");
-    let mut guesses: Vec<Http> = (0..60).map(|_| Http::connect(address)).collect();
+    let mut guesses: Vec<RawHttp> = (0..60).map(|_| RawHttp::connect(address)).collect();
     for (number, http) in guesses.iter_mut().enumerate() {
-        http.write(&format!(
-            "GET /v1/kv/k HTTP/1.1\r\nHost: test\r\n{}\r\n",
-            basic(&format!("shop:{number}"))
-        ));
+        http.write(&head("GET /v1/kv/k", &basic(&format!("shop:{number}"))));
     }
-    let mut statuses = guesses.iter_mut().rev().map(|http| http.response(true).0);
+    let mut statuses = guesses.iter_mut().rev().map(RawHttp::status);
     assert!(statuses.any(|status| status == 429));
 }

@@ -87,7 +87,8 @@ fn a_cursor_works_on_every_server_and_shares_add_up() {
 }
 
 #[test]
-fn few_keys_take_few_round_trips_between_distant_servers() {
+#[ignore = "long: judges latency"]
+fn timed_few_keys_take_few_round_trips_between_distant_servers() {
     const DELAY_MS: u64 = 50;
     let cluster = Cluster::distant(DELAY_MS);
     let mut client = cluster.servers[1].plain_client();

@@ -22,7 +22,7 @@ fn begin(cluster: &Cluster, server: usize, address: &str) -> LayoutChange {
 
 #[test]
 fn members_decide_each_step_and_a_server_that_was_away_enters_them_all() {
-    let mut cluster = Cluster::start([1, 2, 1]);
+    let mut cluster = Cluster::with_default_deadline(&[1, 2, 1], |_| {});
     let mut client = cluster.servers[0].client();
     assert_eq!(client.text("SET a 1"), "OK");
     let begun = begin(&cluster, 0, "new:80");
@@ -54,8 +54,9 @@ fn members_decide_each_step_and_a_server_that_was_away_enters_them_all() {
 }
 
 #[test]
+#[ignore = "long: layout changes take some seconds"]
 fn of_two_operators_one_wins_and_the_other_plans_again() {
-    let cluster = Cluster::start([1, 1, 1]);
+    let cluster = Cluster::with_default_deadline(&[1, 1, 1], |_| {});
     for round in 0..5 {
         let on = layout(&cluster, 0).epoch();
         let changes = [0, 1].map(|server| begin(&cluster, server, &format!("operator-{server}-{round}:80")));
@@ -69,8 +70,9 @@ fn of_two_operators_one_wins_and_the_other_plans_again() {
 }
 
 #[test]
+#[ignore = "long: waits three seconds for a decision that must not come"]
 fn a_minority_changes_nothing() {
-    let mut cluster = Cluster::start([1, 1, 1]);
+    let mut cluster = Cluster::with_default_deadline(&[1, 1, 1], |_| {});
     cluster.servers[1].stop();
     cluster.servers[2].stop();
     let change = begin(&cluster, 0, "alone:80");

@@ -1,12 +1,10 @@
 //! A command of several steps that has begun is finished, also if its client leaves or its server is told to stop.
 
-use crate::harness::{Client, Cluster, wait_for, wait_until};
+use crate::harness::{Client, Cluster, wait_until};
 use clockwise::server::Exit;
-use std::time::Duration;
 
 /// More keys than a command writes at a time.
 const KEYS: usize = 1_500;
-const LIMIT: Duration = Duration::from_secs(60);
 
 /// Messages between the servers are delayed, so that each step takes a while.
 fn slow_cluster() -> Cluster {
@@ -28,7 +26,7 @@ fn begin(cluster: &Cluster, lines: &[String], name: &str) -> (Client, String) {
 
 /// Waits until the server has let go of a connection.
 fn wait_until_gone(client: &mut Client, id: &str) {
-    wait_for(LIMIT, "the connection is gone", || client.text(&format!("CLIENT LIST ID {id}")).is_empty());
+    wait_until("the connection is gone", || client.text(&format!("CLIENT LIST ID {id}")).is_empty());
 }
 
 /// A transaction whose commands each wait for the one before.
@@ -38,6 +36,7 @@ fn transaction(first: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "long: delayed messages take some seconds"]
 fn a_command_is_finished_when_its_connection_is_killed() {
     let cluster = slow_cluster();
     let mut client = cluster.servers[0].plain_client();
@@ -64,7 +63,8 @@ fn a_command_is_finished_when_its_connection_is_killed() {
 }
 
 #[test]
-fn a_transaction_is_finished_when_its_client_leaves() {
+#[ignore = "long: a client must leave between delayed round trips"]
+fn timed_a_transaction_is_finished_when_its_client_leaves() {
     let cluster = slow_cluster();
     let (leaves, id) = begin(&cluster, &transaction("PING"), "mset");
     // With unread replies, this resets the connection.
@@ -75,7 +75,8 @@ fn a_transaction_is_finished_when_its_client_leaves() {
 }
 
 #[test]
-fn a_transaction_is_finished_before_its_server_stops() {
+#[ignore = "long: the transaction must end within the time that a stop allows"]
+fn timed_a_transaction_is_finished_before_its_server_stops() {
     let mut cluster = slow_cluster();
     let _open = begin(&cluster, &transaction("PING"), "mset");
     assert_eq!(cluster.servers[0].stop(), Exit::Clean);

@@ -66,10 +66,11 @@ fn forged_contexts_and_those_of_other_keys_are_refused() {
 fn a_session_sets_the_levels_of_plain_commands() {
     let mut cluster = Cluster::start([1, 1, 1]);
     let mut client = cluster.servers[0].client();
-    assert_eq!(client.text("CW.SESSION W all TIMEOUT 500"), "OK");
+    assert_eq!(client.text("CW.SESSION W all"), "OK");
     assert_eq!(client.say("CW.SESSION").field(b"w").map(text), Some("all".to_owned()));
     assert_eq!(client.text("SET a 1"), "OK");
     cluster.servers[2].stop();
+    assert_eq!(client.text("CW.SESSION TIMEOUT 500"), "OK");
     let refused = client.text("SET a 2");
     assert!(
         refused.starts_with("TRYAGAIN NOQUORUM required=3") || refused.starts_with("UNKNOWN"),
@@ -77,7 +78,7 @@ fn a_session_sets_the_levels_of_plain_commands() {
     );
     let mut other: Client = cluster.servers[0].client();
     assert_eq!(other.text("SET a 3"), "OK", "the default is quorum");
-    assert_eq!(client.text("CW.SESSION W 1"), "OK");
+    assert_eq!(client.text("CW.SESSION W 1 TIMEOUT 30000"), "OK");
     assert_eq!(client.text("SET a 4"), "OK");
 }
 

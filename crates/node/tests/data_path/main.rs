@@ -14,6 +14,7 @@ mod databases;
 mod failures;
 mod fast_path;
 mod growing;
+#[path = "../harness/mod.rs"]
 mod harness;
 mod held;
 mod http;
@@ -31,8 +32,6 @@ mod ordering;
 mod protocol;
 mod pubsub;
 mod random;
-#[path = "../processes/harness/read.rs"]
-mod read;
 mod scan_types;
 mod slow_syncs;
 mod users;

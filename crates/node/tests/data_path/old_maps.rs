@@ -2,11 +2,11 @@
 
 use crate::{
     growing::three_of_four,
-    harness::{Client, Cluster, text, wait_for, wait_until},
+    harness::{Client, Cluster, text, wait_until},
 };
 use clockwise_core::{ids::Epoch, layout_log::LayoutChange, slot::Slot};
 use clockwise_wire::resp::Reply;
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 const KEYS: usize = 1_200;
 
@@ -44,7 +44,7 @@ fn keys_of(cluster: &Cluster, server: usize) -> Vec<String> {
 
 /// Waits until the maps of these servers name them and no others.
 fn wait_for_map(cluster: &Cluster, servers: &[usize]) {
-    wait_for(Duration::from_secs(60), "the maps name the running servers", || {
+    wait_until("the maps name the running servers", || {
         servers.iter().all(|asked| {
             let map = cluster.servers[*asked].client().text("CLUSTER SLOTS");
             let mut all = cluster.servers.iter().enumerate();
@@ -55,7 +55,7 @@ fn wait_for_map(cluster: &Cluster, servers: &[usize]) {
 
 /// A filled cluster whose third server is down.
 fn with_one_down() -> Cluster {
-    let mut cluster = Cluster::start([1, 2, 1]);
+    let mut cluster = Cluster::with_default_deadline(&[1, 2, 1], |_| {});
     wait_for_map(&cluster, &[0, 1, 2]);
     fill(&cluster);
     cluster.servers[2].stop();
@@ -109,6 +109,7 @@ fn assert_nothing_is_missed(cluster: &Cluster, clients: &mut [Client], newcomer:
 }
 
 #[test]
+#[ignore = "long: waits for gossip about a stopped server"]
 fn connections_from_before_a_return_miss_no_key() {
     let mut cluster = with_one_down();
     let mut clients = [0, 1].map(|server| connect(&cluster, server, None));
@@ -120,6 +121,7 @@ fn connections_from_before_a_return_miss_no_key() {
 }
 
 #[test]
+#[ignore = "long: waits for a join"]
 fn connections_from_before_a_join_miss_no_key() {
     let (cluster, all) = three_of_four();
     wait_for_map(&cluster, &[0, 1, 2]);
@@ -127,7 +129,7 @@ fn connections_from_before_a_join_miss_no_key() {
     let mut clients = [0, 1, 2].map(|server| connect(&cluster, server, Some("ioredis")));
     let change = LayoutChange::Begin { on: Epoch(1), wanted: all, dead: Vec::new() };
     cluster.servers[0].handle().change_layout(change).unwrap();
-    wait_for(Duration::from_secs(60), "the change is complete", || {
+    wait_until("the change is complete", || {
         cluster.servers.iter().all(|server| server.handle().layout().is_some_and(|it| it.epoch() == Epoch(4)))
     });
     wait_for_map(&cluster, &[0, 1, 2, 3]);
@@ -135,6 +137,7 @@ fn connections_from_before_a_join_miss_no_key() {
 }
 
 #[test]
+#[ignore = "long: waits for gossip about a stopped server"]
 fn new_connections_of_a_library_with_an_old_map_miss_no_key() {
     let mut cluster = with_one_down();
     for library in ["jedis", "redis-py"] {
@@ -151,6 +154,7 @@ fn new_connections_of_a_library_with_an_old_map_miss_no_key() {
 }
 
 #[test]
+#[ignore = "long: waits for gossip about a stopped server"]
 fn only_clients_that_follow_an_old_map_are_redirected() {
     let mut cluster = with_one_down();
     let before = [0, 1].map(|server| keys_of(&cluster, server));

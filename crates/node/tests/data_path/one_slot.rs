@@ -1,10 +1,10 @@
 //! Scripts, transactions and moves on several keys of a slot, and the transactions that are not atomic.
 
-use crate::harness::{Cluster, run, text};
+use crate::harness::{Cluster, run, text, wait_until};
 use clockwise::settings::NonAtomicTransactions;
 use clockwise_admin::view::MetricGroup;
 use clockwise_core::config::Durability;
-use std::{thread, time::Instant};
+use std::thread;
 
 fn start(setting: NonAtomicTransactions) -> Cluster {
     Cluster::start_with(&[1, 2, 1], |settings| {
@@ -122,12 +122,12 @@ fn a_change_of_several_keys_keeps_its_place_in_a_pipeline() {
 fn a_blocking_move_wakes_the_client_that_waits_for_its_destination() {
     let cluster = start(NonAtomicTransactions::Allow);
     let [mut mover, mut taker, mut pusher] = [0, 1, 2].map(|server| cluster.servers[server].plain_client());
-    taker.send(&["BLPOP {q}active 20".to_owned()]);
-    mover.send(&["BLMOVE {q}waiting {q}active LEFT RIGHT 20".to_owned()]);
+    taker.send(&["BLPOP {q}active 0".to_owned()]);
+    mover.send(&["BLMOVE {q}waiting {q}active LEFT RIGHT 0".to_owned()]);
     assert_eq!(pusher.text("RPUSH {q}waiting job"), "1");
     assert_eq!([text(&mover.reply()), text(&taker.reply())], ["job", "{q}active job"]);
 
-    mover.send(&["SET {q}text v".to_owned(), "BLMOVE {q}waiting {q}text LEFT RIGHT 20".to_owned()]);
+    mover.send(&["SET {q}text v".to_owned(), "BLMOVE {q}waiting {q}text LEFT RIGHT 0".to_owned()]);
     assert_eq!([text(&mover.reply()), pusher.text("RPUSH {q}waiting job")], ["OK", "1"]);
     assert!(text(&mover.reply()).starts_with("WRONGTYPE"));
     assert_eq!(pusher.text("LLEN {q}waiting"), "1");
@@ -138,11 +138,8 @@ fn a_client_that_waits_for_two_keys_of_a_transaction_is_served_from_the_first() 
     let cluster = start(NonAtomicTransactions::Allow);
     let [mut taker, mut pusher] = [0, 0].map(|server| cluster.servers[server].plain_client());
     // The second key sorts first.
-    taker.send(&["BLPOP {q}urgent {q}later 20".to_owned()]);
-    let began = Instant::now();
-    while !pusher.text("INFO clients").contains("blocked_clients:1") {
-        assert!(began.elapsed().as_secs() < 10, "the client does not block");
-    }
+    taker.send(&["BLPOP {q}urgent {q}later 0".to_owned()]);
+    wait_until("the client blocks", || pusher.text("INFO clients").contains("blocked_clients:1"));
     assert_eq!(run(&mut pusher, "MULTI; RPUSH {q}urgent 1; RPUSH {q}later 2; EXEC"), "1 1");
     assert_eq!(text(&taker.reply()), "{q}urgent 1");
 }

@@ -48,8 +48,9 @@ fn a_pipeline_longer_than_the_limit_is_served_completely() {
 }
 
 #[test]
+#[ignore = "long: waits a fixed time for work that must not happen"]
 fn a_client_that_does_not_read_is_not_served_further() {
-    let cluster = Cluster::start_with(&[1], |_| {});
+    let cluster = Cluster::with_default_deadline(&[1], |_| {});
     let mut client = cluster.servers[0].client();
     let value = "x".repeat(100_000);
     assert_eq!(client.text(&format!("SET big {value}")), "OK");

@@ -32,8 +32,9 @@ fn reads(client: &mut Client) -> usize {
 }
 
 #[test]
+#[ignore = "long: restarts a server, and requests must meet their deadlines"]
 fn a_scan_filters_by_type_and_reads_no_strings() {
-    let mut cluster = Cluster::start_with(&[2, 1, 1, 1], |_| {});
+    let mut cluster = Cluster::with_default_deadline(&[2, 1, 1, 1], |_| {});
     let mut client = cluster.servers[0].plain_client();
     assert_eq!(client.text("CW.SESSION W all TIMEOUT 9000"), "OK");
     wait_until("collections are allowed", || client.text("HLEN none") == "0");

@@ -1,6 +1,6 @@
 //! `WATCH` through real servers: `EXEC` refuses after every write that may have misled the client, and only after a write.
 
-use super::harness::{Client, Cluster, wait_for};
+use super::harness::{Client, Cluster, wait_until};
 use clockwise_core::config::Durability;
 use std::{thread, time::Duration};
 
@@ -55,6 +55,12 @@ fn a_key_that_was_changed_and_changed_back_stops_the_transaction() {
     ] {
         assert_eq!(commits(&cluster, before, meanwhile, own), [false; 3], "{before}; {meanwhile}; {own}");
     }
+}
+
+#[test]
+#[ignore = "long: waits for an expiry"]
+fn a_key_that_expires_stops_the_transaction() {
+    let cluster = cluster();
     let mut client = cluster.servers[2].plain_client();
     run(&mut client, "SET @ 1 PX 2000", "expires");
     assert_eq!(run(&mut client, "WATCH @, GET @", "expires"), "1");
@@ -66,7 +72,7 @@ fn a_key_that_was_changed_and_changed_back_stops_the_transaction() {
 fn commands_that_change_nothing_do_not_stop_the_transaction() {
     let cluster = cluster();
     // Until gossip has told every server what the others are able to do, deciding a value again counts as a write.
-    wait_for(Duration::from_secs(30), "the servers know each other", || {
+    wait_until("the servers know each other", || {
         (0..8).all(|_| commits(&cluster, "SET @ 1", "CW.ONCE # SETNX @ 2", "") == [true; 3])
     });
     for (before, meanwhile, own) in [
@@ -82,8 +88,9 @@ fn commands_that_change_nothing_do_not_stop_the_transaction() {
 }
 
 #[test]
+#[ignore = "long: waits for garbage collection"]
 fn collected_tombstones_neither_hide_a_write_nor_look_like_one() {
-    let cluster = Cluster::start([1, 1, 1]);
+    let cluster = Cluster::with_default_deadline(&[1, 1, 1], |_| {});
     let mut other = cluster.servers[1].plain_client();
     run(&mut other, "SET @ 1, DEL @", "deleted");
     let keys = ["deleted", "never", "came"];
@@ -93,7 +100,7 @@ fn collected_tombstones_neither_hide_a_write_nor_look_like_one() {
         client
     });
     run(&mut other, "SET @ 1, DEL @", "came");
-    wait_for(Duration::from_secs(90), "the tombstones are gone", || {
+    wait_until("the tombstones are gone", || {
         thread::sleep(Duration::from_millis(200));
         let gone = clockwise_wire::resp::Reply::Boolean(false);
         other.say("HELLO 3");
@@ -104,8 +111,9 @@ fn collected_tombstones_neither_hide_a_write_nor_look_like_one() {
 }
 
 #[test]
+#[ignore = "long: waits for the deadlines of requests"]
 fn reads_of_a_watched_key_are_never_older_than_the_watch() {
-    let mut cluster = Cluster::start([1, 1, 1]);
+    let mut cluster = Cluster::with_default_deadline(&[1, 1, 1], |_| {});
     let mut client = cluster.servers[0].plain_client();
     assert_eq!(run(&mut client, "SET @ 1, CW.SESSION R 1, WATCH @", "k"), "OK");
     for server in &mut cluster.servers[1..] {

@@ -12,6 +12,7 @@ fn wait_for_quorum(http: SocketAddr, limit: Duration) {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn servers_that_all_move_find_each_other_again() {
     let mut cluster = TestCluster::ready(3, &[]);
     assert_eq!(cluster.call(0, &["SET", "a", "1"]), ok());
@@ -46,6 +47,7 @@ fn servers_that_all_move_find_each_other_again() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn an_empty_server_at_a_members_address_says_how_to_replace_the_member() {
     let mut cluster = TestCluster::ready(3, &[]);
     assert_eq!(cluster.call(0, &["SET", "a", "1"]), ok());

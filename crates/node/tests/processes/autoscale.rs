@@ -1,6 +1,6 @@
 //! `clockwise autoscale` and providers against real servers. How the size follows the load is tested in `core/tests/scale`.
 
-use super::harness::{TestCluster, eventually, finish};
+use super::harness::{PATIENT, TestCluster, eventually, finish};
 use serde_json::{Value, json};
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf, time::Duration};
 use tempfile::TempDir;
@@ -140,7 +140,8 @@ fn the_server_leaves_that_the_provider_agrees_to() {
 
 #[test]
 fn a_pause_of_scaling_outlives_a_restart() {
-    let mut cluster = TestCluster::ready(1, &["--autoscale-max", "3", "--disk-reserve", "16MiB"]);
+    let mut cluster =
+        TestCluster::ready(1, &[&PATIENT[..], &["--autoscale-max", "3", "--disk-reserve", "16MiB"]].concat());
     let paused = |cluster: &TestCluster| run(cluster, "status")["s1"]["scaling"]["paused"].clone();
     assert_eq!(paused(&cluster), false);
     assert_eq!(run(&cluster, "pause")["told"], 1);

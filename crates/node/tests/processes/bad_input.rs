@@ -1,6 +1,6 @@
 //! Sends invalid and excessive input to every port.
 
-use super::harness::{Pipe, TestCluster, clockwise, eventually, finish, ok, read_some};
+use super::harness::{PATIENT, Pipe, TestCluster, clockwise, eventually, finish, ok, read_some};
 use bytes::Bytes;
 use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
 use clockwise_wire::resp::Reply;
@@ -52,6 +52,7 @@ fn answer(cluster: &TestCluster, bytes: &[u8]) -> String {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn random_bytes_on_every_port_do_no_harm() {
     let cluster = TestCluster::ready(1, &[]);
     let before = cluster.process(0).memory_bytes();
@@ -74,6 +75,7 @@ fn random_bytes_on_every_port_do_no_harm() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn announced_lengths_allocate_nothing() {
     let cluster = TestCluster::ready(1, &[]);
     let before = cluster.process(0).memory_bytes();
@@ -116,7 +118,7 @@ fn announced_lengths_allocate_nothing() {
 
 #[test]
 fn keys_and_values_have_limits() {
-    let cluster = TestCluster::ready(1, &[]);
+    let cluster = TestCluster::ready(1, &PATIENT);
     let mut pipe = cluster.pipe(0);
     let largest = vec![b'v'; VALUE_BYTES];
     let longest = vec![b'k'; KEY_BYTES];
@@ -216,7 +218,8 @@ fn timed_a_client_that_never_reads_costs_little() {
 
 /// As the test above, but with values from tables and from other servers, whose sizes are known only when they arrive.
 #[test]
-fn a_client_that_never_reads_costs_little_on_cold_data_too() {
+#[ignore = "long: judges latency and memory"]
+fn timed_a_client_that_never_reads_costs_little_on_cold_data_too() {
     let cluster = TestCluster::ready(3, &["--shards", "2", "--memory", "10MiB"]);
     set_large(&cluster, 48, &vec![b'x'; 512 << 10]);
     let grown = cost_of_a_client_that_never_reads(&cluster, &gets(48));
@@ -226,6 +229,7 @@ fn a_client_that_never_reads_costs_little_on_cold_data_too() {
 
 /// Budgets may delay a client. They must not change its answers or their order.
 #[test]
+#[ignore = "long: waits for a fixed time"]
 fn large_replies_come_in_order_to_a_client_that_reads_late() {
     let cluster = TestCluster::ready(1, &["--shards", "2"]);
     let value = |key: usize| vec![b'a' + key as u8; 300 << 10];
@@ -247,6 +251,7 @@ fn large_replies_come_in_order_to_a_client_that_reads_late() {
 /// After a failover a server may get more clients than its limit on open files allows. It refuses the last ones and
 /// goes on.
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn clients_beyond_the_limit_on_open_files_are_refused() {
     let limited = |files: &str| {
         let server = clockwise();

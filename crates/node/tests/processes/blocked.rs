@@ -79,6 +79,7 @@ fn with_blocked(cluster: &TestCluster, clients: u64, keys: u64, meanwhile: impl 
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn many_blocked_clients_are_all_served_and_hold_up_nobody() {
     let (cluster, clients) = (start(), setting("CLOCKWISE_BLOCKED_CLIENTS", 300));
     for keys in [1, clients] {

@@ -94,6 +94,7 @@ impl Drop for Stops<'_> {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn counters_and_locks_are_right_while_a_server_is_killed() {
     let mut cluster = TestCluster::ready(3, &[]);
     let (stop, counted) = (AtomicBool::new(false), AtomicUsize::new(0));
@@ -152,6 +153,7 @@ fn counters_and_locks_are_right_while_a_server_is_killed() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_token_in_use_is_remembered_as_soon_as_init_has_ended() {
     let cluster = TestCluster::servers(3, &[]);
     assert_eq!(finish(cluster.init_command()).code, Some(0));

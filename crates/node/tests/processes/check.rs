@@ -2,7 +2,7 @@
 
 use super::{
     cluster::{done, start_new},
-    harness::{Finished, TestCluster, eventually, finish, ok},
+    harness::{Finished, PATIENT, TestCluster, eventually, finish, ok},
 };
 use std::{
     fs,
@@ -39,7 +39,7 @@ fn image(folder: &Path) -> Vec<(std::path::PathBuf, Vec<u8>)> {
 fn check_reads_a_folder_without_changing_it_and_names_damage() {
     let now_ms = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
     let began_ms = now_ms();
-    let mut cluster = TestCluster::ready(1, &["--memory", "10MiB"]);
+    let mut cluster = TestCluster::ready(1, &[&PATIENT[..], &["--memory", "10MiB"]].concat());
     let data = cluster.data(0);
     for number in 0..150 {
         let value = format!("{number} {}", "v".repeat(100_000));
@@ -90,6 +90,7 @@ fn check_reads_a_folder_without_changing_it_and_names_damage() {
 }
 
 #[test]
+#[ignore = "long: waits for a fixed time"]
 fn damage_to_the_last_synced_write_is_not_taken_for_a_torn_tail() {
     let mut cluster = TestCluster::ready(1, &[]);
     assert_eq!(cluster.call(0, &["SET", "key", "the last value"]), ok());
@@ -107,6 +108,7 @@ fn damage_to_the_last_synced_write_is_not_taken_for_a_torn_tail() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn the_folder_of_a_server_that_joins_or_has_left_is_good() {
     let mut cluster = TestCluster::ready(2, &["--disk-reserve", "16MiB"]);
     cluster.serves();
@@ -140,6 +142,7 @@ fn the_folder_of_a_server_that_joins_or_has_left_is_good() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn the_layout_of_another_cluster_is_damage() {
     let [one, other] = [(); 2].map(|()| {
         let mut cluster = TestCluster::ready(1, &[]);

@@ -1,6 +1,6 @@
 //! `clockwise cluster` against real servers, while clients write.
 
-use super::harness::{Finished, TestCluster, Writers, clockwise, eventually, finish};
+use super::harness::{Finished, PATIENT, TestCluster, Writers, clockwise, eventually, finish, wait_until};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
 use std::{
@@ -60,7 +60,7 @@ fn epoch(cluster: &TestCluster, server: usize) -> u64 {
 
 #[test]
 #[ignore = "long: half a minute of processor time"]
-fn a_cluster_shrinks_and_changes_weights_while_clients_write() {
+fn timed_a_cluster_shrinks_and_changes_weights_while_clients_write() {
     let cluster = TestCluster::ready(4, &FLAGS);
     let writers =
         Writers::start("cluster", 4, &(0..3).map(|server| cluster.cluster(server)).collect::<Vec<_>>());
@@ -107,12 +107,10 @@ pub fn start_new(cluster: &mut TestCluster, more: &[&str]) -> String {
 
 #[test]
 fn a_server_with_a_member_as_seed_waits_until_it_is_added_and_joins_no_other_cluster() {
-    let mut cluster = TestCluster::ready(2, &FLAGS);
+    let mut cluster = TestCluster::ready(2, &[FLAGS, PATIENT].concat());
     let seed = cluster.peer(0).to_string();
     let new = start_new(&mut cluster, &["--seeds", &seed]);
-    eventually("the new server is known", Duration::from_secs(10), || {
-        told(&cluster, 1, &["status"])["new_servers"] == json!([new])
-    });
+    wait_until("the new server is known", || told(&cluster, 1, &["status"])["new_servers"] == json!([new]));
     assert!(done(&cluster, 1, &["status"]).contains(&format!("cluster plan --add {new}")));
     let address = cluster.cluster(2).to_string();
     let init = clockwise().args(["init", "--replicas", "1", "--server", &address]).output().unwrap();
@@ -122,9 +120,7 @@ fn a_server_with_a_member_as_seed_waits_until_it_is_added_and_joins_no_other_clu
     std::fs::write(&secret, "another secret, long enough").unwrap();
     let stranger =
         start_new(&mut cluster, &["--seeds", &seed, "--cluster-secret-file", secret.to_str().unwrap()]);
-    eventually("the other secret is refused", Duration::from_secs(10), || {
-        cluster.log(3).contains("the cluster secrets differ")
-    });
+    wait_until("the other secret is refused", || cluster.log(3).contains("the cluster secrets differ"));
     let grown = told(&cluster, 0, &["plan", "--add", "waiting", "--commit", "--wait"]);
     assert_eq!(
         (&grown["complete"], grown["members"].as_array().map(Vec::len)),
@@ -137,7 +133,7 @@ fn a_server_with_a_member_as_seed_waits_until_it_is_added_and_joins_no_other_clu
 
 #[test]
 #[ignore = "long: most of a minute of processor time"]
-fn servers_join_replace_a_dead_one_and_leave_while_clients_write() {
+fn timed_servers_join_replace_a_dead_one_and_leave_while_clients_write() {
     let mut cluster = TestCluster::ready(3, &FLAGS);
     fill(&cluster);
     let writers = Writers::start("grow", 1, &[cluster.cluster(0), cluster.cluster(2)]);
@@ -170,6 +166,7 @@ fn servers_join_replace_a_dead_one_and_leave_while_clients_write() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_join_can_be_given_up_and_begun_again() {
     let mut cluster = TestCluster::ready(3, &FLAGS);
     fill(&cluster);
@@ -192,6 +189,7 @@ fn a_join_can_be_given_up_and_begun_again() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_join_goes_on_after_the_new_server_was_killed() {
     let mut cluster = TestCluster::ready(3, &FLAGS);
     fill(&cluster);
@@ -220,7 +218,7 @@ fn a_join_goes_on_after_the_new_server_was_killed() {
 
 #[test]
 #[ignore = "long: several changes, one of them slowed down"]
-fn a_change_can_be_paused_and_given_up() {
+fn timed_a_change_can_be_paused_and_given_up() {
     let cluster = TestCluster::ready(4, &FLAGS);
     fill(&cluster);
     done(&cluster, 0, &["pace", "100MiB"]);
@@ -251,6 +249,7 @@ fn a_change_can_be_paused_and_given_up() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn of_two_operators_one_is_told_to_plan_again() {
     let cluster = TestCluster::ready(3, &FLAGS);
     races(&cluster, 3);
@@ -276,13 +275,14 @@ pub fn races(cluster: &TestCluster, rounds: usize) {
 
 #[test]
 fn mistakes_are_refused_with_their_cause() {
-    let mut cluster = TestCluster::ready(3, &FLAGS);
+    let mut cluster = TestCluster::ready(3, &[FLAGS, PATIENT].concat());
     let member = cluster.cluster(1).to_string();
+    let nobody = cluster.cluster(3).to_string();
     for (arguments, why) in [
         (&["plan"][..], "say what to change"),
         (&["plan", "--remove", "s9"], "there is no member s9. The members are s1, s2, s3"),
         (&["plan", "--add", &member], "is s2 already"),
-        (&["plan", "--add", "127.0.0.1:1"], "127.0.0.1:1 does not answer"),
+        (&["plan", "--add", &nobody], &format!("{nobody} does not answer")),
         (&["plan", "--add", "db1"], "db1:7001"),
         (&["plan", "--weight", "s1"], "s1"),
         (&["plan", "--weight", "s1=1"], "changes nothing"),
@@ -305,11 +305,11 @@ fn mistakes_are_refused_with_their_cause() {
     }
     // A member that is down cannot take over data, and a majority must agree.
     cluster.kill(2);
-    eventually("s3 is missed", Duration::from_secs(10), || {
+    wait_until("s3 is missed", || {
         run(&cluster, 0, &["plan", "--replicas", "2"]).err.contains("s3 would have to copy data")
     });
     cluster.kill(1);
-    eventually("s2 is missed", Duration::from_secs(10), || {
+    wait_until("s2 is missed", || {
         run(&cluster, 0, &["plan", "--remove", "s3"]).err.contains("only 1 of the 3 members are up")
     });
 }
@@ -330,6 +330,7 @@ fn a_dead_server_is_removed_without_waiting_for_it() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn one_server_goes_on_when_the_others_are_gone_for_good() {
     let mut cluster = TestCluster::ready(3, &FLAGS);
     assert_eq!(cluster.call(0, &["SET", "before", "1"]), Reply::Simple("OK".into()));
@@ -351,6 +352,7 @@ fn one_server_goes_on_when_the_others_are_gone_for_good() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn slots_that_no_server_has_any_more_begin_empty_after_a_recovery() {
     let mut cluster = TestCluster::ready(5, &FLAGS);
     let keys: Vec<String> = (0..50).map(|key| format!("key-{key}")).collect();

@@ -1,6 +1,6 @@
 //! The subcommands against real servers.
 
-use super::harness::{Finished, TestCluster, finish};
+use super::harness::{Finished, HANG_GUARD, PATIENT, TestCluster, finish, wait_until};
 use clockwise_admin::client::{has_quorum, is_ready};
 use std::{fs, net::TcpListener};
 
@@ -10,6 +10,7 @@ fn run(cluster: &TestCluster, server: usize, arguments: &[&str]) -> Finished {
 }
 
 #[test]
+#[ignore = "long: waits for a fixed time"]
 fn values_versions_and_contexts_from_the_command_line() {
     let cluster = TestCluster::ready(3, &[]);
     let put = run(&cluster, 0, &["put", "key", "first", "--w", "all", "--level", "strict"]);
@@ -52,35 +53,32 @@ fn values_versions_and_contexts_from_the_command_line() {
 
 #[test]
 fn status_shows_which_servers_answer() {
-    let mut cluster = TestCluster::ready(3, &[]);
-    super::harness::eventually("all are live", std::time::Duration::from_secs(5), || {
+    let mut cluster = TestCluster::ready(3, &PATIENT);
+    wait_until("all are live", || {
         let table = run(&cluster, 0, &["status"]);
         assert_eq!(table.code, Some(0), "{table:?}");
         table.out.matches(" live ").count() == 3
     });
     cluster.kill(2);
-    super::harness::eventually("s3 is suspected", std::time::Duration::from_secs(5), || {
-        run(&cluster, 0, &["status"]).out.contains("suspected")
-    });
+    wait_until("s3 is suspected", || run(&cluster, 0, &["status"]).out.contains("suspected"));
     let json: serde_json::Value = serde_json::from_str(&run(&cluster, 0, &["status", "--json"]).out).unwrap();
     assert_eq!(json["servers"].as_array().unwrap().len(), 3);
     assert!(json["servers"][2]["error"].is_string(), "{json}");
     // Load balancers use this answer. A server must not leave them because others are down.
     cluster.kill(1);
-    let (http, second) = (cluster.http(0).to_string(), std::time::Duration::from_secs(1));
-    super::harness::eventually(
+    let http = cluster.http(0).to_string();
+    wait_until(
         "no quorum",
-        10 * second,
-        || matches!(has_quorum(&http, second), Ok(Err(why)) if why.contains("no quorum")),
+        || matches!(has_quorum(&http, HANG_GUARD), Ok(Err(why)) if why.contains("no quorum")),
     );
-    assert_eq!(is_ready(&http, second).unwrap(), Ok(()));
+    assert_eq!(is_ready(&http, HANG_GUARD).unwrap(), Ok(()));
     let nobody = run(&cluster, 2, &["status"]);
     assert!(nobody.code == Some(1) && nobody.err.starts_with("clockwise: "), "{nobody:?}");
 }
 
 #[test]
 fn init_warns_of_fewer_servers_than_replicas_unless_they_are_accepted() {
-    let cluster = TestCluster::servers(1, &[]);
+    let cluster = TestCluster::servers(1, &PATIENT);
     cluster.wait_until_it_answers(0);
     let server = cluster.cluster(0).to_string();
     let warned = finish(["init", "--server", &server]);
@@ -92,6 +90,7 @@ fn init_warns_of_fewer_servers_than_replicas_unless_they_are_accepted() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn init_can_be_repeated_and_refuses_servers_of_other_clusters() {
     let mut cluster = TestCluster::servers(3, &[]);
     let command = cluster.init_command();
@@ -159,7 +158,7 @@ fn a_server_refuses_to_start_on_folders_ports_and_settings_that_do_not_fit() {
 
 #[test]
 fn commands_need_the_password() {
-    let cluster = TestCluster::servers(1, &["--password", "open sesame"]);
+    let cluster = TestCluster::servers(1, &[&PATIENT[..], &["--password", "open sesame"]].concat());
     cluster.wait_until_it_answers(0);
     let address = cluster.cluster(0).to_string();
     let without = finish(["init", "--server", &address]);

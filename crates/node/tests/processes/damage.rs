@@ -1,7 +1,7 @@
 //! Changes bytes on one server's disk while all servers are down. The server must report the damage and return no
 //! damaged data, and all acknowledged writes come back from the others.
 
-use super::harness::{TestCluster, eventually, finish};
+use super::harness::{HANG_GUARD, PATIENT, TestCluster, eventually, finish, wait_until};
 use bytes::Bytes;
 use clockwise_wire::resp::Reply;
 use std::{fs, os::unix::fs::FileExt, path::PathBuf, time::Duration};
@@ -33,6 +33,7 @@ fn longest_segment(cluster: &TestCluster, server: usize) -> (PathBuf, usize) {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn damage_in_the_middle_of_a_log_is_reported_and_repaired() {
     let mut cluster = TestCluster::ready(3, &["--durability", "sync"]);
     for key in 0..KEYS {
@@ -88,7 +89,7 @@ fn damage_in_the_middle_of_a_log_is_reported_and_repaired() {
 
 #[test]
 fn a_damaged_value_without_another_replica_is_an_error_until_the_loss_is_accepted() {
-    let mut cluster = TestCluster::ready(1, &[]);
+    let mut cluster = TestCluster::ready(1, &PATIENT);
     assert_eq!(cluster.call(0, &["SET", "precious", "gold in a bar"]), super::harness::ok());
     (0..20)
         .for_each(|key| assert_eq!(cluster.call(0, &["SET", &format!("k{key}"), "v"]), super::harness::ok()));
@@ -116,17 +117,14 @@ fn a_damaged_value_without_another_replica_is_an_error_until_the_loss_is_accepte
     for command in [&["GET", "precious"][..], &["SET", "precious", "lead"]] {
         assert!(error(cluster.call(0, command)).starts_with("DAMAGED"), "{command:?}");
     }
-    eventually("health names the damage", Duration::from_secs(10), || {
-        let found = clockwise_admin::client::has_quorum(&cluster.http(0).to_string(), Duration::from_secs(5))
-            .unwrap();
+    wait_until("health names the damage", || {
+        let found = clockwise_admin::client::has_quorum(&cluster.http(0).to_string(), HANG_GUARD).unwrap();
         found.is_err_and(|why| why.contains("damaged"))
     });
     let server = cluster.cluster(0).to_string();
     let done = finish(["force-complete", "all", "--accept-loss", "--server", &server].map(str::to_owned));
     assert_eq!(done.code, Some(0), "{done:?}");
-    eventually("the loss is accepted", Duration::from_secs(10), || {
-        cluster.call(0, &["GET", "precious"]) == Reply::Null
-    });
+    wait_until("the loss is accepted", || cluster.call(0, &["GET", "precious"]) == Reply::Null);
     cluster.serves();
     // A clean stop writes everything to tables, so that the damaged log is no longer needed.
     cluster.stop(0);

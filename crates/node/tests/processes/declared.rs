@@ -1,7 +1,11 @@
 //! What tools need that declare servers and have no operator: `init --grow`, `init --check`, `start --rejoin-if-empty`,
 //! `/health/ready?complete` and the login by cluster secret.
 
-use super::harness::{Finished, TestCluster, eventually, finish, ok};
+use super::harness::{
+    Finished, TestCluster, eventually, finish,
+    http::{Http, Response},
+    ok, socket,
+};
 use clockwise_admin::{client::Client, hex::hex};
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
@@ -9,12 +13,7 @@ use clockwise_core::{
     version::{DigestKey, TokenKey},
 };
 use clockwise_wire::resp::Reply;
-use std::{
-    fs,
-    io::{Read, Write},
-    net::TcpStream,
-    time::Duration,
-};
+use std::{fs, time::Duration};
 
 const LIMIT: Duration = Duration::from_secs(90);
 const FLAGS: [&str; 3] = ["--rejoin-if-empty", "--disk-reserve", "16MiB"];
@@ -31,18 +30,13 @@ fn assert_ends(done: &Finished, code: i32, text: &str) {
     assert!(done.code == Some(code) && (done.out.contains(text) || done.err.contains(text)), "{done:?}");
 }
 
-/// The whole answer of a server to a `GET`; empty if the server does not listen.
-fn get(cluster: &TestCluster, server: usize, path: &str) -> String {
-    let mut answer = String::new();
-    let _is_down = TcpStream::connect(cluster.http(server)).and_then(|mut stream| {
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
-        stream.read_to_string(&mut answer)
-    });
-    answer
+/// `None` while the server is down.
+fn get(cluster: &TestCluster, server: usize, path: &str) -> Option<Response> {
+    Http::over(socket(cluster.http(server)).ok()?).try_send(&format!("GET {path}"), &[], "").ok()
 }
 
 fn is_yes(cluster: &TestCluster, server: usize, path: &str) -> bool {
-    get(cluster, server, path).starts_with("HTTP/1.1 200")
+    get(cluster, server, path).is_some_and(|answer| answer.status == 200)
 }
 
 fn lose_folder(cluster: &mut TestCluster, server: usize) {
@@ -51,6 +45,7 @@ fn lose_folder(cluster: &mut TestCluster, server: usize) {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn init_grows_a_cluster_and_names_members_that_are_left_out() {
     let cluster = TestCluster::servers(3, &[&FLAGS[..], &["--password", "not known to init"]].concat());
     let grow = ["--grow", "--timeout-ms", "60s", "--replicas", "1"];
@@ -72,6 +67,7 @@ fn init_grows_a_cluster_and_names_members_that_are_left_out() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn growing_completes_an_interrupted_init_first() {
     let cluster = TestCluster::servers(3, &FLAGS);
     let member = |server: usize| {
@@ -105,6 +101,7 @@ fn growing_completes_an_interrupted_init_first() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn an_empty_server_neither_accepts_a_loss_nor_joins_as_a_new_member() {
     let mut cluster = TestCluster::servers(2, &FLAGS);
     assert_ends(&init(&cluster, &[0, 1], &["--replicas", "1"]), 0, "made of 2 servers");
@@ -128,6 +125,7 @@ fn assert_waits(cluster: &TestCluster, server: usize, reason: &str) {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn an_empty_server_does_not_become_a_member_that_has_another_name() {
     let mut cluster = TestCluster::ready(2, &FLAGS);
     lose_folder(&mut cluster, 1);
@@ -137,6 +135,7 @@ fn an_empty_server_does_not_become_a_member_that_has_another_name() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn an_empty_server_waits_while_no_other_owner_of_a_slot_answers() {
     let mut cluster = TestCluster::servers(4, &FLAGS);
     assert_ends(&init(&cluster, &[0, 1, 2, 3], &["--replicas", "2"]), 0, "made of 4 servers");
@@ -165,7 +164,8 @@ fn an_empty_server_rejoins_and_is_complete_only_with_all_its_slots() {
     cluster.start(1, &[]);
     eventually("the server is ready, but not complete", LIMIT, || {
         is_yes(&cluster, 3, "/health/ready")
-            && get(&cluster, 3, "/health/ready?complete").contains("slots of this server are being filled")
+            && get(&cluster, 3, "/health/ready?complete")
+                .is_some_and(|answer| answer.body.contains("slots of this server are being filled"))
     });
     assert!(cluster.log(3).contains("rejoined as s4"), "{}", cluster.log(3));
     eventually("the parameter can be off", LIMIT, || is_yes(&cluster, 3, "/health/ready?complete=false"));

@@ -1,6 +1,8 @@
 //! `clockwise dev`, as users run it.
 
-use super::harness::{Pipe, Ports, Process, clockwise, eventually, finish, send_signal};
+use super::harness::{
+    HANG_GUARD, PATIENT, Pipe, Ports, Process, clockwise, eventually, finish, ok, send_signal, wait_until,
+};
 use bytes::Bytes;
 use clockwise_wire::resp::Reply;
 use std::{
@@ -15,7 +17,7 @@ use tempfile::TempDir;
 
 /// Time until `dev` is ready, as the README promises.
 const READY: Duration = Duration::from_secs(3);
-/// The same if the servers must recover their data first, or if other tests run at the same time.
+/// The same if the servers must recover their data first.
 const BACK: Duration = Duration::from_secs(10);
 
 /// Contains characters that are special in a shell.
@@ -28,31 +30,29 @@ struct Dev {
 }
 
 impl Dev {
-    fn start(ports: Ports, folder: TempDir, within: Duration) -> Dev {
-        Dev::start_with(ports, folder, within, &[])
+    fn start(ports: Ports, folder: TempDir) -> Dev {
+        Dev::start_with(ports, folder, &["--", PATIENT[0], PATIENT[1]])
     }
 
-    fn start_with(ports: Ports, folder: TempDir, within: Duration, flags: &[&str]) -> Dev {
-        let began = Instant::now();
+    fn start_with(ports: Ports, folder: TempDir, flags: &[&str]) -> Dev {
         // A log of its own for every start.
         let name = format!("dev-{}.log", fs::read_dir(folder.path()).unwrap().count());
         let process = run_with(&ports, &folder.path().join("data"), &folder.path().join(name), flags);
         let mut dev = Dev { process, ports, folder };
-        eventually("dev says that it is ready", Duration::from_secs(20), || {
+        wait_until("dev says that it is ready", || {
             assert!(dev.process.is_running(), "{}{}", dev.process.out(), dev.process.err());
             dev.process.out().contains("Ctrl-C stops")
         });
-        assert!(began.elapsed() < within, "ready after {:?}: {}", began.elapsed(), dev.process.out());
         dev
     }
 
     fn new() -> Dev {
-        Dev::start(Ports::reserve(), tempfile::tempdir().unwrap(), BACK)
+        Dev::start(Ports::reserve(), tempfile::tempdir().unwrap())
     }
 
     fn call(&self, port: SocketAddr, command: &[&[u8]]) -> Reply {
         Pipe::connect(port)
-            .and_then(|mut pipe| pipe.call(command))
+            .and_then(|mut pipe| pipe.set_patience(HANG_GUARD).and_then(|()| pipe.call(command)))
             .unwrap_or_else(|error| panic!("{port}: {error}"))
     }
 
@@ -103,8 +103,21 @@ fn refuses(port: SocketAddr) -> bool {
 }
 
 #[test]
-fn a_cluster_is_ready_in_time_and_its_data_comes_back() {
-    let dev = Dev::start(Ports::reserve(), tempfile::tempdir().unwrap(), READY);
+#[ignore = "long: judges the time of a start"]
+fn timed_a_cluster_is_ready_in_time() {
+    let (mut ports, mut folder) = (Ports::reserve(), tempfile::tempdir().unwrap());
+    for limit in [READY, BACK] {
+        let began = Instant::now();
+        let dev = Dev::start_with(ports, folder, &[]);
+        assert!(began.elapsed() < limit, "ready after {:?}: {}", began.elapsed(), dev.process.out());
+        assert_eq!(dev.call(dev.ports.of(0)[0], &[b"SET", b"a", b"1"]), ok());
+        (ports, folder) = dev.stop();
+    }
+}
+
+#[test]
+fn a_cluster_serves_and_its_data_comes_back() {
+    let dev = Dev::start(Ports::reserve(), tempfile::tempdir().unwrap());
     let ports: Vec<[SocketAddr; 4]> = (0..3).map(|server| dev.ports.of(server)).collect();
     assert_eq!(dev.call(ports[0][0], &[b"SET", b"a", b"1"]), Reply::Simple(Bytes::from_static(b"OK")));
     assert_eq!(dev.call(ports[1][0], &[b"GET", b"a"]), Reply::Bulk(Bytes::from_static(b"1")));
@@ -122,7 +135,7 @@ fn a_cluster_is_ready_in_time_and_its_data_comes_back() {
     let other = finish(["dev", "--port", "7001", "--data", &data.to_string_lossy()]);
     assert_eq!(other.code, Some(1));
     assert!(other.err.contains(&format!("from port {}", reserved.base)), "{}", other.err);
-    let dev = Dev::start(reserved, folder, BACK);
+    let dev = Dev::start(reserved, folder);
     assert_eq!(dev.call(ports[2][0], &[b"GET", b"a"]), Reply::Bulk(Bytes::from_static(b"1")));
     let secret = dev.folder.path().join("data/cluster-secret");
     assert_eq!(fs::read_to_string(secret).unwrap().trim().len(), 64);
@@ -130,6 +143,7 @@ fn a_cluster_is_ready_in_time_and_its_data_comes_back() {
 }
 
 #[test]
+#[ignore = "long: waits for a fixed time"]
 fn it_reports_when_a_server_ends_and_does_not_restart_it() {
     let mut dev = Dev::new();
     let victim = dev.pids()[1].clone();
@@ -152,7 +166,7 @@ fn it_reports_when_a_server_ends_and_does_not_restart_it() {
 #[ignore = "long: waits for restarts and a rebuild"]
 fn the_printed_command_restarts_a_server_and_a_lost_folder_is_rebuilt() {
     let flags = ["--password", PASSWORD];
-    let dev = Dev::start_with(Ports::reserve(), tempfile::tempdir().unwrap(), BACK, &flags);
+    let dev = Dev::start_with(Ports::reserve(), tempfile::tempdir().unwrap(), &flags);
     let second = dev.ports.of(1)[0];
     let refused = |command: &[&[u8]]| matches!(dev.call(second, command), Reply::Error(text) if text.starts_with(b"NOAUTH"));
     assert!(refused(&[b"GET", b"a"]));
@@ -176,7 +190,7 @@ fn the_printed_command_restarts_a_server_and_a_lost_folder_is_rebuilt() {
 
     let (second_folder, old) = (folder.path().join("data/server2"), folder.path().join("old"));
     fs::rename(&second_folder, &old).unwrap();
-    let dev = Dev::start_with(ports, folder, BACK, &["--restart", "--password", PASSWORD]);
+    let dev = Dev::start_with(ports, folder, &["--restart", "--password", PASSWORD]);
     let is_back = || {
         dev.own_copy(1, b"a")
             .is_some_and(|versions| versions.as_elements().is_some_and(|all| !all.is_empty()))
@@ -192,7 +206,7 @@ fn the_printed_command_restarts_a_server_and_a_lost_folder_is_rebuilt() {
     // The folder is outdated, as if restored from a backup: the others know a later process.
     fs::remove_dir_all(&second_folder).unwrap();
     fs::rename(&old, &second_folder).unwrap();
-    let dev = Dev::start_with(ports, folder, BACK * 2, &flags);
+    let dev = Dev::start_with(ports, folder, &flags);
     eventually("the old folder is put aside", Duration::from_secs(20), || {
         dev.folder.path().join("data/server2-old-1").exists()
     });
@@ -204,6 +218,7 @@ fn the_printed_command_restarts_a_server_and_a_lost_folder_is_rebuilt() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn servers_do_not_outlive_a_killed_dev() {
     let dev = Dev::new();
     let ports = [dev.ports.of(0)[0], dev.ports.of(1)[0], dev.ports.of(2)[0]];
@@ -217,7 +232,7 @@ fn servers_do_not_outlive_a_killed_dev() {
             fs::read_to_string(log).unwrap().contains("stopped cleanly")
         })
     });
-    Dev::start(reserved, folder, BACK).stop();
+    Dev::start(reserved, folder).stop();
 }
 
 #[test]
@@ -226,7 +241,7 @@ fn a_port_in_use_is_found_before_anything_starts() {
     let folder = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind(ports.of(2)[2]).unwrap();
     let mut process = run(&ports, &folder.path().join("data"), &folder.path().join("dev.log"));
-    assert_eq!(process.wait(Duration::from_secs(5)).code(), Some(1));
+    assert_eq!(process.wait(HANG_GUARD).code(), Some(1));
     let err = process.err();
     assert!(err.contains(&taken.local_addr().unwrap().to_string()) && err.contains("--port"), "{err}");
     assert!(!folder.path().join("data/server1").exists());
@@ -237,15 +252,16 @@ fn two_devs_do_not_share_a_folder() {
     let dev = Dev::new();
     let other = Ports::reserve();
     let mut second = run(&other, &dev.folder.path().join("data"), &dev.folder.path().join("second.log"));
-    assert_eq!(second.wait(Duration::from_secs(5)).code(), Some(1));
+    assert_eq!(second.wait(HANG_GUARD).code(), Some(1));
     assert!(second.err().contains("another `clockwise dev`"), "{}", second.err());
     dev.stop();
 }
 
 #[test]
-fn only_levels_that_need_other_data_centres_wait_for_them() {
+#[ignore = "long: judges latency"]
+fn timed_only_levels_that_need_other_data_centres_wait_for_them() {
     let flags = ["--data-centres", "3x1", "--delay-ms", "30"];
-    let dev = Dev::start_with(Ports::reserve(), tempfile::tempdir().unwrap(), BACK, &flags);
+    let dev = Dev::start_with(Ports::reserve(), tempfile::tempdir().unwrap(), &flags);
     let there_and_back = Duration::from_millis(60);
     for server in 0..3 {
         assert!(dev.process.out().contains(&format!("dc{}", server + 1)), "{}", dev.process.out());
@@ -271,9 +287,10 @@ fn only_levels_that_need_other_data_centres_wait_for_them() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn automatic_scaling_gets_servers_from_dev_and_gives_them_back() {
     let flags = ["--autoscale", "--max", "4"];
-    let dev = Dev::start_with(Ports::reserve(), tempfile::tempdir().unwrap(), BACK, &flags);
+    let dev = Dev::start_with(Ports::reserve(), tempfile::tempdir().unwrap(), &flags);
     let ask = |dev: &Dev, request: String| {
         let provider = dev.folder.path().join("data/provider");
         let mut command = std::process::Command::new(provider);
@@ -292,7 +309,7 @@ fn automatic_scaling_gets_servers_from_dev_and_gives_them_back() {
     eventually("the new server runs", BACK, answers);
     let (ports, folder) = dev.stop();
     assert!(!answers(), "it stops with the others");
-    let dev = Dev::start_with(ports, folder, BACK, &[&flags[..], &["--restart"]].concat());
+    let dev = Dev::start_with(ports, folder, &[&flags[..], &["--restart"]].concat());
     eventually("it runs again", BACK, answers);
     let serving = || {
         let info = Pipe::connect(fourth).and_then(|mut pipe| pipe.call(&[b"INFO", b"server"])).ok()?;

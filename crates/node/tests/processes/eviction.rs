@@ -2,7 +2,7 @@
 
 use super::{
     chaos::disks::SmallDisk,
-    harness::{Pipe, TestCluster, eventually, finish, ok, skipped},
+    harness::{PATIENT, Pipe, TestCluster, eventually, finish, ok, skipped},
 };
 use clockwise_wire::resp::Reply;
 use std::{ops::Range, time::Duration};
@@ -324,7 +324,7 @@ fn a_server_with_old_copies_evicts_no_newer_value_and_gives_way_to_other_files_o
 
 #[test]
 fn maxmemory_policy_is_the_setting_eviction() {
-    let cluster = TestCluster::ready(1, &[]);
+    let cluster = TestCluster::ready(1, &PATIENT);
     let shown = || text(&cluster.call(0, &["CONFIG", "GET", "maxmemory-policy"]));
     let change = |policy| text(&cluster.call_when_able(0, &["CONFIG", "SET", "maxmemory-policy", policy]));
     assert_eq!(shown(), "maxmemory-policy noeviction");

@@ -1,6 +1,6 @@
 //! Health checks, `status --check` and `wait` say yes only if requests would succeed.
 
-use super::harness::{Finished, TestCluster, eventually, finish, ok};
+use super::harness::{Finished, PATIENT, TestCluster, eventually, finish, ok};
 use clockwise_admin::client::{has_quorum, is_ready, is_safe_to_stop};
 use clockwise_wire::resp::Reply;
 use std::{fs, io, time::Duration};
@@ -34,6 +34,7 @@ fn info_has(cluster: &TestCluster, server: usize, line: &str) -> bool {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn the_documented_rolling_restart_keeps_a_quorum() {
     let mut cluster = TestCluster::ready_sharded(3, 2, &[]);
     assert_eq!(cluster.call_when_able(0, &["SET", "a", "1"]), ok());
@@ -56,6 +57,7 @@ fn the_documented_rolling_restart_keeps_a_quorum() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn an_owner_that_is_being_filled_is_no_part_of_a_quorum() {
     let mut cluster = TestCluster::ready(3, &[]);
     cluster.kill(2);
@@ -83,6 +85,7 @@ fn an_owner_that_is_being_filled_is_no_part_of_a_quorum() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_stranger_at_the_address_of_a_member_is_not_believed() {
     let mut cluster = TestCluster::ready(2, &[]);
     says_no(&cluster, 0, is_safe_to_stop, "keys have 2 replicas", true);
@@ -115,6 +118,7 @@ fn other_secret(cluster: &TestCluster) -> String {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_server_with_another_secret_is_not_ready() {
     let mut cluster = TestCluster::ready(3, &[]);
     cluster.stop(0);
@@ -125,6 +129,7 @@ fn a_server_with_another_secret_is_not_ready() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn status_lists_a_server_that_joins() {
     let mut cluster = TestCluster::ready(3, &[]);
     assert_eq!(run(&cluster, 0, "cluster pause").code, Some(0));
@@ -143,6 +148,7 @@ fn status_lists_a_server_that_joins() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn wait_ends_at_once_if_waiting_cannot_help() {
     let cluster = TestCluster::servers(1, &["--password", "right"]);
     let wrong = run(&cluster, 0, "wait --password wrong --timeout-ms 60000");
@@ -155,7 +161,7 @@ fn wait_ends_at_once_if_waiting_cannot_help() {
 
 #[test]
 fn only_a_good_backup_sets_the_time_of_the_last_one() {
-    let cluster = TestCluster::ready(1, &[]);
+    let cluster = TestCluster::ready(1, &PATIENT);
     let last = || cluster.metric(0, "clockwise_last_backup_timestamp_seconds");
     let back_up =
         |to: &str| run(&cluster, 0, &format!("backup {}", cluster.folder.path().join(to).display()));

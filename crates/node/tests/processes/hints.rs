@@ -1,7 +1,7 @@
 //! Hints in a cluster of five servers with three replicas: while one server is down, writes at the default level go on
 //! without errors. Other servers keep what it misses and deliver it when it is back.
 
-use super::harness::{TestCluster, eventually, finish, ok};
+use super::harness::{PATIENT, TestCluster, eventually, finish, ok, wait_until};
 use bytes::Bytes;
 use clockwise_wire::resp::Reply;
 use std::time::Duration;
@@ -29,7 +29,7 @@ fn owners(cluster: &TestCluster, key: &str) -> Vec<usize> {
 
 #[test]
 fn stand_ins_deliver_what_a_killed_server_missed() {
-    let mut cluster = TestCluster::ready(5, &FLAGS);
+    let mut cluster = TestCluster::ready(5, &[FLAGS, PATIENT].concat());
     let key = |number: usize| format!("key-{number}");
     let gone = 4;
     cluster.kill(gone);
@@ -43,8 +43,8 @@ fn stand_ins_deliver_what_a_killed_server_missed() {
     let missed: Vec<bool> = (0..KEYS).map(|number| owners(&cluster, &key(number)).contains(&gone)).collect();
     let count = missed.iter().filter(|missed| **missed).count() as f64;
     assert!(count > 0.0 && count < KEYS as f64);
-    eventually("each missed write is held once", Duration::from_secs(5), || hints(&cluster, &rest) == count);
-    eventually("status shows for whom they are held", Duration::from_secs(5), || {
+    wait_until("each missed write is held once", || hints(&cluster, &rest) == count);
+    wait_until("status shows for whom they are held", || {
         let page = finish(["status", "--server", &cluster.cluster(0).to_string()]).out;
         let lines = page.lines().filter(|line| line.contains(" bytes for s5, the oldest of "));
         lines.count() == rest.iter().filter(|&&server| hints(&cluster, &[server]) > 0.0).count()
@@ -56,14 +56,12 @@ fn stand_ins_deliver_what_a_killed_server_missed() {
     assert!(rest.iter().all(|&server| cluster.metric(server, "clockwise_oldest_unreplicated_seconds") > 0.0));
     cluster.start(gone, &[]);
     cluster.wait_until_it_answers(gone);
-    eventually("hints drain", Duration::from_secs(10), || hints(&cluster, &rest) == 0.0);
-    eventually("it has stored them", Duration::from_secs(5), || {
-        cluster.metric(gone, "clockwise_hints_taken") >= count
-    });
+    wait_until("hints drain", || hints(&cluster, &rest) == 0.0);
+    wait_until("it has stored them", || cluster.metric(gone, "clockwise_hints_taken") >= count);
     // With all others gone, a strict read at level one is answered by its own replica alone.
     rest.iter().for_each(|&server| cluster.kill(server));
-    eventually("it knows that it is alone", Duration::from_secs(5), || {
-        matches!(cluster.call(gone, &["CW.GET", &key(0), "R", "all"]), Reply::Error(_))
+    wait_until("it knows that it is alone", || {
+        matches!(cluster.call(gone, &["CW.GET", &key(0), "R", "all", "TIMEOUT", "100"]), Reply::Error(_))
     });
     for (number, missed) in missed.into_iter().enumerate().filter(|(_, missed)| *missed) {
         let reply = cluster.call(gone, &["CW.GET", &key(number), "R", "1", "STRICT"]);
@@ -73,6 +71,7 @@ fn stand_ins_deliver_what_a_killed_server_missed() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn with_two_owners_gone_only_sloppy_levels_take_writes() {
     let mut cluster = TestCluster::ready(5, &FLAGS);
     let two = owners(&cluster, "k");

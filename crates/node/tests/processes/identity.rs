@@ -11,6 +11,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_server_does_not_serve_an_outdated_folder() {
     let mut cluster = TestCluster::ready(3, &[]);
     assert_eq!(cluster.call(2, &["SET", "a", "old"]), ok());
@@ -44,6 +45,7 @@ fn a_server_does_not_serve_an_outdated_folder() {
 /// Each server is stopped, copied and started again before the next one. So each copy knows that the earlier ones are
 /// outdated.
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_cluster_restored_from_copies_that_were_made_in_turn_works() {
     let mut cluster = TestCluster::ready(3, &[]);
     for key in ["kept", "gone", "changed"] {
@@ -85,6 +87,7 @@ fn a_cluster_restored_from_copies_that_were_made_in_turn_works() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_copy_beside_the_original_stops() {
     let mut cluster = TestCluster::ready(4, &[]);
     // The fourth server starts on a copy of the third one's folder.
@@ -106,6 +109,7 @@ fn a_copy_beside_the_original_stops() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_server_that_is_not_confirmed_takes_a_unique_incarnation() {
     let mut cluster = TestCluster::ready(3, &[]);
     assert_eq!(cluster.call(0, &["SET", "a", "1"]), ok());
@@ -124,6 +128,7 @@ fn a_server_that_is_not_confirmed_takes_a_unique_incarnation() {
 
 /// The data folder holds the identity of a server, so swapped disks swap the servers' addresses.
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn servers_with_swapped_disks_swap_their_identities() {
     let mut cluster = TestCluster::ready(3, &[]);
     let everywhere = |cluster: &TestCluster, server, key: &str, value: &str| {

@@ -21,6 +21,7 @@ fn sleeps(cluster: &TestCluster, name: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "long: waits for a fixed time"]
 fn a_shard_rests_after_a_long_pipeline_although_the_client_stays() {
     let cluster = TestCluster::ready_sharded(1, 1, &[]);
     let mut pipe = cluster.pipe(0);
@@ -41,6 +42,7 @@ fn a_shard_rests_after_a_long_pipeline_although_the_client_stays() {
 
 /// With periodic durability a shard writes to the log itself, and the log's thread only syncs.
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn writes_do_not_wake_the_thread_of_the_log() {
     let cluster = TestCluster::ready_sharded(1, 1, &["--durability", "periodic"]);
     let mut pipe = cluster.pipe(0);

@@ -46,7 +46,8 @@ fn sees(cluster: &TestCluster, server: usize, alive: usize) {
 }
 
 #[test]
-fn levels_decide_who_must_answer() {
+#[ignore = "long: judges latency"]
+fn timed_levels_decide_who_must_answer() {
     let mut cluster = TestCluster::ready(3, &[]);
     let mut rows: Vec<Vec<String>> = vec![Vec::new(); 9];
     for stopped in 0..3 {

@@ -1,15 +1,8 @@
 //! Links between servers with different numbers of shards. If there are more pairs of shards than a server may have
 //! links, each shard has one link to each server, and messages cross to their shard.
 
-use super::harness::{TestCluster, Writers, eventually, skipped};
-use std::{
-    collections::BTreeSet,
-    fs,
-    io::{Read, Write},
-    net::{SocketAddr, TcpStream},
-    path::Path,
-    time::Duration,
-};
+use super::harness::{TestCluster, Writers, eventually, http, skipped};
+use std::{collections::BTreeSet, fs, net::SocketAddr, path::Path, time::Duration};
 
 /// The number of connections to and from peers that a process has, as the kernel counts them.
 fn peer_sockets(cluster: &TestCluster, server: usize) -> usize {
@@ -27,11 +20,8 @@ fn peer_sockets(cluster: &TestCluster, server: usize) -> usize {
 }
 
 /// The sum of a metric over all shards.
-fn number(http: SocketAddr, name: &str) -> u64 {
-    let mut text = String::new();
-    let mut stream = TcpStream::connect(http).unwrap();
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n").unwrap();
-    stream.read_to_string(&mut text).unwrap();
+fn number(address: SocketAddr, name: &str) -> u64 {
+    let text = http::get(address, "/metrics", &[]).body;
     let rows: Vec<&str> = text.lines().filter(|row| row.starts_with(&format!("{name}{{"))).collect();
     assert!(!rows.is_empty(), "{name}: {text}");
     rows.iter()
@@ -102,6 +92,7 @@ fn shards_are_linked_to_servers_if_there_would_be_too_many_links_between_shards(
 }
 
 #[test]
+#[ignore = "long: runs servers for ten seconds or more"]
 fn with_few_servers_shards_are_linked_to_shards() {
     if !Path::new("/proc/net/tcp").exists() {
         return skipped("few links", "only Linux tells which sockets a process holds");

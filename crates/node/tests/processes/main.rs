@@ -25,6 +25,7 @@ mod dev;
 mod disk;
 mod eviction;
 mod full_disks;
+#[path = "../harness/mod.rs"]
 mod harness;
 mod health;
 mod hints;

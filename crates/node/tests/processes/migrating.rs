@@ -1,13 +1,10 @@
 //! Data moves in with `MIGRATE` of a real Redis. `CLOCKWISE_TEST_REDIS` names another program than `redis-server`, such as a
 //! later version or Valkey.
 
-use super::{
-    harness::{Pipe, Ports, Process, TestCluster, eventually, ok, skipped},
-    redis_clients::is_here,
-};
+use super::harness::{Pipe, Ports, RedisServer, TestCluster, eventually, ok, wait_until};
 use clockwise_admin::client::is_ready;
 use clockwise_wire::resp::Reply;
-use std::{net::SocketAddr, path::Path, process::Command, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
 const PASSWORD: &str = "the password of the target";
 
@@ -16,26 +13,16 @@ fn call(pipe: &mut Pipe, words: &[&str]) -> Reply {
 }
 
 /// A Redis without data. One in a cluster sends `RESTORE-ASKING`, any other `RESTORE`.
-fn source(program: &str, ports: &Ports, folder: &Path, in_cluster: bool) -> (Process, Pipe) {
+fn source(ports: &Ports, in_cluster: bool) -> Option<RedisServer> {
     let [address, _, _, bus] = ports.of(usize::from(in_cluster));
-    let mut command = Command::new(program);
-    command
-        .args(["--bind", "127.0.0.1", "--save", "", "--port", &address.port().to_string(), "--dir"])
-        .arg(folder);
+    let flags = ["--cluster-enabled", "yes", "--cluster-port", &bus.port().to_string()];
+    let flags = if in_cluster { &flags[..] } else { &[] };
+    let mut redis = RedisServer::source("redis_migrates_its_keys_to_either_port", address, flags)?;
     if in_cluster {
-        command.args(["--cluster-enabled", "yes", "--cluster-port", &bus.port().to_string()]);
+        assert_eq!(call(&mut redis.pipe, &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]), ok());
     }
-    let process = Process::start(&mut command, &folder.join("redis.log"));
-    eventually("Redis listens", Duration::from_secs(20), || Pipe::connect(address).is_ok());
-    let mut pipe = Pipe::connect(address).unwrap();
-    pipe.set_patience(Duration::from_secs(30)).unwrap();
-    if in_cluster {
-        assert_eq!(call(&mut pipe, &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]), ok());
-    }
-    eventually("Redis takes writes", Duration::from_secs(20), || {
-        call(&mut pipe, &["SET", "probe", ""]) == ok()
-    });
-    (process, pipe)
+    wait_until("Redis takes writes", || call(&mut redis.pipe, &["SET", "probe", ""]) == ok());
+    Some(redis)
 }
 
 fn migrate(source: &mut Pipe, target: SocketAddr, options: &[&str], keys: &[&str]) -> Reply {
@@ -103,10 +90,6 @@ fn moves(source: &mut Pipe, target: &mut Pipe, address: SocketAddr) {
 #[test]
 #[ignore = "long: needs redis-server"]
 fn redis_migrates_its_keys_to_either_port() {
-    let program = std::env::var("CLOCKWISE_TEST_REDIS").unwrap_or_else(|_| "redis-server".to_owned());
-    if !is_here(&program) {
-        return skipped("redis_migrates_its_keys_to_either_port", "redis-server is not installed");
-    }
     let mut cluster = TestCluster::planned(1, 1, &[]);
     let password = cluster.folder.path().join("password");
     std::fs::write(&password, PASSWORD).unwrap();
@@ -122,8 +105,8 @@ fn redis_migrates_its_keys_to_either_port() {
     let (ports, mut target) = (Ports::reserve(), cluster.pipe(0));
     assert_eq!(call(&mut target, &["AUTH", PASSWORD]), ok());
     for (in_cluster, address) in [(false, cluster.plain(0)), (true, cluster.cluster(0))] {
-        let (_redis, mut source) = source(&program, &ports, cluster.folder.path(), in_cluster);
-        moves(&mut source, &mut target, address);
+        let Some(mut redis) = source(&ports, in_cluster) else { return };
+        moves(&mut redis.pipe, &mut target, address);
         assert_eq!(call(&mut target, &["FLUSHALL"]), ok());
     }
 }

@@ -62,6 +62,7 @@ impl Application {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_password_is_replaced_under_load_without_a_failed_request() {
     let cluster = TestCluster::ready(SERVERS, &["--timeout-ms", "10000"]);
     let change = |through: usize, rules: &[&str], password: &str, logs_in: bool| {

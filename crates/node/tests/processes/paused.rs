@@ -61,6 +61,7 @@ fn timed_a_paused_server_costs_the_others_little_memory() {
 
 /// A read that waits for the paused server asks another one after a while. That one may have the next write by then.
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_read_does_not_see_the_write_after_it_in_the_pipeline() {
     let cluster = TestCluster::ready(3, &["--durability", "periodic"]);
     let keys: Vec<String> = (0..100).map(|number| format!("key:{number}")).collect();

@@ -26,6 +26,7 @@ fn wait_until_it_is_back(cluster: &TestCluster, of: &str, at: SocketAddr) {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_server_with_another_secret_is_kept_out() {
     let mut cluster = TestCluster::ready(3, &[]);
     cluster.stop(2);
@@ -47,6 +48,7 @@ fn a_server_with_another_secret_is_kept_out() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_server_of_another_cluster_on_the_same_address_is_kept_out() {
     let mut cluster = TestCluster::ready(3, &[]);
     assert_eq!(cluster.call(0, &["SET", "ours", "1"]), clockwise_wire::resp::Reply::Simple("OK".into()));
@@ -72,6 +74,7 @@ fn a_server_of_another_cluster_on_the_same_address_is_kept_out() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn two_servers_with_swapped_folders_are_found_at_their_new_addresses() {
     let mut cluster = TestCluster::ready(3, &[]);
     let mut pipe = cluster.pipe(0);
@@ -103,6 +106,7 @@ fn two_servers_with_swapped_folders_are_found_at_their_new_addresses() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_server_that_moved_is_found_again() {
     let mut cluster = TestCluster::ready(3, &[]);
     cluster.call(0, &["SET", "a", "1"]);

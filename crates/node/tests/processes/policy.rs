@@ -232,6 +232,7 @@ fn the_policy_outlives_all_owners_of_its_key() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_restored_server_has_the_newest_users_of_all_copies_even_alone() {
     let cluster = TestCluster::ready(3, &[RESERVE]);
     let backup = cluster.folder.path().join("backup");
@@ -262,6 +263,7 @@ fn a_restored_server_has_the_newest_users_of_all_copies_even_alone() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_single_server_heals_its_damaged_record_from_the_key() {
     let mut cluster = TestCluster::ready(1, &[RESERVE]);
     close(&cluster);

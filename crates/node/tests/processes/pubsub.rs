@@ -47,6 +47,7 @@ fn subscribers(pipe: &mut Pipe) -> Option<Reply> {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_killed_server_costs_the_others_no_message_and_gets_new_ones_when_it_is_back() {
     let mut cluster = TestCluster::ready_sharded(3, 2, &[]);
     let mut listeners = [0, 1, 2].map(|server| Listener::new(&cluster, server));
@@ -78,6 +79,7 @@ fn a_killed_server_costs_the_others_no_message_and_gets_new_ones_when_it_is_back
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_flood_for_a_paused_server_is_dropped_and_leaves_its_link_to_replication() {
     let cluster = TestCluster::ready(3, &["--timeout-ms", "30000"]);
     let (mut listener, mut publisher) = (Listener::new(&cluster, 2), connect(&cluster, 0));

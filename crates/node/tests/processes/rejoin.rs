@@ -18,6 +18,7 @@ fn slots_to_fill(cluster: &TestCluster, server: usize) -> f64 {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_lost_folder_is_replaced_and_rebuilt_and_never_served_again() {
     let mut cluster = TestCluster::ready(3, &[]);
     let mut pipe = cluster.pipe(2);
@@ -73,6 +74,7 @@ fn a_lost_folder_is_replaced_and_rebuilt_and_never_served_again() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_folder_is_not_replaced_without_a_majority_of_the_others() {
     let mut cluster = TestCluster::ready(5, &[]);
     (2..5).for_each(|server| cluster.kill(server));

@@ -1,13 +1,9 @@
 //! Run-time settings: each one is changed at one server and observed at another.
 
-use super::harness::{Finished, Pipe, TestCluster, eventually, finish, ok};
+use super::harness::{Finished, Pipe, TestCluster, eventually, finish, http::Http, ok};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
-use std::{
-    io::{Read, Write},
-    net::TcpStream,
-    time::Duration,
-};
+use std::{io::Read, time::Duration};
 
 const LIMIT: Duration = Duration::from_secs(30);
 /// The server that is asked to change settings.
@@ -53,16 +49,8 @@ fn say(cluster: &TestCluster, server: usize, line: &str) -> String {
     text(&ask(&mut cluster.pipe(server), line))
 }
 
-fn http_status(cluster: &TestCluster, server: usize, method: &str) -> String {
-    let mut stream = TcpStream::connect(cluster.http(server)).unwrap();
-    write!(
-        stream,
-        "{method} /v1/kv/k HTTP/1.1\r\nHost: test\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-    )
-    .unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer.split(' ').nth(1).unwrap_or_default().to_owned()
+fn http_status(cluster: &TestCluster, server: usize, method: &str) -> u16 {
+    Http::connect(cluster.http(server)).send(&format!("{method} /v1/kv/k"), &[], "").status
 }
 
 fn write_values(cluster: &TestCluster, count: usize, mut value: impl FnMut() -> Vec<u8>) {
@@ -74,6 +62,7 @@ fn write_values(cluster: &TestCluster, count: usize, mut value: impl FnMut() -> 
 }
 
 #[test]
+#[ignore = "long: runs servers for ten seconds or more"]
 fn settings_take_effect_at_other_servers() {
     let mut cluster = TestCluster::planned(3, 2, &["--memory", "10MiB", "--durability", "periodic"]);
     cluster.start(0, &[]);
@@ -166,7 +155,7 @@ fn a_full_server_admits_the_operator(cluster: &TestCluster) {
     for line in ["GET k", "SET k v", "PING"] {
         assert_eq!(say(cluster, OTHER, line), "ERR max number of clients reached");
     }
-    assert_eq!(http_status(cluster, OTHER, "GET"), "503");
+    assert_eq!(http_status(cluster, OTHER, "GET"), 503);
     change(cluster, "unset max-connections");
     assert_eq!(say(cluster, OTHER, "PING"), "PONG");
     applications.iter_mut().for_each(|pipe| assert_eq!(text(&ask(pipe, "PING")), "PONG"));
@@ -202,11 +191,11 @@ fn levels_decide_who_must_answer(cluster: &mut TestCluster) {
     for (name, command, method) in [("read-level", "GET k", "GET"), ("write-level", "SET k v", "PUT")] {
         change(cluster, &format!("set {name} all:strict"));
         eventually(name, LIMIT, || text(&ask(&mut follower, command)).starts_with("TRYAGAIN NOQUORUM"));
-        assert_eq!(http_status(cluster, OTHER, method), "503", "{name}");
+        assert_eq!(http_status(cluster, OTHER, method), 503, "{name}");
         eventually("its own level", LIMIT, || !matches!(ask(&mut chooser, command), Reply::Error(_)));
         change(cluster, &format!("unset {name}"));
         eventually("the default", LIMIT, || !matches!(ask(&mut follower, command), Reply::Error(_)));
-        eventually("the default over HTTP", LIMIT, || http_status(cluster, OTHER, method).starts_with('2'));
+        eventually("the default over HTTP", LIMIT, || http_status(cluster, OTHER, method) / 100 == 2);
     }
 }
 
@@ -255,6 +244,7 @@ fn values_hold_after_a_restart_without_a_majority(cluster: &mut TestCluster) {
 }
 
 #[test]
+#[ignore = "long: runs servers for ten seconds or more"]
 fn limits_for_hints_and_for_other_data_centres_change() {
     const FAR: usize = 3;
     const WRITES: usize = 200;

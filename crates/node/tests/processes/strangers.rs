@@ -24,6 +24,7 @@ fn assert_refused(refused: &Finished, why: &str) {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_cluster_at_the_addresses_of_members_stays_untouched() {
     let mut cluster = TestCluster::ready(3, &FLAGS);
     (1..3).for_each(|server| lose_disk(&mut cluster, server, &[]));
@@ -56,6 +57,7 @@ fn a_cluster_at_the_addresses_of_members_stays_untouched() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn an_empty_server_replaces_the_member_at_whose_address_it_runs() {
     let mut cluster = TestCluster::ready(3, &FLAGS);
     assert_eq!(cluster.call_when_able(0, &["SET", "key", "kept"]), ok());
@@ -70,6 +72,7 @@ fn an_empty_server_replaces_the_member_at_whose_address_it_runs() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_plan_is_not_committed_with_another_new_server() {
     let mut cluster = TestCluster::ready(1, &FLAGS);
     let new = start_new(&mut cluster, &[]);
@@ -80,6 +83,7 @@ fn a_plan_is_not_committed_with_another_new_server() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn rejoin_before_every_start_acts_only_on_a_lost_folder() {
     let mut cluster = TestCluster::planned(3, 1, &FLAGS);
     let (own, data) = (cluster.cluster(2).to_string(), cluster.data(2));

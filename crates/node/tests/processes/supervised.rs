@@ -1,11 +1,12 @@
 //! A server under a service manager: `sd_notify`, and the exit codes of `start --supervised`.
 
-use super::harness::{NotifySocket, TestCluster, finish};
+use super::harness::{HANG_GUARD, NotifySocket, TestCluster, finish};
 use std::{fs, net::TcpListener, process::Command, time::Duration};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn the_service_manager_learns_of_start_health_and_stop() {
     let mut cluster = TestCluster::planned(2, 1, &[]);
     let systemd = NotifySocket::bind(&cluster.folder.path().join("notify"));
@@ -29,6 +30,7 @@ fn the_service_manager_learns_of_start_health_and_stop() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn the_socket_may_be_abstract_and_learns_why_a_start_fails() {
     use std::os::{
         linux::net::SocketAddrExt,
@@ -56,15 +58,16 @@ fn wrong_settings_and_folders_end_with_78_only_if_supervised() {
         (&[], 1, "is not a data folder"),
     ] {
         cluster.start(0, flags);
-        assert_eq!(cluster.wait(0, LIMIT).code(), Some(released), "{}", cluster.log(0));
+        assert_eq!(cluster.wait(0, HANG_GUARD).code(), Some(released), "{}", cluster.log(0));
         cluster.start(0, &[flags, &["--supervised"]].concat());
-        assert_eq!(cluster.wait(0, LIMIT).code(), Some(78), "{}", cluster.log(0));
+        assert_eq!(cluster.wait(0, HANG_GUARD).code(), Some(78), "{}", cluster.log(0));
         assert!(cluster.log(0).matches(why).count() >= 2, "{}", cluster.log(0));
     }
     assert_eq!(finish(["start", "--supervised", "--help"]).code, Some(0));
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_folder_that_was_set_back_ends_with_78() {
     let mut cluster = TestCluster::ready(3, &["--supervised"]);
     cluster.stop(2);

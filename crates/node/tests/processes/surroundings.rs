@@ -34,6 +34,7 @@ fn pipe(path: &Path) -> File {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_log_that_cannot_be_written_does_not_delay_a_server() {
     let mut cluster = TestCluster::planned(3, 1, &["--log-level", "debug"]);
     let (left, stalled) = (cluster.folder.path().join("left"), cluster.folder.path().join("stalled"));
@@ -63,6 +64,7 @@ fn a_log_that_cannot_be_written_does_not_delay_a_server() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_closed_terminal_and_a_program_with_more_rights_change_nothing() {
     let mut cluster = TestCluster::planned(1, 1, &[]);
     // As with a file capability: the process has executed itself again, but the variable with the allocator's limit is

@@ -132,6 +132,7 @@ impl Terminals {
 }
 
 #[test]
+#[ignore = "long: runs servers for ten seconds or more"]
 fn the_tutorial_prints_what_it_shows() {
     let ports = Ports::reserve();
     // Two passes, because a port of the test may contain the digits of one of the page.

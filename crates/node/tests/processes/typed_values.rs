@@ -47,6 +47,7 @@ fn is_error(reply: &Reply, begins: &str) -> bool {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn missed_writes_a_rebuild_and_a_crash_keep_the_types() {
     let mut cluster = TestCluster::ready(3, &[]);
     cluster.kill(2);
@@ -77,6 +78,7 @@ fn missed_writes_a_rebuild_and_a_crash_keep_the_types() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn without_consensus_the_types_stay_too() {
     let cluster = TestCluster::ready(4, &["--rmw", "available"]);
     write_all(&cluster, 0);
@@ -86,6 +88,7 @@ fn without_consensus_the_types_stay_too() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn collections_wait_until_every_member_has_been_seen_upgraded() {
     let mut cluster = TestCluster::ready(3, &[]);
     for server in 0..3 {

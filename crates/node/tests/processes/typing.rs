@@ -9,6 +9,7 @@ use std::time::Duration;
 const LIMIT: Duration = Duration::from_secs(30);
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn init_waits_for_servers_and_commands_take_urls_and_lists() {
     let mut cluster = TestCluster::planned(3, 1, &["--password", "open,sesame@", "--disk-reserve", "16MiB"]);
     let [first, second, down] = [0, 1, 2].map(|server| cluster.cluster(server));
@@ -79,6 +80,7 @@ fn mistakes_on_the_command_line_do_not_repeat_secrets() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn flags_after_the_dashes_of_dev_win_or_are_refused_with_advice() {
     let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::reserve());
     let (data, port) = (folder.path().join("dev"), ports.base.to_string());
@@ -98,6 +100,7 @@ fn flags_after_the_dashes_of_dev_win_or_are_refused_with_advice() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_change_says_that_the_disk_of_a_new_server_is_full() {
     let mut cluster = TestCluster::planned(1, 1, &[]);
     cluster.start(0, &["--disk-reserve", "16MiB"]);

@@ -1,7 +1,7 @@
 //! Versions as clients see them on three real servers: the clocks of the example in the Dynamo paper, conflicts, and a
 //! key with more writers than its printed clock may show.
 
-use super::harness::TestCluster;
+use super::harness::{PATIENT, TestCluster};
 use clockwise_wire::resp::Reply;
 use std::collections::BTreeSet;
 
@@ -36,7 +36,7 @@ fn set(cluster: &TestCluster, server: usize, key: &str, value: &str, context: Op
 
 #[test]
 fn clocks_match_the_example_of_the_dynamo_paper() {
-    let cluster = TestCluster::ready(3, &[]);
+    let cluster = TestCluster::ready(3, &PATIENT);
     let clocks = |seen: &Seen| seen.values.iter().map(|(_, clock)| clock.clone()).collect::<Vec<_>>();
 
     set(&cluster, 0, "d", "D1", None);
@@ -56,7 +56,7 @@ fn clocks_match_the_example_of_the_dynamo_paper() {
 
 #[test]
 fn blind_writes_stay_until_a_write_that_has_seen_them() {
-    let cluster = TestCluster::ready(3, &[]);
+    let cluster = TestCluster::ready(3, &PATIENT);
     for (server, value) in [(0, "mine"), (1, "yours"), (0, "theirs")] {
         set(&cluster, server, "k", value, None);
     }
@@ -78,6 +78,7 @@ fn blind_writes_stay_until_a_write_that_has_seen_them() {
 /// Many incarnations of three servers write one key, each with the context of the last value. So its clock gets more
 /// pairs than the threshold. The printed clock is cut, but no value is lost and none returns.
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn long_clocks_are_cut_only_when_printed() {
     let mut cluster = TestCluster::ready(3, &["--clock-threshold", "4"]);
     let mut context = get(&cluster, 0, "k").context;

@@ -23,7 +23,7 @@ use repository::{Finding, Repository};
 type Rule = fn(&Repository) -> Vec<Finding>;
 
 /// Every rule, by name.
-const RULES: [(&str, Rule); 21] = [
+const RULES: [(&str, Rule); 23] = [
     ("dependencies", dependencies::check),
     ("circles", modules::circles),
     ("layers", modules::layers),
@@ -41,6 +41,8 @@ const RULES: [(&str, Rule); 21] = [
     ("module-docs", sources::module_docs),
     ("words", words::check),
     ("tiers", tiers::ignored),
+    ("timed", tiers::timed),
+    ("stopwatches", tiers::stopwatches),
     ("skips", tiers::hidden_skips),
     ("decisions", documents::decisions),
     ("links", links::links),

@@ -1,7 +1,7 @@
 //! What a client can do to others with publish and subscribe: nothing that lasts.
 
-use super::{PATIENCE, connect, converse, next, start, subscriber, total};
-use crate::harness::{Client, Cluster, text, wait_for};
+use super::{connect, converse, next, start, subscriber, total};
+use crate::harness::{Client, Cluster, text, wait_until};
 use clockwise_wire::resp::Reply;
 
 const MIB: usize = 1024 * 1024;
@@ -32,7 +32,7 @@ fn a_subscriber_that_does_not_read_is_closed_and_the_others_get_everything() {
     });
     assert!(closed_after >= Some(32), "{closed_after:?}");
     assert_eq!(total(&cluster, 0, "pubsub_closed_clients"), 1);
-    wait_for(PATIENCE, "its memory is free", || client_bytes(&mut publisher) < 4 * MIB as i64);
+    wait_until("its memory is free", || client_bytes(&mut publisher) < 4 * MIB as i64);
     let too_long = publisher.call(&[b"PUBLISH", b"c", &vec![b'x'; MIB + 1]]);
     assert_eq!(text(&too_long), "ERR message is too long (at most 1048576 bytes)");
 }
@@ -51,7 +51,7 @@ fn slow_patterns_close_only_their_subscriber_and_many_patterns_cost_nothing() {
     assert_eq!(next(&mut many), format!("pmessage a7:*a*b {channel} m"));
     assert_eq!(next(&mut plain), format!("pmessage a* {channel} m"));
     drop(many);
-    wait_for(PATIENCE, "the subscriptions end", || publisher.text("PUBSUB NUMPAT") == "1");
+    wait_until("the subscriptions end", || publisher.text("PUBSUB NUMPAT") == "1");
     assert!(
         publisher.text(&format!("PSUBSCRIBE {}", "a".repeat(1_025))).starts_with("ERR pattern is too long")
     );
@@ -76,6 +76,6 @@ fn a_command_with_many_names_lets_others_in_and_ends_at_the_limit() {
         &["RESET", &format!("SUBSCRIBE {}", names[confirmed - 1])],
         &["RESET", &format!("subscribe {} 1", names[confirmed - 1])],
     );
-    wait_for(PATIENCE, "the old subscriptions end", || total(&cluster, 0, "pubsub_subscriptions") == 1);
+    wait_until("the old subscriptions end", || total(&cluster, 0, "pubsub_subscriptions") == 1);
     assert_eq!(other.text(&format!("PUBLISH {} m", names[confirmed - 1])), "1", "the new one stays");
 }

@@ -5,22 +5,18 @@ mod limits;
 mod rights;
 mod scripts;
 
-use crate::harness::{Client, Cluster, text, wait_for};
+use crate::harness::{Client, Cluster, text, wait_until};
 use clockwise_core::shard::Durability;
 use clockwise_wire::resp::Reply;
-use std::time::Duration;
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 fn start(shards: &[usize]) -> Cluster {
     let cluster = Cluster::start_with(shards, |settings| {
         settings.durability = Durability::Periodic;
-        settings.own.set("timeout-ms", "30000").unwrap();
     });
     // A strict read of many keys needs the links of all shards.
     for server in cluster.servers.iter().filter(|_| shards.len() > 1) {
         let mut client = server.plain_client();
-        wait_for(PATIENCE, "all links are up", || {
+        wait_until("all links are up", || {
             (0..32).all(|key| !matches!(client.say(&format!("CW.GET {key} R all STRICT")), Reply::Error(_)))
         });
     }
@@ -28,9 +24,7 @@ fn start(shards: &[usize]) -> Cluster {
 }
 
 fn connect(cluster: &Cluster, server: usize) -> Client {
-    let client = cluster.servers[server].plain_client();
-    client.stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    client
+    cluster.servers[server].plain_client()
 }
 
 fn subscriber(cluster: &Cluster, server: usize, command: &str) -> Client {
@@ -216,7 +210,7 @@ fn subscriber_mode_holds_for_the_fast_paths_and_ends_with_the_last_subscription(
     assert_eq!(other.text("CLIENT KILL TYPE normal"), "0");
     assert_eq!(other.text("CLIENT KILL TYPE pubsub"), "1");
     assert_eq!(client.try_reply(), None);
-    wait_for(PATIENCE, "the subscriptions end", || total(&cluster, 0, "pubsub_subscriptions") == 0);
+    wait_until("the subscriptions end", || total(&cluster, 0, "pubsub_subscriptions") == 0);
     assert_eq!(info(&mut other, "pubsub_clients"), "0");
 
     let mut paused = connect(&cluster, 0);

@@ -86,7 +86,7 @@ impl Side {
                 return self.input.drain(..length).collect();
             }
             let mut chunk = [0; 64 * 1024];
-            let read = crate::read::read_some(&mut self.stream, &mut chunk).unwrap();
+            let read = crate::harness::read_some(&mut self.stream, &mut chunk).unwrap();
             assert!(read > 0, "the connection is closed");
             self.input.extend_from_slice(&chunk[..read]);
         }

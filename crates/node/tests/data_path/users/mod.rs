@@ -103,6 +103,7 @@ fn the_start_up_password_is_replaced_and_no_log_shows_a_password() {
 }
 
 #[test]
+#[ignore = "long: measures the delays of the throttle"]
 fn guesses_are_slow_in_pipelines_and_over_many_connections() {
     let (cluster, mut client) = protected();
     let guesses =

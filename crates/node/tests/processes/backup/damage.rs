@@ -1,7 +1,7 @@
 //! Backups that are damaged, incomplete, or put together from several.
 
 use super::{FLAGS, back_up, names, restore, text};
-use crate::harness::{TestCluster, finish, ok};
+use crate::harness::{PATIENT, TestCluster, finish, ok};
 use clockwise_wire::resp::Reply;
 use serde_json::Value;
 use std::{fs, path::Path};
@@ -15,7 +15,7 @@ fn assert_refused(copies: &Path, what: &str) {
 
 #[test]
 fn a_changed_missing_or_foreign_file_is_found_by_check_and_refused_by_restore() {
-    let cluster = TestCluster::ready(1, &FLAGS);
+    let cluster = TestCluster::ready(1, &[&FLAGS[..], &PATIENT].concat());
     let [earlier, copies] = ["earlier", "copies"].map(|name| cluster.folder.path().join(name));
     for (to, value) in [(&earlier, "old"), (&copies, "new")] {
         assert_eq!(cluster.call(0, &["SET", "key", value]), ok());
@@ -55,7 +55,7 @@ fn a_changed_missing_or_foreign_file_is_found_by_check_and_refused_by_restore() 
     fs::write(copy.join(&manifest), bytes).unwrap();
 
     let (mut restored, _) = restore(&copies, &[]).unwrap();
-    restored.start(0, &[]);
+    restored.start(0, &PATIENT);
     restored.wait_until_ready();
     assert_eq!(restored.call(0, &["GET", "key"]), Reply::Bulk("new".into()));
 
@@ -66,6 +66,7 @@ fn a_changed_missing_or_foreign_file_is_found_by_check_and_refused_by_restore() 
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn damage_in_a_running_server_makes_its_backup_fail() {
     let cluster = TestCluster::ready(1, &FLAGS);
     assert_eq!(cluster.call(0, &["SET", "key", "value"]), ok());
@@ -82,14 +83,14 @@ fn damage_in_a_running_server_makes_its_backup_fail() {
 
 #[test]
 fn the_data_folder_of_a_killed_server_is_restored_with_its_commit_log() {
-    let mut cluster = TestCluster::ready(1, &FLAGS);
+    let mut cluster = TestCluster::ready(1, &[&FLAGS[..], &PATIENT].concat());
     assert_eq!(cluster.call(0, &["SET", "key", "value"]), ok());
     cluster.kill(0);
     let copies = cluster.folder.path().join("copies");
     fs::create_dir(&copies).unwrap();
     fs::rename(cluster.data(0), copies.join("s1")).unwrap();
     let (mut restored, _) = restore(&copies, &[]).unwrap();
-    restored.start(0, &[]);
+    restored.start(0, &PATIENT);
     restored.wait_until_ready();
     assert_eq!(restored.call(0, &["GET", "key"]), Reply::Bulk("value".into()));
 }

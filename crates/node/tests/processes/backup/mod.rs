@@ -6,9 +6,9 @@ mod others;
 mod s3;
 mod whole;
 
-use super::harness::{Finished, TestCluster, Writers, finish, ok};
+use super::harness::{Finished, HANG_GUARD, PATIENT, TestCluster, Writers, finish, ok};
 use clockwise_wire::resp::Reply;
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path};
 
 /// The reserve is low, because the disk of a test machine may be nearly full.
 const FLAGS: [&str; 6] =
@@ -51,7 +51,7 @@ fn restore(copies: &Path, more: &[&str]) -> Result<(TestCluster, Vec<usize>), Fi
 
 #[test]
 fn a_restored_backup_has_every_write_from_before_the_backup() {
-    let mut cluster = TestCluster::ready(3, &[]);
+    let mut cluster = TestCluster::ready(3, &PATIENT);
     let addresses: Vec<_> = (0..3).map(|server| cluster.cluster(server)).collect();
     let before = Writers::start("before", 2, &addresses);
     before.wait_for(2_000);
@@ -73,7 +73,7 @@ fn a_restored_backup_has_every_write_from_before_the_backup() {
     assert!(again.code == Some(1) && again.err.contains("is not empty"), "{again:?}");
 
     // The old cluster goes on meanwhile.
-    let mut restored = TestCluster::planned(3, 1, &[]);
+    let mut restored = TestCluster::planned(3, 1, &PATIENT);
     let data = restored.folder.path().to_str().unwrap().to_owned();
     let lacking = finish(["restore", &format!("{backup}/s1"), &format!("{backup}/s2"), "--data", &data]);
     assert!(lacking.code == Some(1) && lacking.err.contains("no copy of s3"), "{lacking:?}");
@@ -102,6 +102,6 @@ fn a_restored_backup_has_every_write_from_before_the_backup() {
     fs::rename(cluster.data(2), cluster.folder.path().join("aside")).unwrap();
     fs::rename(format!("{backup}/s3"), cluster.data(2)).unwrap();
     cluster.start(2, &[]);
-    assert!(!cluster.wait(2, Duration::from_secs(20)).success());
+    assert!(!cluster.wait(2, HANG_GUARD).success());
     assert!(cluster.log(2).contains("is a backup, not a data folder"), "{}", cluster.log(2));
 }

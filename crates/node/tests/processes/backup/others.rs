@@ -20,6 +20,7 @@ fn begin_to_copy(cluster: &TestCluster) -> File {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn data_that_is_being_copied_stays_until_its_reader_is_gone() {
     let mut cluster = TestCluster::ready(1, &FLAGS);
     cluster.serves();
@@ -47,6 +48,7 @@ fn data_that_is_being_copied_stays_until_its_reader_is_gone() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_backup_names_the_members_that_it_lacks_and_copies_no_stranger() {
     let mut cluster = TestCluster::ready(2, &FLAGS);
     let [one, all, none] = ["one", "all", "none"].map(|name| cluster.folder.path().join(name));

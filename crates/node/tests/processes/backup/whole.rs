@@ -163,6 +163,7 @@ pub(super) fn check_damage(place: &Place, object: &Path, empty: &TestCluster, de
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_chain_in_a_folder_is_restored_whole_by_pattern_and_after_an_interruption() {
     let (source, target) = (TestCluster::ready(1, &FLAGS), TestCluster::ready(1, &FLAGS));
     let place = Place::folder(source.folder.path().join("backups/prod"));
@@ -213,6 +214,7 @@ fn a_chain_in_a_folder_is_restored_whole_by_pattern_and_after_an_interruption() 
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_backup_after_a_flush_does_not_prune_the_one_before() {
     let cluster = TestCluster::ready(1, &FLAGS);
     let place = Place::folder(cluster.folder.path().join("backups"));
@@ -226,6 +228,7 @@ fn a_backup_after_a_flush_does_not_prune_the_one_before() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn users_and_settings_are_backed_up_by_the_role_backup_and_restored_on_request() {
     let (source, target) = (TestCluster::ready(1, &FLAGS), TestCluster::ready(1, &FLAGS));
     let (mut place, key) =
@@ -297,6 +300,7 @@ fn wrong_locations_and_mixed_flags_are_refused() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn the_variables_of_whole_backups_do_not_disturb_local_copies_and_a_restore_names_its_backup() {
     let cluster = TestCluster::ready(1, &FLAGS);
     let [whole, copy, data] = ["whole", "copy", "data"].map(|name| cluster.folder.path().join(name));

@@ -1,25 +1,12 @@
 //! The files of the console, as a server sends them.
 
-use crate::harness::TestCluster;
+use crate::harness::{TestCluster, http};
 use std::{
     fs,
-    io::{Read, Write},
-    net::{SocketAddr, TcpStream},
     path::{Path, PathBuf},
 };
 
 const BYTES_MAX: usize = 150_000;
-
-/// The head of the answer in lower case, and its body.
-fn get(server: SocketAddr, path: &str, host: &str, accept: &str) -> (String, String) {
-    let mut stream = TcpStream::connect(server).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nAccept: {accept}\r\nConnection: close\r\n\r\n")
-        .unwrap();
-    let mut text = String::new();
-    stream.read_to_string(&mut text).unwrap();
-    let (head, body) = text.split_once("\r\n\r\n").unwrap();
-    (format!("{}\r\n", head.to_ascii_lowercase()), body.to_owned())
-}
 
 fn files_below(folder: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
@@ -34,28 +21,32 @@ fn every_file_is_served_under_a_strict_policy_and_all_are_small() {
     for file in files_below(&folder) {
         let name = file.strip_prefix(&folder).unwrap().to_str().unwrap();
         let path = if name == "index.html" { "/ui".to_owned() } else { format!("/ui/{name}") };
-        let (head, body) = get(cluster.http(0), &path, "localhost", "*/*");
+        let answer = http::get(cluster.http(0), &path, &["Accept: */*"]);
+        let body = &answer.body;
         let kind = match name.rsplit('.').next().unwrap() {
             "html" => "text/html; charset=utf-8",
             "js" => "text/javascript; charset=utf-8",
             "css" => "text/css; charset=utf-8",
             "svg" => "image/svg+xml",
             _ => {
-                assert!(head.starts_with("http/1.1 404"), "{name} is only for development: {head}");
+                assert_eq!(answer.status, 404, "{name} is only for development");
                 continue;
             }
         };
-        assert!(head.starts_with("http/1.1 200"), "{name} is missing in http/console.rs: {head}");
-        assert!(body == fs::read_to_string(&file).unwrap(), "{name} differs");
+        assert_eq!(answer.status, 200, "{name} is missing in http/console.rs");
+        assert!(*body == fs::read_to_string(&file).unwrap(), "{name} differs");
+        for (header, value) in
+            [("content-type", kind), ("x-content-type-options", "nosniff"), ("cache-control", "no-cache")]
+        {
+            assert_eq!(answer.header(header), Some(value), "{name}");
+        }
+        let policy = answer.header("content-security-policy").unwrap();
         for part in [
-            &format!("content-type: {kind}\r\n"),
-            "x-content-type-options: nosniff",
-            "cache-control: no-cache",
-            "content-security-policy: default-src 'none'; script-src 'self'; style-src 'self';",
+            "default-src 'none'; script-src 'self'; style-src 'self';",
             "frame-ancestors 'none'",
             "require-trusted-types-for 'script'",
         ] {
-            assert!(head.contains(part), "{name} lacks {part}: {head}");
+            assert!(policy.contains(part), "{name} lacks {part}: {policy}");
         }
         assert!(!body.replace("http://www.w3.org/2000/svg", "").contains("://"), "{name} names another host");
         (files, bytes) = (files + 1, bytes + body.len());
@@ -68,17 +59,16 @@ fn only_browsers_are_led_to_the_console_and_only_under_the_servers_own_names() {
     let cluster = TestCluster::ready(1, &[]);
     let browser = "text/html,application/xhtml+xml,*/*;q=0.8";
     for (path, host, accept, status, part) in [
-        ("/", "localhost", browser, 303, "location: ui\r\n"),
+        ("/", "localhost", browser, 303, "ui"),
         ("/", "localhost", "*/*", 404, "there is nothing at /"),
-        ("/ui/", "localhost", browser, 303, "location: ../ui\r\n"),
+        ("/ui/", "localhost", browser, 303, "../ui"),
         ("/ui/missing.js", "localhost", browser, 404, "not_found"),
         ("/ui", "elsewhere.example", browser, 403, "host_not_allowed"),
     ] {
-        let (head, body) = get(cluster.http(0), path, host, accept);
-        let answer = head + &body;
-        assert!(
-            answer.starts_with(&format!("http/1.1 {status}")) && answer.contains(part),
-            "{path}: {answer}"
-        );
+        let answer =
+            http::get(cluster.http(0), path, &[&format!("Host: {host}"), &format!("Accept: {accept}")]);
+        let has_part =
+            if status == 303 { answer.header("location") == Some(part) } else { answer.body.contains(part) };
+        assert!(answer.status == status && has_part, "{path}: {answer:?}");
     }
 }

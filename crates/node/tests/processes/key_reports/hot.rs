@@ -1,12 +1,14 @@
 //! Hot keys under real load.
 
 use super::{FLAGS, PATIENCE, get, keys_command, keys_of, send_lines};
-use crate::harness::{Pipe, TestCluster, eventually};
+use crate::harness::{
+    Pipe, TestCluster, eventually,
+    http::{RawHttp, head},
+};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
 use std::{
     io::{Read, Write},
-    net::TcpStream,
     time::{Duration, Instant},
 };
 
@@ -60,12 +62,9 @@ fn spread_batch(pipes: &mut [Pipe], line: &str) {
 }
 
 fn http_batch(cluster: &TestCluster, key: &str, number: usize) {
-    let request = format!("GET /v1/kv/{key}?r=1 HTTP/1.1\r\nHost: localhost\r\n");
-    let requests =
-        format!("{}{request}Connection: close\r\n\r\n", format!("{request}\r\n").repeat(BATCH - 1));
-    let (mut stream, mut answers) = (TcpStream::connect(cluster.http(number % 3)).unwrap(), String::new());
-    stream.write_all(requests.as_bytes()).unwrap();
-    stream.read_to_string(&mut answers).unwrap();
+    let (mut http, line) = (RawHttp::connect(cluster.http(number % 3)), format!("GET /v1/kv/{key}?r=1"));
+    http.write(&head(&line, "").repeat(BATCH - 1));
+    let answers = http.finish(&line);
     assert_eq!(answers.matches("HTTP/1.1 ").count(), BATCH);
 }
 

@@ -4,29 +4,21 @@ mod hot;
 mod rights;
 mod scans;
 
-use crate::harness::{Finished, Pipe, TestCluster, eventually, finish};
+use crate::harness::{Finished, Pipe, TestCluster, finish, http, wait_until};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_wire::resp::Reply;
 use serde_json::Value;
-use std::{
-    io::{Read, Write},
-    net::{SocketAddr, TcpStream},
-    time::Duration,
-};
+use std::{net::SocketAddr, time::Duration};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 /// A loaded machine must not turn a reply into a timeout.
 const FLAGS: [&str; 2] = ["--timeout-ms", "30000"];
 
 /// The status and the JSON of a `GET`. `user` logs in with the password `USER-password`.
-fn get_as(http: SocketAddr, user: Option<&str>, path: &str) -> (u16, Value) {
-    let login = user.map(|user| STANDARD.encode(format!("{user}:{user}-password")));
-    let login = login.map(|login| format!("Authorization: Basic {login}\r\n")).unwrap_or_default();
-    let (mut stream, mut text) = (TcpStream::connect(http).unwrap(), String::new());
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {http}\r\n{login}Connection: close\r\n\r\n").unwrap();
-    stream.read_to_string(&mut text).unwrap();
-    let (head, body) = text.split_once("\r\n\r\n").unwrap();
-    (head[9..12].parse().unwrap(), serde_json::from_str(body).unwrap_or_else(|_| panic!("{text}")))
+fn get_as(address: SocketAddr, user: Option<&str>, path: &str) -> (u16, Value) {
+    let login = user.map(|user| crate::reports::login(user, &format!("{user}-password")));
+    let answer = http::get(address, path, login.as_deref().as_slice());
+    (answer.status, answer.json())
 }
 
 /// The answer to a `GET` that must succeed.
@@ -81,7 +73,7 @@ fn send_all<W: AsRef<[u8]>>(pipe: &mut Pipe, commands: impl IntoIterator<Item = 
         let replies: Vec<Reply> = commands.iter().map(|_| pipe.receive().unwrap()).collect();
         for (command, mut reply) in commands.iter().zip(replies) {
             // On a busy machine a link may look silent for a moment. Nothing was applied then.
-            eventually("enough servers answer", PATIENCE, || {
+            wait_until("enough servers answer", || {
                 let is_refused = matches!(&reply, Reply::Error(text) if text.starts_with(b"TRYAGAIN"));
                 if is_refused {
                     reply = pipe.call(command).unwrap();

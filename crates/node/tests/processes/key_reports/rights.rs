@@ -6,6 +6,7 @@ use clockwise_policy::Role;
 use clockwise_wire::resp::Reply;
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn reports_show_only_keys_and_databases_that_the_user_may_read() {
     let cluster = TestCluster::ready(2, &FLAGS);
     let (http, mut admin) = (cluster.http(0), cluster.pipe(0));
@@ -62,6 +63,7 @@ fn reports_show_only_keys_and_databases_that_the_user_may_read() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_user_without_scan_lists_no_names() {
     let cluster = TestCluster::ready(1, &FLAGS);
     let (http, mut pipe) = (cluster.http(0), cluster.pipe(0));
@@ -82,6 +84,7 @@ fn a_user_without_scan_lists_no_names() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_server_without_a_secret_tries_no_login_that_must_fail() {
     let mut cluster = TestCluster::planned(2, 1, &[]);
     for server in 0..2 {

@@ -47,6 +47,7 @@ fn sorted(reply: &Reply) -> Vec<&[u8]> {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn pages_are_no_keys() {
     let cluster = TestCluster::ready(3, &FLAGS);
     let pipe = &mut connect(&cluster, 0);

@@ -79,6 +79,7 @@ fn assert_no_link(cluster: &TestCluster, relay: &Relay, mode: Mode, reason: &str
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_rolling_restart_encrypts_the_links_and_a_relay_neither_reads_nor_joins_them() {
     let mut cluster = TestCluster::planned(3, 2, &[&RESERVE[..], &["--advertise-host", FRONT]].concat());
     let relay = Relay::start(&cluster);
@@ -127,6 +128,7 @@ fn a_rolling_restart_encrypts_the_links_and_a_relay_neither_reads_nor_joins_them
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn servers_join_leave_and_learn_of_lost_and_old_folders_inside_tls() {
     let mut cluster = TestCluster::planned(3, 1, &RESERVE);
     // The new server knows only the extra secret of the members.

@@ -66,6 +66,7 @@ fn dial(server: SocketAddr, ours: &Hello) -> Result<TcpStream, String> {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn an_older_server_gets_plain_links_until_all_are_upgraded() {
     let mut cluster = TestCluster::ready(2, &RESERVE);
     let old = hello_of(cluster.peer(1));

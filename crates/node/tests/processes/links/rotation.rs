@@ -38,6 +38,7 @@ fn wait_for_line(cluster: &TestCluster, line: &str) {
 }
 
 #[test]
+#[ignore = "long: runs servers for ten seconds or more"]
 fn a_rotation_under_load_fails_no_request_and_closes_no_link() {
     let mut cluster = cluster_of(4, &[&ALWAYS[..], &["--timeout-ms", "10s"]].concat());
     let lost_links = |cluster: &TestCluster| -> usize {
@@ -93,6 +94,7 @@ fn a_rotation_under_load_fails_no_request_and_closes_no_link() {
 }
 
 #[test]
+#[ignore = "long: runs servers for ten seconds or more"]
 fn links_are_closed_when_the_last_common_secret_is_removed() {
     let cluster = cluster_of(2, &[]);
     wait_for_links(&cluster, 0, (0, 2));

@@ -58,6 +58,7 @@ fn check(plan: Plan) -> Result<String, String> {
 
 /// A layout change takes longer than this whole run, so only the long test has them.
 #[test]
+#[ignore = "long: runs servers for ten seconds or more"]
 fn five_servers_at_the_default_level() {
     match check(Plan { menu: Menu { changes_layout: false, ..ALL_FAULTS }, ..plan(5, false, 12) }) {
         Ok(report) => println!("{report}"),

@@ -5,12 +5,13 @@ mod files;
 mod root;
 mod unit;
 
-use super::harness::{Pipe, Ports, Process, eventually, in_repository, ok, skipped, static_program};
+use super::harness::{
+    Pipe, Ports, Process, eventually, http::get, in_repository, ok, skipped, static_program,
+};
 use clockwise_wire::resp::Reply;
 use std::{
     env, fs,
-    io::{Read, Write},
-    net::TcpStream,
+    io::Read,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::LazyLock,
@@ -74,11 +75,8 @@ fn try_dev(clockwise: &mut Command, log: &Path) {
     eventually("GET", LIMIT, || call(1, &[b"GET", b"greeting"]) == Reply::Bulk("hello".into()));
     let http = ports.of(0)[2];
     assert!(dev.out().contains(&format!("http://{http}/ui")), "{}", dev.out());
-    let mut stream = TcpStream::connect(http).unwrap();
-    write!(stream, "GET /ui HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n\r\n").unwrap();
-    let mut page = String::new();
-    stream.read_to_string(&mut page).unwrap();
-    assert!(page.starts_with("HTTP/1.1 200") && page.contains("<title>"), "{page}");
+    let page = get(http, "/ui", &[]);
+    assert!(page.status == 200 && page.body.contains("<title>"), "{page:?}");
     dev.signal("-TERM");
     assert!(dev.wait(LIMIT).success(), "{}", dev.err());
 }

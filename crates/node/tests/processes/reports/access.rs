@@ -87,12 +87,12 @@ fn each_role_sees_what_its_commands_show() {
         let refused = send(cluster.http(0), "GET /v1/cluster", headers);
         assert_eq!(
             (refused.status, refused.header("www-authenticate")),
-            (401, Some("bearer realm=\"clockwise\""))
+            (401, Some("Bearer realm=\"clockwise\""))
         );
         assert_eq!(refused.header("set-cookie"), None);
     }
     let key = send(cluster.http(0), "GET /v1/kv/key", &[]);
-    assert!(key.header("www-authenticate").unwrap().starts_with("basic "));
+    assert!(key.header("www-authenticate").unwrap().starts_with("Basic "));
 }
 
 fn an_administrator_sees_all(cluster: &TestCluster, login: &str) {
@@ -139,6 +139,7 @@ fn an_administrator_sees_all(cluster: &TestCluster, login: &str) {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn without_a_password_only_own_names_are_served() {
     let cluster = TestCluster::ready(1, &FLAGS);
     assert_eq!(cluster.call_when_able(0, &["ACL", "SETUSER", "open", "on", "nopass", "+@all"]), ok());
@@ -167,6 +168,7 @@ fn without_a_password_only_own_names_are_served() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn servers_without_a_secret_ask_each_other_only_while_default_lets_them() {
     let mut cluster = TestCluster::planned(2, 1, &[]);
     for server in 0..2 {
@@ -190,6 +192,7 @@ fn servers_without_a_secret_ask_each_other_only_while_default_lets_them() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_server_that_starts_alone_reports_before_it_knows_the_current_users() {
     let mut cluster = TestCluster::ready(3, &FLAGS);
     let monitor = add_user(&cluster, "monitor", &Role::Monitor.rules(&[""; 0]));

@@ -68,6 +68,7 @@ fn content(object: &Value) -> Value {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn collections_are_shown_with_their_type_and_never_as_stored_bytes() {
     // With more servers than copies, some reads come from other servers.
     let cluster = TestCluster::ready(4, &FLAGS);

@@ -9,14 +9,13 @@ mod states;
 mod weakenings;
 mod web_pages;
 
-use crate::harness::TestCluster;
+use crate::harness::{
+    HANG_GUARD, TestCluster, comes_true,
+    http::{Http, Response},
+};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
-use std::{
-    io::{self, Read, Write},
-    net::{SocketAddr, TcpStream},
-    time::{Duration, Instant},
-};
+use std::{net::SocketAddr, time::Duration};
 
 /// Longer than anything takes, even on a busy machine.
 const LIMIT: Duration = Duration::from_secs(90);
@@ -27,57 +26,42 @@ const FLAGS: [&str; 4] = ["--disk-reserve", "16MiB", "--timeout-ms", "20000"];
 #[derive(Debug)]
 pub struct HttpAnswer {
     pub status: u16,
-    /// In lower case.
-    head: String,
+    response: Response,
     /// `Null` unless the body is JSON.
     pub json: Value,
 }
 
 impl HttpAnswer {
     fn header(&self, name: &str) -> Option<&str> {
-        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+        self.response.header(name)
     }
 }
 
 /// Sends a request such as `GET /v1/ring`. A `PUT` writes the value `v`.
-pub fn exchange(stream: &mut (impl Read + Write), request: &str, headers: &[&str]) -> HttpAnswer {
-    let has_host = headers.iter().any(|header| header.starts_with("Host:"));
-    let headers: String = headers
-        .iter()
-        .chain((!has_host).then_some(&"Host: localhost"))
-        .map(|it| format!("{it}\r\n"))
-        .collect();
-    let body = if request.starts_with("PUT") { "v" } else { "" };
-    let text = format!(
-        "{request} HTTP/1.1\r\n{headers}Connection: close\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    stream.write_all(text.as_bytes()).unwrap();
-    let text = io::read_to_string(stream).unwrap();
-    let (head, body) = text.split_once("\r\n\r\n").unwrap();
-    let (status, head) = (head[9..12].parse().unwrap(), head.to_ascii_lowercase());
-    let is_json = head.contains("content-type: application/json") && !request.starts_with("HEAD");
-    let answer = HttpAnswer {
-        status,
-        head,
-        json: if is_json { serde_json::from_str(body).unwrap() } else { Value::Null },
-    };
+pub fn exchange(http: &Http, request: &str, headers: &[&str]) -> HttpAnswer {
+    let response = http.send(request, headers, if request.starts_with("PUT") { "v" } else { "" });
+    let is_json = response.header("content-type").is_some_and(|kind| kind.starts_with("application/json"));
+    let json = if is_json && !request.starts_with("HEAD") { response.json() } else { Value::Null };
+    let answer = HttpAnswer { status: response.status, response, json };
     schema::check_answer(request, &answer);
     answer
 }
 
 /// Repeats a request to `/v1` after a 503, which a busy machine causes at any time.
 fn send(address: SocketAddr, request: &str, headers: &[&str]) -> HttpAnswer {
-    let began = Instant::now();
-    loop {
-        let mut stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(LIMIT)).unwrap();
-        let answer = exchange(&mut stream, request, headers);
-        if answer.status != 503 || !request.contains(" /v1/") || began.elapsed() > LIMIT {
-            return answer;
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    repeat(
+        || exchange(&Http::connect(address), request, headers),
+        |answer| answer.status != 503 || !request.contains(" /v1/"),
+    )
+}
+
+#[track_caller]
+fn repeat(mut request: impl FnMut() -> HttpAnswer, is_good: impl Fn(&HttpAnswer) -> bool) -> HttpAnswer {
+    let mut last = None;
+    let ended = comes_true(HANG_GUARD, || is_good(last.insert(request())));
+    let answer = last.unwrap();
+    assert!(ended, "{} {:.4000}", answer.status, answer.response.body);
+    answer
 }
 
 /// The header that logs a user in.
@@ -87,16 +71,8 @@ pub fn login(user: &str, password: &str) -> String {
 
 /// Repeats a request until it is answered with a report for which `holds` is true.
 #[track_caller]
-pub fn until(mut request: impl FnMut() -> HttpAnswer, holds: impl Fn(&Value) -> bool) -> Value {
-    let began = Instant::now();
-    loop {
-        let answer = request();
-        if answer.status == 200 && holds(&answer.json) {
-            return answer.json;
-        }
-        assert!(began.elapsed() < LIMIT, "{} {:.4000}", answer.status, answer.json.to_string());
-        std::thread::sleep(Duration::from_millis(250));
-    }
+pub fn until(request: impl FnMut() -> HttpAnswer, holds: impl Fn(&Value) -> bool) -> Value {
+    repeat(request, |answer| answer.status == 200 && holds(&answer.json)).json
 }
 
 /// The same for a path of the first server, without a login.

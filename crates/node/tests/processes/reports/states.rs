@@ -34,6 +34,7 @@ fn groups(ring: &Value) -> Vec<&Value> {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn five_servers_show_their_health_an_outage_and_the_return() {
     let mut cluster = TestCluster::ready(5, &FLAGS);
     write_keys(&cluster);
@@ -128,7 +129,8 @@ fn one_is_down(cluster: &TestCluster, ring: &Value) {
 }
 
 #[test]
-fn a_paused_server_is_asked_once_and_two_leave_no_quorum() {
+#[ignore = "long: judges latency"]
+fn timed_a_paused_server_is_asked_once_and_two_leave_no_quorum() {
     let cluster = TestCluster::ready(3, &FLAGS);
     report(&cluster, "/v1/cluster", is_healthy);
     cluster.process(2).signal("-STOP");
@@ -176,6 +178,7 @@ fn survey_threads(cluster: &TestCluster) -> usize {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_join_shows_its_progress_and_is_remembered() {
     let mut cluster = TestCluster::servers(3, &FLAGS);
     cluster.wait_until_it_answers(0);

@@ -16,6 +16,7 @@ fn send_transaction_across_slots(cluster: &TestCluster, server: usize, name: &st
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn non_atomic_transactions_are_named_with_their_clients() {
     let cluster = TestCluster::ready(2, &FLAGS);
     let address = cluster.cluster(0).to_string();
@@ -44,6 +45,7 @@ fn non_atomic_transactions_are_named_with_their_clients() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn only_a_user_who_may_list_clients_sees_them() {
     let cluster = TestCluster::ready(1, &FLAGS);
     send_transaction_across_slots(&cluster, 0, "shop");

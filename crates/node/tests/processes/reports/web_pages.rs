@@ -45,6 +45,7 @@ fn the_http_port_refuses_foreign_pages_and_serves_programs() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_redis_port_runs_no_part_of_a_request_of_a_browser() {
     let cluster = TestCluster::ready(1, &FLAGS);
     for port in [cluster.plain(0), cluster.cluster(0)] {

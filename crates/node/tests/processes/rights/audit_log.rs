@@ -1,14 +1,14 @@
 //! `--audit-log`.
 
-use super::{Caller, PATIENCE, one_server};
-use crate::harness::eventually;
+use super::{Caller, one_server};
+use crate::harness::wait_until;
 use serde_json::Value;
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
 /// Each line without its time and address, once the file contains `last`.
 fn events(path: &Path, last: &str) -> Vec<String> {
     let mut text = String::new();
-    eventually(last, PATIENCE, || {
+    wait_until(last, || {
         text = fs::read_to_string(path).unwrap_or_default();
         text.contains(last) && text.ends_with('\n')
     });
@@ -67,7 +67,7 @@ fn the_audit_log_has_commands_and_refusals_but_no_secrets() {
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
 
     let lost = |event: &str| cluster.metric_with(0, "clockwise_audit_lost_lines_total", event);
-    eventually("a flood of refusals loses lines", PATIENCE, || {
+    wait_until("a flood of refusals loses lines", || {
         shop.send(&["GET a"; 500]);
         (0..500).for_each(|_| assert!(shop.receive().starts_with("NOPERM")));
         lost("refusal") > 0.0

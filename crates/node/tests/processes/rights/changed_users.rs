@@ -8,6 +8,7 @@ use crate::{
 use std::{fs, net::SocketAddr};
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn open_connections_follow_their_user() {
     let cluster = one_server(&[]);
     let (address, mut admin) = (cluster.plain(0), Caller::open(cluster.plain(0)));
@@ -20,6 +21,7 @@ fn open_connections_follow_their_user() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_server_without_the_policy_refuses_instead_of_using_the_open_default() {
     let mut cluster = TestCluster::ready(2, &FLAGS);
     Caller::open(cluster.plain(0)).expect("ACL SETUSER default >default-password", "OK");
@@ -42,6 +44,7 @@ fn a_server_without_the_policy_refuses_instead_of_using_the_open_default() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn logins_from_before_a_join_count_only_if_the_cluster_accepts_them() {
     let mut cluster = TestCluster::ready(1, &FLAGS);
     Caller::open(cluster.plain(0)).expect("ACL SETUSER default >default-password", "OK");
@@ -63,6 +66,7 @@ fn logins_from_before_a_join_count_only_if_the_cluster_accepts_them() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn local_commands_wait_for_an_edit_of_their_pipeline() {
     let cluster = one_server(&[]);
     let mut admin = Caller::open(cluster.plain(0));
@@ -76,6 +80,7 @@ fn local_commands_wait_for_an_edit_of_their_pipeline() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_delayed_transaction_keeps_no_right_to_administer() {
     let cluster = one_server(&[]);
     let mut admin = Caller::open(cluster.plain(0));

@@ -1,12 +1,9 @@
 //! Sends every row of the command table as users who lack rights. A new command is covered without a change here.
 
 use super::{Caller, FLAGS};
-use crate::harness::TestCluster;
+use crate::harness::{TestCluster, http};
 use clockwise_commands::{CommandSpec, Flag, all_specs};
-use std::{
-    io::{Read, Write},
-    net::{SocketAddr, TcpStream},
-};
+use std::{io::Read, net::SocketAddr};
 
 /// Part of every key and value that the limited user must not learn.
 const MARK: &str = "MARKED";
@@ -99,6 +96,7 @@ impl Target {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn no_command_passes_without_its_right_or_reveals_another_key() {
     let cluster = TestCluster::ready(4, &[&FLAGS[..], &["--log-level", "debug"]].concat());
     let mut target = Target::new(&cluster);
@@ -238,9 +236,7 @@ fn reveals_no_other_key(cluster: &TestCluster, target: &mut Target) {
     let slow_log = target.admin.call("SLOWLOG GET -1");
     assert!(!slow_log.contains("-password"), "{slow_log}");
     for server in 0..4 {
-        let (mut http, mut metrics) = (TcpStream::connect(cluster.http(server)).unwrap(), String::new());
-        write!(http, "GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
-        http.read_to_string(&mut metrics).unwrap();
+        let metrics = http::get(cluster.http(server), "/metrics", &[]).body;
         assert!(metrics.contains("clockwise_access_denied_total") && !metrics.contains(MARK), "{metrics}");
         let log = cluster.log(server);
         assert!(!log.contains(MARK) && !log.contains("-password"), "{log}");

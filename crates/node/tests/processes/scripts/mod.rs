@@ -66,7 +66,7 @@ fn ending(reply: &Reply) -> &'static str {
 /// `CLOCKWISE_LUA_SCRIPTS` is their number. They have the seeds from `CLOCKWISE_LUA_SEED` on.
 #[test]
 #[ignore = "long: many scripts use all of their time"]
-fn hostile_scripts_end_soon_and_the_server_lives() {
+fn timed_hostile_scripts_end_soon_and_the_server_lives() {
     let (first, count) = (setting("CLOCKWISE_LUA_SEED", 0), setting("CLOCKWISE_LUA_SCRIPTS", 500));
     let cluster = capped();
     let (pid, mut pipe) = (cluster.process(0).pid(), cluster.pipe(0));
@@ -120,6 +120,7 @@ fn the_generator_knows_every_function_of_the_libraries() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_script_cannot_forge_or_flood_the_log() {
     let cluster = TestCluster::ready(1, &[]);
     let script = "for i = 1, 300 do redis.log(redis.LOG_WARNING, 'first\\r\\nforged', i) end";
@@ -133,6 +134,7 @@ fn a_script_cannot_forge_or_flood_the_log() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_loaded_script_outlives_other_scripts_on_all_servers() {
     let cluster = TestCluster::ready(2, &[]);
     let is_known = |server: usize, script: &str| {

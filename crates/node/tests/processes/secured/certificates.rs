@@ -17,6 +17,7 @@ use clockwise_tls::{
 use std::{fs, net::TcpListener, path::Path, process::Command, thread};
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn errors_of_tls_name_their_remedy() {
     let files = Files::new();
     let ca = files.path("ca.crt");
@@ -109,6 +110,7 @@ fn a_self_signed_certificate_of_openssl_is_its_own_ca() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_proof_of_the_secret_counts_once_and_only_on_its_connection() {
     let files = Files::new();
     let audit = files.path("audit.log");
@@ -155,6 +157,7 @@ fn a_proof_of_the_secret_counts_once_and_only_on_its_connection() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn without_a_secret_nobody_logs_in_by_one_and_a_local_cluster_gets_no_reminder() {
     let (files, ports) = (Files::new(), Ports::reserve());
     let server = ports.of(0)[0];

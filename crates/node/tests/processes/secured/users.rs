@@ -43,6 +43,7 @@ impl Scene {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_cluster_is_secured_and_run_by_users_with_roles() {
     let files = Files::new();
     let mut scene = Scene { cluster: TestCluster::planned(4, 1, &words(&files.server_flags())), files };

@@ -1,7 +1,7 @@
 //! Files that cannot be used, clients without TLS, and handshakes that stall.
 
-use super::{LIMIT, Pki, client::http, expired, server_request, socket};
-use crate::harness::{Pipe, TestCluster, eventually, finish};
+use super::{LIMIT, Pki, expired, server_request, socket};
+use crate::harness::{Pipe, TestCluster, eventually, finish, http::RawHttp};
 use clockwise_admin::{
     hex::{hex, unhex},
     proof::{Prover, Transcript},
@@ -57,6 +57,7 @@ fn a_server_does_not_start_with_settings_that_cannot_work() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn clients_without_tls_are_told_and_stalled_handshakes_lock_nobody_out() {
     let pki = Pki::new();
     let cluster = pki.servers(1, &[]);
@@ -71,7 +72,7 @@ fn clients_without_tls_are_told_and_stalled_handshakes_lock_nobody_out() {
             "{reply:?}"
         );
     }
-    let plain_http = |request| http(&mut socket(cluster.http(0)), request, b"").unwrap();
+    let plain_http = |request| RawHttp::connect(cluster.http(0)).finish(request);
     for request in ["GET /metrics", "PUT /v1/kv/key", "GET /health", "GET /v1/kv/health/"] {
         let response = plain_http(request);
         assert!(response.starts_with("HTTP/1.1 403") && response.contains("tls_required"), "{response}");
@@ -90,12 +91,12 @@ fn clients_without_tls_are_told_and_stalled_handshakes_lock_nobody_out() {
     let all: Vec<_> =
         [cluster.plain(0), cluster.http(0)].iter().flat_map(|port| [*port; 270]).map(stalled).collect();
     assert_eq!(pki.client(cluster.plain(0)).text(&["PING"]), "PONG");
-    assert!(pki.client(cluster.http(0)).http("GET /metrics", b"").unwrap().starts_with("HTTP/1.1 200"));
+    assert!(pki.client(cluster.http(0)).last_request("GET /metrics").starts_with("HTTP/1.1 200"));
     all.into_iter().for_each(wait_for_close);
     assert_eq!(pooled.text(&["PING"]), "PONG", "a handshake may begin late");
     drop(pooled);
     eventually("all other clients are released", LIMIT, || good.info("connected_clients") == "1");
-    let metrics = pki.client(cluster.http(0)).http("GET /metrics", b"").unwrap();
+    let metrics = pki.client(cluster.http(0)).last_request("GET /metrics");
     for line in ["failed_handshakes_total 540", "plain_connections_total 6", "plain_clients 0"] {
         assert!(metrics.contains(&format!("\nclockwise_tls_{line}")), "{line}: {metrics}");
     }
@@ -103,6 +104,7 @@ fn clients_without_tls_are_told_and_stalled_handshakes_lock_nobody_out() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn at_a_full_server_silent_sockets_make_room_and_further_clients_are_told() {
     let pki = Pki::new();
     let cluster = pki.servers(1, &["--tls", "optional", "--max-connections", "3"]);
@@ -119,6 +121,7 @@ fn at_a_full_server_silent_sockets_make_room_and_further_clients_are_told() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_client_with_tls_at_a_server_without_fails_at_once() {
     let cluster = TestCluster::servers(1, &[]);
     cluster.wait_until_it_answers(0);
@@ -131,6 +134,7 @@ fn a_client_with_tls_at_a_server_without_fails_at_once() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_damaged_record_does_not_make_a_proof_of_plain_text_count() {
     let pki = Pki::new();
     let cluster = pki.cluster(1, &[]);

@@ -1,12 +1,13 @@
 //! A Redis and HTTP client over TLS.
 
 use super::{Pki, socket};
+use crate::harness::http::{Http, RawHttp};
 use bytes::BytesMut;
 use clockwise_tls::{CertificateFacts, CertifiedPair, IssuedCertificate, PemFile, provider};
 use clockwise_wire::resp::{Reply, ReplyParser, encode_command};
 use rustls::{ClientConfig, ClientConnection, StreamOwned, SupportedProtocolVersion};
 use std::{
-    io::{self, Read, Write},
+    io::{self, Write},
     net::{SocketAddr, TcpStream},
     sync::Arc,
 };
@@ -43,16 +44,6 @@ impl Pki {
 pub fn facts(issued: &IssuedCertificate) -> CertificateFacts {
     CertificateFacts::of(&PemFile::new("issued", &*issued.certificate_pem).certificates().unwrap()[0])
         .unwrap()
-}
-
-/// Sends a request that closes the connection, and returns the whole response.
-pub fn http(stream: &mut (impl Read + Write), request: &str, body: &[u8]) -> io::Result<String> {
-    let head = format!(
-        "{request} HTTP/1.1\r\nHost: test\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
-    stream.write_all(&[head.as_bytes(), body].concat())?;
-    io::read_to_string(stream)
 }
 
 impl TlsClient {
@@ -121,7 +112,12 @@ impl TlsClient {
         CertificateFacts::of(&self.stream.conn.peer_certificates().unwrap()[0]).unwrap().serial
     }
 
-    pub fn http(mut self, request: &str, body: &[u8]) -> io::Result<String> {
-        http(&mut self.stream, request, body)
+    pub fn http(self) -> Http {
+        Http::over(self.stream)
+    }
+
+    /// The whole response to a request after which the server must end TLS cleanly.
+    pub fn last_request(self, line: &str) -> String {
+        RawHttp::over(self.stream).finish(line)
     }
 }

@@ -1,15 +1,18 @@
 //! Certificates of clients: who gets in, and as which user.
 
 use super::{LIMIT, Pki, client::TlsClient, expired};
-use crate::harness::{eventually, ok};
+use crate::harness::{PATIENT, eventually, ok, wait_until};
 use clockwise_tls::{Authority, CertificateRequest};
 use rustls::version::{TLS12, TLS13};
 
 #[test]
 fn only_valid_certificates_of_the_authority_get_in_and_log_in_their_user() {
     let pki = Pki::new();
-    let cluster =
-        pki.cluster(1, &["--tls-ca-cert-file", &pki.path("ca.pem"), "--tls-auth-clients-user", "CN"]);
+    let cluster = pki.cluster(
+        1,
+        &[&PATIENT[..], &["--tls-ca-cert-file", &pki.path("ca.pem"), "--tls-auth-clients-user", "CN"]]
+            .concat(),
+    );
     let (request, other) = (CertificateRequest::new("shop", &[]), Authority::new("other").unwrap());
     let (shop, foreign) = (pki.issue("shop", &request), other.issue(&request).unwrap());
     let old = pki.issue("old", &expired(request));
@@ -27,20 +30,19 @@ fn only_valid_certificates_of_the_authority_get_in_and_log_in_their_user() {
             assert!(error.to_string().contains(alert), "{alert}: {error}");
         }
     }
-    let https = |own, request| TlsClient::new(pki.config(&TLS13, own), cluster.http(0)).http(request, b"");
-    assert!(https(None, "GET /health/ready").unwrap().starts_with("HTTP/1.1 200"));
+    let https = |own, request| {
+        TlsClient::new(pki.config(&TLS13, own), cluster.http(0)).http().try_send(request, &[], "")
+    };
+    assert_eq!(https(None, "GET /health/ready").unwrap().status, 200);
     for request in ["GET /metrics", "GET /v1/kv/key"] {
         let refused = https(None, request).unwrap();
-        assert!(
-            refused.starts_with("HTTP/1.1 403") && refused.contains("client_certificate_required"),
-            "{refused}"
-        );
+        assert!(refused.status == 403 && refused.body.contains("client_certificate_required"), "{refused:?}");
     }
     assert!(https(Some(&foreign), "GET /metrics").is_err() && https(Some(&old), "GET /metrics").is_err());
-    assert!(https(Some(&shop), "GET /metrics").unwrap().starts_with("HTTP/1.1 200"));
+    assert_eq!(https(Some(&shop), "GET /metrics").unwrap().status, 200);
 
     let mut admin = redis(&TLS13, Some(&shop));
-    eventually("the user is added", LIMIT, || {
+    wait_until("the user is added", || {
         admin.call(&["ACL", "SETUSER", "shop", "on", "+@all", "~cart:*"]) == ok()
     });
     let mut user = redis(&TLS13, Some(&shop));
@@ -48,8 +50,8 @@ fn only_valid_certificates_of_the_authority_get_in_and_log_in_their_user() {
     assert_eq!(user.call(&["SET", "cart:1", "full"]), ok());
     assert!(user.text(&["GET", "other"]).starts_with("NOPERM"));
     assert_eq!((user.text(&["RESET"]), user.text(&["ACL", "WHOAMI"])), ("RESET".into(), "shop".into()));
-    assert!(https(Some(&shop), "GET /v1/kv/cart:1").unwrap().ends_with("full"));
-    assert!(https(Some(&shop), "GET /v1/kv/other").unwrap().starts_with("HTTP/1.1 403"));
+    assert!(https(Some(&shop), "GET /v1/kv/cart:1").unwrap().body.ends_with("full"));
+    assert_eq!(https(Some(&shop), "GET /v1/kv/other").unwrap().status, 403);
     assert_eq!(admin.call(&["ACL", "SETUSER", "shop", ">a password"]), ok());
     assert_eq!(
         redis(&TLS13, Some(&shop)).text(&["ACL", "WHOAMI"]),
@@ -61,9 +63,7 @@ fn only_valid_certificates_of_the_authority_get_in_and_log_in_their_user() {
     pki.write("server.key", "");
     pki.write("ca.pem", &other.certificate_pem());
     cluster.process(0).signal("-HUP");
-    eventually("the other authority counts", LIMIT, || {
-        redis(&TLS13, Some(&foreign)).try_call(&["PING"]).is_ok()
-    });
+    wait_until("the other authority counts", || redis(&TLS13, Some(&foreign)).try_call(&["PING"]).is_ok());
     assert!(
         redis(&TLS13, Some(&shop)).try_call(&["PING"]).is_err()
             && https(Some(&shop), "GET /metrics").is_err()
@@ -72,6 +72,7 @@ fn only_valid_certificates_of_the_authority_get_in_and_log_in_their_user() {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn optional_certificates_name_users_by_uri() {
     let (pki, uri) = (Pki::new(), "spiffe://example.org/shop");
     let ca = pki.path("ca.pem");

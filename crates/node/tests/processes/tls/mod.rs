@@ -8,7 +8,7 @@ mod reports;
 mod tools;
 mod traffic;
 
-use super::harness::{TestCluster, eventually, finish};
+use super::harness::{TestCluster, finish, wait_until};
 use clockwise_tls::{Authority, CertificateRequest, IssuedCertificate};
 use std::{fs, net::TcpStream, time::Duration};
 use tempfile::TempDir;
@@ -62,9 +62,7 @@ impl Pki {
         let flags = ["--tls-cert-file", &certificate, "--tls-key-file", &key, "--durability", "periodic"];
         let cluster = TestCluster::servers(count, &[&flags, more].concat());
         for server in 0..count {
-            eventually("the server has started", LIMIT, || {
-                cluster.log(server).contains("TLS certificate loaded")
-            });
+            wait_until("the server has started", || cluster.log(server).contains("TLS certificate loaded"));
         }
         cluster
     }
@@ -88,9 +86,5 @@ impl Pki {
 
 /// A socket whose reads and writes have a time limit.
 fn socket(address: std::net::SocketAddr) -> TcpStream {
-    let socket = TcpStream::connect(address).unwrap();
-    socket.set_nodelay(true).unwrap();
-    socket.set_read_timeout(Some(LIMIT)).unwrap();
-    socket.set_write_timeout(Some(LIMIT)).unwrap();
-    socket
+    crate::harness::socket(address).unwrap()
 }

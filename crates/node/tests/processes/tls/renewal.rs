@@ -17,7 +17,8 @@ fn load(pki: &Pki, cluster: &TestCluster, stop: &Receiver<()>) -> usize {
         let key = format!("key:{round}");
         assert_eq!(lasting.call(&["SET", &key, &key]), ok());
         assert_eq!(pki.client(cluster.plain(round % 4)).text(&["GET", &key]), key);
-        let read = pki.client(cluster.http(round % 4)).http(&format!("GET /v1/kv/{key}"), b"").unwrap();
+        let read =
+            pki.client(cluster.http(round % 4)).http().send(&format!("GET /v1/kv/{key}"), &[], "").body;
         assert!(read.ends_with(&key), "{read}");
         round += 1;
         thread::sleep(Duration::from_millis(20));

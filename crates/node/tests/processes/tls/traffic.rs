@@ -57,6 +57,7 @@ fn half_close(mut client: TlsClient) {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn large_values_pipelines_and_many_clients_with_and_without_io_uring() {
     let pki = Pki::new();
     for (io_uring, shards) in [("true", "2"), ("false", "1")] {
@@ -73,9 +74,9 @@ fn large_values_pipelines_and_many_clients_with_and_without_io_uring() {
             many_clients(&pki, cluster.plain(0));
         });
         let text = "text ".repeat(150_000);
-        let put = pki.client(cluster.http(0)).http("PUT /v1/kv/page", text.as_bytes()).unwrap();
-        assert!(put.starts_with("HTTP/1.1 20"), "{put}");
-        assert!(pki.client(cluster.http(0)).http("GET /v1/kv/page", b"").unwrap().ends_with(&text));
+        let put = pki.client(cluster.http(0)).http().send("PUT /v1/kv/page", &[], &text);
+        assert_eq!(put.status, 204, "{put:?}");
+        assert!(pki.client(cluster.http(0)).last_request("GET /v1/kv/page").ends_with(&text));
         let mut last = pki.client(cluster.plain(0));
         eventually("all other clients are released", LIMIT, || last.info("connected_clients") == "1");
         assert_eq!((last.call(&["QUIT"]), last.receive().unwrap()), (ok(), None));

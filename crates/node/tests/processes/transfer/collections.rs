@@ -1,7 +1,7 @@
 //! Hashes, sets, sorted sets and lists in exports, backups and copies of a Redis. Only `DUMP` and `RESTORE` touch them.
 
-use super::{from_redis::SourceRedis, *};
-use crate::harness::{Ports, ok};
+use super::*;
+use crate::harness::{Ports, RedisServer, ok};
 use clockwise_store::{RealDisk, meta};
 use std::{collections::BTreeMap, process::Command};
 
@@ -109,6 +109,7 @@ fn older_siblings_of_a_collection_are_named(cluster: &TestCluster) {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn no_collection_is_restored_before_the_end_of_an_upgrade() {
     const LIST: &[u8] = b"\x01\x01\x01a\x0a\x00\xf5\xb0\x52\x93\x8d\xc0\xe4\x62";
     let mut cluster = TestCluster::ready(3, &FLAGS);
@@ -194,7 +195,7 @@ fn items(redis: &mut Pipe, read: &str) -> Vec<Vec<Vec<u8>>> {
 fn collections_come_from_a_redis_and_go_back_unchanged() {
     let ports = Ports::reserve();
     let test = "collections_come_from_a_redis_and_go_back_unchanged";
-    let Some(SourceRedis { address, pipe: redis, .. }) = &mut SourceRedis::start(test, ports.of(0)[0], &[])
+    let Some(RedisServer { address, pipe: redis, .. }) = &mut RedisServer::source(test, ports.of(0)[0], &[])
     else {
         return;
     };

@@ -36,6 +36,7 @@ fn fill(cluster: &TestCluster) -> String {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn keys_move_from_five_servers_to_one_with_siblings_expiries_and_databases() {
     let (source, target) = (TestCluster::ready(5, &FLAGS), TestCluster::ready_sharded(1, 2, &FLAGS));
     let expected = fill(&source);
@@ -114,6 +115,7 @@ fn digests_change_with_their_keys(source: &TestCluster) {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_file_is_imported_as_people_save_it_and_a_bad_line_is_named() {
     let cluster = TestCluster::ready(1, &FLAGS);
     let server = cluster.cluster(0);

@@ -2,35 +2,9 @@
 
 use super::*;
 use crate::{
-    harness::{Ports, Process, skipped},
-    redis_clients::is_here,
+    harness::{Ports, RedisServer},
     tls::Pki,
 };
-use std::process::Command;
-
-/// A Redis on loopback without data.
-pub(super) struct SourceRedis {
-    pub(super) address: SocketAddr,
-    pub(super) pipe: Pipe,
-    _process: Process,
-    _folder: tempfile::TempDir,
-}
-
-impl SourceRedis {
-    /// `None` if the program is not installed.
-    pub(super) fn start(test: &str, address: SocketAddr, flags: &[&str]) -> Option<SourceRedis> {
-        let program = std::env::var("CLOCKWISE_TEST_REDIS").unwrap_or_else(|_| "redis-server".to_owned());
-        if !is_here(&program) {
-            skipped(test, "redis-server is not installed");
-            return None;
-        }
-        let (folder, mut command) = (tempfile::tempdir().unwrap(), Command::new(program));
-        command.args(["--bind", "127.0.0.1", "--save", "", "--port", &address.port().to_string(), "--dir"]);
-        let process = Process::start(command.arg(folder.path()).args(flags), &folder.path().join("log"));
-        eventually("Redis listens", PATIENCE, || Pipe::connect(address).is_ok());
-        Some(SourceRedis { address, pipe: connect(address), _process: process, _folder: folder })
-    }
-}
 
 /// The command that writes the key with this number, and its line. Every third key expires.
 pub(super) fn numbered(at: usize) -> (Vec<String>, String) {
@@ -88,7 +62,7 @@ fn a_redis_is_copied_and_each_key_that_is_left_is_named() {
         &key,
     ];
     let flags = [&flags[..], &["--tls-auth-clients", "no"]].concat();
-    let Some(mut redis) = SourceRedis::start("a_redis_is_copied", address, &flags) else { return };
+    let Some(mut redis) = RedisServer::source("a_redis_is_copied", address, &flags) else { return };
     let expected = fill(&mut redis.pipe);
     say(&mut redis.pipe, "ACL SETUSER copier on >sesame ~* +@read +info +select");
     say(&mut redis.pipe, "ACL SETUSER old on >sesame ~key:3* +@read +info +select -pexpiretime");
@@ -146,7 +120,7 @@ fn all_masters_of_a_redis_cluster_are_copied() {
     let bus = |at: usize| ports.of(at)[3].port().to_string();
     let start = |at: usize| {
         let flags = ["--cluster-enabled", "yes", "--cluster-port", &bus(at)];
-        SourceRedis::start("all_masters_of_a_redis_cluster_are_copied", ports.of(at)[0], &flags)
+        RedisServer::source("all_masters_of_a_redis_cluster_are_copied", ports.of(at)[0], &flags)
     };
     let (Some(mut first), Some(mut second)) = (start(0), start(1)) else { return };
     let cluster = TestCluster::ready(1, &FLAGS);

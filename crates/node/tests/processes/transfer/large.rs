@@ -40,6 +40,7 @@ fn exported(cluster: &TestCluster, key: &str) -> Value {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn large_collections_survive_export_import_and_a_local_copy() {
     let (source, mut copy) = (TestCluster::ready(1, &FLAGS), TestCluster::planned(1, 1, &FLAGS));
     let lines = ["hash", "set", "zset", "list"].map(|kind| (kind, line(kind, kind, ITEMS)));
@@ -97,11 +98,13 @@ fn slide(address: SocketAddr, items: usize, steps: &AtomicUsize, stop: &AtomicBo
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_backup_has_a_changing_collection_as_it_was_at_one_moment() {
     back_up_during_changes(ITEMS);
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_backup_in_parts_has_a_changing_collection_as_it_was_at_one_moment() {
     back_up_during_changes(DIVIDED_ITEMS);
 }
@@ -139,6 +142,7 @@ fn back_up_during_changes(items: usize) {
 }
 
 #[test]
+#[ignore = "long: starts its own servers for a special case"]
 fn a_paged_collection_is_shown_whole_or_by_its_length() {
     let cluster = TestCluster::ready(1, &FLAGS);
     import(&cluster, &(line("medium", "zset", 500) + &line("large", "list", ITEMS)));
@@ -166,6 +170,7 @@ fn a_paged_collection_is_shown_whole_or_by_its_length() {
 }
 
 #[test]
+#[ignore = "long: runs servers for some seconds"]
 fn a_collection_behind_a_newer_sibling_is_backed_up_and_exported() {
     let (source, target) = (TestCluster::ready(3, &FLAGS), TestCluster::ready(1, &FLAGS));
     let lines = [("divided", "zset", DIVIDED_ITEMS), ("large", "list", ITEMS), ("medium", "zset", 500)]

@@ -1,10 +1,10 @@
 //! Speed and memory with many keys and with large values. `CLOCKWISE_TEST_KEYS` changes the number of keys.
 
 use super::{
-    from_redis::{SourceRedis, numbered, set_numbered},
+    from_redis::{numbered, set_numbered},
     *,
 };
-use crate::harness::Ports;
+use crate::harness::{Ports, RedisServer};
 use clockwise_core::slot::Slot;
 use clockwise_wire::resp::encode_command;
 use std::{fs, thread, time::Instant};
@@ -62,7 +62,7 @@ fn pipelined_sets(cluster: &TestCluster, keys: usize) -> Duration {
 fn by_hand_a_million_keys_of_a_redis_arrive_equal_and_fast() {
     let keys = std::env::var("CLOCKWISE_TEST_KEYS").map_or(1_000_000, |keys| keys.parse().unwrap());
     let ports = Ports::reserve();
-    let Some(mut redis) = SourceRedis::start("by_hand_a_million_keys", ports.of(0)[0], &[]) else { return };
+    let Some(mut redis) = RedisServer::source("by_hand_a_million_keys", ports.of(0)[0], &[]) else { return };
     set_numbered(&mut redis.pipe, &Vec::from_iter(0..keys));
     let sets = pipelined_sets(&TestCluster::ready(3, &[]), keys);
     let cluster = TestCluster::ready(3, &[]);
@@ -99,7 +99,7 @@ fn a_copy_of_large_values_needs_less_memory_than_they_have() {
 /// Copies values of 1 MiB from a Redis to one server. `then` gets the server and the path of an empty file.
 fn copy_large_values(test: &str, count: usize, then: impl FnOnce(SocketAddr, &str)) {
     let ports = Ports::reserve();
-    let Some(mut redis) = SourceRedis::start(test, ports.of(0)[0], &[]) else { return };
+    let Some(mut redis) = RedisServer::source(test, ports.of(0)[0], &[]) else { return };
     let value = "x".repeat(1 << 20);
     (0..count).for_each(|at| {
         drop(redis.pipe.call(&[b"SET", format!("k{at}").as_bytes(), value.as_bytes()]).unwrap())

@@ -1,42 +1,43 @@
-//! Runs clusters of real processes for tests.
+//! The test kit of `processes` and `data_path`: servers as processes ([`TestCluster`]) or in this process
+//! ([`Cluster`]), ports, Redis and HTTP clients, and waits.
+#![allow(dead_code, unused_imports, reason = "each test program uses a part of the kit")]
 
+mod client;
 mod cluster;
+pub mod http;
+mod in_process;
 mod notify;
 mod pipe;
 mod ports;
 mod process;
-mod read;
+mod redis_server;
+mod sockets;
 mod static_program;
+mod wait;
 mod writers;
 
+pub use client::{Client, run, text};
 pub use cluster::{SECRET, TestCluster, ok};
+pub use in_process::{Cluster, RunningServer};
 pub use notify::NotifySocket;
 pub use pipe::Pipe;
 pub use ports::Ports;
 pub use process::{Finished, Process, clockwise, clockwise_in, finish, send_signal};
-pub use read::read_some;
+pub use redis_server::RedisServer;
+pub use sockets::{read_some, socket};
 pub use static_program::{in_repository, static_program};
+pub use wait::{HANG_GUARD, PATIENT, comes_true, eventually, wait_until};
 pub use writers::{Acknowledged, Writers};
 
 use std::{
     io::Write,
     sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
 };
 
 /// Held to change the machine's network interfaces, or to keep other tests from that: Chromium aborts its requests at each change.
 pub fn lock_interfaces() -> MutexGuard<'static, ()> {
     static INTERFACES: Mutex<()> = Mutex::new(());
     INTERFACES.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Repeats a question until the answer is yes. Panics with `what` if that takes too long.
-pub fn eventually(what: &str, limit: Duration, mut question: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !question() {
-        assert!(began.elapsed() < limit, "not within {limit:?}: {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }
 
 /// Reports that a test did not run. The text is written to stderr directly, so that it is not captured and appears in

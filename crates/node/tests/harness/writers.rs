@@ -72,7 +72,7 @@ impl Writers {
     /// Waits until this many more writes are acknowledged.
     pub fn wait_for(&self, more: usize) {
         let wanted = self.acknowledged() + more;
-        super::eventually("acknowledgements", Duration::from_secs(20), || self.acknowledged() >= wanted);
+        super::wait_until("acknowledgements", || self.acknowledged() >= wanted);
     }
 
     /// Ends the clients.
@@ -165,7 +165,7 @@ fn read_replies(
 fn in_the_end(pipe: &mut Pipe, key: &str, mut reply: Reply) -> Result<Reply, String> {
     let began = Instant::now();
     let unable = |reply: &Reply| matches!(reply, Reply::Error(text) if text.starts_with(b"TRYAGAIN"));
-    while unable(&reply) && began.elapsed() < Duration::from_secs(10) {
+    while unable(&reply) && began.elapsed() < super::HANG_GUARD {
         thread::sleep(Duration::from_millis(50));
         reply = pipe.call(&[b"GET", key.as_bytes()]).map_err(|error| error.to_string())?;
     }

@@ -1,12 +1,11 @@
 //! Stands in for systemd at the socket of `sd_notify`.
 
+use super::HANG_GUARD;
 use std::{
     os::unix::net::UnixDatagram,
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
-
-const LIMIT: Duration = Duration::from_secs(60);
 
 /// See the module.
 #[derive(Debug)]
@@ -26,7 +25,7 @@ impl NotifySocket {
         let (began, mut all, mut bytes) = (Instant::now(), String::new(), [0; 4_096]);
         self.socket.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
         while !all.contains(text) {
-            assert!(began.elapsed() < LIMIT, "no `{text}` after:\n{all}");
+            assert!(began.elapsed() < HANG_GUARD, "no `{text}` after:\n{all}");
             let length = self.socket.recv(&mut bytes).unwrap_or(0);
             all += std::str::from_utf8(&bytes[..length]).unwrap();
         }

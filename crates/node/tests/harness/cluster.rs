@@ -1,17 +1,12 @@
 //! A cluster of `clockwise start` processes.
 
-use super::{Pipe, Ports, Process, clockwise, clockwise_in, eventually, finish};
+use super::{
+    HANG_GUARD, Pipe, Ports, Process, clockwise, clockwise_in, comes_true, finish, http, wait_until,
+};
 use bytes::Bytes;
 use clockwise_admin::client::{has_quorum, is_ready};
 use clockwise_wire::resp::Reply;
-use std::{
-    fs,
-    io::{self, Read, Write},
-    net::{SocketAddr, TcpStream},
-    path::PathBuf,
-    process::Command,
-    time::{Duration, Instant},
-};
+use std::{fs, io, net::SocketAddr, path::PathBuf, process::Command, time::Duration};
 use tempfile::TempDir;
 
 /// A health check.
@@ -172,11 +167,7 @@ impl TestCluster {
 
     /// The sum of the samples whose lines begin with `begins` and contain `has`.
     pub fn metric_with(&self, server: usize, begins: &str, has: &str) -> f64 {
-        let http = self.http(server);
-        let mut stream = TcpStream::connect(http).unwrap();
-        write!(stream, "GET /metrics HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n\r\n").unwrap();
-        let mut text = String::new();
-        stream.read_to_string(&mut text).unwrap();
+        let text = http::get(self.http(server), "/metrics", &[]).body;
         let lines: Vec<&str> =
             text.lines().filter(|line| line.starts_with(begins) && line.contains(has)).collect();
         assert!(!lines.is_empty(), "{begins} {has} is not in\n{text}");
@@ -184,7 +175,13 @@ impl TestCluster {
     }
 
     pub fn pipe(&self, server: usize) -> Pipe {
-        Pipe::connect(self.cluster(server)).unwrap_or_else(|error| panic!("{error}: {}", self.log(server)))
+        let pipe = Pipe::connect(self.cluster(server))
+            .unwrap_or_else(|error| panic!("{error}: {}", self.log(server)));
+        // A pipe's own limit outlasts only the default deadline of a request.
+        if self.flags.iter().any(|flag| flag == "--timeout-ms") {
+            pipe.set_patience(HANG_GUARD).unwrap();
+        }
+        pipe
     }
 
     /// Sends one command to one server.
@@ -197,7 +194,7 @@ impl TestCluster {
     /// moment, and `TRYAGAIN` means that nothing was applied.
     pub fn call_when_able(&self, server: usize, command: &[&str]) -> Reply {
         let mut reply = Reply::Null;
-        eventually("enough servers answer", Duration::from_secs(10), || {
+        wait_until("enough servers answer", || {
             reply = self.call(server, command);
             !matches!(&reply, Reply::Error(text) if text.starts_with(b"TRYAGAIN"))
         });
@@ -205,28 +202,25 @@ impl TestCluster {
     }
 
     pub fn wait_until_it_answers(&self, server: usize) {
-        eventually("an answer", Duration::from_secs(10), || {
+        wait_until("an answer", || {
             Pipe::connect(self.cluster(server)).is_ok_and(|mut pipe| pipe.call(&[b"PING"]).is_ok())
         });
     }
 
     /// Waits until every running server reports that it is ready and that a quorum of all owners answers.
     pub fn wait_until_ready(&self) {
-        let began = Instant::now();
         for server in (0..self.servers.len()).filter(|server| self.servers[*server].is_some()) {
             let http = self.http(server).to_string();
             let yes = |ask: Ask| matches!(ask(&http, Duration::from_secs(1)), Ok(Ok(())));
-            while !(yes(is_ready) && yes(has_quorum)) {
-                assert!(began.elapsed() < Duration::from_secs(20), "server {server}:\n{}", self.log(server));
-                std::thread::sleep(Duration::from_millis(10));
-            }
+            let serves = comes_true(HANG_GUARD, || yes(is_ready) && yes(has_quorum));
+            assert!(serves, "server {server}:\n{}", self.log(server));
         }
     }
 
     /// Waits until every server answers reads that need all owners. All servers must run.
     pub fn wait_until_all_meet(&self) {
         for server in 0..self.servers.len() {
-            eventually("all servers meet", Duration::from_secs(20), || {
+            wait_until("all servers meet", || {
                 // Many keys, so that all pairs of shards are used. The level is strict, because at sloppy levels a
                 // stand-in answers for an owner that still counts as down.
                 let mut keys = (0..32).map(|key| format!("probe-{key}"));

@@ -1,11 +1,12 @@
 //! Processes of the binary under test.
 
+use super::{HANG_GUARD, comes_true};
 use std::{
     ffi::{OsStr, OsString},
     fs::OpenOptions,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Output, Stdio},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// The command that runs the binary. Settings in the environment of the tests are removed, except the injected bug of a
@@ -118,20 +119,14 @@ impl Process {
 
     /// Waits for its end.
     pub fn wait(&mut self, limit: Duration) -> ExitStatus {
-        let began = Instant::now();
-        loop {
-            if let Some(status) = self.child.try_wait().expect("it was started here") {
-                return status;
-            }
-            assert!(began.elapsed() < limit, "still running after {limit:?}:\n{}", self.err());
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        assert!(comes_true(limit, || !self.is_running()), "still running after {limit:?}:\n{}", self.err());
+        self.child.wait().expect("it was started here")
     }
 
     /// Sends SIGTERM, waits for the end and returns the exit code.
     pub fn terminate(mut self) -> Option<i32> {
         self.signal("-TERM");
-        self.wait(Duration::from_secs(15)).code()
+        self.wait(HANG_GUARD).code()
     }
 
     /// Resident memory in bytes.
