@@ -44,7 +44,7 @@ use std::process::ExitCode;
 #[command(
     name = "clockwise",
     version,
-    after_help = "To try it: `clockwise dev` starts three servers on this machine; then `redis-cli -p 7001`."
+    after_help = "To try it: `clockwise dev` starts three servers on this machine; then `redis-cli -p 6001`."
 )]
 struct Cli {
     #[command(subcommand)]

@@ -31,7 +31,7 @@ impl DevPlan {
             let dc = self.shape.data_centre(number).map(|dc| format!("{dc:<5}")).unwrap_or_default();
             let pid = pid.map_or("-".to_owned(), |pid| pid.to_string());
             text.push_str(&format!(
-                "  server {number:<width$}  {dc}pid {pid:<7} cluster {cluster}  plain {plain}  http {http}  peer {peer}\n"
+                "  server {number:<width$}  {dc}pid {pid:<7} plain {plain}  cluster {cluster}  http {http}  peer {peer}\n"
             ));
         }
         if !verbose {
@@ -71,8 +71,8 @@ impl DevPlan {
              \n  {command} status {}\
              \n  curl{} {}/metrics\n",
             export.unwrap_or_default(),
-            first.cluster.port(),
-            last.cluster.port(),
+            first.plain.port(),
+            last.plain.port(),
             self.server_flags(),
             self.cacert(""),
             self.http_url()
@@ -118,7 +118,7 @@ impl DevPlan {
              \n  CW.SESSION R local_quorum W local_quorum    only for {dc}\
              \n  CW.SESSION R quorum W quorum                for other data centres too{far}\n",
             self.cacert(" --tls"),
-            self.members[0].listen.cluster.port()
+            self.members[0].listen.plain.port()
         )
     }
 }
