@@ -6,6 +6,7 @@ use rcgen::{
     IsCa, KeyPair, KeyUsagePurpose, SanType,
 };
 use std::time::Duration;
+use time::OffsetDateTime;
 
 const DAY_S: i64 = 24 * 60 * 60;
 
@@ -52,7 +53,7 @@ impl CertificateRequest {
 
     fn parameters(&self) -> Result<CertificateParams, rcgen::Error> {
         let time = |time_s: i64| {
-            rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(time_s.max(0).cast_unsigned())
+            OffsetDateTime::UNIX_EPOCH + Duration::from_secs(time_s.max(0).cast_unsigned())
         };
         let mut parameters = CertificateParams::new(self.hosts.clone())?;
         for uri in &self.uris {

@@ -3,7 +3,8 @@
 //! Nothing here decides whether a certificate is trusted. That is the job of rustls.
 
 use rustls::pki_types::{CertificateDer, ServerName};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
+use time::UtcDateTime;
 use webpki::EndEntityCert;
 use yasna::{
     ASN1Result, BERReader, Tag,
@@ -137,9 +138,7 @@ pub fn now_s() -> i64 {
 
 /// Seconds since 1970 as `2031-05-17T08:00:00Z`.
 pub fn format_time(time_s: i64) -> String {
-    const LAST_OF_YEAR_9999_S: i64 = 253_402_300_799;
-    let since = Duration::from_secs(time_s.clamp(0, LAST_OF_YEAR_9999_S).cast_unsigned());
-    let time = rcgen::date_time_ymd(1970, 1, 1) + since;
-    let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
-    format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z", time.hour(), time.minute(), time.second())
+    let time = UtcDateTime::from_unix_timestamp(time_s.max(0)).unwrap_or(UtcDateTime::MAX);
+    let (hour, minute, second) = time.as_hms();
+    format!("{}T{hour:02}:{minute:02}:{second:02}Z", time.date())
 }

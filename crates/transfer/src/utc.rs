@@ -1,6 +1,7 @@
 //! Times as text in the form of RFC 3339, and as milliseconds since 1970.
 
 use std::time::{SystemTime, UNIX_EPOCH};
+use time::{Date, Month};
 
 /// The milliseconds of a day.
 pub(crate) const DAY_MS: u64 = 86_400_000;
@@ -28,7 +29,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
 }
 
 fn last_ms(text: &str) -> Option<u64> {
-    let Some((date, time)) = text.split_once(['T', ' ']) else { return Some((days(text)? + 1) * DAY_MS - 1) };
+    let Some((date, time)) = text.split_once(['T', ' ']) else { return Some(midnight_ms(text)? + DAY_MS - 1) };
     let (time, ahead_s) = match time.find(['+', '-']) {
         Some(at) => {
             let [hours, minutes] = numbers(&time[at + 1..], ':', [23, 59])?;
@@ -42,20 +43,15 @@ fn last_ms(text: &str) -> Option<u64> {
     let millis: u64 = format!("{fraction:0<3}")[..3].parse().ok()?;
     let [hours, minutes, seconds] = numbers(time, ':', [23, 59, 59])
         .or_else(|| numbers(time, ':', [23, 59]).map(|[hours, minutes]| [hours, minutes, 59]))?;
-    let local_ms = days(date)? * DAY_MS + (hours * 3_600 + minutes * 60 + seconds) * 1_000 + millis;
+    let local_ms = midnight_ms(date)? + (hours * 3_600 + minutes * 60 + seconds) * 1_000 + millis;
     local_ms.checked_add_signed(-ahead_s * 1_000)
 }
 
-/// The days from 1970 to a date.
-fn days(date: &str) -> Option<u64> {
+/// The first millisecond of a date. `None` before 1970.
+fn midnight_ms(date: &str) -> Option<u64> {
     let [year, month, day] = numbers(date, '-', [9_999, 12, 31])?;
-    let is_leap =
-        |year: u64| year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
-    let months = [31, 28 + u64::from(is_leap(year)), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-    let month = usize::try_from(month).ok()?.checked_sub(1)?;
-    let years: u64 = (1970..year).map(|year| 365 + u64::from(is_leap(year))).sum();
-    (year >= 1970 && (1..=months[month]).contains(&day))
-        .then(|| years + months[..month].iter().sum::<u64>() + day - 1)
+    let date = Date::from_calendar_date(year as i32, Month::try_from(month as u8).ok()?, day as u8).ok()?;
+    u64::try_from(date.midnight().as_utc().unix_timestamp() * 1_000).ok()
 }
 
 fn numbers<const N: usize>(text: &str, separator: char, most: [u64; N]) -> Option<[u64; N]> {

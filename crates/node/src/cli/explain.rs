@@ -8,6 +8,7 @@ use clap::Args;
 use clockwise_admin::client::to_json;
 use serde_json::Value;
 use std::process::ExitCode;
+use time::UtcDateTime;
 
 /// Flags of `explain`.
 #[derive(Args)]
@@ -84,22 +85,14 @@ fn verdict(answer: &Value) -> String {
 /// Appends the date to a version's time, which is `milliseconds.counter`.
 fn dated(time: &str) -> Option<String> {
     let (ms, _) = time.split_once('.')?;
-    Some(format!("{time} ({})", date(ms.parse().ok()?)))
+    Some(format!("{time} ({})", date(ms.parse().ok()?)?))
 }
 
-/// Milliseconds since 1970 as a date of UTC.
-fn date(ms: u64) -> String {
-    let (days, ms) = (ms / 86_400_000, ms % 86_400_000);
-    // Count years from March, so that the leap day comes last. 400 years have 146,097 days.
-    let since = days + 719_468;
-    let (era, day) = (since / 146_097, since % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let (of_month, month) = (day - (153 * month + 2) / 5 + 1, if month < 10 { month + 3 } else { month - 9 });
-    let year = era * 400 + year + u64::from(month <= 2);
-    let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
-    format!("{year}-{month:02}-{of_month:02} {hour:02}:{minute:02}:{second:02}.{:03} UTC", ms % 1_000)
+/// Milliseconds since 1970 as a date of UTC. `None` after the year 9999.
+fn date(ms: u64) -> Option<String> {
+    let time = UtcDateTime::from_unix_timestamp((ms / 1_000).cast_signed()).ok()?;
+    let (hour, minute, second) = time.as_hms();
+    Some(format!("{} {hour:02}:{minute:02}:{second:02}.{:03} UTC", time.date(), ms % 1_000))
 }
 
 /// Nested names and values, indented.
@@ -168,9 +161,10 @@ mod tests {
 
     #[test]
     fn times_have_dates() {
-        assert_eq!(date(1_797_561_705_207), "2026-12-18 02:41:45.207 UTC");
-        assert_eq!(date(951_782_400_000), "2000-02-29 00:00:00.000 UTC");
-        assert_eq!(date(1_709_251_199_999), "2024-02-29 23:59:59.999 UTC");
+        assert_eq!(date(1_797_561_705_207).unwrap(), "2026-12-18 02:41:45.207 UTC");
+        assert_eq!(date(951_782_400_000).unwrap(), "2000-02-29 00:00:00.000 UTC");
+        assert_eq!(date(1_709_251_199_999).unwrap(), "2024-02-29 23:59:59.999 UTC");
+        assert_eq!(date(u64::MAX), None);
     }
 
     #[test]
