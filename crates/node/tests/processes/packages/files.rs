@@ -134,7 +134,7 @@ fn the_man_pages_are_well_formed_and_have_every_flag() {
     let folder = FILES.join("share/man/man1");
     let pages: Vec<PathBuf> = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     assert_eq!(run(Command::new("mandoc").args(["-T", "lint", "-W", "warning"]).args(&pages)), "");
-    for (page, words) in [("clockwise-start.1", "start -h"), ("clockwise-user.1", "user add -h")] {
+    for (page, words) in [("clockwise-start.1", "start -h"), ("clockwise-user-add.1", "user add -h")] {
         let source = fs::read_to_string(folder.join(page)).unwrap().replace("\\-", "-");
         let help = run(Command::new(FILES.join("bin/clockwise")).args(words.split(' ')));
         let flags: Vec<&str> =
