@@ -65,7 +65,7 @@ impl Members {
             bail!(NotFound, "{server} belongs to no cluster: name a member with --server");
         }
         if identity.record.is_none() {
-            let version = &identity.version;
+            let version = status.release();
             bail!(
                 Incompatible,
                 "{server} runs version {version}, which cannot change its cluster: upgrade it"

@@ -95,11 +95,10 @@ fn plan(
             let numbers = replicas.numbers(&in_dcs)?;
             check_free(servers)?;
             let layout = new_layout(servers, &nodes, numbers, random)?;
-            if let Some((server, old)) = servers.iter().find(|(_, server)| !server.can_read(layout.spec())) {
+            if let Some((server, _)) = servers.iter().find(|(_, server)| !server.can_read(layout.spec())) {
                 bail!(
                     Incompatible,
-                    "{server} runs version {}, which knows no replicas by data centre: upgrade it first",
-                    old.version
+                    "{server} runs version 0.1, which knows no replicas by data centre: upgrade it first"
                 );
             }
             layout

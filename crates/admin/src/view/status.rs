@@ -216,6 +216,16 @@ impl MemberView {
 }
 
 impl StatusView {
+    /// The server's version, for people. Releases 0.1 to 0.3 all report `0.1.0-dev`, but each added a field that it always sends.
+    pub fn release(&self) -> &str {
+        match self.identity.version.as_str() {
+            "0.1.0-dev" if self.encryption.is_some() => "0.3",
+            "0.1.0-dev" if !self.clock.state.is_empty() => "0.2",
+            "0.1.0-dev" => "0.1",
+            version => version,
+        }
+    }
+
     /// The member with this name, as this server sees it.
     pub fn member(&self, name: &str) -> Option<&MemberView> {
         self.members.iter().find(|member| member.member == name)

@@ -327,7 +327,7 @@ fn row(server: &Surveyed, survey: &Survey) -> Vec<(&'static str, String)> {
         ("clients", own(|view| view.metrics.clients.to_string())),
         ("durability", own(|view| view.durability.clone())),
         ("up", own(|view| span(view.uptime_ms))),
-        ("version", own(|view| view.identity.version.clone())),
+        ("version", own(|view| view.release().to_owned())),
         ("owned slots", owned.map_or("?".to_owned(), |slots| slots.to_string())),
     ];
     cells.extend(has_policy.then(|| ("policy", own(|view| view.policy_version.to_string()))));
@@ -412,6 +412,19 @@ mod tests {
             answer: answer.map(reply).map_err(|message| Error { kind: ErrorKind::Unavailable, message }),
         });
         Survey { servers: servers.collect(), record: None, first: reply(first) }
+    }
+
+    #[test]
+    fn releases_that_report_the_same_version_are_told_apart() {
+        let mut view = view("s1", "s2");
+        view.identity.version = "0.1.0-dev".to_owned();
+        assert_eq!(view.release(), "0.2");
+        view.clock.state.clear();
+        assert_eq!(view.release(), "0.1");
+        view.encryption = Some(Default::default());
+        assert_eq!(view.release(), "0.3");
+        view.identity.version = "0.4.0".to_owned();
+        assert_eq!(view.release(), "0.4.0");
     }
 
     #[test]

@@ -29,6 +29,14 @@ fn the_folder_has_all_packages_with_checksums_and_licences() {
         assert!(package(ending).symlink_metadata().unwrap().is_file(), "{ending}");
     }
     assert!(run(Command::new("tar").arg("-tf").arg(package(".tgz"))).contains("clockwise/Chart.yaml\n"));
+    let version = env!("CARGO_PKG_VERSION");
+    for name in [format!("clockwise-{version}.tgz"), format!("clockwise-{version}-{}-linux.tar.gz", env::consts::ARCH)] {
+        assert!(checked.contains(&name), "{name}: {checked}");
+    }
+    let debian = run(Command::new("dpkg-deb").arg("--field").arg(package(".deb")).arg("Version"));
+    assert!(debian.starts_with(&version.replace('-', "~")), "{debian}");
+    // The packages of release 0.3 have the version `0.1.0~dev.TIME`.
+    run(Command::new("dpkg").args(["--compare-versions", debian.trim(), "gt", "0.1.0~dev.99991231235959"]));
     let [list, texts] =
         ["copyright", "third-party-licences"].map(|name| fs::read_to_string(package(name)).unwrap());
     assert!(
