@@ -44,7 +44,7 @@ const RULES: [(&str, Rule); 23] = [
     ("timed", tiers::timed),
     ("stopwatches", tiers::stopwatches),
     ("skips", tiers::hidden_skips),
-    ("decisions", documents::decisions),
+    ("summary", documents::summary),
     ("links", links::links),
     ("citations", links::citations),
 ];

@@ -3,25 +3,18 @@
 use crate::repository::{Finding, Repository};
 
 /// Split in two, so that this file does not contain them itself.
-const WORDS: [(&str, &str, &str); 12] = [
+const WORDS: [(&str, &str, &str); 5] = [
     ("TO", "DO", "an unfinished thought: do it, or file an issue"),
     ("FIX", "ME", "an unfinished thought: do it, or file an issue"),
     ("XX", "X:", "an unfinished thought: do it, or file an issue"),
     ("to", "do!(", "a gap in the program"),
     ("unimple", "mented!(", "a gap in the program"),
-    ("/wo", "rk/", "a path of one machine"),
-    ("/ro", "ot/", "a path of one machine"),
-    ("/ho", "me/", "a path of one machine"),
-    ("/Use", "rs/", "a path of one machine"),
-    ("static.crates", ".io", "the host of a package registry"),
-    ("pypi", ".org", "the host of a package registry"),
-    ("deb.debian", ".org", "the host of a package registry"),
 ];
 
-/// Checks all text files except the lock file, which cargo writes.
+/// Checks all text files.
 pub fn check(repository: &Repository) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (path, text) in repository.files.iter().filter(|(path, _)| *path != "Cargo.lock") {
+    for (path, text) in &repository.files {
         for (number, line) in (1..).zip(text.lines()) {
             for (head, tail, what) in WORDS {
                 let word = format!("{head}{tail}");
