@@ -14,10 +14,10 @@ import { serversPage } from "./pages/servers.js";
 import { forbidden, when } from "./parts/blocks.js";
 import { shell } from "./shell.js";
 
-/** @import { Whoami } from "./api" */
+/** @import { WhoAmI } from "./api" */
 /** @import { Page } from "./shell.js" */
 
-const monitor = { role: "monitor", may: (/** @type {Whoami} */ me) => me.may.cluster };
+const monitor = { role: "monitor", may: (/** @type {WhoAmI} */ me) => me.may.cluster };
 
 /** @type {Page[]} */
 const PAGES = [

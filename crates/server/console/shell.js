@@ -10,7 +10,7 @@ import { message, name, notice } from "./parts/blocks.js";
 import { icon } from "./parts/icons.js";
 import { badge, stateBadge } from "./parts/state.js";
 
-/** @import { Whoami } from "./api" */
+/** @import { WhoAmI } from "./api" */
 /** @import { Child } from "./lib/dom.js" */
 /** @import { Icon } from "./parts/icons.js" */
 /**
@@ -19,13 +19,13 @@ import { badge, stateBadge } from "./parts/state.js";
  * @property {string} title
  * @property {string} question
  * @property {string} role a role that may open the page
- * @property {(me: Whoami) => boolean} may
- * @property {(me: Whoami) => Child} view
+ * @property {(me: WhoAmI) => boolean} may
+ * @property {(me: WhoAmI) => Child} view
  */
 
 const OTHER_CONSOLES = 5;
 
-/** @param {Page[]} pages @param {Page} page @param {Whoami} me @param {Child} content */
+/** @param {Page[]} pages @param {Page} page @param {WhoAmI} me @param {Child} content */
 export function shell(pages, page, me, content) {
   const { failure } = live("whoami");
   const cluster = me.may.cluster ? live("cluster") : null;
@@ -73,7 +73,7 @@ function tools() {
   ];
 }
 
-/** @param {Whoami} me */
+/** @param {WhoAmI} me */
 function banner(me) {
   const { failure, answeredAt } = live("whoami");
   // Asked on every page, so that the addresses are at hand when this server is gone.

@@ -8,7 +8,7 @@ import { card, empty, forbidden, message, name, notice, select, table, tabs, whe
 import { action, commands } from "../parts/command.js";
 import { badge, capitalised, marked } from "../parts/state.js";
 
-/** @import { Routes, Whoami } from "../api" */
+/** @import { Routes, WhoAmI } from "../api" */
 
 const LISTS = /** @type {const} */ ([
   { id: "users", title: "Users", isOfServer: false, view: () => when(live("users"), users) },
@@ -18,12 +18,12 @@ const LISTS = /** @type {const} */ ([
   { id: "policy", title: "Changes", isOfServer: false, view: () => when(live("policy"), changes) },
 ]);
 
-/** @param {Whoami} me */
+/** @param {WhoAmI} me */
 export function mayOpenAccess({ may }) {
   return LISTS.some(({ id }) => may[id]);
 }
 
-/** @param {Whoami} me */
+/** @param {WhoAmI} me */
 export function accessPage(me) {
   const list = LISTS.find(({ id }) => id === route().parameters.list) ?? LISTS.find(({ id }) => me.may[id]) ?? LISTS[0];
   const links = LISTS.map(({ id, title }) => ({ title, href: linkWith({ list: id }), current: id === list.id }));
@@ -38,7 +38,7 @@ function chosenServer() {
   return { server: route().parameters.server };
 }
 
-/** @param {Whoami} me */
+/** @param {WhoAmI} me */
 function serverChoice(me) {
   const names = live("servers").data?.servers.map(({ name }) => [name, name]) ?? [];
   const onchange = (/** @type {{ target: HTMLSelectElement }} */ { target }) => {

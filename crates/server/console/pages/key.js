@@ -12,7 +12,7 @@ import { command, commands, connection, shellLine } from "../parts/command.js";
 import { icon } from "../parts/icons.js";
 import { badge } from "../parts/state.js";
 
-/** @import { Key, KeyCopy, StringValue, Value } from "../api" */
+/** @import { KeyCopy, KeyDetail, StringPreview } from "../api" */
 
 /** @param {string} base64 the name, from the URL @param {string} db */
 export function keyDetails(base64, db) {
@@ -28,7 +28,7 @@ export function keyDetails(base64, db) {
   return [h("div.toolbar", back, again), when(source(id, load, false), view)];
 }
 
-/** @param {Key} key */
+/** @param {KeyDetail} key */
 function view(key) {
   const { values, owners } = key;
   return [
@@ -56,7 +56,7 @@ function view(key) {
   ];
 }
 
-/** @param {Value} value @param {boolean} hasSiblings */
+/** @param {KeyDetail["values"][number]} value @param {boolean} hasSiblings */
 function valueView(value, hasSiblings) {
   const mark = value.type === "string" ? "GET returns this" : "Commands use this";
   return h(
@@ -73,7 +73,7 @@ function valueView(value, hasSiblings) {
   );
 }
 
-/** @param {StringValue} value */
+/** @param {StringPreview} value */
 function stringView(value) {
   return [
     h("pre", { tabindex: 0 }, valueText(value.base64, value.cut)),
@@ -96,7 +96,7 @@ function copies(owners) {
   ]);
 }
 
-/** @param {Key} key */
+/** @param {KeyDetail} key */
 function actions({ base64, db, context, values }) {
   const name = decode(fromBase64(base64));
   // `clockwise` takes only names in UTF-8, and no argument of a program can hold a zero byte.

@@ -12,7 +12,7 @@ import { badge } from "../parts/state.js";
 import { keyDetails } from "./key.js";
 import { dropScan, LIMIT, scan, stopScan } from "./scan.js";
 
-/** @import { KeyName, Routes } from "../api" */
+/** @import { ListedKey, Routes } from "../api" */
 /** @import { Filter, Scan } from "./scan.js" */
 
 const DATABASES = 16;
@@ -72,12 +72,12 @@ function filterForm({ match, db }) {
   );
 }
 
-/** @param {KeyName} key */
+/** @param {Pick<ListedKey, "db" | "base64">} key */
 function keyId({ db, base64 }) {
   return `${db} ${base64}`;
 }
 
-/** @param {KeyName} key */
+/** @param {Pick<ListedKey, "db" | "base64">} key */
 function keyLink({ db, base64 }) {
   return [
     h("a.key-name", { href: linkWith({ key: base64, in: db }) }, h("bdi.name", keyText(base64))),

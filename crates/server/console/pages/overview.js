@@ -12,7 +12,7 @@ import { badge, capitalised, marked, serverLink, toneOf } from "../parts/state.j
 import { changeCard } from "../ring/change.js";
 import { healthLegend, liveRing, picture } from "../ring/picture.js";
 
-/** @import { Cluster, Events, Finding, Weakening, Whoami } from "../api" */
+/** @import { Cluster, Events, Finding, Weakening, WhoAmI } from "../api" */
 /** @import { Child } from "../lib/dom.js" */
 /** @import { Tone } from "../parts/state.js" */
 
@@ -23,7 +23,7 @@ const CERTIFICATE_WARNING_MS = 14 * 86400000;
 /** @type {Record<string, Tone>} */
 const EVENT_TONES = { down: "bad", up: "good", change_began: "busy", change_done: "good", change_aborted: "warn" };
 
-/** @param {Whoami} me */
+/** @param {WhoAmI} me */
 export function overviewPage(me) {
   const [ring, history] = [liveRing(), live("events")];
   const change = me.may.change ? live("change").data?.change : null;

@@ -10,10 +10,10 @@ import { badge, capitalised, isAway, serverLink, stateBadge } from "../parts/sta
 import { changeCard } from "../ring/change.js";
 import { colour, copiesOf, healthLegend, liveRing, picture } from "../ring/picture.js";
 
-/** @import { Changes, Member, Ring, Whoami } from "../api" */
+/** @import { Change, Member, Ring, WhoAmI } from "../api" */
 /** @import { Child } from "../lib/dom.js" */
 
-/** @param {Whoami} me */
+/** @param {WhoAmI} me */
 export function ringPage(me) {
   const changes = me.may.change ? live("change") : null;
   const change = changes?.data?.change;
@@ -134,7 +134,7 @@ function racks(ring) {
   );
 }
 
-/** @param {Changes} changes */
+/** @param {Change} changes */
 function earlier({ earlier, new_servers }) {
   return [
     earlier.length === 0

@@ -61,7 +61,7 @@ export class Scan {
     this.stop();
   }
 
-  /** @param {import("../api").KeyPage} page */
+  /** @param {import("../api").FoundKeys} page */
   #add(page) {
     const keys = [...this.keys, ...page.keys];
     const siblings = (/** @type {ListedKey} */ key) => (this.kind === "siblings" ? key.values : 0);

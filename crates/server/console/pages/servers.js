@@ -9,7 +9,8 @@ import { action, command, commands, connection, shellLine } from "../parts/comma
 import { icon } from "../parts/icons.js";
 import { capitalised, marked, serverLink, stateBadge, toneOf } from "../parts/state.js";
 
-/** @import { Numbers, Server } from "../api" */
+/** @import { Server } from "../api" */
+/** @typedef {NonNullable<Server["numbers"]>} Numbers */
 /** @import { Child } from "../lib/dom.js" */
 
 /** A latency stands out if it is above the floor, and this many times the median of the other servers. */

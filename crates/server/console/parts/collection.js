@@ -5,7 +5,7 @@ import { count, counted } from "../lib/format.js";
 import { keyText, valueText, visible } from "../lib/text.js";
 import { table } from "./blocks.js";
 
-/** @import { Collection } from "../api" */
+/** @import { CollectionPreview } from "../api" */
 
 /** @type {Record<string, string>} */
 const TYPE_NAMES = { string: "String", hash: "Hash", set: "Set", zset: "Sorted set", list: "List" };
@@ -16,7 +16,7 @@ export function typeName(type) {
   return TYPE_NAMES[type] ?? type;
 }
 
-/** The server sends only the first elements of a large collection. @param {Collection} collection */
+/** The server sends only the first elements of a large collection. @param {CollectionPreview} collection */
 export function collectionView(collection) {
   const { type, value, value_base64, length, element_cut } = collection;
   const shown = (/** @type {string} */ text) => h("bdi.name", text || '""');

@@ -11,7 +11,7 @@ import { badge, capitalised, serverLink } from "../parts/state.js";
 /** @type {Record<string, string>} */
 const STAGES = { copy: "Step 1 of 2: copying", joint: "Step 2 of 2: catching up" };
 
-/** @param {Change} change @param {boolean} withCommands */
+/** @param {NonNullable<Change["change"]>} change @param {boolean} withCommands */
 export function changeCard(change, withCommands) {
   const share = change.slots > 0 ? change.slots_copied / change.slots : 1;
   const paused = change.pace === 0;

@@ -1,7 +1,7 @@
 // Where things lie on the ring. Virtual nodes scatter a server's slots over the whole circle, so the picture sorts the slots by
 // their owners: each server has a sector with the slots that it owns first, and each further copy is a track further out.
 
-/** @import { Group, Layout, Member } from "../api" */
+/** @import { Group, Member, Ring } from "../api" */
 /** Slots with the same owners and health. Positions are in turns, clockwise from the top.
  * @typedef {{ group: Group, health: number, slots: number, from: number, to: number }} Piece */
 /** @typedef {{ member: Member, from: number, to: number, pieces: Piece[] }} Sector */
@@ -14,7 +14,10 @@ export function sorted(members) {
   return members.toSorted((a, b) => a.dc.localeCompare(b.dc) || a.rack.localeCompare(b.rack));
 }
 
-/** @param {Member[]} members @param {Layout} layout @param {string} health a digit for each slot, or empty @returns {Sector[]} */
+/**
+ * @param {Member[]} members @param {NonNullable<Ring["layout"]>} layout
+ * @param {string} health a digit for each slot, or empty @returns {Sector[]}
+ */
 export function sectors(members, layout, health) {
   const rank = new Map(members.map(({ name }, at) => [name, at]));
   /** @type {Map<number, Piece>} */

@@ -46,7 +46,7 @@ export function colour({ members }, name) {
   return members.length > COLOURS ? "colour-0" : `colour-${at}`;
 }
 
-/** @param {PlacedRing} ring @param {Change | null | undefined} change @param {string} [chosen] the server to highlight */
+/** @param {PlacedRing} ring @param {Change["change"] | undefined} change @param {string} [chosen] the server to highlight */
 export function picture(ring, change, chosen) {
   const { members, slots } = ring;
   const inner = Math.max(members.length > 12 ? 226 : 202, OUTER - 30 * copiesOf(ring));
@@ -132,7 +132,7 @@ function copies(ring, inner, chosen) {
 }
 
 /** The sector of a server that is first owner of nothing. That of a new server fills as it copies.
- * @param {Ring} ring @param {Sector} sector @param {number} inner @param {Change | null} [change] */
+ * @param {Ring} ring @param {Sector} sector @param {number} inner @param {Change["change"]} [change] */
 function emptySector(ring, { member, from, to }, inner, change) {
   const part = change?.members.find((part) => part.member === member.name);
   const share = part?.left && part.slots > 0 ? 1 - part.left.slots_to_copy / part.slots : Number(part?.ready ?? 0);
