@@ -52,9 +52,8 @@ impl CertificateRequest {
     }
 
     fn parameters(&self) -> Result<CertificateParams, rcgen::Error> {
-        let time = |time_s: i64| {
-            OffsetDateTime::UNIX_EPOCH + Duration::from_secs(time_s.max(0).cast_unsigned())
-        };
+        let time =
+            |time_s: i64| OffsetDateTime::UNIX_EPOCH + Duration::from_secs(time_s.max(0).cast_unsigned());
         let mut parameters = CertificateParams::new(self.hosts.clone())?;
         for uri in &self.uris {
             parameters.subject_alt_names.push(SanType::URI(uri.as_str().try_into()?));

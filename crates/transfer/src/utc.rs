@@ -29,7 +29,9 @@ pub fn parse(text: &str) -> Result<u64, String> {
 }
 
 fn last_ms(text: &str) -> Option<u64> {
-    let Some((date, time)) = text.split_once(['T', ' ']) else { return Some(midnight_ms(text)? + DAY_MS - 1) };
+    let Some((date, time)) = text.split_once(['T', ' ']) else {
+        return Some(midnight_ms(text)? + DAY_MS - 1);
+    };
     let (time, ahead_s) = match time.find(['+', '-']) {
         Some(at) => {
             let [hours, minutes] = numbers(&time[at + 1..], ':', [23, 59])?;

@@ -49,7 +49,8 @@ impl ManPages {
         let mut page = Vec::new();
         man.render(&mut page)?;
         let notes = notes.as_deref().map(|text| ("NOTES", text));
-        Roff::from_iter(notes.iter().chain(sections).map(|(heading, text)| section(heading, text))).to_writer(&mut page)?;
+        Roff::from_iter(notes.iter().chain(sections).map(|(heading, text)| section(heading, text)))
+            .to_writer(&mut page)?;
         fs::write(self.folder.join(man.get_filename()), polished(&String::from_utf8_lossy(&page)))?;
 
         let mut subcommands = command.get_subcommands().filter(|command| !command.is_hide_set());

@@ -23,7 +23,13 @@ mod tests {
 
     #[test]
     fn unlisted_pages_are_seen() {
-        let files = [(SUMMARY, "- [A](start/a.md)"), ("docs/start/a.md", ""), ("docs/a.md", ""), ("docs/a.svg", ""), ("README.md", "")];
+        let files = [
+            (SUMMARY, "- [A](start/a.md)"),
+            ("docs/start/a.md", ""),
+            ("docs/a.md", ""),
+            ("docs/a.svg", ""),
+            ("README.md", ""),
+        ];
         assert_eq!(found(summary, &files), [("docs/a.md".to_owned(), 0)]);
         assert_eq!(found(summary, &files[1..]).len(), 2);
     }

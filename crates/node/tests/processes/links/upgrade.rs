@@ -1,13 +1,17 @@
-//! A rolling upgrade from a released program without TLS.
+//! A rolling upgrade from release 0.2, which has no TLS.
 
 use super::{ALWAYS, LIMIT, RESERVE, encryption, page, wait_for_links, wait_for_record};
-use crate::harness::{TestCluster, Writers, eventually};
+use crate::{
+    harness::{TestCluster, Writers, eventually},
+    released::release_binary,
+};
+use clockwise_wire::resp::Reply;
 use std::{process::Command, time::Duration};
 
 #[test]
-#[ignore = "needs a released program without TLS, whose path is in RELEASED_CLOCKWISE"]
-fn by_hand_a_rolling_upgrade_under_load_ends_with_encrypted_links() {
-    let released = std::env::var_os("RELEASED_CLOCKWISE").expect("RELEASED_CLOCKWISE names the program");
+#[ignore = "long: needs the binary of release 0.2"]
+fn a_rolling_upgrade_from_release_0_2_ends_with_encrypted_links() {
+    let Some(released) = release_binary("0.2", "the upgrade to encrypted links") else { return };
     let mut cluster = TestCluster::planned(4, 2, &[&RESERVE[..], &["--timeout-ms", "10000"]].concat());
     (0..4).for_each(|server| cluster.start_with(Command::new(&released), server, &[]));
     (0..4).for_each(|server| cluster.wait_until_it_answers(server));
@@ -59,6 +63,11 @@ fn by_hand_a_rolling_upgrade_under_load_ends_with_encrypted_links() {
     for told in acknowledged {
         assert!(told.errors.is_empty(), "{}: {:?}", told.counter.0, told.errors);
         told.check(&mut cluster.pipe(0)).unwrap();
+    }
+    for server in 0..4 {
+        eventually("the protocol level that has collections", LIMIT, || {
+            matches!(cluster.call(server, &["SADD", "set", "member"]), Reply::Integer(_))
+        });
     }
     cluster.stop(0);
     cluster.start_with(Command::new(&released), 0, &[]);

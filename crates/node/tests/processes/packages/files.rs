@@ -30,7 +30,10 @@ fn the_folder_has_all_packages_with_checksums_and_licences() {
     }
     assert!(run(Command::new("tar").arg("-tf").arg(package(".tgz"))).contains("clockwise/Chart.yaml\n"));
     let version = env!("CARGO_PKG_VERSION");
-    for name in [format!("clockwise-{version}.tgz"), format!("clockwise-{version}-{}-linux.tar.gz", env::consts::ARCH)] {
+    for name in [
+        format!("clockwise-{version}.tgz"),
+        format!("clockwise-{version}-{}-linux.tar.gz", env::consts::ARCH),
+    ] {
         assert!(checked.contains(&name), "{name}: {checked}");
     }
     let debian = run(Command::new("dpkg-deb").arg("--field").arg(package(".deb")).arg("Version"));

@@ -1,45 +1,37 @@
-//! Data folders of released versions can be opened without loss.
+//! The data folders of releases 0.1 and 0.2 open without loss.
 //!
-//! `fixtures/data-818351a.tar.gz` is the folder of a single server of commit 818351a, killed after some writes: 4,000
+//! `fixtures/data-0.1.tar.gz` is the folder of a single server, killed after some writes: 4,000
 //! keys of 1,000 bytes in tables and the log, a value that expires in 2100, a deleted key, and two siblings.
 //!
-//! `fixtures/data-5ee39405.tar.gz` is one of commit 5ee39405, also killed. It has values, counters, tokens, deletes and
+//! `fixtures/data-0.2.tar.gz` is such a folder too. It has values, counters, tokens, deletes and
 //! expiries twice: those named `early:` are in tables, and those named `late:` in the log. Between them came 2,500 keys of
 //! 4,000 bytes.
 
-use super::{
+use super::{assert_undamaged, unpack};
+use crate::{
     clocks::Clocks,
-    harness::{TestCluster, finish, skipped},
+    harness::{TestCluster, skipped},
 };
 use clockwise_wire::resp::Reply;
 use std::{
     fs,
-    process::Command,
     time::{SystemTime, UNIX_EPOCH},
 };
 
-/// When the folder of 5ee39405 was written, in milliseconds since 1970, and the token with which `once` was changed.
+/// When the folder of 0.2 was written, in milliseconds since 1970, and the token with which `once` was changed.
 const WRITTEN_MS: i64 = 1_798_250_352_622;
 const TOKEN: &str = "01a2b012-c6ca-7951-9089-e5b50f5f6bca:1";
 
 /// A server that is not started yet, with the folder of a release.
 fn unpacked(release: &str) -> TestCluster {
     let cluster = TestCluster::planned(1, 2, &["--memory", "10MiB"]);
-    fs::create_dir(cluster.data(0)).unwrap();
-    let archive = format!("{}/tests/fixtures/data-{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
-    let done = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(cluster.data(0)).status();
-    assert!(done.expect("there is a tar command").success());
+    unpack(release, &cluster.data(0));
     cluster
 }
 
-fn assert_good(cluster: &TestCluster) {
-    let check = finish([std::ffi::OsStr::new("check"), cluster.data(0).as_os_str()]);
-    assert_eq!(check.code, Some(0), "{check:?}");
-}
-
 #[test]
-fn the_data_folder_of_the_first_release_opens_without_loss() {
-    let mut cluster = unpacked("818351a");
+fn the_data_folder_of_0_1_opens_without_loss() {
+    let mut cluster = unpacked("0.1");
     cluster.start(0, &[]);
     cluster.wait_until_ready();
 
@@ -61,13 +53,13 @@ fn the_data_folder_of_the_first_release_opens_without_loss() {
     cluster.serves();
     cluster.stop(0);
     assert!(cluster.data(0).join("layout-1").exists(), "other servers may ask for the record of its layout");
-    assert_good(&cluster);
+    assert_undamaged(&cluster.data(0));
 }
 
 #[test]
-fn the_data_folder_of_5ee39405_opens_without_loss() {
-    let mut cluster = unpacked("5ee39405");
-    assert_good(&cluster);
+fn the_data_folder_of_0_2_opens_without_loss() {
+    let mut cluster = unpacked("0.2");
+    assert_undamaged(&cluster.data(0));
     cluster.start(0, &[]);
     cluster.wait_until_ready();
 
@@ -102,7 +94,7 @@ fn the_data_folder_of_5ee39405_opens_without_loss() {
     assert_eq!(cluster.call_when_able(0, &["HSET", "hash", "field", "value"]), Reply::Integer(1));
     cluster.stop(0);
     assert!(fs::read(cluster.data(0).join("format")).unwrap().ends_with(b"clockwise 3"));
-    assert_good(&cluster);
+    assert_undamaged(&cluster.data(0));
     cluster.start(0, &[]);
     cluster.wait_until_ready();
     let mut pipe = cluster.pipe(0);
@@ -113,11 +105,11 @@ fn the_data_folder_of_5ee39405_opens_without_loss() {
 
 #[test]
 #[ignore = "long: needs libfaketime"]
-fn tokens_and_locks_of_5ee39405_hold_a_minute_after_they_were_written() {
-    let mut cluster = unpacked("5ee39405");
+fn tokens_and_locks_of_0_2_hold_a_minute_after_they_were_written() {
+    let mut cluster = unpacked("0.2");
     let clocks = match Clocks::new(cluster.folder.path(), 1) {
         Ok(clocks) => clocks,
-        Err(why) => return skipped("tokens and locks of 5ee39405", &why),
+        Err(why) => return skipped("tokens and locks of 0.2", &why),
     };
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
     clocks.set(0, WRITTEN_MS + 60_000 - now_ms);

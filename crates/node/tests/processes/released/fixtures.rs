@@ -1,0 +1,131 @@
+//! The data folder, the backup and the export of each release from 0.3 on. `fixtures/README.md` says what they hold.
+
+use super::{RELEASES, assert_undamaged, succeed, unpack};
+use crate::harness::{TestCluster, ok};
+use clockwise_wire::resp::Reply;
+use std::{collections::BTreeSet, fs};
+
+/// A single server that is not started yet, beside the unpacked archive of a release.
+fn planned(release: &str) -> TestCluster {
+    let cluster = TestCluster::planned(1, 2, &["--disk-reserve", "16MiB"]);
+    unpack(release, cluster.folder.path());
+    cluster
+}
+
+/// The same, running as a new cluster without keys.
+fn empty(release: &str) -> TestCluster {
+    let mut cluster = planned(release);
+    cluster.start(0, &[]);
+    cluster.init();
+    cluster
+}
+
+fn path(cluster: &TestCluster, name: &str) -> String {
+    cluster.folder.path().join(name).display().to_string()
+}
+
+fn run(cluster: &TestCluster, arguments: &[&str]) -> String {
+    succeed(&[arguments, &["--server", &cluster.plain(0).to_string()]].concat())
+}
+
+#[track_caller]
+fn assert_reply(cluster: &TestCluster, command: &str, expected: Reply) {
+    assert_eq!(cluster.call_when_able(0, &Vec::from_iter(command.split(' '))), expected, "{command}");
+}
+
+/// Compares every key, value and expiry with an export.
+fn assert_holds(cluster: &TestCluster, export: &str) {
+    let found = run(cluster, &["export"]);
+    let [found, expected] = [&found, export].map(|text| BTreeSet::from_iter(text.lines()));
+    let different = Vec::from_iter(found.symmetric_difference(&expected).map(|line| format!("{line:.200}")));
+    assert!(different.is_empty(), "{different:#?}");
+}
+
+/// Checks that the server has what the release exported, and that commands go on from there.
+fn assert_keys(cluster: &TestCluster) {
+    assert_holds(cluster, &fs::read_to_string(path(cluster, "export.jsonl")).unwrap());
+    let number = |command: String, expected| assert_reply(cluster, &command, Reply::Integer(expected));
+    for part in ["early", "late"] {
+        assert_reply(cluster, &format!("GET {part}:string"), Reply::Bulk("value".into()));
+        let siblings = cluster.call_when_able(0, &["CW.GET", &format!("{part}:siblings")]);
+        assert_eq!(
+            siblings.field(b"values").and_then(Reply::as_elements).map(<[_]>::len),
+            Some(2),
+            "{siblings:?}"
+        );
+        for name in ["gone", "gone-hash", "expired"] {
+            number(format!("EXISTS {part}:{name}"), 0);
+        }
+        number(format!("EXPIRETIME {part}:paged-set"), 4_102_444_800);
+        number(format!("INCR {part}:counter"), 43);
+        number(format!("INCR {part}:once"), 6);
+        number(format!("INCR {{{part}}}:from"), 71);
+        number(format!("INCR {{{part}}}:to"), 31);
+        number(format!("RPUSH {part}:gone-list new"), 1);
+        // An export walks through the pages. These commands search them, by hash, by score and by position.
+        for (size, last) in [("inline", 3), ("paged", 600)] {
+            let item = format!("item-with-a-long-name-{last}");
+            number(format!("HINCRBY {part}:{size}-hash {item} 1"), last + 1);
+            number(format!("SADD {part}:{size}-set {item} new"), 1);
+            number(format!("ZADD {part}:{size}-zset 0 new"), 1);
+            number(format!("ZRANK {part}:{size}-zset {item}"), last);
+            number(format!("LPUSH {part}:{size}-list new"), last + 1);
+            assert_reply(cluster, &format!("LINDEX {part}:{size}-list {last}"), Reply::Bulk(item.into()));
+        }
+    }
+}
+
+fn assert_user_and_setting(cluster: &TestCluster) {
+    let mut pipe = cluster.pipe(0);
+    let setting = pipe.call(&[b"CONFIG", b"GET", b"cw-timeout-ms"]).unwrap();
+    assert_eq!(setting.field(b"cw-timeout-ms"), Some(&Reply::Bulk("12345".into())));
+    assert_eq!(pipe.call(&[b"AUTH", b"reader", b"fixture"]).unwrap(), ok());
+    assert_eq!(pipe.call(&[b"GET", b"early:string"]).unwrap(), Reply::Bulk("value".into()));
+    for command in [["GET", "late:string"], ["DEL", "early:string"]] {
+        let reply = pipe.call(&command.map(str::as_bytes)).unwrap();
+        assert!(
+            matches!(&reply, Reply::Error(text) if text.starts_with(b"NOPERM")),
+            "{command:?}: {reply:?}"
+        );
+    }
+}
+
+#[test]
+fn the_data_folder_of_each_release_opens_without_loss() {
+    for release in RELEASES {
+        let mut cluster = planned(release);
+        fs::rename(path(&cluster, "data"), cluster.data(0)).unwrap();
+        assert_undamaged(&cluster.data(0));
+        cluster.start(0, &[]);
+        cluster.wait_until_ready();
+        assert_keys(&cluster);
+        assert_user_and_setting(&cluster);
+
+        let changed = run(&cluster, &["export"]);
+        cluster.stop(0);
+        assert_undamaged(&cluster.data(0));
+        cluster.start(0, &[]);
+        cluster.wait_until_ready();
+        assert_holds(&cluster, &changed);
+    }
+}
+
+#[test]
+fn the_backup_of_each_release_is_restored_without_loss() {
+    for release in RELEASES {
+        let cluster = empty(release);
+        succeed(&["backups", "verify", &path(&cluster, "backup")]);
+        run(&cluster, &["restore", "--with-users", "--from", &path(&cluster, "backup")]);
+        assert_keys(&cluster);
+        assert_user_and_setting(&cluster);
+    }
+}
+
+#[test]
+fn the_export_of_each_release_is_imported_without_loss() {
+    for release in RELEASES {
+        let cluster = empty(release);
+        run(&cluster, &["import", &path(&cluster, "export.jsonl")]);
+        assert_keys(&cluster);
+    }
+}

@@ -1,0 +1,86 @@
+//! A rolling upgrade from the last release, with default settings, by the steps of the manual.
+
+use super::{RELEASES, assert_undamaged, load::Load, release_binary, succeed};
+use crate::harness::{TestCluster, Writers, eventually};
+use clockwise_wire::resp::Reply;
+use std::{fs, process::Command, time::Duration};
+
+/// More than the three replicas, so that old and new servers also forward requests and stand in for each other.
+const SERVERS: usize = 4;
+const LAST: &str = RELEASES[RELEASES.len() - 1];
+
+#[test]
+#[ignore = "long: needs the binary of the last release"]
+fn a_rolling_upgrade_from_release_to_main_loses_nothing_under_load() {
+    let Some(released) = release_binary(LAST, "a rolling upgrade") else { return };
+    let mut cluster = TestCluster::planned(SERVERS, 2, &[]);
+    (0..SERVERS).for_each(|server| cluster.start_with(Command::new(&released), server, &[]));
+    let init = Command::new(&released).args(cluster.init_command()).output().unwrap();
+    assert!(init.status.success(), "{init:?}");
+    wait_for(&cluster, 0, "healthy");
+
+    let ports = Vec::from_iter((0..SERVERS).map(|server| cluster.plain(server)));
+    let writers = Writers::resting("set", SERVERS, &ports, Duration::from_millis(20));
+    let load = Load::start(&cluster);
+    let progress = |cluster: &TestCluster| {
+        writers.wait_for(500);
+        load.wait_for_progress(cluster);
+    };
+    progress(&cluster);
+    for server in 0..SERVERS {
+        assert_versions(&cluster, server);
+        wait_for(&cluster, server, "safe-to-stop");
+        cluster.stop(server);
+        progress(&cluster);
+        cluster.start(server, &[]);
+        wait_for(&cluster, server, "healthy");
+        progress(&cluster);
+    }
+    assert_versions(&cluster, SERVERS);
+    assert_has_the_newest_protocol(&cluster);
+    progress(&cluster);
+
+    let acknowledged = writers.finish();
+    load.check(&cluster);
+    for (server, told) in acknowledged.iter().enumerate() {
+        assert!(told.errors.keys().all(|code| code == "TRYAGAIN" || code == "UNKNOWN"), "{:?}", told.errors);
+        told.check(&mut cluster.pipe(server)).unwrap();
+    }
+    for server in 0..SERVERS {
+        cluster.stop(server);
+        assert_undamaged(&cluster.data(server));
+    }
+}
+
+fn wait_for(cluster: &TestCluster, server: usize, state: &str) {
+    succeed(&["wait", "--for", state, "--timeout-ms", "1m", "--server", &cluster.plain(server).to_string()]);
+}
+
+/// Checks that `status` shows the current version for the first `upgraded` servers, and the last release for the others.
+fn assert_versions(cluster: &TestCluster, upgraded: usize) {
+    let page = succeed(&["status", "--server", &cluster.plain(0).to_string()]);
+    for server in 0..SERVERS {
+        let version = if server < upgraded { env!("CARGO_PKG_VERSION") } else { LAST };
+        let address = cluster.cluster(server).to_string();
+        let lines = page.lines().filter(|line| line.contains(&address) || line.starts_with("all: "));
+        let mut words = lines.flat_map(|line| line.split([' ', ',']));
+        assert!(words.any(|word| word == version || word == format!("{version}.0")), "{version}: {page}");
+    }
+}
+
+/// No report names the protocol level, so this looks at its effects: the format of the folders, and a command that needs
+/// the highest level.
+fn assert_has_the_newest_protocol(cluster: &TestCluster) {
+    let format = |cluster: &TestCluster, server| fs::read(cluster.data(server).join("format")).unwrap();
+    let assert_accepts = |cluster: &TestCluster, server: usize| {
+        assert_eq!(cluster.call_when_able(server, &["SADD", "set", &server.to_string()]), Reply::Integer(1));
+    };
+    let new = TestCluster::ready(1, &[]);
+    assert_accepts(&new, 0);
+    for server in 0..SERVERS {
+        eventually("the format of a new cluster", Duration::from_secs(60), || {
+            format(cluster, server) == format(&new, 0)
+        });
+        assert_accepts(cluster, server);
+    }
+}
