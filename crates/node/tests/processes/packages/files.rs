@@ -37,7 +37,7 @@ fn the_folder_has_all_packages_with_checksums_and_licences() {
         assert!(checked.contains(&name), "{name}: {checked}");
     }
     let debian = run(Command::new("dpkg-deb").arg("--field").arg(package(".deb")).arg("Version"));
-    assert!(debian.starts_with(&version.replace('-', "~")), "{debian}");
+    assert!(debian.starts_with(&(version.replace('-', "~") + "+")), "{debian}");
     // The packages of release 0.3 have the version `0.1.0~dev.TIME`.
     run(Command::new("dpkg").args(["--compare-versions", debian.trim(), "gt", "0.1.0~dev.99991231235959"]));
     let [list, texts] =
