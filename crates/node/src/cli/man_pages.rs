@@ -66,7 +66,9 @@ fn section(heading: &str, text: &str) -> Roff {
         if at > 0 {
             roff.control("PP", []);
         }
-        roff.text(Vec::from_iter(paragraph.lines().flat_map(|line| [line_break(), roman(line)]).skip(1)));
+        roff.text(Vec::from_iter(
+            paragraph.lines().flat_map(|line| [line_break(), roman(line.trim())]).skip(1),
+        ));
     }
     roff
 }
