@@ -11,6 +11,8 @@ use std::{
     time::Duration,
 };
 
+/// The errors of a server that starts or stops, which promise that nothing was applied.
+pub const REFUSALS: [&str; 2] = ["TRYAGAIN", "CLUSTERDOWN"];
 /// Hash tags, so that the keys have different owners.
 const TAGS: usize = 8;
 /// The fields that each hash begins with, enough to store it in pages.
@@ -125,7 +127,9 @@ fn write(server: usize, address: SocketAddr, sent: &Mutex<Vec<Sent>>, running: &
         let reply = last_reply(&mut pipe, &kind.commands(tag, &item)).ok();
         connection = reply.is_some().then_some(pipe);
         let reply = match reply {
-            Some(Reply::Error(text)) if text.starts_with(b"TRYAGAIN") => continue,
+            Some(Reply::Error(text)) if REFUSALS.iter().any(|code| text.starts_with(code.as_bytes())) => {
+                continue;
+            }
             Some(Reply::Error(text)) if text.starts_with(b"UNKNOWN") => None,
             None | Some(Reply::Integer(_)) => reply,
             Some(reply) if reply.as_elements() == Some(&[Reply::Integer(1), Reply::Integer(1)]) => {

@@ -1,6 +1,10 @@
 //! A rolling upgrade from the last release, with default settings, by the steps of the manual.
 
-use super::{RELEASES, assert_undamaged, load::Load, release_binary, succeed};
+use super::{
+    RELEASES, assert_undamaged,
+    load::{Load, REFUSALS},
+    release_binary, succeed,
+};
 use crate::harness::{TestCluster, Writers, eventually};
 use clockwise_wire::resp::Reply;
 use std::{fs, process::Command, time::Duration};
@@ -43,7 +47,11 @@ fn a_rolling_upgrade_from_release_to_main_loses_nothing_under_load() {
     let acknowledged = writers.finish();
     load.check(&cluster);
     for (server, told) in acknowledged.iter().enumerate() {
-        assert!(told.errors.keys().all(|code| code == "TRYAGAIN" || code == "UNKNOWN"), "{:?}", told.errors);
+        assert!(
+            told.errors.keys().all(|code| REFUSALS.contains(&code.as_str()) || code == "UNKNOWN"),
+            "{:?}",
+            told.errors
+        );
         told.check(&mut cluster.pipe(server)).unwrap();
     }
     for server in 0..SERVERS {
