@@ -1,7 +1,7 @@
 //! The data folder, the backup and the export of each release from 0.3 on. `fixtures/README.md` says what they hold.
 
 use super::{RELEASES, assert_undamaged, succeed, unpack};
-use crate::harness::{TestCluster, ok};
+use crate::harness::{PATIENT, TestCluster, ok};
 use clockwise_wire::resp::Reply;
 use std::{collections::BTreeSet, fs};
 
@@ -13,9 +13,9 @@ fn planned(release: &str) -> TestCluster {
 }
 
 /// The same, running as a new cluster without keys.
-fn empty(release: &str) -> TestCluster {
+fn empty(release: &str, flags: &[&str]) -> TestCluster {
     let mut cluster = planned(release);
-    cluster.start(0, &[]);
+    cluster.start(0, flags);
     cluster.init();
     cluster
 }
@@ -113,7 +113,8 @@ fn the_data_folder_of_each_release_opens_without_loss() {
 #[test]
 fn the_backup_of_each_release_is_restored_without_loss() {
     for release in RELEASES {
-        let cluster = empty(release);
+        // A flag would hide the long deadline that the backup has as a setting.
+        let cluster = empty(release, &[]);
         succeed(&["backups", "verify", &path(&cluster, "backup")]);
         run(&cluster, &["restore", "--with-users", "--from", &path(&cluster, "backup")]);
         assert_keys(&cluster);
@@ -124,7 +125,7 @@ fn the_backup_of_each_release_is_restored_without_loss() {
 #[test]
 fn the_export_of_each_release_is_imported_without_loss() {
     for release in RELEASES {
-        let cluster = empty(release);
+        let cluster = empty(release, &PATIENT);
         run(&cluster, &["import", &path(&cluster, "export.jsonl")]);
         assert_keys(&cluster);
     }

@@ -10,7 +10,7 @@
 use super::{assert_undamaged, unpack};
 use crate::{
     clocks::Clocks,
-    harness::{TestCluster, skipped},
+    harness::{PATIENT, TestCluster, skipped},
 };
 use clockwise_wire::resp::Reply;
 use std::{
@@ -24,7 +24,7 @@ const TOKEN: &str = "01a2b012-c6ca-7951-9089-e5b50f5f6bca:1";
 
 /// A server that is not started yet, with the folder of a release.
 fn unpacked(release: &str) -> TestCluster {
-    let cluster = TestCluster::planned(1, 2, &["--memory", "10MiB"]);
+    let cluster = TestCluster::planned(1, 2, &[["--memory", "10MiB"], PATIENT].concat());
     unpack(release, &cluster.data(0));
     cluster
 }
