@@ -9,27 +9,35 @@ pub const HANG_GUARD: Duration = Duration::from_secs(90);
 /// a test shows the server's own error.
 pub const PATIENT: [&str; 2] = ["--timeout-ms", "30000"];
 
+/// The shortest pause between two questions.
+const PAUSE: Duration = Duration::from_millis(10);
+
 /// Repeats a question until the answer is yes. Panics with `what` after [`HANG_GUARD`].
 #[track_caller]
 pub fn wait_until(what: &str, question: impl FnMut() -> bool) {
-    eventually(what, HANG_GUARD, question);
+    assert!(comes_true(HANG_GUARD, question), "not within {HANG_GUARD:?}: {what}");
 }
 
-/// The same with another limit, for long tests.
+/// The same with another limit, for long tests. It keeps asking often, to see states that pass.
 #[track_caller]
 pub fn eventually(what: &str, limit: Duration, question: impl FnMut() -> bool) {
-    assert!(comes_true(limit, question), "not within {limit:?}: {what}");
+    assert!(poll(limit, PAUSE, question), "not within {limit:?}: {what}");
 }
 
 /// Whether the answer becomes yes in time, for callers that report the last state themselves.
 #[must_use]
-pub fn comes_true(limit: Duration, mut question: impl FnMut() -> bool) -> bool {
+pub fn comes_true(limit: Duration, question: impl FnMut() -> bool) -> bool {
+    poll(limit, 25 * PAUSE, question)
+}
+
+/// The pauses grow with the wait, so that costly questions leave the CPU to the servers.
+fn poll(limit: Duration, longest_pause: Duration, mut question: impl FnMut() -> bool) -> bool {
     let began = Instant::now();
     while !question() {
         if began.elapsed() >= limit {
             return false;
         }
-        std::thread::sleep(Duration::from_millis(10));
+        std::thread::sleep((began.elapsed() / 10).clamp(PAUSE, longest_pause));
     }
     true
 }
