@@ -23,7 +23,7 @@ pub use notify::NotifySocket;
 pub use pipe::Pipe;
 pub use ports::Ports;
 pub use process::{Finished, Process, clockwise, clockwise_in, finish, send_signal};
-pub use redis_server::RedisServer;
+pub use redis_server::{RedisServer, SourceRedis};
 pub use sockets::{read_some, socket};
 pub use static_program::{in_repository, static_program};
 pub use wait::{HANG_GUARD, PATIENT, comes_true, eventually, wait_until};

@@ -5,10 +5,16 @@ use std::{net::SocketAddr, process::Command};
 
 pub struct RedisServer {
     pub address: SocketAddr,
-    pub pipe: Pipe,
     _process: Process,
     _folder: tempfile::TempDir,
     _ports: Option<Ports>,
+}
+
+/// A Redis with a connection that fills it.
+pub struct SourceRedis {
+    pub address: SocketAddr,
+    pub pipe: Pipe,
+    _server: RedisServer,
 }
 
 impl RedisServer {
@@ -21,9 +27,12 @@ impl RedisServer {
     }
 
     /// Starts a source of data at an address that the caller has reserved.
-    pub fn source(test: &str, address: SocketAddr, flags: &[&str]) -> Option<RedisServer> {
+    pub fn source(test: &str, address: SocketAddr, flags: &[&str]) -> Option<SourceRedis> {
         let binary = std::env::var("CLOCKWISE_TEST_REDIS").unwrap_or_else(|_| "redis-server".to_owned());
-        RedisServer::run(&binary, test, address, flags)
+        let server = RedisServer::run(&binary, test, address, flags)?;
+        let pipe = Pipe::connect(address).unwrap();
+        pipe.set_patience(HANG_GUARD).unwrap();
+        Some(SourceRedis { address, pipe, _server: server })
     }
 
     fn run(binary: &str, test: &str, address: SocketAddr, flags: &[&str]) -> Option<RedisServer> {
@@ -37,8 +46,6 @@ impl RedisServer {
         command.args(["--bind", "127.0.0.1", "--save", "", "--port", &address.port().to_string(), "--dir"]);
         let process = Process::start(command.arg(folder.path()).args(flags), &folder.path().join("log"));
         wait_until("Redis listens", || Pipe::connect(address).is_ok());
-        let pipe = Pipe::connect(address).unwrap();
-        pipe.set_patience(HANG_GUARD).unwrap();
-        Some(RedisServer { address, pipe, _process: process, _folder: folder, _ports: None })
+        Some(RedisServer { address, _process: process, _folder: folder, _ports: None })
     }
 }

@@ -1,7 +1,7 @@
 //! The tables in `docs/reference/settings.md` and `docs/reference/metrics.md` list all settings and metrics, and no others.
 
 use super::{
-    harness::{HANG_GUARD, PATIENT, TestCluster, comes_true, finish, http, ok, wait_until},
+    harness::{HANG_GUARD, PATIENT, TestCluster, comes_true, finish, http, ok},
     tls::Pki,
 };
 use std::{collections::BTreeSet, io::Read};
@@ -16,8 +16,12 @@ const KEYS: usize = 60;
 /// Metrics that exist only while a server is down.
 const WITH_ONE_DOWN: [&str; 3] =
     ["clockwise_collection_waits gauge", "clockwise_hints_for gauge", "clockwise_member_missed_by gauge"];
-/// A server reports its load only 20 seconds after its start.
-const LATE: &str = "clockwise_autoscale_load_ratio gauge";
+/// Metrics that appear only after timers of 10 to 20 seconds.
+const LATE: [&str; 3] = [
+    "clockwise_autoscale_load_ratio gauge",
+    "clockwise_collection_waits gauge",
+    "clockwise_exchange_round_age_seconds gauge",
+];
 
 /// The first cells of each row of the tables whose header begins like this, without backticks.
 fn table(page: &str, header: &str, cells: usize) -> Names {
@@ -65,12 +69,22 @@ fn the_manual_has_every_setting() {
 
 #[test]
 fn the_manual_has_every_metric() {
+    compare_metrics(&LATE);
+}
+
+#[test]
+#[ignore = "long: waits half a minute for the timers of the servers"]
+fn the_manual_has_the_late_metrics_too() {
+    compare_metrics(&[]);
+}
+
+fn compare_metrics(not_awaited: &[&str]) {
     let manual = table(METRICS, "\n| name | type |", 2);
     // Some metrics exist only with a certificate.
     let pki = Pki::new();
     let mut cluster = pki.cluster(4, &[&FLAGS[..], &PATIENT, &["--tls", "optional"]].concat());
     cluster.wait_until_all_meet();
-    let mut seen = Names::from([LATE.to_owned()]);
+    let mut seen = Names::from_iter(not_awaited.iter().map(|name| (*name).to_owned()));
     watch(&cluster, 4, &manual, &WITH_ONE_DOWN, &mut seen);
     cluster.kill(3);
     // The others hold hints for it, and keep tombstones until it is back.
@@ -80,12 +94,4 @@ fn the_manual_has_every_metric() {
     }
     watch(&cluster, 3, &manual, &[], &mut seen);
     assert_same(&manual, &seen);
-}
-
-#[test]
-#[ignore = "long: waits 20 seconds for the first report of the load"]
-fn the_metric_of_the_load_appears_as_in_the_manual() {
-    let cluster = TestCluster::ready(1, &FLAGS);
-    wait_until(LATE, || printed(&cluster, 0).contains(LATE));
-    assert!(printed(&cluster, 0).is_subset(&table(METRICS, "\n| name | type |", 2)));
 }

@@ -1,7 +1,7 @@
 //! Data moves in with `MIGRATE` of a real Redis. `CLOCKWISE_TEST_REDIS` names another program than `redis-server`, such as a
 //! later version or Valkey.
 
-use super::harness::{Pipe, Ports, RedisServer, TestCluster, eventually, ok, wait_until};
+use super::harness::{Pipe, Ports, RedisServer, SourceRedis, TestCluster, eventually, ok, wait_until};
 use clockwise_admin::client::is_ready;
 use clockwise_wire::resp::Reply;
 use std::{net::SocketAddr, time::Duration};
@@ -13,7 +13,7 @@ fn call(pipe: &mut Pipe, words: &[&str]) -> Reply {
 }
 
 /// A Redis without data. One in a cluster sends `RESTORE-ASKING`, any other `RESTORE`.
-fn source(ports: &Ports, in_cluster: bool) -> Option<RedisServer> {
+fn source(ports: &Ports, in_cluster: bool) -> Option<SourceRedis> {
     let [address, _, _, bus] = ports.of(usize::from(in_cluster));
     let flags = ["--cluster-enabled", "yes", "--cluster-port", &bus.port().to_string()];
     let flags = if in_cluster { &flags[..] } else { &[] };

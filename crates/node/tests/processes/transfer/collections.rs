@@ -1,7 +1,7 @@
 //! Hashes, sets, sorted sets and lists in exports, backups and copies of a Redis. Only `DUMP` and `RESTORE` touch them.
 
 use super::*;
-use crate::harness::{Ports, RedisServer, ok};
+use crate::harness::{Ports, RedisServer, SourceRedis, ok};
 use clockwise_store::{RealDisk, meta};
 use std::{collections::BTreeMap, process::Command};
 
@@ -195,7 +195,7 @@ fn items(redis: &mut Pipe, read: &str) -> Vec<Vec<Vec<u8>>> {
 fn collections_come_from_a_redis_and_go_back_unchanged() {
     let ports = Ports::reserve();
     let test = "collections_come_from_a_redis_and_go_back_unchanged";
-    let Some(RedisServer { address, pipe: redis, .. }) = &mut RedisServer::source(test, ports.of(0)[0], &[])
+    let Some(SourceRedis { address, pipe: redis, .. }) = &mut RedisServer::source(test, ports.of(0)[0], &[])
     else {
         return;
     };
