@@ -150,6 +150,33 @@ mod tests {
         assert!(SizeClass::of(Layout::from_size_align(64, 64).expect("a layout")).is_none());
     }
 
+    /// `.ci/full heap` runs this under Valgrind, which also sees blocks that are too small, freed twice or lost.
+    #[test]
+    fn blocks_keep_their_bytes_while_threads_resize_and_free_them() {
+        let churn = |blocks: &mut [Vec<u8>], seed| {
+            let (_cache, mut random) = (ThreadCache::start(), fastrand::Rng::with_seed(seed));
+            for _ in 0..10_000 {
+                let (at, size) = (random.usize(..blocks.len()), random.usize(..2_200));
+                let (block, mark) = (&mut blocks[at], at as u8);
+                assert!(block.iter().all(|byte| *byte == mark), "seed {seed}");
+                match random.u16(..1_000) {
+                    0 => ThreadCache::clear(),
+                    1..500 => *block = vec![mark; size],
+                    _ => {
+                        block.resize(size, mark);
+                        block.shrink_to_fit();
+                    }
+                }
+            }
+        };
+        let mut blocks = vec![Vec::new(); 500];
+        for seed in 1..=4 {
+            std::thread::scope(|scope| {
+                scope.spawn(|| churn(&mut blocks, seed));
+            });
+        }
+    }
+
     #[test]
     fn freed_blocks_are_used_again_and_the_cache_has_a_limit() {
         let cache = ThreadCache::start();
