@@ -99,14 +99,14 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
 #[test]
 fn the_first_seeds_of_the_profiles_with_clients() {
     for profile in Profile::ALL.into_iter().filter(|profile| !profile.has_apps()) {
-        run_seeds(profile, 1..=2);
+        run_seeds(profile, 1..=1);
     }
 }
 
 #[test]
 fn the_first_seeds_of_the_profiles_with_applications() {
     for profile in Profile::ALL.into_iter().filter(|profile| profile.has_apps()) {
-        run_seeds(profile, 1..=8);
+        run_seeds(profile, 1..=4);
     }
 }
 

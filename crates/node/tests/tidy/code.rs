@@ -1,8 +1,16 @@
 //! Reduces Rust source to its code: everything else becomes spaces, and the lines stay the same.
 
+use std::{cell::RefCell, collections::BTreeMap};
+
 /// Comments and the insides of strings and characters become spaces, and so do modules behind `#[cfg(test)]`.
 pub fn code(text: &str) -> String {
-    without_tests(blank(text))
+    thread_local! {
+        /// Many rules ask for the same files.
+        static KNOWN: RefCell<BTreeMap<String, String>> = RefCell::default();
+    }
+    KNOWN.with_borrow_mut(|known| {
+        known.entry(text.to_owned()).or_insert_with(|| without_tests(blank(text))).clone()
+    })
 }
 
 fn blank(text: &str) -> String {

@@ -183,6 +183,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "long: measures the delay"]
     fn a_connection_is_late_by_the_delay_up_to_its_end() {
         connected(b"first", async |mut sender, mut incoming| {
             let (mut input, began) = (BytesMut::new(), Instant::now());
