@@ -66,7 +66,7 @@ pub fn start(log: &LogSettings) -> Result<(), SettingsError> {
     Ok(())
 }
 
-/// Modules that log, each with the path under which release 5ee39405 logged the same events. Existing filters use the old paths.
+/// Modules that log, each with the path under which release 0.2 logged the same events. Existing filters use the old paths.
 const RELEASED_PATHS: &[(&str, &str)] = &[
     ("clockwise::control", "clockwise::server::control"),
     ("clockwise::control::backup", "clockwise::server::backup"),

@@ -55,7 +55,7 @@ pub enum Profile {
     Rot,
     /// All kinds of faults together, including disks that rot or get lost, on five or seven servers.
     Storm,
-    /// A rolling upgrade from release 818351a or 5ee39405, under faults of servers and links.
+    /// A rolling upgrade from release 0.1 or 0.2, under faults of servers and links.
     Upgrade,
     /// Servers evict keys that clients keep writing, under faults of servers and links.
     Eviction,
@@ -69,7 +69,7 @@ pub enum Profile {
     AppsHealthy,
     /// Like `AppsHealthy`, during a rolling restart.
     AppsRestarts,
-    /// Applications during a rolling upgrade from release 5ee39405, under faults of servers and links.
+    /// Applications during a rolling upgrade from release 0.2, under faults of servers and links.
     AppsUpgrade,
     /// Batches and large collections, and no fault: no outcome may be unknown.
     BatchesHealthy,

@@ -1,4 +1,4 @@
-//! Proves that the simulator finds injected bugs: one of the seeds that every change must pass catches each of them.
+//! Proves that the simulator finds injected bugs: one of the fixed seeds catches each of them.
 //! `seeds.rs` tests that the unmodified code passes the same seeds.
 
 use clockwise_core::bug::Bug;

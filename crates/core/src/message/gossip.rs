@@ -82,13 +82,13 @@ const _: () = assert!(CONDITION < GOSSIP_LOADS);
 /// A release adds at most one level, and a ready level before it if the format of the folder changes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ProtocolLevel {
-    /// Quorum reads and writes under one fixed layout. Release 818351a.
+    /// Quorum reads and writes under one fixed layout. Release 0.1.
     V1,
     /// Layout changes, levels and replicas by data centre, relayed writes, key listing, Paxos, overwrites, and frames with
-    /// several messages. Release 5ee39405.
+    /// several messages. Release 0.2.
     V2,
     /// Drain notices, proposers by routing map, read-modify-writes that carry a command, TLS between servers, the messages of the
-    /// policy, and what keeps locks, watched keys and retry tokens right at every consistency level. Release a45fcef5 announces
+    /// policy, and what keeps locks, watched keys and retry tokens right at every consistency level. Release 0.3 announces
     /// this level while its folder has format 1.
     V5,
     /// [Hidden keys](crate::key), and the fast path for read-modify-writes. The folder has format 2, which older programs refuse
@@ -96,7 +96,7 @@ pub enum ProtocolLevel {
     V8Ready,
     /// Typed values, and the commands and messages for collections, blocking pops, publish/subscribe and eviction. A server
     /// announces this level only when its folder has a format that older programs refuse: they take a typed value for damage.
-    /// Release a45fcef5.
+    /// Release 0.3.
     V8,
 }
 

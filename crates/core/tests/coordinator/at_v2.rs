@@ -1,4 +1,4 @@
-//! The scenes of Paxos once more, as they run while a member has release 5ee39405: no attached proposals, and commits with their values.
+//! The scenes of Paxos once more, as they run while a member has release 0.2: no attached proposals, and commits with their values.
 
 #[allow(clippy::duplicate_mod, reason = "the same scenes, with another `PROTOCOL`")]
 #[path = "paxos.rs"]

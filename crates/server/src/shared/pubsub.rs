@@ -1,5 +1,5 @@
 //! What the shards share for publish and subscribe: the names that have subscribers, and the messages on their way to
-//! the shards. `docs/develop/pubsub.md` has the rule, R47.
+//! the shards. `docs/internals/pubsub.md` has the rule, R47.
 //!
 //! A shard collects the messages of its clients in batches. The same bytes go to the other servers, and decoded to every
 //! shard that has subscribers. Batches that wait for shards have two limits, one for each origin, so that a flood from

@@ -150,7 +150,7 @@ fn a_causal_delete_through_a_stand_in_takes_what_its_context_says() {
 
 #[test]
 fn with_stand_ins_a_lone_client_may_see_its_own_sibling() {
-    // The example of docs/develop/consistency.md: stand-ins hold the write, and the read asks owners.
+    // The example of docs/develop/siblings.md: stand-ins hold the write, and the read asks owners.
     let (mut lab, owners, others) = five();
     let (first, _) = lab.put(owners[0], None);
     lab.wait_ms(50);

@@ -31,7 +31,7 @@ const LIMITED_SCRIPT_CODE: u8 = 19;
 const ON_CODE: u8 = 21;
 /// The code of a script that declares different keys.
 const NAMES_SCRIPT_CODE: u8 = 22;
-/// Release a45fcef5 lacks these two codes, and refuses a change with one of them as an unknown command.
+/// Release 0.3 lacks these two codes, and refuses a change with one of them as an unknown command.
 const OVERWRITE_CODE: u8 = 23;
 const MOVE_CODE: u8 = 24;
 /// The code of a request of a command on a large collection.
