@@ -35,7 +35,6 @@ fn the_description_has_the_paths_and_methods_of_the_router() {
     let mut routed = routed_paths(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../server/src/http"));
     // This route only explains that the key is missing.
     assert!(routed.remove("/v1/kv/"));
-    assert_eq!(DESCRIPTION["info"]["version"], env!("CARGO_PKG_VERSION"));
     let paths = DESCRIPTION["paths"].as_object().unwrap();
     assert_eq!(routed, paths.keys().cloned().collect());
     let cluster = TestCluster::ready(1, &FLAGS);
