@@ -11,10 +11,7 @@ use super::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_core::shard::Durability;
 use serde_json::Value as Json;
-use std::{
-    io::{BufRead, Write},
-    net::SocketAddr,
-};
+use std::net::SocketAddr;
 
 const PASSWORD: &str = "startup";
 const JSON: &str = "Accept: application/json\r\n";

@@ -4,7 +4,7 @@ use super::{
     harness::{HANG_GUARD, PATIENT, TestCluster, comes_true, finish, http, ok},
     tls::Pki,
 };
-use std::{collections::BTreeSet, io::Read};
+use std::collections::BTreeSet;
 
 type Names = BTreeSet<String>;
 

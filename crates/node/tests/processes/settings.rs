@@ -3,7 +3,7 @@
 use super::harness::{Finished, Pipe, TestCluster, eventually, finish, http::Http, ok};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
-use std::{io::Read, time::Duration};
+use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(30);
 /// The server that is asked to change settings.

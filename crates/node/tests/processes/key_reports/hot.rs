@@ -7,10 +7,7 @@ use crate::harness::{
 };
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
-use std::{
-    io::{Read, Write},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 /// Requests count in full for at least this long.
 const FRESH: Duration = Duration::from_secs(5);

@@ -11,7 +11,6 @@ use super::harness::{
 use clockwise_wire::resp::Reply;
 use std::{
     env, fs,
-    io::Read,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::LazyLock,

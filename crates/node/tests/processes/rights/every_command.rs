@@ -3,7 +3,7 @@
 use super::{Caller, FLAGS};
 use crate::harness::{TestCluster, http};
 use clockwise_commands::{CommandSpec, Flag, all_specs};
-use std::{io::Read, net::SocketAddr};
+use std::net::SocketAddr;
 
 /// Part of every key and value that the limited user must not learn.
 const MARK: &str = "MARKED";
