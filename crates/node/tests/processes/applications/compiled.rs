@@ -1,6 +1,6 @@
 //! Jedis, Lettuce and go-redis as cluster clients, while one server is killed and then another one is frozen.
 //!
-//! `.ci/run` builds the applications in `java/` and `go/`, and names the results in two variables.
+//! `.ci/tools` builds the applications in `java/` and `go/`, and names the results in two variables.
 
 use super::Application;
 use crate::harness::{Process, TestCluster, eventually, skipped};
@@ -18,7 +18,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 fn built(variable: &str) -> Option<OsString> {
     let value = env::var_os(variable);
     if value.is_none() {
-        skipped(TEST, &format!("{variable} is not set: .ci/run builds the applications and sets it"));
+        skipped(TEST, &format!("{variable} is not set: .ci/tools builds the applications and sets it"));
     }
     value
 }

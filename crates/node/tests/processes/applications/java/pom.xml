@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The libraries of the Java applications in this folder. .ci/run copies them into target/ci-java; nothing is built with Maven. -->
+<!-- The libraries of the Java applications in this folder. .ci/tools copies them into target/ci-java; nothing is built with Maven. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>clockwise</groupId>
