@@ -31,7 +31,7 @@ impl DevPlan {
             let dc = self.shape.data_centre(number).map(|dc| format!("{dc:<5}")).unwrap_or_default();
             let pid = pid.map_or("-".to_owned(), |pid| pid.to_string());
             text.push_str(&format!(
-                "  server {number:<width$}  {dc}pid {pid:<7} plain {plain}  cluster {cluster}  http {http}  peer {peer}\n"
+                "  server {number:<width$}  {dc}pid {pid:<7} cluster {cluster}  plain {plain}  http {http}  peer {peer}\n"
             ));
         }
         if !verbose {
