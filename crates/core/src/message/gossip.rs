@@ -98,6 +98,8 @@ pub enum ProtocolLevel {
     /// announces this level only when its folder has a format that older programs refuse: they take a typed value for damage.
     /// Release 0.3.
     V8,
+    /// Layouts with allocated virtual nodes, and the fast path for forwarded requests. Release 0.4.
+    V9,
 }
 
 impl ProtocolLevel {
@@ -106,6 +108,7 @@ impl ProtocolLevel {
 
     /// The gossip bits that each level adds, newest first. Older servers test single bits, so all of them are sent.
     const LEVELS: &[(ProtocolLevel, u64)] = &[
+        (ProtocolLevel::V9, 1 << 17),
         (ProtocolLevel::V8, 1 << 16),
         (ProtocolLevel::V8Ready, 0b111 << 13),
         (ProtocolLevel::V5, 0b111 << 10),
