@@ -223,6 +223,9 @@ pub const WRITTEN_SHARD_BYTES: usize = 8 * 1024 * 1024;
 pub const WAIT_AGAIN_MS: u64 = 50;
 /// Time between two ticks of a shard, at which it checks its deadlines, in milliseconds.
 pub const TICK_MS: u64 = 10;
+
+/// Replies of this many bytes are written without waiting for the rest of their pipeline.
+pub const CORKED_BYTES: usize = 16 * 1024;
 /// Time between two ticks while nothing is in flight. It is a little more than the interval of pings and of gossip
 /// rounds, so that one wake-up and one system call for each peer are enough for both.
 pub const REST_MS: u64 = 295;

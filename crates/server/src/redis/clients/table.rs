@@ -101,6 +101,18 @@ impl Clients {
     /// Swaps the list of connections with something to write for an empty one.
     pub(crate) fn swap_dirty(&mut self, empty: &mut Vec<ConnectionId>) {
         std::mem::swap(&mut self.queues.dirty, empty);
+        empty.retain(|&connection| {
+            let Some(client) = self.connections.get_mut(connection) else { return false };
+            let waits = client
+                .replies
+                .first()
+                .is_some_and(|next| !client.broken && client.cork.holds(next, client.output.waiting()));
+            if waits {
+                client.output.dirty = false;
+                self.queues.corked.extend(client.cork.enlist().then_some(connection));
+            }
+            !waits
+        });
     }
 
     pub(crate) fn output(&self, connection: ConnectionId) -> Option<&Output> {

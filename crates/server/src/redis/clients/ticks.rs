@@ -11,6 +11,12 @@ impl Clients {
     /// Resumes what waits for a tick: `WAIT`s, retries, closing connections, and commands that wait for a pause or a map.
     pub(crate) fn on_tick(&mut self, driver: &mut Driver) {
         self.poll_waits(driver);
+        while let Some(connection) = self.queues.corked.pop() {
+            self.with(driver, connection, |handler| {
+                handler.client.cork = Default::default();
+                handler.mark_dirty();
+            });
+        }
         if self.queues.pops > 0 {
             blocking::on_tick(driver);
         }
@@ -73,6 +79,7 @@ impl Clients {
         [waits, retries].iter().all(|queue| queue.is_empty())
             && [paused, logins, map_waits, leaving].iter().all(|queue| queue.is_empty())
             && large_gathers.is_empty()
+            && self.queues.corked.is_empty()
             && self.queues.pops == 0
             && driver.shared.client_memory.held() == 0
     }

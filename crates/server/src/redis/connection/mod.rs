@@ -3,6 +3,7 @@
 pub(super) mod access;
 mod audit;
 mod audited;
+mod cork;
 mod held;
 mod listing;
 mod output;

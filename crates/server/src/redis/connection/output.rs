@@ -70,6 +70,9 @@ pub(crate) fn render_replies(
         };
         driver.metrics.traffic.replied(&out[begin..]);
         if let Some((pending, verdict)) = counted {
+            if begin == 0 {
+                client.cork.note_first(pending);
+            }
             cx.count(pending.metric, verdict);
             ended.push((pending.metric, pending.started_us));
             driver.shared.admin.slow_log.note(

@@ -13,6 +13,8 @@ use clockwise_commands::Metric;
 pub(crate) struct Queues {
     /// Connections with something to write.
     pub(crate) dirty: Vec<ConnectionId>,
+    /// Connections whose output was held back since the last tick.
+    pub(crate) corked: Vec<ConnectionId>,
     /// Commands whose replies are rendered: their label in the metrics, and when they started. The flush records how
     /// long they took.
     pub(crate) ended: Vec<(Metric, u64)>,

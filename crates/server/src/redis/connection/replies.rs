@@ -109,6 +109,12 @@ impl<O, D> ReplyQueue<O, D> {
         seq == self.first
     }
 
+    /// The state of the first command, if it is open.
+    #[inline]
+    pub(crate) fn first(&self) -> Option<&O> {
+        self.get(self.first)
+    }
+
     /// The state of an open command.
     pub(crate) fn get(&self, seq: Seq) -> Option<&O> {
         let index = usize::try_from(seq.checked_sub(self.first)?).ok()?;

@@ -10,6 +10,7 @@
 
 use super::{
     audited::AuditedCommands,
+    cork::Cork,
     held::HeldCommands,
     pending::{Pending, PendingWork, Ready},
     pop::PendingPop,
@@ -96,6 +97,7 @@ pub(crate) struct Connection {
     pub(crate) active_ms: u64,
     /// The name of the latest command.
     pub(crate) last_command: &'static str,
+    pub(crate) cork: Cork,
     pub(crate) audited: AuditedCommands,
     /// Set while the connection has subscriptions, or a command about them.
     pub(crate) subscriber: Option<Box<Subscriber>>,
@@ -143,6 +145,7 @@ impl Connection {
             written: Written::default(),
             map: (port == Port::Cluster).then(|| ClientMap::new(shared.map_number())),
             active_ms: 0,
+            cork: Cork::default(),
             last_command: "NULL",
             audited: AuditedCommands::default(),
             subscriber: None,
