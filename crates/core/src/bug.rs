@@ -200,6 +200,8 @@ pub enum Bug {
     OverwriteNotCompared,
     /// On the fast path, a replica answers a read with "same digest" without comparing the digests.
     DigestNotCompared,
+    /// A direct read returns the record of one owner without comparing the head from the other.
+    HeadsNotCompared,
     /// An owner commits the proposal that it holds, although the proposer has named another one.
     AnyProposalCommitted,
     /// An owner stores a decided write in place of a record that has changed since its vote.
@@ -269,7 +271,7 @@ pub enum Bug {
 impl Bug {
     /// All bugs except those in the lists below. Most are caught by random runs, the rest by scripted
     /// tests.
-    pub const ALL: [Bug; 34] = [
+    pub const ALL: [Bug; 35] = [
         Bug::AckBeforeSync,
         Bug::AckAtWMinusOne,
         Bug::CounterReset,
@@ -304,6 +306,7 @@ impl Bug {
         Bug::NumberUsedTwice,
         Bug::OverwriteNotCompared,
         Bug::DigestNotCompared,
+        Bug::HeadsNotCompared,
     ];
 
     /// Bugs in the repair of damaged slots. Random runs inject no damage, so only scripted tests catch these.

@@ -16,16 +16,35 @@ impl Copies {
     /// Copies bytes.
     #[inline]
     pub fn of(&mut self, bytes: &[u8]) -> Bytes {
-        if bytes.len() > self.rest.capacity() {
-            if bytes.len() > COPIES_BYTES / 4 {
-                return Bytes::copy_from_slice(bytes);
+        if !self.reserve(bytes.len()) {
+            return Bytes::copy_from_slice(bytes);
+        }
+        self.rest.extend_from_slice(bytes);
+        self.rest.split().freeze()
+    }
+
+    /// Copies two parts into one.
+    pub(crate) fn joined(&mut self, first: &[u8], second: &[u8]) -> Bytes {
+        if !self.reserve(first.len() + second.len()) {
+            return [first, second].concat().into();
+        }
+        self.rest.extend_from_slice(first);
+        self.rest.extend_from_slice(second);
+        self.rest.split().freeze()
+    }
+
+    /// Makes room in the buffer. False: so many bytes get an allocation of their own.
+    #[inline(always)]
+    fn reserve(&mut self, length: usize) -> bool {
+        if length > self.rest.capacity() {
+            if length > COPIES_BYTES / 4 {
+                return false;
             }
             if !self.rest.try_reclaim(COPIES_BYTES) {
                 self.rest = BytesMut::with_capacity(COPIES_BYTES);
             }
         }
-        self.rest.extend_from_slice(bytes);
-        self.rest.split().freeze()
+        true
     }
 
     /// Gives up the buffer, so that values that are deleted later do not stay in it.

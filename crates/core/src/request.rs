@@ -414,6 +414,13 @@ pub enum FastKind {
     Written,
 }
 
+impl FastKind {
+    #[inline]
+    pub(crate) fn of_read(view: ValueView) -> FastKind {
+        if view.typed { FastKind::Typed } else { FastKind::Read(view.value) }
+    }
+}
+
 impl FastOutcome {
     /// The string that a read has found.
     #[inline]

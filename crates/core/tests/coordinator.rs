@@ -48,6 +48,8 @@ mod layout_changes;
 mod layouts;
 #[path = "coordinator/lists.rs"]
 mod lists;
+#[path = "coordinator/not_owner.rs"]
+mod not_owner;
 #[path = "coordinator/open_proposals.rs"]
 mod open_proposals;
 #[path = "coordinator/overtaken.rs"]

@@ -60,7 +60,7 @@ pub fn profile_against(bug: Bug) -> Profile {
         | Bug::DecisionsNotAwaited => Profile::Decide,
         Bug::LateChangesAnswered | Bug::SecondRoundUnchecked | Bug::AdoptionNotNoticed => Profile::AppsThree,
         Bug::DigestNotCompared => Profile::AppsThree,
-        Bug::ForwardsOvertake | Bug::DecidedValueDeletedPlainly => Profile::AppsFive,
+        Bug::HeadsNotCompared | Bug::ForwardsOvertake | Bug::DecidedValueDeletedPlainly => Profile::AppsFive,
         Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
         _ if Bug::OF_UPGRADES.contains(&bug) => Profile::Upgrade,
         _ if Bug::OF_EVICTION.contains(&bug) => Profile::Eviction,

@@ -211,6 +211,12 @@ fn digest_not_compared() {
 }
 
 #[test]
+#[ignore = "long: runs seeds until one finds the bug"]
+fn heads_not_compared() {
+    catch_by_seed(Bug::HeadsNotCompared);
+}
+
+#[test]
 fn adoption_not_noticed() {
     catch_by_seed(Bug::AdoptionNotNoticed);
 }

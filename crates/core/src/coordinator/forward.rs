@@ -16,9 +16,10 @@ use super::{
 use crate::{
     bug::Bug,
     config::Rmw,
+    gossip::ProtocolLevel,
     ids::MemberNumber,
     limits::ANSWER_MS,
-    message::{Body, OpId},
+    message::{ASKS_SHORT_ANSWER, Body, OpId},
     replica::Context,
     request::{Level, Need, Op, Outcome, Receipt, Rejected, Request},
     slot::Slot,
@@ -124,7 +125,9 @@ impl Coordinator {
         } else if request.op == Op::Get && forward.to.len() == 1 {
             self.watch_forwarded(op, cx);
         }
-        cx.send(to, Some(slot), left_ms, Body::Forward { op, request: Box::new(request) });
+        let is_short = request.op.may_overlap() && cx.all_speak(ProtocolLevel::V9);
+        let deadline_ms = if is_short { ASKS_SHORT_ANSWER } else { left_ms };
+        cx.send(to, Some(slot), deadline_ms, Body::Forward { op, request: Box::new(request) });
     }
 
     /// Also forwards a read to the next healthy owner. Returns false if there is none.

@@ -2,8 +2,8 @@
 //! answered.
 //!
 //! Every operation ends with exactly one outcome, at its deadline at the latest: done, rejected (certainly not applied)
-//! or unknown (possibly applied). A server that owns no replica of the slot forwards the request to the first healthy
-//! owner, which coordinates it.
+//! or unknown (possibly applied). A server that owns no replica of the slot forwards the request to a healthy
+//! owner, which coordinates it. Most reads are an exception: see `direct_read`.
 //!
 //! The coordinator does not use storage directly: this server's own replica is reached through [`crate::replica`].
 //!
@@ -13,6 +13,7 @@
 //! | `fast` | the fast path of `GET` and `SET` |
 //! | `read`, `read_repair`, `repair_sampling` | quorum reads, and the repair of replicas that are behind |
 //! | `speculative_read`, `coalesce` | reads that ask fewer owners, and reads of hot keys that share one operation |
+//! | `direct_read` | reads for which a server that is no owner asks the owners itself |
 //! | `write`, `mint`, `read_phase`, `second_round` | quorum writes |
 //! | `stand_in`, `relay` | sloppy quorums, and one copy of a write for each other data centre |
 //! | `paxos` | read-modify-writes |
@@ -22,8 +23,10 @@
 
 mod coalesce;
 mod deferred;
+mod direct_read;
 mod fast;
 mod forward;
+mod key_map;
 mod list;
 mod mint;
 mod operation;
@@ -42,7 +45,8 @@ mod speculative_read;
 mod stand_in;
 mod write;
 
-pub(crate) use fast::ClientRequest;
+pub(crate) use direct_read::OwnerAnswer;
+pub(crate) use fast::{ClientRequest, ShortAnswer};
 pub(crate) use forward::Again;
 pub(crate) use operation::Origin;
 pub use paxos::AttachedStats;
@@ -62,6 +66,7 @@ use crate::{
 use alloc::vec::Vec;
 use coalesce::CoalescedReads;
 use deferred::{DeferredRequests, may_mint_now};
+use direct_read::{DirectReads, Fallback};
 use forward::may_forward;
 use operation::{OperationKind, Operations};
 use paxos::{Paxos, needs_proposer};
@@ -79,6 +84,7 @@ pub(crate) struct Coordinator {
     deferred: DeferredRequests,
     coalesced: CoalescedReads,
     speculative: SpeculativeReads,
+    direct: DirectReads,
     /// Reads forwarded to a single owner, with their send times in monotonic milliseconds, for hedging.
     forwarded_reads: Vec<(u64, OpId)>,
     queues: Queues,
@@ -136,6 +142,9 @@ impl Coordinator {
             }
         }
         self.speculative.tick(&mut self.operations, &mut self.hedged, cx);
+        for op in self.direct.tick(&mut self.operations, &mut self.hedged, cx) {
+            self.fall_back(op, Fallback::SlowPath, cx);
+        }
         self.hedge_forwarded(cx);
         self.hedge(cx);
         self.coalesced.tick(cx);
@@ -341,7 +350,10 @@ impl Coordinator {
             }
             OperationKind::Rmw(_) => self.proposer().timed_out(op, cx),
             OperationKind::Explain(_) => self.finish_explain(op, cx),
-            OperationKind::Forward(_) | OperationKind::Count(_) | OperationKind::List(_) => {
+            OperationKind::Forward(_)
+            | OperationKind::Direct(_)
+            | OperationKind::Count(_)
+            | OperationKind::List(_) => {
                 self.finish(op, Outcome::Rejected(Rejected::ReadTimeout { required, acked: 0 }), cx);
             }
         }
@@ -357,6 +369,7 @@ impl Coordinator {
             OperationKind::Read(_) => self.read_failed(op, member, cx),
             OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
             OperationKind::Forward(_) => self.forward_failed(op, member, cx),
+            OperationKind::Direct(_) => self.fall_back(op, Fallback::SlowPath, cx),
             OperationKind::Rmw(_) => self.vote_lost(op, member, cx),
             OperationKind::Explain(_) => self.explained(op, member, None, Default::default(), cx),
             OperationKind::Count(_) => self.count_failed(op, member, cx),

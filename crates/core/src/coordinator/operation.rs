@@ -7,6 +7,7 @@
 
 use super::{
     deadline_ms,
+    direct_read::DirectRead,
     fast::FastOp,
     list::ListOp,
     paxos::{Results, RmwOp},
@@ -20,7 +21,7 @@ use crate::{
     limits::{ALL_OPERATIONS, LAST_START_MS, OPERATIONS, QUEUED_OPERATIONS_A_MS, QUEUEING_MS, SLOTS},
     message::{Body, OpId, Stamp},
     replica::Context,
-    request::{Acks, Basis, Level, Op, Outcome, Receipt, Rejected, Request, Ticket},
+    request::{Acks, Basis, Detail, Level, Op, Outcome, Receipt, Rejected, Request, Ticket},
     slot::Slot,
     task::Members,
     version::{Payload, Record, Token, Write},
@@ -44,7 +45,7 @@ pub(crate) enum Origin {
     Overtaken(OpId),
     /// The read phase of a strict plain write of this shard.
     ReadPhase(OpId),
-    /// A Paxos round that completes an abandoned proposal, or a decided write whose clients were already answered.
+    /// A Paxos round that completes an abandoned proposal, a decided write whose clients were already answered, or a read that only repairs.
     NoClient,
     /// A coalesced read, with the id of its hot key.
     Coalesced(u64),
@@ -96,6 +97,7 @@ pub(crate) enum OperationKind {
     Write(Box<WriteOp>),
     Read(Box<ReadOp>),
     Forward(Box<ForwardOp>),
+    Direct(DirectRead),
     Rmw(Box<RmwOp>),
     Explain(ExplainOp),
     Count(CountOp),
@@ -105,6 +107,11 @@ pub(crate) enum OperationKind {
 }
 
 impl OperationKind {
+    /// Whether the operation may use this server's replica or hints.
+    fn is_local(&self) -> bool {
+        !matches!(self, OperationKind::Forward(_) | OperationKind::Direct(_))
+    }
+
     /// The state of an operation that is known to be a read.
     pub(super) fn read(&mut self) -> &mut ReadOp {
         let OperationKind::Read(read) = self else { unreachable!("{IN_FLIGHT}") };
@@ -169,6 +176,7 @@ impl Operation {
             }
             OperationKind::Forward(forward) => forward.to.contains(&member),
             OperationKind::Fast(_) => unreachable!("`expand_mut` expands it"),
+            OperationKind::Direct(read) => read.waits_for(member),
             OperationKind::Rmw(rmw) => rmw.waits_for(member),
             OperationKind::Explain(explain) => explain.outstanding.contains(&member),
             OperationKind::Count(count) => count.outstanding.contains(&member),
@@ -321,12 +329,20 @@ pub(crate) struct ForwardOp {
     pub(crate) reason: Option<Rejected>,
     /// The request is a write in a queue: see `order`.
     pub(crate) is_queued: bool,
+    pub(crate) detail: Detail,
 }
 
 impl ForwardOp {
     /// A request that has not been sent yet.
     pub(super) fn new(request: Request, is_queued: bool) -> ForwardOp {
-        ForwardOp { request, to: Members::new(), refused: Members::new(), reason: None, is_queued }
+        ForwardOp {
+            request,
+            to: Members::new(),
+            refused: Members::new(),
+            reason: None,
+            is_queued,
+            detail: Detail::Full,
+        }
     }
 
     /// Why the request is rejected when no server is left for it.
@@ -356,7 +372,7 @@ pub(crate) struct Operations {
     entries: Vec<OperationEntry>,
     free: Vec<u32>,
     deadlines: BTreeMap<u64, Vec<OpId>>,
-    /// For each slot, the number of operations that are not forwarded. Usually 0 on a server that forwards the slot's requests.
+    /// For each slot, the number of local operations. Usually 0 on a server that forwards the slot's requests.
     local: Vec<u16>,
 }
 
@@ -408,8 +424,7 @@ impl Operations {
             (self.entries.len() - 1) as u32
         });
         let deadline_ms = operation.deadline_ms;
-        self.local[usize::from(operation.slot.number())] +=
-            u16::from(!matches!(operation.kind, OperationKind::Forward(_)));
+        self.local[usize::from(operation.slot.number())] += u16::from(operation.kind.is_local());
         let entry = &mut self.entries[index as usize];
         entry.operation = Some(operation);
         let generation = entry.generation;
@@ -455,8 +470,7 @@ impl Operations {
         let entry = &mut self.entries[index];
         let operation = entry.operation.take()?;
         entry.generation = entry.generation.wrapping_add(1);
-        self.local[usize::from(operation.slot.number())] -=
-            u16::from(!matches!(operation.kind, OperationKind::Forward(_)));
+        self.local[usize::from(operation.slot.number())] -= u16::from(operation.kind.is_local());
         self.free.push(index as u32);
         Some(operation)
     }
@@ -475,13 +489,18 @@ impl Operations {
         }
     }
 
+    /// Whether this server coordinates anything in a slot with its replica or hints.
+    pub(super) fn has_local(&self, slot: Slot) -> bool {
+        self.local[usize::from(slot.number())] > 0
+    }
+
     /// The plain and causal writes that this server coordinates and that have the key and the source of this queue.
     pub(super) fn writes_of<'a>(&'a self, (slot, key, peer): &'a QueueId) -> impl Iterator<Item = OpId> + 'a {
         let local = usize::from(self.local[usize::from(slot.number())]);
         let all = self.entries.iter().enumerate().filter_map(|(index, entry)| {
             let operation = entry.operation.as_ref().filter(|it| it.slot == *slot)?;
             let id = OpId::new(self.starts, index as u32, entry.generation);
-            (!matches!(operation.kind, OperationKind::Forward(_))).then_some((id, operation))
+            operation.kind.is_local().then_some((id, operation))
         });
         all.take(local).filter_map(move |(id, operation)| {
             let writes = match &operation.kind {
@@ -532,7 +551,7 @@ impl Operations {
             let Operation { slot, kind, deadline_ms, .. } = self.get(op).expect(IN_FLIGHT);
             let mut buckets = self.deadlines.range(..=deadline_ms >> TICK_SHIFT).rev();
             assert!(buckets.any(|(_, ops)| ops.contains(&op)), "an operation ends by its deadline: {kind:?}");
-            *local.entry(*slot).or_default() += u16::from(!matches!(kind, OperationKind::Forward(_)));
+            *local.entry(*slot).or_default() += u16::from(kind.is_local());
         }
         for (slot, count) in local {
             assert_eq!(self.local[usize::from(slot.number())], count, "local operations are counted");

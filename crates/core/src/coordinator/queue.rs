@@ -7,6 +7,7 @@
 
 use super::{
     Again,
+    key_map::KeyMap,
     operation::{OperationKind, Operations, Origin},
 };
 use crate::{ids::MemberNumber, limits::LARGE_MESSAGE_BYTES, message::OpId, slot::Slot};
@@ -134,6 +135,8 @@ impl Queue {
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     queues: BTreeMap<QueueId, Queue>,
+    /// Most queues consist of one small write of a client that has been sent. They have this short form, with the receiver, until anything but its acknowledgement happens.
+    sole: KeyMap<(OpId, MemberNumber)>,
 }
 
 impl Queues {
@@ -141,16 +144,39 @@ impl Queues {
     #[inline]
     pub(super) fn has(&self, origin: &Origin, slot: Slot, key: &Bytes) -> bool {
         !self.queues.is_empty() && self.queues.contains_key(&(slot, key.clone(), origin.peer()))
+            || self.sole.len() > 0 && origin.peer().is_none() && self.sole.get(key).is_some()
+    }
+
+    /// Notes that a small write of a client is sent, whose key has no queue.
+    pub(super) fn begin_sole(&mut self, key: Bytes, op: OpId, to: MemberNumber) {
+        self.sole.insert_new(key, (op, to));
+    }
+
+    /// Removes a queue that still has its short form. False: nothing has changed.
+    pub(super) fn end_sole(&mut self, key: &[u8], op: OpId) -> bool {
+        self.sole.get(key).is_some_and(|(sole, _)| *sole == op) && self.sole.remove(key).is_some()
+    }
+
+    /// The queues, of which this one does not have the short form.
+    fn expanded(&mut self, id: &QueueId) -> &mut BTreeMap<QueueId, Queue> {
+        if id.2.is_none()
+            && let Some((op, to)) = self.sole.remove(&id.1)
+        {
+            let queue = self.queues.entry(id.clone()).or_default();
+            queue.push(op);
+            queue.send(to, 0);
+        }
+        &mut self.queues
     }
 
     /// A queue, which is created if it does not exist.
     pub(super) fn entry(&mut self, id: &QueueId) -> &mut Queue {
-        self.queues.entry(id.clone()).or_default()
+        self.expanded(id).entry(id.clone()).or_default()
     }
 
     /// Removes a queue until [`Queues::put_back`].
     pub(super) fn take(&mut self, id: &QueueId) -> Option<Queue> {
-        self.queues.remove(id)
+        self.expanded(id).remove(id)
     }
 
     /// Keeps a queue unless it is empty.
@@ -162,14 +188,14 @@ impl Queues {
 
     /// The server that had a write has not applied it. False: a later write has overtaken it.
     pub(super) fn hand_back(&mut self, id: &QueueId, op: OpId, renamed: OpId, again: Again) -> bool {
-        let Some(queue) = self.queues.get_mut(id) else { return true };
+        let Some(queue) = self.expanded(id).get_mut(id) else { return true };
         queue.is_paused |= again == Again::Soon;
         queue.hand_back(op, renamed)
     }
 
     /// Removes a write that has ended. Also removes and returns the writes that it may have overtaken.
     pub(super) fn remove(&mut self, id: &QueueId, op: OpId, may_be_applied: bool) -> Vec<OpId> {
-        let Some(queue) = self.queues.get_mut(id) else { return Vec::new() };
+        let Some(queue) = self.expanded(id).get_mut(id) else { return Vec::new() };
         let overtaken = queue.remove(op, may_be_applied);
         overtaken.iter().for_each(|op| _ = queue.remove(*op, false));
         overtaken
@@ -182,6 +208,10 @@ impl Queues {
     }
 
     pub(super) fn check_invariants(&self, operations: &Operations) {
+        for (_, (op, _)) in self.sole.iter() {
+            let id = operations.get(*op).expect("a write leaves its queue when it ends").queue();
+            assert!(!self.queues.contains_key(&id), "a queue has one form");
+        }
         for (id, queue) in &self.queues {
             let sent = || queue.sent.iter();
             assert_eq!(queue.large, sent().filter(|it| it.is_large).count(), "large writes are counted");

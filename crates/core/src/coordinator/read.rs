@@ -4,7 +4,7 @@
 use super::coalesce::ReadPlace;
 use super::operation::{IN_FLIGHT, Operation, OperationKind, Origin, ReadOp, ReplicaRead};
 use super::{
-    Coordinator, deadline_ms, enough, remaining_ms,
+    Coordinator, Fallback, OwnerAnswer, deadline_ms, enough, remaining_ms,
     stand_in::{healthy_stand_ins, reaches_owners},
 };
 use crate::{
@@ -207,6 +207,17 @@ impl Coordinator {
             && self.operations.fast_agreed(op, from, stamp, cx)
         {
             return;
+        }
+        if self.operations.is_direct(op) {
+            // The owner has taken its slow path.
+            let ReadVerdict::Record(StampedRecord { stamp, record }) = verdict else {
+                return self.fall_back(op, Fallback::SlowPath, cx);
+            };
+            return self.direct_answered(
+                op,
+                OwnerAnswer { from, watermark: stamp.watermark, is_whole: true, record },
+                cx,
+            );
         }
         let answer = match verdict {
             ReadVerdict::Refused => return self.read_failed(op, from, cx),

@@ -16,7 +16,7 @@
 //! A late answer is ignored, or shows that its sender is behind. A write that was forwarded to another owner is never hedged, because that
 //! owner may have minted it already.
 
-use super::{Again, Coordinator, operation::OperationKind};
+use super::{Again, Coordinator, Fallback, operation::OperationKind};
 use crate::{
     bug::Bug,
     ids::MemberNumber,
@@ -65,6 +65,7 @@ impl Coordinator {
                 Body::Read { op, key, digest: None, durable }
             }
             OperationKind::Forward(forward) if forward.to.is_empty() => return self.forward_next(op, cx),
+            OperationKind::Direct(_) => return self.fall_back(op, Fallback::SlowPath, cx),
             // The refusal does not name its Paxos round, so it counts as a lost vote.
             OperationKind::Rmw(_) => return self.vote_lost(op, to, cx),
             OperationKind::Explain(explain) if explain.outstanding.contains(&to) => Body::Probe { op, key },
@@ -135,6 +136,7 @@ impl Coordinator {
                 let (origin, request) = self.take_forward(op, cx);
                 self.begin(origin, request, cx);
             }
+            OperationKind::Direct(_) => self.fall_back(op, Fallback::SlowPath, cx),
             // An owner coordinates the write, and its answer will be right under any layout.
             OperationKind::Forward(_) | OperationKind::Explain(_) => {}
             OperationKind::List(list) => {

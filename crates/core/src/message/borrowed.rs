@@ -89,6 +89,24 @@ pub enum BodyRef<'a> {
         /// The owners.
         acks: [Ack; 2],
     },
+    /// [`Body::DirectReadAck`].
+    DirectReadAck {
+        /// The owner's GC watermark for the slot.
+        watermark: Hlc,
+        /// False: `record` may end before its value.
+        is_whole: bool,
+        /// The stored record; empty if the key has none.
+        record: &'a [u8],
+    },
+    /// [`Body::Written`].
+    Written {
+        /// The owners that have the write.
+        acks: [Ack; 2],
+        /// Whether the key had a value.
+        existed: bool,
+        /// The new record up to its value.
+        head: &'a [u8],
+    },
     /// [`Body::Decided`]. It has no operation, and [`MessageRef::op`] holds the number of the proposal.
     Decided {
         /// The key.
@@ -121,8 +139,7 @@ impl<'a> OpRef<'a> {
         }
     }
 
-    fn to_op(self) -> Op {
-        let copy = Bytes::copy_from_slice;
+    pub(crate) fn to_op(self, copy: impl FnOnce(&[u8]) -> Bytes) -> Op {
         match self {
             OpRef::Get => Op::Get,
             OpRef::Set(value, expires_ms) => Op::Set { basis: Basis::Plain, value: copy(value), expires_ms },
@@ -179,6 +196,12 @@ impl Message {
             Body::Decided { key, number, digest } => {
                 (&OpId(*number), BodyRef::Decided { key, digest: *digest })
             }
+            Body::DirectReadAck { op, watermark, is_whole, record } => {
+                (op, BodyRef::DirectReadAck { watermark: *watermark, is_whole: *is_whole, record })
+            }
+            Body::Written { op, acks, existed, head } => {
+                (op, BodyRef::Written { acks: *acks, existed: *existed, head })
+            }
             Body::Forward { op, request } => (op, BodyRef::of_request(request)?),
             Body::ForwardAck { op, outcome } => (op, BodyRef::of_outcome(outcome, self.epoch)?),
             _ => return None,
@@ -210,9 +233,13 @@ impl MessageRef<'_> {
             }
             BodyRef::Forward { key, request, level, timeout_ms } => {
                 let request =
-                    Request { key: copy(key), op: request.to_op(), level, timeout_ms: timeout_ms.into() };
+                    Request { key: copy(key), op: request.to_op(copy), level, timeout_ms: timeout_ms.into() };
                 Body::Forward { op, request: Box::new(request) }
             }
+            BodyRef::DirectReadAck { watermark, is_whole, record } => {
+                Body::DirectReadAck { op, watermark, is_whole, record: copy(record) }
+            }
+            BodyRef::Written { acks, existed, head } => Body::Written { op, acks, existed, head: copy(head) },
             BodyRef::Changed { reply, acks } => {
                 Body::ForwardAck { op, outcome: Box::new(self.changed(reply, acks)) }
             }
@@ -245,7 +272,7 @@ impl MessageRef<'_> {
             BodyRef::Overwrite { key, .. } => Some((key, true)),
             BodyRef::Read { key, .. } => Some((key, false)),
             BodyRef::Forward { key, request, .. } => Some((key, !matches!(request, OpRef::Get))),
-            BodyRef::Changed { .. } => None,
+            BodyRef::Changed { .. } | BodyRef::DirectReadAck { .. } | BodyRef::Written { .. } => None,
             BodyRef::Attached { write, .. } => Some((Write::short_key_of(write)?, true)),
             BodyRef::AttachedAck { .. } => None,
             BodyRef::Taken { .. } | BodyRef::Same(_) | BodyRef::Decided { .. } => None,
@@ -261,7 +288,9 @@ impl MessageRef<'_> {
             BodyRef::Overwrite { key, over, record, .. } => key.len() + over.len() + record.len(),
             BodyRef::Read { key, .. } | BodyRef::Decided { key, .. } => key.len(),
             BodyRef::Forward { key, request, .. } => key.len() + request.bytes().len(),
-            BodyRef::Changed { reply, .. } => reply.len(),
+            BodyRef::Changed { reply: bytes, .. }
+            | BodyRef::DirectReadAck { record: bytes, .. }
+            | BodyRef::Written { head: bytes, .. } => bytes.len(),
             BodyRef::Taken { .. } | BodyRef::Same(_) => 0,
         }
     }

@@ -34,7 +34,7 @@ use crate::{
     key::Database,
     limits::{ALL_OPERATIONS, OPERATIONS},
     point::Point,
-    request::{Outcome, Request},
+    request::{Ack, Outcome, Request},
     slot::Slot,
     storage::Probe,
     version::{Token, Write},
@@ -76,6 +76,16 @@ impl OpId {
     }
 }
 
+// A request asks for a short answer with a value that release 0.3 ignores. So no server gets an answer that it cannot read, even right
+// after a downgrade.
+
+/// In place of the digest of a [`Body::Read`]: asks for the record in a [`Body::DirectReadAck`].
+pub const ASKS_RECORD: u128 = u128::MAX;
+/// Like [`ASKS_RECORD`], for the head of the record.
+pub const ASKS_HEAD: u128 = u128::MAX - 1;
+/// In place of the deadline of a [`Body::Forward`], whose request has a timeout anyway: the answer may be [`Body::Written`].
+pub const ASKS_SHORT_ANSWER: u32 = 0;
+
 /// A message from one server to another.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Message {
@@ -116,6 +126,8 @@ impl Message {
                 | Body::ReadAck { .. }
                 | Body::RepairAck { .. }
                 | Body::ForwardAck { .. }
+                | Body::DirectReadAck { .. }
+                | Body::Written { .. }
                 | Body::ProbeAck { .. }
                 | Body::CountAck { .. }
                 | Body::DatabasesAck { .. }
@@ -292,6 +304,17 @@ pub enum Body {
         /// What the replica has.
         verdict: ReadVerdict,
     },
+    /// The short answer to a [`Body::Read`] of a server that is no owner.
+    DirectReadAck {
+        /// The operation.
+        op: OpId,
+        /// The owner's GC watermark for the slot.
+        watermark: Hlc,
+        /// False: `record` may end before its value.
+        is_whole: bool,
+        /// The stored record; empty if the key has none.
+        record: Bytes,
+    },
     /// Read repair: records that were read from other owners, for an owner that is behind.
     Repair {
         /// The operation that waits for the answer; `None` if the repair is in the background.
@@ -322,6 +345,17 @@ pub enum Body {
         op: OpId,
         /// How the request ended.
         outcome: Box<Outcome>,
+    },
+    /// The short answer to a forwarded `SET`. Valid under any layout.
+    Written {
+        /// The operation.
+        op: OpId,
+        /// The owners that have the write.
+        acks: [Ack; 2],
+        /// Whether the key had a value.
+        existed: bool,
+        /// The new record up to its value.
+        head: Bytes,
     },
     /// Asks what a replica holds of a key, for `explain`.
     Probe {

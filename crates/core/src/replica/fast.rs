@@ -9,11 +9,12 @@
 use super::{Context, SlowReason};
 use crate::{
     bug::Bug,
+    copies::Copies,
     gossip::ProtocolLevel,
     hlc::Hlc,
     ids::{Lsn, MemberNumber},
     limits::{RECORD_BYTES, TREE_DEPTH},
-    message::{Body, OpId, ReadVerdict, WriteVerdict},
+    message::{ASKS_HEAD, ASKS_RECORD, Body, OpId, ReadVerdict, WriteVerdict},
     slot::Slot,
     storage::Mutation,
     tree::{self, Item},
@@ -87,6 +88,11 @@ impl Context<'_> {
         self.replica.slow_path.count(reason);
     }
 
+    /// The buffer for short-lived copies.
+    pub(crate) fn copies(&mut self) -> &mut Copies {
+        &mut self.replica.copies
+    }
+
     /// Frees the buffer of record copies, so that no deleted value stays in it.
     pub(crate) fn release_copies(&mut self) {
         self.replica.copies.release();
@@ -98,7 +104,7 @@ impl Context<'_> {
         Ok(self.layout.spec().digest_key.digest_of(slot, key, seen, *mark, None))
     }
 
-    /// Answers another server's read if this replica's record has the same digest.
+    /// Answers another server's read if it is a direct read, or if this replica's record has the same digest.
     pub(crate) fn try_fast_read(
         &mut self,
         from: MemberNumber,
@@ -107,6 +113,12 @@ impl Context<'_> {
         digest: u128,
     ) -> Result<(), SlowReason> {
         let stored = self.fast_record(slot, key, RecordUse::Read)?;
+        if digest >= ASKS_HEAD {
+            let (is_whole, watermark) = (digest == ASKS_RECORD, self.stamp(slot).watermark);
+            let record = if is_whole { stored } else { Record::head_of(stored) };
+            self.send(from, Some(slot), 0, Body::DirectReadAck { op, watermark, is_whole, record });
+            return Ok(());
+        }
         let is_same = self.fast_digest(slot, key, &stored)? == digest;
         SlowReason::Record.unless(is_same || self.config.bug.is(Bug::DigestNotCompared))?;
         let verdict = ReadVerdict::Same { stamp: self.stamp(slot) };

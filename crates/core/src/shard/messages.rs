@@ -3,14 +3,14 @@
 use super::{Machines, Shard, layouts};
 use crate::{
     bug::Bug,
-    coordinator::{Again, Origin, count_live},
+    coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live},
     counts::DatabaseCounts,
     hlc::{Hlc, Now},
     ids::{Actor, Dot, MemberNumber},
     key::Database,
     message::{
-        BatchAnswer, BatchRequest, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef, ReadVerdict,
-        Vote, Watermarks, WriteVerdict,
+        ASKS_SHORT_ANSWER, BatchAnswer, BatchRequest, Body, BodyRef, Exchange, Message, MessageRef, OpId,
+        OpRef, ReadVerdict, Vote, Watermarks, WriteVerdict,
     },
     outbox::{Action, Outbox},
     rebuild::PageRequest,
@@ -126,7 +126,23 @@ impl Machines {
                 let dot = Dot { actor: Actor::decider(message.epoch), counter: op.0 };
                 return decision::try_fast_decided(slot, key, dot, digest, cx);
             }
-            BodyRef::Forward { .. } => return false,
+            BodyRef::Forward { key, request, level, timeout_ms } => {
+                let (key, asked) = (cx.copies().of(key), request.to_op(|bytes| cx.copies().of(bytes)));
+                let request = Request { key, op: asked, level, timeout_ms: timeout_ms.into() };
+                self.forwarded((from, op, slot), request, (message.time, message.deadline_ms), cx);
+            }
+            BodyRef::DirectReadAck { watermark, is_whole, record } => {
+                let record = cx.copies().of(record);
+                self.coordinator.direct_answered(op, OwnerAnswer { from, watermark, is_whole, record }, cx);
+            }
+            BodyRef::Written { acks, existed, head } => {
+                self.coordinator.forward_written(
+                    op,
+                    from,
+                    ShortAnswer { epoch: message.epoch, acks, existed, head },
+                    cx,
+                );
+            }
             BodyRef::Changed { reply, acks } => {
                 self.coordinator.forward_answered(op, from, message.changed(reply, acks), cx);
             }
@@ -141,7 +157,7 @@ impl Machines {
     }
 
     /// Handles any message.
-    fn message(&mut self, from: MemberNumber, mut message: Message, cx: &mut Context<'_>) {
+    fn message(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
         let epoch = cx.layout.epoch();
         let old_is_fine = cx.config.bug.is(Bug::StaleEpochAccepted);
         if let Some(op) = asks(&message.body) {
@@ -154,13 +170,15 @@ impl Machines {
                 };
                 return layouts::refuse_epoch(requester, message.epoch, op, message.slot, cx);
             }
-            if let (Body::Forward { op, request }, Some(slot)) = (&mut message.body, message.slot)
-                && !self.takes_forwarded(from, request, message.time, cx)
-            {
-                let outcome = Box::new(Outcome::Rejected(Rejected::NotReady));
-                return cx.send(from, Some(slot), 0, Body::ForwardAck { op: *op, outcome });
-            }
             if let Some(slot) = message.slot {
+                if let Body::Forward { op, request } = message.body {
+                    return self.forwarded(
+                        (from, op, slot),
+                        *request,
+                        (message.time, message.deadline_ms),
+                        cx,
+                    );
+                }
                 let until_ms = match message.deadline_ms {
                     0 => u64::MAX,
                     left_ms => cx.now.mono_ms + u64::from(left_ms),
@@ -176,22 +194,31 @@ impl Machines {
         }
     }
 
-    /// Whether this server accepts a request that a peer forwarded at time `sent`. The delay in transit is subtracted from a write's
+    /// Begins or refuses a request that a peer forwarded at time `sent`. The delay in transit is subtracted from a write's
     /// timeout: after the deadline, the client may have sent its next write of the key elsewhere.
-    fn takes_forwarded(
-        &self,
-        from: MemberNumber,
-        request: &mut Request,
-        sent: Hlc,
-        cx: &Context<'_>,
-    ) -> bool {
+    fn forwarded(
+        &mut self,
+        (from, op, slot): (MemberNumber, OpId, Slot),
+        mut request: Request,
+        (sent, deadline_ms): (Hlc, u32),
+        cx: &mut Context<'_>,
+    ) {
         let is_timed = request.op.is_write() && !cx.config.bug.is(Bug::LateForwardsApplied);
         let are_clocks_right = ![from, cx.config.me].iter().any(|it| cx.clocks.is_wrong(*it, cx.config.me));
         let delay_ms =
             if is_timed && are_clocks_right { cx.liveness.delay_ms(from, sent, cx.now) } else { 0 };
         let is_in_time = delay_ms <= request.timeout_ms - request.timeout_ms / 4;
         request.timeout_ms = request.timeout_ms.saturating_sub(delay_ms);
-        is_in_time && !self.drain.has_begun()
+        if !is_in_time || self.drain.has_begun() {
+            let outcome = Box::new(Outcome::Rejected(Rejected::NotReady));
+            return cx.send(from, Some(slot), 0, Body::ForwardAck { op, outcome });
+        }
+        self.coordinator.begin_forwarded(
+            Origin::Peer(from, op, slot),
+            request,
+            deadline_ms == ASKS_SHORT_ANSWER,
+            cx,
+        );
     }
 
     /// Handles a request of a peer, which waits for the answer until `until_ms`.
@@ -318,9 +345,6 @@ impl Machines {
             }
             Body::Exchange(ask) => self.comparer.asked(from, slot, ask, cx),
             Body::Rounds(steps) => self.gc.arrived(from, slot, steps, &mut self.hints, cx),
-            Body::Forward { op, request } => {
-                self.coordinator.begin(Origin::Peer(from, op, slot), *request, cx)
-            }
             Body::Count { op, ranges } => {
                 let keys = count_live(slot.cell(), &ranges, cx);
                 let answer = match keys.numbers() {
@@ -360,6 +384,17 @@ impl Machines {
             Body::ReadAck { op, verdict } => self.coordinator.read_answered(op, from, verdict, cx),
             Body::RepairAck { op, verdict } => self.coordinator.repair_answered(op, from, verdict, cx),
             Body::ForwardAck { op, outcome } => self.coordinator.forward_answered(op, from, *outcome, cx),
+            Body::DirectReadAck { op, watermark, is_whole, record } => {
+                self.coordinator.direct_answered(op, OwnerAnswer { from, watermark, is_whole, record }, cx);
+            }
+            Body::Written { op, acks, existed, head } => {
+                self.coordinator.forward_written(
+                    op,
+                    from,
+                    ShortAnswer { epoch: message.epoch, acks, existed, head: &head },
+                    cx,
+                );
+            }
             Body::ProbeAck { op, record, probe } => {
                 let record = record.and_then(|bytes| Record::decode(bytes).ok());
                 self.coordinator.explained(op, from, record, probe, cx);
@@ -538,6 +573,7 @@ fn answers(body: &Body) -> bool {
         body,
         Body::WriteAck { .. }
             | Body::ReadAck { .. }
+            | Body::DirectReadAck { .. }
             | Body::RepairAck { .. }
             | Body::ListAck { .. }
             | Body::Vote { .. }

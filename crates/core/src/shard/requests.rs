@@ -28,7 +28,10 @@ impl Shard {
         debug_assert_eq!(slot, request.slot());
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
-            if !machines.coordinator.try_fast(ClientRequest { ticket, slot, request: &request, detail }, cx) {
+            if !machines.coordinator.try_fast(
+                ClientRequest { origin: Origin::Client(ticket), slot, request: &request, detail },
+                cx,
+            ) {
                 machines.coordinator.begin(Origin::Client(ticket), request, cx);
             }
         });

@@ -38,6 +38,10 @@ const FORWARD_SET: u8 = 34;
 const FORWARD_SET_EXPIRING: u8 = 35;
 const FORWARD_DELETE: u8 = 36;
 const FORWARD_CHANGE: u8 = 37;
+const CREATED: u8 = 38;
+const REPLACED: u8 = 39;
+const HEAD: u8 = 40;
+const RECORD: u8 = 41;
 
 /// Appends fixed-size integers, with one check of the buffer's capacity for all of them.
 macro_rules! put {
@@ -85,6 +89,8 @@ impl BatchWriter {
             BodyRef::AttachedAck { .. } => ATTACHED_ACK,
             BodyRef::Same(_) => SAME,
             BodyRef::Changed { .. } => CHANGED,
+            BodyRef::Written { existed, .. } => CREATED + u8::from(existed),
+            BodyRef::DirectReadAck { is_whole, .. } => HEAD + u8::from(is_whole),
             BodyRef::Forward { request, .. } => forward_code(request),
             BodyRef::Decided { .. } => DECIDED,
         };
@@ -99,7 +105,13 @@ impl BatchWriter {
                 put!(out, digest, key.len() as u16);
                 out.extend_from_slice(key);
             }
-            BodyRef::Changed { .. } | BodyRef::Forward { .. } => put_forwarding(&message.body, out),
+            BodyRef::DirectReadAck { watermark, record, .. } => {
+                put!(out, watermark.0, record.len() as u16);
+                out.extend_from_slice(record);
+            }
+            BodyRef::Changed { .. } | BodyRef::Written { .. } | BodyRef::Forward { .. } => {
+                put_forwarding(&message.body, out)
+            }
             BodyRef::Attached { watermarks, digest, write } => {
                 put!(out, watermarks.fence.0, watermarks.watermark.0);
                 put!(out, digest, write.len() as u16);
@@ -135,7 +147,8 @@ fn forward_code(request: OpRef<'_>) -> u8 {
 #[inline(never)]
 fn put_forwarding(body: &BodyRef<'_>, out: &mut Vec<u8>) {
     match *body {
-        BodyRef::Changed { reply, acks: [first, second] } => {
+        BodyRef::Changed { reply, acks: [first, second] }
+        | BodyRef::Written { head: reply, acks: [first, second], .. } => {
             let flags = |ack: Ack| u8::from(ack.owner) | u8::from(ack.durable) << 1;
             put!(out, first.member.0, flags(first), second.member.0, flags(second), reply.len() as u16);
             out.extend_from_slice(reply);
@@ -221,7 +234,15 @@ fn take_message<'a>(epoch: Epoch, rest: &mut &'a [u8]) -> Option<MessageRef<'a>>
             fence: Hlc(take!(rest, u64)),
             watermark: Hlc(take!(rest, u64)),
         }),
-        CHANGED..=FORWARD_CHANGE => take_forwarding(code, rest)?,
+        HEAD | RECORD => {
+            let (watermark, length) = (Hlc(take!(rest, u64)), take!(rest, u16));
+            BodyRef::DirectReadAck {
+                watermark,
+                is_whole: code == RECORD,
+                record: rest.split_off(..usize::from(length))?,
+            }
+        }
+        CHANGED..=REPLACED => take_forwarding(code, rest)?,
         _ => return None,
     };
     Some(MessageRef { epoch, deadline_ms, time, slot, op, body })
@@ -230,13 +251,17 @@ fn take_message<'a>(epoch: Epoch, rest: &mut &'a [u8]) -> Option<MessageRef<'a>>
 
 #[inline]
 fn take_forwarding<'a>(code: u8, rest: &mut &'a [u8]) -> Option<BodyRef<'a>> {
-    if code == CHANGED {
+    if let CHANGED | CREATED | REPLACED = code {
         let mut ack = || {
             let (member, flags) = (MemberNumber(take!(rest, u32)), take!(rest, u8));
             (flags < 4).then_some(Ack { member, owner: flags & 1 != 0, durable: flags & 2 != 0 })
         };
         let (acks, length) = ([ack()?, ack()?], take!(rest, u16));
-        return Some(BodyRef::Changed { reply: rest.split_off(..usize::from(length))?, acks });
+        let bytes = rest.split_off(..usize::from(length))?;
+        return Some(match code {
+            CHANGED => BodyRef::Changed { reply: bytes, acks },
+            _ => BodyRef::Written { acks, existed: code == REPLACED, head: bytes },
+        });
     }
     let (level, timeout_ms) = (level_of(take!(rest, u16).to_le_bytes()).ok()?, take!(rest, u32));
     let (key, length) = (take!(rest, u16), take!(rest, u16));

@@ -114,6 +114,18 @@ impl Field for AckList {
     }
 }
 
+impl Field for [Ack; 2] {
+    type Value = [Ack; 2];
+
+    fn put(acks: &[Ack; 2], out: &mut Vec<u8>) {
+        AckList::put(&acks[..].into(), out);
+    }
+
+    fn get(reader: &mut Reader) -> Result<[Ack; 2], Malformed> {
+        AckList::get(reader)?[..].try_into().or(Err(Malformed))
+    }
+}
+
 /// Written by hand, because two reasons share a number.
 impl Field for Rejected {
     type Value = Rejected;

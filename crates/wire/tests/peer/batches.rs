@@ -85,19 +85,32 @@ fn golden_forwarded_requests_and_their_answer() {
         owner: true,
         durable,
     });
-    let cases: [(u8, BodyRef<'_>, &[u8]); 6] = [
+    let read = |is_whole| BodyRef::DirectReadAck { watermark: Hlc(5), is_whole, record: b"r" };
+    let written = |existed| BodyRef::Written { acks, existed, head: b"h" };
+    let cases: [(u8, BodyRef<'_>, &[u8]); 10] = [
         (32, BodyRef::Changed { reply: b"r", acks }, b"\x01\0\0\0\x01\x03\0\0\0\x03\x01\0r"),
         (33, forward(OpRef::Get), b"\x05\0\x07\0\0\0\x01\0\0\0k"),
         (34, forward(OpRef::Set(b"v", None)), b"\x05\0\x07\0\0\0\x01\0\x01\0kv"),
         (35, forward(OpRef::Set(b"v", Some(8))), b"\x05\0\x07\0\0\0\x01\0\x01\0kv\x08\0\0\0\0\0\0\0"),
         (36, forward(OpRef::Delete), b"\x05\0\x07\0\0\0\x01\0\0\0k"),
         (37, forward(OpRef::Rmw(b"ch")), b"\x05\0\x07\0\0\0\x01\0\x02\0kch"),
+        (38, written(false), b"\x01\0\0\0\x01\x03\0\0\0\x03\x01\0h"),
+        (39, written(true), b"\x01\0\0\0\x01\x03\0\0\0\x03\x01\0h"),
+        (40, read(false), b"\x05\0\0\0\0\0\0\0\x01\0r"),
+        (41, read(true), b"\x05\0\0\0\0\0\0\0\x01\0r"),
     ];
     for (code, body, rest) in cases {
         let entry = [&[code], &golden()[0][1..], rest].concat();
         assert_eq!(encode(&[message(body)]), envelope(&entry));
         assert_eq!(feed([&envelope(&entry)[..]]), (vec![message(body)], None));
         assert!((1..entry.len()).all(|end| feed([&envelope(&entry[..end])[..]]).1.is_some()), "{code}");
+    }
+    for (kind, body, end) in
+        [(70, read(true), &b"\x05\0\0\0\0\0\0\0\x01r"[..]), (71, written(true), b"\x02\x01\x01\x03\x03\x01h")]
+    {
+        let bytes = super::frame(&message(body));
+        assert!(bytes[5] == kind && bytes[..bytes.len() - 4].ends_with(end), "{bytes:?}");
+        assert_eq!(feed([&bytes[..]]), (vec![message(body)], None));
     }
 }
 

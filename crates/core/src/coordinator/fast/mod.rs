@@ -3,13 +3,16 @@
 //! - A read that needs one answer is served from memory, without an operation.
 //! - A read or plain write that needs two of three healthy owners is a [`FastOp`].
 //! - Any other plain write that passes the guard is minted without a task, and continues as a general operation.
+//! - Requests for the slots of other servers are in `remote`.
 //!
 //! [`Coordinator::fast_guard`] is the guard. After a [`SlowReason`] nothing has changed, and the request takes the slow
 //! path, which handles every case.
 
 mod operation;
+mod remote;
 
 pub(super) use operation::FastOp;
+pub(crate) use remote::ShortAnswer;
 
 use super::{
     Coordinator,
@@ -25,7 +28,7 @@ use crate::{
     limits::{STORED_KEY_BYTES, VALUE_BYTES},
     message::Body,
     replica::{Context, Current, RecordUse, Replacement, SlowReason},
-    request::{Ack, Basis, Detail, Level, Op, ReadAnswer, Receipt, Request, Ticket, narrow},
+    request::{Ack, Basis, Detail, Level, Op, ReadAnswer, Receipt, Request, narrow},
     slot::Slot,
     storage::SpaceUse,
     task::Members,
@@ -37,10 +40,10 @@ use bytes::Bytes;
 use core::iter;
 use operation::{FastState, REQUIRED};
 
-/// A request of one of this server's clients.
+/// A request of one of this server's clients, or a forwarded `SET` whose sender takes the short answer.
 #[derive(Clone, Copy)]
 pub(crate) struct ClientRequest<'a> {
-    pub(crate) ticket: Ticket,
+    pub(crate) origin: Origin,
     pub(crate) slot: Slot,
     pub(crate) request: &'a Request,
     pub(crate) detail: Detail,
@@ -85,9 +88,9 @@ impl Coordinator {
                 SlowReason::Owners.unless(self.speculative.allows(cx))?;
                 SlowReason::HotKey.unless(self.coalesced.is_cool(slot))
             }
-            Access::Write(ClientRequest { ticket, request, .. }) => {
+            Access::Write(ClientRequest { origin, request, .. }) => {
                 SlowReason::NotReady.unless(may_mint_now(cx))?;
-                SlowReason::Queued.unless(!self.queues.has(&Origin::Client(ticket), slot, &request.key))?;
+                SlowReason::Queued.unless(!self.queues.has(&origin, slot, &request.key))?;
                 SlowReason::Backpressure.unless(!cx.liveness.has_full_peer(cx.now))
             }
         }
@@ -144,7 +147,24 @@ impl Coordinator {
             }
             _ => Err(SlowReason::Command),
         };
+        let begun = if begun == Err(SlowReason::NotOwner) { self.fast_remote(client, cx) } else { begun };
         begun.inspect_err(|reason| self.slow_path.count(*reason)).is_ok()
+    }
+
+    /// Starts a forwarded request. `is_short`: the sender takes the short answer.
+    pub(crate) fn begin_forwarded(
+        &mut self,
+        origin: Origin,
+        request: Request,
+        is_short: bool,
+        cx: &mut Context<'_>,
+    ) {
+        let may_be_fast = is_short && request.op.may_overlap() && !self.operations.is_crowded();
+        let client =
+            || ClientRequest { origin, slot: request.slot(), request: &request, detail: Detail::ValueOnly };
+        if !(may_be_fast && self.try_fast(client(), cx)) {
+            self.begin(origin, request, cx);
+        }
     }
 
     /// Reads this server's record, and asks one other owner whether its record has the same digest.
@@ -174,7 +194,7 @@ impl Coordinator {
 
     /// Mints a plain write, stores it, and sends it to the other owners.
     fn fast_write(&mut self, client: ClientRequest<'_>, cx: &mut Context<'_>) -> Result<(), SlowReason> {
-        let ClientRequest { ticket, slot, request, .. } = client;
+        let ClientRequest { origin, slot, request, .. } = client;
         let (key, required) = (&request.key, request.level.need.of(cx.layout.replicas()));
         self.fast_guard(Access::Write(client), (slot, key), request.level, cx)?;
         let others = other_owners(client, cx);
@@ -192,7 +212,7 @@ impl Coordinator {
             return Ok(());
         }
         self.slow_path.count(minted.as_ref().err().copied().or(others.err()).unwrap_or(SlowReason::Record));
-        let op = self.insert_write(Origin::Client(ticket), slot, request.clone(), cx);
+        let op = self.insert_write(origin, slot, request.clone(), cx);
         if let Ok((write, existed, Replacement { lsn, parts })) = minted {
             let body = parts.map(|(over, change, record)| Body::Overwrite {
                 op,

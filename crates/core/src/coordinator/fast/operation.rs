@@ -13,9 +13,9 @@ use crate::{
         remaining_ms,
     },
     ids::{Lsn, MemberNumber},
-    message::{OpId, Stamp},
+    message::{Body, OpId, Stamp},
     replica::Context,
-    request::{Ack, Basis, FastKind, FastOutcome, Ticket},
+    request::{Ack, Basis, FastKind, FastOutcome},
     version::{Record, Write},
 };
 use alloc::{boxed::Box, sync::Arc};
@@ -97,7 +97,7 @@ impl Operations {
     #[inline]
     pub(super) fn insert_fast(
         &mut self,
-        ClientRequest { ticket, slot, request, .. }: ClientRequest<'_>,
+        ClientRequest { origin, slot, request, .. }: ClientRequest<'_>,
         record: Bytes,
         others: [MemberNumber; 2],
         state: FastState,
@@ -105,7 +105,7 @@ impl Operations {
     ) -> (OpId, u32) {
         let deadline_ms = deadline_ms(request.timeout_ms, cx.now.mono_ms);
         let op = self.insert(Operation {
-            origin: Origin::Client(ticket),
+            origin,
             key: request.key.clone(),
             slot,
             level: request.level,
@@ -120,8 +120,8 @@ impl Operations {
 
     /// An owner has acknowledged a write. False: nothing has changed, and the acknowledgement takes the slow path.
     pub(crate) fn fast_acked(&mut self, op: OpId, ack: Ack, cx: &mut Context<'_>) -> bool {
-        let Some((ticket, fast)) = self.fast(op) else { return false };
-        let FastState::Write { first, .. } = &mut fast.state else { return false };
+        let Some((origin, fast)) = self.fast(op) else { return false };
+        let FastState::Write { first, existed, .. } = &mut fast.state else { return false };
         let is_owner = ack.member == fast.me || fast.others.contains(&ack.member);
         if !is_owner || first.is_some_and(|first| first.member == ack.member) {
             return false;
@@ -135,9 +135,19 @@ impl Operations {
             return false;
         }
         let record = core::mem::take(&mut fast.record);
-        cx.out
-            .fast_replies
-            .push((ticket, FastOutcome { record, acks: [first, ack], kind: FastKind::Written }));
+        let acks = [first, ack];
+        match *origin {
+            Origin::Client(ticket) => {
+                cx.out.fast_replies.push((ticket, FastOutcome { record, acks, kind: FastKind::Written }))
+            }
+            Origin::Peer(to, op, slot) => cx.send(
+                to,
+                Some(slot),
+                0,
+                Body::Written { op, acks, existed: *existed, head: Record::head_of(record) },
+            ),
+            _ => unreachable!("only clients and peers begin fast operations"),
+        }
         self.remove(op);
         true
     }
@@ -150,7 +160,7 @@ impl Operations {
         theirs: &Stamp,
         cx: &mut Context<'_>,
     ) -> bool {
-        let Some((ticket, fast)) = self.fast(op) else { return false };
+        let Some((&Origin::Client(ticket), fast)) = self.fast(op) else { return false };
         let FastState::Read { stamp } = &fast.state else { return false };
         if from != fast.others[0] {
             return false;
@@ -159,17 +169,15 @@ impl Operations {
         let Some(view) = Record::value_at(&fast.record, cx.now.wall_ms, watermark) else { return false };
         let acks = [fast.me, from].map(|member| Ack { member, owner: true, durable: false });
         let record = core::mem::take(&mut fast.record);
-        let kind = if view.typed { FastKind::Typed } else { FastKind::Read(view.value) };
+        let kind = FastKind::of_read(view);
         cx.out.fast_replies.push((ticket, FastOutcome { record, acks, kind }));
         self.remove(op);
         true
     }
 
-    fn fast(&mut self, op: OpId) -> Option<(Ticket, &mut FastOp)> {
+    fn fast(&mut self, op: OpId) -> Option<(&Origin, &mut FastOp)> {
         match self.get_mut(op)? {
-            Operation { origin: Origin::Client(ticket), kind: OperationKind::Fast(fast), .. } => {
-                Some((*ticket, fast))
-            }
+            Operation { origin, kind: OperationKind::Fast(fast), .. } => Some((origin, fast)),
             _ => None,
         }
     }

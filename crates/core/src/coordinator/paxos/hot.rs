@@ -6,9 +6,10 @@
 //!
 //! *Deletes*: at a sloppy level, a value that Paxos has not decided is deleted by a plain write (rule R38).
 
-use super::{Base, Phase, Proposer, attach::may_attach, key_map::KeyMap, next_number, request::RmwRequest};
+use super::{Base, Phase, Proposer, attach::may_attach, next_number, request::RmwRequest};
 use crate::{
     bug::Bug,
+    coordinator::key_map::KeyMap,
     ids::{Actor, Dot},
     limits::{PREPARED_MS, RMW_TRIES},
     message::OpId,

@@ -16,7 +16,6 @@
 //! | `entry` | how requests reach the proposer or leave it, and `rmw = available` |
 //! | `roles` | which server proposes, and which ones vote |
 //! | `queues` | the requests of each key, in order |
-//! | `key_map` | the hash table of `queues` and `hot` |
 //! | `request` | read-modify-write requests, and their results |
 //! | `prepare`, `accept`, `commit` | the three phases |
 //! | `attach` | prepare and accept in one round trip |
@@ -35,7 +34,6 @@ mod commit;
 mod entry;
 mod fast;
 mod hot;
-mod key_map;
 mod prepare;
 mod queues;
 mod request;

@@ -1,6 +1,6 @@
 //! The queues in which the requests of a key wait for each other.
 
-use super::key_map::KeyMap;
+use crate::coordinator::key_map::KeyMap;
 use crate::{coordinator::operation::Operations, message::OpId};
 use alloc::collections::VecDeque;
 use bytes::Bytes;

@@ -11,6 +11,7 @@ use crate::{
     varint::front_u64,
     version::{COUNTER_MAX, DotRange, DotSet, Mark, Record, RecordHeader},
 };
+use bytes::Bytes;
 use core::ops::Range;
 
 /// The bytes that are left.
@@ -149,6 +150,14 @@ impl Record {
             }
         }
         Some(view)
+    }
+
+    /// A stored record up to its value, or all of it unless it has exactly one value. Records with equal heads are equal.
+    pub(crate) fn head_of(mut stored: Bytes) -> Bytes {
+        if let Some(value) = Record::glance(&stored).and_then(|view| view.value) {
+            stored.truncate(value.start);
+        }
+        stored
     }
 
     /// Locates the value in a stored record. `None`: the record has several versions or retry tokens, or is malformed.

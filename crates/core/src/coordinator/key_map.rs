@@ -1,4 +1,4 @@
-//! A hash table by key for the proposer, whose entries come and go with each request.
+//! A hash table by key, whose entries come and go with each request.
 //!
 //! A bucket names at most one entry, and the entries lie close together, so that a lookup visits little memory. Keys whose bucket is taken
 //! overflow into one tree. So keys that collide cost no more than in a tree, and the hash needs no secret.
@@ -126,13 +126,17 @@ impl<V> KeyMap<V> {
     }
 
     pub(super) fn retain(&mut self, stays: impl Fn(&V) -> bool) {
-        let all = self.entries.iter().flatten().map(|(key, value)| (key, value)).chain(&self.overflow);
-        let gone: Vec<Bytes> = all.filter(|(_, value)| !stays(value)).map(|(key, _)| key.clone()).collect();
+        let gone: Vec<Bytes> =
+            self.iter().filter(|(_, value)| !stays(value)).map(|(key, _)| key.clone()).collect();
         gone.iter().for_each(|key| _ = self.remove(key));
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        self.entries.iter().flatten().map(|(key, _)| key).chain(self.overflow.keys())
+        self.iter().map(|(key, _)| key)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Bytes, &V)> {
+        self.entries.iter().flatten().map(|(key, value)| (key, value)).chain(&self.overflow)
     }
 }
 
