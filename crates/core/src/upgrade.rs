@@ -127,7 +127,7 @@ mod tests {
         assert_eq!(upgrade.follow(unheard(V8Ready), V8), Some(FormatVersion::V3));
         assert_eq!(upgrade.follow(ClusterProtocol::exactly(V8Ready), V8Ready), Some(FormatVersion::V3));
         upgrade.note_raised(FormatVersion::V3);
-        assert_eq!((upgrade.own_level(), upgrade.follow(ClusterProtocol::exactly(V8), V8)), (V8, None));
+        assert_eq!((upgrade.own_level(), upgrade.follow(ClusterProtocol::exactly(V8), V8)), (V9, None));
     }
 
     #[test]

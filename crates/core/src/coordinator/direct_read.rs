@@ -5,8 +5,7 @@
 //! [`Fallback`].
 
 use super::{
-    Coordinator,
-    operation::{IN_FLIGHT, Operation, OperationKind, Operations, Origin},
+    operation::{Operation, OperationKind, Operations, Origin},
     remaining_ms,
 };
 use crate::{
@@ -145,7 +144,12 @@ impl Operations {
 
     /// Counts an answer, and replies once there are enough.
     #[inline]
-    fn count_direct(&mut self, op: OpId, answer: OwnerAnswer, cx: &mut Context<'_>) -> Result<(), Fallback> {
+    pub(super) fn count_direct(
+        &mut self,
+        op: OpId,
+        answer: OwnerAnswer,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Fallback> {
         let Some(operation) = self.get_mut(op) else { return Ok(()) };
         let OperationKind::Direct(read) = &mut operation.kind else { return Ok(()) };
         if !read.waits_for(answer.from) {
@@ -184,25 +188,5 @@ impl Operations {
         }
         self.remove(op);
         Ok(())
-    }
-}
-
-impl Coordinator {
-    /// An owner has answered a direct read.
-    pub(crate) fn direct_answered(&mut self, op: OpId, answer: OwnerAnswer, cx: &mut Context<'_>) {
-        if let Err(fallback) = self.operations.count_direct(op, answer, cx) {
-            self.fall_back(op, fallback, cx);
-        }
-    }
-
-    /// Starts a direct read again, with the time that is left.
-    #[cold]
-    pub(super) fn fall_back(&mut self, op: OpId, fallback: Fallback, cx: &mut Context<'_>) {
-        let operation = self.operations.remove(op).expect(IN_FLIGHT);
-        let request = operation.read_request(operation.level, cx);
-        match fallback {
-            Fallback::Repair => self.begin_read(operation.origin, operation.slot, request, cx),
-            Fallback::SlowPath => self.begin(operation.origin, request, cx),
-        }
     }
 }

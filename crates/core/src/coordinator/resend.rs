@@ -16,7 +16,10 @@
 //! A late answer is ignored, or shows that its sender is behind. A write that was forwarded to another owner is never hedged, because that
 //! owner may have minted it already.
 
-use super::{Again, Coordinator, Fallback, operation::OperationKind};
+use super::{
+    Again, Coordinator, Fallback, OwnerAnswer,
+    operation::{IN_FLIGHT, OperationKind},
+};
 use crate::{
     bug::Bug,
     ids::MemberNumber,
@@ -34,6 +37,24 @@ impl Coordinator {
             self.restart(op, cx);
         }
         self.advance_all(cx);
+    }
+
+    /// An owner has answered a direct read. If the owners differ, the read starts again.
+    pub(crate) fn direct_answered(&mut self, op: OpId, answer: OwnerAnswer, cx: &mut Context<'_>) {
+        if let Err(fallback) = self.operations.count_direct(op, answer, cx) {
+            self.fall_back(op, fallback, cx);
+        }
+    }
+
+    /// Starts a direct read again, with the time that is left.
+    #[cold]
+    pub(super) fn fall_back(&mut self, op: OpId, fallback: Fallback, cx: &mut Context<'_>) {
+        let operation = self.operations.remove(op).expect(IN_FLIGHT);
+        let request = operation.read_request(operation.level, cx);
+        match fallback {
+            Fallback::Repair => self.begin_read(operation.origin, operation.slot, request, cx),
+            Fallback::SlowPath => self.begin(operation.origin, request, cx),
+        }
     }
 
     /// A member has applied nothing of an operation, because it has another layout or its link is full. `is_due`: the same

@@ -283,11 +283,14 @@ impl GossipMessage {
 
 #[cfg(test)]
 mod tests {
-    use super::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready};
+    use super::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready, V9};
 
     #[test]
     fn levels_keep_their_released_bits_and_partial_bits_count_as_the_level_below() {
-        assert_eq!([V1, V2, V5, V8Ready, V8].map(ProtocolLevel::bits), [0, 927, 8095, 65439, 130_975]);
+        assert_eq!(
+            [V1, V2, V5, V8Ready, V8, V9].map(ProtocolLevel::bits),
+            [0, 927, 8095, 65439, 130_975, 262_047]
+        );
         assert_eq!([0, 415, 927, 1024, 3999, 32671].map(ProtocolLevel::from_bits), [V1, V1, V2, V1, V2, V5]);
         assert_eq!(ProtocolLevel::from_bits(u64::MAX), ProtocolLevel::CURRENT);
     }
