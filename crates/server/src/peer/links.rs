@@ -99,6 +99,8 @@ pub(crate) struct Links {
     departing: BTreeSet<MemberNumber>,
     /// The message that is being sent, so that it is encoded only once.
     frame: Encoded,
+    /// False if no link has large frames. Then a flush need not visit all links.
+    may_have_large: bool,
 }
 
 impl Links {
@@ -110,6 +112,7 @@ impl Links {
             peers: BTreeMap::new(),
             departing: BTreeSet::new(),
             frame: Encoded::default(),
+            may_have_large: false,
         }
     }
 
@@ -307,7 +310,10 @@ impl Links {
                 None if matches!(message.body, Body::PubSub(_)) => {
                     link.append_pubsub(self.frame.fill(message, self.cluster_tag)?)?
                 }
-                None => link.append(self.frame.fill(message, self.cluster_tag)?, message.is_answer())?,
+                None => {
+                    link.append(self.frame.fill(message, self.cluster_tag)?, message.is_answer())?;
+                    self.may_have_large |= link.large_bytes > 0;
+                }
             }
             if link.mark() {
                 dirty.push((peer, shard));
@@ -322,17 +328,14 @@ impl Links {
     }
 
     /// The bytes of large frames on the link where most are waiting, among the peers for which `counts` is true.
-    pub(crate) fn large_bytes(&self, counts: impl Fn(MemberNumber) -> bool) -> usize {
-        let behind = |(&number, peer): (&MemberNumber, &Peer)| {
-            let most = peer
-                .remote_shards
-                .values()
-                .filter_map(|remote| remote.link.as_ref())
-                .map(|link| link.large_bytes)
-                .max();
-            most.filter(|bytes| *bytes > 0 && counts(number))
-        };
-        self.peers.iter().filter_map(behind).max().unwrap_or(0)
+    pub(crate) fn large_bytes(&mut self, counts: impl Fn(MemberNumber) -> bool) -> usize {
+        self.may_have_large =
+            self.may_have_large && self.connected().any(|(_, _, link)| link.large_bytes > 0);
+        if !self.may_have_large {
+            return 0;
+        }
+        let behind = self.connected().filter(|(peer, _, link)| link.large_bytes > 0 && counts(*peer));
+        behind.map(|(_, _, link)| link.large_bytes).max().unwrap_or(0)
     }
 
     /// Whether all needed links to a member are connected.
