@@ -29,6 +29,7 @@ pub fn member(number: u32) -> Member {
         number: MemberNumber(number),
         node: NodeId([number as u8; 20]),
         token_seed: u64::from(number),
+        positions: Vec::new(),
         weight: 1,
         dc: "dc".into(),
         rack: "rack".into(),

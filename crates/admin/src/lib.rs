@@ -8,6 +8,7 @@
 //! | [`view`] | the replies of servers: status, identity, metrics |
 //! | [`members`] | requests to all members of a cluster |
 //! | [`survey`], [`findings`] | the status of all members, and what is wrong with the cluster |
+//! | [`tolerance`] | which failures a layout survives |
 //! | [`contacts`] | connections to explicitly listed servers, and introducing them to each other |
 //! | [`init`], [`grow`] | the first layout; the steps that make all servers of a list members |
 //! | [`change`] | changes of the layout: plan, proposal, progress, recovery |
@@ -39,6 +40,7 @@ pub mod rejoin;
 pub mod replicas;
 pub mod restore;
 pub mod survey;
+pub mod tolerance;
 pub mod view;
 mod weights;
 

@@ -5,6 +5,7 @@ use crate::{
     Credentials,
     client::{Client, connect},
     error::{Result, err},
+    tolerance::FaultTolerance,
     view::{Identified, MemberView, Mismatch, StatusView, WeakeningView},
 };
 use clockwise_core::{layout::Member, layout_log::LayoutRecord};
@@ -82,6 +83,11 @@ impl Survey {
     /// Whether a change of the cluster is under way.
     pub fn changes(&self) -> bool {
         self.record.as_ref().is_some_and(|record| record.next().is_some())
+    }
+
+    /// Which failures the present layout survives.
+    pub fn tolerance(&self) -> Option<FaultTolerance> {
+        self.record.as_ref().map(|record| FaultTolerance::of(record.layout()))
     }
 
     /// What has run with a weaker guarantee than in Redis, over all servers that answer.

@@ -75,8 +75,10 @@ pub const REFUSAL_MS: u64 = 1_000;
 pub const DELIVERED_WRITES: usize = 256;
 /// Most members of a layout.
 pub const MEMBERS: usize = 4_096;
-/// Virtual nodes per unit of weight.
+/// Hashed virtual nodes per unit of weight.
 pub const VIRTUAL_NODES: u32 = 256;
+/// Most allocated virtual nodes of a layout: one for each replica of each slot, and one for each member without slots.
+pub const POSITIONS: usize = SLOTS as usize * REPLICAS + MEMBERS;
 /// Weight of all members together.
 pub const TOTAL_WEIGHT: u32 = 16_384;
 /// Rows of the routing map.

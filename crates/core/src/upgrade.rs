@@ -7,6 +7,8 @@
 use crate::{
     bug::Bug,
     gossip::{ClusterProtocol, Gossip, ProtocolLevel},
+    layout::Placement,
+    layout_log::LayoutRecord,
 };
 
 /// The version of a data folder or a backup.
@@ -18,11 +20,23 @@ pub enum FormatVersion {
     V2 = 2,
     /// May hold typed values, which older programs would take for damage.
     V3 = 3,
+    /// May hold a layout with allocated virtual nodes, which older programs would take for damage.
+    V4 = 4,
 }
 
 impl FormatVersion {
     /// The version of a new folder.
-    pub const NEWEST: FormatVersion = FormatVersion::V3;
+    pub const OF_NEW: FormatVersion = FormatVersion::V3;
+
+    /// This version, or a higher one if a folder needs that for the record.
+    pub fn holding(self, record: &LayoutRecord) -> FormatVersion {
+        let mut layouts = [record.layout()].into_iter().chain(record.next().map(|next| &next.layout));
+        if layouts.any(|layout| layout.spec().placement() == Placement::Allocated) {
+            FormatVersion::V4
+        } else {
+            self
+        }
+    }
 }
 
 /// The lowest level among the members, this server included, and the highest level that a member is known to have.
@@ -70,7 +84,7 @@ impl Upgrade {
         match self.format {
             FormatVersion::V1 => ProtocolLevel::V5,
             FormatVersion::V2 => ProtocolLevel::V8Ready,
-            FormatVersion::V3 => ProtocolLevel::CURRENT,
+            FormatVersion::V3 | FormatVersion::V4 => ProtocolLevel::CURRENT,
         }
     }
 
@@ -82,7 +96,7 @@ impl Upgrade {
         let (next, ready, raised) = match self.format {
             FormatVersion::V1 => (FormatVersion::V2, ProtocolLevel::V5, ProtocolLevel::V8Ready),
             FormatVersion::V2 => (FormatVersion::V3, ProtocolLevel::V8Ready, ProtocolLevel::V8),
-            FormatVersion::V3 => return None,
+            FormatVersion::V3 | FormatVersion::V4 => return None,
         };
         // A member that has raised its format may have heard members that have been down since this server started.
         let has_witness = highest >= raised || self.bug.is(Bug::FormatRaisedEarly);

@@ -18,6 +18,7 @@ use clockwise_core::{
     eviction::Eviction,
     gossip::ProtocolLevel,
     hints::HintBudget,
+    layout::Placement,
     shard::{Capacity, Rmw},
 };
 use fastrand::Rng;
@@ -260,6 +261,8 @@ pub struct RunPlan {
     pub places: usize,
     /// N, the number of replicas.
     pub replicas: u8,
+    /// The placement of the first layout.
+    pub placement: Placement,
     /// How the network behaves.
     pub style: Style,
     /// How many clients there are.
@@ -383,6 +386,7 @@ impl RunPlan {
             dcs: if profile == Profile::DataCentres { 2 } else { 1 },
             places: if matches!(profile, Profile::DataCentres | Profile::Layout) { 2 } else { 1 },
             replicas,
+            placement: [Placement::Hashed, Placement::Allocated][stream(seed, "placement", 0).usize(..2)],
             style: style(profile, seed, &mut rng),
             clients: rng.usize(6..=14),
             operations: if profile == Profile::StandIn { OPERATIONS * 3 / 2 } else { OPERATIONS },
@@ -444,6 +448,7 @@ impl RunPlan {
             shards: vec![1; servers],
             spares: 0,
             replicas: 3,
+            placement: Placement::Hashed,
             style,
             anti_entropy: false,
             gc: false,
@@ -459,7 +464,7 @@ impl RunPlan {
 /// Adapts a plan to the kind of clients that its profile has.
 fn for_its_clients(plan: RunPlan) -> RunPlan {
     match plan.profile {
-        Profile::Upgrade => RunPlan { gap_us: 2 * plan.gap_us, ..plan },
+        Profile::Upgrade => RunPlan { gap_us: 2 * plan.gap_us, placement: Placement::Hashed, ..plan },
         Profile::Eviction => RunPlan {
             gap_us: 3 * plan.gap_us,
             eviction: if plan.seed.is_multiple_of(2) { Eviction::All } else { Eviction::Volatile },

@@ -123,7 +123,7 @@ impl World {
         let count = plan.shards.len();
         let mut rng = stream(plan.seed, "world", 0);
         let members = count - plan.spares;
-        let layout = Arc::new(first_layout(members, plan.places, plan.replicas, &mut rng));
+        let layout = Arc::new(first_layout(members, &plan, &mut rng));
         let record = Arc::new(LayoutRecord::first(Arc::clone(&layout)));
         let servers: Vec<SimServer> =
             (0..count).map(|index| new_server(&plan, index, &record, &mut rng)).collect();

@@ -110,6 +110,6 @@ const _: () = assert!(
 );
 const _: () = assert!(CHANGE_BYTES < FRAME_BYTES / 4);
 const _: () = assert!(HANDSHAKE_BYTES > 8 * NAME_BYTES);
-const _: () = assert!(LAYOUT_BYTES > MEMBERS * 1500);
+const _: () = assert!(LAYOUT_BYTES > MEMBERS * 1600 + 4 * core_limits::POSITIONS);
 const _: () = assert!(DOT_RANGES * 30 < RECORD_BYTES);
 const _: () = assert!(BATCHED_BYTES <= KEY_BYTES && BATCHED_BYTES <= u16::MAX as usize);

@@ -12,6 +12,7 @@ use crate::{
     error::{Result, err},
     members::Members,
     random::{FillRandom, os_random},
+    tolerance::FaultTolerance,
 };
 use clockwise_core::{ids::MemberNumber, layout::Layout, layout_log::InvalidStep};
 use serde_json::{Value, json};
@@ -35,6 +36,8 @@ pub struct ChangePlan {
     pub replicas: [u8; 2],
     /// The copies in each data centre, before and after; empty if they are spread evenly.
     pub by_dc: [BTreeMap<String, u8>; 2],
+    /// The placement and the failures that it survives, before and after.
+    pub tolerance: [FaultTolerance; 2],
     /// The expected time of the copying, in milliseconds.
     pub takes_ms: u64,
     /// A sentence for each risk.
@@ -87,6 +90,7 @@ pub(super) fn plan_from(
         shares: shares(facts.record.layout(), next, &target.dead),
         replicas: layouts.map(|layout| layout.spec().replicas),
         by_dc: layouts.map(|layout| layout.spec().replicas_by_dc.clone()),
+        tolerance: layouts.map(FaultTolerance::of),
         takes_ms: takes_ms(received(&moves).into_values(), facts.pace),
         warnings: warnings(facts, &copy, &moves),
         moves,
@@ -153,6 +157,7 @@ impl ChangePlan {
             "epoch": self.target.spec.epoch.0,
             "replicas": before_after(self.replicas.map(Value::from)),
             "replicas_by_dc": before_after(self.by_dc.each_ref().map(|by_dc| json!(by_dc))),
+            "fault_tolerance": before_after(self.tolerance.each_ref().map(|tolerance| json!(tolerance))),
             "members": self.shares.iter().map(share).collect::<Vec<_>>(),
             "moves": self.moves.iter().map(moved).collect::<Vec<_>>(),
             "slots": slots,

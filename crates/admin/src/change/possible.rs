@@ -5,7 +5,12 @@ use crate::{
     error::{Result, bail, err},
     names::{MOST_LISTED, listed},
 };
-use clockwise_core::{ids::MemberNumber, layout::LayoutSpec, layout_log::LayoutRecord, slot::Slot};
+use clockwise_core::{
+    ids::MemberNumber,
+    layout::{LayoutSpec, Placement},
+    layout_log::LayoutRecord,
+    slot::Slot,
+};
 use std::collections::BTreeSet;
 
 /// Fails if a server runs a version that cannot read the next layout.
@@ -21,18 +26,18 @@ pub(super) fn check_versions(facts: &ClusterFacts, next: &LayoutSpec) -> Result<
     if old.is_empty() {
         return Ok(());
     }
-    Err(err!(
-        Incompatible,
-        "{} cannot keep replicas by data centre, because the version is too old: upgrade first",
-        listed(old)
-    ))
+    let lack = match next.placement() {
+        Placement::Allocated => "use allocated virtual nodes",
+        Placement::Hashed => "keep replicas by data centre",
+    };
+    Err(err!(Incompatible, "{} cannot {lack}, because the version is too old: upgrade first", listed(old)))
 }
 
 /// Fails if a new server runs a version that cannot hold the data of the cluster, unless members run such a version too.
 fn check_new_servers(facts: &ClusterFacts) -> Result<()> {
     let members = facts.members.values().filter_map(|state| state.identity.as_ref());
     let Some(lowest) = members.map(|identified| identified.folder_format).min() else { return Ok(()) };
-    // A new folder has the newest format that its program knows.
+    // A new folder has the newest of these formats that its program knows.
     for (format, lack) in [(1, "databases and users"), (3, "collections")] {
         let old = facts.new.iter().filter(|(_, identified)| identified.folder_format < format);
         let old: Vec<String> = old.map(|(server, _)| server.clone()).collect();

@@ -5,6 +5,7 @@ use crate::{
     members::Members,
     replicas::Replicas,
 };
+use clockwise_core::layout::Placement;
 use std::collections::BTreeSet;
 
 /// Changes of the layout that are made together. Members are named like `s3`, and new servers by their `HOST:PORT`.
@@ -22,6 +23,8 @@ pub struct ChangeRequest {
     pub rack: Vec<(String, String)>,
     /// The new number of copies of every key.
     pub replicas: Option<Replicas>,
+    /// Place all virtual nodes anew, in this way.
+    pub placement: Option<Placement>,
 }
 
 /// A placeholder for all new servers that wait to be added.
@@ -77,10 +80,14 @@ impl ChangeRequest {
 
     /// Whether nothing is requested.
     pub(super) fn is_empty(&self) -> bool {
-        let ChangeRequest { add, remove, replace, weight, rack, replicas } = self;
-        let lists =
-            [add.is_empty(), remove.is_empty(), replace.is_empty(), weight.is_empty(), rack.is_empty()];
-        lists.iter().all(|empty| *empty) && replicas.is_none()
+        self.replace.is_empty() && self.keeps_shares()
+    }
+
+    /// Whether nothing but replacements is requested.
+    pub(super) fn keeps_shares(&self) -> bool {
+        let ChangeRequest { add, remove, replace: _, weight, rack, replicas, placement } = self;
+        let lists = [add.is_empty(), remove.is_empty(), weight.is_empty(), rack.is_empty()];
+        lists.iter().all(|empty| *empty) && replicas.is_none() && placement.is_none()
     }
 
     /// The addresses of all new servers.

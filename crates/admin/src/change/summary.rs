@@ -23,6 +23,9 @@ pub fn summary(old: &LayoutSpec, new: &LayoutSpec) -> String {
     if (old.replicas, &old.replicas_by_dc) != (new.replicas, &new.replicas_by_dc) {
         parts.push(format!("keep {} replicas", new.replicas));
     }
+    if old.placement() != new.placement() {
+        parts.push(format!("use {} virtual nodes", new.placement()));
+    }
     if parts.is_empty() { "change the layout".to_owned() } else { parts.join("; ") }
 }
 

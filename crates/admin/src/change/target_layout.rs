@@ -13,7 +13,7 @@ use crate::{
 use clockwise_core::{
     ids::{MemberNumber, NodeId},
     layout::{LayoutSpec, Member},
-    layout_log::Stage,
+    layout_log::{InvalidStep, Stage},
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +40,10 @@ pub(super) fn target_layout(
         );
     }
     if request.is_empty() {
-        bail!(Invalid, "say what to change: --add, --remove, --replace, --weight, --rack or --replicas");
+        bail!(
+            Invalid,
+            "say what to change: --add, --remove, --replace, --weight, --rack, --replicas or --placement"
+        );
     }
     let present = facts.record.layout().spec();
     let mut draft = Draft::new(facts)?;
@@ -60,6 +63,13 @@ pub(super) fn target_layout(
     let ReplicaCounts { replicas, by_dc } =
         counts_after_change(present, &members, request.replicas.as_ref())?;
     let spec = LayoutSpec { replicas, replicas_by_dc: by_dc, members, ..present.clone() };
+    let down = Vec::from_iter(facts.record.members().into_iter().filter(|member| !facts.is_up(*member)));
+    let placed = match request.placement {
+        Some(placement) => spec.placed(placement),
+        None if request.keeps_shares() => Ok(spec),
+        None => spec.placed_after(facts.record.layout(), &down),
+    };
+    let spec = placed.map_err(|error| err!(Invalid, "{}", InvalidStep::Layout(error)))?;
     ensure!(spec != *present, Invalid, "this changes nothing: the cluster is like that already");
     Ok(TargetLayout { spec, dead: left.into_iter().filter(|number| !facts.is_up(*number)).collect() })
 }
@@ -120,7 +130,7 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// The new server inherits the token seed, so that only the replaced member's slots move.
+    /// The new server inherits the virtual nodes, so that only the replaced member's slots move.
     fn replace(&mut self, name: &str, server: &str) -> Result<()> {
         let old = self.leave(name)?;
         let (number, node, identified) = self.enter(server)?;

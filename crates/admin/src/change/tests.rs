@@ -15,7 +15,7 @@ use crate::{
 };
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
-    layout::{Layout, LayoutSpec},
+    layout::{Layout, LayoutSpec, Placement},
     layout_log::LayoutRecord,
     slot::Slot,
 };
@@ -440,4 +440,24 @@ fn a_server_of_an_older_version_joins_only_its_like() {
     assert!(joining(0, 0).is_ok() && joining(2, 2).is_ok() && joining(3, 2).is_ok());
     assert!(joining(0, 2).unwrap_err().contains("has no databases and users"));
     assert!(joining(2, 3).unwrap_err().contains("has no collections"));
+}
+
+#[test]
+fn a_cluster_keeps_its_placement_until_a_plan_names_another() {
+    let (mut facts, none) = (cluster(6, 3), ChangeRequest::default);
+    let shrunk =
+        |facts: &ClusterFacts| planned(facts, ChangeRequest { remove: names(&["s6"]), ..none() }).unwrap();
+    assert_eq!(shrunk(&facts).target.spec.placement(), Placement::Hashed);
+    let plan = planned(&facts, ChangeRequest { placement: Some(Placement::Allocated), ..none() }).unwrap();
+    assert!((23_000..26_000).contains(&plan.total()[0]), "half of the replicas move");
+    assert_eq!(plan.tolerance.map(|it| it.data.one_more_server), [Some(0.0), Some(0.9)]);
+
+    facts.record = LayoutRecord::first(Arc::new(Layout::new(plan.target.spec).unwrap()));
+    let plan = shrunk(&facts);
+    assert_eq!((plan.target.spec.placement(), plan.total()[0]), (Placement::Allocated, 8192));
+    let replace = ChangeRequest { replace: vec![("s2".to_owned(), new_server(&mut facts, 9))], ..none() };
+    facts.new[0].1.layout_format = 2;
+    assert!(planned(&facts, replace.clone()).unwrap_err().contains("cannot use allocated virtual nodes"));
+    facts.new[0].1.layout_format = 3;
+    assert_eq!(planned(&facts, replace).unwrap().moves.len(), 1);
 }

@@ -17,7 +17,7 @@ use crate::{
 };
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
-    layout::{Layout, LayoutSpec},
+    layout::{Layout, LayoutSpec, Placement},
     version::{DigestKey, TokenKey},
 };
 use std::{
@@ -213,5 +213,11 @@ fn new_layout(
         digest_key,
         members,
     };
-    Layout::new(spec).map_err(|error| err!(Invalid, "these servers make no layout: {error}"))
+    // A cluster with servers of an older release can be converted after their upgrade.
+    let all_can_read = |it: &LayoutSpec| servers.iter().all(|(_, server)| server.can_read(it));
+    let placed = spec
+        .clone()
+        .placed(Placement::Allocated)
+        .map(|allocated| if all_can_read(&allocated) { allocated } else { spec });
+    placed.and_then(Layout::new).map_err(|error| err!(Invalid, "these servers make no layout: {error}"))
 }

@@ -120,7 +120,16 @@ impl Identified {
     /// The member that this server becomes.
     pub(crate) fn to_member(&self, number: MemberNumber, node: NodeId, seed: [u8; 8], weight: u16) -> Member {
         let (dc, rack, addresses) = (self.dc.clone(), self.rack.clone(), self.addresses.clone().into());
-        Member { number, node, token_seed: u64::from_le_bytes(seed), weight, dc, rack, addresses }
+        Member {
+            number,
+            node,
+            token_seed: u64::from_le_bytes(seed),
+            positions: Vec::new(),
+            weight,
+            dc,
+            rack,
+            addresses,
+        }
     }
 }
 

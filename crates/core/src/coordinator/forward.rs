@@ -245,7 +245,8 @@ pub(super) fn forward_target(
         *member != cx.config.me && !refused.contains(member) && cx.may_coordinate(slot, level.need, *member)
     };
     let near = |owner: &MemberNumber| cx.is_near(*owner);
-    let all = || cx.layout.owners(slot).iter().copied().filter(usable);
+    let in_order = cx.layout.owners_to_ask(slot, cx.config.me);
+    let all = || in_order.clone().filter(usable);
     // Owners in this data centre come first.
     let owners = || all().filter(near).chain(all().filter(|owner| !near(owner)));
     let stand_in = || healthy_stand_ins(slot, cx).find(|member| !level.is_owners_only() && usable(member));

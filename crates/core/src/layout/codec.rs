@@ -3,7 +3,7 @@
 //! Every layout has exactly one stored form. The owners are not stored, only their checksum. It ensures that a server
 //! that reads a layout has computed the same owners as the server that wrote it.
 
-use super::{Addresses, Layout, LayoutSpec, Member, ring};
+use super::{Addresses, Layout, LayoutError, LayoutSpec, Member, Placement, Position, ring};
 use crate::{
     ids::{Epoch, MemberNumber, NodeId},
     limits::{MEMBERS, NAME_BYTES},
@@ -19,6 +19,8 @@ use siphasher::sip::SipHasher24;
 const EVEN: [u8; 2] = [1, ring::EVEN];
 /// The version byte and the ring algorithm of layouts with replica counts by data centre. Older releases cannot read them.
 const BY_DC: [u8; 2] = [2, ring::BY_DC];
+/// The version byte and the ring algorithm of layouts with allocated positions. Releases before 0.4 cannot read them.
+const ALLOCATED: [u8; 2] = [3, ring::ALLOCATED];
 
 /// The shortest encoded member: number, node id, token seed, weight and six empty strings.
 const LEAST_MEMBER_BYTES: usize = 1 + 20 + 8 + 1 + 6;
@@ -28,23 +30,32 @@ const LEAST_DC_BYTES: usize = 1 + 1;
 impl LayoutSpec {
     /// The version of its stored form, which every member must be able to read.
     pub fn format(&self) -> u8 {
-        if self.replicas_by_dc.is_empty() { EVEN[0] } else { BY_DC[0] }
+        self.header()[0]
+    }
+
+    fn header(&self) -> [u8; 2] {
+        match self.placement() {
+            Placement::Allocated => ALLOCATED,
+            Placement::Hashed if self.replicas_by_dc.is_empty() => EVEN,
+            Placement::Hashed => BY_DC,
+        }
     }
 }
 
 impl Layout {
     /// The newest version of the stored form that this release can read.
-    pub const NEWEST_FORMAT: u8 = BY_DC[0];
+    pub const NEWEST_FORMAT: u8 = ALLOCATED[0];
 
     /// The stored form, with a version byte and the number of the ring algorithm.
     pub fn encode(&self) -> Vec<u8> {
         let spec = &self.spec;
         let by_dc = &spec.replicas_by_dc;
-        let mut out = Vec::from(if by_dc.is_empty() { EVEN } else { BY_DC });
+        let header = spec.header();
+        let mut out = Vec::from(header);
         out.extend_from_slice(&spec.cluster);
         put_u64(&mut out, spec.epoch.0);
         out.push(spec.replicas);
-        if !by_dc.is_empty() {
+        if header != EVEN {
             put_u64(&mut out, by_dc.len() as u64);
         }
         for (dc, number) in by_dc {
@@ -55,40 +66,36 @@ impl Layout {
         out.extend_from_slice(&spec.digest_key.0);
         put_u64(&mut out, spec.members.len() as u64);
         spec.members.iter().for_each(|member| put_member(&mut out, member));
-        out.extend_from_slice(&self.placement.checksum.to_le_bytes());
+        out.extend_from_slice(&self.tables.checksum.to_le_bytes());
         out
     }
 
     /// Reads the stored form and computes the table. Fails for bytes that [`Layout::encode`] would not have written.
-    pub fn decode(bytes: Bytes) -> Result<Layout, Malformed> {
+    pub fn decode(bytes: Bytes) -> Result<Layout, LayoutError> {
         Layout::decode_like(bytes, &[])
     }
 
     /// Like [`Layout::decode`], but takes the table from a known layout that places the keys in the same way, if there is
     /// one.
-    pub(crate) fn decode_like(bytes: Bytes, known: &[&Layout]) -> Result<Layout, Malformed> {
+    pub(crate) fn decode_like(bytes: Bytes, known: &[&Layout]) -> Result<Layout, LayoutError> {
         let mut reader = Reader::new(bytes.clone());
-        let format = reader.array()?;
-        if format != EVEN && format != BY_DC {
-            return Err(Malformed);
+        let spec = read_spec(&mut reader).or(Err(LayoutError::BadBytes))?;
+        let checksum = u64::from_le_bytes(reader.array().or(Err(LayoutError::BadBytes))?);
+        reader.end().or(Err(LayoutError::BadBytes))?;
+        let layout = Layout::like(spec, known)?;
+        if layout.tables.checksum != checksum {
+            return Err(LayoutError::BadChecksum);
         }
-        let spec = read_spec(&mut reader, format == BY_DC)?;
-        let checksum = u64::from_le_bytes(reader.array()?);
-        reader.end()?;
-        let layout = Layout::like(spec, known).map_err(|_| Malformed)?;
         // Reject non-canonical forms: overlong integers, and members or data centres out of order.
-        if layout.placement.checksum != checksum || layout.encode() != bytes {
-            return Err(Malformed);
-        }
-        Ok(layout)
+        if layout.encode() == bytes { Ok(layout) } else { Err(LayoutError::BadBytes) }
     }
 
     /// The epoch of a stored layout, without reading the rest.
     pub fn epoch_of(bytes: &Bytes) -> Option<Epoch> {
         let mut reader = Reader::new(bytes.clone());
-        let format = reader.array().ok()?;
+        read_header(&mut reader).ok()?;
         reader.take(16).ok()?;
-        (format == EVEN || format == BY_DC).then_some(Epoch(reader.u64().ok()?))
+        reader.u64().ok().map(Epoch)
     }
 }
 
@@ -109,20 +116,29 @@ fn put_member(out: &mut Vec<u8>, member: &Member) {
     out.extend_from_slice(&member.token_seed.to_le_bytes());
     put_u64(out, u64::from(member.weight));
     member.texts().iter().for_each(|text| put_bytes(out, text.as_bytes()));
+    if !member.positions.is_empty() {
+        put_u64(out, member.positions.len() as u64);
+        out.extend(member.positions.iter().flat_map(|it| [it.slot, it.offset]).flat_map(u16::to_le_bytes));
+    }
 }
 
-fn read_spec(reader: &mut Reader, by_dc: bool) -> Result<LayoutSpec, Malformed> {
+fn read_header(reader: &mut Reader) -> Result<[u8; 2], Malformed> {
+    Some(reader.array()?).filter(|header| [EVEN, BY_DC, ALLOCATED].contains(header)).ok_or(Malformed)
+}
+
+fn read_spec(reader: &mut Reader) -> Result<LayoutSpec, Malformed> {
+    let header = read_header(reader)?;
     let cluster = reader.array()?;
     let epoch = Epoch(reader.u64()?);
     let replicas = reader.u8()?;
-    let replicas_by_dc = if by_dc { read_by_dc(reader)? } else { BTreeMap::new() };
+    let replicas_by_dc = if header != EVEN { read_by_dc(reader)? } else { BTreeMap::new() };
     let token_key = TokenKey(reader.array()?);
     let digest_key = DigestKey(reader.array()?);
     let count = usize::try_from(reader.u64()?).map_err(|_| Malformed)?;
     if count > MEMBERS || count * LEAST_MEMBER_BYTES > reader.remaining() {
         return Err(Malformed);
     }
-    let members = (0..count).map(|_| read_member(reader)).collect::<Result<_, _>>()?;
+    let members = (0..count).map(|_| read_member(reader, header == ALLOCATED)).collect::<Result<_, _>>()?;
     Ok(LayoutSpec { cluster, epoch, replicas, replicas_by_dc, token_key, digest_key, members })
 }
 
@@ -134,7 +150,7 @@ fn read_by_dc(reader: &mut Reader) -> Result<BTreeMap<String, u8>, Malformed> {
     (0..count).map(|_| Ok((read_text(reader)?, reader.u8()?))).collect()
 }
 
-fn read_member(reader: &mut Reader) -> Result<Member, Malformed> {
+fn read_member(reader: &mut Reader, is_allocated: bool) -> Result<Member, Malformed> {
     Ok(Member {
         number: MemberNumber(reader.u32()?),
         node: NodeId(reader.array()?),
@@ -148,7 +164,14 @@ fn read_member(reader: &mut Reader) -> Result<Member, Malformed> {
             plain: read_text(reader)?,
             http: read_text(reader)?,
         },
+        positions: if is_allocated { read_positions(reader)? } else { Vec::new() },
     })
+}
+
+fn read_positions(reader: &mut Reader) -> Result<Vec<Position>, Malformed> {
+    let count = reader.u32()?;
+    let mut number = || reader.array().map(u16::from_le_bytes);
+    (0..count).map(|_| Ok(Position { slot: number()?, offset: number()? })).collect()
 }
 
 fn read_text(reader: &mut Reader) -> Result<String, Malformed> {

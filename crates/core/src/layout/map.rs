@@ -12,7 +12,7 @@ mod balance;
 mod choices;
 mod segment;
 
-use super::Layout;
+use super::{Layout, Placement};
 use crate::{ids::MemberNumber, limits::MAP_ROWS, slot::Slot};
 use alloc::vec::Vec;
 use balance::Balance;
@@ -44,7 +44,9 @@ impl RoutingMap {
     pub fn new(layout: &Layout, dc: &str, live: &dyn Fn(MemberNumber) -> bool) -> RoutingMap {
         let choices = Choices::new(layout, dc, live);
         let fewest = segment::masters(&choices, MAP_ROWS);
-        let masters = Balance::new(&choices, fewest).run(MAP_ROWS);
+        // For a hashed layout, older releases must compute the same map.
+        let masters =
+            Balance::new(&choices, fewest, layout.spec.placement() == Placement::Allocated).run(MAP_ROWS);
         let mut rows: Vec<MapRow> = Vec::new();
         let mut owned_slots = 0;
         for (slot, &master) in Slot::all().zip(&masters) {

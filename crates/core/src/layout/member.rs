@@ -3,7 +3,7 @@
 //! The fields of a member, and the validation of a list of members. A layout does not know whether a server is up, or
 //! whether its address has changed since.
 
-use super::LayoutError;
+use super::{LayoutError, Position};
 use crate::{
     ids::{MemberNumber, NodeId},
     limits::{MEMBERS, NAME_BYTES, TOTAL_WEIGHT},
@@ -30,10 +30,12 @@ pub struct Member {
     pub number: MemberNumber,
     /// Its node id.
     pub node: NodeId,
-    /// Decides the positions of its virtual nodes. No two members have the same seed, but a replacement server may take
+    /// Decides the hashed positions of its virtual nodes. No two members have the same seed, but a replacement server may take
     /// over the seed of the server that it replaces.
     pub token_seed: u64,
-    /// Its capacity relative to the others, from 1. Each unit gives it 256 virtual nodes.
+    /// The allocated positions of its virtual nodes, in rising order. Empty in a layout with hashed positions.
+    pub positions: Vec<Position>,
+    /// Its capacity relative to the others, from 1. It has virtual nodes in proportion.
     pub weight: u16,
     /// Data centre.
     pub dc: String,

@@ -5,11 +5,14 @@
 //!
 //! This module does not know which members are up: [`RoutingMap::new`] gets that as an argument.
 
+mod allocate;
 mod by_dc;
 mod codec;
 mod holders;
+mod lanes;
 mod map;
 mod member;
+mod positions;
 mod ring;
 mod spread;
 
@@ -19,6 +22,7 @@ mod tests;
 pub use holders::Holders;
 pub use map::{MapRow, RoutingMap};
 pub use member::{Addresses, Member};
+pub use positions::{Placement, Position, PositionError};
 
 use crate::{
     ids::{Epoch, MemberNumber, NodeId},
@@ -34,14 +38,15 @@ use core::fmt;
 pub struct Layout {
     spec: LayoutSpec,
     /// Shared by layouts that place the keys in the same way.
-    placement: Arc<Placement>,
+    tables: Arc<Tables>,
 }
 
 /// What is computed from a layout's members.
 #[derive(Debug)]
-struct Placement {
+struct Tables {
     owners: ring::Table,
     stand_ins: ring::Table,
+    lanes: Option<lanes::Lanes>,
     /// For each member a number for its data centre.
     dcs: Vec<u16>,
     /// All members are in one data centre.
@@ -50,13 +55,14 @@ struct Placement {
     checksum: u64,
 }
 
-impl Placement {
-    fn new(spec: &LayoutSpec) -> Placement {
+impl Tables {
+    fn new(spec: &LayoutSpec) -> Tables {
         let (owners, stand_ins) = ring::tables(spec);
         let checksum = codec::checksum(&owners);
         let dcs = member::dcs(&spec.members);
         let one_dc = dcs.iter().all(|dc| *dc == 0);
-        Placement { owners, stand_ins, dcs, one_dc, checksum }
+        let lanes = one_dc.then(|| lanes::Lanes::new(spec, &owners)).flatten();
+        Tables { owners, stand_ins, lanes, dcs, one_dc, checksum }
     }
 }
 
@@ -91,6 +97,12 @@ pub enum LayoutError {
     BadReplicasByDc,
     /// Epoch 0.
     BadEpoch,
+    /// The positions of the virtual nodes are wrong.
+    BadPositions(PositionError),
+    /// The bytes are not the stored form of a layout.
+    BadBytes,
+    /// The stored form has the checksum of other owners than its members and positions give.
+    BadChecksum,
 }
 
 impl fmt::Display for LayoutError {
@@ -107,6 +119,9 @@ impl fmt::Display for LayoutError {
                  there are members",
             ),
             LayoutError::BadEpoch => f.write_str("epoch: from 1"),
+            LayoutError::BadPositions(why) => write!(f, "virtual nodes: {why}"),
+            LayoutError::BadBytes => f.write_str("the bytes are no layout that this version can read"),
+            LayoutError::BadChecksum => f.write_str("the members and their virtual nodes give other owners than the checksum says"),
         }
     }
 }
@@ -120,6 +135,32 @@ impl LayoutSpec {
         Ok(ring::owners(&self, slots))
     }
 
+    /// How its virtual nodes got their positions.
+    pub fn placement(&self) -> Placement {
+        match self.members.iter().all(|member| member.positions.is_empty()) {
+            true => Placement::Hashed,
+            false => Placement::Allocated,
+        }
+    }
+
+    /// Places all virtual nodes anew, as for a new cluster.
+    pub fn placed(mut self, placement: Placement) -> Result<LayoutSpec, LayoutError> {
+        self.members.iter_mut().for_each(|member| member.positions.clear());
+        self.check()?;
+        Ok(if placement == Placement::Allocated { allocate::anew(self) } else { self })
+    }
+
+    /// Places the virtual nodes like those of `present`, so that little data moves. A member continues the member of `present` with
+    /// the same token seed. With allocated positions, members that are `down` gain slots only if the load would be uneven otherwise.
+    pub fn placed_after(self, present: &Layout, down: &[MemberNumber]) -> Result<LayoutSpec, LayoutError> {
+        let spec = self.placed(Placement::Hashed)?;
+        Ok(if present.spec.placement() == Placement::Allocated {
+            allocate::after(spec, present, down)
+        } else {
+            spec
+        })
+    }
+
     /// Sorts the members by number, and checks everything.
     fn check(&mut self) -> Result<(), LayoutError> {
         if self.epoch.0 == 0 {
@@ -130,13 +171,16 @@ impl LayoutSpec {
         }
         self.members.sort_by_key(|member| member.number);
         member::check(&self.members)?;
+        positions::check(&self.members).map_err(LayoutError::BadPositions)?;
         by_dc::check(self)
     }
 
     /// Whether `other` gives every slot the same owners and stand-ins. Node ids and addresses do not matter.
     fn places_keys_like(&self, other: &LayoutSpec) -> bool {
         let place = |it: &Member| (it.number, it.token_seed, it.weight);
-        let same = |(a, b): (&Member, &Member)| place(a) == place(b) && a.dc == b.dc && a.rack == b.rack;
+        let same = |(a, b): (&Member, &Member)| {
+            place(a) == place(b) && a.dc == b.dc && a.rack == b.rack && a.positions == b.positions
+        };
         self.replicas == other.replicas
             && self.replicas_by_dc == other.replicas_by_dc
             && self.members.len() == other.members.len()
@@ -155,20 +199,20 @@ impl Layout {
     pub fn like(mut spec: LayoutSpec, known: &[&Layout]) -> Result<Layout, LayoutError> {
         spec.check()?;
         let known = known.iter().find(|known| known.spec.places_keys_like(&spec));
-        let placement = known.map(|known| Arc::clone(&known.placement));
-        let placement = placement.unwrap_or_else(|| Arc::new(Placement::new(&spec)));
-        Ok(Layout { spec, placement })
+        let tables = known.map(|known| Arc::clone(&known.tables));
+        let tables = tables.unwrap_or_else(|| Arc::new(Tables::new(&spec)));
+        Ok(Layout { spec, tables })
     }
 
     /// The same layout with another epoch.
     pub fn at(&self, epoch: Epoch) -> Layout {
         let spec = LayoutSpec { epoch, ..self.spec.clone() };
-        Layout { spec, placement: Arc::clone(&self.placement) }
+        Layout { spec, tables: Arc::clone(&self.tables) }
     }
 
     /// Whether each slot has the same owners and stand-ins in another layout.
     pub(crate) fn places_keys_like(&self, other: &Layout) -> bool {
-        Arc::ptr_eq(&self.placement, &other.placement) || self.spec.places_keys_like(&other.spec)
+        Arc::ptr_eq(&self.tables, &other.tables) || self.spec.places_keys_like(&other.spec)
     }
 
     /// Whether this layout differs from `other` at most in its epoch.
@@ -193,7 +237,23 @@ impl Layout {
     /// The owners of a slot, in the order of the preference list. There are N, or fewer if there are fewer members.
     /// With `replicas_by_dc`, each data centre has its count of owners, or fewer if it has fewer members.
     pub fn owners(&self, slot: Slot) -> &[MemberNumber] {
-        self.placement.owners.list(slot)
+        self.tables.owners.list(slot)
+    }
+
+    /// The owners of a slot, in the order in which the server `me` asks them if it does not coordinate a request itself.
+    #[inline]
+    pub fn owners_to_ask(
+        &self,
+        slot: Slot,
+        me: MemberNumber,
+    ) -> impl ExactSizeIterator<Item = MemberNumber> + Clone {
+        let walk = self.tables.lanes.as_ref().and_then(|lanes| lanes.walk(slot, me));
+        let (owners, mut at, step) = walk.unwrap_or_else(|| (self.owners(slot), 0, 1));
+        (0..owners.len()).map(move |_| {
+            let owner = owners[at];
+            at = (at + step).checked_sub(owners.len()).unwrap_or(at + step);
+            owner
+        })
     }
 
     /// The owners of a slot in any order.
@@ -216,13 +276,13 @@ impl Layout {
 
     /// How many owners every slot has.
     pub fn replicas(&self) -> usize {
-        self.placement.owners.width
+        self.tables.owners.width
     }
 
     /// The stand-ins of a slot: the next 2N servers clockwise that are not owners. With `replicas_by_dc`, each data
     /// centre has up to twice its count, so that a data centre without replicas keeps no hints either.
     pub fn stand_ins(&self, slot: Slot) -> &[MemberNumber] {
-        self.placement.stand_ins.list(slot)
+        self.tables.stand_ins.list(slot)
     }
 
     /// The member with this number.
@@ -232,17 +292,17 @@ impl Layout {
 
     /// The data centre of a member, as a number that is valid in this layout only.
     pub fn dc(&self, number: MemberNumber) -> Option<u16> {
-        Some(self.placement.dcs[self.place(number)?])
+        Some(self.tables.dcs[self.place(number)?])
     }
 
     /// The number of the data centre with this name; `None` if it has no members.
     pub fn dc_named(&self, name: &str) -> Option<u16> {
-        Some(self.placement.dcs[self.spec.members.iter().position(|member| member.dc == name)?])
+        Some(self.tables.dcs[self.spec.members.iter().position(|member| member.dc == name)?])
     }
 
     /// Whether all members are in one data centre.
     pub fn has_one_dc(&self) -> bool {
-        self.placement.one_dc
+        self.tables.one_dc
     }
 
     /// The member with this node id.
@@ -252,7 +312,7 @@ impl Layout {
 
     /// How many slots each member owns, in the order of the members.
     pub fn shares(&self) -> Vec<(MemberNumber, u32)> {
-        let table = &self.placement.owners;
+        let table = &self.tables.owners;
         let mut uses = alloc::vec![0u32; table.sets.len() / table.width];
         table.index.iter().for_each(|&set| uses[usize::from(set)] += 1);
         let mut shares: Vec<_> = self.spec.members.iter().map(|member| (member.number, 0)).collect();

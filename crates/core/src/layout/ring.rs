@@ -1,13 +1,12 @@
-//! Ring algorithms 1 and 2: compute the owners and stand-ins of every slot from the members.
+//! The ring algorithms: compute the owners and stand-ins of every slot from the members.
 //!
-//! The ring is a circle of 2^64 positions. Slot `s` is at `s * 2^50`. A member of weight `w` has `256 * w` virtual
-//! nodes. Virtual node `i` is at SipHash-2-4 of `i`, keyed with the member's token seed. The owners of a slot are the
-//! first servers clockwise from the slot that [`Spread`] admits.
+//! The ring is a circle of 2^64 positions. Slot `s` is at `s * 2^50`. The owners of a slot are the first servers clockwise from the slot
+//! that [`Spread`] admits.
 //!
-//! Algorithm 2 is used for layouts with replica counts by data centre, algorithm 1 for all others. They differ only in
-//! which servers [`Spread`] admits.
+//! Algorithm 3 takes the positions of the virtual nodes from the layout. In algorithms 1 and 2, a member of weight `w` has `256 * w`
+//! virtual nodes, and number `i` is at SipHash-2-4 of `i`, keyed with the member's token seed. Algorithm 2 has replica counts by data centre.
 //!
-//! The result depends only on the replica counts and on each member's token seed, weight, data centre and rack, so
+//! The result depends only on the replica counts and on each member's virtual nodes, data centre and rack, so
 //! every server computes the same owners. The algorithms never change: a new algorithm would get a new number.
 //! `docs/internals/formats/layout.md` describes them for other programs, `docs/internals/ring.md` explains them.
 
@@ -25,6 +24,8 @@ use smallvec::SmallVec;
 pub(super) const EVEN: u8 = 1;
 /// The number of the algorithm for layouts with replica counts by data centre.
 pub(super) const BY_DC: u8 = 2;
+/// The number of the algorithm for layouts with allocated positions.
+pub(super) const ALLOCATED: u8 = 3;
 
 /// Second half of the hash key, so that another use of the token seed would give other hashes.
 const DOMAIN: u64 = u64::from_be_bytes(*b"cw-ring1");
@@ -142,12 +143,17 @@ struct VirtualNode {
 /// The virtual nodes in clockwise order. Of a run of adjacent nodes of one member, only the last is kept. A walk still
 /// meets the same servers in the same order, with fewer steps.
 fn runs(members: &[Member]) -> Vec<VirtualNode> {
-    let nodes = members.iter().map(|member| u32::from(member.weight) * VIRTUAL_NODES);
-    let mut ring = Vec::with_capacity(nodes.map(|count| count as usize).sum());
+    let hashed = |member: &Member| {
+        if member.positions.is_empty() { u32::from(member.weight) * VIRTUAL_NODES } else { 0 }
+    };
+    let mut ring = Vec::with_capacity(
+        members.iter().map(|member| hashed(member) as usize + member.positions.len()).sum(),
+    );
     for (at, member) in members.iter().enumerate() {
-        for index in 0..u32::from(member.weight) * VIRTUAL_NODES {
-            ring.push(VirtualNode { position: position(member.token_seed, index), member: at as u16 });
-        }
+        let allocated =
+            member.positions.iter().map(|it| u64::from(it.slot) * SLOT_STEP + u64::from(it.offset));
+        let all = (0..hashed(member)).map(|index| position(member.token_seed, index)).chain(allocated);
+        ring.extend(all.map(|position| VirtualNode { position, member: at as u16 }));
     }
     // Position and member are packed into one integer, so that the comparison needs no branch.
     ring.sort_unstable_by_key(|node| u128::from(node.position) << 16 | u128::from(node.member));

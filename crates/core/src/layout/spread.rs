@@ -16,6 +16,7 @@
 use super::LayoutSpec;
 use crate::limits::{REPLICAS, STAND_INS_PER_REPLICA};
 use alloc::{collections::BTreeMap, vec::Vec};
+use core::ops::RangeInclusive;
 use smallvec::SmallVec;
 
 /// The levels for one list of members.
@@ -28,16 +29,18 @@ pub(super) struct Spread {
     stand_ins_width: usize,
     /// The maximum number of stand-ins in each data centre.
     most_stand_ins: Vec<usize>,
+    /// How many owners a slot can have in each data centre.
+    owners_in: Vec<RangeInclusive<usize>>,
 }
 
 /// A list of servers, as indexes in the list of members.
-type List = SmallVec<[u16; REPLICAS]>;
+pub(super) type List = SmallVec<[u16; REPLICAS]>;
 
 /// The data centre and rack of a server. Racks of different data centres have different numbers.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct ServerPlace {
-    dc: u16,
-    rack: u16,
+pub(super) struct ServerPlace {
+    pub dc: u16,
+    pub rack: u16,
 }
 
 /// One level of rules.
@@ -78,6 +81,7 @@ impl Spread {
             most: alloc::vec![usize::MAX; dcs.len()],
             stand_ins_width: 0,
             most_stand_ins: alloc::vec![usize::MAX; dcs.len()],
+            owners_in: Vec::new(),
         };
         spread.stand_ins_width = (STAND_INS_PER_REPLICA * replicas).min(members.len() - spread.width);
         let mut rules = even_rules(spread.width, dcs.len());
@@ -95,13 +99,23 @@ impl Spread {
                 (servers_in[at], racks_in[at]) = (owners, racks_in[at].min(number));
             }
         }
-        spread.levels = levels(spread.width, rules, &servers_in, &racks_in);
+        (spread.levels, spread.owners_in) = levels(spread.width, rules, &servers_in, &racks_in);
         spread
     }
 
     /// Owners per slot.
     pub(super) fn width(&self) -> usize {
         self.width
+    }
+
+    /// The data centre and rack of each server.
+    pub(super) fn places(&self) -> &[ServerPlace] {
+        &self.places
+    }
+
+    /// How many owners a slot can have in each data centre.
+    pub(super) fn owners_in(&self) -> &[RangeInclusive<usize>] {
+        &self.owners_in
     }
 
     /// Stand-ins per slot.
@@ -169,12 +183,19 @@ fn even_rules(width: usize, dcs: usize) -> Vec<(usize, bool)> {
     below.chain([(fair, false)]).chain(beyond).collect()
 }
 
-/// The levels with these rules. Levels that cannot add an owner are left out.
-fn levels(width: usize, rules: Vec<(usize, bool)>, servers_in: &[usize], racks_in: &[usize]) -> Vec<Level> {
-    let mut levels = Vec::new();
+/// The levels with these rules. Levels that cannot add an owner are left out. Also returns how many owners each data centre
+/// can have: only the last level leaves a choice.
+fn levels(
+    width: usize,
+    rules: Vec<(usize, bool)>,
+    servers_in: &[usize],
+    racks_in: &[usize],
+) -> (Vec<Level>, Vec<RangeInclusive<usize>>) {
+    let (mut levels, mut owners_in) = (Vec::new(), Vec::new());
     let mut filled = alloc::vec![0; servers_in.len()];
     let mut reached = 0;
     for (per_dc, one_per_rack) in rules {
+        let before = filled.clone();
         let rooms = if one_per_rack { racks_in } else { servers_in };
         for (filled, &room) in filled.iter_mut().zip(rooms) {
             *filled = room.min(per_dc).max(*filled);
@@ -183,7 +204,8 @@ fn levels(width: usize, rules: Vec<(usize, bool)>, servers_in: &[usize], racks_i
         if target > reached {
             reached = target;
             levels.push(Level { per_dc, one_per_rack, target });
+            owners_in = before.iter().zip(&filled).map(|(least, most)| *least..=*most).collect();
         }
     }
-    levels
+    (levels, owners_in)
 }

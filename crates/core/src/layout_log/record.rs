@@ -437,7 +437,7 @@ impl LayoutRecord {
         };
         let before = u128::from_le_bytes(reader.array()?);
         let highest_number = MemberNumber(reader.u32()?);
-        let layout = Arc::new(Layout::decode_like(reader.bytes()?, &known)?);
+        let layout = Arc::new(Layout::decode_like(reader.bytes()?, &known).or(Err(Malformed))?);
         let next = match stage {
             Stage::Stable => None,
             Stage::Copy | Stage::Joint => Some(read_next(&mut reader, &known)?),
@@ -452,7 +452,7 @@ impl LayoutRecord {
 }
 
 fn read_next(reader: &mut Reader, known: &[&Layout]) -> Result<NextLayout, Malformed> {
-    let layout = Arc::new(Layout::decode_like(reader.bytes()?, known)?);
+    let layout = Arc::new(Layout::decode_like(reader.bytes()?, known).or(Err(Malformed))?);
     let count = usize::try_from(reader.u64()?).map_err(|_| Malformed)?;
     if count > MEMBERS || count > reader.remaining() {
         return Err(Malformed);

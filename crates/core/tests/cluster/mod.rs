@@ -81,6 +81,7 @@ pub fn layout(epoch: u64, numbers: &[u32], replicas: u8) -> Arc<Layout> {
         number: MemberNumber(number),
         node: NodeId([number as u8; 20]),
         token_seed: u64::from(number),
+        positions: Vec::new(),
         weight: 1,
         dc: "dc".into(),
         rack: "rack".into(),

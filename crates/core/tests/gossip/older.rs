@@ -33,6 +33,7 @@ fn the_hash_of_the_first_layout_is_that_of_the_first_release() {
         number: MemberNumber(number),
         node: NodeId([number as u8; 20]),
         token_seed: u64::from(number),
+        positions: Vec::new(),
         weight: 1,
         dc: "dc1".into(),
         rack: "rack1".into(),

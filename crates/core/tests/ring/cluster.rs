@@ -14,6 +14,7 @@ pub fn member(index: u32, weight: u16, dc: &str, rack: &str) -> Member {
         number: MemberNumber(index + 1),
         node: NodeId(node),
         token_seed: fastrand::Rng::with_seed(u64::from(index)).u64(..),
+        positions: Vec::new(),
         weight,
         dc: dc.into(),
         rack: rack.into(),

@@ -51,6 +51,7 @@ impl Shape {
             number: MemberNumber(index + 1),
             node: NodeId(core::array::from_fn(|_| random.u8(..))),
             token_seed: random.u64(..),
+            positions: Vec::new(),
             weight,
             dc: format!("dc{}", (index + index / 3) % self.dcs),
             rack: String::new(),
@@ -159,7 +160,7 @@ pub fn ideal(layout: &Layout) -> Vec<f64> {
 }
 
 /// Splits `total` in proportion to the weights, but gives none more than its cap.
-fn pour(total: f64, weights: &[f64], caps: &[f64]) -> Vec<f64> {
+pub fn pour(total: f64, weights: &[f64], caps: &[f64]) -> Vec<f64> {
     let mut full = vec![false; weights.len()];
     loop {
         let capped: f64 = caps.iter().zip(&full).filter(|&(_, full)| *full).map(|(cap, _)| cap).sum();

@@ -67,6 +67,7 @@ fn as_json(server: &str, survey: &Survey, findings: &Findings) -> Value {
         "joining": all(true),
         "health": findings.grade().name(),
         "problems": findings.reasons().collect::<Vec<_>>(),
+        "fault_tolerance": survey.tolerance(),
         "weakenings": survey.weakenings(),
     })
 }
@@ -97,6 +98,7 @@ fn page(server: &str, survey: &Survey) -> String {
     let same = collapse_equal_columns(&mut rows);
     text.push_str(&columns(&rows));
     text.push_str(&same);
+    text.extend(survey.tolerance().map(|tolerance| format!("\nlayout: {tolerance}\n")));
     for remark in REMARKS {
         text.extend(survey.views().map(|(name, view)| remark(name, view)));
     }

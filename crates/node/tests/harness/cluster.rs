@@ -77,6 +77,20 @@ impl TestCluster {
         self.wait_until_all_meet();
     }
 
+    /// Places all virtual nodes anew, and waits until the data has moved.
+    pub fn convert(&self, placement: &str) -> super::Finished {
+        finish([
+            "cluster",
+            "plan",
+            "--placement",
+            placement,
+            "--commit",
+            "--wait",
+            "--server",
+            &self.cluster(0).to_string(),
+        ])
+    }
+
     /// The `init` command for all servers.
     pub fn init_command(&self) -> Vec<String> {
         let mut command = vec!["init".to_owned(), "--accept-fewer-servers".to_owned()];

@@ -9,7 +9,7 @@ use clockwise::{
 };
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
-    layout::{Addresses, Layout, LayoutSpec, Member},
+    layout::{Addresses, Layout, LayoutSpec, Member, Placement},
     shard::Durability,
     version::{DigestKey, TokenKey},
 };
@@ -119,12 +119,13 @@ impl Cluster {
             number: MemberNumber(number),
             node: server.node,
             token_seed: u64::from(number),
+            positions: Vec::new(),
             weight: 1,
             dc: "dc1".to_owned(),
             rack: "rack1".to_owned(),
             addresses: Addresses { ..server.settings.advertise.clone() },
         });
-        Layout::new(LayoutSpec {
+        LayoutSpec {
             cluster,
             epoch: Epoch(1),
             replicas: 3,
@@ -132,7 +133,9 @@ impl Cluster {
             token_key: TokenKey([3; 16]),
             digest_key: DigestKey([4; 16]),
             members: members.collect(),
-        })
+        }
+        .placed(Placement::Allocated)
+        .and_then(Layout::new)
         .unwrap()
     }
 

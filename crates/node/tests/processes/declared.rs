@@ -79,6 +79,7 @@ fn growing_completes_an_interrupted_init_first() {
             number,
             node,
             token_seed: server as u64,
+            positions: Vec::new(),
             weight: 1,
             dc: it.dc,
             rack: it.rack,

@@ -47,6 +47,7 @@ mod packages;
 mod passwords;
 mod paused;
 mod peers;
+mod placement;
 mod policy;
 mod providers;
 mod pubsub;

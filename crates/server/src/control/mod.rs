@@ -238,7 +238,7 @@ impl ControlThread {
     /// Installs the first layout of a new server. Installing the same layout again succeeds. Later layouts are decided by
     /// the members of the cluster.
     fn install(&mut self, bytes: Bytes, from_client: bool) -> Result<(), InstallError> {
-        let layout = Arc::new(Layout::decode(bytes).map_err(|_| InstallError::Malformed)?);
+        let layout = Arc::new(Layout::decode(bytes).map_err(InstallError::Malformed)?);
         if layout.by_node(self.shared.node).is_none() {
             return Err(InstallError::NotAMember);
         }

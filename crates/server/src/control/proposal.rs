@@ -2,7 +2,12 @@
 
 use crate::shared::{Proposal, Shared};
 use clockwise_commands::LayoutCommand;
-use clockwise_core::{ids::MemberNumber, layout::Layout, layout_log::LayoutChange};
+use clockwise_core::{
+    gossip::ProtocolLevel,
+    ids::MemberNumber,
+    layout::{Layout, Placement},
+    layout_log::LayoutChange,
+};
 use std::io;
 
 impl Proposal {
@@ -42,6 +47,21 @@ fn check_versions(shared: &Shared, dead: &[MemberNumber]) -> Result<(), String> 
     shared.membership().may_change_layout(&counts, &|member| is_running(shared, member))
 }
 
+/// Fails if a member that is not dead could not read allocated virtual nodes. A planner cannot ask the members that are down.
+fn check_allocation(shared: &Shared, dead: &[MemberNumber]) -> Result<(), String> {
+    let (members, view) =
+        (shared.record().map(|record| record.members()).unwrap_or_default(), shared.membership());
+    let is_old = |member: &MemberNumber| {
+        !dead.contains(member) && view.level(*member).is_some_and(|it| it < ProtocolLevel::V9)
+    };
+    match members.into_iter().find(is_old) {
+        Some(old) => Err(format!(
+            "{old} cannot use allocated virtual nodes, because the version is too old: finish the upgrade first"
+        )),
+        None => Ok(()),
+    }
+}
+
 fn is_running(shared: &Shared, member: MemberNumber) -> bool {
     let own = shared.record().and_then(|record| Some(record.by_node(shared.node)?.number));
     own == Some(member) || shared.topology().is_some_and(|topology| topology.is_live(member))
@@ -50,7 +70,7 @@ fn is_running(shared: &Shared, member: MemberNumber) -> bool {
 fn decode(command: LayoutCommand, shared: &Shared) -> Result<LayoutChange, String> {
     match command {
         LayoutCommand::Begin { on, layout, dead } => {
-            let layout = Layout::decode(layout).map_err(|_| "the layout is malformed".to_owned())?;
+            let layout = Layout::decode(layout).map_err(|why| format!("the layout is malformed: {why}"))?;
             if shared.layout().is_some_and(|own| own.spec().cluster != layout.spec().cluster) {
                 return Err("the layout is that of another cluster".to_owned());
             }
@@ -59,6 +79,9 @@ fn decode(command: LayoutCommand, shared: &Shared) -> Result<LayoutChange, Strin
                 return Err(format!("{number} is named as dead, but stays a member"));
             }
             check_versions(shared, &dead)?;
+            if layout.spec().placement() == Placement::Allocated {
+                check_allocation(shared, &dead)?;
+            }
             Ok(LayoutChange::Begin { on, wanted: layout.spec().clone(), dead })
         }
         LayoutCommand::Abort { on } => Ok(LayoutChange::GiveUp { on }),

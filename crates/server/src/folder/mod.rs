@@ -155,7 +155,7 @@ impl Folder {
         let layout = layout.map(|bytes| Layout::decode(bytes).map_err(|_| Problem::Damaged(LAYOUT).at(path)));
         let layout = layout.transpose()?.map(Arc::new);
         let record = layout.map(|layout| load_record(&*disk, path, layout)).transpose()?;
-        let format = marked.unwrap_or(FormatVersion::NEWEST);
+        let format = marked.unwrap_or(FormatVersion::OF_NEW);
         if marked.is_none() {
             format::mark(&*disk, format).map_err(io("mark it"))?;
         }
@@ -196,6 +196,10 @@ impl Folder {
 
     /// Makes a record of a layout durable. The server does not work under it until [`Folder::enter`].
     pub(crate) fn save_layout_record(&mut self, record: &LayoutRecord) -> io::Result<()> {
+        let needed = self.format.holding(record);
+        if needed > self.format {
+            self.raise_format(needed)?;
+        }
         self.save_record(&layout_record(record.epoch()), &record.encode())
     }
 

@@ -32,6 +32,7 @@ fn layout(node: NodeId, epoch: u64) -> Arc<Layout> {
         number: MemberNumber(1),
         node,
         token_seed: 7,
+        positions: Vec::new(),
         weight: 1,
         dc: "dc1".to_owned(),
         rack: "rack1".to_owned(),

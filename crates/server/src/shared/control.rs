@@ -82,8 +82,8 @@ pub(crate) enum Control {
 /// Why a layout is not installed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum InstallError {
-    /// The bytes are not a layout.
-    Malformed,
+    /// The bytes are not a valid layout.
+    Malformed(clockwise_core::layout::LayoutError),
     /// This server is not a member of the layout.
     NotAMember,
     /// This server belongs to another cluster.
@@ -103,7 +103,7 @@ pub enum InstallError {
 impl std::fmt::Display for InstallError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            InstallError::Malformed => "the layout is malformed",
+            InstallError::Malformed(why) => return write!(f, "the layout is malformed: {why}"),
             InstallError::NotAMember => "this server is not a member of the layout",
             InstallError::OtherCluster => "this server belongs to another cluster",
             InstallError::Older => "this server has a newer layout, or another one of the same epoch",

@@ -150,6 +150,7 @@ mod tests {
             number: MemberNumber(number),
             node: NodeId([number as u8; 20]),
             token_seed: u64::from(number),
+            positions: Vec::new(),
             weight: 1,
             dc: String::new(),
             rack: String::new(),

@@ -5,6 +5,7 @@ use crate::sync::Mutex;
 use clockwise_core::{
     bug::Bug,
     gossip::ProtocolLevel,
+    layout_log::LayoutRecord,
     upgrade::{FormatVersion, Upgrade},
 };
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
@@ -37,9 +38,10 @@ impl UpgradeBoard {
         self.update(|state| state.note_raised(format));
     }
 
-    /// The number of the folder's format.
-    pub(crate) fn format(&self) -> u8 {
-        self.state.lock().format() as u8
+    /// The number of the folder's format, if it holds this record.
+    pub(crate) fn format(&self, record: Option<&LayoutRecord>) -> u8 {
+        let raised = self.state.lock().format();
+        record.map_or(raised, |record| raised.holding(record)) as u8
     }
 
     /// The level that this server announces.

@@ -211,6 +211,7 @@ mod tests {
             number: MemberNumber(number.into()),
             node: NodeId([number; 20]),
             token_seed: number.into(),
+            positions: Vec::new(),
             weight: 1,
             dc: dc.to_string(),
             rack: String::new(),

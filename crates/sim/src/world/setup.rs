@@ -27,14 +27,15 @@ use std::sync::Arc;
 const ROW_SLOTS: usize = 1_024;
 
 /// The first layout, as `clockwise init` creates it.
-pub fn first_layout(servers: usize, dcs: usize, replicas: u8, rng: &mut Rng) -> Layout {
+pub fn first_layout(servers: usize, plan: &RunPlan, rng: &mut Rng) -> Layout {
     let members = (1..=servers as u32)
         .map(|number| Member {
             number: MemberNumber(number),
             node: NodeId(std::array::from_fn(|_| rng.u8(..))),
             token_seed: rng.u64(..),
+            positions: Vec::new(),
             weight: WEIGHT,
-            dc: format!("dc{}", 1 + (number as usize - 1) % dcs),
+            dc: format!("dc{}", 1 + (number as usize - 1) % plan.places),
             rack: format!("r{number}"),
             addresses: Addresses::default(),
         })
@@ -42,13 +43,13 @@ pub fn first_layout(servers: usize, dcs: usize, replicas: u8, rng: &mut Rng) -> 
     let spec = LayoutSpec {
         cluster: std::array::from_fn(|_| rng.u8(..)),
         epoch: Epoch(1),
-        replicas,
+        replicas: plan.replicas,
         replicas_by_dc: Default::default(),
         token_key: TokenKey(std::array::from_fn(|_| rng.u8(..))),
         digest_key: DigestKey(std::array::from_fn(|_| rng.u8(..))),
         members,
     };
-    Layout::new(spec).expect("numbers and ids are distinct and N is small")
+    spec.placed(plan.placement).and_then(Layout::new).expect("numbers and ids are distinct and N is small")
 }
 
 /// The clients of a plan for applications, batches or commands.

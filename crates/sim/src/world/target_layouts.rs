@@ -6,7 +6,7 @@ use crate::{
 };
 use clockwise_core::{
     ids::MemberNumber,
-    layout::{Addresses, Layout, LayoutSpec, Member},
+    layout::{Addresses, Layout, LayoutSpec, Member, Placement},
     layout_log::LayoutRecord,
     slot::Slot,
 };
@@ -33,6 +33,17 @@ impl World {
                 1 | 2 if !present.has_one_dc() => target.replicas_by_dc = by_dc(&target, &mut self.fault_rng),
                 _ => target.members[member].weight = self.fault_rng.u16(WEIGHT - 2..=WEIGHT + 2),
             }
+            // Half of the operators who would move nearly everything convert the cluster instead.
+            let seed = target.members[member].token_seed;
+            let converts = seed != present.spec().members[member].token_seed
+                && seed.is_multiple_of(2)
+                && self.upgrade.is_none();
+            let placed = match present.spec().placement() {
+                Placement::Hashed if converts => target.placed(Placement::Allocated),
+                Placement::Allocated if converts => target.placed(Placement::Hashed),
+                _ => target.placed_after(present, &[]),
+            };
+            let Ok(target) = placed else { continue };
             let Ok(owners) = target.clone().owners_of(&slots) else { continue };
             let moves =
                 slots.iter().zip(owners).filter(|(slot, owners)| owners != present.owners(**slot)).count();
@@ -66,6 +77,7 @@ impl World {
                 number: MemberNumber(number),
                 node: self.servers[next].node,
                 token_seed,
+                positions: Vec::new(),
                 weight: WEIGHT,
                 dc: replaced.dc.clone(),
                 rack: format!("r{number}"),
@@ -79,7 +91,8 @@ impl World {
             let server = &self.servers[number.0 as usize - 1];
             dead.extend((server.state == ProcessState::Down && server.left_hints == 0).then_some(number));
         }
-        (target, dead)
+        // The layout log refuses a layout that is not valid.
+        (target.clone().placed_after(record.layout(), &[]).unwrap_or(target), dead)
     }
 }
 

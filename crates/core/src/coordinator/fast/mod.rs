@@ -252,7 +252,9 @@ impl Coordinator {
         SlowReason::Command.unless(request.key.len() <= STORED_KEY_BYTES)?;
         SlowReason::NotReady
             .unless(cx.config.confirmed && !cx.clocks.defers_to_peers() && self.deferred.is_over(cx.now))?;
-        let owners: [MemberNumber; 3] = cx.layout.owners(slot).try_into().or(Err(SlowReason::Owners))?;
+        let mut in_order = cx.layout.owners_to_ask(slot, cx.config.me);
+        SlowReason::Owners.unless(in_order.len() == 3)?;
+        let owners = [(); 3].map(|()| in_order.next().expect("there are three"));
         SlowReason::Owners
             .unless(cx.layout.has_one_dc() && owners.iter().all(|owner| cx.liveness.is_live(*owner)))?;
         match &request.op {

@@ -32,6 +32,8 @@ pub(super) struct Balance<'a> {
     weight: Vec<i64>,
     /// Slots that each member should have.
     part: Vec<i64>,
+    /// An overloaded master may also give to a server that has its part, which then passes slots on. Servers with few peers need that.
+    diffuses: bool,
 }
 
 /// Consecutive slots that `to` could take over from `from`.
@@ -43,12 +45,12 @@ struct Carving {
 
 impl<'a> Balance<'a> {
     /// Counts the load of each member and computes its part.
-    pub(super) fn new(choices: &'a Choices<'a>, masters: Vec<u16>) -> Balance<'a> {
+    pub(super) fn new(choices: &'a Choices<'a>, masters: Vec<u16>, diffuses: bool) -> Balance<'a> {
         let weight: Vec<i64> = choices.weights().iter().map(|&weight| i64::from(weight)).collect();
         let mut load = alloc::vec![0; weight.len()];
         masters.iter().for_each(|&master| load[usize::from(master)] += 1);
         let part = choices.parts(&load).into_iter().map(|(slots, of)| (slots + of - 1) / of).collect();
-        Balance { choices, masters, load, weight, part }
+        Balance { choices, masters, load, weight, part, diffuses }
     }
 
     /// Makes moves until nothing improves or the limits are reached. Returns the masters.
@@ -159,6 +161,9 @@ impl<'a> Balance<'a> {
     fn spare(&self, from: u16, to: u16) -> i64 {
         let lack = self.part(to) - self.load(to);
         let above = self.load(from) - self.part(from);
+        if self.diffuses && lack <= 0 {
+            return self.even(from, to);
+        }
         if self.starved(to) { lack.min(above.max(self.even(from, to))) } else { lack.min(above) }
     }
 
@@ -180,7 +185,11 @@ impl<'a> Balance<'a> {
                 open = going_on;
                 open.iter_mut().for_each(|carving| carving.slots.end = slot + 1);
                 for &to in self.choices.of(slot as u16) {
-                    let wants = if overloaded { self.load(to) < self.part(to) } else { self.starved(to) };
+                    let wants = if overloaded {
+                        self.diffuses || self.load(to) < self.part(to)
+                    } else {
+                        self.starved(to)
+                    };
                     if wants && to != from && open.iter().all(|carving| carving.to != to) {
                         open.push(Carving { slots: slot..slot + 1, from, to });
                     }

@@ -25,7 +25,7 @@ impl<'a> Choices<'a> {
         let weights: Vec<u32> =
             members.iter().map(|member| weight(live(member.number), member.weight)).collect();
         let near: Vec<bool> = members.iter().map(|member| member.dc == dc).collect();
-        let table = &layout.placement.owners;
+        let table = &layout.tables.owners;
         let mut sets = Vec::with_capacity(table.sets.len() / table.width);
         for owners in table.sets.chunks_exact(table.width) {
             let place = |&owner| layout.place(owner).expect("owners are members") as u16;

@@ -9,7 +9,6 @@ use clockwise_core::{
     layout::{Addresses, Layout, LayoutError, LayoutSpec, Member},
     limits::{MEMBERS, NAME_BYTES, REPLICAS, TOTAL_WEIGHT},
     slot::Slot,
-    varint::Malformed,
     version::{DigestKey, TokenKey},
 };
 use proptest::prelude::*;
@@ -22,6 +21,7 @@ fn golden_spec() -> LayoutSpec {
         number: MemberNumber(number),
         node: NodeId([number as u8 * 0x11; 20]),
         token_seed,
+        positions: Vec::new(),
         weight,
         dc: dc.into(),
         rack: rack.into(),
@@ -64,7 +64,7 @@ fn golden_bytes() -> Vec<u8> {
     GOLDEN.as_bytes().chunks_exact(2).map(|pair| (digit(&pair[0]) << 4) | digit(&pair[1])).collect()
 }
 
-fn decode(bytes: &[u8]) -> Result<Layout, Malformed> {
+fn decode(bytes: &[u8]) -> Result<Layout, LayoutError> {
     Layout::decode(Bytes::copy_from_slice(bytes))
 }
 

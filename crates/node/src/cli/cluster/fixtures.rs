@@ -11,6 +11,7 @@ pub(super) fn spec() -> LayoutSpec {
         number: MemberNumber(1),
         node: NodeId([1; 20]),
         token_seed: 1,
+        positions: Vec::new(),
         weight: 1,
         dc: "dc1".to_owned(),
         rack: "rack1".to_owned(),

@@ -12,7 +12,7 @@ use clockwise_admin::{
     members::Members,
     replicas::Replicas,
 };
-use clockwise_core::limits::NAME_BYTES;
+use clockwise_core::{layout::Placement, limits::NAME_BYTES};
 use std::path::PathBuf;
 
 /// The requested changes. They are made together.
@@ -38,11 +38,16 @@ pub(super) struct ChangeFlags {
     /// Keep another number of copies of every key, or one for each data centre, like west=3,east=2
     #[arg(long, value_name = "N")]
     replicas: Option<Replicas>,
+    /// Place all virtual nodes anew, which moves most of the data: `allocated` as in a new cluster, or `hashed` as in release 0.3
+    #[arg(long, value_name = "KIND")]
+    placement: Option<Placement>,
 }
 
 impl From<ChangeFlags> for ChangeRequest {
-    fn from(ChangeFlags { add, remove, replace, weight, rack, replicas }: ChangeFlags) -> ChangeRequest {
-        ChangeRequest { add, remove, replace, weight, rack, replicas }
+    fn from(
+        ChangeFlags { add, remove, replace, weight, rack, replicas, placement }: ChangeFlags,
+    ) -> ChangeRequest {
+        ChangeRequest { add, remove, replace, weight, rack, replicas, placement }
     }
 }
 

@@ -59,6 +59,10 @@ pub(super) fn plan_page(plan: &ChangePlan) -> String {
             span(plan.takes_ms.max(1_000))
         ));
     }
+    text.push_str(&match &plan.tolerance {
+        [before, after] if before == after => format!("\nbefore and after: {after}\n"),
+        [before, after] => format!("\nbefore: {before}\nafter: {after}\n"),
+    });
     text.extend(plan.warnings.iter().map(|warning| format!("\nWARNING: {warning}")));
     text.trim_end().to_owned() + "\n"
 }
@@ -173,9 +177,10 @@ mod tests {
     use super::{super::fixtures::spec, *};
     use clockwise_admin::{
         change::{MemberProgress, Obstacle, Share, TargetLayout},
+        tolerance::FaultTolerance,
         view::WorkView,
     };
-    use clockwise_core::ids::MemberNumber;
+    use clockwise_core::{ids::MemberNumber, layout::Layout};
 
     #[test]
     fn a_plan_shows_what_changes() {
@@ -194,11 +199,14 @@ mod tests {
             }],
             replicas: [3, 4],
             by_dc: [[].into(), [("west".to_owned(), 2), ("east".to_owned(), 2)].into()],
+            tolerance: [(); 2].map(|()| FaultTolerance::of(&Layout::new(spec()).unwrap())),
             takes_ms: 0,
             warnings: Vec::new(),
         };
         let (page, copies) = (plan_page(&plan), "3 → 4 (east=2,west=2) copies of every key");
-        for text in ["s4", "joins", "127.0.0.1:7008", "0 → 1", "expected time", copies, " dc "] {
+        for text in
+            ["s4", "joins", "127.0.0.1:7008", "0 → 1", "expected time", copies, " dc ", "data survives"]
+        {
             assert!(page.contains(text), "{text} is not in\n{page}");
         }
     }

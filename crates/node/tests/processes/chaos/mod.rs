@@ -63,13 +63,24 @@ fn plays(plan: Plan) {
 
 fn plan(seconds: u64, namespaces: bool) -> Plan {
     let seconds = setting("CLOCKWISE_CHAOS_SECONDS", seconds);
-    Plan { seed: setting("CLOCKWISE_CHAOS_SEED", 1), faulty: Duration::from_secs(seconds), namespaces }
+    Plan {
+        seed: setting("CLOCKWISE_CHAOS_SEED", 1),
+        faulty: Duration::from_secs(seconds),
+        namespaces,
+        is_hashed: false,
+    }
 }
 
 #[test]
 #[ignore = "long: two minutes of faults"]
 fn five_servers_keep_their_promises_under_faults() {
     plays(plan(120, false));
+}
+
+#[test]
+#[ignore = "long: two minutes of faults"]
+fn five_servers_with_hashed_virtual_nodes_keep_their_promises() {
+    plays(Plan { is_hashed: true, ..plan(120, false) });
 }
 
 #[test]

@@ -52,6 +52,8 @@ pub struct Plan {
     pub faulty: Duration,
     /// Packet filters in network namespaces instead of the proxy.
     pub namespaces: bool,
+    /// Hashed virtual nodes, as a cluster of release 0.3 has them.
+    pub is_hashed: bool,
 }
 
 /// The result of a run.
@@ -112,6 +114,10 @@ impl Run {
         assert_eq!(done.code, Some(0), "{done:?}");
         cluster.wait_until_ready();
         cluster.wait_until_all_meet();
+        if plan.is_hashed {
+            let done = cluster.convert("hashed");
+            assert_eq!(done.code, Some(0), "{done:?}");
+        }
         let faults = Faults::new(cluster, between, disks, clocks, stream(plan.seed, "faults", 0));
         let cluster = &faults.cluster;
         let world = Arc::new(World {

@@ -57,6 +57,8 @@ struct Sent {
 /// One client at each server. The clients end when this is dropped.
 pub struct Load {
     sent: Arc<Mutex<Vec<Sent>>>,
+    /// The replies that were errors, and broken connections.
+    failures: Arc<Mutex<Vec<String>>>,
     running: Arc<()>,
     clients: Vec<JoinHandle<()>>,
 }
@@ -70,13 +72,14 @@ impl Load {
                 Reply::Integer(FIELDS as i64)
             );
         }
-        let (sent, running) = (Arc::default(), Arc::new(()));
+        let (sent, failures, running) = (Arc::default(), Arc::default(), Arc::new(()));
         let client = |server| {
             let (address, sent, running) =
                 (cluster.plain(server), Arc::clone(&sent), Arc::downgrade(&running));
-            thread::spawn(move || write(server, address, &sent, &running))
+            let failures = Arc::clone(&failures);
+            thread::spawn(move || write(server, address, &sent, &failures, &running))
         };
-        Load { clients: (0..cluster.servers.len()).map(client).collect(), sent, running }
+        Load { clients: (0..cluster.servers.len()).map(client).collect(), sent, failures, running }
     }
 
     /// Waits until each running server has acknowledged another write to every key.
@@ -91,6 +94,11 @@ impl Load {
                     == KINDS.len() * TAGS
             });
         }
+    }
+
+    /// The requests that have failed since the last call.
+    pub fn take_failures(&self) -> Vec<String> {
+        std::mem::take(&mut self.failures.lock().unwrap())
     }
 
     /// Ends the clients. Each acknowledged write must have taken effect once, and no refused write at all.
@@ -115,7 +123,13 @@ impl Load {
     }
 }
 
-fn write(server: usize, address: SocketAddr, sent: &Mutex<Vec<Sent>>, running: &Weak<()>) {
+fn write(
+    server: usize,
+    address: SocketAddr,
+    sent: &Mutex<Vec<Sent>>,
+    failures: &Mutex<Vec<String>>,
+    running: &Weak<()>,
+) {
     let mut connection = None;
     for number in (0..).take_while(|_| running.strong_count() > 0) {
         let Some(mut pipe) = connection.take().or_else(|| Pipe::connect(address).ok()) else {
@@ -126,6 +140,9 @@ fn write(server: usize, address: SocketAddr, sent: &Mutex<Vec<Sent>>, running: &
             (KINDS[number / TAGS % KINDS.len()], number % TAGS, format!("{server}-{number}"));
         let reply = last_reply(&mut pipe, &kind.commands(tag, &item)).ok();
         connection = reply.is_some().then_some(pipe);
+        if matches!(reply, None | Some(Reply::Error(_))) {
+            failures.lock().unwrap().push(format!("server {server}, {kind:?}: {reply:?}"));
+        }
         let reply = match reply {
             Some(Reply::Error(text)) if REFUSALS.iter().any(|code| text.starts_with(code.as_bytes())) => {
                 continue;

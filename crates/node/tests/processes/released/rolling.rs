@@ -1,4 +1,4 @@
-//! A rolling upgrade from the last release, with default settings, by the steps of the manual.
+//! A rolling upgrade from the last release, with default settings, by the steps of the manual. Then the conversion to allocated virtual nodes.
 
 use super::{
     RELEASES, assert_undamaged,
@@ -9,8 +9,9 @@ use crate::harness::{TestCluster, Writers, eventually};
 use clockwise_wire::resp::Reply;
 use std::{fs, process::Command, time::Duration};
 
-/// More than the three replicas, so that old and new servers also forward requests and stand in for each other.
-const SERVERS: usize = 4;
+/// More than the three replicas, so that old and new servers also forward requests and stand in for each other. With six, the conversion
+/// changes all owners of some slots.
+const SERVERS: usize = 6;
 const LAST: &str = RELEASES[RELEASES.len() - 1];
 
 #[test]
@@ -34,15 +35,29 @@ fn a_rolling_upgrade_from_release_to_main_loses_nothing_under_load() {
     for server in 0..SERVERS {
         assert_versions(&cluster, server);
         wait_for(&cluster, server, "safe-to-stop");
+        assert!(cluster.convert("allocated").err.contains("the version is too old"));
         cluster.stop(server);
         progress(&cluster);
         cluster.start(server, &[]);
         wait_for(&cluster, server, "healthy");
         progress(&cluster);
+        let failures = load.take_failures();
+        assert!(
+            failures.iter().all(|it| it.starts_with(&format!("server {server},"))),
+            "clients of other servers: {failures:?}"
+        );
     }
     assert_versions(&cluster, SERVERS);
-    assert_has_the_newest_protocol(&cluster);
+
+    let converting = Writers::resting("converting", SERVERS, &ports, Duration::from_millis(20));
+    convert(&cluster);
     progress(&cluster);
+    assert_eq!(load.take_failures(), [""; 0]);
+    for told in converting.finish() {
+        assert!(told.errors.is_empty(), "{:?}", told.errors);
+        told.check(&mut cluster.pipe(0)).unwrap();
+    }
+    assert_has_the_newest_protocol(&cluster);
 
     let acknowledged = writers.finish();
     load.check(&cluster);
@@ -58,6 +73,17 @@ fn a_rolling_upgrade_from_release_to_main_loses_nothing_under_load() {
         cluster.stop(server);
         assert_undamaged(&cluster.data(server));
     }
+    cluster.start_with(Command::new(&released), 0, &[]);
+    assert!(!cluster.wait(0, Duration::from_secs(30)).success());
+    assert!(cluster.log(0).contains("`clockwise 4`"), "the last release names the format that it refuses");
+}
+
+fn convert(cluster: &TestCluster) {
+    let status = || succeed(&["status", "--server", &cluster.plain(0).to_string()]);
+    assert!(status().contains("layout: hashed virtual nodes"));
+    let done = cluster.convert("allocated");
+    assert!(done.code == Some(0) && done.out.contains("slots with about"), "{done:?}");
+    assert!(status().contains("layout: allocated virtual nodes"));
 }
 
 fn wait_for(cluster: &TestCluster, server: usize, state: &str) {

@@ -199,6 +199,7 @@ fn layout() -> Arc<Layout> {
         number: MemberNumber(1),
         node: NodeId([1; 20]),
         token_seed: 1,
+        positions: Vec::new(),
         weight: 1,
         dc: "dc1".to_owned(),
         rack: "rack1".to_owned(),

@@ -21,6 +21,7 @@ fn layout() -> LayoutRecord {
         number,
         node: NodeId([number.0 as u8; 20]),
         token_seed: u64::from(number.0),
+        positions: Vec::new(),
         weight: 1,
         dc: String::new(),
         rack: String::new(),

@@ -36,6 +36,7 @@ fn topology_in(down: u32, dc: fn(u32) -> &'static str) -> (Shared, Topology) {
         number: MemberNumber(number),
         node: NodeId([number as u8; 20]),
         token_seed: u64::from(number),
+        positions: Vec::new(),
         weight: 1,
         dc: dc(number).to_owned(),
         rack: "rack1".to_owned(),
