@@ -68,6 +68,10 @@ pub trait DiskFile: Send + Sync {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// The file's length.
     fn len(&self) -> io::Result<u64>;
+    /// Whether the file is known to have no name any more.
+    fn is_unlinked(&self) -> bool {
+        false
+    }
     /// Truncates the file, or grows it with zeros.
     fn set_len(&self, length: u64) -> io::Result<()>;
     /// Grows the file to this length with zeros and reserves space for all of it, without writing it. Fails with `Unsupported`

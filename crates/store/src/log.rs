@@ -24,6 +24,7 @@ pub(crate) mod batch;
 mod erase;
 mod prepare;
 pub(crate) mod recover;
+mod remove;
 mod scan;
 mod segment;
 
@@ -72,6 +73,9 @@ pub struct Log {
     /// Segments of the full length that no cell needs, oldest first, to be reused. Until then a file keeps its old
     /// content, which a recovery would read and free again.
     spares: VecDeque<u64>,
+    /// Segments whose files wait to be removed by another thread, and how many may.
+    unused: VecDeque<u64>,
+    most_unused: usize,
     /// Segments with a lower number than this are removed instead of reused when no cell needs them.
     erased_below: u64,
     /// Whether a key was removed whose records the log may still contain.
@@ -185,6 +189,8 @@ impl Log {
             syncs_are_awaited: true,
             old: start.found.kept.into(),
             spares: VecDeque::new(),
+            unused: VecDeque::new(),
+            most_unused: 0,
             erased_below: 0,
             forgotten: false,
             flushed,
@@ -373,6 +379,8 @@ impl Log {
     /// Syncs everything and writes the clean-stop marker, which the next recovery reports. On a full disk it takes the
     /// necessary space from the [`spare`] file.
     pub fn close(mut self) -> Result<(), LogError> {
+        self.most_unused = 0;
+        self.remove_unused(0);
         self.with_spare(Log::sync)?;
         self.pending.push_back(Batch { last: self.highest(), closes: true, ..Batch::default() });
         self.with_spare(Log::sync)
@@ -437,6 +445,7 @@ impl Log {
             // Keeps the prepared part for the next attempt, and frees space by removing the files that wait for reuse.
             next.blank = Some(blank);
             self.remove_spares(0);
+            self.remove_unused(0);
             return Err(error);
         }
         drop(next);
@@ -472,8 +481,7 @@ impl Log {
     }
 
     /// Frees the oldest segments that no cell needs. While writes go on, those of the full length are kept to be
-    /// reused; when everything is in tables, they are removed. Errors are ignored, because the next recovery frees the
-    /// file again.
+    /// reused; when everything is in tables, they are removed.
     fn free(&mut self) {
         while let Some(oldest) = self.old.front() {
             if oldest.last.iter().zip(&self.flushed).any(|(last, flushed)| last > flushed) {
@@ -511,10 +519,6 @@ impl Log {
             next.blank = Blank::recycle(&*self.disk, old, next.number, self.segment_bytes).ok();
             next.number += 1;
         }
-    }
-
-    fn remove(&self, number: u64) {
-        let _freed_by_recovery_if_not_now = self.disk.remove(&segment::path(number));
     }
 }
 

@@ -279,6 +279,11 @@ impl Table {
         }
     }
 
+    /// Frees all but the open file.
+    pub(crate) fn into_file(self) -> Option<Box<dyn DiskFile>> {
+        self.body.ok().map(|body| body.file)
+    }
+
     fn open_block(&self, place: Place, sealed: &[u8]) -> Result<Bytes, LoadError> {
         envelope::open(self.owner, place.offset, sealed, BLOCK_BYTES).ok_or(LoadError::Damaged)
     }

@@ -25,7 +25,7 @@ const TURN: Duration = Duration::from_micros(200);
 /// ... for as long as it has run, but no longer than this.
 const MAX_PAUSE: Duration = Duration::from_millis(2);
 
-/// Longest pause after a part of a table was synced.
+/// Longest pause after a part of a table was synced, or a segment was removed.
 const REST: Duration = Duration::from_millis(20);
 
 /// Syncs a part of a table, then pauses for as long as the sync took. The pause leaves the disk to the commit log,
@@ -33,8 +33,13 @@ const REST: Duration = Duration::from_millis(20);
 pub(crate) fn sync_and_rest(file: &dyn DiskFile) -> io::Result<()> {
     let began = Instant::now();
     file.sync()?;
-    thread::sleep(began.elapsed().min(REST));
+    rest(began);
     Ok(())
+}
+
+/// Leaves the disk to others for as long as this thread has just used it.
+pub(super) fn rest(began: Instant) {
+    thread::sleep(began.elapsed().min(REST));
 }
 
 /// Starts the threads; they end when the queue is closed.

@@ -39,6 +39,7 @@ pub(crate) fn start_log_thread(shared: &Arc<Shared>, mut log: Log) -> io::Result
     if is_periodic {
         log.syncs_in_background();
     }
+    log.removes_in_background();
     shared.log.open(log);
     let preparer = Preparer::start(&shared)?;
     let syncer = is_periodic.then(|| Syncer::start(&shared)).transpose()?;
@@ -213,10 +214,10 @@ impl LogWriter {
             self.with_log(Log::note_sync)?;
             self.note_at = None;
         }
-        if self.with_log(|log| log.wants_preparing()) {
+        self.erase()?;
+        if self.with_log(|log| log.wants_preparing() || log.wants_removing()) {
             self.preparer.wake();
         }
-        self.erase()?;
         self.shared.metrics.set_log(self.with_log(|log| log.stats()));
         Ok(())
     }
@@ -272,6 +273,9 @@ impl LogWriter {
         if self.retry_at.is_none() {
             tracing::error!(%error, "writes are refused until the disk takes them; reads go on");
             self.queue.set_stalled(true);
+        }
+        if self.with_log(|log| log.wants_removing()) {
+            self.preparer.wake();
         }
         self.retry_at = Some(Instant::now() + Duration::from_millis(LOG_RETRY_MS));
     }

@@ -1,6 +1,7 @@
-//! A thread that prepares the next segment of the commit log before it is needed. Creating a file waits for the disk
-//! several times, and no sync of the log should wait for that.
+//! A thread that prepares the next segment of the commit log before it is needed, and removes freed ones. Creating or removing a file
+//! waits for the disk, and no write or sync of the log should wait for that.
 
+use super::jobs::rest;
 use crate::shared::{LogQueue, Shared};
 use clockwise_store::{Log, LogError};
 use std::{
@@ -10,6 +11,7 @@ use std::{
         mpsc::{SyncSender, sync_channel},
     },
     thread::{self, JoinHandle},
+    time::Instant,
 };
 
 /// The handle of the thread that prepares segments. Dropping this ends the thread and waits for its end.
@@ -25,7 +27,7 @@ impl Preparer {
         let thread = thread::Builder::new().name("log-next".to_owned()).spawn(move || {
             let _guard = shared.panic_guard("the thread that prepares the log");
             for () in woken {
-                if let Err(error) = prepare(&shared.log) {
+                if let Err(error) = prepare_and_remove(&shared.log) {
                     shared.lifecycle.fail(error.to_string());
                 }
             }
@@ -33,7 +35,7 @@ impl Preparer {
         Ok(Preparer { wake: Some(wake), thread: Some(thread) })
     }
 
-    /// Tells the thread to check whether a segment is needed.
+    /// Tells the thread to check whether a segment must be prepared or removed.
     pub(super) fn wake(&self) {
         if let Some(wake) = &self.wake {
             let _looks_again_if_it_is_awake = wake.try_send(());
@@ -47,6 +49,18 @@ impl Drop for Preparer {
         if let Some(thread) = self.thread.take() {
             let _told_by_its_guard = thread.join();
         }
+    }
+}
+
+/// Removes the files that wait for that. The next segment comes first, because writes may soon need it.
+fn prepare_and_remove(queue: &LogQueue) -> Result<(), LogError> {
+    loop {
+        prepare(queue)?;
+        let removal = queue.log().as_mut().and_then(Log::take_removal);
+        let Some(remove) = removal else { return Ok(()) };
+        let began = Instant::now();
+        remove();
+        rest(began);
     }
 }
 

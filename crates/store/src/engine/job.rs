@@ -4,7 +4,7 @@
 
 use crate::{
     checkpoint::Part,
-    disk::{Disk, Space, remove_if_there},
+    disk::{Disk, Space},
     engine::Draft,
     limits::PAUSE_BYTES,
     manifest, meta,
@@ -18,6 +18,7 @@ mod compact;
 mod flush;
 mod free;
 mod read;
+mod remove;
 mod scan;
 
 pub(crate) use checkpoint::CheckpointJob;
@@ -25,6 +26,7 @@ pub(crate) use compact::{CompactDone, CompactJob, CompactPlan};
 pub(crate) use flush::{FlushDone, FlushJob, Flushing};
 pub(crate) use free::FreeJob;
 pub(crate) use read::{ReadDone, ReadJob};
+pub(crate) use remove::TruncateJob;
 pub(crate) use scan::ScanJob;
 
 /// How many lookups a thread takes at a time. The disk works on all of them at once, and the slowest one delays the others.
@@ -61,6 +63,8 @@ pub enum JobKind {
     Compact,
     /// Removes the file of a table.
     Remove,
+    /// Frees a slice of a removed file.
+    Truncate,
 }
 
 /// Jobs that share threads. Jobs of different lanes should not wait for each other, so each lane needs its own threads.
@@ -70,7 +74,7 @@ pub enum Lane {
     Read,
     /// Jobs that must end before memory can be freed: flushes and installs. Also other short work on the disk.
     Flush,
-    /// Merges and surveys, which nobody waits for; see [`Job::is_patient`].
+    /// Merges, surveys and truncations, which nobody waits for; see [`Job::is_patient`].
     Merge,
     /// The freeing of memory, which is quick.
     Free,
@@ -98,7 +102,7 @@ impl JobKind {
             JobKind::Install | JobKind::Flush | JobKind::Space | JobKind::Checkpoint | JobKind::Remove => {
                 Lane::Flush
             }
-            JobKind::Compact | JobKind::Survey => Lane::Merge,
+            JobKind::Compact | JobKind::Survey | JobKind::Truncate => Lane::Merge,
             JobKind::Free => Lane::Free,
         }
     }
@@ -121,7 +125,11 @@ pub(crate) enum Work {
     /// The memory of a flushed memtable.
     Free(FreeJob),
     /// A table that nothing reads any more: its file, and the memory of its index and filter.
-    Remove(Arc<Table>),
+    Remove {
+        table: Arc<Table>,
+        urgent: bool,
+    },
+    Truncate(TruncateJob),
     Space,
     Survey(Arc<Table>),
 }
@@ -147,6 +155,8 @@ pub(crate) enum Done {
         result: Installed,
     },
     Checkpoint(io::Result<Part>),
+    /// A removed file that is not freed yet.
+    Truncating(TruncateJob),
     Remove(io::Result<()>),
     Space(io::Result<Space>),
     Survey {
@@ -184,7 +194,8 @@ impl Job {
             Work::Checkpoint(_) => JobKind::Checkpoint,
             Work::Install(_) => JobKind::Install,
             Work::Free(_) => JobKind::Free,
-            Work::Remove(_) => JobKind::Remove,
+            Work::Remove { .. } => JobKind::Remove,
+            Work::Truncate(_) => JobKind::Truncate,
             Work::Space => JobKind::Space,
             Work::Survey(_) => JobKind::Survey,
         }
@@ -195,6 +206,7 @@ impl Job {
         match &self.work {
             Work::Flush(job) => !job.urgent,
             Work::Compact(job) => !job.urgent,
+            Work::Truncate(job) => !job.urgent,
             _ => false,
         }
     }
@@ -226,7 +238,8 @@ impl Job {
                 Done::Install { cells, result: install(disk, &manifests) }
             }
             Work::Free(job) => job.run(),
-            Work::Remove(table) => Done::Remove(remove_if_there(disk, table.path())),
+            Work::Remove { table, urgent } => remove::remove(disk, table, urgent),
+            Work::Truncate(job) => job.run(pacer),
             Work::Space => Done::Space(disk.space()),
             Work::Survey(table) => Done::Survey { owner: table.owner(), damage: table.damage() },
         };

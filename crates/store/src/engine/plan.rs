@@ -125,18 +125,24 @@ impl Engine {
             self.freeing = true;
             jobs.push(Job::of(shard, Work::Free(FreeJob::Whole(frozen))));
         }
+        let urgent = self.is_removal_urgent();
         // If only this list refers to a table, nothing can get another reference to it.
         let unused = self.gone.extract_if(.., |table| Arc::strong_count(table) == 1);
         let (before, mut freed) = (jobs.len(), 0);
         jobs.extend(unused.map(|table| {
             freed += table.memory_bytes();
-            Job::of(shard, Work::Remove(table))
+            Job::of(shard, Work::Remove { table, urgent })
         }));
         self.removing += jobs.len() - before;
         if freed > 0 {
             self.table_memory.held_bytes -= freed;
             self.fit_cache();
         }
+    }
+
+    /// Whether replaced tables must be freed at once. Full merges are serial where the disk has space for only one of them.
+    fn is_removal_urgent(&self) -> bool {
+        self.space.nearly_full || self.full_merges.is_serial() || self.pressure() > 0
     }
 
     /// Appends one job that writes all results that have come in to manifests.
@@ -280,8 +286,13 @@ impl Engine {
     /// Takes the result of a job other than a lookup. Appends the pages that it completes to `loaded`.
     pub(super) fn work_done(&mut self, done: Done, loaded: &mut Vec<Loaded>) {
         // Slices of scans, merges and freeing make no new work due, and there are many of them.
-        self.work_due |=
-            !matches!(done, Done::Scan { .. } | Done::Compacting(_) | Done::Freeing { rest: Some(_), .. });
+        self.work_due |= !matches!(
+            done,
+            Done::Scan { .. }
+                | Done::Compacting(_)
+                | Done::Truncating(_)
+                | Done::Freeing { rest: Some(_), .. }
+        );
         match done {
             Done::Read(_) => {}
             Done::Scan { page, damaged } => {
@@ -319,6 +330,10 @@ impl Engine {
             Done::Install { cells, result } => self.install_done(cells, result),
             Done::Checkpoint(result) => self.checkpoint_done(result),
             Done::Survey { owner, damage } => self.survey_done(owner, &damage),
+            Done::Truncating(mut job) => {
+                job.urgent = self.is_removal_urgent();
+                self.slices.push(Job::of(self.shard, Work::Truncate(job)));
+            }
             Done::Remove(result) => {
                 self.removing -= 1;
                 self.stats.failed_jobs += u64::from(result.is_err());

@@ -65,6 +65,10 @@ impl FullMerges {
         FullMerges { gate, is_serial, holds_gate: false, request: None, runs_request: false }
     }
 
+    pub(super) fn is_serial(&self) -> bool {
+        self.is_serial
+    }
+
     pub(super) fn set_serial(&mut self, is_serial: bool) {
         self.is_serial = is_serial;
     }

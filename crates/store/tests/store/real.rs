@@ -6,7 +6,8 @@ use crate::{
 };
 use clockwise_core::{limits::CELLS, slot::Slot, storage::Storage};
 use clockwise_store::{
-    Disk, Engine, Job, JobDone, Log, LogBatch, RealDisk, ScanRange, checkpoint, limits::OPEN_TABLES, meta,
+    Disk, Engine, Job, JobDone, JobKind, Log, LogBatch, Options, RealDisk, ScanRange, checkpoint,
+    limits::OPEN_TABLES, meta,
 };
 use fastrand::Rng;
 use std::{
@@ -291,4 +292,57 @@ fn a_read_from_the_page_cache_is_whole_or_fails() {
         }
         assert_eq!(buffer, bytes[3_000..8_000]);
     }
+}
+
+#[test]
+fn replaced_tables_shrink_in_slices_unless_they_have_another_name() {
+    let folder = Folder::new();
+    let disk = Arc::new(RealDisk::open(&folder.0).expect("free"));
+    let options = Options { memtable_bytes: 64 << 20, log_bytes: 64 << 20, ..small(1) };
+    let mut server = Server::open(disk.clone(), &options).expect("opens");
+    let (mut record, mut slices) = (vec![0; 1 << 20], 0);
+    Rng::with_seed(1).fill(&mut record);
+    for table in 0..4 {
+        for key in 0..5 {
+            server.apply(&Op { slot: Slot::FIRST, changes: vec![Change::Put(vec![key], record.clone(), 0)] });
+        }
+        server.commit().expect("no fault");
+        server.engines[0].freeze_all();
+        server.collect();
+        while let Some(job) = server.jobs.pop() {
+            slices += usize::from(job.kind() == JobKind::Truncate);
+            server.engines[0].on_job_done(job.run(&*disk), &mut Vec::new());
+            server.collect();
+        }
+        if table == 0 {
+            let name = disk.list("cells").expect("readable").pop().expect("a table");
+            disk.link(&format!("cells/{name}"), "kept").expect("a new name");
+        }
+    }
+    assert!(!server.engines[0].has_replaced_tables());
+    assert_eq!(slices, 3 * 3, "three tables of 5 MiB");
+    assert_eq!(fs::metadata(folder.0.join("kept")).expect("it is kept").len() >> 20, 5);
+}
+
+#[test]
+fn freed_segments_wait_for_another_thread_and_do_no_harm_after_a_crash() {
+    let folder = Folder::new();
+    let disk = Arc::new(RealDisk::open(&folder.0).expect("free"));
+    let files = || disk.list("log").expect("readable").len();
+    let mut server = Server::open(disk.clone(), &small(1)).expect("opens");
+    server.log.removes_in_background();
+    for round in 0..40 {
+        server.apply(&Op { slot: Slot::FIRST, changes: vec![Change::Put(vec![1], vec![round], 0)] });
+        server.commit().expect("no fault");
+        server.log.turn_over().expect("no fault");
+        server.engines[0].freeze_all();
+        server.settle();
+    }
+    assert_eq!(files(), 32 + 1, "the limit, and the current segment");
+    server.log.take_removal().expect("files wait")();
+    assert_eq!(files(), 32);
+    drop(server);
+    let mut server = Server::open(disk.clone(), &small(1)).expect("opens");
+    assert_eq!(server.get(Slot::FIRST, &[1]), Ok(Some(vec![39].into())));
+    assert_eq!(files(), 1);
 }

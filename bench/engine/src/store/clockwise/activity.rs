@@ -57,7 +57,7 @@ impl Work {
             JobKind::Checkpoint => Work::Checkpoint,
             JobKind::Survey => Work::Survey,
             JobKind::Compact => Work::Merge,
-            JobKind::Remove => Work::Remove,
+            JobKind::Remove | JobKind::Truncate => Work::Remove,
         }
     }
 }
