@@ -74,6 +74,9 @@ pub struct Options {
     /// Keys of `large`
     #[arg(long, default_value_t = 40_000_000, value_parser = value_parser!(u64).range(1..=1_000_000_000_000))]
     pub large_keys: u64,
+    /// Keep the tables of `large` out of the page cache, so that fewer keys are enough
+    #[arg(long)]
+    pub uncached: bool,
     /// Bytes of a value in `tables`, `cassandra` and `large`
     #[arg(long, default_value_t = 200)]
     pub table_value: usize,

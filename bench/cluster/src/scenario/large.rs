@@ -40,6 +40,7 @@ pub fn large(bench: &mut Bench) -> Result<()> {
         return Ok(());
     }
     let system = start(bench)?;
+    let end_uncached = bench.options.uncached.then(|| system.keep_uncached());
     resources(bench, &system, "before the requests")?;
     compare(bench, tables::large(&bench.options))?;
     bench.running.clear();
@@ -53,6 +54,7 @@ pub fn large(bench: &mut Bench) -> Result<()> {
     let peak_mib = resources(bench, &system, "after all requests")?;
     at_most(bench, "highest memory of a server in MiB", peak_mib, MEMORY_BOUND_MIB);
     drop(load);
+    end_uncached.map_or(Ok(()), |end| end())?;
     restart(bench, &mut system)
 }
 

@@ -4,6 +4,7 @@
 //! The folder stays until the next start, so that a failed run leaves its logs.
 
 mod observe;
+mod uncached;
 
 pub use observe::COMPILER_THREADS;
 

@@ -108,7 +108,7 @@ fn metric_sum(text: &str, name: &str) -> Option<f64> {
 }
 
 /// The path and the size on the disk of each file below a folder, by inode.
-fn files(folder: &Path) -> Result<BTreeMap<u64, (PathBuf, u64)>> {
+pub(super) fn files(folder: &Path) -> Result<BTreeMap<u64, (PathBuf, u64)>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(folder)?.flatten() {
         match entry.metadata() {
