@@ -198,6 +198,8 @@ pub enum Bug {
     WakeNotSent,
     /// On the fast path, a replica stores the coordinator's record although its own record differs from the overwritten one.
     OverwriteNotCompared,
+    /// An owner stores the coordinator's record without a lookup, although its sum differs from the coordinator's.
+    SumNotCompared,
     /// On the fast path, a replica answers a read with "same digest" without comparing the digests.
     DigestNotCompared,
     /// A direct read returns the record of one owner without comparing the head from the other.
@@ -271,7 +273,7 @@ pub enum Bug {
 impl Bug {
     /// All bugs except those in the lists below. Most are caught by random runs, the rest by scripted
     /// tests.
-    pub const ALL: [Bug; 35] = [
+    pub const ALL: [Bug; 36] = [
         Bug::AckBeforeSync,
         Bug::AckAtWMinusOne,
         Bug::CounterReset,
@@ -305,6 +307,7 @@ impl Bug {
         Bug::RetriesNotAdopted,
         Bug::NumberUsedTwice,
         Bug::OverwriteNotCompared,
+        Bug::SumNotCompared,
         Bug::DigestNotCompared,
         Bug::HeadsNotCompared,
     ];

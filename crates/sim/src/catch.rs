@@ -75,7 +75,7 @@ pub fn profile_against(bug: Bug) -> Profile {
 
 /// Bugs that scenarios of this crate or tests of core catch step by step. Random seeds rarely produce the events that
 /// these bugs need.
-pub const BY_SCENARIO: [Bug; 21] = [
+pub const BY_SCENARIO: [Bug; 22] = [
     Bug::TimesShared,
     Bug::HintLeavesNoLines,
     Bug::HintDroppedWhenSent,
@@ -97,6 +97,7 @@ pub const BY_SCENARIO: [Bug; 21] = [
     Bug::CollectedMarkForgotten,
     Bug::MasterDoesNotPropose,
     Bug::OverwriteNotCompared,
+    Bug::SumNotCompared,
 ];
 
 /// The bugs in commands of several requests.

@@ -149,6 +149,12 @@ pub fn run(options: RunOptions) -> RunReport {
         // for the same work.
         plan.clients *= CROWD;
     }
+    RunReport { requested_operations: operations, ..run_plan(plan, trace) }
+}
+
+/// Runs the plan of a seed, which a test may have changed.
+pub fn run_plan(plan: RunPlan, trace: bool) -> RunReport {
+    let RunPlan { profile, seed, bug, .. } = plan;
     let mut world = World::new(plan, trace);
     // An assertion that fails in core or store counts as a violation.
     let ran = catch_unwind(AssertUnwindSafe(|| play(&mut world)));
@@ -162,7 +168,7 @@ pub fn run(options: RunOptions) -> RunReport {
         profile,
         seed,
         bug,
-        requested_operations: operations,
+        requested_operations: 0,
         servers: world.servers.len(),
         operations: world.stats.operations,
         outcomes: world.stats.outcomes,

@@ -10,9 +10,9 @@ use crate::{
     hints::{Hints, StoredHints},
     hlc::{Hlc, Residue},
     ids::MemberNumber,
-    message::OpId,
+    message::{Body, OpId},
     outbox::Forgets,
-    replica::{Context, Current},
+    replica::{Context, Current, Replacement},
     request::{Basis, Rejected},
     slot::Slot,
     storage::{Refusal, SpaceUse},
@@ -58,11 +58,21 @@ impl Coordinator {
         let Some((write, existed)) = self.mint_over(op, slot, &meta, key, &mut current.record, cx) else {
             return;
         };
-        let lsn = match cx.keep(slot, key, &before, &current.record) {
-            Ok(lsn) => lsn,
-            Err(error) => return self.write_rejected(op, error.into(), cx),
+        let (lsn, parts) = match cx.overwrite_with_proof(slot, &write, &current.encoded) {
+            Some(Replacement { lsn, parts }) => (lsn, parts),
+            None => match cx.keep(slot, key, &before, &current.record) {
+                Ok(lsn) => (lsn, None),
+                Err(error) => return self.write_rejected(op, error.into(), cx),
+            },
         };
-        self.offer(op, Minted { write: Arc::new(write), lsn, is_hint: false }, existed, None, cx);
+        let body = parts.map(|(over, change, record)| Body::Overwrite {
+            op,
+            key: key.clone(),
+            over,
+            change,
+            record,
+        });
+        self.offer(op, Minted { write: Arc::new(write), lsn, is_hint: false }, existed, body, cx);
     }
 
     /// Mints the write of an operation over `record`, the key's state in `place`: the key's slot, or its slot for hints. Also returns

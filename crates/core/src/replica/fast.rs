@@ -3,6 +3,7 @@
 //! - A read compares digests.
 //! - A plain write that has seen the whole record overwrites it, with the same result as a join.
 //! - A replica that has the record which the coordinator has overwritten stores the coordinator's new record as it is.
+//!   With a [`SumProof`] from the coordinator, it knows that without a lookup (rule R56).
 //!
 //! [`Context::fast_record`] is the guard. After a [`SlowReason`] nothing has changed, and the caller takes the slow path.
 
@@ -17,14 +18,17 @@ use crate::{
     message::{ASKS_HEAD, ASKS_RECORD, Body, OpId, ReadVerdict, WriteVerdict},
     slot::Slot,
     storage::Mutation,
-    tree::{self, Item},
+    tree::{self, Item, Sum, SumProof},
     version::{Record, RecordHeader, Write},
 };
+use alloc::vec::Vec;
 use bytes::Bytes;
 
 /// The first byte of an `over` that has the old record's digest before its prefix. No record begins with this byte. An owner needs
 /// the digest unless both records count in the key's leaf, that is unless both have a value that does not expire.
 const WITH_DIGEST: u8 = 0;
+/// The first byte of an `over` that has a [`SumProof`] before one of its other forms. No record begins with this byte either.
+const WITH_PROOF: u8 = 0xff;
 
 /// What the fast path needs a record for.
 #[derive(Clone, Copy)]
@@ -55,6 +59,13 @@ impl Context<'_> {
         key: &[u8],
         usage: RecordUse,
     ) -> Result<Bytes, SlowReason> {
+        self.allows_fast(slot, key, usage)?;
+        self.store.get_from_memory(slot, key).ok_or(SlowReason::NotInMemory)
+    }
+
+    /// The part of the guard that needs no record.
+    #[inline(always)]
+    fn allows_fast(&mut self, slot: Slot, key: &[u8], usage: RecordUse) -> Result<(), SlowReason> {
         if let RecordUse::Read | RecordUse::Write(_) = usage {
             SlowReason::NotOwner.unless(self.holds(slot))?;
             SlowReason::IncompleteSlot.unless(!self.withholds(slot))?;
@@ -72,8 +83,7 @@ impl Context<'_> {
             }
         }
         // Queued steps and parked tasks came first, and may change the record.
-        SlowReason::Queued.unless(self.steps.is_empty() && !self.is_parked(slot, key))?;
-        self.store.get_from_memory(slot, key).ok_or(SlowReason::NotInMemory)
+        SlowReason::Queued.unless(self.steps.is_empty() && !self.is_parked(slot, key))
     }
 
     /// Whether tasks wait for the disk to return the record of a key.
@@ -151,6 +161,9 @@ impl Context<'_> {
         (slot, key): (Slot, &[u8]),
         (over, change, record): (&[u8], u128, &[u8]),
     ) -> Result<(), SlowReason> {
+        if let [WITH_PROOF, over @ ..] = over {
+            return self.try_proven_overwrite(from, op, (slot, key), (over, change, record));
+        }
         let time = Record::time_of(record).ok_or(SlowReason::Record)?;
         let stored = self.fast_record(slot, key, RecordUse::Write(time))?;
         let new = Record::glance(record).filter(|new| new.value.is_some()).ok_or(SlowReason::Record)?;
@@ -176,6 +189,77 @@ impl Context<'_> {
         let lsn = self.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]);
         self.acknowledge(from, op, slot, lsn);
         Ok(())
+    }
+
+    /// Stores and acknowledges a coordinator's record without a lookup, if its proof holds here. Otherwise compares the records.
+    #[inline(never)]
+    fn try_proven_overwrite(
+        &mut self,
+        from: MemberNumber,
+        op: OpId,
+        (slot, key): (Slot, &[u8]),
+        (over, change, record): (&[u8], u128, &[u8]),
+    ) -> Result<(), SlowReason> {
+        let (proof, over) = SumProof::decode(over).ok_or(SlowReason::Record)?;
+        SlowReason::Record.unless(over.first() != Some(&WITH_PROOF))?;
+        let holds = self.sums(slot).is_some_and(|sums| proof.holds_for(&sums));
+        if !(holds || self.config.bug.is(Bug::SumNotCompared)) {
+            return self.try_fast_overwrite(from, op, (slot, key), (over, change, record));
+        }
+        let time = Record::time_of(record).ok_or(SlowReason::Record)?;
+        self.allows_fast(slot, key, RecordUse::Write(time))?;
+        let new = Record::glance(record).filter(|new| new.value.is_some()).ok_or(SlowReason::Record)?;
+        let (old, live) = (proof.item(), i8::from(!proof.had_version));
+        let new = Item::of_parts(old.digest.wrapping_add(change), true, new.expires_ms, time);
+        let sums = self.tree_changed(slot, key, live, old, new);
+        let lsn = self.store.apply(slot, &[Mutation::Put { key, record, live, sums: &sums }]);
+        self.replica.writes_without_lookup += 1;
+        self.acknowledge(from, op, slot, lsn);
+        Ok(())
+    }
+
+    /// Whether overwrites get a proof. It costs bytes and time, which pays only if lookups may need the disk.
+    #[inline(always)]
+    fn sends_proofs(&self) -> bool {
+        self.now.mono_ms < self.replica.parked.cold_until_ms && self.all_speak(ProtocolLevel::V9)
+    }
+
+    /// Puts the proof for a record before `over`, directly after `deltas` have replaced the record. The buffer is overwritten.
+    #[cold]
+    fn add_proof(
+        &mut self,
+        slot: Slot,
+        (old, had_version): (Item, bool),
+        deltas: &[Sum],
+        over: &mut Bytes,
+        buffer: &mut Vec<u8>,
+    ) {
+        let Some(proof) = self.sums(slot).and_then(|sums| SumProof::new(old, had_version, &sums, deltas))
+        else {
+            return;
+        };
+        buffer.clear();
+        buffer.push(WITH_PROOF);
+        proof.encode(buffer);
+        buffer.extend_from_slice(over);
+        *over = self.replica.copies.of(buffer);
+    }
+
+    /// [`Context::overwrite`] for a write that the slow path has created, if a proof can save the other owners a disk read.
+    pub(crate) fn overwrite_with_proof(
+        &mut self,
+        slot: Slot,
+        write: &Write,
+        stored: &Bytes,
+    ) -> Option<Replacement> {
+        if !self.sends_proofs()
+            || stored.is_empty()
+            || !self.has_one_dc()
+            || self.holds_proposal(slot, &write.key)
+        {
+            return None;
+        }
+        self.overwrite(slot, write, stored, &RecordHeader::of(stored)?, true)
     }
 
     fn acknowledge(&mut self, from: MemberNumber, op: OpId, slot: Slot, lsn: Lsn) {
@@ -223,7 +307,7 @@ impl Context<'_> {
             let put = Mutation::Put { key: &write.key, record: &encoded, live, sums: &sums };
             let lsn = self.store.apply(slot, &[put]);
             let change = new.digest.wrapping_sub(old.digest);
-            let parts = if !shares {
+            let mut parts = if !shares {
                 None
             } else if before.is_lasting() && after.is_lasting() && write.lo == write.dot.counter {
                 Some((stored.slice(..before.head), change, self.replica.copies.of(&encoded)))
@@ -238,6 +322,11 @@ impl Context<'_> {
             } else {
                 None
             };
+            if self.sends_proofs()
+                && let Some((over, ..)) = &mut parts
+            {
+                self.add_proof(slot, (old, before.has_version), &sums, over, &mut encoded);
+            }
             Replacement { lsn, parts }
         });
         self.replica.scratch = encoded;
@@ -249,7 +338,7 @@ impl Context<'_> {
 fn is_joined(before: &Bytes, write: &Write, after: &[u8]) -> bool {
     let Ok(mut record) = Record::decode(before.clone()) else { return false };
     record.join_write(write);
-    let mut encoded = alloc::vec::Vec::new();
+    let mut encoded = Vec::new();
     record.encode(&mut encoded);
     encoded == after && record.check().is_ok()
 }

@@ -93,6 +93,8 @@ pub(crate) struct Replica {
     names: u32,
     /// Why requests of other servers have taken the slow path.
     pub(crate) slow_path: SlowCounts,
+    /// How many writes of other servers were stored without a lookup (rule R56).
+    pub(crate) writes_without_lookup: u64,
 }
 
 impl Replica {

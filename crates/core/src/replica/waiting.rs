@@ -25,6 +25,9 @@ use bytes::Bytes;
 /// The result of a lookup.
 pub(crate) type LookupResult = Result<Option<Found>, LoadError>;
 
+/// For how long after a disk read a shard assumes that the other owners would have to read from their disks too.
+const COLD_MS: u64 = 1_000;
+
 /// Tasks that wait for the disk.
 #[derive(Debug, Default)]
 pub(super) struct Parked {
@@ -35,6 +38,8 @@ pub(super) struct Parked {
     background: usize,
     /// How many reads of other servers were dropped because their deadline had passed.
     pub(super) late: u64,
+    /// [`COLD_MS`] after the last disk read, in monotonic milliseconds.
+    pub(super) cold_until_ms: u64,
 }
 
 impl Parked {
@@ -158,6 +163,7 @@ impl Context<'_> {
         let parked = &mut self.replica.parked;
         let (slot, key) = parked.jobs.remove(&job)?;
         let mut tasks = parked.keys.remove(&(slot, key.clone()))?;
+        parked.cold_until_ms = self.now.mono_ms + COLD_MS;
         parked.tasks -= tasks.len();
         parked.background -= tasks.iter().filter(|task| task.is_background()).count();
         let all = tasks.len();

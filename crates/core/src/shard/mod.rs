@@ -553,6 +553,7 @@ impl Shard {
                 replica: self.env.replica.slow_path,
             },
             late_reads: self.env.replica.late_reads(),
+            writes_without_lookup: self.env.replica.writes_without_lookup,
             proposals: self.env.replica.proposals(),
             attached: coordinator.attached(),
             batches: coordinator.decided_batches(),

@@ -18,6 +18,8 @@ pub struct ShardStats {
     pub hedged: u64,
     /// Reads from other servers that were not answered because the disk took longer than their deadline.
     pub late_reads: u64,
+    /// Writes of other servers that were stored without a lookup (rule R56).
+    pub writes_without_lookup: u64,
     /// Why requests have left the fast path.
     pub slow_path: SlowPathStats,
     /// Paxos proposals that this shard has accepted and whose decision is not in its records yet.

@@ -19,17 +19,20 @@
 //! |---|---|
 //! | `name` | names of sums, and which sum a record belongs to |
 //! | `sums` | the list of a slot: changes, totals, comparison |
+//! | `proof` | how a sum shows that two owners have the same record |
 //!
 //! The tree does not detect damaged bytes: block checksums and the scrub do. See "The digest tree" in
 //! `docs/internals/anti-entropy.md`.
 
 mod name;
+mod proof;
 mod sums;
 
 #[cfg(test)]
 mod tests;
 
 pub use name::{Item, collectable_from, die, kept_until, key_hash};
+pub(crate) use proof::SumProof;
 pub use sums::{
     Deltas, Sum, Sums, add, are_names, bucket_ends, delta, depth, depth_for, differing, gone, holds,
     is_sound, lasting, lasting_change, only_leaves, total,

@@ -137,6 +137,11 @@ impl Item {
         Item { digest, bucket: 0 }
     }
 
+    /// The item with this digest in the leaf or bucket with this name.
+    pub(super) fn in_sum(digest: u128, name: u64) -> Item {
+        Item { digest, bucket: if name < FIRST_BUCKET { 0 } else { name } }
+    }
+
     fn of(digest: u128, die_ms: Option<u64>, hi: Hlc) -> Item {
         let bucket = die_ms.map_or(0, |die_ms| bucket(die_ms, hi.wall_ms()));
         Item { digest: digest >> COUNT_BITS << COUNT_BITS | 1, bucket }

@@ -214,3 +214,54 @@ fn a_late_overwrite_does_not_replace_a_later_write() {
         assert_eq!(cluster.value(3, "k", level(1, false)).as_deref(), Some(expected), "{bug:?}");
     }
 }
+
+/// Writes through server 1 while all records are only on the disks. Returns which servers have read from their disk.
+fn disks_read(cluster: &mut Cluster, op: Op) -> [bool; 3] {
+    cluster.servers.iter_mut().for_each(|server| server.store.flush());
+    cluster.begin(1, "k", op, TWO);
+    [1, 2, 3].map(|number| {
+        let has_read = cluster.load(number);
+        cluster.settle();
+        has_read
+    })
+}
+
+#[test]
+fn only_the_coordinator_reads_from_its_disk() {
+    let mut cluster = cluster();
+    overwrites_sent(&mut cluster, 2, plain("first"));
+    for op in [plain("v"), expiring("v", 0), expiring("v", 0), expiring("v", 9_000), plain("v")] {
+        assert_eq!(disks_read(&mut cluster, op), [true, false, false]);
+        assert_equal(&mut cluster, Some("v"));
+    }
+    cluster.run(1, "k", Op::Delete { basis: Basis::Plain }, TWO);
+    assert_eq!(disks_read(&mut cluster, plain("again")), [true, false, false]);
+    assert_equal(&mut cluster, Some("again"));
+    assert_eq!(cluster.servers[2].shard.stats().writes_without_lookup, 6);
+}
+
+#[test]
+fn an_owner_reads_if_its_sum_differs_or_is_unknown() {
+    let mut cluster = cluster();
+    overwrites_sent(&mut cluster, 1, plain("a"));
+    cluster.lost = Some(|to, body| to == MemberNumber(3) && matches!(body, Body::Overwrite { .. }));
+    overwrites_sent(&mut cluster, 1, plain("missed"));
+    cluster.lost = None;
+    assert_eq!(disks_read(&mut cluster, plain("b")), [true, false, true]);
+    assert_equal(&mut cluster, Some("b"));
+    cluster.servers[1].store.unknown.insert(Slot::of(b"k"));
+    assert_eq!(disks_read(&mut cluster, plain("c")), [true, true, false]);
+}
+
+#[test]
+fn proofs_are_sent_only_after_a_disk_read_and_not_to_older_servers() {
+    for (protocol, expected) in [(ProtocolLevel::V9, 2), (ProtocolLevel::V8, 0)] {
+        let mut cluster = cluster_at(protocol, Bug::None);
+        overwrites_sent(&mut cluster, 1, plain("a"));
+        disks_read(&mut cluster, plain("from the disk"));
+        overwrites_sent(&mut cluster, 1, plain("from memory, soon after"));
+        cluster.pass(1_000);
+        overwrites_sent(&mut cluster, 1, plain("later"));
+        assert_eq!(cluster.servers[1].shard.stats().writes_without_lookup, expected);
+    }
+}

@@ -21,6 +21,8 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         Body::Forward { request, .. } if request.op.is_decided() => V2,
         // The form with the digest of the old record.
         Body::Overwrite { over, .. } if over.first() == Some(&0) => V8Ready,
+        // The form with a proof.
+        Body::Overwrite { over, .. } if over.first() == Some(&0xff) => ProtocolLevel::V9,
         Body::WriteAck { .. }
         | Body::Read { .. }
         | Body::ReadAck { .. }

@@ -17,6 +17,7 @@ mod levels;
 mod membership;
 mod names;
 mod power;
+mod proofs;
 mod queues;
 mod rebuild;
 mod rounds;

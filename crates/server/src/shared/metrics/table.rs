@@ -74,6 +74,8 @@ numbers! {
             => counter("declined_proposals", "Attached proposals that were not decided in their round");
         "late_reads" shard.late_reads
             => counter("late_reads", "Reads for other servers that the disk did not answer in time");
+        "writes_without_lookup" shard.writes_without_lookup
+            => counter("writes_without_lookup", "Writes of other servers that were stored without reading the old record");
         "hints" shard.hints.held => gauge("hints", "Writes held for servers that are down");
         "hint_bytes" shard.hints.bytes => gauge("hint_bytes", "Bytes of writes held for servers that are down");
         "hint_oldest_ms" shard.hints.oldest.map_or(0, Hlc::wall_ms)

@@ -1,0 +1,92 @@
+//! Evidence that two owners have the same record of a key, which the second owner checks without reading its record (rule R56).
+//!
+//! A sum adds up keyed hashes of records. So an owner whose sum equals the coordinator's has the same records in that sum.
+
+use super::{
+    Item, Sum,
+    name::{depth_of, records},
+};
+use alloc::vec::Vec;
+
+/// The record that a coordinator has overwritten, and the sum that the record was in.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct SumProof {
+    /// The leaf or bucket before the write.
+    sum: Sum,
+    /// The digest in the record's item.
+    digest: u128,
+    /// False for a tombstone.
+    pub(crate) had_version: bool,
+}
+
+impl SumProof {
+    /// The proof for `old`, from the sums of its slot after `deltas` have replaced it. `None`: there was no record.
+    pub(crate) fn new(old: Item, had_version: bool, sums: &[Sum], deltas: &[Sum]) -> Option<SumProof> {
+        // The first delta is that of the old record's sum.
+        let &Sum { name, value } = deltas.first().filter(|_| old.digest != 0)?;
+        let sum = Sum { name, value: value_of(sums, name).wrapping_sub(value) };
+        Some(SumProof { sum, digest: old.digest, had_version })
+    }
+
+    /// Whether a slot with these sums has the record. False also if its tree is too shallow to tell.
+    pub(crate) fn holds_for(&self, sums: &[Sum]) -> bool {
+        records(self.sum.value) > 0 && value_of(sums, self.sum.name) == self.sum.value
+    }
+
+    /// The record's item.
+    pub(crate) fn item(&self) -> Item {
+        Item::in_sum(self.digest, self.sum.name)
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.sum.name.to_le_bytes());
+        out.extend_from_slice(&self.sum.value.to_le_bytes());
+        out.extend_from_slice(&self.digest.to_le_bytes());
+        out.push(self.had_version.into());
+    }
+
+    /// Also returns the bytes that follow.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<(SumProof, &[u8])> {
+        let (name, rest) = bytes.split_first_chunk()?;
+        let (value, rest) = rest.split_first_chunk()?;
+        let (digest, rest) = rest.split_first_chunk()?;
+        let (&had_version, rest) = rest.split_first().filter(|(flag, _)| **flag <= 1)?;
+        let sum = Sum { name: u64::from_le_bytes(*name), value: u128::from_le_bytes(*value) };
+        Some((SumProof { sum, digest: u128::from_le_bytes(*digest), had_version: had_version == 1 }, rest))
+    }
+}
+
+/// The value of a bucket or leaf. In a deeper tree it is the total of the leaves below that leaf.
+fn value_of(sums: &[Sum], name: u64) -> u128 {
+    let deeper = depth_of(name).map_or(0, |depth| super::depth(sums).saturating_sub(depth));
+    let first = sums.partition_point(|sum| sum.name >> deeper < name);
+    let below = sums[first..].iter().take_while(|sum| sum.name >> deeper == name);
+    below.fold(0, |total, sum| total.wrapping_add(sum.value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PROOF: SumProof = SumProof { sum: Sum { name: 9, value: 3 }, digest: 1, had_version: true };
+
+    #[test]
+    fn a_proof_holds_in_equal_and_deeper_trees() {
+        let holds = |sums: &[(u64, u128)]| {
+            PROOF.holds_for(&Vec::from_iter(sums.iter().map(|&(name, value)| Sum { name, value })))
+        };
+        assert!(holds(&[(8, 7), (9, 3), (1 << 20, 7)]));
+        assert!(holds(&[(17, 7), (18, 1), (19, 2), (20, 7)]));
+        assert!(!holds(&[(9, 4)]) && !holds(&[(8, 3)]) && !holds(&[(4, 3)]) && !holds(&[]));
+        assert!(!SumProof { sum: Sum { name: 9, value: 0 }, ..PROOF }.holds_for(&[]));
+    }
+
+    #[test]
+    fn golden_bytes() {
+        let mut bytes = Vec::new();
+        PROOF.encode(&mut bytes);
+        assert_eq!(bytes, [&[9][..], &[0; 7], &[3], &[0; 15], &[1], &[0; 15], &[1]].concat());
+        assert_eq!(SumProof::decode(&bytes), Some((PROOF, &[][..])));
+        assert!((0..bytes.len()).all(|length| SumProof::decode(&bytes[..length]).is_none()));
+    }
+}
