@@ -221,7 +221,7 @@ fn disks_read(cluster: &mut Cluster, op: Op) -> [bool; 3] {
     cluster.begin(1, "k", op, TWO);
     [1, 2, 3].map(|number| {
         let has_read = cluster.load(number);
-        cluster.settle();
+        cluster.settle_with_disk(number);
         has_read
     })
 }

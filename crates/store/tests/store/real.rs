@@ -315,8 +315,7 @@ fn replaced_tables_shrink_in_slices_unless_they_have_another_name() {
             server.collect();
         }
         if table == 0 {
-            let name = disk.list("cells").expect("readable").pop().expect("a table");
-            disk.link(&format!("cells/{name}"), "kept").expect("a new name");
+            disk.link("cells/00-000000000001.sst", "kept").expect("a new name");
         }
     }
     assert!(!server.engines[0].has_replaced_tables());
@@ -344,5 +343,5 @@ fn freed_segments_wait_for_another_thread_and_do_no_harm_after_a_crash() {
     drop(server);
     let mut server = Server::open(disk.clone(), &small(1)).expect("opens");
     assert_eq!(server.get(Slot::FIRST, &[1]), Ok(Some(vec![39].into())));
-    assert_eq!(files(), 1);
+    assert_eq!(files(), 2, "the current segment, and one for reuse");
 }
