@@ -11,6 +11,7 @@ mod options;
 mod report;
 mod scenario;
 mod system;
+mod topology;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;

@@ -4,6 +4,7 @@ use crate::{
     cassandra,
     load::Kind,
     system::{Data, Size},
+    topology::{Access, ClusterSize, Slowness},
 };
 use clap::{Parser, ValueEnum, value_parser};
 use harness::{
@@ -40,6 +41,48 @@ pub enum Scenario {
     Cassandra,
     /// Very many keys: loading, memory, disk, latency during merges, and a start after kill -9
     Large,
+    /// More servers and shards, against separate clusters of three and against Redis Cluster
+    Scaling,
+    /// The p99 with one slow server of six, against that with none
+    SlowServer,
+}
+
+/// What `scaling` compares a cluster with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Against {
+    /// As many threads in separate clusters of three
+    Control,
+    /// Redis Cluster with as many servers and copies
+    Redis,
+    /// The same cluster of --baseline, if that is given
+    Baseline,
+}
+
+/// A command that can be chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Command {
+    /// At a quorum
+    Set,
+    /// At a quorum
+    Get,
+    /// Only in slow-server
+    Incr,
+}
+
+impl Command {
+    /// Its requests.
+    pub fn kind(self) -> Kind {
+        match self {
+            Command::Set => Kind::Set,
+            Command::Get => Kind::Get,
+            Command::Incr => Kind::Incr,
+        }
+    }
+}
+
+/// A value as it is written on the command line.
+pub fn word(value: &impl ValueEnum) -> String {
+    value.to_possible_value().expect("no value is hidden").get_name().to_owned()
 }
 
 /// Runs a Clockwise cluster and Redis or Cassandra in turn under the same load, and prints operations per
@@ -59,7 +102,7 @@ pub struct Options {
     /// Rounds; medians are taken over them
     #[arg(long, default_value_t = 3)]
     pub rounds: u32,
-    /// Client connections
+    /// Client connections; in `scaling`, for every three servers or shards
     #[arg(long, default_value_t = 48)]
     pub connections: usize,
     /// Bytes of a value
@@ -83,19 +126,37 @@ pub struct Options {
     /// Commands in one batch of a connection
     #[arg(long, value_delimiter = ',', default_value = "1,16")]
     pub depths: Vec<u32>,
-    /// Only these parts [default: all but tables, cassandra and large]
+    /// Clusters of `scaling`: SERVERS or SERVERSxSHARDS
+    #[arg(long, value_delimiter = ',', default_value = "3,6,12,24,3x4")]
+    pub sizes: Vec<ClusterSize>,
+    /// Where the clients of `scaling` send their requests
+    #[arg(long, value_delimiter = ',', default_value = "routed,plain")]
+    pub access: Vec<Access>,
+    /// What `scaling` compares with
+    #[arg(long, value_delimiter = ',', default_value = "control,redis,baseline")]
+    pub against: Vec<Against>,
+    /// Commands of `scaling` and `slow-server`
+    #[arg(long, value_delimiter = ',', default_value = "set,get,incr", ignore_case = true)]
+    pub commands: Vec<Command>,
+    /// What is slow in `slow-server`
+    #[arg(long, value_delimiter = ',', default_value = "cpu,disk,link")]
+    pub slow: Vec<Slowness>,
+    /// Requests per second in `slow-server`
+    #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(100..=1_000_000))]
+    pub rate: u32,
+    /// Only these parts [default: all but tables, cassandra, large, scaling and slow-server]
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     pub scenario: Vec<Scenario>,
     /// The clockwise binary [default: ../../target/dist/clockwise, built first]
     #[arg(long, value_name = "PATH")]
     pub clockwise: Option<PathBuf>,
-    /// Another clockwise binary, with which `pairs` compares that one too
+    /// Another clockwise binary, with which `pairs` and `scaling` compare that one too
     #[arg(long, value_name = "PATH")]
     pub baseline: Option<PathBuf>,
-    /// Pairs of turns in each comparison [default: 5 to 15, by comparison]
+    /// Pairs of turns in each comparison [default: 3 to 15, by comparison]
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     pub pairs: Option<u32>,
-    /// Seconds of a turn [default: 1 to 5, by comparison]
+    /// Seconds of a turn [default: 0.5 to 5, by comparison]
     #[arg(long, value_name = "S", value_parser = seconds)]
     pub turn: Option<f64>,
     /// Print the names of the chosen comparisons, and run nothing
@@ -179,7 +240,11 @@ impl Options {
     pub fn includes(&self, scenario: Scenario) -> bool {
         match scenario {
             _ if !self.scenario.is_empty() => self.scenario.contains(&scenario),
-            Scenario::Tables | Scenario::Cassandra | Scenario::Large => false,
+            Scenario::Tables
+            | Scenario::Cassandra
+            | Scenario::Large
+            | Scenario::Scaling
+            | Scenario::SlowServer => false,
             Scenario::Pairs | Scenario::Changes | Scenario::Tools | Scenario::Levels => !self.quick,
             _ => true,
         }
@@ -286,6 +351,15 @@ mod tests {
             ["SET then EXPIRE / Redis, depth 16", "uniform writes / Cassandra"]
         );
         assert!(rows("--scenario changes --only writes").is_empty());
+        assert_eq!(
+            rows("--scenario scaling --sizes 12 --commands get --depths 16"),
+            [
+                "routed, GET, depth 16 / control",
+                "plain, GET, depth 16 / control",
+                "routed, GET, depth 16 / redis"
+            ]
+            .map(|case| format!("12 servers, {case}"))
+        );
     }
 
     #[test]

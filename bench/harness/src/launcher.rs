@@ -15,7 +15,9 @@ use std::{
 };
 
 /// How far the plain, HTTP and peer ports of `clockwise dev` are from its cluster ports.
-pub const PORT_OFFSETS: [i16; 3] = [PLAIN_PORT_OFFSET, HTTP_PORT_OFFSET, 2_000];
+pub const PORT_OFFSETS: [i16; 3] = [PLAIN_PORT_OFFSET, HTTP_PORT_OFFSET, PEER_PORT_OFFSET];
+/// How far a peer port of `clockwise dev` is from its cluster port.
+pub const PEER_PORT_OFFSET: i16 = 2_000;
 /// How far an HTTP port of `clockwise dev` is from its cluster port.
 pub const HTTP_PORT_OFFSET: i16 = 1_000;
 /// How far a plain port of `clockwise dev` is from its cluster port.

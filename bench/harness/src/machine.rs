@@ -51,3 +51,10 @@ pub fn install(package: &str) {
         }
     }
 }
+
+/// TCP segments with data that all programs have sent. On loopback, that is about one for each write to a socket.
+pub fn tcp_segments() -> Option<f64> {
+    let text = fs::read_to_string("/proc/net/netstat").ok()?;
+    let mut lines = text.lines().filter(|line| line.starts_with("TcpExt:")).map(str::split_whitespace);
+    lines.next()?.zip(lines.next()?).find(|(name, _)| *name == "TCPOrigDataSent")?.1.parse().ok()
+}

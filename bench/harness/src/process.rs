@@ -124,6 +124,25 @@ pub fn usage(roots: &[i32]) -> Usage {
     usage
 }
 
+/// The id of each thread of a process, and the text of one of its files.
+fn thread_files(pid: i32, file: &str) -> impl Iterator<Item = (i32, String)> {
+    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().filter_map(move |task| {
+        Some((task.file_name().to_str()?.parse().ok()?, fs::read_to_string(task.path().join(file)).ok()?))
+    })
+}
+
+/// CPU seconds of the running threads of a process. They are exact, while [`Usage::total_s`] is rounded to ticks.
+pub fn threads_cpu_s(pid: i32) -> f64 {
+    let each_ns =
+        thread_files(pid, "schedstat").filter_map(|(_, text)| text.split(' ').next()?.parse::<f64>().ok());
+    each_ns.sum::<f64>() / 1e9
+}
+
+/// The id of the thread with this name.
+pub fn thread_named(pid: i32, name: &str) -> Option<i32> {
+    thread_files(pid, "comm").find(|(_, text)| text.trim() == name).map(|(id, _)| id)
+}
+
 /// Lets the threads of a process whose names begin like this run before its other threads. False: the system refuses, because that needs root.
 pub fn prefer_threads(pid: i32, prefixes: &[&str]) -> bool {
     const NICE: i32 = -10;

@@ -13,7 +13,7 @@ mod workload;
 mod zipfian;
 
 pub use reply::Faults;
-pub use request::Dialect;
+pub use request::{Dialect, plain_key};
 pub use socket::Socket;
 pub use workload::{Distribution, Kind, Workload};
 
@@ -34,6 +34,7 @@ use rustix::{
 use std::{
     collections::VecDeque,
     ops::Range,
+    rc::Rc,
     time::{Duration, Instant},
 };
 use workload::Source;
@@ -111,6 +112,12 @@ impl Load {
             faults: Faults::default(),
             last_reply: Instant::now(),
         })
+    }
+
+    /// Restricts each connection to its own keys. The number of a key then is a position among those.
+    pub fn with_keys(mut self, keys: Vec<Rc<[u64]>>) -> Self {
+        self.encoder.own_keys = keys;
+        self
     }
 
     /// Sends a request for each key of the range, and for a few keys after it.

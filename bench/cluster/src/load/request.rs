@@ -5,6 +5,7 @@ use super::{
     workload::{Kind, Source},
 };
 use crate::cql::{self, Statements};
+use std::rc::Rc;
 
 /// Digits of a key after its prefix, as in `redis-benchmark`.
 const KEY_DIGITS: usize = 12;
@@ -12,6 +13,11 @@ const KEY_DIGITS: usize = 12;
 const VALUE_MARK: &str = "~";
 /// The timeout is long, because a cold or busy replica is no error of the benchmark.
 const WAIT: &[u8] = b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$5\r\n20000\r\n";
+
+/// The key with this number of [`Kind::Set`] and [`Kind::Get`].
+pub fn plain_key(number: u64) -> String {
+    format!("key:{number:0KEY_DIGITS$}")
+}
 
 /// How a system takes requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,6 +103,8 @@ pub struct Encoder {
     pub depth: u32,
     /// How the system takes requests.
     pub dialect: Dialect,
+    /// The keys of each connection. Empty if all use all keys.
+    pub own_keys: Vec<Rc<[u64]>>,
     templates: [Option<Template>; Kind::ALL.len()],
     connections: u64,
 }
@@ -106,7 +114,7 @@ impl Encoder {
     pub fn new(dialect: Dialect, mut source: Source, connections: usize) -> Self {
         let value_bytes = source.next_value().len();
         let templates = Kind::ALL.map(|kind| Template::new(&dialect, kind, value_bytes));
-        Self { source, depth: 1, dialect, templates, connections: connections as u64 }
+        Self { source, depth: 1, dialect, templates, own_keys: Vec::new(), connections: connections as u64 }
     }
 
     /// Replaces the batch of a connection with its next one.
@@ -121,6 +129,9 @@ impl Encoder {
                 key = key - key % self.connections + connection as u64;
             }
             batch.follower = kind.follower().map(|follower| (follower, key));
+            if let Some(own) = self.own_keys.get(connection) {
+                key = own[key as usize % own.len()];
+            }
             let template = self.templates[kind as usize].as_ref().expect("Cassandra only gets SET and GET");
             let at = batch.bytes.len();
             batch.bytes.extend_from_slice(&template.bytes);

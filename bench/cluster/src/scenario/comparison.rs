@@ -6,6 +6,7 @@ use crate::{
     load::Workload,
     report::Goal,
     system::{Data, Setup, Size},
+    topology::Access,
 };
 use anyhow::Result;
 use harness::stats::quartiles;
@@ -23,12 +24,14 @@ pub struct Side {
     pub workload: Workload,
     /// Whether reads are at R = 1.
     pub reads_one: bool,
+    /// Where the clients of [`Setup::Clusters`] send their requests.
+    pub access: Access,
 }
 
 impl Side {
     /// A side whose reads are at a quorum.
     pub fn new(setup: Setup, data: Data, workload: impl Into<Workload>) -> Self {
-        Self { setup, data, workload: workload.into(), reads_one: false }
+        Self { setup, data, workload: workload.into(), reads_one: false, access: Access::Plain }
     }
 }
 
@@ -41,6 +44,8 @@ pub enum Figure {
     Cost,
     /// The p99 latency at half of each side's top rate, of the first side over the second.
     Tail,
+    /// The median latency of requests that come one by one, of the first side over the second.
+    IdleLatency,
     /// What the usual request of a mix costs, over its cost alone. The sides are the mix, the usual request and the
     /// other one, which has this share in percent. All that the mix costs beyond its parts counts for the usual request.
     Beside(u8),
@@ -51,7 +56,7 @@ impl Figure {
     fn ratio(self, us: &[f64]) -> f64 {
         match self {
             Figure::PerCpu => us[1] / us[0],
-            Figure::Cost | Figure::Tail => us[0] / us[1],
+            Figure::Cost | Figure::Tail | Figure::IdleLatency => us[0] / us[1],
             Figure::Beside(percent) => {
                 let share = f64::from(percent) / 100.0;
                 (us[0] - share * us[2]) / ((1.0 - share) * us[1])

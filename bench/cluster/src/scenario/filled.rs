@@ -4,6 +4,7 @@ use super::Bench;
 use crate::{
     load::Load,
     system::{Data, Setup, Size, System},
+    topology::Access,
 };
 use anyhow::{Result, ensure};
 use std::{
@@ -33,7 +34,9 @@ impl Bench {
     pub fn start_with(&self, setup: Setup, data: Data) -> Result<System> {
         let began = Instant::now();
         let system = System::start(setup, data, &self.programs, &self.options, &self.data)?;
-        if !system.is_loaded() {
+        if setup.topology().is_some() {
+            fill_clusters(&system)?;
+        } else if !system.is_loaded() {
             fill(&system, &mut system.load(self.options.connections, &[])?)?;
             fs::write(system.loaded_mark(), "")?;
         }
@@ -43,6 +46,18 @@ impl Bench {
         }
         Ok(system)
     }
+}
+
+fn fill_clusters(system: &System) -> Result<()> {
+    const CONNECTIONS: usize = 16;
+    for route in system.routes(Access::Routed)?.chunks(1) {
+        for &kind in system.data.kinds {
+            let faults =
+                system.load_along(route, CONNECTIONS, kind)?.fill(kind, 0..route[0].1.len() as u64)?;
+            ensure!(faults.errors == 0, "{} errors while filling: {:?}", faults.errors, faults.first);
+        }
+    }
+    Ok(())
 }
 
 fn fill(system: &System, load: &mut Load) -> Result<()> {

@@ -10,6 +10,8 @@ mod idle;
 mod large;
 mod levels;
 mod pairs;
+mod scaling;
+mod slow_server;
 mod speed;
 mod sync;
 mod tables;
@@ -30,12 +32,13 @@ use std::{path::PathBuf, rc::Rc, time::Duration};
 
 /// The names of the comparisons that the options choose.
 pub fn chosen_rows(options: &Options) -> Vec<String> {
-    let all: [(Scenario, Vec<Comparison>); 5] = [
+    let all: [(Scenario, Vec<Comparison>); 6] = [
         (Scenario::Pairs, pairs::rows(options)),
         (Scenario::Changes, changes::rows(options)),
         (Scenario::Tables, tables::beyond_memory(options)),
         (Scenario::Cassandra, tables::cassandra(options)),
         (Scenario::Large, tables::large(options)),
+        (Scenario::Scaling, scaling::rows(options)),
     ];
     let rows = all.into_iter().filter(|(scenario, _)| options.includes(*scenario)).flat_map(|(_, rows)| rows);
     rows.map(|row| row.name).filter(|name| options.chooses(name)).collect()
@@ -100,7 +103,7 @@ impl Bench {
     /// Runs the scenarios that the options include, and stops all systems. One that fails does not end the others.
     pub fn run_scenarios(&mut self) {
         type Function = fn(&mut Bench) -> Result<()>;
-        let all: [(&[Scenario], Function); 10] = [
+        let all: [(&[Scenario], Function); 12] = [
             (&[Scenario::Set, Scenario::Get, Scenario::Tail], speed::speed),
             (&[Scenario::Pairs], |bench| compare(bench, pairs::rows(&bench.options))),
             (&[Scenario::Changes], |bench| compare(bench, changes::rows(&bench.options))),
@@ -111,6 +114,8 @@ impl Bench {
             (&[Scenario::Tables], |bench| compare(bench, tables::beyond_memory(&bench.options))),
             (&[Scenario::Cassandra], |bench| compare(bench, tables::cassandra(&bench.options))),
             (&[Scenario::Large], large::large),
+            (&[Scenario::Scaling], scaling::scaling),
+            (&[Scenario::SlowServer], slow_server::slow_server),
         ];
         for (scenarios, run) in all {
             if scenarios.iter().any(|scenario| self.options.includes(*scenario))

@@ -1,7 +1,8 @@
 //! The turns of a comparison, and the CPU time that counts for each.
 //!
 //! Flushes and merges go on after the load that caused them. So the next turn waits until the system is quiet, and a turn
-//! is charged with all CPU time of its system until that system gets load again.
+//! is charged with all CPU time of its system until that system gets load again. In the scenario `scaling` it ends with the wait,
+//! or the gossip of many idle servers would count twice.
 
 use super::{
     comparison::{Comparison, Figure},
@@ -11,9 +12,10 @@ use crate::{
     load::{Faults, Load, Stretch},
     options::Options,
     system::{Setup, Size, System},
+    topology::COPIES,
 };
 use anyhow::Result;
-use harness::stats::median;
+use harness::{machine::tcp_segments, stats::median};
 use serde_json::{Value, json};
 use std::{fmt, rc::Rc, time::Duration};
 
@@ -21,11 +23,15 @@ use std::{fmt, rc::Rc, time::Duration};
 const LONGEST_WAIT_TURNS: u32 = 3;
 /// At R = 1, one read in so many may find nothing: a single replica may lack a write.
 const READS_PER_MISS: u64 = 1000;
+/// The rate for [`Figure::IdleLatency`]. All servers sleep between two requests.
+const IDLE_REQUESTS_PER_S: f64 = 500.0;
 
 /// One turn of one side.
 struct Turn {
     side: usize,
     stretch: Stretch,
+    /// TCP segments that the machine has sent.
+    segments: f64,
     /// The CPU seconds of the system at the start of the turn, and at the end of its load.
     began_s: f64,
     drained_s: f64,
@@ -35,13 +41,14 @@ struct Turn {
 
 /// The results of one side.
 pub struct Measured {
-    /// Microseconds of each turn: server CPU for an operation, or the p99 for [`Figure::Tail`].
+    /// Microseconds of each turn: server CPU for an operation, or the latency.
     pub turns_us: Vec<f64>,
-    /// The CPU time of all turns over their operations, or the median p99.
+    /// The CPU time of all turns over their operations, or the median of their latencies.
     pub us: f64,
     /// A description of the wrong replies.
     pub failure: Option<String>,
     per_s: f64,
+    segments_per_operation: f64,
     /// The share of the CPU time that was used between the turns.
     between_share: f64,
     /// Flushes and merges of the side's system during the comparison, if it counts them.
@@ -65,7 +72,13 @@ impl<'a> Turns<'a> {
         let mut loads = Vec::new();
         for (side, system) in row.sides.iter().zip(&systems) {
             let session: &[&str] = if side.reads_one { &["CW.SESSION", "R", "1"] } else { &[] };
-            let mut load = system.load(options.connections, session)?;
+            let mut load = match system.setup.topology() {
+                Some(topology) => {
+                    let connections = options.connections * usize::from(topology.threads() / COPIES);
+                    system.load_along(&system.routes(side.access)?, connections, side.workload.kind)?
+                }
+                None => system.load(options.connections, session)?,
+            };
             load.prepare(side.workload, row.depth);
             loads.push(load);
         }
@@ -100,10 +113,14 @@ impl<'a> Turns<'a> {
             |pair: usize| (0..sides).map(move |at| if pair.is_multiple_of(2) { at } else { sides - 1 - at });
         for side in (0..pairs).flat_map(order) {
             let began_s = self.end_turn_of(side, &mut turns);
+            let segments_before = tcp_segments();
             let stretch = self.drive(side, length)?;
+            let segments =
+                tcp_segments().zip(segments_before).map_or(f64::NAN, |(after, before)| after - before);
             let drained_s = self.systems[side].cpu_s();
             self.systems[side].wait_until_quiet(1, length * LONGEST_WAIT_TURNS);
-            turns.push(Turn { side, stretch, began_s, drained_s, ended_s: None });
+            let ended_s = self.systems[side].setup.topology().map(|_| self.systems[side].cpu_s());
+            turns.push(Turn { side, stretch, segments, began_s, drained_s, ended_s });
         }
         for side in 0..sides {
             self.end_turn_of(side, &mut turns);
@@ -129,6 +146,9 @@ impl<'a> Turns<'a> {
 
     fn drive(&mut self, side: usize, length: Duration) -> Result<Stretch> {
         let load = &mut self.loads[side];
+        if self.row.figure == Figure::IdleLatency {
+            return load.open(IDLE_REQUESTS_PER_S, length);
+        }
         if self.row.figure != Figure::Tail {
             return load.closed_and_drained(length);
         }
@@ -142,22 +162,24 @@ impl<'a> Turns<'a> {
         let sum = |figure: &dyn Fn(&Turn) -> f64| each(figure).iter().sum::<f64>();
         let cpu_s = |turn: &Turn| turn.ended_s.expect("all turns have ended") - turn.began_s;
         let operations = sum(&|turn| turn.stretch.operations as f64);
-        let is_tail = self.row.figure == Figure::Tail;
-        let turns_us = each(&|turn| match is_tail {
-            true => turn.stretch.latency.quantile_us(0.99),
-            false => cpu_s(turn) * 1e6 / turn.stretch.operations as f64,
+        let is_latency = matches!(self.row.figure, Figure::Tail | Figure::IdleLatency);
+        let turns_us = each(&|turn| match self.row.figure {
+            Figure::IdleLatency => turn.stretch.latency.quantile_us(0.5),
+            Figure::Tail => turn.stretch.latency.quantile_us(0.99),
+            _ => cpu_s(turn) * 1e6 / turn.stretch.operations as f64,
         });
         let mut faults = self.faults[side].clone();
         turns.iter().for_each(|turn| faults.add(&turn.stretch.faults));
         let may_miss = if self.row.sides[side].reads_one { operations as u64 / READS_PER_MISS } else { 0 };
         Measured {
-            us: if is_tail { median(turns_us.clone()) } else { sum(&cpu_s) * 1e6 / operations },
+            us: if is_latency { median(turns_us.clone()) } else { sum(&cpu_s) * 1e6 / operations },
             turns_us,
             failure: faults.failure(may_miss),
             per_s: operations / sum(&|turn| turn.stretch.wall.as_secs_f64()),
+            segments_per_operation: sum(&|turn| turn.segments) / operations,
             between_share: 1.0 - sum(&|turn| turn.drained_s - turn.began_s) / sum(&cpu_s),
             table_work,
-            delay_us: is_tail.then(|| median(each(&|turn| turn.stretch.delay.quantile_us(0.99)))),
+            delay_us: is_latency.then(|| median(each(&|turn| turn.stretch.delay.quantile_us(0.99)))),
         }
     }
 }
@@ -168,6 +190,7 @@ impl Measured {
         json!({
             "us": self.us, "turns_us": self.turns_us, "op_per_s": self.per_s, "share_between_turns": self.between_share,
             "flushes_and_merges": self.table_work, "generator_delay_p99_us": self.delay_us, "failure": self.failure,
+            "segments_per_op": self.segments_per_operation,
         })
     }
 }
@@ -176,6 +199,7 @@ impl fmt::Display for Measured {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         let best = self.turns_us.iter().copied().fold(f64::INFINITY, f64::min);
         write!(f, "{:>8.2} us (best turn {best:.2}), {:.0} op/s, ", self.us, self.per_s)?;
+        write!(f, "{:.2} segments/op, ", self.segments_per_operation)?;
         match self.delay_us {
             Some(us) => write!(f, "p99 of the generator's delay {us:.0} us")?,
             None => write!(f, "{:.0} % between turns", self.between_share * 100.0)?,

@@ -3,7 +3,11 @@
 //! A started system answers SET on each of its ports. It has a fresh folder, and it stops when the value is dropped.
 //! The folder stays until the next start, so that a failed run leaves its logs.
 
+mod clusters;
 mod observe;
+mod relay;
+mod slots;
+mod slow;
 mod uncached;
 
 pub use observe::COMPILER_THREADS;
@@ -12,7 +16,8 @@ use crate::{
     cassandra,
     cql::CqlClient,
     load::{Dialect, Kind, Load, Socket},
-    options::{Options, Programs},
+    options::{Options, Programs, word},
+    topology::{Software, Topology},
 };
 use anyhow::{Context, Error, Result, ensure};
 use clockwise_tls::{Authority, CertificateRequest, client::Connector};
@@ -102,6 +107,8 @@ pub enum Setup {
     ValkeyAlone,
     /// Three nodes of Cassandra.
     Cassandra,
+    /// Clusters of any size.
+    Clusters(Topology),
 }
 
 impl Setup {
@@ -122,7 +129,18 @@ impl Setup {
             Setup::RedisAlone => "redis",
             Setup::ValkeyReplicated => "valkey 1+2",
             Setup::ValkeyAlone => "valkey",
+            Setup::Clusters(topology) => match topology.software {
+                Software::Clockwise if topology.clusters > 1 => "control",
+                Software::Clockwise | Software::Synced(_) => "clockwise",
+                Software::Baseline => "baseline",
+                Software::Redis => "redis cluster",
+            },
         }
+    }
+
+    /// The topology of [`Setup::Clusters`].
+    pub fn topology(self) -> Option<Topology> {
+        if let Setup::Clusters(topology) = self { Some(topology) } else { None }
     }
 
     fn is_clockwise(self) -> bool {
@@ -140,13 +158,24 @@ impl Setup {
             | Setup::RedisAloneTls => programs.redis_server.as_deref(),
             Setup::ValkeyReplicated | Setup::ValkeyAlone => programs.valkey_server.as_deref(),
             Setup::Cassandra => programs.java.as_deref(),
+            Setup::Clusters(topology) => match topology.software {
+                Software::Clockwise | Software::Synced(_) => programs.clockwise.as_deref(),
+                Software::Baseline => programs.baseline.as_deref(),
+                Software::Redis => programs.redis_server.as_deref(),
+            },
         }
     }
 }
 
 fn folder_name(setup: Setup, data: Data) -> String {
     let kinds: String = data.kinds.iter().map(|kind| format!("-{kind:?}")).collect();
-    let name = format!("{}-{:?}-{}x{}{kinds}", setup.name(), data.size, data.keys, data.value_bytes);
+    let mut name = format!("{}-{:?}-{}x{}{kinds}", setup.name(), data.size, data.keys, data.value_bytes);
+    if let Some(Topology { software, clusters, size }) = setup.topology() {
+        name += &format!("-{clusters}x{size}");
+        if let Software::Synced(Some(slowness)) = software {
+            name += &format!("-slow-{}", word(&slowness));
+        }
+    }
     name.replace([' ', '+'], "-").to_lowercase()
 }
 
@@ -168,6 +197,8 @@ pub struct System {
     dialect: Dialect,
     folder: PathBuf,
     servers: Servers,
+    /// Carries the links of the last server, if they are to be slow.
+    relay: Option<relay::Relay>,
 }
 
 impl System {
@@ -196,8 +227,16 @@ impl System {
             .map(|offset| write_certificate(&folder).map(|connector| (connector, offset)))
             .transpose()?;
         let servers = Servers::new(&folder);
-        let mut system =
-            Self { setup, data, ports: Vec::new(), tls, dialect: Dialect::Resp, folder, servers };
+        let mut system = Self {
+            setup,
+            data,
+            ports: Vec::new(),
+            tls,
+            dialect: Dialect::Resp,
+            folder,
+            servers,
+            relay: None,
+        };
         system.start_servers(programs, options).with_context(|| format!("{} did not start", setup.name()))?;
         Ok(system)
     }
@@ -205,6 +244,7 @@ impl System {
     fn start_servers(&mut self, programs: &Programs, options: &Options) -> Result<()> {
         let program = self.setup.program(programs).context("the server is not installed")?;
         let replicas = match self.setup {
+            Setup::Clusters(topology) => return self.start_clusters(topology, program, options),
             Setup::Cassandra => {
                 let (port, statements) =
                     cassandra::start(&mut self.servers, &self.folder, program, options, self.data)?;
@@ -358,11 +398,11 @@ fn write_certificate(folder: &Path) -> Result<Connector> {
 
 impl Drop for System {
     fn drop(&mut self) {
-        // After SIGTERM, Cassandra would flush data that nobody needs.
-        if self.setup == Setup::Cassandra
+        // After SIGTERM, they would take long to flush data that nobody needs.
+        if matches!(self.setup, Setup::Cassandra | Setup::Clusters(_))
             && let Err(error) = self.servers.kill()
         {
-            eprintln!("Cassandra could not be stopped: {error:#}");
+            eprintln!("{} could not be stopped: {error:#}", self.setup.name());
         }
     }
 }
