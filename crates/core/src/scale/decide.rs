@@ -2,6 +2,7 @@
 
 use super::{
     decision::{Decision, Direction, More, Need, Pressure, Stay},
+    load::Resource,
     policy::Policy,
     situation::{DataCentre, ScaledServer, Situation},
 };
@@ -10,6 +11,9 @@ use crate::{
     limits::{SCALE_AIM_PERMILLE, SCALE_GROW_PART, SCALE_SETTLE_MS, SCALE_STEP_SERVERS},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
+
+/// How much a steady load may vary between reports, in permille of the target.
+const NOISE_PERMILLE: u32 = 20;
 
 /// Decides whether the cluster grows, shrinks or stays as it is.
 ///
@@ -50,17 +54,15 @@ fn least(policy: &Policy, situation: &Situation) -> u16 {
 }
 
 fn by_load(policy: &Policy, situation: &Situation, dcs: &[DataCentre<'_>], least: u16) -> Decision {
-    let expected: Vec<(Pressure, u64)> =
-        dcs.iter().map(|dc| (dc.pressure(policy, |it| it.soon), dc.servers.len() as u64)).collect();
-    let highest = expected.iter().map(|(pressure, _)| *pressure).max_by_key(|it| it.permille);
+    let highest = dcs.iter().map(|dc| dc.pressure(policy, |it| it.soon)).max_by_key(|it| it.permille);
     let now = highest.expect("a layout has members");
     if now.permille > 1_000 {
-        return grow(policy, situation, &expected, now);
+        return grow(policy, situation, dcs, now);
     }
     shrink(policy, situation, dcs, least, now)
 }
 
-fn grow(policy: &Policy, situation: &Situation, expected: &[(Pressure, u64)], now: Pressure) -> Decision {
+fn grow(policy: &Policy, situation: &Situation, dcs: &[DataCentre<'_>], now: Pressure) -> Decision {
     let headroom = policy.most().saturating_sub(situation.servers.len() as u16).min(SCALE_STEP_SERVERS);
     if headroom == 0 {
         return Decision::Stay(Stay::AtMost(now));
@@ -74,23 +76,68 @@ fn grow(policy: &Policy, situation: &Situation, expected: &[(Pressure, u64)], no
     if left_ms > 0 {
         return Decision::Stay(Stay::Resting { then: Direction::Grow, left_ms, now });
     }
-    let mut more: BTreeMap<u16, u64> = BTreeMap::new();
+    let mut growing: Vec<Growth> = dcs.iter().filter_map(|dc| Growth::of(dc, policy, situation)).collect();
     for _ in 0..headroom {
         // The next server goes to the data centre with the highest load, counting the servers assigned so far.
-        let with = |(pressure, servers): &(Pressure, u64)| {
-            let coming = more.get(&pressure.dc).copied().unwrap_or(0);
-            (u64::from(pressure.permille) * servers / (servers + coming), pressure.dc)
+        let needy = growing.iter_mut().filter(|growth| growth.needs_another(policy));
+        let Some(growth) =
+            needy.max_by_key(|it| (it.load_permille(it.gain_permille), u16::MAX - it.expected.dc))
+        else {
+            break;
         };
-        let over = expected.iter().filter(|(pressure, _)| pressure.permille > 1_000);
-        match over.map(with).max_by_key(|(permille, dc)| (*permille, u16::MAX - dc)) {
-            Some((permille, dc)) if permille > u64::from(SCALE_AIM_PERMILLE) => {
-                *more.entry(dc).or_default() += 1;
-            }
-            _ => break,
-        }
+        growth.coming += 1;
     }
-    let more = more.into_iter().map(|(dc, servers)| More { dc, servers: servers as u16 }).collect();
-    Decision::Grow { more, need: Need::Load(now) }
+    let more = growing
+        .iter()
+        .filter(|it| it.coming > 0)
+        .map(|it| More { dc: it.expected.dc, servers: it.coming as u16 });
+    Decision::Grow {
+        more: more.collect(),
+        need: Need::Load { now, gain_permille: gain_permille(situation, now) },
+    }
+}
+
+/// Data and operations are divided among the servers without a loss.
+fn gain_permille(situation: &Situation, pressure: Pressure) -> u32 {
+    let measured = situation.gains_permille.get(&pressure.dc).filter(|_| pressure.resource == Resource::Cpu);
+    measured.copied().unwrap_or(1_000)
+}
+
+/// A data centre whose load is above the target, and the servers that it gets.
+struct Growth {
+    expected: Pressure,
+    /// The part of the expected load that is no forecast.
+    seen_permille: u64,
+    gain_permille: u32,
+    servers: u64,
+    coming: u64,
+}
+
+impl Growth {
+    fn of(dc: &DataCentre<'_>, policy: &Policy, situation: &Situation) -> Option<Growth> {
+        let expected = dc.pressure(policy, |it| it.soon);
+        (expected.permille > 1_000).then(|| Growth {
+            expected,
+            seen_permille: dc.pressure(policy, |it| it.soon.min(it.peak)).permille.into(),
+            gain_permille: gain_permille(situation, expected),
+            servers: dc.servers.len() as u64,
+            coming: 0,
+        })
+    }
+
+    /// The expected load with the coming servers, if each has this gain.
+    fn load_permille(&self, gain_permille: u32) -> u64 {
+        let capacity = 1_000 * self.servers;
+        u64::from(self.expected.permille) * capacity / (capacity + self.coming * u64::from(gain_permille))
+    }
+
+    fn needs_another(&self, policy: &Policy) -> bool {
+        // The gain may be higher this time. It must not order a server that would then be removed again.
+        let would_stay = self.seen_permille * self.servers / (self.servers + self.coming)
+            > u64::from(policy.spare_permille() + NOISE_PERMILLE);
+        self.load_permille(if would_stay { self.gain_permille } else { 1_000 })
+            > u64::from(SCALE_AIM_PERMILLE)
+    }
 }
 
 fn shrink(

@@ -49,7 +49,12 @@ pub struct More {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Need {
     /// The expected load is above the target.
-    Load(Pressure),
+    Load {
+        /// The highest load.
+        now: Pressure,
+        /// What a new server is taken to add against that load, relative to a present one.
+        gain_permille: u32,
+    },
     /// There are fewer servers than the policy or the replicas need.
     TooFew {
         /// The minimum number of servers.

@@ -20,6 +20,7 @@
 //! | `policy` | targets and bounds |
 //! | `history` | the time since the last change, and how long the cluster waits before it shrinks |
 //! | `situation` | the cluster as the decision sees it, and the load of each data centre |
+//! | `gain` | measures what a new server adds |
 //! | `decision` | what is decided, with reasons |
 //! | `decide` | the decision |
 //! | `turn` | which server carries it out |
@@ -33,6 +34,7 @@ mod backoff;
 mod choice;
 mod decide;
 mod decision;
+mod gain;
 mod history;
 mod late;
 mod load;
@@ -46,6 +48,7 @@ mod turn;
 pub use choice::Consent;
 pub use decide::decide;
 pub use decision::{Decision, Direction, More, Need, Pressure, Stay};
+pub use gain::GainMeter;
 pub use history::History;
 pub use load::{Resource, ResourceLoad, ScaleReport, Usage};
 pub use meter::{Meter, Sample};

@@ -10,6 +10,7 @@ use super::{
     choice::{Candidate, Choice, Consent, Next},
     decide::{decide, spare},
     decision::{Decision, Direction, More, Pressure, Stay},
+    gain::GainMeter,
     history::History,
     late::Late,
     order::Tally,
@@ -61,6 +62,7 @@ pub struct Scaler {
     /// provider, and this server only watches.
     timeout_ms: Option<u64>,
     history: History,
+    gains: GainMeter,
     decision: Decision,
     pressures: Vec<Pressure>,
     turn: ActingTurn,
@@ -100,6 +102,7 @@ impl Scaler {
             policy,
             timeout_ms,
             history: History::new(policy.cool_down_ms(), now_ms),
+            gains: GainMeter::default(),
             decision: Decision::Stay(Stay::Changing),
             pressures: Vec::new(),
             turn: ActingTurn::default(),
@@ -198,14 +201,16 @@ impl Scaler {
     /// Time passed; to be called about every second.
     pub fn on_tick(&mut self, view: &View, now_ms: u64) -> Option<Order> {
         self.history.see(view.changing, view.servers.len(), now_ms);
-        let situation = Situation {
+        let mut situation = Situation {
             servers: view.servers.clone(),
             replicas: view.replicas,
             replicas_by_dc: view.replicas_by_dc.clone(),
             changing: view.changing,
             calm_ms: self.history.calm_ms(now_ms),
             shrink_after_ms: self.history.shrink_after_ms(),
+            gains_permille: Default::default(),
         };
+        situation.gains_permille = self.gains.see(&situation);
         self.decision = decide(&self.policy, &situation);
         self.pressures = situation.pressures(&self.policy);
         self.list_candidates(&situation, view);

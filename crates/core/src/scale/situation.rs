@@ -8,7 +8,10 @@ use super::{
     policy::Policy,
 };
 use crate::ids::MemberNumber;
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use core::cmp::Reverse;
 
 /// A member of the layout.
@@ -43,6 +46,8 @@ pub struct Situation {
     pub calm_ms: u64,
     /// How long the layout must be unchanged before the cluster shrinks, from [`History`](super::History).
     pub shrink_after_ms: u64,
+    /// What a new server adds to the CPU capacity of each data centre, relative to a present one, if a [`GainMeter`](super::GainMeter) knows that.
+    pub gains_permille: BTreeMap<u16, u32>,
 }
 
 /// The servers of one data centre.
@@ -79,6 +84,11 @@ impl DataCentre<'_> {
         let nothing = Pressure { dc: self.dc, resource: Resource::Cpu, permille: 0 };
         let used = self.pressures(policy, value);
         used.fold(nothing, |most, next| if next.permille > most.permille { next } else { most })
+    }
+
+    /// The expected use of a resource by all servers together.
+    pub(super) fn expected_sum(&self, resource: Resource) -> u64 {
+        self.loads.iter().map(|load| u64::from(load.of(resource).soon)).sum()
     }
 
     /// The use of each resource that has a target, relative to that target.

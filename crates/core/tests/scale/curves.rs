@@ -142,6 +142,22 @@ fn a_steady_rise_gets_servers_before_the_target_is_reached() {
 }
 
 #[test]
+fn measuring_a_low_gain_saves_layout_changes() {
+    let changes = |seed, counts_operations| {
+        let mut model = Model::new(policy(3, 99), &[0; 3], seed);
+        (model.gain_permille, model.counts_operations) = (400, counts_operations);
+        (0..120 * MINUTE as u64).for_each(|step| model.step((1_400 + 4 * step).min(6_000)));
+        assert!(model.changes.iter().all(|change| change.direction == Direction::Grow), "seed {seed}");
+        // 26 servers just meet the target.
+        assert!((25..=33).contains(&model.servers()), "seed {seed}: {}", model.servers());
+        model.changes.len()
+    };
+    let [measured, assumed] =
+        [true, false].map(|counts| (0..5).map(|seed| changes(seed, counts)).sum::<usize>());
+    assert!(measured * 10 <= assumed * 9, "{measured} against {assumed}");
+}
+
+#[test]
 fn data_centres_keep_their_servers() {
     for seed in 0..20 {
         let mut model = Model::new(policy(1, 12), &[0, 0, 0, 1, 1, 2, 2], seed);

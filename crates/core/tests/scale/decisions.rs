@@ -3,7 +3,7 @@
 use clockwise_core::{
     ids::MemberNumber,
     scale::{
-        BadPolicy, Decision, Direction, More, Need, Policy, Resource, ResourceLoad, ScaleReport,
+        BadPolicy, Decision, Direction, GainMeter, More, Need, Policy, Resource, ResourceLoad, ScaleReport,
         ScaledServer, Situation, Stay, Targets, Usage, decide,
     },
 };
@@ -39,6 +39,7 @@ fn situation(servers: &[(u16, u32)]) -> Situation {
         changing: false,
         calm_ms: 3_600_000,
         shrink_after_ms: 300_000,
+        gains_permille: Default::default(),
     }
 }
 
@@ -61,6 +62,62 @@ fn servers_are_added_until_the_load_is_below_the_target() {
 }
 
 #[test]
+fn a_low_gain_adds_more_servers_but_none_that_could_be_spare() {
+    let added = |resource, used, gain| {
+        let mut twelve = Situation { gains_permille: [(0, gain)].into(), ..situation(&[(0, 0); 12]) };
+        let load = ResourceLoad::new(|it| {
+            if it == resource { Usage { soon: used, peak: used } } else { Usage::default() }
+        });
+        twelve.servers.iter_mut().for_each(|server| server.report.load = Some(load));
+        grown(decide(&policy(1, 99), &twelve))[0].1
+    };
+    assert_eq!([1_000, 750, 500].map(|gain| added(Resource::Cpu, 560, gain)), [3, 4, 6]);
+    assert_eq!([1_000, 500].map(|gain| added(Resource::Disk, 784, gain)), [3, 3]);
+    for cpu in (505..=1_000).step_by(5) {
+        let servers = 12 + added(Resource::Cpu, cpu, 500);
+        let linear = situation(&vec![(0, cpu * 12 / u32::from(servers)); servers.into()]);
+        assert!(matches!(decide(&policy(1, 99), &linear), Decision::Stay(Stay::Fits { .. })), "{cpu}");
+    }
+}
+
+#[test]
+fn the_gain_is_measured_when_the_cluster_has_grown_and_settled() {
+    let serving = |servers, cpu, operations| {
+        let mut cluster = situation(&vec![(0, 0); servers]);
+        let load = ResourceLoad::new(|it| Usage {
+            soon: if it == Resource::Cpu { cpu } else { operations },
+            peak: 0,
+        });
+        cluster.servers.iter_mut().for_each(|server| server.report.load = Some(load));
+        cluster
+    };
+    let gain = |later: &[Situation]| {
+        let mut meter = GainMeter::default();
+        meter.see(&serving(10, 800, 1_200));
+        later.iter().fold(None, |_, situation| meter.see(situation).get(&0).copied())
+    };
+    assert_eq!(
+        [300, 400, 500, 900].map(|cpu| gain(&[serving(20, cpu, 600)])),
+        [1_000, 1_000, 600, 500].map(Some)
+    );
+    assert_eq!(gain(&[serving(20, 1_000, 1_200)]), Some(600), "the load has doubled meanwhile");
+    assert_eq!(gain(&[serving(11, 790, 1_090), serving(12, 700, 1_000)]), Some(714), "small steps add up");
+    let mut one_down = serving(20, 500, 600);
+    one_down.servers[3].up = false;
+    let unsettled = Situation { calm_ms: 59_000, ..serving(20, 500, 600) };
+    for unclear in [
+        one_down,
+        unsettled,
+        serving(11, 790, 1_090),
+        serving(20, 200, 100),
+        serving(20, 0, 600),
+        serving(9, 900, 1_300),
+    ] {
+        assert_eq!(gain(&[unclear]), None);
+    }
+}
+
+#[test]
 fn how_much_room_a_server_leaves_behind_is_policy() {
     // Without one of five, the others have 250 of 500 each.
     let quiet = situation(&[(0, 200); 5]);
@@ -77,7 +134,9 @@ fn the_resource_nearest_to_its_target_decides() {
         Resource::Disk => Usage { soon: 750, peak: 750 },
         _ => Usage { soon: 10, peak: 10 },
     }));
-    let Decision::Grow { need: Need::Load(pressure), .. } = decide(&policy(1, 20), &full) else { panic!() };
+    let Decision::Grow { need: Need::Load { now: pressure, .. }, .. } = decide(&policy(1, 20), &full) else {
+        panic!()
+    };
     assert_eq!((pressure.resource, pressure.permille), (Resource::Disk, 1_071), "the fullest disk counts");
     full.calm_ms = 200_000;
     let resting = decide(&policy(1, 20), &full);

@@ -4,8 +4,8 @@
 use clockwise_core::{
     ids::MemberNumber,
     scale::{
-        Decision, Direction, History, Meter, Policy, Sample, ScaleReport, ScaledServer, Situation, Targets,
-        decide,
+        Decision, Direction, GainMeter, History, Meter, Policy, Sample, ScaleReport, ScaledServer, Situation,
+        Targets, decide,
     },
 };
 
@@ -48,6 +48,11 @@ pub struct Model {
     pub changes: Vec<Change>,
     /// A server is down, as all see it.
     pub down: bool,
+    /// What each server beyond the third adds to its data centre.
+    pub gain_permille: u64,
+    /// Whether servers report their operations, from which the gain is measured.
+    pub counts_operations: bool,
+    gains: GainMeter,
     machines: Vec<Machine>,
     work: Option<(u64, u64, Work)>,
     history: History,
@@ -63,6 +68,9 @@ impl Model {
             replicas: 3,
             changes: Vec::new(),
             down: false,
+            gain_permille: 1_000,
+            counts_operations: true,
+            gains: GainMeter::default(),
             machines: Vec::new(),
             work: None,
             history: History::new(policy.cool_down_ms(), 0),
@@ -99,13 +107,17 @@ impl Model {
         let mut in_dc = [0; 8];
         self.machines.iter().for_each(|machine| in_dc[usize::from(machine.dc)] += 1);
         for machine in &mut self.machines {
-            let cpu = demand * machine.share / 1_000 / in_dc[usize::from(machine.dc)];
+            let servers: u64 = in_dc[usize::from(machine.dc)];
+            let cpu = demand * machine.share
+                / (1_000 * servers.min(3) + self.gain_permille * servers.saturating_sub(3));
+            let served = demand * machine.share / servers * 10 / cpu.max(1_000);
+            let operations = if self.counts_operations { served as u32 } else { 0 };
             let cpu = (cpu + if copying { 166 } else { 0 }).min(1_000) as u32;
-            let sample =
-                Sample { cpu_permille: cpu, memory_permille: 200, disk_permille: 200, operations: 0 };
+            let sample = Sample { cpu_permille: cpu, memory_permille: 200, disk_permille: 200, operations };
             machine.meter.take(sample, self.now_ms);
         }
-        let situation = self.situation();
+        let mut situation = self.situation();
+        situation.gains_permille = self.gains.see(&situation);
         self.history.see(situation.changing, situation.servers.len(), self.now_ms);
         self.follow(decide(&self.policy, &situation));
     }
@@ -128,6 +140,7 @@ impl Model {
             changing: self.work.is_some(),
             calm_ms: self.history.calm_ms(self.now_ms),
             shrink_after_ms: self.history.shrink_after_ms(),
+            gains_permille: Default::default(),
         }
     }
 

@@ -22,7 +22,12 @@ pub(super) fn reason(decision: &Decision, dc: &dyn Fn(u16) -> String) -> String 
         Decision::Grow { more, need } => {
             let more: Vec<String> = more.iter().map(|more| servers_to_add(more, dc)).collect();
             let why = match need {
-                Need::Load(now) => format!("{} is expected", pressure(now)),
+                Need::Load { now, gain_permille: 1_000 } => format!("{} is expected", pressure(now)),
+                Need::Load { now, gain_permille } => format!(
+                    "{} is expected, and a new server counts as {} % of a present one",
+                    pressure(now),
+                    gain_permille / 10
+                ),
                 Need::TooFew { least } => format!("there must be at least {least} servers"),
             };
             format!("{why}: {} to add", more.join(" and "))
@@ -181,12 +186,19 @@ mod tests {
     fn reasons_name_what_counts() {
         let dc = |_| "dc1".to_owned();
         let now = Pressure { dc: 0, resource: Resource::Cpu, permille: 1_340 };
-        let grow = Decision::Grow { more: vec![More { dc: 0, servers: 2 }], need: Need::Load(now) };
+        let grow = Decision::Grow {
+            more: vec![More { dc: 0, servers: 2 }],
+            need: Need::Load { now, gain_permille: 1_000 },
+        };
         assert_eq!(
             reason(&grow, &dc),
             "CPU in dc1 at 134 % of its target is expected: 2 servers in dc1 to add"
         );
-        let more = Decision::Grow { more: vec![More { dc: 0, servers: 3 }], need: Need::Load(now) };
+        let more = Decision::Grow {
+            more: vec![More { dc: 0, servers: 3 }],
+            need: Need::Load { now, gain_permille: 600 },
+        };
+        assert!(reason(&more, &|_| "dc1".into()).contains("a new server counts as 60 % of a present one"));
         assert_ne!(
             reason_key(&grow),
             reason_key(&more),
