@@ -7,10 +7,6 @@ use clockwise_core::request::{Level, Need};
 
 /// Commands that a client sends together.
 pub const DEPTH: u64 = 16;
-/// Requests that are counted.
-pub const REQUESTS: u64 = 512 * DEPTH;
-/// Keys that exist before anything is counted.
-pub const KEYS: u64 = 256 * DEPTH;
 
 /// A kind of request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
@@ -31,6 +27,12 @@ pub enum Case {
     Incr,
     /// `SET` and `INCR` of each key in turn
     SetIncr,
+    /// `GET` at a quorum, through a server that does not own the key
+    GetForwarded,
+    /// `SET` in the same way
+    SetForwarded,
+    /// `INCR` in the same way
+    IncrForwarded,
     /// `SET` and `GET` in turn, over a socket to one whole server
     Node,
 }
@@ -52,8 +54,30 @@ impl Case {
             Case::SetNew => "SET, new key",
             Case::Incr => "INCR",
             Case::SetIncr => "SET and INCR",
+            Case::GetForwarded => "forwarded GET",
+            Case::SetForwarded => "forwarded SET",
+            Case::IncrForwarded => "forwarded INCR",
             Case::Node => "whole server",
         }
+    }
+
+    fn is_forwarded(self) -> bool {
+        matches!(self, Case::GetForwarded | Case::SetForwarded | Case::IncrForwarded)
+    }
+
+    /// The servers that the client does not talk to.
+    pub fn other_servers(self) -> u64 {
+        if self.is_forwarded() { 3 } else { 2 }
+    }
+
+    /// Keys that exist before anything is counted.
+    pub fn keys(self) -> u64 {
+        if self.is_forwarded() { 64 * DEPTH } else { 256 * DEPTH }
+    }
+
+    /// Requests that are counted.
+    pub fn requests(self) -> u64 {
+        2 * self.keys()
     }
 
     fn level(self) -> Level {
@@ -72,17 +96,19 @@ impl Case {
             anyhow::bail!("this case needs the feature `node`");
         }
         let _cache = clockwise_heap::ThreadCache::start();
-        let (mut cluster, mut workload) = (Cluster::new()?, Workload::new(self));
-        for first in (0..KEYS).step_by(DEPTH as usize) {
+        let mut cluster = Cluster::new(1 + self.other_servers() as u32)?;
+        let mut workload = Workload::new(self, |key| !self.is_forwarded() || !cluster.first_owns(key));
+        for first in (0..self.keys()).step_by(DEPTH as usize) {
             let pipeline = workload.preparing(first);
             pipeline.check(&cluster.serve(0, &pipeline.input, Level::DEFAULT))?;
         }
         if self == Case::GetCold {
             cluster.move_to_tables();
         }
-        for batch in 0..REQUESTS / DEPTH {
+        for batch in 0..self.requests() / DEPTH {
             let pipeline = workload.counted(batch * DEPTH);
-            pipeline.check(&cluster.measured_requests(batch as usize % 3, &pipeline.input, self.level()))?;
+            let at = if self.is_forwarded() { 0 } else { batch as usize % 3 };
+            pipeline.check(&cluster.measured_requests(at, &pipeline.input, self.level()))?;
         }
         Ok(())
     }

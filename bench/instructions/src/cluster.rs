@@ -1,4 +1,4 @@
-//! Three servers that own all keys, and the bytes between them.
+//! Servers with three replicas of each key, and the bytes between them.
 
 use crate::server::Server;
 use anyhow::{Result, anyhow};
@@ -8,6 +8,7 @@ use clockwise_core::{
     layout::{Addresses, Layout, LayoutSpec, Member},
     layout_log::LayoutRecord,
     request::Level,
+    slot::Slot,
     version::{DigestKey, TokenKey},
 };
 use std::{collections::BTreeMap, sync::Arc};
@@ -20,6 +21,7 @@ const STARTING_MS: u64 = 5_000;
 /// The servers and their time.
 pub struct Cluster {
     servers: Vec<Server>,
+    record: Arc<LayoutRecord>,
     now_ms: u64,
 }
 
@@ -37,12 +39,12 @@ pub fn member(number: u32) -> Member {
     }
 }
 
-/// A first layout in which every member owns all keys.
+/// A first layout with up to three replicas.
 pub fn layout(members: Vec<Member>) -> Result<Layout> {
     let spec = LayoutSpec {
         cluster: [7; 16],
         epoch: Epoch(1),
-        replicas: members.len() as u8,
+        replicas: members.len().min(3) as u8,
         replicas_by_dc: BTreeMap::new(),
         token_key: TokenKey([1; 16]),
         digest_key: DigestKey([2; 16]),
@@ -53,14 +55,19 @@ pub fn layout(members: Vec<Member>) -> Result<Layout> {
 
 impl Cluster {
     /// Starts the servers and waits until they take the fast path.
-    pub fn new() -> Result<Cluster> {
-        let record = Arc::new(LayoutRecord::first(Arc::new(layout((1..=3).map(member).collect())?)));
-        let servers = (0..3).map(|at| Server::new(at, &record)).collect::<Result<_>>()?;
-        let mut cluster = Cluster { servers, now_ms: 0 };
+    pub fn new(servers: u32) -> Result<Cluster> {
+        let record = Arc::new(LayoutRecord::first(Arc::new(layout((1..=servers).map(member).collect())?)));
+        let servers = (0..servers as usize).map(|at| Server::new(at, &record)).collect::<Result<_>>()?;
+        let mut cluster = Cluster { servers, record, now_ms: 0 };
         let now = cluster.now();
         cluster.servers.iter_mut().for_each(|server| server.connect(now));
         (0..STARTING_MS / TICK_MS).for_each(|_| cluster.tick());
         Ok(cluster)
+    }
+
+    /// Whether the first server owns the key.
+    pub fn first_owns(&self, key: &str) -> bool {
+        self.record.layout().owners(Slot::of(key.as_bytes())).contains(&MemberNumber(1))
     }
 
     fn now(&self) -> Now {

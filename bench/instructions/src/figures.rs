@@ -2,7 +2,7 @@
 
 use crate::{
     callgrind::{self, Counts},
-    case::{Case, REQUESTS},
+    case::Case,
 };
 use anyhow::{Context, Result};
 use clap::ValueEnum;
@@ -30,7 +30,7 @@ pub struct Figures {
 struct Figure {
     /// On all servers together.
     all: u64,
-    /// On each of the two servers that the client does not talk to.
+    /// On each of the servers that the client does not talk to.
     replica: u64,
     /// By function, without those that it calls.
     functions: BTreeMap<String, u64>,
@@ -48,12 +48,12 @@ pub enum Verdict {
 }
 
 impl Figure {
-    fn new(counts: &Counts) -> Figure {
+    fn new(case: Case, counts: &Counts) -> Figure {
         let replicas = counts.with_calls.iter().filter(|(name, _)| name.ends_with("::replicate"));
-        let functions = counts.own.iter().map(|(name, own)| (name.clone(), own / REQUESTS));
+        let functions = counts.own.iter().map(|(name, own)| (name.clone(), own / case.requests()));
         Figure {
-            all: counts.own.values().sum::<u64>() / REQUESTS,
-            replica: replicas.map(|(_, cost)| cost).sum::<u64>() / REQUESTS / 2,
+            all: counts.own.values().sum::<u64>() / case.requests(),
+            replica: replicas.map(|(_, cost)| cost).sum::<u64>() / case.requests() / case.other_servers(),
             functions: functions.filter(|(_, own)| *own >= LEAST).collect(),
         }
     }
@@ -80,7 +80,7 @@ impl Figures {
     pub fn measure(cases: &[Case]) -> Result<Figures> {
         let counts = callgrind::count(cases)?;
         let cases = cases.iter().zip(&counts);
-        let cases = cases.map(|(case, counts)| (case.name(), Figure::new(counts))).collect();
+        let cases = cases.map(|(case, counts)| (case.name(), Figure::new(*case, counts))).collect();
         Ok(Figures {
             compiler: version(Path::new("rustc")).unwrap_or_else(|| "an unknown compiler".to_owned()),
             cases,
@@ -107,14 +107,20 @@ impl Figures {
 
     /// Prints each case. If one is worse than the last time, also where the instructions are.
     pub fn print(&self, last: &Figures) {
-        println!("instructions for a request, on the server that gets it + 2 × on another server");
+        println!("instructions for a request, on the server that gets it + on the other servers");
         for case in Case::value_variants() {
             let Some(now) = self.cases.get(&case.name()) else { continue };
-            let coordinator = now.all.saturating_sub(2 * now.replica);
+            let others = case.other_servers();
+            let coordinator = now.all.saturating_sub(others * now.replica);
             let last = last.cases.get(&case.name());
             let more = last
                 .map_or("  no last figure".to_owned(), |last| format!("  {:+.1} %", now.more_percent(last)));
-            println!("{:<13}{:>7} = {coordinator:>6} + 2 × {:>5}{more}", case.title(), now.all, now.replica);
+            println!(
+                "{:<14}{:>7} = {coordinator:>6} + {others} × {:>5}{more}",
+                case.title(),
+                now.all,
+                now.replica
+            );
             let Some(last) = last.filter(|last| now.more_percent(last) > WORSE_PERCENT) else { continue };
             for (name, before, own) in now.grown(last) {
                 println!("    {before:>6} → {own:>6}  {name}");

@@ -1,6 +1,6 @@
 //! `instructions`: counts the instructions of requests, and compares them with the last figures.
 //!
-//! Three servers run in this process: the real coordinator, replica, storage engine and codecs, with virtual time and
+//! Three or four servers run in this process: the real coordinator, replica, storage engine and codecs, with virtual time and
 //! without sockets, threads and disks. Callgrind counts what they execute for a fixed number of requests. The figures
 //! do not depend on what else the machine does, and differ by almost nothing from run to run. One more case sends its
 //! requests over a socket to a whole server.

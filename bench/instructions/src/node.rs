@@ -4,7 +4,7 @@
 //! often they did would depend on the machine.
 
 use crate::{
-    case::{Case, DEPTH, KEYS, REQUESTS},
+    case::{Case, DEPTH},
     cluster::{layout, member},
     workload::{Pipeline, Workload},
 };
@@ -41,12 +41,12 @@ pub fn serve() -> Result<()> {
     server.install_layout(layout.encode().into()).map_err(|error| anyhow!("install: {error:?}"))?;
     sleep(STARTING);
     let client = Client::connect(listen.plain.port(), REPLY_TIMEOUT)?;
-    let (mut socket, mut workload) = (client.into_stream(), Workload::new(Case::Node));
-    for first in (0..KEYS).step_by(DEPTH as usize) {
+    let (mut socket, mut workload) = (client.into_stream(), Workload::new(Case::Node, |_| true));
+    for first in (0..Case::Node.keys()).step_by(DEPTH as usize) {
         exchange(&mut socket, &workload.preparing(first))?;
     }
     counting_begins();
-    for first in (0..REQUESTS).step_by(DEPTH as usize) {
+    for first in (0..Case::Node.requests()).step_by(DEPTH as usize) {
         exchange(&mut socket, &workload.counted(first))?;
     }
     server.shutdown();

@@ -1,6 +1,6 @@
 //! The commands of each case, and the replies that they must get. A request that fails must not pass for a cheap one.
 
-use crate::case::{Case, DEPTH, KEYS};
+use crate::case::{Case, DEPTH};
 use anyhow::{Result, ensure};
 use clockwise_wire::resp::encode_command;
 
@@ -12,6 +12,8 @@ const START: u64 = 1_000;
 /// Generates the pipelines of one case.
 pub struct Workload {
     case: Case,
+    /// The numbers of the keys.
+    keys: Vec<u64>,
     /// What each key holds, if it is a counter.
     counters: Vec<u64>,
 }
@@ -26,18 +28,21 @@ pub struct Pipeline {
 }
 
 impl Workload {
-    /// The workload before its first command.
-    pub fn new(case: Case) -> Workload {
-        Workload { case, counters: vec![0; KEYS as usize] }
+    /// The workload before its first command. It has only keys that `fits` accepts.
+    pub fn new(case: Case, fits: impl Fn(&str) -> bool) -> Workload {
+        let keys = Vec::from_iter((0..).filter(|number| fits(&key(*number))).take(case.keys() as usize));
+        Workload { case, counters: vec![0; keys.len()], keys }
     }
 
     /// Writes the keys from this one on, as the counted requests leave them.
     pub fn preparing(&mut self, first: u64) -> Pipeline {
         let mut pipeline = Pipeline::default();
-        for number in first..first + DEPTH {
+        for index in first..first + DEPTH {
             match self.case {
-                Case::SetEx | Case::Incr | Case::SetIncr => self.add(&mut pipeline, number, 1),
-                _ => pipeline.set(number, &[&VALUE]),
+                Case::SetEx | Case::Incr | Case::IncrForwarded | Case::SetIncr => {
+                    self.add(&mut pipeline, index, 1)
+                }
+                _ => pipeline.set(self.keys[index as usize], &[&VALUE]),
             }
         }
         pipeline
@@ -48,19 +53,20 @@ impl Workload {
         let mut pipeline = Pipeline::default();
         for at in first..first + DEPTH {
             // Each key once in each round, in an order that looks random.
-            self.add(&mut pipeline, at.wrapping_mul(2_654_435_761) % KEYS, at / KEYS);
+            self.add(&mut pipeline, at.wrapping_mul(2_654_435_761) % self.case.keys(), at / self.case.keys());
         }
         pipeline
     }
 
-    fn add(&mut self, pipeline: &mut Pipeline, number: u64, round: u64) {
+    fn add(&mut self, pipeline: &mut Pipeline, index: u64, round: u64) {
+        let number = self.keys[index as usize];
         let sets = (number + round).is_multiple_of(2);
-        let counter = &mut self.counters[number as usize];
+        let counter = &mut self.counters[index as usize];
         match (self.case, sets) {
-            (Case::Set, _) | (Case::Node, true) => pipeline.set(number, &[&VALUE]),
+            (Case::Set | Case::SetForwarded, _) | (Case::Node, true) => pipeline.set(number, &[&VALUE]),
             (Case::SetEx, _) => pipeline.set(number, &[&VALUE, b"EX", b"3600"]),
-            (Case::SetNew, _) => pipeline.set((round + 1) * KEYS + number, &[&VALUE]),
-            (Case::Get | Case::GetOne | Case::GetCold, _) | (Case::Node, false) => {
+            (Case::SetNew, _) => pipeline.set((round + 1) * self.case.keys() + number, &[&VALUE]),
+            (Case::Get | Case::GetOne | Case::GetCold | Case::GetForwarded, _) | (Case::Node, false) => {
                 let length = format!("${}\r\n", VALUE.len());
                 pipeline.push(b"GET", number, &[], &[length.as_bytes(), &VALUE].concat());
             }
@@ -68,12 +74,16 @@ impl Workload {
                 *counter = START;
                 pipeline.set(number, &[START.to_string().as_bytes()]);
             }
-            (Case::Incr, _) | (Case::SetIncr, false) => {
+            (Case::Incr | Case::IncrForwarded, _) | (Case::SetIncr, false) => {
                 *counter += 1;
                 pipeline.push(b"INCR", number, &[], format!(":{counter}").as_bytes());
             }
         }
     }
+}
+
+fn key(number: u64) -> String {
+    format!("key:{number:012}")
 }
 
 impl Pipeline {
@@ -82,8 +92,7 @@ impl Pipeline {
     }
 
     fn push(&mut self, command: &[u8], number: u64, arguments: &[&[u8]], reply: &[u8]) {
-        let key = format!("key:{number:012}");
-        encode_command(&mut self.input, &[&[command, key.as_bytes()], arguments].concat());
+        encode_command(&mut self.input, &[&[command, key(number).as_bytes()], arguments].concat());
         self.replies.extend([reply, b"\r\n"].concat());
     }
 
@@ -105,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_wrong_count_or_an_error_is_seen() {
-        let pipeline = Workload::new(Case::SetIncr).counted(0);
+        let pipeline = Workload::new(Case::SetIncr, |_| true).counted(0);
         let right = "+OK\r\n".repeat(8) + &":1\r\n".repeat(8);
         assert!(pipeline.check(right.as_bytes()).is_ok());
         for wrong in [":2", "-UNKNOWN"] {
