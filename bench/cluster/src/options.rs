@@ -129,6 +129,9 @@ pub struct Options {
     /// Clusters of `scaling`: SERVERS or SERVERSxSHARDS
     #[arg(long, value_delimiter = ',', default_value = "3,6,12,24,3x4")]
     pub sizes: Vec<ClusterSize>,
+    /// Create each cluster of `scaling` with three servers, and add the others three at a time
+    #[arg(long)]
+    pub grown: bool,
     /// Where the clients of `scaling` send their requests
     #[arg(long, value_delimiter = ',', default_value = "routed,plain")]
     pub access: Vec<Access>,

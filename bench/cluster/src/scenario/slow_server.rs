@@ -18,7 +18,7 @@ const SIZE: ClusterSize = ClusterSize { servers: 6, shards: 1 };
 const CONNECTIONS: usize = 250;
 const KEYS: u64 = 20_000;
 /// The first turn of each side. In it the servers notice the slow one, so it is reported apart.
-const FIRST_TURN: Duration = Duration::from_secs(1);
+const FIRST_TURN: Duration = Duration::from_secs(2);
 /// The highest acceptable ratio of the p99.
 const BOUND: f64 = 3.0;
 

@@ -28,6 +28,24 @@ fn peer_port(port: u16) -> u16 {
     port.saturating_add_signed(PEER_PORT_OFFSET)
 }
 
+/// Makes a cluster of running servers, `step` of them at a time.
+fn create_cluster(program: &Path, ports: &[u16], step: usize) -> Result<()> {
+    let addresses = Vec::from_iter(ports.iter().map(|port| format!("127.0.0.1:{port}")));
+    for (index, servers) in addresses.chunks(step).enumerate() {
+        let line = match index {
+            0 => format!("init --timeout-ms 60000 --server {}", servers.join(",")),
+            _ => format!(
+                "cluster plan --server {} --commit --wait --add {}",
+                addresses[0],
+                servers.join(" --add ")
+            ),
+        };
+        let output = Command::new(program).args(line.split(' ')).output()?;
+        ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    }
+    Ok(())
+}
+
 impl System {
     pub(super) fn start_clusters(
         &mut self,
@@ -53,10 +71,7 @@ impl System {
             nodes = self.start_members(topology, program, options)?;
         }
         for ports in self.ports.chunks(topology.size.servers.into()) {
-            let servers = Vec::from_iter(ports.iter().map(|port| format!("127.0.0.1:{port}"))).join(",");
-            let output =
-                Command::new(program).args(["init", "--timeout-ms=60000", "--server", &servers]).output()?;
-            ensure!(output.status.success(), "init: {}", String::from_utf8_lossy(&output.stderr));
+            create_cluster(program, ports, if options.grown { COPIES.into() } else { ports.len() })?;
         }
         self.ports.iter().try_for_each(|&port| self.servers.wait_until_ready(port, |_| Ok(())))
     }
