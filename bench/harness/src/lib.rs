@@ -7,3 +7,4 @@ pub mod output;
 pub mod process;
 pub mod replies;
 pub mod stats;
+pub mod svg;

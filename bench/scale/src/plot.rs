@@ -1,7 +1,7 @@
 //! The plot: three panels over the same time, as an SVG that follows the light or dark mode of its reader.
 
 use crate::{TIMES, timeline::Timeline};
-use std::fmt::Write;
+use harness::svg::{begin, line, number, put, text};
 
 /// Width and height of the picture.
 const SIZE: (f64, f64) = (840.0, 584.0);
@@ -13,16 +13,6 @@ const HEIGHT: f64 = 128.0;
 const NEXT: f64 = 176.0;
 /// Upper end of the first panel.
 const TOP: f64 = 48.0;
-
-/// Colours for both modes. The background is part of the picture, so that it can be read on any page.
-const STYLE: &str = "\
-text{font:13px system-ui,-apple-system,'Segoe UI',Helvetica,Arial,sans-serif;fill:#1f2328}\
-.title{font-weight:600}.tick{font-size:12px;fill:#59636e}.page{fill:#fff}\
-.grid{stroke:#d1d9e0;stroke-width:1}.high{fill:#0969da;fill-opacity:.09}\
-.line{fill:none;stroke:#0969da;stroke-width:2;stroke-linejoin:round}\
-.bound{fill:none;stroke:#bc4c00;stroke-width:1.5;stroke-dasharray:5 4}\
-@media(prefers-color-scheme:dark){text{fill:#f0f6fc}.tick{fill:#9198a1}.page{fill:#0d1117}\
-.grid{stroke:#3d444d}.high{fill:#4493f8;fill-opacity:.16}.line{stroke:#4493f8}.bound{stroke:#f0883e}}";
 
 /// The vertical scale of a panel.
 struct Scale {
@@ -63,11 +53,9 @@ impl Scale {
 
 /// The plot of a whole run.
 pub fn svg(timeline: &Timeline) -> String {
-    let (width, height) = SIZE;
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" role=\"img\">\n\
-         <title>Requests a second, servers and p99 latency of a cluster that grows and shrinks with its load</title>\n\
-         <style>{STYLE}</style>\n<rect class=\"page\" width=\"{width}\" height=\"{height}\" rx=\"8\"/>\n"
+    let mut svg = begin(
+        SIZE,
+        "Requests a second, servers and p99 latency of a cluster that grows and shrinks with its load",
     );
     let x = |at_s: f64| LEFT + (RIGHT - LEFT) * at_s / timeline.end_s.max(1.0);
     let (rises_s, falls_s) = timeline.high_s;
@@ -110,7 +98,7 @@ pub fn svg(timeline: &Timeline) -> String {
     line(&mut svg, "line", &steps(&servers, count));
     line(&mut svg, "line", &curve(&mut latencies.clone(), latency));
     legend(&mut svg);
-    text(&mut svg, "tick", "middle", ((LEFT + RIGHT) / 2.0, height - 14.0), "Minutes since the start");
+    text(&mut svg, "tick", "middle", ((LEFT + RIGHT) / 2.0, SIZE.1 - 14.0), "Minutes since the start");
     let high = format!("{TIMES} times the load");
     text(&mut svg, "tick", "middle", (x((rises_s + falls_s) / 2.0), TOP + NEXT + HEIGHT - 8.0), &high);
     svg.push_str("</svg>\n");
@@ -154,31 +142,6 @@ fn legend(svg: &mut String) {
         put(svg, format_args!("<path class=\"{class}\" d=\"M{from} {y}h24\"/>"));
         text(svg, "tick", "start", (from + 30.0, y + 4.0), what);
     }
-}
-
-fn line(svg: &mut String, class: &str, points: &str) {
-    put(svg, format_args!("<polyline class=\"{class}\" points=\"{points}\"/>"));
-}
-
-fn text(svg: &mut String, class: &str, anchor: &str, (x, y): (f64, f64), text: &str) {
-    put(
-        svg,
-        format_args!(
-            "<text class=\"{class}\" x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\">{text}</text>"
-        ),
-    );
-}
-
-fn put(svg: &mut String, element: std::fmt::Arguments<'_>) {
-    writeln!(svg, "{element}").expect("a string takes all text");
-}
-
-/// With a comma before each three digits.
-fn number(value: f64) -> String {
-    if value < 1_000.0 {
-        return value.to_string();
-    }
-    format!("{},{:03}", (value / 1_000.0) as u64, value as u64 % 1_000)
 }
 
 #[cfg(test)]
