@@ -10,6 +10,7 @@ use anyhow::{Result, ensure};
 use std::{
     fs,
     rc::Rc,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -17,6 +18,8 @@ use std::{
 const STEP_KEYS: u64 = 1_000_000;
 /// The longest wait for the merges that follow a load.
 const LONGEST_MERGES: Duration = Duration::from_secs(120);
+/// After a start or a layout change, servers compare their clocks and their data for about this long.
+const SETTLING: Duration = Duration::from_secs(5);
 
 impl Bench {
     /// The running system with this setup and data. Starts and fills it if there is none.
@@ -35,7 +38,9 @@ impl Bench {
         let began = Instant::now();
         let system = System::start(setup, data, &self.programs, &self.options, &self.data)?;
         if setup.topology().is_some() {
+            let started = Instant::now();
             fill_clusters(&system)?;
+            thread::sleep(SETTLING.saturating_sub(started.elapsed()));
         } else if !system.is_loaded() {
             fill(&system, &mut system.load(self.options.connections, &[])?)?;
             fs::write(system.loaded_mark(), "")?;
