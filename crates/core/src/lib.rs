@@ -35,6 +35,7 @@
 //! | [`gossip`] | heartbeats, and the verdict which members are down |
 //! | [`upgrade`] | when a server raises the format of its folder, and which protocol level it announces |
 //! | `liveness` | which peers answer pings |
+//! | `straggler` | whether work waits much longer here than at the peers |
 //! | [`scale`] | automatic scaling: when the cluster grows or shrinks |
 //! | [`timekeeper`] | which time a server uses, and whose clock is wrong |
 //! | [`hlc`], `clock` | hybrid logical time, and the clock that gives it out |
@@ -100,6 +101,7 @@ pub mod shard;
 mod sip;
 pub mod slot;
 pub mod storage;
+mod straggler;
 mod task;
 pub mod timekeeper;
 pub mod tree;

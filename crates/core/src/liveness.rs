@@ -6,13 +6,16 @@
 //!
 //! A peer that answers pings [`SLOW_MS`] later than it has before is *slow*, unless all peers are: then this server is more
 //! likely the cause. Another server is preferred to a slow one where there is a choice, for [`SLOW_MEMORY_MS`] from then on.
+//! That catches a server that stalls. Smaller delays that last are found by [`crate::straggler`].
 
 use crate::{
     gossip::Verdict,
     hlc::{Hlc, Now},
     ids::MemberNumber,
     limits::{CLOCK_SKEW_MS, PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS, STALLED_MS},
+    message::{Body, StragglerMessage},
     outbox::Event,
+    straggler::Stragglers,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -33,6 +36,8 @@ struct Peer {
     answered_ms: u64,
     /// The shortest round trip of a ping over this link. Distant servers take longer than near ones.
     fastest_ms: Option<u64>,
+    /// The round trip of the last ping that was answered.
+    trip_ms: Option<u64>,
     /// The peer was slow, and is avoided until then.
     late_until_ms: u64,
     /// The peer has sent `Stopping` over this link.
@@ -66,6 +71,9 @@ pub(crate) struct Liveness {
     down: BTreeSet<MemberNumber>,
     /// The latest [`Peer::full_until_ms`].
     full_until_ms: u64,
+    /// The latest [`Peer::late_until_ms`].
+    late_until_ms: u64,
+    pub(crate) stragglers: Stragglers,
 }
 
 impl Liveness {
@@ -89,8 +97,19 @@ impl Liveness {
         self.peers.get(&peer).and_then(|peer| peer.fastest_ms).unwrap_or(0)
     }
 
+    /// The peers that answer, in ascending order, each with its last round trip in milliseconds.
+    pub(crate) fn round_trips(&self) -> impl Iterator<Item = (MemberNumber, u64)> + '_ {
+        self.peers.iter().filter_map(|(number, peer)| Some((*number, peer.trip_ms.filter(|_| peer.live)?)))
+    }
+
     /// Whether a peer answers much later than usual, while some other peer does not.
+    #[inline]
     pub(crate) fn is_slow(&self, peer: MemberNumber, now: Now) -> bool {
+        now.mono_ms < self.late_until_ms && self.is_later_than_others(peer, now)
+    }
+
+    #[cold]
+    fn is_later_than_others(&self, peer: MemberNumber, now: Now) -> bool {
         let is_late = self.peers.get(&peer).is_some_and(|peer| peer.is_late(now));
         is_late && self.peers.values().any(|other| other.live && !other.is_late(now))
     }
@@ -112,7 +131,7 @@ impl Liveness {
     }
 
     /// A peer is shutting down. It is suspected until it has a new link.
-    pub(crate) fn stops(&mut self, number: MemberNumber, now: Now, events: &mut Vec<Event>) {
+    fn stops(&mut self, number: MemberNumber, now: Now, events: &mut Vec<Event>) {
         if let Some(peer) = self.peers.get_mut(&number) {
             peer.stopping = true;
             Self::judge(number, peer, now, events);
@@ -125,7 +144,7 @@ impl Liveness {
     }
 
     /// A peer's disk is full. The peer repeats that with each answer to a ping.
-    pub(crate) fn fills(&mut self, number: MemberNumber, exhausted: bool, now: Now) {
+    fn fills(&mut self, number: MemberNumber, exhausted: bool, now: Now) {
         if let Some(peer) = self.peers.get_mut(&number) {
             self.full_until_ms = now.mono_ms + 2 * PING_MS;
             (peer.full_until_ms, peer.exhausted) = (self.full_until_ms, exhausted);
@@ -188,6 +207,8 @@ impl Liveness {
         let peer = self.peers.entry(number).or_default();
         peer.up = up;
         if up {
+            // The peer may be a new process. If it is still a straggler, it says so at the first ping.
+            self.stragglers.forget(number);
             let Peer { live, late_until_ms, .. } = *peer;
             *peer = Peer { up, live, late_until_ms, heard_ms: now.mono_ms, ..Peer::default() };
         }
@@ -203,12 +224,29 @@ impl Liveness {
         }
     }
 
+    /// Notes what a message says about the state of its sender.
+    #[inline]
+    pub(crate) fn received(&mut self, from: MemberNumber, body: &Body, now: Now, events: &mut Vec<Event>) {
+        self.heard(from, now, events);
+        match *body {
+            Body::Pong { sent_ms, wall_ms } => self.answered(from, sent_ms, wall_ms, now),
+            Body::DiskFull => self.fills(from, false, now),
+            Body::DiskExhausted => self.fills(from, true, now),
+            Body::Stopping => self.stops(from, now, events),
+            Body::Straggler(StragglerMessage::Avoid { for_ms }) => {
+                self.stragglers.avoid(from, for_ms, now.mono_ms)
+            }
+            _ => {}
+        }
+    }
+
     /// A peer has answered the ping that was sent at this time, when its clock showed `wall_ms`.
-    pub(crate) fn answered(&mut self, number: MemberNumber, sent_ms: u64, wall_ms: u64, now: Now) {
+    fn answered(&mut self, number: MemberNumber, sent_ms: u64, wall_ms: u64, now: Now) {
         let Some(peer) = self.peers.get_mut(&number) else { return };
         let Some(trip_ms) = now.mono_ms.checked_sub(sent_ms) else { return };
         peer.took(trip_ms, now);
-        peer.answered_ms = now.mono_ms;
+        self.late_until_ms = self.late_until_ms.max(peer.late_until_ms);
+        (peer.answered_ms, peer.trip_ms) = (now.mono_ms, Some(trip_ms));
         if trip_ms < peer.fastest_ms.unwrap_or(0) + SLOW_MS {
             peer.behind_ms = i64::try_from(i128::from(now.machine_ms) - i128::from(wall_ms)).ok();
         }
@@ -221,11 +259,13 @@ impl Liveness {
 
     /// Time passed. Returns the peers to ping.
     pub(crate) fn tick(&mut self, now: Now, events: &mut Vec<Event>) -> Vec<MemberNumber> {
+        self.stragglers.expire(now.mono_ms);
         let mut pings = Vec::new();
         for (&number, peer) in &mut self.peers {
             Self::judge(number, peer, now, events);
             if let Some(asked_ms) = peer.asked_ms {
                 peer.took(now.mono_ms.saturating_sub(asked_ms), now);
+                self.late_until_ms = self.late_until_ms.max(peer.late_until_ms);
             }
             if peer.up && peer.pinged_ms.is_none_or(|pinged_ms| now.mono_ms >= pinged_ms + PING_MS) {
                 peer.pinged_ms = Some(now.mono_ms);

@@ -60,6 +60,17 @@ pub enum Forgets {
     Moved,
 }
 
+/// What work can wait for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Resource {
+    /// The shard's thread.
+    Cpu,
+    /// The commit log, or a record in a table.
+    Disk,
+    /// The links to other servers.
+    Network,
+}
+
 /// Something for metrics and the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Event {
@@ -91,6 +102,15 @@ pub enum Event {
     Damaged,
     /// The sums of a slot did not match its records and were corrected.
     TreeRepaired,
+    /// This shard has become a straggler, so other servers are preferred to it.
+    Straggling {
+        /// What its work waits for.
+        resource: Resource,
+        /// For how long, in milliseconds.
+        own_ms: u64,
+        /// The median of its peers.
+        peers_ms: u64,
+    },
 }
 
 /// All effects, each kind in the order in which they arose.

@@ -254,8 +254,11 @@ pub(super) fn forward_target(
     let stays = |owner: &MemberNumber| {
         cx.is_live_with_good_clock(*owner) && !cx.layout_record.leaves(*owner) && !cx.is_full(*owner)
     };
-    owners()
-        .find(|owner| stays(owner) && !cx.is_slow(*owner))
+    let is_prompt = |owner: &MemberNumber| stays(owner) && !cx.is_slow(*owner);
+    // A straggler in this data centre may still be faster than an owner in another one.
+    all()
+        .find(|owner| near(owner) && is_prompt(owner) && !cx.is_straggler(*owner))
+        .or_else(|| owners().find(is_prompt))
         .or_else(|| owners().find(stays))
         .or_else(|| owners().find(|&owner| cx.is_live_with_good_clock(owner)))
         .or_else(|| owners().find(|&owner| cx.liveness.is_live(owner)))

@@ -256,7 +256,7 @@ impl Coordinator {
                 OperationKind::Write(write) if write.minted.is_none() && !crowded => {
                     self.forward_parked(op, cx)
                 }
-                OperationKind::Rmw(_) if !crowded => self.hedge_delete(op, cx),
+                OperationKind::Rmw(_) if !crowded => _ = self.hedge_delete(op, cx),
                 OperationKind::Read(read) if !read.asked && !crowded => {
                     self.hedged += 1;
                     self.ask_others(op, None, cx);

@@ -118,7 +118,11 @@ impl Operation {
 }
 
 /// Owners with a lower rank are asked first. The order is stable where possible, so that requests to one owner are batched.
-pub(super) fn rank(owner: MemberNumber, cx: &Context<'_>) -> (bool, bool, u32) {
-    let is_doubtful = cx.liveness.is_silent(owner, ASK_LAST_MS, cx.now) || cx.is_slow(owner);
-    (is_doubtful, !cx.is_near(owner), owner.0.wrapping_sub(cx.config.me.0))
+pub(super) fn rank(owner: MemberNumber, cx: &Context<'_>) -> (bool, bool, bool, u32) {
+    let straggles = cx.is_straggler(owner);
+    // A straggler in this data centre may still be faster than an owner in another one.
+    let is_doubtful = cx.liveness.is_silent(owner, ASK_LAST_MS, cx.now)
+        || cx.is_slow(owner)
+        || straggles && cx.layout.has_one_dc();
+    (is_doubtful, !cx.is_near(owner), straggles, owner.0.wrapping_sub(cx.config.me.0))
 }

@@ -11,6 +11,7 @@ mod gossip;
 mod keys;
 mod layout_log;
 mod rounds;
+mod straggler;
 mod vote;
 
 pub use anti_entropy::{Exchange, Watermarks};
@@ -25,6 +26,7 @@ pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, PROTOCOL, READY, REPORT, 
 pub use keys::KeyList;
 pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber};
 pub use rounds::RoundStep;
+pub use straggler::{StragglerMessage, Waits};
 pub use vote::Vote;
 
 use crate::{
@@ -141,6 +143,7 @@ impl Message {
                 | Body::Wake { .. }
                 | Body::Pong { .. }
                 | Body::Drained
+                | Body::Straggler(StragglerMessage::Waits(_) | StragglerMessage::Avoid { .. })
         ) || matches!(&self.body, Body::Exchange(exchange) if exchange.is_answer())
     }
 }
@@ -572,6 +575,8 @@ pub enum Body {
     Stopping,
     /// The answer to `Stopping`: no operation of that cell waits for the stopping server.
     Drained,
+    /// Finds and announces servers that are much slower than the others. Valid under any layout.
+    Straggler(StragglerMessage),
     /// Heartbeats and entries of members. Valid under any layout.
     Gossip(GossipMessage),
     /// Layout records, and the ballot for the next one. Valid under any layout.

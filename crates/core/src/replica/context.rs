@@ -192,6 +192,12 @@ impl Context<'_> {
         self.liveness.is_slow(member, self.now)
     }
 
+    /// Whether a member has asked to be avoided. It may be this server.
+    #[inline]
+    pub(crate) fn is_straggler(&self, member: MemberNumber) -> bool {
+        self.liveness.stragglers.contains(member)
+    }
+
     /// How many owners of a slot answer.
     pub(crate) fn live_owners(&self, slot: Slot) -> usize {
         self.layout.owners(slot).iter().filter(|&&owner| self.is_live(owner)).count()

@@ -32,7 +32,8 @@ const COLD_MS: u64 = 1_000;
 #[derive(Debug, Default)]
 pub(super) struct Parked {
     pub(super) keys: BTreeMap<(Slot, Bytes), VecDeque<Task>>,
-    jobs: BTreeMap<JobId, (Slot, Bytes)>,
+    /// Each disk read with its start, in monotonic milliseconds.
+    jobs: BTreeMap<JobId, ((Slot, Bytes), u64)>,
     pub(super) tasks: usize,
     /// How many of the tasks are background work.
     background: usize,
@@ -58,7 +59,7 @@ impl Parked {
         let tasks = || self.keys.values().flatten();
         assert_eq!(self.tasks, tasks().count(), "parked tasks are counted");
         assert_eq!(self.background, tasks().filter(|it| it.is_background()).count(), "so is background work");
-        let has_keys = self.jobs.values().all(|at| self.keys.contains_key(at));
+        let has_keys = self.jobs.values().all(|(at, _)| self.keys.contains_key(at));
         assert!(has_keys && self.jobs.len() == self.keys.len(), "each parked key has one disk read");
     }
 }
@@ -95,6 +96,17 @@ impl Replica {
         !self.waiting.queue.is_empty() || !self.waiting.for_sync.is_empty()
     }
 
+    /// Since when the oldest answer waits for the commit log, in monotonic milliseconds.
+    #[inline]
+    pub(crate) fn awaits_log_since_ms(&self) -> Option<u64> {
+        self.waiting.queue.front().map(|(.., since_ms)| *since_ms)
+    }
+
+    /// When the oldest open disk read of a record began, in monotonic milliseconds.
+    pub(crate) fn awaits_record_since_ms(&self) -> Option<u64> {
+        self.parked.jobs.first_key_value().map(|(_, (_, since_ms))| *since_ms)
+    }
+
     /// Whether reads wait for decisions.
     pub(crate) fn awaits_decisions(&self) -> bool {
         self.awaited.count > 0
@@ -105,7 +117,8 @@ impl Replica {
 /// than necessary.
 #[derive(Debug, Default)]
 pub(super) struct LogWaiters {
-    queue: VecDeque<(Lsn, Waiter)>,
+    /// With the time of arrival, in monotonic milliseconds.
+    queue: VecDeque<(Lsn, Waiter, u64)>,
     /// Waiters that need a sync although other answers do not. Only used with periodic durability.
     for_sync: VecDeque<(Lsn, Waiter)>,
 }
@@ -146,7 +159,7 @@ impl Context<'_> {
             Lookup::Miss(probe) => Some((Ok(None), probe)),
             Lookup::Job(job) => {
                 if task.as_ref().is_some_and(|task| parked.admit(task, self.config.capacity.operations)) {
-                    parked.jobs.insert(job, (slot, key.clone()));
+                    parked.jobs.insert(job, ((slot, key.clone()), self.now.mono_ms));
                     // Tasks are large, and most keys have only one.
                     let queue =
                         parked.keys.entry((slot, key.clone())).or_insert_with(|| VecDeque::with_capacity(1));
@@ -161,7 +174,7 @@ impl Context<'_> {
     /// would be too late.
     pub(crate) fn take_parked(&mut self, job: JobId) -> Option<(Slot, Bytes, VecDeque<Task>)> {
         let parked = &mut self.replica.parked;
-        let (slot, key) = parked.jobs.remove(&job)?;
+        let ((slot, key), _) = parked.jobs.remove(&job)?;
         let mut tasks = parked.keys.remove(&(slot, key.clone()))?;
         parked.cold_until_ms = self.now.mono_ms + COLD_MS;
         parked.tasks -= tasks.len();
@@ -215,14 +228,14 @@ impl Context<'_> {
 
     /// Queues a waiter until answers may rely on `lsn`.
     pub(crate) fn wait(&mut self, lsn: Lsn, waiter: Waiter) {
-        self.replica.waiting.queue.push_back((lsn, waiter));
+        self.replica.waiting.queue.push_back((lsn, waiter, self.now.mono_ms));
     }
 
     /// Queues a waiter until `lsn` is synced, whatever the durability setting, because other servers will remove data on that basis.
     pub(crate) fn wait_for_sync(&mut self, lsn: Lsn, waiter: Waiter) {
         let waiting = &mut self.replica.waiting;
         match self.config.durability {
-            Durability::Sync => waiting.queue.push_back((lsn, waiter)),
+            Durability::Sync => waiting.queue.push_back((lsn, waiter, self.now.mono_ms)),
             Durability::Periodic => waiting.for_sync.push_back((lsn, waiter)),
         }
     }
@@ -231,10 +244,9 @@ impl Context<'_> {
     pub(crate) fn pop_waiter(&mut self) -> Option<(Lsn, Waiter)> {
         let (answerable, durable) = (self.answerable(), self.store.durable());
         let waiting = &mut self.replica.waiting;
-        let due = |queue: &VecDeque<(Lsn, Waiter)>, to: Lsn| queue.front().is_some_and(|(lsn, _)| *lsn <= to);
-        if due(&waiting.queue, answerable) {
-            waiting.queue.pop_front()
-        } else if due(&waiting.for_sync, durable) {
+        if waiting.queue.front().is_some_and(|(lsn, ..)| *lsn <= answerable) {
+            waiting.queue.pop_front().map(|(lsn, waiter, _)| (lsn, waiter))
+        } else if waiting.for_sync.front().is_some_and(|(lsn, _)| *lsn <= durable) {
             waiting.for_sync.pop_front()
         } else {
             None

@@ -1,6 +1,6 @@
 //! Routes messages from other servers: checks the epoch, then passes each message to the state machine that handles it.
 
-use super::{Machines, Shard, layouts};
+use super::{Machines, Shard, layouts, stragglers};
 use crate::{
     bug::Bug,
     coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live},
@@ -52,14 +52,7 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
-        self.env.liveness.heard(from, now, &mut out.events);
-        match message.body {
-            Body::Pong { sent_ms, wall_ms } => self.env.liveness.answered(from, sent_ms, wall_ms, now),
-            Body::DiskFull => self.env.liveness.fills(from, false, now),
-            Body::DiskExhausted => self.env.liveness.fills(from, true, now),
-            Body::Stopping => self.env.liveness.stops(from, now, &mut out.events),
-            _ => {}
-        }
+        self.env.liveness.received(from, &message.body, now, &mut out.events);
         self.env.clock.observe(message.time, now);
         if serves(&message.body) {
             self.asked_ms = Some(now.mono_ms);
@@ -448,7 +441,18 @@ impl Machines {
                     .for_each(|cell| self.drain.peer_stops(from, cell, &mut self.coordinator));
             }
             Body::Drained => message.slot.into_iter().for_each(|cell| self.drain.peer_drained(from, cell)),
-            Body::Ping { sent_ms } => answer_ping(from, message.slot, sent_ms, cx),
+            _ => self.health_message(from, message, cx),
+        }
+    }
+
+    /// Handles pings and the search for stragglers, and passes on any other message.
+    fn health_message(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
+        match message.body {
+            Body::Straggler(body) => stragglers::receive(&mut self.detector, (from, message.slot), body, cx),
+            Body::Ping { sent_ms } => {
+                stragglers::announce(&self.detector, from, message.slot, cx);
+                answer_ping(from, message.slot, sent_ms, cx);
+            }
             Body::Pong { sent_ms, wall_ms } if cx.config.shard == 0 => {
                 cx.out.pongs.push(Pong { from, sent_ms, heard_ms: cx.now.mono_ms, wall_ms });
             }

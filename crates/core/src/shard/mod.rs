@@ -11,6 +11,7 @@
 //! | `duplicates` | recognises proposals that arrive twice |
 //! | `route` | routes steps between state machines, what storage has read, and answers that waited for the log |
 //! | `layouts` | refuses messages under another layout, and exchanges layouts with other servers |
+//! | `stragglers` | compares the waits of this shard with those of its peers |
 //! | `invariants` | what holds between any two inputs |
 //! | `stats` | numbers for metrics |
 
@@ -22,6 +23,7 @@ mod messages;
 mod requests;
 mod route;
 mod stats;
+mod stragglers;
 
 pub use crate::config::{Capacity, Durability, Rmw, ShardConfig};
 pub use crate::coordinator::AttachedStats;
@@ -49,6 +51,7 @@ use crate::{
     replica::{Context, Load, ShardEnv},
     slot::Slot,
     storage::{Loaded, Storage},
+    straggler::StragglerDetector,
     timekeeper::{Judgement, Standing},
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
@@ -87,6 +90,7 @@ struct Machines {
     layouts: Layouts,
     catch_up: CatchUp,
     drain: Drain,
+    detector: StragglerDetector,
     proposals: duplicates::ReceivedProposals,
     /// The epoch for which this shard has reported that it is ready; 0 before the first report.
     ready: Epoch,
@@ -110,6 +114,7 @@ impl Shard {
             layouts: Layouts::default(),
             catch_up: CatchUp::default(),
             drain: Drain::default(),
+            detector: StragglerDetector::default(),
             ready: Epoch(0),
         };
         Shard { env: ShardEnv::new(config, record), machines, asked_ms: None }
@@ -150,6 +155,7 @@ impl Shard {
 
     /// The disk has returned the result of a lookup or a scan.
     pub fn on_loaded(&mut self, loaded: Loaded, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
+        self.machines.detector.note_disk_wait(self.env.replica.awaits_record_since_ms(), now.mono_ms);
         self.input(now, store, out, |machines, cx| match loaded {
             Loaded::Record(loaded) => {
                 // All tasks that wait for the key run, in order.
@@ -165,15 +171,19 @@ impl Shard {
 
     /// `store.durable()` or `store.written()` advanced.
     pub fn on_durable(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
+        self.machines.detector.note_disk_wait(self.env.replica.awaits_log_since_ms(), now.mono_ms);
         self.input(now, store, out, Machines::release);
     }
 
     /// Time passed. To be called about every 10 ms.
     pub fn on_tick(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
         let pings = self.env.liveness.tick(now, &mut out.events);
+        // Pings name a slot of this shard, so that the answers come back to this shard.
+        let own = (0..CELLS)
+            .find(|cell| cell % self.env.config.shards == self.env.config.shard)
+            .and_then(Slot::new);
+        self.tick_detector(own, now, store, out);
         self.input(now, store, out, |machines, cx| {
-            // Pings name a slot of this shard, so that the answers come back to this shard.
-            let own = (0..CELLS).find(|cell| cell % cx.config.shards == cx.config.shard).and_then(Slot::new);
             for peer in pings {
                 cx.send(peer, own, 0, Body::Ping { sent_ms: now.mono_ms });
             }
@@ -534,36 +544,8 @@ impl Shard {
             || rebuilds.has_work()
             || hints.are_moving(&self.env.liveness);
         let begins = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;
-        !(asks || moves || begins || gc.has_work() || self.machines.sweep.has_work())
-    }
-
-    /// Numbers for metrics.
-    pub fn stats(&self) -> ShardStats {
-        let Machines { coordinator, hints, rebuilds, comparer, gc, .. } = &self.machines;
-        let (shared_reads, hedged) = coordinator.coalesced_and_hedged();
-        let mut exchange = comparer.stats(&self.env.replica);
-        exchange.sent_bytes += gc.sent_bytes();
-        ShardStats {
-            operations: coordinator.len(),
-            loading: self.env.replica.parked(),
-            shared_reads,
-            hedged,
-            slow_path: SlowPathStats {
-                coordinator: coordinator.slow_path,
-                replica: self.env.replica.slow_path,
-            },
-            late_reads: self.env.replica.late_reads(),
-            writes_without_lookup: self.env.replica.writes_without_lookup,
-            proposals: self.env.replica.proposals(),
-            attached: coordinator.attached(),
-            batches: coordinator.decided_batches(),
-            hints: hints.stats(),
-            exchange,
-            rebuild: rebuilds.stats(),
-            collect: gc.stats(),
-            slots_to_copy: rebuilds.slots_to_copy(self.env.config.me, &self.env.layout_record),
-            slots_behind: self.machines.catch_up.left() as u64,
-        }
+        let straggles = self.machines.detector.left_ms(now.mono_ms).is_some();
+        !(asks || moves || begins || straggles || gc.has_work() || self.machines.sweep.has_work())
     }
 
     /// How many hints are stored for each owner that is down.

@@ -5,7 +5,7 @@ use crate::shared::{Control, ShardMessage, pubsub};
 use clockwise_core::{
     ids::MemberNumber,
     message::{Body, Message},
-    outbox::{Action, Send},
+    outbox::{Action, Event, Send},
     request::{Outcome, Rejected},
 };
 use std::task::{Context, Poll};
@@ -128,6 +128,15 @@ impl Driver {
         }
         for event in std::mem::take(&mut self.outbox.events) {
             self.metrics.event(event);
+            if let Event::Straggling { resource, own_ms, peers_ms } = event {
+                tracing::info!(
+                    shard = self.id,
+                    waits_for = ?resource,
+                    own_ms,
+                    peers_ms,
+                    "this server is much slower than its peers: requests avoid it"
+                );
+            }
         }
     }
 

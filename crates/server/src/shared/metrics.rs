@@ -59,7 +59,7 @@ impl std::ops::Index<CommandMetric> for PerCommand {
 }
 
 /// Names of events, in the order of [`event_number`].
-const EVENTS: [&str; 14] = [
+const EVENTS: [&str; 15] = [
     "peer_suspected",
     "peer_alive",
     "peer_skewed",
@@ -74,6 +74,7 @@ const EVENTS: [&str; 14] = [
     "member_up",
     "tree_repaired",
     "changes_undone",
+    "straggling",
 ];
 
 fn event_number(event: Event) -> usize {
@@ -92,6 +93,7 @@ fn event_number(event: Event) -> usize {
         Event::MemberUp(_) => 11,
         Event::TreeRepaired => 12,
         Event::ChangesUndone => 13,
+        Event::Straggling { .. } => 14,
     }
 }
 

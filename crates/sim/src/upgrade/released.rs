@@ -57,7 +57,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         | Body::NotHeld { .. }
         | Body::DatabasesAck { .. }
         | Body::ListDatabase { .. } => V8Ready,
-        Body::DirectReadAck { .. } | Body::Written { .. } => ProtocolLevel::V9,
+        Body::DirectReadAck { .. } | Body::Written { .. } | Body::Straggler(_) => ProtocolLevel::V9,
         Body::Wake { .. } | Body::Batch { .. } | Body::BatchAck { .. } | Body::PubSub(_) => V8,
     }
 }

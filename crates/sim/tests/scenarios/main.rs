@@ -23,6 +23,7 @@ mod rebuild;
 mod rounds;
 mod slow;
 mod starts;
+mod stragglers;
 mod time;
 
 use bytes::Bytes;

@@ -22,7 +22,7 @@ use clockwise_core::{
     limits::{DELIVERED_WRITES, REPLICAS},
     message::{
         BatchAnswer, BatchRequest, Body, Delivered, Exchange, KeyList, LayoutMessage, OpId, ReadVerdict,
-        RepairVerdict, RoundStep, Stamp, Vote, Watermarks, WriteVerdict,
+        RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks, WriteVerdict,
     },
     point::Point,
     request::{Ack, Outcome, Request},
@@ -92,6 +92,7 @@ variants! {
         46 => Decided { number: u64, digest: u128, key: Key },
         47 => NotHeld { key: Key },
         48 => PubSub(message: Rest<PUBSUB_MESSAGE_BYTES>),
+        49 => Straggler(message: StragglerMessage),
         52 => Wake { key: Key },
         53 => Batch { round: u64, request: Boxed<BatchRequest> },
         54 => BatchAck { round: u64, answer: Boxed<BatchAnswer> },
@@ -134,6 +135,18 @@ variants! {
         2 => Preempted { number: u64 },
         3 => Uncovered(record: Stamped<EncodedRecord>),
         4 => Refused,
+    }
+}
+
+fields! {
+    Waits { cpu_ms: Option<u64>, disk_ms: Option<u64>, network_ms: Option<u64> }
+}
+
+variants! {
+    StragglerMessage {
+        0 => Ask,
+        1 => Waits(waits: Waits),
+        2 => Avoid { for_ms: u64 },
     }
 }
 

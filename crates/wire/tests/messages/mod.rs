@@ -13,7 +13,8 @@ use clockwise_core::{
     layout::Addresses,
     message::{
         AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyList, LayoutMessage, Message, OpId,
-        ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord, Vote, WriteVerdict,
+        ProposalNumber, ReadVerdict, RepairVerdict, Stamp, StampedRecord, StragglerMessage, Vote, Waits,
+        WriteVerdict,
     },
     point::{POINT_HASH_BITS, Point},
     request::{
@@ -30,7 +31,7 @@ use clockwise_wire::peer::{Handshake, Hello, LinkPurpose, MAC_BYTES};
 use fastrand::Rng;
 
 /// How many kinds of bodies there are.
-pub const KINDS: u8 = 43;
+pub const KINDS: u8 = 44;
 
 /// A message of this kind, below [`KINDS`].
 pub fn message(rng: &mut Rng, kind: u8) -> Message {
@@ -135,6 +136,7 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             let watermarks = Watermarks { fence: hlc(rng), watermark: hlc(rng) };
             Body::Attached { op, watermarks, digest: rng.u128(..), write: bytes(rng, 200) }
         }
+        43 => Body::Straggler(straggler(rng)),
         42 => Body::PubSub(bytes(rng, 200)),
         41 => Body::AttachedAck { op, number: number(rng) },
         38 => Body::DatabasesAck { op, keys: DatabaseCounts::new(&[number(rng), 0, number(rng)]) },
@@ -186,6 +188,15 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
         },
         37 => Body::Policy(bytes(rng, 200)),
         _ => Body::Behind,
+    }
+}
+
+fn straggler(rng: &mut Rng) -> StragglerMessage {
+    let [cpu_ms, disk_ms, network_ms] = [(); 3].map(|()| rng.bool().then(|| number(rng)));
+    match rng.u8(..3) {
+        0 => StragglerMessage::Ask,
+        1 => StragglerMessage::Waits(Waits { cpu_ms, disk_ms, network_ms }),
+        _ => StragglerMessage::Avoid { for_ms: number(rng) },
     }
 }
 

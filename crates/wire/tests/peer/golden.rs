@@ -27,7 +27,7 @@ fn frames_of_every_kind_keep_their_bytes() {
         0xab6d45e1, 0xb0201b3e, 0xc05777a6, 0x0510ebb2, 0xeed5398c, 0x34ad7aa3, 0xf0f4da35, 0x022ef1ea,
         0x5c1e9457, 0xc5c354e8, 0xbb210e7a, 0x53e25b0c, 0xa101add8, 0xad72eaae, 0x573aa5c0, 0x422e53c6,
         0x23af1879, 0xa5d43125, 0x6bf0d32d, 0xcb702988, 0x4bb2271a, 0xe7cbb4c4, 0x37769bbf, 0x6740fc6d,
-        0x0fd866fc, 0x8cecb988, 0xe2c7998a,
+        0x0fd866fc, 0x8cecb988, 0xe2c7998a, 0x00000000,
     ];
     let checksum = |kind| {
         let mut rng = Rng::with_seed(12);
@@ -171,6 +171,20 @@ fn golden_lists() {
     let beyond = Point { hash: 1 << POINT_HASH_BITS, ..from };
     let ask = Body::List { op: OpId(1), from: beyond, wanted: 1, ranges: vec![] };
     assert!(feed([&frame(&Message { body: ask, ..ping() })[..]]).1.is_some());
+}
+
+#[test]
+fn golden_stragglers() {
+    use clockwise_core::message::{StragglerMessage, Waits};
+    let body = |said| {
+        let bytes = frame(&Message { body: Body::Straggler(said), ..ping() });
+        assert_eq!(bytes[5], 49);
+        bytes[27..bytes.len() - 4].to_vec()
+    };
+    let waits = Waits { cpu_ms: Some(300), disk_ms: None, network_ms: Some(7) };
+    assert_eq!(body(StragglerMessage::Ask), [0]);
+    assert_eq!(body(StragglerMessage::Waits(waits)), [1, 1, 0xac, 2, 0, 1, 7]);
+    assert_eq!(body(StragglerMessage::Avoid { for_ms: 300 }), [2, 0xac, 2]);
 }
 
 #[test]

@@ -277,7 +277,7 @@ impl Coordinator {
         // An owner coalesces the reads of all servers.
         SlowReason::HotKey.unless(self.coalesced.is_cool(slot))?;
         self.coalesced.count(slot);
-        owners.sort_by_key(|owner| cx.is_slow(*owner));
+        owners.sort_by_key(|owner| cx.is_slow(*owner) || cx.is_straggler(*owner));
         self.direct.begin(&mut self.operations, (origin, detail), (slot, request), owners, cx);
         if self.sampler.count(cx.now.mono_ms) && !self.operations.is_crowded() {
             self.begin_read(Origin::NoClient, slot, request.clone(), cx);

@@ -78,7 +78,8 @@ impl DeferredVotes {
             && self.waiting.len() < cx.config.capacity.operations
             && cx.is_live(owner)
             && cx.is_near(owner)
-            && !cx.is_slow(owner);
+            && !cx.is_slow(owner)
+            && !cx.is_straggler(owner);
         self.waiting.extend(may_wait.then_some((cx.now.mono_ms, op)));
         may_wait
     }

@@ -131,6 +131,14 @@ impl Coordinator {
         current: Result<Current, LoadError>,
         cx: &mut Context<'_>,
     ) {
+        // A straggler would lose every round against the owner that proposes in its place.
+        let is_decided = |it: &Current| it.record.mark.is_some_and(|(_, dot)| dot.actor.decides());
+        if roles::is_replaced(slot, cx)
+            && (current.as_ref().is_ok_and(is_decided) || cx.open_proposal(key).is_some())
+            && self.hedge_delete(op, cx)
+        {
+            return;
+        }
         if let Some(current) = self.proposer().skip_prepare(op, slot, key, current, cx) {
             self.delete_plainly(op, slot, key, current, cx);
         }
@@ -155,19 +163,22 @@ impl Coordinator {
         self.proposer().begin_next(key, cx);
     }
 
-    /// Hedges a delete that has waited too long for this server's disk: the next owner gets the delete, and does not hedge it again.
-    pub(crate) fn hedge_delete(&mut self, op: OpId, cx: &mut Context<'_>) {
-        let operation = self.operations.in_flight(op);
-        let (slot, me, rmw) = (operation.slot, cx.config.me, operation.kind.rmw());
+    /// Hedges a delete for which this server is too slow: the next owner gets the delete, and does not hedge it again. False: the
+    /// operation stays here.
+    pub(crate) fn hedge_delete(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
+        let Some(operation) = self.operations.get_mut(op) else { return false };
+        let (slot, me) = (operation.slot, cx.config.me);
+        let Some(rmw) = operation.kind.as_rmw() else { return false };
         let waits = matches!((&rmw.phase, &rmw.request), (Phase::Lookup, RmwRequest::Delete { .. }));
         if !waits || candidates(slot, cx).next() != Some(me) || cx.live_owners(slot) < 2 {
-            return;
+            return false;
         }
         self.hedged += 1;
         match self.proposer().withdraw(op, cx) {
             (origin @ Origin::Client(_), request) => self.forward_past_self(origin, slot, request, cx),
             (origin, _) => origin.reply(Outcome::Rejected(Rejected::NotReady), cx),
         }
+        true
     }
 
     /// Begins a request without Paxos, at the owner that applies it.

@@ -6,7 +6,9 @@
 //!
 //! *Deletes*: at a sloppy level, a value that Paxos has not decided is deleted by a plain write (rule R38).
 
-use super::{Base, Phase, Proposer, attach::may_attach, next_number, request::RmwRequest};
+use super::{
+    Base, Phase, Proposer, attach::may_attach, next_number, request::RmwRequest, roles::is_replaced,
+};
 use crate::{
     bug::Bug,
     coordinator::key_map::KeyMap,
@@ -59,7 +61,8 @@ impl Proposer<'_> {
             return self.send_prepare(op, cx);
         }
         rmw.phase = Phase::Lookup;
-        if !may_attach || is_hot || rmw.failures > 0 || self.try_fast(op, cx).is_none() {
+        let may_pass_on = may_be_plain && is_replaced(slot, cx);
+        if !may_attach || is_hot || may_pass_on || rmw.failures > 0 || self.try_fast(op, cx).is_none() {
             cx.look_up(slot, self.get(op).0.key.clone(), Task::SkipPrepare(op));
         }
     }

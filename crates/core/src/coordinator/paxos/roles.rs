@@ -44,6 +44,21 @@ pub(super) fn may_propose(op: &Op, slot: Slot, cx: &Context<'_>) -> bool {
     !(cx.withholds(slot) || cx.is_barred(slot) && may_be_batch())
 }
 
+/// Whether an owner leaves its proposals to the next one because it is a straggler. With several data centres the next one may be far away.
+#[inline]
+pub(super) fn steps_aside(owner: MemberNumber, cx: &Context<'_>) -> bool {
+    cx.is_straggler(owner) && cx.config.rmw == Rmw::Linearizable && cx.layout.has_one_dc()
+}
+
+/// Whether this server is the usual proposer of a slot, and another owner proposes in its place.
+#[inline]
+pub(super) fn is_replaced(slot: Slot, cx: &Context<'_>) -> bool {
+    let replaces = |owner| cx.is_live_with_good_clock(owner) && !cx.is_straggler(owner);
+    steps_aside(cx.config.me, cx)
+        && candidates(slot, cx).next() == Some(cx.config.me)
+        && candidates(slot, cx).skip(1).all(replaces)
+}
+
 /// The owner that proposes a request: the first candidate that is healthy and has not refused the request.
 pub(crate) fn proposer(
     request: &Request,
@@ -71,8 +86,11 @@ pub(crate) fn proposer(
         let leaves = cx.config.rmw == Rmw::Linearizable && cx.layout_record.leaves(*owner);
         keeps(owner) && !lags(*owner) && !leaves && !is_full(*owner, cx)
     };
+    // A sloppy delete may be a plain write. The straggler passes it on if it is not.
+    let may_be_plain = || matches!(request.op, Op::Delete { basis: Basis::Plain }) && !request.level.strict;
     owners()
-        .find(is_fit)
+        .find(|owner| is_fit(owner) && (!steps_aside(*owner, cx) || may_be_plain()))
+        .or_else(|| owners().find(is_fit))
         .or_else(|| owners().find(keeps))
         .or_else(|| owners().find(serves))
         .or_else(|| owners().find(|owner| *owner != me && cx.liveness.is_live(*owner)))
