@@ -171,7 +171,7 @@ fn where_all_are_equally_slow_none_is_avoided() {
 
 #[test]
 fn a_server_is_compared_only_with_its_data_centre() {
-    let mut scene = Scene::new(RunPlan { dcs: 3, ..quiet() });
+    let mut scene = Scene::new(RunPlan { places: 3, ..quiet() });
     // The first data centre is far from the other two.
     scene.delay_links(|from, to| (from % 3 == 0) != (to % 3 == 0));
     scene.load(2 * NOTICED_MS);
