@@ -124,7 +124,7 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
             Body::SharedWrite { op, pass_to, write: write(rng).into() }
         }
         25 => Body::PassedWrite { op, coordinator: member(rng), write: write(rng).into() },
-        26..=42 => later_body(rng, op, kind),
+        26..=43 => later_body(rng, op, kind),
         _ => Body::Gossip(gossip::gossip(rng)),
     }
 }
