@@ -3,10 +3,10 @@
 //! The fields of a member, and the validation of a list of members. A layout does not know whether a server is up, or
 //! whether its address has changed since.
 
-use super::{LayoutError, Position};
+use super::{LayoutError, Position, PositionError};
 use crate::{
     ids::{MemberNumber, NodeId},
-    limits::{MEMBERS, NAME_BYTES, TOTAL_WEIGHT},
+    limits::{MEMBERS, NAME_BYTES, POSITIONS, SLOTS, TOTAL_WEIGHT},
 };
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 
@@ -72,4 +72,26 @@ pub(super) fn check(members: &[Member]) -> Result<(), LayoutError> {
         && seeds.len() == members.len();
     let within_caps = !members.is_empty() && members.len() <= MEMBERS && weight <= u64::from(TOTAL_WEIGHT);
     if well_formed && distinct && within_caps { Ok(()) } else { Err(LayoutError::BadMembers) }
+}
+
+/// Checks that either no member has positions, or all have valid ones.
+pub(super) fn check_positions(members: &[Member]) -> Result<(), PositionError> {
+    let mut all = match members.iter().map(|member| member.positions.len()).sum() {
+        0 => return Ok(()),
+        count if count > POSITIONS => return Err(PositionError::TooMany),
+        count => Vec::with_capacity(count),
+    };
+    for Member { number, positions, .. } in members {
+        let last = *positions.last().ok_or(PositionError::Missing(*number))?;
+        if !positions.is_sorted_by(|one, next| one < next) {
+            return Err(PositionError::Unordered(*number));
+        }
+        if last.slot >= SLOTS {
+            return Err(PositionError::OffRing(*number, last));
+        }
+        all.extend(positions.iter().map(|position| (*position, *number)));
+    }
+    all.sort_unstable();
+    let shared = all.windows(2).find(|pair| pair[0].0 == pair[1].0);
+    shared.map_or(Ok(()), |pair| Err(PositionError::Shared([pair[0].1, pair[1].1], pair[0].0)))
 }

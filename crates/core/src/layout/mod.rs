@@ -171,7 +171,7 @@ impl LayoutSpec {
         }
         self.members.sort_by_key(|member| member.number);
         member::check(&self.members)?;
-        positions::check(&self.members).map_err(LayoutError::BadPositions)?;
+        member::check_positions(&self.members).map_err(LayoutError::BadPositions)?;
         by_dc::check(self)
     }
 

@@ -1,11 +1,9 @@
-//! Allocated positions of virtual nodes, and their validation.
+//! Allocated positions of virtual nodes, and what can be wrong with them.
 
-use super::Member;
 use crate::{
     ids::MemberNumber,
     limits::{POSITIONS, SLOTS},
 };
-use alloc::vec::Vec;
 use core::{fmt, str::FromStr};
 
 /// How the virtual nodes of a layout get their positions.
@@ -82,26 +80,4 @@ impl fmt::Display for PositionError {
             PositionError::TooMany => write!(f, "at most {POSITIONS}"),
         }
     }
-}
-
-/// Checks that either no member has positions, or all have valid ones.
-pub(super) fn check(members: &[Member]) -> Result<(), PositionError> {
-    let mut all = match members.iter().map(|member| member.positions.len()).sum() {
-        0 => return Ok(()),
-        count if count > POSITIONS => return Err(PositionError::TooMany),
-        count => Vec::with_capacity(count),
-    };
-    for Member { number, positions, .. } in members {
-        let last = *positions.last().ok_or(PositionError::Missing(*number))?;
-        if !positions.is_sorted_by(|one, next| one < next) {
-            return Err(PositionError::Unordered(*number));
-        }
-        if last.slot >= SLOTS {
-            return Err(PositionError::OffRing(*number, last));
-        }
-        all.extend(positions.iter().map(|position| (*position, *number)));
-    }
-    all.sort_unstable();
-    let shared = all.windows(2).find(|pair| pair[0].0 == pair[1].0);
-    shared.map_or(Ok(()), |pair| Err(PositionError::Shared([pair[0].1, pair[1].1], pair[0].0)))
 }

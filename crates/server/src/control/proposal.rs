@@ -1,6 +1,6 @@
 //! Checks a proposed layout change on the control thread, and answers the proposer.
 
-use crate::shared::{Proposal, Shared};
+use crate::shared::{InstallError, Proposal, Shared};
 use clockwise_commands::LayoutCommand;
 use clockwise_core::{
     gossip::ProtocolLevel,
@@ -70,7 +70,7 @@ fn is_running(shared: &Shared, member: MemberNumber) -> bool {
 fn decode(command: LayoutCommand, shared: &Shared) -> Result<LayoutChange, String> {
     match command {
         LayoutCommand::Begin { on, layout, dead } => {
-            let layout = Layout::decode(layout).map_err(|why| format!("the layout is malformed: {why}"))?;
+            let layout = Layout::decode(layout).map_err(|why| InstallError::Malformed(why).to_string())?;
             if shared.layout().is_some_and(|own| own.spec().cluster != layout.spec().cluster) {
                 return Err("the layout is that of another cluster".to_owned());
             }

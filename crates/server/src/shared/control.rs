@@ -8,7 +8,8 @@ use crate::folder::KnownAddresses;
 use bytes::Bytes;
 use clockwise_commands::LayoutCommand;
 use clockwise_core::{
-    hlc::Hlc, ids::MemberNumber, layout_log::LayoutChange, message::LayoutMessage, outbox::Forgets,
+    hlc::Hlc, ids::MemberNumber, layout::LayoutError, layout_log::LayoutChange, message::LayoutMessage,
+    outbox::Forgets,
 };
 use std::{
     io,
@@ -83,7 +84,7 @@ pub(crate) enum Control {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum InstallError {
     /// The bytes are not a valid layout.
-    Malformed(clockwise_core::layout::LayoutError),
+    Malformed(LayoutError),
     /// This server is not a member of the layout.
     NotAMember,
     /// This server belongs to another cluster.
@@ -103,6 +104,7 @@ pub enum InstallError {
 impl std::fmt::Display for InstallError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
+            InstallError::Malformed(LayoutError::BadBytes) => "the layout is malformed",
             InstallError::Malformed(why) => return write!(f, "the layout is malformed: {why}"),
             InstallError::NotAMember => "this server is not a member of the layout",
             InstallError::OtherCluster => "this server belongs to another cluster",

@@ -1,6 +1,6 @@
 //! Assigns equal ranges of slots to servers: evenly, with few moves, and so that the same servers share many ranges.
 
-use super::domains::Domains;
+use super::domains::{Domains, ONE};
 use crate::layout::spread::List;
 use alloc::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -14,8 +14,8 @@ pub(super) const FULL: Load = 1_000_000;
 
 #[derive(Clone, Default)]
 struct Server {
-    /// Its possible share, in ranges.
-    share: f64,
+    /// Its possible share, in ranges times [`ONE`].
+    share: u64,
     ranges: BTreeSet<usize>,
     /// How many ranges it shares with each of its peers.
     shared: BTreeMap<u16, i32>,
@@ -25,7 +25,8 @@ struct Server {
 impl Server {
     /// Its load with `more` further ranges.
     fn load(&self, more: usize) -> Load {
-        ((self.ranges.len() + more) as f64 / self.share * FULL as f64 + 0.5) as Load
+        let owned = (self.ranges.len() + more) as u128 * u128::from(ONE) * u128::from(FULL);
+        Load::try_from(owned / u128::from(self.share.max(1))).unwrap_or(Load::MAX)
     }
 
     /// Sorts first if the server should get the next range.
@@ -35,7 +36,7 @@ impl Server {
 
     /// Whether one more range brings it closer to its share.
     fn has_room(&self) -> bool {
-        !self.is_down && self.ranges.len() as f64 + 0.5 < self.share
+        !self.is_down && self.ranges.len() as u64 * ONE + ONE / 2 < self.share
     }
 }
 
@@ -58,7 +59,7 @@ impl<'a> Assignment<'a> {
         let (count, mut servers) = (before.len(), alloc::vec![Server::default(); domains.shares.len()]);
         for (index, share) in &domains.shares {
             let server = &mut servers[usize::from(*index)];
-            (server.share, server.is_down) = (share * count as f64, down.contains(index));
+            (server.share, server.is_down) = (share * count as u64, down.contains(index));
         }
         let queue = servers.iter().map(Server::turn).zip(0..).collect();
         let mut all =
@@ -192,7 +193,7 @@ impl<'a> Assignment<'a> {
 
     /// The load of each server that can own slots.
     pub(super) fn loads(&self) -> impl Iterator<Item = Load> {
-        self.servers.iter().filter(|server| server.share > 0.0).map(|server| server.load(0))
+        self.servers.iter().filter(|server| server.share > 0).map(|server| server.load(0))
     }
 
     /// The preference list of each range. The first owner has more work than the others, so the servers take turns. With `keeps_order`,

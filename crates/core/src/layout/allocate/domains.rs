@@ -8,43 +8,42 @@ use crate::layout::{
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::ops::RangeInclusive;
 
-/// Steps of a bisection: enough for the precision of `f64`.
-const BISECTIONS: usize = 56;
+/// One replica, in the fixed-point numbers of shares.
+pub(super) const ONE: u64 = 1 << 44;
 
 /// The cluster, a data centre, a rack or a server.
 enum Domain {
-    Server { index: u16, weight: f64 },
+    Server { index: u16, weight: u64 },
     Group { owners: RangeInclusive<usize>, parts: Vec<Domain> },
 }
 
 impl Domain {
     /// Its replicas per slot, if a unit of weight gets `rate` wherever the bounds allow.
-    fn replicas(&self, rate: f64) -> f64 {
+    fn replicas(&self, rate: u64) -> u64 {
         match self {
-            Domain::Server { weight, .. } => (weight * rate).min(1.0),
+            Domain::Server { weight, .. } => (weight * rate).min(ONE),
             Domain::Group { owners, parts } => {
-                total(parts, rate).clamp(*owners.start() as f64, *owners.end() as f64)
+                total(parts, rate).clamp(*owners.start() as u64 * ONE, *owners.end() as u64 * ONE)
             }
         }
     }
 
     /// Divides `replicas` among its servers, by water-filling.
-    fn divide(&self, replicas: f64, shares: &mut Vec<(u16, f64)>) {
+    fn divide(&self, replicas: u64, shares: &mut Vec<(u16, u64)>) {
         match self {
             Domain::Server { index, .. } => shares.push((*index, replicas)),
             Domain::Group { parts, .. } => {
-                let (mut low, mut high) = (0.0, 1.0);
-                for _ in 0..BISECTIONS {
-                    let rate = f64::midpoint(low, high);
-                    if total(parts, rate) < replicas { low = rate } else { high = rate }
-                }
-                parts.iter().for_each(|part| part.divide(part.replicas(low), shares));
+                let raise = |rate: u64, bit: u32| {
+                    if total(parts, rate | 1 << bit) <= replicas { rate | 1 << bit } else { rate }
+                };
+                let rate = (0..=ONE.ilog2()).rev().fold(0, raise);
+                parts.iter().for_each(|part| part.divide(part.replicas(rate), shares));
             }
         }
     }
 }
 
-fn total(parts: &[Domain], rate: f64) -> f64 {
+fn total(parts: &[Domain], rate: u64) -> u64 {
     parts.iter().map(|part| part.replicas(rate)).sum()
 }
 
@@ -55,7 +54,7 @@ pub(super) struct Domains {
     owners_in_rack: Vec<RangeInclusive<usize>>,
     /// Each server with its *possible share* in replicas per slot: in proportion to its weight, as far as the bounds allow. The servers of
     /// a rack are adjacent, and so are the racks of a data centre.
-    pub shares: Vec<(u16, f64)>,
+    pub shares: Vec<(u16, u64)>,
 }
 
 impl Domains {
@@ -74,7 +73,7 @@ impl Domains {
             owners_in_rack.push(in_rack);
         }
         let mut shares = Vec::new();
-        Domain::Group { owners: width..=width, parts }.divide(width as f64, &mut shares);
+        Domain::Group { owners: width..=width, parts }.divide(width as u64 * ONE, &mut shares);
         Domains { spread, owners_in_rack, shares }
     }
 

@@ -21,7 +21,7 @@ use crate::{
 use alloc::{collections::BTreeMap, vec::Vec};
 use assignment::{Assignment, FULL, Load};
 use core::iter::successors;
-use domains::Domains;
+use domains::{Domains, ONE};
 
 /// The highest load of a server.
 const MOST_LOAD: Load = FULL * 110 / 100;
@@ -98,11 +98,11 @@ fn search<'a>(
 /// Owners with few distinct sets, by McNaughton's wrap-around rule: the servers' shares are laid end to end, N times around the ring.
 /// That gives at most one set per server. Equal servers whose number is a multiple of N form disjoint groups.
 fn copysets(domains: &Domains, ranges: usize) -> Vec<List> {
-    let (mut lists, mut sum, mut next) = (alloc::vec![List::new(); ranges], 0.0, 0);
+    let (mut lists, mut sum, mut next) = (alloc::vec![List::new(); ranges], 0, 0);
     for (server, share) in &domains.shares {
-        sum += share * ranges as f64;
-        // Not quite a half, so that an error of `f64` cannot round equal sums differently.
-        let end = ((sum + 0.499_9) as usize).min(next + ranges);
+        sum += share * ranges as u64;
+        // Not quite a half, so that sums that differ only by rounding errors give the same range.
+        let end = (((sum + ONE / 2 - ONE / 10_000) / ONE) as usize).min(next + ranges);
         (next..end).for_each(|at| lists[at % ranges].push(*server));
         next = end;
     }
