@@ -64,7 +64,8 @@ impl ThreadPolicy {
         }
     }
 
-    /// Counts one batch. `requests`: the sockets that a shard read together, or the writes that the log thread took together.
+    /// Counts one batch. `requests`: the sockets or the requests of other shards that a shard read together, or
+    /// the writes that the log thread took together.
     pub(crate) fn note_batch(&mut self, requests: usize, now_ms: u64) {
         self.active_ms += u64::from(std::mem::replace(&mut self.last_ms, now_ms) != now_ms);
         self.batches += 1;

@@ -77,7 +77,7 @@ fn run_lane(shared: &Shared, disk: &dyn Disk, lane: JobLane) {
             done[usize::from(shard)].push(ShardMessage::JobDone(Box::new(result)));
         }
         for (mailbox, done) in shared.mailboxes.iter().zip(&mut done) {
-            mailbox.post_all(done);
+            mailbox.post_all(done, &mut Vec::new());
         }
     }
 }

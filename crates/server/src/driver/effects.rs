@@ -150,8 +150,7 @@ impl Driver {
             if outgoing.requests.is_empty() && outgoing.answers.is_empty() {
                 continue;
             }
-            mailbox.post_all(&mut outgoing.answers);
-            mailbox.requests(&mut outgoing.requests);
+            mailbox.post_all(&mut outgoing.answers, &mut outgoing.requests);
             for refused in outgoing.requests.drain(..) {
                 if let ShardMessage::Request { ticket, .. }
                 | ShardMessage::Count { ticket, .. }

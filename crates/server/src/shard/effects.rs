@@ -2,8 +2,8 @@
 //!
 //! The flush is itself a task, which is woken when there is an effect. The runtime's queue is first in, first out, so
 //! the flush runs after all tasks that the same wake-up made ready. It works in this order: messages are encoded once
-//! and appended to each link, and replies to each connection; log bytes and jobs go to their threads, and messages to
-//! other shards; last, each socket with new bytes gets one write.
+//! and appended to each link, and replies to each connection; log bytes and jobs go to their threads; each socket
+//! with new bytes gets one write; last, messages go to other shards.
 
 use super::{EventLoop, ShardThread};
 use crate::{
@@ -102,9 +102,10 @@ impl EventLoop<'_> {
             self.driver.flush_later();
         }
         self.driver.serve_engine();
-        self.driver.post_messages();
         self.clients.record_times(&self.driver);
         let blocked = self.write_dirty();
+        // A shard that is woken may preempt this one, so the sockets come first.
+        self.driver.post_messages();
         self.admit_waiters(false);
         self.end_rest();
         self.io.policy.adapt(self.driver.reading.now.mono_ms);

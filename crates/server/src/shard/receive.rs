@@ -50,11 +50,7 @@ pub(super) async fn receive(shard: &ShardThread) {
             }
         }
         shard.driver.borrow_mut().begin();
-        for message in &messages {
-            if let ShardMessage::Request { request, .. } = message {
-                shard.driver.borrow_mut().prefetch_key(request.slot(), &request.key, request.op.is_write());
-            }
-        }
+        prepare(shard, &messages);
         for message in messages.drain(..) {
             if matches!(message, ShardMessage::Stop) {
                 // After a failure nothing more may be acknowledged.
@@ -66,6 +62,22 @@ pub(super) async fn receive(shard: &ShardThread) {
     }
     mailbox.refuse_requests();
     shard.driver.borrow_mut().hand_over_batch();
+}
+
+/// Prefetches the keys of other shards' requests. The scheduling policy counts these requests and their replies like those of clients,
+/// because with several shards they are most of a shard's work.
+fn prepare(shard: &ShardThread, messages: &[ShardMessage]) {
+    let (mut driver, mut count) = (shard.driver.borrow_mut(), 0);
+    for message in messages {
+        if let ShardMessage::Request { request, .. } = message {
+            driver.prefetch_key(request.slot(), &request.key, request.op.is_write());
+        }
+        count +=
+            usize::from(matches!(message, ShardMessage::Request { .. } | ShardMessage::FastReply { .. }));
+    }
+    if count > 0 {
+        shard.io.borrow_mut().policy.note_batch(count, driver.reading.now.mono_ms);
+    }
 }
 
 /// Each message borrows only the parts that it needs: requests and replies of other shards are frequent.

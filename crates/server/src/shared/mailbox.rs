@@ -53,15 +53,16 @@ impl<L> Mailbox<L> {
         Ok(())
     }
 
-    /// Adds as many requests as the capacity allows. The others stay in `batch`.
-    pub(crate) fn requests(&self, batch: &mut Vec<L>) {
+    /// Adds all `answers`, and as many `requests` as the capacity allows, with one wake-up. The other requests stay in their list.
+    pub(crate) fn post_all(&self, answers: &mut Vec<L>, requests: &mut Vec<L>) {
         let mut messages = self.messages.lock();
         let free = if messages.takes_requests { self.capacity.saturating_sub(messages.requests) } else { 0 };
-        let taken = batch.len().min(free);
-        if taken > 0 {
-            messages.requests += taken;
-            self.deliver(messages, |waiting| waiting.extend(batch.drain(..taken)));
-        }
+        let taken = requests.len().min(free);
+        messages.requests += taken;
+        self.deliver(messages, |waiting| {
+            waiting.append(answers);
+            waiting.extend(requests.drain(..taken));
+        });
     }
 
     /// Adds a message that is not a request.
@@ -69,20 +70,14 @@ impl<L> Mailbox<L> {
         self.deliver(self.messages.lock(), |waiting| waiting.push(message));
     }
 
-    /// Adds a batch of messages that are not requests.
-    pub(crate) fn post_all(&self, batch: &mut Vec<L>) {
-        if !batch.is_empty() {
-            self.deliver(self.messages.lock(), |waiting| waiting.append(batch));
-        }
-    }
-
     /// Wakes the shard only if the mailbox was empty. Otherwise the shard is awake or was already woken.
     fn deliver(&self, mut messages: MutexGuard<'_, MailboxContents<L>>, put: impl FnOnce(&mut Vec<L>)) {
         if messages.closed {
             return;
         }
-        let sleeping = messages.waiting.is_empty();
+        let was_empty = messages.waiting.is_empty();
         put(&mut messages.waiting);
+        let sleeping = was_empty && !messages.waiting.is_empty();
         drop(messages);
         if sleeping {
             self.arrived.notify_one();
@@ -154,11 +149,11 @@ mod tests {
         let mailbox = Mailbox::new(2);
         assert_eq!(mailbox.request(1), Ok(()));
         let mut batch = vec![2, 3];
-        mailbox.requests(&mut batch);
+        mailbox.post_all(&mut Vec::new(), &mut batch);
         assert_eq!(batch, [3]);
         assert_eq!(mailbox.request(4), Err(4));
         mailbox.post(5);
-        mailbox.post_all(&mut vec![6, 7]);
+        mailbox.post_all(&mut vec![6, 7], &mut batch);
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         let mut taken = Vec::new();
         runtime.block_on(mailbox.take(&mut taken));
