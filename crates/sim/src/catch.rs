@@ -60,7 +60,7 @@ pub fn profile_against(bug: Bug) -> Profile {
         | Bug::DecisionsNotAwaited => Profile::Decide,
         Bug::LateChangesAnswered | Bug::SecondRoundUnchecked | Bug::AdoptionNotNoticed => Profile::AppsThree,
         Bug::DigestNotCompared => Profile::AppsThree,
-        Bug::HeadsNotCompared | Bug::ForwardsOvertake | Bug::DecidedValueDeletedPlainly => Profile::AppsFive,
+        Bug::ForwardsOvertake | Bug::DecidedValueDeletedPlainly => Profile::AppsFive,
         Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
         _ if Bug::OF_UPGRADES.contains(&bug) => Profile::Upgrade,
         _ if Bug::OF_EVICTION.contains(&bug) => Profile::Eviction,
@@ -75,7 +75,7 @@ pub fn profile_against(bug: Bug) -> Profile {
 
 /// Bugs that scenarios of this crate or tests of core catch step by step. Random seeds rarely produce the events that
 /// these bugs need.
-pub const BY_SCENARIO: [Bug; 22] = [
+pub const BY_SCENARIO: [Bug; 23] = [
     Bug::TimesShared,
     Bug::HintLeavesNoLines,
     Bug::HintDroppedWhenSent,
@@ -98,6 +98,7 @@ pub const BY_SCENARIO: [Bug; 22] = [
     Bug::MasterDoesNotPropose,
     Bug::OverwriteNotCompared,
     Bug::SumNotCompared,
+    Bug::HeadsNotCompared,
 ];
 
 /// The bugs in commands of several requests.

@@ -28,7 +28,7 @@ fn catch_by_seed(bug: Bug) {
 }
 
 /// How many bugs the seeds catch. Each has a test below.
-const BY_SEEDS: usize = 33;
+const BY_SEEDS: usize = 32;
 
 /// The effort to catch each bug: operations and virtual milliseconds.
 static CAUGHT: Mutex<Vec<(u64, u64)>> = Mutex::new(Vec::new());
@@ -208,12 +208,6 @@ fn forwards_overtake() {
 #[ignore = "long: runs seeds until one finds the bug"]
 fn digest_not_compared() {
     catch_by_seed(Bug::DigestNotCompared);
-}
-
-#[test]
-#[ignore = "long: runs seeds until one finds the bug"]
-fn heads_not_compared() {
-    catch_by_seed(Bug::HeadsNotCompared);
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! All pairs of R and W for N = 3, with none, one and two servers stopped.
 
-use super::{Lab, plain};
+use super::{Lab, QUORUM, plain};
 use clockwise_core::{
     bug::Bug,
     request::{Level, Need, Op},
+    slot::Slot,
 };
 use clockwise_sim::{client::ClientAnswer, server::Stop};
 
@@ -81,4 +82,25 @@ fn one_acknowledgement_is_enough_for_w_1() {
     let began_us = lab.world.queue.now_us();
     lab.set(1, level(1));
     assert!(lab.world.queue.now_us() - began_us < 3_000, "it waited for nobody");
+}
+
+/// Each owner in turn misses a write. Returns how often a server that is no owner then reads the older value.
+fn stale_direct_reads(bug: Bug) -> usize {
+    let is_stale = |behind: &usize| {
+        let mut lab = Lab::new(5, bug);
+        let (layout, slot) = (lab.world.record.layout(), Slot::of(&lab.world.history.keys[lab.key].name));
+        let [behind, writer] = [*behind, (behind + 1) % 3].map(|at| layout.owners(slot)[at].0 as usize);
+        let reader = layout.stand_ins(slot)[0].0 as usize;
+        lab.wait_ms(5_000);
+        lab.set(writer, level(3));
+        lab.cut(writer, behind);
+        let number = lab.set(writer, QUORUM);
+        lab.values(reader, QUORUM) != [number]
+    };
+    (0..3).filter(is_stale).count()
+}
+
+#[test]
+fn a_direct_read_finds_a_write_that_one_owner_has_missed() {
+    assert_eq!([Bug::None, Bug::HeadsNotCompared].map(stale_direct_reads), [0, 1]);
 }
