@@ -359,25 +359,25 @@ fn slots_that_no_server_has_any_more_begin_empty_after_a_recovery() {
     for key in &keys {
         assert_eq!(cluster.call(0, &["SET", key, "before"]), Reply::Simple("OK".into()));
     }
-    (2..5).for_each(|server| cluster.kill(server));
+    [1, 3, 4].into_iter().for_each(|server| cluster.kill(server));
     let mut recovered = Value::Null;
     eventually("the others are missed", Duration::from_secs(10), || {
         let done = run(&cluster, 0, &["recover", "--accept-loss", "--json"]);
         recovered = serde_json::from_str(&done.out).unwrap_or_default();
         done.code == Some(0)
     });
-    assert_eq!(recovered["lost_members"], serde_json::json!(["s3", "s4", "s5"]));
-    // One in ten slots had all of its owners among the three.
-    assert!(recovered["slots_gone"].as_array().unwrap().len() > 10, "{recovered}");
+    assert_eq!(recovered["lost_members"], serde_json::json!(["s2", "s4", "s5"]));
+    // A fifth of the slots had all of its owners among the three.
+    assert!(recovered["slots_gone"].as_array().unwrap().len() > 5, "{recovered}");
     let mut kept = 0;
     for key in &keys {
         let mut value = Reply::Null;
         eventually("the slot is there", Duration::from_secs(60), || {
-            value = cluster.call(1, &["GET", key]);
+            value = cluster.call(2, &["GET", key]);
             !matches!(value, Reply::Error(_))
         });
         kept += usize::from(value == Reply::Bulk("before".into()));
-        assert_eq!(cluster.call_when_able(1, &["SET", key, "after"]), Reply::Simple("OK".into()));
+        assert_eq!(cluster.call_when_able(2, &["SET", key, "after"]), Reply::Simple("OK".into()));
     }
     assert!(kept >= 30, "{kept} of 50 keys are kept");
 }

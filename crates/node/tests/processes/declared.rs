@@ -141,11 +141,12 @@ fn an_empty_server_waits_while_no_other_owner_of_a_slot_answers() {
     let mut cluster = TestCluster::servers(4, &FLAGS);
     assert_ends(&init(&cluster, &[0, 1, 2, 3], &["--replicas", "2"]), 0, "made of 4 servers");
     cluster.wait_until_all_meet();
-    cluster.kill(2);
+    // s2 and s4 own the same slots.
+    cluster.kill(1);
     lose_folder(&mut cluster, 3);
     cluster.start(3, &[]);
     assert_waits(&cluster, 3, "no other owner that answers and has all its data");
-    cluster.start(2, &[]);
+    cluster.start(1, &[]);
     eventually("the server rejoins", LIMIT, || cluster.log(3).contains("rejoined as s4"));
 }
 

@@ -118,12 +118,12 @@ fn scans_find_each_key_once_while_servers_are_down() {
     assert!(shown.out.ends_with(&format!("keys read: {ALL_KEYS}; with siblings: {CARTS}\n")), "{shown:?}");
     assert_eq!(get(cluster.http(0), "/v1/keys/hot")["unanswered"], json!(["s5"]));
 
-    // One copy is enough, but some slots have none.
-    (2..4).for_each(|server| cluster.kill(server));
+    // One copy is enough, but the slots of s2, s4 and s5 have none.
+    [1, 3].into_iter().for_each(|server| cluster.kill(server));
     let shown = keys_command(&cluster, 0, "--largest");
     assert!(shown.code == Some(1) && shown.err.contains("slots are missing"), "{shown:?}");
     assert!(shown.out.contains("large:"), "{shown:?}");
-    cluster.kill(1);
+    cluster.kill(2);
     let left = parts(cluster.http(0), None, "/v1/keys/search?match=small:*&limit=1");
     let key = left.iter().flat_map(keys_of).next().unwrap()["key"].as_str().unwrap();
     eventually("a key without a quorum is shown", PATIENCE, || {
