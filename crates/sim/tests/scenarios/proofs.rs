@@ -37,7 +37,7 @@ fn seeds_with_cold_disks_pass_only_if_sums_are_compared() {
     let profiles = [Profile::Everything, Profile::Deletes, Profile::Rot, Profile::AppsThree];
     let violations = |bug| {
         let plans =
-            profiles.into_iter().flat_map(move |it| (1..=3).map(move |seed| RunPlan::new(it, seed, bug)));
+            profiles.into_iter().flat_map(move |it| (1..=8).map(move |seed| RunPlan::new(it, seed, bug)));
         let reports = plans.map(|plan| run_plan(RunPlan { cold: true, ..plan }, false));
         reports.filter(|report| !report.violations.is_empty()).map(|it| (it.profile, it.seed, it.violations))
     };
