@@ -10,7 +10,7 @@ pub const DRAFT_BYTES: usize = 16 * 1024 * 1024;
 /// A command on a collection counts against [`DRAFT_BYTES`] with one byte for each item, and one for this many bytes that it copies.
 pub(crate) const COPIED_BYTES_PER_WORK: usize = 32;
 /// The maximum number of `BITCOUNT`s and `BITPOS`s in one change. Each may read a whole value, which blocks the proposer.
-pub(crate) const SCANS: usize = DRAFT_BYTES / VALUE_BYTES;
+pub(crate) const SCANS: usize = 16;
 /// The largest collection that is held in memory as a whole, in bytes of its packed form.
 pub const WHOLE_BYTES: usize = 256 * 1024 * 1024;
 /// The longest element, member with its score, or field with its value. The rest of a stored value is for the head of a page.

@@ -51,7 +51,7 @@ impl Fault {
 }
 
 // The text above contains these numbers.
-const _: () = assert!(BATCH_KEYS == 1_024 && BATCH_BYTES == 4 << 20);
+const _: () = assert!(BATCH_KEYS == 131_072 && BATCH_BYTES == 128 << 20);
 
 /// What a change consists of. If the client's server can divide it, it has lower limits, so that it holds its shard for less time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

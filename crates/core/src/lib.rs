@@ -52,7 +52,7 @@
 //! | [`random`] | pseudorandom numbers from a seed |
 //! | `sip` | the keyed hash of keys and records |
 //! | [`varint`] | integers and byte strings in all formats |
-//! | [`config`], [`limits`] | settings of a shard; all limits and timeouts, with the relations between them |
+//! | [`config`], [`limits`], [`sizes`] | settings of a shard; all limits and timeouts; the lower limits during an upgrade |
 //! | [`bug`] | bugs that tests inject to prove that they are caught |
 #![no_std]
 #![forbid(unsafe_code)]
@@ -99,6 +99,7 @@ pub mod request;
 pub mod scale;
 pub mod shard;
 mod sip;
+pub mod sizes;
 pub mod slot;
 pub mod storage;
 mod straggler;

@@ -10,16 +10,19 @@ pub const CELLS: u16 = 16;
 pub const KEY_BYTES: usize = 4 * 1024;
 /// Longest stored key, in bytes: a [hidden key](crate::key) has a prefix.
 pub const STORED_KEY_BYTES: usize = KEY_BYTES + 32;
-/// Longest value, in bytes.
-pub const VALUE_BYTES: usize = 1024 * 1024;
+/// Longest string of a client, in bytes: a value, an element, a member or a field.
+pub const STRING_BYTES: usize = 8 * 1024 * 1024;
+/// Longest stored value, in bytes: a page with the longest string, its field or score, and the page's head. This limit and those of
+/// records, changes and batches are [lower during an upgrade](crate::sizes).
+pub const VALUE_BYTES: usize = STRING_BYTES + 64 * 1024;
 /// Longest encoded read-modify-write, and longest reply to one, in bytes. A transaction may carry several values.
-pub const CHANGE_BYTES: usize = 4 * 1024 * 1024;
+pub const CHANGE_BYTES: usize = 48 * 1024 * 1024;
 /// Smaller messages may overtake a message of this many bytes on a link between servers.
 pub const LARGE_MESSAGE_BYTES: usize = 16 * 1024;
 /// Most concurrent versions of one key; a write that would add another is refused.
 pub const SIBLINGS: usize = 64;
 /// Longest encoded record, in bytes; a write that would exceed it is refused.
-pub const RECORD_BYTES: usize = 8 * 1024 * 1024;
+pub const RECORD_BYTES: usize = 32 * 1024 * 1024;
 /// Longest encoded context token, in bytes.
 pub const TOKEN_BYTES: usize = 1024;
 /// Most ranges that a decoded set of dots may have.
@@ -285,9 +288,9 @@ pub const WAKE_NOTES: usize = 32_768;
 /// Most read-modify-writes of a key that are batched into one proposal.
 pub const RMW_BATCH: usize = 128;
 /// Most keys that a batch reads or writes.
-pub const BATCH_KEYS: usize = 1_024;
+pub const BATCH_KEYS: usize = 131_072;
 /// Most bytes of keys and values that one change may put into a batch. No further change joins a batch that would exceed this.
-pub const BATCH_BYTES: usize = 4 * 1024 * 1024;
+pub const BATCH_BYTES: usize = 128 * 1024 * 1024;
 /// No further change joins a batch whose changes have read and answered so many bytes. It bounds the time of one step.
 pub const BATCH_RUN_BYTES: usize = 4 * 1024 * 1024;
 /// After this time without enough answers, the proposer of a batch repeats the request of a round, in milliseconds. The time doubles with

@@ -1,7 +1,7 @@
-//! The last steps of an upgrade from a program that does not know hidden keys or typed values.
+//! The last steps of an upgrade from a program that does not know hidden keys, typed values or [large sizes](crate::sizes).
 //!
-//! Such a program would put hidden keys into other slots, ignore the users, and take typed values for damage. So a server announces
-//! [`ProtocolLevel::V8Ready`] or [`ProtocolLevel::V8`] only when that program refuses its folder, and the new data waits for all members to
+//! Such a program would put hidden keys into other slots, ignore the users, and take typed or large values for damage. So a server announces
+//! [`ProtocolLevel::V8Ready`], V8 or V10 only when that program refuses its folder, and the new data waits for all members to
 //! announce the level. The format is raised when no member runs that program any more: until then each server can be set back.
 
 use crate::{
@@ -22,17 +22,20 @@ pub enum FormatVersion {
     V3 = 3,
     /// May hold a layout with allocated virtual nodes, which older programs would take for damage.
     V4 = 4,
+    /// May hold values, records and batches of the [large sizes](crate::sizes).
+    V5 = 5,
 }
 
 impl FormatVersion {
     /// The version of a new folder.
     pub const OF_NEW: FormatVersion = FormatVersion::V3;
 
-    /// This version, or a higher one if a folder needs that for the record.
+    /// This version, or a higher one if a folder needs that for the record. No older release can be a member under allocated
+    /// virtual nodes, so a new cluster has the newest format from its start.
     pub fn holding(self, record: &LayoutRecord) -> FormatVersion {
         let mut layouts = [record.layout()].into_iter().chain(record.next().map(|next| &next.layout));
         if layouts.any(|layout| layout.spec().placement() == Placement::Allocated) {
-            FormatVersion::V4
+            FormatVersion::V5
         } else {
             self
         }
@@ -49,11 +52,13 @@ pub fn member_levels(gossip: &Gossip) -> (ClusterProtocol, ProtocolLevel) {
     )
 }
 
-/// Whether a server and its cluster are ready for hidden keys and typed values.
+/// Whether a server and its cluster are ready for hidden keys, typed values and large sizes.
 #[derive(Debug)]
 pub struct Upgrade {
     format: FormatVersion,
     allows_hidden_keys: bool,
+    /// The cluster has reached V10, and no older program has been seen since.
+    is_finished: bool,
     bug: Bug,
 }
 
@@ -61,7 +66,12 @@ impl Upgrade {
     /// Begins with the format that the folder has at the start. From format 2 on, members that have not been heard count as
     /// upgraded, so that a restart while a member is down takes no database away.
     pub fn new(format: FormatVersion, bug: Bug) -> Upgrade {
-        Upgrade { format, allows_hidden_keys: format >= FormatVersion::V2, bug }
+        Upgrade {
+            format,
+            allows_hidden_keys: format >= FormatVersion::V2,
+            is_finished: format >= FormatVersion::V5,
+            bug,
+        }
     }
 
     /// Notes that a format is durable.
@@ -84,8 +94,17 @@ impl Upgrade {
         match self.format {
             FormatVersion::V1 => ProtocolLevel::V5,
             FormatVersion::V2 => ProtocolLevel::V8Ready,
-            FormatVersion::V3 | FormatVersion::V4 => ProtocolLevel::CURRENT,
+            FormatVersion::V3 | FormatVersion::V4 => ProtocolLevel::V9,
+            FormatVersion::V5 => ProtocolLevel::V10,
         }
+    }
+
+    /// The level at which the cluster works. A server that joins announces V9 until it has raised its format a moment later, and must not
+    /// lower the limits meanwhile.
+    pub fn effective(&self, lowest: ClusterProtocol) -> ClusterProtocol {
+        let lift =
+            |level| if self.is_finished && level == ProtocolLevel::V9 { ProtocolLevel::V10 } else { level };
+        ClusterProtocol { at_least: lift(lowest.at_least), at_most: lift(lowest.at_most) }
     }
 
     /// Follows the [`member_levels`]. Returns the format to which the folder is to be raised.
@@ -93,10 +112,15 @@ impl Upgrade {
         // A member at V5 raises its format within a moment, so it does not end what has begun.
         let needed = if self.allows_hidden_keys { ProtocolLevel::V5 } else { ProtocolLevel::V8Ready };
         self.allows_hidden_keys = self.format >= FormatVersion::V2 && lowest.at_most >= needed;
+        self.is_finished =
+            self.format >= FormatVersion::V5 && self.effective(lowest).at_most >= ProtocolLevel::V10;
         let (next, ready, raised) = match self.format {
             FormatVersion::V1 => (FormatVersion::V2, ProtocolLevel::V5, ProtocolLevel::V8Ready),
             FormatVersion::V2 => (FormatVersion::V3, ProtocolLevel::V8Ready, ProtocolLevel::V8),
-            FormatVersion::V3 | FormatVersion::V4 => return None,
+            FormatVersion::V3 | FormatVersion::V4 => {
+                (FormatVersion::V5, ProtocolLevel::V9, ProtocolLevel::V10)
+            }
+            FormatVersion::V5 => return None,
         };
         // A member that has raised its format may have heard members that have been down since this server started.
         let has_witness = highest >= raised || self.bug.is(Bug::FormatRaisedEarly);
@@ -142,6 +166,21 @@ mod tests {
         assert_eq!(upgrade.follow(ClusterProtocol::exactly(V8Ready), V8Ready), Some(FormatVersion::V3));
         upgrade.note_raised(FormatVersion::V3);
         assert_eq!((upgrade.own_level(), upgrade.follow(ClusterProtocol::exactly(V8), V8)), (V9, None));
+    }
+
+    #[test]
+    fn large_sizes_wait_for_all_folders_and_only_an_old_program_takes_them_away() {
+        let mut upgrade = started(FormatVersion::V3);
+        assert_eq!(upgrade.follow(ClusterProtocol::exactly(V8), V10), None);
+        assert_eq!(upgrade.follow(unheard(V9), V9), None);
+        assert_eq!(upgrade.follow(unheard(V9), V10), Some(FormatVersion::V5));
+        assert_eq!(upgrade.follow(ClusterProtocol::exactly(V9), V9), Some(FormatVersion::V5));
+        upgrade.note_raised(FormatVersion::V5);
+        assert_eq!(upgrade.own_level(), V10);
+        for (lowest, effective) in [(V9, V9), (V10, V10), (V9, V10), (V8, V8), (V9, V9)] {
+            assert_eq!(upgrade.follow(unheard(lowest), V10), None);
+            assert_eq!(upgrade.effective(unheard(lowest)), unheard(effective));
+        }
     }
 
     #[test]

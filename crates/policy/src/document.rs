@@ -2,7 +2,7 @@
 
 use crate::Users;
 use bytes::{Buf, BufMut, Bytes};
-use clockwise_core::limits::VALUE_BYTES;
+use clockwise_core::sizes::Sizes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::{
@@ -12,7 +12,7 @@ use std::{
 };
 
 /// The longest encoded document.
-pub const POLICY_BYTES: usize = VALUE_BYTES;
+pub const POLICY_BYTES: usize = Sizes::SMALL.value_bytes;
 /// How many changes a document lists.
 pub const CHANGES: usize = 200;
 /// The first byte of a document.

@@ -3,7 +3,7 @@
 pub use clockwise_commands::limits::{GATHER_BYTES, RUN_WINDOW, SLOWED_MS};
 use clockwise_core::limits::{
     CLOCK_SETTLE_MS, CLOCK_SKEW_MS, DEFAULT_TIMEOUT_MS, GOSSIP_INTERVAL_MS, KEY_BYTES, OPERATIONS, PING_MS,
-    RECORD_BYTES, ROUND_MARGIN_MS, SILENT_MS, VALUE_BYTES,
+    RECORD_BYTES, ROUND_MARGIN_MS, SILENT_MS, STRING_BYTES,
 };
 pub use clockwise_settings::limits::{
     CLIENT_MEMORY_BYTES, CLIENT_MEMORY_LEAST_BYTES, DELAY_MS, SEEDS, SHARDS, SLOW_COMMANDS,
@@ -29,7 +29,7 @@ pub const OUTPUT_CROWDED_BYTES: usize = 64 * 1024;
 /// Replies up to this size are rendered even beyond `OUTPUT_SOFT_BYTES`: stored as an outcome, they would take more memory.
 pub const SMALL_REPLY_BYTES: usize = 64;
 /// Rendered bytes at which a connection is closed.
-pub const OUTPUT_HARD_BYTES: usize = 64 * 1024 * 1024;
+pub const OUTPUT_HARD_BYTES: usize = 96 * 1024 * 1024;
 /// Rendered bytes that the socket has not accepted, at which a client that is not authenticated is not served further.
 pub const UNAUTHENTICATED_REPLY_BYTES: usize = 4 * 1024;
 /// Commands that a connection may send before it authenticates without being slowed down: a client sends the password
@@ -148,7 +148,7 @@ pub const LINK_BYTES: usize = 8 * 1024 * 1024;
 /// clients that write large values are slowed down before anything is full.
 pub const LARGE_BYTES: usize = clockwise_core::limits::LARGE_MESSAGE_BYTES;
 /// Large frames that may wait for one link to a peer, in bytes.
-pub const LINK_LARGE_BYTES: usize = 32 * 1024 * 1024;
+pub const LINK_LARGE_BYTES: usize = 64 * 1024 * 1024;
 /// The next large frame is sent when fewer bytes than this wait for the socket, ...
 pub const LINK_NEXT_BYTES: usize = 64 * 1024;
 /// ... or after this many writes, however many small messages wait.
@@ -373,20 +373,20 @@ pub const STDERR_BYTES: usize = 1024 * 1024;
 // One more reply may be rendered at the soft limit. It must not close the connection.
 const _: () = assert!(OUTPUT_HARD_BYTES > OUTPUT_SOFT_BYTES + GATHER_BYTES + RECORD_BYTES);
 const _: () = assert!(SLOW_PEER_MS * 10 < SILENT_MS && LOG_SLOW_BYTES < LOG_BACKLOG_BYTES);
-const _: () = assert!(OUTPUT_SOFT_BYTES <= CONNECTION_REPLY_BYTES && VALUE_BYTES < CONNECTION_REPLY_BYTES);
+const _: () = assert!(OUTPUT_SOFT_BYTES <= CONNECTION_REPLY_BYTES);
 // The estimates must not slow down ordinary pipelining. And if all replies from disk turn out to be large, their memory
 // must stay bounded.
 const _: () = assert!(CONNECTION_REPLY_BYTES / FOREIGN_REPLY_BYTES >= 100);
-const _: () = assert!(CONNECTION_REPLY_BYTES / COLD_REPLY_BYTES * VALUE_BYTES <= 32 * 1024 * 1024);
+const _: () = assert!(CONNECTION_REPLY_BYTES / COLD_REPLY_BYTES * STRING_BYTES <= CLIENT_MEMORY_BYTES);
 const _: () = assert!(OUTPUT_CROWDED_BYTES < OUTPUT_SOFT_BYTES && UNCOUNTED_BYTES < OUTPUT_CROWDED_BYTES);
 const _: () = assert!(
     CLIENT_MEMORY_LEAST_BYTES >= 2 * GATHER_BYTES && CLIENT_MEMORY_BYTES >= CLIENT_MEMORY_LEAST_BYTES
 );
-const _: () = assert!(LINK_BYTES >= RECORD_BYTES && LINK_LARGE_BYTES > 2 * LARGE_WRITES_BYTES + RECORD_BYTES);
+const _: () = assert!(LINK_LARGE_BYTES > 2 * LARGE_WRITES_BYTES + RECORD_BYTES);
 const _: () = assert!(
     PACE_LEAST < PACE_FIRST && PACE_FIRST < OPERATIONS / 2 / SHARDS && PACE_MS * 10 < DEFAULT_TIMEOUT_MS
 );
-const _: () = assert!(LARGE_BYTES < LINK_NEXT_BYTES && LARGE_WRITES_BYTES >= VALUE_BYTES);
+const _: () = assert!(LARGE_BYTES < LINK_NEXT_BYTES);
 const _: () =
     assert!(LOG_LARGE_BYTES < LOG_SLOW_BYTES && LARGE_PRESSURE < WRITE_PRESSURE && WRITE_PRESSURE < 1_000);
 // Two round trips, as strict writes need, must leave time for the work, and a server that is far away must not look silent.
@@ -400,6 +400,6 @@ const _: () = assert!(RUN_WINDOW <= CONNECTION_OPERATIONS && CONNECTION_OPERATIO
 const _: () = assert!(REDIAL_FIRST_MS < REDIAL_LAST_MS && REDIAL_LAST_MS <= SILENT_MS);
 // The longest key with every byte encoded as `%XX`, a context, a password in base64, and other headers.
 const _: () = assert!(HTTP_HEAD_BYTES > 3 * KEY_BYTES + CONTEXT_TEXT_BYTES + 2 * CREDENTIAL_BYTES + 4096);
-const _: () = assert!(CLIENT_MEMORY_LEAST_BYTES / HTTP_MEMORY_PART > 2 * RECORD_BYTES);
+const _: () = assert!(CLIENT_MEMORY_LEAST_BYTES / HTTP_MEMORY_PART > 2 * STRING_BYTES);
 // An HTTP request that waits for memory must get it before the request times out.
 const _: () = assert!(HTTP_SAMPLE_MS * 3 < SLOWED_MS && HTTP_REST_MS < SLOWED_MS);

@@ -9,7 +9,7 @@ use clockwise_core::limits::{
 pub const ARGUMENTS: usize = 1_048_576;
 /// Longest argument that is kept, in bytes. Larger than the limit of a value, so that a value slightly over it gets the
 /// error of its command. A command with a longer argument is read, dropped and answered with an error of its own.
-pub const BULK_BYTES: usize = 2 * 1024 * 1024;
+pub const BULK_BYTES: usize = 9 * 1024 * 1024;
 /// Longest payload of `DUMP` and `RESTORE`, in bytes. That of a collection of 256 MiB may be a 64th longer than the collection.
 pub const PAYLOAD_BYTES: usize = 264 * 1024 * 1024;
 /// Longest argument that Redis accepts, in bytes. A longer one closes the connection, as in Redis.
@@ -50,7 +50,7 @@ pub const BATCHED_BYTES: usize = 4 * 1024;
 /// A batch of this length takes no further message, so that the receiver need not wait long for its checksum.
 pub const BATCH_BYTES: usize = 16 * 1024;
 /// Longest frame between servers, in bytes, without its length field.
-pub const FRAME_BYTES: usize = 32 * 1024 * 1024;
+pub const FRAME_BYTES: usize = 256 * 1024 * 1024;
 /// Longest frame before the peer is authenticated, in bytes.
 pub const HANDSHAKE_BYTES: usize = 4 * 1024;
 /// Most records in one repair: one from each replica.
@@ -60,7 +60,7 @@ pub const RECEIPT_ACKS: usize = 4 * REPLICAS;
 /// Longest encoded read-modify-write, and longest reply to one, in bytes.
 pub const CHANGE_BYTES: usize = core_limits::CHANGE_BYTES;
 /// The longest message about the policy: a document, which is a value, and a header.
-pub const POLICY_MESSAGE_BYTES: usize = core_limits::VALUE_BYTES + 1024;
+pub const POLICY_MESSAGE_BYTES: usize = clockwise_core::sizes::Sizes::SMALL.value_bytes + 1024;
 /// The longest message of publish and subscribe, in bytes. Only a list of channels gets that long.
 pub const PUBSUB_MESSAGE_BYTES: usize = 8 * 1024 * 1024;
 /// Most slot ranges in a `Count` message.
@@ -109,6 +109,7 @@ const _: () = assert!(
         && FRAME_BYTES > LAYOUT_RECORD_BYTES + 4096
 );
 const _: () = assert!(CHANGE_BYTES < FRAME_BYTES / 4);
+const _: () = assert!(FRAME_BYTES > core_limits::BATCH_BYTES + core_limits::BATCH_KEYS * 512);
 const _: () = assert!(HANDSHAKE_BYTES > 8 * NAME_BYTES);
 const _: () = assert!(LAYOUT_BYTES > MEMBERS * 1600 + 4 * core_limits::POSITIONS);
 const _: () = assert!(DOT_RANGES * 30 < RECORD_BYTES);

@@ -19,7 +19,7 @@ pub(crate) enum ChangeRefusal {
 }
 
 // The text of `TooManyBytes` contains these numbers.
-const _: () = assert!(DRAFT_BYTES >> 20 == 16 && CHANGE_BYTES >> 20 == 4);
+const _: () = assert!(DRAFT_BYTES >> 20 == 16 && CHANGE_BYTES >> 20 == 48);
 
 impl ChangeRefusal {
     pub(crate) fn text(self) -> &'static str {

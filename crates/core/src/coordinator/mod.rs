@@ -56,10 +56,11 @@ pub(crate) use queries::count_live;
 use crate::{
     bug::Bug,
     ids::MemberNumber,
-    limits::{BUSY_OPERATIONS, CHANGE_BYTES, MAX_TIMEOUT_MS, RETRY_AHEAD_MS, STORED_KEY_BYTES, VALUE_BYTES},
+    limits::{BUSY_OPERATIONS, MAX_TIMEOUT_MS, RETRY_AHEAD_MS, STORED_KEY_BYTES},
     message::OpId,
     replica::{Context, SlowCounts},
     request::{Op, Outcome, Rejected, Request},
+    sizes::Sizes,
     slot::Slot,
     version::RetryToken,
 };
@@ -270,10 +271,12 @@ impl Coordinator {
         if handed_over || !self.operations.has_capacity() {
             return Err(Rejected::Overloaded);
         }
+        // The sender of a forwarded request may have learnt of the end of an upgrade first.
+        let sizes = || if matches!(origin, Origin::Peer(..)) { Sizes::LARGE } else { cx.sizes() };
         match &request.op {
-            Op::Set { value, .. } if value.len() > VALUE_BYTES => Err(Rejected::BadRequest),
+            Op::Set { value, .. } if value.len() > sizes().string_bytes => Err(Rejected::BadRequest),
             Op::Rmw { change } | Op::Once { change, .. } | Op::Await { change }
-                if change.len() > CHANGE_BYTES =>
+                if change.len() > sizes().change_bytes =>
             {
                 Err(Rejected::BadRequest)
             }

@@ -7,7 +7,6 @@ use super::{
 use crate::{
     bug::Bug,
     ids::{Dot, Lsn, MemberNumber},
-    limits::RECORD_BYTES,
     message::{Body, OpId, ReadVerdict, WriteVerdict},
     replica::{Context, LookupResult},
     slot::Slot,
@@ -212,7 +211,7 @@ impl Hints {
         let (place, before) = (at.slot.hints(), &at.held);
         let mut encoded = Vec::new();
         after.encode(&mut encoded);
-        if encoded.len() > RECORD_BYTES {
+        if encoded.len() > cx.sizes().record_bytes {
             return None;
         }
         let live = i8::from(!after.hints.is_empty()) - i8::from(!before.hints.is_empty());

@@ -98,8 +98,11 @@ pub enum ProtocolLevel {
     /// announces this level only when its folder has a format that older programs refuse: they take a typed value for damage.
     /// Release 0.3.
     V8,
-    /// Layouts with allocated virtual nodes, and the fast path for forwarded requests. Release 0.4.
+    /// Layouts with allocated virtual nodes, and the fast path for forwarded requests. Release 0.4 announces this level while
+    /// release 0.3 may still open its folder.
     V9,
+    /// [Larger values, changes and batches](crate::sizes). The folder has format 5, which older programs refuse. Release 0.4.
+    V10,
 }
 
 impl ProtocolLevel {
@@ -108,6 +111,7 @@ impl ProtocolLevel {
 
     /// The gossip bits that each level adds, newest first. Older servers test single bits, so all of them are sent.
     const LEVELS: &[(ProtocolLevel, u64)] = &[
+        (ProtocolLevel::V10, 1 << 18),
         (ProtocolLevel::V9, 1 << 17),
         (ProtocolLevel::V8, 1 << 16),
         (ProtocolLevel::V8Ready, 0b111 << 13),
@@ -283,13 +287,13 @@ impl GossipMessage {
 
 #[cfg(test)]
 mod tests {
-    use super::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready, V9};
+    use super::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready, V9, V10};
 
     #[test]
     fn levels_keep_their_released_bits_and_partial_bits_count_as_the_level_below() {
         assert_eq!(
-            [V1, V2, V5, V8Ready, V8, V9].map(ProtocolLevel::bits),
-            [0, 927, 8095, 65439, 130_975, 262_047]
+            [V1, V2, V5, V8Ready, V8, V9, V10].map(ProtocolLevel::bits),
+            [0, 927, 8095, 65439, 130_975, 262_047, 524_191]
         );
         assert_eq!([0, 415, 927, 1024, 3999, 32671].map(ProtocolLevel::from_bits), [V1, V1, V2, V1, V2, V5]);
         assert_eq!(ProtocolLevel::from_bits(u64::MAX), ProtocolLevel::CURRENT);

@@ -147,6 +147,11 @@ impl Context<'_> {
         self.protocol.at_least >= level
     }
 
+    /// The size limits that all members accept.
+    pub(crate) fn sizes(&self) -> crate::sizes::Sizes {
+        crate::sizes::Sizes::at(self.protocol.at_most)
+    }
+
     /// The conditions under which a change is applied in this step.
     pub(crate) fn conditions(&self) -> crate::change::Conditions {
         let level = self.protocol.at_most;

@@ -106,6 +106,8 @@ impl Context<'_> {
         encoded.clear();
         new.encode(&mut encoded);
         let lsn = match encoded.len() {
+            // A single version was checked by its coordinator.
+            bytes if new.versions.len() > 1 && bytes > self.sizes().record_bytes => Err(NotKept::TooLarge),
             0..=RECORD_BYTES => {
                 let sums = self.tree_changed(slot, key, live, before.item, self.item(slot, key, new));
                 Ok(self.store.apply(slot, &[Mutation::Put { key, record: &encoded, live, sums: &sums }]))

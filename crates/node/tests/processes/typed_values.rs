@@ -137,7 +137,7 @@ fn collections_wait_until_every_member_has_been_seen_upgraded() {
         cluster.call(0, &["HSET", "k", "f", "v"]) == Reply::Integer(1)
     });
     assert!(
-        (0..3).all(|server| fs::read(cluster.data(server).join("format")).unwrap().ends_with(b"clockwise 3"))
+        (0..3).all(|server| fs::read(cluster.data(server).join("format")).unwrap().ends_with(b"clockwise 5"))
     );
 
     // A restart while a member is down takes nothing away.

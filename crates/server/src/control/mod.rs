@@ -8,7 +8,7 @@ mod layout_log;
 mod proposal;
 
 use crate::{
-    folder::Folder,
+    folder::{Folder, FormatVersion},
     shared::{Control, InstallError, InstallRequester, ShardMessage, Shared, policy::PolicyEvent},
 };
 use backup::Backups;
@@ -66,6 +66,8 @@ pub(crate) fn start_control_thread(
             }
             control.retry_due();
             control.poll_layout_log();
+            // Storing a layout may have raised the format.
+            control.shared.upgrade.note_raised(control.folder.format);
             control.backups.poll(&control.shared, &control.folder);
             heap.poll(&control.shared.metrics);
         }
@@ -258,7 +260,13 @@ impl ControlThread {
             return Err(InstallError::Joins);
         }
         let record = Arc::new(LayoutRecord::first(Arc::clone(&layout)));
-        self.folder.save_first(&record).map_err(|error| InstallError::Io(error.kind(), error.to_string()))?;
+        let io = |error: io::Error| InstallError::Io(error.kind(), error.to_string());
+        if !from_client {
+            // The members run in this process, so none of them has an older release.
+            self.folder.raise_format(FormatVersion::V5).map_err(io)?;
+        }
+        self.folder.save_first(&record).map_err(io)?;
+        self.shared.upgrade.note_raised(self.folder.format);
         tracing::info!(epoch = layout.epoch().0, members = layout.spec().members.len(), "layout installed");
         self.shared.set_record(Arc::clone(&record));
         self.shared.identity.confirm_if_enough();
@@ -305,7 +313,7 @@ impl ControlThread {
         Ok(())
     }
 
-    fn raise_format(&mut self, to: crate::folder::FormatVersion) -> io::Result<()> {
+    fn raise_format(&mut self, to: FormatVersion) -> io::Result<()> {
         // A write that has failed is repeated, perhaps after a later one.
         let to = to.max(self.folder.format);
         self.folder.raise_format(to)?;

@@ -48,6 +48,10 @@ impl MembershipView {
         self.protocol
     }
 
+    pub(super) fn set_protocol(&mut self, protocol: ClusterProtocol) {
+        self.protocol = protocol;
+    }
+
     /// The highest protocol level that a member is known to have.
     pub(crate) fn highest_level(&self) -> ProtocolLevel {
         self.highest.unwrap_or(ProtocolLevel::V1)
@@ -72,7 +76,12 @@ impl MembershipView {
     pub(crate) fn require(&self, level: ProtocolLevel, lack: impl Display) -> Result<(), String> {
         match self.first_below(level) {
             // At these levels a server waits to raise the format of its folder.
-            Some(member) if matches!(self.protocol.at_most, ProtocolLevel::V5 | ProtocolLevel::V8Ready) => {
+            Some(member)
+                if matches!(
+                    self.protocol.at_most,
+                    ProtocolLevel::V5 | ProtocolLevel::V8Ready | ProtocolLevel::V9
+                ) =>
+            {
                 Err(format!(
                     "TRYAGAIN the upgrade is not finished: {member} raises the format of its folder a few seconds after it has heard \
                  from all servers"

@@ -277,10 +277,9 @@ impl Shared {
         self.membership.get()
     }
 
-    pub(crate) fn set_membership(&self, view: MembershipView) {
-        let view = Arc::new(view);
-        self.membership.set(Arc::clone(&view));
-        self.follow_upgrade(&view);
+    pub(crate) fn set_membership(&self, mut view: MembershipView) {
+        self.follow_upgrade(&mut view);
+        self.membership.set(Arc::new(view));
     }
 
     /// Whether connections and files suffice for one more client. `may_be_spare`: it may become a spare connection.

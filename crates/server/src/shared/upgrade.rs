@@ -5,7 +5,6 @@ use crate::sync::Mutex;
 use clockwise_core::{
     bug::Bug,
     gossip::ProtocolLevel,
-    layout_log::LayoutRecord,
     upgrade::{FormatVersion, Upgrade},
 };
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
@@ -38,10 +37,9 @@ impl UpgradeBoard {
         self.update(|state| state.note_raised(format));
     }
 
-    /// The number of the folder's format, if it holds this record.
-    pub(crate) fn format(&self, record: Option<&LayoutRecord>) -> u8 {
-        let raised = self.state.lock().format();
-        record.map_or(raised, |record| raised.holding(record)) as u8
+    /// The number of the folder's format.
+    pub(crate) fn format(&self) -> u8 {
+        self.state.lock().format() as u8
     }
 
     /// The level that this server announces.
@@ -58,8 +56,8 @@ impl UpgradeBoard {
 }
 
 impl Shared {
-    /// Takes the next step of the upgrade if the levels of the members allow it.
-    pub(super) fn follow_upgrade(&self, view: &MembershipView) {
+    /// Takes the next step of the upgrade if the levels of the members allow it, and gives the view the effective level.
+    pub(super) fn follow_upgrade(&self, view: &mut MembershipView) {
         let upgrade = &self.upgrade;
         if let Some(next) = upgrade.update(|state| state.follow(view.protocol(), view.highest_level()))
             && upgrade.requested.load(Relaxed) < next as u8
@@ -67,6 +65,7 @@ impl Shared {
         {
             upgrade.requested.store(next as u8, Relaxed);
         }
+        view.set_protocol(upgrade.state.lock().effective(view.protocol()));
     }
 
     /// Whether other databases than 0, and the policy, may be used. The error is the reply to a client.

@@ -43,7 +43,7 @@ pub(crate) fn identify(shared: &Shared) -> Identified {
         cluster: layout.as_ref().map(|layout| hex(&layout.spec().cluster)),
         layout: layout.as_ref().map(|layout| hex(&layout.encode())),
         layout_format: Layout::NEWEST_FORMAT,
-        folder_format: shared.upgrade.format(shared.record().as_deref()),
+        folder_format: shared.upgrade.format(),
         record: shared.record().map(|record| hex(&record.encode())),
         joins: shared.joins(),
         missed_member: shared

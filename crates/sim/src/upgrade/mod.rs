@@ -103,8 +103,8 @@ impl RollingUpgrade {
             own.protocol.at_least < ProtocolLevel::V5 && own.protocol.at_most >= ProtocolLevel::V5;
         if is_unsure || own.follows_at_us <= at_us {
             let (lowest, highest) = member_levels(&process.gossip);
-            own.protocol = lowest;
             own.raising = own.upgrade.as_mut().and_then(|upgrade| upgrade.follow(lowest, highest));
+            own.protocol = own.upgrade.as_ref().map_or(lowest, |upgrade| upgrade.effective(lowest));
             own.follows_at_us = at_us + self.rng.u64(..FOLLOW_US);
         }
         if at_us > self.installed_us + FINISH_US && !own.is_done && old.is_none() {

@@ -24,13 +24,14 @@ use super::{
 use crate::{
     gossip::ProtocolLevel,
     ids::{Epoch, MemberNumber},
-    limits::{LARGE_MESSAGE_BYTES, STORED_KEY_BYTES, VALUE_BYTES},
+    limits::{LARGE_MESSAGE_BYTES, STORED_KEY_BYTES},
     message::{Body, OpId},
     replica::{Context, Current, RecordUse, Replacement, SlowReason},
     request::{
         Ack, Basis, Detail, FastKind, FastOutcome, Level, Op, Outcome, ReadAnswer, Receipt, Reply, Request,
         WriteAnswer, narrow,
     },
+    sizes::Sizes,
     slot::Slot,
     storage::SpaceUse,
     task::Members,
@@ -149,7 +150,7 @@ impl Coordinator {
         let ClientRequest { slot, request, .. } = client;
         let begun = match &request.op {
             Op::Get => self.fast_read(client, cx),
-            Op::Set { basis: Basis::Plain, value, .. } if value.len() <= VALUE_BYTES => {
+            Op::Set { basis: Basis::Plain, value, .. } if value.len() <= Sizes::SMALL.string_bytes => {
                 self.fast_write(client, cx)
             }
             Op::Delete { basis: Basis::Plain } if !needs_proposer(request, slot, cx) => {

@@ -11,7 +11,6 @@ use super::{
 };
 use crate::{
     hlc::Hlc,
-    limits::RECORD_BYTES,
     varint::{Malformed, Reader, put_bytes, put_u64},
     version::{DotSet, Kind, Payload, Record, Retries, Value, Version, Write},
 };
@@ -43,19 +42,19 @@ const RANGE_BYTES: usize = 32;
 const EXPECTED_VERSIONS: u64 = 4;
 
 impl Record {
-    /// Whether the stored form would exceed [`RECORD_BYTES`].
-    pub fn is_too_large(&self) -> bool {
+    /// Whether the stored form would exceed `most_bytes`.
+    pub fn is_too_large(&self, most_bytes: usize) -> bool {
         // An upper bound is enough for most records, without encoding them.
         let ranges =
             self.seen.ranges().len() + self.versions.iter().map(|it| it.ctx.ranges().len()).sum::<usize>();
         let values: usize = self.versions.iter().map(|it| value_bytes(it) + VERSION_BYTES).sum();
         let values = values + self.retries.as_ref().map_or(0, |(_, retries)| retries.encoded_bytes());
-        if values + ranges * RANGE_BYTES + VERSION_BYTES <= RECORD_BYTES {
+        if values + ranges * RANGE_BYTES + VERSION_BYTES <= most_bytes {
             return false;
         }
         let mut encoded = Vec::new();
         self.encode(&mut encoded);
-        encoded.len() > RECORD_BYTES
+        encoded.len() > most_bytes
     }
 
     /// The latest time (`hi`) in a stored record, without decoding the rest; `None` if it is not a record.

@@ -92,8 +92,11 @@ fn the_data_folder_of_0_2_opens_without_loss() {
     assert_eq!(cluster.call_when_able(0, &["SELECT", "1"]), Reply::Simple("OK".into()));
     assert_eq!(cluster.call(0, &["COPY", "early:plain", "copy", "DB", "1"]), Reply::Integer(1));
     assert_eq!(cluster.call_when_able(0, &["HSET", "hash", "field", "value"]), Reply::Integer(1));
+    let long = "v".repeat(2 << 20);
+    assert_eq!(cluster.call_when_able(0, &["SET", "hash:long", &long]), Reply::Simple("OK".into()));
+    assert_eq!(cluster.call(0, &["DEL", "hash:long"]), Reply::Integer(1));
     cluster.stop(0);
-    assert!(fs::read(cluster.data(0).join("format")).unwrap().ends_with(b"clockwise 3"));
+    assert!(fs::read(cluster.data(0).join("format")).unwrap().ends_with(b"clockwise 5"));
     assert_undamaged(&cluster.data(0));
     cluster.start(0, &[]);
     cluster.wait_until_ready();
