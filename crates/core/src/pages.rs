@@ -4,7 +4,7 @@
 //! generation and number. Page 0 is the *header*: its value is the stored key of the root. So a root can move within its slot, and a
 //! page is garbage unless its header leads to a root of its generation.
 
-use crate::{change::Entry, key, sip::Sip, slot::Slot};
+use crate::{change::Entry, key, sip::Sip, slot::Slot, version::Record};
 use bytes::Bytes;
 
 /// This bit is set in the first byte of a typed value that is a root. The generation follows in 8 bytes, little-endian.
@@ -45,6 +45,15 @@ impl PageId {
 pub fn generation_of(entry: &Entry) -> Option<u64> {
     let (first, rest) = entry.bytes.split_first().filter(|_| entry.typed)?;
     rest.first_chunk().filter(|_| first & ROOT_BIT != 0).map(|bytes| u64::from_le_bytes(*bytes))
+}
+
+/// Whether a record keeps the pages of a generation: a live version is their root, perhaps behind a sibling. While the clock cannot be trusted,
+/// any expired version keeps them too. The sweep would seal it as deleted, and it must return if the clocks are set back.
+pub(crate) fn names(record: &Record, generation: u64, wall_ms: u64, trusts_clock: bool) -> bool {
+    record.versions.iter().any(|version| match version.expired(wall_ms) {
+        true => !trusts_clock,
+        false => version.entry().is_some_and(|entry| generation_of(&entry) == Some(generation)),
+    })
 }
 
 /// The hash by which fields and members are ordered in pages: SipHash with a key of zeros. It is a part of the stored form.

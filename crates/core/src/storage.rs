@@ -185,6 +185,8 @@ pub enum SpaceUse {
     Data,
     /// Data that this server lacks, and without which a GC round or a layout change cannot end.
     CatchUp,
+    /// A change that takes items from a collection (rule R61). It rewrites what stays, so it must leave space for deletes.
+    Shrink,
     /// A delete. Its record is small, but clients can send any number of them.
     Delete,
     /// The removal of records and slots, and writes of slot metadata.
@@ -210,6 +212,7 @@ impl SpaceUse {
         match self {
             SpaceUse::Data => reserve_bytes,
             SpaceUse::CatchUp => reserve_bytes / 4 * 3,
+            SpaceUse::Shrink => reserve_bytes / 8 * 3,
             SpaceUse::Delete => reserve_bytes / 4,
             SpaceUse::Cleanup | SpaceUse::Policy => 0,
         }

@@ -5,7 +5,7 @@
 //! still spread.
 
 use super::{
-    Context, Current, Fate, Replaced, Replica,
+    Context, Current, Fate, Growth, Replaced, Replica,
     batch::held,
     decision,
     promises::Promises,
@@ -21,7 +21,7 @@ use crate::{
     slot::Slot,
     storage::{Mutation, Page, SpaceUse},
     task::{Proposal, Requester, Step, Task, Waiter},
-    version::{Kind, Record, Write},
+    version::{Kind, Payload, Record, Write},
 };
 use alloc::{boxed::Box, collections::BTreeSet, sync::Arc, vec::Vec};
 use bytes::Bytes;
@@ -201,7 +201,7 @@ impl Context<'_> {
             let record = StampedRecord { stamp: self.stamp(slot), record: current.encoded };
             return (Lsn(0), Vote::Uncovered(record));
         }
-        if !self.has_space_for(write, is_own, proposal.repeats, before.is_some()) {
+        if !self.has_space_for(write, is_own, proposal.repeats, before.is_some(), Some(&current.record)) {
             return (Lsn(0), Vote::Refused);
         }
         if !held::makes_way(slot, &write.key, self) {
@@ -242,7 +242,7 @@ impl Context<'_> {
             && !self.holds_proposal(slot, key)
             && self.may_vote(slot)
             && self.is_above_watermarks(slot, write, watermark, write.ctx.is_empty())
-            && self.has_space_for(write, is_own, false, false);
+            && self.has_space_for(write, is_own, false, false, None);
         if !may_accept {
             return None;
         }
@@ -256,8 +256,16 @@ impl Context<'_> {
         Some(lsn)
     }
 
-    /// Whether the table and the disk have space for a proposal. `is_listed`: its key has an entry in the table.
-    fn has_space_for(&mut self, write: &Write, is_own: bool, repeats: bool, is_listed: bool) -> bool {
+    /// Whether the table and the disk have space for a proposal. `is_listed`: its key has an entry in the table. Without the `record`, a value
+    /// counts as new data.
+    fn has_space_for(
+        &mut self,
+        write: &Write,
+        is_own: bool,
+        repeats: bool,
+        is_listed: bool,
+        record: Option<&Record>,
+    ) -> bool {
         // The limit on operations bounds this server's own proposals. A proposal that repeats a value may free an entry in another owner's
         // table, so it has a higher limit.
         let capacity = self.config.capacity;
@@ -269,9 +277,20 @@ impl Context<'_> {
             usage => usage,
         };
         let usage = usage.for_key(&write.key);
+        let shrinks = |cx: &Self| {
+            record.is_some_and(|it| Growth::of(&write.key, it, &write.payload).is_admitted(repeats, cx))
+        };
         match is_own {
-            true => self.admits_for(usage).is_ok(),
-            false => (is_listed || self.replica.acceptor.proposals.len() < most) && self.admits_begun(usage),
+            // The proposer has judged the change by the records of a majority. Its own record may be older.
+            true => {
+                self.admits_for(usage).is_ok()
+                    || matches!(write.payload, Payload::Value { typed: true, .. })
+                        && self.admits_for(SpaceUse::Shrink).is_ok()
+            }
+            false => {
+                (is_listed || self.replica.acceptor.proposals.len() < most)
+                    && (self.admits_begun(usage) || shrinks(self))
+            }
         }
     }
 

@@ -323,9 +323,11 @@ impl Context<'_> {
 
     /// Whether another server has reported that its disk has no space for this use.
     pub(crate) fn lacks_space(&self, member: MemberNumber, usage: SpaceUse) -> bool {
+        let uses_reserve =
+            || usage == SpaceUse::Delete || usage == SpaceUse::Shrink && self.all_speak(ProtocolLevel::V9);
         self.is_full(member)
             && usage != SpaceUse::Policy
-            && (usage != SpaceUse::Delete || self.liveness.is_exhausted(member))
+            && (!uses_reserve() || self.liveness.is_exhausted(member))
     }
 
     /// Everything at or below this position survives a power cut.

@@ -2,7 +2,7 @@
 //!
 //! A write is either already known, refused, or joined as a whole (rule R4). Records are joined under rule R5.
 
-use super::{Context, Current, Fate, decision};
+use super::{Context, Current, Fate, Growth, decision};
 use crate::{
     bug::Bug,
     hlc::Hlc,
@@ -29,8 +29,9 @@ impl Context<'_> {
     ) {
         // Space for a decided write was reserved with its proposal.
         let usage = decision::space_use(write);
-        let has_space =
-            self.admits_begun(usage) || self.open_proposal(&write.key).is_some_and(|it| it.dot == write.dot);
+        let has_space = self.admits_begun(usage)
+            || self.open_proposal(&write.key).is_some_and(|it| it.dot == write.dot)
+            || Growth::of(&write.key, &current.record, &write.payload).is_admitted(false, self);
         match self.take(slot, write, current, has_space) {
             Ok((lsn, beaten_by)) => {
                 let beaten_by = beaten_by.map(Box::new);

@@ -13,6 +13,7 @@
 //! | `fast`, `slow_reason` | the fast path, its guard, and why requests leave it |
 //! | `acceptor`, `promises`, `proposals` | the Paxos acceptor: promises, and accepted proposals that are not in the records yet |
 //! | `batch` | the acceptor of proposals for several keys |
+//! | `growth` | which changes shrink collections, and may use the reserve of the disk |
 //! | `decision` | how a decided write enters the record |
 //! | `observed`, `recent` | what has become of recent plain writes; the hash table for those and for promises |
 //! | `attached` | the answer to a prepare that carries its proposal |
@@ -31,6 +32,7 @@ mod quorum;
 pub(crate) mod batch;
 pub(crate) mod decision;
 mod fast;
+mod growth;
 mod intents;
 mod join;
 mod observed;
@@ -53,6 +55,7 @@ pub(crate) use context::{Context, Load, ShardEnv};
 pub(crate) use acceptor::PROPOSALS_PER_PROMISE;
 pub(crate) use decision::Replaced;
 pub(crate) use fast::{RecordUse, Replacement};
+pub(crate) use growth::{Growth, use_of_change};
 pub(crate) use intents::NotedIntents;
 pub(crate) use observed::Fate;
 pub(crate) use reader::{Cursor, Progress};

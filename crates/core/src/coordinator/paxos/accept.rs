@@ -10,7 +10,7 @@ use super::{
     commit::{accepted, final_write},
     prepare::{PrepareResult, known_watermarks, learn_watermarks, own},
     request::{Applied, RmwRequest, apply, deletes_from, present, register, repeat},
-    roles::voters,
+    roles::{has_space, voters},
 };
 use crate::{
     bug::Bug,
@@ -22,7 +22,7 @@ use crate::{
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
     message::{Body, OpId, Vote, Watermarks},
-    replica::{Context, decision},
+    replica::{Context, decision, use_of_change},
     request::{Reply, WriteAnswer},
     storage::SpaceUse,
     task::{Members, Proposal, Step, Task},
@@ -91,6 +91,8 @@ impl Proposer<'_> {
                         // A follower that needs a batch would make a recovery begin again.
                         && !(leader.origin == Origin::NoClient && self.paxos.batches.has_queue(leader.slot))
                         && !operation.is_late(cx.now.mono_ms)
+                        // On a full disk a pop must not be refused together with a push.
+                        && (group.requests.len() != 1 || has_space(leader.slot, leader.level, SpaceUse::Data, cx))
                 }
             };
             if next != op && !is_grouped {
@@ -165,7 +167,7 @@ impl Proposer<'_> {
             return Some(applied.results.into_iter().take(answered).collect());
         }
         let usage = match &applied.payload {
-            Some(payload) => SpaceUse::of_write(*payload != Payload::Delete),
+            Some(payload) => use_of_change(key, &base.record, payload),
             None => SpaceUse::CatchUp,
         };
         if self.may_propose(op, usage, cx) {

@@ -22,7 +22,7 @@ use crate::{
     ids::MemberNumber,
     limits::{PAXOS_BACKOFF_MS, SETTLE_MS},
     message::{OpId, Vote},
-    replica::{Context, Current, Fate},
+    replica::{Context, Current, Fate, use_of_change},
     request::{Basis, Level, Op, Outcome, Rejected, Request, RmwAnswer},
     slot::Slot,
     storage::{LoadError, SpaceUse},
@@ -183,7 +183,7 @@ impl Coordinator {
 
     /// Begins a request without Paxos, at the owner that applies it.
     fn begin_without_paxos(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
-        if let Err(reason) = self.stand_ins.required(request.level, slot, true, cx) {
+        if let Err(reason) = self.stand_ins.required_to_write(request.level, slot, SpaceUse::Shrink, cx) {
             return self.answer_origin(origin, Outcome::Rejected(reason), cx);
         }
         let Some(rmw @ RmwRequest::Apply(_)) = RmwRequest::of(request.op) else {
@@ -243,7 +243,9 @@ impl Coordinator {
             return self.paxos.timers.push(op);
         }
         let clock = if may_write {
-            time_of_write(SpaceUse::of_write(payload != Payload::Delete), cx)
+            let (usage, level) =
+                (use_of_change(key, &current.record, &payload), self.operations.in_flight(op).level);
+            self.stand_ins.required_to_write(level, slot, usage, cx).and_then(|_| time_of_write(usage, cx))
         } else {
             Err(Rejected::NotReady)
         };

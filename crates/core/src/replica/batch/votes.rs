@@ -12,7 +12,7 @@ use crate::{
     message::{
         Batch, BatchAnswer, BatchFate, BatchId, Body, KeysQuestion, KeysReport, Purpose, StampedRecord,
     },
-    replica::{Context, Current, Fate, PROPOSALS_PER_PROMISE, key_hash},
+    replica::{Context, Current, Fate, Growth, PROPOSALS_PER_PROMISE, key_hash},
     slot::Slot,
     storage::SpaceUse,
 };
@@ -162,7 +162,13 @@ pub(crate) fn accept(
     let digest_key = &cx.layout.spec().digest_key;
     let mut pairs = base.into_iter().flatten().zip(&records);
     let has_base = pairs.all(|((key, digest), own)| digest_key.digest(slot, key, &own.record) == *digest);
-    if !has_base || !is_admitted(slot, batch, from == cx.config.me, cx) || !make_room(slot, batch, cx) {
+    let own = || records.iter().map(|current| &current.record);
+    let growth = || match base {
+        Some(base) => Growth::of_batch(batch, base.iter().map(|(key, _)| key).zip(own())),
+        None => Growth::of_batch(batch, batch.keys().zip(own())),
+    };
+    if !has_base || !is_admitted(slot, batch, from == cx.config.me, growth, cx) || !make_room(slot, batch, cx)
+    {
         return REFUSED;
     }
     promise_all(batch.keys(), ballot, from, cx);
@@ -183,7 +189,13 @@ pub(crate) fn space_use(batch: &Batch) -> SpaceUse {
 }
 
 /// Whether the watermarks, the table of proposals and the disk allow a batch (rule R31).
-fn is_admitted(slot: Slot, batch: &Batch, is_own: bool, cx: &mut Context<'_>) -> bool {
+fn is_admitted(
+    slot: Slot,
+    batch: &Batch,
+    is_own: bool,
+    growth: impl FnOnce() -> Growth,
+    cx: &mut Context<'_>,
+) -> bool {
     let (meta, usage) = (cx.stored_meta(slot), space_use(batch));
     let (entries, most) = (cx.replica.acceptor.proposals.len(), cx.config.capacity.proposals);
     // A batch that is settled frees entries, so it has a higher limit. One new batch may have exceeded the lower limit by all its keys.
@@ -198,7 +210,8 @@ fn is_admitted(slot: Slot, batch: &Batch, is_own: bool, cx: &mut Context<'_>) ->
     batch.watermark >= meta.watermark
         && batch.writes[0].time > meta.fence
         && has_room
-        && if is_own { cx.admits_for(usage).is_ok() } else { cx.admits_begun(usage) }
+        && (if is_own { cx.admits_for(usage).is_ok() } else { cx.admits_begun(usage) }
+            || growth().is_admitted(batch.dot() != batch.origin.dot, cx))
 }
 
 /// Whether no other proposal is held for the keys of a batch. Nothing replaces a held batch, and a batch replaces nothing.
@@ -242,7 +255,10 @@ pub(super) fn commit(
     };
     let records = load_all(batch.writes.iter().map(|write| &write.key), |key| load_to_change(slot, key, cx))?;
     // Space was reserved with the proposal.
-    let has_space = is_held || cx.admits_begun(space_use(&batch));
+    let has_space = is_held
+        || cx.admits_begun(space_use(&batch))
+        || Growth::of_batch(&batch, batch.keys().zip(records.iter().map(|it| &it.record)))
+            .is_admitted(false, cx);
     let mut lsn = Lsn(0);
     for (write, current) in batch.writes.iter().zip(records) {
         let Ok((taken, _)) = cx.take(slot, write, current, has_space) else { return REFUSED };
@@ -291,7 +307,7 @@ pub(crate) fn join_all(
     for (key, record) in records {
         // Several owners report the same key, so each join reads the result of the one before.
         let current = load_to_change(slot, key, cx)?;
-        if cx.join_records(slot, key, core::slice::from_ref(record), current, SpaceUse::CatchUp).is_err() {
+        if cx.join_records(slot, key, core::slice::from_ref(record), current, SpaceUse::Shrink).is_err() {
             return Ok(false);
         }
     }

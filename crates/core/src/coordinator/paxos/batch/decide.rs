@@ -16,12 +16,13 @@ use crate::{
     limits::{BATCH_COMMIT_TRIES, RELEASED_BATCHES},
     message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion},
     replica::{
-        Context,
+        Context, Growth,
         batch::{accept, answer, space_use},
         decision::may_answer_early,
     },
     request::{Level, Outcome, Rejected},
     slot::Slot,
+    storage::SpaceUse,
     task::Members,
 };
 use alloc::{sync::Arc, vec::Vec};
@@ -64,7 +65,9 @@ impl BatchProposer<'_> {
         let (reads, writes) =
             run.proposal(dot.counter, watermark, clock.max(meta.fence.max(meta.time_floor).next()), cx);
         let batch = Arc::new(Batch { origin: BatchId { dot, proposer: me }, watermark, reads, writes });
-        if !has_space(slot, job.level, space_use(&batch), cx) {
+        let shrinks = || Growth::of_batch(&batch, run.records()).shrinks(run.results.len());
+        let fits = |usage| has_space(slot, job.level, usage, cx);
+        if !(fits(space_use(&batch)) || fits(SpaceUse::Shrink) && shrinks()) {
             return self.reject_for_space(job, &run, cx);
         }
         let lsn = match accept(me, slot, &batch, Some(&question.keys), cx) {

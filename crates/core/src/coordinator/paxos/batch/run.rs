@@ -12,7 +12,7 @@ use crate::{
     hlc::Hlc,
     limits::{BATCH_BYTES, BATCH_KEYS, BATCH_RUN_BYTES, LOADED_BYTES, RECORD_BYTES},
     message::OpId,
-    pages::{PageId, generation_of},
+    pages::{PageId, generation_of, names},
     replica::{
         Context,
         batch::{NotLoaded, load},
@@ -151,7 +151,7 @@ impl Keys<'_, '_> {
 
     /// Deletes pages of a generation, unless its header leads to a root that names the generation (rule R55).
     fn sweep(&mut self, generation: u64, pages: &[Bytes]) -> Result<(), Unavailable> {
-        let (slot, wall_ms) = (self.slot, self.cx.now.wall_ms);
+        let (slot, wall_ms, trusts_clock) = (self.slot, self.cx.now.wall_ms, self.cx.clocks.may_collect());
         // All loads begin at once.
         let missing = pages.iter().filter(|page| self.state(page).is_err()).count();
         let header = PageId::header(generation).key(slot);
@@ -161,7 +161,7 @@ impl Keys<'_, '_> {
             let state = self.state_to_change(&root.bytes)?;
             let is_named = match state.is_changed {
                 true => state.value.as_ref().and_then(generation_of) == Some(generation),
-                false => names(&state.record, generation, wall_ms),
+                false => names(&state.record, generation, wall_ms, trusts_clock),
             };
             if is_named {
                 return Ok(());
@@ -172,12 +172,6 @@ impl Keys<'_, '_> {
         (missing == 0).then_some(()).ok_or(Unavailable)?;
         pages.iter().chain([&header]).try_for_each(|page| self.write(page, Effect::Delete))
     }
-}
-
-/// Whether a live version of a record is a root of this generation. It may be hidden behind a sibling.
-pub(super) fn names(record: &Record, generation: u64, wall_ms: u64) -> bool {
-    let live = record.versions.iter().filter(|version| !version.expired(wall_ms));
-    live.filter_map(Version::entry).any(|entry| generation_of(&entry) == Some(generation))
 }
 
 impl View for RefCell<Keys<'_, '_>> {

@@ -6,7 +6,6 @@
 use super::{
     super::{Phase, RmwOp, request::RmwRequest, roles::candidates},
     BatchProposer,
-    run::names,
 };
 use crate::{
     coordinator::operation::{Operation, OperationKind, Origin},
@@ -17,7 +16,7 @@ use crate::{
         SCRUB_BYTES,
     },
     message::OpId,
-    pages::PageId,
+    pages::{PageId, names},
     replica::{
         Context,
         batch::{NotLoaded, load},
@@ -174,7 +173,12 @@ pub(super) fn usual_proposer(slot: Slot, cx: &Context<'_>) -> Option<MemberNumbe
 fn has_root(slot: Slot, generation: u64, cx: &mut Context<'_>) -> Result<bool, NotLoaded> {
     let header = load(slot, &PageId::header(generation).key(slot), cx)?.record;
     match header.plain(cx.now.wall_ms).and_then(Version::entry).filter(|root| Slot::of(&root.bytes) == slot) {
-        Some(root) => Ok(names(&load(slot, &root.bytes, cx)?.record, generation, cx.now.wall_ms)),
+        Some(root) => Ok(names(
+            &load(slot, &root.bytes, cx)?.record,
+            generation,
+            cx.now.wall_ms,
+            cx.clocks.may_collect(),
+        )),
         None => Ok(false),
     }
 }
