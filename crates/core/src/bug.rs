@@ -268,6 +268,12 @@ pub enum Bug {
     EvictionFreesTwice,
     /// A round of a batch is given up after a fixed time, whatever its size, and its late answers do not count.
     SlowRoundsAbandoned,
+    /// An owner accepts an attached batch although its records differ from the proposer's.
+    AttachedBatchUnchecked,
+    /// A proposer in doubt proposes an attached batch again that no other owner has checked.
+    UncheckedBatchAdopted,
+    /// An owner that has declined an attached batch votes on it again.
+    DeclinedBatchAccepted,
 }
 
 impl Bug {
@@ -408,7 +414,7 @@ impl Bug {
     ];
 
     /// Bugs in batches and in the sweep of pages.
-    pub const OF_BATCHES: [Bug; 17] = [
+    pub const OF_BATCHES: [Bug; 20] = [
         Bug::ReadKeysFree,
         Bug::BaseNotAgreed,
         Bug::OpenProposalIgnored,
@@ -426,6 +432,9 @@ impl Bug {
         Bug::BatchOutcomeGuessed,
         Bug::CollectedUnderBatch,
         Bug::SlowRoundsAbandoned,
+        Bug::AttachedBatchUnchecked,
+        Bug::UncheckedBatchAdopted,
+        Bug::DeclinedBatchAccepted,
     ];
 
     /// Whether `bug` is the injected one. Always false without the feature `bugs`.

@@ -77,6 +77,10 @@ pub struct Capacity {
     pub prepared_keys: usize,
     /// At least 1; see [`limits::RMW_BATCH`].
     pub rmw_batch: usize,
+    /// At least 1; see [`limits::SMALL_BATCH_KEYS`].
+    pub small_batch_keys: usize,
+    /// Most keys of a batch that is attached to its prepare.
+    pub attached_keys: usize,
 }
 
 impl Default for Capacity {
@@ -87,6 +91,8 @@ impl Default for Capacity {
             proposals: limits::PROPOSALS,
             prepared_keys: limits::PREPARED_KEYS,
             rmw_batch: limits::RMW_BATCH,
+            small_batch_keys: limits::SMALL_BATCH_KEYS,
+            attached_keys: limits::SMALL_BATCH_KEYS,
         }
     }
 }

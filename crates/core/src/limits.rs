@@ -1,5 +1,9 @@
 //! All limits and timeouts of this crate, with the relations that must hold between them.
 
+mod batch;
+
+pub use batch::*;
+
 /// Partitions of the key space, as in Redis Cluster.
 pub const SLOTS: u16 = 16_384;
 /// Slots as they are stored: after the slots of keys there is one more for the hints of each.
@@ -287,37 +291,6 @@ pub const WAKE_NOTE_MS: u64 = 30_000;
 pub const WAKE_NOTES: usize = 32_768;
 /// Most read-modify-writes of a key that are batched into one proposal.
 pub const RMW_BATCH: usize = 128;
-/// Most keys that a batch reads or writes.
-pub const BATCH_KEYS: usize = 131_072;
-/// Most bytes of keys and values that one change may put into a batch. No further change joins a batch that would exceed this.
-pub const BATCH_BYTES: usize = 128 * 1024 * 1024;
-/// No further change joins a batch whose changes have read and answered so many bytes. It bounds the time of one step.
-pub const BATCH_RUN_BYTES: usize = 4 * 1024 * 1024;
-/// After this time without enough answers, the proposer of a batch repeats the request of a round, in milliseconds. The time doubles with
-/// each of the first three repetitions or failures.
-pub const BATCH_ROUND_MS: u64 = 400;
-/// How often that request is repeated if no client waits for a proposal.
-pub const BATCH_REPEATS: u8 = 2;
-/// Waits for the work of other owners grow by this for each key of a batch, in milliseconds.
-pub const BATCH_KEY_MS: u64 = 3;
-/// So many bytes of a batch take about as long as one key.
-pub const BATCH_KEY_BYTES: usize = 4_096;
-/// How often a batch runs again without a back-off, when records differ or its ballot is preempted.
-pub const BATCH_QUICK_TRIES: u8 = 3;
-/// How many failed rounds end a commit for which no client waits. After that the owners settle the batch.
-pub const BATCH_COMMIT_TRIES: u8 = 3;
-/// How many failed rounds end an attempt to settle a proposal for which no client waits.
-pub const BATCH_SETTLE_TRIES: u8 = 3;
-/// Most bytes of requests about batches that wait for a shard's disk.
-pub const BATCH_INBOX_BYTES: usize = 64 * 1024 * 1024;
-/// Most released batches that a proposer keeps for owners that have not acknowledged the commit.
-pub const RELEASED_BATCHES: usize = 32;
-/// How many decided batches a shard remembers for proposers in doubt.
-pub const REMEMBERED_BATCHES: usize = 16_384;
-/// Most bytes of records that a shard keeps for batches after the disk has returned them.
-pub const LOADED_BYTES: usize = 64 * 1024 * 1024;
-/// How long such a record is kept without use, and how long a request about a batch waits for records, in milliseconds.
-pub const LOADED_MS: u64 = 2_000;
 /// Most pages that one batch of the sweep deletes.
 pub const PAGE_SWEEP_PAGES: usize = 128;
 /// The shortest pause between two passes of the sweep, in milliseconds.

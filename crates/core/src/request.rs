@@ -167,6 +167,14 @@ pub struct Request {
 }
 
 impl Request {
+    /// Adds the time for a large change (rule R58).
+    #[cold]
+    pub(crate) fn extend_timeout(&mut self) {
+        if self.timeout_ms >= crate::limits::EXTENDED_TIMEOUT_MS {
+            self.timeout_ms = self.timeout_ms.max(crate::limits::LARGE_EXTENSION_MS);
+        }
+    }
+
     /// The slot of its key.
     pub fn slot(&self) -> Slot {
         Slot::of(&self.key)

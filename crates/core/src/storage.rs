@@ -1,7 +1,7 @@
 //! The storage engine as `core` needs it: one current record for each key, as opaque bytes, in the order of slot and
 //! key.
 //!
-//! Nothing here blocks, and nothing here knows files. A lookup returns its result immediately, or the number of a job that reads from the
+//! Only `get_blocking` blocks, and nothing here knows files. A lookup returns its result immediately, or the number of a job that reads from the
 //! disk and delivers the result later. A change returns its log position, and [`Storage::durable`] tells up to which position changes are
 //! durable.
 
@@ -227,6 +227,12 @@ pub trait Storage {
     /// The fast path of a lookup: the key's record, or empty bytes if there is none. `None`: the
     /// lookup would wait for the disk, or the engine has no fast path. Then no job was started.
     fn get_from_memory(&mut self, _slot: Slot, _key: &[u8]) -> Option<Bytes> {
+        None
+    }
+
+    /// A lookup for a large change, which may wait for the disk: a script names its next key only when it has this one. `None`: the
+    /// shard has waited long enough in this step, or the engine cannot wait.
+    fn get_blocking(&mut self, _slot: Slot, _key: &[u8]) -> Option<LoadedRecord> {
         None
     }
 

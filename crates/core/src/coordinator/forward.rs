@@ -22,6 +22,7 @@ use crate::{
     message::{ASKS_SHORT_ANSWER, Body, OpId},
     replica::Context,
     request::{Level, Need, Op, Outcome, Receipt, Rejected, Request},
+    sizes::Sizes,
     slot::Slot,
     task::Members,
 };
@@ -39,7 +40,11 @@ pub(crate) enum Again {
 impl Coordinator {
     /// Forwards a read-modify-write to its proposer, and a read to the first healthy owner, slow owners last. If no owner is healthy, a
     /// sloppy read goes to the first healthy stand-in.
-    pub(crate) fn forward(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
+    pub(crate) fn forward(&mut self, origin: Origin, slot: Slot, mut request: Request, cx: &mut Context<'_>) {
+        if matches!(&request.op, Op::Rmw { change } | Op::Once { change, .. } if change.len() > Sizes::SMALL.change_bytes)
+        {
+            request.extend_timeout();
+        }
         let op = self.insert_forward(origin, slot, ForwardOp::new(request, false), cx);
         self.forward_next(op, cx);
     }

@@ -540,7 +540,14 @@ impl Operations {
             }
             expired.extend(bucket.remove());
         }
-        expired.retain(|&op| self.expand_mut(op).is_some());
+        expired.retain(|&op| match self.expand_mut(op).map(|it| it.deadline_ms) {
+            // The deadline was extended.
+            Some(later_ms) if later_ms > mono_ms => {
+                self.deadlines.entry(later_ms >> TICK_SHIFT).or_default().push(op);
+                false
+            }
+            deadline_ms => deadline_ms.is_some(),
+        });
         expired
     }
 

@@ -1,10 +1,14 @@
 //! The messages about batches: proposals for several keys of a slot (rules R49 to R54).
 
-use super::{Stamp, Watermarks};
+use super::{OpId, Stamp, Watermarks};
 use crate::{
+    bug::Bug,
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
-    limits::{BATCH_KEY_BYTES, BATCH_KEY_MS, BATCH_KEYS, STORED_KEY_BYTES},
+    limits::{
+        BATCH_KEY_BYTES, BATCH_KEY_MS, BATCH_KEYS, LARGE_KEYS_PER_MS, SMALL_BATCH_BYTES, SMALL_BATCH_KEYS,
+        STORED_KEY_BYTES,
+    },
     varint::{Malformed, Reader, put_bytes, put_u64},
     version::Write,
 };
@@ -51,7 +55,16 @@ impl Batch {
 
     /// How long a busy owner may work on the batch in one round, in milliseconds.
     pub(crate) fn work_ms(&self) -> u64 {
-        (self.writes.len() + self.reads.len()).max(self.bytes() / BATCH_KEY_BYTES) as u64 * BATCH_KEY_MS
+        work_ms(self.key_count().max(self.bytes() / BATCH_KEY_BYTES))
+    }
+
+    pub(crate) fn key_count(&self) -> usize {
+        self.writes.len() + self.reads.len()
+    }
+
+    /// Whether the batch is large (rule R58), if a small one has at most `small_keys`.
+    pub(crate) fn is_large(&self, small_keys: usize) -> bool {
+        self.key_count() > small_keys || self.bytes() > SMALL_BATCH_BYTES
     }
 
     /// Appends the form in messages and on disk.
@@ -82,6 +95,11 @@ impl Batch {
         });
         if is_sound { Ok(Batch { origin, watermark, reads, writes }) } else { Err(Malformed) }
     }
+}
+
+fn work_ms(keys: usize) -> u64 {
+    let small = keys.min(SMALL_BATCH_KEYS);
+    small as u64 * BATCH_KEY_MS + (keys - small) as u64 / LARGE_KEYS_PER_MS
 }
 
 /// Why a proposer asks about keys.
@@ -140,6 +158,44 @@ pub enum BatchRequest {
         /// The dot under which it was decided.
         dot: Dot,
     },
+    /// Paxos prepare and accept in one (rule R57). Any answer but `Stored` and `Refused` says that the owner never accepts this proposal.
+    Attached {
+        /// The prepare.
+        question: Arc<KeysQuestion>,
+        /// Accepted only if the owner's report would confirm the question.
+        batch: Arc<Batch>,
+    },
+    /// The sender has a large change for the slot (rule R58). Not acknowledged, and valid under any layout.
+    Reserve {
+        /// False ends the reservation.
+        is_active: bool,
+        /// Requests that the receiver has forwarded, and whose deadlines the sender has extended.
+        extended: Vec<OpId>,
+    },
+}
+
+impl BatchRequest {
+    /// The batch that the request carries.
+    pub fn batch(&self) -> Option<&Arc<Batch>> {
+        match self {
+            BatchRequest::Accept(batch) | BatchRequest::Attached { batch, .. } => Some(batch),
+            BatchRequest::Commit { batch, .. } => batch.as_ref(),
+            BatchRequest::Ask(_) | BatchRequest::Release { .. } | BatchRequest::Reserve { .. } => None,
+        }
+    }
+
+    /// Whether the request gets an answer. Such a request is valid only under one layout.
+    pub(crate) fn is_answered(&self) -> bool {
+        !matches!(self, BatchRequest::Release { .. } | BatchRequest::Reserve { .. })
+    }
+
+    /// How long a busy owner may work on the request, in milliseconds.
+    pub(crate) fn work_ms(&self) -> u64 {
+        match self {
+            BatchRequest::Ask(question) => work_ms(question.keys.len()),
+            other => other.batch().map_or(0, |batch| batch.work_ms()),
+        }
+    }
 }
 
 /// A proposal that an owner holds.
@@ -179,6 +235,15 @@ pub struct KeysReport {
     pub fate: BatchFate,
 }
 
+impl KeysReport {
+    /// Whether the owner has the proposer's records, and holds no proposal (rule R50).
+    pub(crate) fn confirms(&self, question: &KeysQuestion, bug: Bug) -> bool {
+        self.stamp.watermark == question.watermarks.watermark
+            && (self.held.is_none() || bug.is(Bug::OpenProposalIgnored))
+            && (self.records.is_empty() || bug.is(Bug::BaseNotAgreed))
+    }
+}
+
 /// An owner's answer to a [`BatchRequest`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BatchAnswer {
@@ -186,7 +251,7 @@ pub enum BatchAnswer {
     Report(KeysReport),
     /// The batch is accepted, or committed, and that is on the owner's disk.
     Stored,
-    /// The owner lacks the batch that a commit names.
+    /// The owner lacks the batch that a commit names, or cannot accept an attached batch.
     NotHeld,
     /// The owner has promised, accepted or learned a higher number.
     Preempted {

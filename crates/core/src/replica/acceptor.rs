@@ -288,7 +288,7 @@ impl Context<'_> {
                         && self.admits_for(SpaceUse::Shrink).is_ok()
             }
             false => {
-                (is_listed || self.replica.acceptor.proposals.len() < most)
+                (is_listed || self.replica.acceptor.proposals.counted() < most)
                     && (self.admits_begun(usage) || shrinks(self))
             }
         }
@@ -495,7 +495,8 @@ impl Context<'_> {
             // Another proposer may have chosen the same ballot, so the promise alone does not say whose proposal this is.
             let is_unanswered = it.is_own && !it.adopts && self.holds_promise(key, it.write.dot.counter);
             let is_ignored = self.config.bug.is(Bug::BatchNotAwaited) && it.batch.is_some();
-            !it.known && recent(it.accepted_ms) && !is_unanswered && !is_ignored
+            let is_large = || it.batch.is_some() && self.replica.is_reserved(slot);
+            !it.known && (recent(it.accepted_ms) || is_large()) && !is_unanswered && !is_ignored
         });
         is_open || !unread.is_empty() && unread.contains(&slot) && recent(acceptor.began_ms)
     }
@@ -565,6 +566,7 @@ impl Context<'_> {
         if let Some(unread) = &mut self.replica.acceptor.unread {
             unread.remove(&slot);
         }
+        self.replica.acceptor.barred.extend(self.replica.batches.parts.give_up().then_some(slot));
     }
 
     /// A new layout has taken effect: drops the accepted proposals of slots that this server no longer keeps.

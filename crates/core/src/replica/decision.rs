@@ -8,7 +8,7 @@ use crate::{
     bug::Bug,
     gossip::ProtocolLevel,
     hlc::Hlc,
-    ids::{Dot, MemberNumber},
+    ids::{Dot, Lsn, MemberNumber},
     limits::{EARLY_OWNERS, RECORD_BYTES},
     message::{Body, StampedRecord},
     request::Level,
@@ -202,35 +202,60 @@ fn store_decided(
     slot: Slot,
     write: &Write,
     replaced: Replaced,
-    (seen, digest): (&DotSet, u128),
+    after: (&DotSet, u128),
     cx: &mut Context<'_>,
 ) -> bool {
+    let is_stored = replace_record(slot, write, replaced, after, cx).is_some();
+    if is_stored {
+        cx.drop_decided(slot, &write.key);
+        cx.resume_reads(slot, &write.key);
+    }
+    is_stored
+}
+
+/// The fast path of a commit for one write of a held batch. Returns the log position. `None`: nothing has changed.
+pub(super) fn enter_held(slot: Slot, write: &Write, cx: &mut Context<'_>) -> Option<Lsn> {
+    let meta = cx.stored_meta(slot);
+    let accepted = cx.replica.acceptor.proposals.get_mut(slot, &write.key)?;
+    // Rule R4.
+    let replaced = accepted.over.take().filter(|_| write.time > meta.fence.max(meta.watermark))?;
+    let seen = seen_after(write);
+    replace_record(slot, write, replaced, (&seen, digest_after(slot, write, &seen, cx)), cx)
+}
+
+#[inline(always)]
+fn replace_record(
+    slot: Slot,
+    write: &Write,
+    replaced: Replaced,
+    (seen, digest): (&DotSet, u128),
+    cx: &mut Context<'_>,
+) -> Option<Lsn> {
     let key = &write.key;
     // A task that waits for the disk must not find a record that is older than this write.
     if cx.withholds(slot) || cx.is_parked(slot, key) {
-        return false;
+        return None;
     }
     let mut record = core::mem::take(&mut cx.replica.scratch);
     record.clear();
     write.encode_decided(seen, &mut record);
     debug_assert!(is_delta(write, &record), "the fast path gives the same record");
-    let fits = record.len() <= RECORD_BYTES;
-    if fits {
+    let mut lsn = None;
+    if record.len() <= RECORD_BYTES {
         cx.observe(key, write.cmark, &write.ctx, Fate::Decided);
         let expires_ms =
             if let Payload::Value { expires_ms, .. } = write.payload { expires_ms } else { None };
         let item = Item::of_parts(digest, write.has_value(), expires_ms, write.time);
         let live = i8::from(write.has_value()) - i8::from(replaced.had_version);
         let sums = cx.tree_changed(slot, key, live, replaced.item, item);
-        cx.store.apply_decided(slot, &[Mutation::Put { key, record: &record, live, sums: &sums }]);
-        cx.drop_decided(slot, key);
-        cx.resume_reads(slot, key);
+        lsn =
+            Some(cx.store.apply_decided(slot, &[Mutation::Put { key, record: &record, live, sums: &sums }]));
     }
     // A large buffer may still contain the deleted value.
     if write.has_value() || record.capacity() <= SCRATCH_BYTES {
         cx.replica.scratch = record;
     }
-    fits
+    lsn
 }
 
 /// An owner's slow path of a commit: joins the proposal with this dot into the record, or asks the proposer for the write.

@@ -1,7 +1,7 @@
 //! The [intents](RenameKey::Intent) of `RENAME` that have a value in this shard's records.
 //!
 //! An intent is noted when its record is stored, whether a batch, a repair or a rebuild brings it. The fast paths need not look: they
-//! store no write of a batch. If the table is full, only the slot is noted, to be scanned later.
+//! store no intent. If the table is full, only the slot is noted, to be scanned later.
 
 use super::Context;
 use crate::{key::RenameKey, limits::NOTED_INTENTS, slot::Slot, storage::Page, version::Record};

@@ -105,6 +105,12 @@ impl Replica {
         Replica { acceptor: Acceptor::new(clock_floor), ..Replica::default() }
     }
 
+    /// Whether a proposer has a large change for the slot (rule R58).
+    #[inline]
+    pub(crate) fn is_reserved(&self, slot: crate::slot::Slot) -> bool {
+        self.batches.reservations.holder(slot).is_some()
+    }
+
     /// How many tasks wait for the disk.
     pub(crate) fn parked(&self) -> usize {
         self.parked.tasks

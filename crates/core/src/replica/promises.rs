@@ -18,6 +18,8 @@ pub(super) struct Promises {
     highest: [u64; 2],
     /// An upper bound on the ballots that were promised for unlisted keys.
     floor: u64,
+    /// The newer generation may have so many more keys. Without that room a large batch would push out its own promises.
+    pub(super) extra_keys: usize,
 }
 
 impl Promises {
@@ -53,7 +55,7 @@ impl Promises {
 
     /// Whether the next promise needs [`Self::forget_older`].
     pub(super) fn is_full(&self, most: usize) -> bool {
-        self.keys.newer_len() >= most / 2
+        self.keys.newer_len() >= most / 2 + self.extra_keys
     }
 
     /// Drops the older generation, and raises the floor above its ballots.

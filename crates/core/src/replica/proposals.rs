@@ -69,11 +69,18 @@ pub(super) struct Proposals {
     places: Vec<u16>,
     lists: Vec<(Slot, List)>,
     len: usize,
+    /// How many entries belong to large batches, which have a limit of their own.
+    pub(super) of_large: usize,
 }
 
 impl Proposals {
     pub(super) fn len(&self) -> usize {
         self.len
+    }
+
+    /// How many entries count against the capacity of the table.
+    pub(super) fn counted(&self) -> usize {
+        self.len - self.of_large
     }
 
     #[inline]
@@ -129,6 +136,18 @@ impl Proposals {
                 self.len += 1;
             }
         }
+    }
+
+    /// Adds the proposals of keys that have none.
+    pub(super) fn extend(&mut self, slot: Slot, mut added: impl Iterator<Item = Accepted>) {
+        added.next().into_iter().for_each(|first| self.insert(slot, first));
+        let Some(place) = self.place(slot) else { return };
+        let list = &mut self.lists[place].1;
+        self.len -= list.len();
+        list.extend(added);
+        self.len += list.len();
+        // A stable sort merges the few sorted runs.
+        list.sort_by(|a, b| a.write.key.cmp(&b.write.key));
     }
 
     #[inline]

@@ -9,8 +9,8 @@ use crate::{
     ids::{Actor, Dot, MemberNumber},
     key::Database,
     message::{
-        ASKS_SHORT_ANSWER, BatchAnswer, BatchRequest, Body, BodyRef, Exchange, Message, MessageRef, OpId,
-        OpRef, ReadVerdict, Vote, Watermarks, WriteVerdict,
+        ASKS_SHORT_ANSWER, BatchAnswer, Body, BodyRef, Exchange, Message, MessageRef, OpId, OpRef,
+        ReadVerdict, Vote, Watermarks, WriteVerdict,
     },
     outbox::{Action, Outbox},
     rebuild::PageRequest,
@@ -323,9 +323,7 @@ impl Machines {
                 }
             }
             Body::Batch { round, request } => {
-                if let BatchRequest::Accept(batch) | BatchRequest::Commit { batch: Some(batch), .. } =
-                    &*request
-                {
+                if let Some(batch) = request.batch() {
                     batch.writes.iter().for_each(|write| self.coordinator.proposer().saw_proposal(write));
                 }
                 batch::receive(from, slot, round, *request, cx);
@@ -476,9 +474,10 @@ impl Machines {
                 message.slot.into_iter().for_each(|slot| proposer.note_voter(slot, from, &answer, cx));
                 proposer.answered(round, from, *answer, cx);
             }
-            // A release.
+            // A release or a reservation.
             Body::Batch { round, request } => {
                 if let Some(slot) = message.slot {
+                    self.coordinator.batches().extend_forwarded(from, &request, cx);
                     batch::receive(from, slot, round, *request, cx);
                 }
             }
@@ -551,7 +550,7 @@ fn asks(body: &Body) -> Option<Option<OpId>> {
         Body::Exchange(exchange) => (!exchange.is_answer()).then_some(None),
         // Both requests and answers of GC rounds are valid only under one layout.
         Body::Rounds(_) => Some(None),
-        Body::Batch { request, .. } => (!matches!(**request, BatchRequest::Release { .. })).then_some(None),
+        Body::Batch { request, .. } => request.is_answered().then_some(None),
         Body::Write { op, .. }
         | Body::Overwrite { op, .. }
         | Body::SharedWrite { op, .. }

@@ -20,12 +20,15 @@ impl Shard {
         &mut self,
         (ticket, detail): (Ticket, Detail),
         slot: Slot,
-        request: Request,
+        mut request: Request,
         now: Now,
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) {
         debug_assert_eq!(slot, request.slot());
+        if self.env.replica.is_reserved(slot) {
+            request.extend_timeout();
+        }
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
             if !machines.coordinator.try_fast(

@@ -140,7 +140,8 @@ fn config(number: u32, bug: Bug) -> ShardConfig {
         confirmed: true,
         hints: HintBudget::default(),
         far_bytes_per_s: None,
-        capacity: Default::default(),
+        // Scenes order the prepare and the accept of a batch by hand. Those in `batches::attached` use the default.
+        capacity: Capacity { attached_keys: 0, ..Capacity::default() },
         anti_entropy: false,
         gc: false,
         rmw: Rmw::Linearizable,

@@ -7,14 +7,20 @@ use clockwise_core::{
     counts::{DatabaseCounts, HiddenCounts},
     ids::Lsn,
     slot::Slot,
-    storage::{JobId, Lookup, Mutation, PageLimit, Refusal, SpaceUse, Storage},
+    storage::{JobId, LoadedRecord, Lookup, Mutation, PageLimit, Refusal, SpaceUse, Storage},
     tree::{Sum, lasting},
 };
 use clockwise_store::Engine;
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 /// Decided writes of more bytes than this go to the log at once, although nothing waits for them.
 const DEFERRED_BYTES: usize = 64 * 1024;
+/// How long one step of a shard may wait for the records of a large change.
+const BLOCKING_READS: Duration = Duration::from_millis(250);
 
 /// The size of the answer to a request, as far as the shard can tell when the request starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,13 +43,23 @@ pub(crate) struct Store {
     touched: bool,
     /// About how many bytes of decided writes were applied since then. Alone they do not start a sync of the log.
     deferred_bytes: usize,
+    /// How much of [`BLOCKING_READS`] was used since then.
+    blocked: Duration,
     /// What the latest lookup found.
     found: ReplySize,
 }
 
 impl Store {
     pub(crate) fn new(engine: Engine, log: Arc<LogQueue>) -> Store {
-        Store { engine, log, written: Lsn(0), touched: true, deferred_bytes: 0, found: ReplySize::Foreign }
+        Store {
+            engine,
+            log,
+            written: Lsn(0),
+            touched: true,
+            deferred_bytes: 0,
+            blocked: Duration::ZERO,
+            found: ReplySize::Foreign,
+        }
     }
 
     /// Whether the engine may have batches or jobs to be taken.
@@ -54,7 +70,7 @@ impl Store {
     /// Returns [`Store::has_work`] and resets it.
     pub(crate) fn take_touched(&mut self) -> bool {
         if self.touched {
-            self.deferred_bytes = 0;
+            (self.deferred_bytes, self.blocked) = (0, Duration::ZERO);
         }
         std::mem::take(&mut self.touched)
     }
@@ -133,6 +149,14 @@ impl Storage for Store {
 
     fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
         self.engine.get_from_memory(slot, key).inspect(|record| self.found = ReplySize::Known(record.len()))
+    }
+
+    fn get_blocking(&mut self, slot: Slot, key: &[u8]) -> Option<LoadedRecord> {
+        let began = (self.blocked < BLOCKING_READS).then(Instant::now)?;
+        let loaded = self.engine.read_blocking(slot, key);
+        self.blocked += began.elapsed();
+        self.touched = true;
+        loaded
     }
 
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {

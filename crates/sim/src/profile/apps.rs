@@ -95,6 +95,7 @@ fn capacity(rng: &mut Rng) -> Capacity {
         proposals: size(1..=12, defaults.proposals),
         prepared_keys: size(0..=8, defaults.prepared_keys),
         rmw_batch: size(1..=4, defaults.rmw_batch),
+        ..defaults
     }
 }
 

@@ -49,7 +49,17 @@ pub fn plan(base: RunPlan) -> RunPlan {
         think_us: if deletes { 1_000 * rng.u64(1_000..=2_000) } else { base.think_us },
         cold: !loses_disk && chance(&mut rng, 150),
         anti_entropy: base.anti_entropy || deletes || base.profile == Profile::BatchesStorm,
-        capacity: Capacity { promises: base.capacity.promises.max(LEAST_PROMISES), ..base.capacity },
+        capacity: Capacity {
+            promises: base.capacity.promises.max(LEAST_PROMISES),
+            // So that ordinary calls are large changes, or need a prepare.
+            small_batch_keys: if chance(&mut rng, 300) {
+                rng.usize(2..=6)
+            } else {
+                base.capacity.small_batch_keys
+            },
+            attached_keys: if chance(&mut rng, 300) { rng.usize(0..=3) } else { base.capacity.attached_keys },
+            ..base.capacity
+        },
         ..base
     }
 }

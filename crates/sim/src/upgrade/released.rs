@@ -3,7 +3,7 @@
 
 use clockwise_core::{
     gossip::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready},
-    message::Body,
+    message::{BatchRequest, Body},
     request::Op,
     version::{Payload, Write},
 };
@@ -58,6 +58,11 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         | Body::DatabasesAck { .. }
         | Body::ListDatabase { .. } => V8Ready,
         Body::DirectReadAck { .. } | Body::Written { .. } | Body::Straggler(_) => ProtocolLevel::V9,
+        Body::Batch { request, .. }
+            if matches!(**request, BatchRequest::Attached { .. } | BatchRequest::Reserve { .. }) =>
+        {
+            ProtocolLevel::V9
+        }
         Body::Wake { .. } | Body::Batch { .. } | Body::BatchAck { .. } | Body::PubSub(_) => V8,
     }
 }

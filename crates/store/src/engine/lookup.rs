@@ -33,6 +33,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     ids::Lsn,
+    slot::Slot,
     storage::{Found, JobId, LoadError, Loaded, LoadedRecord, Probe},
 };
 
@@ -129,6 +130,18 @@ impl Engine {
         unread: Unread,
         probe: Probe,
     ) {
+        let job = self.read_job(id, place, key, unread, probe);
+        self.reads.push(Job::of(self.shard, Work::Read(job)));
+    }
+
+    fn read_job(
+        &mut self,
+        id: JobId,
+        place: usize,
+        key: KeyRef<'_>,
+        unread: Unread,
+        probe: Probe,
+    ) -> ReadJob {
         let cell = &self.cells[place];
         let shown =
             cell.tables[unread.from..].iter().filter(|table| !cell.hides(key.slot, table.info().newest));
@@ -145,7 +158,25 @@ impl Engine {
             alone_bytes: self.cache.alone_bytes(),
         };
         self.reads_running += 1;
-        self.reads.push(Job::of(self.shard, Work::Read(job)));
+        job
+    }
+
+    /// Looks up a key, and reads the disk on this thread.
+    pub fn read_blocking(&mut self, slot: Slot, key: &[u8]) -> Option<LoadedRecord> {
+        let (job, place, key) = (JobId(0), self.place(slot), KeyRef { slot, key });
+        match self.look(place, key) {
+            Ok((record, lsn, probe)) => Some(LoadedRecord {
+                job,
+                result: Ok(record.map(|record| Found { record, lsn, probe })),
+                probe,
+            }),
+            Err((unread, probe)) => {
+                self.stats.cold_reads += 1;
+                let (done, mut loaded) = (self.read_job(job, place, key, unread, probe).run(), Vec::new());
+                self.read_done(done, &mut loaded);
+                loaded.pop()?.into_record()
+            }
+        }
     }
 
     /// Takes the result of a lookup that needed the disk.

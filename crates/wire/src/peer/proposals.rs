@@ -7,9 +7,9 @@ use super::{
 use alloc::vec::Vec;
 use clockwise_core::{
     ids::{Actor, Dot, MemberNumber},
-    limits::BATCH_KEYS,
+    limits::{ALL_OPERATIONS, BATCH_KEYS},
     message::{
-        Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, HeldProposal, KeysQuestion, KeysReport,
+        Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, HeldProposal, KeysQuestion, KeysReport, OpId,
         Purpose, Stamp, Watermarks,
     },
     varint::{Malformed, Reader},
@@ -55,6 +55,8 @@ variants! {
         1 => Accept(batch: Shared<Batch>),
         2 => Commit { origin: BatchId, dot: Dot, batch: Option<Shared<Batch>> },
         3 => Release { origin: BatchId, dot: Dot },
+        4 => Attached { question: Shared<KeysQuestion>, batch: Shared<Batch> },
+        5 => Reserve { is_active: bool, extended: List<OpId, ALL_OPERATIONS> },
     }
 }
 

@@ -7,7 +7,7 @@ use clockwise_core::{
     limits::BATCH_KEYS,
     message::{
         Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, Body, HeldProposal, KeysQuestion, KeysReport,
-        Message, Purpose, Stamp, Watermarks,
+        Message, OpId, Purpose, Stamp, Watermarks,
     },
     version::{DotSet, Kind, Payload, Write},
 };
@@ -48,11 +48,10 @@ fn answer(answer: BatchAnswer) -> Message {
 
 #[test]
 fn every_request_and_answer_is_read_back() {
-    let ask = |purpose| {
-        let question =
-            KeysQuestion { purpose, watermarks: Watermarks::default(), keys: vec![("k".into(), 9)] };
-        request(BatchRequest::Ask(Arc::new(question)))
+    let question = |purpose| {
+        Arc::new(KeysQuestion { purpose, watermarks: Watermarks::default(), keys: vec![("k".into(), 9)] })
     };
+    let ask = |purpose| request(BatchRequest::Ask(question(purpose)));
     let report = |fate| {
         let stamp = Stamp {
             epoch: Epoch(1),
@@ -81,6 +80,11 @@ fn every_request_and_answer_is_read_back() {
         request(BatchRequest::Commit { origin: origin(), dot: dot(9), batch: None }),
         request(BatchRequest::Commit { origin: origin(), dot: dot(9), batch: Some(batch(&[9], 0)) }),
         request(BatchRequest::Release { origin: origin(), dot: dot(9) }),
+        request(BatchRequest::Attached {
+            question: question(Purpose::Prepare { ballot: 256 }),
+            batch: batch(&[257], 1),
+        }),
+        request(BatchRequest::Reserve { is_active: true, extended: vec![OpId(5)] }),
         report(BatchFate::Committed),
         report(BatchFate::NotCommitted),
         report(BatchFate::Forgotten),

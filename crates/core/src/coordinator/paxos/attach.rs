@@ -29,7 +29,7 @@ use crate::{
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 /// After one owner has accepted, the proposer waits this long for the other before it votes itself, in milliseconds.
-const SECOND_OWNER_MS: u64 = 5;
+pub(super) const SECOND_OWNER_MS: u64 = 5;
 /// A digest that no record has. Not 0: that is the digest of the empty record.
 const UNMATCHED_DIGEST: u128 = u128::MAX;
 /// After such a wait was in vain, the proposer votes without waiting for this long, in milliseconds.
@@ -73,15 +73,26 @@ pub(super) struct DeferredVotes {
 impl DeferredVotes {
     /// Lets this server's vote on a proposal wait for the answer of an owner. False: it must not wait.
     pub(super) fn defer(&mut self, op: OpId, owner: MemberNumber, cx: &Context<'_>) -> bool {
-        let may_wait = self.attended
+        let may_wait = self.may_wait(owner, cx);
+        self.waiting.extend(may_wait.then_some((cx.now.mono_ms, op)));
+        may_wait
+    }
+
+    /// A wait for the second owner was in vain.
+    pub(super) fn pause(&mut self, now_ms: u64) {
+        self.from_ms = now_ms + VOTE_AT_ONCE_MS;
+    }
+
+    /// Whether an owner is likely to answer in time.
+    #[inline(always)]
+    pub(super) fn may_wait(&self, owner: MemberNumber, cx: &Context<'_>) -> bool {
+        self.attended
             && cx.now.mono_ms >= self.from_ms
             && self.waiting.len() < cx.config.capacity.operations
             && cx.is_live(owner)
             && cx.is_near(owner)
             && !cx.is_slow(owner)
-            && !cx.is_straggler(owner);
-        self.waiting.extend(may_wait.then_some((cx.now.mono_ms, op)));
-        may_wait
+            && !cx.is_straggler(owner)
     }
 }
 

@@ -50,7 +50,8 @@ impl Coordinator {
         if first_hand && !takes_all && proposer(&request, slot, &Members::new(), cx) != Some(cx.config.me) {
             return self.forward(origin, slot, request, cx);
         }
-        if !cx.owns(slot) || !roles::may_propose(&request.op, slot, cx) {
+        let is_rival = roles::reserved_for(slot, cx).is_some_and(|holder| holder != cx.config.me);
+        if is_rival || !cx.owns(slot) || !roles::may_propose(&request.op, slot, cx) {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::NotReady), cx);
         }
         self.propose_here(origin, slot, request, cx);

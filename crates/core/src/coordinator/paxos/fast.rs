@@ -82,7 +82,11 @@ impl Proposer<'_> {
         let stored = cx.fast_record(slot, key, RecordUse::Local).ok()?;
         let header = RecordHeader::of(&stored)?;
         let existed = header.has_value(cx.now.wall_ms);
-        let (result, payload, deletes_from) = apply_to_stored(&rmw.request, key, &stored, &header, cx)?;
+        let Ok((result, payload, deletes_from)) = apply_to_stored(&rmw.request, key, &stored, &header, cx)?
+        else {
+            self.move_to_slot(op, cx);
+            return Some(());
+        };
         let Some(payload) = payload else {
             self.send_prepare(op, cx);
             return Some(());
@@ -197,15 +201,20 @@ impl Proposer<'_> {
     }
 }
 
-/// Applies a request to a stored record. Returns its result, what it writes, and the time before which plain writes lose to it. `None`:
-/// the request needs the slow path.
+/// The request uses other keys.
+struct NeedsBatch;
+
+/// The result of a request, what it writes, and the time before which plain writes lose to it.
+type FastResult = (RmwResult, Option<Payload>, Hlc);
+
+/// Applies a request to a stored record. `None`: the request needs the slow path.
 fn apply_to_stored(
     request: &RmwRequest,
     key: &Bytes,
     stored: &Bytes,
     header: &RecordHeader,
     cx: &Context<'_>,
-) -> Option<(RmwResult, Option<Payload>, Hlc)> {
+) -> Option<Result<FastResult, NeedsBatch>> {
     let exists = header.has_value(cx.now.wall_ms);
     match request {
         RmwRequest::Apply(change) if !change.is_empty() => {
@@ -215,20 +224,22 @@ fn apply_to_stored(
                 expires_ms,
                 typed,
             });
-            let Changed { effect, reply, .. } = apply_alone(change, key, old.as_ref(), cx)?;
+            let Some(Changed { effect, reply, .. }) = apply_alone(change, key, old.as_ref(), cx) else {
+                return Some(Err(NeedsBatch));
+            };
             let payload = match effect {
                 Effect::None => None,
                 Effect::Set(entry) => Some(entry.into()),
                 Effect::Delete => Some(Payload::Delete),
             };
-            Some((RmwResult::Reply(reply), payload, Hlc::ZERO))
+            Some(Ok((RmwResult::Reply(reply), payload, Hlc::ZERO)))
         }
         // Rule R38: a sloppy delete of a plain value is a plain write.
         RmwRequest::Delete { at, strict } => {
             let is_decided = header.mark.is_some_and(|(_, dot)| dot.actor.decides());
             let may_be_plain = exists && !is_decided || cx.config.bug.is(Bug::DecidedValueDeletedPlainly);
             let payload = (exists || !strict).then_some(Payload::Delete);
-            (*strict || !may_be_plain).then_some((RmwResult::Deleted(exists), payload, *at))
+            (*strict || !may_be_plain).then_some(Ok((RmwResult::Deleted(exists), payload, *at)))
         }
         _ => None,
     }

@@ -9,6 +9,7 @@ use crate::{
     message::OpId,
     replica::Context,
     request::{Basis, Op, Outcome, Rejected, Reply, RmwAnswer, WriteAnswer},
+    sizes::Sizes,
     version::{
         Kind, Payload, Record, Repeated, Retries, RetryOutcome, RetryStatus, RetryToken, Token, Version,
         Write,
@@ -62,6 +63,11 @@ impl RmwRequest {
     /// Whether the request may be decided in a batch.
     pub(super) fn may_join_batch(&self) -> bool {
         matches!(self, RmwRequest::Apply(change) | RmwRequest::Once(_, change) if !change.is_empty())
+    }
+
+    /// Whether the request is known to be large before it runs (rule R58).
+    pub(super) fn is_large(&self) -> bool {
+        matches!(self, RmwRequest::Apply(change) | RmwRequest::Once(_, change) if change.len() > Sizes::SMALL.change_bytes)
     }
 
     /// Converts the request back into the client's operation.
@@ -187,9 +193,14 @@ pub(super) fn apply_alone(
     old: Option<&Entry>,
     cx: &Context<'_>,
 ) -> Option<Changed> {
+    // Only the queue of a slot bounds the memory of large changes, and gives them time.
+    let is_large = |bytes: &Bytes| bytes.len() > Sizes::SMALL.change_bytes && cx.conditions().allows_batches;
+    if is_large(change) {
+        return None;
+    }
     let others = NoOtherKeys(Cell::new(false));
     let changed = (cx.config.apply)(change, Target { key, old, others: &others }, cx.conditions());
-    (!others.0.get() && changed.others.is_empty()).then_some(changed)
+    (!others.0.get() && changed.others.is_empty() && !is_large(&changed.reply)).then_some(changed)
 }
 
 /// Applies requests in order to the record of a key, which was read under this GC watermark. `None`: one of them needs a batch.

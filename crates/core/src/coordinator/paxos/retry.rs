@@ -17,7 +17,7 @@ use crate::{
         remaining_ms,
     },
     limits::{PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS, RMW_TRIES, UNCLEAR_TRIES},
-    message::{BatchRequest, Body, OpId, Watermarks},
+    message::{Body, OpId, Watermarks},
     random::Random,
     replica::Context,
     request::{Level, Outcome, Rejected, Request},
@@ -184,9 +184,7 @@ impl Proposer<'_> {
                 Write::from_encoded(write).iter().for_each(|write| self.saw_proposal(write))
             }
             Body::Batch { request, .. } => {
-                if let BatchRequest::Accept(batch) | BatchRequest::Commit { batch: Some(batch), .. } =
-                    &**request
-                {
+                if let Some(batch) = request.batch() {
                     batch.writes.iter().for_each(|write| self.saw_proposal(write));
                 }
             }

@@ -8,7 +8,7 @@ use crate::{
     config::Rmw,
     gossip::ProtocolLevel,
     ids::MemberNumber,
-    replica::Context,
+    replica::{Context, batch::Reservations},
     request::{Basis, Level, Need, Op, Rejected, Request},
     slot::Slot,
     storage::{Refusal, SpaceUse},
@@ -59,6 +59,13 @@ pub(super) fn is_replaced(slot: Slot, cx: &Context<'_>) -> bool {
         && candidates(slot, cx).skip(1).all(replaces)
 }
 
+/// The owner that has a large change for a slot (rule R58). It looks slow, but the small changes of a rival would always overtake it.
+#[inline]
+pub(super) fn reserved_for(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> {
+    let holder = Reservations::of(cx).holder(slot)?;
+    (cx.layout.owners(slot).contains(&holder) && !cx.liveness.is_stopping(holder)).then_some(holder)
+}
+
 /// The owner that proposes a request: the first candidate that is healthy and has not refused the request.
 pub(crate) fn proposer(
     request: &Request,
@@ -67,6 +74,9 @@ pub(crate) fn proposer(
     cx: &Context<'_>,
 ) -> Option<MemberNumber> {
     let owners = || candidates(slot, cx).filter(|owner| !refused.contains(owner));
+    if let Some(holder) = reserved_for(slot, cx).filter(|holder| !refused.contains(holder)) {
+        return Some(holder);
+    }
     let me = cx.config.me;
     let serves = |owner: &MemberNumber| match *owner == me {
         true => may_propose(&request.op, slot, cx) && cx.config.confirmed,

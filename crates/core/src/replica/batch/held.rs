@@ -1,8 +1,9 @@
 //! The batches that this owner has accepted and not dropped (rules R52 to R54).
 //!
-//! A batch is stored as one entry beside the hints of its slot. In memory it also has an entry for each of its keys in the table of
+//! A batch is stored beside the hints of its slot. In memory it also has an entry for each of its keys in the table of
 //! proposals. So reads, plain writes, lists, GC and rebuilds treat it like any proposal.
 
+use super::stored::StoredBatch;
 use crate::{
     bug::Bug,
     hlc::Hlc,
@@ -10,25 +11,22 @@ use crate::{
     limits::{SETTLE_AWAITED_MS, SETTLE_MS},
     message::{Batch, BatchId, HeldProposal},
     replica::{
-        Context,
-        proposals::{Accepted, Proposals, StoredName},
+        Context, Replaced,
+        proposals::{Accepted, Proposals},
     },
     slot::Slot,
-    storage::{Mutation, Page},
-    varint::Reader,
+    storage::Page,
     version::{DotSet, Payload, Record, Write},
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
-
-/// First byte of a stored batch. Hints and proposals of one key begin with other ones.
-const FORMAT: u8 = 3;
 
 /// An accepted batch.
 #[derive(Debug)]
 pub(super) struct HeldBatch {
     pub(super) batch: Arc<Batch>,
     pub(super) lsn: Lsn,
+    stored: StoredBatch,
     accepted_ms: u64,
     /// When the batch was accepted, or when this server last began to settle it.
     since_ms: u64,
@@ -57,6 +55,11 @@ pub(in crate::replica) struct HeldBatches {
 }
 
 impl HeldBatches {
+    /// The large batches.
+    pub(super) fn large(&self) -> impl Iterator<Item = &Batch> {
+        self.batches.values().filter(|held| held.stored.is_large()).map(|held| &*held.batch)
+    }
+
     /// Whether a GC round must wait, whatever times it covers. A delete that a batch did not know must stay until the batch is
     /// dropped: nobody could seal it (rule R54).
     fn stops_gc(&self, slot: Slot, origin: BatchId, now_ms: u64) -> bool {
@@ -76,6 +79,11 @@ impl HeldBatches {
         }
         let listed = proposals.iter().filter(|(_, accepted)| accepted.batch.is_some());
         assert_eq!(listed.count(), keys, "no key is held by a batch that was dropped");
+        assert_eq!(
+            self.large().map(Batch::key_count).sum::<usize>(),
+            proposals.of_large,
+            "large batches are counted"
+        );
     }
 }
 
@@ -99,31 +107,30 @@ pub(super) fn note_blocker(slot: Slot, key: &Bytes, cx: &mut Context<'_>) {
     }
 }
 
-/// The storage key of a batch: that of a proposal for its first key. No such proposal is held at the same time.
-fn name_of(slot: Slot, batch: &Batch, cx: &Context<'_>) -> StoredName {
-    cx.name_of_proposal(slot, &batch.writes[0].key)
-}
-
-/// Stores a batch, in place of an earlier proposal of the same origin. Returns the log position.
-pub(super) fn hold(slot: Slot, batch: &Arc<Batch>, cx: &mut Context<'_>) -> Lsn {
-    let was_unsettled =
-        cx.replica.acceptor.proposals.get(slot, &batch.writes[0].key).map(|accepted| accepted.unsettled);
-    let mut record = Vec::with_capacity(batch.bytes() + 64 * batch.writes.len());
-    record.push(FORMAT);
-    batch.encode(&mut record);
-    let (name, live) = (name_of(slot, batch, cx), i8::from(was_unsettled.is_none()));
-    let lsn = cx.store.apply(slot.hints(), &[Mutation::Put { key: &name, record: &record, live, sums: &[] }]);
-    list(slot, batch, lsn, was_unsettled == Some(true), cx);
+/// Stores a batch, in place of an earlier proposal of the same origin. `replaced` has an entry for each write. Returns the log position.
+pub(super) fn hold(
+    slot: Slot,
+    batch: &Arc<Batch>,
+    replaced: &[Option<Replaced>],
+    cx: &mut Context<'_>,
+) -> Lsn {
+    let unsettled =
+        cx.replica.acceptor.proposals.get(slot, &batch.writes[0].key).is_some_and(|it| it.unsettled);
+    let old = unlist(slot, batch.origin, cx).map(|held| held.stored);
+    let (stored, lsn) = StoredBatch::put(slot, batch, old, cx);
+    list(slot, batch, (stored, lsn), unsettled, replaced, cx);
     lsn
 }
 
 /// Loads the stored batches from a page of a slot for hints, after a restart. False: one of them cannot be decoded.
 pub(in crate::replica) fn restore(page: &Page, cx: &mut Context<'_>) -> bool {
     let (slot, mut is_whole) = (page.slot.of_keys(), true);
-    for (_, record) in page.records.iter().filter(|(_, record)| record.first() == Some(&FORMAT)) {
-        match Batch::decode(&mut Reader::new(record.slice(1..))) {
-            Ok(batch) if batch.keys().any(|key| cx.holds_proposal(slot, key)) => {}
-            Ok(batch) => list(slot, &Arc::new(batch), Lsn(0), true, cx),
+    for entry in &page.records {
+        match StoredBatch::read(slot, entry, cx) {
+            Ok(Some((stored, batch))) if !batch.keys().any(|key| cx.holds_proposal(slot, key)) => {
+                list(slot, &Arc::new(batch), (stored, Lsn(0)), true, &[], cx)
+            }
+            Ok(_) => {}
             Err(_) => is_whole = false,
         }
     }
@@ -171,8 +178,15 @@ pub(in crate::replica) fn drop_lost(cx: &mut Context<'_>) {
     }
 }
 
-fn list(slot: Slot, batch: &Arc<Batch>, lsn: Lsn, unsettled: bool, cx: &mut Context<'_>) {
-    let (now_ms, name, origin) = (cx.now.mono_ms, name_of(slot, batch, cx), Arc::new(batch.origin));
+fn list(
+    slot: Slot,
+    batch: &Arc<Batch>,
+    (stored, lsn): (StoredBatch, Lsn),
+    unsettled: bool,
+    replaced: &[Option<Replaced>],
+    cx: &mut Context<'_>,
+) {
+    let (now_ms, name, origin) = (cx.now.mono_ms, stored.name, Arc::new(batch.origin));
     // An earlier proposal of the batch may have been answered, and the records may have changed since it was computed.
     let adopts = unsettled || batch.dot() != batch.origin.dot;
     let first = &batch.writes[0];
@@ -182,22 +196,18 @@ fn list(slot: Slot, batch: &Arc<Batch>, lsn: Lsn, unsettled: bool, cx: &mut Cont
         let (dot, lo, time, kind, epoch) = (first.dot, first.lo, first.time, first.kind, first.epoch);
         (Arc::new(Write { key, dot, lo, ctx, cmark: None, time, kind, payload, epoch, retries: None }), true)
     };
-    let mut entries: Vec<_> = batch
-        .writes
-        .iter()
-        .map(|write| (Arc::clone(write), false))
-        .chain(batch.reads.iter().map(read))
-        .collect();
-    // In this order each insertion is an append.
-    entries.sort_unstable_by(|(a, _), (b, _)| a.key.cmp(&b.key));
-    for (write, known) in entries {
-        let new = Accepted::new(write, name, lsn, now_ms);
-        let accepted = Accepted { known, unsettled, adopts, batch: Some(Arc::clone(&origin)), ..new };
-        cx.replica.acceptor.proposals.insert(slot, accepted);
-    }
+    let writes = batch.writes.iter().map(|write| (Arc::clone(write), false));
+    let entries = writes.chain(batch.reads.iter().map(read)).enumerate().map(|(at, (write, known))| {
+        let (new, over) = (Accepted::new(write, name, lsn, now_ms), replaced.get(at).copied().flatten());
+        Accepted { known, unsettled, adopts, over, batch: Some(Arc::clone(&origin)), ..new }
+    });
+    let proposals = &mut cx.replica.acceptor.proposals;
+    proposals.extend(slot, entries);
+    proposals.of_large += if stored.is_large() { batch.key_count() } else { 0 };
     let held = HeldBatch {
         batch: Arc::clone(batch),
         lsn,
+        stored,
         accepted_ms: now_ms,
         since_ms: now_ms,
         is_entered: false,
@@ -207,16 +217,18 @@ fn list(slot: Slot, batch: &Arc<Batch>, lsn: Lsn, unsettled: bool, cx: &mut Cont
     cx.replica.batches.held.batches.insert((slot, batch.origin), held);
 }
 
+fn unlist(slot: Slot, origin: BatchId, cx: &mut Context<'_>) -> Option<HeldBatch> {
+    let held = cx.replica.batches.held.batches.remove(&(slot, origin))?;
+    let proposals = &mut cx.replica.acceptor.proposals;
+    proposals.remove_where(slot, |accepted| accepted.batch.as_deref() == Some(&origin));
+    proposals.of_large -= if held.stored.is_large() { held.batch.key_count() } else { 0 };
+    Some(held)
+}
+
 /// Removes a batch from memory and storage. The reads that have waited for it go on.
 pub(super) fn drop_batch(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
-    let Some(HeldBatch { batch, .. }) = cx.replica.batches.held.batches.remove(&(slot, origin)) else {
-        return;
-    };
-    cx.replica.acceptor.proposals.remove_where(slot, |accepted| accepted.batch.as_deref() == Some(&origin));
-    let name = name_of(slot, &batch, cx);
-    // A batch that a crash brings back is settled again, so the removal needs no sync.
-    let forget = [Mutation::Forget { key: &name, live: -1, sums: &[] }];
-    cx.store.apply_decided(slot.hints(), &forget);
+    let Some(HeldBatch { batch, stored, .. }) = unlist(slot, origin, cx) else { return };
+    stored.remove(slot, cx);
     batch.writes.iter().for_each(|write| cx.resume_reads(slot, &write.key));
 }
 
@@ -292,9 +304,20 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
         let is_at_work = cx.liveness.is_up(proposer)
             && !cx.liveness.is_down(proposer)
             && !cx.config.bug.is(Bug::SlowRoundsAbandoned);
-        let from_ms = held.since_ms + if is_at_work { 2 * held.batch.work_ms() } else { 0 };
-        if is_due(slot, from_ms, if held.is_awaited { SETTLE_AWAITED_MS } else { SETTLE_MS }) || has_readers()
-        {
+        let (work_ms, patience_ms) =
+            (held.batch.work_ms(), if held.is_awaited { SETTLE_AWAITED_MS } else { SETTLE_MS });
+        let is_overdue = match held.stored.is_large() {
+            true if replica.batches.reservations.is_held_by(slot, proposer) => {
+                is_due(slot, held.since_ms + 2 * work_ms, SETTLE_MS)
+            }
+            // The owner before this one gets the time to finish.
+            true => is_due(slot, held.since_ms, SETTLE_AWAITED_MS + work_ms / 4),
+            false => {
+                is_due(slot, held.since_ms + if is_at_work { 2 * work_ms } else { 0 }, patience_ms)
+                    || has_readers()
+            }
+        };
+        if is_overdue {
             held.since_ms = now_ms;
             due.push((slot, Unsettled::Batch(Arc::clone(&held.batch))));
         }

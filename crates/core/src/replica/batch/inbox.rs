@@ -1,18 +1,24 @@
 //! The requests about batches, in order for each slot. A request that waits for the disk holds up the later ones, so a release does not
 //! overtake its commit, nor the next question the release.
 
-use super::{loaded::NotLoaded, votes};
+use super::{
+    Reservations, attached,
+    loaded::{NotLoaded, is_loading},
+    votes,
+};
 use crate::{
     ids::{Lsn, MemberNumber},
-    limits::{BATCH_INBOX_BYTES, LOADED_MS},
-    message::{BatchAnswer, BatchRequest, Body},
+    limits::{BATCH_INBOX_BYTES, LARGE_EXTENSION_MS, LARGE_HELD_BYTES, LOADED_MS},
+    message::{Batch, BatchAnswer, BatchRequest, Body, KeysQuestion},
     replica::Context,
     slot::Slot,
+    storage::Refusal,
     task::{Step, Waiter},
 };
 use alloc::{
     boxed::Box,
     collections::{BTreeMap, VecDeque},
+    vec::Vec,
 };
 
 /// How often a request may wait for the disk, however long that takes. Each load can push other records of the request out of the cache.
@@ -24,6 +30,7 @@ struct Waiting {
     round: u64,
     request: BatchRequest,
     bytes: usize,
+    is_large: bool,
     /// It is refused if its records are not in memory by then, nor after [`LOADS`] loads. In monotonic milliseconds.
     until_ms: u64,
     loads: u8,
@@ -33,23 +40,51 @@ struct Waiting {
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     slots: BTreeMap<Slot, VecDeque<Waiting>>,
-    bytes: usize,
+    /// Of the small requests and of the large ones.
+    bytes: [usize; 2],
 }
 
 /// The memory of a request. `None`: it names a key of another slot.
 fn size(slot: Slot, request: &BatchRequest) -> Option<usize> {
-    let bytes = match request {
-        BatchRequest::Ask(question) => {
-            let sizes =
-                question.keys.iter().map(|(key, _)| (Slot::of(key) == slot).then_some(key.len() + 48));
-            sizes.sum::<Option<usize>>()?
-        }
-        BatchRequest::Accept(batch) | BatchRequest::Commit { batch: Some(batch), .. } => {
-            batch.keys().all(|key| Slot::of(key) == slot).then(|| batch.bytes())?
-        }
-        BatchRequest::Commit { batch: None, .. } | BatchRequest::Release { .. } => 0,
+    let of_question = |question: &KeysQuestion| {
+        question
+            .keys
+            .iter()
+            .map(|(key, _)| (Slot::of(key) == slot).then_some(key.len() + 48))
+            .sum::<Option<usize>>()
     };
-    Some(bytes + 1_024)
+    let asked = match request {
+        BatchRequest::Ask(question) | BatchRequest::Attached { question, .. } => of_question(question)?,
+        _ => 0,
+    };
+    let carried = match request.batch() {
+        Some(batch) => batch.keys().all(|key| Slot::of(key) == slot).then(|| memory(batch))?,
+        None => 0,
+    };
+    Some(asked + carried + 1_024)
+}
+
+/// About how much memory a batch takes, with its entries in the table of proposals.
+fn memory(batch: &Batch) -> usize {
+    batch.bytes() + 512 * batch.key_count()
+}
+
+/// How many bytes the waiting requests may have that are as small or large as this one.
+fn room(request: &BatchRequest, is_large: bool, cx: &Context<'_>) -> usize {
+    match request {
+        _ if !is_large => BATCH_INBOX_BYTES,
+        // Only a new batch: the other requests lead to the end of a held one.
+        BatchRequest::Accept(batch) if batch.dot() == batch.origin.dot => {
+            let others = cx
+                .replica
+                .batches
+                .held
+                .large()
+                .filter(|it| it.origin != batch.origin && it.origin.proposer != cx.config.me);
+            LARGE_HELD_BYTES.saturating_sub(others.map(memory).sum())
+        }
+        _ => LARGE_HELD_BYTES,
+    }
 }
 
 /// Handles a request of a proposer, which may be this server.
@@ -60,18 +95,31 @@ pub(crate) fn receive(
     request: BatchRequest,
     cx: &mut Context<'_>,
 ) {
-    let inbox = &mut cx.replica.batches.inbox;
+    let small_keys = cx.config.capacity.small_batch_keys;
+    let is_large = match &request {
+        BatchRequest::Reserve { is_active: true, .. } => return Reservations::renew(slot, Some(from), cx),
+        BatchRequest::Reserve { .. } => return cx.replica.batches.reservations.end(slot, from),
+        BatchRequest::Ask(question) => question.keys.len() > small_keys,
+        other => other.batch().is_some_and(|batch| batch.is_large(small_keys)),
+    };
+    if is_large {
+        Reservations::renew(slot, None, cx);
+    }
+    let until_ms =
+        cx.now.mono_ms + if Reservations::of(cx).has_large(slot) { LARGE_EXTENSION_MS } else { LOADED_MS };
+    let (room, inbox) = (room(&request, is_large, cx), &mut cx.replica.batches.inbox);
     // A repeated request that still waits for the disk gets its answer anyway.
     let is_same = |it: &Waiting| (it.from, it.round) == (from, round) && it.request == request;
     if inbox.slots.get(&slot).is_some_and(|queue| queue.iter().any(is_same)) {
         return;
     }
-    let Some(bytes) = size(slot, &request).filter(|bytes| inbox.bytes + bytes <= BATCH_INBOX_BYTES) else {
+    let queued = &mut inbox.bytes[usize::from(is_large)];
+    let Some(bytes) = size(slot, &request).filter(|bytes| *queued + bytes <= room) else {
         return send_answer(from, slot, round, BatchAnswer::Refused, cx);
     };
-    inbox.bytes += bytes;
+    *queued += bytes;
     let queue = inbox.slots.entry(slot).or_default();
-    queue.push_back(Waiting { from, round, request, bytes, until_ms: cx.now.mono_ms + LOADED_MS, loads: 0 });
+    queue.push_back(Waiting { from, round, request, bytes, is_large, until_ms, loads: 0 });
     if queue.len() == 1 {
         serve(slot, cx);
     }
@@ -80,9 +128,21 @@ pub(crate) fn receive(
 /// Answers the requests of a slot, up to the first one that waits for the disk.
 pub(crate) fn serve(slot: Slot, cx: &mut Context<'_>) {
     let Some(mut queue) = cx.replica.batches.inbox.slots.remove(&slot) else { return };
-    while let Some(&Waiting { from, round, ref request, bytes, until_ms, loads }) = queue.front() {
+    while let Some(&Waiting { from, round, ref request, bytes, is_large, until_ms, loads }) = queue.front() {
         let answered = match request {
             BatchRequest::Ask(question) => Some(votes::report(from, slot, question, cx)),
+            // Backpressure: after a refusal the whole batch would be sent again.
+            _ if is_large
+                && request.batch().is_some()
+                && cx.now.mono_ms < until_ms
+                && cx.admits() == Err(Refusal::Backlog) =>
+            {
+                Some(Err(NotLoaded::Pending))
+            }
+            BatchRequest::Attached { question, batch } => {
+                Some(attached::judge(from, slot, question, batch, cx))
+            }
+            BatchRequest::Reserve { .. } => unreachable!("it is not queued"),
             BatchRequest::Accept(batch) => Some(votes::accept(from, slot, batch, None, cx)),
             BatchRequest::Commit { origin, dot, batch } => {
                 Some(votes::commit(slot, (*origin, *dot), batch.as_ref(), cx))
@@ -102,9 +162,15 @@ pub(crate) fn serve(slot: Slot, cx: &mut Context<'_>) {
             Some(Ok((lsn, it))) => answer(from, (slot, round), lsn, it, cx),
             None => {}
         }
-        cx.replica.batches.inbox.bytes -= bytes;
+        cx.replica.batches.inbox.bytes[usize::from(is_large)] -= bytes;
         queue.pop_front();
     }
+}
+
+/// Time passed: continues the requests that wait for flushes.
+pub(super) fn tick(cx: &mut Context<'_>) {
+    let slots = cx.replica.batches.inbox.slots.keys().copied().filter(|slot| !is_loading(*slot, cx));
+    slots.collect::<Vec<_>>().into_iter().for_each(|slot| serve(slot, cx));
 }
 
 /// The layout has changed: drops the requests that were sent under the old one. Their proposers ask again.

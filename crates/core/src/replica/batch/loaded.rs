@@ -3,11 +3,12 @@
 //! A record that the disk has returned is kept until it changes, or for a short time. Whoever lacks a record tries again when no load of
 //! the slot is left.
 
+use super::Reservations;
 use crate::{
-    limits::{LOADED_BYTES, LOADED_MS},
+    limits::{BATCH_BYTES, BATCH_LOADS, LOADED_BYTES, LOADED_MS},
     replica::{Context, Current, LookupResult},
     slot::Slot,
-    storage::{LoadError, Probe},
+    storage::{Found, LoadError, Probe},
     task::{Step, Task},
 };
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -64,12 +65,39 @@ impl LoadedRecords {
 
     /// Time passed. An error is kept only until the next tick, so that the next try reads again. The records of a slot stay
     /// while others are being loaded: a slow server would otherwise lose the first records of a batch before it has the last.
-    pub(super) fn expire(&mut self, now_ms: u64) {
+    pub(super) fn expire(&mut self, now_ms: u64, reservations: &Reservations) {
         let pending = core::mem::take(&mut self.pending);
         self.retain(|slot, looked, since_ms| {
-            looked.is_ok() && (now_ms < since_ms + LOADED_MS || pending.contains_key(&slot))
+            looked.is_ok()
+                && (now_ms < since_ms + LOADED_MS
+                    || pending.contains_key(&slot)
+                    || reservations.has_large(slot))
         });
         self.pending = pending;
+    }
+
+    fn keep(
+        &mut self,
+        slot: Slot,
+        key: &[u8],
+        looked: LookupResult,
+        now_ms: u64,
+        reservations: &Reservations,
+    ) {
+        let most = LOADED_BYTES + if reservations.is_empty() { 0 } else { BATCH_BYTES };
+        if self.bytes > most {
+            self.retain(|other, _, _| other == slot || reservations.has_large(other));
+        }
+        if self.bytes > most {
+            self.retain(|other, _, _| other == slot);
+        }
+        if self.bytes > most {
+            self.retain(|_, _, _| false);
+        }
+        self.invalidate(slot, key);
+        self.bytes += size(key, &looked);
+        // A copy: the key may be a part of a large message.
+        self.records.entry(slot).or_default().insert(Bytes::copy_from_slice(key), (looked, now_ms));
     }
 }
 
@@ -81,8 +109,29 @@ pub(crate) fn load(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Curr
             *used_ms = cx.now.mono_ms;
             Current::new(looked.clone(), Probe::default()).map_err(NotLoaded::Failed)
         }
+        None if cx.replica.batches.reservations.has_large(slot) => find_blocking(slot, key, cx),
         None => find(slot, key, cx),
     }
+}
+
+/// Whether [`Step::SlotLoaded`] will follow.
+pub(crate) fn is_loading(slot: Slot, cx: &Context<'_>) -> bool {
+    cx.replica.batches.loaded.pending.contains_key(&slot)
+}
+
+/// Waits for the disk, so that a large change need not run again for each of its records.
+fn find_blocking(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
+    let read = (!cx.is_parked(slot, key)).then(|| cx.store.get_blocking(slot, key)).flatten();
+    // A failed read is repeated as a job, which reports the damage.
+    let Some(read) = read.filter(|it| it.result.is_ok()) else { return find(slot, key, cx) };
+    if read.probe.tables_read > 0 {
+        // A copy: the record may be a small part of its block.
+        let copy = |found: Found| Found { record: Bytes::copy_from_slice(&found.record), ..found };
+        let (batches, looked) = (&mut cx.replica.batches, read.result.map(|found| found.map(copy)));
+        batches.loaded.keep(slot, key, looked.clone(), cx.now.mono_ms, &batches.reservations);
+        return Current::new(looked, read.probe).map_err(NotLoaded::Failed);
+    }
+    Current::new(read.result, read.probe).map_err(NotLoaded::Failed)
 }
 
 /// Like [`load`], for a caller that changes the record. Tasks that wait for the disk must run before that.
@@ -91,7 +140,14 @@ pub(super) fn load_to_change(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> R
 }
 
 fn find(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
-    if cx.replica.batches.loaded.pending.get(&slot).is_some_and(|keys| keys.contains(key)) {
+    if cx
+        .replica
+        .batches
+        .loaded
+        .pending
+        .get(&slot)
+        .is_some_and(|keys| keys.len() >= BATCH_LOADS || keys.contains(key))
+    {
         return Err(NotLoaded::Pending);
     }
     let mut task = Some(Task::Load(key.clone()));
@@ -112,7 +168,7 @@ pub(super) fn load_all<'k>(
     keys: impl Iterator<Item = &'k Bytes>,
     mut load: impl FnMut(&Bytes) -> Result<Current, NotLoaded>,
 ) -> Result<alloc::vec::Vec<Current>, NotLoaded> {
-    let (mut all, mut missing) = (alloc::vec::Vec::new(), None);
+    let (mut all, mut missing) = (alloc::vec::Vec::with_capacity(keys.size_hint().0), None);
     for key in keys {
         match load(key) {
             Ok(current) => all.push(current),
@@ -126,17 +182,8 @@ pub(super) fn load_all<'k>(
 /// The disk has answered a [`Task::Load`].
 pub(crate) fn loaded(slot: Slot, key: Bytes, looked: LookupResult, cx: &mut Context<'_>) {
     let all = &mut cx.replica.batches.loaded;
-    if all.bytes > LOADED_BYTES {
-        all.retain(|other, _, _| other == slot);
-    }
-    if all.bytes > LOADED_BYTES {
-        all.retain(|_, _, _| false);
-    }
     let is_last = all.pending.get_mut(&slot).is_none_or(|keys| keys.remove(&key) && keys.is_empty());
-    all.invalidate(slot, &key);
-    all.bytes += size(&key, &looked);
-    // A copy: the key may be a part of a large message.
-    all.records.entry(slot).or_default().insert(Bytes::copy_from_slice(&key), (looked, cx.now.mono_ms));
+    all.keep(slot, &key, looked, cx.now.mono_ms, &cx.replica.batches.reservations);
     if is_last {
         all.pending.remove(&slot);
         cx.queue_step(Step::SlotLoaded(slot));

@@ -4,19 +4,25 @@
 //! |---|---|
 //! | `inbox` | the requests of each slot, in order |
 //! | `votes` | the answers to questions, accepts and commits |
-//! | `held` | the accepted batches |
+//! | `attached` | the answer to a prepare that carries its batch |
+//! | `held`, `stored` | the accepted batches, in memory and in storage |
+//! | `reservations` | the slots with a large change |
 //! | `commits` | which batches are known to be decided |
 //! | `loaded` | the records of a batch that come from the disk |
 
+mod attached;
 mod commits;
 pub(super) mod held;
 mod inbox;
 mod loaded;
+mod reservations;
+mod stored;
 mod votes;
 
 pub(crate) use held::Unsettled;
 pub(crate) use inbox::{answer, drop_requests, receive, send_answer, serve};
-pub(crate) use loaded::{NotLoaded, load, loaded};
+pub(crate) use loaded::{NotLoaded, is_loading, load, loaded};
+pub(crate) use reservations::Reservations;
 pub(crate) use votes::{accept, give_record, join_all, space_use};
 
 use super::Context;
@@ -28,6 +34,9 @@ use alloc::vec::Vec;
 pub(super) struct BatchAcceptor {
     pub(super) held: held::HeldBatches,
     pub(super) loaded: loaded::LoadedRecords,
+    pub(super) reservations: Reservations,
+    pub(super) parts: stored::ReadParts,
+    judged: attached::JudgedBatches,
     commits: commits::Commits,
     inbox: inbox::Inbox,
 }
@@ -46,6 +55,9 @@ impl BatchAcceptor {
 
 /// Time passed. Returns the proposals that this owner should settle (rule R53).
 pub(crate) fn tick(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
-    cx.replica.batches.loaded.expire(cx.now.mono_ms);
+    Reservations::expire(cx);
+    let batches = &mut cx.replica.batches;
+    batches.loaded.expire(cx.now.mono_ms, &batches.reservations);
+    inbox::tick(cx);
     held::overdue(cx)
 }

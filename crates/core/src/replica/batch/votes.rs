@@ -8,11 +8,13 @@ use crate::{
     bug::Bug,
     hlc::Hlc,
     ids::{Actor, Dot, Lsn, MemberNumber},
-    limits::{BATCH_KEYS, RECORD_BYTES},
+    key::RenameKey,
+    limits::{REPORTED_RECORDS, SMALL_BATCH_KEYS},
     message::{
         Batch, BatchAnswer, BatchFate, BatchId, Body, KeysQuestion, KeysReport, Purpose, StampedRecord,
     },
-    replica::{Context, Current, Fate, Growth, PROPOSALS_PER_PROMISE, key_hash},
+    replica::{Context, Current, Fate, Growth, PROPOSALS_PER_PROMISE, decision, key_hash},
+    sizes::Sizes,
     slot::Slot,
     storage::SpaceUse,
 };
@@ -22,7 +24,7 @@ use bytes::Bytes;
 /// An answer with the log position that it relies on.
 pub(crate) type Answered = Result<(Lsn, BatchAnswer), NotLoaded>;
 
-const REFUSED: Answered = Ok((Lsn(0), BatchAnswer::Refused));
+pub(super) const REFUSED: Answered = Ok((Lsn(0), BatchAnswer::Refused));
 
 fn preempted(number: u64) -> Answered {
     Ok((Lsn(0), BatchAnswer::Preempted { number }))
@@ -65,6 +67,18 @@ pub(super) fn report(
     // Rule R5: raise the watermarks first, then read.
     cx.raise_watermarks(slot, question.watermarks);
     let records = load_all(keys(), |key| load(slot, key, cx))?;
+    report_on(from, slot, question, &records, cx)
+}
+
+/// Answers a question whose records are loaded.
+pub(super) fn report_on(
+    from: MemberNumber,
+    slot: Slot,
+    question: &KeysQuestion,
+    records: &[Current],
+    cx: &mut Context<'_>,
+) -> Answered {
+    let keys = || question.keys.iter().map(|(key, _)| key);
     let held = held::highest(slot, keys(), cx);
     if let Purpose::Prepare { ballot } | Purpose::Settle { ballot } = question.purpose {
         if !cx.clock.covers(Hlc(ballot)) {
@@ -75,7 +89,7 @@ pub(super) fn report(
         let rivals = promised.filter(|promise| *promise != (ballot, Some(from))).map(|(number, _)| number);
         let accepted = held.map(|it| it.dot).filter(|dot| dot.actor == Actor::decider(cx.layout.epoch()));
         let highest =
-            rivals.chain(accepted.map(|dot| dot.counter)).fold(highest_decided(&records, cx), u64::max);
+            rivals.chain(accepted.map(|dot| dot.counter)).fold(highest_decided(records, cx), u64::max);
         if highest >= ballot {
             return preempted(highest);
         }
@@ -100,7 +114,7 @@ pub(super) fn report(
     let (covered, stamp) = (records.len() as u32, cx.stamp(slot));
     let mut report = KeysReport { stamp, held, decided, records: Vec::new(), covered, fate };
     if has_records {
-        add_differing(&mut report, slot, &question.keys, &records, cx);
+        add_differing(&mut report, slot, &question.keys, records, cx);
     }
     let proposals = keys().filter_map(|key| cx.replica.acceptor.proposals.get(slot, key)).map(|it| it.lsn);
     let lsn = records.iter().map(|current| current.lsn).chain(proposals).max().unwrap_or_default();
@@ -120,7 +134,9 @@ fn add_differing(
             continue;
         }
         bytes += key.len() + current.encoded.len();
-        if bytes > RECORD_BYTES && !report.records.is_empty() {
+        if (bytes > Sizes::SMALL.record_bytes || report.records.len() >= REPORTED_RECORDS)
+            && !report.records.is_empty()
+        {
             report.covered = at as u32;
             return;
         }
@@ -136,44 +152,73 @@ pub(crate) fn accept(
     base: Option<&[(Bytes, u128)]>,
     cx: &mut Context<'_>,
 ) -> Answered {
-    let (dot, origin) = (batch.dot(), batch.origin);
-    if let Some(held) =
-        cx.replica.batches.held.batches.get(&(slot, origin)).filter(|it| it.batch.dot() == dot)
-    {
-        return Ok((held.lsn, BatchAnswer::Stored));
+    if let Some(answer) = repeated_vote(slot, batch, cx) {
+        return Ok(answer);
     }
+    if !cx.may_vote(slot) {
+        return REFUSED;
+    }
+    let Some(base) = base else {
+        let records = load_all(batch.keys(), |key| load(slot, key, cx))?;
+        return vote(from, slot, batch, (batch.keys(), &records), cx);
+    };
+    let (keys, digest_key) = (base.iter().map(|(key, _)| key), &cx.layout.spec().digest_key);
+    let records = load_all(keys.clone(), |key| load(slot, key, cx))?;
+    match base
+        .iter()
+        .zip(&records)
+        .all(|((key, digest), own)| digest_key.digest(slot, key, &own.record) == *digest)
+    {
+        true => vote(from, slot, batch, (keys, &records), cx),
+        false => REFUSED,
+    }
+}
+
+/// The answer for a proposal that this owner holds already.
+pub(super) fn repeated_vote(slot: Slot, batch: &Batch, cx: &Context<'_>) -> Option<(Lsn, BatchAnswer)> {
+    let held = cx.replica.batches.held.batches.get(&(slot, batch.origin))?;
+    (held.batch.dot() == batch.dot()).then_some((held.lsn, BatchAnswer::Stored))
+}
+
+/// Votes on a batch whose records are loaded. Among `keys`, those that are written are in order.
+pub(super) fn vote<'k>(
+    from: MemberNumber,
+    slot: Slot,
+    batch: &Arc<Batch>,
+    (keys, records): (impl Iterator<Item = &'k Bytes> + Clone, &'k [Current]),
+    cx: &mut Context<'_>,
+) -> Answered {
+    let dot = batch.dot();
     let ballot = dot.counter - dot.counter % PROPOSALS_PER_PROMISE;
-    if !cx.may_vote(slot) || dot.actor != Actor::decider(cx.layout.epoch()) || !cx.clock.covers(Hlc(ballot)) {
+    if dot.actor != Actor::decider(cx.layout.epoch()) || !cx.clock.covers(Hlc(ballot)) {
         cx.clock.need(Hlc(ballot), cx.now);
         return REFUSED;
     }
-    let records = match base {
-        Some(base) => load_all(base.iter().map(|(key, _)| key), |key| load(slot, key, cx))?,
-        None => load_all(batch.keys(), |key| load(slot, key, cx))?,
-    };
     let promised = batch.keys().map(|key| cx.promised_to(key).0).max().unwrap_or(0);
-    let (held, decided) = (held::highest(slot, batch.keys(), cx), highest_decided(&records, cx));
+    let (held, decided) = (held::highest(slot, batch.keys(), cx), highest_decided(records, cx));
     if promised / PROPOSALS_PER_PROMISE > ballot / PROPOSALS_PER_PROMISE
         || decided >= dot.counter
         || held.is_some_and(|held| held.dot >= dot)
     {
         return preempted(promised.max(decided).max(held.map_or(0, |held| held.dot.counter)));
     }
-    let digest_key = &cx.layout.spec().digest_key;
-    let mut pairs = base.into_iter().flatten().zip(&records);
-    let has_base = pairs.all(|((key, digest), own)| digest_key.digest(slot, key, &own.record) == *digest);
-    let own = || records.iter().map(|current| &current.record);
-    let growth = || match base {
-        Some(base) => Growth::of_batch(batch, base.iter().map(|(key, _)| key).zip(own())),
-        None => Growth::of_batch(batch, batch.keys().zip(own())),
-    };
-    if !has_base || !is_admitted(slot, batch, from == cx.config.me, growth, cx) || !make_room(slot, batch, cx)
+    let mut own = keys.zip(records.iter().map(|current| &current.record));
+    let growth = || Growth::of_batch(batch, own.clone());
+    if !is_admitted(slot, batch, from == cx.config.me, growth, cx)
+        || held.is_some() && !make_room(slot, batch, cx)
     {
         return REFUSED;
     }
     promise_all(batch.keys(), ballot, from, cx);
     batch.writes.iter().for_each(|write| cx.observe(&write.key, write.cmark, &write.ctx, Fate::Proposed));
-    Ok((held::hold(slot, batch, cx), BatchAnswer::Stored))
+    let replaced = batch.writes.iter().map(|write| {
+        // Only the slow path of a commit notes intents.
+        let (_, record) =
+            own.find(|(key, _)| **key == write.key).filter(|(key, _)| RenameKey::Intent.id(key).is_none())?;
+        decision::replaced_by(slot, record, write, cx)
+    });
+    let replaced: Vec<_> = replaced.collect();
+    Ok((held::hold(slot, batch, &replaced, cx), BatchAnswer::Stored))
 }
 
 /// What the disk space for a batch is used for.
@@ -197,12 +242,12 @@ fn is_admitted(
     cx: &mut Context<'_>,
 ) -> bool {
     let (meta, usage) = (cx.stored_meta(slot), space_use(batch));
-    let (entries, most) = (cx.replica.acceptor.proposals.len(), cx.config.capacity.proposals);
+    let (entries, most) = (cx.replica.acceptor.proposals.counted(), cx.config.capacity.proposals);
     // A batch that is settled frees entries, so it has a higher limit. One new batch may have exceeded the lower limit by all its keys.
     let has_room = match batch.dot() == batch.origin.dot {
         true => entries < most,
         false => {
-            entries < 2 * (most + BATCH_KEYS)
+            entries < 2 * (most + SMALL_BATCH_KEYS)
                 || is_own
                 || cx.replica.batches.held.batches.contains_key(&(slot, batch.origin))
         }
@@ -249,18 +294,24 @@ pub(super) fn commit(
     }
     cx.replica.batches.commits.note(slot, origin, None);
     let held = cx.replica.batches.held.batches.get(&(slot, origin)).map(|held| &held.batch);
-    let is_held = held.is_some();
+    let (is_held, is_same) = (held.is_some(), held.is_some_and(|held| held.dot() == dot));
     let Some(batch) = sent.or(held).filter(|batch| batch.dot() == dot).cloned() else {
         return Ok((Lsn(0), BatchAnswer::NotHeld));
     };
-    let records = load_all(batch.writes.iter().map(|write| &write.key), |key| load_to_change(slot, key, cx))?;
+    let (mut lsn, mut joined) = (Lsn(0), Vec::new());
+    for write in &batch.writes {
+        match is_same.then(|| decision::enter_held(slot, write, cx)).flatten() {
+            Some(entered) => lsn = entered,
+            None => joined.push(write),
+        }
+    }
+    let records = load_all(joined.iter().map(|write| &write.key), |key| load_to_change(slot, key, cx))?;
     // Space was reserved with the proposal.
     let has_space = is_held
         || cx.admits_begun(space_use(&batch))
         || Growth::of_batch(&batch, batch.keys().zip(records.iter().map(|it| &it.record)))
             .is_admitted(false, cx);
-    let mut lsn = Lsn(0);
-    for (write, current) in batch.writes.iter().zip(records) {
+    for (write, current) in joined.into_iter().zip(records) {
         let Ok((taken, _)) = cx.take(slot, write, current, has_space) else { return REFUSED };
         lsn = lsn.max(taken);
     }
@@ -271,6 +322,7 @@ pub(super) fn commit(
         // The records may have had the writes before.
         let entries = cx.replica.acceptor.proposals.of_slot_mut(slot).iter_mut();
         entries.filter(|it| it.batch.as_deref() == Some(&origin)).for_each(|it| it.known = true);
+        batch.writes.iter().for_each(|write| cx.resume_reads(slot, &write.key));
         drop_if_done(slot, origin, cx);
     }
     Ok((lsn, BatchAnswer::Stored))

@@ -3,7 +3,9 @@
 //!
 //! [`Bug::OF_BATCHES`]: clockwise_core::bug::Bug::OF_BATCHES
 
+mod attached;
 mod garbage;
+mod large;
 mod proposing;
 mod renames;
 mod scene;

@@ -12,7 +12,7 @@ use clockwise_core::{
     layout::{MapRow, RoutingMap},
     message::{BatchRequest, Body, Purpose},
     request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
-    shard::LinkState,
+    shard::{Capacity, LinkState},
     slot::Slot,
 };
 use std::sync::Arc;
@@ -40,8 +40,8 @@ fn step_of(body: &Body) -> Step {
     match body {
         Body::Batch { request, .. } => match &**request {
             BatchRequest::Ask(question) if matches!(question.purpose, Purpose::Settle { .. }) => Step::Settle,
-            BatchRequest::Ask(_) => Step::Other,
-            BatchRequest::Accept(_) => Step::Accept,
+            BatchRequest::Ask(_) | BatchRequest::Reserve { .. } => Step::Other,
+            BatchRequest::Accept(_) | BatchRequest::Attached { .. } => Step::Accept,
             BatchRequest::Commit { .. } => Step::Commit,
             BatchRequest::Release { .. } => Step::Release,
         },
@@ -60,6 +60,12 @@ pub struct BatchScene {
 impl BatchScene {
     pub fn new(owners: u8, bug: Bug) -> BatchScene {
         BatchScene::of(Cluster::new(owners.into(), owners, bug))
+    }
+
+    pub fn with(capacity: Capacity, bug: Bug) -> BatchScene {
+        let mut cluster = Cluster::new(3, 3, bug);
+        cluster.shrink(capacity, bug);
+        BatchScene::of(cluster)
     }
 
     pub fn of(mut cluster: Cluster) -> BatchScene {

@@ -1,7 +1,6 @@
 //! When an owner may drop a batch, and when it may propose one again (rules R52 and R53).
 
 use super::scene::{A, ALL, B, BatchScene, C, D, E, Step};
-use crate::cluster::Cluster;
 use clockwise_core::{bug::Bug, shard::Capacity, slot::Slot};
 
 /// B and C decide a batch. A `GET` begins, and A answers it from its old record. Then A and B enter the batch and drop it, and `meanwhile`
@@ -126,9 +125,8 @@ fn a_batch_below_a_decision_is_not_proposed_again() {
 
 #[test]
 fn a_batch_that_fills_the_table_of_proposals_is_settled() {
-    let mut cluster = Cluster::new(3, 3, Bug::None);
-    cluster.shrink(Capacity { proposals: 1, ..Capacity::default() }, Bug::None);
-    let mut scene = BatchScene::of(cluster);
+    let mut scene =
+        BatchScene::with(Capacity { proposals: 1, attached_keys: 0, ..Capacity::default() }, Bug::None);
     let ticket = scene.begin(A, "1XYZ");
     scene.talk(&ALL, &[Step::Accept]);
     scene.resend(Step::Accept, &ALL);

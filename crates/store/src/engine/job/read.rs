@@ -55,7 +55,7 @@ impl ReadJob {
         }
     }
 
-    pub(super) fn run(mut self) -> ReadDone {
+    pub(crate) fn run(mut self) -> ReadDone {
         let mut reading = Reading {
             probe: self.probe,
             blocks: Vec::new(),

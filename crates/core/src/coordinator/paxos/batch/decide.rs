@@ -2,18 +2,20 @@
 
 use super::{
     super::{
+        attach::attached_number,
         commit::accepted,
         next_number,
         roles::{has_space, voters},
     },
     BatchProposer,
+    attach::Attachment,
     round::{Clients, Job, Round, RoundPhase, Votes, send},
     run::Run,
 };
 use crate::{
     coordinator::{operation::Operation, stand_in::hint},
     ids::{Actor, Dot, MemberNumber},
-    limits::{BATCH_COMMIT_TRIES, RELEASED_BATCHES},
+    limits::{BATCH_COMMIT_TRIES, LARGE_PATIENCE_MS, RELEASED_BATCHES},
     message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion},
     replica::{
         Context, Growth,
@@ -39,18 +41,21 @@ impl Clients {
 
 impl BatchProposer<'_> {
     /// A majority has promised, and has the records of a run: proposes its writes. This server votes first, over the same records.
+    /// `attaches`: only this server has promised, and it votes last.
     pub(super) fn propose(
         &mut self,
         mut job: Job,
         run: Run,
-        check: (&KeysQuestion, u64),
+        check: (&Arc<KeysQuestion>, u64),
+        attaches: bool,
         round_ms: u64,
         cx: &mut Context<'_>,
     ) {
         let ((question, ballot), slot, me) = (check, job.slot, cx.config.me);
         // A request that has ended meanwhile was rejected, and must not take effect. One that would end before its answer can still be rejected.
         let rounds = if may_answer_early(slot, job.level, cx) { 1 } else { 2 };
-        let answer_ms = cx.now.mono_ms + rounds * round_ms;
+        let is_extended = run.results.first().is_some_and(|(op, _)| self.paxos.batches.large.has(*op));
+        let answer_ms = cx.now.mono_ms + if is_extended { round_ms / 2 } else { rounds * round_ms };
         let is_in_time = |op| {
             self.operations
                 .get(op)
@@ -61,7 +66,8 @@ impl BatchProposer<'_> {
         }
         let Some(clock) = cx.clock.mint(cx.now) else { return self.check_failed(job, true, cx) };
         let (meta, watermark) = (cx.slot_meta(slot), question.watermarks.watermark);
-        let dot = Dot { actor: Actor::decider(cx.layout.epoch()), counter: next_number(ballot) };
+        let counter = attached_number(ballot, slot, cx).filter(|_| attaches).unwrap_or(next_number(ballot));
+        let dot = Dot { actor: Actor::decider(cx.layout.epoch()), counter };
         let (reads, writes) =
             run.proposal(dot.counter, watermark, clock.max(meta.fence.max(meta.time_floor).next()), cx);
         let batch = Arc::new(Batch { origin: BatchId { dot, proposer: me }, watermark, reads, writes });
@@ -70,23 +76,34 @@ impl BatchProposer<'_> {
         if !(fits(space_use(&batch)) || fits(SpaceUse::Shrink) && shrinks()) {
             return self.reject_for_space(job, &run, cx);
         }
-        let lsn = match accept(me, slot, &batch, Some(&question.keys), cx) {
-            Ok((lsn, BatchAnswer::Stored)) => lsn,
-            Ok((_, BatchAnswer::Preempted { number })) => {
+        let owners = voters(slot, cx);
+        let others: Members = owners.iter().copied().filter(|owner| *owner != me).collect();
+        let own_vote = match (!attaches).then(|| accept(me, slot, &batch, Some(&question.keys), cx)) {
+            None if !others.is_empty() => None,
+            Some(Ok((lsn, BatchAnswer::Stored))) => Some(lsn),
+            Some(Ok((_, BatchAnswer::Preempted { number }))) => {
                 job.preempted = job.preempted.max(number);
                 return self.check_failed(job, false, cx);
             }
             _ => return self.check_failed(job, false, cx),
         };
         self.set_proposed(slot, &run.results, true, cx);
-        job.clients.insert(Clients { results: run.results, owners: Vec::new() }).note_owners(slot, cx);
-        let (number, owners) = (cx.next_request_id(), voters(slot, cx));
-        let others: Members = owners.iter().copied().filter(|owner| *owner != me).collect();
-        let request = BatchRequest::Accept(Arc::clone(&batch));
+        job.clients
+            .insert(Clients { results: run.results, owners: Vec::new(), is_unchecked: attaches })
+            .note_owners(slot, cx);
+        let (request, phase, asked) = if attaches {
+            let request =
+                BatchRequest::Attached { question: Arc::clone(question), batch: Arc::clone(&batch) };
+            let attachment = Attachment { question: Arc::clone(question), batch, may_hold: others.clone() };
+            (request, RoundPhase::Attached(attachment), others.clone())
+        } else {
+            (BatchRequest::Accept(Arc::clone(&batch)), RoundPhase::Accept(batch), owners)
+        };
+        let number = cx.next_request_id();
         send(&others, (slot, number), request.clone(), cx);
-        answer(me, (slot, number), lsn, BatchAnswer::Stored, cx);
-        let votes = Votes::expect(owners, Some(request), job.failures, cx);
-        self.paxos.batches.rounds.insert(number, Round { job, phase: RoundPhase::Accept(batch), votes });
+        own_vote.into_iter().for_each(|lsn| answer(me, (slot, number), lsn, BatchAnswer::Stored, cx));
+        let votes = Votes::expect(asked, Some(request), job.failures, cx);
+        self.paxos.batches.rounds.insert(number, Round { job, phase, votes });
     }
 
     /// The disks have no space for a batch. Its requests run again one by one, because reads and deletes among them need none.
@@ -115,12 +132,28 @@ impl BatchProposer<'_> {
         if !round.votes.meet(round.job.slot, round.job.level, cx) {
             return Some(round);
         }
-        let Round { mut job, phase: RoundPhase::Accept(batch), votes } = round else {
+        // A commit would overtake a large batch on its link, and that owner would ask for the batch again.
+        if matches!(&round.phase, RoundPhase::Accept(batch) if is_large(batch, cx))
+            && round.votes.outstanding.iter().any(|it| cx.is_live(*it))
+        {
+            round.votes.until_ms = round.votes.until_ms.min(cx.now.mono_ms + LARGE_PATIENCE_MS);
+            return Some(round);
+        }
+        self.decided(round, cx);
+        None
+    }
+
+    /// A majority has accepted the batch of a round.
+    pub(super) fn decided(&mut self, Round { mut job, phase, votes }: Round, cx: &mut Context<'_>) {
+        let (RoundPhase::Accept(batch) | RoundPhase::Attached(Attachment { batch, .. })) = phase else {
             unreachable!("the caller has checked the phase")
         };
         self.paxos.batches.decided += 1;
         let (slot, may_hold) = (job.slot, votes.counted.iter().chain(&votes.outstanding).copied().collect());
-        let down: Members = cx.counted_owners(slot).iter().copied().filter(|it| !cx.is_live(*it)).collect();
+        // The hints of a large batch would fill the links to the stand-ins. Anti-entropy brings its writes.
+        let is_small = !is_large(&batch, cx);
+        let down: Members =
+            cx.counted_owners(slot).iter().copied().filter(|it| is_small && !cx.is_live(*it)).collect();
         // As in Redis, a client that waits for two keys of a transaction is served from the one that the transaction names first.
         for (op, _) in job.clients.iter().flat_map(|clients| &clients.results) {
             let find = |it: &Operation| batch.writes.binary_search_by(|write| write.key.cmp(&it.key)).ok();
@@ -133,11 +166,10 @@ impl BatchProposer<'_> {
             hint(slot, write, &down, |_| false, cx);
         }
         // Rule R36: each owner that has accepted makes the reads of these keys wait.
-        if let Some(clients) = job.clients.take_if(|_| may_answer_early(slot, job.level, cx)) {
+        if let Some(clients) = job.clients.take_if(|_| is_small && may_answer_early(slot, job.level, cx)) {
             self.answer(clients.results, &votes.counted.iter().map(|it| accepted(*it, cx)).collect(), cx);
         }
         self.commit(Job { failures: 0, ..job }, (batch, false), &may_hold, cx);
-        None
     }
 
     /// Sends a decided batch to all owners. Those in `may_hold` get only its name.
@@ -207,6 +239,7 @@ impl BatchProposer<'_> {
             BatchAnswer::Stored => votes.counted.push(from),
             BatchAnswer::NotHeld => {
                 votes.outstanding.push(from);
+                self.stop_attaching(slot, from, cx);
                 let commit = BatchRequest::Commit { origin, dot, batch: Some(Arc::clone(batch)) };
                 send(&[from], (slot, number), commit, cx);
             }
@@ -224,9 +257,19 @@ impl BatchProposer<'_> {
             self.free_queue(job, cx);
         }
         // A slow owner may still ask for the batch, but must not make this server keep many.
-        let is_kept = |round: &&Round| matches!(round.phase, RoundPhase::Commit { is_released: true, .. });
-        let may_stay = || self.paxos.batches.rounds.values().filter(is_kept).count() < RELEASED_BATCHES;
+        let kept = self.paxos.batches.rounds.values().filter_map(|round| match &round.phase {
+            RoundPhase::Commit { batch, is_released: true } => Some(batch),
+            _ => None,
+        });
+        let may_stay = || {
+            kept.clone().count() < RELEASED_BATCHES
+                && !(is_large(batch, cx) && kept.clone().any(|it| is_large(it, cx)))
+        };
         (!*is_released || job.clients.is_some() || !votes.outstanding.is_empty() && may_stay())
             .then_some(round)
     }
+}
+
+fn is_large(batch: &Batch, cx: &Context<'_>) -> bool {
+    batch.is_large(cx.config.capacity.small_batch_keys)
 }

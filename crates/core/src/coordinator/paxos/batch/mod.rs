@@ -1,4 +1,4 @@
-//! The proposer of batches: proposals for several keys of a slot (rules R49 to R55). The acceptor is in `replica::batch`.
+//! The proposer of batches: proposals for several keys of a slot (rules R49 to R55, R57 and R58). The acceptor is in `replica::batch`.
 //!
 //! 1. *Run*: the requests in the queue of the slot run on this server's records.
 //! 2. *Check*: a majority promises for all keys that they have used, and confirms the records. Requests that write nothing end here.
@@ -11,11 +11,15 @@
 //! | `run` | what the requests read and write |
 //! | `round` | one request to the owners, and their answers |
 //! | `decide` | accept, commit and release |
+//! | `attach` | check and accept in one round trip |
+//! | `large` | the turns and deadlines of large changes |
 //! | `settle` | proposals without a known decision |
 //! | `sweep` | the search for pages without a root |
 //! | `renames` | the search for unfinished renames across slots |
 
+mod attach;
 mod decide;
+mod large;
 mod queue;
 mod renames;
 mod round;
@@ -36,6 +40,7 @@ use crate::{
     message::{BatchAnswer, BatchRequest},
     replica::{Context, batch},
     slot::Slot,
+    task::Members,
 };
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -55,13 +60,14 @@ pub(super) struct Batches {
     lagging: BTreeMap<(u64, MemberNumber), u64>,
     /// Slots whose usual proposer has refused its vote. It may be unable to propose too, so this server sweeps them.
     refused_by_proposer: BTreeSet<Slot>,
+    large: large::LargeTurns,
     /// How many batches this server has decided as their proposer.
     pub(super) decided: u64,
 }
 
 impl Batches {
     pub(super) fn has_work(&self) -> bool {
-        !self.queues.is_empty() || !self.rounds.is_empty()
+        !self.queues.is_empty() || !self.rounds.is_empty() || !self.large.is_empty()
     }
 }
 
@@ -74,13 +80,24 @@ pub(crate) struct BatchProposer<'a> {
 impl BatchProposer<'_> {
     /// Sends a request to all voters.
     fn begin_round(&mut self, job: Job, phase: RoundPhase, request: BatchRequest, cx: &mut Context<'_>) {
-        let (number, owners) = (cx.next_request_id(), voters(job.slot, cx));
+        let attaches = matches!(phase, RoundPhase::Check { attaches: true, .. });
+        let (number, owners) = (
+            cx.next_request_id(),
+            if attaches { Members::from_slice(&[cx.config.me]) } else { voters(job.slot, cx) },
+        );
         send(&owners, (job.slot, number), request.clone(), cx);
         let mut votes = Votes::expect(owners, Some(request), job.failures, cx);
-        if !votes.can_meet(&job, cx) {
+        if !attaches && !votes.can_meet(&job, cx) {
             votes.until_ms = round::backoff_end_ms(job.failures, cx);
         }
         self.paxos.batches.rounds.insert(number, Round { job, phase, votes });
+    }
+
+    /// Follows a proposer that has extended the deadlines of forwarded requests.
+    pub(crate) fn extend_forwarded(&mut self, from: MemberNumber, request: &BatchRequest, cx: &Context<'_>) {
+        if let BatchRequest::Reserve { extended, .. } = request {
+            large::extend_forwarded(from, extended, self.operations, cx);
+        }
     }
 
     /// Notes whether the usual proposer of a slot votes. Its answer may come after the end of the round.
@@ -119,6 +136,7 @@ impl BatchProposer<'_> {
         }
         let unfinished = match round.phase {
             RoundPhase::Check { .. } => self.check_answered(round, from, answer, cx),
+            RoundPhase::Attached(_) => self.attached_answered((number, round), from, &answer, cx),
             RoundPhase::Accept(_) => self.accept_answered(round, from, &answer, cx),
             RoundPhase::Commit { .. } => self.commit_answered((number, round), from, &answer, cx),
             RoundPhase::Settle { .. } | RoundPhase::Fetch { .. } => {
@@ -142,6 +160,14 @@ impl BatchProposer<'_> {
         let Some(mut round) = self.paxos.batches.rounds.remove(&number) else { return };
         let is_awaited = self.has_clients(&round.job);
         let is_of_use = match round.phase {
+            RoundPhase::Accept(_) if round.votes.meet(round.job.slot, round.job.level, cx) => {
+                return self.decided(round, cx);
+            }
+            RoundPhase::Attached(_) if !round.votes.counted.is_empty() => {
+                self.paxos.deferred_votes.pause(cx.now.mono_ms);
+                self.paxos.batches.rounds.insert(number, attach::vote_last(number, round, cx));
+                return;
+            }
             RoundPhase::Commit { is_released: true, .. } => is_awaited,
             // Nothing is proposed yet, so the clients can get a refusal with its reason.
             RoundPhase::Check { .. } => reaches_majority(round.job.slot, round.job.level, cx).is_ok(),
@@ -159,6 +185,7 @@ impl BatchProposer<'_> {
         match phase {
             RoundPhase::Check { is_blocked, .. } => self.check_failed(job, is_blocked, cx),
             RoundPhase::Commit { batch, is_released } => self.commit_again(job, batch, is_released, cx),
+            RoundPhase::Attached(attachment) => self.attached_failed(job, attachment, cx),
             RoundPhase::Backoff(subject) => self.settle(job, subject, cx),
             RoundPhase::Accept(batch) => self.settle_later(job, batch::Unsettled::Batch(batch), cx),
             RoundPhase::Settle { subject, .. } => self.settle_later(job, subject, cx),
@@ -194,6 +221,7 @@ impl BatchProposer<'_> {
         for (slot, subject) in batch::tick(cx) {
             self.settle_held(slot, subject, cx);
         }
+        self.tend_large(cx);
         self.wake_queues(cx);
     }
 

@@ -10,17 +10,18 @@ use super::{
     run::{NotRun, Run},
 };
 use crate::{
-    bug::Bug,
     coordinator::operation::{Operation, Operations, Origin},
     hlc::Hlc,
     ids::{Actor, MemberNumber},
-    limits::{BATCH_QUICK_TRIES, PAXOS_PATIENCE_MS},
+    limits::{BATCH_QUICK_TRIES, LARGE_TRIES, PAXOS_PATIENCE_MS, SMALL_RUN_LOADS},
     message::{
         BatchAnswer, BatchRequest, KeysQuestion, KeysReport, OpId, Purpose, StampedRecord, Watermarks,
     },
-    replica::Context,
-    request::{Acks, Outcome, Rejected, WriteAnswer},
+    replica::{Context, batch::is_loading},
+    request::{Acks, Level, Outcome, Rejected, WriteAnswer},
+    sizes::Sizes,
     slot::Slot,
+    storage::Refusal,
     task::{Step, Task},
     version::Token,
 };
@@ -54,6 +55,10 @@ pub(super) struct SlotQueue {
     yields_to: Vec<Bytes>,
     /// Since when the next batch waits for them, in monotonic milliseconds.
     yields_since_ms: Option<u64>,
+    /// No batch is attached before this time, in monotonic milliseconds.
+    attaches_from_ms: u64,
+    /// How many runs in a row have lacked records.
+    loads: u8,
     failures: u8,
     preempted: u64,
 }
@@ -113,6 +118,33 @@ impl BatchProposer<'_> {
         self.queue(slot).singles = requests;
     }
 
+    /// An owner is behind, and would decline every attached batch. An ordinary accept lets it catch up.
+    pub(super) fn stop_attaching(&mut self, slot: Slot, owner: MemberNumber, cx: &Context<'_>) {
+        if let Some(queue) = self.paxos.batches.queues.get_mut(&slot) {
+            queue.attaches_from_ms = cx.now.mono_ms + PAXOS_PATIENCE_MS + 2 * cx.liveness.fastest_ms(owner);
+        }
+    }
+
+    /// Keeps the slots of large changes reserved, and ends the turns of those that are done.
+    pub(super) fn tend_large(&mut self, cx: &mut Context<'_>) {
+        for (slot, op) in self.paxos.batches.large.all() {
+            let Batches { queues, large, .. } = &mut self.paxos.batches;
+            let queue = queues.get(&slot);
+            let is_first =
+                queue.is_some_and(|it| it.waiting.front() == Some(&op) || !it.waiting.contains(&op));
+            // The next writes wait until a large batch is flushed.
+            if !(is_first && self.operations.get(op).is_some()) && cx.admits() != Err(Refusal::Backlog) {
+                large.end(slot, cx);
+            } else if reaches_majority(slot, Level::MAJORITY, cx).is_ok() {
+                let deferred =
+                    queue.iter().flat_map(|it| &it.deferred_keys).flat_map(|key| self.paxos.queues.iter(key));
+                let requests: Vec<_> =
+                    queue.iter().flat_map(|it| &it.waiting).copied().chain(deferred).chain([op]).collect();
+                large.renew(slot, &requests, self.operations, cx);
+            }
+        }
+    }
+
     /// Time passed: continues the queues whose wait is over.
     pub(super) fn wake_queues(&mut self, cx: &mut Context<'_>) {
         let idle = self.paxos.batches.queues.iter().filter(|(_, queue)| queue.in_progress.is_none());
@@ -129,18 +161,35 @@ impl BatchProposer<'_> {
         let queue = &self.paxos.batches.queues[&slot];
         let mut operations =
             queue.waiting.iter().filter_map(|op| Some((*op, self.operations.get(*op)?))).peekable();
-        let Some(level) = operations.peek().map(|(_, first)| first.level) else {
+        let Some((first, level)) = operations.peek().map(|(op, it)| (*op, it.level)) else {
             let deferred =
                 self.paxos.batches.queues.remove(&slot).into_iter().flat_map(|it| it.deferred_keys);
             return deferred.for_each(|key| cx.queue_step(Step::NextRmw(key)));
         };
+        let is_large = self.paxos.batches.large.has(first);
+        if is_large && !self.paxos.batches.large.may_run(first, cx) || queue.loads > 0 && is_loading(slot, cx)
+        {
+            return;
+        }
         // A batch is answered at one level.
         let same = operations.take_while(|(_, it)| it.level == level && !it.is_late(cx.now.mono_ms));
-        let most = if queue.singles > 0 { 1 } else { cx.config.capacity.rmw_batch };
+        let most = if is_large || queue.singles > 0 { 1 } else { cx.config.capacity.rmw_batch };
         let same = same.take(queue.most.map_or(most, |loading| loading.min(most)));
         let requests: Vec<_> = same.map(|(op, it)| (op, it.key.clone(), it.kind.request().clone())).collect();
         let (failures, preempted) = (queue.failures, queue.preempted);
-        match Run::of(slot, &requests, cx) {
+        let run = match is_large {
+            true if failures >= LARGE_TRIES => Err(NotRun::Rejected(Rejected::Overloaded)),
+            false if queue.loads > SMALL_RUN_LOADS && cx.sizes() == Sizes::LARGE => Err(NotRun::Large),
+            _ => Run::of(slot, &requests, is_large, cx),
+        };
+        let queue = self.queue(slot);
+        queue.loads = if let Err(NotRun::Loading(_)) = run { queue.loads.saturating_add(1) } else { 0 };
+        match run {
+            Err(NotRun::Large) => {
+                queue.failures = 0;
+                self.paxos.batches.large.push(slot, first, cx);
+                self.tend_large(cx);
+            }
             Ok(run) => self.check(
                 Job { slot, level, holds_queue: true, clients: None, failures, preempted },
                 run,
@@ -187,6 +236,19 @@ impl BatchProposer<'_> {
         {
             return;
         }
+        let attaches = queue.attaches_from_ms <= now_ms && run.writes() && self.may_attach(&job, &run, cx);
+        let question = self.question(&job, &run, cx);
+        let queue = self.queue(slot);
+        (queue.in_progress, queue.most, queue.yields_since_ms) = (Some(Arc::clone(&question)), None, None);
+        (queue.singles, queue.ran) = (queue.singles.saturating_sub(1), run.results.len());
+        queue.yields_to.clear();
+        let request = BatchRequest::Ask(Arc::clone(&question));
+        self.begin_round(job, RoundPhase::Check { run, question, is_blocked: false, attaches }, request, cx);
+    }
+
+    /// What the owners are asked about a run.
+    pub(super) fn question(&mut self, job: &Job, run: &Run, cx: &Context<'_>) -> Arc<KeysQuestion> {
+        let slot = job.slot;
         let purpose = if run.writes() {
             let actor = Actor::decider(cx.layout.epoch());
             let decided = run.records().map(|(_, record)| record.seen.top(actor)).max().unwrap_or(0);
@@ -197,14 +259,8 @@ impl BatchProposer<'_> {
         };
         let digest_key = &cx.layout.spec().digest_key;
         let keys = run.records().map(|(key, record)| (key.clone(), digest_key.digest(slot, key, record)));
-        let question =
-            Arc::new(KeysQuestion { purpose, watermarks: cx.watermarks(slot), keys: keys.collect() });
-        let queue = self.queue(slot);
-        (queue.in_progress, queue.most, queue.yields_since_ms) = (Some(Arc::clone(&question)), None, None);
-        (queue.singles, queue.ran) = (queue.singles.saturating_sub(1), run.results.len());
-        queue.yields_to.clear();
-        let request = BatchRequest::Ask(Arc::clone(&question));
-        self.begin_round(job, RoundPhase::Check { run, question, is_blocked: false }, request, cx);
+
+        Arc::new(KeysQuestion { purpose, watermarks: cx.watermarks(slot), keys: keys.collect() })
     }
 
     /// Counts an answer to a check. Returns the round if it goes on.
@@ -215,7 +271,8 @@ impl BatchProposer<'_> {
         answer: BatchAnswer,
         cx: &mut Context<'_>,
     ) -> Option<Round> {
-        let (slot, RoundPhase::Check { question, is_blocked, .. }) = (round.job.slot, &mut round.phase)
+        let (slot, RoundPhase::Check { question, is_blocked, attaches, .. }) =
+            (round.job.slot, &mut round.phase)
         else {
             unreachable!("the caller has checked the phase")
         };
@@ -231,15 +288,15 @@ impl BatchProposer<'_> {
             return None;
         }
         round.votes.counted.push(from);
-        if !round.votes.meet(slot, round.job.level, cx) {
+        if !*attaches && !round.votes.meet(slot, round.job.level, cx) {
             return Some(round);
         }
-        let Round { job, phase: RoundPhase::Check { run, question, .. }, votes } = round else {
+        let Round { job, phase: RoundPhase::Check { run, question, attaches, .. }, votes } = round else {
             unreachable!("the caller has checked the phase")
         };
         match question.purpose {
             Purpose::Prepare { ballot } => {
-                self.propose(job, run, (&question, ballot), votes.next_round_ms(cx), cx)
+                self.propose(job, run, (&question, ballot), attaches, votes.next_round_ms(cx), cx)
             }
             _ => {
                 self.answer(run.results, &Acks::new(), cx);
@@ -252,9 +309,18 @@ impl BatchProposer<'_> {
     /// Nothing of a run was proposed. Its requests run again. `must_wait`: a proposal is in the way, or an owner is not ready.
     pub(super) fn check_failed(&mut self, job: Job, must_wait: bool, cx: &mut Context<'_>) {
         let (slot, failures, preempted) = (job.slot, job.failures.saturating_add(1), job.preempted);
+        let is_seal = !job.holds_queue;
         self.end_job(job, cx);
-        let queue = self.queue(slot);
+        if is_seal {
+            return;
+        }
+        let Batches { queues, large, .. } = &mut self.paxos.batches;
+        let queue = queues.entry(slot).or_default();
         (queue.failures, queue.preempted) = (failures, preempted);
+        if queue.waiting.front().is_some_and(|op| large.has(*op)) {
+            queue.from_ms = backoff_end_ms(failures, cx) + PAXOS_PATIENCE_MS * u64::from(failures - 1);
+            return;
+        }
         // One key that does not agree, such as the target of steady plain writes, must not stop the whole slot. So the run is halved
         // until the request with that key is alone.
         let (is_stuck, is_alone) = (failures > BATCH_QUICK_TRIES, queue.ran <= 1);
@@ -299,7 +365,7 @@ impl BatchProposer<'_> {
     /// The queue of the slot does not wait for this job any more.
     pub(super) fn free_queue(&mut self, job: &mut Job, cx: &mut Context<'_>) {
         if !core::mem::take(&mut job.holds_queue) {
-            return;
+            return self.seal_ended(job.slot);
         }
         let queue = self.queue(job.slot);
         (queue.in_progress, queue.failures) = (None, 0);
@@ -335,7 +401,7 @@ impl BatchProposer<'_> {
 }
 
 /// Whether an owner has the proposer's records and holds no proposal (rule R50). Records that differ are repaired in both directions.
-fn confirms(
+pub(super) fn confirms(
     slot: Slot,
     question: &KeysQuestion,
     from: MemberNumber,
@@ -354,7 +420,5 @@ fn confirms(
         }
         cx.look_up(slot, key.clone(), Task::GiveRecord(from, Box::new(record.clone())));
     }
-    stamp.watermark == question.watermarks.watermark
-        && (report.held.is_none() || bug.is(Bug::OpenProposalIgnored))
-        && (report.records.is_empty() || bug.is(Bug::BaseNotAgreed))
+    report.confirms(question, bug)
 }

@@ -5,12 +5,13 @@
 
 use super::{
     super::{Results, roles::voters},
+    attach::Attachment,
     run::Run,
 };
 use crate::{
     bug::Bug,
     ids::MemberNumber,
-    limits::{BATCH_KEY_MS, BATCH_REPEATS, BATCH_ROUND_MS, PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS},
+    limits::{BATCH_REPEATS, BATCH_ROUND_MS, PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS},
     message::{Batch, BatchRequest, Body, KeysQuestion, KeysReport, StampedRecord},
     random::Random,
     replica::{
@@ -27,8 +28,10 @@ use bytes::Bytes;
 /// What a round waits for.
 #[derive(Debug)]
 pub(super) enum RoundPhase {
-    /// For a majority that has the records of a run, and holds no proposal for its keys.
-    Check { run: Run, question: Arc<KeysQuestion>, is_blocked: bool },
+    /// For a majority that has the records of a run, and holds no proposal for its keys. `attaches`: only for this server.
+    Check { run: Run, question: Arc<KeysQuestion>, is_blocked: bool, attaches: bool },
+    /// For the other owners to check and accept the batch.
+    Attached(Attachment),
     /// For a majority that accepts the batch.
     Accept(Arc<Batch>),
     /// For the owners to store the writes of a decided batch.
@@ -59,6 +62,8 @@ pub(super) struct Clients {
     pub(super) results: Results,
     /// The owners of the slot in each layout since the proposal. A majority of any of them may have committed the batch.
     pub(super) owners: Vec<Members>,
+    /// The batch was attached, and no other owner is known to have accepted it.
+    pub(super) is_unchecked: bool,
 }
 
 /// What the rounds for one batch have in common.
@@ -73,6 +78,12 @@ pub(super) struct Job {
     pub(super) failures: u8,
     /// The highest number with which an owner has refused a round.
     pub(super) preempted: u64,
+}
+
+impl Job {
+    pub(super) fn is_unchecked(&self) -> bool {
+        self.clients.as_ref().is_some_and(|clients| clients.is_unchecked)
+    }
 }
 
 /// A round in progress.
@@ -108,13 +119,11 @@ impl Votes {
         cx: &Context<'_>,
     ) -> Votes {
         let mut request = request.filter(|_| !cx.config.bug.is(Bug::SlowRoundsAbandoned));
-        let work_ms = match &mut request {
-            Some(BatchRequest::Ask(question)) => question.keys.len() as u64 * BATCH_KEY_MS,
-            Some(BatchRequest::Accept(batch)) => batch.work_ms(),
-            // A repeated commit only names the batch. An owner that lacks it says so.
-            Some(BatchRequest::Commit { batch, .. }) => batch.take().map_or(0, |batch| batch.work_ms()),
-            Some(BatchRequest::Release { .. }) | None => 0,
-        };
+        let work_ms = request.as_ref().map_or(0, BatchRequest::work_ms);
+        // A repeated commit only names the batch. An owner that lacks it says so.
+        if let Some(BatchRequest::Commit { batch, .. }) = &mut request {
+            *batch = None;
+        }
         let mut votes = Votes { outstanding, request, work_ms, ..Votes::pause(failures, cx) };
         votes.wait(failures, cx);
         votes
@@ -131,7 +140,7 @@ impl Votes {
     pub(super) fn repeat(&mut self, number: u64, job: &Job, is_awaited: bool, cx: &mut Context<'_>) -> bool {
         let may_repeat = is_awaited || self.repeats < BATCH_REPEATS;
         // An owner that has come back is asked in a new round.
-        let is_asked = |owner| self.counted.contains(owner) || self.outstanding.contains(owner);
+        let is_asked = |owner: &MemberNumber| self.possible(cx).any(|it| it == *owner);
         if !may_repeat
             || self.request.is_none()
             || !self.can_meet(job, cx)
@@ -199,8 +208,13 @@ impl Votes {
 
     /// Whether the level is met if all outstanding answers count.
     pub(super) fn can_meet(&self, job: &Job, cx: &Context<'_>) -> bool {
-        let possible = self.counted.iter().chain(&self.outstanding).copied();
-        cx.tally(job.slot, job.level, possible) >= cx.needed(job.slot, job.level.need)
+        cx.tally(job.slot, job.level, self.possible(cx)) >= cx.needed(job.slot, job.level.need)
+    }
+
+    /// The owners whose answers count or still may. For an attached batch this server votes last.
+    fn possible(&self, cx: &Context<'_>) -> impl Iterator<Item = MemberNumber> + Clone {
+        let last = matches!(self.request, Some(BatchRequest::Attached { .. })).then_some(cx.config.me);
+        self.counted.iter().chain(&self.outstanding).copied().chain(last)
     }
 }
 

@@ -10,7 +10,10 @@ use crate::{
     change::{Changed, Effect, Entry, Target, Unavailable, View},
     coordinator::mint::residue,
     hlc::Hlc,
-    limits::{BATCH_BYTES, BATCH_KEYS, BATCH_RUN_BYTES, LOADED_BYTES, RECORD_BYTES},
+    limits::{
+        BATCH_BYTES, BATCH_KEYS, BATCH_RUN_BYTES, CHANGE_BYTES, LOADED_BYTES, SMALL_BATCH_BYTES,
+        SMALL_BATCH_KEYS, SMALL_RUN_BYTES,
+    },
     message::OpId,
     pages::{PageId, generation_of, names},
     replica::{
@@ -18,10 +21,15 @@ use crate::{
         batch::{NotLoaded, load},
     },
     request::Rejected,
+    sizes::Sizes,
     slot::Slot,
     version::{Kind, Payload, Record, Repeated, Retries, RetryStatus, RetryToken, Version, Write},
 };
-use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, btree_map},
+    sync::Arc,
+    vec::Vec,
+};
 use bytes::Bytes;
 use core::cell::RefCell;
 
@@ -64,21 +72,49 @@ impl KeyState {
     }
 }
 
-/// The keys that the requests of a run have used so far.
-struct Keys<'a, 'b> {
+/// What the first request of a run may use.
+#[derive(Clone, Copy)]
+struct Budget {
+    keys: usize,
+    written_bytes: usize,
+    read_bytes: usize,
+    /// What becomes of a request that needs more.
+    beyond: NotRun,
+}
+
+impl Budget {
+    fn of(is_large: bool, cx: &Context<'_>) -> Budget {
+        let refused = NotRun::Rejected(Rejected::RecordTooLarge);
+        let (keys, written_bytes, read_bytes, beyond) = match is_large {
+            // The owners must keep all records in memory at once.
+            _ if cx.sizes() != Sizes::LARGE => {
+                (SMALL_BATCH_KEYS, SMALL_BATCH_BYTES, LOADED_BYTES / 4 * 3, refused)
+            }
+            true => (BATCH_KEYS, BATCH_BYTES, BATCH_BYTES, refused),
+            false => (cx.config.capacity.small_batch_keys, SMALL_BATCH_BYTES, SMALL_RUN_BYTES, NotRun::Large),
+        };
+        Budget { keys, written_bytes, read_bytes, beyond }
+    }
+}
+
+/// Loads the records of a run.
+struct Source<'a, 'b> {
     slot: Slot,
     cx: &'a mut Context<'b>,
-    used: BTreeMap<Bytes, KeyState>,
-    /// What the present request has replaced in `used`.
-    undo: Vec<(Bytes, Option<KeyState>)>,
-    peeked: BTreeMap<Bytes, Option<Entry>>,
+    budget: Budget,
     /// Bytes that were read or answered. They stand for the time that the run has taken.
     work: usize,
+    /// The present request has exceeded the budget, and gets no further record.
+    is_exhausted: bool,
     missing: Option<NotLoaded>,
 }
 
-impl Keys<'_, '_> {
+impl Source<'_, '_> {
     fn load(&mut self, key: &Bytes) -> Result<Record, Unavailable> {
+        self.is_exhausted |= self.work > self.budget.read_bytes;
+        if self.is_exhausted {
+            return Err(Unavailable);
+        }
         let current = load(self.slot, key, self.cx).map_err(|why| {
             self.missing = self.missing.filter(|first| *first != NotLoaded::Pending).or(Some(why));
             Unavailable
@@ -86,36 +122,62 @@ impl Keys<'_, '_> {
         self.work += current.encoded.len();
         Ok(current.record)
     }
+}
+
+/// The keys that the requests of a run have used so far.
+struct Keys<'a, 'b> {
+    source: Source<'a, 'b>,
+    used: BTreeMap<Bytes, KeyState>,
+    /// What the present request has replaced in `used`. `None` for the first request, which is never taken back.
+    undo: Option<Vec<(Bytes, Option<KeyState>)>>,
+    peeked: BTreeMap<Bytes, Arc<Record>>,
+}
+
+impl<'a, 'b> Keys<'a, 'b> {
+    fn new(slot: Slot, budget: Budget, cx: &'a mut Context<'b>) -> Keys<'a, 'b> {
+        let source = Source { slot, cx, budget, work: 0, is_exhausted: false, missing: None };
+        Keys { source, used: BTreeMap::new(), undo: None, peeked: BTreeMap::new() }
+    }
 
     /// Makes a key a part of the batch.
     fn state(&mut self, key: &Bytes) -> Result<&mut KeyState, Unavailable> {
-        if !self.used.contains_key(key) {
-            assert_eq!(Slot::of(key), self.slot, "a change stays in the slot of its key");
-            let (mut record, wall_ms) = (self.load(key)?, self.cx.now.wall_ms);
-            if let Some((_, retries)) = &mut record.retries {
-                Arc::make_mut(retries).prepare_next_write(false, wall_ms);
-            }
-            let value = record.plain(wall_ms).and_then(Version::entry);
-            let retries = record.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
-            let state = KeyState {
-                record: Arc::new(record),
-                value,
-                is_changed: false,
-                is_pinned: false,
-                is_overwritten: false,
-                retries,
-            };
-            self.used.insert(key.clone(), state);
-            self.undo.push((key.clone(), None));
-        }
-        Ok(self.used.get_mut(key).expect("it was just inserted"))
+        self.enter(key, false)
     }
 
     /// Like [`Keys::state`], for a caller that changes the state.
     fn state_to_change(&mut self, key: &Bytes) -> Result<&mut KeyState, Unavailable> {
-        let before = self.state(key)?.clone();
-        self.undo.push((key.clone(), Some(before)));
-        self.state(key)
+        self.enter(key, true)
+    }
+
+    fn enter(&mut self, key: &Bytes, changes: bool) -> Result<&mut KeyState, Unavailable> {
+        let Keys { source, used, undo, peeked } = self;
+        source.is_exhausted |= used.len() > source.budget.keys;
+        let vacant = match used.entry(key.clone()) {
+            btree_map::Entry::Vacant(vacant) => vacant,
+            btree_map::Entry::Occupied(known) => {
+                if let Some(undo) = undo.as_mut().filter(|_| changes) {
+                    undo.push((key.clone(), Some(known.get().clone())));
+                }
+                return Ok(known.into_mut());
+            }
+        };
+        assert_eq!(Slot::of(key), source.slot, "a change stays in the slot of its key");
+        let mut record = peeked.remove(key).map_or_else(|| source.load(key).map(Arc::new), Ok)?;
+        let wall_ms = source.cx.now.wall_ms;
+        if let Some((_, retries)) = &mut Arc::make_mut(&mut record).retries {
+            Arc::make_mut(retries).prepare_next_write(false, wall_ms);
+        }
+        let value = record.plain(wall_ms).and_then(Version::entry);
+        let retries = record.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
+        undo.iter_mut().for_each(|undo| undo.push((key.clone(), None)));
+        Ok(vacant.insert(KeyState {
+            record,
+            value,
+            is_changed: false,
+            is_pinned: false,
+            is_overwritten: false,
+            retries,
+        }))
     }
 
     fn write(&mut self, key: &Bytes, effect: Effect) -> Result<(), Unavailable> {
@@ -132,7 +194,7 @@ impl Keys<'_, '_> {
 
     /// Takes back what the present request has done.
     fn roll_back(&mut self) {
-        while let Some((key, before)) = self.undo.pop() {
+        while let Some((key, before)) = self.undo.as_mut().and_then(Vec::pop) {
             match before {
                 Some(before) => self.used.insert(key, before),
                 None => self.used.remove(&key),
@@ -142,7 +204,10 @@ impl Keys<'_, '_> {
 
     /// How many bytes the present request has added to the batch. May be negative.
     fn added_bytes(&self) -> isize {
-        let first: BTreeMap<_, _> = self.undo.iter().rev().map(|(key, before)| (key, before)).collect();
+        let Some(undo) = &self.undo else {
+            return self.used.iter().map(|(key, state)| state.bytes(key) as isize).sum();
+        };
+        let first: BTreeMap<_, _> = undo.iter().rev().map(|(key, before)| (key, before)).collect();
         let growth = |(key, before): (&Bytes, &Option<KeyState>)| {
             self.used[key].bytes(key) as isize - before.as_ref().map_or(0, |it| it.bytes(key)) as isize
         };
@@ -151,12 +216,13 @@ impl Keys<'_, '_> {
 
     /// Deletes pages of a generation, unless its header leads to a root that names the generation (rule R55).
     fn sweep(&mut self, generation: u64, pages: &[Bytes]) -> Result<(), Unavailable> {
-        let (slot, wall_ms, trusts_clock) = (self.slot, self.cx.now.wall_ms, self.cx.clocks.may_collect());
+        let (slot, wall_ms, trusts_clock) =
+            (self.source.slot, self.source.cx.now.wall_ms, self.source.cx.clocks.may_collect());
         // All loads begin at once.
         let missing = pages.iter().filter(|page| self.state(page).is_err()).count();
         let header = PageId::header(generation).key(slot);
         if let Some(root) = self.state(&header)?.value.clone().filter(|it| Slot::of(&it.bytes) == slot)
-            && !self.cx.config.bug.is(Bug::SweepAlone)
+            && !self.source.cx.config.bug.is(Bug::SweepAlone)
         {
             let state = self.state_to_change(&root.bytes)?;
             let is_named = match state.is_changed {
@@ -188,12 +254,14 @@ impl View for RefCell<Keys<'_, '_>> {
 
     fn peek(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
         let keys = &mut *self.borrow_mut();
-        if let Some(value) = keys.used.get(key).map(|state| &state.value).or_else(|| keys.peeked.get(key)) {
-            return Ok(value.clone());
+        if let Some(state) = keys.used.get(key) {
+            return Ok(state.value.clone());
         }
-        let value = keys.load(key)?.plain(keys.cx.now.wall_ms).and_then(Version::entry);
-        keys.peeked.insert(key.clone(), value.clone());
-        Ok(value)
+        let record = match keys.peeked.entry(key.clone()) {
+            btree_map::Entry::Occupied(known) => known.into_mut(),
+            btree_map::Entry::Vacant(vacant) => vacant.insert(Arc::new(keys.source.load(key)?)),
+        };
+        Ok(record.plain(keys.source.cx.now.wall_ms).and_then(Version::entry))
     }
 }
 
@@ -204,7 +272,7 @@ fn apply(
     (change, token): (&Bytes, Option<RetryToken>),
 ) -> Result<RmwResult, Unavailable> {
     let (function, conditions, watermark) = {
-        let Keys { cx, slot, .. } = &*keys.borrow();
+        let Source { cx, slot, .. } = &keys.borrow().source;
         (cx.config.apply, cx.conditions(), cx.watermarks(*slot).watermark)
     };
     let KeyState { value: old, retries, .. } = keys.borrow_mut().state(key)?.clone();
@@ -216,7 +284,6 @@ fn apply(
     let Changed { effect, others, reply, unstored_bytes } =
         function(change, Target { key, old: old.as_ref(), others: keys }, conditions);
     let keys = &mut *keys.borrow_mut();
-    keys.work += reply.len();
     let effects = others.into_iter().chain([(key.clone(), effect)]);
     effects.map(|(key, effect)| keys.write(&key, effect)).fold(Ok(()), Result::and)?;
     if let Some(token) = token {
@@ -226,6 +293,7 @@ fn apply(
         retries.note(token, &reply.slice(unstored_bytes..), conditions.wall_ms);
         state.is_pinned = true;
     }
+    keys.source.work += reply.len();
     Ok(RmwResult::Reply(reply))
 }
 
@@ -234,6 +302,8 @@ fn apply(
 pub(super) enum NotRun {
     /// Records are being loaded for the first so many requests.
     Loading(usize),
+    /// The first request is large, and must wait for its turn.
+    Large,
     /// The first request cannot run.
     Rejected(Rejected),
 }
@@ -251,13 +321,16 @@ impl Run {
     pub(super) fn of(
         slot: Slot,
         requests: &[(OpId, Bytes, RmwRequest)],
+        is_large: bool,
         cx: &mut Context<'_>,
     ) -> Result<Run, NotRun> {
-        let (used, peeked) = Default::default();
-        let keys = RefCell::new(Keys { slot, cx, used, undo: Vec::new(), peeked, work: 0, missing: None });
+        let budget = Budget::of(is_large, cx);
+        let keys = RefCell::new(Keys::new(slot, budget, cx));
         let (mut results, mut bytes, mut tried) = (Results::new(), 0, 0);
         for (op, key, request) in requests {
             let result = match request {
+                _ if request.is_large() && !is_large && tried == 0 => return Err(budget.beyond),
+                _ if request.is_large() && !is_large => break,
                 RmwRequest::Apply(change) => apply(&keys, key, (change, None)),
                 RmwRequest::Once(token, change) => apply(&keys, key, (change, Some(*token))),
                 RmwRequest::Sweep { generation, pages } => {
@@ -269,17 +342,16 @@ impl Run {
             };
             let keys = &mut *keys.borrow_mut();
             bytes += keys.added_bytes();
-            // Seals and retry tokens are not in the limit for one change.
-            let most = if tried == 0 { RECORD_BYTES / 4 * 3 } else { BATCH_BYTES };
-            let fits = keys.used.len() <= BATCH_KEYS && bytes <= most as isize;
-            match keys.missing {
-                // The owners could not keep so much in memory at once.
-                _ if tried == 0 && keys.work > LOADED_BYTES / 4 * 3 => {
-                    return Err(NotRun::Rejected(Rejected::RecordTooLarge));
-                }
+            let Source { work, is_exhausted, missing, .. } = keys.source;
+            let most = if tried == 0 { budget.written_bytes } else { BATCH_RUN_BYTES };
+            let is_exhausted =
+                is_exhausted || work > budget.read_bytes + if is_large { CHANGE_BYTES } else { 0 };
+            let fits = !is_exhausted && keys.used.len() <= budget.keys && bytes <= most as isize;
+            match missing {
+                _ if tried == 0 && is_exhausted => return Err(budget.beyond),
                 Some(NotLoaded::Failed(error)) if tried == 0 => return Err(NotRun::Rejected(error.into())),
                 Some(NotLoaded::Failed(_)) => return Err(NotRun::Loading(tried)),
-                None if !fits && tried == 0 => return Err(NotRun::Rejected(Rejected::RecordTooLarge)),
+                None if !fits && tried == 0 => return Err(budget.beyond),
                 None if !fits => {
                     keys.roll_back();
                     break;
@@ -287,13 +359,13 @@ impl Run {
                 // The later requests run too, so that their records are loaded at the same time.
                 Some(NotLoaded::Pending) | None => results.extend(result.ok().map(|result| (*op, result))),
             }
-            keys.undo.clear();
+            keys.undo.get_or_insert_default().clear();
             tried += 1;
-            if keys.work > BATCH_RUN_BYTES || !fits {
+            if work > BATCH_RUN_BYTES || !fits {
                 break;
             }
         }
-        let Keys { used: mut keys, missing, cx, .. } = keys.into_inner();
+        let Keys { used: mut keys, source: Source { missing, cx, .. }, .. } = keys.into_inner();
         if missing.is_some() {
             return Err(NotRun::Loading(tried));
         }
@@ -305,6 +377,17 @@ impl Run {
             run.keys.retain(|_, state| state.is_changed || state.is_pinned);
         }
         Ok(run)
+    }
+
+    /// A run without requests, which decides the value of a key again. `None`: its record is not loaded.
+    pub(super) fn seal(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Option<Run> {
+        let mut keys = Keys::new(slot, Budget::of(false, cx), cx);
+        keys.state(key).ok()?.is_pinned = true;
+        Some(Run { results: Results::new(), keys: keys.used })
+    }
+
+    pub(super) fn key_count(&self) -> usize {
+        self.keys.len()
     }
 
     /// Whether the run needs a proposal.

@@ -6,6 +6,7 @@
 use super::{
     super::{next_number, prepare::lead},
     BatchProposer,
+    attach::Attachment,
     round::{Clients, Fetch, Job, Round, RoundPhase, Votes},
 };
 use crate::{
@@ -36,9 +37,9 @@ impl BatchProposer<'_> {
         let is_about = |round: &Round| {
             let other = match &round.phase {
                 RoundPhase::Check { .. } | RoundPhase::Commit { is_released: true, .. } => return false,
-                RoundPhase::Accept(batch) | RoundPhase::Commit { batch, .. } => {
-                    Unsettled::Batch(Arc::clone(batch)).name()
-                }
+                RoundPhase::Accept(batch)
+                | RoundPhase::Attached(Attachment { batch, .. })
+                | RoundPhase::Commit { batch, .. } => Unsettled::Batch(Arc::clone(batch)).name(),
                 RoundPhase::Backoff(other) | RoundPhase::Settle { subject: other, .. } => other.name(),
                 RoundPhase::Fetch { fetch, .. } | RoundPhase::Join { fetch, .. } => fetch.subject.name(),
             };
@@ -135,7 +136,7 @@ impl BatchProposer<'_> {
     /// A majority has promised: takes the highest proposal among this server's and those that it is told.
     fn promised(
         &mut self,
-        job: Job,
+        mut job: Job,
         (subject, ballot): (Unsettled, u64),
         reports: Vec<KeysReport>,
         cx: &mut Context<'_>,
@@ -165,6 +166,11 @@ impl BatchProposer<'_> {
             subject.keys().into_iter().for_each(|key| cx.queue_step(Step::Recover(slot, key)));
             return self.end_job(job, cx);
         };
+        let is_accepted = reports.iter().filter_map(|report| report.held).any(|it| it.origin == own.origin);
+        job.clients.iter_mut().for_each(|clients| clients.is_unchecked &= !is_accepted);
+        if job.is_unchecked() && !bug.is(Bug::UncheckedBatchAdopted) {
+            return self.rule_out(job, batch, cx);
+        }
         let Some(clock) = cx.clock.mint(cx.now) else { return self.settle_later(job, subject, cx) };
         let fence =
             reports.iter().map(|report| report.stamp.fence).fold(cx.slot_meta(slot).time_floor, Hlc::max);

@@ -1,0 +1,61 @@
+//! The limits and timeouts of batches.
+
+/// Most keys that a batch reads or writes.
+pub const BATCH_KEYS: usize = 131_072;
+/// Most bytes of keys and values that one change may put into a batch, and most bytes of records that it may read.
+pub const BATCH_BYTES: usize = 128 * 1024 * 1024;
+/// A change is *large* if it uses more keys than this (rule R58), ...
+pub const SMALL_BATCH_KEYS: usize = 1_024;
+/// ... or writes more bytes, with seals and retry tokens, ...
+pub const SMALL_BATCH_BYTES: usize = 6 * 1024 * 1024;
+/// ... or reads and answers more bytes, ...
+pub const SMALL_RUN_BYTES: usize = 12 * 1024 * 1024;
+/// ... or has run more often than this without having all its records.
+pub const SMALL_RUN_LOADS: u8 = 64;
+/// How far the deadlines in the slot of a large change are extended at a time, in milliseconds.
+pub const LARGE_EXTENSION_MS: u64 = 10_000;
+/// A request that has waited this long without being proposed gets no further extension, in milliseconds.
+pub const LARGE_WAIT_MS: u64 = 30_000;
+/// A shorter timeout is never extended, in milliseconds: its client prefers an error to a wait.
+pub const EXTENDED_TIMEOUT_MS: u64 = 500;
+/// The reservation of a slot ends after this, in milliseconds. Its proposer renews it five times as often.
+pub const RESERVATION_MS: u64 = 5_000;
+/// A large change is refused after so many failed checks. Each try holds up the shard.
+pub const LARGE_TRIES: u8 = 12;
+/// Most bytes of the large batches of other proposers that a shard holds, or has queued.
+pub const LARGE_HELD_BYTES: usize = 2 * BATCH_BYTES;
+/// After a majority has accepted a large batch, the other owners are awaited for this long, in milliseconds.
+pub const LARGE_PATIENCE_MS: u64 = 2_000;
+/// No further change joins a batch whose changes have written, or read and answered, so many bytes. It bounds the time of one step.
+pub const BATCH_RUN_BYTES: usize = 4 * 1024 * 1024;
+/// After this time without enough answers, the proposer of a batch repeats the request of a round, in milliseconds. The time doubles with
+/// each of the first three repetitions or failures.
+pub const BATCH_ROUND_MS: u64 = 400;
+/// How often that request is repeated if no client waits for a proposal.
+pub const BATCH_REPEATS: u8 = 2;
+/// Waits for the work of other owners grow by this for each key of a small batch, in milliseconds, ...
+pub const BATCH_KEY_MS: u64 = 3;
+/// ... and by a millisecond for so many further keys.
+pub const LARGE_KEYS_PER_MS: u64 = 16;
+/// So many bytes of a batch take about as long as one key.
+pub const BATCH_KEY_BYTES: usize = 4_096;
+/// How often a batch runs again without a back-off, when records differ or its ballot is preempted.
+pub const BATCH_QUICK_TRIES: u8 = 3;
+/// How many failed rounds end a commit for which no client waits. After that the owners settle the batch.
+pub const BATCH_COMMIT_TRIES: u8 = 3;
+/// How many failed rounds end an attempt to settle a proposal for which no client waits.
+pub const BATCH_SETTLE_TRIES: u8 = 3;
+/// Most bytes of requests about batches that wait for a shard's disk.
+pub const BATCH_INBOX_BYTES: usize = 64 * 1024 * 1024;
+/// Most released batches that a proposer keeps for owners that have not acknowledged the commit.
+pub const RELEASED_BATCHES: usize = 32;
+/// How many decided batches a shard remembers for proposers in doubt.
+pub const REMEMBERED_BATCHES: usize = 16_384;
+/// Most bytes of records that a shard keeps for batches after the disk has returned them.
+pub const LOADED_BYTES: usize = 64 * 1024 * 1024;
+/// Most records of one slot that the disk reads for batches at a time.
+pub const BATCH_LOADS: usize = 4_096;
+/// How long a loaded record is kept without use, and how long a request about a batch waits for records, in milliseconds.
+pub const LOADED_MS: u64 = 2_000;
+/// Most records in one report. Each may need two lookups at the proposer.
+pub const REPORTED_RECORDS: usize = 16_384;

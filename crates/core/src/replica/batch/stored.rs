@@ -1,0 +1,138 @@
+//! The stored form of a held batch, beside the hints of its slot.
+//!
+//! A small batch is one entry. A large one may exceed a record, and is cut into parts that one change of storage writes together.
+
+use crate::{
+    ids::Lsn,
+    message::Batch,
+    replica::{Context, proposals::StoredName},
+    slot::Slot,
+    storage::Mutation,
+    varint::{Malformed, Reader},
+};
+use alloc::{collections::BTreeMap, vec, vec::Vec};
+use bytes::Bytes;
+
+/// First byte of a whole batch. Hints and proposals of one key begin with other ones.
+const WHOLE: u8 = 3;
+/// First byte of a part. The number of parts follows, as 32 bits in big-endian order.
+const PART: u8 = 4;
+/// A part has this many bytes for each key that a small batch may have.
+const PART_BYTES_PER_KEY: usize = 1_024;
+
+/// The storage key of a part: a [`StoredName`], then the part's number.
+type PartName = [u8; 21];
+
+/// Where a batch is stored.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct StoredBatch {
+    /// The name of a proposal for the batch's first key. No such proposal is held at the same time.
+    pub(super) name: StoredName,
+    /// 0 for a whole batch.
+    parts: u32,
+}
+
+impl StoredBatch {
+    fn of(slot: Slot, batch: &Batch, parts: u32, cx: &Context<'_>) -> StoredBatch {
+        StoredBatch { name: cx.name_of_proposal(slot, &batch.writes[0].key), parts }
+    }
+
+    pub(super) fn is_large(self) -> bool {
+        self.parts > 0
+    }
+
+    /// Like the name of a proposal, it hashes to another slot than the keys of hints do.
+    fn part_name(self, slot: Slot, number: u32) -> PartName {
+        let mut name = PartName::default();
+        name[1..17].copy_from_slice(&self.name[1..]);
+        name[17..].copy_from_slice(&number.to_be_bytes());
+        while Slot::of(&name) == slot && name[0] < u8::MAX {
+            name[0] += 1;
+        }
+        name
+    }
+
+    /// Stores a batch, in place of an earlier proposal of the same origin.
+    pub(super) fn put(
+        slot: Slot,
+        batch: &Batch,
+        old: Option<StoredBatch>,
+        cx: &mut Context<'_>,
+    ) -> (StoredBatch, Lsn) {
+        let mut whole = Vec::with_capacity(batch.bytes() + 64 * batch.key_count());
+        whole.push(WHOLE);
+        batch.encode(&mut whole);
+        let small_keys = cx.config.capacity.small_batch_keys;
+        if !old.map_or_else(|| batch.is_large(small_keys), StoredBatch::is_large) {
+            let new = StoredBatch::of(slot, batch, 0, cx);
+            let put = Mutation::Put { key: &new.name, record: &whole, live: old.is_none().into(), sums: &[] };
+            return (new, cx.store.apply(slot.hints(), &[put]));
+        }
+        let chunks = whole[1..].chunks(small_keys * PART_BYTES_PER_KEY);
+        let (new, old_parts) =
+            (StoredBatch::of(slot, batch, chunks.len() as u32, cx), old.map_or(0, |it| it.parts));
+        let parts: Vec<_> =
+            chunks.map(|chunk| [&[PART], &new.parts.to_be_bytes()[..], chunk].concat()).collect();
+        drop(whole);
+        let names: Vec<_> = (0..new.parts.max(old_parts)).map(|number| new.part_name(slot, number)).collect();
+        let mutations = names.iter().enumerate().map(|(at, key)| match parts.get(at) {
+            Some(record) => Mutation::Put { key, record, live: (at >= old_parts as usize).into(), sums: &[] },
+            None => Mutation::Forget { key, live: -1, sums: &[] },
+        });
+        (new, cx.store.apply(slot.hints(), &mutations.collect::<Vec<_>>()))
+    }
+
+    /// A batch that a crash brings back is settled again, so the removal needs no sync.
+    pub(super) fn remove(self, slot: Slot, cx: &mut Context<'_>) {
+        let names: Vec<_> = (0..self.parts).map(|number| self.part_name(slot, number)).collect();
+        let forget = |key| Mutation::Forget { key, live: -1, sums: &[] };
+        let parts: Vec<_> = names.iter().map(|name| forget(&name[..])).collect();
+        let whole = [forget(&self.name[..])];
+        cx.store.apply_decided(slot.hints(), if self.is_large() { &parts } else { &whole });
+    }
+
+    /// Reads an entry of a slot for hints, after a restart. `None`: the entry completes no batch.
+    pub(super) fn read(
+        slot: Slot,
+        (name, record): &(Bytes, Bytes),
+        cx: &mut Context<'_>,
+    ) -> Result<Option<(StoredBatch, Batch)>, Malformed> {
+        let complete = match record.first() {
+            Some(&WHOLE) => Some((0, record.slice(1..))),
+            Some(&PART) => cx.replica.batches.parts.add(name, record)?,
+            _ => None,
+        };
+        let Some((parts, encoded)) = complete else { return Ok(None) };
+        let batch = Batch::decode(&mut Reader::new(encoded))?;
+        Ok(Some((StoredBatch::of(slot, &batch, parts, cx), batch)))
+    }
+}
+
+/// The parts that were read so far, by the names of their batches and their numbers. Slots are read one after another.
+#[derive(Debug, Default)]
+pub(in crate::replica) struct ReadParts(BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Bytes>>);
+
+impl ReadParts {
+    /// Returns the number of parts and the encoded batch, if this is its last part.
+    fn add(&mut self, name: &[u8], record: &Bytes) -> Result<Option<(u32, Bytes)>, Malformed> {
+        let name = PartName::try_from(name).or(Err(Malformed))?;
+        let count = u32::from_be_bytes(*record[1..].first_chunk().ok_or(Malformed)?);
+        let parts = self.0.entry(name[1..17].to_vec()).or_default();
+        parts.insert(name[17..].to_vec(), record.slice(5..));
+        if parts.len() < count as usize {
+            return Ok(None);
+        }
+        let mut encoded = vec![];
+        self.0
+            .remove(&name[1..17])
+            .into_iter()
+            .flatten()
+            .for_each(|(_, part)| encoded.extend_from_slice(&part));
+        Ok(Some((count, encoded.into())))
+    }
+
+    /// The slot is read. Returns whether a batch lacks parts.
+    pub(in crate::replica) fn give_up(&mut self) -> bool {
+        !core::mem::take(&mut self.0).is_empty()
+    }
+}

@@ -1,0 +1,83 @@
+//! Batches that are attached to their prepare (rule R57).
+
+use super::scene::{A, ALL, B, BatchScene, C, Step};
+use clockwise_core::{bug::Bug, shard::Capacity};
+
+fn scene(bug: Bug) -> BatchScene {
+    BatchScene::with(Capacity::default(), bug)
+}
+
+#[test]
+fn each_batch_is_answered_after_one_round_trip() {
+    let mut scene = scene(Bug::None);
+    for text in ["1XY", "2XZ", "3Yz"] {
+        let ticket = scene.begin(A, text);
+        for _ in 0..2 {
+            (0..scene.cluster.queue.len()).for_each(|_| scene.cluster.deliver());
+        }
+        assert!(scene.cluster.replies.contains_key(&ticket), "{text}");
+        scene.talk(&ALL, &[]);
+    }
+    assert_eq!(scene.end(), "12,13");
+}
+
+#[test]
+fn the_proposer_and_one_other_owner_decide() {
+    let mut scene = scene(Bug::None);
+    assert_eq!(scene.run(&[A, B], "1XY"), ",");
+    assert_eq!(scene.run(&[C, B], "2XY"), "1,1");
+    assert_eq!(scene.end(), "12,12");
+}
+
+#[test]
+fn owners_decline_a_batch_from_old_records() {
+    let read = |bug| {
+        let mut scene = scene(bug);
+        scene.run(&[B, C], "1XZ");
+        scene.run(&ALL, "2xY")
+    };
+    assert_eq!([Bug::None, Bug::AttachedBatchUnchecked].map(read), ["1,", ","]);
+}
+
+/// C declines, and B is silent. So B may hold the batch for all that A knows.
+#[test]
+fn an_unchecked_batch_is_ruled_out_and_runs_again() {
+    let values = |bug| {
+        let mut scene = scene(bug);
+        scene.run(&[B, C], "1XZ");
+        (scene.run(&[A, C], "2xY"), scene.end())
+    };
+    assert_eq!(values(Bug::None), ("1,".into(), "1,2".into()));
+    assert_eq!(values(Bug::UncheckedBatchAdopted).0, ",");
+}
+
+#[test]
+fn a_batch_that_a_silent_owner_holds_takes_effect_once() {
+    for reached in [&[A, B], &[A, C]] {
+        let mut scene = scene(Bug::None);
+        let ticket = scene.begin(A, "1XY");
+        scene.talk(&[A, B], &[Step::Answer]);
+        assert!(scene.holds(B));
+        scene.reset_links(A);
+        assert_eq!(scene.reply(ticket, reached), ",");
+        assert_eq!(scene.end(), "1,1");
+    }
+}
+
+/// B and C decline, because they hold another batch. Then that batch is released, and a duplicate arrives.
+#[test]
+fn an_owner_judges_an_attached_batch_once() {
+    let is_accepted = |bug| {
+        let mut scene = scene(bug);
+        scene.begin(A, "1XY");
+        scene.talk(&ALL, &[Step::Release]);
+        scene.begin(A, "2XY");
+        let duplicates = scene.cluster.queue.clone();
+        scene.talk(&ALL, &[Step::Answer]);
+        scene.resend(Step::Release, &ALL);
+        scene.cluster.queue.extend(duplicates);
+        scene.talk(&ALL, &[Step::Answer]);
+        scene.holds(B)
+    };
+    assert_eq!([Bug::None, Bug::DeclinedBatchAccepted].map(is_accepted), [false, true]);
+}

@@ -1,0 +1,64 @@
+//! Large changes (rule R58). Here a change is large if it uses two keys.
+
+use super::scene::{A, ALL, B, BatchScene, C, Step};
+use crate::paxos::change;
+use clockwise_core::{
+    bug::Bug,
+    request::{Basis, Level, Outcome},
+    shard::Capacity,
+    slot::Slot,
+    storage::Storage,
+};
+
+fn scene() -> BatchScene {
+    BatchScene::with(Capacity { small_batch_keys: 1, ..Capacity::default() }, Bug::None)
+}
+
+/// The requests have 5 seconds. B would propose its own if the slot were not reserved.
+#[test]
+fn requests_of_the_slot_wait_behind_a_slow_large_change() {
+    let mut scene = scene();
+    let large = scene.begin(A, "1XY");
+    scene.pass(50, &ALL, &[Step::Accept]);
+    let small = scene.begin(B, "2X");
+    scene.pass(20_000, &ALL, &[Step::Accept]);
+    assert!(![large, small].iter().any(|ticket| scene.cluster.replies.contains_key(ticket)));
+    assert_eq!([large, small].map(|ticket| scene.reply(ticket, &ALL)), [",", "1"]);
+    assert_eq!(scene.end(), "12,1");
+}
+
+#[test]
+fn a_shard_runs_one_large_change_at_a_time() {
+    let mut scene = scene();
+    let first = scene.begin(A, "1XY");
+    let second = scene.cluster.begin(A, "another slot", change("&0^"), Level::DEFAULT);
+    scene.pass(200, &ALL, &[Step::Accept]);
+    assert_eq!(scene.cluster.servers[0].shard.stats().proposals, 1);
+    assert_eq!([first, second].map(|ticket| scene.reply(ticket, &ALL)), [",", ""]);
+}
+
+#[test]
+fn the_reservation_of_a_lost_proposer_ends() {
+    let mut scene = scene();
+    scene.begin(A, "1XY");
+    scene.talk(&ALL, &[]);
+    scene.cluster.stop(A);
+    scene.tick(&[B, C]);
+    assert_eq!(scene.run(&[B, C], "2XY"), ",");
+}
+
+#[test]
+fn a_batch_in_parts_is_settled_after_all_owners_restart() {
+    let (mut scene, long) = (scene(), "v".repeat(5_000));
+    scene.cluster.set(A, "{k}x", &long, Basis::Plain, Level::DEFAULT);
+    scene.begin(A, "1XY");
+    scene.pass(50, &ALL, &[Step::Commit]);
+    let stored = |scene: &BatchScene| scene.cluster.servers[1].store.live(Slot::of(b"k").hints());
+    assert!(stored(&scene) >= 5);
+    ALL.into_iter().for_each(|server| scene.cluster.restart(server));
+    scene.pass(10_000, &[B, C], &[]);
+    assert!(
+        matches!(scene.cluster.run(B, "{k}y", change("="), Level::DEFAULT), Outcome::Changed(it) if it.reply == "1")
+    );
+    assert_eq!((scene.end(), stored(&scene)), (format!("{long}1,1"), 0));
+}
