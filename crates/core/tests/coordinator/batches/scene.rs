@@ -70,8 +70,8 @@ impl BatchScene {
 
     pub fn of(mut cluster: Cluster) -> BatchScene {
         for (server, number) in cluster.servers.iter_mut().zip(1..) {
-            let slot = Slot::of(b"k");
-            let rows = vec![MapRow { first: slot, last: slot, master: MemberNumber(number) }];
+            let last = Slot::all().last().expect("a slot");
+            let rows = vec![MapRow { first: Slot::FIRST, last, master: MemberNumber(number) }];
             server.shard.set_routing_map(Some(Arc::new(RoutingMap { rows, owned_slots: 0 })));
         }
         cluster.pass_with_disks(4_000);
