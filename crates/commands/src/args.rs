@@ -5,7 +5,7 @@ use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     key::Database,
-    limits::{KEY_BYTES, VALUE_BYTES},
+    limits::{KEY_BYTES, STRING_BYTES},
 };
 use clockwise_wire::{
     decimal,
@@ -33,7 +33,7 @@ pub(crate) trait LimitedArgs {
 
     #[inline]
     fn value(&self, index: usize) -> Result<Bytes, WireError> {
-        self.limited(index, "value", VALUE_BYTES)
+        self.limited(index, "value", STRING_BYTES)
     }
 
     /// A glob over keys. Matching takes at most pattern × key steps.

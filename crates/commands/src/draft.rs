@@ -4,7 +4,7 @@ use crate::{SlotDraft, collection::wrong_type, limits::DRAFT_BYTES, reply::error
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
     change::{Effect, Entry},
-    limits::VALUE_BYTES,
+    limits::STRING_BYTES,
 };
 use clockwise_wire::{error::WireError, resp::Reply};
 use core::cell::Cell;
@@ -186,7 +186,7 @@ impl<'a> Draft<'a> {
         written_bytes: usize,
         edit: impl FnOnce(&mut [u8]) -> (Reply, bool),
     ) -> Reply {
-        if least_bytes > VALUE_BYTES {
+        if least_bytes > STRING_BYTES {
             return error(TOO_LONG);
         }
         let (existed, expires_ms) = (self.entry.is_some(), self.expires_ms());

@@ -38,6 +38,10 @@ pub(crate) const SCATTERED_PICKS: usize = 1_024;
 pub(crate) const OPTIONAL_WHOLE_BYTES: usize = 64 * 1024 * 1024;
 /// A removal of most items from pages builds a new collection if about this many bytes or fewer stay.
 pub(crate) const REBUILT_BYTES: usize = 256 * 1024;
+/// The largest collection that is stored as one value, or decoded while other clients wait, in bytes.
+pub const UNPAGED_BYTES: usize = 1024 * 1024;
+/// The longest published message, in bytes.
+pub(crate) const MESSAGE_BYTES: usize = 1024 * 1024;
 /// The longest pattern over channels, in bytes.
 pub const CHANNEL_PATTERN_BYTES: usize = 1_024;
 /// The most messages that one script may publish.

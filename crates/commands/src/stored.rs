@@ -6,14 +6,14 @@ use crate::{
         wrong_type,
     },
     draft::Draft,
-    limits::{COPIED_BYTES_PER_WORK, NAMED_ITEMS, REBUILT_BYTES, SLICE_ITEMS, SORTED_ITEMS},
+    limits::{COPIED_BYTES_PER_WORK, NAMED_ITEMS, REBUILT_BYTES, SLICE_ITEMS, SORTED_ITEMS, UNPAGED_BYTES},
     slot_draft::{ChangeScope, Fault, SlotDraft},
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::{
     change::Entry,
-    limits::{BATCH_BYTES, VALUE_BYTES},
+    limits::BATCH_BYTES,
     pages::{PageId, generation_of},
 };
 use clockwise_wire::error::WireError;
@@ -180,7 +180,7 @@ impl<'a> Draft<'a> {
     fn store_large(&mut self, collection: Collection) -> Result<(), WireError> {
         let (kind, bytes) = (collection.kind(), collection.stored_bytes());
         let Some((slot, key)) = self.place().filter(|(slot, _)| slot.conditions().allows_batches) else {
-            if bytes > VALUE_BYTES && !self.is_trial() {
+            if bytes > UNPAGED_BYTES && !self.is_trial() {
                 return Err(too_large(kind));
             }
             self.replace(collection.into_entry(self.expires_ms()));
@@ -188,7 +188,7 @@ impl<'a> Draft<'a> {
         };
         let copies = if kind == ValueType::SortedSet { 2 } else { 1 };
         let sorts_too_many =
-            kind != ValueType::List && collection.len() * copies > SLICE_ITEMS && bytes > VALUE_BYTES;
+            kind != ValueType::List && collection.len() * copies > SLICE_ITEMS && bytes > UNPAGED_BYTES;
         if bytes * copies > BATCH_BYTES || sorts_too_many {
             return Err(slot.fail(Fault::TooLarge));
         }

@@ -195,7 +195,12 @@ impl Entry {
         let mut bytes = self.key.name.len();
         let fits = |sibling: &&Sibling| {
             // The record of a larger collection has only its root.
-            bytes += sibling.value.bytes().min(VALUE_BYTES) + SIBLING_OVERHEAD_BYTES;
+            let most = if sibling.value.is_collection() {
+                clockwise_commands::limits::UNPAGED_BYTES
+            } else {
+                VALUE_BYTES
+            };
+            bytes += sibling.value.bytes().min(most) + SIBLING_OVERHEAD_BYTES;
             bytes <= RECORD_BYTES
         };
         let kept = self.siblings.iter().rev().take(SIBLINGS).take_while(fits).count().max(1);

@@ -17,8 +17,8 @@ use crate::{
     retry::{Retry, Setback},
 };
 use bytes::Bytes;
+use clockwise_commands::limits::UNPAGED_BYTES;
 use clockwise_commands::{LOAD_LOST, limits::UNDIVIDED_BYTES, rdb};
-use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::resp::Reply;
 use std::{
     collections::{HashSet, VecDeque},
@@ -298,7 +298,7 @@ fn large_bytes(entry: &Entry) -> Option<usize> {
     entry
         .siblings
         .iter()
-        .any(|sibling| sibling.value.bytes() > VALUE_BYTES)
+        .any(|sibling| sibling.value.bytes() > UNPAGED_BYTES)
         .then(|| entry.bytes().min(UNDIVIDED_BYTES))
 }
 

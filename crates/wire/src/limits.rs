@@ -10,6 +10,8 @@ pub const ARGUMENTS: usize = 1_048_576;
 /// Longest argument that is kept, in bytes. Larger than the limit of a value, so that a value slightly over it gets the
 /// error of its command. A command with a longer argument is read, dropped and answered with an error of its own.
 pub const BULK_BYTES: usize = 9 * 1024 * 1024;
+/// A command or a string of a reply with more bytes does not share its buffer with the input behind it.
+pub(crate) const SHARED_INPUT_BYTES: usize = 2 * 1024 * 1024;
 /// Longest payload of `DUMP` and `RESTORE`, in bytes. That of a collection of 256 MiB may be a 64th longer than the collection.
 pub const PAYLOAD_BYTES: usize = 264 * 1024 * 1024;
 /// Longest argument that Redis accepts, in bytes. A longer one closes the connection, as in Redis.
@@ -30,7 +32,7 @@ pub const UNAUTHENTICATED_COMMAND_BYTES: usize = 4 * 1024;
 /// Longest line of a reply (simple string, error, number), in bytes.
 pub const REPLY_LINE_BYTES: usize = 64 * 1024;
 /// Longest reply that [`ReplyParser`](crate::resp::ReplyParser) accepts, in bytes: a payload and its siblings.
-pub const REPLY_BYTES: usize = PAYLOAD_BYTES + 2 * RECORD_BYTES;
+pub const REPLY_BYTES: usize = PAYLOAD_BYTES + RECORD_BYTES;
 /// Most elements of one reply, all levels together.
 pub const REPLY_ELEMENTS: usize = 1_048_576;
 /// Deepest nesting of a reply.

@@ -7,7 +7,7 @@ use crate::{
     limits::CHANGES,
 };
 use alloc::vec::Vec;
-use clockwise_core::limits::VALUE_BYTES;
+use clockwise_core::limits::STRING_BYTES;
 use clockwise_wire::{
     decimal,
     error::WireError,
@@ -93,7 +93,7 @@ fn field_offset(text: &[u8], width: u8, reads: bool) -> Result<u32, WireError> {
         None => (text, 1),
     };
     let bits = decimal::parse_i64(text).and_then(|number| number.checked_mul(unit));
-    let most = if reads { i64::MAX } else { VALUE_BYTES as i64 * 8 };
+    let most = if reads { i64::MAX } else { STRING_BYTES as i64 * 8 };
     bits.filter(|bits| (0..most).contains(bits))
         .and_then(|bits| u32::try_from(bits).ok())
         .ok_or(WireError::answer("ERR bit offset is not an integer or out of range"))

@@ -1,7 +1,7 @@
 //! The stored form of a collection: `type · count · item …`; see `docs/internals/formats/collections.md`. Items are searched from the front.
 
 use super::{Score, ValueType, member_order, member_sort_key, score_order};
-use crate::limits::{ITEM_BYTES, WHOLE_BYTES};
+use crate::limits::{ITEM_BYTES, UNPAGED_BYTES, WHOLE_BYTES};
 use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
@@ -346,7 +346,7 @@ impl<'a> IntoIterator for &'a Collection {
 #[cold]
 pub(crate) fn too_large(kind: ValueType) -> WireError {
     let (name, most) =
-        (if kind == ValueType::SortedSet { "sorted set" } else { kind.name() }, VALUE_BYTES >> 20);
+        (if kind == ValueType::SortedSet { "sorted set" } else { kind.name() }, UNPAGED_BYTES >> 20);
     answer(format!(
         "ERR the {name} would exceed the limit of {most} MiB for a collection; nothing was applied"
     ))
@@ -421,6 +421,6 @@ mod tests {
         let value = vec![0; ITEM_BYTES];
         let pack = |key| Collection::pack(ValueType::Hash, [Item { key, value: &value }]);
         assert!(pack(b"").unwrap().stored_bytes() <= VALUE_BYTES);
-        assert!(pack(b"f").unwrap_err().text().contains("1 MiB"));
+        assert!(pack(b"f").unwrap_err().text().contains("8 MiB"));
     }
 }

@@ -4,11 +4,11 @@ use super::{
     Collection, ValueType,
     node::{Inner, Node, Order, take_number, take_size},
 };
+use crate::limits::UNPAGED_BYTES;
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     change::Entry,
-    limits::VALUE_BYTES,
     pages::{ROOT_BIT, generation_of},
     varint::put_u64,
 };
@@ -26,7 +26,7 @@ pub fn needs_pages(collection: &Collection) -> bool {
 
 #[inline]
 fn is_large(len: usize, bytes: usize) -> bool {
-    bytes > INLINE_BYTES && (len > INLINE_ITEMS || bytes > VALUE_BYTES)
+    bytes > INLINE_BYTES && (len > INLINE_ITEMS || bytes > UNPAGED_BYTES)
 }
 
 /// What the key of a collection in pages holds.

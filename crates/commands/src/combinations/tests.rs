@@ -4,16 +4,13 @@ use crate::{
     Call, Command, Draft, Step, StepOutcome,
     collection::{Collection, Item, Score, ValueType},
     find,
-    limits::{HELD_SOURCE_BYTES, UNION_BYTES},
+    limits::{HELD_SOURCE_BYTES, UNION_BYTES, UNPAGED_BYTES},
     no_scripts,
     sorted_sets::tests::{args, run, text},
 };
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{
-    change::{Effect, Entry},
-    limits::VALUE_BYTES,
-};
+use clockwise_core::change::{Effect, Entry};
 
 /// Keys with their values, and what the last command has needed.
 #[derive(Default)]
@@ -105,7 +102,7 @@ fn many_sources_take_bounded_memory() {
     store.put("a", ValueType::Set, ["x".repeat(500_000), "y".into()]);
     let reply = store.run(&format!("zinter 60{} withscores", " a".repeat(60)));
     assert!(reply.ends_with("x=60 y=60"));
-    assert!(store.peak_bytes < HELD_SOURCE_BYTES + 2 * VALUE_BYTES, "{}", store.peak_bytes);
+    assert!(store.peak_bytes < HELD_SOURCE_BYTES + 2 * UNPAGED_BYTES, "{}", store.peak_bytes);
 }
 
 #[test]

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use clockwise_core::{
     change::Entry,
     key,
+    limits::VALUE_BYTES,
     pages::{generation_of, name_hash},
 };
 use clockwise_wire::{
@@ -151,7 +152,7 @@ fn load(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     if len == 0 || (len | offset) >> 48 != 0 || at_ms.cast_signed() < 0 {
         return Err(WireError::answer("ERR length, offset or expiry is out of range"));
     }
-    let (len, offset, items) = (len as usize, offset as usize, args.value(6)?);
+    let (len, offset, items) = (len as usize, offset as usize, args.limited(6, "value", VALUE_BYTES)?);
     let Some((slot, key)) = draft.place() else { return Ok(error(Fault::NoBatches.text())) };
     // The key is a part of the name, so that the right to write one key gives no access to the load of another.
     let temporary = key::temporary(slot.slot().number(), u128::from(name_hash(key)) << 64 | u128::from(id));

@@ -27,6 +27,7 @@ use clockwise_core::{
     change::{Changed, Conditions, Effect, Entry, Target},
     gossip::ProtocolLevel,
     pages::generation_of,
+    sizes::Sizes,
 };
 use clockwise_wire::limits::CHANGE_BYTES;
 use executor::Executor;
@@ -58,6 +59,8 @@ enum Abort {
     OlderMember,
     /// The same when all members are upgraded. The client's server may have heard before the proposer that all have raised their format.
     UpgradeEnding,
+    /// The change writes a value that some member would take for damage, because of its length.
+    LongValue,
     /// The change cannot be a batch.
     Fault(Fault),
     /// A command of a script names a second key, and the cluster allows no batches.
@@ -79,6 +82,9 @@ impl Abort {
             Abort::ReplyTooLarge => {
                 format!("ERR the reply of a write may have at most {answers} MiB; nothing was applied")
             }
+            Abort::LongValue => {
+                "ERR a value or an item may have at most 1 MiB until the upgrade of all servers is finished; nothing was applied".into()
+            }
             Abort::OlderMember => {
                 "ERR a server runs a version that does not know collections and PUBLISH: upgrade it first"
                     .into()
@@ -93,6 +99,12 @@ impl Abort {
 
 /// The result of a change, and what it does to the request's key and to other keys.
 type Applied = (ChangeResult, Effect, Vec<(Bytes, Effect)>);
+
+#[cold]
+fn has_long_value(own: &Effect, others: &[(Bytes, Effect)]) -> bool {
+    let mut effects = others.iter().map(|(_, effect)| effect).chain([own]);
+    effects.any(|it| matches!(it, Effect::Set(entry) if entry.bytes.len() > Sizes::SMALL.value_bytes))
+}
 
 impl Change {
     #[inline]
@@ -132,7 +144,11 @@ impl Change {
         {
             return Err(if is_upgrade_ending { Abort::UpgradeEnding } else { Abort::OlderMember });
         }
-        Ok((result, effect, slot.effects()))
+        let others = slot.effects();
+        if conditions.level < ProtocolLevel::V10 && has_long_value(&effect, &others) {
+            return Err(Abort::LongValue);
+        }
+        Ok((result, effect, others))
     }
 
     #[inline]

@@ -10,7 +10,7 @@ use crate::{
     *,
 };
 use alloc::{string::String, vec};
-use clockwise_core::limits::VALUE_BYTES;
+use clockwise_core::{limits::STRING_BYTES, sizes::Sizes};
 use clockwise_wire::resp::{Args, Reply};
 
 fn entry(text: &str, expires_ms: Option<u64>) -> Entry {
@@ -68,7 +68,7 @@ fn parts_and_bits_extend_the_value() {
     gives(Change::SetRange { offset: 2, bytes: "".into() }, None, ":0", "stays");
     gives(Change::SetBit { offset: 7, bit: true }, None, ":0", "\u{1}");
     gives(Change::SetBit { offset: 1, bit: true }, Some(&old), ":1", "stays");
-    let far = Change::SetRange { offset: VALUE_BYTES as u32, bytes: "x".into() };
+    let far = Change::SetRange { offset: STRING_BYTES as u32, bytes: "x".into() };
     gives(far, None, &format!("-{TOO_LONG}"), "stays");
 }
 
@@ -168,10 +168,10 @@ fn reads_that_would_make_a_change_too_large_stay_apart() {
 
 #[test]
 fn the_dump_of_the_longest_value_fits_a_result() {
-    let old = Entry { bytes: vec![b'x'; VALUE_BYTES].into(), expires_ms: None, typed: false };
+    let old = Entry { bytes: vec![b'x'; Sizes::SMALL.string_bytes].into(), expires_ms: None, typed: false };
     let (result, _) = command("dump k").apply(Some(&old), 1_000, no_scripts);
     let reply = ChangeResult::decode(&result.encode()).unwrap().into_reply();
-    assert!(matches!(reply, Reply::Bulk(bytes) if bytes.len() > VALUE_BYTES));
+    assert!(matches!(reply, Reply::Bulk(bytes) if bytes.len() > Sizes::SMALL.string_bytes));
 }
 
 #[test]

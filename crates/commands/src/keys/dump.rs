@@ -5,12 +5,13 @@ use crate::{
     args::{LimitedArgs, Params, answer, is, syntax},
     collection::ValueType,
     command::row::*,
+    limits::UNPAGED_BYTES,
     rdb::{self, PayloadError},
     reply::{BUSY, error},
 };
 use alloc::format;
 use bytes::Bytes;
-use clockwise_core::{change::Entry, limits::VALUE_BYTES};
+use clockwise_core::change::Entry;
 use clockwise_wire::{
     error::WireError,
     limits::BULK_BYTES,
@@ -121,8 +122,8 @@ fn restored(payload: &[u8]) -> Result<Option<Entry>, WireError> {
     // The length is judged first, because the checksum would take long.
     let decoded = match rdb::is_string(payload) {
         true if payload.len() > BULK_BYTES => Err(PayloadError::StringTooLong),
-        false if payload.len() > VALUE_BYTES => Err(PayloadError::TooLarge),
-        _ => rdb::decode_up_to(payload, VALUE_BYTES),
+        false if payload.len() > UNPAGED_BYTES => Err(PayloadError::TooLarge),
+        _ => rdb::decode_up_to(payload, UNPAGED_BYTES),
     };
     match decoded {
         Ok(entry) => Ok(Some(entry)),

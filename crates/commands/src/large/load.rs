@@ -6,12 +6,12 @@
 use crate::{
     Change, PagedChange,
     collection::{Collection, build, needs_pages, too_large},
-    limits::{LOAD_BYTES, LOAD_PAGES},
+    limits::{LOAD_BYTES, LOAD_PAGES, UNPAGED_BYTES},
     runner::{Event, Failure, Impact, Next, Procedure, RunContext},
 };
 use alloc::vec::{IntoIter, Vec};
 use bytes::Bytes;
-use clockwise_core::{change::Entry, key, limits::VALUE_BYTES, slot::Slot};
+use clockwise_core::{change::Entry, key, slot::Slot};
 
 /// Set in the generation of every load. A proposer derives its generations from the clock, and they never have this bit.
 const LOADED: u64 = 1 << 63;
@@ -57,7 +57,7 @@ impl StoreWhole {
         let entry = Entry { bytes: value.clone(), expires_ms: None, typed: true };
         let Some(collection) = Collection::of(&entry).filter(needs_pages) else { return Ok(true) };
         if !cx.env.allows_batches {
-            return if value.len() <= VALUE_BYTES {
+            return if value.len() <= UNPAGED_BYTES {
                 Ok(true)
             } else {
                 Err(too_large(collection.kind()).into())

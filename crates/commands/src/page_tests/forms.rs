@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     collection::{Item, Score, ValueType},
-    limits::{ITEM_BYTES, NAMED_ITEMS},
+    limits::{ITEM_BYTES, NAMED_ITEMS, UNPAGED_BYTES},
     reply::{bulk, integer, ok},
 };
 use alloc::{format, string::ToString, vec};
@@ -91,10 +91,13 @@ fn without_batches_a_collection_stays_inline_up_to_the_size_of_a_value() {
     let mut draft = Draft::new(None, 1).in_slot(&slot, &KEY);
     // The type, the count, and lengths of three bytes and of one.
     assert_eq!(
-        execute(&args(&format!("rpush k {} {:26}", "e".repeat(ITEM_BYTES), 10u128.pow(25))), &mut draft),
+        execute(
+            &args(&format!("rpush k {} {:26}", "e".repeat(UNPAGED_BYTES - 32), 10u128.pow(25))),
+            &mut draft
+        ),
         integer(2)
     );
-    assert_eq!(draft.entry().unwrap().bytes.len(), VALUE_BYTES);
+    assert_eq!(draft.entry().unwrap().bytes.len(), UNPAGED_BYTES);
     let Reply::Error(text) = execute(&args("rpush k "), &mut draft) else { panic!("it is too large") };
     assert!(text.starts_with(b"ERR the list would exceed the limit of 1 MiB"));
     assert_eq!((slot.fault(), draft.len_of(ValueType::List)), (None, Ok(2)));

@@ -19,7 +19,7 @@ use crate::{
     limits::WHOLE_BYTES,
 };
 use alloc::vec::Vec;
-use clockwise_core::{change::Entry, limits::VALUE_BYTES};
+use clockwise_core::{change::Entry, limits::STRING_BYTES};
 use clockwise_wire::{decimal, limits::PAYLOAD_BYTES};
 use core::fmt;
 use crc64::crc64;
@@ -48,7 +48,7 @@ pub enum PayloadError {
     Malformed,
     /// The collection would have more than [`WHOLE_BYTES`].
     TooLarge,
-    /// The value, or a string of the collection, has more than [`VALUE_BYTES`].
+    /// The value, or a string of the collection, has more than [`STRING_BYTES`].
     StringTooLong,
     /// The value is a stream.
     Stream,
@@ -77,7 +77,7 @@ impl fmt::Display for PayloadError {
             PayloadError::Checksum => f.write_str("DUMP payload version or checksum are wrong"),
             PayloadError::Malformed => f.write_str("Bad data format"),
             PayloadError::TooLarge => write!(f, "the collection is too large (at most {WHOLE_BYTES} bytes)"),
-            PayloadError::StringTooLong => write!(f, "value is too long (at most {VALUE_BYTES} bytes)"),
+            PayloadError::StringTooLong => write!(f, "value is too long (at most {STRING_BYTES} bytes)"),
             PayloadError::Stream => f.write_str("the value is a stream, and Clockwise has no streams"),
             PayloadError::Module => {
                 f.write_str("the value has the type of a module, and Clockwise has no modules")
@@ -109,7 +109,13 @@ pub(crate) fn decode_up_to(payload: &[u8], most_bytes: usize) -> Result<Entry, P
     if sum != crc64(signed).to_le_bytes() {
         return Err(PayloadError::Checksum);
     }
-    read::value(&payload[..end], most_bytes)
+    let entry = read::value(&payload[..end], most_bytes)?;
+    // The strings of a collection may be a little longer.
+    if entry.typed || entry.bytes.len() <= STRING_BYTES {
+        Ok(entry)
+    } else {
+        Err(PayloadError::StringTooLong)
+    }
 }
 
 /// The payload of a string. A short one has the same bytes as in Redis; a long one is not compressed.

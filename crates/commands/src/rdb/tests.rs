@@ -4,7 +4,10 @@
 mod mutate;
 
 use super::{PayloadError::*, *};
-use crate::collection::{Item, Score};
+use crate::{
+    collection::{Item, Score},
+    limits::UNPAGED_BYTES,
+};
 use alloc::{string::String, vec};
 use fastrand::Rng;
 
@@ -169,9 +172,9 @@ fn what_cannot_be_restored_says_why() {
 
 #[test]
 fn decoding_stops_at_the_limit() {
-    let decode = |payload: &[u8]| decode_up_to(payload, VALUE_BYTES);
+    let decode = |payload: &[u8]| decode_up_to(payload, UNPAGED_BYTES);
     // The type, the count, and two lengths of three bytes.
-    let full = members(ValueType::List, &[vec![7; VALUE_BYTES / 2 - 4], vec![8; VALUE_BYTES / 2 - 4]]);
+    let full = members(ValueType::List, &[vec![7; UNPAGED_BYTES / 2 - 4], vec![8; UNPAGED_BYTES / 2 - 4]]);
     let mut payload = encode_collection(&full);
     assert!(decode(&payload) == Ok(full.into_entry(None)));
     payload.truncate(payload.len() - FOOTER_BYTES);
@@ -202,8 +205,9 @@ fn collections_of_several_mebibytes_are_restored() {
         assert!(collection_in(&encode_collection(&whole)) == Ok(whole), "{kind:?}");
     }
     let mut long_element = vec![LIST, 1];
-    put_string(&mut long_element, &vec![7; VALUE_BYTES + 1]);
+    put_string(&mut long_element, &vec![7; clockwise_core::limits::VALUE_BYTES + 1]);
     assert_eq!(decode(&signed(long_element)), Err(StringTooLong));
+    assert_eq!(decode(&encode_string(&vec![7; STRING_BYTES + 1])), Err(StringTooLong));
 }
 
 /// Whatever a payload with a right checksum holds, nothing panics, and a collection that is accepted keeps its rules.

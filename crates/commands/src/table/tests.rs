@@ -364,14 +364,14 @@ fn quoted_input_is_short_and_has_no_line_breaks() {
 fn long_keys_and_values_are_refused() {
     let key = vec![b'k'; 4096];
     let long_key = vec![b'k'; 4097];
-    let value = vec![b'v'; 1024 * 1024];
-    let long_value = vec![b'v'; 1024 * 1024 + 1];
+    let value = vec![b'v'; 8 * 1024 * 1024];
+    let long_value = vec![b'v'; 8 * 1024 * 1024 + 1];
     let parse =
         |words: &[&[u8]]| Call::parse(&Args::from_slices(words)).map_err(|error| error.text().to_string());
     assert!(parse(&[b"set", &key, &value]).is_ok());
     assert!(parse(&[b"cw.set", &key, &value]).is_ok());
     let key_error = Err("ERR key is too long (at most 4096 bytes)".to_string());
-    let value_error = Err("ERR value is too long (at most 1048576 bytes)".to_string());
+    let value_error = Err("ERR value is too long (at most 8388608 bytes)".to_string());
     for words in [
         &[&b"get"[..], &long_key][..],
         &[b"set", &long_key, b""],

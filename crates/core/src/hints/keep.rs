@@ -9,6 +9,7 @@ use crate::{
     ids::{Dot, Lsn, MemberNumber},
     message::{Body, OpId, ReadVerdict, WriteVerdict},
     replica::{Context, LookupResult},
+    sizes::Sizes,
     slot::Slot,
     storage::{LoadError, Refusal},
     task::Requester,
@@ -211,7 +212,9 @@ impl Hints {
         let (place, before) = (at.slot.hints(), &at.held);
         let mut encoded = Vec::new();
         after.encode(&mut encoded);
-        if encoded.len() > cx.sizes().record_bytes {
+        // Only added siblings can exceed what an older member takes.
+        let sizes = if after.hints.len() > before.hints.len().max(1) { cx.sizes() } else { Sizes::LARGE };
+        if encoded.len() > sizes.record_bytes {
             return None;
         }
         let live = i8::from(!after.hints.is_empty()) - i8::from(!before.hints.is_empty());

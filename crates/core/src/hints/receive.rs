@@ -117,7 +117,8 @@ impl Hints {
             && lsn > Lsn(0)
             && let Some(receipt) = self.receiving.open.get_mut(&(from, op))
         {
-            receipt.bytes += write.key.len() + write.value_bytes();
+            // The full price of the longest value would delay the next answer beyond its sender's timeout.
+            receipt.bytes += write.key.len() + write.value_bytes().min(UNANSWERED_BYTES / 4);
         }
         self.hint_judged((from, op, at), verdict, lsn, cx);
     }

@@ -9,7 +9,7 @@ use clockwise_core::{
     bug::Bug,
     hints::HintBudget,
     ids::{Epoch, MemberNumber},
-    limits::{RECORD_BYTES, VALUE_BYTES},
+    limits::{RECORD_BYTES, STRING_BYTES},
     message::{Body, Delivered},
     request::{Basis, Op, Outcome},
     slot::Slot,
@@ -222,10 +222,10 @@ fn an_answer_of_another_server_frees_no_hint() {
 fn one_hint_that_its_owner_cannot_take_does_not_hold_up_the_others() {
     let Five { mut cluster, owners, others } = five();
     pass(&mut cluster, 50);
-    let (owner, one, large) = (owners[2], level(1, false), "x".repeat(VALUE_BYTES));
+    let (owner, one, large) = (owners[2], level(1, false), "x".repeat(STRING_BYTES));
     // Only this owner has these siblings. One more would make the record larger than allowed.
     cluster.cut = ALL.into_iter().flat_map(|other| [(owner, other), (other, owner)]).collect();
-    for _ in 0..RECORD_BYTES / VALUE_BYTES - 1 {
+    for _ in 0..RECORD_BYTES / STRING_BYTES - 1 {
         cluster.set(owner, &key(7), &large, BLIND, one);
     }
     cluster.settle();

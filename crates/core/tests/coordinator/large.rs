@@ -7,20 +7,22 @@ use super::{
 };
 use clockwise_core::{
     bug::Bug,
-    limits::VALUE_BYTES,
+    gossip::ProtocolLevel,
+    limits::STRING_BYTES,
     request::{Basis, Op, Outcome, Rejected},
+    sizes::Sizes,
     storage::Refusal,
 };
 
 fn large(byte: u8) -> String {
-    String::from_utf8(vec![byte; VALUE_BYTES]).expect("text")
+    String::from_utf8(vec![byte; STRING_BYTES]).expect("text")
 }
 
 /// Siblings on both sides of a partition that together are larger than a record may be.
 fn two_halves() -> Cluster {
     let mut cluster = Cluster::new(2, 2, Bug::None);
     cluster.cut = vec![(1, 2), (2, 1)];
-    for byte in b'a'..b'f' {
+    for byte in b'a'..b'c' {
         cluster.set(1, "k", &large(byte), BLIND, level(1, false));
         cluster.set(2, "k", &large(byte + 10), BLIND, level(1, false));
     }
@@ -33,10 +35,10 @@ fn two_halves() -> Cluster {
 fn a_join_that_is_too_large_is_returned_but_not_stored() {
     let mut cluster = two_halves();
     let read = cluster.get(1, "k", level(2, false));
-    assert_eq!(values(&read.record).len(), 10, "the reader gets all of them");
+    assert_eq!(values(&read.record).len(), 4, "the reader gets all of them");
     cluster.settle();
     for server in &cluster.servers {
-        assert_eq!(server.store.last, 5, "no repair was kept");
+        assert_eq!(server.store.last, 2, "no repair was kept");
     }
     let strict = cluster.run(2, "k", Op::Get, level(2, true));
     assert_eq!(strict, Outcome::Rejected(Rejected::RecordTooLarge));
@@ -62,4 +64,22 @@ fn a_repair_that_finds_the_own_disk_full_is_no_damage() {
     assert_eq!(strict, Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 }));
     cluster.servers[0].store.refusal = None;
     assert_eq!(values(&cluster.get(1, "k", level(2, true)).record), ["missed"]);
+}
+
+#[test]
+fn values_and_siblings_keep_the_small_limits_during_an_upgrade() {
+    let mut cluster = Cluster::new(2, 2, Bug::None);
+    cluster.speak(ProtocolLevel::V9);
+    let mut set = |basis, bytes| {
+        cluster.run(
+            1,
+            "k",
+            Op::Set { basis, value: vec![0; bytes].into(), expires_ms: None },
+            level(2, false),
+        )
+    };
+    let most = Sizes::SMALL.string_bytes;
+    assert_eq!(set(Basis::Plain, most + 1), Outcome::Rejected(Rejected::BadRequest));
+    let refused = (0..9).position(|_| set(BLIND, most) == Outcome::Rejected(Rejected::RecordTooLarge));
+    assert_eq!(refused, Some(7));
 }

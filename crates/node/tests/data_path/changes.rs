@@ -9,17 +9,17 @@ use std::{
 };
 
 #[test]
-fn the_longest_values_are_changed_through_every_server() {
+fn long_values_are_changed_through_every_server() {
     let cluster = Cluster::start([1, 1, 2]);
-    let longest = vec![b'x'; 1024 * 1024];
+    let long = vec![b'x'; 1024 * 1024];
     for (at, server) in cluster.servers.iter().enumerate() {
         let mut client = server.plain_client();
         for key in 0..6 {
             let key = format!("{at}-{key}");
-            let set = client.call(&[b"SET", key.as_bytes(), &longest, b"NX"]);
+            let set = client.call(&[b"SET", key.as_bytes(), &long, b"NX"]);
             assert_eq!(text(&set), "OK", "server {at}, {key}");
             let old = client.call(&[b"GETSET", key.as_bytes(), b"short"]);
-            assert!(old == Reply::Bulk(longest.clone().into()), "server {at}, {key}");
+            assert!(old == Reply::Bulk(long.clone().into()), "server {at}, {key}");
         }
     }
 }

@@ -84,7 +84,7 @@ fn timed_unauthenticated_clients_do_not_delay_others() {
 fn too_large_commands_are_refused_and_those_around_them_succeed() {
     let cluster = Cluster::start_with(&[1], |_| {});
     let mut client = cluster.servers[0].client();
-    for bytes in [1_048_577, 4_000_000, 20_000_000] {
+    for bytes in [8_388_609, 10_000_000, 20_000_000] {
         let large = vec![b'v'; bytes];
         let mut commands = Vec::new();
         encode_command(&mut commands, &[b"SET", b"a", b"1"]);
@@ -94,7 +94,7 @@ fn too_large_commands_are_refused_and_those_around_them_succeed() {
         client.stream.write_all(&commands).unwrap();
         assert_eq!(text(&client.reply()), "OK");
         let (value, key) = (text(&client.reply()), text(&client.reply()));
-        assert!(value.starts_with("ERR ") && value.contains("1048576"), "{value}");
+        assert!(value.starts_with("ERR ") && value.contains("8388608"), "{value}");
         assert!(key.starts_with("ERR ") && key.contains("4096"), "{key}");
         assert_eq!(text(&client.reply()), "1");
     }

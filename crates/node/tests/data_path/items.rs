@@ -9,7 +9,7 @@ use clockwise_core::{
 use std::{collections::BTreeMap, time::Duration};
 
 const ITEM_TOO_LONG: &str =
-    "ERR an element, a member, or a field with its value would exceed the limit of 1 MiB";
+    "ERR an element, a member, or a field with its value would exceed the limit of 8 MiB";
 
 fn start(shards: &[usize]) -> (Cluster, Client) {
     let cluster = Cluster::start_with(shards, |settings| settings.durability = Durability::Periodic);
@@ -42,7 +42,8 @@ fn without_paxos_a_write_beyond_the_size_limit_names_it_and_applies_nothing() {
         (settings.durability, settings.rmw) = (Durability::Periodic, Rmw::Available);
     });
     let mut client = cluster.servers[0].plain_client();
-    let (most, more) = ("x".repeat(VALUE_BYTES - 100), "y".repeat(100));
+    let long = "x".repeat(VALUE_BYTES);
+    let (most, more) = ("x".repeat((1 << 20) - 100), "y".repeat(100));
     for (kind, fill, length, writes) in [
         (
             "hash",
@@ -61,11 +62,11 @@ fn without_paxos_a_write_beyond_the_size_limit_names_it_and_applies_nothing() {
             assert_eq!(client.text(length), "1", "{write}");
         }
         assert_eq!(client.text("DEL k"), "1");
-        assert!(client.text(&format!("{fill} {most}{more}")).starts_with(ITEM_TOO_LONG));
+        assert!(client.text(&format!("{fill} {long}")).starts_with(ITEM_TOO_LONG));
         assert_eq!(client.text("EXISTS k"), "0");
     }
     assert_eq!(client.text(&format!("RPUSH k {most}")), "1");
-    assert!(client.text(&format!("LSET k 0 {most}{more}")).starts_with(ITEM_TOO_LONG));
+    assert!(client.text(&format!("LSET k 0 {long}")).starts_with(ITEM_TOO_LONG));
     converse(
         &mut client,
         &["SORT k ALPHA GET # GET # STORE to => ERR the list would exceed…", "EXISTS to => 0"],

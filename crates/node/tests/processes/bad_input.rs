@@ -2,7 +2,7 @@
 
 use super::harness::{PATIENT, Pipe, TestCluster, clockwise, eventually, finish, ok, read_some};
 use bytes::Bytes;
-use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
+use clockwise_core::limits::{KEY_BYTES, STRING_BYTES};
 use clockwise_wire::resp::Reply;
 use std::{
     io::Write,
@@ -120,7 +120,7 @@ fn announced_lengths_allocate_nothing() {
 fn keys_and_values_have_limits() {
     let cluster = TestCluster::ready(1, &PATIENT);
     let mut pipe = cluster.pipe(0);
-    let largest = vec![b'v'; VALUE_BYTES];
+    let largest = vec![b'v'; STRING_BYTES];
     let longest = vec![b'k'; KEY_BYTES];
     assert_eq!(pipe.call(&[b"SET", &longest, &largest]).unwrap(), Reply::Simple(Bytes::from_static(b"OK")));
     assert_eq!(pipe.call(&[b"GET", &longest]).unwrap(), Reply::Bulk(Bytes::from(largest.clone())));
@@ -130,7 +130,7 @@ fn keys_and_values_have_limits() {
     };
     refused(&mut pipe, &[longest.as_slice(), b"k"].concat(), b"v");
     refused(&mut pipe, b"k", &[largest.as_slice(), b"v"].concat());
-    refused(&mut pipe, b"k", &largest.repeat(5));
+    refused(&mut pipe, b"k", &largest.repeat(2));
     let binary = b"\0\r\n\xff$*";
     assert_eq!(pipe.call(&[b"SET", binary, binary]).unwrap(), Reply::Simple(Bytes::from_static(b"OK")));
     assert_eq!(pipe.call(&[b"GET", binary]).unwrap(), Reply::Bulk(Bytes::from_static(binary)));
@@ -193,6 +193,7 @@ fn set_large(cluster: &TestCluster, keys: usize, value: &[u8]) {
 #[test]
 #[ignore = "long: ten seconds, with no other test beside it"]
 fn timed_a_client_that_never_reads_costs_little() {
+    const VALUE_BYTES: usize = 1 << 20;
     for shards in ["1", "2"] {
         let cluster = TestCluster::ready(1, &["--shards", shards, "--client-memory", "96MiB"]);
         for bytes in [64 << 10, 512 << 10, VALUE_BYTES] {

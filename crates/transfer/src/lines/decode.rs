@@ -8,7 +8,7 @@ use crate::{
 use base64::Engine;
 use bytes::Bytes;
 use clockwise_commands::collection::ValueType;
-use clockwise_core::limits::{KEY_BYTES, REPLICAS, SIBLINGS, VALUE_BYTES};
+use clockwise_core::limits::{KEY_BYTES, REPLICAS, SIBLINGS, STRING_BYTES};
 use serde::{Deserialize, Deserializer, de};
 use serde_json::{Number, error::Category, value::RawValue};
 use std::{fmt, ops::Range};
@@ -155,7 +155,7 @@ fn parse_value(
     }
     let string =
         serde_json::from_str(json.get()).map_err(|error| format!("in the value: {}", cause(&error)))?;
-    bytes_of("value", (string, is_base64), VALUE_BYTES).map(Value::String)
+    bytes_of("value", (string, is_base64), STRING_BYTES).map(Value::String)
 }
 
 fn parse_expiry(number: &Number) -> Result<u64, String> {

@@ -113,7 +113,7 @@ fn a_line_needs_only_a_key_and_a_value() {
 fn a_bad_line_is_named_with_its_cause() {
     let long =
         |name: &str, other: &str, bytes| format!(r#"{{"{other}":"","{name}":"{}"}}"#, "x".repeat(bytes));
-    let (long_key, long_value) = (long("key", "value", 4_097), long("value", "key", (1 << 20) + 1));
+    let (long_key, long_value) = (long("key", "value", 4_097), long("value", "key", (8 << 20) + 1));
     for (line, cause) in [
         ("key,value", "not a JSON object"),
         (r#"[{"key":"a","value":"1"}]"#, "jq -c '.[]'"),
@@ -137,7 +137,7 @@ fn a_bad_line_is_named_with_its_cause() {
         (r#"{"key":"a","value":"1","siblings":[{"value":"2"}]}"#, "into each sibling"),
         (r#"{"key":"a","siblings":[{"key":"b","value":"2"}]}"#, "a sibling has only"),
         (&long_key, "the key has 4097 bytes"),
-        (&long_value, "the limit is 1048576"),
+        (&long_value, "the limit is 8388608"),
     ] {
         let file = format!("{{\"key\":\"a\",\"value\":\"1\"}}\r\n\r\n{line}\r\n");
         let message = read(file.as_bytes()).unwrap_err().message;
@@ -166,7 +166,7 @@ fn a_collection_may_be_in_any_order_and_its_scores_are_exact() {
 
 #[test]
 fn a_bad_collection_is_named_with_its_cause() {
-    let long = format!(r#""type":"list","value":["a","{}"]"#, "x".repeat((1 << 20) + 1));
+    let long = format!(r#""type":"list","value":["a","{}"]"#, "x".repeat(9 << 20));
     for (fields, cause) in [
         (r#""value":["a"]"#, "give its `type`"),
         (
@@ -184,7 +184,7 @@ fn a_bad_collection_is_named_with_its_cause() {
         (r#""type":"zset","value":[{"member":"a","score":"nan"}]"#, "a score must be"),
         (r#""type":"zset","value":[{"member":"a","score":null}]"#, "a score must be"),
         (r#""type":"zset","value":[{"member":"a","score":1e999}]"#, "a score must be"),
-        (&long, "an item exceeds the limit of 1048544 bytes"),
+        (&long, "an item exceeds the limit of 8454112 bytes"),
     ] {
         let message = read(format!(r#"{{"key":"a",{fields}}}"#).as_bytes()).unwrap_err().message;
         assert!(message.starts_with("line 1: ") && message.contains(cause), "{cause}: {message}");
@@ -226,7 +226,7 @@ fn siblings_beyond_the_limits_of_a_write_are_read_and_counted() {
         let sibling = format!(r#"{{"value":"{}"}}"#, "x".repeat(bytes));
         format!(r#"{{"key":"a","siblings":[{}]}}"#, vec![sibling; count].join(","))
     };
-    for (count, bytes, excess) in [(64, 1, 0), (80, 1, 16), (7, 1 << 20, 0), (9, 1 << 20, 2)] {
+    for (count, bytes, excess) in [(64, 1, 0), (80, 1, 16), (3, 8 << 20, 0), (4, (8 << 20) - 100, 1)] {
         assert_eq!(read(line(count, bytes).as_bytes()).unwrap()[0].excess_siblings(), excess);
     }
     assert!(read(line(1_025, 0).as_bytes()).unwrap_err().message.contains("1 to 1024 siblings"));

@@ -12,8 +12,8 @@ use crate::{
     retry::{Retry, Setback},
 };
 use bytes::Bytes;
+use clockwise_commands::limits::UNPAGED_BYTES;
 use clockwise_commands::limits::WHOLE_BYTES;
-use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::resp::Reply;
 use std::collections::VecDeque;
 
@@ -193,7 +193,7 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
         if self.with_values
             && reply.as_ref().is_err_and(|setback| setback.error.reply().is_none())
             && let Some(bytes) =
-                measure(&self.cluster, pipeline.address(), key).filter(|it| *it > VALUE_BYTES)
+                measure(&self.cluster, pipeline.address(), key).filter(|it| *it > UNPAGED_BYTES)
         {
             reply = pipeline.wait_longer(bytes);
         }

@@ -12,7 +12,7 @@ use clockwise_commands::{
     limits::{ITEM_BYTES, WHOLE_BYTES},
     rdb::PayloadError,
 };
-use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
+use clockwise_core::limits::{KEY_BYTES, STRING_BYTES};
 use server::{RedisServer, Topology};
 use std::{fmt, io, sync::mpsc, thread};
 
@@ -72,7 +72,7 @@ impl fmt::Display for SkipReason {
             }
             SkipReason::KeyTooLong => write!(f, "its name has more than {KEY_BYTES} bytes"),
             SkipReason::ValueTooLong(bytes) => {
-                write!(f, "its value has {bytes} bytes, and the limit is {VALUE_BYTES}")
+                write!(f, "its value has {bytes} bytes, and the limit is {STRING_BYTES}")
             }
             SkipReason::CollectionTooLarge { type_name, items } => {
                 write!(f, "its {type_name} of length {items} exceeds the limit of {WHOLE_BYTES} bytes")

@@ -10,7 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{collection::ValueType, limits::WHOLE_BYTES, rdb::PayloadError};
-use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
+use clockwise_core::limits::{KEY_BYTES, STRING_BYTES};
 use clockwise_wire::resp::{Reply, encode_command};
 use std::collections::VecDeque;
 
@@ -42,7 +42,9 @@ impl Measured {
     /// The value in the reply to the command.
     fn value(&self, read: Bytes) -> Result<Value, SkipReason> {
         match self.kind {
-            ValueType::String if read.len() > VALUE_BYTES => Err(SkipReason::ValueTooLong(read.len() as u64)),
+            ValueType::String if read.len() > STRING_BYTES => {
+                Err(SkipReason::ValueTooLong(read.len() as u64))
+            }
             ValueType::String => Ok(Value::String(read)),
             _ => Value::from_payload(&read).map_err(|error| match error {
                 PayloadError::TooLarge => self.too_large(),
@@ -135,7 +137,7 @@ impl<'a> DatabaseScan<'a> {
         let mut others = Vec::new();
         for key in keys {
             match self.answer()? {
-                KeyAnswer::Reply(Reply::Integer(length @ 0..)) if length as u64 > VALUE_BYTES as u64 => {
+                KeyAnswer::Reply(Reply::Integer(length @ 0..)) if length as u64 > STRING_BYTES as u64 => {
                     self.skip(key.name(), SkipReason::ValueTooLong(length as u64));
                 }
                 KeyAnswer::Reply(Reply::Integer(length @ 0..)) => {

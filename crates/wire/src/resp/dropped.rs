@@ -7,7 +7,7 @@ use crate::{
 };
 use alloc::format;
 use bytes::{Buf, BytesMut};
-use clockwise_core::limits::{KEY_BYTES, VALUE_BYTES};
+use clockwise_core::limits::{KEY_BYTES, STRING_BYTES};
 
 /// A command that is read without being kept.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ impl Dropped {
     /// One argument is too long.
     pub(super) fn argument_of(length: i64) -> Dropped {
         Dropped::new(Text::Owned(format!(
-            "ERR an argument of {length} bytes is too long (a value has at most {VALUE_BYTES} bytes, a key {KEY_BYTES}); \
+            "ERR an argument of {length} bytes is too long (a value has at most {STRING_BYTES} bytes, a key {KEY_BYTES}); \
              nothing was applied"
         )))
     }

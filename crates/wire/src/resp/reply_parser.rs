@@ -7,7 +7,7 @@ use super::Reply;
 use crate::{
     decimal,
     error::WireError,
-    limits::{BULK_BYTES, REPLY_BYTES, REPLY_DEPTH, REPLY_ELEMENTS, REPLY_LINE_BYTES},
+    limits::{REPLY_BYTES, REPLY_DEPTH, REPLY_ELEMENTS, REPLY_LINE_BYTES, SHARED_INPUT_BYTES},
 };
 use alloc::{boxed::Box, vec::Vec};
 use bytes::{Buf, Bytes, BytesMut};
@@ -205,7 +205,7 @@ fn bytes(kind: u8, buf: &mut BytesMut, end: usize) -> Result<Option<ReplyItem>, 
     buf.advance(end + 2);
     let text = buf.split_to(length).freeze();
     buf.advance(2);
-    if length > BULK_BYTES {
+    if length > SHARED_INPUT_BYTES {
         // The rest of the input must not keep the memory of a large string.
         *buf = BytesMut::from(&buf[..]);
     }

@@ -12,7 +12,8 @@ use crate::{
     error::WireError,
     limits::{
         ARGUMENTS, BULK_BYTES, COMMAND_BYTES, HEADER_BYTES, INLINE_BYTES, PAYLOAD_BYTES, REDIS_BULK_BYTES,
-        UNAUTHENTICATED_ARGUMENTS, UNAUTHENTICATED_BULK_BYTES, UNAUTHENTICATED_COMMAND_BYTES,
+        SHARED_INPUT_BYTES, UNAUTHENTICATED_ARGUMENTS, UNAUTHENTICATED_BULK_BYTES,
+        UNAUTHENTICATED_COMMAND_BYTES,
     },
 };
 use alloc::{borrow::Cow, format};
@@ -221,7 +222,7 @@ impl RequestParser {
             return self.skip_oversized(buf);
         }
         let frame = buf.split_to(self.at).freeze();
-        if frame.len() > BULK_BYTES {
+        if frame.len() > SHARED_INPUT_BYTES {
             // The rest of the input must not keep the memory of a large command.
             *buf = BytesMut::from(&buf[..]);
         }
@@ -320,8 +321,8 @@ impl RequestParser {
             return Ok(None);
         }
         // One allocation, with room for the next read, so that a growing buffer is not copied while other clients wait.
-        if (start + BULK_BYTES..start + bytes).contains(&buf.len()) {
-            buf.reserve(start + bytes + BULK_BYTES - buf.len());
+        if (start + SHARED_INPUT_BYTES..start + bytes).contains(&buf.len()) {
+            buf.reserve(start + bytes + SHARED_INPUT_BYTES - buf.len());
         }
         Ok(Some(bytes))
     }

@@ -204,10 +204,10 @@ fn a_command_that_is_too_large_is_dropped_and_the_others_are_served() {
     encode_command(&mut input, &[b"PING"]);
     encode_command(&mut input, &[b"SET", b"k", &over, b"EX", b"10"]);
     encode_command(&mut input, &[b"GET", b"k"]);
-    encode_command(&mut input, &[&large[..]; 25]);
+    encode_command(&mut input, &[&large[..]; 6]);
     encode_command(&mut input, &[b"GET", &over]);
     encode_command(&mut input, &[b"ECHO", &large]);
-    let long = Err("ERR an argument of 2097153 bytes is too long (a value has at most 1048576 bytes, a key 4096); nothing was applied".into());
+    let long = Err("ERR an argument of 9437185 bytes is too long (a value has at most 8388608 bytes, a key 4096); nothing was applied".into());
     let many = Err("ERR the command is too long (at most 50331648 bytes); nothing was applied: send several smaller ones".into());
     let expected = vec![Ok(1), long.clone(), Ok(2), many, long, Ok(2)];
     assert_eq!(feed_on(&mut core::iter::once(&input[..])), expected);
@@ -218,7 +218,7 @@ fn a_command_that_is_too_large_is_dropped_and_the_others_are_served() {
 #[test]
 fn a_dropped_command_must_be_well_formed() {
     let error = |input: &[u8]| every_split(input).1.map(|error| format!("{error}"));
-    let dropping = "*3\r\n$3\r\nSET\r\n$2097153\r\n".to_string() + &"v".repeat(2_097_153);
+    let dropping = "*3\r\n$3\r\nSET\r\n$9437185\r\n".to_string() + &"v".repeat(9_437_185);
     let whole = |rest: &str| {
         let mut parser = RequestParser::new(true);
         let mut buf = BytesMut::from(&(dropping.clone() + rest).into_bytes()[..]);
@@ -401,7 +401,7 @@ fn only_the_payload_of_restore_may_be_long() {
         for piece in input.chunks(64 * 1024) {
             let before = buf.as_ptr();
             buf.extend_from_slice(piece);
-            moves += usize::from(buf.len() > 2 * limits::BULK_BYTES && buf.as_ptr() != before);
+            moves += usize::from(buf.len() > 2 * limits::SHARED_INPUT_BYTES && buf.as_ptr() != before);
             match parser.next(&mut buf) {
                 Ok(None) => {}
                 Ok(Some(args)) => return Ok((Vec::from_iter(args.iter().map(<[u8]>::len)), moves)),

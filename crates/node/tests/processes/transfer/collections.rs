@@ -200,7 +200,7 @@ fn collections_come_from_a_redis_and_go_back_unchanged() {
         return;
     };
     let reads = fill(redis);
-    say(redis, &format!("HSET long a {}", "x".repeat((1 << 20) + 1)));
+    say(redis, &format!("HSET long a {}", "x".repeat(9 << 20)));
     say(redis, "XADD stream * f v");
     say(redis, "HSET fields f v");
     // From Redis 7.4 and Valkey 9.

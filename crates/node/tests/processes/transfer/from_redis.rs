@@ -31,7 +31,7 @@ pub(super) fn set_numbered(pipe: &mut Pipe, numbers: &[usize]) {
 fn fill(redis: &mut Pipe) -> String {
     let numbers = Vec::from_iter(0..2_500);
     set_numbered(redis, &numbers);
-    let large = "x".repeat(1 << 20);
+    let large = "x".repeat(8 << 20);
     let commands = format!(
         "SET large {large};SET empty ;SET longer x{large};SET {} v;XADD stream * f v;XADD \x1b[2J\nset * f v;\
          SELECT 15;SET last 1;SELECT 16;SET beyond 1;SELECT 0",

@@ -195,7 +195,9 @@ impl Failure {
             Rejected::AboveReplicas { required, replicas } => Failure::bad_request(format!(
                 "{required} answers are asked for, but keys have {replicas} replicas: no more can be asked for"
             )),
-            Rejected::BadRequest => Failure::bad_request("key, value or level out of bounds"),
+            Rejected::BadRequest => Failure::bad_request(
+                "key, value or level out of bounds; until an upgrade is finished, a value has at most 1 MiB",
+            ),
         }
     }
 }

@@ -11,7 +11,7 @@ use axum::{
     http::{HeaderMap, header},
 };
 use bytes::Bytes;
-use clockwise_core::limits::VALUE_BYTES;
+use clockwise_core::limits::STRING_BYTES;
 use std::{future::poll_fn, pin::Pin, time::Duration};
 use tokio::time::timeout;
 
@@ -36,10 +36,10 @@ impl RequestBody {
         state: &ConnectionState,
     ) -> Result<(Bytes, ResourceGuard), Failure> {
         let announced = self.body.size_hint().exact();
-        if announced.is_some_and(|bytes| bytes > VALUE_BYTES as u64) {
+        if announced.is_some_and(|bytes| bytes > STRING_BYTES as u64) {
             return Err(too_long());
         }
-        let most = announced.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(VALUE_BYTES);
+        let most = announced.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(STRING_BYTES);
         let guard = reserve_memory(keys, state, most).await?;
         self.leaves_rest = false;
         let value = timeout(Duration::from_millis(HTTP_VALUE_MS), self.read()).await;
@@ -53,7 +53,7 @@ impl RequestBody {
     async fn read(&mut self) -> Result<Bytes, Failure> {
         let mut value = Vec::new();
         while let Some(part) = self.next().await? {
-            if value.len() + part.len() > VALUE_BYTES {
+            if value.len() + part.len() > STRING_BYTES {
                 return Err(too_long());
             }
             value.extend_from_slice(&part);
@@ -91,5 +91,5 @@ impl RequestBody {
 }
 
 fn too_long() -> Failure {
-    Failure::too_long(format!("the value is too long: {VALUE_BYTES} bytes are allowed"))
+    Failure::too_long(format!("the value is too long: {STRING_BYTES} bytes are allowed"))
 }

@@ -11,7 +11,7 @@ use clockwise_core::{
     hlc::Hlc,
     ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
     layout::{Addresses, Layout, LayoutSpec, Member},
-    limits::VALUE_BYTES,
+    limits::STRING_BYTES,
     request::{Ack, Basis, Level, Need, Op, Outcome, ReadAnswer, Receipt, Rejected, Request, WriteAnswer},
     version::{DigestKey, DotSet, Kind, Record, TokenKey, Value, Version},
 };
@@ -390,11 +390,11 @@ fn keys_are_not_served_with_an_outdated_policy() {
 #[test]
 fn values_have_a_limit_and_the_client_is_told() {
     let test = Test::new(None, vec![written()]);
-    let (head, _) = test.send("PUT /v1/kv/k", "", &vec![b'v'; VALUE_BYTES]);
+    let (head, _) = test.send("PUT /v1/kv/k", "", &vec![b'v'; STRING_BYTES]);
     assert!(head.starts_with("HTTP/1.1 204"), "{head}");
     // The client sends everything before it reads.
-    let (head, body) = test.send("PUT /v1/kv/k", "", &vec![b'v'; 8 * VALUE_BYTES]);
-    assert!(head.starts_with("HTTP/1.1 413") && body.contains("1048576 bytes"), "{head}{body}");
+    let (head, body) = test.send("PUT /v1/kv/k", "", &vec![b'v'; 2 * STRING_BYTES]);
+    assert!(head.starts_with("HTTP/1.1 413") && body.contains("8388608 bytes"), "{head}{body}");
     // Without an announced length.
     let mut stream = TcpStream::connect(test.address).unwrap();
     write!(
@@ -403,8 +403,8 @@ fn values_have_a_limit_and_the_client_is_told() {
     )
     .unwrap();
     for _ in 0..2 {
-        write!(stream, "{VALUE_BYTES:x}\r\n").unwrap();
-        stream.write_all(&vec![b'v'; VALUE_BYTES]).unwrap();
+        write!(stream, "{STRING_BYTES:x}\r\n").unwrap();
+        stream.write_all(&vec![b'v'; STRING_BYTES]).unwrap();
         stream.write_all(b"\r\n").unwrap();
     }
     stream.write_all(b"0\r\n\r\n").unwrap();

@@ -17,7 +17,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::view::SettingSource;
 use clockwise_commands::ConfigCommand;
-use clockwise_core::{gossip::ProtocolLevel, limits::VALUE_BYTES, shard::Durability};
+use clockwise_core::{gossip::ProtocolLevel, limits::STRING_BYTES, shard::Durability};
 use clockwise_policy::{Edited, PolicyEdit};
 use clockwise_wire::glob;
 use std::{borrow::Cow, sync::Arc};
@@ -120,7 +120,7 @@ fn fixed(settings: &Settings) -> Vec<(&'static str, String)> {
         ("maxmemory", "0".to_owned()),
         ("maxmemory-clients", settings.client_memory_bytes.to_string()),
         ("port", settings.listen.cluster.port().to_string()),
-        ("proto-max-bulk-len", VALUE_BYTES.to_string()),
+        ("proto-max-bulk-len", STRING_BYTES.to_string()),
         ("save", String::new()),
         ("timeout", "0".to_owned()),
     ]
