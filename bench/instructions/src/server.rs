@@ -206,7 +206,7 @@ impl Server {
         while let Ok(Some(frame)) = link.frames.next(&mut link.input) {
             let message = match frame {
                 Frame::One(message) => message,
-                Frame::Proofs(_) => continue,
+                Frame::Proofs(_) | Frame::Fragment(_) => continue,
                 Frame::Batch(batch) => {
                     let mut messages = Vec::with_capacity(32);
                     for message in batch.messages().flatten() {

@@ -388,6 +388,8 @@ pub const AWAIT_MS: u64 = 3_000;
 pub const LAYOUT_AGAIN_MS: u64 = 250;
 /// A peer that has been silent for this long is asked last, in milliseconds.
 pub const SILENT_MS: u64 = 1_000;
+/// Replaces [`SILENT_MS`] for the owners of a slot with a large change.
+pub const LONG_STEP_MS: u64 = 4_000;
 /// A quiet link is pinged this often, in milliseconds.
 pub const PING_MS: u64 = 250;
 /// A peer that answers a ping this much later than its fastest answer is slow, in milliseconds.

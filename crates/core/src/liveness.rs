@@ -2,7 +2,7 @@
 //!
 //! A peer is *suspected* if its link is down, if it is shutting down, or if it has been silent for [`SILENT_MS`]. Suspected peers, and
 //! those that are down according to gossip, are asked last and left out of the routing map. This changes neither who owns a slot nor how
-//! many answers are a quorum.
+//! many answers are a quorum. The owners of a slot with a large change may be silent for [`LONG_STEP_MS`].
 //!
 //! A peer that answers pings [`SLOW_MS`] later than it has before is *slow*, unless all peers are: then this server is more
 //! likely the cause. Another server is preferred to a slow one where there is a choice, for [`SLOW_MEMORY_MS`] from then on.
@@ -12,7 +12,7 @@ use crate::{
     gossip::Verdict,
     hlc::{Hlc, Now},
     ids::MemberNumber,
-    limits::{CLOCK_SKEW_MS, PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS, STALLED_MS},
+    limits::{CLOCK_SKEW_MS, LONG_STEP_MS, PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS, STALLED_MS},
     message::{Body, StragglerMessage},
     outbox::Event,
     straggler::Stragglers,
@@ -40,6 +40,8 @@ struct Peer {
     trip_ms: Option<u64>,
     /// The peer was slow, and is avoided until then.
     late_until_ms: u64,
+    /// A silence that begins before this time may be a long step of a large change.
+    busy_until_ms: u64,
     /// The peer has sent `Stopping` over this link.
     stopping: bool,
     /// The peer's disk counts as full until then.
@@ -56,6 +58,11 @@ impl Peer {
         if trip_ms >= self.fastest_ms.unwrap_or(SILENT_MS) + SLOW_MS {
             self.late_until_ms = now.mono_ms + SLOW_MEMORY_MS;
         }
+    }
+
+    /// How long a silence may last that has begun at this time, in milliseconds.
+    fn patience_ms(&self, since_ms: u64) -> u64 {
+        if since_ms < self.busy_until_ms { LONG_STEP_MS } else { SILENT_MS }
     }
 
     fn is_late(&self, now: Now) -> bool {
@@ -121,7 +128,33 @@ impl Liveness {
 
     /// Whether a ping has been without an answer for [`SILENT_MS`]. Messages of the peer may arrive all the same.
     pub(crate) fn is_deaf(&self, peer: MemberNumber, now: Now) -> bool {
-        self.is_unanswered(peer, SILENT_MS, now)
+        self.is_unanswered(peer, SILENT_MS, now) && self.is_beyond_patience(peer, now)
+    }
+
+    #[cold]
+    fn is_beyond_patience(&self, number: MemberNumber, now: Now) -> bool {
+        self.peers
+            .get(&number)
+            .is_some_and(|peer| self.is_unanswered(number, peer.patience_ms(peer.answered_ms), now))
+    }
+
+    /// A peer works on a large change, and may begin a long step soon. That is no excuse for a peer that is suspected already.
+    pub(crate) fn expect_long_steps(&mut self, number: MemberNumber, now: Now) {
+        let is_deaf = self.is_deaf(number, now);
+        if let Some(peer) = self.peers.get_mut(&number).filter(|peer| peer.live && !is_deaf) {
+            peer.busy_until_ms = now.mono_ms + LONG_STEP_MS;
+        }
+    }
+
+    /// This shard has not read its links for so long. That time does not count as silence of the peers.
+    pub(crate) fn discount_stall(&mut self, stalled_ms: u64, now: Now) {
+        let later = |ms: u64| (ms + stalled_ms).min(now.mono_ms);
+        for peer in self.peers.values_mut().filter(|peer| peer.live) {
+            if peer.heard_ms < peer.busy_until_ms {
+                peer.busy_until_ms += stalled_ms;
+            }
+            (peer.heard_ms, peer.answered_ms) = (later(peer.heard_ms), later(peer.answered_ms));
+        }
     }
 
     fn is_unanswered(&self, peer: MemberNumber, for_ms: u64, now: Now) -> bool {
@@ -283,7 +316,9 @@ impl Liveness {
     }
 
     fn judge(number: MemberNumber, peer: &mut Peer, now: Now, events: &mut Vec<Event>) {
-        let live = peer.up && !peer.stopping && now.mono_ms.saturating_sub(peer.heard_ms) < SILENT_MS;
+        let live = peer.up
+            && !peer.stopping
+            && now.mono_ms.saturating_sub(peer.heard_ms) < peer.patience_ms(peer.heard_ms);
         if live != peer.live {
             peer.live = live;
             events.push(if live { Event::PeerAlive(number) } else { Event::PeerSuspected(number) });
@@ -299,6 +334,49 @@ mod tests {
 
     fn at(mono_ms: u64) -> Now {
         Now { mono_ms, ..Now::default() }
+    }
+
+    /// A peer that has got a ping at time 0, and never answers.
+    fn silent() -> Liveness {
+        let mut liveness = Liveness::default();
+        liveness.link(A, true, at(0), &mut Vec::new());
+        liveness.tick(at(0), &mut Vec::new());
+        liveness
+    }
+
+    fn counts(liveness: &mut Liveness, now_ms: u64) -> (bool, bool) {
+        liveness.tick(at(now_ms), &mut Vec::new());
+        (liveness.is_live(A), !liveness.is_deaf(A, at(now_ms)))
+    }
+
+    #[test]
+    fn a_large_change_excuses_a_limited_silence() {
+        let mut busy = silent();
+        for now_ms in [10, LONG_STEP_MS - 1] {
+            busy.expect_long_steps(A, at(now_ms));
+            assert_eq!(counts(&mut busy, now_ms), (true, true));
+        }
+        assert_eq!(counts(&mut busy, LONG_STEP_MS), (false, false));
+        busy.heard(A, at(2 * LONG_STEP_MS), &mut Vec::new());
+        assert!(!counts(&mut busy, 2 * LONG_STEP_MS + SILENT_MS).0, "the change is over");
+
+        let mut suspected = silent();
+        counts(&mut suspected, SILENT_MS);
+        suspected.expect_long_steps(A, at(SILENT_MS));
+        assert_eq!(counts(&mut suspected, SILENT_MS + 1), (false, false));
+
+        let mut killed = silent();
+        killed.expect_long_steps(A, at(1));
+        killed.link(A, false, at(2), &mut Vec::new());
+        assert!(!killed.is_live(A));
+    }
+
+    #[test]
+    fn a_stall_of_this_shard_is_no_silence_of_its_peers() {
+        let mut liveness = silent();
+        liveness.discount_stall(2_000, at(2_100));
+        assert_eq!(counts(&mut liveness, 2_000 + SILENT_MS - 1), (true, true));
+        assert_eq!(counts(&mut liveness, 2_000 + SILENT_MS), (false, false));
     }
 
     #[test]

@@ -26,6 +26,8 @@ pub struct Send {
 /// Something that concerns the whole server and its records on disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
+    /// The owners of this slot work on a large change. Tell every shard, because all may have links to the busy threads.
+    LongSteps(Slot),
     /// Pass this message of a peer to the server's [`LayoutLog`](crate::layout_log::LayoutLog).
     LayoutLog(MemberNumber, LayoutMessage),
     /// Remember this script of a client.

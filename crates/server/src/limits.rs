@@ -109,7 +109,7 @@ pub const WHOLE_REPLY_BYTES: usize = clockwise_wire::limits::REPLY_BYTES;
 pub const WORKER_THREADS: usize = 4;
 /// Values that a command over many keys may always read concurrently while their sizes are not known.
 pub const GATHER_FIRST: usize = 4;
-/// While clients hold much memory, an incomplete command of more than this many bytes waits for others.
+/// While clients hold much memory, an incomplete command or transaction of more than this many bytes waits for others.
 pub const INPUT_LARGE_BYTES: usize = 1024 * 1024;
 /// How often such a command checks whether it may go on, in milliseconds.
 pub const INPUT_POLL_MS: u64 = 5;
@@ -148,7 +148,14 @@ pub const LINK_BYTES: usize = 8 * 1024 * 1024;
 /// clients that write large values are slowed down before anything is full.
 pub const LARGE_BYTES: usize = clockwise_core::limits::LARGE_MESSAGE_BYTES;
 /// Large frames that may wait for one link to a peer, in bytes.
-pub const LINK_LARGE_BYTES: usize = 64 * 1024 * 1024;
+pub const LINK_LARGE_BYTES: usize = 32 * 1024 * 1024;
+/// A frame of more bytes than this travels in fragments.
+pub const FRAGMENTED_BYTES: usize = 2 * 1024 * 1024;
+/// Such frames that may wait for one link, in bytes. The largest batch leaves room for further ones.
+pub const LINK_FRAGMENTED_BYTES: usize =
+    clockwise_core::limits::BATCH_BYTES + clockwise_core::limits::CHANGE_BYTES;
+/// Bytes after which the writing of large frames to one link lets other tasks run.
+pub const LINK_WRITE_BYTES: usize = 2 * 1024 * 1024;
 /// The next large frame is sent when fewer bytes than this wait for the socket, ...
 pub const LINK_NEXT_BYTES: usize = 64 * 1024;
 /// ... or after this many writes, however many small messages wait.
@@ -382,7 +389,7 @@ const _: () = assert!(OUTPUT_CROWDED_BYTES < OUTPUT_SOFT_BYTES && UNCOUNTED_BYTE
 const _: () = assert!(
     CLIENT_MEMORY_LEAST_BYTES >= 2 * GATHER_BYTES && CLIENT_MEMORY_BYTES >= CLIENT_MEMORY_LEAST_BYTES
 );
-const _: () = assert!(LINK_LARGE_BYTES > 2 * LARGE_WRITES_BYTES + RECORD_BYTES);
+const _: () = assert!(LINK_LARGE_BYTES > 2 * LARGE_WRITES_BYTES + STRING_BYTES);
 const _: () = assert!(
     PACE_LEAST < PACE_FIRST && PACE_FIRST < OPERATIONS / 2 / SHARDS && PACE_MS * 10 < DEFAULT_TIMEOUT_MS
 );

@@ -18,7 +18,7 @@ use crate::{
     config::Rmw,
     gossip::ProtocolLevel,
     ids::MemberNumber,
-    limits::ANSWER_MS,
+    limits::{ANSWER_MS, VALUE_BYTES},
     message::{ASKS_SHORT_ANSWER, Body, OpId},
     replica::Context,
     request::{Level, Need, Op, Outcome, Receipt, Rejected, Request},
@@ -172,6 +172,11 @@ impl Coordinator {
         let Outcome::Rejected(reason) = outcome else { return self.finish(op, outcome, cx) };
         let again = match reason {
             _ if forward.to.len() > 1 => Again::Elsewhere,
+            // To send so many bytes again with every tick would add to the overload.
+            Rejected::Overloaded if matches!(&forward.request.op, Op::Rmw { change } | Op::Once { change, .. } if change.len() > VALUE_BYTES) =>
+            {
+                return self.finish(op, outcome, cx);
+            }
             // An owner will have capacity soon. A stand-in may not, so its answer is passed on.
             Rejected::Overloaded if is_owner => Again::Soon,
             // Another owner may be able to reach a quorum.

@@ -17,6 +17,8 @@ use bytes::Bytes;
 
 /// After a delete, the memory for encoding records is kept only up to this size, in bytes.
 pub(super) const SCRATCH_BYTES: usize = 256;
+/// A larger buffer for records is freed with the next tick.
+const KEPT_SCRATCH_BYTES: usize = 4 * 1024 * 1024;
 
 /// A record with the log position of its last write.
 pub(crate) struct Current {
@@ -74,6 +76,13 @@ impl Context<'_> {
             encoded: current.encoded.clone(),
             had_versions: !current.record.versions.is_empty(),
             item: self.item(slot, key, &current.record),
+        }
+    }
+
+    /// Time passed: frees the buffer for records if a long one has enlarged it.
+    pub(crate) fn shrink_scratch(&mut self) {
+        if self.replica.scratch.capacity() > KEPT_SCRATCH_BYTES {
+            self.replica.scratch = Default::default();
         }
     }
 

@@ -193,6 +193,7 @@ impl Shard {
                 cx.out.actions.push(Action::ReserveHlc(reserved));
             }
             cx.refill_far_limit();
+            cx.shrink_scratch();
             machines.coordinator.begin_tick(cx);
             machines.rebuilds.tick(cx);
             if cx.config.anti_entropy {

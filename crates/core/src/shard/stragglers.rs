@@ -1,4 +1,5 @@
-//! Passes measurements and messages to the detector of stragglers, and sends its questions and its verdict.
+//! Passes measurements and messages to the detector of stragglers, and sends its questions and its verdict. Notes the delays that
+//! are no sign of a failure.
 
 use super::Shard;
 use crate::{
@@ -15,6 +16,19 @@ use crate::{
 use alloc::vec::Vec;
 
 impl Shard {
+    /// A slot of any shard has a large change: see [`Action::LongSteps`](crate::outbox::Action::LongSteps).
+    pub fn on_long_steps(&mut self, slot: Slot, now: Now) {
+        let joint = self.record().joint_owners(slot).unwrap_or_default();
+        for owner in [self.layout().owners(slot), joint].concat() {
+            self.env.liveness.expect_long_steps(owner, now);
+        }
+    }
+
+    /// This shard has got no input for so long, because it was in a long step or did not run.
+    pub fn on_stall(&mut self, stalled_ms: u64, now: Now) {
+        self.env.liveness.discount_stall(stalled_ms, now);
+    }
+
     /// Time passed. `own`: a slot of this shard, so that answers come back to it.
     pub(super) fn tick_detector(
         &mut self,

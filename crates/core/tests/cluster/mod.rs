@@ -244,7 +244,11 @@ impl Cluster {
                 Action::Ready(epoch) => {
                     self.ready.insert((number, epoch.0));
                 }
-                Action::LayoutLog(..) | Action::Wake(_) | Action::Script(_) | Action::Policy(..) => {}
+                Action::LongSteps(_)
+                | Action::LayoutLog(..)
+                | Action::Wake(_)
+                | Action::Script(_)
+                | Action::Policy(..) => {}
                 Action::FinishRename(intent) => self.renames.push((number, intent)),
                 Action::PubSub(from, slot, bytes) => self.published.push((number, from.0, slot, bytes)),
             }

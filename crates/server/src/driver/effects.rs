@@ -57,6 +57,9 @@ impl Driver {
 
     /// Passes each message for peers to `send`, with its receivers.
     pub(crate) fn drain_sends(&mut self, mut send: impl FnMut(&[MemberNumber], &Message)) {
+        if self.shared.forwarded.has_any() {
+            self.release_forwarded();
+        }
         for Send { to, message } in &self.outbox.sends {
             self.metrics.messages_out.add(to.len() as u64);
             send(to, message);
@@ -82,6 +85,12 @@ impl Driver {
         for action in std::mem::take(&mut self.outbox.actions) {
             let (step, may_drop) = match action {
                 // These may be dropped: peers send them again.
+                Action::LongSteps(slot) => {
+                    // This shard's own long step may come before its mailbox.
+                    self.on_long_steps(slot);
+                    self.shared.mailboxes.broadcast(|| ShardMessage::LongSteps(slot));
+                    continue;
+                }
                 Action::LayoutLog(from, message) => (Control::LayoutLog(from, message), true),
                 Action::PeerHasNewer(from) => (Control::PeerHasNewer(from), true),
                 Action::Script(text) => {

@@ -23,8 +23,9 @@ pub(crate) use arena::Arena;
 pub(crate) use requests::{RequestPart, Requester};
 pub(crate) use store::ReplySize;
 
-use crate::shared::{
-    Crossing, ShardMessage, Shared, clock::Reading, hot_keys::Sampler, metrics::ShardMetrics,
+use crate::{
+    limits::LATE_TICK_MS,
+    shared::{Crossing, ShardMessage, Shared, clock::Reading, hot_keys::Sampler, metrics::ShardMetrics},
 };
 use admission::AdmissionControl;
 use clockwise_core::{
@@ -60,6 +61,8 @@ pub(crate) struct Driver {
     pub(crate) metrics: Arc<ShardMetrics>,
     /// The clocks, read at the beginning of the current step.
     pub(crate) reading: Reading,
+    /// Without a tick until this time the shard has stalled, in monotonic milliseconds.
+    stalls_at_ms: u64,
     /// `None` until there is a layout.
     core: Option<Shard>,
     store: Store,
@@ -90,6 +93,7 @@ impl Driver {
             id,
             metrics: Arc::clone(&shared.metrics.shards[usize::from(id)]),
             reading: shared.clock.read(),
+            stalls_at_ms: 0,
             core: None,
             store: Store::new(engine, Arc::clone(&shared.log)),
             outbox: Outbox::default(),
@@ -113,6 +117,20 @@ impl Driver {
     /// Reads the clocks. Called at the beginning of every step that handles an input.
     pub(crate) fn begin(&mut self) {
         self.reading = self.shared.clock.read_after(Some(self.reading.now));
+        if self.reading.now.mono_ms > self.stalls_at_ms {
+            self.note_stall();
+        }
+    }
+
+    /// The answers of peers may be waiting in the sockets. A small part of the time still counts, so that a shard that is always late
+    /// finds failures too.
+    #[cold]
+    fn note_stall(&mut self) {
+        let now = self.reading.now;
+        let late_ms = now.mono_ms - std::mem::replace(&mut self.stalls_at_ms, now.mono_ms + LATE_TICK_MS);
+        if let Some(core) = &mut self.core {
+            core.on_stall(late_ms + LATE_TICK_MS * 3 / 4, now);
+        }
     }
 
     /// Which shard of this server owns a slot.
@@ -148,6 +166,7 @@ impl Driver {
 
     /// Passes the time to `core`.
     pub(crate) fn on_tick(&mut self) {
+        self.stalls_at_ms = self.reading.now.mono_ms + LATE_TICK_MS;
         self.choose_proposers();
         self.store.stop_deferring();
         let Some(core) = &mut self.core else { return };

@@ -8,7 +8,9 @@ use bytes::Bytes;
 use clockwise_core::{
     gossip::{Gossip, GossipOut, ProtocolLevel},
     ids::MemberNumber,
-    message::{BodyRef, LayoutMessage, Message, MessageRef},
+    message::{Body, BodyRef, LayoutMessage, Message, MessageRef},
+    outbox::Send,
+    request::{Outcome, Rejected},
     shard::LinkState,
     slot::Slot,
     timekeeper::Judgement,
@@ -59,6 +61,45 @@ impl Driver {
         self.flush_later();
     }
 
+    /// Handles a message that has arrived in fragments. Forwarded changes may take half as much memory as this server's own clients.
+    #[cold]
+    pub(crate) fn on_long_message(
+        &mut self,
+        from: MemberNumber,
+        message: Message,
+        bytes: usize,
+        crossed: &mut Crossed,
+    ) {
+        self.metrics.messages_in.one();
+        let (most_bytes, now_ms) = (self.shared.client_memory.most / 2, self.reading.now.mono_ms);
+        if let Body::Forward { op, request } = &message.body
+            && request.op.is_decided()
+            && !self.shared.forwarded.admit((from, message.slot, *op), bytes, most_bytes, now_ms)
+        {
+            let body =
+                Body::ForwardAck { op: *op, outcome: Box::new(Outcome::Rejected(Rejected::Overloaded)) };
+            let message = Message { body, deadline_ms: 0, ..message };
+            self.outbox.sends.push(Send { to: smallvec::smallvec![from], message });
+            return self.flush_later();
+        }
+        match message.slot.map_or(0, |slot| self.owner_of(slot)) {
+            owner if owner == self.id => self.on_messages(from, [message]),
+            owner => self.pass_message(owner, from, message, bytes, crossed),
+        }
+    }
+
+    /// Stops counting the long forwarded changes whose answers are in the outbox.
+    #[cold]
+    pub(super) fn release_forwarded(&self) {
+        let answers = self.outbox.sends.iter().filter_map(|Send { to, message }| match message.body {
+            Body::ForwardAck { op, .. }
+            | Body::StaleEpoch { op: Some(op) }
+            | Body::NeedLayout { op: Some(op) } => Some((*to.first()?, message.slot, op)),
+            _ => None,
+        });
+        self.shared.forwarded.release(|id| answers.clone().any(|it| it == id), self.reading.now.mono_ms);
+    }
+
     /// Like [`Self::on_messages`], for the messages of a batch.
     pub(crate) fn on_batch(&mut self, from: MemberNumber, messages: &[MessageRef<'_>]) {
         let Some(core) = self.core.as_mut().filter(|_| !messages.is_empty()) else { return };
@@ -100,6 +141,13 @@ impl Driver {
                 .collect::<Vec<_>>()
         });
         self.shared.clock.judge(&mut self.outbox.pongs, others.as_deref(), self.reading.now)
+    }
+
+    /// Notes that the owners of a slot work on a large change.
+    pub(crate) fn on_long_steps(&mut self, slot: Slot) {
+        if let Some(core) = &mut self.core {
+            core.on_long_steps(slot, self.reading.now);
+        }
     }
 
     /// Notes that the links to a peer are up or down.

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use clockwise_core::{
     limits::OPERATIONS,
     request::{Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request, Ticket},
+    sizes::Sizes,
     slot::Slot,
 };
 use std::sync::Arc;
@@ -67,6 +68,10 @@ impl Driver {
         let is_overloaded = self.requests.len() >= OPERATIONS;
         let large_bytes = match &request.op {
             Op::Set { value, .. } if value.len() >= LARGE_BYTES => value.len(),
+            // Admission lets a shard have one such change in flight, which bounds their memory.
+            Op::Rmw { change } | Op::Once { change, .. } if change.len() > Sizes::SMALL.change_bytes => {
+                change.len()
+            }
             _ => 0,
         };
         // A client's command that has begun may finish during a shutdown: `Handler::submit` decides that.

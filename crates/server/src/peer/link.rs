@@ -1,10 +1,10 @@
 //! The sending side of one connection to a peer: what waits for its socket, in which order, and how much may wait.
 
-use super::rotation::Trust;
+use super::{large_frames::LargeFrames, rotation::Trust};
 use crate::{
     limits::{
-        BATCHES_AFTER_CHECKS, KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES,
-        LINK_LARGE_BYTES, LINK_NEXT_BYTES, LINK_PATIENCE, LINK_PUBSUB_BYTES,
+        BATCHES_AFTER_CHECKS, KEEP_BUFFER_BYTES, LARGE_BYTES, LINK_ANSWER_BYTES, LINK_BYTES, LINK_NEXT_BYTES,
+        LINK_PATIENCE, LINK_PUBSUB_BYTES, LINK_WRITE_BYTES,
     },
     transport::{Output, WriteResult},
 };
@@ -25,10 +25,8 @@ pub(super) struct Link {
     /// How many consecutive checks of gossip have confirmed that the peer can read batches, and batches with forwarded requests.
     batch_confirmations: [u8; 2],
     pub(super) session: u64,
-    /// Large frames that are not in the output yet, so that small messages can overtake them. Links share the bytes of
-    /// a frame.
-    large: VecDeque<Bytes>,
-    pub(super) large_bytes: usize,
+    /// Large frames that are not in the output yet.
+    pub(super) large: LargeFrames,
     /// Frames of publish and subscribe, large and small in their order. They wait for all other messages.
     pubsub: VecDeque<Bytes>,
     pubsub_bytes: usize,
@@ -89,8 +87,7 @@ impl Link {
             batch: BatchWriter::default(),
             batch_confirmations: [0; 2],
             session,
-            large: VecDeque::new(),
-            large_bytes: 0,
+            large: LargeFrames::default(),
             pubsub: VecDeque::new(),
             pubsub_bytes: 0,
             writes: 0,
@@ -117,6 +114,11 @@ impl Link {
             && (self.next_large() || self.next_pubsub())
             && result == WriteResult::Done
         {
+            if bytes >= LINK_WRITE_BYTES {
+                // The task that waits for the socket writes the rest, after other tasks have run.
+                result = WriteResult::Blocked;
+                break;
+            }
             let (next, more) = self.output.write();
             (result, bytes) = (next, bytes + more);
         }
@@ -162,18 +164,18 @@ impl Link {
         if self.output.waiting() < most { Ok(()) } else { Err(Unsent::Full) }
     }
 
-    /// Queues a frame for the socket.
-    pub(super) fn append(&mut self, frame: &Encoded, is_answer: bool) -> Result<(), Unsent> {
+    /// Queues a frame for the socket. `fragment_tag`: see [`LargeFrames::push`].
+    pub(super) fn append(
+        &mut self,
+        frame: &Encoded,
+        is_answer: bool,
+        fragment_tag: Option<u64>,
+    ) -> Result<(), Unsent> {
         // A peer that was down comes back to a full link, and its requests must still be answered. So answers have a
         // higher limit.
         match &frame.large {
             Some(frame) => {
-                let most = if is_answer { 2 * LINK_LARGE_BYTES } else { LINK_LARGE_BYTES };
-                if self.large_bytes >= most {
-                    return Err(Unsent::Full);
-                }
-                self.large_bytes += frame.len();
-                self.large.push_back(frame.clone());
+                self.large.push(frame, is_answer, fragment_tag).then_some(()).ok_or(Unsent::Full)?
             }
             None => {
                 self.check_capacity(is_answer)?;
@@ -210,13 +212,12 @@ impl Link {
     fn next_large(&mut self) -> bool {
         let waits = self.output.waiting() >= LINK_NEXT_BYTES && self.writes < LINK_PATIENCE;
         self.writes = self.writes.saturating_add(1);
-        if waits {
+        if waits || self.large.bytes() == 0 {
             return false;
         }
-        let Some(frame) = self.large.pop_front() else { return false };
         self.writes = 0;
-        self.large_bytes -= frame.len();
-        self.output().buffer().extend_from_slice(&frame);
+        self.batch.close(self.output.buffer());
+        self.large.write_next(self.output.buffer());
         true
     }
 }

@@ -101,6 +101,8 @@ pub(crate) struct Links {
     frame: Encoded,
     /// False if no link has large frames. Then a flush need not visit all links.
     may_have_large: bool,
+    /// Whether all peers know fragments.
+    pub(crate) has_fragments: bool,
 }
 
 impl Links {
@@ -113,6 +115,7 @@ impl Links {
             departing: BTreeSet::new(),
             frame: Encoded::default(),
             may_have_large: false,
+            has_fragments: false,
         }
     }
 
@@ -311,8 +314,13 @@ impl Links {
                     link.append_pubsub(self.frame.fill(message, self.cluster_tag)?)?
                 }
                 None => {
-                    link.append(self.frame.fill(message, self.cluster_tag)?, message.is_answer())?;
-                    self.may_have_large |= link.large_bytes > 0;
+                    let fragment_tag = self.has_fragments.then_some(self.cluster_tag);
+                    link.append(
+                        self.frame.fill(message, self.cluster_tag)?,
+                        message.is_answer(),
+                        fragment_tag,
+                    )?;
+                    self.may_have_large |= link.large.bytes() > 0;
                 }
             }
             if link.mark() {
@@ -330,12 +338,12 @@ impl Links {
     /// The bytes of large frames on the link where most are waiting, among the peers for which `counts` is true.
     pub(crate) fn large_bytes(&mut self, counts: impl Fn(MemberNumber) -> bool) -> usize {
         self.may_have_large =
-            self.may_have_large && self.connected().any(|(_, _, link)| link.large_bytes > 0);
+            self.may_have_large && self.connected().any(|(_, _, link)| link.large.bytes() > 0);
         if !self.may_have_large {
             return 0;
         }
-        let behind = self.connected().filter(|(peer, _, link)| link.large_bytes > 0 && counts(*peer));
-        behind.map(|(_, _, link)| link.large_bytes).max().unwrap_or(0)
+        let behind = self.connected().filter(|(peer, _, link)| link.large.bytes() > 0 && counts(*peer));
+        behind.map(|(_, _, link)| link.large.bytes()).max().unwrap_or(0)
     }
 
     /// Whether all needed links to a member are connected.

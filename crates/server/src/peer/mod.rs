@@ -4,7 +4,7 @@
 //! directions, and the server with the lower node id dials it ([`dial`]). Before the first frame both sides prove that
 //! they know the cluster's secret ([`handshake`]). Messages are collected in the link's output and written by the
 //! shard's flush. A link that is down or full refuses messages immediately; nothing here retries them. Large frames wait
-//! separately and enter the output one by one, so that a small message waits behind at most one of them. Published messages
+//! separately and enter the output one by one, the longest in fragments, so that a small message waits behind at most one. Published messages
 //! wait separately too, and come last.
 //!
 //! **Encryption.** A link is inside TLS unless both servers are on loopback or one is too old ([`channel`]). It outlasts a
@@ -41,6 +41,7 @@ mod delay;
 mod dial;
 mod handshake;
 mod join;
+mod large_frames;
 mod link;
 mod links;
 mod pairs;

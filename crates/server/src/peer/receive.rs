@@ -16,7 +16,7 @@ use bytes::BytesMut;
 use clockwise_core::{ids::MemberNumber, message::Message};
 use clockwise_wire::{
     error::WireError,
-    peer::{Batch, Frame, FrameParser, SecretProofs},
+    peer::{Batch, Frame, FrameParser, Reassembly, SecretProofs},
 };
 use smallvec::SmallVec;
 use std::{io, sync::Arc, time::Duration};
@@ -104,7 +104,7 @@ async fn read_messages(
     input: &mut BytesMut,
 ) -> String {
     let shared = Arc::clone(&shard.driver.borrow().shared);
-    let mut frames = FrameParser::new(shard.borrow_mut().cluster_tag());
+    let mut frames = (FrameParser::new(shard.borrow_mut().cluster_tag()), Reassembly::default());
     let mut parsed = Vec::new();
     let (mut read, mut owed) = (input.len(), Duration::ZERO);
     loop {
@@ -124,7 +124,8 @@ async fn read_messages(
         }
         wait_for_gates(&shared.gates, crossed).await;
         let pause = shard.driver.borrow().backpressure_pause(SLOW_PEER_MS, read, &mut owed);
-        if let Some(pause) = pause {
+        // A pause for each fragment would hold up the pings behind them for seconds.
+        if let Some(pause) = pause.filter(|_| !frames.1.is_open()) {
             sleep(pause).await;
         }
         if input.capacity() - input.len() < PEER_SPARE_BYTES {
@@ -145,7 +146,7 @@ fn handle_all(
     driver: &mut Driver,
     links: &LinksRef,
     LinkId { peer, shard, .. }: LinkId,
-    frames: &mut FrameParser,
+    (frames, fragments): &mut (FrameParser, Reassembly),
     input: &mut BytesMut,
     parsed: &mut Vec<Message>,
     crossed: &mut Crossed,
@@ -165,6 +166,15 @@ fn handle_all(
                 on_proofs(links, peer, shard, proofs);
                 continue;
             }
+            Ok(Some(Frame::Fragment(fragment))) => match fragments.push(&fragment, *frames) {
+                Ok(None) => continue,
+                Ok(Some((message, bytes))) => {
+                    driver.on_messages(peer, parsed.drain(..));
+                    driver.on_long_message(peer, message, bytes, crossed);
+                    continue;
+                }
+                Err(error) => break Err(error),
+            },
             Ok(None) => break Ok(()),
             Err(error) => break Err(error),
         };

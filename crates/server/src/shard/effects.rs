@@ -17,7 +17,7 @@ use clockwise_core::ids::MemberNumber;
 use clockwise_kernel::BATCH_CALLS;
 use smallvec::SmallVec;
 use std::{future::poll_fn, rc::Rc, task::Poll};
-use tokio::task::spawn_local;
+use tokio::task::{spawn_local, yield_now};
 
 /// The owner of an output.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +58,10 @@ async fn write_when_possible(shard: Rc<ShardThread>, writer: Writer) {
         return;
     };
     loop {
+        if matches!(writer, Writer::Link(..)) {
+            // A link also stops after a long write, although its socket has room.
+            yield_now().await;
+        }
         let writable = transport.writable().await;
         let mut step = shard.step();
         // The connection may have ended. A connection that has replaced it has its own task.

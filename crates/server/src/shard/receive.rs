@@ -121,6 +121,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Confirmed => with_core(shard, |core| core.on_confirmed()),
         ShardMessage::ClockReserved(reserved) => with_core(shard, |core| core.on_hlc_reserved(reserved)),
         ShardMessage::Verdict(member, verdict) => with_core(shard, |core| core.on_verdict(member, verdict)),
+        ShardMessage::LongSteps(slot) => driver().on_long_steps(slot),
         ShardMessage::Clocks(judgement) => with_core(shard, |core| core.on_clocks(judgement)),
         ShardMessage::PolicyMessages(sends) => driver().send_policy_messages(sends),
         ShardMessage::PolicyRequest(request) => on_policy_request(shard, *request),

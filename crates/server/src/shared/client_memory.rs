@@ -1,11 +1,14 @@
 //! Counts the memory that clients use together. Each protocol enforces the limit on its own connections.
 
-use crate::limits::{GATHER_FIRST, GATHER_PATIENCE_MS, SHARDS};
-use clockwise_core::limits::VALUE_BYTES;
+use super::input_turn::InputTurn;
+use crate::limits::{CLIENT_MEMORY_EXCESS, GATHER_FIRST, GATHER_PATIENCE_MS, SHARDS};
 use std::sync::{
     Arc,
     atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
 };
+
+/// What is reserved for a value of unknown size. Few are longer.
+const ASSUMED_VALUE_BYTES: usize = 1024 * 1024;
 
 /// The memory budget of all clients.
 #[derive(Debug)]
@@ -20,6 +23,7 @@ pub(crate) struct ClientMemory {
     turn: AtomicU64,
     /// When that connection got its turn, in monotonic milliseconds.
     turn_ms: AtomicU64,
+    pub(crate) input_turn: InputTurn,
 }
 
 impl ClientMemory {
@@ -32,6 +36,7 @@ impl ClientMemory {
             aside: Arc::default(),
             turn: AtomicU64::new(0),
             turn_ms: AtomicU64::new(0),
+            input_turn: InputTurn::default(),
         }
     }
 
@@ -66,6 +71,17 @@ impl ClientMemory {
         takes
     }
 
+    /// Whether a connection may read more of a large command or transaction. Turns begin at a quarter of the limit, because the rest is
+    /// needed for the largest transaction, its encoding and its reply.
+    pub(crate) fn may_read_on(&self, client: u64, now_ms: u64) -> bool {
+        self.held() <= self.most / 4 || self.input_turn.take(client, !self.is_crowded(), now_ms)
+    }
+
+    /// Whether large transactions must not grow, so that no connection has to be closed for them.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.held() > self.most - self.most / CLIENT_MEMORY_EXCESS
+    }
+
     /// Ends the turn of a connection: its reply is complete or no longer needed.
     pub(crate) fn gathered(&self, client: u64) {
         let _another_has_it = self.turn.compare_exchange(client, 0, Relaxed, Relaxed);
@@ -74,9 +90,9 @@ impl ClientMemory {
     /// Reserves memory for the first values of a reply, whose sizes are not known yet: for all of them, unless many
     /// replies wait for their first values.
     pub(crate) fn set_aside(&self, values: usize) -> SetAside {
-        let taken = self.held() + self.aside.load(Relaxed) * VALUE_BYTES;
+        let taken = self.held() + self.aside.load(Relaxed) * ASSUMED_VALUE_BYTES;
         // Only a part of the free memory, so that something is left for the next replies.
-        let free = (self.most / 2).saturating_sub(taken) / VALUE_BYTES / 8;
+        let free = (self.most / 2).saturating_sub(taken) / ASSUMED_VALUE_BYTES / 8;
         let values = values.min(free.max(GATHER_FIRST));
         self.aside.fetch_add(values, Relaxed);
         SetAside { values, all: Arc::clone(&self.aside) }

@@ -129,6 +129,8 @@ pub(crate) enum ShardMessage {
     ClockReserved(Hlc),
     /// Gossip has reached a verdict about a member.
     Verdict(MemberNumber, Verdict),
+    /// The owners of this slot work on a large change.
+    LongSteps(Slot),
     /// Gossip has learned the versions of the members.
     VersionsKnown,
     /// There is a new judgement of the servers' clocks.

@@ -20,10 +20,12 @@ mod crowding;
 pub(crate) mod encryption;
 pub(crate) mod eviction;
 mod files;
+mod forwarded;
 pub(crate) mod health;
 mod history;
 pub(crate) mod hot_keys;
 mod identity;
+mod input_turn;
 mod job_queue;
 mod joining;
 mod layouts;
@@ -86,10 +88,12 @@ use self::{
     mailbox::Mailboxes, metrics::Metrics, scaling::Scaling, upgrade::UpgradeBoard,
 };
 use crate::{folder::KnownAddresses, settings::Settings, sync::Published};
+use clockwise_commands::Failure;
 use clockwise_core::{
     ids::{MemberNumber, NodeId},
     layout::Layout,
     layout_log::LayoutRecord,
+    request::Rejected,
     witness::{Process, Witness},
 };
 use clockwise_store::Options;
@@ -145,6 +149,7 @@ pub(crate) struct Shared {
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) clients: ClientCount,
     pub(crate) client_memory: ClientMemory,
+    pub(crate) forwarded: forwarded::ForwardedChanges,
     pub(crate) admin: Admin,
     pub(crate) logins: logins::Logins,
     pub(crate) audit: audit::Audit,
@@ -157,13 +162,15 @@ pub(crate) struct Shared {
 
 impl Shared {
     /// The error for a client, which also says why eviction has not kept the disk from filling.
-    pub(crate) fn explain(&self, failure: &clockwise_commands::Failure) -> String {
-        let is_full =
-            *failure == clockwise_commands::Failure::Rejected(clockwise_core::request::Rejected::DiskFull);
-        match is_full.then(|| self.explain_full_disk()).flatten() {
-            Some(why) => format!("{}; {why}", failure.text()),
-            None => failure.text(),
-        }
+    pub(crate) fn explain(&self, failure: &Failure) -> String {
+        let explained = match failure {
+            Failure::Rejected(Rejected::DiskFull) => {
+                self.explain_full_disk().map(|why| format!("{}; {why}", failure.text()))
+            }
+            Failure::Rejected(Rejected::BadRequest) => self.why_no_large_sizes(),
+            _ => None,
+        };
+        explained.unwrap_or_else(|| failure.text())
     }
 
     pub(crate) fn new(
@@ -229,6 +236,7 @@ impl Shared {
             tls: ClientTls::new(&settings, Some(secrets)),
             clients: ClientCount::default(),
             client_memory: ClientMemory::new(settings.client_memory_bytes),
+            forwarded: Default::default(),
             admin: Admin::default(),
             logins: logins::Logins::new(&settings),
             audit: audit::Audit::default(),

@@ -5,6 +5,7 @@ use crate::sync::Mutex;
 use clockwise_core::{
     bug::Bug,
     gossip::ProtocolLevel,
+    sizes::Sizes,
     upgrade::{FormatVersion, Upgrade},
 };
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
@@ -79,6 +80,19 @@ impl Shared {
     pub(crate) fn allows_batches(&self) -> bool {
         self.settings.rmw == clockwise_core::shard::Rmw::Linearizable
             && self.membership().protocol().at_most >= ProtocolLevel::V8
+    }
+
+    /// Whether the [large sizes](clockwise_core::sizes) apply. Before gossip has begun, the folder's format decides.
+    pub(crate) fn has_large_sizes(&self) -> bool {
+        self.membership().protocol().at_most.min(self.upgrade.own_level()) >= ProtocolLevel::V10
+    }
+
+    /// The error for a value or a change that needs the large sizes, while the cluster lacks them.
+    #[cold]
+    pub(crate) fn why_no_large_sizes(&self) -> Option<String> {
+        let (value, change) = (Sizes::SMALL.string_bytes >> 20, Sizes::SMALL.change_bytes >> 20);
+        let lack = format!("takes no value above {value} MiB and no command above {change} MiB");
+        self.membership().require(ProtocolLevel::V10, lack).err()
     }
 
     #[cold]

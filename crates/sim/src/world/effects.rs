@@ -161,6 +161,11 @@ impl World {
             Action::PeerHasNewer(from) => self.peer_has_newer(server, from),
             Action::Script(_) | Action::Policy(..) | Action::PubSub(..) => {}
             Action::FinishRename(intent) => self.unfinished_renames.push((server, intent)),
+            Action::LongSteps(slot) => {
+                let now = self.servers[server].clock.now(self.queue.now_us());
+                let units = self.servers[server].process.iter_mut().flat_map(|process| &mut process.units);
+                units.for_each(|unit| unit.shard.on_long_steps(slot, now));
+            }
             Action::Wake(key) => self.wakes.push((server, key)),
             Action::Ready(epoch) => self.shard_ready(server, epoch),
             Action::TakeIncarnation(incarnation, _) => {

@@ -33,7 +33,7 @@ use clockwise_core::{
 };
 use smallvec::SmallVec;
 
-// The number is the frame kind in the envelope. A number is never reused for another message. Kind 35 is a batch of messages.
+// The number is the frame kind in the envelope. A number is never reused for another message. Kind 35 is a batch of messages, and 76 a fragment.
 variants! {
     Body {
         1 => Write { op: OpId, write: Shared<Write> },

@@ -17,6 +17,8 @@ use clockwise_core::{
     varint::{Malformed, Reader, put_u64},
 };
 
+/// The kind of a [`Frame::Fragment`].
+pub(super) const FRAGMENT: u8 = 76;
 /// Length of the cluster tag, the first field of every frame.
 const TAG_BYTES: usize = 8;
 /// The number for "no slot".
@@ -57,6 +59,8 @@ pub enum Frame {
     Batch(Batch),
     /// The secrets that the sender has now.
     Proofs(SecretProofs),
+    /// The next bytes of a long frame, for a [`Reassembly`](super::Reassembly).
+    Fragment(Bytes),
 }
 
 impl Frame {
@@ -65,7 +69,7 @@ impl Frame {
         match self {
             Frame::One(message) => Ok(vec![message]),
             Frame::Batch(batch) => batch.messages().map(|message| Ok(message?.to_message())).collect(),
-            Frame::Proofs(_) => Ok(Vec::new()),
+            Frame::Proofs(_) | Frame::Fragment(_) => Ok(Vec::new()),
         }
     }
 }
@@ -94,6 +98,7 @@ impl FrameParser {
         let frame = match kind {
             batch::KIND => Batch::of(content).map(Frame::Batch),
             proofs::KIND => SecretProofs::decode(&content).map(Frame::Proofs),
+            FRAGMENT => (content.len() > TAG_BYTES).then(|| Frame::Fragment(content.slice(TAG_BYTES..))),
             _ => decode(kind, content).ok().map(Frame::One),
         };
         frame.map(Some).ok_or_else(|| malformed(kind))

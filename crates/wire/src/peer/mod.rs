@@ -14,6 +14,7 @@ mod batch;
 mod body;
 mod envelope;
 mod field;
+mod fragments;
 mod frame;
 mod gossip;
 mod handshake;
@@ -27,6 +28,7 @@ mod rounds;
 
 pub use batch::{Batch, BatchWriter, batchable};
 pub use envelope::{PEER_VERSION, TooLarge};
+pub use fragments::{Reassembly, encode_fragment};
 pub use frame::{Frame, FrameParser, cluster_tag, encode_frame};
 pub use handshake::{
     Handshake, HandshakeParser, Hello, Invitation, LinkPurpose, MAC_BYTES, NO_CLUSTER, NONCE_BYTES, Side,

@@ -6,14 +6,14 @@ use clockwise_core::{
     gossip::GossipMessage,
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
-    limits::GOSSIP_BYTES,
+    limits::{GOSSIP_BYTES, RECORD_BYTES},
     message::{Body, Message, OpId, ReadVerdict, Stamp, StampedRecord},
     request::{Outcome, Rejected},
 };
 use clockwise_wire::{
     error::WireError,
     limits::FRAME_BYTES,
-    peer::{Frame, FrameParser, PEER_VERSION, TooLarge, encode_frame},
+    peer::{Frame, FrameParser, PEER_VERSION, Reassembly, TooLarge, encode_fragment, encode_frame},
 };
 use fastrand::Rng;
 
@@ -169,7 +169,7 @@ fn a_frame_over_the_limit_appends_nothing() {
             fence: Hlc::ZERO,
             watermark: Hlc::ZERO,
         },
-        record: Bytes::from(vec![1; 8 * 1024 * 1024]),
+        record: Bytes::from(vec![1; RECORD_BYTES]),
     };
     let repair = |count: usize| Message {
         body: Body::Repair { op: None, key: "k".into(), records: vec![big.clone(); count] },
@@ -177,7 +177,7 @@ fn a_frame_over_the_limit_appends_nothing() {
     };
     let mut out = frame(&ping());
     let before = out.clone();
-    assert_eq!(encode_frame(&repair(4), TAG, &mut out), Err(TooLarge));
+    assert_eq!(encode_frame(&repair(FRAME_BYTES / RECORD_BYTES), TAG, &mut out), Err(TooLarge));
     assert_eq!(out, before);
     encode_frame(&repair(3), TAG, &mut out).unwrap();
     assert_eq!(feed([&out[..]]).0.len(), 2);
@@ -217,5 +217,30 @@ fn gossip_is_about_as_long_as_computed() {
         let without =
             frame(&Message { body: Body::Gossip(GossipMessage::Entries { entries: vec![] }), ..message });
         assert!(with - without.len() + 2 <= long && with + 20 > without.len() + long, "{with} {long}");
+    }
+}
+
+#[test]
+fn fragments_join_to_exactly_one_message() {
+    let (whole, mut parser) = (frame(&ping()), FrameParser::new(TAG));
+    let mut reassembly = Reassembly::default();
+    for length in 1..=whole.len() {
+        let mut joined = Vec::new();
+        for bytes in whole.chunks(length) {
+            let mut out = Vec::new();
+            encode_fragment(bytes, TAG, &mut out);
+            let golden = [&[14 + bytes.len() as u8, 0, 0, 0, 1, 76], &TAG.to_le_bytes()[..], bytes].concat();
+            assert_eq!(out[..out.len() - 4], golden);
+            let Ok(Some(Frame::Fragment(fragment))) = parser.next(&mut out[..].into()) else {
+                panic!("{out:?}")
+            };
+            joined.extend(reassembly.push(&fragment, parser).unwrap());
+        }
+        assert_eq!((joined, reassembly.is_open()), (vec![(ping(), whole.len())], false));
+    }
+    let mut nested = Vec::new();
+    encode_fragment(&whole, TAG, &mut nested);
+    for wrong in [nested, [&whole[..], &[0]].concat(), vec![0xff; 4]] {
+        assert!(Reassembly::default().push(&wrong, parser).is_err());
     }
 }

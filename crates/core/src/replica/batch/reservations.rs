@@ -5,6 +5,7 @@
 use crate::{
     ids::MemberNumber,
     limits::{BATCH_KEYS, RESERVATION_MS},
+    outbox::Action,
     replica::Context,
     slot::Slot,
 };
@@ -49,6 +50,7 @@ impl Reservations {
     pub(super) fn renew(slot: Slot, proposer: Option<MemberNumber>, cx: &mut Context<'_>) {
         cx.replica.batches.reservations.0.insert((slot, proposer), cx.now.mono_ms + RESERVATION_MS);
         cx.replica.acceptor.promises.extra_keys = 3 * BATCH_KEYS;
+        cx.out.actions.push(Action::LongSteps(slot));
     }
 
     /// A proposer has no large change for the slot any more.

@@ -78,6 +78,36 @@ fn a_rolling_upgrade_from_release_to_main_loses_nothing_under_load() {
     assert!(cluster.log(0).contains("`clockwise 5`"), "the last release names the format that it refuses");
 }
 
+#[test]
+#[ignore = "long: needs the binary of release 0.3"]
+fn long_values_are_refused_until_no_server_can_go_back() {
+    let Some(released) = release_binary("0.3", "long values during an upgrade") else { return };
+    let mut cluster = TestCluster::planned(3, 1, &["--timeout-ms", "15000"]);
+    (0..2).for_each(|server| cluster.start(server, &[]));
+    cluster.start_with(Command::new(&released), 2, &[]);
+    cluster.init();
+    let (most, long) = ("v".repeat(1 << 20), "v".repeat((1 << 20) + 1));
+    let is_refused = |cluster: &TestCluster, command: &[&str], why: &str| matches!(cluster.call_when_able(0, command), Reply::Error(text) if String::from_utf8_lossy(&text).contains(why));
+    for key in ["a", "b", "c", "d", "e", "f"] {
+        for name in ["SET", "MSET", "CW.SET", "GETSET", "RPUSH"] {
+            assert!(is_refused(&cluster, &[name, key, &long], "takes no value above 1 MiB"), "{name}");
+        }
+        assert!(!is_refused(&cluster, &["SET", key, &most], ""));
+        assert!(is_refused(&cluster, &["APPEND", key, "v"], "ERR"));
+    }
+    cluster.stop(0);
+    cluster.start_with(Command::new(&released), 0, &[]);
+    cluster.wait_until_ready();
+    for server in [0, 2] {
+        cluster.stop(server);
+        cluster.start(server, &[]);
+        cluster.wait_until_ready();
+    }
+    eventually("the large limits", Duration::from_secs(60), || {
+        !is_refused(&cluster, &["GETSET", "a", &long], "")
+    });
+}
+
 fn convert(cluster: &TestCluster) {
     let status = || succeed(&["status", "--server", &cluster.plain(0).to_string()]);
     assert!(status().contains("layout: hashed virtual nodes"));

@@ -4,6 +4,8 @@
 //! Clients may send all their commands before they read the first reply, so a server keeps what waits, up to one limit
 //! for all clients together.
 //!
+//! - Above a quarter of the limit, large commands and transactions are read one after the other.
+//!
 //! - Above half of the limit, each connection may have fewer bytes of waiting replies, and large replies over several
 //!   keys are collected one after the other.
 //!
@@ -15,7 +17,7 @@
 use super::table::Clients;
 use crate::{
     driver::Driver,
-    limits::{CLIENT_MEMORY_EXCESS, STALLED_MS},
+    limits::{CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, STALLED_MS},
     redis::connection::Connection,
     shared::ConnectionId,
 };
@@ -72,6 +74,15 @@ impl Clients {
         for (bytes, connection) in clients {
             if excess == 0 || bytes == 0 || bytes < largest / 2 {
                 return;
+            }
+            let client = self.connections.get(connection).expect("it was just listed");
+            // Closing would free nothing before the write has ended, and would hide its outcome.
+            if client.runs.has_write()
+                && client.output.waiting() < CONNECTION_REPLY_BYTES
+                && !is_stalled(client)
+            {
+                excess = excess.saturating_sub(client.charged);
+                continue;
             }
             excess = excess.saturating_sub(bytes);
             self.end_for_memory(driver, connection);

@@ -79,7 +79,7 @@ impl Runs {
         if self.open.is_empty() { 0 } else { self.open.values().map(|run| run.memory_bytes()).sum() }
     }
 
-    pub(super) fn has_write(&self) -> bool {
+    pub(crate) fn has_write(&self) -> bool {
         self.open.values().any(|run| run.writes)
     }
 }

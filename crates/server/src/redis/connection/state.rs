@@ -23,8 +23,8 @@ use crate::{
     driver::{Admission, Driver, ReplySize},
     limits::{
         COLD_REPLY_BYTES, CONNECTION_OPERATIONS, CONNECTION_READS, CONNECTION_REPLY_BYTES,
-        FOREIGN_REPLY_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_HARD_BYTES, OUTPUT_SOFT_BYTES, SMALL_REPLY_BYTES,
-        SUBSCRIBER_OUTPUT_BYTES, UNAUTHENTICATED_REPLY_BYTES, UNCOUNTED_BYTES,
+        FOREIGN_REPLY_BYTES, INPUT_LARGE_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_HARD_BYTES, OUTPUT_SOFT_BYTES,
+        SMALL_REPLY_BYTES, SUBSCRIBER_OUTPUT_BYTES, UNAUTHENTICATED_REPLY_BYTES, UNCOUNTED_BYTES,
     },
     redis::{
         pubsub::Subscriber,
@@ -37,7 +37,6 @@ use crate::{
 };
 use clockwise_commands::{Call, Weakening, watched_bytes};
 use clockwise_core::slot::Slot;
-use clockwise_wire::limits::COMMAND_BYTES;
 use std::{net::SocketAddr, task::Waker};
 
 // An idle connection must stay below the threshold of memory accounting: a shard keeps its fast tick while any client is counted.
@@ -366,6 +365,9 @@ impl Connection {
         let counted = if bytes < UNCOUNTED_BYTES { 0 } else { bytes };
         if counted.abs_diff(self.charged) >= UNCOUNTED_BYTES || (counted == 0 && self.charged > 0) {
             memory.change(self.charged, counted);
+            if counted < self.charged.min(INPUT_LARGE_BYTES) && self.charged > INPUT_LARGE_BYTES / 2 {
+                memory.input_turn.end(self.id);
+            }
             self.charged = counted;
         }
     }
@@ -377,23 +379,19 @@ impl Connection {
         }
     }
 
-    /// Whether the connection may read more of a large command, of which `bytes` have arrived.
-    pub(crate) fn may_keep_reading(&mut self, driver: &Driver, bytes: usize, waited: bool) -> bool {
-        let memory = &driver.shared.client_memory;
-        self.note_input(memory, bytes);
-        self.broken
-            || memory.may_go_on(
-                self.id,
-                COMMAND_BYTES.saturating_sub(bytes),
-                waited,
-                driver.reading.now.mono_ms,
-            )
+    /// Whether the connection may read more. In the middle of a large command or transaction it may have to wait for others.
+    #[inline]
+    pub(crate) fn may_keep_reading(&self, driver: &Driver) -> bool {
+        self.input + self.session.transaction.as_ref().map_or(0, |it| it.bytes()) <= INPUT_LARGE_BYTES
+            || self.broken
+            || driver.shared.client_memory.may_read_on(self.id, driver.reading.now.mono_ms)
     }
 
     /// The connection is closed, and its memory is free.
     pub(crate) fn release(&self, memory: &ClientMemory) {
         memory.change(self.charged, 0);
         memory.gathered(self.id);
+        memory.input_turn.end(self.id);
     }
 
     /// The blocking pop that has no reply yet.

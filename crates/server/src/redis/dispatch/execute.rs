@@ -11,7 +11,7 @@ use crate::{
         local::{ScriptRunner, admin, authentication, client, key_reports, prove, server, transaction},
         render::ReplyKind,
         requests::{Handler, blocking, held},
-        session::{Session, lacking_level, protocol_level, random_cursor},
+        session::{Session, lacking_level, lacking_sizes, protocol_level, random_cursor},
     },
 };
 use clockwise_commands::{
@@ -133,7 +133,8 @@ impl Handler<'_> {
             return Step::Close;
         }
         let written_key = call.command.key().filter(|_| self.metric.is_write());
-        let has_small_reply = written_key.is_some() && !returns_value(&call.command);
+        let is_queued = self.client.session.transaction.is_some() && call.spec.queued;
+        let has_small_reply = is_queued || written_key.is_some() && !returns_value(&call.command);
         // Commands that are answered immediately must wait too: while the client reads nothing, their replies would grow
         // without limit.
         if !self.client.has_budget(has_small_reply, self.driver.shared.client_memory.is_crowded())
@@ -145,11 +146,11 @@ impl Handler<'_> {
             self.reply(|writer| writer.error(NOT_AUTHENTICATED));
             return Step::Taken;
         }
-        if call.spec.needs_collections() && self.refuses_command(ProtocolLevel::V8) {
+        if self.refuses_during_upgrade(&call, args) {
             transaction::abort(&mut self.client.session);
             return Step::Taken;
         }
-        if self.client.session.transaction.is_some() && call.spec.queued {
+        if is_queued {
             return Step::Queued(call);
         }
         if self.client.has_hung_up && call.spec.has_flag(Flag::ReadOnly) {
@@ -187,6 +188,14 @@ impl Handler<'_> {
             return Step::Taken;
         }
         self.start_in_order(call, args)
+    }
+
+    /// Replies with an error if some member lacks what a command needs. Returns whether the command was refused.
+    fn refuses_during_upgrade(&mut self, call: &Call, args: &Args) -> bool {
+        call.spec.needs_collections() && self.refuses_command(ProtocolLevel::V8)
+            || lacking_sizes(call, args, &self.driver.shared)
+                .map(|text| self.reply(|writer| writer.error(&text)))
+                .is_some()
     }
 
     /// Starts a command that has passed all checks, or holds it.

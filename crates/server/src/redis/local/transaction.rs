@@ -5,7 +5,7 @@
 use super::{reply::LocalReply, scripts::ScriptRunner};
 use crate::{
     driver::Driver,
-    limits::TRANSACTION_BYTES,
+    limits::{INPUT_LARGE_BYTES, TRANSACTION_BYTES},
     redis::{
         connection::{Connection, access},
         session::{
@@ -21,6 +21,8 @@ use clockwise_wire::{error::WireError, resp::Args};
 
 /// Why `EXEC` with arguments is refused.
 const EXEC_ARGUMENTS: &str = "wrong number of arguments for 'exec' command";
+
+const NO_MEMORY: &str = "OVERLOADED the memory of all clients (--client-memory) has no room for this transaction; nothing was applied";
 
 /// A command was refused: the transaction to which it belongs, if any, is not executed.
 pub(crate) fn abort(session: &mut Session) {
@@ -72,6 +74,9 @@ pub(crate) fn queue(mut call: Call, args: Args, client: &mut Connection, driver:
     let refusal = refusal.or_else(|| client.moved(&driver.shared, &call));
     let transaction = client.session.transaction.as_mut().expect("only a transaction queues commands");
     let refusal = refusal.or_else(|| {
+        if transaction.bytes() > INPUT_LARGE_BYTES && driver.shared.client_memory.is_nearly_full() {
+            return Some(NO_MEMORY.to_owned());
+        }
         let most = TRANSACTION_BYTES / 1024 / 1024;
         (!transaction.push(call, args)).then(|| format!("ERR a transaction may hold at most {most} MiB"))
     });

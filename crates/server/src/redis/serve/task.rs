@@ -7,8 +7,8 @@
 use super::input::ClientInput;
 use crate::{
     limits::{
-        DRAIN_MS, INPUT_LARGE_BYTES, INPUT_POLL_MS, LINGER_MS, READ_AHEAD_AFTER_MS, SLOW_WRITES_MS,
-        SLOWED_MS, UNAUTHENTICATED_COMMANDS, UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
+        DRAIN_MS, INPUT_POLL_MS, LINGER_MS, READ_AHEAD_AFTER_MS, SLOW_WRITES_MS, UNAUTHENTICATED_COMMANDS,
+        UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
     },
     redis::{
         clients::ClientsRef,
@@ -21,12 +21,7 @@ use crate::{
     transport::{Detached, TLS_FIRST_BYTE},
 };
 use clockwise_wire::resp::RequestParser;
-use std::{
-    future::poll_fn,
-    io,
-    task::Poll,
-    time::{Duration, Instant},
-};
+use std::{future::poll_fn, io, task::Poll, time::Duration};
 use tokio::{
     task::{spawn_local, yield_now},
     time::{sleep, timeout},
@@ -147,7 +142,8 @@ impl ConnectionTask {
                     }
                 }
                 NextStep::Read => {
-                    if let Some(pause) = self.backpressure(&mut owed, read_bytes, input.waiting()) {
+                    let (pause, may_read) = self.backpressure(&mut owed, read_bytes, input.waiting());
+                    if let Some(pause) = pause {
                         sleep(pause).await;
                     }
                     if !is_authenticated {
@@ -156,8 +152,8 @@ impl ConnectionTask {
                             self.throttle(turn.commands as u64).await;
                         }
                     }
-                    if input.waiting() > INPUT_LARGE_BYTES {
-                        self.wait_for_memory(input.waiting()).await;
+                    if !may_read {
+                        self.wait_for_memory().await;
                     }
                     let at_command_start = parser.is_between_commands() && input.buffer.is_empty();
                     if !at_command_start && is_tls_handshake(&parser, &input.buffer) {
@@ -253,25 +249,30 @@ impl ConnectionTask {
         input.drop_all().await;
     }
 
-    /// How long to wait before a connection with writes is read again.
-    fn backpressure(&self, owed: &mut Duration, read_bytes: usize, input_bytes: usize) -> Option<Duration> {
+    /// How long to wait before a connection with writes is read again, and whether the memory of clients allows a read.
+    fn backpressure(
+        &self,
+        owed: &mut Duration,
+        read_bytes: usize,
+        input_bytes: usize,
+    ) -> (Option<Duration>, bool) {
         self.with(|handler| {
             handler.client.note_input(&handler.driver.shared.client_memory, input_bytes);
             let wrote = std::mem::take(&mut handler.client.wrote);
-            if wrote { handler.driver.backpressure_pause(SLOW_WRITES_MS, read_bytes, owed) } else { None }
+            let pause = if wrote {
+                handler.driver.backpressure_pause(SLOW_WRITES_MS, read_bytes, owed)
+            } else {
+                None
+            };
+            (pause, handler.client.may_keep_reading(handler.driver))
         })
     }
 
-    /// Stops reading a large, incomplete command while clients use much memory, until it is the connection's turn.
-    async fn wait_for_memory(&self, bytes: usize) {
-        let began = Instant::now();
-        loop {
-            let waited = began.elapsed() > Duration::from_millis(SLOWED_MS);
-            self.begin();
-            if self.with(|handler| handler.client.may_keep_reading(handler.driver, bytes, waited)) {
-                return;
-            }
+    /// Stops reading a large, incomplete command or transaction until it is the connection's turn.
+    async fn wait_for_memory(&self) {
+        while !self.with(|handler| handler.client.may_keep_reading(handler.driver)) {
             sleep(Duration::from_millis(INPUT_POLL_MS)).await;
+            self.begin();
         }
     }
 

@@ -13,4 +13,4 @@ pub(super) use login::{CLUSTER_SECRET, KeyRights, Login};
 pub(super) use random::{next_seed, random_cursor};
 pub(super) use settings::{Session, Silence};
 pub(super) use transaction::{DueTransaction, Transaction};
-pub(super) use upgrade::{check_level, lacking_level, protocol_level};
+pub(super) use upgrade::{check_level, lacking_level, lacking_sizes, protocol_level};

@@ -61,8 +61,11 @@ impl LargeTurns {
 
     /// The first request of a slot is large. It goes to the end of the line.
     pub(super) fn push(&mut self, slot: Slot, op: OpId, cx: &Context<'_>) {
-        let notified =
-            self.take(slot).map_or_else(|| Members::from_slice(cx.counted_owners(slot)), |it| it.notified);
+        // Other servers must not take the long steps of the owners for failures either.
+        let owners = cx.counted_owners(slot);
+        let all =
+            || owners.iter().copied().chain(cx.liveness.linked().filter(|it| !owners.contains(it))).collect();
+        let notified = self.take(slot).map_or_else(all, |it| it.notified);
         self.0.push_back(Turn { slot, op, began_ms: cx.now.mono_ms, renews_ms: 0, notified });
     }
 
