@@ -19,6 +19,11 @@ redis.call('SET', KEYS[#KEYS], 0, 'NX') return 1";
 /// The counter is not among the declared keys.
 const TRANSFER: &str = "redis.call('DECRBY', KEYS[1], ARGV[1]) redis.call('INCRBY', KEYS[2], ARGV[1])
 return redis.call('INCR', ARGV[2])";
+/// Makes a transfer a large change. Its keys all have the same value, unless such a change has taken effect in part.
+const COUNT_MANY: &str = "local first = redis.call('INCR', '{bank}:many:0')
+for at = 1, 1500 do if redis.call('INCR', '{bank}:many:' .. at) ~= first then return 'torn at ' .. at end end ";
+/// One of so many transfers by script is large.
+const LARGE_ONE_IN: u8 = 25;
 const AUDIT: &str =
     "local all = {} for at, key in ipairs(KEYS) do all[at] = redis.call('GET', key) end return all";
 
@@ -70,7 +75,9 @@ pub fn act(client: &mut Roaming) -> Option<Booking> {
     let sight = match client.rng.u8(..3) {
         0 => {
             let arguments = [amount.to_string(), COUNTER.to_owned()];
-            transferred(client.call(eval(TRANSFER, &accounts[..2], &arguments)), true)
+            let script =
+                [if client.rng.u8(..LARGE_ONE_IN) == 0 { COUNT_MANY } else { "" }, TRANSFER].concat();
+            transferred(client.call(eval(&script, &accounts[..2], &arguments)), true)
         }
         1 => watch_and_transfer(client, &accounts[0], &accounts[1], amount),
         _ => match audit(client) {
