@@ -215,6 +215,10 @@ impl Storage for ShardStore {
         if self.cold { None } else { self.engine.get_from_memory(slot, key) }
     }
 
+    fn get_blocking(&mut self, slot: Slot, key: &[u8]) -> Option<LoadedRecord> {
+        self.engine.read_blocking(slot, key)
+    }
+
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.engine.page(slot, after, limit)
     }

@@ -178,7 +178,9 @@ impl BatchProposer<'_> {
         let requests: Vec<_> = same.map(|(op, it)| (op, it.key.clone(), it.kind.request().clone())).collect();
         let (failures, preempted) = (queue.failures, queue.preempted);
         let run = match is_large {
-            true if failures >= LARGE_TRIES => Err(NotRun::Rejected(Rejected::Overloaded)),
+            true if failures >= LARGE_TRIES || queue.loads == u8::MAX => {
+                Err(NotRun::Rejected(Rejected::Overloaded))
+            }
             false if queue.loads > SMALL_RUN_LOADS && cx.sizes() == Sizes::LARGE => Err(NotRun::Large),
             _ => Run::of(slot, &requests, is_large, cx),
         };
