@@ -43,6 +43,7 @@ mod lookup;
 mod memory;
 pub(crate) mod memtable;
 mod plan;
+mod ranges;
 mod reclaim;
 mod remembered;
 mod retained;
@@ -88,7 +89,7 @@ pub struct Engine {
     reads: Vec<Job>,
     /// How many lookups are jobs and have not ended.
     reads_running: usize,
-    /// The part of [`Engine::pressure`] that the number of tables causes, as of the last planning.
+    /// The part of [`Engine::pressure`] that the number of tables and a full disk cause, as of the last planning.
     pressure_of_runs: u32,
     /// Drops of slots that are not durable yet: the positions of an early one and of the last one.
     fresh_drops: Option<(Lsn, Lsn)>,
@@ -230,6 +231,7 @@ impl Engine {
             stats: EngineStats::default(),
         };
         engine.count_tables();
+        engine.recover_ranges();
         engine
     }
 
@@ -265,7 +267,7 @@ impl Engine {
     pub fn reconfigure(&mut self, options: &Options) {
         let &Options { compression, reserve_bytes, reserve_percent, reserve_bytes_percent, .. } = options;
         self.settings.builder.compression = compression;
-        self.full_merges.set_serial(options.serial_full_merges);
+        self.settings.options.serial_full_merges = options.serial_full_merges;
         let before = self.settings.options.clone();
         self.settings.options =
             Options { compression, reserve_bytes, reserve_percent, reserve_bytes_percent, ..before };
@@ -283,6 +285,7 @@ impl Engine {
             self.cells.iter_mut().for_each(|cell| cell.work.reclaim_due = true);
         }
         self.space.nearly_full = nearly_full;
+        self.full_merges.set_serial(nearly_full || self.settings.options.serial_full_merges);
     }
 
     /// Takes back a batch that is written, so that a later one needs no allocation.

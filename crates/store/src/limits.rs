@@ -56,9 +56,13 @@ pub const ERASE_SAVED_BYTES: u64 = 1024 * 1024 * 1024;
 pub const RECLAIM_TABLES: usize = 128;
 /// How much memory of memtables one flush writes together, in bytes. A larger memtable is flushed alone.
 pub const FLUSH_BYTES: usize = 32 * 1024 * 1024;
-/// With more tables in a cell than this, writers are slowed down and merges are urgent.
+/// No key range is split in a cell that has this many.
+pub const KEY_RANGES: usize = 192;
+/// Most parts into which one merge splits a key range.
+pub const SPLIT_PARTS: u64 = 4;
+/// With more runs in a key range than this, writers are slowed down and merges are urgent.
 pub const SLOW_RUNS: usize = 20;
-/// With this many tables in a cell, flushes wait for merges.
+/// With this many runs in a key range, flushes wait for merges.
 pub const STALL_RUNS: usize = 40;
 /// How many bytes are copied at a time when a folder is copied.
 pub const COPY_BYTES: usize = 1024 * 1024;
@@ -67,7 +71,7 @@ pub const COPY_BYTES: usize = 1024 * 1024;
 pub const HELD_TABLES: usize = STALL_RUNS + 2;
 
 /// Most files of tables that are open at a time: the tables of the cells, those that merges write, and those that are
-/// kept open.
+/// kept open. Cells with several key ranges share this allowance; a job that cannot open its file is tried again.
 pub const OPEN_TABLES: usize = CELLS as usize * (STALL_RUNS + 1 + HELD_TABLES);
 
 /// Most sums of a slot that a manifest stores. If a slot has more, they are computed again after a restart.

@@ -74,9 +74,11 @@ pub struct Options {
     pub reserve_percent: u64,
     /// `reserve_bytes` counts for at most this share of the disk, in percent, so that small disks can be used too.
     pub reserve_bytes_percent: u64,
-    /// Whether only one shard at a time may merge the oldest table of a cell. Such a merge needs free space for the whole
-    /// cell, and a disk that is kept nearly full has space for one.
+    /// Whether only one shard at a time may merge the oldest table of a key range. Such a merge needs free space for the whole
+    /// range, and a disk that is kept nearly full has space for one.
     pub serial_full_merges: bool,
+    /// On a large disk no key range of a cell is split below this size, in bytes.
+    pub range_bytes: u64,
     /// Seed of the memtables' hash tables. A server chooses it at random, so that clients cannot choose keys that
     /// collide. It does not influence what is written.
     pub hash_seed: u64,
@@ -119,6 +121,7 @@ impl Options {
             reserve_percent: 5,
             reserve_bytes_percent: 10,
             serial_full_merges: false,
+            range_bytes: 1 << 30,
             hash_seed: 0,
             record_time: |_, _| None,
             sync_part: |file| file.sync(),
@@ -171,6 +174,13 @@ impl Options {
             percent => self.reserve_bytes.min(share(percent)),
         };
         bytes.max(share(self.reserve_percent))
+    }
+
+    /// The size above which a key range is split, on a server with this many bytes of tables. The merge of a range must fit into a part of the
+    /// reserve, and must not take much longer than that of a cell does when the data is spread evenly.
+    pub(crate) fn range_limit(&self, space: Space, table_bytes: u64) -> u64 {
+        let fitting = (self.reserve(space) / 4).max(space.total_bytes / 64).max(1 << 20);
+        fitting.min(self.range_bytes.max(table_bytes / 8)).max(1)
     }
 
     /// Whether a disk with this much space is too full to accept writes.

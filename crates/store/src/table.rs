@@ -150,6 +150,24 @@ impl Table {
         LsnSpan { oldest, newest: self.info.newest }
     }
 
+    /// Stored keys that divide the table into parts of about the same size, each with the bytes of the part that it begins.
+    pub(crate) fn samples(&self) -> Vec<(Bytes, u64)> {
+        const SAMPLES: u32 = 32;
+        let Ok(TableBody { index, properties, .. }) = &self.body else { return Vec::new() };
+        let entries =
+            if properties.partitions > 0 { properties.partitions } else { properties.blocks } as u32;
+        let numbers = (0..entries).step_by(entries.div_ceil(SAMPLES).max(1) as usize).skip(1);
+        let fences = numbers.filter(|number| index.place(*number).is_some()).map(|number| {
+            let mut fence = index.fence(number).into_owned();
+            // A fence may end within the slot.
+            fence.resize(fence.len().max(2), 0);
+            Bytes::from(fence)
+        });
+        let keys: Vec<Bytes> = fences.chain([self.info.first.clone()]).collect();
+        let bytes = self.info.file_bytes / keys.len() as u64;
+        keys.into_iter().map(|key| (key, bytes)).collect()
+    }
+
     /// The path of the file.
     pub fn path(&self) -> &str {
         &self.path

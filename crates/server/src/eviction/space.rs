@@ -58,9 +58,9 @@ impl DiskUse {
         self.reserve.clamp(self.room() / MARGIN_PARTS.0, self.room() / MARGIN_PARTS.1)
     }
 
-    /// How much can be written before a flush and the merge of a cell would reach the reserve.
+    /// How much can be written before a flush and a merge would reach the reserve.
     pub(super) fn slack(&self) -> u64 {
-        let largest = self.cells.iter().map(|cell| cell.table_bytes).max().unwrap_or(0);
+        let largest = self.cells.iter().map(|cell| cell.merge_bytes).max().unwrap_or(0);
         self.free.saturating_sub(self.reserve.saturating_add(self.unflushed() + largest))
     }
 
@@ -102,7 +102,12 @@ mod tests {
 
     /// A disk of 1,000 with a reserve of 50 and a log of 10.
     fn disk(cell_bytes: u64, other_files: u64) -> DiskUse {
-        let cell = |cell| CellSize { cell, table_bytes: cell_bytes, oldest_bytes: cell_bytes };
+        let cell = |cell| CellSize {
+            cell,
+            table_bytes: cell_bytes,
+            oldest_bytes: cell_bytes,
+            merge_bytes: cell_bytes,
+        };
         let free = 990 - 16 * cell_bytes - other_files;
         DiskUse { free, reserve: 50, log: 10, cells: (0..16).map(cell).collect(), ..DiskUse::default() }
     }

@@ -50,6 +50,7 @@ impl Files {
             first_segment_bytes: 16 * 1024,
             log_bytes: 192 * 1024,
             block_bytes: 1024,
+            range_bytes: 16 * 1024,
             flat_index_bytes: 256,
             // With this reserve, the small disk that [`Files::fill`] sets up counts as full.
             reserve_bytes_percent: 100,

@@ -3,6 +3,7 @@
 
 use super::{
     memtable::{self, Memtable, MemtableEntry},
+    ranges::KeyRanges,
     remembered::{Draft, Remembered},
     trees::Trees,
 };
@@ -43,12 +44,13 @@ pub(crate) struct Cell {
     pub(crate) retained: Option<Arc<Frozen>>,
     /// The last position of the memtable that is to stay after its flush.
     pub(crate) to_retain: Option<Lsn>,
-    /// Newest first.
+    /// By key range, and newest first in each.
     pub(crate) tables: Vec<Arc<Table>>,
+    pub(crate) ranges: KeyRanges,
     /// How often the list of tables has changed.
     pub(crate) stage: u64,
     /// For each table, the stage at which the contents of this table or of an older one last changed: by a flush, or by
-    /// a merge that left records out. An older table never has a higher stage than a newer one. What was read from
+    /// a merge that left records out. An older table never has a higher stage than a newer one of its range. What was read from
     /// these tables at this stage or later is still what they contain.
     pub(crate) stages: Vec<u64>,
     /// The number of live keys, by the slot's index in the cell.
@@ -97,10 +99,10 @@ pub(crate) struct CellWork {
 
 /// A change of the set of tables.
 pub(crate) enum Edit {
-    /// The oldest closed memtable was written to this table (`None` if it had no entries).
-    Flushed { frozen: Arc<Frozen>, table: Option<Arc<Table>> },
-    /// This table replaces the inputs (`None` if nothing is left of them). For `left_out` see [`Compaction`].
-    Compacted { inputs: Vec<u64>, table: Option<Arc<Table>>, left_out: bool },
+    /// The oldest closed memtable was written to these tables.
+    Flushed { frozen: Arc<Frozen>, tables: Vec<Arc<Table>> },
+    /// These tables replace the inputs. For `left_out` see [`Compaction`].
+    Compacted { inputs: Vec<u64>, tables: Vec<Arc<Table>>, left_out: bool },
 }
 
 /// The state of a cell once its new manifest is durable.
@@ -117,8 +119,8 @@ pub(crate) struct Installing {
 
 /// The result of a merge.
 pub(crate) struct Compaction {
-    /// The number of the merged table; `None` if nothing is left.
-    pub(crate) merged: Option<u64>,
+    /// The numbers of the merged tables.
+    pub(crate) merged: Vec<u64>,
     /// Whether the merge may have left out entries of dropped slots. The merged table does not show that.
     pub(crate) left_out: bool,
 }
@@ -158,6 +160,7 @@ impl Cell {
             stage: 0,
             stages: vec![0; tables.len()],
             tables,
+            ranges: KeyRanges::default(),
             earlier: Vec::new(),
             drops_over: 0,
             flushed_slots: Arc::new(Remembered::Listed(manifest.slots)),
@@ -229,7 +232,7 @@ impl Cell {
 
     /// About how many keys a merge of these tables leaves.
     pub(crate) fn merged_keys(&self, tables: Range<usize>) -> u64 {
-        let is_bottom = tables.end == self.tables.len();
+        let is_bottom = self.ranges.is_bottom(&tables);
         let entries = self.tables[tables].iter().map(|table| table.info().entries);
         let (all, largest) = (entries.clone().sum(), entries.max().unwrap_or_default());
         // The oldest table has no deletion markers, so it has about the records that the cell has now.
@@ -497,8 +500,9 @@ impl Cell {
     }
 
     /// Replaces the list of tables and updates their stages. `compaction` is the merge that has changed the list, if there was one.
-    pub(crate) fn show(&mut self, tables: Vec<Arc<Table>>, compaction: Option<&Compaction>) {
+    pub(crate) fn show(&mut self, mut tables: Vec<Arc<Table>>, compaction: Option<&Compaction>) {
         self.stage += 1;
+        let has_new_bounds = self.ranges.arrange(&mut tables);
         let stage_of = |number: u64| {
             let at = self.tables.iter().position(|table| table.info().number == number);
             at.map(|at| self.stages[at])
@@ -509,15 +513,15 @@ impl Cell {
         let stage = |table: &Arc<Table>| match (stage_of(table.info().number), compaction) {
             // A cached record may be one that the merge left out, and any other table may seem to contain its key.
             (_, Some(Compaction { left_out: true, .. })) => self.stage,
+            // The same holds for a record that a merge in another range has removed.
+            _ if has_new_bounds => self.stage,
             (Some(stage), _) => stage,
-            (None, Some(Compaction { merged, .. })) if *merged == Some(table.info().number) => of_inputs,
+            (None, Some(Compaction { merged, .. })) if merged.contains(&table.info().number) => of_inputs,
             _ => self.stage,
         };
         let mut stages: Vec<u64> = tables.iter().map(stage).collect();
-        let mut behind = 0;
-        for stage in stages.iter_mut().rev() {
-            behind = behind.max(*stage);
-            *stage = behind;
+        for at in self.ranges.iter().flat_map(|range| range.rev().skip(1)) {
+            stages[at] = stages[at].max(stages[at + 1]);
         }
         (self.tables, self.stages) = (tables, stages);
     }
@@ -540,21 +544,20 @@ impl Cell {
         });
         for edit in self.work.edits.drain(..) {
             match edit {
-                Edit::Flushed { frozen, table } => {
+                Edit::Flushed { frozen, tables } => {
                     next.flush = true;
                     next.flushed = frozen.memtable.last();
                     next.slots = Arc::clone(&frozen.slots);
-                    next.tables.splice(..0, table);
+                    next.tables.splice(..0, tables);
                 }
-                Edit::Compacted { inputs, table, left_out } => {
-                    let merged = table.as_ref().map(|table| table.info().number);
+                Edit::Compacted { inputs, tables, left_out } => {
+                    let merged = tables.iter().map(|table| table.info().number).collect();
                     next.compaction = Some(Compaction { merged, left_out });
                     let is_input = |table: &Arc<Table>| inputs.contains(&table.info().number);
                     let start =
                         next.tables.iter().position(is_input).expect("only compaction removes tables");
-                    let end = start + inputs.len();
-                    next.gone.extend(next.tables.splice(start..end, table));
-                    assert!(next.gone.iter().rev().take(inputs.len()).all(is_input), "runs are contiguous");
+                    next.gone.extend(next.tables.extract_if(.., |table| is_input(table)));
+                    next.tables.splice(start..start, tables);
                 }
             }
         }

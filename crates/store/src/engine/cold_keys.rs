@@ -72,11 +72,14 @@ impl ColdKeys {
         let ColdKeys { batches_left, keys, bytes } = self;
         *batches_left -= 1;
         keys.retain(|key| !cells[key.place].prefetch_entry(key.record_hash));
+        let range = |key: &ColdKey| {
+            cells[key.place].ranges.of_key(KeyRef { slot: key.slot, key: &bytes[key.range.clone()] })
+        };
         for key in keys.iter() {
-            cells[key.place].tables.iter().for_each(|table| table.prefetch_filter(key.hash));
+            cells[key.place].tables[range(key)].iter().for_each(|table| table.prefetch_filter(key.hash));
         }
         keys.retain_mut(|key| {
-            let first = cells[key.place].tables.iter().position(|table| table.may_hold(key.hash));
+            let first = range(key).find(|at| cells[key.place].tables[*at].may_hold(key.hash));
             first.inspect(|first| key.table = *first).is_some()
         });
         let index = |step| {

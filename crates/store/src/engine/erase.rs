@@ -1,12 +1,17 @@
 //! Removes forgotten keys from the disk. A table with deletion markers (`TableValue::Forgotten`) is merged with all older tables of its
-//! cell. So neither the markers nor the entries that they hide are left. For the commit log, [`Log::turn_over`](crate::Log::turn_over) does
+//! key range. So neither the markers nor the entries that they hide are left. For the commit log, [`Log::turn_over`](crate::Log::turn_over) does
 //! the same.
 //!
 //! Such a merge also rewrites the entries that stay. It is free of charge if it removes a large share of the tables' bytes. Otherwise the
 //! merge is charged to a budget (`Savings`) that grows slowly. So a few deletes among many live records cost little, and have to wait if
-//! earlier deletes have used up the budget. On a full disk no merge waits for the budget.
+//! earlier deletes have used up the budget. On a full disk no merge waits for the budget, and a range is also merged as soon as a small
+//! share of it may be replaced.
 
-use super::{Engine, checkpoint::Making};
+use super::{
+    Engine,
+    checkpoint::Making,
+    ranges::{file_bytes, runs},
+};
 use crate::{
     drops::Drops,
     engine::job::Job,
@@ -39,12 +44,13 @@ impl Savings {
     }
 }
 
-/// The tables of a cell from the newest one with forgotten keys to the oldest.
+/// The tables of a key range from the newest one with forgotten keys to the oldest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct ErasureCandidate {
     cost_bytes: u64,
     cell: usize,
     first: usize,
+    end: usize,
 }
 
 /// The cost of merging these tables, in bytes: their size minus [`ERASE_PART`] times the bytes that the merge frees.
@@ -56,15 +62,34 @@ fn cost_bytes(tables: &[Arc<Table>]) -> u64 {
     file.saturating_sub(gone.saturating_mul(ERASE_PART))
 }
 
+/// On a full disk a range is merged when its newer runs have this part of the bytes or entries of its oldest run. Replaced records then take
+/// less than the reserve.
+const REPLACED_PART_WHEN_FULL: u64 = 48;
+
+/// Whether the newer runs of a range may replace enough for a merge on a full disk. Tombstones are short, so entries count too.
+fn may_have_replaced(range: &[Arc<Table>]) -> bool {
+    let (newer, oldest) = range.split_at(range.len() - runs(range).next_back().map_or(0, <[_]>::len));
+    let entries = |tables: &[Arc<Table>]| tables.iter().map(|table| table.info().entries).sum::<u64>();
+    file_bytes(newer) > file_bytes(oldest) / REPLACED_PART_WHEN_FULL
+        || entries(newer) > entries(oldest) / REPLACED_PART_WHEN_FULL
+}
+
 impl Engine {
     /// Starts the cheapest merge that removes forgotten keys, if the savings suffice for one.
     pub(super) fn plan_erasure(&mut self, jobs: &mut Vec<Job>) {
-        if !self.savings.due || !self.full_merges.may_begin() {
+        if !(self.savings.due || self.space.nearly_full) || !self.full_merges.may_begin() {
             return;
         }
-        let candidates = self.cells.iter().enumerate().filter_map(|(at, cell)| {
-            let first = cell.tables.iter().position(|table| table.info().forgotten > 0)?;
-            let stained = &cell.tables[first..];
+        let candidates = self.key_ranges().filter_map(|(at, range)| {
+            let (cell, end) = (&self.cells[at], range.end);
+            let tables = &cell.tables[range.clone()];
+            let frees = self.space.nearly_full
+                && may_have_replaced(tables)
+                && file_bytes(tables) < self.space.last.available_bytes;
+            let clean =
+                runs(tables).take_while(|run| !frees && run.iter().all(|table| table.info().forgotten == 0));
+            let first = range.start + clean.map(<[_]>::len).sum::<usize>();
+            let stained = Some(&cell.tables[first..end]).filter(|tables| !tables.is_empty())?;
             let readable = || stained.iter().all(|table| self.damages.is_mergeable(table, &Drops::default()));
             let cost_bytes = cost_bytes(stained);
             let is_due = self.space.is_full() || self.savings.suffice(cost_bytes);
@@ -72,16 +97,17 @@ impl Engine {
                 cost_bytes,
                 cell: at,
                 first,
+                end,
             })
         });
-        let Some(ErasureCandidate { cost_bytes, cell: at, first }) = candidates.min() else {
+        let Some(ErasureCandidate { cost_bytes, cell: at, first, end }) = candidates.min() else {
             self.savings.due = false;
             return;
         };
         self.savings.bytes = self.savings.bytes.saturating_sub(cost_bytes);
         let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
         let drops = self.cells[at].durable_drops(until);
-        self.merge(at, first..self.cells[at].tables.len(), false, drops, jobs);
+        self.merge(at, first..end, false, drops, jobs);
     }
 }
 

@@ -143,8 +143,9 @@ impl Engine {
         probe: Probe,
     ) -> ReadJob {
         let cell = &self.cells[place];
-        let shown =
-            cell.tables[unread.from..].iter().filter(|table| !cell.hides(key.slot, table.info().newest));
+        let shown = cell.tables[unread.from..cell.ranges.of_key(key).end]
+            .iter()
+            .filter(|table| !cell.hides(key.slot, table.info().newest));
         let job = ReadJob {
             id,
             slot: key.slot,

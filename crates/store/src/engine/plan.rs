@@ -13,16 +13,17 @@ use super::{
     compaction::{self, Run},
     memory::Builds,
     memtable::FEW_ENTRIES,
+    ranges::{file_bytes, runs},
     reclaim,
 };
 use crate::{
     drops::Drops,
     engine::job::{
         CompactDone, CompactJob, CompactPlan, Done, FlushDone, FlushJob, Flushing, FreeJob, Installed, Job,
-        Work,
+        Output, Work,
     },
     error::is_full_or_read_only,
-    limits::{COMPACT_RUNS, FLUSH_BYTES, HELD_TABLES, RECLAIM_TABLES, SLOW_RUNS, STALL_RUNS},
+    limits::{COMPACT_RUNS, FLUSH_BYTES, HELD_TABLES, RECLAIM_TABLES, SLOW_RUNS, STALL_RUNS, TABLES},
     log::Flushed,
     table::Table,
 };
@@ -32,7 +33,28 @@ use clockwise_core::{
 };
 use std::{io, ops::Range, sync::Arc};
 
+/// On a full disk the log is kept within this part of the reserve.
+const LOG_PART_WHEN_FULL: u64 = 8;
+
+/// The most runs in a key range of a cell. A cell whose manifest is half full counts as stalled.
+fn most_runs(cell: &Cell) -> usize {
+    let most = cell.ranges.iter().map(|range| runs(&cell.tables[range]).count()).max().unwrap_or(0);
+    if cell.tables.len() < TABLES / 2 { most } else { most.max(STALL_RUNS) }
+}
+
+/// Takes the numbers for the tables of a flush or merge.
+fn next_output(cell: &mut Cell) -> Output {
+    let output = Output { cell: cell.number, number: cell.next_number, cuts: cell.ranges.cuts().to_vec() };
+    cell.next_number += output.cuts.len() as u64 + 1;
+    output
+}
+
 impl Engine {
+    /// The index of each cell, with the tables of each of its key ranges.
+    pub(super) fn key_ranges(&self) -> impl Iterator<Item = (usize, Range<usize>)> {
+        self.cells.iter().enumerate().flat_map(|(at, cell)| cell.ranges.iter().map(move |range| (at, range)))
+    }
+
     /// Closes the memtable that takes the most memory.
     pub(super) fn freeze_largest(&mut self) {
         let largest = (0..self.cells.len()).max_by_key(|&at| self.cells[at].active.bytes());
@@ -43,7 +65,10 @@ impl Engine {
 
     /// Closes memtables whose oldest change is too far back in the log, so that segments can be freed.
     pub(super) fn freeze_oldest_of_long_log(&mut self) {
-        let (logged, bound) = (self.stats.logged_bytes, self.settings.log_bytes);
+        let (logged, mut bound) = (self.stats.logged_bytes, self.settings.log_bytes);
+        if self.space.nearly_full {
+            bound = bound.min(self.space.reserve_bytes / LOG_PART_WHEN_FULL / self.settings.shards as u64);
+        }
         for at in 0..self.cells.len() {
             let cell = &mut self.cells[at];
             if !cell.active.is_untouched() && logged.saturating_sub(cell.oldest_mark) > bound {
@@ -94,7 +119,7 @@ impl Engine {
         }
         self.remove_unused(jobs);
         self.plan_surveys(jobs);
-        let runs = self.cells.iter().map(|cell| cell.tables.len()).max().unwrap_or_default();
+        let runs = self.cells.iter().map(most_runs).max().unwrap_or_default();
         let slow = runs.saturating_sub(SLOW_RUNS) * 1_000 / (STALL_RUNS - SLOW_RUNS);
         self.pressure_of_runs = slow.min(1_000) as u32;
         self.plan_install(jobs);
@@ -105,14 +130,75 @@ impl Engine {
             return;
         }
         if self.compacting.is_none() {
+            self.adjust_ranges();
+        }
+        // These merges come in long series, during which flushes must not stall.
+        if self.compacting.is_none() && runs <= SLOW_RUNS {
             self.plan_shrink(jobs);
+        }
+        if self.compacting.is_none() && runs <= SLOW_RUNS {
+            self.plan_split(jobs);
         }
         if self.compacting.is_none() {
             self.plan_compaction(jobs);
         }
+        if self.compacting.is_none() && runs > SLOW_RUNS {
+            self.plan_shrink(jobs);
+        }
         if self.compacting.is_none() && !self.failed {
             self.plan_erasure(jobs);
         }
+        if self.compacting.is_some() || self.flushing {
+            self.pressure_of_runs = self.pressure_of_runs.max(self.space.pressure());
+        }
+    }
+
+    /// Finds the key ranges when an engine starts.
+    pub(super) fn recover_ranges(&mut self) {
+        let limit_bytes = self.settings.options.range_limit(self.space.last, 0);
+        self.cells.iter_mut().for_each(|cell| cell.ranges.recover(&mut cell.tables, limit_bytes));
+    }
+
+    /// Whether a merge can read these tables, and certainly has space.
+    fn may_split(&self, tables: &[Arc<Table>]) -> bool {
+        file_bytes(tables) < self.space.last.available_bytes
+            && tables.iter().all(|table| self.damages.is_mergeable(table, &Drops::default()))
+    }
+
+    /// Joins small key ranges, and chooses cuts in large ones. No merge may be running.
+    fn adjust_ranges(&mut self) {
+        let own_bytes = self.cells.iter().map(|cell| file_bytes(&cell.tables)).sum();
+        let total_bytes = self.full_merges.total_bytes(self.shard, own_bytes);
+        let limit_bytes = self.settings.options.range_limit(self.space.last, total_bytes);
+        for at in 0..self.cells.len() {
+            let cell = &self.cells[at];
+            let is_large = |range: &Range<usize>| {
+                let tables = &cell.tables[range.clone()];
+                file_bytes(tables) > limit_bytes && cell.ranges.uncut(tables) == 0 && self.may_split(tables)
+            };
+            let large: Vec<_> = cell.ranges.iter().filter(is_large).collect();
+            let cell = &mut self.cells[at];
+            if large.into_iter().any(|range| cell.ranges.split(&cell.tables[range], limit_bytes))
+                || cell.ranges.join(&cell.tables, limit_bytes)
+            {
+                cell.show(cell.tables.clone(), None);
+            }
+        }
+    }
+
+    /// Starts a merge of tables that span a cut.
+    fn plan_split(&mut self, jobs: &mut Vec<Job>) {
+        let next = self.key_ranges().find_map(|(at, range)| {
+            let cell = &self.cells[at];
+            let uncut = range.start..range.start + cell.ranges.uncut(&cell.tables[range]);
+            (!uncut.is_empty() && !cell.work.resting && self.may_split(&cell.tables[uncut.clone()]))
+                .then_some((at, uncut))
+        });
+        let Some((at, tables)) = next.filter(|_| !self.failed && self.full_merges.may_begin()) else {
+            return;
+        };
+        let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
+        self.merge(at, tables, false, self.cells[at].durable_drops(until), jobs);
     }
 
     /// Appends jobs that free memtables and tables that nothing uses any more.
@@ -163,7 +249,7 @@ impl Engine {
         if self.flushing || self.failed {
             return;
         }
-        let ready = |cell: &Cell| !cell.work.flushing && !cell.work.resting && cell.tables.len() < STALL_RUNS;
+        let ready = |cell: &Cell| !cell.work.flushing && !cell.work.resting && most_runs(cell) < STALL_RUNS;
         let waiting = self.cells.iter().enumerate().filter(|(_, cell)| ready(cell));
         let mut oldest: Vec<(u64, usize)> =
             waiting.filter_map(|(at, cell)| Some((cell.frozen.back()?.oldest_mark, at))).collect();
@@ -176,10 +262,8 @@ impl Engine {
             if bytes > FLUSH_BYTES && !memtables.is_empty() {
                 break;
             }
-            let number = cell.next_number;
-            cell.next_number += 1;
             cell.work.flushing = true;
-            memtables.push(Flushing { cell: cell.number, number, frozen });
+            memtables.push(Flushing { output: next_output(cell), frozen });
         }
         if !memtables.is_empty() {
             self.flushing = true;
@@ -195,10 +279,10 @@ impl Engine {
             return;
         }
         let may_merge_oldest = self.full_merges.may_begin();
-        // The cell with the most tables gains most.
-        let candidates = (0..self.cells.len()).filter_map(|at| {
+        // The range with the most runs gains most.
+        let candidates = self.key_ranges().filter_map(|(at, range)| {
             let cell = &self.cells[at];
-            if cell.tables.len() < COMPACT_RUNS || cell.work.resting {
+            if range.len() < COMPACT_RUNS || cell.work.resting {
                 return None;
             }
             // The drops matter here only if some table is damaged.
@@ -206,19 +290,26 @@ impl Engine {
                 true => Drops::default(),
                 false => cell.durable_drops(Making::drops_until(self.checkpoint.as_ref(), at, self.durable)),
             };
-            let run = |table: &Arc<Table>| Run {
-                bytes: table.info().file_bytes,
-                mergeable: self.damages.is_mergeable(table, &drops),
+            let run = |tables: &[Arc<Table>]| Run {
+                bytes: file_bytes(tables),
+                mergeable: tables.iter().all(|table| self.damages.is_mergeable(table, &drops)),
             };
-            let mut runs: Vec<Run> = cell.tables.iter().map(run).collect();
-            runs.last_mut()?.mergeable &= may_merge_oldest;
-            let count = compaction::pick(&runs, self.tables_are_over_their_memory());
-            (count > 0).then_some((cell.tables.len(), count, at))
+            let tables = &cell.tables[range.clone()];
+            let mut sizes: Vec<Run> = runs(tables).map(run).collect();
+            sizes.last_mut()?.mergeable &= may_merge_oldest;
+            let picked = match cell.tables.len() >= TABLES / 4 {
+                true => {
+                    Some(sizes.iter().take_while(|run| run.mergeable).count()).filter(|count| *count > 1)?
+                }
+                false => compaction::pick(&sizes, self.tables_are_over_their_memory()),
+            };
+            let count: usize = runs(tables).take(picked).map(<[_]>::len).sum();
+            (count > 0).then_some((sizes.len(), count, at, range.start))
         });
-        let Some((_, count, at)) = candidates.max() else { return self.plan_reclaim(jobs) };
+        let Some((_, count, at, start)) = candidates.max() else { return self.plan_reclaim(jobs) };
         let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
         let drops = self.cells[at].durable_drops(until);
-        self.merge(at, 0..count, false, drops, jobs);
+        self.merge(at, start..start + count, false, drops, jobs);
     }
 
     /// When no other merge is due: rewrites or deletes the table with the most dropped data, if there is enough of it.
@@ -258,21 +349,19 @@ impl Engine {
         jobs: &mut Vec<Job>,
     ) {
         // Replaced tables stay open as long as something reads them, so their number is limited.
-        if self.gone.len() + self.removing + tables.len() > self.cells.len() * HELD_TABLES {
+        if self.gone.len() + self.removing + tables.len().min(STALL_RUNS) > self.cells.len() * HELD_TABLES {
             return;
         }
-        if tables.end == self.cells[at].tables.len() && !nothing_left && !self.full_merges.begin() {
+        let bottom = self.cells[at].ranges.is_bottom(&tables);
+        if bottom && !nothing_left && !self.full_merges.begin() {
             return;
         }
         let keys = self.cells[at].merged_keys(tables.clone());
         let builder = self.promise(Builds::Merge, if nothing_left { 0 } else { keys }, 1);
         let cell = &mut self.cells[at];
-        let number = cell.next_number;
-        cell.next_number += 1;
         let plan = CompactPlan {
-            cell: cell.number,
-            number,
-            bottom: tables.end == cell.tables.len(),
+            output: next_output(cell),
+            bottom,
             inputs: cell.tables[tables].to_vec(),
             keys,
             drops,
@@ -306,7 +395,7 @@ impl Engine {
             }
             Done::Flush(done) => {
                 self.flushing = false;
-                let tables = done.iter().filter_map(|done| done.result.as_ref().ok()?.as_ref());
+                let tables = done.iter().filter_map(|done| done.result.as_ref().ok()).flatten();
                 self.table_memory.built(Builds::Flush, tables);
                 self.fit_cache();
                 done.into_iter().for_each(|done| self.flush_done(done));
@@ -336,6 +425,7 @@ impl Engine {
             }
             Done::Remove(result) => {
                 self.removing -= 1;
+                self.space.due |= self.space.nearly_full;
                 self.stats.failed_jobs += u64::from(result.is_err());
             }
             Done::Space(space) => {
@@ -371,10 +461,10 @@ impl Engine {
         let at = usize::from(cell) / self.settings.shards;
         let work = &mut self.cells[at].work;
         match result {
-            Ok(table) => {
+            Ok(tables) => {
                 self.stats.flushes += 1;
-                self.stats.flushed_bytes += table.as_ref().map_or(0, |table| table.info().file_bytes);
-                work.edits.push(Edit::Flushed { frozen, table });
+                self.stats.flushed_bytes += file_bytes(&tables);
+                work.edits.push(Edit::Flushed { frozen, tables });
             }
             Err(error) => {
                 work.flushing = false;
@@ -398,19 +488,18 @@ impl Engine {
         let CompactDone { cell, inputs, drops, result } = done;
         let at = usize::from(cell) / self.settings.shards;
         match result {
-            Ok(table) => {
+            Ok(tables) => {
                 self.stats.compactions += 1;
-                let bytes = |table: &Arc<Table>| table.info().file_bytes;
-                self.stats.compacted_in_bytes += inputs.iter().map(bytes).sum::<u64>();
-                self.stats.compacted_out_bytes += table.as_ref().map_or(0, bytes);
+                self.stats.compacted_in_bytes += file_bytes(&inputs);
+                self.stats.compacted_out_bytes += file_bytes(&tables);
                 let inputs = inputs.iter().map(|table| table.info().number).collect();
                 let left_out = !drops.is_empty();
-                self.cells[at].work.edits.push(Edit::Compacted { inputs, table, left_out });
+                self.cells[at].work.edits.push(Edit::Compacted { inputs, tables, left_out });
             }
             Err(failure) => {
                 self.stats.failed_jobs += 1;
                 self.compacting = None;
-                self.full_merges.end();
+                self.full_merges.fail();
                 match failure {
                     Some(merge) if merge.error == LoadError::Damaged => {
                         self.note_unmergeable(at, &inputs[merge.input], &drops);

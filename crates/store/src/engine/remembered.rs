@@ -96,7 +96,9 @@ pub(crate) struct Draft {
 impl Draft {
     /// Encodes the meta record. This takes long, so only jobs may do it.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let tables = self.tables.iter().map(|table| table.info().clone()).collect();
+        let mut tables: Vec<_> = self.tables.iter().map(|table| table.info().clone()).collect();
+        // The format knows no key ranges.
+        tables.sort_by_key(|info| std::cmp::Reverse(info.newest));
         let (flushed, next_number) = (self.flushed, self.next_number);
         Manifest { flushed, next_number, tables, slots: self.slots.slots() }.encode()
     }

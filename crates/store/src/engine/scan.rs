@@ -70,15 +70,16 @@ struct ScanInput {
     source: ScanSource,
     /// The position of the last change in the source. A slot that was dropped later is hidden.
     newest: Lsn,
+    /// [`Table::owner`], if the source is a table.
+    owner: Option<u64>,
+    /// The tables that follow the source, one of each later key range. So a page reads only the ranges that it reaches.
+    later: IntoIter<Arc<Table>>,
     bounds: Arc<Bounds>,
 }
 
 /// A scan. It shows the instant at which it started.
 pub struct Scan {
     state: State,
-    /// [`Table::owner`] of each table. Among the inputs, the tables follow the memtables.
-    tables: Vec<u64>,
-    memtables: usize,
 }
 
 enum State {
@@ -102,7 +103,13 @@ impl Engine {
         let cell = &self.cells[at];
         let drops = cell.drops_between(range.first, range.last);
         let bounds = Arc::new(Bounds { range, drops });
-        let input = |source, newest| ScanInput { source, newest, bounds: Arc::clone(&bounds) };
+        let input = |source, newest| ScanInput {
+            source,
+            newest,
+            owner: None,
+            later: IntoIter::default(),
+            bounds: Arc::clone(&bounds),
+        };
         let mut inputs = Vec::with_capacity(1 + cell.frozen.len() + cell.tables.len());
         if cell.active.len() > 0 {
             let heads = copied(&cell.active, &bounds.range);
@@ -111,16 +118,17 @@ impl Engine {
         let closed =
             |frozen: &Arc<Frozen>| input(ScanSource::Closed(Arc::clone(frozen)), frozen.memtable.last());
         inputs.extend(cell.frozen.iter().map(closed));
-        let tables = cell.tables.iter().filter(|table| bounds.meets(table));
-        let stream = |table: &Arc<Table>| {
-            let ScanRange { last, .. } = bounds.range;
-            let stream = table.stream_past(&bounds.drops, Some(bounds.range.from()), Some(last));
-            input(ScanSource::Table(Box::new(stream)), table.info().newest)
-        };
-        let memtables = inputs.len();
-        inputs.extend(tables.clone().map(stream));
+        let mut layers: Vec<Vec<Arc<Table>>> = Vec::new();
+        for range in cell.ranges.iter() {
+            for (layer, table) in cell.tables[range].iter().filter(|table| bounds.meets(table)).enumerate() {
+                layers.resize_with(layers.len().max(layer + 1), Vec::new);
+                layers[layer].push(Arc::clone(table));
+            }
+        }
+        let empty = || input(ScanSource::Copied(Vec::new()), Lsn(0));
+        inputs.extend(layers.into_iter().map(|tables| ScanInput { later: tables.into_iter(), ..empty() }));
         self.stats.scans += 1;
-        Scan { state: State::Waiting(inputs), tables: tables.map(|table| table.owner()).collect(), memtables }
+        Scan { state: State::Waiting(inputs) }
     }
 }
 
@@ -215,14 +223,19 @@ impl ScanSource {
 impl Entries for ScanInput {
     fn advance(&mut self, stored: &mut Vec<u8>) -> Result<bool, LoadError> {
         let Bounds { range, drops } = &*self.bounds;
-        while self.source.advance(stored)?
-            && let Some(key) = KeyRef::parse(stored).filter(|key| key.slot <= range.last)
-        {
-            if range.holds_key(key) && !drops.hides(key.slot, self.newest) {
-                return Ok(true);
+        loop {
+            while self.source.advance(stored)?
+                && let Some(key) = KeyRef::parse(stored).filter(|key| key.slot <= range.last)
+            {
+                if range.holds_key(key) && !drops.hides(key.slot, self.newest) {
+                    return Ok(true);
+                }
             }
+            let Some(table) = self.later.next() else { return Ok(false) };
+            self.source =
+                ScanSource::Table(Box::new(table.stream_past(drops, Some(range.from()), Some(range.last))));
+            (self.newest, self.owner) = (table.info().newest, Some(table.owner()));
         }
-        Ok(false)
     }
 
     fn record(&self) -> Option<&[u8]> {
@@ -270,7 +283,7 @@ impl Scan {
             if stopped.error != LoadError::Damaged {
                 return Err(stopped.error);
             }
-            damaged.extend(stopped.input.checked_sub(self.memtables).and_then(|at| self.tables.get(at)));
+            damaged.extend(merge.input(stopped.input).owner);
             merge.skip_damage(stopped.input).map_err(|stopped| stopped.error)?;
         }
     }

@@ -106,8 +106,10 @@ impl Searcher<'_> {
     pub(super) fn run(mut self) -> Search {
         let (cell, key) = (self.cell, self.key);
         let hash = table::hash(key);
-        cell.tables.iter().for_each(|table| table.prefetch_filter(hash));
-        for (from, table) in cell.tables.iter().enumerate() {
+        let range = cell.ranges.of_key(key);
+        let tables = &cell.tables[range.clone()];
+        tables.iter().for_each(|table| table.prefetch_filter(hash));
+        for (from, table) in range.zip(tables) {
             if cell.hides(key.slot, table.info().newest) {
                 // The drop hides the older tables too.
                 break;

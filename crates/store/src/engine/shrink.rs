@@ -1,14 +1,18 @@
-//! Shrinks a cell on request: flushes its memtables and merges all its tables, so that replaced records leave the disk at once.
+//! Shrinks a cell on request: flushes its memtables and merges each of its key ranges, so that replaced records leave the disk at once.
 //! Eviction needs that, because on a nearly full disk the rules of `compaction` would never merge the oldest table.
 
-use super::{Engine, checkpoint::Making};
+use super::{
+    Engine,
+    checkpoint::Making,
+    ranges::{file_bytes, runs},
+};
 use crate::{engine::job::Job, table::Table};
-use clockwise_core::{ids::Lsn, slot::Slot};
+use clockwise_core::{ids::Lsn, limits::CELLS, slot::Slot};
 use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 
@@ -19,8 +23,10 @@ pub struct CellSize {
     pub cell: u16,
     /// Bytes of its tables.
     pub table_bytes: u64,
-    /// Bytes of its oldest table, which is the result of its last full merge.
+    /// Bytes of the oldest runs of its key ranges, which are the results of their last full merges.
     pub oldest_bytes: u64,
+    /// Bytes of its largest key range: the most free space that a merge needs.
+    pub merge_bytes: u64,
 }
 
 /// The bytes of keys and records in the tables of a cell, before compression.
@@ -38,6 +44,8 @@ pub(crate) struct MergeGate {
     is_taken: AtomicBool,
     /// A requested merge waits, and goes first.
     is_wanted: AtomicBool,
+    /// The bytes of the tables of each shard.
+    table_bytes: [AtomicU64; CELLS as usize],
 }
 
 /// A request to flush a cell, and perhaps to merge its tables afterwards.
@@ -48,6 +56,8 @@ struct ShrinkRequest {
     /// The last position in the cell's memtables at the time of the request.
     until: Lsn,
     merges: bool,
+    /// Tables from this number on were begun after the flush, once that is complete. A range that has no others is done.
+    merged_from: Option<u64>,
 }
 
 /// An engine's part in the merges that include the oldest table of a cell.
@@ -67,6 +77,12 @@ impl FullMerges {
 
     pub(super) fn is_serial(&self) -> bool {
         self.is_serial
+    }
+
+    /// Notes the bytes of a shard's tables, and returns those of all shards.
+    pub(super) fn total_bytes(&self, shard: usize, bytes: u64) -> u64 {
+        self.gate.table_bytes[shard].store(bytes, Relaxed);
+        self.gate.table_bytes.iter().map(|bytes| bytes.load(Relaxed)).sum()
     }
 
     pub(super) fn set_serial(&mut self, is_serial: bool) {
@@ -92,6 +108,14 @@ impl FullMerges {
         }
     }
 
+    /// The engine's merge has failed. If it was a requested one, the request ends.
+    pub(super) fn fail(&mut self) {
+        if self.runs_request {
+            self.replace_request(None);
+        }
+        self.end();
+    }
+
     fn replace_request(&mut self, request: Option<ShrinkRequest>) {
         self.request = request;
         self.gate.is_wanted.store(request.is_some_and(|request| request.merges), Relaxed);
@@ -101,11 +125,14 @@ impl FullMerges {
 impl Engine {
     /// The sizes of this shard's cells.
     pub fn cell_sizes(&self) -> impl Iterator<Item = CellSize> {
-        let bytes = |table: &Arc<Table>| table.info().file_bytes;
-        self.cells.iter().map(move |cell| CellSize {
-            cell: cell.number,
-            table_bytes: cell.tables.iter().map(bytes).sum(),
-            oldest_bytes: cell.tables.last().map_or(0, bytes),
+        self.cells.iter().map(|cell| {
+            let ranges = || cell.ranges.iter().map(|range| &cell.tables[range]);
+            CellSize {
+                cell: cell.number,
+                table_bytes: file_bytes(&cell.tables),
+                oldest_bytes: ranges().filter_map(|range| runs(range).next_back()).map(file_bytes).sum(),
+                merge_bytes: ranges().map(file_bytes).max().unwrap_or(0),
+            }
         })
     }
 
@@ -124,13 +151,13 @@ impl Engine {
         bytes
     }
 
-    /// Flushes the cell of a slot. With `merges`, all tables of the cell are then merged once, unless one is damaged. Replaces an
+    /// Flushes the cell of a slot. With `merges`, each key range is then merged once, unless it is damaged. Replaces an
     /// earlier request.
     pub fn shrink(&mut self, of: Slot, merges: bool) {
         let at = self.place(of);
         self.freeze(at);
         let until = self.cells[at].frozen.front().map_or(Lsn(0), |frozen| frozen.memtable.last());
-        self.full_merges.replace_request(Some(ShrinkRequest { at, until, merges }));
+        self.full_merges.replace_request(Some(ShrinkRequest { at, until, merges, merged_from: None }));
         self.work_due = true;
     }
 
@@ -150,7 +177,7 @@ impl Engine {
         self.cells[request.at].frozen.back().is_none_or(|frozen| frozen.memtable.last() > request.until)
     }
 
-    /// Starts the requested merge once its cell is flushed.
+    /// Starts the next requested merge once its cell is flushed.
     pub(super) fn plan_shrink(&mut self, jobs: &mut Vec<Job>) {
         let Some(request) = self.full_merges.request.filter(|request| request.merges) else { return };
         if !self.is_flushed(request) {
@@ -158,14 +185,18 @@ impl Engine {
         }
         let (at, cell) = (request.at, &self.cells[request.at]);
         let drops = cell.durable_drops(Making::drops_until(self.checkpoint.as_ref(), at, self.durable));
-        let is_readable = cell.tables.iter().all(|table| self.damages.is_mergeable(table, &drops));
-        if is_readable && !self.failed && !cell.tables.is_empty() {
-            self.merge(at, 0..cell.tables.len(), false, drops, jobs);
-            if self.compacting.is_none() {
-                return;
-            }
-            self.full_merges.runs_request = true;
-        }
-        self.full_merges.replace_request(None);
+        let merged_from = request.merged_from.unwrap_or(cell.next_number);
+        let is_due = |tables: &[Arc<Table>]| {
+            let has_waste =
+                |table: &Arc<Table>| table.info().forgotten > 0 || drops.can_hide(table.info().newest);
+            tables.iter().any(|table| table.info().number < merged_from)
+                && (runs(tables).count() > 1 || tables.iter().any(has_waste))
+                && tables.iter().all(|table| self.damages.is_mergeable(table, &drops))
+        };
+        let next = cell.ranges.iter().find(|range| !self.failed && is_due(&cell.tables[range.clone()]));
+        let Some(range) = next else { return self.full_merges.replace_request(None) };
+        self.full_merges.replace_request(Some(ShrinkRequest { merged_from: Some(merged_from), ..request }));
+        self.merge(at, range, false, drops, jobs);
+        self.full_merges.runs_request = self.compacting.is_some();
     }
 }

@@ -35,6 +35,18 @@ impl SpaceWatch {
         self.nearly_full || self.refuses
     }
 
+    /// How much writers are slowed down while merges free space on a full disk, from 0 to 1,000. Pops leave replaced pages behind, and should
+    /// wait for the merges rather than be refused.
+    pub(super) fn pressure(&self) -> u32 {
+        let [from, to] = [SpaceUse::CatchUp, SpaceUse::Shrink].map(|it| it.share_of(self.reserve_bytes));
+        match self.last.available_bytes {
+            free if (to..from).contains(&free) => {
+                (u128::from(from - free) * 1_000 / u128::from(from - to)) as u32
+            }
+            _ => 0,
+        }
+    }
+
     pub(super) fn admits(&self, usage: SpaceUse) -> bool {
         let has_room =
             || !self.refuses && self.last.available_bytes >= usage.share_of(self.reserve_bytes).max(1);

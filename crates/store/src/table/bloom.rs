@@ -99,6 +99,20 @@ impl BloomBuilder {
         }
     }
 
+    /// Halves the filter as long as this many keys keep most of their bits. A key of block `b` belongs to block `b / 2` of half as many.
+    pub(super) fn fit(&mut self, keys: u64, bits_per_key: u32) {
+        let least_blocks = keys * u64::from(bits_per_key) / 8 * 7 / (8 * BLOCK_BYTES as u64);
+        while self.blocks.is_multiple_of(2) && u64::from(self.blocks / 2) > least_blocks {
+            let mut half = BloomBuilder::empty(self.bits, self.blocks / 2);
+            for (at, byte) in self.bytes[self.from + HEADER_BYTES..].iter().enumerate() {
+                half.bytes
+                    [half.from + HEADER_BYTES + at / (2 * BLOCK_BYTES) * BLOCK_BYTES + at % BLOCK_BYTES] |=
+                    byte;
+            }
+            *self = half;
+        }
+    }
+
     pub(super) fn finish(self) -> Bloom {
         Bloom { bytes: Bytes::from(self.bytes).slice(self.from..), bits: self.bits, blocks: self.blocks }
     }

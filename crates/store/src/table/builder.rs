@@ -180,6 +180,11 @@ impl Builder {
         self.info.raw_bytes
     }
 
+    /// Shrinks the filter to the entries so far. That works best if the table was begun for a multiple of 2,048 keys.
+    pub(crate) fn fit_filter(&mut self) {
+        self.filter.fit(self.info.entries, self.options.bloom_bits_per_key);
+    }
+
     /// Whether nothing was added.
     pub fn is_empty(&self) -> bool {
         self.info.entries == 0

@@ -63,6 +63,11 @@ impl<E: Entries> Merge<E> {
         Merge { inputs: inputs.into_iter().map(input).collect(), gaps: Vec::new() }
     }
 
+    /// The input with this number.
+    pub(crate) fn input(&self, at: usize) -> &E {
+        &self.inputs[at].entries
+    }
+
     /// The next key with its newest value.
     pub fn next_entry(&mut self) -> Result<Option<Merged<'_>>, MergeError> {
         loop {

@@ -66,6 +66,7 @@ impl Run {
             segment_bytes: 128 << 10,
             log_bytes: 384 << 10,
             block_bytes: 1024,
+            range_bytes: if seed.is_multiple_of(2) { 4 << 10 } else { 1 << 30 },
             ..small(1 + rng.usize(..4))
         };
         let server = Server::open(Arc::new(disk.clone()), &options).expect("an empty disk opens");

@@ -19,6 +19,7 @@ mod model;
 mod page_cache;
 mod pauses;
 mod pressure;
+mod ranges;
 mod real;
 mod retained;
 mod scan;

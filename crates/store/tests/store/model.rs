@@ -55,6 +55,7 @@ fn run(seed: u64, operations: u64) {
                     1 => Compression::Lz4,
                     _ => Compression::Zstd { level: 1 },
                 };
+                options.range_bytes = if seed.is_multiple_of(2) { 1 << 10 } else { 1 << 30 };
                 options.flat_index_bytes = rng.usize(..1_000);
                 options.cache_bytes = [4 << 10, 96 << 10, 1 << 20][rng.usize(..3)];
                 server = Server::open(Arc::new(disk.clone()), &options).expect("recovers");

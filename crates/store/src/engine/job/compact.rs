@@ -1,28 +1,28 @@
-//! Merges neighbouring tables of a cell into one. For each key the newest entry stays. Entries of dropped slots are left out, and so are
+//! Merges neighbouring tables of a key range into one run. For each key the newest entry stays. Entries of dropped slots are left out, and so are
 //! deletion markers if there is no older table with entries that they could hide. The inputs stay as they are until the manifest has
 //! changed.
 //!
 //! A merge runs in slices, each of which is a job of a few milliseconds. So whoever runs the jobs decides how much CPU
 //! time merges get, and what runs in between.
 
-use super::{Done, Pacer};
+use super::{Done, Output, Pacer};
 use crate::{
-    disk::{Disk, remove_if_there},
+    disk::Disk,
     drops::Drops,
     limits::SLICE_BYTES,
     table::{self, Builder, BuilderOptions, KeyRef, LsnSpan, Merge, MergeError, Merged, Stream, Table},
 };
+use bytes::Bytes;
 use std::{io, sync::Arc};
 
 /// What a merge must do.
 pub(crate) struct CompactPlan {
-    pub(crate) cell: u16,
-    pub(crate) number: u64,
+    pub(crate) output: Output,
     /// The tables to merge, newest first.
     pub(crate) inputs: Vec<Arc<Table>>,
     /// About how many keys the merged table will have.
     pub(crate) keys: u64,
-    /// Whether the oldest table of the cell is among the inputs.
+    /// Whether the oldest table of the key range is among the inputs.
     pub(crate) bottom: bool,
     /// Durable drops of slots. Entries that they hide are left out, and blocks with no other entries are not even read.
     pub(crate) drops: Drops,
@@ -31,16 +31,47 @@ pub(crate) struct CompactPlan {
     pub(crate) builder: BuilderOptions,
 }
 
-/// The merged table (`None` if nothing is left). The error says which input could not be read; it is `None` if the
+/// The merged tables. The error says which input could not be read; it is `None` if the
 /// table could not be written.
-pub(crate) type CompactResult = Result<Option<Arc<Table>>, Option<MergeError>>;
+pub(crate) type CompactResult = Result<Vec<Arc<Table>>, Option<MergeError>>;
 
 /// A merge between two slices.
 pub(crate) struct CompactJob {
     plan: CompactPlan,
-    begun: Option<(Merge<Stream>, Builder)>,
+    merge: Option<Merge<Stream>>,
+    written: Written,
     /// Writers are being slowed down until merges have caught up.
     pub(crate) urgent: bool,
+}
+
+/// What a merge has written so far.
+#[derive(Default)]
+struct Written {
+    tables: Vec<Arc<Table>>,
+    /// The table that is not complete, with the cut at which it ends.
+    open: Option<(Builder, Option<Bytes>)>,
+}
+
+impl Written {
+    /// Completes the open table, and begins the one for a stored key.
+    #[cold]
+    fn begin(&mut self, disk: &dyn Disk, plan: &CompactPlan, key: &[u8]) -> io::Result<&mut Builder> {
+        self.complete(plan)?;
+        let (number, end) = plan.output.part_of(key);
+        let keys = if plan.output.cuts.is_empty() { plan.keys } else { plan.keys.next_multiple_of(2_048) };
+        Ok(&mut self.open.insert((Builder::new(disk, plan.output.cell, number, keys, plan.builder)?, end)).0)
+    }
+
+    fn complete(&mut self, plan: &CompactPlan) -> io::Result<()> {
+        let Some((mut builder, _)) = self.open.take() else { return Ok(()) };
+        if !plan.output.cuts.is_empty() {
+            // Only the keys of the whole cell are counted.
+            builder.fit_filter();
+        }
+        let span = plan.inputs.iter().map(|table| table.span()).reduce(LsnSpan::join);
+        self.tables.push(Arc::new(builder.finish(span.unwrap_or_default())?));
+        Ok(())
+    }
 }
 
 /// The result of a merge.
@@ -73,7 +104,7 @@ impl From<io::Error> for Stopped {
 
 impl CompactJob {
     pub(crate) fn new(plan: CompactPlan) -> CompactJob {
-        CompactJob { plan, begun: None, urgent: false }
+        CompactJob { plan, merge: None, written: Written::default(), urgent: false }
     }
 
     pub(super) fn run(mut self, disk: &dyn Disk, pacer: &mut Pacer<'_>) -> Done {
@@ -86,12 +117,11 @@ impl CompactJob {
             Stopped::Reading(error) => Some(error),
             Stopped::Writing => None,
         });
-        let CompactPlan { cell, number, inputs, drops, .. } = self.plan;
-        if !matches!(result, Ok(Some(_))) {
-            // If this fails, recovery removes the file, because no manifest lists it.
-            let _garbage_until_recovery = remove_if_there(disk, &table::path(cell, number));
+        let CompactPlan { output, inputs, drops, .. } = self.plan;
+        if result.is_err() {
+            output.discard(disk);
         }
-        Done::Compact(CompactDone { cell, inputs, drops, result })
+        Done::Compact(CompactDone { cell: output.cell, inputs, drops, result })
     }
 
     /// Runs one slice. True if the merge is complete.
@@ -100,12 +130,8 @@ impl CompactJob {
             return Ok(true);
         }
         let plan = &self.plan;
-        if self.begun.is_none() {
-            let builder = Builder::new(disk, plan.cell, plan.number, plan.keys, plan.builder)?;
-            let streams = plan.inputs.iter().map(|table| table.stream_past(&plan.drops, None, None));
-            self.begun = Some((Merge::new(streams), builder));
-        }
-        let Some((merge, builder)) = &mut self.begun else { return Ok(true) };
+        let streams = plan.inputs.iter().map(|table| table.stream_past(&plan.drops, None, None));
+        let merge = self.merge.get_or_insert_with(|| Merge::new(streams));
         let mut done = 0;
         while done < SLICE_BYTES {
             let Some(Merged { input, key: stored, record }) = merge.next_entry()? else { return Ok(true) };
@@ -120,19 +146,21 @@ impl CompactJob {
             done += bytes;
             pacer.add(bytes);
             if record.is_some() || !plan.bottom {
+                let builder = match &mut self.written.open {
+                    Some((builder, end)) if end.as_ref().is_none_or(|end| *stored < end[..]) => builder,
+                    _ => self.written.begin(disk, plan, stored)?,
+                };
                 builder.add(stored, record)?;
             }
         }
         Ok(false)
     }
 
-    fn finish(&mut self, disk: &dyn Disk) -> Result<Option<Arc<Table>>, Stopped> {
-        let Some((_, builder)) = self.begun.take().filter(|(_, builder)| !builder.is_empty()) else {
-            return Ok(None);
-        };
-        let span = self.plan.inputs.iter().map(|table| table.span()).reduce(LsnSpan::join);
-        let table = builder.finish(span.unwrap_or_default())?;
-        disk.sync_dir(table::DIR)?;
-        Ok(Some(Arc::new(table)))
+    fn finish(&mut self, disk: &dyn Disk) -> Result<Vec<Arc<Table>>, Stopped> {
+        self.written.complete(&self.plan)?;
+        if !self.written.tables.is_empty() {
+            disk.sync_dir(table::DIR)?;
+        }
+        Ok(std::mem::take(&mut self.written.tables))
     }
 }

@@ -1,10 +1,10 @@
-//! Writes closed memtables of several cells, each to its own table. When the job is done, the files and their names are
+//! Writes closed memtables of several cells, each to its own tables. When the job is done, the files and their names are
 //! durable, but no manifest lists them yet. A job takes the memtables that were closed while the job before it ran. So
 //! the busier an engine is, the fewer syncs its flushes cost.
 
-use super::{Done, Pacer};
+use super::{Done, Output, Pacer};
 use crate::{
-    disk::{Disk, remove_if_there},
+    disk::Disk,
     engine::cell::Frozen,
     table::{self, Builder, BuilderOptions, LsnSpan, Table},
 };
@@ -17,32 +17,30 @@ pub(crate) struct FlushJob {
     pub(crate) urgent: bool,
 }
 
-/// The memtable of a cell, and the number of the table that it becomes.
+/// The memtable of a cell, and the tables that it becomes.
 pub(crate) struct Flushing {
-    pub(crate) cell: u16,
-    pub(crate) number: u64,
+    pub(crate) output: Output,
     pub(crate) frozen: Arc<Frozen>,
 }
 
-/// The result for one memtable: its table, or `None` if it had no entries.
+/// The result for one memtable: its tables.
 pub(crate) struct FlushDone {
     pub(crate) cell: u16,
     pub(crate) frozen: Arc<Frozen>,
-    pub(crate) result: io::Result<Option<Arc<Table>>>,
+    pub(crate) result: io::Result<Vec<Arc<Table>>>,
 }
 
 impl FlushJob {
     pub(super) fn run(self, disk: &dyn Disk, pacer: &mut Pacer<'_>) -> Done {
         let mut done: Vec<FlushDone> = Vec::with_capacity(self.memtables.len());
-        for Flushing { cell, number, frozen } in self.memtables {
-            let result = build(disk, cell, number, &frozen, self.builder, pacer);
+        for Flushing { output, frozen } in self.memtables {
+            let result = build(disk, &output, &frozen, self.builder, pacer);
             if result.is_err() {
-                // If this fails, recovery removes the file, because no manifest lists it.
-                let _garbage_until_recovery = remove_if_there(disk, &table::path(cell, number));
+                output.discard(disk);
             }
-            done.push(FlushDone { cell, frozen, result });
+            done.push(FlushDone { cell: output.cell, frozen, result });
         }
-        if done.iter().any(|one| matches!(one.result, Ok(Some(_))))
+        if done.iter().any(|one| one.result.as_ref().is_ok_and(|tables| !tables.is_empty()))
             && let Err(error) = disk.sync_dir(table::DIR)
         {
             let kind = error.kind();
@@ -54,26 +52,33 @@ impl FlushJob {
 
 fn build(
     disk: &dyn Disk,
-    cell: u16,
-    number: u64,
+    output: &Output,
     frozen: &Frozen,
     options: BuilderOptions,
     pacer: &mut Pacer<'_>,
-) -> io::Result<Option<Arc<Table>>> {
+) -> io::Result<Vec<Arc<Table>>> {
     let memtable = &frozen.memtable;
-    if memtable.len() == 0 {
-        return Ok(None);
+    // Each filter needs the number of its keys in advance.
+    let mut counts = vec![0; output.cuts.len() + 1];
+    match output.cuts.is_empty() {
+        true => counts[0] = memtable.len(),
+        false => memtable.iter().for_each(|entry| {
+            counts[output.cuts.partition_point(|cut| entry.key().cmp_stored(cut).is_ge())] += 1;
+        }),
     }
-    let mut builder = Builder::new(disk, cell, number, memtable.len() as u64, options)?;
-    let mut key = Vec::new();
-    let mut oldest = memtable.last();
-    for entry in memtable.sorted() {
-        key.clear();
-        entry.key().store(&mut key);
-        builder.add(&key, entry.record())?;
-        pacer.add(key.len() + entry.record().map_or(0, <[u8]>::len));
-        oldest = oldest.min(entry.lsn());
+    let (mut entries, mut key, mut tables) = (memtable.sorted(), Vec::new(), Vec::new());
+    for (number, count) in (output.number..).zip(counts).filter(|(_, count)| *count > 0) {
+        let mut builder = Builder::new(disk, output.cell, number, count as u64, options)?;
+        let mut oldest = memtable.last();
+        for entry in entries.by_ref().take(count) {
+            key.clear();
+            entry.key().store(&mut key);
+            builder.add(&key, entry.record())?;
+            pacer.add(key.len() + entry.record().map_or(0, <[u8]>::len));
+            oldest = oldest.min(entry.lsn());
+        }
+        tables.push(Arc::new(builder.finish(LsnSpan { oldest, newest: memtable.last() })?));
     }
-    let table = builder.finish(LsnSpan { oldest, newest: memtable.last() })?;
-    Ok(Some(Arc::new(table)))
+    assert!(entries.next().is_none(), "every entry was counted");
+    Ok(tables)
 }

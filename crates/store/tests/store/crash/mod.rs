@@ -64,6 +64,7 @@ impl Search {
             segment_bytes: if seed.is_multiple_of(3) { 32 << 10 } else { 16 << 10 },
             memtable_bytes: if seed.is_multiple_of(2) { 24 << 10 } else { 12 << 10 },
             log_bytes: 16 << 10,
+            range_bytes: if seed % 4 < 2 { 2 << 10 } else { 1 << 30 },
             compression: if seed.is_multiple_of(5) { Compression::None } else { Compression::Lz4 },
             ..small(shards)
         };
