@@ -123,9 +123,11 @@ impl Metric {
     pub fn of_request(op: &Op) -> Metric {
         match op {
             Op::Get => Metric::CwGet,
-            Op::Set { basis: Basis::Plain, .. } | Op::Rmw { .. } | Op::Once { .. } | Op::Await { .. } => {
-                Metric::Set
-            }
+            Op::Set { basis: Basis::Plain, .. }
+            | Op::Rmw { .. }
+            | Op::Once { .. }
+            | Op::Await { .. }
+            | Op::Sweep { .. } => Metric::Set,
             Op::Set { .. } => Metric::CwSet,
             Op::Delete { basis: Basis::Plain } => Metric::Del,
             Op::Delete { .. } => Metric::CwDel,

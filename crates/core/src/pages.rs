@@ -4,7 +4,16 @@
 //! generation and number. Page 0 is the *header*: its value is the stored key of the root. So a root can move within its slot, and a
 //! page is garbage unless its header leads to a root of its generation.
 
-use crate::{change::Entry, key, sip::Sip, slot::Slot, version::Record};
+use crate::{
+    change::Entry,
+    key,
+    limits::PAGE_SWEEP_PAGES,
+    sip::Sip,
+    slot::Slot,
+    varint::{front_u64, put_u64},
+    version::Record,
+};
+use alloc::vec::Vec;
 use bytes::Bytes;
 
 /// This bit is set in the first byte of a typed value that is a root. The generation follows in 8 bytes, little-endian.
@@ -38,6 +47,26 @@ impl PageId {
         let number = u64::from_be_bytes(number.try_into().ok()?);
         Some(PageId { generation: u64::from_be_bytes(*generation), number })
     }
+}
+
+/// The keys of the pages that an [`Op::Sweep`](crate::request::Op::Sweep) names, with their generation. `None` if it is malformed.
+pub(crate) fn swept(slot: Slot, header: &[u8], mut numbers: &[u8]) -> Option<(u64, Vec<Bytes>)> {
+    let (generation, mut keys) = (PageId::parse(slot, header)?.generation, Vec::new());
+    while !numbers.is_empty() {
+        let (number, length) = front_u64(numbers).filter(|_| keys.len() < PAGE_SWEEP_PAGES)?;
+        keys.push(PageId { generation, number }.key(slot));
+        numbers = &numbers[length..];
+    }
+    Some((generation, keys))
+}
+
+/// The numbers of pages, as [`swept`] reads them.
+pub(crate) fn numbers_of(keys: &[Bytes]) -> Bytes {
+    let mut numbers = Vec::new();
+    keys.iter()
+        .filter_map(|key| PageId::parse(Slot::of(key), key))
+        .for_each(|page| put_u64(&mut numbers, page.number));
+    numbers.into()
 }
 
 /// The generation that a value names, if the value is a root.

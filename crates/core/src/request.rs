@@ -127,6 +127,11 @@ pub enum Op {
         /// What [`Apply`](crate::change::Apply) gets.
         change: Bytes,
     },
+    /// Deletes pages of the generation whose header is the key, unless it has a root (rule R55). Needs protocol level V9.
+    Sweep {
+        /// Their numbers, as varints.
+        pages: Bytes,
+    },
     /// What each owner holds of the key.
     Explain,
 }
@@ -146,7 +151,7 @@ impl Op {
     /// Whether it depends on the old value, so that a majority of the owners decides on it.
     pub fn is_decided(&self) -> bool {
         match self {
-            Op::Rmw { .. } | Op::Once { .. } | Op::Await { .. } => true,
+            Op::Rmw { .. } | Op::Once { .. } | Op::Await { .. } | Op::Sweep { .. } => true,
             Op::Set { basis, .. } | Op::Delete { basis } => matches!(basis, Basis::Checked(_)),
             Op::Get | Op::Explain => false,
         }

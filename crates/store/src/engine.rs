@@ -464,7 +464,7 @@ impl Storage for Engine {
         let id = JobId(self.next_job);
         self.next_job += 1;
         let range = ScanRange { after, ..ScanRange::slot(slot) };
-        let scan = self.scan(range);
+        let scan = self.scan_for(range, limit.records);
         self.slices.push(Job::of(self.shard, Work::Scan(Box::new(ScanJob { id, slot, scan, limit }))));
         id
     }

@@ -49,7 +49,12 @@ impl Coordinator {
                 (basis, Payload::Value { bytes: value, expires_ms, typed: false })
             }
             Op::Delete { basis } => (basis, Payload::Delete),
-            Op::Get | Op::Explain | Op::Rmw { .. } | Op::Once { .. } | Op::Await { .. } => {
+            Op::Get
+            | Op::Explain
+            | Op::Rmw { .. }
+            | Op::Once { .. }
+            | Op::Await { .. }
+            | Op::Sweep { .. } => {
                 unreachable!("only `SET` and `DEL` are begun as writes")
             }
         };

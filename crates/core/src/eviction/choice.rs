@@ -1,12 +1,11 @@
 //! Chooses the keys that a turn evicts: the lowest ranks of a cell, as many as the cell's replaced records leave necessary.
 //!
-//! Pages are never chosen. They count as bytes of their root, and the sweep deletes them once the root is gone.
+//! Pages are never chosen. They count as bytes of their root, and are swept once the root is gone.
 
-use super::{Blocked, Eviction};
+use super::{Blocked, Eviction, PageGroup, Rank, Sweeps};
 use crate::{
     bug::Bug,
     config::Rmw,
-    hlc::Hlc,
     key::StoredKey,
     limits::DEFAULT_TIMEOUT_MS,
     pages::{PageId, generation_of},
@@ -31,9 +30,6 @@ const CLOCKS_APART_MS: u64 = 1_000;
 const SLOT_BYTES: usize = 2;
 /// The distribution of ranks is kept in about this many steps.
 const STEPS: usize = 4_096;
-
-/// Lower ranks are evicted first: by expiry, then by the time of the last write.
-pub type Rank = (u64, Hlc);
 
 /// The policy, and the moment at which a turn has begun. Records that are written later stay.
 #[derive(Clone, Copy, Debug)]
@@ -103,6 +99,9 @@ pub struct Census {
     reached: Option<Rank>,
     /// The part of `fixed` that the turn does not make up for.
     spared: u64,
+    /// The turn frees this part of its cell.
+    part: u64,
+    sweeps: Sweeps,
 }
 
 /// What has been read of one large collection.
@@ -111,6 +110,7 @@ struct PagedValue {
     has_root: bool,
     rank: Option<Rank>,
     bytes: u64,
+    groups: Vec<PageGroup>,
 }
 
 /// What a turn does.
@@ -136,6 +136,8 @@ impl Census {
             paged: BTreeMap::new(),
             reached: None,
             spared: 0,
+            part: FREED_PART,
+            sweeps: Sweeps::default(),
         }
     }
 
@@ -145,12 +147,27 @@ impl Census {
         Census { reached, ..self }
     }
 
+    /// Frees more, because writes are fast: half of the cell, but at most a quarter of the server's data. Each byte that stays is then read and
+    /// rewritten once for each new byte, not seven times.
+    pub fn hurry(&mut self, cell_bytes: u64, server_bytes: u64) {
+        self.part = (4 * cell_bytes).div_ceil(server_bytes.max(1)).max(2);
+    }
+
+    /// Takes the pages of the slots that have ended.
+    pub fn take_sweeps(&mut self) -> Sweeps {
+        core::mem::take(&mut self.sweeps)
+    }
+
     /// Counts the large collections of a slot that has been read to its end.
     pub fn end_slot(&mut self, slot: Slot) {
-        for PagedValue { has_root, rank, bytes } in self.paged.remove(&slot).unwrap_or_default().into_values()
+        for PagedValue { has_root, rank, bytes, groups } in
+            self.paged.remove(&slot).unwrap_or_default().into_values()
         {
-            let is_spared = bytes > self.stored / FREED_PART
+            let is_spared = bytes > self.stored / self.part
                 && self.reached.is_some_and(|reached| rank.is_none_or(|rank| rank > reached));
+            if !has_root || rank.is_some() {
+                self.sweeps.add(rank, groups);
+            }
             match rank {
                 _ if !has_root => self.garbage += bytes,
                 _ if is_spared => (self.fixed, self.spared) = (self.fixed + bytes, self.spared + bytes),
@@ -171,8 +188,9 @@ impl Census {
         let value = self.paged.entry(Slot::of(key)).or_default().entry(generation).or_default();
         // A new record is not in the tables that `stored` counts.
         value.bytes += if self.order.is_new(record) { 0 } else { bytes };
-        if page.is_none() {
-            (value.has_root, value.rank) = (true, self.order.rank(key, record));
+        match page {
+            Some(page) => PageGroup::add(&mut value.groups, Slot::of(key), page, bytes),
+            None => (value.has_root, value.rank) = (true, self.order.rank(key, record)),
         }
         true
     }
@@ -217,7 +235,7 @@ impl Census {
         }
     }
 
-    /// `table_bytes`: the size of the cell's files. `free_bytes`: the free space of the disk, which the merged table must fit into.
+    /// `table_bytes`: the size of the files that one merge takes. `free_bytes`: the free space of the disk, which the merged table must fit into.
     pub fn choose(mut self, table_bytes: u64, free_bytes: u64) -> Result<Choice, Blocked> {
         let fitting =
             u128::from(self.stored) * u128::from(free_bytes / 4 * 3) / u128::from(table_bytes.max(1));
@@ -230,7 +248,7 @@ impl Census {
         if self.old_tombstones > self.stored / 2 {
             return Err(Blocked::Tombstones);
         }
-        let freed = self.stored.saturating_sub(self.spared) / FREED_PART;
+        let freed = self.stored.saturating_sub(self.spared) / self.part;
         let (present, kept) = (staying + self.candidates, fitting.min(self.stored - freed));
         let surplus =
             if self.order.bug.is(Bug::EvictionFreesTwice) { freed } else { present.saturating_sub(kept) };

@@ -5,12 +5,15 @@
 //! |---|---|
 //! | `policy` | the setting |
 //! | `choice` | the order of keys, how many of them go, and their deletes |
+//! | `sweeps` | the deletes of their pages |
 
 mod choice;
 mod policy;
+mod sweeps;
 
-pub use choice::{Census, Choice, Order, Rank};
-pub use policy::Eviction;
+pub use choice::{Census, Choice, Order};
+pub use policy::{Eviction, Rank};
+pub use sweeps::{PageGroup, Sweeps};
 
 /// Why eviction frees no space although space is short.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

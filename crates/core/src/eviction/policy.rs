@@ -1,6 +1,10 @@
 //! The setting `eviction`, and its names in Redis' `maxmemory-policy`.
 
+use crate::hlc::Hlc;
 use alloc::{format, string::String};
+
+/// Lower ranks are evicted first: by expiry, then by the time of the last write.
+pub type Rank = (u64, Hlc);
 
 /// Which keys a server deletes when its disk space is short.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

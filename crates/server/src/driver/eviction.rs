@@ -2,7 +2,8 @@
 
 use super::{Driver, Requester};
 use crate::shared::eviction::{EvictionRequest, ShardUsage};
-use clockwise_core::request::Detail;
+use clockwise_core::{request::Detail, storage::Storage, version::Record};
+use std::sync::atomic::Ordering;
 
 impl Driver {
     /// Carries out a request of the eviction thread, which may have given up waiting for the answer.
@@ -19,7 +20,12 @@ impl Driver {
             }
             EvictionRequest::SlotBytes { of, reply } => drop(reply.send(engine.slot_bytes(of))),
             EvictionRequest::Shrink { of, merges } => engine.shrink(of, merges),
-            EvictionRequest::Delete { request, reply } => {
+            EvictionRequest::Scan { range, reply } => drop(reply.send(engine.scan(range))),
+            EvictionRequest::Delete { request, sample, needless, reply } => {
+                let record = engine.get_from_memory(request.slot(), &sample);
+                if record.is_some_and(|record| Record::decode(record).is_ok_and(|it| it.is_tombstone())) {
+                    return needless.store(true, Ordering::Release);
+                }
                 self.submit(Detail::Full, Requester::Eviction(reply), *request);
             }
         }

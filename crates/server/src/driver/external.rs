@@ -25,7 +25,7 @@ impl Driver {
             | Op::Rmw { change: value }
             | Op::Once { change: value, .. }
             | Op::Await { change: value } => value.len(),
-            Op::Delete { .. } => 0,
+            Op::Delete { .. } | Op::Sweep { .. } => 0,
             Op::Get | Op::Explain => return self.start_external(external, 0),
         };
         let write = WriteIntent::new(&external.request.key, bytes, external.deadline_ms);

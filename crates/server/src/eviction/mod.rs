@@ -8,10 +8,12 @@
 //! |---|---|
 //! | `space` | whether space is short, and which cell is next |
 //! | `turn` | reading, deleting and merging. [`clockwise_core::eviction`] decides which keys go |
+//! | `reader` | the records of a cell |
 //! | `pace` | backpressure on clients |
 //! | `shards` | requests to the shards |
 
 mod pace;
+mod reader;
 mod shards;
 mod space;
 mod turn;
@@ -46,6 +48,10 @@ const BURST_BYTES_PER_S: f64 = 1e9;
 const FRUITLESS_PAUSE: u32 = 4;
 /// The bounds of that pause.
 const FRUITLESS_PAUSE_BOUNDS: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(300));
+/// The rate of writes is averaged over about this time.
+const RATE_TIME: Duration = Duration::from_secs(1);
+/// Writes are fast if they would use up the margin within a round of turns, or within this time.
+const FAST_WITHIN: Duration = Duration::from_secs(8);
 /// While the log takes the space, the shards are asked to flush this often.
 const FLUSH_EVERY: Duration = Duration::from_millis(200);
 /// The log has at most one line about evicted keys in this time.
@@ -92,6 +98,7 @@ struct Evictor<'a> {
     most_own_bytes: u64,
     /// When the disk was last measured, and [`DiskUse::logged`] at that time.
     last_look: (Instant, u64),
+    bytes_per_s: f64,
     last_turn: Duration,
     last_flush: Option<Instant>,
     /// The turns in a row that have freed nothing.
@@ -110,7 +117,8 @@ impl<'a> Evictor<'a> {
             eviction,
             round: Round::default(),
             most_own_bytes: 0,
-            last_look: (Instant::now(), 0),
+            last_look: (Instant::now(), u64::MAX),
+            bytes_per_s: 0.0,
             last_turn: Duration::ZERO,
             last_flush: None,
             fruitless_turns: 0,
@@ -142,13 +150,24 @@ impl<'a> Evictor<'a> {
         let disk = self.shards.measure()?;
         let (looked, logged_before) = std::mem::replace(&mut self.last_look, (Instant::now(), disk.logged));
         self.most_own_bytes = self.most_own_bytes.max(disk.own());
-        let blocked = match disk.remedy(self.most_own_bytes) {
+        let passed_s = looked.elapsed().as_secs_f64().max(1e-3);
+        let bytes_per_s = disk.logged.saturating_sub(logged_before) as f64 / passed_s;
+        self.bytes_per_s += (bytes_per_s - self.bytes_per_s) * (passed_s / RATE_TIME.as_secs_f64()).min(1.0);
+        let remedy = match disk.remedy(self.most_own_bytes) {
+            Remedy::Nothing
+                if self.writes_are_fast(&disk)
+                    && disk.is_short_for_fast_writes()
+                    && self.fruitless_turns < CELLS / 4 =>
+            {
+                Remedy::Evict
+            }
+            remedy => remedy,
+        };
+        let blocked = match remedy {
             Remedy::Nothing => {
                 self.fruitless_turns = 0;
                 self.publish(None);
                 self.shards.pace_writes(&disk, None);
-                let bytes_per_s =
-                    (disk.logged - logged_before) as f64 / looked.elapsed().as_secs_f64().max(1e-3);
                 let pause_s = disk.slack() as f64 / (BURST_FACTOR * bytes_per_s).max(BURST_BYTES_PER_S);
                 return Ok(Next::Watch(Duration::from_secs_f64(pause_s).clamp(PAUSE.0, PAUSE.1)));
             }
@@ -176,6 +195,11 @@ impl<'a> Evictor<'a> {
         Ok(Next::Stuck(PAUSE.1))
     }
 
+    fn writes_are_fast(&self, disk: &DiskUse) -> bool {
+        self.bytes_per_s * (self.last_turn * CELLS.into()).max(FAST_WITHIN).as_secs_f64()
+            > disk.margin() as f64
+    }
+
     fn take_turn(&mut self, disk: &DiskUse) -> Result<Next, Interrupted> {
         let Some(cell) = self.round.next(disk).or_else(|| self.round.next(disk)) else {
             self.publish(Some(Blocked::NoKeys));
@@ -189,7 +213,9 @@ impl<'a> Evictor<'a> {
         }
         // If the other keys bring no space, even a new collection must go.
         let spares = self.fruitless_turns < CELLS / 2;
-        let result = turn::run(&mut self.shards, cell.cell, self.eviction, (&mut self.reached, spares))?;
+        let hurries = self.writes_are_fast(disk);
+        let result =
+            turn::run(&mut self.shards, cell.cell, self.eviction, (&mut self.reached, spares), hurries)?;
         self.last_turn = began.elapsed();
         tracing::debug!(cell = cell.cell, ?result, took = ?self.last_turn, disk.free, "a turn of eviction has ended");
         self.fruitless_turns = if result.is_ok() { 0 } else { self.fruitless_turns.saturating_add(1) };

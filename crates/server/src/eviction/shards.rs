@@ -8,12 +8,11 @@ use crate::{
     settings::Eviction,
     shared::{
         ShardMessage, Shared,
-        copy_reads::CopyRead,
+        copy_reads::{CopyRead, CopyState},
         eviction::{EvictionRequest, ShardUsage},
     },
 };
-use bytes::Bytes;
-use clockwise_core::{slot::Slot, storage::Page};
+use clockwise_core::slot::Slot;
 use clockwise_store::Disk;
 use std::{
     sync::mpsc::{Receiver, RecvTimeoutError, channel},
@@ -77,20 +76,28 @@ impl<'a> ShardAccess<'a> {
         self.send(slot.cell() % self.shared.shards, ShardMessage::Eviction(Box::new(request)));
     }
 
-    pub(super) fn request_page(&self, slot: Slot, after: Option<Bytes>) -> Receiver<Page> {
-        let (reply, page) = channel();
-        let read = Box::new(CopyRead::Page { slot, after, reply });
-        self.send(slot.cell() % self.shared.shards, ShardMessage::CopyRead(read));
-        page
+    /// What this server has of some slots in the cell of `of`.
+    pub(super) fn copy_states(
+        &mut self,
+        of: Slot,
+        slots: Vec<Slot>,
+    ) -> Result<Vec<(Slot, CopyState)>, Interrupted> {
+        let (reply, states) = channel();
+        let read = Box::new(CopyRead::States { slots, database: None, reply });
+        self.send(of.cell() % self.shared.shards, ShardMessage::CopyRead(read));
+        self.receive(&states)?.ok_or(Interrupted)
+    }
+
+    /// Measures the disk if that is due. Long work must call this often.
+    pub(super) fn keep_pace(&mut self) -> Result<(), Interrupted> {
+        if self.polled.elapsed() >= POLL { self.poll().map(drop) } else { Ok(()) }
     }
 
     /// `None`: the shard has refused the request.
     pub(super) fn receive<T>(&mut self, answer: &Receiver<T>) -> Result<Option<T>, Interrupted> {
         let until = Instant::now() + ANSWER_LIMIT;
         while Instant::now() < until {
-            if self.polled.elapsed() >= POLL {
-                self.poll()?;
-            }
+            self.keep_pace()?;
             match answer.recv_timeout(POLL) {
                 Ok(answer) => return Ok(Some(answer)),
                 Err(RecvTimeoutError::Disconnected) => return Ok(None),

@@ -34,7 +34,7 @@ pub(super) enum Remedy {
 }
 
 impl DiskUse {
-    fn tables(&self) -> u64 {
+    pub(super) fn tables(&self) -> u64 {
         self.cells.iter().map(|cell| cell.table_bytes).sum()
     }
 
@@ -62,6 +62,11 @@ impl DiskUse {
     pub(super) fn slack(&self) -> u64 {
         let largest = self.cells.iter().map(|cell| cell.merge_bytes).max().unwrap_or(0);
         self.free.saturating_sub(self.reserve.saturating_add(self.unflushed() + largest))
+    }
+
+    /// Whether eviction should begin now if writes are fast. The second margin lets them go on at their rate during a turn.
+    pub(super) fn is_short_for_fast_writes(&self) -> bool {
+        self.slack() <= 2 * self.margin() && self.tables().saturating_sub(self.hints) >= self.room() / 2
     }
 
     /// `most_own`: the highest [`DiskUse::own`] under the present settings. With it, a foreign file that grows slowly is noticed too.

@@ -1,26 +1,34 @@
 //! One turn of eviction: reads a cell, deletes its lowest ranks, and merges its tables.
 
-use super::shards::{Interrupted, ShardAccess};
+use super::{
+    reader::{CellReader, readable},
+    shards::{Interrupted, ShardAccess},
+};
 use crate::{settings::Eviction, shared::eviction::EvictionRequest, version_view::value_bytes};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     eviction::{Blocked, Census, Order, Rank},
-    request::Outcome,
+    gossip::ProtocolLevel,
+    request::{Op, Outcome, Request},
     slot::Slot,
-    storage::{Page, PageEnd},
     version::Record,
 };
-use clockwise_store::{CellSize, SlotBytes};
+use clockwise_store::{CellSize, Scanned, SlotBytes};
 use std::{
     collections::VecDeque,
-    sync::mpsc::{Receiver, channel},
+    hash::{BuildHasher, RandomState},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+        mpsc::{Receiver, channel},
+    },
 };
 
-/// The pages that are read at a time.
-const PAGES: usize = 32;
+/// Deletes are collected until they take this much memory, and are then sent in random order.
+const CHOSEN_BYTES: usize = 8 << 20;
 /// The most deletes in flight.
-const DELETES: usize = 64;
+const DELETES: usize = 256;
 /// The most bytes of values whose deletes are in flight. Owners send their records with their promises.
 const DELETE_BYTES: u64 = 4 << 20;
 /// A turn stops deleting after this many failures in a row.
@@ -29,11 +37,13 @@ const FAILURES: usize = 2 * DELETES;
 /// Frees space in a cell. The inner error says why no space has come back.
 ///
 /// `reached` is the cutoff of the last turn that had one. With `spares`, it protects very large collections: see [`Census::sparing`].
+/// For `hurries` see [`Census::hurry`].
 pub(super) fn run(
     shards: &mut ShardAccess<'_>,
     cell: u16,
     eviction: Eviction,
     (reached, spares): (&mut Rank, bool),
+    hurries: bool,
 ) -> Result<Result<(), Blocked>, Interrupted> {
     let of = Slot::of_cell(cell).next().expect("a cell has slots");
     let size = |cells: &[CellSize]| cells.iter().find(|it| it.cell == cell).copied().unwrap_or_default();
@@ -47,17 +57,14 @@ pub(super) fn run(
 
     let mut census =
         Census::new(order, stored.values().sum::<u64>() + dropped).sparing(spares.then_some(*reached));
-    let (hints, mut slots): (Vec<Slot>, Vec<Slot>) = stored.keys().partition(|slot| slot.keeps_hints());
-    let mut pages = SlotPages::new(&slots);
-    while let Some(page) = pages.next(shards)? {
-        let (now_ms, slot, is_last) = (shards.wall_ms(), page.slot, page.result != Ok(PageEnd::More));
-        decoded(page).for_each(|(key, record, bytes)| census.add(&key, &record, bytes, now_ms));
-        if is_last {
-            census.end_slot(slot);
-        }
+    if hurries {
+        census.hurry(before.table_bytes, disk.tables());
     }
-    census.add_unread(hints.iter().chain(&pages.unread).map(|slot| stored[slot]).sum());
-    let choice = match census.choose(before.table_bytes, disk.free) {
+    let (slots, unread) = readable(shards, of, stored.keys().copied().collect())?;
+    let failed = count(shards, &slots, &mut census)?;
+    census.add_unread(unread.iter().chain(&failed).map(|slot| stored[slot]).sum());
+    let sweeps = census.take_sweeps();
+    let choice = match census.choose(before.merge_bytes, disk.free) {
         Ok(choice) => choice,
         Err(blocked) => return Ok(Err(blocked)),
     };
@@ -65,10 +72,16 @@ pub(super) fn run(
     let mut deletes = Deletes::default();
     if let Some(cutoff) = choice.cutoff {
         *reached = cutoff;
-        // Owners that evict in the same cell at the same time begin at different slots, and find each other's tombstones.
-        let first = getrandom::u32().unwrap_or(0) as usize % slots.len();
-        slots.rotate_left(first);
         deletes.run(shards, &slots, order, cutoff)?;
+    }
+    if shards.shared.membership().protocol().at_most >= ProtocolLevel::V9 {
+        let groups = sweeps.up_to(choice.cutoff.filter(|_| deletes.failures == 0));
+        deletes.send(
+            shards,
+            groups
+                .map(|it| Delete { sample: it.last_key(), bytes: it.bytes, request: it.into_request() })
+                .collect(),
+        )?;
     }
     if deletes.deleted_bytes < choice.least_deleted_bytes {
         return Ok(Err(if deletes.failures > 0 { Blocked::DeletesFail } else { Blocked::Tombstones }));
@@ -78,49 +91,50 @@ pub(super) fn run(
     Ok(if after.oldest_bytes == before.oldest_bytes { Err(Blocked::MergeFails) } else { Ok(()) })
 }
 
-/// The keys of a page, each with its record and the length of the encoded record.
-fn decoded(page: Page) -> impl Iterator<Item = (Bytes, Record, usize)> {
-    page.records.into_iter().filter_map(|(key, record)| {
-        let bytes = record.len();
-        Some((key, Record::decode(record).ok()?, bytes))
-    })
-}
-
-/// Reads this server's copies of some slots, a few pages ahead.
-struct SlotPages<'a> {
-    slots: std::slice::Iter<'a, Slot>,
-    requested: VecDeque<(Slot, Receiver<Page>)>,
-    /// Slots that this server does not own, or of which it has no complete copy.
-    unread: Vec<Slot>,
-}
-
-impl SlotPages<'_> {
-    fn new(slots: &[Slot]) -> SlotPages<'_> {
-        SlotPages { slots: slots.iter(), requested: VecDeque::new(), unread: Vec::new() }
-    }
-
-    fn next(&mut self, shards: &mut ShardAccess<'_>) -> Result<Option<Page>, Interrupted> {
-        loop {
-            let more = self.slots.by_ref().take(PAGES - self.requested.len());
-            self.requested.extend(more.map(|slot| (*slot, shards.request_page(*slot, None))));
-            let Some((slot, page)) = self.requested.pop_front() else { return Ok(None) };
-            let Some(page) = shards.receive(&page)?.filter(|page| page.result.is_ok()) else {
-                self.unread.push(slot);
-                continue;
-            };
-            if let (Ok(PageEnd::More), Some((last, _))) = (page.result, page.records.last()) {
-                self.requested.push_back((slot, shards.request_page(slot, Some(last.clone()))));
+/// Counts the records of some slots. Returns the slots in which reading has failed.
+fn count(
+    shards: &mut ShardAccess<'_>,
+    slots: &[Slot],
+    census: &mut Census,
+) -> Result<Vec<Slot>, Interrupted> {
+    let (mut reader, mut open) = (CellReader::new(slots), None);
+    while let Some(page) = reader.next(shards)? {
+        let now_ms = shards.wall_ms();
+        for Scanned { slot, key, record } in page {
+            if let Some(ended) = open.replace(slot).filter(|last| *last != slot) {
+                census.end_slot(ended);
             }
-            return Ok(Some(page));
+            let bytes = record.len();
+            if let Ok(record) = Record::decode(record) {
+                census.add(&key, &record, bytes, now_ms);
+            }
         }
     }
+    open.into_iter().for_each(|slot| census.end_slot(slot));
+    Ok(reader.failed)
+}
+
+/// The delete of a key, or of some pages.
+struct Delete {
+    request: Request,
+    /// One of the keys that it deletes.
+    sample: Bytes,
+    bytes: u64,
+}
+
+/// A delete in flight.
+struct OpenDelete {
+    slot: Slot,
+    bytes: u64,
+    is_sweep: bool,
+    needless: Arc<AtomicBool>,
+    outcome: Receiver<Outcome>,
 }
 
 /// The deletes of a turn.
 #[derive(Default)]
 struct Deletes {
-    /// The deletes in flight: the slot, the bytes of the values, and the outcome.
-    open: VecDeque<(Slot, u64, Receiver<Outcome>)>,
+    open: VecDeque<OpenDelete>,
     open_bytes: u64,
     deleted_bytes: u64,
     /// Failures since the last success.
@@ -135,24 +149,60 @@ impl Deletes {
         order: Order,
         cutoff: Rank,
     ) -> Result<(), Interrupted> {
-        let mut pages = SlotPages::new(slots);
+        let (mut reader, mut chosen, mut chosen_bytes) = (CellReader::new(slots), Vec::new(), 0);
         while self.failures < FAILURES
-            && let Some(page) = pages.next(shards)?
+            && let Some(page) = reader.next(shards)?
         {
-            let (slot, order) = (page.slot, Order { now_ms: shards.wall_ms(), ..order });
-            for (key, record, _) in decoded(page) {
+            let order = Order { now_ms: shards.wall_ms(), ..order };
+            for Scanned { key, record, .. } in page {
+                let Ok(record) = Record::decode(record) else { continue };
                 let Some(request) = order.delete(key, &record, cutoff, shards.shared.settings.rmw) else {
                     continue;
                 };
-                while self.open.len() >= DELETES || self.open_bytes >= DELETE_BYTES {
+                chosen_bytes += size_of::<Delete>() + request.key.len();
+                chosen.push(Delete {
+                    sample: request.key.clone(),
+                    bytes: record.versions.iter().map(value_bytes).sum(),
+                    request,
+                });
+            }
+            if chosen_bytes >= CHOSEN_BYTES {
+                reader.release();
+                self.send(shards, std::mem::take(&mut chosen))?;
+                chosen_bytes = 0;
+            }
+        }
+        self.send(shards, chosen)
+    }
+
+    /// Sends deletes, and waits for them. The order is random, so owners that evict in the same cell at the same time share the work.
+    fn send(&mut self, shards: &mut ShardAccess<'_>, mut deletes: Vec<Delete>) -> Result<(), Interrupted> {
+        let random = RandomState::new();
+        deletes.sort_by_cached_key(|delete| random.hash_one(&delete.sample));
+        for Delete { request, sample, bytes } in deletes {
+            // Deletes that start together share their messages and syncs.
+            if self.open.len() >= DELETES || self.open_bytes >= DELETE_BYTES {
+                while self.open.len() > DELETES / 2 || self.open_bytes > DELETE_BYTES / 2 {
                     self.finish_one(shards)?;
                 }
-                let bytes = record.versions.iter().map(value_bytes).sum();
-                let (reply, outcome) = channel();
-                shards.request(slot, EvictionRequest::Delete { request: Box::new(request), reply });
-                self.open.push_back((slot, bytes, outcome));
-                self.open_bytes += bytes;
             }
+            if self.failures >= FAILURES {
+                break;
+            }
+            let (slot, is_sweep) = (request.slot(), matches!(request.op, Op::Sweep { .. }));
+            let ((reply, outcome), needless) = (channel(), Arc::default());
+            self.open.push_back(OpenDelete {
+                slot,
+                bytes,
+                is_sweep,
+                needless: Arc::clone(&needless),
+                outcome,
+            });
+            self.open_bytes += bytes;
+            shards.request(
+                slot,
+                EvictionRequest::Delete { request: Box::new(request), sample, needless, reply },
+            );
         }
         while !self.open.is_empty() {
             self.finish_one(shards)?;
@@ -161,14 +211,15 @@ impl Deletes {
     }
 
     fn finish_one(&mut self, shards: &mut ShardAccess<'_>) -> Result<(), Interrupted> {
-        let (slot, bytes, outcome) = self.open.pop_front().expect("a delete is in flight");
+        let OpenDelete { slot, bytes, is_sweep, needless, outcome } =
+            self.open.pop_front().expect("a delete is in flight");
         self.open_bytes -= bytes;
         let shared = shards.shared;
         match shards.receive(&outcome)? {
             Some(Outcome::Written(answer)) => {
                 (self.deleted_bytes, self.failures) = (self.deleted_bytes + bytes, 0);
                 // The value may have expired, or another owner has evicted it first.
-                if answer.existed {
+                if answer.existed && !is_sweep {
                     let counters = &shared.metrics.shards[usize::from(slot.cell() % shared.shards)];
                     counters.evicted_keys.one();
                     counters.evicted_bytes.add(bytes);
@@ -176,6 +227,7 @@ impl Deletes {
             }
             // A newer value has replaced the chosen one.
             Some(Outcome::Read(_)) => self.deleted_bytes += bytes,
+            None if needless.load(Ordering::Acquire) => self.deleted_bytes += bytes,
             _ => self.failures += 1,
         }
         Ok(())

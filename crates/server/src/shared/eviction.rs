@@ -1,15 +1,16 @@
 //! What the eviction thread shares with other threads: its requests to the shards, and what keeps it from freeing space.
 
 use crate::{settings::Eviction, sync::Mutex};
+use bytes::Bytes;
 use clockwise_core::{
     eviction::Blocked,
     request::{Outcome, Request},
     slot::Slot,
 };
-use clockwise_store::{CellSize, EngineStats, SlotBytes};
+use clockwise_store::{CellSize, EngineStats, Scan, ScanRange, SlotBytes};
 use std::{
     sync::{
-        OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
         mpsc::Sender,
     },
@@ -25,8 +26,11 @@ pub(crate) enum EvictionRequest {
     SlotBytes { of: Slot, reply: Sender<SlotBytes> },
     /// See [`Engine::shrink`](clockwise_store::Engine::shrink).
     Shrink { of: Slot, merges: bool },
-    /// A delete. It skips admission, where it would wait with the writes that need its space.
-    Delete { request: Box<Request>, reply: Sender<Outcome> },
+    /// See [`Engine::scan`](clockwise_store::Engine::scan).
+    Scan { range: ScanRange, reply: Sender<Scan> },
+    /// A delete. It skips admission, where it would wait with the writes that need its space. `needless` is set, and nothing is
+    /// sent, if another owner has already deleted the key `sample`.
+    Delete { request: Box<Request>, sample: Bytes, needless: Arc<AtomicBool>, reply: Sender<Outcome> },
 }
 
 /// The answer to [`EvictionRequest::Usage`].

@@ -17,6 +17,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         Body::Accept { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => {
             level_of_write(write).max(V2)
         }
+        Body::Forward { request, .. } if matches!(request.op, Op::Sweep { .. }) => ProtocolLevel::V9,
         Body::Forward { request, .. } if matches!(request.op, Op::Await { .. }) => V8,
         Body::Forward { request, .. } if request.op.is_decided() => V2,
         // The form with the digest of the old record.

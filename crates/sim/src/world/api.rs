@@ -85,7 +85,7 @@ impl World {
                 writer_of(value)
             }
             Op::Delete { .. } => None,
-            Op::Get | Op::Explain | Op::Await { .. } => return,
+            Op::Get | Op::Explain | Op::Await { .. } | Op::Sweep { .. } => return,
         };
         for &operation in &process.open {
             let Some(record) = self.history.operations.get_mut(operation as usize) else { continue };

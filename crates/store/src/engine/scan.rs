@@ -93,6 +93,11 @@ enum State {
 impl Engine {
     /// Starts a scan of what is visible now. The slots must be of one cell of this shard, and the first must not be after the last.
     pub fn scan(&mut self, range: ScanRange) -> Scan {
+        self.scan_for(range, usize::MAX)
+    }
+
+    /// Like [`Engine::scan`], for a reader that takes at most this many records.
+    pub(super) fn scan_for(&mut self, range: ScanRange, records: usize) -> Scan {
         assert_eq!(range.first.cell(), range.last.cell(), "a scan stays in a cell");
         let at = self.place(range.first);
         // The scan copies its entries from the active memtable. If there are too many, the memtable is closed instead.
@@ -112,7 +117,7 @@ impl Engine {
         };
         let mut inputs = Vec::with_capacity(1 + cell.frozen.len() + cell.tables.len());
         if cell.active.len() > 0 {
-            let heads = copied(&cell.active, &bounds.range);
+            let heads = copied(&cell.active, &bounds.range, records);
             inputs.push(input(ScanSource::Copied(heads), cell.active.last()));
         }
         let closed =
@@ -160,8 +165,8 @@ fn stored(slot: Slot, key: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The entries of a memtable that are in the range, in no particular order.
-fn copied(memtable: &Memtable, range: &ScanRange) -> Vec<Head> {
+/// The entries of a memtable that are in the range, in no particular order. Records after the first so many may be left out.
+fn copied(memtable: &Memtable, range: &ScanRange, records: usize) -> Vec<Head> {
     let in_range = |entry: &MemtableEntry<'_>| range.holds_key(entry.key());
     let mut copies = Copies::default();
     let head = |entry: MemtableEntry<'_>| {
@@ -172,7 +177,15 @@ fn copied(memtable: &Memtable, range: &ScanRange) -> Vec<Head> {
         )
     };
     match range.only_slot() {
-        Some(slot) => memtable.of_slot(slot).filter(in_range).map(head).collect(),
+        Some(slot) => {
+            let (mut kept, forgotten): (Vec<_>, Vec<_>) =
+                memtable.of_slot(slot).filter(in_range).partition(|entry| entry.record().is_some());
+            if kept.len() > records {
+                kept.select_nth_unstable_by(records, |left, right| left.key().key.cmp(right.key().key));
+                kept.truncate(records);
+            }
+            kept.into_iter().chain(forgotten).map(head).collect()
+        }
         None => memtable.iter().filter(in_range).map(head).collect(),
     }
 }
@@ -200,7 +213,7 @@ impl ScanSource {
     fn sort(&mut self, range: &ScanRange) {
         let mut heads = match self {
             ScanSource::Copied(heads) => std::mem::take(heads),
-            ScanSource::Closed(frozen) => copied(&frozen.memtable, range),
+            ScanSource::Closed(frozen) => copied(&frozen.memtable, range, usize::MAX),
             ScanSource::Sorted(..) | ScanSource::Table(_) => return,
         };
         heads.sort_unstable_by(|left, right| left.0.cmp(&right.0));

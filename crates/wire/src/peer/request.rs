@@ -24,6 +24,7 @@ variants! {
         4 => Rmw { change: Prefixed<CHANGE_BYTES> },
         5 => Once { token: RetryToken, change: Prefixed<CHANGE_BYTES> },
         6 => Await { change: Prefixed<CHANGE_BYTES> },
+        7 => Sweep { pages: Prefixed<VALUE_BYTES> },
     }
 }
 

@@ -39,6 +39,16 @@ fn frames_of_every_kind_keep_their_bytes() {
 }
 
 #[test]
+fn golden_sweep() {
+    let op = Op::Sweep { pages: vec![3, 4].into() };
+    let request = Request { key: "ab".into(), level: Level::MAJORITY, timeout_ms: 5, op };
+    let message = Message { body: Body::Forward { op: OpId(1), request: request.into() }, ..ping() };
+    let bytes = frame(&message);
+    assert!(bytes[..bytes.len() - 4].ends_with(&[5, 7, 2, 3, 4]), "{bytes:?}");
+    assert_eq!(feed([&bytes[..]]).0, [message]);
+}
+
+#[test]
 fn golden_waiting() {
     let op = Op::Await { change: "c".into() };
     let request = Request { key: "ab".into(), level: Level::MAJORITY, timeout_ms: 5, op };

@@ -5,7 +5,7 @@
 
 use super::{
     Phase, Proposer, Results, RmwOp, RmwResult,
-    batch::BatchProposer,
+    batch::{BatchProposer, PageSweep},
     commit::final_write,
     request::{Applied, RmwRequest, apply},
     roles::{self, candidates, proposer, reaches_majority},
@@ -22,6 +22,7 @@ use crate::{
     ids::MemberNumber,
     limits::{PAXOS_BACKOFF_MS, SETTLE_MS},
     message::{OpId, Vote},
+    pages::swept,
     replica::{Context, Current, Fate, use_of_change},
     request::{Basis, Level, Op, Outcome, Rejected, Request, RmwAnswer},
     slot::Slot,
@@ -80,6 +81,15 @@ impl Coordinator {
                 let at = residue(slot, cx).round_up(cx.clock.read(cx.now));
                 cx.clock.observe(at, cx.now);
                 RmwRequest::Delete { at, strict: request.level.strict }
+            }
+            Op::Sweep { pages } => {
+                let Some(pages) =
+                    swept(slot, &request.key, &pages).filter(|_| cx.conditions().allows_batches)
+                else {
+                    return self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
+                };
+                PageSweep::delete((origin, request.timeout_ms), slot, pages, &mut self.batches(), cx);
+                return;
             }
             op => RmwRequest::of(op).expect("only read-modify-writes have a proposer"),
         };

@@ -241,6 +241,9 @@ fn apply_to_stored(
             let payload = (exists || !strict).then_some(Payload::Delete);
             (*strict || !may_be_plain).then_some(Ok((RmwResult::Deleted(exists), payload, *at)))
         }
+        RmwRequest::Replace(token, Payload::Delete) if exists && header.seen == token.seen => {
+            Some((RmwResult::Written(None), Some(Payload::Delete), Hlc::ZERO))
+        }
         _ => None,
     }
 }

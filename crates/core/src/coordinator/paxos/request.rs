@@ -80,7 +80,7 @@ impl RmwRequest {
             }
             RmwRequest::Replace(token, Payload::Delete) => Op::Delete { basis: Basis::Checked(token) },
             RmwRequest::Delete { .. } => Op::Delete { basis: Basis::Plain },
-            RmwRequest::Sweep { .. } => unreachable!("the sweep has no client"),
+            RmwRequest::Sweep { pages, .. } => Op::Sweep { pages: crate::pages::numbers_of(&pages) },
         }
     }
 }

@@ -263,7 +263,7 @@ impl Proposer<'_> {
         let (slot, rmw) = (operation.slot, operation.kind.rmw());
         let is_led = rmw.followers.is_some();
         if !is_led && !matches!(rmw.phase, Phase::Grouped | Phase::InSlotQueue { is_proposed: true }) {
-            if let RmwRequest::Sweep { .. } = rmw.request {
+            if matches!(rmw.request, RmwRequest::Sweep { .. }) && operation.origin == Origin::NoClient {
                 // The next pass finds the pages again.
                 self.operations.remove(op);
                 return None;

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::{
+    hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
     key::{Database, POLICY, stored},
     version::{DotSet, Kind, Value, Version},
@@ -134,6 +135,36 @@ fn pages_count_as_bytes_of_their_root() {
     let without_root = with_pages(400, None, None).choose(800, 10_000).unwrap();
     assert_eq!(without_root.cutoff, None, "the sweep will free enough");
     assert!(without_root.least_deleted_bytes > 0, "a merge would free nothing yet");
+}
+
+#[test]
+fn a_turn_sweeps_the_pages_that_have_no_root_or_lose_it() {
+    let swept = |root_ms, cutoff_ms: Option<u64>| -> Vec<usize> {
+        let cutoff = cutoff_ms.map(|ms| (u64::MAX, Hlc::from_wall_ms(ms)));
+        let count = |request: Request| {
+            let Op::Sweep { pages } = &request.op else { panic!("{request:?}") };
+            let (generation, keys) = crate::pages::swept(request.slot(), &request.key, pages).unwrap();
+            assert_eq!((generation, &crate::pages::numbers_of(&keys)), (7, pages));
+            keys.len()
+        };
+        with_pages(600, root_ms, None)
+            .take_sweeps()
+            .up_to(cutoff)
+            .map(PageGroup::into_request)
+            .map(count)
+            .collect()
+    };
+    assert_eq!([swept(None, None), swept(Some(10), Some(10))], [[128, 71]; 2]);
+    assert!(swept(Some(10), Some(9)).is_empty() && swept(Some(NOW_MS + 1), Some(NOW_MS)).is_empty());
+}
+
+#[test]
+fn fast_writes_cost_half_of_a_cell_or_a_quarter_of_all_data() {
+    for (server_bytes, keys) in [(12_800, 400), (800, 200)] {
+        let mut census = census(Eviction::All, 800, 800, (0, 0));
+        census.hurry(800, server_bytes);
+        assert_eq!(evicted(census, 10_000), Ok(keys));
+    }
 }
 
 #[test]

@@ -23,11 +23,14 @@ use crate::{
     },
     request::Level,
     slot::Slot,
-    storage::{JobId, Page, PageEnd, PageLimit},
+    storage::{JobId, Page, PageEnd, PageLimit, Refusal},
     version::{Record, Version},
 };
 use alloc::{collections::VecDeque, vec::Vec};
 use bytes::Bytes;
+
+/// Further scans between two ticks while the disk is full.
+const SCANS_PER_TICK: u8 = 8;
 
 /// Pages of one generation that have a value here.
 #[derive(Debug)]
@@ -54,6 +57,8 @@ pub(crate) struct PageSweep {
     /// Generations with a root in this pass. Each makes the next pause longer.
     live: u64,
     passes: u64,
+    /// Scans that may still begin before the next tick.
+    scans_left: u8,
 }
 
 impl PageSweep {
@@ -63,7 +68,15 @@ impl PageSweep {
     }
 
     /// Time passed.
-    pub(crate) fn tick(&mut self, mut proposer: BatchProposer<'_>, cx: &mut Context<'_>) {
+    pub(crate) fn tick(&mut self, proposer: BatchProposer<'_>, cx: &mut Context<'_>) {
+        self.scans_left = if !self.slots.is_empty() && is_full(cx) { SCANS_PER_TICK } else { 0 };
+        if self.from_ms > cx.now.mono_ms + PAGE_SWEEP_PAUSE_MS && is_full(cx) {
+            self.from_ms = cx.now.mono_ms + PAGE_SWEEP_PAUSE_MS;
+        }
+        self.advance(proposer, cx);
+    }
+
+    fn advance(&mut self, mut proposer: BatchProposer<'_>, cx: &mut Context<'_>) {
         self.deleting.retain(|op| proposer.operations.get(*op).is_some());
         if self.job.is_some() || !self.deleting.is_empty() || cx.now.mono_ms < self.from_ms {
             return;
@@ -87,7 +100,9 @@ impl PageSweep {
             usual_proposer(slot, cx) == Some(cx.config.me)
                 || proposer.paxos.batches.refused_by_proposer.contains(&slot)
         };
-        let may_read = |slot: Slot| self.passes.is_multiple_of(PAGE_SWEEP_WAITS) || !cx.page_is_costly(slot);
+        let may_read = |slot: Slot| {
+            self.passes.is_multiple_of(PAGE_SWEEP_WAITS) || !cx.page_is_costly(slot) || is_full(cx)
+        };
         let slots =
             cx.summed_slots(0).map(|(_, slot)| slot).filter(|slot| has_lasting_internal_keys(*slot, cx));
         let may_sweep = cx.conditions().allows_batches;
@@ -133,6 +148,10 @@ impl PageSweep {
             }
         }
         self.judge(page.slot, &mut proposer, cx);
+        if self.scans_left > 0 {
+            self.scans_left -= 1;
+            self.advance(proposer, cx);
+        }
         true
     }
 
@@ -149,11 +168,23 @@ impl PageSweep {
                 self.live += 1;
                 self.after = self.after.take().max(Some(PageId { generation, number: u64::MAX }.key(slot)));
             } else if proposer.operations.has_capacity() && cx.owns(slot) {
-                self.deleting.push(delete(slot, generation, pages, proposer, cx));
-                self.from_ms = cx.now.mono_ms + if cx.load.busy { PAGE_SWEEP_BUSY_MS } else { 0 };
+                self.deleting.push(Self::delete(
+                    (Origin::NoClient, DEFAULT_TIMEOUT_MS),
+                    slot,
+                    (generation, pages),
+                    proposer,
+                    cx,
+                ));
+                self.from_ms =
+                    cx.now.mono_ms + if cx.load.busy && !is_full(cx) { PAGE_SWEEP_BUSY_MS } else { 0 };
             }
         }
     }
+}
+
+/// On a full disk clients wait for the space, so the sweep makes no pauses for them.
+fn is_full(cx: &Context<'_>) -> bool {
+    cx.admits() == Err(Refusal::DiskFull)
 }
 
 /// Whether a slot may have pages or intents, which never expire. Receipts of `RENAME` expire, and may be in all slots.
@@ -183,20 +214,25 @@ fn has_root(slot: Slot, generation: u64, cx: &mut Context<'_>) -> Result<bool, N
     }
 }
 
-/// Queues the request that deletes pages.
-fn delete(
-    slot: Slot,
-    generation: u64,
-    pages: Vec<Bytes>,
-    proposer: &mut BatchProposer<'_>,
-    cx: &mut Context<'_>,
-) -> OpId {
-    let (request, phase) =
-        (RmwRequest::Sweep { generation, pages: pages.into() }, Phase::InSlotQueue { is_proposed: false });
-    let kind = OperationKind::Rmw(RmwOp::new(request, Level::MAJORITY, 0, phase));
-    let at = (slot, PageId::header(generation).key(slot));
-    let operation = Operation::new(Origin::NoClient, at, Level::MAJORITY, DEFAULT_TIMEOUT_MS, kind, cx);
-    let op = proposer.operations.insert(operation);
-    proposer.paxos.batches.push(slot, op, cx);
-    op
+impl PageSweep {
+    /// Queues the request that deletes pages.
+    #[cold]
+    pub(in super::super) fn delete(
+        (origin, timeout_ms): (Origin, u64),
+        slot: Slot,
+        (generation, pages): (u64, Vec<Bytes>),
+        proposer: &mut BatchProposer<'_>,
+        cx: &mut Context<'_>,
+    ) -> OpId {
+        let (request, phase) = (
+            RmwRequest::Sweep { generation, pages: pages.into() },
+            Phase::InSlotQueue { is_proposed: false },
+        );
+        let kind = OperationKind::Rmw(RmwOp::new(request, Level::MAJORITY, 0, phase));
+        let at = (slot, PageId::header(generation).key(slot));
+        let operation = Operation::new(origin, at, Level::MAJORITY, timeout_ms, kind, cx);
+        let op = proposer.operations.insert(operation);
+        proposer.paxos.batches.push(slot, op, cx);
+        op
+    }
 }
