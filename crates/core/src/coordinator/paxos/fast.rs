@@ -242,7 +242,7 @@ fn apply_to_stored(
             (*strict || !may_be_plain).then_some(Ok((RmwResult::Deleted(exists), payload, *at)))
         }
         RmwRequest::Replace(token, Payload::Delete) if exists && header.seen == token.seen => {
-            Some((RmwResult::Written(None), Some(Payload::Delete), Hlc::ZERO))
+            Some(Ok((RmwResult::Written(None), Some(Payload::Delete), Hlc::ZERO)))
         }
         _ => None,
     }
