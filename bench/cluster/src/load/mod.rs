@@ -9,12 +9,14 @@ mod connection;
 mod reply;
 mod request;
 mod socket;
+mod template;
 mod workload;
 mod zipfian;
 
 pub use reply::Faults;
-pub use request::{Dialect, plain_key};
+pub use request::Dialect;
 pub use socket::Socket;
+pub use template::plain_key;
 pub use workload::{Distribution, Kind, Workload};
 
 use anyhow::{Context, Result, bail};

@@ -18,6 +18,12 @@ pub enum Expected {
     Zero,
     /// A value with this number of bytes.
     Value(usize),
+    /// Any number from 0 on.
+    NotNegative,
+    /// `QUEUED`.
+    Queued,
+    /// An array of so many numbers or values.
+    Array(usize),
 }
 
 /// A whole reply at the start of a buffer.
@@ -36,9 +42,13 @@ impl Received {
     /// The first reply of Redis' protocol, if all of it has arrived.
     #[inline]
     pub fn resp(bytes: &[u8]) -> Result<Option<Self>> {
+        if bytes.starts_with(b"*") {
+            return Self::array(bytes);
+        }
         let found = first_reply(bytes);
         let (length, meets) = match found {
             Found::Incomplete => return Ok(None),
+            Found::Status(length) if bytes.starts_with(b"+QUEUED\r") => (length, Some(Expected::Queued)),
             Found::Status(length) => (length, bytes.starts_with(b"+OK\r").then_some(Expected::Done)),
             Found::Integer(0, length) => (length, Some(Expected::Zero)),
             Found::Integer(number, length) => (length, (number > 0).then_some(Expected::Positive)),
@@ -47,6 +57,31 @@ impl Received {
             Found::Broken => bail!("not a reply: {}", text(bytes)),
         };
         Ok(Some(Self { length, stream: None, meets, is_missing: matches!(found, Found::Missing(_)) }))
+    }
+
+    fn array(bytes: &[u8]) -> Result<Option<Self>> {
+        let Some(newline) = bytes.iter().position(|&byte| byte == b'\n') else { return Ok(None) };
+        let count = usize::try_from(str::from_utf8(&bytes[1..newline])?.trim_end().parse::<i64>()?).ok();
+        let (mut length, mut meets) = (newline + 1, count.map(Expected::Array));
+        for _ in 0..count.unwrap_or(0) {
+            length += match first_reply(&bytes[length..]) {
+                Found::Incomplete => return Ok(None),
+                Found::Integer(_, end) | Found::Value { end, .. } => end,
+                Found::Status(end) | Found::Missing(end) | Found::Error(end) => {
+                    meets = None;
+                    end
+                }
+                Found::Broken => bail!("not a flat array: {}", text(bytes)),
+            };
+        }
+        Ok(Some(Self { length, stream: None, meets, is_missing: false }))
+    }
+
+    fn is(&self, expected: Expected) -> bool {
+        match expected {
+            Expected::NotNegative => matches!(self.meets, Some(Expected::Zero | Expected::Positive)),
+            _ => self.meets == Some(expected),
+        }
     }
 
     /// The first frame of Cassandra's protocol, if all of it has arrived.
@@ -93,7 +128,7 @@ impl Faults {
     pub fn check(&mut self, reply: &Received, expected: Expected, bytes: &[u8]) {
         if reply.is_missing && matches!(expected, Expected::Value(_)) {
             self.missing += 1;
-        } else if reply.meets != Some(expected) {
+        } else if !reply.is(expected) {
             self.errors += 1;
             self.first
                 .get_or_insert_with(|| format!("{} instead of {expected:?}", text(&bytes[..reply.length])));
@@ -112,7 +147,11 @@ mod tests {
 
     #[test]
     fn only_the_expected_reply_is_no_fault() {
-        let cases: [(&[u8], Expected, (u64, u64)); 10] = [
+        let cases: [(&[u8], Expected, (u64, u64)); 14] = [
+            (b"*2\r\n:-1\r\n$1\r\na\r\n", Expected::Array(2), (0, 0)),
+            (b"*2\r\n:1\r\n-ERR no\r\n", Expected::Array(2), (1, 0)),
+            (b"*-1\r\n", Expected::Array(2), (1, 0)),
+            (b"$-1\r\n", Expected::NotNegative, (1, 0)),
             (b"+OK\r\n", Expected::Done, (0, 0)),
             (b":1\r\n", Expected::Positive, (0, 0)),
             (b"$2\r\nab\r\n", Expected::Value(2), (0, 0)),

@@ -1,85 +1,25 @@
-//! Encodes batches. Each kind of request is encoded once; a batch copies it and overwrites key and value.
+//! Encodes batches.
 
 use super::{
     reply::Expected,
+    template::Template,
     workload::{Kind, Source},
 };
 use crate::cql::{self, Statements};
 use std::rc::Rc;
 
-/// Digits of a key after its prefix, as in `redis-benchmark`.
-const KEY_DIGITS: usize = 12;
-/// Stands for the bytes of a value in a template. No other word has this byte.
-const VALUE_MARK: &str = "~";
 /// The timeout is long, because a cold or busy replica is no error of the benchmark.
 const WAIT: &[u8] = b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$5\r\n20000\r\n";
-
-/// The key with this number of [`Kind::Set`] and [`Kind::Get`].
-pub fn plain_key(number: u64) -> String {
-    format!("key:{number:0KEY_DIGITS$}")
-}
 
 /// How a system takes requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Dialect {
     /// The protocol of Redis.
     Resp,
-    /// The same, with one `WAIT` for one replica after each batch.
+    /// The same, with one `WAIT` for one replica after each batch that writes.
     RespThenWait,
     /// Prepared statements of Cassandra: only [`Kind::Set`] and [`Kind::Get`].
     Cql(Statements),
-}
-
-/// An encoded request.
-struct Template {
-    bytes: Vec<u8>,
-    digits_at: usize,
-    value_at: Option<usize>,
-    expected: Expected,
-}
-
-impl Template {
-    fn new(dialect: &Dialect, kind: Kind, value_bytes: usize) -> Option<Self> {
-        let (digits, value) = ("0".repeat(KEY_DIGITS), VALUE_MARK.repeat(value_bytes));
-        let (prefix, line, expected) = match kind {
-            Kind::Set => ("key", "SET key value", Expected::Done),
-            Kind::Get => ("key", "GET key", Expected::Value(value_bytes)),
-            Kind::SetEx => ("ttl", "SET key value EX 3600", Expected::Done),
-            Kind::SetBeforeExpire => ("ttl", "SET key value", Expected::Done),
-            Kind::Expire => ("ttl", "EXPIRE key 3600", Expected::Positive),
-            Kind::Zero => ("cnt", "SET key 0", Expected::Done),
-            Kind::Incr => ("cnt", "INCR key", Expected::Positive),
-            Kind::Lock => ("lck", "SET key value NX PX 30000", Expected::Done),
-            Kind::Unlock => ("lck", "DEL key", Expected::Positive),
-            Kind::Hash => ("hsh", "HMSET key name 0123456789 visits 12 data value", Expected::Done),
-            Kind::HSet => ("hsh", "HSET key data value", Expected::Zero),
-            Kind::HGet => ("hsh", "HGET key data", Expected::Value(value_bytes)),
-        };
-        let key = format!("{prefix}:{digits}");
-        let bytes = match (dialect, kind) {
-            (Dialect::Cql(statements), Kind::Set) => cql::execute(&statements.write, &[&value, &key]),
-            (Dialect::Cql(statements), Kind::Get) => cql::execute(&statements.read, &[&key]),
-            (Dialect::Cql(_), _) => return None,
-            _ => resp(line, &key, &value),
-        };
-        // From the end, because the identifier of a statement comes first and may hold any bytes.
-        let find = |text: &str| bytes.windows(text.len()).rposition(|window| window == text.as_bytes());
-        let value_at = if line.contains("value") && value_bytes > 0 { find(&value) } else { None };
-        Some(Self { digits_at: find(&key)? + prefix.len() + 1, value_at, bytes, expected })
-    }
-}
-
-fn resp(line: &str, key: &str, value: &str) -> Vec<u8> {
-    let mut text = format!("*{}\r\n", line.split(' ').count());
-    for word in line.split(' ') {
-        let word = match word {
-            "key" => key,
-            "value" => value,
-            other => other,
-        };
-        text.push_str(&format!("${}\r\n{word}\r\n", word.len()));
-    }
-    text.into_bytes()
 }
 
 /// The requests that a connection sends at once.
@@ -113,7 +53,10 @@ impl Encoder {
     /// An encoder for this number of connections.
     pub fn new(dialect: Dialect, mut source: Source, connections: usize) -> Self {
         let value_bytes = source.next_value().len();
-        let templates = Kind::ALL.map(|kind| Template::new(&dialect, kind, value_bytes));
+        let templates = Kind::ALL.map(|kind| match &dialect {
+            Dialect::Cql(statements) => Template::cql(statements, kind, value_bytes),
+            _ => Some(Template::resp(kind, value_bytes)),
+        });
         Self { source, depth: 1, dialect, templates, own_keys: Vec::new(), connections: connections as u64 }
     }
 
@@ -122,6 +65,7 @@ impl Encoder {
         batch.bytes.clear();
         batch.expected.clear();
         batch.operations = self.depth;
+        let mut writes = false;
         for stream in 0..self.depth {
             let (kind, mut key) = batch.follower.take().unwrap_or_else(|| self.source.next_request());
             if kind == Kind::Lock {
@@ -134,22 +78,14 @@ impl Encoder {
             }
             let template = self.templates[kind as usize].as_ref().expect("Cassandra only gets SET and GET");
             let at = batch.bytes.len();
-            batch.bytes.extend_from_slice(&template.bytes);
-            batch.expected.push(Some(template.expected));
-            let request = &mut batch.bytes[at..];
-            for digit in request[template.digits_at..][..KEY_DIGITS].iter_mut().rev() {
-                *digit = b'0' + (key % 10) as u8;
-                key /= 10;
-            }
-            if let Some(value_at) = template.value_at {
-                let value = self.source.next_value();
-                request[value_at..][..value.len()].copy_from_slice(value);
-            }
+            template.append(key, &mut self.source, &mut batch.bytes);
+            batch.expected.extend(template.expected.iter().copied().map(Some));
+            writes |= !kind.is_read();
             if matches!(self.dialect, Dialect::Cql(_)) {
-                cql::set_stream(request, stream as u16);
+                cql::set_stream(&mut batch.bytes[at..], stream as u16);
             }
         }
-        if self.dialect == Dialect::RespThenWait {
+        if writes && self.dialect == Dialect::RespThenWait {
             batch.bytes.extend_from_slice(WAIT);
             batch.expected.push(Some(Expected::Positive));
         }
@@ -180,6 +116,15 @@ mod tests {
         let (mut encoder, mut batch) = (encoder(Dialect::RespThenWait, Kind::Incr, 3), Batch::default());
         assert_eq!(next_words(&mut encoder, &mut batch), "INCR cnt:10 INCR cnt:11 INCR cnt:00 WAIT 1 20000");
         assert_eq!((batch.operations, batch.expected.len()), (3, 4));
+    }
+
+    #[test]
+    fn a_transaction_is_one_operation_and_a_read_has_no_wait() {
+        let mut batch = Batch::default();
+        let mut words = |kind| next_words(&mut encoder(Dialect::RespThenWait, kind, 1), &mut batch);
+        assert_eq!(words(Kind::ZRevRank), "ZREVRANK board m:10");
+        assert_eq!(words(Kind::Transfer), "MULTI INCR {10}to DECR {10}from EXEC WAIT 1 20000");
+        assert_eq!((batch.operations, batch.expected.len()), (1, 5));
     }
 
     #[test]

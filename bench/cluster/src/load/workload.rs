@@ -33,11 +33,31 @@ pub enum Kind {
     HSet,
     /// `HGET` of that field.
     HGet,
+    /// `MGET` of ten plain values.
+    MGet,
+    /// `HMSET` of a hash with 50 fields.
+    Session,
+    /// `HGETALL` of that hash.
+    SessionRead,
+    /// A transaction with `HSET` of one of its fields, and `EXPIRE`.
+    SessionWrite,
+    /// `EVAL` of a rate limiter: `INCR`, and `EXPIRE` if the key is new.
+    Eval,
+    /// `EVALSHA` of that script.
+    EvalSha,
+    /// A transaction with `INCR` and `DECR` of two keys with one hash tag.
+    Transfer,
+    /// `LPUSH`, `LMOVE` and `RPOP` on the one queue.
+    Job,
+    /// `ZADD` of a member with a random score to the one sorted set.
+    ZAdd,
+    /// `ZREVRANK` of a member.
+    ZRevRank,
 }
 
 impl Kind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Kind; 12] = [
+    pub const ALL: [Kind; 22] = [
         Kind::Set,
         Kind::Get,
         Kind::SetEx,
@@ -50,7 +70,22 @@ impl Kind {
         Kind::Hash,
         Kind::HSet,
         Kind::HGet,
+        Kind::MGet,
+        Kind::Session,
+        Kind::SessionRead,
+        Kind::SessionWrite,
+        Kind::Eval,
+        Kind::EvalSha,
+        Kind::Transfer,
+        Kind::Job,
+        Kind::ZAdd,
+        Kind::ZRevRank,
     ];
+
+    /// Whether the request writes nothing.
+    pub fn is_read(self) -> bool {
+        matches!(self, Kind::Get | Kind::HGet | Kind::MGet | Kind::SessionRead | Kind::ZRevRank)
+    }
 
     /// The request that must follow on the same key.
     pub fn follower(self) -> Option<Kind> {
@@ -121,6 +156,11 @@ impl Source {
             Distribution::InOrder(next) => std::mem::replace(next, *next + 1) % self.keys,
         };
         (kind, key)
+    }
+
+    /// A random number below `end`, or else below the number of keys.
+    pub fn next_number(&mut self, end: Option<u64>) -> u64 {
+        self.rng.u64(0..end.unwrap_or(self.keys))
     }
 
     /// The next value.

@@ -3,6 +3,7 @@
 //! Only one system gets load at a time. Systems take turns in each round, so that a drift of the machine affects all of
 //! them.
 
+mod applications;
 mod changes;
 mod comparison;
 mod filled;
@@ -32,9 +33,10 @@ use std::{path::PathBuf, rc::Rc, time::Duration};
 
 /// The names of the comparisons that the options choose.
 pub fn chosen_rows(options: &Options) -> Vec<String> {
-    let all: [(Scenario, Vec<Comparison>); 6] = [
+    let all: [(Scenario, Vec<Comparison>); 7] = [
         (Scenario::Pairs, pairs::rows(options)),
         (Scenario::Changes, changes::rows(options)),
+        (Scenario::Applications, applications::rows()),
         (Scenario::Tables, tables::beyond_memory(options)),
         (Scenario::Cassandra, tables::cassandra(options)),
         (Scenario::Large, tables::large(options)),
@@ -103,10 +105,11 @@ impl Bench {
     /// Runs the scenarios that the options include, and stops all systems. One that fails does not end the others.
     pub fn run_scenarios(&mut self) {
         type Function = fn(&mut Bench) -> Result<()>;
-        let all: [(&[Scenario], Function); 12] = [
+        let all: [(&[Scenario], Function); 13] = [
             (&[Scenario::Set, Scenario::Get, Scenario::Tail], speed::speed),
             (&[Scenario::Pairs], |bench| compare(bench, pairs::rows(&bench.options))),
             (&[Scenario::Changes], |bench| compare(bench, changes::rows(&bench.options))),
+            (&[Scenario::Applications], |bench| compare(bench, applications::rows())),
             (&[Scenario::Sync], sync::sync),
             (&[Scenario::Idle], idle::idle),
             (&[Scenario::Tools], tools::tools),

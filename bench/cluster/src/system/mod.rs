@@ -23,7 +23,7 @@ use anyhow::{Context, Error, Result, ensure};
 use clockwise_tls::{Authority, CertificateRequest, client::Connector};
 use harness::{
     client::Client,
-    launcher::{PORT_OFFSETS, Servers, free_ports},
+    launcher::{PLAIN_PORT_OFFSET, PORT_OFFSETS, Servers, free_ports},
     output::fresh_folder,
 };
 use std::{
@@ -87,6 +87,8 @@ pub struct Data {
 pub enum Setup {
     /// Three Clockwise servers on this machine.
     Clockwise(Durability),
+    /// Three Clockwise servers with `sync`, which get the load on their plain ports.
+    ClockwisePlain,
     /// Three Clockwise servers with encrypted links, and `periodic`.
     Encrypted,
     /// The same, with TLS for the clients too.
@@ -119,6 +121,7 @@ impl Setup {
             Setup::Clockwise(Durability::Sync) => "clockwise sync",
             Setup::Baseline(Durability::Periodic) => "baseline",
             Setup::Baseline(Durability::Sync) => "baseline sync",
+            Setup::ClockwisePlain => "clockwise plain",
             Setup::Encrypted => "clockwise links",
             Setup::ClockwiseTls => "clockwise tls",
             Setup::RedisReplicatedTls => "redis 1+2 tls",
@@ -144,13 +147,22 @@ impl Setup {
     }
 
     fn is_clockwise(self) -> bool {
-        matches!(self, Setup::Clockwise(_) | Setup::Baseline(_) | Setup::Encrypted | Setup::ClockwiseTls)
+        matches!(
+            self,
+            Setup::Clockwise(_)
+                | Setup::ClockwisePlain
+                | Setup::Baseline(_)
+                | Setup::Encrypted
+                | Setup::ClockwiseTls
+        )
     }
 
     /// The server program, if this machine has it.
     pub fn program(self, programs: &Programs) -> Option<&Path> {
         match self {
-            Setup::Clockwise(_) | Setup::Encrypted | Setup::ClockwiseTls => programs.clockwise.as_deref(),
+            Setup::Clockwise(_) | Setup::Encrypted | Setup::ClockwiseTls | Setup::ClockwisePlain => {
+                programs.clockwise.as_deref()
+            }
             Setup::Baseline(_) => programs.baseline.as_deref(),
             Setup::RedisReplicated(_)
             | Setup::RedisAlone
@@ -251,7 +263,11 @@ impl System {
                 (self.ports, self.dialect) = (vec![port], Dialect::Cql(statements));
                 return Ok(());
             }
-            Setup::Clockwise(_) | Setup::Baseline(_) | Setup::Encrypted | Setup::ClockwiseTls => {
+            Setup::Clockwise(_)
+            | Setup::Baseline(_)
+            | Setup::Encrypted
+            | Setup::ClockwiseTls
+            | Setup::ClockwisePlain => {
                 // A kept folder starts only on its own ports, so these must not depend on what else runs.
                 let wanted = options.port + PORTS_OF_A_SIZE * self.data.size as u16;
                 let first = free_ports(wanted, SERVERS, &PORT_OFFSETS)?;
@@ -267,8 +283,10 @@ impl System {
 
     fn start_clockwise(&mut self, programs: &Programs) -> Result<()> {
         let program = self.setup.program(programs).context("the server is not installed")?;
-        let is_sync =
-            matches!(self.setup, Setup::Clockwise(Durability::Sync) | Setup::Baseline(Durability::Sync));
+        let is_sync = matches!(
+            self.setup,
+            Setup::Clockwise(Durability::Sync) | Setup::Baseline(Durability::Sync) | Setup::ClockwisePlain
+        );
         let (count, certificate) = (SERVERS.to_string(), self.certificate_flags());
         let mut arguments =
             vec!["--servers", &count, "--durability", if is_sync { "sync" } else { "periodic" }];
@@ -364,7 +382,11 @@ impl System {
             ));
         }
         let offset = self.tls.as_ref().map_or(0, |(_, offset)| *offset);
-        let tcp = TcpStream::connect(("127.0.0.1", self.ports[client % self.ports.len()] + offset))?;
+        let mut port = self.ports[client % self.ports.len()] + offset;
+        if self.setup == Setup::ClockwisePlain {
+            port = port.saturating_add_signed(PLAIN_PORT_OFFSET);
+        }
+        let tcp = TcpStream::connect(("127.0.0.1", port))?;
         tcp.set_read_timeout(Some(REPLY_TIMEOUT))?;
         let mut socket = match &self.tls {
             Some((connector, _)) => Socket::Tls(Box::new(connector.connect("127.0.0.1", tcp)?)),
