@@ -155,7 +155,7 @@ pub struct Options {
     /// The clockwise binary [default: ../../target/dist/clockwise, built first]
     #[arg(long, value_name = "PATH")]
     pub clockwise: Option<PathBuf>,
-    /// Another clockwise binary, with which `pairs` and `scaling` compare that one too
+    /// Another clockwise binary, with which `pairs`, `applications` and `scaling` compare that one too
     #[arg(long, value_name = "PATH")]
     pub baseline: Option<PathBuf>,
     /// Pairs of turns in each comparison [default: 3 to 15, by comparison]

@@ -25,14 +25,17 @@ pub fn rows() -> Vec<Comparison> {
         ("ZADD on 100,000 members", board, Kind::ZAdd, Some(0.3)),
         ("ZREVRANK on 100,000 members", board, Kind::ZRevRank, Some(0.3)),
     ];
-    let setups = [Setup::ClockwisePlain, Setup::RedisReplicated(Durability::Sync)];
-    Vec::from(rows.map(|(name, data, kind, target)| Comparison {
-        name: format!("{name} / Redis"),
-        sides: setups.map(|setup| Side::new(setup, data, kind)).to_vec(),
-        figure: Figure::PerCpu,
-        depth: 1,
-        target,
-        turn_s: 1.0,
-        pairs: 5,
-    }))
+    let against = |other, label: &str, has_target: bool| {
+        rows.map(|(name, data, kind, target)| Comparison {
+            name: format!("{name} / {label}"),
+            sides: [Setup::ClockwisePlain, other].map(|setup| Side::new(setup, data, kind)).to_vec(),
+            figure: Figure::PerCpu,
+            depth: 1,
+            target: target.filter(|_| has_target),
+            turn_s: 1.0,
+            pairs: 5,
+        })
+    };
+    let redis = against(Setup::RedisReplicated(Durability::Sync), "Redis", true);
+    redis.into_iter().zip(against(Setup::BaselinePlain, "baseline", false)).flat_map(<[_; 2]>::from).collect()
 }

@@ -89,6 +89,8 @@ pub enum Setup {
     Clockwise(Durability),
     /// Three Clockwise servers with `sync`, which get the load on their plain ports.
     ClockwisePlain,
+    /// The same of another build.
+    BaselinePlain,
     /// Three Clockwise servers with encrypted links, and `periodic`.
     Encrypted,
     /// The same, with TLS for the clients too.
@@ -122,6 +124,7 @@ impl Setup {
             Setup::Baseline(Durability::Periodic) => "baseline",
             Setup::Baseline(Durability::Sync) => "baseline sync",
             Setup::ClockwisePlain => "clockwise plain",
+            Setup::BaselinePlain => "baseline plain",
             Setup::Encrypted => "clockwise links",
             Setup::ClockwiseTls => "clockwise tls",
             Setup::RedisReplicatedTls => "redis 1+2 tls",
@@ -151,6 +154,7 @@ impl Setup {
             self,
             Setup::Clockwise(_)
                 | Setup::ClockwisePlain
+                | Setup::BaselinePlain
                 | Setup::Baseline(_)
                 | Setup::Encrypted
                 | Setup::ClockwiseTls
@@ -163,7 +167,7 @@ impl Setup {
             Setup::Clockwise(_) | Setup::Encrypted | Setup::ClockwiseTls | Setup::ClockwisePlain => {
                 programs.clockwise.as_deref()
             }
-            Setup::Baseline(_) => programs.baseline.as_deref(),
+            Setup::Baseline(_) | Setup::BaselinePlain => programs.baseline.as_deref(),
             Setup::RedisReplicated(_)
             | Setup::RedisAlone
             | Setup::RedisReplicatedTls
@@ -267,7 +271,8 @@ impl System {
             | Setup::Baseline(_)
             | Setup::Encrypted
             | Setup::ClockwiseTls
-            | Setup::ClockwisePlain => {
+            | Setup::ClockwisePlain
+            | Setup::BaselinePlain => {
                 // A kept folder starts only on its own ports, so these must not depend on what else runs.
                 let wanted = options.port + PORTS_OF_A_SIZE * self.data.size as u16;
                 let first = free_ports(wanted, SERVERS, &PORT_OFFSETS)?;
@@ -285,7 +290,10 @@ impl System {
         let program = self.setup.program(programs).context("the server is not installed")?;
         let is_sync = matches!(
             self.setup,
-            Setup::Clockwise(Durability::Sync) | Setup::Baseline(Durability::Sync) | Setup::ClockwisePlain
+            Setup::Clockwise(Durability::Sync)
+                | Setup::Baseline(Durability::Sync)
+                | Setup::ClockwisePlain
+                | Setup::BaselinePlain
         );
         let (count, certificate) = (SERVERS.to_string(), self.certificate_flags());
         let mut arguments =
@@ -383,7 +391,7 @@ impl System {
         }
         let offset = self.tls.as_ref().map_or(0, |(_, offset)| *offset);
         let mut port = self.ports[client % self.ports.len()] + offset;
-        if self.setup == Setup::ClockwisePlain {
+        if matches!(self.setup, Setup::ClockwisePlain | Setup::BaselinePlain) {
             port = port.saturating_add_signed(PLAIN_PORT_OFFSET);
         }
         let tcp = TcpStream::connect(("127.0.0.1", port))?;
