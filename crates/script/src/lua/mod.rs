@@ -198,10 +198,8 @@ struct Compiled {
 pub(crate) struct Interpreter {
     lua: Lua,
     state: Rc<State>,
-    /// Compiles source text. Returns the function, or nothing and the error.
+    /// Compiles source text. Returns a function of `KEYS` and `ARGV`, or nothing and the error.
     compile: RegistryKey,
-    /// Runs a compiled script with `KEYS` and `ARGV`.
-    start: Function,
     /// Compiled scripts by source.
     compiled: HashMap<Bytes, Compiled>,
     /// The compiled functions, in a Lua table. Rust handles are scarce: each argument of `redis.call` needs one of 8,000.
@@ -223,12 +221,11 @@ impl Interpreter {
         let native = native::functions(&lua, &state)?;
         let own = |text: &'static str| lua.load(text).set_name("=prelude").set_mode(ChunkMode::Text);
         let guards: Table = own(include_str!("guards.lua")).call(&native)?;
-        let start = own(include_str!("prelude.lua")).call((native, &guards))?;
+        let compile: Function = own(include_str!("prelude.lua")).call((native, &guards))?;
         lua.set_memory_limit(MEMORY_BYTES)?;
         Ok(Interpreter {
             state,
-            compile: lua.create_registry_value(guards.raw_get::<Function>("compile")?)?,
-            start,
+            compile: lua.create_registry_value(compile)?,
             compiled: HashMap::new(),
             functions: lua.create_registry_value(lua.create_table()?)?,
             compiled_bytes: 0,
@@ -376,7 +373,7 @@ impl Interpreter {
         };
         let args = list(script.arguments())?;
         let function: Function = self.lua.registry_value::<Table>(&self.functions)?.raw_get(place)?;
-        self.start.call((function, keys, args))
+        function.call((keys, args))
     }
 }
 

@@ -1,4 +1,4 @@
--- The environment of scripts. Gets the Rust functions and the guards, and returns the function that runs a script.
+-- The environment of scripts. Gets the Rust functions and the guards, and returns the function that compiles a script.
 --
 -- Nothing that a script can reach outlives it: its global variables and its views of the libraries are made for each run.
 
@@ -150,11 +150,13 @@ base.load = function(read, name)
 end
 
 local nothing = {}
+-- A longer script is not searched for the names of libraries.
+local SEARCHED = 8192
 
-return function(chunk, keys, args)
-  local world = {KEYS = keys, ARGV = args}
+local function run(chunk, libraries, keys, args)
+  local world = {KEYS = keys, ARGV = args, _G = false}
   world._G = world
-  for name, view in pairs(views) do world[name] = setmetatable({}, view) end
+  for at = 1, #libraries do world[libraries[at]] = setmetatable({}, views[libraries[at]]) end
   running = world
   setfenv(chunk, setmetatable(world, globals))
   local ok, result = xpcall(chunk, describe)
@@ -162,4 +164,16 @@ return function(chunk, keys, args)
   running = nil
   setfenv(chunk, nothing)
   return ok, result
+end
+
+return function(text, name)
+  local chunk, problem = compile(text, name)
+  if not chunk then return nil, problem end
+  -- A run gets only the libraries that the script can reach: by their names, through `_G`, or from code that it loads.
+  local libraries = {}
+  local gets_all = #text > SEARCHED or find(text, '_G', 1, true) or find(text, 'load', 1, true)
+  for library in pairs(views) do
+    if gets_all or find(text, library, 1, true) then libraries[#libraries + 1] = library end
+  end
+  return function(keys, args) return run(chunk, libraries, keys, args) end
 end

@@ -474,3 +474,9 @@ fn the_deepest_calls_with_the_deepest_json_fit_in_the_stack_of_a_thread() {
     let thread = std::thread::Builder::new().stack_size(crate::STACK_BYTES).spawn(deepest);
     thread.expect("a thread can be made").join().expect("the script has its answer");
 }
+
+#[test]
+fn a_library_is_there_although_the_script_does_not_name_it() {
+    replies("return rawget(_G, 'ma' .. 'th').abs(-1)", ":1");
+    replies("return loadstring('return ma' .. 'th.abs(-2)')()", ":2");
+}
