@@ -32,7 +32,6 @@ use clockwise_wire::{
     limits::{CHANGE_BYTES, ECHOED_BYTES},
     resp::Args,
 };
-use core::cmp::Ordering;
 
 /// All commands, sorted by name.
 pub static COMMANDS: &[&CommandSpec] = &[
@@ -264,7 +263,35 @@ pub fn all_specs() -> impl Iterator<Item = &'static CommandSpec> {
 
 /// The command with this name, in any case.
 pub fn find(name: &[u8]) -> Option<&'static CommandSpec> {
-    COMMANDS.binary_search_by(|spec| compare(spec.name.as_bytes(), name)).ok().map(|at| COMMANDS[at])
+    let places = BY_HASH[place_of(name)..].iter();
+    places.map_while(|spec| *spec).find(|spec| spec.name.as_bytes().eq_ignore_ascii_case(name))
+}
+
+/// The places at which a search of [`BY_HASH`] can begin.
+const PLACES: usize = 1_024;
+
+/// Each command is at the first free place from that of its name. Most commands are looked up several times on their way.
+static BY_HASH: [Option<&CommandSpec>; PLACES + 16] = {
+    let (mut table, mut next) = ([None; PLACES + 16], 0);
+    while next < COMMANDS.len() {
+        let mut place = place_of(COMMANDS[next].name.as_bytes());
+        while table[place].is_some() {
+            place += 1;
+        }
+        table[place] = Some(COMMANDS[next]);
+        next += 1;
+    }
+    table
+};
+
+/// A hash of the first bytes of a name, in any case.
+const fn place_of(name: &[u8]) -> usize {
+    let (mut hash, mut at) = (0usize, 0);
+    while at < name.len() && at < 16 {
+        hash = hash.wrapping_mul(31).wrapping_add((name[at] | 0x20) as usize);
+        at += 1;
+    }
+    hash % PLACES
 }
 
 /// The command or subcommand (`client|list`) with this name, in any case.
@@ -273,11 +300,6 @@ pub(crate) fn find_full(name: &[u8]) -> Option<&'static CommandSpec> {
         None => find(name),
         Some(bar) => find(&name[..bar])?.subcommand(&name[bar + 1..]),
     }
-}
-
-/// Compares a name in lower case with a name in any case.
-fn compare(lower: &[u8], any: &[u8]) -> Ordering {
-    lower.iter().copied().cmp(any.iter().map(u8::to_ascii_lowercase))
 }
 
 impl Call {
