@@ -166,6 +166,14 @@ impl<T> Lanes<T> {
         self.held.entry(uses.lane).or_default().push_back((uses, call, kept));
     }
 
+    /// Makes an idle lane hold its commands until [`Lanes::next_round`], so that the first one shares a round with those behind it. The
+    /// caller must then [hold](Lanes::hold) that first one, which is a change.
+    pub fn gather(&mut self, uses: LaneUse) {
+        self.start(uses);
+        self.lane(uses.lane).has_held = true;
+        self.end(uses.lane);
+    }
+
     /// A command that has started has its outcome.
     #[inline(always)]
     pub fn end(&mut self, id: LaneId) {
@@ -258,6 +266,12 @@ impl Call {
             _ if self.may_write() => LaneAccess::Change,
             _ => LaneAccess::Read,
         }
+    }
+
+    /// Whether the command [waits](Lanes::gather) for those of its slot that have arrived behind it. Commands on strings do not pay for that check.
+    #[inline]
+    pub fn gathers(&self) -> bool {
+        matches!(self.command, Command::Modify { change: Change::Command(_), .. })
     }
 
     /// Commands that may take long keep the limits of a change for themselves.

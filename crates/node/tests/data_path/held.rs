@@ -19,7 +19,10 @@ fn increments(key: &str) -> Vec<String> {
 
 #[test]
 fn a_pipeline_gives_the_same_replies_as_its_commands_one_by_one() {
-    const COMMANDS: [&str; 14] = [
+    const COMMANDS: [&str; 17] = [
+        "RPUSH {#}a 1 2; LMOVE {#}a {#}b LEFT RIGHT; LRANGE {#}b 0 -1",
+        "LPOP {#}b; RPOPLPUSH {#}b {#}a; LPOP {#}a",
+        "HINCRBY {#}h f 1; MGET # {#}h absent",
         "SET # 1",
         "SET # 2; PEXPIREAT # 9000000000000",
         "SET # 3; EXPIREAT # 1",
@@ -51,6 +54,21 @@ fn a_pipeline_gives_the_same_replies_as_its_commands_one_by_one() {
         let expected: Vec<String> = all("single").iter().map(|line| client.text(line)).collect();
         assert_eq!(replies(&mut client, &all("pipelined")), expected);
     }
+}
+
+#[test]
+fn a_change_that_waits_for_its_followers_starts_whatever_follows() {
+    let cluster = Cluster::start_with(&[1], |_| {});
+    let mut client = cluster.servers[0].plain_client();
+    let followers =
+        ["GET {k}s", "SET {k}s v", "LLEN k", "INCR {k}n", "ECHO k", "NOTHING k", "LPUSH k", "WATCH k"];
+    for (follower, length) in followers.iter().zip(1..) {
+        assert_eq!(replies(&mut client, &lines(&format!("RPUSH k a; {follower}")))[0], length.to_string());
+    }
+    let mut leaving = cluster.servers[0].plain_client();
+    leaving.send(&lines("RPUSH gone a; GET {gone}s"));
+    drop(leaving);
+    wait_until("the push is applied", || client.text("LLEN gone") == "1");
 }
 
 #[test]

@@ -6,6 +6,7 @@ use clockwise_commands::{
     Execution, Failure, LaneId, Lanes, PipelineOrder, RunState, RunThread, Runner, Source, Watched,
 };
 use clockwise_core::request::{Op, Outcome, Request};
+use clockwise_core::slot::Slot;
 use clockwise_wire::resp::{Args, Reply};
 use fastrand::Rng;
 use std::{
@@ -50,6 +51,8 @@ pub struct SimConnection {
     started: usize,
     /// Nothing may start until the jobs have ended.
     has_barrier: bool,
+    /// The next command is taken before a round starts.
+    is_gathering: bool,
     requests: Vec<(RequestId, Request)>,
     replies: Vec<Option<Reply>>,
     /// The replies that are the elements of an array: the first one, and their number.
@@ -71,6 +74,7 @@ impl SimConnection {
             jobs: BTreeMap::new(),
             started: 0,
             has_barrier: false,
+            is_gathering: false,
             requests: Vec::new(),
             replies: Vec::new(),
             arrays: Vec::new(),
@@ -181,6 +185,9 @@ impl SimConnection {
     }
 
     fn start_round(&mut self) -> bool {
+        if take(&mut self.is_gathering) && self.execution.is_none() {
+            return self.start_next() || self.start_round();
+        }
         let Some(round) = self.lanes.next_round(&self.env) else { return false };
         if round.is_shared {
             let runner = Runner::of_round(round.commands.iter().map(|(call, _)| call), self.environment());
@@ -236,7 +243,7 @@ impl SimConnection {
 
     fn start_in_order(&mut self, call: Call, args: Args) {
         let PipelineOrder::Key(key) = call.order() else {
-            if !self.jobs.is_empty() {
+            if !self.jobs.is_empty() || self.lanes.has_round() {
                 return self.waiting = Some((call, args));
             }
             self.has_barrier = true;
@@ -244,6 +251,13 @@ impl SimConnection {
             return self.start(call.command, place);
         };
         let uses = self.lanes.use_of(call.lane_access(), key);
+        let next_key = self.input.front().and_then(|(next, _)| next.command.key());
+        self.is_gathering = self.watched.is_empty()
+            && call.gathers()
+            && next_key.is_some_and(|next| Slot::of(next) == uses.slot);
+        if self.is_gathering && self.lanes.is_free(&uses) {
+            self.lanes.gather(uses);
+        }
         if self.lanes.is_free(&uses) {
             self.lanes.start(uses);
             let place = self.place(Some(uses.lane));

@@ -1,7 +1,7 @@
 //! Executes one command of a connection: it is answered immediately, started, or delayed until it may start.
 //!
 //! Commands start in order, and those on one slot take effect in order: a command whose lane is busy is [held].
-//! A command that may use several keys waits for everything before it and holds back everything after it until it is done.
+//! A command that may use several keys, other than a move, waits for everything before it and holds back everything after it until it is done.
 //! Nothing starts beyond the connection's budgets. A command that waits here holds up all later ones.
 
 use crate::{
@@ -206,7 +206,7 @@ impl Handler<'_> {
             held::start_or_hold(self, call, args, uses);
             return Step::Taken;
         }
-        let barrier = (call.uses_several_keys() && call.command.key().is_some())
+        let barrier = (call.is_barrier_change() && call.command.key().is_some())
             .then(|| self.client.replies.next_seq());
         let step = self.start(call.command);
         // The command has not ended if it is the only one in progress, because it has waited for all earlier ones.

@@ -15,7 +15,7 @@ use crate::{apps::history::Health, profile::Profile};
 use fastrand::Rng;
 
 /// All kinds of trials.
-const TRIALS: [&Trial; 10] = [
+const TRIALS: [&Trial; 11] = [
     &transactions::WATCH,
     &transactions::ATOMIC_SLOT,
     &derived::DERIVED,
@@ -26,6 +26,7 @@ const TRIALS: [&Trial; 10] = [
     &hand_over::JOBS,
     &hand_over::LOCK,
     &order::ORDER,
+    &order::QUEUES,
 ];
 
 /// A kind of trial.

@@ -64,3 +64,49 @@ fn wrong_read(history: &TrialHistory) -> Option<String> {
     let lost = model.keys().find(|key| !unknown.contains(**key) && history.last_of(key).is_empty())?;
     Some(format!("{lost} is lost"))
 }
+
+/// The same for pushes, moves and pops, which share rounds although a move has two keys.
+pub const QUEUES: Trial = Trial { next: queue_pipeline, check: wrong_element, ..ORDER };
+
+fn queue_pipeline(with: &mut Composer, sent: &[SentCommand]) -> Vec<String> {
+    if !sent.is_empty() {
+        return Vec::new();
+    }
+    let mut lists = ["list0", "list1"].map(|name| with.key(0, name));
+    (0..with.rng.usize(3..=3 * COMMANDS))
+        .map(|_| {
+            with.rng.shuffle(&mut lists);
+            let [list, other] = &lists;
+            match with.rng.u8(..7) {
+                0..3 => format!("RPUSH {list} {}", with.value()),
+                3 | 4 => format!("LMOVE {list} {other} RIGHT RIGHT"),
+                5 => format!("RPOP {list}"),
+                _ => format!("LRANGE {list} 0 -1"),
+            }
+        })
+        .collect()
+}
+
+fn wrong_element(history: &TrialHistory) -> Option<String> {
+    let mut model: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for command in history.commands().chain(&history.last) {
+        let list = model.entry(command.key()).or_default();
+        let expected = match (command.ending(), command.words[0].as_str()) {
+            (Ending::Rejected, _) | (Ending::Unclear, "LRANGE") => continue,
+            (Ending::Unclear, _) => return None,
+            (_, "LRANGE") => list.clone(),
+            (_, "RPUSH") => {
+                list.push(command.words[2].clone());
+                vec![list.len().to_string()]
+            }
+            _ => Vec::from_iter(list.pop()),
+        };
+        if command.found() != expected {
+            return Some(format!("{command}, but the reply should be {expected:?}"));
+        }
+        if command.is("LMOVE") {
+            model.entry(&command.words[2]).or_default().extend(expected);
+        }
+    }
+    None
+}
