@@ -108,7 +108,8 @@ pub use large::{ReadProgress, WholeRead};
 pub use metric::{Access, Metric};
 pub use procedures::{KeyFilter, KeySelection, Permits, ScanGoal, WholeReply};
 pub use runner::{
-    Answer, CommandResult, Dispatch, Ending, Environment, Failure, Forecast, RunState, RunThread, Runner,
+    Answer, Arrival, CommandResult, Dispatch, Ending, Environment, Failure, Forecast, RunState, RunThread,
+    Runner,
 };
 pub use server::{
     connection::{HelloReply, REDIS_VERSION},

@@ -295,6 +295,10 @@ pub fn page_version(page: &[u8]) -> Option<u64> {
 pub(super) fn take_number(input: &mut &[u8]) -> Option<u64> {
     let (number, length) = match **input {
         [short @ ..0x80, ..] => (u64::from(short), 1),
+        [low, high @ ..0x80, ..] => (u64::from(low & 0x7f) | u64::from(high) << 7, 2),
+        [low, middle, high @ ..0x80, ..] => {
+            (u64::from(low & 0x7f) | u64::from(middle & 0x7f) << 7 | u64::from(high) << 14, 3)
+        }
         _ => front_u64(input)?,
     };
     *input = input.get(length..)?;

@@ -18,6 +18,16 @@ const INLINE_BYTES: usize = 8 * 1024;
 /// ... and more than this many items.
 const INLINE_ITEMS: usize = 128;
 
+/// A collection with fewer items gets pages when it is changed and has more than this many bytes. A hash whose order Redis keeps, with 128
+/// fields and values of 64 bytes, is smaller.
+const REWRITTEN_BYTES: usize = 20 * 1024;
+
+/// Whether a further change would write much more of this collection as one value than in pages.
+#[inline]
+pub(crate) fn is_costly_to_rewrite(collection: &Collection) -> bool {
+    collection.stored_bytes() > REWRITTEN_BYTES && collection.len() > 1
+}
+
 /// Whether a collection is too large to be stored as one value.
 #[inline]
 pub fn needs_pages(collection: &Collection) -> bool {
@@ -112,7 +122,12 @@ impl Root {
 
     /// Whether the collection has shrunk to half the size at which it gets pages.
     pub(super) fn fits_inline(&self) -> bool {
-        !is_large(self.len * 2, self.item_bytes * 2)
+        !is_large(self.len * 2, self.item_bytes * 2) && self.item_bytes * 2 <= REWRITTEN_BYTES
+    }
+
+    /// Whether the collection would be one value if it had been written at once.
+    pub fn is_short(&self) -> bool {
+        !is_large(self.len, self.item_bytes)
     }
 
     /// What follows [`Root::encode_head`] in the value.

@@ -90,7 +90,7 @@ impl FanOut {
             EachKey::Delete if is_guarded => Query::Change(key, Change::Delete, Impact::Conditional),
             EachKey::Delete => Query::Write(key, Op::Delete { basis: Basis::Plain }),
             EachKey::Exists(purpose) => Query::Read(key, *purpose),
-            EachKey::Get | EachKey::Lcs(_) | EachKey::HasType(_) => Query::Read(key, ReadFor::Client),
+            EachKey::Get | EachKey::Lcs(_) | EachKey::HasType(_) => Query::Read(key, ReadFor::ClientValue),
         };
         Next::Start(at, query)
     }

@@ -12,7 +12,7 @@ use crate::{
 use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Conditions, Entry, NoKeys},
+    change::{Conditions, Entry, NoKeys, View},
     limits::CHANGE_BYTES,
 };
 use clockwise_wire::{decimal, resp::Reply};
@@ -101,6 +101,18 @@ impl Procedure for KeyReading {
             }
             answer => Next::Done(answer),
         })
+    }
+}
+
+impl KeyRead {
+    /// The reply for a root, from copies of its pages that may be stale. `None`: `pages` lacks one in the version that its parent names.
+    pub fn reply_from_copies(&self, key: &Bytes, root: Draft<'_>, pages: &dyn View) -> Option<Reply> {
+        if self.args.len() > SCATTERED_READS || matches!(division_of(&self.args), Some(Division::ByClient)) {
+            return None;
+        }
+        let slot = SlotDraft::new(key, pages, Conditions::at(root.wall_ms()));
+        let reply = self.reply(&root.in_slot(&slot, key));
+        slot.fault().is_none().then_some(reply)
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) fn procedure_of(command: Command, env: &Environment) -> Option<Box<dy
         Command::Modify { change: Change::Once { .. }, .. } => return None,
         Command::Modify { key, change } => Box::new(OneChange::new(key, change, Impact::Write)),
         Command::Delete { keys } => Box::new(FanOut::new(keys, EachKey::Delete)),
-        Command::Exists { keys } => Box::new(FanOut::new(keys, EachKey::Exists(ReadFor::Client))),
+        Command::Exists { keys } => Box::new(FanOut::new(keys, EachKey::Exists(ReadFor::ClientValue))),
         Command::MultiGet { keys } => Box::new(FanOut::new(keys, EachKey::Get)),
         Command::Lcs { keys, options } => Box::new(FanOut::new(keys, EachKey::Lcs(options))),
         Command::MultiSet { pairs } => {

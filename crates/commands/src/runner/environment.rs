@@ -44,6 +44,8 @@ pub struct Environment {
 pub(crate) enum ReadFor {
     /// The client gets the value.
     Client,
+    /// The same, and an [`Arrival::Value`](super::Arrival) is enough.
+    ClientValue,
     /// The client gets a result that is computed from several values.
     Derivation,
     /// A write depends on the value.
@@ -101,7 +103,7 @@ impl Environment {
             ReadFor::Write if self.bug.is(Bug::SourceReadSloppily) => self.read,
             ReadFor::Write => self.guard_level(),
             ReadFor::Derivation => self.majority_level(),
-            ReadFor::Client => self.read,
+            ReadFor::Client | ReadFor::ClientValue => self.read,
         }
     }
 

@@ -15,8 +15,8 @@ pub use failure::Failure;
 pub(crate) use guards::{Guard, Guards};
 pub use procedure::{Answer, CommandResult, Ending, Forecast};
 pub(crate) use procedure::{Event, Impact, Next, Procedure, Query, RunContext};
-pub use requests::Dispatch;
 pub(crate) use requests::ending_of;
+pub use requests::{Arrival, Dispatch};
 
 use crate::{
     Watched, Weakening,
@@ -25,7 +25,7 @@ use crate::{
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 use clockwise_core::{
     bug::Bug,
-    request::{Outcome, Rejected},
+    request::{Detail, Rejected},
 };
 use requests::{Caller, OpenRequests, Trace};
 use slab::Slab;
@@ -72,7 +72,7 @@ pub struct Runner {
     cx: RunContext,
     frames: Slab<Frame>,
     requests: OpenRequests,
-    outcomes: VecDeque<(usize, Outcome)>,
+    outcomes: VecDeque<(usize, Arrival)>,
     /// The frames that wait for room. The latest goes first, so that a parent starts no more children than can run.
     ready: Vec<usize>,
     sleeping: Vec<usize>,
@@ -154,8 +154,24 @@ impl Runner {
     }
 
     /// Notes the outcome of a request for the next [`Runner::advance`].
-    pub fn on_outcome(&mut self, number: u32, outcome: Outcome) {
-        self.outcomes.push_back((number as usize, outcome));
+    pub fn on_outcome(&mut self, number: u32, outcome: impl Into<Arrival>) {
+        self.outcomes.push_back((number as usize, outcome.into()));
+    }
+
+    /// How much of its outcome the request with this number needs.
+    pub fn detail_of(&self, number: u32) -> Detail {
+        self.requests.detail_of(number as usize)
+    }
+
+    /// Whether the command has sent all its reads and lacks the outcome of some, so that a further value changes nothing yet.
+    pub fn awaits_more(&self) -> bool {
+        self.in_flight() > 0 && self.frames.len() == 1 && self.ready.is_empty() && self.peek().is_none()
+    }
+
+    /// Makes room for about so many requests at once.
+    pub fn reserve(&mut self, requests: usize) {
+        self.requests.reserve(requests.min(RUN_WINDOW));
+        self.outcomes.reserve(requests.min(RUN_WINDOW));
     }
 
     /// A tick has passed since [`RunState::Sleep`].

@@ -117,6 +117,8 @@ pub enum Answer {
     Results(Vec<CommandResult>),
     /// What a read has found.
     Record(Record),
+    /// The same without its versions.
+    Value(Option<Entry>),
     /// A value with all its items, and the root under which they are stored, if there is one.
     Whole(Option<Entry>, Option<Entry>),
     /// Listed keys.
@@ -156,7 +158,7 @@ impl Answer {
 
     pub(crate) fn into_value(self, wall_ms: u64) -> Result<Option<Entry>, Failure> {
         match self {
-            Answer::Whole(value, _) => Ok(value),
+            Answer::Value(value) | Answer::Whole(value, _) => Ok(value),
             other => Ok(other.into_record()?.plain(wall_ms).and_then(|version| version.entry())),
         }
     }

@@ -1,6 +1,7 @@
 //! The requests of one command from their query to their ending: levels, guards and retries.
 
 use super::{
+    environment::ReadFor,
     failure::Failure,
     guards::Guards,
     procedure::{Answer, Ending, Impact, Query, RunContext},
@@ -12,7 +13,10 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::request::{Level, ListRequest, Op, Outcome, Rejected, Request};
+use clockwise_core::{
+    change::Entry,
+    request::{Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
+};
 use clockwise_wire::resp::Reply;
 use slab::Slab;
 
@@ -34,6 +38,21 @@ pub enum Dispatch {
     },
 }
 
+/// What comes back for a request.
+#[derive(Debug)]
+pub enum Arrival {
+    /// Any outcome.
+    Outcome(Box<Outcome>),
+    /// The live value, for a read that needs [no more](super::Runner::detail_of).
+    Value(Option<Entry>),
+}
+
+impl From<Outcome> for Arrival {
+    fn from(outcome: Outcome) -> Arrival {
+        Arrival::Outcome(Box::new(outcome))
+    }
+}
+
 /// The procedure that waits for a query, and its tag for the query.
 pub(super) type Caller = (usize, usize);
 
@@ -50,6 +69,7 @@ struct OpenQuery {
     caller: Caller,
     dispatch: Dispatch,
     impact: Impact,
+    detail: Detail,
     /// If the change carries guards: those that are left after it, and whether they have made it a transaction.
     guarded: Option<(Guards, bool)>,
     /// The outcome of an earlier attempt, if that was unknown.
@@ -76,6 +96,11 @@ impl OpenRequests {
     pub(super) fn add(&mut self, caller: Caller, query: Query, cx: &RunContext) {
         let (env, mut guarded) = (&cx.env, None);
         let request = |key, op, level| Request { key, op, level, timeout_ms: env.timeout_ms };
+        let detail = if matches!(query, Query::Read(_, ReadFor::ClientValue)) {
+            Detail::ValueOnly
+        } else {
+            Detail::Full
+        };
         let (dispatch, impact) = match query {
             Query::Read(key, purpose) => {
                 let level = env.level_of(purpose, self.watched.contains(&key));
@@ -104,7 +129,8 @@ impl OpenRequests {
             Query::Count { cell, expiring } => (Dispatch::Count { cell, expiring }, Impact::Read),
             Query::Run(_) => unreachable!("the runner starts procedures"),
         };
-        let query = OpenQuery { caller, dispatch, impact, guarded, doubt: None, since_ms: cx.wall_ms };
+        let query =
+            OpenQuery { caller, dispatch, impact, detail, guarded, doubt: None, since_ms: cx.wall_ms };
         self.unsent.push_back(self.open.insert(query));
     }
 
@@ -123,6 +149,14 @@ impl OpenRequests {
         let id = self.unsent.pop_front()?;
         self.in_flight += 1;
         Some((id, self.open[id].dispatch.clone()))
+    }
+
+    pub(super) fn detail_of(&self, id: usize) -> Detail {
+        self.open[id].detail
+    }
+
+    pub(super) fn reserve(&mut self, requests: usize) {
+        self.open.reserve(requests);
     }
 
     pub(super) fn in_flight(&self) -> usize {
@@ -152,11 +186,14 @@ impl OpenRequests {
     pub(super) fn end(
         &mut self,
         id: usize,
-        outcome: Outcome,
+        arrival: Arrival,
         cx: &mut RunContext,
     ) -> Option<(Caller, Ending, Trace)> {
         self.in_flight -= 1;
-        let mut ending = ending_of(outcome);
+        let mut ending = match arrival {
+            Arrival::Outcome(outcome) => ending_of(*outcome),
+            Arrival::Value(value) => Ok(Answer::Value(value)),
+        };
         match &ending {
             Err(failure) if self.retries(id, failure, cx) => return None,
             Err(_) => {}

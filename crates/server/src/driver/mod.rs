@@ -12,6 +12,7 @@ mod eviction;
 mod external;
 mod key_reports;
 mod layout;
+mod local_pages;
 mod pace;
 mod peers;
 mod requests;
@@ -20,6 +21,7 @@ mod store;
 
 pub(crate) use admission::{Admission, WriteIntent};
 pub(crate) use arena::Arena;
+pub(crate) use local_pages::LocalPages;
 pub(crate) use requests::{RequestPart, Requester};
 pub(crate) use store::ReplySize;
 

@@ -1,8 +1,7 @@
 //! The commands of a connection that the runner is executing, each under the place of its reply.
 
 use crate::shared::{CountTargets, Seq, SetAside};
-use clockwise_commands::Runner;
-use clockwise_core::request::Outcome;
+use clockwise_commands::{Arrival, Runner};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// A runner with what its shard keeps beside it.
@@ -12,13 +11,15 @@ pub(crate) struct PendingRun {
     pub(crate) runner: Option<Runner>,
     /// Its memory at that time, and the outcomes that have arrived since.
     pub(crate) lent_bytes: usize,
-    pub(crate) arrived: Vec<(u32, Outcome)>,
+    pub(crate) arrived: Vec<(u32, Arrival)>,
     /// The command is finished also without its client, because nobody else would complete its writes.
     pub(crate) writes: bool,
     /// For a count: the servers that count, with their slots.
     pub(crate) targets: Option<Arc<CountTargets>>,
     /// Memory that is reserved until the first answer shows how large the values are.
     pub(crate) first: Option<SetAside>,
+    /// How many requests have needed none of it, because this shard has their records.
+    pub(crate) sized: usize,
     /// Expected bytes of the answers to the requests in flight.
     pub(crate) running_bytes: usize,
     /// The memory that is counted in advance for a whole read.
@@ -35,6 +36,9 @@ pub(crate) struct PendingRun {
 }
 
 impl PendingRun {
+    /// The requests of runners count from here, so that the fast path can tell them from those of other commands.
+    pub(crate) const FIRST_PART: u32 = 2;
+
     pub(crate) fn new(runner: Runner, writes: bool) -> PendingRun {
         PendingRun { runner: Some(runner), writes, ..PendingRun::default() }
     }
@@ -44,12 +48,12 @@ impl PendingRun {
             + self.running_bytes
     }
 
-    pub(crate) fn on_outcome(&mut self, number: u32, outcome: Outcome) {
-        let Some(runner) = &mut self.runner else { return self.arrived.push((number, outcome)) };
+    pub(crate) fn on_outcome(&mut self, part: u32, outcome: Arrival) {
+        let Some(runner) = &mut self.runner else { return self.arrived.push((part, outcome)) };
         // The expected bytes are not kept for each request, so an equal share is subtracted.
         self.running_bytes -= self.running_bytes / runner.in_flight();
         self.first = None;
-        runner.on_outcome(number, outcome);
+        runner.on_outcome(part - PendingRun::FIRST_PART, outcome);
     }
 }
 

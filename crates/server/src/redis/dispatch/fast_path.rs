@@ -6,7 +6,7 @@ use crate::{
     driver::Admission,
     limits::{CONNECTION_READS, OUTPUT_CROWDED_BYTES},
     redis::{
-        connection::{Pending, PendingWork, Ready},
+        connection::{Pending, PendingRun, PendingWork, Ready},
         render::ReplyKind,
         requests::{Handler, held, large, set_expire},
         session::{Silence, lacking_level, protocol_level},
@@ -19,8 +19,9 @@ use clockwise_core::{
     gossip::ProtocolLevel,
     key::{self, Database},
     request::{Basis, FastKind, FastOutcome, Level, Op, Request},
+    slot::Slot,
 };
-use clockwise_wire::resp::{Args, ReplyWriter, RequestParser, peek_expire};
+use clockwise_wire::resp::{Args, ReplyWriter, RequestParser, peek_expire, peek_keys};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// What the guard needs to know of a command.
@@ -88,7 +89,7 @@ impl Handler<'_> {
         let (key, demand) = match &call.command {
             Command::Get { key } => (key, Demand::READ),
             Command::Set { key, value, .. } => (key, Demand::write(LaneAccess::Set, value.len())),
-            _ => return self.try_other(call, args),
+            _ => return self.try_other(call, args, input),
         };
         let (allowed, uses) =
             (self.allows_fast_path(demand), self.client.held.lanes.use_of(demand.access, key));
@@ -127,7 +128,7 @@ impl Handler<'_> {
 
     /// Like [`Self::try_fast_path`], for other commands than `GET` and `SET`. The metric does not count these.
     #[inline(never)]
-    fn try_other(&mut self, call: Call, args: &Args) -> Option<Call> {
+    fn try_other(&mut self, call: Call, args: &Args, input: &[u8]) -> Option<Call> {
         let (key, demand) = match &call.command {
             _ if call.spec.needs_collections()
                 && lacking_level(ProtocolLevel::V8, &self.driver.shared).is_some() =>
@@ -135,7 +136,7 @@ impl Handler<'_> {
                 return Some(call);
             }
             Command::Modify { change: Change::Once { .. }, .. } => return Some(call),
-            _ if call.uses_several_keys() => return Some(call),
+            _ if call.is_barrier_change() => return Some(call),
             Command::Modify { key, change }
                 if lacking_level(protocol_level(change), &self.driver.shared).is_none() =>
             {
@@ -148,7 +149,27 @@ impl Handler<'_> {
             _ => return Some(call),
         };
         let uses = self.client.held.lanes.use_of(demand.access, key);
-        if self.allows_fast_path(demand).is_ok() { self.begin_or_hold(call, args, uses) } else { Some(call) }
+        match self.allows_fast_path(demand) {
+            Err(_) => Some(call),
+            Ok(()) if call.gathers() => self.begin_or_gather(call, args, uses, input),
+            Ok(()) => self.begin_or_hold(call, args, uses),
+        }
+    }
+
+    /// Like [`Self::begin_or_hold`], but a change waits for the commands of its slot at the start of `input`, to share their round.
+    #[inline(never)]
+    fn begin_or_gather(&mut self, call: Call, args: &Args, uses: LaneUse, input: &[u8]) -> Option<Call> {
+        let is_followed = peek_keys(input).next().is_some_and(|(key, _)| Slot::of(key) == uses.slot);
+        if is_followed && self.client.held.has_room() && self.client.held.lanes.is_free(&uses) {
+            self.client.held.lanes.gather(uses);
+            // The flush starts the round if no later command does.
+            self.mark_dirty();
+        }
+        let returned = self.begin_or_hold(call, args, uses);
+        if !is_followed {
+            self.go_on();
+        }
+        returned
     }
 
     /// Begins a command that the guard has admitted, or holds it. Returns the command if there is no room for that.
@@ -228,13 +249,16 @@ impl Handler<'_> {
     #[inline]
     pub(crate) fn on_fast_outcome(&mut self, seq: Seq, part: u32, outcome: FastOutcome) {
         let (bytes, read) = match &outcome.kind {
+            FastKind::Read(_) | FastKind::Typed if part >= PendingRun::FIRST_PART => {
+                return self.on_run_value(seq, part, outcome);
+            }
             FastKind::Read(value) => {
                 self.driver.metrics.traffic.looked_up(value.is_some());
                 (outcome.record.len(), Some(outcome))
             }
             FastKind::Typed => {
                 self.driver.metrics.traffic.looked_up(true);
-                if large::follows_fast_root(self.client, self.driver, seq, &outcome) {
+                if large::follows_fast_root(seq, &outcome, self) {
                     return self.go_on();
                 }
                 (outcome.record.len(), Some(outcome))

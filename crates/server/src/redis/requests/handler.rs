@@ -1,7 +1,7 @@
 //! The basic operations on a connection: reply, reserve the place of a later reply, start a request, and close.
 
 use crate::{
-    driver::{Admission, Driver, RequestPart, Requester, WriteIntent},
+    driver::{Admission, Driver, ReplySize, RequestPart, Requester, WriteIntent},
     limits::CONNECTION_REPLY_BYTES,
     redis::{
         connection::{Connection, Pending, PendingWork, Queues, Ready, render_replies},
@@ -132,10 +132,23 @@ impl Handler<'_> {
     pub(super) fn submit(
         &mut self,
         detail: Detail,
-        (seq, part): (Seq, u32),
+        place: (Seq, u32),
         slot: Slot,
         request: Request,
     ) -> usize {
+        let size = self.submit_sized(detail, place, slot, request);
+        self.client.estimate(size, self.queues.large_reply)
+    }
+
+    /// The same for a caller that needs to know whether the size is an estimate.
+    #[inline(always)]
+    pub(super) fn submit_sized(
+        &mut self,
+        detail: Detail,
+        (seq, part): (Seq, u32),
+        slot: Slot,
+        request: Request,
+    ) -> ReplySize {
         if request.op.is_write() {
             self.client.written.note_write(&request.key, self.connections);
         }
@@ -143,10 +156,9 @@ impl Handler<'_> {
         // A command that began before the shutdown may finish: stopping it halfway would make its outcome unknown.
         if self.driver.is_stopping() && self.client.begun_before_stop < Some(seq) {
             self.driver.reject(requester, Rejected::NotReady);
-            return 0;
+            return ReplySize::Known(0);
         }
-        let size = self.driver.submit_in(slot, detail, requester, request);
-        self.client.estimate(size, self.queues.large_reply)
+        self.driver.submit_in(slot, detail, requester, request)
     }
 
     /// Asks admission control whether a write may start.

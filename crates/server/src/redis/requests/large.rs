@@ -1,24 +1,31 @@
 //! Commands with one request that meet a collection in pages.
 //!
-//! A read that finds a root, and a change that is too large to be atomic, go on in a runner. Either keeps its place and its lane.
+//! A read that finds a root is answered from this shard's pages if it can be. Otherwise it goes on in a runner, as does a change that is
+//! too large to be atomic. Either keeps its place and its lane.
 
+use super::handler::Handler;
 use crate::{
-    driver::Driver,
+    driver::LocalPages,
+    limits::CONNECTION_REPLY_BYTES,
     redis::{
-        connection::{Connection, PendingRun, PendingWork},
-        render::{ReplyKind, WholeDump, WholeVersions, dump, is_root, live_entry},
+        connection::{Connection, Pending, PendingRun, PendingWork},
+        render::{ReplyKind, WholeDump, WholeVersions, draft_for_read, dump, is_root, live_entry},
         session::environment,
     },
     shared::Seq,
     version_view::shown_root,
 };
-use clockwise_commands::{ChangeResult, DumpDetail, Runner};
+use clockwise_commands::{ChangeResult, DumpDetail, Runner, collection::Root};
 use clockwise_core::{
     change::Entry,
     pages::ROOT_BIT,
-    request::{FastOutcome, Outcome},
+    request::{Ack, FastOutcome, Outcome},
+    slot::Slot,
     version::{Record, Version},
 };
+
+/// A read that needs more bytes of pages than this goes to the proposer.
+const LOCAL_PAGE_BYTES: usize = 128 * 1024;
 
 /// Whether [`goes_on`] must see this outcome of the only request of a command.
 #[inline]
@@ -41,9 +48,10 @@ fn live_root(record: &Record, wall_ms: u64) -> Option<&Version> {
     record.versions.iter().find(|version| is_root(version) && !version.expired(wall_ms))
 }
 
-/// Hands the command at `seq` to a runner. Returns false if the command is to be answered with this outcome.
+/// Goes on with the command at `seq`. Returns false if the command is to be answered with this outcome.
 #[cold]
-pub(super) fn goes_on(client: &mut Connection, driver: &Driver, seq: Seq, outcome: &Outcome) -> bool {
+pub(super) fn goes_on(seq: Seq, outcome: &Outcome, handler: &mut Handler<'_>) -> bool {
+    let (client, driver) = (&mut *handler.client, &*handler.driver);
     let (env, wall_ms) = (environment(&client.session, driver), driver.reading.now.wall_ms);
     let pending = client.replies.get(seq).expect("the caller has seen the command");
     let key = pending.key.clone();
@@ -67,7 +75,7 @@ pub(super) fn goes_on(client: &mut Connection, driver: &Driver, seq: Seq, outcom
         }
         (_, Outcome::Read(read)) => {
             return live_entry(&read.record, wall_ms)
-                .is_some_and(|root| follows_root(client, driver, seq, root));
+                .is_some_and(|root| follows_root(seq, root, &read.receipt.acks, handler));
         }
         (_, Outcome::Changed(changed)) => Runner::after_too_large(&key, &changed.reply, env),
         _ => None,
@@ -75,27 +83,44 @@ pub(super) fn goes_on(client: &mut Connection, driver: &Driver, seq: Seq, outcom
     runner.map(|runner| hand_over(client, seq, runner)).is_some()
 }
 
-/// The read at `seq` has found a collection on the fast path. Returns whether it goes on in a runner.
+/// The read at `seq` has found a collection on the fast path. Returns whether that is in pages, and the read is answered or goes on.
 #[inline(never)]
-pub(crate) fn follows_fast_root(
-    client: &mut Connection,
-    driver: &Driver,
-    seq: Seq,
-    outcome: &FastOutcome,
-) -> bool {
+pub(crate) fn follows_fast_root(seq: Seq, outcome: &FastOutcome, handler: &mut Handler<'_>) -> bool {
     let first_byte = Record::glance(&outcome.record).and_then(|view| outcome.record.get(view.value?.start));
     first_byte.is_some_and(|byte| byte & ROOT_BIT != 0)
-        && outcome.clone().into_entry().is_some_and(|root| follows_root(client, driver, seq, root))
+        && outcome.clone().into_entry().is_some_and(|root| follows_root(seq, root, &outcome.acks, handler))
 }
 
-fn follows_root(client: &mut Connection, driver: &Driver, seq: Seq, root: Entry) -> bool {
-    let Some(pending) = client.replies.get(seq) else { return false };
-    let read = match &pending.work {
-        PendingWork::One(ReplyKind::Read(read)) if !read.reads_age() => (**read).clone(),
-        _ => return false,
+/// `acks`: the servers that have answered the read of the root.
+fn follows_root(seq: Seq, root: Entry, acks: &[Ack], handler: &mut Handler<'_>) -> bool {
+    let (client, driver) = (&mut *handler.client, &mut *handler.driver);
+    let Some(Pending { key, work: PendingWork::One(ReplyKind::Read(read)), .. }) = client.replies.get(seq)
+    else {
+        return false;
     };
+    if read.reads_age() {
+        return false;
+    }
     let env = environment(&client.session, driver);
-    hand_over(client, seq, Runner::after_root(pending.key.clone(), read, root, env));
+    let is_majority = |servers: usize| 2 * servers > env.replicas;
+    let has_majority = is_majority(env.read.need.of(env.replicas))
+        && !env.read.need.is_by_dc()
+        && is_majority(acks.iter().filter(|ack| ack.owner).count());
+    // A short collection is read at the connection's level in either form.
+    let most_bytes = match Root::of(&root) {
+        Some(short) if short.is_short() => Some(LOCAL_PAGE_BYTES + short.stored_bytes()),
+        _ => has_majority.then_some(LOCAL_PAGE_BYTES),
+    };
+    let has_room = client.output.waiting() + client.replies.bytes() < CONNECTION_REPLY_BYTES;
+    let draft = draft_for_read(Some(root.clone()), &driver.reading);
+    let pages = most_bytes.filter(|_| has_room).and_then(|most| LocalPages::new(Slot::of(key), most, driver));
+    match pages.and_then(|pages| read.reply_from_copies(key, draft, &pages)) {
+        Some(reply) => handler.answer(seq, Ok(ChangeResult::Reply(reply)), 1),
+        None => {
+            let runner = Runner::after_root(key.clone(), (**read).clone(), root, env);
+            hand_over(client, seq, runner);
+        }
+    }
     true
 }
 

@@ -2,7 +2,7 @@
 
 use super::handler::{Counted, Handler};
 use crate::{
-    limits::WATCHED_KEYS,
+    limits::{PREFETCH_KEYS, WATCHED_KEYS},
     redis::{
         connection::{Pending, PendingRun, PendingWait, PendingWork, WaitStep},
         render::{ReplyKind, Report},
@@ -24,7 +24,7 @@ impl Handler<'_> {
         let writes =
             if let Command::Steps(steps) = &command { steps.writes() } else { self.metric.is_write() };
         let level = if writes { session.write } else { session.read };
-        let mut protocol = ProtocolLevel::V1;
+        let (mut protocol, mut reads) = (ProtocolLevel::V1, 0);
         match &command {
             Command::Steps(Steps::Watch { .. }) if session.transaction.is_some() => {
                 return self.reply(|writer| writer.error("ERR WATCH inside MULTI is not allowed"));
@@ -36,6 +36,10 @@ impl Handler<'_> {
             Command::Steps(Steps::Restore(_)) => protocol = ProtocolLevel::V8,
             Command::Steps(_) if writes => protocol = ProtocolLevel::V2,
             Command::MultiGet { keys } | Command::Lcs { keys, .. } => {
+                keys.iter()
+                    .take(PREFETCH_KEYS)
+                    .for_each(|key| self.driver.prefetch_key(Slot::of(key), key, false));
+                reads = keys.len();
                 first = Some(self.driver.shared.client_memory.set_aside(keys.len()))
             }
             _ => {}
@@ -44,8 +48,9 @@ impl Handler<'_> {
             return;
         }
         let session = &self.client.session;
-        let runner = Runner::of_command(command, environment(session, self.driver))
+        let mut runner = Runner::of_command(command, environment(session, self.driver))
             .expect("the command names its keys");
+        runner.reserve(reads);
         let run = PendingRun { first, ..PendingRun::new(runner.watching(&session.watched), writes) };
         self.begin_run(PendingWork::Run, run);
     }

@@ -15,10 +15,13 @@ use crate::{
     },
     shared::{RunEnd, Seq, WorkedRun},
 };
-use clockwise_commands::{Answer, ChangeResult, CommandResult, Ending, Failure, Notice};
-use clockwise_core::request::Outcome;
+use clockwise_commands::{Answer, Arrival, ChangeResult, CommandResult, Ending, Failure, Notice, Runner};
+use clockwise_core::request::{FastOutcome, Outcome};
 use clockwise_wire::resp::{Reply, ReplyWriter};
 use std::mem::take;
+
+/// A runner gets values up to this size together with the last one. Until then their memory is not counted.
+const UNCOUNTED_VALUE_BYTES: usize = 1_024;
 
 impl Handler<'_> {
     /// Passes the outcome of a request to the command at `seq`.
@@ -40,12 +43,10 @@ impl Handler<'_> {
                 .open
                 .get_mut(&seq)
                 .expect("other commands have a runner")
-                .on_outcome(part, outcome);
+                .on_outcome(part, outcome.into());
             return self.advance_run(seq);
         };
-        if !(large::is_involved(kind, &outcome, wall_ms)
-            && large::goes_on(self.client, self.driver, seq, &outcome))
-        {
+        if !(large::is_involved(kind, &outcome, wall_ms) && large::goes_on(seq, &outcome, self)) {
             if part == set_expire::PART {
                 set_expire::on_outcome(self.client, seq, &outcome);
             }
@@ -54,6 +55,18 @@ impl Handler<'_> {
             self.render(next);
         }
         self.go_on();
+    }
+
+    /// Passes the value that a read has found on the fast path to the runner at `seq`.
+    #[inline(never)]
+    pub(crate) fn on_run_value(&mut self, seq: Seq, part: u32, outcome: FastOutcome) {
+        let Some(run) = self.client.runs.open.get_mut(&seq) else { return };
+        let (is_small, value) = (outcome.record.len() <= UNCOUNTED_VALUE_BYTES, outcome.into_entry());
+        self.driver.metrics.traffic.looked_up(value.is_some());
+        run.on_outcome(part, Arrival::Value(value));
+        if !is_small || !run.runner.as_ref().is_some_and(Runner::awaits_more) {
+            self.advance_run(seq);
+        }
     }
 
     /// Delivers the decision on a queued write: the write may start, or has waited for too long.
@@ -185,7 +198,7 @@ impl Handler<'_> {
         }
     }
 
-    fn answer(&mut self, seq: Seq, result: CommandResult, requests: usize) {
+    pub(super) fn answer(&mut self, seq: Seq, result: CommandResult, requests: usize) {
         // Reserved in one step: a large buffer that grows by doubling takes up to twice the memory.
         let mut bytes = Vec::with_capacity(result.as_ref().map_or(0, ChangeResult::memory_bytes));
         let writer = &mut ReplyWriter::new(&mut bytes, self.client.session.protocol);

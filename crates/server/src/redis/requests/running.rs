@@ -3,7 +3,7 @@
 
 use super::handler::Handler;
 use crate::{
-    driver::{Admission, WriteIntent},
+    driver::{Admission, ReplySize, WriteIntent},
     limits::{
         CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_SOFT_BYTES,
         WHOLE_REPLY_BYTES,
@@ -115,7 +115,7 @@ impl RunHost<'_, '_> {
             return false;
         }
         run.running_bytes < CONNECTION_REPLY_BYTES
-            && run.first.as_ref().is_none_or(|first| in_flight < first.values())
+            && run.first.as_ref().is_none_or(|first| in_flight < first.values() + run.sized)
             && driver.allows_request(in_flight)
     }
 
@@ -140,6 +140,7 @@ impl RunHost<'_, '_> {
             return false;
         }
         let (number, dispatch) = runner.take().expect("the runner has asked for it");
+        let (detail, number) = (runner.detail_of(number), PendingRun::FIRST_PART + number);
         let (handler, run) = (&mut *self.handler, &mut *self.run);
         let requester = handler.requester(self.seq, number);
         run.requests += 1;
@@ -147,8 +148,9 @@ impl RunHost<'_, '_> {
             _ if admission == Admission::Expired => handler.driver.reject(requester, Rejected::Overloaded),
             Dispatch::Request(request) => {
                 handler.client.session.note_own(&request.key, &request.op);
-                run.running_bytes +=
-                    handler.submit(Detail::Full, (self.seq, number), request.slot(), request);
+                let size = handler.submit_sized(detail, (self.seq, number), request.slot(), request);
+                run.sized += usize::from(matches!(size, ReplySize::Known(_)));
+                run.running_bytes += handler.client.estimate(size, handler.queues.large_reply);
             }
             Dispatch::Unseen(request) => {
                 let size = handler.driver.submit(Detail::Full, requester, request);
