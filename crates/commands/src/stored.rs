@@ -2,8 +2,8 @@
 
 use crate::{
     collection::{
-        Collection, Entries, Item, Root, Tree, ValueType, build, needs_pages, page_entry, too_large,
-        wrong_type,
+        Collection, Entries, Item, Root, Tree, ValueType, build, is_costly_to_rewrite, needs_pages,
+        page_entry, too_large, wrong_type,
     },
     draft::Draft,
     limits::{COPIED_BYTES_PER_WORK, NAMED_ITEMS, REBUILT_BYTES, SLICE_ITEMS, SORTED_ITEMS, UNPAGED_BYTES},
@@ -168,7 +168,7 @@ impl<'a> Draft<'a> {
         self.charge(collection.stored_bytes() / COPIED_BYTES_PER_WORK);
         if collection.is_empty() {
             self.delete();
-        } else if needs_pages(&collection) {
+        } else if needs_pages(&collection) || is_costly_to_rewrite(&collection) && self.exists() {
             return self.store_large(collection);
         } else {
             self.replace(collection.into_entry(self.expires_ms()));

@@ -20,6 +20,7 @@ pub(crate) use order::member_sort_key;
 pub use order::{Score, member_order, score_order};
 pub(crate) use packed::too_large;
 pub use packed::{Collection, Item, Items};
+pub(crate) use root::is_costly_to_rewrite;
 pub use root::{Root, build, needs_pages};
 pub use search::SearchCursor;
 pub(crate) use search::{SearchStep, Sought};

@@ -2,7 +2,7 @@
 //! keeps the pages that it has, and asks only for those that have changed.
 
 use super::{
-    Collection, Root, ValueType,
+    Collection, Item, Root, ValueType,
     node::{Inner, Node, Order},
     pager::Pager,
 };
@@ -163,14 +163,16 @@ impl Snapshot {
     /// the result has no order, and is only good for looking them up.
     pub fn into_collection(self, most_bytes: usize) -> Result<Collection, WireError> {
         let (kind, leaves) = (self.root.kind(), self.leaves()?);
-        let has_all = self.names.is_none();
+        if let Some(names) = &self.names {
+            return Collection::pack(kind, leaves.iter().flat_map(|leaf| named_items(leaf, names)));
+        }
         drop(self);
         if leaves.iter().map(Collection::item_bytes).sum::<usize>() > most_bytes {
             return Err(super::packed::beyond_memory(kind));
         }
         let joined = Collection::join(kind, leaves.iter().map(|leaf| (leaf, 0..leaf.len())));
         drop(leaves);
-        Ok(if has_all { joined.in_member_order() } else { joined })
+        Ok(joined.in_member_order())
     }
 
     /// Continues with whether all pages are held.
@@ -216,6 +218,21 @@ impl Snapshot {
         }
         ControlFlow::Continue(is_complete)
     }
+}
+
+/// The items of a leaf whose hashes are among the sorted `names`.
+fn named_items<'a>(leaf: &'a Collection, names: &[u64]) -> Vec<Item<'a>> {
+    let (items, mut found) = (leaf.to_vec(), Vec::new());
+    let mut rest = &items[..];
+    while let Some(first) = rest.first() {
+        let hash = name_hash(first.key);
+        let Some(&name) = names.get(names.partition_point(|name| *name < hash)) else { break };
+        found.extend((name == hash).then_some(*first));
+        let passed = if name == hash { 1 } else { rest.partition_point(|item| name_hash(item.key) < name) };
+        // The items of a damaged leaf may be in any order.
+        rest = &rest[passed.max(1)..];
+    }
+    found
 }
 
 /// Those of the sorted hashes that may be below a child. Items with the same hash may be in two neighbours.

@@ -144,7 +144,7 @@ pub(crate) static ZRANGESTORE: CommandSpec = stores("zrangestore", Group::Sorted
 fn derive(args: &Args, sources: Range<usize>, stores: bool, recipe: Recipe) -> Result<Command, WireError> {
     let sources = sources.map(|index| args.key(index)).collect::<Result<Keys, _>>()?;
     let destination = stores.then(|| args.key(1)).transpose()?;
-    Ok(Command::Steps(Steps::Derive(Box::new(Derivation::new(sources, destination, recipe)))))
+    Ok(Command::Steps(Steps::Derive(Box::new(Derivation::new(args.clone(), sources, destination, recipe)))))
 }
 
 fn formula(operation: Operation, kind: ValueType, output: Output) -> Formula {

@@ -6,14 +6,14 @@ use super::{
 };
 use crate::{
     Change, ChangeResult, Draft, Fault, Rename, Step, StepOutcome, Steps,
-    collection::{Collection, ValueType},
+    collection::{Collection, ValueType, needs_pages},
     items::moves::Move,
     limits::{CHANGE_PAUSES, COMMAND_PAUSES, SCRIPT_STEP_WORK},
     reply::{error, integer, ok},
     slot_draft::ChangeScope,
-    steps::{SAME_KEY, rename::NO_SUCH_KEY},
+    steps::{Extent, SAME_KEY, rename::NO_SUCH_KEY},
 };
-use alloc::boxed::Box;
+use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{change::Entry, key, pages::generation_of};
 use clockwise_wire::{
@@ -21,13 +21,15 @@ use clockwise_wire::{
     resp::{Args, Reply},
 };
 
+/// How many members a step looks up together. Every kind of change may name so many.
+const MEMBERS_AT_ONCE: usize = 1_024;
+
 impl Executor<'_> {
     /// Runs all steps of a command.
     pub(super) fn steps(&mut self, mut steps: Steps) -> Result<Reply, Abort> {
         if let Steps::Rename(rename) = &steps {
             return self.rename(rename);
         }
-        let needs_items = steps.needs_items();
         let is_script = self.run.is_none();
         let most_pauses = if self.slot.scope == ChangeScope::Write { COMMAND_PAUSES } else { CHANGE_PAUSES };
         let mut outcome = StepOutcome::Begun;
@@ -35,7 +37,7 @@ impl Executor<'_> {
             outcome = match steps.next(outcome) {
                 // A pattern of `SORT` names this key. The client's server can run the steps.
                 Step::Read(key) if !is_script && !self.slot.contains(&key) => break,
-                Step::Read(key) => match self.on(&key, |draft| read(draft, needs_items))? {
+                Step::Read(key) => match self.on(&key, |draft| read(draft, steps.extent()))? {
                     Ok(value) => StepOutcome::Value(value),
                     Err(failure) => return Ok(Reply::from(&failure)),
                 },
@@ -123,13 +125,18 @@ impl Executor<'_> {
     }
 }
 
-/// The value for a step. With `needs_items`, a large collection comes with all its items, never as its root.
-fn read(draft: &mut Draft, needs_items: bool) -> Result<Option<Entry>, WireError> {
-    let value = match draft.entry() {
-        Some(root) if needs_items && generation_of(root).is_some() => {
-            Some(draft.whole(ValueType::of(root))?.into_entry(root.expires_ms))
+/// The value for a step.
+fn read(draft: &mut Draft, extent: Extent<'_>) -> Result<Option<Entry>, WireError> {
+    let value = match (draft.entry().filter(|entry| generation_of(entry).is_some()), extent) {
+        (Some(root), Extent::Whole) => Some(draft.whole(ValueType::of(root))?.into_entry(root.expires_ms)),
+        (Some(root), Extent::Members(members)) => {
+            let (all, mut found) = (draft.entries(ValueType::of(root))?, Vec::new());
+            for some in members.to_vec().chunks(MEMBERS_AT_ONCE) {
+                found.extend(all.get_all(some.iter().map(|item| item.key))?.into_iter().flatten());
+            }
+            Some(Collection::pack(ValueType::of(root), found)?.into_entry(root.expires_ms))
         }
-        value => value.cloned(),
+        _ => draft.entry().cloned(),
     };
     draft.charge(SCRIPT_STEP_WORK * value.as_ref().map_or(0, |entry| entry.bytes.len()));
     Ok(value)
@@ -137,7 +144,11 @@ fn read(draft: &mut Draft, needs_items: bool) -> Result<Option<Entry>, WireError
 
 /// Gives a large result of a step its own pages.
 fn split(draft: &mut Draft) -> Result<(), WireError> {
-    draft.entry().and_then(Collection::of).map_or(Ok(()), |collection| draft.store(collection))
+    draft
+        .entry()
+        .and_then(Collection::of)
+        .filter(needs_pages)
+        .map_or(Ok(()), |collection| draft.store(collection))
 }
 
 /// A write without its comparison: nobody can write between the steps of one change.

@@ -1,5 +1,6 @@
 //! Tests of collections in pages, through the commands. This file has a slot in memory, and the checks of its pages.
 
+mod costs;
 mod forms;
 mod model;
 mod transfer;

@@ -1,13 +1,18 @@
 //! Runs [`Steps`], which know only whole values, on keys of any slots and values of any size.
 
 use crate::{
-    Change, ChangeResult, Step, StepOutcome, Steps,
+    Change, ChangeResult, PagedChange, Step, StepOutcome, Steps,
     large::{Pieces, ReadWhole, StoreWhole},
     limits::SHARD_VALUE_BYTES,
     runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
+    steps::Extent,
 };
-use alloc::collections::BTreeMap;
+use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
+use clockwise_wire::resp::Args;
+
+/// The longest command that is sent as one read. Every release takes a change of this size.
+const ONE_READ_BYTES: usize = 2 * 1024 * 1024;
 
 #[derive(Debug)]
 pub(super) struct Stepwise {
@@ -19,11 +24,20 @@ pub(super) struct Stepwise {
     /// For a key and the digest of its whole value: the digest of the root, which is what the proposer compares.
     digests: BTreeMap<(Bytes, u128), u128>,
     has_begun: bool,
+    /// The command is under way as one change.
+    is_one_read: bool,
 }
 
 impl Stepwise {
     pub(super) fn new(steps: Steps) -> Stepwise {
-        Stepwise { steps, key: Bytes::new(), pieces: None, digests: BTreeMap::new(), has_begun: false }
+        Stepwise {
+            steps,
+            key: Bytes::new(),
+            pieces: None,
+            digests: BTreeMap::new(),
+            has_begun: false,
+            is_one_read: false,
+        }
     }
 
     fn outcome_of(&mut self, answer: Answer, cx: &RunContext) -> Result<StepOutcome, Failure> {
@@ -36,6 +50,29 @@ impl Stepwise {
             Answer::Result(result @ ChangeResult::TooLarge(_)) => Err(Failure::of_error(result)),
             Answer::Result(result) => Ok(StepOutcome::Changed(result)),
             read => read.into_value(cx.wall_ms).map(StepOutcome::Value),
+        }
+    }
+
+    /// The whole command as one change that only reads, so that all its sources are from one moment.
+    fn as_one_read(&self, cx: &RunContext) -> Option<Next> {
+        let Steps::Derive(derivation) = &self.steps else { return None };
+        let (key, args) = derivation.as_read_of_slot()?;
+        (cx.env.allows_batches && cx.env.reads_in_changes() && args.frame_bytes() <= ONE_READ_BYTES).then(
+            || Next::change(key, PagedChange::Read { seed: 0, args: args.clone() }.into(), Impact::Unseen),
+        )
+    }
+
+    fn read(&mut self, key: Bytes) -> Next {
+        let purpose = if self.steps.writes() { ReadFor::Write } else { ReadFor::Derivation };
+        self.key = key.clone();
+        match self.steps.extent() {
+            Extent::Root => Next::read(&key, purpose),
+            Extent::Whole => Next::run(ReadWhole::new(key, purpose)),
+            Extent::Members(members) => {
+                let words = [&b"smismember"[..], &key].into_iter().chain(members.iter().map(|item| item.key));
+                let lookup = Args::from_slices(&words.collect::<Vec<_>>());
+                Next::run(ReadWhole::new(key, purpose).only(lookup))
+            }
         }
     }
 
@@ -53,7 +90,12 @@ impl Stepwise {
 
 impl Procedure for Stepwise {
     fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
-        if !core::mem::replace(&mut self.has_begun, true) && matches!(self.steps, Steps::Restore(_)) {
+        let begins = !core::mem::replace(&mut self.has_begun, true);
+        if begins && let Some(next) = self.as_one_read(cx) {
+            self.is_one_read = true;
+            return Ok(next);
+        }
+        if begins && matches!(self.steps, Steps::Restore(_)) {
             // A short payload may be a large collection that is compressed.
             cx.work_bytes += SHARD_VALUE_BYTES + 1;
             cx.is_patient = true;
@@ -61,6 +103,15 @@ impl Procedure for Stepwise {
         }
         let outcome = match (event, self.pieces.take()) {
             (Event::Ready, _) => StepOutcome::Begun,
+            (Event::Ended(_, ending), _) if core::mem::take(&mut self.is_one_read) => match ending {
+                Ok(Answer::Result(result)) if !result.is_error() => {
+                    return Ok(Next::Done(Answer::Result(result)));
+                }
+                // Separate reads take sources of any size, and may do without a majority. They find any other error again.
+                Ok(_) => StepOutcome::Begun,
+                Err(failure) if failure.lacks_majority() => StepOutcome::Begun,
+                Err(failure) => return Err(failure),
+            },
             (Event::Ended(_, Ok(Answer::Result(ChangeResult::TooLarge(_)))), Some(pieces)) => {
                 return Ok(Next::run(pieces));
             }
@@ -71,13 +122,8 @@ impl Procedure for Stepwise {
         if matches!(self.steps, Steps::Derive(_)) {
             cx.work_bytes = cx.work_bytes.max(self.memory_bytes());
         }
-        let purpose = if self.steps.writes() { ReadFor::Write } else { ReadFor::Derivation };
         Ok(match step {
-            Step::Read(key) if self.steps.needs_items() => {
-                self.key = key.clone();
-                Next::run(ReadWhole::new(key, purpose))
-            }
-            Step::Read(key) => Next::read(&key, purpose),
+            Step::Read(key) => self.read(key),
             Step::Change(key, change) => self.write(key, change),
             Step::Pause => Next::Yield,
             Step::Reply(reply) => Next::reply(reply),

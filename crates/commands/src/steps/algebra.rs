@@ -149,8 +149,8 @@ impl Portion {
 /// The progress of one [`Formula`].
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Combination {
-    /// The sources that wait to be folded, with their weights.
-    held: VecDeque<(Collection, f64)>,
+    /// The sources that wait to be folded, with their weights and their places.
+    held: VecDeque<(Collection, f64, (usize, usize))>,
     held_bytes: usize,
     /// The held sources are in their order, and no source is added until all are folded.
     is_folding: bool,
@@ -172,9 +172,10 @@ pub(crate) struct Combination {
 }
 
 impl Combination {
-    pub(crate) fn add(&mut self, source: Collection, weight: f64) {
+    /// `source` may be only the part that matters. `place`: the number of members of the whole source, and its index.
+    pub(crate) fn add(&mut self, source: Collection, weight: f64, place: (usize, usize)) {
         self.held_bytes += source.stored_bytes() + OVERHEAD_BYTES;
-        self.held.push_back((source, weight));
+        self.held.push_back((source, weight, place));
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
@@ -188,7 +189,7 @@ impl Combination {
                 return Ok(PortionEnd::NeedsSource);
             }
             if formula.operation != Operation::Difference {
-                self.held.make_contiguous().sort_by_key(|(source, _)| source.len());
+                self.held.make_contiguous().sort_by_key(|(.., place)| *place);
             }
             self.is_folding = true;
         }
@@ -214,7 +215,7 @@ impl Combination {
     }
 
     fn fold(&mut self, formula: &Formula, portion: &mut Portion) -> Result<(), WireError> {
-        while let Some((source, weight)) = self.held.front().cloned() {
+        while let Some((source, weight, _)) = self.held.front().cloned() {
             let stays_empty = match formula.operation {
                 _ if self.folded == 0 => false,
                 Operation::Union => false,

@@ -7,15 +7,16 @@
 use super::{
     algebra::{Combination, Formula, PortionEnd},
     set_entry,
+    sources::{Extent, SourceOrder},
 };
 use crate::{
     Change, ChangeResult, Draft, Keys, Step, StepOutcome,
-    collection::{Collection, ValueType, wrong_type},
+    collection::{Collection, Root, ValueType, wrong_type},
     reply::integer,
 };
 use alloc::vec;
 use bytes::Bytes;
-use clockwise_core::change::Entry;
+use clockwise_core::{change::Entry, slot::Slot};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
@@ -50,6 +51,7 @@ impl PartialEq for Selection {
 /// A command that derives a collection from others, with its progress.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Derivation {
+    args: Args,
     sources: Keys,
     destination: Option<Bytes>,
     recipe: Recipe,
@@ -62,8 +64,7 @@ impl Eq for Derivation {}
 
 #[derive(Clone, PartialEq, Debug, Default)]
 struct Attempt {
-    /// How many sources have been read.
-    read: usize,
+    order: SourceOrder,
     combination: Combination,
     /// The condition for the write, once the destination has been read as a source.
     guard: Option<Change>,
@@ -71,13 +72,53 @@ struct Attempt {
     stored: usize,
 }
 
+impl Attempt {
+    /// Takes the value of the current one of `count` sources. A missing key counts as empty.
+    fn add(&mut self, value: Option<Entry>, formula: &Formula, count: usize) -> Result<(), WireError> {
+        check_type(value.as_ref(), formula.kind)?;
+        if let Some(root) = value.as_ref().and_then(Root::of) {
+            self.order.defer(root.len());
+            return Ok(());
+        }
+        let source = value
+            .as_ref()
+            .map_or(Some(Collection::empty(formula.kind)), Collection::of)
+            .ok_or_else(wrong_type)?;
+        let index = self.order.current(count).expect("it was read");
+        let len = self.order.take(&source, formula.operation, count);
+        self.combination.add(source, formula.weights.get(index).copied().unwrap_or(1.0), (len, index));
+        Ok(())
+    }
+}
+
 impl Derivation {
-    pub(crate) fn new(sources: Keys, destination: Option<Bytes>, recipe: Recipe) -> Derivation {
-        Derivation { sources, destination, recipe, attempt: Attempt::default(), failed_attempts: 0 }
+    pub(crate) fn new(args: Args, sources: Keys, destination: Option<Bytes>, recipe: Recipe) -> Derivation {
+        Derivation { args, sources, destination, recipe, attempt: Attempt::default(), failed_attempts: 0 }
     }
 
     pub(crate) fn keys_mut(&mut self) -> impl Iterator<Item = &mut Bytes> {
         self.sources.iter_mut().chain(&mut self.destination)
+    }
+
+    /// The first key and the arguments, if the command only reads, and has several keys that are all in one slot.
+    pub(crate) fn as_read_of_slot(&self) -> Option<(&Bytes, &Args)> {
+        let (first, rest) =
+            self.sources.split_first().filter(|(_, rest)| !rest.is_empty() && !self.writes())?;
+        let slot = Slot::of(first);
+        rest.iter().all(|key| Slot::of(key) == slot).then_some((first, &self.args))
+    }
+
+    /// See [`Steps::extent`](super::Steps::extent).
+    pub(super) fn extent(&self) -> Extent<'_> {
+        match &self.recipe {
+            Recipe::Combine(formula) => self.attempt.order.extent(formula.operation, self.sources.len()),
+            Recipe::Select(_) => Extent::Whole,
+            Recipe::Invalid(_) => Extent::Root,
+        }
+    }
+
+    fn current_source(&self) -> Option<&Bytes> {
+        self.attempt.order.current(self.sources.len()).map(|index| &self.sources[index])
     }
 
     pub(crate) fn writes(&self) -> bool {
@@ -102,13 +143,12 @@ impl Derivation {
                         let result = function(args, &Draft::new(value, 0))?;
                         return Ok(self.store(result));
                     }
-                    Recipe::Combine(formula) => {
-                        let weight = formula.weights.get(self.attempt.read).copied().unwrap_or(1.0);
-                        self.attempt.combination.add(source(value, formula.kind)?, weight);
+                    Recipe::Combine(formula) => self.attempt.add(value, formula, self.sources.len())?,
+                    Recipe::Invalid(_) => {
+                        check_type(value.as_ref(), ValueType::SortedSet)?;
+                        self.attempt.order.skip();
                     }
-                    Recipe::Invalid(_) => _ = source(value, ValueType::SortedSet)?,
                 }
-                self.attempt.read += 1;
             }
             StepOutcome::Changed(ChangeResult::Conflict) => {
                 (self.attempt, self.failed_attempts) = (Attempt::default(), self.failed_attempts + 1);
@@ -120,14 +160,14 @@ impl Derivation {
             }
             StepOutcome::Changed(_) => return Ok(Step::Reply(integer(self.attempt.stored))),
         }
-        let has_all = self.attempt.read == self.sources.len();
+        let has_all = self.current_source().is_none();
         let progress = match &self.recipe {
             Recipe::Combine(formula) => self.attempt.combination.advance(formula, has_all)?,
             Recipe::Invalid(error) if has_all => return Err(error.clone()),
             Recipe::Invalid(_) | Recipe::Select(_) => PortionEnd::NeedsSource,
         };
         Ok(match progress {
-            PortionEnd::NeedsSource => Step::Read(self.sources[self.attempt.read].clone()),
+            PortionEnd::NeedsSource => Step::Read(self.current_source().expect("a source is left").clone()),
             PortionEnd::Paused => Step::Pause,
             PortionEnd::Reply(reply) => Step::Reply(reply),
             PortionEnd::Collection(result) => self.store(result),
@@ -136,7 +176,7 @@ impl Derivation {
 
     /// Notes the value of the source that was read last, if that source is the destination.
     fn guard(&mut self, value: Option<&Entry>) {
-        if self.sources.get(self.attempt.read) == self.destination.as_ref() {
+        if self.current_source() == self.destination.as_ref() {
             self.attempt
                 .guard
                 .get_or_insert_with(|| Change::IfUnchanged { digest: value.map(Entry::digest) });
@@ -159,10 +199,8 @@ impl Derivation {
     }
 }
 
-/// A source for a result of this type. Commands on sorted sets also take sets, and a missing key counts as empty.
-fn source(value: Option<Entry>, kind: ValueType) -> Result<Collection, WireError> {
-    let Some(entry) = value else { return Ok(Collection::empty(kind)) };
-    Collection::of(&entry)
-        .filter(|found| [kind, ValueType::Set].contains(&found.kind()))
-        .ok_or_else(wrong_type)
+/// Checks a source for a result of this type. Commands on sorted sets also take sets.
+fn check_type(value: Option<&Entry>, kind: ValueType) -> Result<(), WireError> {
+    let fits = value.is_none_or(|entry| [kind, ValueType::Set].contains(&ValueType::of(entry)));
+    if fits { Ok(()) } else { Err(wrong_type()) }
 }

@@ -9,7 +9,10 @@ pub(crate) mod pop;
 pub(crate) mod rename;
 pub(crate) mod restore;
 pub(crate) mod sort;
+mod sources;
 pub(crate) mod watched;
+
+pub(crate) use sources::Extent;
 
 use crate::{
     Change, ChangeResult, Derivation, Expiry, Keys, Rename, SetReply, collection::WRONG_TYPE, reply::error,
@@ -93,9 +96,13 @@ pub enum StepOutcome {
 }
 
 impl Steps {
-    /// Whether the command looks into the collections that it reads.
-    pub(crate) fn needs_items(&self) -> bool {
-        matches!(self, Steps::Copy { .. } | Steps::Rename(_) | Steps::Derive(_) | Steps::Sort(_))
+    /// What the last [`Step::Read`] needs of a collection in pages.
+    pub(crate) fn extent(&self) -> Extent<'_> {
+        match self {
+            Steps::Derive(derivation) => derivation.extent(),
+            Steps::Copy { .. } | Steps::Rename(_) | Steps::Sort(_) => Extent::Whole,
+            _ => Extent::Root,
+        }
     }
 
     /// Whether the command may write under the condition that a key still has a value.
