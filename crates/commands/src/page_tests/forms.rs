@@ -173,6 +173,10 @@ fn a_tree_of_four_levels_shrinks_level_by_level() {
             ok()
         );
         assert_eq!(shelf.run(&format!("lindex k {index}")), bulk("x"));
+        // The last trim builds a new tree, and leaves the old one to the sweep.
+        if len == 100 {
+            shelf.items();
+        }
         assert_eq!(shelf.keys.len(), shelf.root().map_or(shelf.keys.len(), |root| root.pages() + 2));
         levels.push(shelf.levels());
     }

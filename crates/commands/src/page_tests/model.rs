@@ -153,7 +153,10 @@ fn grow_and_shrink(kind: ValueType, is_lex: bool, seed: u64) {
     let mut commands = Commands { random: Rng::with_seed(seed), kind, is_lex, len: 0, is_growing: true };
     let (mut shelf, mut model, mut follower) = (Shelf::default(), Draft::default(), Follower::default());
     let (mut most_levels, mut step) = (0, 0);
-    while commands.is_growing || commands.len > 20 {
+    while commands.is_growing
+        || commands.len > 20
+        || model.entry().is_some_and(|all| all.bytes.len() > 10_000)
+    {
         step += 1;
         assert!(step < 20_000, "the collection stays at {} items", commands.len);
         let line = commands.next();
