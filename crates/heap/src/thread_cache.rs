@@ -14,9 +14,12 @@ use std::{
 const STEP: usize = 16;
 /// glibc hands out multiples of [`STEP`] plus this, so rounding up to a class wastes nothing.
 const SPARE: usize = 8;
-const CLASSES: usize = 128;
+const FINE_CLASSES: usize = 128;
+/// Of the larger classes only one in so many is used, because pages and their copies come in all sizes.
+const COARSE_STEPS: usize = 8;
+const CLASSES: usize = 513;
 /// The most that the lists of a thread hold, in bytes.
-const CACHE_BYTES: usize = 1 << 20;
+const CACHE_BYTES: usize = 2 << 20;
 
 /// A range of small sizes. All blocks of a class have the same layout, on every thread, so any of them serves any size of the range.
 #[derive(Clone, Copy)]
@@ -26,7 +29,17 @@ impl SizeClass {
     #[inline]
     pub(crate) fn of(layout: Layout) -> Option<SizeClass> {
         let class = ((layout.size() + STEP - SPARE - 1) / STEP).max(1);
-        (class < CLASSES && layout.align() <= STEP).then_some(SizeClass(class))
+        match class {
+            _ if layout.align() > STEP => None,
+            ..FINE_CLASSES => Some(SizeClass(class)),
+            _ => SizeClass::coarse(class),
+        }
+    }
+
+    #[cold]
+    #[inline]
+    fn coarse(class: usize) -> Option<SizeClass> {
+        (class < CLASSES).then(|| SizeClass(class.next_multiple_of(COARSE_STEPS)))
     }
 
     /// The layout with which the system's allocator knows the blocks.
@@ -100,7 +113,7 @@ pub(crate) unsafe fn keep(class: SizeClass, block: *mut u8) {
     });
 }
 
-/// While this exists, the allocator keeps up to 1 MiB of the small blocks that this thread frees for its next allocations.
+/// While this exists, the allocator keeps up to 2 MiB of the small blocks that this thread frees for its next allocations.
 #[derive(Debug)]
 pub struct ThreadCache(PhantomData<*mut u8>);
 
@@ -141,11 +154,12 @@ mod tests {
 
     #[test]
     fn a_class_has_room_for_all_its_sizes() {
-        for size in 1..4_000 {
+        for size in 1..9_000 {
             let class = SizeClass::of(Layout::from_size_align(size, 8).expect("a layout"));
             let bytes = class.map(|class| class.layout().size());
-            assert_eq!(bytes.is_some(), size <= 2_040, "{size}");
-            assert!(bytes.is_none_or(|bytes| (size..size.max(9) + STEP).contains(&bytes)), "{size}");
+            assert_eq!(bytes.is_some(), size <= 8_200, "{size}");
+            let step = if size <= 2_040 { STEP } else { STEP * COARSE_STEPS };
+            assert!(bytes.is_none_or(|bytes| (size..size.max(9) + step).contains(&bytes)), "{size}");
         }
         assert!(SizeClass::of(Layout::from_size_align(64, 64).expect("a layout")).is_none());
     }
@@ -156,7 +170,7 @@ mod tests {
         let churn = |blocks: &mut [Vec<u8>], seed| {
             let (_cache, mut random) = (ThreadCache::start(), fastrand::Rng::with_seed(seed));
             for _ in 0..10_000 {
-                let (at, size) = (random.usize(..blocks.len()), random.usize(..2_200));
+                let (at, size) = (random.usize(..blocks.len()), random.usize(..8_500));
                 let (block, mark) = (&mut blocks[at], at as u8);
                 assert!(block.iter().all(|byte| *byte == mark), "seed {seed}");
                 match random.u16(..1_000) {

@@ -85,6 +85,8 @@ pub struct Log {
     floor: Lsn,
     failed: Option<LogError>,
     frames: Vec<u8>,
+    /// The last batch that was written, wiped, for its buffer.
+    spent: Option<Batch>,
     stats: LogStats,
 }
 
@@ -198,6 +200,7 @@ impl Log {
             floor,
             failed: None,
             frames: Vec::new(),
+            spent: None,
             stats: LogStats { segments_begun: 1, ..LogStats::default() },
         };
         log.free();
@@ -241,6 +244,7 @@ impl Log {
                     && let Some(batch) = log.pending.pop_front()
                 {
                     log.add_frame(&batch);
+                    log.spent = batch.wiped();
                 }
                 if !log.frames.is_empty() {
                     log.write_frames().map_err(LogError::unless_it_waits("writing frames"))?;
@@ -259,6 +263,11 @@ impl Log {
             }
             Ok(())
         })
+    }
+
+    /// An empty batch whose buffer [`Engine::reuse`](crate::Engine::reuse) can take.
+    pub fn take_spent(&mut self) -> Option<LogBatch> {
+        self.spent.take()
     }
 
     /// Writes the frames at the end of the segment. If they reach into a new block, the rest of that block is filled with zeros. The system

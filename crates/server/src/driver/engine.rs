@@ -45,6 +45,9 @@ impl Driver {
         if self.shared.settings.durability == Durability::Sync
             && let Some(batch) = self.store.engine.take_batch()
         {
+            if let Some(spent) = self.shared.log.take_spent() {
+                self.store.engine.reuse(spent);
+            }
             self.shared.log.post(LogMessage::Batch(batch));
         }
         self.store.engine.take_jobs(&mut self.engine_work.jobs);

@@ -110,6 +110,11 @@ impl LogQueue {
         None
     }
 
+    /// A written batch for its buffer, if the log has one and is not locked.
+    pub(crate) fn take_spent(&self) -> Option<LogBatch> {
+        self.log.try_lock()?.as_mut()?.take_spent()
+    }
+
     /// Queues a message for the log thread.
     pub(crate) fn post(&self, message: LogMessage) {
         if let LogMessage::Batch(batch) = &message {

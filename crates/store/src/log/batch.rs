@@ -112,6 +112,15 @@ impl LogBatch {
         self.forgets
     }
 
+    /// The batch without its changes, so that no value that is deleted later stays in memory. `None`: its buffer is too large to keep.
+    pub(super) fn wiped(mut self) -> Option<LogBatch> {
+        (self.payload.capacity() <= crate::limits::REUSED_BATCH_BYTES).then(|| {
+            self.payload.fill(0);
+            self.payload.clear();
+            self
+        })
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.payload.is_empty()
     }
