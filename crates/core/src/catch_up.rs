@@ -111,7 +111,10 @@ impl CatchUp {
         let free = CATCH_UP_FETCHES.saturating_sub(self.open.len());
         let due = self.differ.iter().filter(|((slot, owner), due_ms)| {
             // A copy that is damaged is rebuilt first.
-            **due_ms <= now_ms && cx.liveness.is_live(*owner) && !cx.withholds(*slot)
+            **due_ms <= now_ms
+                && cx.liveness.is_live(*owner)
+                && !cx.withholds(*slot)
+                && !cx.awaits_ranges(*slot)
         });
         for (slot, owner) in due.map(|(&with, _)| with).take(free).collect::<Vec<_>>() {
             self.differ.remove(&(slot, owner));

@@ -81,6 +81,8 @@ pub struct Capacity {
     pub small_batch_keys: usize,
     /// Most keys of a batch that is attached to its prepare.
     pub attached_keys: usize,
+    /// See [`limits::LARGE_SLOT_KEYS`].
+    pub large_slot_keys: u64,
 }
 
 impl Default for Capacity {
@@ -93,6 +95,7 @@ impl Default for Capacity {
             rmw_batch: limits::RMW_BATCH,
             small_batch_keys: limits::SMALL_BATCH_KEYS,
             attached_keys: limits::SMALL_BATCH_KEYS,
+            large_slot_keys: limits::LARGE_SLOT_KEYS,
         }
     }
 }

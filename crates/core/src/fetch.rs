@@ -5,8 +5,13 @@
 //! The fetch of a GC round is **strict**: it succeeds only if every record that differs is joined (rule R7). Its lists
 //! also contain every key written after the round's instant, whichever sum the key is in: a write or a repair may have
 //! moved it from a sum that differs to one that was equal.
+//!
+//! In a large slot the keys are those of the differing ranges instead. No key moves between ranges.
+
+mod descent;
 
 use crate::{
+    gossip::ProtocolLevel,
     hlc::Hlc,
     limits::EXCHANGE_RECORDS,
     message::{Exchange, RepairVerdict, Stamp, StampedRecord, Watermarks},
@@ -14,7 +19,7 @@ use crate::{
     slot::Slot,
     storage::{LoadError, SpaceUse},
     task::{ExchangeTask, FetchTask, GcTask, Task},
-    tree::{self, Sum},
+    tree::{self, Sum, UnreadSpans},
 };
 use alloc::{
     boxed::Box,
@@ -22,6 +27,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
+use descent::{Descended, Descent};
 
 /// How often a strict fetch asks again for records whose stamp is below this server's watermarks.
 const RETRIES: u8 = 8;
@@ -43,11 +49,23 @@ pub(crate) struct Fetch {
     to_request: VecDeque<Bytes>,
     /// Keys whose records were requested.
     awaited: BTreeSet<Bytes>,
-    /// The key after which the next list begins, if there is more.
-    upto: Option<Bytes>,
+    unlisted: Unlisted,
+    /// The number that the next answer about ranges must have. Such an answer does not name its ranges.
+    step: u64,
     retries: u8,
     /// A record of the other owner could not be compared or joined. A strict fetch has failed then.
     pub(crate) incomplete: bool,
+}
+
+/// The keys that the peer has yet to list.
+#[derive(Debug)]
+enum Unlisted {
+    Nothing,
+    /// Those in the differing sums, after this key.
+    Keys(Option<Bytes>),
+    /// Those in the differing ranges, which are not known yet.
+    Searched(Descent),
+    Spans(UnreadSpans),
 }
 
 /// The result of a [`FetchTask`].
@@ -76,7 +94,8 @@ impl Fetch {
             tasks: 0,
             to_request: VecDeque::new(),
             awaited: BTreeSet::new(),
-            upto: None,
+            unlisted: Unlisted::Nothing,
+            step: 0,
             retries: if strict.is_some() { RETRIES } else { 0 },
             incomplete: false,
         }
@@ -102,18 +121,67 @@ impl Fetch {
         Some(tree::differing(&cx.sums(self.slot)?, &theirs?, watermark))
     }
 
-    /// The request for the keys above `after`.
-    pub(crate) fn ask_keys(&mut self, after: Option<Bytes>) -> Exchange {
-        self.asked = true;
-        Exchange::Keys { session: self.session, names: self.names.clone(), after, above: self.strict }
+    /// The first request after the sums.
+    pub(crate) fn ask_keys(&mut self, cx: &Context<'_>) -> Exchange {
+        self.unlisted = match cx.range_sums(self.slot).is_some() && cx.all_speak(ProtocolLevel::V9) {
+            true => Unlisted::Searched(Descent::new()),
+            false => Unlisted::Keys(None),
+        };
+        self.ask_unlisted().expect("nothing is listed yet")
     }
 
-    /// Compares this server's records with a list of keys.
-    pub(crate) fn compare(&mut self, keys: Vec<(Bytes, u64)>, upto: Option<Bytes>, cx: &mut Context<'_>) {
-        (self.asked, self.upto, self.tasks) = (false, upto, keys.len());
+    fn ask_unlisted(&mut self) -> Option<Exchange> {
+        let session = self.session;
+        let ask = match &self.unlisted {
+            Unlisted::Keys(after) => Exchange::Keys {
+                session,
+                names: self.names.clone(),
+                after: after.clone(),
+                above: self.strict,
+            },
+            Unlisted::Searched(descent) => {
+                self.step += 1;
+                Exchange::Ranges { session, step: self.step, names: descent.names() }
+            }
+            Unlisted::Spans(spans) if !spans.is_empty() => {
+                self.step += 1;
+                Exchange::RangeKeys { session, step: self.step, spans: spans.front() }
+            }
+            Unlisted::Spans(_) | Unlisted::Nothing => return None,
+        };
+        self.asked = true;
+        Some(ask)
+    }
+
+    /// Compares range sums or a list of keys with this server's. Returns the number of keys. A repeated answer is ignored.
+    pub(crate) fn compare(&mut self, answer: Exchange, cx: &mut Context<'_>) -> usize {
+        let keys = match (answer, &mut self.unlisted) {
+            (Exchange::KeyList { keys, upto, .. }, Unlisted::Keys(_)) => {
+                self.unlisted = if upto.is_some() { Unlisted::Keys(upto) } else { Unlisted::Nothing };
+                keys
+            }
+            (Exchange::RangeSums { step, depth, sums, .. }, Unlisted::Searched(descent))
+                if step == self.step =>
+            {
+                match descent.compare(cx.range_sums(self.slot), depth, &sums) {
+                    Descended::Partly => {}
+                    Descended::To(spans) => self.unlisted = Unlisted::Spans(spans),
+                    Descended::InVain => self.unlisted = Unlisted::Keys(None),
+                }
+                Vec::new()
+            }
+            (Exchange::RangeList { step, keys, next, .. }, Unlisted::Spans(spans)) if step == self.step => {
+                spans.advance(next);
+                keys
+            }
+            _ => return 0,
+        };
+        self.step += 1;
+        (self.asked, self.tasks) = (false, keys.len());
         for (key, digest) in keys {
             self.look_up(key.clone(), FetchTask::Compare { key, digest }, cx);
         }
+        self.tasks
     }
 
     /// Joins the requested records, and returns their size in bytes.
@@ -166,7 +234,7 @@ impl Fetch {
     /// The next request of an idle fetch; `None` at its end.
     pub(crate) fn ask_next(&mut self, cx: &Context<'_>) -> Option<Exchange> {
         if self.to_request.is_empty() {
-            return self.upto.take().map(|upto| self.ask_keys(Some(upto)));
+            return self.ask_unlisted();
         }
         let count = self.to_request.len().min(EXCHANGE_RECORDS);
         let keys: Vec<Bytes> = self.to_request.drain(..count).collect();

@@ -69,6 +69,11 @@ pub enum StoredKey<'a> {
 }
 
 impl StoredKey<'_> {
+    /// The database of a client's key.
+    pub fn database(self) -> Option<Database> {
+        if let StoredKey::Client(database, _) = self { Some(database) } else { None }
+    }
+
     /// The reverse of [`stored`].
     #[inline]
     pub fn parse(key: &[u8]) -> StoredKey<'_> {

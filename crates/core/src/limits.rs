@@ -114,6 +114,16 @@ pub const TREE_DEPTH: u8 = 10;
 pub const TREE_SPLIT_KEYS: u64 = 500;
 /// With fewer live keys than this for each 4 leaves, the leaves of a slot are merged.
 pub const TREE_MERGE_KEYS: u64 = 125;
+/// A slot with more live keys gets range sums and a hash index.
+pub const LARGE_SLOT_KEYS: u64 = 16_000;
+/// Fewest ranges of a large slot, as a power of two. They double with its keys.
+pub const RANGE_DEPTH_LEAST: u8 = 7;
+/// Most ranges of a slot, as a power of two.
+pub const RANGE_DEPTH: u8 = 18;
+/// Most spans of hashes that one page reads.
+pub const RANGE_SPANS: usize = 64;
+/// If more than one in this many ranges must be read, reading the whole slot in key order is cheaper.
+pub const RANGE_SHARE: usize = 8;
 /// Records in one page of a scrub, which reads a slot through to count its sums.
 pub const SCRUB_RECORDS: usize = 1_000;
 /// Bytes in one page of a scrub.
@@ -222,8 +232,10 @@ pub const ROUND_MARGIN_MS: u64 = 2_000;
 pub const ROUNDS: usize = 256;
 /// GC rounds of other coordinators that a shard takes part in at a time.
 pub const ROUND_PARTICIPATIONS: usize = 2_048;
-/// A GC round that has not ended after this is void, in milliseconds.
+/// A GC round is void if it has not ended this long after its start or its last fetch, in milliseconds.
 pub const ROUND_TIMEOUT_MS: u64 = 10_000;
+/// An owner that fetches for a GC round tells the others this often, in milliseconds.
+pub const ROUND_RENEW_MS: u64 = ROUND_TIMEOUT_MS / 4;
 /// Back-off of the first owner in the preference list after a failed round, in milliseconds.
 pub const ROUND_BACKOFF_MS: u64 = 1_000;
 /// Additional back-off of each later owner, in milliseconds: more than a shard needs to scan all slots once.

@@ -1,7 +1,7 @@
 //! Lists the live keys of slots for a coordinator: of this shard or of another server.
 //!
 //! An owner reads its records, a stand-in its hints. A list is in the order of [`Point`]s, so a
-//! slot must be read to its end before any of its keys is known to come next. Only as many keys are
+//! small slot must be read to its end before any of its keys is known to come next. Of a large slot one page is read by hash. Only as many keys are
 //! kept as fit into one answer. No state is kept between two requests.
 //!
 //! A key with an open proposal is listed without a digest, so that it is read: the proposal may create or delete the key, and its client
@@ -21,8 +21,9 @@ use crate::{
     point::Point,
     replica::Context,
     slot::Slot,
-    storage::{JobId, Page, PageEnd, PageLimit},
+    storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
     task::{KeyListRequest, Requester, Step},
+    tree::HashSpan,
     version::Record,
 };
 use alloc::{
@@ -123,8 +124,8 @@ impl Lister {
                 KeySource::Stored(stored) => {
                     list.reading += 1;
                     list.begun += 1;
+                    self.pages.insert(list.read_first_page(stored, cx), (number, slot));
                     list.expected += cx.live(stored);
-                    self.pages.insert(cx.page(stored, None, PAGE), (number, slot));
                 }
             }
         }
@@ -149,6 +150,9 @@ impl Lister {
             list.reading -= 1;
             self.advance(number, cx);
         } else {
+            if let Ok(PageEnd::Before(hash)) = page.result {
+                list.end_before(Point { slot, hash });
+            }
             list.take(page, cx);
             match (page.result, page.records.last()) {
                 (Ok(PageEnd::More), Some((last, _))) => {
@@ -176,7 +180,23 @@ impl Lister {
 
 const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES };
 
+/// Fewest records of a page by hash. Smaller pages would save little, and cost more round trips.
+const LEAST_RECORDS: u64 = 32;
+
 impl Listing {
+    fn read_first_page(&self, stored: Slot, cx: &mut Context<'_>) -> JobId {
+        if cx.range_sums(stored).is_none() {
+            return cx.page(stored, None, PAGE);
+        }
+        let KeyListRequest { from, wanted, database, .. } = self.question;
+        let span = HashSpan::starting_at(if from.slot == stored { from.hash } else { 0 });
+        let keys = (wanted as u64).saturating_sub(self.expected).max(LEAST_RECORDS);
+        // Tombstones count towards the limit.
+        let records = keys.saturating_mul(cx.record_count(stored)) / cx.live(stored).max(1);
+        let limit = PageLimit { records: records.clamp(LEAST_RECORDS, PAGE.records as u64) as usize, ..PAGE };
+        cx.page_by_hash(stored, alloc::vec![span], KeyScope::Clients(database), limit)
+    }
+
     /// The next requested slot, unless the list has enough keys or is full.
     fn next_slot(&mut self) -> Option<Slot> {
         loop {
@@ -252,8 +272,13 @@ impl Listing {
             .last_key_value()
             .map(|((point, _), _)| *point)
             .expect("a list over its limits has keys");
-        self.upto = Some(upto);
-        while let Some(last) = self.keys.last_entry().filter(|last| last.key().0 == upto) {
+        self.end_before(upto);
+    }
+
+    /// Leaves the keys from this point on for the next list.
+    fn end_before(&mut self, upto: Point) {
+        self.upto = Some(self.upto.map_or(upto, |earlier| earlier.min(upto)));
+        while let Some(last) = self.keys.last_entry().filter(|last| last.key().0 >= upto) {
             self.bytes -= last.key().1.len();
             last.remove();
         }

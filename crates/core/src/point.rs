@@ -3,10 +3,9 @@
 //! Clients read a cursor as a number below 2^53, and it must stay valid while keys come and go. So a point cannot contain
 //! the name of a key, nor count the keys before it. All servers of a cluster compute the same hash.
 
-use crate::{slot::Slot, tree, version::DigestKey};
+use crate::{slot::Slot, tree::point_hash, version::DigestKey};
 
-/// Bits of [`Point::hash`].
-pub const POINT_HASH_BITS: u32 = 29;
+pub use crate::tree::POINT_HASH_BITS;
 
 /// A place in the order of the keys. Every key with this slot and hash is at or after the point.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -25,7 +24,6 @@ impl Point {
 
     /// The point of a key.
     pub fn of(digest_key: &DigestKey, key: &[u8]) -> Point {
-        let hash = tree::key_hash(digest_key, key) >> (u64::BITS - POINT_HASH_BITS);
-        Point { slot: Slot::of(key), hash: hash as u32 }
+        Point { slot: Slot::of(key), hash: point_hash(digest_key, key) }
     }
 }

@@ -5,7 +5,14 @@
 //! disk and delivers the result later. A change returns its log position, and [`Storage::durable`] tells up to which position changes are
 //! durable.
 
-use crate::{counts::HiddenCounts, ids::Lsn, slot::Slot, tree::Sum};
+use crate::{
+    counts::HiddenCounts,
+    ids::Lsn,
+    key::{Database, StoredKey},
+    slot::Slot,
+    tree::{HashSpan, RangeSums, Sum, point_hash},
+    version::DigestKey,
+};
 use alloc::{borrow::Cow, vec::Vec};
 use bytes::Bytes;
 
@@ -117,6 +124,54 @@ pub enum PageEnd {
     More,
     /// It was the last page.
     Done,
+    /// Only for [`Storage::page_by_hash`]: the page has all selected records with a lower hash, and may be empty.
+    Before(u32),
+}
+
+impl PageEnd {
+    /// The hash with which the next page by hash begins, if there is one.
+    pub fn next_hash(self) -> Option<u32> {
+        if let PageEnd::Before(hash) = self { Some(hash) } else { None }
+    }
+}
+
+/// The records that [`Storage::page_by_hash`] reads.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HashSelection {
+    /// The key of the hashes.
+    pub digest_key: DigestKey,
+    /// Valid according to [`HashSpan::are_ordered`].
+    pub spans: Vec<HashSpan>,
+    /// The kind of keys.
+    pub scope: KeyScope,
+}
+
+impl HashSelection {
+    /// The hash of a key, if the key is selected.
+    pub fn hash_of(&self, key: &[u8]) -> Option<u32> {
+        let hash = point_hash(&self.digest_key, key);
+        let span = self.spans.get(self.spans.partition_point(|span| span.to <= hash))?;
+        (span.from <= hash && self.scope.includes(StoredKey::parse(key).database())).then_some(hash)
+    }
+}
+
+/// A kind of stored keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum KeyScope {
+    /// Internal keys too.
+    All,
+    /// The keys of clients in one database, or in all.
+    Clients(Option<Database>),
+}
+
+impl KeyScope {
+    /// Whether it includes the keys of a database, or with `None` the internal keys.
+    pub fn includes(self, database: Option<Database>) -> bool {
+        match self {
+            KeyScope::All => true,
+            KeyScope::Clients(only) => database.is_some() && (only.is_none() || only == database),
+        }
+    }
 }
 
 /// Why a lookup failed.
@@ -161,6 +216,8 @@ pub enum Mutation<'a> {
         /// The sums. They must be valid according to [`crate::tree::is_sound`].
         sums: &'a [Sum],
     },
+    /// Replaces or removes the slot's range sums. Storage keeps them up to date until the slot is dropped or its sums become unknown.
+    Ranges(Option<&'a RangeSums>),
     /// Replaces the slot metadata.
     SlotMeta(&'a [u8]),
     /// Removes all records of the slot, with its sums and its number of live keys. The slot metadata stays.
@@ -239,6 +296,16 @@ pub trait Storage {
     /// Reads the slot's records with keys above `after`, in order. The page arrives later as [`Loaded::Page`]. This may
     /// close a memtable if the slot is large, so it must not be done for every request.
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId;
+
+    /// Like [`Storage::page`], in the order of the keys' hashes. Keys with the same hash are in one page. In a slot with range sums the cost
+    /// depends on the limit and not on the slot. After an error the page is useless.
+    fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId;
+
+    /// The slot's range sums, if it has any.
+    fn range_sums(&self, slot: Slot) -> Option<&RangeSums>;
+
+    /// The slots for keys that have range sums, or more live keys than this.
+    fn large_slots(&self, keys: u64) -> Vec<Slot>;
 
     /// Whether a page of this slot would close a memtable now. Then the newest records are flushed early, and lookups of them read from the
     /// disk. Scans that are not urgent should wait.

@@ -24,8 +24,8 @@ use clockwise_core::{
     ids::Lsn,
     limits::CELLS,
     slot::Slot,
-    storage::{Found, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, SpaceUse, Storage},
-    tree::Sum,
+    storage::{Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, SpaceUse, Storage},
+    tree::{RangeSums, Sum},
 };
 use space::SpaceWatch;
 use std::{borrow::Cow, sync::Arc};
@@ -39,6 +39,7 @@ mod erase;
 mod expected;
 mod filter_budget;
 pub mod job;
+mod large;
 mod lookup;
 mod memory;
 pub(crate) mod memtable;
@@ -172,6 +173,7 @@ impl Engine {
             // Recovery syncs each table once and does not pause. `begin_above` sets the configured values.
             sync_part: |file| file.sync(),
             part_bytes: usize::MAX,
+            indexed: None,
         };
         let memtable_bytes = options.memtable_bytes * cells.len() / usize::from(CELLS);
         let settings = Settings {
@@ -467,6 +469,18 @@ impl Storage for Engine {
         let scan = self.scan_for(range, limit.records);
         self.slices.push(Job::of(self.shard, Work::Scan(Box::new(ScanJob { id, slot, scan, limit }))));
         id
+    }
+
+    fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
+        self.start_hash_page(slot, selection, limit)
+    }
+
+    fn range_sums(&self, slot: Slot) -> Option<&RangeSums> {
+        self.cells[self.place(slot)].range_sums(slot)
+    }
+
+    fn large_slots(&self, keys: u64) -> Vec<Slot> {
+        self.cells.iter().flat_map(|cell| cell.large_slots(keys)).collect()
     }
 
     fn page_is_costly(&self, slot: Slot) -> bool {

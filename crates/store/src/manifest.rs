@@ -15,7 +15,7 @@ use clockwise_core::{
     counts::HiddenCounts,
     ids::Lsn,
     slot::Slot,
-    tree::Sum,
+    tree::{RangeSums, Sum},
     varint::{Malformed, Reader, put_bytes, put_i64, put_u64},
 };
 use std::sync::Arc;
@@ -29,6 +29,8 @@ const HAS_SUMS: u8 = 4;
 const SUMS_UNKNOWN: u8 = 8;
 /// Only in folders of format 2.
 const HAS_HIDDEN: u8 = 16;
+/// Only in folders of format 5.
+const HAS_RANGES: u8 = 32;
 
 /// The manifest of a cell.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -58,6 +60,8 @@ pub struct SlotInfo {
     pub dropped: Lsn,
     /// Its sums; `None` if they are not known.
     pub sums: Option<Arc<[Sum]>>,
+    /// The range sums of a large slot.
+    pub ranges: Option<Arc<RangeSums>>,
 }
 
 /// The name of the meta record with a cell's manifest.
@@ -99,6 +103,7 @@ impl Manifest {
             put_u64(&mut out, u64::from(info.slot.number()));
             put_i64(&mut out, info.live);
             let has_hidden = if info.hidden.is_empty() { 0 } else { HAS_HIDDEN };
+            let has_ranges = if info.ranges.is_some() { HAS_RANGES } else { 0 };
             let has_drop = if info.dropped.0 > 0 { HAS_DROP } else { 0 };
             let has_sums = match &info.sums {
                 None => SUMS_UNKNOWN,
@@ -106,7 +111,11 @@ impl Manifest {
                 Some(_) => HAS_SUMS,
             };
             out.push(
-                has_hidden | has_drop | has_sums | if info.slot_meta.is_some() { HAS_SLOT_META } else { 0 },
+                has_ranges
+                    | has_hidden
+                    | has_drop
+                    | has_sums
+                    | if info.slot_meta.is_some() { HAS_SLOT_META } else { 0 },
             );
             if let Some(slot_meta) = &info.slot_meta {
                 put_bytes(&mut out, slot_meta);
@@ -119,6 +128,9 @@ impl Manifest {
             }
             if !info.hidden.is_empty() {
                 info.hidden.encode(&mut out);
+            }
+            if let Some(ranges) = &info.ranges {
+                ranges.encode(&mut out);
             }
         }
         out
@@ -142,7 +154,7 @@ impl Manifest {
             let slot = u16::try_from(reader.u64()?).ok().and_then(Slot::stored).ok_or(Malformed)?;
             let live = reader.i64()?;
             let has = reader.u8()?;
-            if has & !(HAS_SLOT_META | HAS_DROP | HAS_SUMS | SUMS_UNKNOWN | HAS_HIDDEN) != 0
+            if has & !(HAS_SLOT_META | HAS_DROP | HAS_SUMS | SUMS_UNKNOWN | HAS_HIDDEN | HAS_RANGES) != 0
                 || has & HAS_SUMS != 0 && has & SUMS_UNKNOWN != 0
             {
                 return Err(Malformed);
@@ -161,7 +173,9 @@ impl Manifest {
                 0 => HiddenCounts::default(),
                 _ => HiddenCounts::decode(&mut reader)?,
             };
-            manifest.slots.push(SlotInfo { slot, live, hidden, slot_meta, dropped, sums });
+            let ranges =
+                (has & HAS_RANGES != 0).then(|| RangeSums::decode(&mut reader).map(Arc::new)).transpose()?;
+            manifest.slots.push(SlotInfo { slot, live, hidden, slot_meta, dropped, sums, ranges });
         }
         reader.end()?;
         Ok(manifest)

@@ -14,6 +14,7 @@ use crate::{
 use bloom::Bloom;
 use bytes::Bytes;
 use clockwise_core::{slot::Slot, storage::LoadError};
+use hash_index::HashIndex;
 use index::Index;
 use std::sync::Arc;
 
@@ -22,10 +23,12 @@ mod block_list;
 mod bloom;
 mod borrowed;
 mod builder;
+mod by_hash;
 mod compress;
 mod damage;
 mod envelope;
 mod fences;
+mod hash_index;
 mod index;
 mod info;
 mod key;
@@ -42,6 +45,8 @@ pub use block::{TableValue, find_in_block};
 pub use bloom::hash;
 pub use builder::{Builder, BuilderOptions};
 pub use damage::Damage;
+pub(crate) use hash_index::EntryPosition;
+pub use hash_index::IndexedSlots;
 pub(crate) use index::IndexStep;
 pub use info::TableInfo;
 pub use key::KeyRef;
@@ -87,6 +92,8 @@ struct TableBody {
     index: Index,
     /// `None` if the filter is damaged or was dropped to save memory. Then no key is excluded.
     filter: Option<Bloom>,
+    /// `None` if the table has no large slot, or if the directory is damaged.
+    hash_index: Option<HashIndex>,
     properties: Properties,
 }
 
@@ -216,7 +223,7 @@ impl Table {
         let own = size_of::<Table>() + self.path.capacity() + self.info.first.len() + self.info.last.len();
         let rest =
             self.body.as_ref().map_or(0, |body| body.index.memory_bytes() + body.properties.memory_bytes());
-        own + rest + self.filter_bytes()
+        own + rest + self.filter_bytes() + self.hash_index().map_or(0, HashIndex::memory_bytes)
     }
 
     fn body(&self) -> Result<&TableBody, LoadError> {

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use clockwise_core::{
     key::{self, Database, StoredKey},
     limits::{CELLS, LIST_KEYS},
-    point::Point,
+    point::{POINT_HASH_BITS, Point},
     request::{KeyPage, Level, ListRequest},
     slot::Slot,
 };
@@ -92,6 +92,8 @@ pub(crate) struct KeyScan {
     part: u16,
     /// For `RANDOMKEY`: the cell in which the scan began, and whether the scan has wrapped around after the last cell.
     began: (u16, bool),
+    /// For `RANDOMKEY`: whether the scan has moved to a random point within a slot.
+    has_jumped: bool,
     /// The number of keys examined, whether they match or not.
     looked: u64,
     /// As they are stored.
@@ -120,6 +122,7 @@ impl KeyScan {
             selection,
             part: from.part,
             began: (from.point.slot.cell(), false),
+            has_jumped: false,
             looked: 0,
             keys: Vec::new(),
             unread: Vec::new(),
@@ -174,7 +177,9 @@ impl KeyScan {
 
     /// Adds the matching keys of a page. Returns where the next page begins, if there is one.
     fn take(&mut self, page: KeyPage, cell: u16) -> Option<Point> {
-        self.looked += page.keys.len() as u64;
+        // A page that ends within a slot has examined records, even if all were deleted. There may be millions more of those.
+        let is_all_deleted = page.keys.is_empty() && page.next.is_some_and(|next| next.hash > 0);
+        self.looked += if is_all_deleted { self.next_count() } else { page.keys.len() } as u64;
         for (at, key) in page.keys.into_iter().enumerate() {
             if !self.selection.has(key::name(&key), self.is_flush()) {
                 continue;
@@ -255,6 +260,16 @@ impl KeyScan {
         Next::run(FanOut::new(Keys::from_vec(keys), each))
     }
 
+    /// `RANDOMKEY` has seen only the first keys of a large slot: goes on at a random point of that slot.
+    fn jump(&mut self, cx: &mut RunContext) {
+        let Some(after) = self.after.as_mut().filter(|after| after.hash > 0) else { return };
+        after.hash = (cx.random() % (1 << POINT_HASH_BITS)) as u32;
+        // One key stays, in case none follows.
+        let kept = self.keys.swap_remove((cx.random() % self.keys.len() as u64) as usize);
+        (self.bytes, self.looked, self.has_jumped) = (kept.len(), 0, true);
+        self.keys = vec![kept];
+    }
+
     /// Deletes what is listed, asks for the next page, or answers.
     fn go_on(&mut self, cx: &mut RunContext) -> Result<Next, Failure> {
         // The keys of several small pages are deleted together.
@@ -263,6 +278,9 @@ impl KeyScan {
             self.bytes = 0;
             self.has_deleted = true;
             return Ok(self.fan_out(keys, EachKey::Delete));
+        }
+        if self.goal == ScanGoal::Random && self.is_done() && !self.has_jumped {
+            self.jump(cx);
         }
         let Some(from) = self.after.filter(|_| self.looked == 0 || !self.is_done()) else {
             return Ok(match (self.goal, take(&mut self.unread)) {

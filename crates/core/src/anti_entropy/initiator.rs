@@ -337,7 +337,7 @@ impl AntiEntropy {
         self.narrow_if_overdrawn();
         cx.fetched(from, bytes);
         let of_slot =
-            matches!(answer, Exchange::SlotSums { .. } | Exchange::KeyList { .. } | Exchange::Records { .. });
+            answer.is_listing() || matches!(answer, Exchange::SlotSums { .. } | Exchange::Records { .. });
         if let Some(slot) = slot.filter(|&slot| of_slot && cx.withholds(slot)) {
             // The local copy was damaged after the request was sent.
             self.end_slot(slot);
@@ -351,7 +351,7 @@ impl AntiEntropy {
             (Exchange::SlotSums { watermarks, sums, .. }, Some(slot), _) => {
                 self.sums_answered(from, slot, watermarks, sums, cx);
             }
-            (answer @ (Exchange::KeyList { .. } | Exchange::Records { .. }), Some(slot), _) => {
+            (answer, Some(slot), _) if of_slot => {
                 self.fetch_answered(slot, answer, cx);
             }
             (Exchange::Incomplete { .. }, Some(slot), _) => {

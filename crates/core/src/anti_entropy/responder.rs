@@ -17,9 +17,9 @@ use crate::{
     message::{Body, Exchange, Stamp, Watermarks},
     replica::Context,
     slot::Slot,
-    storage::{JobId, Page, PageEnd, PageLimit},
+    storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
     task::{ExchangeTask, Task},
-    tree,
+    tree::{self, RangeSums},
     version::Record,
 };
 use alloc::{borrow::Cow, boxed::Box, collections::BTreeMap, vec::Vec};
@@ -63,6 +63,8 @@ struct RecordBatch {
 #[derive(Debug, Default)]
 pub(crate) struct Responder {
     listings: BTreeMap<JobId, KeyListing>,
+    /// Lists of the keys in ranges, each with the step of its request.
+    range_lists: BTreeMap<JobId, (Requester, u64)>,
     batches: BTreeMap<u64, RecordBatch>,
     lists: u64,
     /// For each peer and session with a strict fetch: the slot, and whether a repair has changed it
@@ -77,6 +79,7 @@ impl Responder {
     /// The layout has changed. Requests under the old layout get no reply.
     pub(crate) fn forget(&mut self) {
         self.listings.clear();
+        self.range_lists.clear();
         self.batches.clear();
         self.watched.clear();
     }
@@ -101,7 +104,7 @@ impl Responder {
     }
 
     fn is_full(&self) -> bool {
-        self.listings.len() + self.batches.len() >= EXCHANGE_SERVED
+        self.listings.len() + self.range_lists.len() + self.batches.len() >= EXCHANGE_SERVED
     }
 }
 
@@ -144,10 +147,23 @@ impl AntiEntropy {
                 let sums = cx.sums(slot).filter(|sums| sums.len() <= EXCHANGE_SUMS).map(Cow::into_owned);
                 self.reply(requester, Exchange::SlotSums { session, watermarks, sums }, cx);
             }
+            Exchange::Ranges { step, names, .. } => {
+                let sums = |own: &RangeSums| {
+                    Some((own.depth(), names.iter().map(|name| own.sum(*name)).collect::<Option<_>>()?))
+                };
+                let (depth, sums) = cx.range_sums(slot).and_then(sums).unwrap_or_default();
+                self.reply(requester, Exchange::RangeSums { session, step, depth, sums }, cx);
+            }
             _ if self.responder.is_full() => self.reply(requester, Exchange::Busy { session }, cx),
             Exchange::Keys { names, after, above, .. } => {
                 let listing = KeyListing { requester, names, above, keys: Vec::new(), bytes: 0, pages: 0 };
                 self.read_next_page(listing, after, cx);
+            }
+            Exchange::RangeKeys { step, spans, .. } => {
+                let limit = PageLimit { records: EXCHANGE_KEYS, bytes: EXCHANGE_BYTES };
+                self.responder
+                    .range_lists
+                    .insert(cx.page_by_hash(slot, spans, KeyScope::All, limit), (requester, step));
             }
             Exchange::Want { watermarks, keys, .. } => self.look_up_records(requester, watermarks, keys, cx),
             _ => {}
@@ -167,6 +183,10 @@ impl AntiEntropy {
 
     /// Adds a page to a list of keys. Returns false if the page was read for something else.
     pub(crate) fn listed_page(&mut self, page: Page, cx: &mut Context<'_>) -> bool {
+        if let Some((requester, step)) = self.responder.range_lists.remove(&page.job) {
+            self.reply(requester, range_list(requester.session, step, page, cx), cx);
+            return true;
+        }
         let Some(mut listing) = self.responder.listings.remove(&page.job) else { return false };
         listing.pages += 1;
         if cx.withholds(listing.requester.slot) {
@@ -269,13 +289,35 @@ pub(super) fn groups(shared_slots: SlotSet, cell: u16, cx: &Context<'_>) -> [u12
     groups
 }
 
-/// Adds a key to the list if the request covers it. Records that cannot be decoded are left out: finding damage is the
-/// job of the storage engine.
-fn list_key(listing: &mut KeyListing, key: &Bytes, record: Bytes, cx: &Context<'_>) {
-    let Ok(record) = Record::decode(record) else { return };
-    if record.versions.is_empty() && cx.config.bug.is(Bug::ExchangeIgnoresTombstones) {
-        return;
+/// The answer to [`Exchange::RangeKeys`]. Collectable records are left out: the requester may have collected them already.
+fn range_list(session: u64, step: u64, page: Page, cx: &Context<'_>) -> Exchange {
+    let Page { slot, records, result, .. } = page;
+    let Some(end) = result.ok().filter(|_| !cx.withholds(slot) && records.len() <= EXCHANGE_KEYS) else {
+        return Exchange::Incomplete { session };
+    };
+    let watermark = cx.watermarks(slot).watermark;
+    let listed = |(key, record): (Bytes, Bytes)| {
+        let item = cx.item(slot, &key, &listed_record(record, cx)?);
+        item.ends().is_none_or(|end| end > watermark).then_some((key, (item.digest >> 64) as u64))
+    };
+    Exchange::RangeList {
+        session,
+        step,
+        keys: records.into_iter().filter_map(listed).collect(),
+        next: end.next_hash(),
     }
+}
+
+/// Records that cannot be decoded are in no list: finding damage is the job of the storage engine.
+fn listed_record(record: Bytes, cx: &Context<'_>) -> Option<Record> {
+    let is_ignored =
+        |record: &Record| record.versions.is_empty() && cx.config.bug.is(Bug::ExchangeIgnoresTombstones);
+    Record::decode(record).ok().filter(|record| !is_ignored(record))
+}
+
+/// Adds a key to the list if the request covers it.
+fn list_key(listing: &mut KeyListing, key: &Bytes, record: Bytes, cx: &Context<'_>) {
+    let Some(record) = listed_record(record, cx) else { return };
     let item = cx.item(listing.requester.slot, key, &record);
     let hash = tree::key_hash(&cx.layout.spec().digest_key, key);
     let later = listing.above.is_some_and(|above| record.hi > above);

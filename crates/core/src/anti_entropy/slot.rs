@@ -22,7 +22,7 @@ pub(super) struct SlotComparison {
 
 impl AntiEntropy {
     pub(super) fn begin_slot(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        if cx.withholds(slot) {
+        if cx.withholds(slot) || cx.awaits_ranges(slot) {
             return;
         }
         if let Some(session) = &mut self.initiator.session {
@@ -77,7 +77,7 @@ impl AntiEntropy {
                     return self.end_slot(slot);
                 }
                 if cx.live(slot) > SCRUB_RECORDS as u64 && work.comparisons < EXCHANGE_COMPARISONS {
-                    // Listing the keys reads the whole slot. Compare the sums again first: the difference may only be
+                    // Listing the keys may read the whole slot. Compare the sums again first: the difference may only be
                     // writes in flight.
                     let ask = work.fetch.ask_sums(cx);
                     return self.send_request(peer, Some(slot), ask, cx);
@@ -96,7 +96,7 @@ impl AntiEntropy {
             }
         }
         let work = self.work(slot).expect("the slot is still compared");
-        let ask = work.fetch.ask_keys(None);
+        let ask = work.fetch.ask_keys(cx);
         self.send_request(peer, Some(slot), ask, cx);
     }
 
@@ -105,13 +105,10 @@ impl AntiEntropy {
         let Initiator { session: Some(session), stats, .. } = &mut self.initiator else { return };
         let Some(SlotComparison { fetch, .. }) = session.active.get_mut(&slot) else { return };
         match answer {
-            Exchange::KeyList { keys, upto, .. } if fetch.asked => {
-                stats.keys_listed += keys.len() as u64;
-                fetch.compare(keys, upto, cx);
-            }
             Exchange::Records { stamp, records, .. } if fetch.asked => {
                 stats.record_bytes += fetch.join(stamp, records, cx) as u64;
             }
+            answer if fetch.asked => stats.keys_listed += fetch.compare(answer, cx) as u64,
             _ => {}
         }
     }

@@ -20,13 +20,21 @@ pub(super) struct Candidates {
 }
 
 impl Candidates {
-    /// Adds a key that becomes collectable at the GC watermark `end`, unless the list is full.
-    pub(super) fn add(&mut self, slot: Slot, key: Box<[u8]>, end: Hlc, most_bytes: usize) {
+    /// Adds a key that becomes collectable at the GC watermark `end`. Returns the key if the list is full.
+    pub(super) fn add(
+        &mut self,
+        slot: Slot,
+        key: Box<[u8]>,
+        end: Hlc,
+        most_bytes: usize,
+    ) -> Option<Box<[u8]>> {
         let bytes = key.len() + KEY_OVERHEAD_BYTES;
-        if self.bytes + bytes <= most_bytes {
-            self.bytes += bytes;
-            self.keys.entry((slot, end)).or_default().push(key);
+        if self.bytes + bytes > most_bytes {
+            return Some(key);
         }
+        self.bytes += bytes;
+        self.keys.entry((slot, end)).or_default().push(key);
+        None
     }
 
     /// Whether the slot has a candidate.

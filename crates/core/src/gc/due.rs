@@ -26,6 +26,8 @@ impl GarbageCollector {
             self.scan_from = 0;
             self.swept.retain(|_, until_ms| cx.now.mono_ms < *until_ms);
             self.waits.retain(|slot, _| cx.leaves_total(*slot).is_none());
+            self.expiries
+                .retain(|slot, expiries| cx.range_sums(*slot).is_some_and(|ranges| expiries.fits(ranges)));
             self.counters.end_pass();
         }
     }

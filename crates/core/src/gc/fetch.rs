@@ -75,6 +75,15 @@ impl GarbageCollector {
         let open = self.fetches.iter();
         let late: Vec<u64> = open.filter(|(_, fetch)| late(fetch)).map(|(&session, _)| session).collect();
         late.into_iter().for_each(|session| self.end_fetch(session, false, cx));
+        // A fetch in a large slot may take longer than a round may last.
+        let running = self.fetches.values().map(|fetch| fetch.spec);
+        for spec in running.filter(|spec| self.is_needed(spec)).collect::<Vec<_>>() {
+            match spec.purpose {
+                FetchPurpose::Pull => self.renew_round(spec.slot, cx),
+                FetchPurpose::Push => self.renew_participation(spec.slot, cx),
+                FetchPurpose::CatchUp => {}
+            }
+        }
         while self.fetches.len() < ROUND_FETCHES
             && let Some(spec) = self.queue.pop_front()
         {
@@ -147,10 +156,10 @@ impl GarbageCollector {
                     return self.end_fetch(session, true, cx);
                 }
                 fetch.names = names.filter(|names| names.len() <= EXCHANGE_SUMS).unwrap_or_default();
-                let ask = fetch.ask_keys(None);
+                let ask = fetch.ask_keys(cx);
                 return self.ask(spec.peer, spec.slot, ask, cx);
             }
-            Exchange::KeyList { keys, upto, .. } => fetch.compare(keys, upto, cx),
+            answer if answer.is_listing() => _ = fetch.compare(answer, cx),
             Exchange::Records { stamp, records, .. }
                 if stamp.sender == spec.peer && spec.incarnation.is_none_or(|it| it == stamp.incarnation) =>
             {

@@ -4,7 +4,7 @@
 //! Each record is checked again just before it is removed. The same batch saves this server's highest used counter in
 //! the slot metadata. A record with a version that does not expire is never removed.
 
-use super::GarbageCollector;
+use super::{GarbageCollector, expiries::RangeExpiries};
 use crate::{
     bug::Bug,
     hlc::Hlc,
@@ -14,9 +14,9 @@ use crate::{
     },
     replica::{Context, Current},
     slot::Slot,
-    storage::{JobId, Page, PageEnd, PageLimit},
+    storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
     task::{GcTask, Task},
-    tree,
+    tree::{self, UnreadSpans},
     version::Record,
 };
 use alloc::{boxed::Box, vec::Vec};
@@ -28,6 +28,8 @@ pub(super) struct Sweep {
     /// The pending read of a page.
     job: Option<JobId>,
     after: Option<Bytes>,
+    /// The ranges that are left, if the sweep reads only a part of a large slot.
+    spans: Option<UnreadSpans>,
     /// The slot had no candidates when the sweep began, so the sweep adds the keys that become collectable soon.
     lists: bool,
     /// How many records were read, and how many of them were collectable.
@@ -47,15 +49,31 @@ impl GarbageCollector {
         }
         let most = if busy { SWEEPS / 8 } else { SWEEPS };
         let backs_off = self.swept.get(&slot).is_some_and(|until_ms| cx.now.mono_ms < *until_ms);
-        if !backs_off && self.sweeps.len() < most && !self.sweeps.contains_key(&slot) {
-            let sweep = Sweep { lists: !self.candidates.has(slot), ..Sweep::default() };
-            self.sweeps.insert(slot, sweep);
+        if self.sweeps.len() >= most || self.sweeps.contains_key(&slot) {
+            return;
         }
+        let spans = self.expiries.get_mut(&slot).and_then(|expiries| expiries.take_due(watermark));
+        if spans.is_none() {
+            if backs_off {
+                return;
+            }
+            self.expiries.extend(cx.range_sums(slot).map(|ranges| (slot, RangeExpiries::new(ranges))));
+        }
+        self.sweeps.insert(slot, Sweep { lists: !self.candidates.has(slot), spans, ..Sweep::default() });
     }
 
-    /// Adds a candidate that becomes collectable when the GC watermark reaches `end`.
+    /// Notes a key that becomes collectable when the GC watermark reaches `end`.
     pub(crate) fn note_expiry(&mut self, slot: Slot, key: Box<[u8]>, end: Hlc, cx: &Context<'_>) {
-        self.candidates.add(slot, key, end, candidate_bytes(cx));
+        let unlisted = if cx.expires_soon(end) {
+            self.candidates.add(slot, key, end, candidate_bytes(cx))
+        } else {
+            Some(key)
+        };
+        if let Some(key) = unlisted
+            && let Some(expiries) = self.expiries.get_mut(&slot)
+        {
+            expiries.note(&key, end);
+        }
     }
 
     /// The GC watermark of a slot has risen: schedules the candidates that it has reached.
@@ -82,7 +100,10 @@ impl GarbageCollector {
             self.budget -= SWEEP_PAGE_RECORDS as i64;
             let limit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES };
             if let Some(sweep) = self.sweeps.get_mut(&slot) {
-                sweep.job = Some(cx.page(slot, sweep.after.clone(), limit));
+                sweep.job = Some(match &sweep.spans {
+                    Some(spans) => cx.page_by_hash(slot, spans.front(), KeyScope::All, limit),
+                    None => cx.page(slot, sweep.after.clone(), limit),
+                });
             }
         }
     }
@@ -120,7 +141,9 @@ impl GarbageCollector {
                 collectable += 1;
                 cx.look_up(slot, key.clone(), Task::Gc(Box::new(GcTask::Forget)));
             } else if lists && cx.expires_soon(from) {
-                self.candidates.add(slot, key[..].into(), from, candidate_bytes(cx));
+                self.note_expiry(slot, key[..].into(), from, cx);
+            } else if let Some(expiries) = self.expiries.get_mut(&slot) {
+                expiries.note(key, from);
             }
         }
         self.budget -= page.records.len() as i64;
@@ -128,6 +151,12 @@ impl GarbageCollector {
         sweep.job = None;
         sweep.read += page.records.len();
         sweep.collectable += collectable;
+        if let (Some(spans), Ok(end)) = (&mut sweep.spans, page.result) {
+            spans.advance(end.next_hash());
+            if !spans.is_empty() {
+                return true;
+            }
+        }
         match (page.result, page.records.last()) {
             (Ok(PageEnd::More), Some((last, _))) => sweep.after = Some(last.clone()),
             _ => {
@@ -136,7 +165,11 @@ impl GarbageCollector {
                 let backoff_ms = SWEEP_PAUSE_MS + in_vain / SWEEP_RECORDS_PER_PAUSE_MS;
                 self.sweeps.remove(&slot);
                 self.counters.sweeps += 1;
-                self.swept.insert(slot, cx.now.mono_ms + backoff_ms);
+                // Sweeps of ranges must not put off the sweep of the whole slot for ever.
+                let until_ms = self.swept.entry(slot).or_default();
+                if *until_ms <= cx.now.mono_ms {
+                    *until_ms = cx.now.mono_ms + backoff_ms;
+                }
             }
         }
         true

@@ -15,6 +15,7 @@
 //! | `fetch` | fetching the records that a peer has and this server lacks |
 //! | `forget` | collecting records |
 //! | `candidates` | keys whose records become collectable soon |
+//! | `expiries` | the ranges of a large slot that a sweep must read |
 //! | `stats` | counters, and the members that block GC |
 //!
 //! W never exceeds the write fence g. Any doubt voids the whole round: a restart, a new incarnation, a new layout, a
@@ -26,6 +27,7 @@
 
 mod candidates;
 mod due;
+mod expiries;
 mod fetch;
 mod forget;
 mod participant;
@@ -47,6 +49,7 @@ use alloc::{
     vec::Vec,
 };
 use candidates::Candidates;
+use expiries::RangeExpiries;
 use fetch::{FetchSpec, RoundFetch};
 use forget::Sweep;
 use participant::Participation;
@@ -71,6 +74,8 @@ pub(crate) struct GarbageCollector {
     /// The members that block each slot whose rounds this server coordinates.
     waits: BTreeMap<Slot, Wait>,
     candidates: Candidates,
+    /// For large slots that a sweep has read, or is reading, from their start.
+    expiries: BTreeMap<Slot, RangeExpiries>,
     /// Slots whose candidates are being removed.
     collecting: BTreeSet<Slot>,
     sweeps: BTreeMap<Slot, Sweep>,
@@ -102,6 +107,7 @@ impl GarbageCollector {
         self.backoffs.clear();
         self.waits.clear();
         self.candidates.clear();
+        self.expiries.clear();
         self.collecting.clear();
     }
 
@@ -163,6 +169,7 @@ impl GarbageCollector {
     ) {
         match step {
             RoundStep::Ask { round } => {
+                self.floor_asked(from, slot, round, cx);
                 if cx.layout_record.holders(slot).contains(&from) {
                     let (incarnation, floor) = (cx.actor().incarnation, hints.floor(slot, cx));
                     self.queue_step(from, slot, RoundStep::Floor { round, incarnation, floor }, cx);

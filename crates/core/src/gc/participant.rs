@@ -12,7 +12,7 @@ use crate::{
     bug::Bug,
     hlc::Hlc,
     ids::MemberNumber,
-    limits::{ROUND_PARTICIPATIONS, ROUND_TIMEOUT_MS},
+    limits::{ROUND_PARTICIPATIONS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS},
     message::{RoundStep, Watermarks},
     replica::Context,
     slot::Slot,
@@ -29,7 +29,8 @@ pub(super) struct Participation {
     /// The incarnation in which this server takes part.
     own_incarnation: u32,
     upto: Hlc,
-    began_ms: u64,
+    /// When the round began here, or was last known to fetch.
+    renewed_ms: u64,
     pushed: bool,
 }
 
@@ -37,7 +38,31 @@ impl GarbageCollector {
     /// Time passed: forgets rounds that have not ended in time.
     pub(super) fn expire_participations(&mut self, cx: &Context<'_>) {
         let now_ms = cx.now.mono_ms;
-        self.participations.retain(|_, part| now_ms < part.began_ms + ROUND_TIMEOUT_MS);
+        self.participations.retain(|_, part| now_ms < part.renewed_ms + ROUND_TIMEOUT_MS);
+    }
+
+    /// A coordinator asks for the floor. If this server already takes part in that round, the coordinator still pulls.
+    pub(super) fn floor_asked(
+        &mut self,
+        coordinator: MemberNumber,
+        slot: Slot,
+        round: u64,
+        cx: &Context<'_>,
+    ) {
+        let part = self.participations.get_mut(&slot);
+        if let Some(part) = part.filter(|part| part.coordinator == coordinator && part.round == round) {
+            part.renewed_ms = cx.now.mono_ms;
+        }
+    }
+
+    /// This server still fetches. It repeats its first answer, which renews the round at the coordinator.
+    pub(super) fn renew_participation(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        let part = self.participations.get_mut(&slot).expect("only a running round fetches");
+        if cx.now.mono_ms >= part.renewed_ms + ROUND_RENEW_MS {
+            part.renewed_ms = cx.now.mono_ms;
+            let Participation { coordinator, round, own_incarnation: incarnation, .. } = *part;
+            self.queue_step(coordinator, slot, RoundStep::Floor { round, incarnation, floor: None }, cx);
+        }
     }
 
     fn refuse_round(&mut self, coordinator: MemberNumber, slot: Slot, round: u64, cx: &mut Context<'_>) {
@@ -93,14 +118,14 @@ impl GarbageCollector {
             return self.refuse_round(coordinator, slot, round, cx);
         }
         cx.raise_watermarks(slot, Watermarks { fence: upto.max(watermark), watermark });
-        let began_ms = cx.now.mono_ms;
+        let renewed_ms = cx.now.mono_ms;
         let part = Participation {
             coordinator,
             round,
             coordinator_incarnation,
             own_incarnation,
             upto,
-            began_ms,
+            renewed_ms,
             pushed: false,
         };
         self.participations.insert(slot, part);

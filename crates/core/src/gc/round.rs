@@ -15,7 +15,7 @@ use crate::{
     hints::Hints,
     hlc::Hlc,
     ids::{Epoch, Lsn, MemberNumber},
-    limits::{ROUND_BACKOFF_MS, ROUND_MARGIN_MS, ROUND_TIMEOUT_MS, ROUND_TURN_MS},
+    limits::{ROUND_BACKOFF_MS, ROUND_MARGIN_MS, ROUND_RENEW_MS, ROUND_TIMEOUT_MS, ROUND_TURN_MS},
     message::{RoundStep, Watermarks},
     replica::Context,
     slot::Slot,
@@ -38,7 +38,8 @@ enum RoundPhase {
 #[derive(Debug)]
 pub(super) struct Round {
     round: u64,
-    began_ms: u64,
+    /// When the round began here, or was last known to fetch.
+    renewed_ms: u64,
     phase: RoundPhase,
     /// The end of the first bucket to collect. A round is useless unless it raises the GC watermark this far.
     target: Hlc,
@@ -80,7 +81,7 @@ impl GarbageCollector {
         };
         let round = Round {
             round: cx.next_request_id(),
-            began_ms: cx.now.mono_ms,
+            renewed_ms: cx.now.mono_ms,
             phase: RoundPhase::Asking,
             target,
             floor,
@@ -109,6 +110,9 @@ impl GarbageCollector {
         floor: Option<Hlc>,
         cx: &mut Context<'_>,
     ) {
+        if let Some(it) = self.round(slot, round, RoundPhase::Pushing) {
+            it.renewed_ms = cx.now.mono_ms;
+        }
         let owner = cx.layout_record.holders(slot).contains(&from);
         let Some(it) = self.round(slot, round, RoundPhase::Asking) else { return };
         let Some(at) = it.left.iter().position(|&member| member == from) else { return };
@@ -149,6 +153,18 @@ impl GarbageCollector {
         }
         let purpose = FetchPurpose::Pull;
         self.fetch(FetchSpec { slot, peer: from, incarnation: Some(incarnation), upto, round, purpose }, cx);
+    }
+
+    /// This server still pulls. It repeats its first step, which renews the round at the other owners.
+    pub(super) fn renew_round(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        let it = self.rounds.get_mut(&slot).expect("only a running round fetches");
+        if cx.now.mono_ms >= it.renewed_ms + ROUND_RENEW_MS {
+            it.renewed_ms = cx.now.mono_ms;
+            let round = it.round;
+            for member in it.answered.clone() {
+                self.queue_step(member, slot, RoundStep::Ask { round }, cx);
+            }
+        }
     }
 
     /// Whether the round is still in its pull phase.
@@ -204,7 +220,7 @@ impl GarbageCollector {
         let incarnation = (cx.config.me, cx.actor().incarnation);
         for slot in slots {
             let it = self.rounds.get(&slot).expect("each round ends only itself");
-            let late = now_ms >= it.began_ms + ROUND_TIMEOUT_MS;
+            let late = now_ms >= it.renewed_ms + ROUND_TIMEOUT_MS;
             if late || !it.incarnations.contains(&incarnation) || cx.incarnations.is_changing() {
                 let left = it.left.clone();
                 self.void_round(slot, cx);

@@ -4,7 +4,11 @@
 //! Every request carries the requester's session id, which the answer echoes. The slot is in the enclosing message.
 
 use super::Stamp;
-use crate::{hlc::Hlc, tree::Sum, version::Write};
+use crate::{
+    hlc::Hlc,
+    tree::{HashSpan, Sum},
+    version::Write,
+};
 use alloc::vec::Vec;
 use bytes::Bytes;
 
@@ -91,6 +95,46 @@ pub enum Exchange {
         /// The key after which the next list begins, if there is more.
         upto: Option<Bytes>,
     },
+    /// Asks for range sums of a large slot.
+    Ranges {
+        /// The session.
+        session: u64,
+        /// The number of the request within the session.
+        step: u64,
+        /// The names of the ranges, in order.
+        names: Vec<u32>,
+    },
+    /// The answer to `Ranges`.
+    RangeSums {
+        /// The session.
+        session: u64,
+        /// The number of the request within the session.
+        step: u64,
+        /// The depth of the answering owner's narrowest ranges.
+        depth: u8,
+        /// A sum for each name; none if the owner does not have them.
+        sums: Vec<u64>,
+    },
+    /// Asks for the keys of a large slot that have certain hashes.
+    RangeKeys {
+        /// The session.
+        session: u64,
+        /// The number of the request within the session.
+        step: u64,
+        /// The hashes, in order.
+        spans: Vec<HashSpan>,
+    },
+    /// The answer to `RangeKeys`.
+    RangeList {
+        /// The session.
+        session: u64,
+        /// The number of the request within the session.
+        step: u64,
+        /// Keys with the upper half of the digest of each record.
+        keys: Vec<(Bytes, u64)>,
+        /// The hash with which the next list begins, if the spans have more keys.
+        next: Option<u32>,
+    },
     /// Asks for records of a slot.
     Want {
         /// The session.
@@ -163,12 +207,16 @@ impl Exchange {
             | Exchange::Slots { .. }
             | Exchange::Sums { .. }
             | Exchange::Keys { .. }
+            | Exchange::Ranges { .. }
+            | Exchange::RangeKeys { .. }
             | Exchange::Want { .. }
             | Exchange::Rebuild { .. } => false,
             Exchange::Groups { .. }
             | Exchange::SlotRoots { .. }
             | Exchange::SlotSums { .. }
             | Exchange::KeyList { .. }
+            | Exchange::RangeSums { .. }
+            | Exchange::RangeList { .. }
             | Exchange::Records { .. }
             | Exchange::Rebuilt { .. }
             | Exchange::Buffered { .. }
@@ -176,6 +224,11 @@ impl Exchange {
             | Exchange::Busy { .. }
             | Exchange::Unreadable { .. } => true,
         }
+    }
+
+    /// Whether this answer shows which keys of a slot may differ.
+    pub(crate) fn is_listing(&self) -> bool {
+        matches!(self, Exchange::KeyList { .. } | Exchange::RangeSums { .. } | Exchange::RangeList { .. })
     }
 
     /// The requester's session.
@@ -189,6 +242,10 @@ impl Exchange {
             | Exchange::SlotSums { session, .. }
             | Exchange::Keys { session, .. }
             | Exchange::KeyList { session, .. }
+            | Exchange::Ranges { session, .. }
+            | Exchange::RangeSums { session, .. }
+            | Exchange::RangeKeys { session, .. }
+            | Exchange::RangeList { session, .. }
             | Exchange::Want { session, .. }
             | Exchange::Records { session, .. }
             | Exchange::Rebuild { session, .. }
@@ -206,7 +263,12 @@ impl Exchange {
             Exchange::Groups { groups: roots, .. } | Exchange::SlotRoots { roots, .. } => 16 * roots.len(),
             Exchange::SlotSums { sums, .. } => 18 * sums.as_ref().map_or(0, Vec::len),
             Exchange::Keys { names, .. } => 2 * names.len(),
-            Exchange::KeyList { keys, .. } => keys.iter().map(|(key, _)| key.len() + 9).sum(),
+            Exchange::Ranges { names, .. } => 3 * names.len(),
+            Exchange::RangeSums { sums, .. } => 8 * sums.len(),
+            Exchange::RangeKeys { spans, .. } => 10 * spans.len(),
+            Exchange::KeyList { keys, .. } | Exchange::RangeList { keys, .. } => {
+                keys.iter().map(|(key, _)| key.len() + 9).sum()
+            }
             Exchange::Want { keys, .. } => keys.iter().map(|key| key.len() + 1).sum(),
             Exchange::Buffered { writes, .. } => {
                 writes.iter().map(|write| write.key.len() + write.value_bytes() + 32).sum()

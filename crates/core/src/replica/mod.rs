@@ -19,6 +19,7 @@
 //! | `attached` | the answer to a prepare that carries its proposal |
 //! | `quorum` | how many answers a level needs, also by data centre |
 //! | `trees` | the sums of slots, which are counted again from time to time |
+//! | `large` | which slots have range sums, and reading them by hash |
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
 //! | `intents` | which intents of `RENAME` are in the records |
 //! | `reader` | reading a slot page by page, past damage |
@@ -35,6 +36,7 @@ mod fast;
 mod growth;
 mod intents;
 mod join;
+mod large;
 mod observed;
 mod places;
 mod promises;

@@ -1,7 +1,7 @@
 //! Maintains the digest trees of this shard's slots. Each write updates the sums of its slot. In addition, a scrub scans slots and recounts
 //! their sums:
 //!
-//! - **Urgent:** a slot whose sums are not known, or whose leaves have become too full or too empty, is counted without delay.
+//! - **Urgent:** a slot whose sums are not known, or whose leaves or ranges have become too full or too empty, is counted without delay.
 //! - **Regular:** all slots are counted in turn, to find bit rot and bugs. This reads a page a second, however many
 //!   keys a slot has. It waits up to a minute if the page would close a memtable: otherwise large slots that are written
 //!   would be flushed every second.
@@ -19,7 +19,7 @@ use crate::{
     slot::Slot,
     storage::{JobId, LoadError, Mutation, Page, PageEnd, PageLimit, Storage},
     task::Step,
-    tree::{self, Deltas, Item, Sum, Sums},
+    tree::{self, Deltas, Item, RangeSums, Sum, Sums},
     version::Record,
 };
 use alloc::{
@@ -46,6 +46,7 @@ struct Recount {
     /// Keys up to this one are counted.
     after: Option<Bytes>,
     sums: Sums,
+    ranges: Option<RangeSums>,
     live: i64,
     hidden: HiddenCounts,
     /// Changes to keys above `after` since the page was requested.
@@ -58,6 +59,9 @@ pub(super) struct Trees {
     urgent: Option<Recount>,
     regular: Option<Recount>,
     due: BTreeSet<Slot>,
+    /// The large slots in order, and when to look for them again.
+    large: Vec<Slot>,
+    large_ms: u64,
     /// The place after the last slot of the regular count.
     next: usize,
     /// When the regular count reads its next page.
@@ -110,7 +114,10 @@ impl Context<'_> {
             return Deltas::new();
         }
         self.replica.trees.changes += 1;
-        if let Some(end) = new.ends().filter(|end| self.config.gc && self.expires_soon(*end)) {
+        if let Some(end) = new.ends()
+            && self.config.gc
+            && (self.expires_soon(end) || self.replica.trees.large.binary_search(&slot).is_ok())
+        {
             self.queue_step(Step::Expires(slot, key.into(), end));
         }
         let depth = self.store.tree_depth(slot);
@@ -121,12 +128,8 @@ impl Context<'_> {
             }
         }
         for open in [&mut self.replica.trees.urgent, &mut self.replica.trees.regular] {
-            if let Some(count) = open.as_mut().filter(|count| count.slot == slot)
-                && !count.change(key, live, old, new, hash)
-            {
-                // The slot changes faster than it is read. It is counted again later.
-                *open = None;
-                self.replica.trees.due.insert(slot);
+            if let Some(count) = open.as_mut().filter(|count| count.slot == slot) {
+                count.change(key, live, old, new, hash);
             }
         }
         depth.map_or(Deltas::new(), |depth| tree::delta(old, new, hash, depth))
@@ -134,13 +137,15 @@ impl Context<'_> {
 
     /// Time passed: begins an urgent count if a slot is due, and continues the regular one.
     pub(crate) fn scrub(&mut self) {
+        self.check_large_slots();
         if self.replica.trees.urgent.is_none()
             && let Some(slot) = self.slot_that_is_due()
         {
             self.replica.trees.regular.take_if(|count| count.slot == slot);
-            let mut count = self.begin_count(slot);
+            self.replica.trees.urgent = Some(self.begin_count(slot));
+        }
+        if let Some(count) = self.replica.trees.urgent.as_mut().filter(|count| count.job.is_none()) {
             count.ask(self.store);
-            self.replica.trees.urgent = Some(count);
         }
         if self.now.mono_ms < self.replica.trees.regular_ms || self.load.busy {
             return;
@@ -162,6 +167,43 @@ impl Context<'_> {
         }
     }
 
+    /// Makes the large slots due whose ranges do not fit their size.
+    fn check_large_slots(&mut self) {
+        if self.now.mono_ms < self.replica.trees.large_ms {
+            return;
+        }
+        let mut large = self.store.large_slots(self.config.capacity.large_slot_keys);
+        large.sort_unstable();
+        for &slot in &large {
+            if self.replica.trees.due.len() < SCRUB_WAITING && self.needs_other_ranges(slot) {
+                self.replica.trees.due.insert(slot);
+            }
+        }
+        (self.replica.trees.large, self.replica.trees.large_ms) = (large, self.now.mono_ms + SCRUB_PAUSE_MS);
+    }
+
+    /// Whether a count would change the number of the slot's ranges, and can be made.
+    fn needs_other_ranges(&self, slot: Slot) -> bool {
+        self.wanted_range_depth(slot) != self.range_sums(slot).map(RangeSums::depth)
+            && self.replica.trees.unreadable.get(&slot).is_none_or(|until_ms| *until_ms <= self.now.mono_ms)
+            && !self.is_partial(slot)
+            && self.admits_cleanup()
+    }
+
+    /// Whether a large slot will soon get its range sums. A comparison without them reads the slot at both owners.
+    pub(crate) fn awaits_ranges(&self, slot: Slot) -> bool {
+        self.config.anti_entropy && self.range_sums(slot).is_none() && self.needs_other_ranges(slot)
+    }
+
+    /// Whether the slot's leaves are too full or too empty. Keys that expire are in no leaf, so no count would deepen their tree.
+    fn needs_other_leaves(&self, slot: Slot) -> bool {
+        self.sums(slot).is_some_and(|sums| {
+            let depth = tree::depth(&sums);
+            tree::depth_for(tree::lasting(&sums), depth) > depth
+                || tree::depth_for(self.live(slot), depth) < depth
+        })
+    }
+
     /// A count that has not read anything yet.
     fn begin_count(&self, slot: Slot) -> Recount {
         let depth = tree::depth_for(self.live(slot), self.store.tree_depth(slot).unwrap_or(0));
@@ -172,6 +214,9 @@ impl Context<'_> {
             depth,
             after: None,
             sums,
+            ranges: self
+                .wanted_range_depth(slot)
+                .map(|depth| RangeSums::new(self.layout.spec().digest_key, depth)),
             live: 0,
             hidden: HiddenCounts::default(),
             pending,
@@ -181,7 +226,7 @@ impl Context<'_> {
     /// The next slot for an urgent count.
     fn slot_that_is_due(&mut self) -> Option<Slot> {
         while let Some(slot) = self.replica.trees.due.pop_first() {
-            if !self.is_partial(slot) {
+            if !self.is_partial(slot) && self.needs_other_leaves(slot) || self.needs_other_ranges(slot) {
                 return Some(slot);
             }
         }
@@ -250,7 +295,7 @@ impl Context<'_> {
         self.replica.intents.note_page(page, self.now.mono_ms);
         match page.result {
             Ok(PageEnd::More) if in_turn => self.replica.trees.regular = Some(count),
-            Ok(PageEnd::More) => {
+            Ok(PageEnd::More | PageEnd::Before(_)) => {
                 count.ask(self.store);
                 self.replica.trees.urgent = Some(count);
             }
@@ -270,16 +315,24 @@ impl Context<'_> {
         let known = self.store.sums(slot);
         let right = known.as_deref() == Some(count.sums.list())
             && self.store.live(slot) == live
+            && self.range_sums(slot) == count.ranges.as_ref()
             && *self.store.hidden(slot) == count.hidden;
         if right || !self.admits_cleanup() {
             return;
         }
         let wrong = |sums: &[Sum]| !tree::differing(sums, count.sums.list(), Hlc::ZERO).is_empty();
-        if known.as_deref().is_some_and(wrong) {
+        let ranges = self.range_sums(slot).zip(count.ranges.as_ref());
+        if known.as_deref().is_some_and(wrong)
+            || ranges.is_some_and(|(kept, counted)| kept.sum(1) != counted.sum(1))
+        {
             self.replica.trees.repaired += 1;
             self.out.events.push(Event::TreeRepaired);
         }
-        self.store.apply(slot, &[Mutation::Tree { live, hidden: &count.hidden, sums: count.sums.list() }]);
+        let tree = Mutation::Tree { live, hidden: &count.hidden, sums: count.sums.list() };
+        match self.range_sums(slot) == count.ranges.as_ref() {
+            true => self.store.apply(slot, &[tree]),
+            false => self.store.apply(slot, &[tree, Mutation::Ranges(count.ranges.as_ref())]),
+        };
     }
 
     /// All hints and stored proposals of a slot were read, and none was added meanwhile. After a gap in the log, the storage's count of
@@ -299,22 +352,25 @@ impl Recount {
 
     fn add(&mut self, key: &[u8], live: i8, deltas: &[Sum]) {
         deltas.iter().for_each(|delta| self.sums.add(*delta));
+        self.ranges.iter_mut().for_each(|ranges| ranges.add(key, deltas));
         self.live += i64::from(live);
         self.hidden.add(key, live, deltas);
     }
 
-    /// Applies a change of a record to the count. Returns false if too many changes are pending.
-    fn change(&mut self, key: &[u8], live: i8, old: Item, new: Item, hash: u64) -> bool {
+    /// Applies a change of a record to the count.
+    fn change(&mut self, key: &[u8], live: i8, old: Item, new: Item, hash: u64) {
         let deltas = tree::delta(old, new, hash, self.depth);
         if self.after.as_ref().is_some_and(|after| key <= &after[..]) {
-            self.add(key, live, &deltas);
-            return true;
+            return self.add(key, live, &deltas);
         }
         // If no page is being read, the next page will include the change.
         if self.job.is_some() {
             self.pending.push(PendingDelta { key: Bytes::copy_from_slice(key), live, deltas });
         }
-        self.pending.len() <= SCRUB_WAITING
+        if self.pending.len() > SCRUB_WAITING {
+            // Only this page is read again: the count of a large, busy slot would never end if it started anew.
+            (self.job, self.pending) = (None, Vec::new());
+        }
     }
 
     fn take(&mut self, cx: &Context<'_>, page: &Page) {

@@ -19,6 +19,8 @@
 //! |---|---|
 //! | `name` | names of sums, and which sum a record belongs to |
 //! | `sums` | the list of a slot: changes, totals, comparison |
+//! | `ranges` | the finer sums of a large slot |
+//! | `spans` | intervals of key hashes |
 //! | `proof` | how a sum shows that two owners have the same record |
 //!
 //! The tree does not detect damaged bytes: block checksums and the scrub do. See "The digest tree" in
@@ -26,6 +28,8 @@
 
 mod name;
 mod proof;
+mod ranges;
+mod spans;
 mod sums;
 
 #[cfg(test)]
@@ -33,6 +37,9 @@ mod tests;
 
 pub use name::{Item, collectable_from, die, kept_until, key_hash};
 pub(crate) use proof::SumProof;
+pub use ranges::RangeSums;
+pub(crate) use spans::UnreadSpans;
+pub use spans::{HashSpan, POINT_HASH_BITS, point_hash};
 pub use sums::{
     Deltas, Sum, Sums, add, are_names, bucket_ends, delta, depth, depth_for, differing, gone, holds,
     is_sound, lasting, lasting_change, only_leaves, total,

@@ -10,10 +10,10 @@ use clockwise_core::{
     limits::RECORD_BYTES,
     slot::Slot,
     storage::{
-        Found, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, PageEnd, PageLimit, Probe,
-        Refusal, SpaceUse, Storage,
+        Found, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, PageEnd,
+        PageLimit, Probe, Refusal, SpaceUse, Storage,
     },
-    tree::{Sum, Sums},
+    tree::{RangeSums, Sum, Sums},
 };
 use std::{
     borrow::Cow,
@@ -29,6 +29,9 @@ pub struct Memory {
     live: BTreeMap<Slot, i64>,
     hidden: BTreeMap<Slot, HiddenCounts>,
     sums: BTreeMap<Slot, Sums>,
+    ranges: BTreeMap<Slot, RangeSums>,
+    /// How many records all pages have had.
+    pub paged_records: usize,
     /// Slots whose sums are unknown.
     pub unknown: BTreeSet<Slot>,
     /// Keys whose records cannot be read.
@@ -151,12 +154,37 @@ impl Storage for Memory {
             (found, result) = (BTreeMap::new(), Some(Err(LoadError::Io)));
         }
         let more = found.len() >= limit.records;
+        self.paged_records += found.len().min(limit.records);
         let records =
             found.into_iter().take(limit.records).map(|(key, record)| (key.into(), record)).collect();
         let end = if more { PageEnd::More } else { PageEnd::Done };
         let result = result.unwrap_or(Ok(end));
         self.jobs.push_back(Loaded::Page(Page { job, slot, records, result }));
         job
+    }
+
+    fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
+        let before = self.paged_records;
+        let job = self.page(slot, None, PageLimit { records: usize::MAX, ..limit });
+        let Some(Loaded::Page(page)) = self.jobs.back_mut() else { panic!("the page is the last job") };
+        let hash = |(key, _): &(Bytes, Bytes)| selection.hash_of(key);
+        page.records.retain(|it| hash(it).is_some());
+        page.records.sort_by_cached_key(hash);
+        if let Some(end) = page.records.get(limit.records).and_then(hash) {
+            page.records.truncate(page.records.partition_point(|it| hash(it) < Some(end)));
+            page.result = page.result.and(Ok(PageEnd::Before(end)));
+        }
+        self.paged_records = before + page.records.len();
+        job
+    }
+
+    fn range_sums(&self, slot: Slot) -> Option<&RangeSums> {
+        self.ranges.get(&slot).filter(|_| !self.unknown.contains(&slot))
+    }
+
+    fn large_slots(&self, keys: u64) -> Vec<Slot> {
+        let is_large = |slot: &Slot| self.live(*slot) > keys || self.ranges.contains_key(slot);
+        self.live.keys().copied().filter(|slot| !slot.keeps_hints()).filter(is_large).collect()
     }
 
     fn page_is_costly(&self, _slot: Slot) -> bool {
@@ -166,7 +194,12 @@ impl Storage for Memory {
     fn apply(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
         self.last += 1;
         for mutation in mutations {
+            if let Mutation::Put { key, sums, .. } | Mutation::Forget { key, sums, .. } = *mutation {
+                self.ranges.entry(slot).and_modify(|ranges| ranges.add(key, sums));
+            }
             match *mutation {
+                Mutation::Ranges(Some(ranges)) => _ = self.ranges.insert(slot, ranges.clone()),
+                Mutation::Ranges(None) => _ = self.ranges.remove(&slot),
                 Mutation::Put { key, record, live, sums } => {
                     self.damaged.remove(&(slot, key.to_vec()));
                     sums.iter().for_each(|sum| self.sums.entry(slot).or_default().add(*sum));
@@ -194,6 +227,7 @@ impl Storage for Memory {
                 }
                 Mutation::DropSlot => {
                     self.sums.remove(&slot);
+                    self.ranges.remove(&slot);
                     self.damaged.retain(|(of, _)| *of != slot);
                     self.unknown.remove(&slot);
                     self.records.retain(|(of, _), _| *of != slot);

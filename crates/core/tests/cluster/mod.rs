@@ -364,6 +364,17 @@ impl Cluster {
         }
     }
 
+    /// Like [`Cluster::collect`], with another size from which a slot is large.
+    pub fn collect_large(&mut self, large_slot_keys: u64) {
+        let capacity = Capacity { large_slot_keys, ..Capacity::default() };
+        for number in 1..=self.servers.len() as u32 {
+            self.start_process(
+                number,
+                ShardConfig { anti_entropy: true, gc: true, capacity, ..config(number, Bug::None) },
+            );
+        }
+    }
+
     /// Like [`Cluster::collect`], under an incarnation that no server has had.
     pub fn collect_as(&mut self, incarnation: u32) {
         for number in 1..=self.servers.len() as u32 {

@@ -1,5 +1,7 @@
 //! GC rounds and collection, on a cluster without delay or loss.
 
+#[path = "gc/large_slots.rs"]
+mod large_slots;
 #[path = "gc/rules.rs"]
 mod rules;
 

@@ -35,6 +35,7 @@ mod key_reports;
 mod kill_all;
 mod kill_one;
 mod large_collections;
+mod large_slot;
 mod large_transactions;
 mod levels;
 mod link_cap;

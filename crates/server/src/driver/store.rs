@@ -7,8 +7,8 @@ use clockwise_core::{
     counts::{DatabaseCounts, HiddenCounts},
     ids::Lsn,
     slot::Slot,
-    storage::{JobId, LoadedRecord, Lookup, Mutation, PageLimit, Refusal, SpaceUse, Storage},
-    tree::{Sum, lasting},
+    storage::{HashSelection, JobId, LoadedRecord, Lookup, Mutation, PageLimit, Refusal, SpaceUse, Storage},
+    tree::{RangeSums, Sum, lasting},
 };
 use clockwise_store::Engine;
 use std::{
@@ -162,6 +162,19 @@ impl Storage for Store {
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.touched = true;
         self.engine.page(slot, after, limit)
+    }
+
+    fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
+        self.touched = true;
+        self.engine.page_by_hash(slot, selection, limit)
+    }
+
+    fn range_sums(&self, slot: Slot) -> Option<&RangeSums> {
+        self.engine.range_sums(slot)
+    }
+
+    fn large_slots(&self, keys: u64) -> Vec<Slot> {
+        self.engine.large_slots(keys)
     }
 
     fn page_is_costly(&self, slot: Slot) -> bool {

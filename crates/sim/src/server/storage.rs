@@ -10,8 +10,11 @@ use clockwise_core::{
     layout_log::{LayoutRecord, Vote},
     rebuild::vacant,
     slot::Slot,
-    storage::{JobId, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, Probe, Refusal, SpaceUse, Storage},
-    tree::Sum,
+    storage::{
+        HashSelection, JobId, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, Probe, Refusal, SpaceUse,
+        Storage,
+    },
+    tree::{RangeSums, Sum},
 };
 use clockwise_store::{Engine, Job};
 use fastrand::Rng;
@@ -221,6 +224,18 @@ impl Storage for ShardStore {
 
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {
         self.engine.page(slot, after, limit)
+    }
+
+    fn page_by_hash(&mut self, slot: Slot, selection: HashSelection, limit: PageLimit) -> JobId {
+        self.engine.page_by_hash(slot, selection, limit)
+    }
+
+    fn range_sums(&self, slot: Slot) -> Option<&RangeSums> {
+        self.engine.range_sums(slot)
+    }
+
+    fn large_slots(&self, keys: u64) -> Vec<Slot> {
+        self.engine.large_slots(keys)
     }
 
     fn page_is_costly(&self, slot: Slot) -> bool {

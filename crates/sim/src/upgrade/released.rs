@@ -3,7 +3,7 @@
 
 use clockwise_core::{
     gossip::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready},
-    message::{BatchRequest, Body},
+    message::{BatchRequest, Body, Exchange},
     request::Op,
     version::{Payload, Write},
 };
@@ -24,6 +24,12 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         Body::Overwrite { over, .. } if over.first() == Some(&0) => V8Ready,
         // The form with a proof.
         Body::Overwrite { over, .. } if over.first() == Some(&0xff) => ProtocolLevel::V9,
+        Body::Exchange(
+            Exchange::Ranges { .. }
+            | Exchange::RangeSums { .. }
+            | Exchange::RangeKeys { .. }
+            | Exchange::RangeList { .. },
+        ) => ProtocolLevel::V9,
         Body::WriteAck { .. }
         | Body::Read { .. }
         | Body::ReadAck { .. }

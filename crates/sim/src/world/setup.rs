@@ -17,6 +17,7 @@ use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
     layout::{Addresses, Layout, LayoutSpec, MapRow, Member, RoutingMap},
     layout_log::LayoutRecord,
+    shard::Capacity,
     slot::Slot,
     version::{DigestKey, TokenKey},
 };
@@ -83,7 +84,7 @@ pub fn new_server(plan: &RunPlan, index: usize, record: &LayoutRecord, rng: &mut
         anti_entropy: plan.anti_entropy,
         gc: plan.gc,
         hints: plan.hints,
-        capacity: plan.capacity,
+        capacity: capacity(plan),
         rmw: plan.rmw,
         apply: match (&plan.apps, &plan.batches) {
             (Some(_), _) => apps::apply,
@@ -119,4 +120,9 @@ fn routing_map(plan: &RunPlan, index: usize) -> Arc<RoutingMap> {
         MapRow { first: slots[0], last: slots[slots.len() - 1], master }
     };
     Arc::new(RoutingMap { rows: slots.chunks(ROW_SLOTS).map(row).collect(), owned_slots: 0 })
+}
+
+/// In a fifth of the seeds every slot with a key counts as large, so that it is listed, compared and swept by hash.
+fn capacity(plan: &RunPlan) -> Capacity {
+    if plan.seed % 5 == 4 { Capacity { large_slot_keys: 0, ..plan.capacity } } else { plan.capacity }
 }

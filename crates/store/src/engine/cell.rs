@@ -54,11 +54,11 @@ pub(crate) struct Cell {
     /// these tables at this stage or later is still what they contain.
     pub(crate) stages: Vec<u64>,
     /// The number of live keys, by the slot's index in the cell.
-    live: Vec<i64>,
+    pub(super) live: Vec<i64>,
     /// The hidden keys among them, for the slots that have any.
     hidden: BTreeMap<usize, HiddenCounts>,
     /// The sums, by the slot's index in the cell.
-    trees: Trees,
+    pub(super) trees: Trees,
     /// Slot metadata, by the slot's index in the cell. Every write looks it up and most slots have none, so it has its own map.
     slot_meta: BTreeMap<usize, Bytes>,
     /// Dropped slots whose older entries may still exist, with the position of the drop. Usually empty.
@@ -134,7 +134,7 @@ pub(crate) struct Frozen {
 }
 
 /// The index of a slot among the slots of its cell.
-fn place(slot: Slot) -> usize {
+pub(super) fn place(slot: Slot) -> usize {
     usize::from(slot.number() / CELLS)
 }
 
@@ -148,6 +148,7 @@ impl Cell {
             live[place(info.slot)] = info.live;
             hidden.extend((!info.hidden.is_empty()).then(|| (place(info.slot), info.hidden.clone())));
             trees.set(place(info.slot), info.sums.as_deref());
+            trees.set_ranges(place(info.slot), info.ranges.clone());
             slot_meta.extend(info.slot_meta.clone().map(|slot_meta| (place(info.slot), slot_meta)));
             dropped.extend((info.dropped.0 > 0).then_some((place(info.slot), info.dropped)));
         }
@@ -316,12 +317,16 @@ impl Cell {
                 if live != 0 {
                     self.live[place(slot)] += i64::from(live);
                 }
-                self.trees.add(place(slot), sums);
+                self.trees.add(place(slot), key.key, sums);
             }
             Mutation::Tree { live, hidden, sums } => {
                 self.change_hidden(slot, |counts| counts.clone_from(hidden));
                 self.live[place(slot)] = live as i64;
                 self.trees.set(place(slot), Some(sums));
+                self.active.touch(lsn);
+            }
+            Mutation::Ranges(ranges) => {
+                self.trees.set_ranges(place(slot), ranges.cloned().map(Arc::new));
                 self.active.touch(lsn);
             }
             Mutation::SlotMeta(slot_meta) => {
@@ -335,6 +340,7 @@ impl Cell {
                 self.earlier.extend(earlier.map(|dropped| (place(slot), dropped)));
                 self.live[place(slot)] = 0;
                 self.hidden.remove(&place(slot));
+                self.trees.set_ranges(place(slot), None);
                 self.trees.set(place(slot), Some(&[]));
             }
         }
@@ -387,7 +393,7 @@ impl Cell {
         !self.dropped.is_empty()
     }
 
-    fn slot_at(&self, place: usize) -> Option<Slot> {
+    pub(super) fn slot_at(&self, place: usize) -> Option<Slot> {
         Slot::stored(place as u16 * CELLS + self.number)
     }
 
@@ -439,6 +445,7 @@ impl Cell {
                 Change::Tree { live, hidden, sums } => Mutation::Tree { live: *live, hidden, sums },
                 Change::SlotMeta(slot_meta) if slot_meta.len() > SLOT_META_BYTES => continue,
                 Change::SlotMeta(slot_meta) => Mutation::SlotMeta(slot_meta),
+                Change::Ranges(ranges) => Mutation::Ranges(ranges.as_ref()),
                 Change::DropSlot => Mutation::DropSlot,
             };
             self.apply(seed, applied.slot, &mutation, applied.lsn);

@@ -17,6 +17,7 @@ mod checkpoint;
 mod compact;
 mod flush;
 mod free;
+mod hash_page;
 mod output;
 mod read;
 mod remove;
@@ -26,6 +27,7 @@ pub(crate) use checkpoint::CheckpointJob;
 pub(crate) use compact::{CompactDone, CompactJob, CompactPlan};
 pub(crate) use flush::{FlushDone, FlushJob, Flushing};
 pub(crate) use free::FreeJob;
+pub(crate) use hash_page::HashPageJob;
 pub(crate) use output::Output;
 pub(crate) use read::{ReadDone, ReadJob};
 pub(crate) use remove::TruncateJob;
@@ -119,6 +121,7 @@ pub struct JobDone {
 pub(crate) enum Work {
     Read(ReadJob),
     Scan(Box<ScanJob>),
+    HashPage(Box<HashPageJob>),
     Flush(FlushJob),
     Compact(Box<CompactJob>),
     Checkpoint(CheckpointJob),
@@ -190,7 +193,7 @@ impl Job {
     pub fn kind(&self) -> JobKind {
         match self.work {
             Work::Read(_) => JobKind::Read,
-            Work::Scan(_) => JobKind::Scan,
+            Work::Scan(_) | Work::HashPage(_) => JobKind::Scan,
             Work::Flush(_) => JobKind::Flush,
             Work::Compact(_) => JobKind::Compact,
             Work::Checkpoint(_) => JobKind::Checkpoint,
@@ -232,6 +235,7 @@ impl Job {
         let done = match self.work {
             Work::Read(job) => Done::Read(job.run()),
             Work::Scan(job) => job.run(),
+            Work::HashPage(job) => job.run(),
             Work::Flush(job) => job.run(disk, pacer),
             Work::Compact(job) => job.run(disk, pacer),
             Work::Checkpoint(job) => Done::Checkpoint(job.run(disk)),

@@ -133,6 +133,7 @@ impl Engine {
             bloom_bits_per_key: bits as u32,
             flat_index_bytes: builder.flat_index_bytes.min(index_bytes),
             sync_part: if self.pressure() == 0 { builder.sync_part } else { |file| file.sync() },
+            indexed: super::large::indexed_slots(&self.cells),
             ..builder
         }
     }

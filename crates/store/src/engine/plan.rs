@@ -146,6 +146,9 @@ impl Engine {
             self.plan_shrink(jobs);
         }
         if self.compacting.is_none() && !self.failed {
+            self.plan_indexing(jobs);
+        }
+        if self.compacting.is_none() && !self.failed {
             self.plan_erasure(jobs);
         }
         if self.compacting.is_some() || self.flushing {
@@ -310,6 +313,23 @@ impl Engine {
         let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
         let drops = self.cells[at].durable_drops(until);
         self.merge(at, start..start + count, false, drops, jobs);
+    }
+
+    /// Rewrites a table that lacks the hash index of a large slot, if the disk has space to spare.
+    fn plan_indexing(&mut self, jobs: &mut Vec<Job>) {
+        let spare_bytes = self.space.last.available_bytes.saturating_sub(self.space.reserve_bytes);
+        let next =
+            self.cells.iter().enumerate().filter(|(_, cell)| !cell.work.resting).find_map(|(at, cell)| {
+                let is_due = |table: &Arc<Table>| {
+                    cell.lacks_hash_index(table)
+                        && table.info().file_bytes < spare_bytes / 2
+                        && self.damages.is_mergeable(table, &Drops::default())
+                };
+                Some((at, cell.tables.iter().position(is_due)?))
+            });
+        let Some((at, table)) = next else { return };
+        let until = Making::drops_until(self.checkpoint.as_ref(), at, self.durable);
+        self.merge(at, table..table + 1, false, self.cells[at].durable_drops(until), jobs);
     }
 
     /// When no other merge is due: rewrites or deletes the table with the most dropped data, if there is enough of it.

@@ -78,6 +78,7 @@ impl Copied {
                 slot_meta,
                 dropped,
                 sums: self.trees.shared(at),
+                ranges: self.trees.range_sums().get(&at).cloned(),
             })
         });
         remembered.collect()

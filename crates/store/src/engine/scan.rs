@@ -7,6 +7,7 @@
 use super::{
     Engine,
     cell::Frozen,
+    job::{HashPageJob, Job, Work},
     memtable::{Memtable, MemtableEntry},
 };
 use crate::{
@@ -19,7 +20,7 @@ use clockwise_core::{
     copies::Copies,
     ids::Lsn,
     slot::Slot,
-    storage::{LoadError, PageLimit},
+    storage::{HashSelection, JobId, LoadError, PageLimit},
 };
 use std::{sync::Arc, vec::IntoIter};
 
@@ -91,6 +92,22 @@ enum State {
 }
 
 impl Engine {
+    /// See [`clockwise_core::storage::Storage::page_by_hash`].
+    pub(super) fn start_hash_page(
+        &mut self,
+        slot: Slot,
+        selection: HashSelection,
+        limit: PageLimit,
+    ) -> JobId {
+        let (id, at) = (JobId(self.next_job), self.place(slot));
+        self.next_job += 1;
+        self.stats.scans += 1;
+        self.freeze_if_slot_is_large(at, slot);
+        let job = HashPageJob::new(id, slot, selection, limit, &self.cells[at]);
+        self.slices.push(Job::of(self.shard, Work::HashPage(Box::new(job))));
+        id
+    }
+
     /// Starts a scan of what is visible now. The slots must be of one cell of this shard, and the first must not be after the last.
     pub fn scan(&mut self, range: ScanRange) -> Scan {
         self.scan_for(range, usize::MAX)

@@ -1,5 +1,5 @@
 //! The sums (Merkle tree digests) of a cell's slots, in memory. They change with the memtable, are logged with each change, and are kept in
-//! the manifest. `clockwise_core::tree` explains them. This module knows no keys and no records.
+//! the manifest. `clockwise_core::tree` explains them. This module knows no records.
 //!
 //! Every write changes one sum of a slot that has usually not been used for a while. So what counts is how many cache lines a write
 //! touches. The sums of a slot are therefore in one row. What a write reads first (the depths) is small, and is stored together for all
@@ -10,9 +10,9 @@ use clockwise_core::{
     hlc::Hlc,
     limits::{CELLS, STORED_SLOTS, TREE_DEPTH, TREE_DEPTH_LEAST},
     prefetch::prefetch,
-    tree::{self, Sum},
+    tree::{self, RangeSums, Sum},
 };
-use std::{borrow::Cow, ops::Range, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, ops::Range, sync::Arc};
 
 /// The sums of one slot, as a manifest has them; `None` if they are not known.
 pub(crate) type Tree = Option<Arc<[Sum]>>;
@@ -50,6 +50,8 @@ pub(crate) struct Trees {
     list_of: Vec<u16>,
     /// The sums of slots that need more than a row.
     lists: Vec<Vec<Sum>>,
+    /// By slot index. Such a slot always has a list, so that writes to slots with a row need not look here.
+    ranges: BTreeMap<usize, Arc<RangeSums>>,
 }
 
 /// Stored instead of the number of a list: the slot never had one.
@@ -65,11 +67,15 @@ impl Trees {
             rows: Vec::new(),
             list_of: Vec::new(),
             lists: Vec::new(),
+            ranges: BTreeMap::new(),
         }
     }
 
     fn set_depth(&mut self, place: usize, depth: u8) {
         self.depths[place] = depth;
+        if depth == UNKNOWN {
+            self.ranges.remove(&place);
+        }
         self.special.set(place, depth == UNKNOWN);
         self.summed.set(place, depth != ROW || !self.is_zero(place));
     }
@@ -136,6 +142,7 @@ impl Trees {
             rows: self.rows.clone(),
             list_of: self.list_of.clone(),
             lists: vec![Vec::new(); self.lists.len()],
+            ranges: self.ranges.clone(),
         };
         for (place, &at) in self.list_of.iter().enumerate() {
             match self.lists.get(usize::from(at)) {
@@ -172,7 +179,7 @@ impl Trees {
         }
         let Some(sums) = sums else { return self.set_depth(place, UNKNOWN) };
         let leaves = sums.iter().all(|sum| row_place(sum.name).is_some());
-        if !leaves {
+        if !leaves || self.ranges.contains_key(&place) {
             return self.set_list(place, sums.to_vec());
         }
         self.set_depth(place, ROW);
@@ -199,6 +206,7 @@ impl Trees {
                 *list = Vec::new();
             }
         }
+        self.ranges.retain(|place, _| !places.contains(place));
         self.depths[places.clone()].fill(UNKNOWN);
         self.special.set_all(places.clone());
         self.summed.set_all(places);
@@ -206,7 +214,7 @@ impl Trees {
 
     /// Adds to the sums of a slot, if they are known.
     #[inline]
-    pub(crate) fn add(&mut self, place: usize, deltas: &[Sum]) {
+    pub(crate) fn add(&mut self, place: usize, key: &[u8], deltas: &[Sum]) {
         for delta in deltas {
             let depth = self.depths[place];
             if depth == UNKNOWN {
@@ -225,6 +233,9 @@ impl Trees {
                 }
                 continue;
             }
+            if !self.ranges.is_empty() {
+                self.add_to_range(place, key, *delta);
+            }
             let leaf = delta.name.wrapping_sub(1 << depth) as usize;
             let list = &mut self.lists[usize::from(self.list_of[place])];
             match list.get_mut(leaf).filter(|sum| sum.name == delta.name) {
@@ -233,6 +244,29 @@ impl Trees {
                 }
                 _ => self.change(place, *delta),
             }
+        }
+    }
+
+    #[cold]
+    fn add_to_range(&mut self, place: usize, key: &[u8], delta: Sum) {
+        if let Some(ranges) = self.ranges.get_mut(&place) {
+            Arc::make_mut(ranges).add(key, &[delta]);
+        }
+    }
+
+    /// The range sums, by slot index.
+    pub(crate) fn range_sums(&self) -> &BTreeMap<usize, Arc<RangeSums>> {
+        &self.ranges
+    }
+
+    /// Replaces the range sums of a slot, unless its sums are not known.
+    pub(crate) fn set_ranges(&mut self, place: usize, ranges: Option<Arc<RangeSums>>) {
+        let had_ranges = self.ranges.remove(&place).is_some();
+        if (had_ranges || ranges.is_some())
+            && let Some(sums) = self.shared(place)
+        {
+            self.ranges.extend(ranges.map(|ranges| (place, ranges)));
+            self.set(place, Some(&sums));
         }
     }
 

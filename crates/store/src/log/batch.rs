@@ -12,7 +12,7 @@ use clockwise_core::{
     limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES},
     slot::Slot,
     storage::Mutation,
-    tree::{self, Deltas, Sum},
+    tree::{self, Deltas, RangeSums, Sum},
     varint::{Malformed, Reader, put_bytes, put_u64},
 };
 
@@ -26,6 +26,9 @@ const SUMS: u8 = 1 << 4;
 const TREE: u8 = 1 << 5;
 /// [`TREE`] for a slot with hidden keys. Only in folders of format 2.
 const TREE_AND_HIDDEN: u8 = TREE | 1;
+/// The range sums of a slot are replaced, or removed. Only in folders of format 5.
+const RANGES: u8 = TREE | 2;
+const NO_RANGES: u8 = TREE | 3;
 /// The most sums that one change updates.
 const DELTAS: u64 = 2;
 
@@ -74,6 +77,7 @@ pub(crate) enum Change {
     Put { key: Bytes, record: Bytes, live: i8, sums: Option<Deltas> },
     Forget { key: Bytes, live: i8, sums: Option<Deltas> },
     Tree { live: u64, hidden: HiddenCounts, sums: Vec<Sum> },
+    Ranges(Option<RangeSums>),
     SlotMeta(Bytes),
     DropSlot,
 }
@@ -162,6 +166,11 @@ impl LogBatch {
                     if !hidden.is_empty() {
                         hidden.encode(&mut self.payload);
                     }
+                }
+                Mutation::Ranges(None) => self.payload.push(NO_RANGES),
+                Mutation::Ranges(Some(ranges)) => {
+                    self.payload.push(RANGES);
+                    ranges.encode(&mut self.payload);
                 }
                 Mutation::DropSlot => self.payload.push(DROP | 1 << 2),
             }
@@ -328,6 +337,9 @@ fn decode_change(reader: &mut Reader, tag: u8) -> Result<Change, Malformed> {
         let (live, sums) = (reader.u64()?, get_sums(reader)?);
         let hidden = if tag == TREE { HiddenCounts::default() } else { HiddenCounts::decode(reader)? };
         return Ok(Change::Tree { live, hidden, sums });
+    }
+    if tag == RANGES || tag == NO_RANGES {
+        return (tag == RANGES).then(|| RangeSums::decode(reader)).transpose().map(Change::Ranges);
     }
     let (kind, count) = (tag & 3, tag >> 2 & 3);
     if tag >> 5 > 0 || count > 2 || tag & SUMS > 0 && kind != PUT && kind != FORGET {

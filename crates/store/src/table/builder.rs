@@ -8,6 +8,7 @@ use super::{
     bloom::BloomBuilder,
     compress::Compressor,
     create, envelope, fences, hash,
+    hash_index::{EntryPosition, HashIndex, HashIndexBuilder, IndexedSlots},
     index::{Index, Partitioned, encode_flat},
     owner, path,
     properties::{SlotCounter, join_times},
@@ -38,6 +39,8 @@ pub struct BuilderOptions {
     pub sync_part: SyncPart,
     /// How many bytes are written between two syncs.
     pub part_bytes: usize,
+    /// The slots that get a hash index.
+    pub indexed: Option<IndexedSlots>,
 }
 
 /// A table that is being written.
@@ -53,6 +56,7 @@ pub struct Builder {
     filter: BloomBuilder,
     /// The hashes of the keys in `block`. The filter gets them at the end of the block, when its cache lines have arrived.
     hashes: Vec<u64>,
+    hash_index: Option<HashIndexBuilder>,
     slots: SlotCounter,
     times: Option<(u64, u64)>,
     properties: Properties,
@@ -140,6 +144,7 @@ impl Builder {
             index: BlockList::new(),
             filter: BloomBuilder::new(keys, options.bloom_bits_per_key),
             hashes: Vec::new(),
+            hash_index: options.indexed.map(HashIndexBuilder::new),
             slots: SlotCounter::default(),
             times: None,
             properties: Properties::default(),
@@ -166,6 +171,12 @@ impl Builder {
         self.slots.add(parsed.slot, raw_bytes);
         let time = value.and_then(|record| (self.options.record_time)(parsed.slot, record));
         self.times = join_times(self.times, time.map(|time| (time, time)));
+        if let Some(index) = &mut self.hash_index {
+            index.add(
+                parsed,
+                EntryPosition { block: self.properties.blocks as u32, entry: self.hashes.len() as u16 },
+            );
+        }
         let hash = hash(parsed);
         self.filter.prefetch(hash);
         self.hashes.push(hash);
@@ -222,6 +233,16 @@ impl Builder {
         Ok((Index::Partitioned(list), place))
     }
 
+    /// Writes the hash index, if there is one. Returns its directory, and the length of that section.
+    fn write_hash_index(&mut self) -> io::Result<(Option<HashIndex>, u32)> {
+        let Some(builder) = self.hash_index.take() else { return Ok((None, 0)) };
+        let Some(index) = builder.finish(|chunk| Ok(self.section(chunk, false)?.0))? else {
+            return Ok((None, 0));
+        };
+        let (_, bytes) = self.section(&index.encode(), false)?;
+        Ok((Some(index), bytes as u32))
+    }
+
     /// Completes and syncs the table, which must not be empty.
     pub fn finish(mut self, span: LsnSpan) -> io::Result<Table> {
         assert!(!self.is_empty(), "a table has entries");
@@ -233,6 +254,7 @@ impl Builder {
         let (index, index_place) = self.write_index()?;
         let filter = std::mem::replace(&mut self.filter, BloomBuilder::new(0, 1)).finish();
         let filter_place = self.section(filter.bytes(), false)?;
+        let (hash_index, directory_bytes) = self.write_hash_index()?;
         let Builder { cell, mut out, slots, times, properties, mut info, .. } = self;
         let mut properties = slots.finish(properties);
         (properties.oldest, properties.times) = (span.oldest, times);
@@ -251,12 +273,13 @@ impl Builder {
         }
         let length = out.seal(&raw, false)?;
         let (owner, end) = (out.owner, out.end());
-        let footer = Footer { index: index_place, filter: filter_place, properties: (at, length) };
+        let footer =
+            Footer { index: index_place, filter: filter_place, properties: (at, length), directory_bytes };
         footer.encode(owner, VERSION, end, &mut out.bytes);
         out.write(out.bytes.len())?;
         out.file.sync()?;
         let path = path(cell, info.number);
-        let body = TableBody { file: out.file, index, filter: Some(filter), properties };
+        let body = TableBody { file: out.file, index, filter: Some(filter), hash_index, properties };
         Ok(Table { owner, path, info, body: Ok(body) })
     }
 }

@@ -142,8 +142,19 @@ impl Partitioned {
         Ok(blocks)
     }
 
+    /// The place of the block with this number. `raw` is the partition that lists it.
+    pub(super) fn numbered(&self, number: u32, raw: &[u8]) -> Result<Place, Malformed> {
+        let partition = self.partition_of(number);
+        let first = self.partitions.get(partition as usize).ok_or(Malformed)?.first_block;
+        let entry = number.checked_sub(first).ok_or(Malformed)? as usize;
+        match block::borrowed_entry(raw, entry, &mut Vec::new())? {
+            Some(block::BlockValue::Record(value)) => self.block(partition, entry, &raw[value]),
+            _ => Err(Malformed),
+        }
+    }
+
     /// The partition that lists a block.
-    fn partition_of(&self, block: u32) -> u32 {
+    pub(super) fn partition_of(&self, block: u32) -> u32 {
         self.partitions.partition_point(|partition| partition.first_block <= block).saturating_sub(1) as u32
     }
 

@@ -3,7 +3,7 @@
 
 use super::{
     Broken, FOOTER_BYTES, HEADER_BYTES, Properties, Table, TableBody, TableInfo, VERSION, bloom::Bloom,
-    compress, envelope, index::Index, owner, path,
+    compress, envelope, hash_index::HashIndex, index::Index, owner, path,
 };
 use crate::{
     checksum,
@@ -20,6 +20,8 @@ pub(super) struct Footer {
     pub(super) index: (u64, u64),
     pub(super) filter: (u64, u64),
     pub(super) properties: (u64, u64),
+    /// The length of the hash index's directory, which ends where the properties begin; 0 if there is none.
+    pub(super) directory_bytes: u32,
 }
 
 /// The last bytes of a table, before its version.
@@ -43,7 +45,7 @@ impl Footer {
             out.extend_from_slice(&at.to_le_bytes());
             out.extend_from_slice(&length.to_le_bytes());
         }
-        out.extend_from_slice(&[0; 4]);
+        out.extend_from_slice(&self.directory_bytes.to_le_bytes());
         let sum = checksum::bound(owner, offset, &out[start..]);
         out.extend_from_slice(&sum.to_le_bytes());
         out.extend_from_slice(&MAGIC);
@@ -61,7 +63,12 @@ impl Footer {
         }
         let field = |at: usize| bytes[at..].first_chunk().map(|field| u64::from_le_bytes(*field));
         let place = |at: usize| Some((field(at)?, field(at + 8)?));
-        Some(Footer { index: place(0)?, filter: place(16)?, properties: place(32)? })
+        Some(Footer {
+            index: place(0)?,
+            filter: place(16)?,
+            properties: place(32)?,
+            directory_bytes: u32::from_le_bytes(*bytes[48..].first_chunk()?),
+        })
     }
 }
 
@@ -73,8 +80,8 @@ pub fn open(disk: &dyn Disk, cell: u16, listed: TableInfo) -> Result<Table, Open
     let path = path(cell, listed.number);
     let owner = owner(cell, listed.number);
     let why = match open_parts(disk, &path, owner, &listed) {
-        Ok(Some((file, Parts { index, filter, properties }))) => {
-            let body = TableBody { file, index, filter, properties };
+        Ok(Some((file, Parts { index, filter, hash_index, properties }))) => {
+            let body = TableBody { file, index, filter, hash_index, properties };
             return Ok(Table { owner, path, info: listed, body: Ok(body) });
         }
         Ok(None) => Broken::Damaged,
@@ -137,6 +144,7 @@ impl From<io::Error> for PartsError {
 struct Parts {
     index: Index,
     filter: Option<Bloom>,
+    hash_index: Option<HashIndex>,
     properties: Properties,
 }
 
@@ -171,7 +179,12 @@ fn read_parts(file: &dyn DiskFile, owner: u64, listed: &TableInfo) -> Result<Opt
     let Some(index) = section(footer.index)? else { return Ok(None) };
     let Ok(index) = Index::decode(&index, footer.index.0) else { return Ok(None) };
     let filter = section(footer.filter)?.and_then(Bloom::parse);
-    Ok(Some(Parts { index, filter, properties }))
+    let hash_index = match u64::from(footer.directory_bytes) {
+        0 => None,
+        bytes => section((footer.properties.0.saturating_sub(bytes), bytes))?
+            .and_then(|raw| HashIndex::decode(raw).ok()),
+    };
+    Ok(Some(Parts { index, filter, hash_index, properties }))
 }
 
 /// A section's raw bytes; `None` if it is damaged.

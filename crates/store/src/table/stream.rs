@@ -3,7 +3,7 @@
 //! before it; then the block can be skipped.
 
 use super::{
-    Entries, KeyRef, Place, Table, TableValue,
+    Entries, EntryPosition, KeyRef, Place, Table, TableValue,
     block::{self, BlockValue},
     compress,
     envelope::{self, Contents},
@@ -249,6 +249,12 @@ impl Stream {
     pub fn next(&mut self, key: &mut Vec<u8>) -> Result<Option<TableValue>, LoadError> {
         let copy = |record| TableValue::Record(Bytes::copy_from_slice(record));
         Ok(self.advance(key)?.then(|| self.record().map_or(TableValue::Forgotten, copy)))
+    }
+
+    /// The position of the current entry.
+    pub(super) fn position(&self) -> EntryPosition {
+        let block = self.closed.front().expect("the current entry is in an open block").number;
+        EntryPosition { block, entry: (self.entry - 1) as u16 }
     }
 
     /// The raw bytes of the open block.

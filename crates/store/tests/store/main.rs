@@ -1,6 +1,7 @@
 //! Tests of the engine from outside, on the simulated disk unless a module says otherwise.
 
 mod blocks;
+mod by_hash;
 mod cached;
 mod check;
 mod checkpoints;

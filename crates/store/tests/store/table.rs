@@ -55,6 +55,7 @@ fn options(compression: Compression, flat_index_bytes: usize) -> BuilderOptions 
         record_time,
         sync_part: |file| file.sync(),
         part_bytes: 1 << 18,
+        indexed: None,
     }
 }
 

@@ -10,8 +10,9 @@ use crate::limits::{
 use alloc::vec::Vec;
 use clockwise_core::{
     hlc::Hlc,
+    limits::RANGE_SPANS,
     message::{Exchange, Stamp, Watermarks},
-    tree::{self, Sum},
+    tree::{self, HashSpan, Sum},
     varint::{Malformed, Reader},
     version::Write,
 };
@@ -48,7 +49,12 @@ variants! {
         },
         14 => Buffered { session: u64, writes: List<Write, REBUILD_WRITES>, upto: Option<Key> },
         15 => Incomplete { session: u64 },
+        16 => Ranges { session: u64, step: u64, names: List<u32, EXCHANGE_SUMS> where names.is_sorted_by(|a, b| a < b) },
+        17 => RangeSums { session: u64, step: u64, depth: u8, sums: List<Fixed<u64>, EXCHANGE_SUMS> },
+        18 => RangeKeys { session: u64, step: u64, spans: List<HashSpan, RANGE_SPANS> where HashSpan::are_ordered(&spans) },
+        19 => RangeList { session: u64, step: u64, keys: List<(Key, Fixed<u64>), EXCHANGE_KEYS>, next: Option<u32> },
     }
 }
 
+fields! { HashSpan { from: u32, to: u32 } }
 fields! { Sum { name: u64, value: u128 } }

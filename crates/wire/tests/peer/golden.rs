@@ -184,6 +184,24 @@ fn golden_lists() {
 }
 
 #[test]
+fn golden_ranges() {
+    let content = |exchange| {
+        let message =
+            Message { body: Body::Exchange(exchange), slot: Some(Slot::FIRST), deadline_ms: 0, ..ping() };
+        let bytes = frame(&message);
+        assert_eq!(feed([&bytes[..]]).0, [message]);
+        bytes[27..bytes.len() - 4].to_vec()
+    };
+    let (session, step, spans) = (7, 3, vec![clockwise_core::tree::HashSpan { from: 4, to: 300 }]);
+    assert_eq!(content(Exchange::Ranges { session, step, names: vec![2, 300] }), [16, 7, 3, 2, 2, 0xac, 2]);
+    let sums = Exchange::RangeSums { session, step, depth: 9, sums: vec![5] };
+    assert_eq!(content(sums), [17, 7, 3, 9, 1, 5, 0, 0, 0, 0, 0, 0, 0]);
+    assert_eq!(content(Exchange::RangeKeys { session, step, spans }), [18, 7, 3, 1, 4, 0xac, 2]);
+    let list = Exchange::RangeList { session, step, keys: vec![("a".into(), 5)], next: Some(6) };
+    assert_eq!(content(list), [19, 7, 3, 1, 1, b'a', 5, 0, 0, 0, 0, 0, 0, 0, 1, 6]);
+}
+
+#[test]
 fn golden_stragglers() {
     use clockwise_core::message::{StragglerMessage, Waits};
     let body = |said| {

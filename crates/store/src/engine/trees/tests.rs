@@ -35,7 +35,7 @@ fn rows_and_lists_are_what_plain_lists_are() {
                 1..4 => plain[place] = Some(leaves(&mut rng)),
                 _ => {
                     let delta = delta(&mut rng);
-                    trees.add(place, &[delta]);
+                    trees.add(place, b"key", &[delta]);
                     if let Some(list) = &mut plain[place] {
                         tree::add(list, delta);
                     }
@@ -64,10 +64,10 @@ fn special_places_are_found_in_order() {
     for (at, place) in special.into_iter().enumerate() {
         match at % 2 {
             0 => trees.set(place, None),
-            _ => trees.add(place, &[Sum { name: 1 << 20, value: 1 }]),
+            _ => trees.add(place, b"key", &[Sum { name: 1 << 20, value: 1 }]),
         }
     }
-    trees.add(5, &[Sum { name: ROW_NAME, value: 1 }]);
+    trees.add(5, b"key", &[Sum { name: ROW_NAME, value: 1 }]);
     for from in 0..=PLACES {
         let expected = special.into_iter().find(|place| *place >= from);
         assert_eq!(trees.next_special(from), expected, "from {from}");
@@ -82,7 +82,7 @@ fn places_are_forgotten_together_as_one_by_one() {
     for _ in 0..200 {
         let mut together = Trees::new();
         for place in 0..200 {
-            together.add(place, &[delta(&mut rng)]);
+            together.add(place, b"key", &[delta(&mut rng)]);
         }
         let mut alone = together.as_kept();
         let first = rng.usize(..200);

@@ -1,0 +1,152 @@
+//! Reads a page of a slot in the order of the keys' hashes. It shows the instant at which it was requested.
+//!
+//! First the entries with the lowest selected hashes are found in all memtables and tables. Only then are their blocks read.
+
+use super::Done;
+use crate::{
+    engine::{
+        cell::{Cell, Frozen},
+        memtable::Memtable,
+    },
+    table::{EntryPosition, Table},
+};
+use bytes::Bytes;
+use clockwise_core::{
+    copies::Copies,
+    slot::Slot,
+    storage::{HashSelection, JobId, LoadError, Page, PageEnd, PageLimit},
+};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// How many blocks the disk is told of before the first of them is read.
+const PREFETCHED: usize = 16;
+
+pub(crate) struct HashPageJob {
+    id: JobId,
+    slot: Slot,
+    selection: HashSelection,
+    most_bytes: usize,
+    lowest: LowestEntries,
+    /// Both newest first.
+    frozen: Vec<Arc<Frozen>>,
+    tables: Vec<Arc<Table>>,
+}
+
+enum HashedEntry {
+    /// A key of a memtable, and its record unless the key is forgotten.
+    Copied(Bytes, Option<Bytes>),
+    /// The index of a table in [`HashPageJob::tables`], and a position in that table.
+    Stored(usize, EntryPosition),
+}
+
+/// The entries with the lowest hashes so far.
+#[derive(Default)]
+struct LowestEntries {
+    /// By hash and then in the order of their arrival, so that the newest entry of a key comes first.
+    entries: BTreeMap<(u32, u64), HashedEntry>,
+    arrived: u64,
+    most: usize,
+    /// Entries from this hash on are left for the next page.
+    end: Option<u32>,
+}
+
+impl LowestEntries {
+    /// Returns false if this hash and all higher ones are left for the next page.
+    fn offer(&mut self, hash: u32, entry: impl FnOnce() -> HashedEntry) -> bool {
+        if self.end.is_some_and(|end| hash >= end) {
+            return false;
+        }
+        self.arrived += 1;
+        self.entries.insert((hash, self.arrived), entry());
+        if self.entries.len() > self.most
+            && let Some((&(last, _), _)) = self.entries.last_key_value()
+            && self.entries.first_key_value().is_some_and(|((first, _), _)| *first < last)
+        {
+            self.end = Some(last);
+            while let Some(entry) = self.entries.last_entry().filter(|entry| entry.key().0 == last) {
+                entry.remove();
+            }
+        }
+        true
+    }
+}
+
+impl HashPageJob {
+    pub(crate) fn new(
+        id: JobId,
+        slot: Slot,
+        selection: HashSelection,
+        limit: PageLimit,
+        cell: &Cell,
+    ) -> HashPageJob {
+        let frozen = cell.frozen.iter().filter(|frozen| !cell.hides(slot, frozen.memtable.last()));
+        let tables = cell
+            .tables
+            .iter()
+            .filter(|table| table.slots().contains(slot) && !cell.hides(slot, table.info().newest));
+        let (frozen, tables) = (frozen.cloned().collect(), tables.cloned().collect());
+        let lowest = LowestEntries { most: limit.records, ..LowestEntries::default() };
+        let mut job = HashPageJob { id, slot, selection, most_bytes: limit.bytes, lowest, frozen, tables };
+        job.search(&cell.active);
+        job
+    }
+
+    fn search(&mut self, memtable: &Memtable) {
+        let mut copies = Copies::default();
+        for entry in memtable.of_slot(self.slot) {
+            let key = entry.key().key;
+            if let Some(hash) = self.selection.hash_of(key) {
+                self.lowest.offer(hash, || {
+                    HashedEntry::Copied(Bytes::copy_from_slice(key), entry.owned_record(&mut copies))
+                });
+            }
+        }
+    }
+
+    pub(super) fn run(mut self) -> Done {
+        let (mut records, mut damaged) = (Vec::new(), Vec::new());
+        let result = self.read(&mut records).map_err(|(at, error)| {
+            damaged.extend((error == LoadError::Damaged).then(|| self.tables[at].owner()));
+            error
+        });
+        Done::Scan { page: Page { job: self.id, slot: self.slot, records, result }, damaged }
+    }
+
+    /// An error comes with the index of its table.
+    fn read(&mut self, records: &mut Vec<(Bytes, Bytes)>) -> Result<PageEnd, (usize, LoadError)> {
+        for frozen in std::mem::take(&mut self.frozen) {
+            self.search(&frozen.memtable);
+        }
+        for (at, table) in self.tables.iter().enumerate() {
+            let mut offer = |hash, position| self.lowest.offer(hash, || HashedEntry::Stored(at, position));
+            table.find_by_hash(self.slot, &self.selection, &mut offer).map_err(|error| (at, error))?;
+        }
+        let (mut bytes, mut last_hash, mut seen) = (0, None, Vec::new());
+        let mut ahead = self.lowest.entries.values();
+        for (&(hash, _), entry) in &self.lowest.entries {
+            for next in ahead.by_ref().take(if last_hash.is_none() { PREFETCHED } else { 1 }) {
+                if let HashedEntry::Stored(at, position) = *next {
+                    self.tables[at].will_read_entry(position);
+                }
+            }
+            if last_hash.replace(hash).is_some_and(|last| last != hash) {
+                if bytes >= self.most_bytes {
+                    return Ok(PageEnd::Before(hash));
+                }
+                seen.clear();
+            }
+            let (key, record) = match *entry {
+                HashedEntry::Copied(ref key, ref record) => (key.clone(), record.clone()),
+                HashedEntry::Stored(at, position) => {
+                    self.tables[at].read_entry(position).map_err(|error| (at, error))?
+                }
+            };
+            bytes += key.len() + record.as_ref().map_or(0, Bytes::len);
+            if !seen.contains(&key) {
+                seen.push(key.clone());
+                records.extend(record.map(|record| (key, record)));
+            }
+        }
+        Ok(self.lowest.end.map_or(PageEnd::Done, PageEnd::Before))
+    }
+}
