@@ -85,7 +85,9 @@ pub fn columns(rows: &[Vec<String>]) -> String {
     for row in rows {
         let mut line = String::new();
         for (cell, width) in row.iter().zip(&widths) {
-            line.push_str(&format!("{cell:width$}  "));
+            // `format!` panics for a width above 65,535, which a value may have.
+            line.push_str(cell);
+            line.push_str(&" ".repeat(width - cell.chars().count() + 2));
         }
         text.push_str(line.trim_end());
         text.push('\n');
@@ -123,6 +125,7 @@ mod tests {
 
     #[test]
     fn columns_line_up() {
+        assert_eq!(columns(&[vec!["x".repeat(70_000)]]).len(), 70_001);
         let rows = [vec!["a".to_owned(), "bbb".to_owned()], vec!["cccc".to_owned(), "d".to_owned()]];
         assert_eq!(columns(&rows), "a     bbb\ncccc  d\n");
         assert_eq!(columns(&[]), "");
