@@ -19,7 +19,7 @@ use std::{fmt, net::SocketAddr, ops::RangeInclusive, os::unix::fs::PermissionsEx
 const SECRET_BYTES_MIN: usize = 16;
 /// Longest cluster secret, in bytes.
 const SECRET_BYTES_MAX: usize = 4 * 1024;
-/// Least memory for data, in bytes: below it a single large value would not fit a memtable.
+/// Least memory for data, in bytes.
 const MEMORY_BYTES_MIN: usize = 10 << 20;
 
 /// Lowest limit for copying between data centres, in bytes a second: a single answer may take 256 KiB.

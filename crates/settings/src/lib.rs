@@ -430,6 +430,7 @@ impl Settings {
             shards,
             compression: values.compression,
             part_bytes,
+            headroom_bytes: clockwise_core::limits::RECORD_BYTES,
             serial_full_merges: values.eviction != Eviction::None,
             ..Options::with_memory(self.memory_bytes)
         };

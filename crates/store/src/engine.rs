@@ -131,6 +131,7 @@ pub struct Engine {
 struct Settings {
     shards: usize,
     memtable_bytes: usize,
+    headroom_bytes: usize,
     /// When the active memtables take this much memory, the largest one is flushed. The rest of the budget has space for the
     /// memtable of one cell.
     flush_bytes: usize,
@@ -179,6 +180,7 @@ impl Engine {
         let settings = Settings {
             shards,
             memtable_bytes,
+            headroom_bytes: options.headroom_bytes,
             flush_bytes: ((memtable_bytes * cells.len() / (cells.len() + 1)) as u64).min(memtable::MOST_BYTES)
                 as usize,
             cache_bytes: options.cache_bytes / shards,
@@ -572,7 +574,8 @@ impl Storage for Engine {
             Refusal::Failed
         } else if !self.space.admits(usage) {
             Refusal::DiskFull
-        } else if memory > self.settings.memtable_bytes + self.settings.excess_bytes()
+        } else if memory
+            > self.settings.memtable_bytes + self.settings.excess_bytes().max(self.settings.headroom_bytes)
             || self.batch.bytes() > PENDING_LOG_BYTES
         {
             Refusal::Backlog

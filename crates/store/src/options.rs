@@ -49,6 +49,9 @@ pub struct Options {
     /// Memory for memtables, in bytes. When only a cell's share of it is left, the largest memtable is flushed. At one
     /// and a half times this size writes are refused.
     pub memtable_bytes: usize,
+    /// A shard refuses no write before it exceeds its share of `memtable_bytes` by this many bytes. Otherwise one long value would go
+    /// past the range in which writers are only slowed down.
+    pub headroom_bytes: usize,
     /// Memory for tables, in bytes: their indexes and filters, and a cache of records and decompressed blocks, which
     /// grows as these are read.
     pub cache_bytes: usize,
@@ -109,6 +112,7 @@ impl Options {
         Options {
             shards: 1,
             memtable_bytes: share,
+            headroom_bytes: 0,
             cache_bytes: share,
             compression: Compression::Lz4,
             segment_bytes: 16 << 20,

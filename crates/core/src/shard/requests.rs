@@ -6,7 +6,8 @@ use crate::{
     hlc::Now,
     ids::MemberNumber,
     outbox::Outbox,
-    request::{Detail, Level, ListRequest, ReadAnswer, Request, Ticket},
+    request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
+    sizes::Sizes,
     slot::Slot,
     storage::Storage,
 };
@@ -35,6 +36,10 @@ impl Shard {
                 ClientRequest { origin: Origin::Client(ticket), slot, request: &request, detail },
                 cx,
             ) {
+                // A few such values at once keep links and disks busy for longer than the default deadline.
+                if matches!(&request.op, Op::Set { value, .. } if value.len() > Sizes::SMALL.string_bytes) {
+                    request.extend_timeout();
+                }
                 machines.coordinator.begin(Origin::Client(ticket), request, cx);
             }
         });

@@ -83,3 +83,17 @@ fn values_and_siblings_keep_the_small_limits_during_an_upgrade() {
     let refused = (0..9).position(|_| set(BLIND, most) == Outcome::Rejected(Rejected::RecordTooLarge));
     assert_eq!(refused, Some(7));
 }
+
+#[test]
+fn a_long_value_has_a_longer_deadline() {
+    let mut cluster = Cluster::new(2, 2, Bug::None);
+    cluster.cut = vec![(1, 2), (2, 1)];
+    let tickets = [("short", 1), ("long", Sizes::SMALL.string_bytes + 1)].map(|(key, bytes)| {
+        let set = Op::Set { basis: Basis::Plain, value: vec![0; bytes].into(), expires_ms: None };
+        cluster.begin(1, key, set, level(2, true))
+    });
+    for has_ended in [[true, false], [true, true]] {
+        cluster.pass(6_000);
+        assert_eq!(tickets.map(|ticket| cluster.replies.contains_key(&ticket)), has_ended);
+    }
+}

@@ -93,7 +93,7 @@ fn commands_make_values_up_to_the_limit_through_every_server() {
             assert!(matches!(client.call(line), Reply::Error(text) if text.starts_with(b"ERR")), "{line}");
         }
         client.succeed("RENAME k other;MSET a # b #;RPUSH list # #");
-        ["GETDEL other", "GET b", "LMOVE list moved LEFT LEFT"]
+        ["GETDEL other", "GET b", "LMOVE list {list}moved LEFT LEFT"]
             .iter()
             .for_each(|line| client.reads_value(line));
     }
@@ -101,7 +101,7 @@ fn commands_make_values_up_to_the_limit_through_every_server() {
 
 #[test]
 #[ignore = "long: moves hundreds of megabytes"]
-fn the_longest_values_reach_a_server_that_was_down() {
+fn the_longest_values_reach_a_server_that_was_down_or_has_lost_its_disk() {
     let mut cluster = TestCluster::ready(3, &FLAGS);
     cluster.stop(2);
     // The limits hold without a word from the member that is down.
@@ -120,6 +120,16 @@ fn the_longest_values_reach_a_server_that_was_down() {
     cluster.kill(2);
     cluster.start(2, &[]);
     cluster.wait_until_ready();
+    check(&cluster, 2);
+
+    cluster.kill(2);
+    std::fs::remove_dir_all(cluster.data(2)).unwrap();
+    run(&cluster, &["rejoin", "s3", "--data", &cluster.data(2).to_string_lossy()]);
+    cluster.start(2, &[]);
+    cluster.wait_until_ready();
+    eventually("the server has rebuilt all keys", PATIENCE, || {
+        cluster.metric(2, "clockwise_live_keys") == cluster.metric(0, "clockwise_live_keys")
+    });
     check(&cluster, 2);
 }
 

@@ -337,6 +337,17 @@ fn flushes_that_find_no_room_are_tried_again() {
 }
 
 #[test]
+fn long_values_within_the_headroom_only_slow_writers_down() {
+    let mut options = small(1);
+    options.headroom_bytes = 250_000;
+    let mut server = Server::open(Arc::new(SimDisk::new(1)), &options).expect("an empty disk opens");
+    for (number, admits) in [(0, Ok(())), (1, Err(Refusal::Backlog))] {
+        server.apply(&put(number, &vec![b'v'; 200_000]));
+        assert_eq!((server.engines[0].pressure(), server.engines[0].admits()), (1_000, admits));
+    }
+}
+
+#[test]
 fn memory_has_a_bound_when_flushes_do_not_run() {
     let mut server = Server::open(Arc::new(SimDisk::new(1)), &small(1)).expect("an empty disk opens");
     for number in 0.. {
