@@ -30,6 +30,8 @@ struct TurnBudget {
     /// How long the previous turn has taken.
     expected: Duration,
     logged_before: u64,
+    /// The files of the server and what flushes will add to them.
+    taken_before: u64,
     bytes: u64,
 }
 
@@ -38,7 +40,9 @@ impl TurnBudget {
     fn is_exceeded(&self, disk: &DiskUse, now: Instant) -> bool {
         let passed = now - self.began;
         let share = passed.div_duration_f64((passed + self.expected).max(Duration::from_millis(1)));
-        (disk.logged - self.logged_before) as f64 > self.bytes as f64 * share.max(0.125)
+        // The log has a batch twice, and key ranges free their space during the turn.
+        let grown = (disk.own() + disk.unflushed()).saturating_sub(self.taken_before);
+        grown.min(disk.logged - self.logged_before) as f64 > self.bytes as f64 * share.max(0.125)
     }
 }
 
@@ -51,8 +55,13 @@ impl WritePace {
     /// `expected`: how long the turn may take. `None`: no turn is under way.
     pub(super) fn set_turn(&mut self, disk: &DiskUse, expected: Option<Duration>, now: Instant) {
         let bytes = disk.slack().saturating_sub(disk.margin() / 4).max(disk.margin() / 64);
-        self.turn =
-            expected.map(|expected| TurnBudget { began: now, expected, logged_before: disk.logged, bytes });
+        self.turn = expected.map(|expected| TurnBudget {
+            began: now,
+            expected,
+            logged_before: disk.logged,
+            taken_before: disk.own() + disk.unflushed(),
+            bytes,
+        });
     }
 
     pub(super) fn has_turn(&self) -> bool {
@@ -85,9 +94,9 @@ impl WritePace {
 mod tests {
     use super::*;
 
-    /// The slack is 1,000 and the margin 250.
+    /// The slack is 1,000 and the margin at first 250.
     fn disk(logged: u64) -> DiskUse {
-        DiskUse { free: 2_000, reserve: 1_000, logged, ..DiskUse::default() }
+        DiskUse { free: 2_000, reserve: 1_000, log: logged, logged, ..DiskUse::default() }
     }
 
     #[test]
@@ -100,7 +109,7 @@ mod tests {
         assert!(pace.holds(&disk(1_000), began + 100 * second));
         assert!(!pace.holds(&disk(1_000), began + 101 * second), "writes get a turn");
         assert!(pace.holds(&disk(1_000), began + 102 * second));
-        let full = DiskUse { free: 999, log: 400, ..disk(1_000) };
+        let full = DiskUse { free: 999, ..disk(1_000) };
         assert!(pace.holds(&full, began + 103 * second), "no slack is left");
         assert!(!pace.holds(&full, began + 106 * second));
     }

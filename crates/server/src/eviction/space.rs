@@ -49,7 +49,7 @@ impl DiskUse {
     }
 
     /// What the next flushes add to the tables. Memtables are allocated in large steps, so the log bounds the estimate.
-    fn unflushed(&self) -> u64 {
+    pub(super) fn unflushed(&self) -> u64 {
         self.memtables.min(self.log)
     }
 
