@@ -323,6 +323,26 @@ fn a_server_with_old_copies_evicts_no_newer_value_and_gives_way_to_other_files_o
 }
 
 #[test]
+#[ignore = "long: mounts small disks, and fills them twice"]
+fn a_cache_of_large_hashes_stays_writable_also_in_one_slot() {
+    for tag in ["", "{app}"] {
+        let Some(cache) =
+            Cache::new("a_cache_of_large_hashes", 1, SERVERS, DISK_BYTES, &["--eviction", "all"])
+        else {
+            return;
+        };
+        let (mut pipe, name) = (cache.pipe(0), |number: usize| format!("{tag}{number}"));
+        for number in 0..500 {
+            let fields = (0..140).flat_map(|field| [key(field), value(140 * number + field, 800)]);
+            let command = ["HSET".into(), name(number).into()].into_iter().chain(fields).collect();
+            assert_eq!(call_all(&mut pipe, &[command]), [Reply::Integer(140)], "{}", name(number));
+        }
+        let lengths = [0, 499].map(|number| cache.cluster.call_when_able(1, &["HLEN", &name(number)]));
+        assert_eq!(lengths, [Reply::Integer(0), Reply::Integer(140)]);
+    }
+}
+
+#[test]
 fn maxmemory_policy_is_the_setting_eviction() {
     let cluster = TestCluster::ready(1, &PATIENT);
     let shown = || text(&cluster.call(0, &["CONFIG", "GET", "maxmemory-policy"]));

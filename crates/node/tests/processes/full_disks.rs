@@ -94,3 +94,44 @@ fn a_full_cluster_recovers_when_it_grows() {
     let last = format!("key-{}", full.keys - 1);
     assert_eq!(full.cluster.call_when_able(3, &["STRLEN", &last]), Reply::Integer(32 << 10));
 }
+
+#[test]
+#[ignore = "long: mounts small disks"]
+fn collections_shrink_on_full_disks_but_do_not_grow() {
+    let mut cluster = TestCluster::planned(3, 1, &[&FLAGS[..], &["--timeout-ms", "20000"]].concat());
+    let disks: Result<Vec<_>, _> = (0..3).map(|server| SmallDisk::mount(&cluster.data(server))).collect();
+    let Ok(disks) = disks.map_err(|why| skipped("collections_shrink_on_full_disks", &why)) else { return };
+    (0..3).for_each(|server| cluster.start(server, &["--disk-reserve", "64MiB"]));
+    (0..3).for_each(|server| cluster.wait_until_it_answers(server));
+    cluster.init();
+    cluster.wait_until_ready();
+    cluster.wait_until_all_meet();
+    let call = |line: &str| cluster.call_when_able(0, &line.split(' ').collect::<Vec<_>>());
+    // Inline, and in pages.
+    for (tag, items) in [("{a}", 20), ("{b}", 3_000)] {
+        let words: String = (0..items).map(|item| format!(" {item} m{item}")).collect();
+        for command in ["RPUSH #l", "SADD #s", "HSET #h", "ZADD #z"] {
+            assert!(matches!(call(&(command.replace('#', tag) + &words)), Reply::Integer(_)));
+        }
+    }
+    disks.iter().for_each(|disk| disk.fill_until(50 << 20));
+    eventually("the disks are full", RECOVERY, || (0..3).all(|server| is_full(&cluster, server)));
+    std::thread::sleep(Duration::from_millis(clockwise_core::limits::FULL_GRACE_MS + 1_000));
+    let removals = "LPOP #l|BRPOP #l 1|LREM #l 1 m5|LTRIM #l 1 -1|BLMOVE #l #active LEFT RIGHT 1|RPOPLPUSH #l #active|HDEL #h 3|SPOP #s|\
+        SMOVE #s #t m2|ZPOPMIN #z|ZREMRANGEBYSCORE #z 2 9|LTRIM #l 0 9|\
+        EVAL redis.call('ZADD',KEYS[2],1,redis.call('LPOP',KEYS[1]));redis.call('SET',KEYS[3],'me') 3 #l #z #lock";
+    for tag in ["{a}", "{b}"] {
+        for line in removals.replace('#', tag).split('|') {
+            let reply = call(line);
+            assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
+        }
+        assert_eq!(call(&format!("LLEN {tag}l")), Reply::Integer(9));
+        for line in "RPUSH #l x|HSET #h x y|SADD #s x|ZADD #z 1 x".replace('#', tag).split('|') {
+            let reply = cluster.call(0, &line.split(' ').collect::<Vec<_>>());
+            assert!(
+                matches!(&reply, Reply::Error(text) if text.starts_with(b"DISKFULL")),
+                "{line}: {reply:?}"
+            );
+        }
+    }
+}

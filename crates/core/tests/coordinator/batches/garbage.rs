@@ -2,7 +2,13 @@
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
 use crate::cluster::Cluster;
-use clockwise_core::{bug::Bug, pages::PageId, slot::Slot};
+use clockwise_core::{
+    bug::Bug,
+    pages::PageId,
+    request::{Basis, Op},
+    slot::Slot,
+    timekeeper::{Judgement, Standing},
+};
 
 /// The batch has read x before the `DEL`. If GC removed the delete, the batch would bring the value back.
 #[test]
@@ -46,6 +52,36 @@ fn the_pages_of_an_overwritten_root_are_deleted() {
     scene.write(&ALL, "{k}x", Some("9"));
     scene.pass(30_000, &ALL, &[]);
     assert_eq!([0, 1].map(|number| scene.get(&ALL, page(number))), [""; 2]);
+}
+
+#[test]
+fn a_requested_sweep_deletes_only_pages_without_a_root() {
+    // Two of them forward the request.
+    for servers in [[A, B, C], [B, C, A], [C, A, B]] {
+        let mut scene = BatchScene::new(3, Bug::None);
+        scene.run(&[B, C], "0x^");
+        scene.cluster.servers.iter_mut().for_each(|server| server.shard.set_routing_map(None));
+        for left in ["{k}x", ""] {
+            scene.request(&servers, page(0), Op::Sweep { pages: vec![1].into() });
+            assert_eq!([0, 1].map(|number| scene.get(&ALL, page(number))), [left; 2]);
+            scene.write(&ALL, "{k}x", Some("9"));
+        }
+    }
+}
+
+#[test]
+fn after_a_leap_of_the_clocks_the_sweep_leaves_an_expired_key_alone() {
+    let mut scene = BatchScene::new(3, Bug::None);
+    scene.run(&ALL, "0x^");
+    scene.cluster.mono_ms += 1;
+    scene.request(&ALL, "{k}x", Op::Set { basis: Basis::Plain, value: "9".into(), expires_ms: Some(1) });
+    for (leapt, left) in [(true, "{k}x"), (false, "")] {
+        for server in &mut scene.cluster.servers {
+            server.shard.on_clocks(Judgement { standing: Standing::Right, wrong: Vec::new(), leapt });
+        }
+        scene.pass(12_000, &ALL, &[]);
+        assert_eq!(scene.get(&ALL, page(1)), left);
+    }
 }
 
 #[test]

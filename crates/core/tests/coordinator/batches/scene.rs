@@ -105,7 +105,12 @@ impl BatchScene {
 
     /// A strict `GET` of any stored key among some servers, through the first of them.
     pub fn get(&mut self, servers: &[u32], key: impl Into<Bytes>) -> String {
-        let request = Request { key: key.into(), op: Op::Get, level: Level::MAJORITY, timeout_ms: 5_000 };
+        self.request(servers, key, Op::Get)
+    }
+
+    /// Like [`BatchScene::get`], for any operation.
+    pub fn request(&mut self, servers: &[u32], key: impl Into<Bytes>, op: Op) -> String {
+        let request = Request { key: key.into(), op, level: Level::MAJORITY, timeout_ms: 5_000 };
         self.cluster.mono_ms += 1;
         let ticket = Ticket(u64::MAX - self.cluster.mono_ms);
         self.cluster.with(servers[0], |shard, now, store, out| {
