@@ -1,6 +1,6 @@
 //! The value of one key while commands read and change it, one after another. Nothing is stored here.
 
-use crate::{SlotDraft, collection::wrong_type, limits::DRAFT_BYTES, reply::error};
+use crate::{SlotDraft, collection::wrong_type, limits::ChangeLimits, reply::error};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
     change::{Effect, Entry},
@@ -133,7 +133,7 @@ impl<'a> Draft<'a> {
 
     /// Whether the commands together have written too much. If so, none of their writes may be stored.
     pub(crate) fn is_too_large(&self) -> bool {
-        self.work() > DRAFT_BYTES
+        self.work() > self.place.map_or(&ChangeLimits::SMALL, |(slot, _)| slot.limits()).work
     }
 
     /// All work so far.

@@ -11,7 +11,7 @@
 //! |---|---|
 //! | [`limits`], `args`, `reply`, `expiry`, `metric` | limits, reading arguments, making replies, labels of the metrics |
 //! | `weakening` | the ways in which a command can be weaker than in Redis |
-//! | `slot_draft` | the keys of a slot while a change works on them |
+//! | `fault`, `slot_draft` | why a change is aborted, and the keys of a slot while a change works on them |
 //! | [`collection`] | the stored forms of hashes, sets, sorted sets and lists: inline, and in pages |
 //! | [`rdb`] | the payloads of `DUMP` and `RESTORE` |
 //! | `draft`, `stored` | the value of one key while commands work on it, and its collection |
@@ -47,6 +47,7 @@ mod draft;
 mod exec;
 mod execute;
 mod expiry;
+mod fault;
 mod hashes;
 mod items;
 mod keys;
@@ -76,8 +77,8 @@ mod weakening;
 pub use args::Keys;
 pub use blocking::{Notice, PopFinding, WaitList, WaiterId};
 pub use change::{
-    Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, PagedChange, Publication, Script,
-    ScriptDenial, SetReply,
+    Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Oversized, PagedChange, Publication,
+    Script, ScriptDenial, SetReply, piece::without_envelope,
 };
 pub use command::{
     Call, Command, DumpDetail, Eval, Lcs, PipelineOrder, RequestOptions, Source,
@@ -103,6 +104,7 @@ pub use draft::Draft;
 pub use exec::{ExecStep, Execution};
 pub use execute::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, apply, no_scripts};
 pub use expiry::Expiry;
+pub use fault::{Exceeded, Fault};
 pub use lanes::{LaneAccess, LaneId, LaneRound, LaneUse, Lanes};
 pub use large::{ReadProgress, WholeRead};
 pub use metric::{Access, Metric};
@@ -115,7 +117,7 @@ pub use server::{
     connection::{HelloReply, REDIS_VERSION},
     scripts::NO_SCRIPT,
 };
-pub use slot_draft::{Fault, SlotDraft};
+pub use slot_draft::SlotDraft;
 pub use steps::{
     BitOperation, SetNew, Step, StepOutcome, Steps,
     derivation::Derivation,
@@ -123,7 +125,7 @@ pub use steps::{
     rename::Rename,
     restore::Restore,
     sort::{Sort, options::sort_has_key_patterns},
-    watched::{Observation, Watch, Watched, watched_bytes},
+    watched::{Observation, Watch, Watched},
 };
 pub use table::{COMMANDS, all_specs, describe::write_help, find, resolve, unsupported};
 pub use weakening::Weakening;

@@ -1,35 +1,112 @@
 //! All limits of this crate, with the relations that must hold between them.
 
-use clockwise_core::limits::VALUE_BYTES;
-use clockwise_wire::limits::CHANGE_BYTES;
+use clockwise_core::{gossip::ProtocolLevel, limits::VALUE_BYTES, sizes::Sizes};
+use clockwise_wire::limits::{CHANGE_BYTES, REPLY_ELEMENTS};
 
-/// The maximum number of commands in a transaction that is one change, and of steps in one `BITFIELD`.
-pub const CHANGES: usize = 10_000;
-/// The maximum number of bytes that the commands of a transaction or a script write in total.
-pub const DRAFT_BYTES: usize = 16 * 1024 * 1024;
-/// A command on a collection counts against [`DRAFT_BYTES`] with one byte for each item, and one for this many bytes that it copies.
+/// The limits of one atomic change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ChangeLimits {
+    /// The limits of its request, its reply and its batch.
+    pub sizes: Sizes,
+    /// Commands of a transaction, with the comparisons of `WATCH`. Also the messages of a script.
+    pub commands: usize,
+    /// Bytes of strings that the commands write, and items that they pass. Limits the time that the change takes.
+    pub work: usize,
+    /// Bytes of a script with its arguments, and of the strings in its answer.
+    pub script_bytes: usize,
+    /// Bytes of the messages of a script.
+    pub published_bytes: usize,
+    /// Bytes of the pages that the commands read.
+    pub(crate) read_bytes: usize,
+    /// `BITCOUNT`s and `BITPOS`s. Release 0.3 does not count them as work.
+    pub(crate) scans: usize,
+    /// Neighbouring items that one command copies from pages, ...
+    pub(crate) slice_items: usize,
+    /// ... and the bytes of the pages that hold them.
+    pub(crate) slice_bytes: usize,
+    /// Items that one command finds, picks or changes one by one in pages, ...
+    pub(crate) named_items: usize,
+    /// ... and the same for a write that can run in pieces instead, on a tree with more than [`SCATTERED_PAGES`].
+    pub(crate) scattered_items: usize,
+    /// Items that such a write sorts into a new tree. A member of a sorted set counts twice.
+    pub(crate) sorted_items: usize,
+    /// Portions of [`PORTION_WORK`] beyond the first. More makes the client's server run the steps.
+    pub(crate) pauses: usize,
+    /// The same for a change that is only one command.
+    pub(crate) command_pauses: usize,
+}
+
+impl ChangeLimits {
+    /// The limits of release 0.3, which hold while a server can be set back to it.
+    pub const SMALL: ChangeLimits = ChangeLimits {
+        sizes: Sizes::SMALL,
+        commands: 10_000,
+        work: 16 << 20,
+        script_bytes: 2 << 20,
+        published_bytes: 5 << 18,
+        read_bytes: 24 << 20,
+        scans: 16,
+        slice_items: 65_536,
+        slice_bytes: 4 << 20,
+        named_items: 8_192,
+        scattered_items: 1_024,
+        sorted_items: 16_384,
+        pauses: 10,
+        command_pauses: 6,
+    };
+
+    /// The limits from [`ProtocolLevel::V10`] on.
+    pub const LARGE: ChangeLimits = ChangeLimits {
+        sizes: Sizes::LARGE,
+        commands: CHANGES,
+        work: 384 << 20,
+        script_bytes: 40 << 20,
+        published_bytes: 16 << 20,
+        read_bytes: USED_BYTES,
+        scans: CHANGES,
+        slice_items: 262_144,
+        slice_bytes: CHANGE_BYTES,
+        named_items: 262_144,
+        scattered_items: 262_144,
+        sorted_items: 262_144,
+        pauses: 128,
+        command_pauses: 128,
+    };
+
+    /// The limits in a cluster with this level.
+    pub fn at(level: ProtocolLevel) -> &'static ChangeLimits {
+        if level >= ProtocolLevel::V10 { &ChangeLimits::LARGE } else { &ChangeLimits::SMALL }
+    }
+
+    /// The longest change that a result can repeat, with the error that follows it.
+    pub(crate) fn echo_bytes(&self) -> usize {
+        self.sizes.change_bytes - 4 * ENCODING_BYTES
+    }
+}
+
+// The client's server parses a result, in which an item may be an array of two strings.
+const _: () = assert!(3 * ChangeLimits::LARGE.slice_items < REPLY_ELEMENTS);
+
+/// The most bytes of keys and pages that a change reads, and that it writes. The rest of a batch is for the other parts of their
+/// records: a change can be divided only if it reaches its own limit first.
+pub(crate) const USED_BYTES: usize = Sizes::LARGE.batch_bytes / 8 * 7;
+/// The most commands in a change at any level, and the most steps of one `BITFIELD`.
+pub const CHANGES: usize = 200_000;
+/// So many bytes of pages that a command passes or changes count as one unit of [work](ChangeLimits::work).
+pub(crate) const PAGE_BYTES_PER_WORK: usize = 8;
+/// The same for the bits that `BITCOUNT` and `BITPOS` pass.
+pub(crate) const SCANNED_BITS_PER_WORK: usize = 16;
+/// A command on a collection counts against [`ChangeLimits::work`] with one byte for each item, and one for this many bytes that it copies.
 pub(crate) const COPIED_BYTES_PER_WORK: usize = 32;
-/// The maximum number of `BITCOUNT`s and `BITPOS`s in one change. Each may read a whole value, which blocks the proposer.
-pub(crate) const SCANS: usize = 16;
 /// The largest collection that is held in memory as a whole, in bytes of its packed form.
 pub const WHOLE_BYTES: usize = 256 * 1024 * 1024;
 /// The longest element, member with its score, or field with its value. The rest of a stored value is for the head of a page.
 pub const ITEM_BYTES: usize = VALUE_BYTES - 32;
-/// The most neighbouring items that one command copies from pages, ...
-pub const SLICE_ITEMS: usize = 65_536;
-/// ... and the most bytes of the pages that hold them.
-pub const SLICE_BYTES: usize = 4 * 1024 * 1024;
-/// The most items that one command finds, picks or changes one by one in pages.
-pub const NAMED_ITEMS: usize = 8_192;
-/// The same for a write that can run in pieces instead, ...
-pub(crate) const SCATTERED_ITEMS: usize = 1_024;
-/// ... on a tree with more than this many pages. To change so many items would take most keys of a batch.
+/// In a tree with more pages than this, each item that a command names is likely to be in another page.
 pub(crate) const SCATTERED_PAGES: usize = 2_048;
-/// The same two limits for a piece, which need not be as large as possible. The pages are those of all trees.
+/// The most items of a piece in a collection with more than so many pages. A piece need not be as large as possible.
 pub(crate) const SCATTERED_PIECE_ITEMS: usize = 384;
 pub(crate) const SCATTERED_PIECE_PAGES: usize = 768;
-/// The most items that a write which can run in pieces sorts into a new tree. A member of a sorted set counts twice.
-pub(crate) const SORTED_ITEMS: usize = 16_384;
 /// The client's server fetches the pages for a read of more pages than this, if it names more items than this, ...
 pub(crate) const SCATTERED_READS: usize = 512;
 /// ... or picks more than this. Random picks need all pages there.
@@ -44,8 +121,6 @@ pub const UNPAGED_BYTES: usize = 1024 * 1024;
 pub(crate) const MESSAGE_BYTES: usize = 1024 * 1024;
 /// The longest pattern over channels, in bytes.
 pub const CHANNEL_PATTERN_BYTES: usize = 1_024;
-/// The most messages that one script may publish.
-pub const SCRIPT_MESSAGES: usize = 10_000;
 /// Upper limit for the encoding of one change or result without its strings, in bytes.
 pub(crate) const ENCODING_BYTES: usize = 64;
 /// The maximum product of the lengths of the two values of `LCS`. That much work takes a few milliseconds.
@@ -53,7 +128,7 @@ pub(crate) const LCS_CELLS: usize = 4 * 1024 * 1024;
 /// The maximum size of a reply that repeats items of a collection, as that of `HMGET` and `SRANDMEMBER` may.
 pub(crate) const ITEMS_REPLY_BYTES: usize = CHANGE_BYTES;
 /// The maximum number of keys that the patterns of one `SORT` name. Each is a read of its own.
-pub(crate) const SORT_READS: usize = 50_000;
+pub(crate) const SORT_READS: usize = 131_072;
 /// A command on several collections combines the sources that it has read once they have this many bytes.
 pub(crate) const HELD_SOURCE_BYTES: usize = 8 * 1024 * 1024;
 /// The work that such a command does before it lets other clients run, in comparisons of members: about 2 milliseconds.
@@ -62,15 +137,8 @@ pub(crate) const PORTION_WORK: usize = 160_000;
 pub(crate) const UNION_MEMBERS: usize = 1_500_000;
 /// The maximum length of these members together, in bytes.
 pub(crate) const UNION_BYTES: usize = 64 * 1024 * 1024;
-/// Inside a change, a command with steps cannot pause. Each byte that it reads counts this many times against [`DRAFT_BYTES`].
+/// Inside a change, a command with steps cannot pause. Each byte that it reads counts this many times against [`ChangeLimits::work`].
 pub(crate) const SCRIPT_STEP_WORK: usize = 4;
-
-/// How many portions of [`PORTION_WORK`] a change may do beyond the first. More makes the client's server run the steps.
-pub(crate) const CHANGE_PAUSES: usize = 10;
-/// The same for a change that is only this command.
-pub(crate) const COMMAND_PAUSES: usize = 6;
-/// The longest change that a result can repeat, with the error that follows it.
-pub(crate) const ECHO_BYTES: usize = CHANGE_BYTES - 4 * ENCODING_BYTES;
 
 const _: () = assert!(CHANGE_BYTES > VALUE_BYTES + ENCODING_BYTES * CHANGES);
 
@@ -103,6 +171,8 @@ pub(crate) const FIRST_PIECE_ITEMS: usize = 256;
 pub(crate) const PIECE_ITEMS: usize = 8_192;
 /// A piece ends with the item that reaches this many bytes.
 pub(crate) const PIECE_BYTES: usize = 1024 * 1024;
+/// How often a transaction in pieces starts again because another client has written what it has read.
+pub(crate) const PIECE_RESTARTS: usize = 3;
 /// One step of `LPOS`, `LREM` or `LINSERT` searches about this many bytes, ...
 pub(crate) const SEARCH_BYTES: usize = 1024 * 1024;
 /// ... and up to this many while other clients write more than that between two steps.
@@ -121,6 +191,8 @@ const _: () = assert!(FETCH_BYTES + VALUE_BYTES < CHANGE_BYTES && LOAD_BYTES + V
 
 /// Requests in flight for one command over many keys.
 pub const RUN_WINDOW: usize = 256;
+/// The same for the reads of watched keys, whose values may be large.
+pub(crate) const WATCH_WINDOW: usize = 16;
 /// Most keys that one `SCAN` examines, whatever its `COUNT` is, ...
 pub const SCAN_KEYS: u64 = 100_000;
 /// ... and bytes of keys after which it ends.

@@ -2,12 +2,13 @@
 
 use crate::{
     Answer, Call, Change, ChangeResult, Command, Dispatch, Ending, Environment, ExecStep, Execution, Expiry,
-    Failure, RunState, RunThread, Runner, Step, Watched, no_scripts, reply::ok,
+    Failure, RunState, RunThread, Runner, Step, Watched, no_scripts, reply::ok, without_envelope,
 };
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Conditions, Effect, Entry, Target},
+    change::{Conditions, Effect, Entry, Target, Unavailable, View},
+    gossip::ProtocolLevel,
     hlc::Hlc,
     ids::{Actor, Dot, Epoch},
     request::{Op, Outcome, ReadAnswer, Receipt, Rejected, Request, RmwAnswer},
@@ -24,6 +25,8 @@ pub(crate) struct Store {
     /// The outcome of the next request. One that is unknown is applied.
     pub(crate) failure: Option<Outcome>,
     pub(crate) has_no_majority: bool,
+    /// The default is the small limits, which tests exceed quickly.
+    pub(crate) has_large_limits: bool,
 }
 
 pub(crate) use crate::sorted_sets::tests::args;
@@ -46,20 +49,38 @@ fn reply_of(ending: Ending) -> Reply {
     }
 }
 
+impl View for Store {
+    fn get(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
+        Ok(self.live(key))
+    }
+}
+
 impl Store {
     pub(crate) fn env(&self) -> Environment {
-        Environment::with_defaults(self.wall_ms << 8)
+        let level = if self.has_large_limits { ProtocolLevel::V10 } else { ProtocolLevel::V9 };
+        Environment { level, ..Environment::with_defaults(self.wall_ms << 8) }
     }
 
     pub(crate) fn live(&self, key: &[u8]) -> Option<Entry> {
-        self.keys.get(key).filter(|entry| entry.expires_ms.is_none_or(|at_ms| at_ms > self.wall_ms)).cloned()
+        BTreeMap::get(&self.keys, key)
+            .filter(|entry| entry.expires_ms.is_none_or(|at_ms| at_ms > self.wall_ms))
+            .cloned()
     }
 
     pub(crate) fn change(&mut self, key: &Bytes, change: &Change) -> ChangeResult {
+        ChangeResult::decode(&self.apply(key, &change.encode())).unwrap()
+    }
+
+    fn apply(&mut self, key: &Bytes, change: &Bytes) -> Bytes {
         self.wall_ms += 1;
         let old = self.live(key);
-        let target = Target { key, old: old.as_ref(), others: &self.keys };
-        let changed = crate::apply(&change.encode(), target, Conditions::at(self.wall_ms), no_scripts);
+        let target = Target { key, old: old.as_ref(), others: &*self };
+        let changed = crate::apply(
+            change,
+            target,
+            Conditions { level: self.env().level, ..Conditions::at(self.wall_ms) },
+            no_scripts,
+        );
         for (key, effect) in changed.others.into_iter().chain([(key.clone(), changed.effect)]) {
             match effect {
                 Effect::None => {}
@@ -67,7 +88,7 @@ impl Store {
                 Effect::Set(entry) => drop(self.keys.insert(key, entry)),
             }
         }
-        ChangeResult::decode(&changed.reply).unwrap()
+        changed.reply
     }
 
     fn record(&self, key: &[u8]) -> Record {
@@ -89,11 +110,13 @@ impl Store {
         Request { key, op, .. }: Request,
         meanwhile: &mut impl FnMut(&mut Store, &Step),
     ) -> Outcome {
-        let step = match op {
+        let step = match op.clone() {
             Op::Rmw { .. } if self.has_no_majority => {
                 return Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 });
             }
-            Op::Rmw { change } => Step::Change(key.clone(), Change::decode(&change).unwrap()),
+            Op::Rmw { change } => {
+                Step::Change(key.clone(), Change::decode(&without_envelope(&change)).unwrap())
+            }
             Op::Set { value, expires_ms, .. } => {
                 Step::Change(key.clone(), Change::set(value, expires_ms.map(Expiry::AtMs)))
             }
@@ -105,7 +128,7 @@ impl Store {
         match (self.failure.take(), step) {
             (Some(refusal @ Outcome::Rejected(_)), _) => refusal,
             (unknown, Step::Change(_, change)) => unknown.unwrap_or(Outcome::Changed(RmwAnswer {
-                reply: self.change(&key, &change).encode(),
+                reply: self.apply(&key, &if let Op::Rmw { change } = op { change } else { change.encode() }),
                 receipt,
             })),
             _ => Outcome::Read(ReadAnswer { record: self.record(&key), receipt }),

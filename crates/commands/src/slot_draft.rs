@@ -1,57 +1,26 @@
 //! The other keys of a slot while one change reads and writes them: keys of clients, and pages. Nothing is stored here.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+pub(crate) use crate::fault::Fault;
+use crate::{
+    fault::Exceeded,
+    limits::{ChangeLimits, USED_BYTES},
+};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use bytes::Bytes;
 use clockwise_core::{
     change::{Conditions, Effect, Entry, Unavailable, View},
-    limits::{BATCH_BYTES, BATCH_KEYS},
     slot::Slot,
 };
 use clockwise_wire::error::WireError;
 use core::{
-    cell::{Cell, RefCell},
+    any::Any,
+    cell::{Cell, RefCell, RefMut},
     fmt,
 };
-
-/// Most bytes that one change may read with [`SlotDraft::peek`]. Searching that much takes some milliseconds.
-const PEEKED_BYTES: usize = 24 * 1024 * 1024;
-
-/// Why a whole change ends with nothing applied. A script cannot catch it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fault {
-    /// The view lacks a value. The proposer discards the result, and runs the change again.
-    Unavailable,
-    /// The change reads or writes more than a batch may hold.
-    TooLarge,
-    /// The change names a key of another slot.
-    OtherSlot,
-    /// A page is missing, or is not the one that its parent names.
-    Damaged,
-    /// The change needs a batch, and the cluster allows none.
-    NoBatches,
-}
-
-impl Fault {
-    /// The error for the client.
-    pub fn text(self) -> &'static str {
-        match self {
-            Fault::Unavailable => "TRYAGAIN a value is not in memory yet; nothing was applied",
-            Fault::TooLarge => {
-                "TOOLARGE one atomic change may use at most 1024 keys and pages, and write at most 4 MiB; nothing was applied"
-            }
-            Fault::OtherSlot => "CROSSSLOT Keys in request don't hash to the same slot",
-            Fault::Damaged => {
-                "DAMAGED a page of this collection is missing or outdated; DEL removes the collection"
-            }
-            Fault::NoBatches => {
-                "ERR several keys and large collections need the setting rmw = linearizable, and this version on all servers"
-            }
-        }
-    }
-}
-
-// The text above contains these numbers.
-const _: () = assert!(BATCH_KEYS == 131_072 && BATCH_BYTES == 128 << 20);
 
 /// What a change consists of. If the client's server can divide it, it has lower limits, so that it holds its shard for less time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -79,12 +48,44 @@ impl Used {
     }
 }
 
+/// The decoded trees of a collection. Their type is in `collection`, which builds on this module.
+pub(crate) trait DecodedTree: Any + Send + fmt::Debug {
+    fn boxed_clone(&self) -> Box<dyn DecodedTree>;
+}
+
+impl Clone for Box<dyn DecodedTree> {
+    fn clone(&self) -> Self {
+        (**self).boxed_clone()
+    }
+}
+
+/// The collections in pages that stay decoded from one command of a change to the next, by generation.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KeptTrees {
+    pub(crate) decoded: BTreeMap<u64, Box<dyn DecodedTree>>,
+    /// The keys of the changed ones. Until the pages are written, such a key holds only the head of its root.
+    pub(crate) unwritten: BTreeMap<u64, Bytes>,
+    /// By how many bytes their items have grown.
+    pub(crate) growth: isize,
+    /// The [work](ChangeLimits::work) on pages.
+    work: usize,
+}
+
 /// The contents of a [`SlotDraft`], without what it borrows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct UsedKeys {
     used: BTreeMap<Bytes, Used>,
     used_bytes: usize,
     peeked_bytes: usize,
+    /// The values that [`SlotDraft::get`] has read, ...
+    read_bytes: usize,
+    /// ... and the most that one [`SlotDraft::load`] has. These are usually the same values.
+    loaded_bytes: usize,
+    overwritten: Vec<Bytes>,
+    trees: KeptTrees,
+    /// The change has found a header for each generation from its time up to this one.
+    next_generation: u64,
+    exceeded: Option<Exceeded>,
 }
 
 /// What one change has read and written beside the key of its request.
@@ -93,17 +94,28 @@ pub struct SlotDraft<'a> {
     /// The key of the request.
     anchor: &'a Bytes,
     conditions: Conditions,
-    used: RefCell<BTreeMap<Bytes, Used>>,
-    used_bytes: Cell<usize>,
-    peeked_bytes: Cell<usize>,
+    /// `None` until it is needed: most changes use only the key of their request.
+    contents: RefCell<Option<Box<UsedKeys>>>,
     fault: Cell<Option<Fault>>,
-    overwritten: RefCell<Vec<Bytes>>,
     pub(crate) scope: ChangeScope,
+    /// The change has several commands, and ends with [`Draft::write_trees`](crate::Draft::write_trees).
+    pub(crate) keeps_trees: Cell<bool>,
 }
 
 impl fmt::Debug for SlotDraft<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SlotDraft").field("used", &self.used).field("fault", &self.fault).finish()
+        f.debug_struct("SlotDraft").field("contents", &self.contents).field("fault", &self.fault).finish()
+    }
+}
+
+/// The keys as the earlier commands of a transaction have left them. The draft notes why a key is unavailable.
+impl View for SlotDraft<'_> {
+    fn get(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
+        SlotDraft::get(self, key).map_err(|_| Unavailable)
+    }
+
+    fn peek(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
+        self.known(key).map_or_else(|| self.view.peek(key), Ok)
     }
 }
 
@@ -111,18 +123,40 @@ impl<'a> SlotDraft<'a> {
     /// Begins with the values of `view`. `anchor`: the stored key of the request.
     #[inline]
     pub fn new(anchor: &'a Bytes, view: &'a dyn View, conditions: Conditions) -> SlotDraft<'a> {
-        let (used_bytes, peeked_bytes, fault) = Default::default();
-        SlotDraft {
-            view,
-            anchor,
-            conditions,
-            used: RefCell::default(),
-            overwritten: RefCell::default(),
-            used_bytes,
-            peeked_bytes,
-            fault,
-            scope: ChangeScope::Indivisible,
-        }
+        let (contents, fault, keeps_trees) = Default::default();
+        SlotDraft { view, anchor, conditions, contents, fault, scope: ChangeScope::Indivisible, keeps_trees }
+    }
+
+    fn contents(&self) -> RefMut<'_, UsedKeys> {
+        RefMut::map(self.contents.borrow_mut(), |contents| &mut **contents.get_or_insert_default())
+    }
+
+    /// The value of a key that is a part of the batch.
+    fn known(&self, key: &Bytes) -> Option<Option<Entry>> {
+        Some(self.contents.borrow().as_ref()?.used.get(key)?.entry.clone())
+    }
+
+    pub(crate) fn limits(&self) -> &'static ChangeLimits {
+        ChangeLimits::at(self.conditions.level)
+    }
+
+    pub(crate) fn trees(&self) -> RefMut<'_, KeptTrees> {
+        RefMut::map(self.contents(), |contents| &mut contents.trees)
+    }
+
+    /// Where the search for a free generation goes on.
+    pub(crate) fn next_generation(&self) -> RefMut<'_, u64> {
+        RefMut::map(self.contents(), |contents| &mut contents.next_generation)
+    }
+
+    fn has_keys(&self) -> bool {
+        self.contents.borrow().as_ref().is_some_and(|all| !all.used.is_empty() || !all.overwritten.is_empty())
+    }
+
+    /// Whether the change has used nothing but the key of its request.
+    #[inline]
+    pub(crate) fn is_unused(&self) -> bool {
+        self.contents.borrow().is_none()
     }
 
     pub(crate) fn slot(&self) -> Slot {
@@ -139,31 +173,52 @@ impl<'a> SlotDraft<'a> {
         self.anchor
     }
 
-    pub(crate) fn view(&self) -> &'a dyn View {
-        self.view
+    /// What a script reads. Its own writes are kept apart until [`SlotDraft::merge`], because they may have to be dropped.
+    pub(crate) fn view(&self) -> &dyn View {
+        if self.has_keys() { self } else { self.view }
     }
 
-    /// A copy of the contents.
-    pub(crate) fn used_keys(&self) -> UsedKeys {
-        let (used_bytes, peeked_bytes) = (self.used_bytes.get(), self.peeked_bytes.get());
-        UsedKeys { used: self.used.borrow().clone(), used_bytes, peeked_bytes }
+    /// The contents with which a script begins.
+    pub(crate) fn branch(&self) -> Option<Box<UsedKeys>> {
+        let next_generation = self.contents.borrow().as_ref()?.next_generation;
+        Some(Box::new(UsedKeys { next_generation, ..UsedKeys::default() }))
+    }
+
+    /// Takes over what a script has done. This draft must keep no trees.
+    pub(crate) fn merge(&self, script: Option<Box<UsedKeys>>) -> Result<(), WireError> {
+        match script {
+            Some(script) if self.has_keys() => {
+                let work = self.trees().work;
+                *self.trees() = KeptTrees { work, ..script.trees };
+                *self.next_generation() = script.next_generation;
+                let mut written = script.used.into_iter().filter(|(_, used)| used.is_written);
+                return written.try_for_each(|(key, used)| self.insert(&key, used));
+            }
+            Some(_) => _ = self.swap_used_keys(script),
+            None => {}
+        }
+        Ok(())
     }
 
     /// Replaces the contents, and returns the old ones.
-    pub(crate) fn swap_used_keys(&self, new: UsedKeys) -> UsedKeys {
-        UsedKeys {
-            used: self.used.replace(new.used),
-            used_bytes: self.used_bytes.replace(new.used_bytes),
-            peeked_bytes: self.peeked_bytes.replace(new.peeked_bytes),
-        }
+    pub(crate) fn swap_used_keys(&self, new: Option<Box<UsedKeys>>) -> Option<Box<UsedKeys>> {
+        self.contents.replace(new)
     }
 
     /// Asks for stored keys that the change is likely to use, so that the proposer loads them together.
     pub(crate) fn load(&self, keys: &[Bytes]) -> Result<(), WireError> {
-        let mut is_complete = true;
-        for key in keys.iter().filter(|key| *key != self.anchor).take(BATCH_KEYS) {
+        let (mut is_complete, mut bytes) = (true, 0);
+        let distinct: BTreeSet<&Bytes> = keys.iter().filter(|key| *key != self.anchor).collect();
+        for key in distinct.into_iter().take(self.limits().sizes.batch_keys) {
             self.check(key)?;
-            is_complete &= self.used.borrow().contains_key(key) || self.view.peek(key).is_ok();
+            match View::peek(self, key) {
+                Ok(None) => {}
+                Ok(Some(entry)) => {
+                    bytes += entry.bytes.len();
+                    self.count_read(|all| all.loaded_bytes = all.loaded_bytes.max(bytes))?;
+                }
+                Err(Unavailable) => is_complete = false,
+            }
         }
         if is_complete { Ok(()) } else { Err(self.fail(Fault::Unavailable)) }
     }
@@ -185,27 +240,66 @@ impl<'a> SlotDraft<'a> {
         WireError::answer(fault.text())
     }
 
+    /// Ends the change with [`Fault::TooLarge`] if `count` is above `most`.
+    pub(crate) fn limit(
+        &self,
+        count: usize,
+        most: usize,
+        of: fn(usize) -> Exceeded,
+    ) -> Result<(), WireError> {
+        if count <= most { Ok(()) } else { Err(self.exceed(of(most))) }
+    }
+
+    #[cold]
+    pub(crate) fn exceed(&self, limit: Exceeded) -> WireError {
+        if self.fault().is_none() {
+            self.contents().exceeded = Some(limit);
+        }
+        self.fail(Fault::TooLarge)
+    }
+
+    /// The limit behind [`Fault::TooLarge`].
+    pub(crate) fn exceeded(&self) -> Option<Exceeded> {
+        self.contents.borrow().as_ref()?.exceeded
+    }
+
+    /// Counts [work](ChangeLimits::work) on pages, which may be decoded already.
+    pub(crate) fn charge(&self, work: usize) -> Result<(), WireError> {
+        let total = self.trees().work + work;
+        self.trees().work = total;
+        self.limit(total, self.limits().work, Exceeded::Work)
+    }
+
     /// The value of a stored key. The key becomes a part of the batch.
     pub(crate) fn get(&self, key: &Bytes) -> Result<Option<Entry>, WireError> {
-        if let Some(used) = self.used.borrow().get(key) {
-            return Ok(used.entry.clone());
+        if let Some(entry) = self.known(key) {
+            return Ok(entry);
         }
         self.check(key)?;
+        // The view must not hear of a key too many: the proposer would refuse the batch, and the change could not be divided.
+        let keys = self.contents().used.len();
+        self.limit_keys(keys + 1)?;
         let entry = self.view.get(key).map_err(|Unavailable| self.fail(Fault::Unavailable))?;
+        self.count_read(|all| all.read_bytes += entry.as_ref().map_or(0, |entry| entry.bytes.len()))?;
         self.insert(key, Used { entry: entry.clone(), is_written: false }).map(|()| entry)
     }
 
     /// Like [`SlotDraft::get`], but no majority confirms the value: see [`View::peek`].
     pub(crate) fn peek(&self, key: &Bytes) -> Result<Option<Entry>, WireError> {
-        let entry = match self.used.borrow().get(key) {
-            Some(used) => used.entry.clone(),
-            None => {
-                self.check(key)?;
-                self.view.peek(key).map_err(|Unavailable| self.fail(Fault::Unavailable))?
-            }
+        self.check(key)?;
+        let entry = View::peek(self, key).map_err(|Unavailable| self.fail(Fault::Unavailable))?;
+        self.count_read(|all| all.peeked_bytes += entry.as_ref().map_or(0, |entry| entry.bytes.len()))?;
+        Ok(entry)
+    }
+
+    fn count_read(&self, count: impl FnOnce(&mut UsedKeys)) -> Result<(), WireError> {
+        let (pages, values) = {
+            let mut all = self.contents();
+            count(&mut all);
+            (all.peeked_bytes, all.read_bytes.max(all.loaded_bytes))
         };
-        self.peeked_bytes.set(self.peeked_bytes.get() + entry.as_ref().map_or(0, |entry| entry.bytes.len()));
-        if self.peeked_bytes.get() > PEEKED_BYTES { Err(self.fail(Fault::TooLarge)) } else { Ok(entry) }
+        self.limit(pages, self.limits().read_bytes, Exceeded::ReadBytes)?;
+        self.limit(pages + values, USED_BYTES, Exceeded::ReadBytes)
     }
 
     /// Writes a stored key, or with `None` deletes it.
@@ -216,7 +310,7 @@ impl<'a> SlotDraft<'a> {
 
     /// Notes a key for [`View::overwrite`], which must not hear of a change that is aborted later.
     pub(crate) fn overwrite(&self, key: &Bytes) {
-        self.overwritten.borrow_mut().push(key.clone());
+        self.contents().overwritten.push(key.clone());
     }
 
     fn check(&self, key: &[u8]) -> Result<(), WireError> {
@@ -227,20 +321,32 @@ impl<'a> SlotDraft<'a> {
         }
     }
 
+    /// Checks the number of keys beside that of the request.
+    pub(crate) fn limit_keys(&self, others: usize) -> Result<(), WireError> {
+        self.limit(others + 1, self.limits().sizes.batch_keys, Exceeded::Keys)
+    }
+
+    pub(crate) fn limit_written(&self, bytes: usize) -> Result<(), WireError> {
+        self.limit(bytes, self.limits().sizes.batch_bytes.min(USED_BYTES), Exceeded::WrittenBytes)
+    }
+
     fn insert(&self, key: &Bytes, used: Used) -> Result<(), WireError> {
-        let (mut all, added) = (self.used.borrow_mut(), used.bytes(key));
-        let removed = all.insert(key.clone(), used).map_or(0, |old| old.bytes(key));
-        self.used_bytes.set(self.used_bytes.get() + added - removed);
-        // The key of the request is in the batch too.
-        let fits = all.len() < BATCH_KEYS && self.used_bytes.get() <= BATCH_BYTES;
-        if fits { Ok(()) } else { Err(self.fail(Fault::TooLarge)) }
+        let (keys, bytes) = {
+            let (mut all, added) = (self.contents(), used.bytes(key));
+            let removed = all.used.insert(key.clone(), used).map_or(0, |old| old.bytes(key));
+            all.used_bytes = all.used_bytes + added - removed;
+            (all.used.len(), all.used_bytes)
+        };
+        self.limit_keys(keys).and_then(|()| self.limit_written(bytes))
     }
 
     /// What the change does to the keys that it has written.
     #[inline]
     pub fn effects(self) -> Vec<(Bytes, Effect)> {
-        self.overwritten.into_inner().iter().for_each(|key| self.view.overwrite(key));
-        let written = self.used.into_inner().into_iter().filter(|(_, used)| used.is_written);
+        let Some(contents) = self.contents.into_inner() else { return Vec::new() };
+        assert!(contents.trees.unwritten.is_empty(), "a root is never stored without its pages");
+        contents.overwritten.iter().for_each(|key| self.view.overwrite(key));
+        let written = contents.used.into_iter().filter(|(_, used)| used.is_written);
         written.map(|(key, used)| (key, used.entry.map_or(Effect::Delete, Effect::Set))).collect()
     }
 }

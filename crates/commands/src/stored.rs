@@ -1,19 +1,19 @@
 //! How a [`Draft`] reads and stores collections, and changes them between the inline form and pages.
 
 use crate::{
+    Exceeded,
     collection::{
         Collection, Entries, Item, Root, Tree, ValueType, build, is_costly_to_rewrite, needs_pages,
         page_entry, too_large, wrong_type,
     },
     draft::Draft,
-    limits::{COPIED_BYTES_PER_WORK, NAMED_ITEMS, REBUILT_BYTES, SLICE_ITEMS, SORTED_ITEMS, UNPAGED_BYTES},
+    limits::{COPIED_BYTES_PER_WORK, ChangeLimits, REBUILT_BYTES, UNPAGED_BYTES},
     slot_draft::{ChangeScope, Fault, SlotDraft},
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::{
     change::Entry,
-    limits::BATCH_BYTES,
     pages::{PageId, generation_of},
 };
 use clockwise_wire::error::WireError;
@@ -40,7 +40,7 @@ impl<'a> Draft<'a> {
     fn tree(&self, kind: ValueType) -> Result<Box<Tree<'a>>, WireError> {
         let root = self.root(kind)?;
         let (slot, _) = self.place().ok_or(WireError::answer(Fault::NoBatches.text()))?;
-        self.count_scanned(self.entry().map_or(0, |entry| entry.bytes.len()));
+
         Tree::open(root, slot).map(Box::new)
     }
 
@@ -76,7 +76,7 @@ impl<'a> Draft<'a> {
         kind: ValueType,
         items: impl ExactSizeIterator<Item = Item<'i>>,
     ) -> Result<bool, WireError> {
-        if items.len() <= NAMED_ITEMS {
+        if items.len() <= ChangeLimits::SMALL.named_items {
             return Ok(true);
         }
         if self.is_trial() {
@@ -86,8 +86,8 @@ impl<'a> Draft<'a> {
             return Ok(true);
         };
         let copies = if kind == ValueType::SortedSet { 2 } else { 1 };
-        if slot.scope == ChangeScope::Write && items.len() * copies > SORTED_ITEMS {
-            return Err(slot.fail(Fault::TooLarge));
+        if slot.scope == ChangeScope::Write {
+            slot.limit(items.len(), slot.limits().sorted_items / copies, Exceeded::Items)?;
         }
         // The first run of a change has no other keys, and pages will be needed.
         slot.peek(&PageId::header(0).key(slot.slot())).map(|_| true)
@@ -107,8 +107,30 @@ impl<'a> Draft<'a> {
         if tree.fits_inline() {
             return self.replace_tree(tree.whole()?, tree);
         }
-        let root = tree.write()?;
+        let (_, key) = self.place().expect("a tree is opened in a slot");
+        let root = tree.save(key)?;
         self.replace(Entry { expires_ms: self.expires_ms(), ..root });
+        Ok(())
+    }
+
+    /// Writes the pages of all [kept trees](SlotDraft::trees) that have changed. This draft is that of the request's key.
+    pub(crate) fn write_trees(&mut self) -> Result<(), WireError> {
+        let Some((slot, anchor)) = self.place().filter(|(slot, _)| !slot.is_unused()) else { return Ok(()) };
+        let unwritten = core::mem::take(&mut slot.trees().unwritten);
+        for (generation, key) in unwritten {
+            let head = if key == anchor { self.entry().cloned() } else { slot.get(&key)? };
+            // A later command may have deleted or replaced the collection.
+            let Some(root) = head.as_ref().and_then(Root::of).filter(|root| root.generation() == generation)
+            else {
+                continue;
+            };
+            let root = Entry {
+                expires_ms: head.and_then(|head| head.expires_ms),
+                ..Tree::open(root, slot)?.write()?
+            };
+            if key == anchor { self.replace(root) } else { slot.put(&key, Some(root))? }
+        }
+        slot.trees().decoded.clear();
         Ok(())
     }
 
@@ -146,7 +168,8 @@ impl<'a> Draft<'a> {
             }
             // A new collection of the rest costs the same however much is removed.
             Entries::Paged(tree)
-                if len - removed <= removed.min(tree.items_in(REBUILT_BYTES)).min(SLICE_ITEMS / 2) =>
+                if len - removed
+                    <= removed.min(tree.items_in(REBUILT_BYTES)).min(ChangeLimits::SMALL.slice_items / 2) =>
             {
                 let [a, b, c] = kept.map(|ranks| tree.slice(ranks));
                 let parts = [a?, b?, c?];
@@ -187,10 +210,9 @@ impl<'a> Draft<'a> {
             return Ok(());
         };
         let copies = if kind == ValueType::SortedSet { 2 } else { 1 };
-        let sorts_too_many =
-            kind != ValueType::List && collection.len() * copies > SLICE_ITEMS && bytes > UNPAGED_BYTES;
-        if bytes * copies > BATCH_BYTES || sorts_too_many {
-            return Err(slot.fail(Fault::TooLarge));
+        slot.limit_written(bytes * copies)?;
+        if kind != ValueType::List && bytes > UNPAGED_BYTES {
+            slot.limit(collection.len(), slot.limits().slice_items / copies, Exceeded::Items)?;
         }
         let generation = free_generation(slot, self.wall_ms())?;
         self.charge(bytes * copies);
@@ -209,6 +231,7 @@ impl<'a> Draft<'a> {
         if let Some(generation) = generation_of(&entry) {
             let (slot, key) = self.place().ok_or(WireError::answer(Fault::NoBatches.text()))?;
             write_header(slot, generation, key)?;
+            slot.trees().unwritten.entry(generation).and_modify(|holder| holder.clone_from(key));
         }
         self.put(entry);
         Ok(())
@@ -217,10 +240,11 @@ impl<'a> Draft<'a> {
 
 /// A generation for a new tree.
 pub(crate) fn free_generation(slot: &SlotDraft<'_>, wall_ms: u64) -> Result<u64, WireError> {
-    let mut generation = wall_ms << GENERATION_SHIFT;
+    let mut generation = (wall_ms << GENERATION_SHIFT).max(*slot.next_generation());
     while slot.get(&PageId::header(generation).key(slot.slot()))?.is_some() {
         generation += 1;
     }
+    *slot.next_generation() = generation + 1;
     Ok(generation)
 }
 

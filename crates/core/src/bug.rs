@@ -250,6 +250,8 @@ pub enum Bug {
     RenameRolledBack,
     /// `EXEC` goes on without its guard after a failed read of a watched key.
     GuardDropped,
+    /// A transaction in pieces does not notice writes to what it has read.
+    PiecesUnchecked,
     /// A transaction across slots runs all its waves at the same time.
     WavesIgnored,
     /// Pipelined commands wait only for those on their own key.

@@ -1,25 +1,24 @@
 //! All limits of this crate, with the relations that must hold between them.
 
-use clockwise_wire::limits::CHANGE_BYTES;
+use clockwise_commands::limits::ChangeLimits;
+use clockwise_wire::limits::REPLY_ELEMENTS;
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 
 /// Most CPU time that the scripts of one read-modify-write may take, in milliseconds. Other requests of the shard wait
-/// meanwhile.
-pub(crate) const TIME_MS: u64 = 100;
+/// meanwhile. The checks of the budget make Lua several times slower than in Redis.
+pub(crate) const TIME_MS: u64 = 300;
+/// So many milliseconds of their commands do not count.
+pub(crate) const COMMAND_TIME_MS: u64 = 1_000;
 /// Replaces `TIME_MS` after a script has run out of time in the same step of the shard.
 pub(crate) const LATE_TIME_MS: u64 = 5;
 /// Most memory that the interpreter of a thread may use, in bytes.
-pub(crate) const MEMORY_BYTES: usize = 32 * MIB;
+pub(crate) const MEMORY_BYTES: usize = 128 * MIB;
 /// Longest string that a library function builds, and longest arguments of one call together, in bytes.
-pub(crate) const STRING_BYTES: usize = 16 * MIB;
-/// Most values in the answer of a script, all levels together, ...
-pub(crate) const ANSWER_VALUES: usize = 100_000;
-/// ... and most bytes of text.
-pub(crate) const ANSWER_BYTES: usize = CHANGE_BYTES / 2;
-/// Most bytes that a script may publish: more than the largest message, and less than its answer leaves of a result.
-pub(crate) const PUBLISHED_BYTES: usize = MIB + MIB / 4;
+pub(crate) const STRING_BYTES: usize = ChangeLimits::LARGE.script_bytes;
+/// Most values in the answer of a script, all levels together.
+pub(crate) const ANSWER_VALUES: usize = REPLY_ELEMENTS / 4;
 /// Longest text of an error, in characters.
 pub(crate) const ERROR_CHARS: usize = 1_000;
 /// Longest message of `redis.log`, in characters.
@@ -29,7 +28,7 @@ pub(crate) const LOG_LINES: usize = 100;
 /// Deepest nesting of JSON, as in Redis.
 pub(crate) const JSON_DEPTH: i32 = 1_000;
 /// Longest JSON text, in bytes. A table may be referenced many times, so the text can be far larger than the script's memory.
-pub(crate) const JSON_BYTES: usize = 4 * MIB;
+pub(crate) const JSON_BYTES: usize = STRING_BYTES;
 /// `cmsgpack.pack` writes tables inside this many tables as nil, as in Redis.
 pub(crate) const MSGPACK_PACK_DEPTH: usize = 16;
 /// Deepest nesting that `cmsgpack.unpack` reads.
@@ -78,4 +77,4 @@ pub(crate) const WORKER_POLL_MS: u64 = 20;
 pub(crate) const ABANDONED_WORKERS: usize = 2;
 
 /// How long after its start a script on a worker still gets keys, in milliseconds of wall time.
-pub(crate) const WORKER_LOOKUP_MS: u64 = 10 * TIME_MS;
+pub(crate) const WORKER_LOOKUP_MS: u64 = 2 * (TIME_MS + COMMAND_TIME_MS);

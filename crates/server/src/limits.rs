@@ -42,9 +42,9 @@ pub const UNAUTHENTICATED_RATE: u64 = 10_000;
 /// Longest pause of a client that is slowed down, in milliseconds.
 pub const UNAUTHENTICATED_PAUSE_MS: u64 = 1_000;
 /// Most memory that the queued commands of one transaction may hold.
-pub const TRANSACTION_BYTES: usize = 32 * 1024 * 1024;
+pub const TRANSACTION_BYTES: usize = 96 * 1024 * 1024;
 /// Most keys that a connection can watch.
-pub const WATCHED_KEYS: usize = 1_000;
+pub const WATCHED_KEYS: usize = 65_536;
 /// Absent watched keys that a shard reads concurrently before GC may remove their tombstones, ...
 pub const WATCH_READS: usize = 256;
 /// ... how many times it checks for such keys in each round, ...

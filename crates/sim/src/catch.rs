@@ -64,7 +64,9 @@ pub fn profile_against(bug: Bug) -> Profile {
         Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
         _ if Bug::OF_UPGRADES.contains(&bug) => Profile::Upgrade,
         _ if Bug::OF_EVICTION.contains(&bug) => Profile::Eviction,
-        Bug::RenameRolledBack | Bug::WavesIgnored | Bug::SlotOrderIgnored => Profile::CommandsHealthy,
+        Bug::RenameRolledBack | Bug::WavesIgnored | Bug::SlotOrderIgnored | Bug::PiecesUnchecked => {
+            Profile::CommandsHealthy
+        }
         Bug::GuardDropped | Bug::PartRefused => Profile::CommandsThree,
         Bug::SourceReadSloppily => Profile::CommandsFive,
         _ if Bug::OF_BATCHES.contains(&bug) => Profile::BatchesThree,
@@ -102,7 +104,8 @@ pub const BY_SCENARIO: [Bug; 23] = [
 ];
 
 /// The bugs in commands of several requests.
-pub const OF_COMMANDS: [Bug; 6] = [
+pub const OF_COMMANDS: [Bug; 7] = [
+    Bug::PiecesUnchecked,
     Bug::RenameRolledBack,
     Bug::GuardDropped,
     Bug::WavesIgnored,

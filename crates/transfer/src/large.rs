@@ -36,7 +36,7 @@ impl<'a> LargeTransfer<'a> {
             let command = fetch_command(self.key.name(), &change).expect("a client's read only fetches");
             let result = match self.call(&command) {
                 Err(error) if error.reply().is_some_and(|reply| reply.starts_with("TOOLARGE")) => {
-                    ChangeResult::TooLarge(Bytes::new())
+                    ChangeResult::TooLarge(Box::default())
                 }
                 reply => ChangeResult::Reply(reply?),
             };

@@ -7,6 +7,7 @@ use crate::{
     BitOperation, Change, Command, Draft, Keys, Steps,
     args::{LimitedArgs, Params, is, syntax},
     command::row::*,
+    limits::SCANNED_BITS_PER_WORK,
     reply::integer,
 };
 use clockwise_wire::{
@@ -71,7 +72,9 @@ fn bit_count(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     };
     // A reversed span selects nothing, even if both ends would be clamped to the first byte.
     let value: &[u8] = draft.string()?.filter(|_| !span.is_reversed()).map_or(&[], |value| value);
-    let bytes = masked_bytes(value, span.within(value.len()));
+    let part = span.within(value.len());
+    draft.count_scanned(part.len() / SCANNED_BITS_PER_WORK);
+    let bytes = masked_bytes(value, part);
     Ok(integer(bytes.map(|(_, byte, mask)| u64::from((byte & mask).count_ones())).sum::<u64>()))
 }
 
@@ -99,6 +102,7 @@ fn bit_pos(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let matching = |byte: u8, mask: u8| (if bit { byte } else { !byte }) & mask;
     let found = masked_bytes(value, part.clone()).find(|(_, byte, mask)| matching(*byte, *mask) != 0);
     let at = found.map(|(first, byte, mask)| first + matching(byte, mask).leading_zeros() as usize);
+    draft.count_scanned((at.unwrap_or(part.end) - part.start) / SCANNED_BITS_PER_WORK);
     // Without an end argument, the value counts as padded with zeros.
     let behind = (!bit && span.end.is_none() && !part.is_empty()).then_some(part.end);
     Ok(at.or(behind).map_or(Reply::Integer(-1), integer))

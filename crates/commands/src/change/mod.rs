@@ -5,6 +5,7 @@
 
 mod codec;
 mod paged;
+pub(crate) mod piece;
 mod publication;
 mod refusal;
 mod verbatim;
@@ -14,10 +15,10 @@ pub(crate) use paged::WANTED_PAGES;
 pub use publication::Publication;
 pub(crate) use refusal::ChangeRefusal;
 
-use crate::{Fault, expiry::Expiry, limits::ENCODING_BYTES};
+use crate::{expiry::Expiry, limits::ENCODING_BYTES};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::{Bytes, BytesMut};
-use clockwise_core::{key, limits::VALUE_BYTES, version::RetryToken};
+use clockwise_core::{key, sizes::Sizes, version::RetryToken};
 use clockwise_wire::resp::{Args, Protocol, Reply, ReplyParser, ReplyWriter};
 
 /// A read-modify-write of the key of its request, and perhaps of other keys of that slot. A new command needs no variant: it travels as [`Change::Command`]. The other variants
@@ -127,6 +128,21 @@ impl From<PagedChange> for Change {
         Change::Paged(Box::new(paged))
     }
 }
+
+/// What a command does with a key that it names.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KeyUse {
+    /// The client or another key gets data of this key.
+    pub(crate) reads: bool,
+    /// The command may write this key or another one.
+    pub(crate) writes: bool,
+    /// The command may use further keys of the slot.
+    pub(crate) has_unnamed_keys: bool,
+    pub(crate) is_script: bool,
+}
+
+/// Visits the stored keys that a change of a key names. It needs the table of commands, so earlier modules get it as a pointer.
+pub(crate) type NamedKeys = fn(&Bytes, &Change, &mut dyn FnMut(&Bytes, KeyUse));
 
 /// A Lua script with its arguments. It can access the keys of one slot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -363,9 +379,17 @@ pub enum ChangeResult {
     Denied(Box<(ScriptDenial, ChangeResult)>),
     /// The result of a script with the messages that it has published. The client's server sends them.
     Published(Box<(Vec<Publication>, ChangeResult)>),
-    /// Nothing was done, because the change is too large for a batch. With the encoded change, which the client's server
-    /// may run in pieces. Otherwise the client gets the error of [`Fault::TooLarge`].
-    TooLarge(Bytes),
+    /// Nothing was done, because the change is too large for a batch.
+    TooLarge(Box<Oversized>),
+}
+
+/// A change that has exceeded a limit.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Oversized {
+    /// The encoded change, which the client's server may run in pieces.
+    pub change: Bytes,
+    /// What the client gets otherwise.
+    pub error: Bytes,
 }
 
 impl From<Reply> for ChangeResult {
@@ -373,7 +397,10 @@ impl From<Reply> for ChangeResult {
     fn from(reply: Reply) -> ChangeResult {
         match &reply {
             Reply::Integer(_) | Reply::Null | Reply::NullArray => ChangeResult::Reply(reply),
-            Reply::Bulk(bytes) | Reply::Simple(bytes) | Reply::Error(bytes) if bytes.len() <= VALUE_BYTES => {
+            // Release 0.3 decodes no longer string in this form.
+            Reply::Bulk(bytes) | Reply::Simple(bytes) | Reply::Error(bytes)
+                if bytes.len() <= Sizes::SMALL.value_bytes =>
+            {
                 ChangeResult::Reply(reply)
             }
             _ => match reply {
@@ -393,6 +420,11 @@ impl ChangeResult {
     /// An error: nothing was changed. `text` starts with the error code.
     pub fn error(text: impl Into<Bytes>) -> ChangeResult {
         ChangeResult::Reply(Reply::Error(text.into()))
+    }
+
+    /// [`ChangeResult::TooLarge`] for an encoded change.
+    pub fn too_large(change: Bytes, error: impl Into<Bytes>) -> ChangeResult {
+        ChangeResult::TooLarge(Box::new(Oversized { change, error: error.into() }))
     }
 
     /// Whether the change was refused, so that nothing was changed.
@@ -416,8 +448,8 @@ impl ChangeResult {
             }
             ChangeResult::Reply(Reply::Bulk(bytes) | Reply::Error(bytes) | Reply::Simple(bytes))
             | ChangeResult::Pairs(bytes)
-            | ChangeResult::TooLarge(bytes)
             | ChangeResult::Resp3(bytes) => bytes.len(),
+            ChangeResult::TooLarge(oversized) => oversized.change.len() + oversized.error.len(),
             ChangeResult::Denied(denied) => {
                 let (ScriptDenial { command, key }, result) = &**denied;
                 command.len() + key.as_ref().map_or(0, Bytes::len) + ENCODING_BYTES + result.value_bytes()
@@ -494,7 +526,7 @@ impl ChangeResult {
             ChangeResult::Conflict => writer.null_array(),
             ChangeResult::Denied(denied) => denied.1.write(writer),
             ChangeResult::Published(published) => published.1.write(writer),
-            ChangeResult::TooLarge(_) => writer.error(Fault::TooLarge.text()),
+            ChangeResult::TooLarge(oversized) => writer.reply(&Reply::Error(oversized.error.clone())),
         }
     }
 
@@ -510,7 +542,7 @@ impl ChangeResult {
             ChangeResult::Conflict => Reply::Null,
             ChangeResult::Denied(denied) => denied.1.into_reply(),
             ChangeResult::Published(published) => published.1.into_reply(),
-            ChangeResult::TooLarge(_) => Reply::Error(Fault::TooLarge.text().into()),
+            ChangeResult::TooLarge(oversized) => Reply::Error(oversized.error),
         }
     }
 }

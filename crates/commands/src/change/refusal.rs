@@ -1,8 +1,8 @@
 //! The errors of a proposer on which the client's server acts. Released servers send them as text, so this is their only decoder.
 
 use super::ChangeResult;
-use crate::{Fault, collection::WRONG_TYPE, limits::DRAFT_BYTES};
-use clockwise_wire::{limits::CHANGE_BYTES, resp::Reply};
+use crate::{Exceeded, Fault, collection::WRONG_TYPE};
+use clockwise_wire::resp::Reply;
 
 /// Why a change has applied nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,17 +18,13 @@ pub(crate) enum ChangeRefusal {
     WrongType,
 }
 
-// The text of `TooManyBytes` contains these numbers.
-const _: () = assert!(DRAFT_BYTES >> 20 == 16 && CHANGE_BYTES >> 20 == 48);
-
 impl ChangeRefusal {
+    /// The error, up to the limit that it names.
     pub(crate) fn text(self) -> &'static str {
         match self {
             ChangeRefusal::UnknownCommand => "ERR the server that changes this key does not know the command",
-            ChangeRefusal::TooLarge => Fault::TooLarge.text(),
-            ChangeRefusal::TooManyBytes => {
-                "ERR the transaction writes or answers too many bytes (it may write 16 MiB and answer 4 MiB); nothing was applied"
-            }
+            ChangeRefusal::TooLarge => Exceeded::PREFIX,
+            ChangeRefusal::TooManyBytes => "ERR the transaction writes or answers too many bytes",
             ChangeRefusal::Damaged => Fault::Damaged.text(),
             ChangeRefusal::WrongType => WRONG_TYPE,
         }
@@ -41,7 +37,7 @@ impl ChangeRefusal {
             ChangeResult::Reply(Reply::Error(text)) => {
                 [UnknownCommand, TooLarge, TooManyBytes, Damaged, WrongType]
                     .into_iter()
-                    .find(|it| text == it.text())
+                    .find(|it| text.starts_with(it.text().as_bytes()))
             }
             _ => None,
         }

@@ -5,9 +5,8 @@ use super::{
     node::{Child, Inner, Node, Probe},
     pager::Pager,
 };
-use crate::slot_draft::Fault;
+use crate::limits::PAGE_BYTES_PER_WORK;
 use alloc::{vec, vec::Vec};
-use clockwise_core::limits::BATCH_KEYS;
 use clockwise_wire::error::WireError;
 use core::ops::Range;
 
@@ -25,8 +24,8 @@ pub(super) enum Edit<'a> {
     Puts(&'a [Put<'a>]),
 }
 
-/// What the edits of one command have done so far.
-#[derive(Default, Debug)]
+/// What the edits have done since the pages were written.
+#[derive(Clone, Default, Debug)]
 pub(super) struct Tally {
     /// The pages to delete.
     pub(super) freed: Vec<u64>,
@@ -77,13 +76,12 @@ fn edit_inner(
     pager.each(divide(pager, inner, edit)?.into_iter().rev(), |(index, edit)| {
         let child = &mut inner.children[index];
         tally.touched += usize::from(child.version != 0);
-        if tally.touched >= BATCH_KEYS {
-            return Err(pager.draft.fail(Fault::TooLarge));
-        }
+        pager.draft.limit_keys(tally.touched)?;
         let (number, mut node) = (child.number, take_node(pager, child, inner.height)?);
         match &mut node {
             Node::Inner(below) => edit_inner(pager, below, edit, tally)?,
             Node::Leaf(leaf) => {
+                pager.draft.charge(leaf.item_bytes() / PAGE_BYTES_PER_WORK)?;
                 let new = edit_leaf(pager, leaf, edit)?;
                 tally.growth += new.item_bytes() as isize - leaf.item_bytes() as isize;
                 *leaf = new;

@@ -1,7 +1,6 @@
 //! The items of a key in either stored form, as the commands use them.
 
 use super::{Collection, Item, SearchStep, Sought, tree::Tree};
-use crate::limits::SLICE_ITEMS;
 use alloc::{boxed::Box, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_wire::{error::WireError, resp::Reply};
@@ -174,7 +173,7 @@ impl Entries<'_> {
     pub(crate) fn check_found(&self, count: usize) -> Result<(), WireError> {
         match self {
             Entries::Inline(_) => Ok(()),
-            Entries::Paged(tree) => tree.limit(count, SLICE_ITEMS),
+            Entries::Paged(tree) => tree.limit_slice(count),
         }
     }
 

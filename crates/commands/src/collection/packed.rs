@@ -358,6 +358,12 @@ pub(super) fn beyond_memory(kind: ValueType) -> WireError {
     answer(format!("ERR the {name} exceeds the limit of {most} MiB for a command on a whole collection"))
 }
 
+/// Fails for an item that [`Collection::splice`] would refuse.
+pub(super) fn check_items(items: &[Item<'_>]) -> Result<(), WireError> {
+    let fit = items.iter().all(|item| item.key.len() + item.value.len() <= ITEM_BYTES);
+    if fit { Ok(()) } else { Err(item_too_large()) }
+}
+
 #[cold]
 fn item_too_large() -> WireError {
     let most = VALUE_BYTES >> 20;

@@ -8,11 +8,11 @@ use super::{
     pager::Pager,
 };
 use crate::{
-    limits::{MATCHED_PAGES, SEARCH_BYTES, UNSEARCHED_RANGES, WHOLE_BYTES},
+    Exceeded,
+    limits::{ChangeLimits, MATCHED_PAGES, SEARCH_BYTES, UNSEARCHED_RANGES, WHOLE_BYTES},
     slot_draft::Fault,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
-use clockwise_core::limits::BATCH_KEYS;
 use clockwise_wire::error::WireError;
 use core::ops::Range;
 
@@ -87,7 +87,12 @@ pub(super) fn matching_leaves<'n>(
         step.cursor = next.clone();
         step.cursor.unsearched.push(0..len);
     }
-    let has_other_way = step.writes || root.item_bytes() <= WHOLE_BYTES;
+    let most_leaves = match step.writes {
+        true => pager.draft.limits().sizes.batch_keys.min(MATCHED_PAGES),
+        // A whole read is atomic too, and holds up nobody.
+        false if root.item_bytes() <= WHOLE_BYTES => ChangeLimits::SMALL.sizes.batch_keys,
+        false => MATCHED_PAGES,
+    };
     let mut walk = Walk {
         pager,
         sought,
@@ -98,7 +103,7 @@ pub(super) fn matching_leaves<'n>(
         old_position: 0,
         found: 0,
         leaves: Vec::new(),
-        most_leaves: if has_other_way { BATCH_KEYS } else { MATCHED_PAGES },
+        most_leaves,
         spent_bytes: 0,
         budget_bytes: step.budget_bytes.max(1),
         is_first,
@@ -227,7 +232,7 @@ impl<'n> Walk<'_, 'n> {
             self.leaves.push((self.position, child));
             self.next.matches.insert(child.number, matches);
         } else if self.next.unsearched.is_empty() {
-            return Err(self.pager.draft.fail(Fault::TooLarge));
+            return Err(self.pager.draft.exceed(Exceeded::Keys(self.most_leaves)));
         } else {
             self.leave_unsearched(child);
         }

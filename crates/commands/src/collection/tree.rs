@@ -4,20 +4,23 @@ use super::{
     Collection, Item, Root, ValueType,
     edit::{self, Edit, Put, Tally},
     node::{Inner, Order, Probe, page_entry},
+    packed::check_items,
     pager::Pager,
     search::{SearchStep, Sought, matching_leaves},
 };
 use crate::{
+    Exceeded,
     limits::{
-        NAMED_ITEMS, OPTIONAL_WHOLE_BYTES, SCATTERED_ITEMS, SCATTERED_PAGES, SCATTERED_PIECE_ITEMS,
-        SCATTERED_PIECE_PAGES, SLICE_BYTES, SLICE_ITEMS,
+        ChangeLimits, OPTIONAL_WHOLE_BYTES, PAGE_BYTES_PER_WORK, SCATTERED_PAGES, SCATTERED_PIECE_ITEMS,
+        SCATTERED_PIECE_PAGES,
     },
-    slot_draft::{ChangeScope, Fault, SlotDraft},
+    slot_draft::{ChangeScope, DecodedTree, Fault, SlotDraft},
 };
-use alloc::{vec, vec::Vec};
+use alloc::{boxed::Box, vec, vec::Vec};
+use bytes::Bytes;
 use clockwise_core::{change::Entry, pages::name_hash};
 use clockwise_wire::error::WireError;
-use core::{cmp::Ordering, ops::Range};
+use core::{any::Any, cmp::Ordering, mem::take, ops::Range};
 
 /// The bits of a hash that a cursor lacks. The other 52 are exact in a double, which some clients use for cursors.
 const CURSOR_SHIFT: u32 = 12;
@@ -35,12 +38,50 @@ pub(crate) struct Tree<'a> {
     /// In the order of [`Order::all`].
     tops: Vec<Inner>,
     tally: Tally,
+    /// The command has changed the trees, and has not saved them.
+    is_edited: bool,
+}
+
+/// A [`Tree`] between two commands of a change.
+#[derive(Clone, Debug)]
+struct ParkedTree(Root, Vec<Inner>, Tally);
+
+impl DecodedTree for ParkedTree {
+    fn boxed_clone(&self) -> Box<dyn DecodedTree> {
+        Box::new(self.clone())
+    }
+}
+
+impl Drop for Tree<'_> {
+    /// Leaves the decoded pages to the next command, unless they have been written or given up.
+    fn drop(&mut self) {
+        if !self.draft.keeps_trees.get() || self.tops.is_empty() {
+            return;
+        }
+        let (mut trees, generation) = (self.draft.trees(), self.root.generation());
+        if !self.is_edited {
+            let parked = ParkedTree(self.root.clone(), take(&mut self.tops), take(&mut self.tally));
+            trees.decoded.insert(generation, Box::new(parked));
+        } else if trees.unwritten.contains_key(&generation) {
+            // Only a limit fails a command after an edit. That edit cannot be separated from those of the earlier commands.
+            self.draft.fail(Fault::TooLarge);
+        }
+    }
 }
 
 impl<'a> Tree<'a> {
+    /// A command must not have one collection open twice at a time.
     pub(crate) fn open(root: Root, draft: &'a SlotDraft<'a>) -> Result<Tree<'a>, WireError> {
-        let tops = root.tops().ok_or_else(|| draft.fail(Fault::Damaged))?;
-        Ok(Tree { draft, root, tops, tally: Tally::default() })
+        let kept = draft.trees().decoded.remove(&root.generation());
+        let ParkedTree(root, tops, tally) = match kept {
+            Some(kept) => *(kept as Box<dyn Any>).downcast().expect("no other type is kept"),
+            None => {
+                draft.charge(root.encoded_tops().len())?;
+                let tops = root.tops().ok_or_else(|| draft.fail(Fault::Damaged))?;
+                ParkedTree(root, tops, Tally::default())
+            }
+        };
+        Ok(Tree { draft, root, tops, tally, is_edited: false })
     }
 
     /// The root, with the present number and size of the items.
@@ -57,18 +98,32 @@ impl<'a> Tree<'a> {
         self.tops.len() - 1
     }
 
-    /// Ends the change with [`Fault::TooLarge`] if `count` is above `most`.
-    pub(crate) fn limit(&self, count: usize, most: usize) -> Result<(), WireError> {
-        if count <= most { Ok(()) } else { Err(self.draft.fail(Fault::TooLarge)) }
+    /// Whether this is a read that the client's server can answer from a snapshot, which is atomic too and holds up nobody.
+    fn has_other_way(&self) -> bool {
+        self.draft.scope == ChangeScope::Read && self.root.item_bytes <= OPTIONAL_WHOLE_BYTES
     }
 
-    /// The most items that the command may find, pick or change one by one.
-    fn most_named(&self) -> usize {
-        match self.draft.scope {
+    fn limits(&self) -> &'static ChangeLimits {
+        if self.has_other_way() { &ChangeLimits::SMALL } else { self.draft.limits() }
+    }
+
+    /// Ends the change if the command may not find, pick or change so many items one by one.
+    pub(crate) fn limit_named(&self, count: usize) -> Result<(), WireError> {
+        let most = match self.draft.scope {
             ChangeScope::Piece if self.root.pages > SCATTERED_PIECE_PAGES => SCATTERED_PIECE_ITEMS,
-            ChangeScope::Write if self.root.pages / self.tops.len() > SCATTERED_PAGES => SCATTERED_ITEMS,
-            _ => NAMED_ITEMS,
-        }
+            ChangeScope::Write if self.root.pages / self.tops.len() > SCATTERED_PAGES => {
+                self.limits().scattered_items
+            }
+            _ => self.limits().named_items,
+        };
+        self.draft.limit(count, most, Exceeded::Items)
+    }
+
+    /// Ends the change if the command may not copy so many neighbouring items.
+    pub(crate) fn limit_slice(&self, count: usize) -> Result<(), WireError> {
+        // Pairs take twice as long to answer, and members of a set are sorted first.
+        let is_slow = self.root.kind() != ValueType::List && self.has_other_way();
+        self.draft.limit(count, self.limits().slice_items >> u8::from(is_slow), Exceeded::Items)
     }
 
     /// How many items of average size have this many bytes. At least one.
@@ -82,8 +137,8 @@ impl<'a> Tree<'a> {
         keys: impl Iterator<Item = &'k [u8]>,
     ) -> Result<Vec<Option<Item<'_>>>, WireError> {
         let place = |(at, key)| (Probe::of(Order::Name, &Item::member(key)), at);
-        let mut places: Vec<_> = keys.take(NAMED_ITEMS + 1).enumerate().map(place).collect();
-        self.limit(places.len(), self.most_named())?;
+        let mut places: Vec<_> = keys.take(self.limits().named_items + 1).enumerate().map(place).collect();
+        self.limit_named(places.len())?;
         places.sort_unstable();
         let mut found = vec![None; places.len()];
         self.pager(self.by_name()).find(&self.tops[self.by_name()], &places, &mut found)?;
@@ -126,23 +181,21 @@ impl<'a> Tree<'a> {
             self.pager(index).leaves(&self.tops[index], 0, &ranks, &mut |first, leaf| {
                 leaves.push((first, leaf));
                 bytes += leaf.item_bytes();
-                self.limit(bytes, most_bytes)
+                self.draft.limit(bytes, most_bytes, Exceeded::ItemBytes)
             })?;
         }
+        self.draft.charge(ranks.len() + bytes / PAGE_BYTES_PER_WORK)?;
         Ok(leaves)
     }
 
     /// A copy of the items with these ranks, in the order of the ranks.
     pub(crate) fn slice(&self, ranks: Range<usize>) -> Result<Collection, WireError> {
-        // Pairs take twice as long to answer, and members of a set are sorted first.
-        let is_slow = self.root.kind() != ValueType::List;
-        let has_other_way =
-            self.draft.scope == ChangeScope::Read && self.root.item_bytes <= OPTIONAL_WHOLE_BYTES;
-        self.limit(ranks.len(), if is_slow && has_other_way { SLICE_ITEMS / 2 } else { SLICE_ITEMS })?;
+        self.limit_slice(ranks.len())?;
         if ranks.len() == self.root.len {
-            self.limit(self.root.item_bytes, SLICE_BYTES)?;
+            self.draft.limit(self.root.item_bytes, self.limits().slice_bytes, Exceeded::ItemBytes)?;
         }
-        let leaves = self.leaves_of(0, ranks.clone(), SLICE_BYTES)?;
+        let most_bytes = self.limits().slice_bytes.max(self.draft.limits().sizes.value_bytes);
+        let leaves = self.leaves_of(0, ranks.clone(), most_bytes)?;
         let parts =
             leaves.iter().map(|(first, leaf)| (*leaf, ranks.start.saturating_sub(*first)..ranks.end - first));
         Ok(Collection::join(self.root.kind(), parts))
@@ -155,7 +208,7 @@ impl<'a> Tree<'a> {
 
     /// The item for each rank.
     pub(crate) fn pick(&self, ranks: &[usize]) -> Result<Vec<Item<'_>>, WireError> {
-        self.limit(ranks.len(), self.most_named())?;
+        self.limit_named(ranks.len())?;
         let (pager, mut items) = (self.pager(0), Vec::with_capacity(ranks.len()));
         pager.each(ranks, |rank| {
             pager.leaves(&self.tops[0], 0, &(*rank..rank + 1), &mut |first, leaf| {
@@ -195,13 +248,16 @@ impl<'a> Tree<'a> {
     }
 
     fn edit(&mut self, index: usize, edit: Edit<'_>) -> Result<(), WireError> {
+        self.is_edited = true;
         edit::apply(&self.pager(index), &mut self.tops[index], edit, &mut self.tally)?;
-        let growth = core::mem::take(&mut self.tally.growth);
+        let growth = take(&mut self.tally.growth);
         if index == 0 {
             self.root.item_bytes = self.root.item_bytes.saturating_add_signed(growth);
             self.root.len = self.tops[0].len();
         }
-        Ok(())
+        let unwritten = self.draft.trees().growth + growth;
+        self.draft.trees().growth = unwritten;
+        self.draft.limit_written(unwritten.max(0).unsigned_abs())
     }
 
     fn put_into(&mut self, index: usize, mut puts: Vec<Put<'_>>) -> Result<(), WireError> {
@@ -214,7 +270,8 @@ impl<'a> Tree<'a> {
 
     /// Adds or replaces items of a hash, set or sorted set. A sorted set takes each member only once.
     pub(crate) fn put_all(&mut self, items: &[Item<'_>]) -> Result<(), WireError> {
-        self.limit(items.len(), self.most_named())?;
+        self.limit_named(items.len())?;
+        check_items(items)?;
         let puts = |order| items.iter().map(move |item| (Probe::of(order, item), Some(*item)));
         if self.root.kind() == ValueType::SortedSet {
             let old = self.get_all(items.iter().map(|item| item.key))?;
@@ -238,8 +295,9 @@ impl<'a> Tree<'a> {
         if ranks.is_empty() && items.is_empty() {
             return Ok(());
         }
+        check_items(items)?;
         if self.root.kind() == ValueType::SortedSet {
-            self.limit(ranks.len(), self.most_named())?;
+            self.limit_named(ranks.len())?;
             let removed = self.slice(ranks.clone())?;
             self.put_into(1, removed.iter().map(|item| (Probe::of(Order::Name, &item), None)).collect())?;
         }
@@ -256,12 +314,22 @@ impl<'a> Tree<'a> {
         self.root.fits_inline()
     }
 
+    /// Ends a command that has changed the collection of `key`, and returns the key's new value.
+    pub(crate) fn save(mut self, key: &Bytes) -> Result<Entry, WireError> {
+        if !self.draft.keeps_trees.get() {
+            return self.write();
+        }
+        self.is_edited = false;
+        self.draft.trees().unwritten.entry(self.root.generation()).or_insert_with(|| key.clone());
+        Ok(self.root.encode(&[]))
+    }
+
     /// Writes the changed pages, and returns the new root.
     pub(crate) fn write(mut self) -> Result<Entry, WireError> {
         let pager = self.pager(0);
         self.root.pages = self.root.pages.saturating_sub(self.tally.freed.len());
-        let (root, pages) = self.root.write(&mut self.tops);
-        for number in self.tally.freed {
+        let (root, pages) = self.root.clone().write(&mut take(&mut self.tops));
+        for number in take(&mut self.tally.freed) {
             self.draft.put(&pager.key(number), None)?;
         }
         for (number, page) in pages {
@@ -271,12 +339,13 @@ impl<'a> Tree<'a> {
     }
 
     /// Gives up the pages, after the key has got another value.
-    pub(crate) fn discard(self, deletes_header: bool) -> Result<(), WireError> {
+    pub(crate) fn discard(mut self, deletes_header: bool) -> Result<(), WireError> {
+        let tops = take(&mut self.tops);
         if self.root.pages > DELETED_PAGES {
             return Ok(());
         }
         let mut numbers = self.tally.freed.clone();
-        for (index, top) in self.tops.iter().enumerate() {
+        for (index, top) in tops.iter().enumerate() {
             self.pager(index).numbers(top, &mut numbers)?;
         }
         numbers.extend(deletes_header.then_some(0));

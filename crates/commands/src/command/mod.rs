@@ -18,6 +18,7 @@ use crate::{
     AdminCommand, Change, CommandSpec, ConnectionCommand, Expiry, Fault, Flag, KeyRead, Keys,
     KeyspaceCommand, Metric, Script, ServerCommand, Steps,
     args::{LimitedArgs, answer},
+    limits::ChangeLimits,
     steps::pop::Take,
 };
 use alloc::{boxed::Box, format, sync::Arc, vec::Vec};
@@ -30,7 +31,6 @@ use clockwise_core::{
 };
 use clockwise_wire::{
     error::WireError,
-    limits::CHANGE_BYTES,
     resp::{Args, Reply},
 };
 
@@ -447,6 +447,7 @@ impl Eval {
         text: Bytes,
         rights: Option<Arc<Bytes>>,
         allows_batches: bool,
+        limits: &ChangeLimits,
     ) -> Result<Script, WireError> {
         let key = self.keys.first().cloned().unwrap_or_else(|| key::stored(self.database, Bytes::new()));
         let has_names = self.keys.iter().any(|other| *other != key);
@@ -466,8 +467,8 @@ impl Eval {
         };
         let script = Script { text, key, keys, has_names, args, reads_only: self.reads_only, rights };
         let bytes = script.text.len() + script.args.iter().map(|arg| arg.len() + 8).sum::<usize>();
-        if bytes > CHANGE_BYTES / 2 {
-            let most = CHANGE_BYTES / 2 / 1024 / 1024;
+        if bytes > limits.script_bytes {
+            let most = limits.script_bytes >> 20;
             return Err(answer(format!("ERR a script and its arguments may have at most {most} MiB")));
         }
         Ok(script)

@@ -5,11 +5,10 @@ use super::{
     waves::{Wave, WaveKind, WaveUnit, Waves},
 };
 use crate::{
-    Call, Change, Command, Fault, Flag, Watched, Weakening,
+    Call, Change, Command, Fault, Watched, Weakening,
     args::answer,
-    limits::CHANGES,
+    execute::named_keys,
     procedures::{Cohesion, CommandGroup, fitting, procedure_of},
-    resolve,
     runner::{Environment, Failure, Guard, Guards},
 };
 use alloc::{
@@ -19,8 +18,8 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, key, limits::BATCH_KEYS, slot::Slot};
-use clockwise_wire::{error::WireError, limits::CHANGE_BYTES, resp::Args};
+use clockwise_core::{bug::Bug, slot::Slot};
+use clockwise_wire::{error::WireError, resp::Args};
 use core::mem::take;
 
 /// The waves between two barriers.
@@ -59,7 +58,7 @@ pub(super) fn plan(
         ([], []) => Some(Cohesion::Slot),
         ([], &[only]) if watched.is_empty() && calls[only].command.key().is_some() => Some(Cohesion::Slot),
         ([unit], []) if watched.is_empty() && is_one_request(unit, calls) => Some(Cohesion::Slot),
-        ([unit], []) if is_exact && !unit.members.is_empty() => cohesion_of(unit, calls, &guards)?,
+        ([unit], []) if is_exact && !unit.members.is_empty() => cohesion_of(unit, calls, &guards, env)?,
         _ => None,
     };
     let mut weakenings = Vec::new();
@@ -102,14 +101,14 @@ fn guards_of(calls: &[Call], keys: &[Vec<Bytes>], watched: &Watched, env: &Envir
         }
     }
     let mut guards: BTreeMap<Domain, Vec<Guard>> = BTreeMap::new();
-    for (key, watch) in watched {
+    for (key, watch) in watched.iter() {
         let domain = Domain::of(key, env);
         if let Some(writes_any) = used.get(&domain) {
             let is_written = *writes_any || written.contains(key);
             guards.entry(domain).or_default().push(Guard {
                 key: key.clone(),
                 digest: watch.digest(),
-                written_by: is_written.then_some(writes_key),
+                written_by: is_written.then_some(named_keys),
             });
         }
     }
@@ -118,7 +117,7 @@ fn guards_of(calls: &[Call], keys: &[Vec<Bytes>], watched: &Watched, env: &Envir
         guards.into_values().min_by_key(|guards| guards.iter().all(is_unwritten)).unwrap_or_default();
     // A batch needs room for the commands too.
     guards.sort_by_key(is_unwritten);
-    guards.truncate(BATCH_KEYS - 2);
+    guards.truncate(env.limits().sizes.batch_keys - 2);
     Guards(guards)
 }
 
@@ -127,23 +126,30 @@ fn is_one_request(unit: &Unit, calls: &[Call]) -> bool {
 }
 
 /// For the only unit of a transaction. `None`: it is too large for one change.
-fn cohesion_of(unit: &Unit, calls: &[Call], guards: &Guards) -> Result<Option<Cohesion>, WireError> {
+fn cohesion_of(
+    unit: &Unit,
+    calls: &[Call],
+    guards: &Guards,
+    env: &Environment,
+) -> Result<Option<Cohesion>, WireError> {
     let key = &unit.members[0].key;
     let has_one_key = guards.0.iter().all(|guard| guard.key == key)
         && unit.members.iter().all(|member| member.key == key)
         && calls
             .iter()
             .all(|call| call.has_failed() || call.command.has_one_key() && !call.uses_several_keys());
-    if fitting(unit.members.iter(), guards) == unit.members.len() {
+    if fitting(unit.members.iter(), guards, env.limits()) == unit.members.len() {
         return Ok(Some(if has_one_key { Cohesion::OneKey } else { Cohesion::Atomic }));
     }
-    if !has_one_key || unit.members.iter().any(|member| !member.writes && member.change.needs_command_code())
+    if env.allows_batches
+        || !has_one_key
+        || unit.members.iter().any(|member| !member.writes && member.change.needs_command_code())
     {
         return Ok(None);
     }
-    let most = CHANGE_BYTES >> 20;
+    let (commands, most) = (env.limits().commands, env.limits().sizes.change_bytes >> 20);
     Err(answer(format!(
-        "ERR a transaction on one key has at most {CHANGES} commands and {most} MiB; nothing was applied"
+        "ERR a transaction on one key has at most {commands} commands and {most} MiB; nothing was applied"
     )))
 }
 
@@ -230,19 +236,4 @@ fn stages(
         }
     }
     stages
-}
-
-/// Whether a change of `key` may write `watched`.
-fn writes_key(key: &Bytes, change: &Change, watched: &Bytes) -> bool {
-    match change {
-        Change::Transaction(changes) => changes.iter().any(|change| writes_key(key, change, watched)),
-        Change::On { key, change } => writes_key(key, change, watched),
-        Change::IfUnchanged { .. } | Change::Error { .. } => false,
-        Change::Eval(script) => !script.reads_only,
-        Change::Command(args) => resolve(args).is_ok_and(|spec| {
-            !spec.has_flag(Flag::ReadOnly)
-                && spec.key_indices(args, 0).any(|at| args.get(at) == Some(key::name(watched)))
-        }),
-        _ => key == watched,
-    }
 }

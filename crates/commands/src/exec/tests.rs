@@ -3,7 +3,7 @@
 use crate::{
     Call, Environment, Failure, LaneAccess, Lanes, Runner, Step, Watched, all_specs,
     command::row::{Group, Write},
-    limits::{CHANGES, RUN_WINDOW, SCANS, SLOWED_MS},
+    limits::{ChangeLimits, RUN_WINDOW, SLOWED_MS},
     memory_store::{Store, args, words},
 };
 use alloc::{format, string::String, vec, vec::Vec};
@@ -209,8 +209,8 @@ fn work_is_handed_over_after_the_data_and_not_after_a_failure() {
 #[test]
 fn a_watch_is_exact_whatever_else_the_transaction_holds() {
     let many: String = (0..1_500).map(|key| format!("SET {{k}}{key} 1; ")).collect();
-    let scans = "BITCOUNT k; ".repeat(SCANS + 1);
-    let reads = "GETBIT k 1; ".repeat(CHANGES);
+    let scans = "BITCOUNT k; ".repeat(ChangeLimits::SMALL.scans + 1);
+    let reads = "GETBIT k 1; ".repeat(ChangeLimits::SMALL.commands);
     for lines in [
         "DECR k",
         "INCR other; PING; DECR k",

@@ -3,7 +3,6 @@
 use crate::{
     Call, Change, Command, ConnectionCommand, Steps,
     command::division::HandOver,
-    limits::ECHO_BYTES,
     procedures::GroupMember,
     runner::{Environment, Guards},
 };
@@ -13,7 +12,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{key, limits::BATCH_KEYS, slot::Slot};
+use clockwise_core::{gossip::ProtocolLevel, key, slot::Slot};
 use clockwise_wire::resp::Args;
 use smallvec::smallvec;
 
@@ -129,7 +128,10 @@ impl Units {
                     units.add_barrier(position, call, keys, env)
                 }
                 Command::Lcs { .. } | Command::Steps(Steps::Restore(_)) => {
-                    units.add_alone(position, keys, env)
+                    match env.level >= ProtocolLevel::V10 {
+                        true => units.add(position, call, args, keys, env),
+                        false => units.add_alone(position, keys, env),
+                    }
                 }
                 command if command.runs_in_changes() && env.has_changes => {
                     units.add(position, call, args, keys, env)
@@ -156,7 +158,8 @@ impl Units {
             return self.add_member((position, None), GroupMember::new(call, key.clone(), change), env);
         }
         let (change, domain) = (Change::Command(args.clone()), Domain::of(&keys[0], env));
-        let fits = keys.len() < BATCH_KEYS && change.value_bytes() < ECHO_BYTES;
+        let fits =
+            keys.len() < env.limits().sizes.batch_keys && change.value_bytes() < env.limits().echo_bytes();
         if env.allows_batches
             && fits
             && !call.spec.reads_age

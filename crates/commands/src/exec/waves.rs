@@ -3,12 +3,14 @@
 //! After a failure, nothing runs that hands work over or that follows the failed unit on one of its slots.
 
 use crate::{
-    ChangeResult, Observation, Watched,
+    ChangeResult, Observation, Watch, Watched,
+    limits::WATCH_WINDOW,
     runner::{
         Answer, CommandResult, Ending, Event, Failure, Guards, Next, Procedure, Query, ReadFor, RunContext,
     },
 };
 use alloc::{boxed::Box, collections::BTreeSet, vec, vec::Vec};
+use bytes::Bytes;
 use clockwise_core::bug::Bug;
 use core::{mem::take, ops::Range};
 
@@ -39,9 +41,11 @@ pub(super) struct WaveUnit {
 /// Answers the results of all units, or fails with [`Failure::Conflict`] if a watched key was written.
 #[derive(Debug, Default)]
 pub(super) struct Waves {
-    /// The keys that have yet to be read again. That finds every write that the client can have seen, also of the same value.
-    watched: Watched,
-    asked_ms: u64,
+    /// The keys to read again. That finds every write that the client can have seen, also of the same value.
+    watched: Vec<(Bytes, Watch)>,
+    /// For each of these reads that has started, when it did.
+    asked_ms: Vec<u64>,
+    compared: usize,
     guards: Guards,
     units: Vec<WaveUnit>,
     started: usize,
@@ -55,16 +59,18 @@ impl Waves {
     /// `units`: in the order of their waves.
     pub(super) fn new(watched: Watched, guards: Guards, units: Vec<WaveUnit>) -> Waves {
         let results = vec![Err(Failure::Skipped); units.last().map_or(0, |unit| unit.results.end)];
+        let watched = watched.iter().map(|(key, watch)| (key.clone(), *watch)).collect();
         Waves { watched, guards, units, results, ..Waves::default() }
     }
 
-    fn compare(&mut self, ending: Ending, cx: &RunContext) -> Result<(), Failure> {
-        let (_, mut watch) = self.watched.pop_first().expect("its read has ended");
+    fn compare(&mut self, at: usize, ending: Ending, cx: &RunContext) -> Result<(), Failure> {
+        let (_, mut watch) = self.watched[at];
+        self.compared += 1;
         if ending.is_err() && cx.env.bug.is(Bug::GuardDropped) {
             self.guards = Guards::default();
             return Ok(());
         }
-        watch.observe(Observation::of(&ending?.into_record()?, self.asked_ms, cx.wall_ms));
+        watch.observe(Observation::of(&ending?.into_record()?, self.asked_ms[at], cx.wall_ms));
         if watch.holds() { Ok(()) } else { Err(Failure::Conflict) }
     }
 
@@ -113,14 +119,16 @@ impl Waves {
 
 impl Procedure for Waves {
     fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
-        match (event, self.watched.keys().next()) {
-            (Event::Ready, Some(key)) => {
-                self.asked_ms = cx.wall_ms;
-                Ok(Next::read(key, ReadFor::Write))
+        let (asked, is_comparing) = (self.asked_ms.len(), self.compared < self.watched.len());
+        match event {
+            Event::Ready if asked < self.watched.len().min(self.compared + WATCH_WINDOW) => {
+                self.asked_ms.push(cx.wall_ms);
+                Ok(Next::Start(asked, Query::Read(self.watched[asked].0.clone(), ReadFor::Write)))
             }
-            (Event::Ready, None) => Ok(self.start_unit(cx)),
-            (Event::Ended(_, ending), Some(_)) => self.compare(ending, cx).map(|()| Next::Continue),
-            (Event::Ended(at, ending), None) => self.end_unit(at, ending).map(|()| Next::Continue),
+            Event::Ready if is_comparing => Ok(Next::Wait),
+            Event::Ready => Ok(self.start_unit(cx)),
+            Event::Ended(at, ending) if is_comparing => self.compare(at, ending, cx).map(|()| Next::Continue),
+            Event::Ended(at, ending) => self.end_unit(at, ending).map(|()| Next::Continue),
         }
     }
 

@@ -1,15 +1,18 @@
 //! Applies changes and commands to the keys of one slot.
 
-use super::{Abort, RunScript, ScriptEnd, ScriptState};
+use super::{
+    Abort, RunScript, ScriptEnd, ScriptState,
+    key_uses::{database_of, named_keys},
+};
 use crate::{
-    Change, ChangeResult, Command, Draft, Fault, Script, SlotDraft, Steps,
+    Change, ChangeResult, Command, Draft, Exceeded, Fault, Script, SlotDraft, Steps,
     bits::{self, fields},
     blocking,
     collection::WRONG_TYPE,
-    command::Handler,
+    command::{Handler, division::Division},
     items::moves::Move,
     keys::expire,
-    limits::ENCODING_BYTES,
+    limits::{ENCODING_BYTES, LCS_CELLS},
     reply::{error, integer, ok},
     strings::{self, numbers, ranges},
     table::resolve,
@@ -18,11 +21,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
     change::{Effect, Entry},
-    key::{self, Database, StoredKey},
+    key,
 };
 use clockwise_wire::{
     error::WireError,
-    limits::CHANGE_BYTES,
     resp::{Args, Reply},
 };
 use core::mem::take;
@@ -40,14 +42,6 @@ pub(super) struct Executor<'a> {
     pub(super) has_pieces: bool,
     /// The last command was a move whose destination has the wrong type.
     pub(super) has_wrong_destination: bool,
-}
-
-/// The database of a stored key.
-pub(crate) fn database_of(key: &[u8]) -> Database {
-    match StoredKey::parse(key) {
-        StoredKey::Client(database, _) => database,
-        StoredKey::Internal => Database::ZERO,
-    }
 }
 
 impl<'a> Executor<'a> {
@@ -80,7 +74,7 @@ impl<'a> Executor<'a> {
                 Effect::Delete => self.slot.put(key, None),
             };
         }
-        self.slot.fault().map_or(Ok(result), |fault| Err(Abort::Fault(fault)))
+        self.slot.fault().map_or(Ok(result), |_| Err(self.fault()))
     }
 
     fn open<'k>(&self, key: &'k Bytes) -> Result<Draft<'k>, Abort>
@@ -95,8 +89,23 @@ impl<'a> Executor<'a> {
     }
 
     /// The reason for an error of the [`SlotDraft`].
+    #[cold]
     pub(super) fn fault(&self) -> Abort {
-        Abort::Fault(self.slot.fault().expect("a slot draft notes why it fails"))
+        let fault = self.slot.fault().expect("a slot draft notes why it fails");
+        self.slot.exceeded().map_or(Abort::Fault(fault), Abort::Exceeds)
+    }
+
+    pub(super) fn write_trees(&mut self) -> Result<(), Abort> {
+        self.own.write_trees().map_err(|_| self.fault())
+    }
+
+    /// Fails if the commands so far have done too much work.
+    pub(super) fn limit_work(&self) -> Result<(), Abort> {
+        if self.own.is_too_large() {
+            Err(Abort::TooLarge(Exceeded::Work(self.slot.limits().work)))
+        } else {
+            Ok(())
+        }
     }
 
     /// Applies a change to a stored key.
@@ -132,6 +141,10 @@ impl<'a> Executor<'a> {
         {
             return self.move_item(key, step);
         }
+        // Such a command works on the stored form of pages.
+        if matches!(spec.division, Some(Division::ByClient)) {
+            self.write_trees()?;
+        }
         match spec.handler {
             Handler::Read(function) => self.on(key, |draft| unshared(function(args, draft), draft)),
             Handler::Write(function) => self.on(key, |draft| unshared(function(args, draft), draft)),
@@ -157,7 +170,7 @@ impl<'a> Executor<'a> {
 
     /// Runs a parsed command with stored keys.
     pub(super) fn command(&mut self, mut command: Command) -> Result<Reply, Abort> {
-        if command.key().is_none() {
+        if !command.has_one_key() {
             self.slot.load(&command.stored_keys()).map_err(|_| self.fault())?;
         }
         Ok(match command {
@@ -174,7 +187,7 @@ impl<'a> Executor<'a> {
                 let bytes =
                     values.iter().map(|value| if let Reply::Bulk(bytes) = value { bytes.len() } else { 0 });
                 // One key may be named many times, and the result would copy its value each time.
-                if self.run.is_some() && bytes.sum::<usize>() > CHANGE_BYTES {
+                if self.run.is_some() && bytes.sum::<usize>() > self.slot.limits().sizes.change_bytes {
                     return Err(Abort::ReplyTooLarge);
                 }
                 Reply::Array(values)
@@ -187,12 +200,23 @@ impl<'a> Executor<'a> {
                 }
                 ok()
             }
-            // Its payload would hold up the shard.
-            Command::Steps(Steps::Restore(_)) => return Err(Abort::UnknownCommand),
+            Command::Lcs { keys, options } => {
+                let (mut values, mut cells) = (Vec::new(), 1_usize);
+                for key in &keys {
+                    let Ok(value) =
+                        self.on(key, |draft| draft.string().map(|value| value.cloned().unwrap_or_default()))?
+                    else {
+                        return Ok(error(strings::lcs::NO_STRINGS));
+                    };
+                    cells = cells.saturating_mul(value.len());
+                    values.push(value);
+                }
+                self.own.charge(cells.min(LCS_CELLS));
+                options.result(&values[0], &values[1]).into_reply()
+            }
             Command::Steps(steps) => self.steps(steps)?,
             Command::Reply(reply) => reply,
-            Command::Lcs { .. }
-            | Command::CausalGet { .. }
+            Command::CausalGet { .. }
             | Command::CausalSet { .. }
             | Command::CausalDelete { .. }
             | Command::Dump { .. }
@@ -212,8 +236,16 @@ impl<'a> Executor<'a> {
 
     /// Applies the changes of a transaction in order. As in Redis, a failed command does not stop the others.
     fn transaction(&mut self, key: &Bytes, changes: Vec<Change>) -> Result<ChangeResult, Abort> {
-        let others: Vec<Bytes> = changes.iter().filter_map(|change| change.target().0.cloned()).collect();
-        self.has_pieces |= !others.is_empty();
+        self.has_pieces |= changes.iter().any(|change| change.target().0.is_some());
+        self.slot.keeps_trees.set(true);
+        let mut others = Vec::new();
+        // A command reports a key that it may not use in its own turn.
+        let is_usable = |named: &Bytes| {
+            named != key && self.slot.conditions().allows_batches && self.slot.contains(named)
+        };
+        for change in &changes {
+            named_keys(key, change, &mut |named, _| others.extend(is_usable(named).then(|| named.clone())));
+        }
         self.slot.load(&others).map_err(|_| self.fault())?;
         for change in &changes {
             if let (other, Change::IfUnchanged { digest }) = change.target()
@@ -230,14 +262,21 @@ impl<'a> Executor<'a> {
             let result = self.change(key, change)?;
             // An unfinished search, behind the comparisons of `WATCH`.
             if matches!(result, ChangeResult::TooLarge(_)) {
-                return if results.is_empty() { Ok(result) } else { Err(Abort::TooLarge) };
+                return if results.is_empty() { Ok(result) } else { Err(Abort::Fault(Fault::TooLarge)) };
             }
             result_bytes += ENCODING_BYTES + result.value_bytes();
-            if self.own.is_too_large() || result_bytes > CHANGE_BYTES {
-                return Err(Abort::TooLarge);
+            self.limit_work()?;
+            let most_bytes = self.slot.limits().sizes.change_bytes;
+            if result_bytes > most_bytes {
+                return Err(Abort::TooLarge(Exceeded::ReplyBytes(most_bytes)));
             }
-            results.push(result);
+            results.push(match result {
+                // An item would keep its whole collection in memory, and each write makes a new one.
+                ChangeResult::Reply(Reply::Bulk(item)) => Reply::Bulk(Bytes::copy_from_slice(&item)).into(),
+                result => result,
+            });
         }
+        self.write_trees()?;
         Ok(ChangeResult::Transaction(results))
     }
 
@@ -249,21 +288,24 @@ impl<'a> Executor<'a> {
         let declared: Vec<Bytes> =
             script.names().iter().map(|name| key::stored(database, name.clone())).collect();
         self.slot.load(&declared).map_err(|_| self.fault())?;
+        self.write_trees()?;
         let state = ScriptState::in_slot(script, self.slot, self.own.entry().cloned());
         match run(script, &state, self.slot.view()) {
+            _ if self.slot.fault().is_some() => Err(self.fault()),
             Ok((result, state)) => {
-                match state.finish(self.slot) {
+                match state.finish(self.slot).map_err(|_| self.fault())? {
                     Effect::None => {}
                     Effect::Set(entry) => self.own.replace(entry),
                     Effect::Delete => _ = self.own.delete(),
                 }
-                Ok(result)
+                self.write_trees().map(|()| result)
             }
             Err(ScriptEnd::Error(text)) => Ok(ChangeResult::error(text)),
             // The other commands of a transaction go on, as after any error.
             Err(ScriptEnd::Fault(Fault::OtherSlot) | ScriptEnd::NeedsKey(_)) => {
                 Ok(ChangeResult::error(Fault::OtherSlot.text()))
             }
+            Err(ScriptEnd::Exceeds(limit)) => Err(Abort::Exceeds(limit)),
             Err(ScriptEnd::Fault(fault)) => Err(Abort::Fault(fault)),
         }
     }

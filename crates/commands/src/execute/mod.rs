@@ -1,8 +1,10 @@
 //! Applies changes and the commands of scripts to the keys of a slot. What each command does is in the module of its family.
 
 mod executor;
+mod key_uses;
 mod one_slot;
 mod paged;
+mod piece;
 mod script;
 mod several;
 
@@ -11,15 +13,16 @@ mod slot_tests;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use executor::database_of;
+pub(crate) use key_uses::{database_of, named_keys};
 pub use script::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, no_scripts};
 
 use crate::{
-    Change, ChangeResult, Draft, Fault, PagedChange, SlotDraft,
+    Change, ChangeResult, Draft, Exceeded, Fault, PagedChange, SlotDraft,
     change::ChangeRefusal,
     cw::large::LOAD_LOST,
-    limits::{ECHO_BYTES, ENCODING_BYTES},
+    limits::{ChangeLimits, ENCODING_BYTES},
     slot_draft::ChangeScope,
+    table::resolve,
 };
 use alloc::{format, vec::Vec};
 use bytes::Bytes;
@@ -29,21 +32,28 @@ use clockwise_core::{
     pages::generation_of,
     sizes::Sizes,
 };
-use clockwise_wire::limits::CHANGE_BYTES;
 use executor::Executor;
 
 /// Applies an encoded change, for [`ShardConfig::apply`](clockwise_core::shard::ShardConfig).
 pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions, run: RunScript) -> Changed {
-    let decoded = Change::decode(change).ok_or(Abort::UnknownCommand);
-    let is_script = matches!(decoded, Ok(Change::Eval(_)));
-    let (result, effect, others) = match decoded.and_then(|decoded| decoded.run(target, conditions, run)) {
+    let Some(decoded) = Change::decode(change) else { return apply_piece(change, target, conditions, run) };
+    let is_script = matches!(decoded, Change::Eval(_));
+    let (result, effect, others) = match decoded.run(target, conditions, run) {
         Ok(applied) => applied,
-        Err(Abort::Fault(Fault::TooLarge)) if !is_script && change.len() <= ECHO_BYTES => {
-            (ChangeResult::TooLarge(change.clone()), Effect::None, Vec::new())
-        }
-        Err(abort) => (abort.result(), Effect::None, Vec::new()),
+        Err(abort) => (abort.result((!is_script).then_some(change), conditions), Effect::None, Vec::new()),
     };
     Changed { effect, others, reply: result.encode(), unstored_bytes: result.unstored_bytes() }
+}
+
+/// Bytes that are no change are a piece in its envelope, or come from a later release.
+#[cold]
+fn apply_piece(bytes: &Bytes, target: Target<'_>, conditions: Conditions, run: RunScript) -> Changed {
+    match crate::change::piece::open(bytes) {
+        Some(opened) => {
+            piece::apply(opened, target, conditions, &|change, target| apply(change, target, conditions, run))
+        }
+        None => Changed::new(Effect::None, Abort::UnknownCommand.result(None, conditions).encode()),
+    }
 }
 
 /// Why a change is aborted with nothing stored.
@@ -51,8 +61,10 @@ pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions, run: Ru
 enum Abort {
     /// A later release has sent a command that this release lacks.
     UnknownCommand,
+    /// The change exceeds a limit of a batch.
+    Exceeds(Exceeded),
     /// A transaction writes or answers more than the limits allow.
-    TooLarge,
+    TooLarge(Exceeded),
     /// One command answers more than a result may hold.
     ReplyTooLarge,
     /// The change writes a collection, which some member would take for damage, or publishes.
@@ -70,15 +82,21 @@ enum Abort {
 }
 
 impl Abort {
+    /// `divisible`: the encoded change, if the client's server may be able to divide it.
     #[cold]
-    fn result(self) -> ChangeResult {
-        let answers = CHANGE_BYTES >> 20;
+    fn result(self, divisible: Option<&Bytes>, conditions: Conditions) -> ChangeResult {
+        let limits = ChangeLimits::at(conditions.level);
+        let (writes, answers) = (limits.work >> 20, limits.sizes.change_bytes >> 20);
         let text = match self {
             Abort::UnknownCommand => ChangeRefusal::UnknownCommand.text().into(),
             Abort::LoadLost => LOAD_LOST.into(),
             Abort::Fault(fault) => fault.text().into(),
             Abort::OtherKey => Fault::NoBatches.text().into(),
-            Abort::TooLarge => ChangeRefusal::TooManyBytes.text().into(),
+            Abort::Exceeds(limit) => limit.text(),
+            Abort::TooLarge(_) => {
+                let what = ChangeRefusal::TooManyBytes.text();
+                format!("{what} (it may write {writes} MiB and answer {answers} MiB); nothing was applied")
+            }
             Abort::ReplyTooLarge => {
                 format!("ERR the reply of a write may have at most {answers} MiB; nothing was applied")
             }
@@ -93,7 +111,12 @@ impl Abort {
                 "TRYAGAIN the upgrade is not finished: collections and PUBLISH work a few seconds after all servers run this version".into()
             }
         };
-        ChangeResult::error(text)
+        match (self, divisible.filter(|change| change.len() <= limits.echo_bytes())) {
+            (Abort::Exceeds(_) | Abort::Fault(Fault::TooLarge), Some(change)) => {
+                ChangeResult::too_large(change.clone(), text)
+            }
+            _ => ChangeResult::error(text),
+        }
     }
 }
 
@@ -121,7 +144,7 @@ impl Change {
             Executor::new(&slot, Draft::new(target.old.cloned(), conditions.wall_ms), Some(run));
         let result = executor.change(key, self).and_then(|result| match result {
             ChangeResult::Resp3(bytes) | ChangeResult::Pairs(bytes)
-                if bytes.len() + ENCODING_BYTES > CHANGE_BYTES =>
+                if bytes.len() + ENCODING_BYTES > slot.limits().sizes.change_bytes =>
             {
                 Err(Abort::ReplyTooLarge)
             }
@@ -131,8 +154,9 @@ impl Change {
         let is_paged =
             || [target.old, executor.own.entry()].into_iter().flatten().any(|it| generation_of(it).is_some());
         let result = result.map_err(|abort| match abort {
-            Abort::TooLarge | Abort::ReplyTooLarge if executor.has_pieces || is_paged() => {
-                Abort::Fault(Fault::TooLarge)
+            Abort::TooLarge(limit) if executor.has_pieces || is_paged() => Abort::Exceeds(limit),
+            Abort::ReplyTooLarge if executor.has_pieces || is_paged() => {
+                Abort::Exceeds(Exceeded::ReplyBytes(slot.limits().sizes.change_bytes))
             }
             Abort::Fault(Fault::NoBatches) if is_upgrade_ending => Abort::UpgradeEnding,
             abort => abort,
@@ -155,8 +179,16 @@ impl Change {
     fn scope(&self) -> ChangeScope {
         match self {
             Change::Command(_) => ChangeScope::Write,
-            Change::Paged(paged) if matches!(**paged, PagedChange::Remove { .. }) => ChangeScope::Piece,
-            Change::Paged(paged) if matches!(**paged, PagedChange::Read { .. }) => ChangeScope::Read,
+            Change::Paged(paged) => match &**paged {
+                PagedChange::Remove { .. } => ChangeScope::Piece,
+                // Snapshots of several keys would not be from one moment.
+                PagedChange::Read { args, .. }
+                    if !resolve(args).is_ok_and(|spec| spec.has_several_keys()) =>
+                {
+                    ChangeScope::Read
+                }
+                _ => ChangeScope::Indivisible,
+            },
             _ => ChangeScope::Indivisible,
         }
     }
@@ -176,7 +208,7 @@ impl Change {
         let conditions = Conditions { allows_batches: false, ..Conditions::at(wall_ms) };
         match self.run(Target::alone(old), conditions, run) {
             Ok((result, effect, _)) => (result, effect),
-            Err(abort) => (abort.result(), Effect::None),
+            Err(abort) => (abort.result(None, conditions), Effect::None),
         }
     }
 }

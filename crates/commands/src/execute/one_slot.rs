@@ -3,11 +3,11 @@
 use crate::{
     Call, Change, Command, Steps,
     items::moves::Move,
-    limits::{ECHO_BYTES, ENCODING_BYTES},
+    limits::{ChangeLimits, ENCODING_BYTES},
     server::connection,
 };
 use bytes::Bytes;
-use clockwise_core::{limits::BATCH_KEYS, slot::Slot};
+use clockwise_core::slot::Slot;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
@@ -36,14 +36,16 @@ impl Command {
 
 impl Call {
     /// Makes a command that writes in steps one change, if all its keys are in one slot. Its keys must be stored keys.
-    pub fn join_steps(&mut self, args: &Args) {
+    pub fn join_steps(&mut self, args: &Args, limits: &ChangeLimits) {
         let writes = matches!(&self.command, Command::Steps(steps) if steps.writes() && !matches!(steps, Steps::Pop(_) | Steps::Restore(_)));
         // The change must fit into the result that sends it back to its steps.
-        if !writes || args.iter().map(|arg| arg.len() + 4).sum::<usize>() + ENCODING_BYTES > ECHO_BYTES {
+        if !writes
+            || args.iter().map(|arg| arg.len() + 4).sum::<usize>() + ENCODING_BYTES > limits.echo_bytes()
+        {
             return;
         }
         let mut keys = self.command.stored_keys();
-        if keys.len() < BATCH_KEYS && !crosses_slots(&keys) {
+        if keys.len() < limits.sizes.batch_keys && !crosses_slots(&keys) {
             self.command =
                 Command::Modify { key: keys.swap_remove(0), change: Change::Command(args.clone()) };
         }

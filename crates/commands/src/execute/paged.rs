@@ -2,7 +2,7 @@
 
 use super::{Abort, executor::Executor};
 use crate::{
-    Change, ChangeResult, Draft, Fault, PagedChange, SetReply, SlotDraft,
+    Change, ChangeResult, Draft, Exceeded, Fault, PagedChange, SetReply, SlotDraft,
     collection::{Root, SearchCursor, SearchStep, WhichTree, page_entry},
     command::Handler,
     cw::large::{LOAD_LOST, fetch_pages},
@@ -27,6 +27,7 @@ pub(super) fn apply(
     key: &Bytes,
     change: PagedChange,
 ) -> Result<ChangeResult, Abort> {
+    executor.write_trees()?;
     let slot = executor.slot;
     let reply = match change {
         PagedChange::Read { seed, args } => {
@@ -44,7 +45,10 @@ pub(super) fn apply(
             let reply = executor.on(key, |draft| command.run(&args, draft, &mut step))?;
             if step.is_unfinished {
                 let next = PagedChange::Search { budget_bytes, args, cursor: step.cursor };
-                return Ok(ChangeResult::TooLarge(Change::from(next).encode()));
+                return Ok(ChangeResult::too_large(
+                    Change::from(next).encode(),
+                    Exceeded::ReadBytes(step.budget_bytes).text(),
+                ));
             }
             reply
         }

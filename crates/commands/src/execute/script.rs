@@ -1,20 +1,21 @@
 //! What the commands of a script read and change. The crate `script` has the interpreter.
 
-use super::{
-    Abort,
-    executor::{Executor, database_of},
-};
+use super::{Abort, executor::Executor, key_uses::database_of};
 use crate::{
-    Change, ChangeResult, Command, ConnectionCommand, Fault, Script, ServerCommand, SlotDraft, Steps,
-    draft::ParkedDraft, reply::ok, slot_draft::UsedKeys,
+    Change, ChangeResult, Command, ConnectionCommand, Exceeded, Fault, Script, ServerCommand, SlotDraft,
+    Steps, draft::ParkedDraft, limits::ChangeLimits, reply::ok, slot_draft::UsedKeys,
 };
-use alloc::string::{String, ToString};
+use alloc::{
+    boxed::Box,
+    string::{String, ToString},
+};
 use bytes::Bytes;
 use clockwise_core::{
     change::{Conditions, Effect, Entry, View},
+    gossip::ProtocolLevel,
     key::Database,
 };
-use clockwise_wire::resp::Reply;
+use clockwise_wire::{error::WireError, resp::Reply};
 use core::mem::take;
 
 /// Runs a script on a copy of the state, and returns its result with that copy.
@@ -36,6 +37,8 @@ pub enum ScriptEnd {
     Error(String),
     /// A command cannot be a part of the change.
     Fault(Fault),
+    /// The commands exceed a limit of one change.
+    Exceeds(Exceeded),
     /// A script [without a slot](ScriptState::without_slot) uses this stored key, and must run in its slot.
     NeedsKey(Bytes),
 }
@@ -63,7 +66,7 @@ pub struct ScriptState {
     /// The stored key of the request. `None`: the script runs at the client's server.
     anchor: Option<Bytes>,
     own: ParkedDraft,
-    others: UsedKeys,
+    others: Option<Box<UsedKeys>>,
     conditions: Conditions,
     database: Database,
     declares_keys: bool,
@@ -72,7 +75,7 @@ pub struct ScriptState {
 impl ScriptState {
     /// For a script that declares no key. If `conditions` allow batches, its first key ends it with [`ScriptEnd::NeedsKey`].
     pub fn without_slot(script: &Script, conditions: Conditions) -> ScriptState {
-        let (own, others, database) = (ParkedDraft::new(None), UsedKeys::default(), database_of(&script.key));
+        let (own, others, database) = (ParkedDraft::new(None), None, database_of(&script.key));
         ScriptState { anchor: None, own, others, conditions, database, declares_keys: script.keys > 0 }
     }
 
@@ -81,15 +84,20 @@ impl ScriptState {
         ScriptState {
             anchor: Some(slot.anchor().clone()),
             own: ParkedDraft::new(own),
-            others: slot.used_keys(),
+            others: slot.branch(),
             ..ScriptState::without_slot(script, slot.conditions())
         }
     }
 
     /// Hands the other keys back, and returns what the script does to the request's key.
-    pub(super) fn finish(self, slot: &SlotDraft) -> Effect {
-        slot.swap_used_keys(self.others);
-        self.own.resume(self.conditions.wall_ms).effect()
+    pub(super) fn finish(self, slot: &SlotDraft) -> Result<Effect, WireError> {
+        slot.merge(self.others)?;
+        Ok(self.own.resume(self.conditions.wall_ms).effect())
+    }
+
+    /// The limits of the change.
+    pub fn limits(&self) -> &'static ChangeLimits {
+        ChangeLimits::at(self.conditions.level)
     }
 
     /// Whether the script may use several keys.
@@ -114,6 +122,8 @@ impl ScriptState {
                 let parts = [wall_ms / 1_000, wall_ms % 1_000 * 1_000];
                 return Ok(Reply::Array(parts.map(|part| Reply::Bulk(part.to_string().into())).to_vec()));
             }
+            Command::Lcs { .. } | Command::Steps(Steps::Restore(_))
+                if self.allows_batches() && self.conditions.level >= ProtocolLevel::V10 => {}
             Command::Steps(Steps::Restore(_)) => {
                 return Ok(Reply::Error(
                     "ERR a script cannot restore a collection of more than 1 MiB".into(),
@@ -144,11 +154,13 @@ impl ScriptState {
             return Err(ScriptRefusal::OtherSlot);
         }
         slot.swap_used_keys(take(&mut self.others));
+        slot.keeps_trees.set(true);
         let mut executor = Executor::new(&slot, take(&mut self.own).resume(wall_ms), None);
         let (reply, is_too_large) = (executor.command(command), executor.own.is_too_large());
-        (self.own, self.others) = (executor.own.park(), slot.swap_used_keys(UsedKeys::default()));
+        (self.own, self.others) = (executor.own.park(), slot.swap_used_keys(None));
         match reply {
             Err(Abort::Fault(fault)) => Err(ScriptRefusal::End(ScriptEnd::Fault(fault))),
+            Err(Abort::Exceeds(limit)) => Err(ScriptRefusal::End(ScriptEnd::Exceeds(limit))),
             Err(Abort::OtherKey) => Err(ScriptRefusal::OtherKey),
             Err(Abort::UnknownCommand) => Err(ScriptRefusal::NotAllowed),
             Ok(reply) if !is_too_large => Ok(reply),
@@ -186,7 +198,8 @@ impl Command {
     ) -> Result<Reply, ScriptRefusal> {
         let anchor = own.map(|(database, name)| clockwise_core::key::stored(*database, name.clone()));
         let script = Script { key: anchor.clone().unwrap_or_default(), keys: 1, ..Script::default() };
-        let conditions = Conditions { allows_batches: false, ..Conditions::at(draft.wall_ms()) };
+        let conditions =
+            Conditions { allows_batches: false, level: ProtocolLevel::V9, ..Conditions::at(draft.wall_ms()) };
         let mut state =
             ScriptState { anchor, own: take(draft).park(), ..ScriptState::without_slot(&script, conditions) };
         let reply = state.call(self, &clockwise_core::change::NoKeys);

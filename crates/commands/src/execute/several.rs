@@ -1,14 +1,11 @@
 //! The commands on several keys of a slot, inside one change: moves, and the commands that otherwise go in steps.
 
-use super::{
-    Abort,
-    executor::{Executor, database_of},
-};
+use super::{Abort, executor::Executor, key_uses::database_of};
 use crate::{
-    Change, ChangeResult, Draft, Fault, Rename, Step, StepOutcome, Steps,
+    Change, ChangeResult, Draft, Exceeded, Fault, Rename, Step, StepOutcome, Steps,
     collection::{Collection, ValueType, needs_pages},
     items::moves::Move,
-    limits::{CHANGE_PAUSES, COMMAND_PAUSES, SCRIPT_STEP_WORK},
+    limits::{PORTION_WORK, SCRIPT_STEP_WORK, UNPAGED_BYTES},
     reply::{error, integer, ok},
     slot_draft::ChangeScope,
     steps::{Extent, SAME_KEY, rename::NO_SUCH_KEY},
@@ -31,18 +28,25 @@ impl Executor<'_> {
             return self.rename(rename);
         }
         let is_script = self.run.is_none();
-        let most_pauses = if self.slot.scope == ChangeScope::Write { COMMAND_PAUSES } else { CHANGE_PAUSES };
+        let limits = self.slot.limits();
+        let most_pauses =
+            if self.slot.scope == ChangeScope::Write { limits.command_pauses } else { limits.pauses };
         let mut outcome = StepOutcome::Begun;
-        while !self.own.is_too_large() {
+        loop {
+            self.limit_work()?;
             outcome = match steps.next(outcome) {
                 // A pattern of `SORT` names this key. The client's server can run the steps.
-                Step::Read(key) if !is_script && !self.slot.contains(&key) => break,
+                Step::Read(key) if !is_script && !self.slot.contains(&key) => {
+                    return Err(Abort::Fault(Fault::TooLarge));
+                }
                 Step::Read(key) => match self.on(&key, |draft| read(draft, steps.extent()))? {
                     Ok(value) => StepOutcome::Value(value),
                     Err(failure) => return Ok(Reply::from(&failure)),
                 },
                 Step::Change(key, change) => StepOutcome::Changed(self.write(&key, unconditional(change))?),
-                Step::Pause if !is_script && self.pauses == most_pauses => break,
+                Step::Pause if !is_script && self.pauses == most_pauses => {
+                    return Err(Abort::TooLarge(Exceeded::Comparisons((most_pauses + 1) * PORTION_WORK)));
+                }
                 Step::Pause => {
                     self.pauses += 1;
                     StepOutcome::Begun
@@ -50,14 +54,13 @@ impl Executor<'_> {
                 Step::Reply(reply) => return Ok(reply),
             };
         }
-        Err(Abort::TooLarge)
     }
 
     fn write(&mut self, key: &Bytes, change: Change) -> Result<ChangeResult, Abort> {
         let is_collection = matches!(change, Change::Put { .. });
         let result = self.change(key, change)?;
         if is_collection && result == ChangeResult::Reply(Reply::Integer(1)) {
-            self.on(key, split)?.map_err(|_| Abort::TooLarge)?;
+            self.on(key, split)?.map_err(|_| Abort::TooLarge(Exceeded::WrittenBytes(UNPAGED_BYTES)))?;
         }
         Ok(result)
     }

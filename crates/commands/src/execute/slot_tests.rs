@@ -10,6 +10,7 @@ use alloc::{collections::BTreeMap, format, string::String};
 use bytes::Bytes;
 use clockwise_core::{
     change::{Conditions, Effect, Entry, Target},
+    gossip::ProtocolLevel,
     key::{self, Database},
     pages::{PageId, generation_of},
     slot::Slot,
@@ -27,7 +28,12 @@ fn call(line: &str, database: Database) -> Call {
 impl Values {
     fn apply(&mut self, key: &Bytes, change: &Change) -> ChangeResult {
         let target = Target { key, old: self.0.get(key), others: &self.0 };
-        let changed = apply(&change.encode(), target, Conditions::at(1_000), no_scripts);
+        let changed = apply(
+            &change.encode(),
+            target,
+            Conditions { level: ProtocolLevel::V9, ..Conditions::at(1_000) },
+            no_scripts,
+        );
         assert!(changed.others.iter().all(|(other, _)| other != key));
         for (key, effect) in changed.others.into_iter().chain([(key.clone(), changed.effect)]) {
             match effect {
@@ -153,7 +159,9 @@ fn a_change_that_cannot_be_a_batch_comes_back_with_nothing_applied() {
     let many: String = (0..1_100).map(|number| format!(" {{t}}{number} v")).collect();
     for line in [&format!("msetnx{many}"), "sort {t}l by other* store {t}m"] {
         let echo = Change::Command(args(line)).encode();
-        assert_eq!(values.result(line, Database::ZERO), ChangeResult::TooLarge(echo));
+        assert!(
+            matches!(values.result(line, Database::ZERO), ChangeResult::TooLarge(it) if it.change == echo)
+        );
         assert_eq!(values, before);
     }
 }
@@ -164,7 +172,7 @@ fn only_writes_in_one_slot_are_joined() {
         [("rename {t}a {t}b", true), ("move a 1", true), ("rename a b", false), ("sinter {t}a {t}b", false)]
     {
         let mut call = call(line, Database::ZERO);
-        call.join_steps(&args(line));
+        call.join_steps(&args(line), &crate::limits::ChangeLimits::LARGE);
         assert_eq!(
             (matches!(call.command, Command::Modify { .. }), call.uses_several_keys()),
             (joins, joins),

@@ -158,10 +158,12 @@ fn every_read_joins_a_transaction_if_all_members_can_decode_it() {
 #[test]
 fn reads_that_would_make_a_change_too_large_stay_apart() {
     let lines = |read, times| [vec!["incr k"], vec![read; times]].concat();
-    assert!(atomic(&lines("bitcount k", limits::SCANS)).is_some());
-    let too_many = limits::SCANS + 1;
-    for (read, times) in [("getbit k 7", limits::CHANGES), ("bitcount k", too_many), ("bitpos k 1", too_many)]
-    {
+    let env =
+        Environment { level: clockwise_core::gossip::ProtocolLevel::V9, ..Environment::with_defaults(0) };
+    let (atomic, limits::ChangeLimits { scans, commands, .. }) =
+        (|lines: &[&str]| atomic_in(lines, env), *env.limits());
+    assert!(atomic(&lines("bitcount k", scans)).is_some());
+    for (read, times) in [("getbit k 7", commands), ("bitcount k", scans + 1), ("bitpos k 1", scans + 1)] {
         assert_eq!(atomic(&lines(read, times)), None, "{read}");
     }
 }
@@ -285,9 +287,9 @@ fn many_small_changes_of_a_long_value_do_what_they_do_one_by_one() {
 fn what_would_take_too_long_is_refused_as_a_whole() {
     let long = Bytes::from(vec![b'x'; 900_000]);
     let old = Entry { bytes: long.clone(), expires_ms: None, typed: false };
-    let reads = vec![Change::get(); 5];
+    let reads = vec![Change::get(); 56];
     let anew = [Change::Delete, Change::SetBit { offset: 8_000_000, bit: true }];
-    for changes in [reads, anew.iter().cycle().take(40).cloned().collect()] {
+    for changes in [reads, anew.iter().cycle().take(820).cloned().collect()] {
         let (result, effect) = Change::Transaction(changes).apply(Some(&old), 1_000, no_scripts);
         assert!(
             matches!(result, ChangeResult::Reply(Reply::Error(_))) && effect == Effect::None,
@@ -295,10 +297,7 @@ fn what_would_take_too_long_is_refused_as_a_whole() {
         );
     }
     let sets = vec![format!("set k {}", "x".repeat(long.len())); 5];
-    assert!(
-        words(&Store::default().exec(Watched::new(), &sets, |_, _| {}))
-            .starts_with("ERR a transaction on one key")
-    );
+    assert_eq!(words(&Store::default().exec(Watched::new(), &sets, |_, _| {})), "OK OK OK OK OK");
 }
 
 #[test]

@@ -5,7 +5,6 @@ use crate::{
     Draft,
     args::{is, negatable_at, syntax},
     collection::{Entries, Item, Tree, ValueType},
-    limits::NAMED_ITEMS,
     reply::empty_array,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -38,6 +37,7 @@ pub(crate) fn random_items(
         return Ok(empty_array());
     }
     if matches!(collection, Entries::Paged(_)) && count >= collection.len() as i64 {
+        drop(collection);
         collection = Entries::Inline(draft.whole(kind)?);
     }
     let has_pairs = args.len() == 4;
@@ -86,7 +86,7 @@ fn pick<'a>(
         }
         return Ok(items);
     }
-    ReplyBudget::check_count(wanted)?;
+    ReplyBudget::check_count(wanted.saturating_mul(1 + usize::from(has_pairs)))?;
     let mut budget = ReplyBudget::default();
     let counted = |item: Item<'a>| {
         budget.add(item.key.len())?;
@@ -113,7 +113,7 @@ pub(crate) fn pick_distinct<'a>(
     count: usize,
     draft: &Draft,
 ) -> Result<Vec<Item<'a>>, WireError> {
-    tree.limit(count, NAMED_ITEMS)?;
+    tree.limit_named(count)?;
     // A Fisher-Yates shuffle of the ranks that keeps only those that have moved.
     let mut moved = BTreeMap::new();
     let swap = |next: usize| {

@@ -2,7 +2,7 @@
 
 use crate::{args::answer, limits::ITEMS_REPLY_BYTES};
 use alloc::format;
-use clockwise_wire::error::WireError;
+use clockwise_wire::{error::WireError, limits::REPLY_ELEMENTS};
 
 /// Adds up the encoded size of a reply while the reply is made.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -19,9 +19,15 @@ impl ReplyBudget {
         if self.bytes <= ITEMS_REPLY_BYTES { Ok(()) } else { Err(too_large()) }
     }
 
-    /// Fails early if even this many empty strings are too large.
+    /// Fails if the client's server could not parse a result with this many strings.
     pub(crate) fn check_count(strings: usize) -> Result<(), WireError> {
-        if strings <= ITEMS_REPLY_BYTES / "$0\r\n\r\n".len() { Ok(()) } else { Err(too_large()) }
+        let too_many = || {
+            answer(format!(
+                "ERR the reply would be larger than {} strings: ask for fewer elements",
+                REPLY_ELEMENTS - 2
+            ))
+        };
+        if strings <= REPLY_ELEMENTS - 2 { Ok(()) } else { Err(too_many()) }
     }
 
     pub(crate) fn used_bytes(&self) -> usize {

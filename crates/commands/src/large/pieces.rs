@@ -2,14 +2,14 @@
 //! states in between.
 
 use crate::{
-    Change, ChangeResult, Fault, Group, PagedChange, Weakening,
+    Change, ChangeResult, Group, PagedChange, Weakening,
     args::is,
     command::{
         Handler,
         division::{Division, ListSearch},
     },
     limits::{FIRST_PIECE_ITEMS, PIECE_BYTES, PIECE_ITEMS, SHARD_VALUE_BYTES},
-    reply::{error, ok},
+    reply::ok,
     resolve,
     runner::{Answer, Event, Failure, Impact, Next, Procedure, RunContext},
     table::division_of,
@@ -19,6 +19,7 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
+use clockwise_core::slot::Slot;
 use clockwise_wire::{
     decimal,
     resp::{Args, Reply},
@@ -83,6 +84,8 @@ pub(crate) struct Pieces {
     /// The sum of the replies so far.
     total: i64,
     popped_bytes: usize,
+    /// False within a transaction in pieces, which has its own.
+    has_read_set: bool,
 }
 
 impl Pieces {
@@ -118,7 +121,16 @@ impl Pieces {
             Rest::Pop { count, .. } | Rest::Occurrences { count, .. } => count,
             Rest::Trim { .. } | Rest::Ranks { .. } | Rest::Span => usize::MAX,
         });
-        Some(Pieces { key: key.clone(), args: args.clone(), rest, size, asked: 0, total: 0, popped_bytes: 0 })
+        Some(Pieces {
+            key: key.clone(),
+            args: args.clone(),
+            rest,
+            size,
+            asked: 0,
+            total: 0,
+            popped_bytes: 0,
+            has_read_set: false,
+        })
     }
 
     /// The elements that a pop has removed so far. An error in their place would lose them.
@@ -168,7 +180,7 @@ impl Pieces {
         let bytes = result.value_bytes();
         let reply = match result {
             ChangeResult::TooLarge(_) if self.size.shrink(self.asked) => return None,
-            ChangeResult::TooLarge(_) => error(Fault::TooLarge.text()),
+
             result => result.into_reply(),
         };
         if let Reply::Error(_) = reply {
@@ -227,15 +239,24 @@ impl Procedure for Pieces {
                 // Without a worker between them, the pieces of a server that is alone would leave no time for other clients.
                 cx.work_bytes += SHARD_VALUE_BYTES + 1;
                 cx.is_patient = true;
+                self.has_read_set = cx.read_sets.begin(Slot::of(&self.key), None, &cx.env);
                 None
             }
             Event::Ended(_, ending) => match ending.and_then(Answer::into_result) {
-                Ok(result) => self.on_result(result),
-                Err(failure @ Failure::Rejected(_)) => Some(self.popped().ok_or(failure)?),
-                Err(failure) => return Err(failure),
+                Ok(result) => self.on_result(result).map(Ok),
+                Err(failure @ (Failure::Rejected(_) | Failure::Refused(_))) => {
+                    Some(self.popped().ok_or(failure))
+                }
+                Err(failure) => Some(Err(failure)),
             },
         };
-        Ok(reply.map_or_else(|| Next::change(&self.key.clone(), self.change(), Impact::Write), Next::reply))
+        let Some(reply) = reply else {
+            return Ok(Next::change(&self.key.clone(), self.change(), Impact::Write));
+        };
+        if self.has_read_set {
+            cx.read_sets.end(Slot::of(&self.key));
+        }
+        reply.map(Next::reply)
     }
 
     fn memory_bytes(&self) -> usize {

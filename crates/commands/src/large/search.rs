@@ -74,7 +74,7 @@ impl LongSearch {
     fn on_result(&mut self, mut result: ChangeResult) -> Option<ChangeResult> {
         // A change that is too large for another reason comes back as it was sent.
         if let ChangeResult::TooLarge(echo) = &result
-            && let Some(next) = LongSearch::of_echo(&self.key, echo)
+            && let Some(next) = LongSearch::of_echo(&self.key, &echo.change)
             && next.cursor != self.cursor
         {
             self.advance(next.cursor);

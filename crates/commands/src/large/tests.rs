@@ -1,5 +1,7 @@
 //! Commands on large collections, against a proposer with all keys in memory.
 
+mod atomic;
+mod overtaken;
 mod searches;
 
 use crate::{

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     collection::{Item, Score, ValueType},
-    limits::{ITEM_BYTES, NAMED_ITEMS, UNPAGED_BYTES},
+    limits::{ChangeLimits, ITEM_BYTES, UNPAGED_BYTES},
     reply::{bulk, integer, ok},
 };
 use alloc::{format, string::ToString, vec};
@@ -242,6 +242,7 @@ fn random_picks_are_members_and_pops_remove_them() {
 fn a_large_removal_keeps_a_small_rest_or_goes_in_pieces() {
     let (list, ranking) = (numbered(ValueType::List, 400_000), numbered(ValueType::SortedSet, 400_000));
     let mut shelf = Shelf::with(&list);
+    shelf.level = Some(ProtocolLevel::V9);
     assert_eq!(shelf.try_run("ltrim k 200000 -1"), Err(Fault::TooLarge));
     assert!(shelf.reads.get() <= 1_024);
     shelf.removal_limit = Some(1_000);
@@ -259,11 +260,15 @@ fn a_large_removal_keeps_a_small_rest_or_goes_in_pieces() {
     );
 
     let mut shelf = Shelf::with(&ranking);
+    shelf.level = Some(ProtocolLevel::V9);
     for line in ["zremrangebyscore k 0 200000", "zremrangebyrank k 0 7999", "zrange k 0 -1"] {
         assert_eq!(shelf.try_run(line), Err(Fault::TooLarge), "{line}");
         assert!(shelf.reads.get() <= 1_200, "{line}");
     }
-    assert_eq!(shelf.try_run(&format!("zrem k {}", names(0..=NAMED_ITEMS))), Err(Fault::TooLarge));
+    assert_eq!(
+        shelf.try_run(&format!("zrem k {}", names(0..=ChangeLimits::SMALL.named_items))),
+        Err(Fault::TooLarge)
+    );
     shelf.removal_limit = Some(400);
     assert_eq!(shelf.run("zremrangebyscore k 100 200000"), integer(400));
     shelf.removal_limit = None;

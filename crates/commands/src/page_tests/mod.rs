@@ -20,6 +20,7 @@ use alloc::{
 use bytes::Bytes;
 use clockwise_core::{
     change::{Conditions, Effect, Entry, Unavailable, View},
+    gossip::ProtocolLevel,
     pages::PageId,
     slot::Slot,
 };
@@ -55,6 +56,7 @@ struct Shelf {
     runs: usize,
     writes: usize,
     wall_ms: u64,
+    level: Option<ProtocolLevel>,
     removal_limit: Option<usize>,
 }
 
@@ -101,7 +103,14 @@ impl Shelf {
         loop {
             self.runs += 1;
             self.reads.set(0);
-            let slot = SlotDraft::new(&KEY, self, Conditions::at(self.wall_ms));
+            let slot = SlotDraft::new(
+                &KEY,
+                self,
+                Conditions {
+                    level: self.level.unwrap_or(ProtocolLevel::CURRENT),
+                    ..Conditions::at(self.wall_ms)
+                },
+            );
             let mut draft = Draft::new(self.entry(&KEY), self.wall_ms).in_slot(&slot, &KEY);
             if let Some(limit) = self.removal_limit {
                 draft = draft.with_removal_limit(limit);

@@ -8,6 +8,7 @@ use crate::{
     limits::GATHER_BYTES,
     reply::{error, integer, ok},
     runner::{Answer, Event, Failure, Impact, Next, Procedure, Query, ReadFor, RunContext},
+    strings::lcs::NO_STRINGS,
 };
 use alloc::{collections::BTreeSet, vec, vec::Vec};
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use clockwise_core::{
     copies::detached,
     request::{Basis, Op},
 };
-use clockwise_wire::resp::{Protocol, Reply, ReplyWriter};
+use clockwise_wire::resp::Reply;
 use core::mem::take;
 
 /// What is done with each key.
@@ -77,6 +78,7 @@ impl FanOut {
         if self.writes() && (is_guarded && self.open > 0 || !self.writing.insert(key.clone())) {
             return Next::Wait;
         }
+        let is_guarded = is_guarded || cx.read_sets.cover(&key);
         self.started += 1;
         self.open += 1;
         let query = match &self.each {
@@ -131,12 +133,10 @@ impl FanOut {
                 Reply::Array(values.map(|value| value.map_or(Reply::Null, Reply::Bulk)).collect())
             }
             EachKey::HasType(_) => Reply::Array(values.flatten().map(Reply::Bulk).collect()),
-            EachKey::Lcs(_) if self.count > 0 => error("ERR The specified keys must contain string values"),
+            EachKey::Lcs(_) if self.count > 0 => error(NO_STRINGS),
             EachKey::Lcs(options) => {
                 let [a, b] = [(); 2].map(|()| values.next().flatten().unwrap_or_default());
-                let mut bytes = Vec::new();
-                options.answer(&a, &b, &mut ReplyWriter::new(&mut bytes, Protocol::Resp3));
-                return Next::Done(Answer::Result(ChangeResult::Resp3(bytes.into())));
+                return Next::Done(Answer::Result(options.result(&a, &b)));
             }
         })
     }

@@ -1,11 +1,18 @@
 //! Commands on one slot that take effect in their order, in as few changes as the limits allow.
 
-use super::single::{OneChange, procedure_of};
+use super::{
+    single::{OneChange, procedure_of},
+    validation::Validation,
+};
 use crate::{
-    Call, Change, ChangeResult, Command, Flag, Metric, Weakening,
-    change::ChangeRefusal,
+    Call, Change, ChangeResult, Command, Exceeded, Flag, Metric, Weakening,
+    change::{
+        ChangeRefusal,
+        piece::{OVERTAKEN, envelope_bytes},
+    },
+    execute::named_keys,
     large::PieceSize,
-    limits::{CHANGES, ECHO_BYTES, ENCODING_BYTES, SCANS, SHARD_VALUE_BYTES},
+    limits::{ChangeLimits, ENCODING_BYTES, PIECE_RESTARTS, SHARD_VALUE_BYTES},
     resolve,
     runner::{
         Answer, CommandResult, Ending, Event, Failure, Guards, Impact, Next, Procedure, Query, RunContext,
@@ -16,8 +23,12 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{limits::BATCH_KEYS, request::Rejected};
+use clockwise_core::{request::Rejected, slot::Slot};
 use core::mem::take;
+
+/// The reply of each command that is left. A client must not repeat the whole transaction, so the code is not `TRYAGAIN`.
+const CUT_SHORT: &str = "ERR this command was not applied: its transaction is too large to be atomic, and a key has been written by \
+    another client or has expired between two pieces";
 
 /// One command of a group.
 #[derive(Debug)]
@@ -69,13 +80,22 @@ impl GroupMember {
         }
     }
 
+    /// Runs a command that is too large by itself. `error` names the limit.
+    fn divide(&self, error: Bytes) -> Next {
+        Next::run(OneChange::too_large(self.key.clone(), self.change.clone(), error))
+    }
+
     fn impact(&self) -> Impact {
         if self.writes { Impact::Write } else { Impact::Read }
     }
 }
 
 /// How many commands at the front fit into one change beside these guards.
-pub(crate) fn fitting<'a>(members: impl Iterator<Item = &'a GroupMember>, guards: &'a Guards) -> usize {
+pub(crate) fn fitting<'a>(
+    members: impl Iterator<Item = &'a GroupMember>,
+    guards: &'a Guards,
+    limits: &ChangeLimits,
+) -> usize {
     let mut keys: BTreeSet<&Bytes> = guards.0.iter().map(|guard| &guard.key).collect();
     let mut bytes: usize = keys.iter().map(|key| key.len() + ENCODING_BYTES).sum();
     let (mut scans, mut anchor) = (0, None);
@@ -84,9 +104,9 @@ pub(crate) fn fitting<'a>(members: impl Iterator<Item = &'a GroupMember>, guards
         bytes += member.change.value_bytes() + ENCODING_BYTES + if is_named { member.key.len() } else { 0 };
         scans += usize::from(member.scans);
         keys.insert(&member.key);
-        bytes <= ECHO_BYTES && scans <= SCANS && keys.len() < BATCH_KEYS
+        bytes <= limits.echo_bytes() && scans <= limits.scans && keys.len() < limits.sizes.batch_keys
     };
-    members.take(CHANGES.saturating_sub(guards.0.len())).take_while(fits).count()
+    members.take(limits.commands.saturating_sub(guards.0.len())).take_while(fits).count()
 }
 
 /// What a group promises.
@@ -104,6 +124,19 @@ pub(crate) enum Cohesion {
     Pipeline,
 }
 
+/// The state of a transaction in pieces that has a read set.
+#[derive(Debug)]
+struct CheckedPieces {
+    slot: Slot,
+    has_written: bool,
+    /// The commands since the last piece that has written. A conflict takes their results back.
+    unconfirmed: Vec<GroupMember>,
+    /// The [`Validation`] before the next piece has begun, ...
+    is_validated: bool,
+    /// ... and has not ended.
+    is_validating: bool,
+}
+
 /// Answers the result of each command.
 #[derive(Debug)]
 pub(crate) struct CommandGroup {
@@ -117,6 +150,10 @@ pub(crate) struct CommandGroup {
     apart: usize,
     /// The proposer knows [`Change::Overwrite`], as far as has been seen.
     overwrites: bool,
+    /// The first command is too large by itself, with this error.
+    oversized: Option<Bytes>,
+    checked: Option<CheckedPieces>,
+    restarts: usize,
     results: Vec<CommandResult>,
     bytes: usize,
 }
@@ -134,6 +171,9 @@ impl CommandGroup {
             sent: 0,
             apart: usize::from(overwrites && is_one_request),
             overwrites,
+            oversized: None,
+            checked: None,
+            restarts: 0,
             results: Vec::new(),
         }
     }
@@ -146,27 +186,124 @@ impl CommandGroup {
         }
     }
 
+    /// How many commands the next change has. Begins the read set if these are not all.
+    fn next_count(&mut self, cx: &mut RunContext) -> Result<usize, Failure> {
+        let Some(first) = self.rest.front().filter(|_| self.apart == 0) else { return Ok(0) };
+        let most = if self.oversized.is_some() { 0 } else { self.size.map_or(usize::MAX, PieceSize::items) };
+        let mut limits = *cx.env.limits();
+        if self.checked.is_none() {
+            let count = fitting(self.rest.iter().take(most), &cx.guards, &limits);
+            if count == self.rest.len() && self.size.is_none() || self.cohesion == Cohesion::Pipeline {
+                return Ok(count);
+            }
+            if matches!(self.cohesion, Cohesion::OneKey | Cohesion::Atomic) {
+                cx.weaken(Weakening::NonAtomicTransaction)?;
+            }
+            let slot = Slot::of(&first.key);
+            if self.rest.len() == 1 || !cx.read_sets.begin(slot, Some(named_keys), &cx.env) {
+                return Ok(count);
+            }
+            self.checked = Some(CheckedPieces {
+                slot,
+                has_written: false,
+                unconfirmed: Vec::new(),
+                is_validated: false,
+                is_validating: false,
+            });
+        }
+        limits.sizes.change_bytes -= envelope_bytes(limits.sizes.batch_keys);
+        Ok(fitting(self.rest.iter().take(most), &cx.guards, &limits))
+    }
+
+    /// Whether the next piece may write. `count`: as in `sent`.
+    fn writes(&self, count: usize) -> bool {
+        self.rest.iter().take(count.max(1)).any(|member| member.writes)
+    }
+
+    /// A piece compares only its own keys. All others are compared before the first write, and at the end.
+    fn validation(&mut self, count: usize, cx: &RunContext) -> Option<Validation> {
+        let writes = self.writes(count);
+        let checked = self.checked.as_mut().filter(|checked| !checked.is_validated)?;
+        let is_due = match self.rest.len() {
+            0 => !checked.unconfirmed.is_empty(),
+            left => writes && (!checked.has_written || count.max(1) == left),
+        };
+        let mut keys = if is_due { cx.read_sets.unwritten(checked.slot).collect() } else { Vec::new() };
+        // A command that runs by itself may read without a change, which would leave no note.
+        if let (0, Some(first)) = (count, self.rest.front()) {
+            named_keys(&first.key, &first.change, &mut |key, uses| {
+                keys.extend(uses.reads.then(|| key.clone()))
+            });
+        }
+        (checked.is_validated, checked.is_validating) = (!keys.is_empty(), !keys.is_empty());
+        checked.is_validating.then(|| Validation::new(keys))
+    }
+
+    /// Starts again if nothing is written yet. Otherwise the client needs the replies so far, which may hold what was deleted.
+    fn on_overtaken(&mut self, ending: Ending, cx: &mut RunContext) -> Result<(), Failure> {
+        if !ending.as_ref().is_err_and(|failure| !failure.may_be_applied()) {
+            self.finish([ending.and_then(Answer::into_result)]);
+        }
+        let CheckedPieces { has_written, unconfirmed, .. } = self.end_checks(cx).expect("it has a read set");
+        for member in unconfirmed.into_iter().rev() {
+            self.bytes -= self.results.pop().and_then(Result::ok).map_or(0, |result| result.memory_bytes());
+            self.rest.push_front(member);
+        }
+        if has_written {
+            self.results.extend(self.rest.drain(..).map(|_| Err(Failure::Refused(CUT_SHORT.into()))));
+        } else if self.restarts == PIECE_RESTARTS {
+            return Err(Failure::Refused(OVERTAKEN.into()));
+        }
+        (self.restarts, self.oversized) = (self.restarts + 1, None);
+        Ok(())
+    }
+
+    fn end_checks(&mut self, cx: &mut RunContext) -> Option<CheckedPieces> {
+        self.checked.take().inspect(|checked| cx.read_sets.end(checked.slot))
+    }
+
+    fn on_ending(&mut self, ending: Ending, cx: &mut RunContext) -> Result<(), Failure> {
+        if let Some(checked) = &mut self.checked {
+            if cx.read_sets.is_overtaken(checked.slot) {
+                return self.on_overtaken(ending, cx);
+            }
+            if take(&mut checked.is_validating) {
+                return ending.map(drop);
+            }
+        }
+        if self.sent == 0 { self.on_single(ending) } else { self.on_transaction(ending, cx) }
+    }
+
     fn send(&mut self, cx: &mut RunContext) -> Result<Next, Failure> {
+        if self.apart > 0 {
+            self.end_checks(cx);
+        }
+        let count = self.next_count(cx)?;
+        if let Some(validation) = self.validation(count, cx) {
+            return Ok(Next::run(validation));
+        }
         let Some(first) = self.rest.front() else {
             return Ok(Next::Done(Answer::Results(take(&mut self.results))));
         };
-        let most = if self.apart > 0 { 0 } else { self.size.map_or(usize::MAX, PieceSize::items) };
-        let count = fitting(self.rest.iter().take(most), &cx.guards);
-        if matches!(self.cohesion, Cohesion::OneKey | Cohesion::Atomic)
-            && (count < self.rest.len() || self.size.is_some())
-        {
-            cx.weaken(Weakening::NonAtomicTransaction)?;
-        }
         self.sent = count;
+        if let Some(error) = self.oversized.take() {
+            return Ok(first.divide(error));
+        }
         if count == 0 {
             let plain =
                 first.plain.clone().filter(|_| self.apart > 0).and_then(|plain| procedure_of(plain, &cx.env));
             return Ok(match plain {
                 Some(procedure) => Next::Ask(Query::Run(procedure)),
-                None if self.apart > 0 || cx.guards.is_empty() && first.change.value_bytes() < ECHO_BYTES => {
+                None if self.apart > 0
+                    || self.checked.is_none()
+                        && cx.guards.is_empty()
+                        && first.change.value_bytes() < cx.env.limits().echo_bytes() =>
+                {
                     Next::run(OneChange::new(first.key.clone(), first.change.clone(), first.impact()))
                 }
-                None => Next::run(OneChange::too_large(first.key.clone(), first.change.clone())),
+                None => {
+                    first.divide(Exceeded::RequestBytes(cx.env.limits().sizes.change_bytes).text().into())
+                }
             });
         }
         self.overwrites &= cx.env.allows_batches;
@@ -187,15 +324,22 @@ impl CommandGroup {
         Ok(Next::change(&first.key, Change::Transaction(changes.collect()), impact))
     }
 
-    fn finish_first(&mut self, mut result: CommandResult) {
-        // A read has no effect that could be unknown.
-        if let (Some(GroupMember { writes: false, .. }), &Err(Failure::Unknown { required, acked })) =
-            (self.rest.pop_front(), &result)
-        {
-            result = Err(Failure::Rejected(Rejected::ReadTimeout { required, acked }));
+    /// Takes the results of the commands that are under way.
+    fn finish(&mut self, results: impl IntoIterator<Item = CommandResult>) {
+        let writes = self.writes(self.sent);
+        for mut result in results {
+            let member = self.rest.pop_front().expect("each result has a command");
+            // A read has no effect that could be unknown.
+            if let (false, &Err(Failure::Unknown { required, acked })) = (member.writes, &result) {
+                result = Err(Failure::Rejected(Rejected::ReadTimeout { required, acked }));
+            }
+            self.bytes += result.as_ref().map_or(0, ChangeResult::memory_bytes);
+            self.results.push(result);
+            if let Some(checked) = &mut self.checked {
+                (checked.has_written, checked.is_validated) = (checked.has_written || writes, false);
+                if writes { checked.unconfirmed.clear() } else { checked.unconfirmed.push(member) }
+            }
         }
-        self.bytes += result.as_ref().map_or(0, ChangeResult::memory_bytes);
-        self.results.push(result);
     }
 
     fn on_single(&mut self, ending: Ending) -> Result<(), Failure> {
@@ -211,52 +355,48 @@ impl CommandGroup {
             Ok(_) | Err(Failure::Refused(_)) => {}
             Err(failure) => return Err(failure),
         }
-        self.finish_first(result);
+        self.finish([result]);
         Ok(())
     }
 
-    /// Returns the query for a command that is too large by itself.
-    fn on_transaction(&mut self, ending: Ending, cx: &mut RunContext) -> Result<Option<Next>, Failure> {
+    fn on_transaction(&mut self, ending: Ending, cx: &mut RunContext) -> Result<(), Failure> {
         let result = match ending.and_then(Answer::into_result) {
             Ok(ChangeResult::Transaction(results)) if results.len() == self.sent => {
-                results.into_iter().for_each(|result| self.finish_first(Ok(result)));
+                self.finish(results.into_iter().map(Ok));
                 self.size.iter_mut().for_each(PieceSize::grow);
-                return Ok(None);
+                return Ok(());
             }
             Ok(result) => result,
-            Err(failure) => return self.on_failure(failure).map(|()| None),
+            Err(failure) => return self.on_failure(failure),
         };
         match (ChangeRefusal::of(&result), self.cohesion) {
             (Some(ChangeRefusal::TooManyBytes), Cohesion::OneKey) => Err(Failure::of_error(result)),
-            (Some(ChangeRefusal::TooLarge | ChangeRefusal::TooManyBytes), _) => self.shrink(cx),
-            (Some(ChangeRefusal::UnknownCommand), Cohesion::Slot) if take(&mut self.overwrites) => Ok(None),
-            _ => self.on_failure(Failure::of_error(result)).map(|()| None),
+            (Some(ChangeRefusal::TooLarge | ChangeRefusal::TooManyBytes), _) => {
+                self.shrink(Failure::of_error(result).text().into(), cx);
+                Ok(())
+            }
+            (Some(ChangeRefusal::UnknownCommand), Cohesion::Slot) if take(&mut self.overwrites) => Ok(()),
+            _ => self.on_failure(Failure::of_error(result)),
         }
     }
 
-    fn shrink(&mut self, cx: &mut RunContext) -> Result<Option<Next>, Failure> {
+    fn shrink(&mut self, error: Bytes, cx: &mut RunContext) {
         cx.work_bytes += SHARD_VALUE_BYTES + 1;
         match &mut self.size {
             Some(size) => _ = size.shrink(self.sent),
             None => self.size = Some(PieceSize::below(self.sent)),
         }
-        if take(&mut self.sent) > 1 {
-            return Ok(None);
+        if take(&mut self.sent) == 1 {
+            self.oversized = Some(error);
+            self.checked.iter_mut().for_each(|checked| checked.is_validated = false);
         }
-        if matches!(self.cohesion, Cohesion::OneKey | Cohesion::Atomic) {
-            cx.weaken(Weakening::NonAtomicTransaction)?;
-        }
-        Ok(self
-            .rest
-            .front()
-            .map(|first| Next::run(OneChange::too_large(first.key.clone(), first.change.clone()))))
     }
 
     fn on_failure(&mut self, failure: Failure) -> Result<(), Failure> {
         let is_unavailable = failure.lacks_majority() || failure == Failure::Rejected(Rejected::NotReady);
         match self.cohesion {
             Cohesion::Pipeline if failure.may_be_applied() => {
-                (0..self.sent).for_each(|_| self.finish_first(Err(failure.clone())))
+                self.finish(core::iter::repeat_n(Err(failure), self.sent))
             }
             // Each command gets the reply that it would get without its neighbours.
             Cohesion::Pipeline => self.apart = self.sent,
@@ -271,16 +411,14 @@ impl CommandGroup {
 
 impl Procedure for CommandGroup {
     fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
-        match event {
-            Event::Ready => {}
-            Event::Ended(_, ending) if self.sent == 0 => self.on_single(ending)?,
-            Event::Ended(_, ending) => {
-                if let Some(next) = self.on_transaction(ending, cx)? {
-                    return Ok(next);
-                }
-            }
+        let next = match event {
+            Event::Ready => self.send(cx),
+            Event::Ended(_, ending) => self.on_ending(ending, cx).and_then(|()| self.send(cx)),
+        };
+        if matches!(next, Ok(Next::Done(_)) | Err(_)) {
+            self.end_checks(cx);
         }
-        self.send(cx)
+        next
     }
 
     fn memory_bytes(&self) -> usize {

@@ -10,7 +10,9 @@ mod rename;
 mod scan;
 mod set_new;
 mod single;
+mod slot_keys;
 mod stepwise;
+mod validation;
 mod watch;
 
 pub(crate) use group::{Cohesion, CommandGroup, GroupMember, fitting};
@@ -28,22 +30,28 @@ use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::change::Entry;
 use fan_out::{EachKey, FanOut};
+use slot_keys::SlotKeys;
 
 impl Runner {
     /// A command that names its keys. `None`: only a server can execute the command.
     pub fn of_command(command: Command, env: Environment) -> Option<Runner> {
+        if SlotKeys::runs(&command, &env) {
+            return Some(Runner::new(Box::new(SlotKeys::new(command)), env));
+        }
         Some(Runner::new(procedure_of(command, &env)?, env))
     }
 
     /// Goes on with a change of `key` whose encoded result says that it was too large. A transaction ends with several results.
     pub fn after_too_large(key: &Bytes, result: &Bytes, env: Environment) -> Option<Runner> {
         let ChangeResult::TooLarge(echo) = ChangeResult::decode(result)? else { return None };
-        Some(match Change::decode(&echo)? {
+        Some(match Change::decode(&echo.change)? {
             Change::Transaction(changes) => {
                 let members = changes.into_iter().map(|change| GroupMember::of_change(key, change));
                 Runner::new(Box::new(CommandGroup::too_large(members.collect())), env)
             }
-            change => Runner::new(Box::new(single::OneChange::too_large(key.clone(), change)), env),
+            change => {
+                Runner::new(Box::new(single::OneChange::too_large(key.clone(), change, echo.error)), env)
+            }
         })
     }
 

@@ -5,16 +5,14 @@ use crate::{
     collection::Root,
     command::division::Division,
     large::{LongSearch, ReadWhole},
-    limits::{OPTIONAL_WHOLE_BYTES, SCATTERED_PICKS, SCATTERED_READS, SLICE_ITEMS},
+    limits::{ChangeLimits, OPTIONAL_WHOLE_BYTES, SCATTERED_PICKS, SCATTERED_READS},
     runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
+    slot_draft::ChangeScope,
     table::division_of,
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
-use clockwise_core::{
-    change::{Conditions, Entry, NoKeys, View},
-    limits::CHANGE_BYTES,
-};
+use clockwise_core::change::{Conditions, Entry, NoKeys, View};
 use clockwise_wire::{decimal, resp::Reply};
 use core::fmt::Debug;
 
@@ -35,13 +33,18 @@ impl KeyReading {
 
     fn on_value(&self, value: Option<Entry>, age_ms: u64, cx: &mut RunContext) -> Next {
         let root = value.as_ref().and_then(Root::of);
-        let slot = SlotDraft::new(&self.key, &NoKeys, Conditions::at(cx.wall_ms));
+        let mut slot = SlotDraft::new(
+            &self.key,
+            &NoKeys,
+            Conditions { level: cx.env.level, ..Conditions::at(cx.wall_ms) },
+        );
+        slot.scope = ChangeScope::Read;
         let draft = Draft::new(value, cx.wall_ms).with_seed(cx.random()).with_age_ms(age_ms);
         let reply = self.read.reply(&if root.is_some() { draft.in_slot(&slot, &self.key) } else { draft });
         let (Some(fault), Some(root)) = (slot.fault(), root) else { return Next::reply(reply) };
         if fault == Fault::TooLarge
             || self.is_scattered(&root)
-            || self.read.args.frame_bytes() > CHANGE_BYTES / 2
+            || self.read.args.frame_bytes() > ChangeLimits::SMALL.sizes.change_bytes / 2
         {
             return self.read_whole();
         }
@@ -54,7 +57,8 @@ impl KeyReading {
 
     /// Whether the read needs only the items that follow its key, and these are few enough to be sorted on a shard.
     fn is_lookup(&self) -> bool {
-        matches!(self.division, Some(Division::Lookup)) && self.read.args.len() <= SLICE_ITEMS
+        matches!(self.division, Some(Division::Lookup))
+            && self.read.args.len() <= ChangeLimits::SMALL.slice_items
     }
 
     /// Whether the read needs many items that are each in another page. That would take the proposer too long.
@@ -94,7 +98,7 @@ impl Procedure for KeyReading {
             Answer::Result(ChangeResult::TooLarge(echo))
                 if !matches!(self.division, Some(Division::ByClient)) =>
             {
-                match LongSearch::of_echo(&self.key, &echo) {
+                match LongSearch::of_echo(&self.key, &echo.change) {
                     Some(search) if !core::mem::replace(&mut self.has_searched, true) => Next::run(search),
                     _ => self.read_whole(),
                 }
@@ -110,7 +114,8 @@ impl KeyRead {
         if self.args.len() > SCATTERED_READS || matches!(division_of(&self.args), Some(Division::ByClient)) {
             return None;
         }
-        let slot = SlotDraft::new(key, pages, Conditions::at(root.wall_ms()));
+        let mut slot = SlotDraft::new(key, pages, Conditions::at(root.wall_ms()));
+        slot.scope = ChangeScope::Read;
         let reply = self.reply(&root.in_slot(&slot, key));
         slot.fault().is_none().then_some(reply)
     }

@@ -9,16 +9,17 @@ use super::{
     watch::WatchKeys,
 };
 use crate::{
-    Call, Change, ChangeResult, Command, Draft, Fault, PagedChange, Steps, Weakening,
+    Call, Change, ChangeResult, Command, Draft, PagedChange, Steps, Weakening,
     execute::database_of,
     large::{LongSearch, Pieces, StoreWhole},
-    reply::{error, ok},
+    reply::ok,
     runner::{Answer, Environment, Event, Failure, Impact, Next, Procedure, Query, ReadFor, RunContext},
     strings,
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::bug::Bug;
+use clockwise_wire::resp::Reply;
 
 /// The procedure of a command with stored keys. `None`: only a server can execute the command.
 pub(crate) fn procedure_of(command: Command, env: &Environment) -> Option<Box<dyn Procedure>> {
@@ -82,16 +83,18 @@ pub(super) struct OneChange {
     change: Option<Change>,
     /// `None`: the caller has sent the change, and it was too large.
     impact: Option<Impact>,
+    /// Names the limit that the change has exceeded.
+    error: Bytes,
     bytes: usize,
 }
 
 impl OneChange {
     pub(super) fn new(key: Bytes, change: Change, impact: Impact) -> OneChange {
-        OneChange { impact: Some(impact), ..OneChange::too_large(key, change) }
+        OneChange { impact: Some(impact), ..OneChange::too_large(key, change, Bytes::new()) }
     }
 
-    pub(super) fn too_large(key: Bytes, change: Change) -> OneChange {
-        OneChange { key, bytes: change.value_bytes(), change: Some(change), impact: None }
+    pub(super) fn too_large(key: Bytes, change: Change, error: Bytes) -> OneChange {
+        OneChange { key, error, bytes: change.value_bytes(), change: Some(change), impact: None }
     }
 
     fn divide(&self, change: Change, cx: &mut RunContext) -> Result<Next, Failure> {
@@ -101,7 +104,7 @@ impl OneChange {
         if let Some(search) = LongSearch::of(key, &change).filter(LongSearch::writes) {
             return Ok(Next::run(search));
         }
-        let indivisible = Next::reply(error(Fault::TooLarge.text()));
+        let indivisible = Next::reply(Reply::Error(self.error.clone()));
         let args = match change {
             Change::Put { .. } => {
                 return Ok(Next::run(StoreWhole::new(key.clone(), change, Impact::Conditional)));
@@ -138,11 +141,11 @@ impl Procedure for OneChange {
             (Event::Ready, Some(change), Some(impact)) => {
                 Ok(Next::change(&self.key, self.change.insert(change).clone(), impact))
             }
-            (
-                Event::Ready | Event::Ended(_, Ok(Answer::Result(ChangeResult::TooLarge(_)))),
-                Some(change),
-                _,
-            ) => self.divide(change, cx),
+            (Event::Ready, Some(change), None) => self.divide(change, cx),
+            (Event::Ended(_, Ok(Answer::Result(ChangeResult::TooLarge(oversized)))), Some(change), _) => {
+                self.error = oversized.error;
+                self.divide(change, cx)
+            }
             (Event::Ended(_, ending), ..) => ending.map(Next::Done),
             (Event::Ready, None, _) => unreachable!("a procedure begins once"),
         }

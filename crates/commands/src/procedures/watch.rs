@@ -4,49 +4,54 @@
 
 use crate::{
     Keys, Observation, Watch, Watched,
-    runner::{Answer, Event, Failure, Next, Procedure, ReadFor, RunContext},
+    limits::WATCH_WINDOW,
+    runner::{Answer, Event, Failure, Next, Procedure, Query, ReadFor, RunContext},
 };
+use alloc::vec::Vec;
 use bytes::Bytes;
 
 #[derive(Debug)]
 pub(super) struct WatchKeys {
-    /// The keys that have no watch yet. The last one is being read.
     keys: Keys,
-    asked_ms: u64,
+    /// For each read that has started, when it did.
+    asked_ms: Vec<u64>,
+    open: usize,
     watched: Watched,
+    failure: Option<Failure>,
 }
 
 impl WatchKeys {
     pub(super) fn new(keys: Keys) -> WatchKeys {
-        WatchKeys { keys, asked_ms: 0, watched: Watched::new() }
-    }
-
-    fn watch_last(&mut self, watch: Watch) {
         // A slice would keep the command's whole input buffer alive.
-        let key = Bytes::copy_from_slice(&self.keys.pop().expect("the caller has seen a key"));
-        self.watched.entry(key).or_insert(watch);
+        let keys = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
+        WatchKeys { keys, asked_ms: Vec::new(), open: 0, watched: Watched::new(), failure: None }
     }
 }
 
 impl Procedure for WatchKeys {
     fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
-        let mut error = None;
-        if let Event::Ended(_, ending) = event {
+        if let Event::Ended(at, ending) = event {
+            self.open -= 1;
             match ending.and_then(Answer::into_record) {
-                Ok(record) => {
-                    self.watch_last(Watch::new(Observation::of(&record, self.asked_ms, cx.wall_ms)))
-                }
-                Err(failure) => {
-                    (0..self.keys.len()).for_each(|_| self.watch_last(Watch::unread()));
-                    // A connection with sloppy reads goes on reading without a majority, and only its `EXEC` fails.
-                    error = (cx.env.read.strict || !failure.lacks_majority()).then_some(failure);
-                }
+                Ok(record) => self
+                    .watched
+                    .add(&self.keys[at], Watch::new(Observation::of(&record, self.asked_ms[at], cx.wall_ms))),
+                Err(failure) => self.failure = Some(failure),
             }
+            return Ok(Next::Continue);
         }
-        self.asked_ms = cx.wall_ms;
-        Ok(match self.keys.last() {
-            Some(key) => Next::read(key, ReadFor::Write),
-            None => Next::Done(Answer::Watched(core::mem::take(&mut self.watched), error)),
-        })
+        let at = self.asked_ms.len();
+        if let Some(key) = self.keys.get(at).filter(|_| self.failure.is_none() && self.open < WATCH_WINDOW) {
+            self.asked_ms.push(cx.wall_ms);
+            self.open += 1;
+            return Ok(Next::Start(at, Query::Read(key.clone(), ReadFor::Write)));
+        }
+        if self.open > 0 {
+            return Ok(Next::Wait);
+        }
+        self.keys.iter().for_each(|key| self.watched.add(key, Watch::unread()));
+        // A connection with sloppy reads goes on reading without a majority, and only its `EXEC` fails.
+        let error = self.failure.take().filter(|failure| cx.env.read.strict || !failure.lacks_majority());
+        Ok(Next::Done(Answer::Watched(core::mem::take(&mut self.watched), error)))
     }
 }

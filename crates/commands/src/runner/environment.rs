@@ -1,8 +1,12 @@
 //! What the runner knows of its connection and its cluster, and the levels that follow from that.
 
-use crate::{Weakening, limits::SLOWED_MS};
+use crate::{
+    Weakening,
+    limits::{ChangeLimits, SLOWED_MS},
+};
 use clockwise_core::{
     bug::Bug,
+    gossip::ProtocolLevel,
     limits::DEFAULT_TIMEOUT_MS,
     request::{Level, Need},
     shard::Rmw,
@@ -23,6 +27,8 @@ pub struct Environment {
     pub replicas: usize,
     /// How read-modify-writes are decided.
     pub rmw: Rmw,
+    /// No member is known to be below this level.
+    pub level: ProtocolLevel,
     /// Whether a change may use several keys.
     pub allows_batches: bool,
     /// Whether all members decode changes at all.
@@ -66,6 +72,7 @@ impl Environment {
             deadline_ms: None,
             replicas: 3,
             rmw: Rmw::Linearizable,
+            level: ProtocolLevel::CURRENT,
             allows_batches: true,
             has_changes: true,
             has_command_code: true,
@@ -74,6 +81,11 @@ impl Environment {
             seed,
             bug: Bug::None,
         }
+    }
+
+    /// The limits of one change.
+    pub fn limits(&self) -> &'static ChangeLimits {
+        ChangeLimits::at(self.level)
     }
 
     /// The level of a read on which a write depends, such as every read of a watched key: a majority of the owners, or more.

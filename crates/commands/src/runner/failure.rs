@@ -5,7 +5,10 @@
 //! codes: `UNKNOWN`, because the write may have been applied; `READTIMEOUT`, because each attempt takes until the
 //! deadline; and all errors that a retry would not change.
 
-use crate::{ChangeResult, Weakening, limits::GATHER_BYTES};
+use crate::{
+    ChangeResult, Exceeded, Weakening,
+    limits::{ChangeLimits, GATHER_BYTES},
+};
 use alloc::{borrow::ToOwned, format, string::String};
 use bytes::Bytes;
 use clockwise_core::{
@@ -68,6 +71,16 @@ impl Failure {
             Failure::Unknown { .. } | Failure::InPart(_) => self,
             _ => Failure::InPart(self.text().trim_end_matches("; nothing was applied").to_owned().into()),
         }
+    }
+
+    /// What [`Rejected::RecordTooLarge`] means for a read-modify-write.
+    pub fn batch_too_large(limits: &ChangeLimits) -> Failure {
+        let (prefix, keys, most) =
+            (Exceeded::PREFIX, limits.sizes.batch_keys, limits.sizes.batch_bytes >> 20);
+        let text = format!(
+            "{prefix} may use at most {keys} keys and pages, and {most} MiB with their siblings and retry tokens; nothing was applied"
+        );
+        Failure::Refused(text.into())
     }
 
     /// The failure for a result that is an error.

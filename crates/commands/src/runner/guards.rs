@@ -2,20 +2,17 @@
 //!
 //! The runner attaches them, so a transaction stays guarded however it is divided.
 
-use crate::Change;
-use alloc::{vec, vec::Vec};
+use crate::{Change, change::NamedKeys};
+use alloc::{collections::BTreeSet, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::slot::Slot;
-
-/// Whether a change of the first key may write the second one.
-type WritesKey = fn(&Bytes, &Change, &Bytes) -> bool;
+use clockwise_core::{key, slot::Slot};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Guard {
     pub(crate) key: Bytes,
     pub(crate) digest: Option<u128>,
-    /// If the transaction may write the key: tells whether a change does. Other keys are compared only up to the first write.
-    pub(crate) written_by: Option<WritesKey>,
+    /// If the transaction may write the key: tells which keys a change writes. Other keys are compared only up to the first write.
+    pub(crate) written_by: Option<NamedKeys>,
 }
 
 /// Guards of keys in one slot.
@@ -43,8 +40,27 @@ impl Guards {
 
     /// The guards that are left once this write of `key` has taken effect.
     pub(super) fn after(&self, key: &Bytes, change: &Change) -> Guards {
-        let is_left =
-            |guard: &&Guard| guard.written_by.is_some_and(|writes| !writes(key, change, &guard.key));
+        let Some(named_keys) = self.0.iter().find_map(|guard| guard.written_by) else {
+            return Guards::default();
+        };
+        let (mut written, mut writes_any) = (BTreeSet::new(), false);
+        named_keys(key, change, &mut |key, uses| {
+            // By name, because `COPY` and `MOVE` can write a key of another database.
+            written.extend(uses.writes.then(|| {
+                if uses.has_unnamed_keys {
+                    (true, key.slice_ref(key::name(key)))
+                } else {
+                    (false, key.clone())
+                }
+            }));
+            writes_any |= uses.writes && uses.is_script;
+        });
+        let is_written = |key: &Bytes| {
+            writes_any
+                || written.contains(&(false, key.clone()))
+                || written.contains(&(true, key.slice_ref(key::name(key))))
+        };
+        let is_left = |guard: &&Guard| guard.written_by.is_some() && !is_written(&guard.key);
         Guards(self.0.iter().filter(is_left).cloned().collect())
     }
 }

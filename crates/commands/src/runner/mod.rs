@@ -7,6 +7,7 @@ mod environment;
 mod failure;
 mod guards;
 mod procedure;
+mod read_sets;
 mod requests;
 
 pub use environment::Environment;
@@ -86,6 +87,7 @@ impl Runner {
             env,
             wall_ms: 0,
             guards: Guards::default(),
+            read_sets: Default::default(),
             forecast: Forecast::default(),
             work_bytes: 0,
             is_patient: false,
@@ -107,8 +109,7 @@ impl Runner {
 
     /// Makes the command read these keys as `WATCH` does, so that it returns nothing older than the watch has seen.
     pub fn watching(mut self, watched: &Watched) -> Runner {
-        let exact = watched.iter().filter(|(_, watch)| !watch.is_sloppy());
-        self.requests.watched = exact.map(|(key, _)| key.clone()).collect();
+        self.requests.watched = watched.clone();
         self
     }
 
@@ -187,7 +188,7 @@ impl Runner {
 
     /// The memory of the command's values, in bytes.
     pub fn memory_bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.cx.read_sets.memory_bytes()
     }
 
     /// The memory that the command is going to need.

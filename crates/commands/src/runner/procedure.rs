@@ -4,6 +4,7 @@ use super::{
     environment::{Environment, ReadFor},
     failure::Failure,
     guards::Guards,
+    read_sets::ReadSets,
 };
 use crate::{Change, ChangeResult, Watched, Weakening};
 use alloc::{boxed::Box, vec::Vec};
@@ -183,6 +184,7 @@ pub(crate) struct RunContext {
     pub(crate) env: Environment,
     pub(crate) wall_ms: u64,
     pub(crate) guards: Guards,
+    pub(crate) read_sets: ReadSets,
     pub(crate) forecast: Forecast,
     /// The size of the values that the command computes on.
     pub(crate) work_bytes: usize,

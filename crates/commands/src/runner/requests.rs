@@ -5,14 +5,13 @@ use super::{
     failure::Failure,
     guards::Guards,
     procedure::{Answer, Ending, Impact, Query, RunContext},
+    read_sets::PieceReads,
 };
-use crate::{Change, ChangeResult, limits::RUN_WINDOW, reply::integer};
-use alloc::{
-    boxed::Box,
-    collections::{BTreeSet, VecDeque},
-    vec::Vec,
+use crate::{
+    Change, ChangeResult, Watched, change::piece::OVERTAKEN, limits::RUN_WINDOW, reply::integer,
+    without_envelope,
 };
-use bytes::Bytes;
+use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 use clockwise_core::{
     change::Entry,
     request::{Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
@@ -72,9 +71,31 @@ struct OpenQuery {
     detail: Detail,
     /// If the change carries guards: those that are left after it, and whether they have made it a transaction.
     guarded: Option<(Guards, bool)>,
+    piece: Option<PieceReads>,
     /// The outcome of an earlier attempt, if that was unknown.
     doubt: Option<Failure>,
     since_ms: u64,
+}
+
+impl OpenQuery {
+    fn ending(&self, mut outcome: Outcome, cx: &mut RunContext) -> Ending {
+        if let (Some(reads), Outcome::Changed(changed)) = (&self.piece, &mut outcome)
+            && !cx.read_sets.take_report(reads, &mut changed.reply)
+        {
+            return Err(Failure::Refused(OVERTAKEN.into()));
+        }
+        match (&self.dispatch, outcome) {
+            // The procedure can divide the change, as if the commands had noticed the limit.
+            (
+                Dispatch::Request(Request { op: Op::Rmw { change }, .. }),
+                Outcome::Rejected(Rejected::RecordTooLarge),
+            ) => Ok(Answer::Result(ChangeResult::too_large(
+                without_envelope(change),
+                Failure::batch_too_large(cx.env.limits()).text(),
+            ))),
+            (_, outcome) => ending_of(outcome),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -89,12 +110,12 @@ pub(super) struct OpenRequests {
     has_applied: bool,
     pub(super) may_have_applied: bool,
     /// The keys that the connection watches.
-    pub(super) watched: BTreeSet<Bytes>,
+    pub(super) watched: Watched,
 }
 
 impl OpenRequests {
     pub(super) fn add(&mut self, caller: Caller, query: Query, cx: &RunContext) {
-        let (env, mut guarded) = (&cx.env, None);
+        let (env, mut guarded, mut piece) = (&cx.env, None, None);
         let request = |key, op, level| Request { key, op, level, timeout_ms: env.timeout_ms };
         let detail = if matches!(query, Query::Read(_, ReadFor::ClientValue)) {
             Detail::ValueOnly
@@ -103,7 +124,8 @@ impl OpenRequests {
         };
         let (dispatch, impact) = match query {
             Query::Read(key, purpose) => {
-                let level = env.level_of(purpose, self.watched.contains(&key));
+                let level =
+                    env.level_of(purpose, self.watched.get(&key).is_some_and(|watch| !watch.is_sloppy()));
                 (Dispatch::Request(request(key, Op::Get, level)), Impact::Read)
             }
             Query::Write(key, op) => {
@@ -120,7 +142,9 @@ impl OpenRequests {
                         Some((cx.guards.after(&key, &change), !matches!(change, Change::Transaction(_))));
                     change = cx.guards.attach(&key, change);
                 }
-                (Dispatch::Request(request(key, Op::Rmw { change: change.encode() }, env.write)), impact)
+                let (change, reads) = cx.read_sets.encode(&key, &change, env);
+                piece = reads;
+                (Dispatch::Request(request(key, Op::Rmw { change }, env.write)), impact)
             }
             Query::List(list, purpose) => {
                 let level = env.level_of(purpose, false);
@@ -130,7 +154,7 @@ impl OpenRequests {
             Query::Run(_) => unreachable!("the runner starts procedures"),
         };
         let query =
-            OpenQuery { caller, dispatch, impact, detail, guarded, doubt: None, since_ms: cx.wall_ms };
+            OpenQuery { caller, dispatch, impact, detail, guarded, piece, doubt: None, since_ms: cx.wall_ms };
         self.unsent.push_back(self.open.insert(query));
     }
 
@@ -191,7 +215,7 @@ impl OpenRequests {
     ) -> Option<(Caller, Ending, Trace)> {
         self.in_flight -= 1;
         let mut ending = match arrival {
-            Arrival::Outcome(outcome) => ending_of(*outcome),
+            Arrival::Outcome(outcome) => self.open[id].ending(*outcome, cx),
             Arrival::Value(value) => Ok(Answer::Value(value)),
         };
         match &ending {

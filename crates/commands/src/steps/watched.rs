@@ -4,7 +4,7 @@
 //! lose all traces, when GC removes its tombstone. So an absent key counts as unchanged only if GC cannot have removed such
 //! a tombstone since the last read. This module does no reads itself.
 
-use alloc::collections::BTreeMap;
+use alloc::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use clockwise_core::{
     limits::{CLOCK_SKEW_MS, ROUND_MARGIN_MS},
@@ -14,7 +14,60 @@ use clockwise_core::{
 };
 
 /// The keys that a connection watches.
-pub type Watched = BTreeMap<Bytes, Watch>;
+#[derive(Clone, Debug, Default)]
+pub struct Watched {
+    /// Shared with the connection's runners. `None`: there is no key.
+    watches: Option<Arc<BTreeMap<Bytes, Watch>>>,
+    bytes: usize,
+}
+
+impl Watched {
+    /// No keys.
+    pub fn new() -> Watched {
+        Watched::default()
+    }
+
+    /// Whether no key is watched.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.watches.is_none()
+    }
+
+    /// Ends all watches.
+    pub fn clear(&mut self) {
+        *self = Watched::new();
+    }
+
+    /// A key that is watched again keeps its first watch.
+    pub fn add(&mut self, key: &Bytes, watch: Watch) {
+        if !self.contains_key(key) {
+            self.bytes += key.len() + size_of::<(Bytes, Watch)>();
+            Arc::make_mut(self.watches.get_or_insert_default()).insert(key.clone(), watch);
+        }
+    }
+
+    /// The watch of a key.
+    #[inline]
+    pub fn get_mut(&mut self, key: &[u8]) -> Option<&mut Watch> {
+        Arc::make_mut(self.watches.as_mut().filter(|watches| watches.contains_key(key))?).get_mut(key)
+    }
+
+    /// The memory of the watches.
+    #[inline]
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+impl core::ops::Deref for Watched {
+    type Target = BTreeMap<Bytes, Watch>;
+
+    #[inline]
+    fn deref(&self) -> &Self::Target {
+        static NONE: BTreeMap<Bytes, Watch> = BTreeMap::new();
+        self.watches.as_deref().unwrap_or(&NONE)
+    }
+}
 
 /// The result of one read of a watched key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -120,11 +173,6 @@ fn batch_end_ms(wall_ms: u64) -> u64 {
 /// The time until which GC keeps a record of every write made after `wall_ms`.
 fn writes_kept_until_ms(wall_ms: u64) -> u64 {
     batch_end_ms(wall_ms) + ROUND_MARGIN_MS
-}
-
-/// Memory of watched keys.
-pub fn watched_bytes(watched: &Watched) -> usize {
-    watched.keys().map(|key| key.len() + size_of::<(Bytes, Watch)>()).sum()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! If there are several of the same length, the answer is the one that Redis gives.
 
 use crate::{
-    Command, Lcs,
+    ChangeResult, Command, Lcs,
     args::{LimitedArgs, Params, is, syntax},
     command::row::*,
     limits::LCS_CELLS,
@@ -12,9 +12,11 @@ use alloc::{vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_wire::{
     error::WireError,
-    resp::{Args, ReplyWriter},
+    resp::{Args, Protocol, ReplyWriter},
 };
 use core::ops::RangeInclusive;
+
+pub(crate) const NO_STRINGS: &str = "ERR The specified keys must contain string values";
 
 pub(crate) static LCS: CommandSpec = readonly("lcs", Group::String, &[], Metric::Lcs)
     .args(-3, "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]")
@@ -97,7 +99,13 @@ fn parts(a: &[u8], b: &[u8], lengths: &Lengths) -> Vec<Match> {
 
 impl Lcs {
     /// Writes the answer for two values.
-    pub fn answer(self, a: &Bytes, b: &Bytes, writer: &mut ReplyWriter<'_>) {
+    pub(crate) fn result(self, a: &Bytes, b: &Bytes) -> ChangeResult {
+        let mut bytes = Vec::new();
+        self.answer(a, b, &mut ReplyWriter::new(&mut bytes, Protocol::Resp3));
+        ChangeResult::Resp3(bytes.into())
+    }
+
+    pub(crate) fn answer(self, a: &Bytes, b: &Bytes, writer: &mut ReplyWriter<'_>) {
         if a.len().saturating_mul(b.len()) > LCS_CELLS {
             return writer.error(
                 "ERR the values are too long for LCS: their lengths multiplied may be 4194304 at most",

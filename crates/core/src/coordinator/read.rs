@@ -248,6 +248,17 @@ impl Coordinator {
 
     /// A replica will not answer the read or a repair.
     pub(crate) fn read_failed(&mut self, op: OpId, member: MemberNumber, cx: &mut Context<'_>) {
+        self.read_refused(op, member, Rejected::Damaged, cx);
+    }
+
+    /// The same with the reason for the client, if the replica is this server's and the others are too few.
+    pub(crate) fn read_refused(
+        &mut self,
+        op: OpId,
+        member: MemberNumber,
+        own_reason: Rejected,
+        cx: &mut Context<'_>,
+    ) {
         let me = cx.config.me;
         let Some(read) = self.reading(op) else { return };
         let owed = take(&mut read.outstanding, member);
@@ -256,7 +267,7 @@ impl Coordinator {
             return;
         }
         if owed && member == me && read.joined.is_none() {
-            // This server's copy is damaged, so only the others can answer.
+            // This server's copy cannot be read, so only the others can answer.
             self.ask_others(op, None, cx);
         }
         let operation = self.operations.in_flight(op);
@@ -280,7 +291,7 @@ impl Coordinator {
         if expected < required {
             // A refused repair at this server's own replica, perhaps for lack of disk space, does not count as damage.
             let reason = match owed && member == me {
-                true => Rejected::Damaged,
+                true => own_reason,
                 false => Rejected::NoQuorum { required: required as u8, alive: have as u8 },
             };
             self.finish(op, Outcome::Rejected(reason), cx);

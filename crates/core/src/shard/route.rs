@@ -197,7 +197,7 @@ impl Machines {
             Task::Attached(requester, attached) => {
                 cx.cast(requester, slot, attached.write.dot.counter, Vote::Refused)
             }
-            Task::Read(op) => self.coordinator.read_failed(op, me, cx),
+            Task::Read(op) => self.coordinator.read_refused(op, me, error.into(), cx),
             Task::ReadRepair(Some(op), _) => {
                 self.coordinator.repair_answered(op, me, RepairVerdict::Refused, cx);
             }
@@ -254,7 +254,7 @@ impl Machines {
         match task {
             HintTask::Keep(from, op, targets, _) => self.hints.refuse_to_keep(from, op, slot, &targets, cx),
             HintTask::Mint(op, _) => self.coordinator.write_rejected(op, error.into(), cx),
-            HintTask::Read(op) => self.coordinator.read_failed(op, cx.config.me, cx),
+            HintTask::Read(op) => self.coordinator.read_refused(op, cx.config.me, error.into(), cx),
             HintTask::AnswerRead(Requester { from, op, .. }) => {
                 cx.send(from, Some(slot), 0, Body::ReadAck { op, verdict: ReadVerdict::Refused });
             }

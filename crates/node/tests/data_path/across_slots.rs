@@ -70,9 +70,11 @@ fn commands_that_have_arrived_run_although_the_client_has_closed() {
 
 #[test]
 fn weaker_guarantees_are_counted_or_refused() {
-    let sadd =
-        format!("SADD set {}", (0..20_000).map(|member| member.to_string()).collect::<Vec<_>>().join(" "));
-    for (setting, reply, count) in [(WritesInPieces::Allow, "20000", 1), (WritesInPieces::Refuse, "0", 0)] {
+    let sadd = format!(
+        "SADD set {}",
+        (0..270_000).map(|member| (member % 100).to_string()).collect::<Vec<_>>().join(" ")
+    );
+    for (setting, reply, count) in [(WritesInPieces::Allow, "100", 1), (WritesInPieces::Refuse, "0", 0)] {
         let cluster = Cluster::start_with(&[1, 1, 1], |settings| settings.writes_in_pieces = setting);
         let mut client = cluster.servers[0].plain_client();
         assert_eq!(run(&mut client, &format!("{sadd}; SCARD set")), reply);

@@ -81,14 +81,14 @@ fn replies_that_repeat_items_have_a_limit() {
         &mut client,
         &[
             "SADD s a => 1",
-            "SRANDMEMBER s -9999999999 => ERR the reply would be larger than 4 MiB…",
+            "SRANDMEMBER s -9999999999 => ERR the reply would be larger than 1048574 strings…",
             "SRANDMEMBER s 9999999999 => a",
             "HRANDFIELD h -5 => f f f f f",
-            "HRANDFIELD h -5 WITHVALUES => ERR the reply would be larger than 4 MiB…",
+            "HRANDFIELD h -56 WITHVALUES => ERR the reply would be larger than 48 MiB…",
             "HMGET h f f f f => xxx…",
-            "HMGET h f f f f f => ERR the reply would be larger than 4 MiB…",
-            "RPUSH l h h h h h => 5",
-            "SORT l BY nosort GET *->f => ERR the weights or results of SORT exceed 4 MiB",
+            &format!("HMGET h{} => ERR the reply would be larger than 48 MiB…", " f".repeat(56)),
+            &format!("RPUSH l{} => 56", " h".repeat(56)),
+            "SORT l BY nosort GET *->f => ERR the weights or results of SORT exceed 48 MiB",
         ],
     );
 }

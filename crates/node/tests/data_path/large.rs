@@ -1,6 +1,7 @@
-//! Collections that are too large for one atomic change: whole reads, copies, and writes in pieces.
+//! Large collections, transactions and scripts.
 
 use super::harness::{Client, Cluster, text};
+use clockwise::settings::{NonAtomicTransactions, WritesInPieces};
 use clockwise_commands::{
     collection::{Collection, Item, ValueType},
     rdb,
@@ -13,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-/// With 12,000 of these a collection exceeds the 4 MiB and the 1,024 pages of a change.
+/// With 12,000 of these a collection is read as a snapshot, and changed in a large batch.
 fn long(number: usize) -> String {
     format!("{number:0400}")
 }
@@ -189,4 +190,28 @@ fn sets_are_combined_and_sorted(client: &mut Client) {
     let popped = numbers(&popped.as_elements().unwrap()[1]);
     assert!(popped.len() > 1_000 && popped.iter().copied().eq(0..popped.len()));
     assert_eq!(client.text("LLEN sorted"), (12_000 - popped.len()).to_string());
+}
+
+#[test]
+#[ignore = "long: moves 50,000 keys and 32 MiB"]
+fn timed_the_largest_ordinary_changes_are_atomic() {
+    let cluster = Cluster::start_with(&[1, 1, 1], |settings| {
+        settings.non_atomic_transactions = NonAtomicTransactions::Refuse;
+        settings.writes_in_pieces = WritesInPieces::Refuse;
+    });
+    let mut client = patient(&cluster, 0);
+    let mut exec = |commands: Vec<String>| {
+        for some in [vec!["MULTI".to_owned()], commands].concat().chunks(1_000) {
+            client.send(some);
+            some.iter().for_each(|_| assert!(matches!(client.reply(), Reply::Simple(_))));
+        }
+        client.say("EXEC")
+    };
+    let job = |id| [format!("HSET {{q}}{id} state done"), format!("ZADD {{q}}done {id} {id}")];
+    assert!(numbers(&exec((0..50_000).flat_map(job).collect())) == vec![1; 100_000]);
+    assert!(is_range(&exec((0..84_000).map(|id| format!("RPUSH l {}", long(id))).collect()), 1..84_001));
+    let taken = exec(vec!["LRANGE l 0 -1".into(), "DEL l".into()]);
+    assert!(is_range(&taken.as_elements().unwrap()[0], 0..84_000));
+    let keys: String = (0..50_000).map(|id| format!(" {{q}}{id}")).collect();
+    assert_eq!(client.text(&format!("DEL{keys}")), "50000");
 }

@@ -68,14 +68,15 @@ fn a_transaction_across_slots_is_counted() {
 fn the_setting_refuses_a_transaction_that_is_not_atomic() {
     let cluster = start(NonAtomicTransactions::Refuse);
     let mut client = cluster.servers[0].plain_client();
-    let many: String = (0..1_100).map(|number| format!("SET {{t}}{number} 1; ")).collect();
+    let many: String =
+        (0..=clockwise_core::limits::BATCH_KEYS).map(|number| format!(" {{t}}{number} 1")).collect();
     for (commands, error) in [
         ("MULTI; INCR a; INCR b; EXEC", "CROSSSLOT"),
         ("WATCH a; MULTI; INCR a; INCR b; EXEC", "CROSSSLOT"),
         ("WATCH b; MULTI; INCR a; EXEC", "CROSSSLOT"),
         ("MULTI; MSET a 1 b 1; EXEC", "CROSSSLOT"),
         ("MULTI; INCR a; DBSIZE; EXEC", "ERR the transaction cannot be atomic"),
-        (&format!("MULTI; {many}EXEC"), "ERR the transaction cannot be atomic"),
+        (&format!("MULTI; MSET{many}; EXEC"), "ERR the transaction cannot be atomic"),
     ] {
         let reply = run(&mut client, commands);
         assert!(reply.starts_with(error), "{commands:.60}: {reply:.100}");

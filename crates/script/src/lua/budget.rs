@@ -6,9 +6,9 @@
 //! The larger that bound, the more often the budget samples.
 
 use crate::limits::{
-    INLINE_OBJECT_BYTES, MEMORY_BYTES, SAMPLE_EVERY, STRING_BYTES, TIME_MS, UNWATCHED_BYTES,
+    ANSWER_VALUES, COMMAND_TIME_MS, INLINE_OBJECT_BYTES, MEMORY_BYTES, SAMPLE_EVERY, STRING_BYTES, TIME_MS,
+    UNWATCHED_BYTES,
 };
-use clockwise_commands::limits::DRAFT_BYTES;
 use mlua::{Error, HookTriggers, Lua, Result, VmState};
 use rustix::time::{ClockId, clock_gettime};
 use std::{
@@ -22,8 +22,10 @@ use std::{
 pub(super) enum Excess {
     Time,
     Memory,
-    Writes,
-    Answer,
+    /// With the limit in bytes.
+    Writes(usize),
+    /// With the limit in bytes.
+    Answer(usize),
     /// An object is too large for the shard's thread. The script runs again on a worker.
     Inline,
     /// A command has ended the script, and has noted why.
@@ -34,14 +36,27 @@ impl Excess {
     /// The error for the client.
     pub(super) fn text(self) -> String {
         let what = match self {
-            Excess::Time | Excess::Inline => format!("took longer than {TIME_MS} ms"),
+            Excess::Time | Excess::Inline => {
+                format!("took longer than {TIME_MS} ms, beside {COMMAND_TIME_MS} ms for its commands")
+            }
             Excess::Memory => format!("needs more than {} MiB", MEMORY_BYTES >> 20),
-            Excess::Writes => format!("writes too many bytes (at most {} MiB)", DRAFT_BYTES >> 20),
+            Excess::Writes(most) => format!("writes too many bytes (at most {} MiB)", most >> 20),
             Excess::Ended => "was cut off".to_owned(),
-            Excess::Answer => "answers too much".to_owned(),
+            Excess::Answer(most) => {
+                format!("answers too much (at most {} MiB and {ANSWER_VALUES} values)", most >> 20)
+            }
         };
         format!("ERR the script {what}; nothing of it was applied")
     }
+}
+
+/// The time that the scripts of a read-modify-write have left.
+#[derive(Clone, Copy, Default)]
+pub(super) struct TimeLeft {
+    /// CPU time.
+    pub(super) own: Duration,
+    /// The time of commands that does not count against `own`.
+    pub(super) commands: Duration,
 }
 
 /// The limits of the running script on time and memory, and which of them it has exceeded.
@@ -51,6 +66,8 @@ pub(super) struct Budget {
     deadline: Cell<Duration>,
     /// The deadline cannot pass before this instant. Checked first, because reading the CPU time is slower.
     sure_until: Cell<Option<Instant>>,
+    /// See [`TimeLeft::commands`].
+    command_time: Cell<Duration>,
     excess: Cell<Option<Excess>>,
     /// The script runs on a worker, where its objects may be large.
     pub(super) is_on_worker: Cell<bool>,
@@ -70,16 +87,42 @@ impl Budget {
     pub(super) fn begin(
         self: &Rc<Self>,
         lua: &Lua,
-        (began, left): (Duration, Duration),
+        (began, left): (Duration, TimeLeft),
         text_bytes: usize,
     ) -> Result<()> {
-        self.deadline.set(began + left);
-        self.sure_until.set(Some(Instant::now() + left));
+        self.deadline.set(began + left.own);
+        self.command_time.set(left.commands);
+        self.sure_until.set(Some(Instant::now() + left.own));
         self.excess.set(None);
         self.used_bytes.set(lua.used_memory());
         self.largest_bytes.set(text_bytes);
         self.outside_bytes.set(0);
         self.sample(lua)
+    }
+
+    pub(super) fn left(&self) -> TimeLeft {
+        TimeLeft {
+            own: self.deadline.get().saturating_sub(thread_cpu_time()),
+            commands: self.command_time.get(),
+        }
+    }
+
+    /// Runs a command, or makes the answer. That uses the time for commands first.
+    pub(super) fn as_command<T>(&self, act: impl FnOnce() -> T) -> T {
+        let (began, granted) = (Instant::now(), self.command_time.take());
+        self.deadline.set(self.deadline.get() + granted);
+        let sure_until = self.sure_until.get();
+        let result = act();
+        self.command_time.set(granted.saturating_sub(began.elapsed()));
+        self.deadline.set(self.deadline.get() - self.command_time.get());
+        self.sure_until.set(sure_until);
+        result
+    }
+
+    /// The growth of the memory from `used_before` consists of objects of at most this size.
+    pub(super) fn explain_growth(&self, used_before: usize, lua: &Lua, largest_bytes: usize) {
+        self.used_bytes.set(self.used_bytes.get() + lua.used_memory().saturating_sub(used_before));
+        self.largest_bytes.set(self.largest_bytes.get().max(largest_bytes));
     }
 
     /// The limit that was exceeded first, if any. Also checks the time.

@@ -1,11 +1,17 @@
 //! `redis.call` and `redis.pcall`: commands on the keys of the script.
 
-use super::{State, budget::Excess, convert::to_lua, native::raised, number};
-use crate::limits::{PUBLISHED_BYTES, STRING_BYTES};
+use super::{
+    State,
+    budget::Excess,
+    convert::{largest_object_bytes, to_lua},
+    native::raised,
+    number,
+};
+use crate::limits::STRING_BYTES;
 use bytes::Bytes;
 use clockwise_commands::{
     Call, Command, Fault, Flag, PubSubCommand, Publication, ScriptDenial, ScriptEnd, ScriptRefusal,
-    ScriptState, find, limits::SCRIPT_MESSAGES, resolve, unsupported,
+    ScriptState, find, limits::ChangeLimits, resolve, unsupported,
 };
 use clockwise_core::{change::View, limits::KEY_BYTES};
 use clockwise_policy::{Denial, User};
@@ -54,17 +60,25 @@ fn refuse<T>(text: &'static [u8]) -> std::result::Result<T, Refusal> {
 pub(super) fn invoke(lua: &Lua, state: &State, words: MultiValue, raises: bool) -> Result<Value> {
     let mut running = state.running.borrow_mut();
     let Some(running) = &mut *running else { return Err(Error::runtime("no script is running")) };
-    let reply = match arguments(words).and_then(|args| running.command(&args, &state.view)) {
+    let reply =
+        state.budget.as_command(|| arguments(words).and_then(|args| running.command(&args, &state.view)));
+    let reply = match reply {
         Ok(reply) => reply,
         Err(Refusal::Error(text)) => Reply::Error(text),
-        Err(Refusal::Excess) => return Err(state.budget.exceed(Excess::Writes)),
+        Err(Refusal::Excess) => return Err(state.budget.exceed(Excess::Writes(running.keys.limits().work))),
         Err(Refusal::OtherSlot) if raises => Reply::Error(Fault::OtherSlot.text().into()),
         Err(Refusal::OtherSlot) => return Err(running.cut_off(ScriptEnd::Fault(Fault::OtherSlot), state)),
         Err(Refusal::End(end)) => return Err(running.cut_off(end, state)),
     };
     match reply {
         Reply::Error(text) if raises => Err(raised(&String::from_utf8_lossy(&text))),
-        reply => to_lua(lua, &state.budget, &reply, running.resp3),
+        reply => {
+            let used_before = lua.used_memory();
+            let value = to_lua(lua, &state.budget, &reply, running.resp3);
+            // Many short strings must not count as one long one, which would make the rest of the script slow.
+            state.budget.explain_growth(used_before, lua, largest_object_bytes(&reply));
+            value
+        }
     }
 }
 
@@ -126,14 +140,14 @@ impl Running {
 
     /// Keeps a message until the script has ended. Who will receive it is not known here, so the reply is 0.
     fn publish(&mut self, message: Publication) -> std::result::Result<Reply, Refusal> {
+        let ChangeLimits { commands: most, published_bytes, .. } = *self.keys.limits();
         let (messages, bytes) = &mut self.published;
         if self.reads_only {
             return refuse(READS_ONLY);
         }
-        if messages.len() == SCRIPT_MESSAGES || *bytes + message.encoded_bytes() > PUBLISHED_BYTES {
-            let text = format!(
-                "ERR a script may publish at most {SCRIPT_MESSAGES} messages and {PUBLISHED_BYTES} bytes"
-            );
+        if messages.len() == most || *bytes + message.encoded_bytes() > published_bytes {
+            let text =
+                format!("ERR a script may publish at most {most} messages and {published_bytes} bytes");
             return Err(Refusal::Error(text.into()));
         }
         *bytes += message.encoded_bytes();

@@ -4,11 +4,11 @@ use super::{
     budget::{Budget, Excess},
     number,
 };
-use crate::limits::{ANSWER_BYTES, ANSWER_VALUES};
+use crate::limits::ANSWER_VALUES;
 use bytes::Bytes;
-use clockwise_commands::{ChangeResult, collection::Score};
+use clockwise_commands::{ChangeResult, collection::Score, limits::ChangeLimits};
 use clockwise_wire::{
-    limits::{CHANGE_BYTES, REPLY_DEPTH, REPLY_LINE_BYTES},
+    limits::{REPLY_DEPTH, REPLY_LINE_BYTES},
     resp::Reply,
 };
 use mlua::{Error, Lua, LuaString, Number, Result, Table, Value};
@@ -95,6 +95,25 @@ pub(super) fn to_lua(lua: &Lua, budget: &Budget, reply: &Reply, resp3: bool) -> 
     })
 }
 
+/// About the size of the largest string or table that [`to_lua`] makes of a reply.
+pub(super) fn largest_object_bytes(reply: &Reply) -> usize {
+    // An entry of a hash table. Two elements of an array take less.
+    const ENTRY_BYTES: usize = 40;
+    match reply {
+        Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => {
+            items.iter().map(largest_object_bytes).fold(items.len() * ENTRY_BYTES / 2, usize::max)
+        }
+        Reply::Map(pairs) | Reply::Pairs(pairs) => {
+            let items = pairs.iter().flat_map(|(first, second)| [first, second]);
+            items.map(largest_object_bytes).fold(pairs.len() * ENTRY_BYTES, usize::max)
+        }
+        Reply::Bulk(text) | Reply::Simple(text) | Reply::Error(text) | Reply::Verbatim { text, .. } => {
+            text.len()
+        }
+        _ => 0,
+    }
+}
+
 /// The field names that give a table a special meaning, as Lua strings. Creating them for each table would dominate the time.
 struct Names {
     err: LuaString,
@@ -121,15 +140,28 @@ impl Names {
 }
 
 /// Makes the answer of a script from the value that it has returned.
-pub(super) fn answer(lua: &Lua, budget: &Budget, value: &Value, resp3: bool) -> Result<ChangeResult> {
+pub(super) fn answer(
+    lua: &Lua,
+    budget: &Budget,
+    value: &Value,
+    resp3: bool,
+    limits: &ChangeLimits,
+) -> Result<ChangeResult> {
     let names = value.is_table().then(|| Names::new(lua)).transpose()?;
-    let mut builder =
-        ReplyBuilder { budget, names: names.as_ref(), resp3, values: ANSWER_VALUES, bytes: ANSWER_BYTES };
-    match builder.reply(value, 0).map(|reply| ChangeResult::resp3(&reply)) {
-        Ok(ChangeResult::Resp3(bytes)) if bytes.len() > CHANGE_BYTES => Err(budget.exceed(Excess::Answer)),
+    let mut builder = ReplyBuilder {
+        budget,
+        names: names.as_ref(),
+        resp3,
+        values: ANSWER_VALUES,
+        bytes: limits.script_bytes,
+    };
+    match budget.as_command(|| builder.reply(value, 0)).map(|reply| ChangeResult::resp3(&reply)) {
+        Ok(ChangeResult::Resp3(bytes)) if bytes.len() > limits.sizes.change_bytes => {
+            Err(budget.exceed(Excess::Answer(limits.script_bytes)))
+        }
         Ok(result) => Ok(result),
         Err(ConvertError::TooDeep) => Ok(ChangeResult::error("ERR reached lua stack limit")),
-        Err(ConvertError::TooLarge) => Err(budget.exceed(Excess::Answer)),
+        Err(ConvertError::TooLarge) => Err(budget.exceed(Excess::Answer(limits.script_bytes))),
         Err(ConvertError::Failed(error)) => Err(error),
     }
 }

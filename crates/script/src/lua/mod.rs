@@ -43,17 +43,16 @@ mod worker;
 use crate::{
     digest,
     limits::{
-        COMPILED, COMPILED_BYTES, ERROR_CHARS, KEPT_BYTES, LATE_TIME_MS, LEFT_BYTES, LEFT_OBJECT_BYTES,
-        MEMORY_BYTES, TIME_MS,
+        COMMAND_TIME_MS, COMPILED, COMPILED_BYTES, ERROR_CHARS, KEPT_BYTES, LATE_TIME_MS, LEFT_BYTES,
+        LEFT_OBJECT_BYTES, MEMORY_BYTES, TIME_MS,
     },
 };
-use budget::{Budget, Excess, thread_cpu_time};
+use budget::{Budget, Excess, TimeLeft, thread_cpu_time};
 use bytes::Bytes;
 use call::Running;
 use clockwise_commands::{ChangeResult, Fault, Script, ScriptEnd, ScriptState};
 use clockwise_core::change::View;
 use clockwise_policy::User;
-use clockwise_wire::limits::CHANGE_BYTES;
 use header::Header;
 use mlua::{
     Error, FromLuaMulti, Function, IntoLuaMulti, Lua, LuaOptions, LuaString, RegistryKey, Result, StdLib,
@@ -76,7 +75,7 @@ type Answered<T> = std::result::Result<T, String>;
 thread_local! {
     static INTERPRETER: RefCell<Option<Interpreter>> = const { RefCell::new(None) };
     /// The remaining CPU time for the scripts of this read-modify-write.
-    static LEFT: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    static LEFT: Cell<TimeLeft> = Cell::default();
     /// The current step of the thread, and whether a script has run out of time in that step.
     static STEP: Cell<(u64, bool)> = const { Cell::new((0, false)) };
     static WORKERS: RefCell<worker::Workers> = RefCell::default();
@@ -88,14 +87,17 @@ thread_local! {
 pub(crate) fn begin_in(step: u64) {
     begin();
     match STEP.get() == (step, true) {
-        true => LEFT.set(Duration::from_millis(LATE_TIME_MS)),
+        true => LEFT.set(TimeLeft { own: Duration::from_millis(LATE_TIME_MS), commands: Duration::ZERO }),
         false => STEP.set((step, false)),
     }
 }
 
 /// Resets the budgets of time and log lines, for the scripts of the next read-modify-write.
 pub(crate) fn begin() {
-    LEFT.set(Duration::from_millis(TIME_MS));
+    LEFT.set(TimeLeft {
+        own: Duration::from_millis(TIME_MS),
+        commands: Duration::from_millis(COMMAND_TIME_MS),
+    });
     log::begin();
 }
 
@@ -106,7 +108,7 @@ where
     A: Fn(&mut Interpreter, &dyn View) -> Answered<T> + Send + 'static,
 {
     let left = LEFT.get();
-    if left.is_zero() {
+    if left.own.is_zero() {
         return Err(Excess::Time.text());
     }
     let was_large = LARGE.with_borrow(|large| large.as_ref() == Some(text));
@@ -119,13 +121,13 @@ where
                 log::begin();
                 attempt(text_bytes, left, true, |interpreter| act(interpreter, view))
             };
-            let done = WORKERS.with_borrow_mut(|workers| workers.run(left, view, job));
-            done.unwrap_or((Err(Excess::Time), Duration::ZERO))
+            let done = WORKERS.with_borrow_mut(|workers| workers.run(left.own + left.commands, view, job));
+            done.unwrap_or((Err(Excess::Time), TimeLeft::default()))
         }
         Some(done) => done,
     };
     LEFT.set(left);
-    if left.is_zero() {
+    if left.own.is_zero() {
         STEP.set((STEP.get().0, true));
     }
     result.unwrap_or_else(|excess| Err(excess.text()))
@@ -135,28 +137,28 @@ where
 /// cleaning it up count as time of the script.
 fn attempt<T>(
     text_bytes: usize,
-    left: Duration,
+    left: TimeLeft,
     is_on_worker: bool,
     act: impl Fn(&mut Interpreter) -> Answered<T>,
-) -> (std::result::Result<Answered<T>, Excess>, Duration) {
+) -> (std::result::Result<Answered<T>, Excess>, TimeLeft) {
     let began = thread_cpu_time();
-    let result = INTERPRETER.with_borrow_mut(|kept| {
+    INTERPRETER.with_borrow_mut(|kept| {
         let unable = |error| format!("ERR no interpreter for scripts: {error}");
         let mut interpreter = match kept.take().map_or_else(Interpreter::new, Ok) {
             Ok(interpreter) => interpreter,
-            Err(error) => return Ok(Err(unable(error))),
+            Err(error) => return (Ok(Err(unable(error))), left),
         };
         let budget = Rc::clone(&interpreter.state.budget);
         budget.is_on_worker.set(is_on_worker);
         let begun = budget.begin(&interpreter.lua, (began, left), text_bytes).map_err(unable);
         let result = begun.and_then(|()| act(&mut interpreter));
         if let Some(excess) = budget.excess().filter(|excess| *excess != Excess::Ended) {
-            return Err(excess);
+            drop(interpreter);
+            return (Err(excess), budget.left());
         }
         *kept = interpreter.cleaned();
-        Ok(result)
-    });
-    (result, (began + left).saturating_sub(thread_cpu_time()))
+        (Ok(result), budget.left())
+    })
 }
 
 /// The state that the Rust functions share with the interpreter.
@@ -319,7 +321,9 @@ impl Interpreter {
             return Ok(Err(end));
         }
         let result = match result {
-            Ok((true, answer)) => convert::answer(&self.lua, &self.state.budget, &answer, running.resp3),
+            Ok((true, answer)) => {
+                convert::answer(&self.lua, &self.state.budget, &answer, running.resp3, running.keys.limits())
+            }
             Ok((false, Value::Table(problem))) => match explained(&problem, &digest) {
                 text if text.starts_with(Fault::OtherSlot.text()) => {
                     return Ok(Err(ScriptEnd::Fault(Fault::OtherSlot)));
@@ -336,10 +340,12 @@ impl Interpreter {
         }
         if let (messages, 1..) = running.published {
             result = ChangeResult::Published((messages, result).into());
-            if result.value_bytes() > CHANGE_BYTES {
-                return Err(
-                    "ERR the answer and the messages of the script are too large; nothing was applied".into(),
-                );
+            let most = running.keys.limits().sizes.change_bytes;
+            if result.value_bytes() > most {
+                return Err(format!(
+                    "ERR the answer and the messages of the script are too large (at most {} MiB); nothing was applied",
+                    most >> 20
+                ));
             }
         }
         Ok(Ok((result, running.keys)))

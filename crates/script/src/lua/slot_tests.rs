@@ -2,9 +2,12 @@
 
 use crate::{begin, run};
 use bytes::Bytes;
-use clockwise_commands::{Call, Change, ChangeResult, Command, Fault, Script, ScriptEnd, ScriptState, apply};
+use clockwise_commands::{
+    Call, Change, ChangeResult, Command, Fault, Script, ScriptEnd, ScriptState, apply, limits::ChangeLimits,
+};
 use clockwise_core::{
     change::{Changed, Conditions, Effect, Entry, NoKeys, Target, View},
+    gossip::ProtocolLevel,
     key::{self, Database},
 };
 use clockwise_wire::resp::{Args, Reply};
@@ -17,12 +20,18 @@ fn script(text: &str, keys: &[&str], database: Database) -> Script {
     let mut command = Call::parse(&Args::from_slices(&words)).unwrap().command;
     let _is_hidden = command.enter(database);
     let Command::Eval(eval) = command else { panic!("it is a script") };
-    eval.with_text(text.to_owned().into(), None, true).unwrap()
+    eval.with_text(text.to_owned().into(), None, true, &ChangeLimits::LARGE).unwrap()
 }
 
+/// With the small limits, which tests exceed quickly.
 fn changed(key: &Bytes, change: &Change, others: &dyn View) -> (Reply, Changed) {
     begin();
-    let changed = apply(&change.encode(), Target { key, old: None, others }, Conditions::at(1_000), run);
+    let changed = apply(
+        &change.encode(),
+        Target { key, old: None, others },
+        Conditions { level: ProtocolLevel::V9, ..Conditions::at(1_000) },
+        run,
+    );
     (ChangeResult::decode(&changed.reply).unwrap().into_reply(), changed)
 }
 
@@ -49,21 +58,23 @@ fn declared_and_undeclared_keys_are_written_together() {
 
 #[test]
 fn a_fault_drops_all_writes() {
+    let other_slot = Fault::OtherSlot.text();
+    let too_many = "TOOLARGE one atomic change may use at most 1024 keys and pages; nothing was applied";
     let calls = [
-        ("redis.pcall('get', 'other')", Fault::OtherSlot),
-        ("redis.call('mset', '{t}x', 1, 'other', 2)", Fault::OtherSlot),
+        ("redis.pcall('get', 'other')", other_slot),
+        ("redis.call('mset', '{t}x', 1, 'other', 2)", other_slot),
         (
             "coroutine.resume(coroutine.create(function() redis.pcall('rpoplpush', '{t}x', 'other') end))",
-            Fault::OtherSlot,
+            other_slot,
         ),
-        ("for i = 1, 2000 do redis.pcall('set', '{t}' .. i, 1) end", Fault::TooLarge),
+        ("for i = 1, 2000 do redis.pcall('set', '{t}' .. i, 1) end", too_many),
     ];
     for (call, fault) in calls {
         let text = format!("redis.call('mset', KEYS[1], 1, '{{t}}b', 2) {call} return 1");
         let (reply, changed) = eval(&text, &["{t}a"], &values());
         assert_eq!(
             (reply, changed.effect, changed.others),
-            (Reply::Error(fault.text().into()), Effect::None, vec![]),
+            (Reply::Error(fault.into()), Effect::None, vec![]),
             "{call}"
         );
         assert_eq!(eval("return redis.call('incr', '{t}b')", &["{t}a"], &values()).0, Reply::Integer(6));
@@ -124,5 +135,20 @@ fn many_runs_that_are_cut_off_fit_into_one_time_budget() {
     begin();
     for _ in 0..50 {
         assert_eq!(run(&script, &state, &NoKeys).unwrap_err(), ScriptEnd::NeedsKey("k".into()));
+    }
+}
+
+#[test]
+fn scripts_and_commands_of_a_transaction_share_a_large_list() {
+    let eval = |text: &str| Change::Eval(script(text, &["{t}a"], Database::ZERO));
+    for list in ["{t}a", "{t}list"] {
+        let push = format!("for i = 1, 200 do redis.call('rpush', '{list}', i .. string.rep('x', 99)) end");
+        let pop = Change::Command(Args::from_slices(&[b"lpop", list.as_bytes()]));
+        let pop = Change::On { key: list.into(), change: pop.into() };
+        let dropped = eval(&format!("{push} redis.call('get', 'other')"));
+        let count = eval(&format!("return #redis.call('lrange', '{list}', 0, -1)"));
+        let all = vec![eval(&push), pop.clone(), dropped, pop, eval(&push), count];
+        let (reply, _) = changed(&"{t}a".into(), &Change::Transaction(all), &values());
+        assert_eq!(reply.as_elements().unwrap()[5], Reply::Integer(398));
     }
 }

@@ -48,7 +48,7 @@ fn lua_values_become_replies() {
     replies("return {KEYS[1], ARGV[2], #ARGV}", "*3 $1 k $2 a2 :2");
     replies(
         "local t = {('x'):rep(99):byte(1, -1)} for i = 1, 25 do t = {t, t} end return t",
-        "-ERR the script answers too much; nothing of it was applied",
+        "-ERR the script answers too much (at most 40 MiB and 262144 values); nothing of it was applied",
     );
     replies("return {double=1.5}", "$3 1.5");
     replies("return {double=1e308}", "$6 1e+308");
@@ -204,7 +204,7 @@ fn a_script_that_takes_too_much_is_ended_and_changes_nothing() {
         ("local s = ('x'):rep(5e6) while true do redis.sha1hex(s) end", "longer than"),
         ("local s = ('x'):rep(5e6) while true do pcall(cjson.encode, s) end", "longer than"),
         ("local s = ('x'):rep(5e6) while true do local t = s .. 'x' end", "longer than"),
-        ("local t = {} while true do t[#t + 1] = ('x'):rep(1e6) .. #t end", "more than 32 MiB"),
+        ("local t = {} while true do t[#t + 1] = ('x'):rep(1e6) .. #t end", "more than 128 MiB"),
         (
             "local v = ('x'):rep(1e6) while true do pcall(redis.call, 'append', KEYS[1], 'x') redis.call('set', KEYS[1], v) end",
             "writes too many",
@@ -218,7 +218,7 @@ fn a_script_that_takes_too_much_is_ended_and_changes_nothing() {
         "return string.find(('a'):rep(1e6), ('a?'):rep(1e6))",
         "return ('a'):rep(1e6):gsub('a', ('x'):rep(1e6))",
         "error({err = ('x'):rep(5e6)})",
-        "return cjson.encode(('\\1'):rep(5e6))",
+        "return cjson.encode(('\\1'):rep(8e6))",
         "return redis.call('exists', unpack({}, 1, 1e6))",
         "local t = {} for i = 1, 7000 do t[i] = KEYS[1] end return redis.call('exists', unpack(t)) + nil",
     ] {
@@ -246,11 +246,11 @@ fn scripts_get_little_time_in_a_step_in_which_one_has_run_out_of_it() {
         crate::begin_in(step);
         let granted = super::LEFT.get();
         run(&script(text), None, 1_000);
-        granted.as_millis()
+        granted.own.as_millis()
     };
     let (quick, endless) = ("return 1", "while true do end");
     let steps = [(1, quick), (1, endless), (1, endless), (1, quick), (2, quick)];
-    assert_eq!(steps.map(|(step, text)| time_ms(step, text)), [100, 100, 5, 5, 100]);
+    assert_eq!(steps.map(|(step, text)| time_ms(step, text)), [300, 300, 5, 5, 300]);
 }
 
 #[test]
@@ -293,7 +293,10 @@ fn tables_become_the_types_of_resp3() {
         assert_eq!(String::from_utf8_lossy(&bytes).replace("\r\n", " ").trim_end(), resp3);
     }
     replies("local t = 7 for i = 1, 40 do t = {t} end return t", &format!("{}:7", "*1 ".repeat(40)));
-    replies("return {ok = ('x'):rep(1e5)}", "-ERR the script answers too much; nothing of it was applied");
+    replies(
+        "return {ok = ('x'):rep(1e5)}",
+        "-ERR the script answers too much (at most 40 MiB and 262144 values); nothing of it was applied",
+    );
 }
 
 #[test]
@@ -341,8 +344,8 @@ fn cmsgpack_and_struct_stay_within_the_limits() {
         ("cmsgpack.unpack('\\221\\255\\255\\255\\255' .. ('\\144'):rep(8e6))", "nothing of it was applied"),
         ("local t = {} for i = 1, 7990 do t[i] = {} end cmsgpack.pack(unpack(t))", "Too many arguments"),
         ("local t = {} for i = 1, 99 do t[i] = t end pcall(cmsgpack.pack, t)", "longer than"),
-        ("local s = ('x'):rep(6e6) pcall(cmsgpack.pack, {s, s, s})", "needs more than"),
-        ("local s = ('x'):rep(6e6) pcall(struct.pack, 'sss', s, s, s)", "needs more than"),
+        ("local s = ('x'):rep(15e6) pcall(cmsgpack.pack, {s, s, s})", "needs more than"),
+        ("local s = ('x'):rep(15e6) pcall(struct.pack, 'sss', s, s, s)", "needs more than"),
         (
             "local t = {} for i = 1, 7990 do t[i] = 's' end struct.pack(('s'):rep(7991), unpack(t))",
             "string expected",
@@ -423,7 +426,7 @@ fn commands_take_what_they_take_in_redis() {
     );
     replies(
         "local v, t = ('x'):rep(1e6), {} for i = 1, 3000 do t[i] = v end return redis.pcall('set', 'k', unpack(t))",
-        "-ERR the arguments of a command in a script may have at most 16777216 bytes",
+        "-ERR the arguments of a command in a script may have at most 41943040 bytes",
     );
 }
 
@@ -452,9 +455,9 @@ fn no_function_and_no_instruction_outlasts_the_time_limit() {
 
 #[test]
 fn a_script_cannot_catch_the_lack_of_memory_or_leave_memory_behind() {
-    let too_much = "-ERR the script needs more than 32 MiB; nothing of it was applied";
+    let too_much = "-ERR the script needs more than 128 MiB; nothing of it was applied";
     replies("pcall(string.rep, 'x', 2e9) return 1", too_much);
-    replies("local s = ('x'):rep(9e6) pcall(function() return s .. s .. s .. s end) return 1", too_much);
+    replies("local s = ('x'):rep(3e7) pcall(function() return s .. s .. s .. s end) return 1", too_much);
     for number in 0..6 {
         replies(&format!("rawset(_G, 'kept', ('{number}'):rep(7e6)) return 1"), ":1");
     }

@@ -85,11 +85,14 @@ impl SimConnection {
     pub fn send(&mut self, line: &str) {
         let args = Args::from_slices(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
         let mut call = Call::parse(&args).expect("clients send valid commands");
-        call.join_steps(&args);
+        call.join_steps(&args, self.env.limits());
         if let Command::Eval(eval) = &call.command
             && let Source::Text(text) = &eval.source
         {
-            let script = eval.clone().with_text(text.clone(), None, true).expect("its keys are in one slot");
+            let script = eval
+                .clone()
+                .with_text(text.clone(), None, true, self.env.limits())
+                .expect("its keys are in one slot");
             call.command = Command::Modify { key: script.key.clone(), change: Change::Eval(script) };
         }
         self.input.push_back((call, args));
@@ -315,7 +318,7 @@ impl SimConnection {
                 places.into_iter().for_each(|place| self.answer(place, reply.clone()));
             }
             (JobOwner::Command(place), Ok(Answer::Watched(watched, failure))) => {
-                watched.into_iter().for_each(|(key, watch)| _ = self.watched.entry(key).or_insert(watch));
+                watched.iter().for_each(|(key, watch)| self.watched.add(key, *watch));
                 self.answer(place, failure.map_or(ok(), |failure| reply_of(Err(failure))));
             }
             (JobOwner::Command(place), ending) => self.answer(place, reply_of(ending)),

@@ -1,7 +1,7 @@
 //! Applies changes as a server does, with Lua, but with limits so low that short commands run in pieces.
 
 use bytes::Bytes;
-use clockwise_commands::{Change, ChangeResult};
+use clockwise_commands::{Change, ChangeResult, Exceeded, without_envelope};
 use clockwise_core::change::{Changed, Conditions, Effect, Target};
 use clockwise_wire::decimal::parse_i64;
 
@@ -12,8 +12,12 @@ pub const ITEMS: usize = 4;
 
 /// Applies an encoded change.
 pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed {
-    if Change::decode(change).is_some_and(|change| is_too_large(&change)) {
-        return Changed::new(Effect::None, ChangeResult::TooLarge(change.clone()).encode());
+    let contents = without_envelope(change);
+    if Change::decode(&contents).is_some_and(|change| is_too_large(&change)) {
+        return Changed::new(
+            Effect::None,
+            ChangeResult::too_large(contents, Exceeded::Items(ITEMS).text()).encode(),
+        );
     }
     // The budget is real CPU time, but no script of a run comes near it.
     clockwise_script::begin();

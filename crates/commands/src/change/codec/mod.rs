@@ -2,11 +2,8 @@
 //! releases exchange it, and results are stored with retry tokens. A new command needs no edit here.
 
 use crate::{
-    Change, ChangeResult, ExpireIf, Expiry, Fault, FieldOp, FieldStep, Overflow, PagedChange, Publication,
-    Script, ScriptDenial, SetReply,
-    args::is,
-    limits::{CHANGES, SCRIPT_MESSAGES},
-    reply::ok,
+    Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Overflow, PagedChange, Publication, Script,
+    ScriptDenial, SetReply, args::is, limits::CHANGES, reply::ok,
 };
 use alloc::{string::ToString, sync::Arc, vec::Vec};
 use bytes::Bytes;
@@ -123,7 +120,8 @@ impl ChangeResult {
     pub(crate) fn unstored_bytes(&self) -> usize {
         match self {
             ChangeResult::Published(published) => Encoder(Vec::new()).published(&published.0).0.len(),
-            ChangeResult::TooLarge(change) => {
+            ChangeResult::TooLarge(oversized) => {
+                let change = &oversized.change;
                 1 + Encoder(Vec::new()).varint(change.len() as u64).0.len() + change.len()
             }
             _ => 0,
@@ -300,9 +298,10 @@ impl Encoder {
             ChangeResult::Resp3(bytes) => self.byte(7).bytes(bytes),
             ChangeResult::Published(published) => self.published(&published.0).result(&published.1),
             ChangeResult::Conflict => self.byte(8),
-            ChangeResult::TooLarge(change) => {
-                self.byte(TOO_LARGE_CODE).bytes(change).result(&ChangeResult::error(Fault::TooLarge.text()))
-            }
+            ChangeResult::TooLarge(oversized) => self
+                .byte(TOO_LARGE_CODE)
+                .bytes(&oversized.change)
+                .result(&ChangeResult::error(oversized.error.clone())),
             ChangeResult::Denied(denied) => {
                 let (ScriptDenial { command, key }, result) = &**denied;
                 self.byte(9).bytes(command).option(key.as_deref(), Self::bytes).result(result)
@@ -495,12 +494,15 @@ impl Decoder {
             8 => ChangeResult::Conflict,
             TOO_LARGE_CODE if within == Within::Request => {
                 let change = self.long_bytes()?;
-                self.result(Within::Denied).map(|_error| ChangeResult::TooLarge(change))?
+                let ChangeResult::Reply(Reply::Error(error)) = self.result(Within::Denied)? else {
+                    return None;
+                };
+                ChangeResult::too_large(change, error)
             }
             10 => ChangeResult::Reply(Reply::NullArray),
             11 => ChangeResult::Pairs(self.long_bytes()?),
             PUBLISHED_CODE if matches!(within, Within::Request | Within::Transaction) => {
-                let messages = self.list(SCRIPT_MESSAGES, |input| Publication::decode(&mut input.0))?;
+                let messages = self.list(CHANGES, |input| Publication::decode(&mut input.0))?;
                 ChangeResult::Published((messages, self.result(Within::Published)?).into())
             }
             9 if within != Within::Denied => {

@@ -56,11 +56,11 @@ fn only_reads_without_a_released_form_travel_as_arguments() {
 
 #[test]
 fn a_retry_token_keeps_only_the_error_of_a_change_that_is_too_large() {
-    let result = ChangeResult::TooLarge("ab".into());
+    let result = ChangeResult::too_large("ab".into(), crate::Fault::TooLarge.text());
     let bytes = result.encode();
     assert!(bytes.starts_with(b"\x0d\x02ab\x04"));
     let stored = ChangeResult::decode(&bytes.slice(result.unstored_bytes()..));
-    assert_eq!(stored, Some(ChangeResult::error(Fault::TooLarge.text())));
+    assert_eq!(stored, Some(ChangeResult::error(crate::Fault::TooLarge.text())));
     assert_eq!(ChangeResult::decode(&bytes), Some(result));
 }
 

@@ -70,7 +70,7 @@ fn the_last_step_of_a_search_does_what_one_change_would() {
                 break;
             };
             assert_eq!(store.live(&key), model.live(&key));
-            (step, steps) = (Change::decode(&next).unwrap(), steps + 1);
+            (step, steps) = (Change::decode(&next.change).unwrap(), steps + 1);
             // Sometimes more changes than a step can search.
             for _ in 0..if random.u8(..12) == 0 { 15 } else { random.u8(..2) } {
                 store.run(&random_write(&mut random));

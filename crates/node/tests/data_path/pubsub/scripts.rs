@@ -48,10 +48,14 @@ fn a_script_publishes_once_after_its_writes_whoever_proposes_it() {
     );
     assert!(run("EVAL_RO", "redis.call('publish', 'c', 'no')", &[b"0"]).contains("read-only scripts"));
     assert!(
-        run("EVAL", "redis.call('publish', 'c', 'no'); return string.rep('x', 3000000)", &[b"1", b"k"])
-            .ends_with("nothing of it was applied")
+        run(
+            "EVAL",
+            "redis.call('publish', 'c', 'no'); local s = string.rep('x', 9e6) return {s, s, s, s, s}",
+            &[b"1", b"k"]
+        )
+        .ends_with("nothing of it was applied")
     );
-    let flood = "for i = 1, 3 do redis.call('spublish', 'c', string.rep('x', 500000)) end";
+    let flood = "for i = 1, 34 do redis.call('spublish', 'c', string.rep('x', 500000)) end";
     assert!(run("EVAL", flood, &[b"1", b"k"]).starts_with("ERR a script may publish at most"));
     assert_eq!(client.text("PUBLISH c end"), "0");
     for message in ["once:1", "t:1", "t:2", "t:3", "between", "t:4", "keyless", "failed", "end"] {

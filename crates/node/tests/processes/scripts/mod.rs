@@ -10,12 +10,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Most time of the processor that the server may spend on one script.
-const SCRIPT_TIME: Duration = Duration::from_millis(500);
+/// Most time of the processor that the server may spend on one script: its limits of 300 and 1,000 ms, and 400 ms more.
+const SCRIPT_TIME: Duration = Duration::from_millis(1_700);
 /// The address space of the server, in KiB. It ends if it needs more.
 const ADDRESS_SPACE_KIB: u64 = 2 * 1024 * 1024;
-/// Most memory that the server may ever have used, in KiB.
-const PEAK_KIB: u64 = 256 * 1024;
+/// Most memory that the server may ever have used, in KiB: four times the limit of a script.
+const PEAK_KIB: u64 = 512 * 1024;
 
 fn setting(name: &str, usual: u64) -> u64 {
     std::env::var(name).map_or(usual, |text| text.parse().unwrap_or_else(|_| panic!("{name} is no number")))

@@ -71,7 +71,7 @@ impl Connection {
     pub(super) fn audit_outcome(&self, driver: &Driver, outcome: &Outcome) {
         if self.session.login.script_rights().is_some()
             && let Outcome::Changed(changed) = outcome
-            && let Some(result) = ChangeResult::decode(&changed.reply)
+            && let Some(result) = ChangeResult::decode(&clockwise_commands::without_envelope(&changed.reply))
         {
             self.audit_scripts(driver, &result);
         }

@@ -35,7 +35,7 @@ use crate::{
     shared::{ClientDescription, ClientMemory, Port, Seq, Shared, logins::LoginTurn, map_fetches::Program},
     transport::{Output, Transport},
 };
-use clockwise_commands::{Call, Weakening, watched_bytes};
+use clockwise_commands::{Call, Weakening};
 use clockwise_core::slot::Slot;
 use std::{net::SocketAddr, task::Waker};
 
@@ -224,7 +224,7 @@ impl Connection {
         let gathered = self.runs.memory_bytes() + self.blocking_pop().map_or(0, PendingPop::memory_bytes);
         let queued = self.session.transaction.as_ref().map_or(0, |it| it.bytes())
             + self.due.as_ref().map_or(0, |it| it.bytes());
-        let watched = watched_bytes(&self.session.watched);
+        let watched = self.session.watched.memory_bytes();
         self.output.held()
             + self.replies.memory_bytes()
             + self.held.memory_bytes()

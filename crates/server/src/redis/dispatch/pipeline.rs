@@ -14,7 +14,7 @@ use crate::{
     },
 };
 use bytes::{Buf, Bytes, BytesMut};
-use clockwise_commands::{Call, Command, ConnectionCommand, ExecStep, Flag, Metric};
+use clockwise_commands::{Call, Command, ConnectionCommand, ExecStep, Flag, Metric, limits::ChangeLimits};
 use clockwise_core::{
     key::{self, Database},
     slot::Slot,
@@ -204,7 +204,7 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
         Call::parse(args).inspect_err(|error| client.audit_failure(&shared.audit, args, error.text()))?;
     client.session.enter_database(shared, &mut call)?;
     if matches!(call.command, Command::Steps(_)) && shared.allows_batches() {
-        call.join_steps(args);
+        call.join_steps(args, ChangeLimits::at(shared.membership().protocol().at_most));
     }
     // Channels are checked apart, so that a user who lacks only channels needs no check for other commands.
     if matches!(call.command, Command::PubSub(_)) && client.session.login.lacks_only_channels() {

@@ -16,7 +16,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::{
     Call, Change, ChangeResult, Command, Eval, NO_SCRIPT, Script, ScriptCommand, ScriptEnd, ScriptState,
-    Source,
+    Source, limits::ChangeLimits,
 };
 use clockwise_core::{
     change::{Conditions, NoKeys},
@@ -108,7 +108,9 @@ impl<'a> ScriptRunner<'a> {
 
     fn script(&self, eval: Eval) -> Result<Script, WireError> {
         let rights = self.client.session.login.script_rights().cloned();
-        self.source(&eval.source).and_then(|text| eval.with_text(text, rights, self.shared.allows_batches()))
+        let limits = ChangeLimits::at(self.shared.membership().protocol().at_most);
+        self.source(&eval.source)
+            .and_then(|text| eval.with_text(text, rights, self.shared.allows_batches(), limits))
     }
 
     /// Runs a script that declares no key. If `may_use_keys`, it ends at its first key, which is the error.
@@ -120,6 +122,7 @@ impl<'a> ScriptRunner<'a> {
             Ok((result, _)) => Ok(result),
             Err(ScriptEnd::Error(text)) => Ok(ChangeResult::error(text)),
             Err(ScriptEnd::Fault(fault)) => Ok(ChangeResult::error(fault.text())),
+            Err(ScriptEnd::Exceeds(limit)) => Ok(ChangeResult::error(limit.text())),
             Err(ScriptEnd::NeedsKey(key)) => Err(key),
         }
     }

@@ -8,11 +8,13 @@ use crate::{
     version_view::{VersionView, Viewer, bytes_of, collection_of, has_collection, summary_of, type_of},
 };
 use bytes::Bytes;
-use clockwise_commands::{ChangeResult, Draft, Failure, Metric, Publication, collection::WRONG_TYPE};
+use clockwise_commands::{
+    ChangeResult, Draft, Failure, Metric, Publication, collection::WRONG_TYPE, limits::ChangeLimits,
+};
 use clockwise_core::{
     change::Entry,
     layout::Layout,
-    request::{Explanation, Holding, Outcome, ReadAnswer, Receipt, WriteAnswer},
+    request::{Explanation, Holding, Outcome, ReadAnswer, Receipt, Rejected, WriteAnswer},
     slot::Slot,
     version::{Record, Version},
 };
@@ -70,6 +72,17 @@ pub(crate) fn draft_for_read(entry: Option<Entry>, reading: &Reading) -> Draft<'
     Draft::new(entry, reading.now.wall_ms).with_seed(next_seed())
 }
 
+/// The core has one refusal for a record and for a batch that are too large.
+#[cold]
+fn with_true_limit(failure: Failure, kind: &ReplyKind, cx: &RenderContext<'_>) -> Failure {
+    match (kind, failure) {
+        (ReplyKind::Change, Failure::Rejected(Rejected::RecordTooLarge)) => {
+            Failure::batch_too_large(ChangeLimits::at(cx.shared.membership().protocol().at_most))
+        }
+        (_, failure) => failure,
+    }
+}
+
 /// Writes the reply to a command with one request. `published` gets the messages of its scripts.
 pub(crate) fn write_outcome(
     kind: &ReplyKind,
@@ -79,7 +92,7 @@ pub(crate) fn write_outcome(
     writer: &mut ReplyWriter<'_>,
 ) -> Verdict {
     if let Some(failure) = Failure::of(outcome) {
-        return fail(&failure, cx.shared, writer);
+        return fail(&with_true_limit(failure, kind, cx), cx.shared, writer);
     }
     let wall_ms = cx.reading.now.wall_ms;
     match (kind, outcome) {

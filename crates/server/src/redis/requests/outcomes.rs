@@ -173,8 +173,7 @@ impl Handler<'_> {
                 Ok(Reply::Integer(i64::try_from(keys.0[session.database]).unwrap_or(i64::MAX)).into())
             }
             Answer::Watched(watched, failure) => {
-                // A key that is watched again keeps its first watch.
-                watched.into_iter().for_each(|(key, watch)| _ = session.watched.entry(key).or_insert(watch));
+                watched.iter().for_each(|(key, watch)| session.watched.add(key, *watch));
                 failure.map_or(Ok(Reply::Simple("OK".into()).into()), Err)
             }
             answer => answer.into_result(),

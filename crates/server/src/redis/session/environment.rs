@@ -22,6 +22,7 @@ pub(crate) fn environment(session: &Session, driver: &Driver) -> Environment {
             .filter(|chosen| *chosen != shared.run_time.requests().timeout_ms),
         replicas: driver.core().map_or(0, |core| core.layout().replicas()),
         rmw: settings.rmw,
+        level: protocol.at_most,
         allows_batches,
         has_changes: protocol.at_most >= ProtocolLevel::V2,
         has_command_code: allows_batches || protocol.at_least >= ProtocolLevel::V5,

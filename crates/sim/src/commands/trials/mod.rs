@@ -2,6 +2,7 @@
 
 mod composer;
 mod derived;
+mod drain;
 mod hand_over;
 mod order;
 mod renames;
@@ -15,7 +16,8 @@ use crate::{apps::history::Health, profile::Profile};
 use fastrand::Rng;
 
 /// All kinds of trials.
-const TRIALS: [&Trial; 11] = [
+const TRIALS: [&Trial; 12] = [
+    &drain::DRAIN,
     &transactions::WATCH,
     &transactions::ATOMIC_SLOT,
     &derived::DERIVED,
@@ -49,6 +51,7 @@ impl Trial {
     pub(super) fn any(profile: Profile, rng: &mut Rng) -> &'static Trial {
         match (rng.u8(..4), profile) {
             (0, Profile::CommandsHealthy) => &hand_over::JOBS,
+            (1, Profile::CommandsHealthy) if rng.bool() => &drain::DRAIN,
             (0, Profile::CommandsThree) => &transactions::WATCH,
             (0, Profile::CommandsFive) => &derived::DERIVED,
             _ => TRIALS[rng.usize(..TRIALS.len())],

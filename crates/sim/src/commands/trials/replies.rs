@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 
 /// Parts of the errors that other clients can cause. The last two follow `UNKNOWN`: for a watched transaction in pieces, and for a
 /// `RENAMENX` whose keys were both created meanwhile.
-const OF_RACES: [&str; 4] = [ABORTED, "ERR no such key", "has written a watched key", ":rename-conflict:"];
-/// The codes of the refusals that faults can cause. A read without a majority gets `DAMAGED` whenever its own replica refuses it.
-const OF_FAULTS: [&str; 6] = ["DAMAGED", "TRYAGAIN", "READTIMEOUT", "OVERLOADED", "CLUSTERDOWN", "DISKFULL"];
+const OF_RACES: [&str; 5] =
+    [ABORTED, "between two pieces", "ERR no such key", "has written a watched key", ":rename-conflict:"];
+/// The codes of the refusals that faults can cause. None of these runs damages data.
+const OF_FAULTS: [&str; 5] = ["TRYAGAIN", "READTIMEOUT", "OVERLOADED", "CLUSTERDOWN", "DISKFULL"];
 
 /// Finds a value that was read, although the reply to its write said "not applied".
 pub fn applied_refusal(history: &TrialHistory) -> Option<String> {

@@ -1,0 +1,85 @@
+//! Applies a piece if the keys that it uses are as the earlier pieces have left them, and reports how it leaves them.
+
+use crate::{
+    ChangeResult, Exceeded,
+    change::piece::{KeyNote, OVERTAKEN, envelope_bytes, wrap},
+    limits::ChangeLimits,
+};
+use alloc::{collections::BTreeMap, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::{
+    change::{Changed, Conditions, Effect, Entry, Target, Unavailable, View},
+    key::StoredKey,
+    pages::name_hash,
+};
+use core::cell::RefCell;
+
+/// Notes the keys of clients that a change uses. Pages need no note: each write of one changes its root.
+struct RecordingView<'a> {
+    view: &'a dyn View,
+    found: RefCell<BTreeMap<Bytes, Option<Entry>>>,
+    /// Passed on only if the piece is applied.
+    overwritten: RefCell<Vec<Bytes>>,
+}
+
+impl View for RecordingView<'_> {
+    fn get(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
+        let entry = self.view.get(key)?;
+        if StoredKey::parse(key) != StoredKey::Internal {
+            self.found.borrow_mut().insert(key.clone(), entry.clone());
+        }
+        Ok(entry)
+    }
+
+    fn peek(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
+        self.view.peek(key)
+    }
+
+    fn overwrite(&self, key: &Bytes) {
+        self.overwritten.borrow_mut().push(key.clone());
+    }
+}
+
+/// `apply_change` applies the contents of the envelope.
+pub(super) fn apply(
+    (notes, change): (Vec<KeyNote>, Bytes),
+    target: Target<'_>,
+    conditions: Conditions,
+    apply_change: &dyn Fn(&Bytes, Target<'_>) -> Changed,
+) -> Changed {
+    let found = RefCell::new([(target.key.clone(), target.old.cloned())].into());
+    let view = RecordingView { view: target.others, found, overwritten: RefCell::default() };
+    let changed = apply_change(&change, Target { others: &view, ..target });
+    if ChangeResult::is_too_large(&changed.reply) || changed.reply == ChangeResult::Conflict.encode() {
+        return changed;
+    }
+    let refuse = |result: ChangeResult| Changed::new(Effect::None, result.encode());
+    let expected: BTreeMap<u64, KeyNote> = notes.into_iter().map(|note| (note.hash, note)).collect();
+    let others = changed.others.iter().map(|(key, effect)| (key, effect));
+    let effects: BTreeMap<&Bytes, &Effect> = others.chain([(target.key, &changed.effect)]).collect();
+    let mut report = Vec::new();
+    for (key, old) in view.found.into_inner() {
+        let (new, is_written) = match effects.get(&key) {
+            Some(Effect::Set(new)) => (Some(new), true),
+            Some(Effect::Delete) => (None, true),
+            _ => (old.as_ref(), false),
+        };
+        let hash = name_hash(&key);
+        let is_overtaken = expected.get(&hash).is_some_and(|note| match note.is_read {
+            true => note.digest != old.as_ref().map_or(0, Entry::digest),
+            // The piece would bring back a part of an expired collection, without the expiry.
+            false => (1..=conditions.wall_ms).contains(&note.expires_ms) && new.is_some_and(|new| new.typed),
+        });
+        if is_overtaken {
+            return refuse(ChangeResult::error(OVERTAKEN));
+        }
+        let (digest, expires_ms) = new.map_or((0, 0), |new| (new.digest(), new.expires_ms.unwrap_or(0)));
+        report.push(KeyNote { hash, digest, expires_ms, is_read: false, is_written });
+    }
+    let most_bytes = ChangeLimits::at(conditions.level).sizes.change_bytes;
+    if changed.reply.len() + envelope_bytes(report.len()) > most_bytes {
+        return refuse(ChangeResult::too_large(change, Exceeded::ReplyBytes(most_bytes).text()));
+    }
+    view.overwritten.into_inner().iter().for_each(|key| target.others.overwrite(key));
+    Changed { reply: wrap(&report, &changed.reply), unstored_bytes: 0, ..changed }
+}

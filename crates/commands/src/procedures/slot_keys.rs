@@ -1,0 +1,131 @@
+//! `MGET`, `MSET`, `DEL` and `EXISTS` with several keys of one slot, as one change.
+
+use super::single::procedure_of;
+use crate::{
+    Change, ChangeResult, Command, Weakening,
+    change::ChangeRefusal,
+    limits::ENCODING_BYTES,
+    reply::{integer, ok},
+    runner::{Answer, Environment, Event, Failure, Impact, Next, Procedure, Query, RunContext},
+};
+use alloc::vec::Vec;
+use bytes::Bytes;
+use clockwise_core::{
+    gossip::ProtocolLevel,
+    key,
+    request::{Need, Rejected},
+    slot::Slot,
+};
+use clockwise_wire::resp::Args;
+
+/// Without a majority, and beyond the limits of a change, the command goes key by key.
+#[derive(Debug)]
+pub(super) struct SlotKeys {
+    /// `None` once it goes key by key.
+    command: Option<Command>,
+    bytes: usize,
+}
+
+fn share_slot<'a>(mut keys: impl Iterator<Item = &'a Bytes>) -> bool {
+    let Some(first) = keys.next() else { return false };
+    let (slot, mut others) = (Slot::of(first), keys.filter(|key| *key != first).peekable());
+    others.peek().is_some() && others.all(|key| Slot::of(key) == slot)
+}
+
+fn writes(command: &Command) -> bool {
+    matches!(command, Command::MultiSet { .. } | Command::Delete { .. })
+}
+
+/// The keys of the command, and its change of the first one.
+fn change_of(command: &mut Command) -> (Vec<Bytes>, Change) {
+    let keys = command.stored_keys();
+    let write = |key: &Bytes, value| Change::Overwrite { value, expiry: None }.on(key, &keys[0]);
+    let read = |name: &'static [u8]| {
+        let words: Vec<&[u8]> = [name].into_iter().chain(keys.iter().map(|key| key::name(key))).collect();
+        Change::Command(Args::from_slices(&words))
+    };
+    let change = match command {
+        Command::MultiSet { pairs } => {
+            Change::Transaction(pairs.iter().map(|(key, value)| write(key, Some(value.clone()))).collect())
+        }
+        Command::Delete { .. } => Change::Transaction(keys.iter().map(|key| write(key, None)).collect()),
+        Command::MultiGet { .. } => read(b"mget"),
+        _ => read(b"exists"),
+    };
+    (keys, change)
+}
+
+impl SlotKeys {
+    /// Whether this is the procedure of a command. A change is decided by a majority, so it cannot serve a connection with another level.
+    pub(super) fn runs(command: &Command, env: &Environment) -> bool {
+        let level = if writes(command) { env.write } else { env.read };
+        let has_one_slot = || match command {
+            Command::MultiSet { pairs } => share_slot(pairs.iter().map(|(key, _)| key)),
+            Command::Delete { keys } | Command::MultiGet { keys } | Command::Exists { keys } => {
+                share_slot(keys.iter())
+            }
+            _ => false,
+        };
+        env.allows_batches && env.level >= ProtocolLevel::V10 && level.need == Need::Quorum && has_one_slot()
+    }
+
+    pub(super) fn new(command: Command) -> SlotKeys {
+        SlotKeys { command: Some(command), bytes: 0 }
+    }
+
+    fn key_by_key(&mut self, is_too_large: bool, cx: &mut RunContext) -> Result<Next, Failure> {
+        let command = self.command.take().expect("a command is divided once");
+        if is_too_large && writes(&command) {
+            cx.weaken(Weakening::WriteInPieces)?;
+        }
+        self.bytes = 0;
+        Ok(Next::Ask(Query::Run(procedure_of(command, &cx.env).expect("it names its keys"))))
+    }
+}
+
+impl Procedure for SlotKeys {
+    fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
+        let (command, ending) = match (&mut self.command, event) {
+            (Some(command), Event::Ready) => {
+                let ((keys, change), limits) = (change_of(command), cx.env.limits());
+                self.bytes = change.value_bytes() + keys.len() * ENCODING_BYTES;
+                if keys.len() > limits.sizes.batch_keys || self.bytes > limits.echo_bytes() {
+                    return self.key_by_key(true, cx);
+                }
+                return Ok(Next::change(
+                    &keys[0],
+                    change,
+                    if writes(command) { Impact::Write } else { Impact::Unseen },
+                ));
+            }
+            (Some(command), Event::Ended(_, ending)) => (command, ending),
+            (None, Event::Ended(_, ending)) => return ending.map(Next::Done),
+            (None, Event::Ready) => unreachable!("a procedure begins once"),
+        };
+        match ending.and_then(Answer::into_result) {
+            Ok(ChangeResult::Transaction(_)) if matches!(command, Command::MultiSet { .. }) => {
+                Ok(Next::reply(ok()))
+            }
+            Ok(ChangeResult::Transaction(results)) => {
+                let deleted = ChangeResult::from(integer(1));
+                Ok(Next::reply(integer(results.iter().filter(|result| **result == deleted).count())))
+            }
+            Ok(result) if ChangeRefusal::of(&result) == Some(ChangeRefusal::TooLarge) => {
+                self.key_by_key(true, cx)
+            }
+            Ok(result) => Ok(Next::Done(Answer::Result(result))),
+            // A batch that only reads may have to seal keys, which takes space.
+            Err(Failure::Rejected(Rejected::DiskFull)) if !matches!(command, Command::MultiSet { .. }) => {
+                self.key_by_key(false, cx)
+            }
+            Err(failure) if failure.lacks_majority() || failure == Failure::Rejected(Rejected::NotReady) => {
+                self.key_by_key(false, cx)
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+}
