@@ -51,6 +51,8 @@ pub enum Exceeded {
     Work(usize),
     /// Comparisons of members, in sorts, unions and intersections.
     Comparisons(usize),
+    /// The milliseconds that the scripts of a transaction share.
+    ScriptMs(u64),
     /// The bytes of the commands.
     RequestBytes(usize),
     /// The bytes of their replies.
@@ -71,6 +73,7 @@ impl Exceeded {
             Exceeded::ItemBytes(most) => format!("use at most {} MiB of items in each command", most >> 20),
             Exceeded::Work(most) => format!("copy or search at most {most} bytes and items"),
             Exceeded::Comparisons(most) => format!("compare members at most {most} times"),
+            Exceeded::ScriptMs(most) => format!("run scripts for at most {most} ms"),
             Exceeded::RequestBytes(most) => format!("have at most {} MiB of commands", most >> 20),
             Exceeded::ReplyBytes(most) => format!("answer at most {} MiB", most >> 20),
         };

@@ -47,9 +47,7 @@ pub fn run(
 ) -> Result<(ChangeResult, ScriptState), ScriptEnd> {
     #[cfg(feature = "lua")]
     {
-        let (own, state) = (script.clone(), state.clone());
-        lua::with(&script.text, view, move |interpreter, view| interpreter.run(&own, state.clone(), view))
-            .unwrap_or_else(|error| Err(ScriptEnd::Error(error)))
+        lua::run(script, state, view)
     }
     #[cfg(not(feature = "lua"))]
     clockwise_commands::no_scripts(script, state, view)

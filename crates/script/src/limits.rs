@@ -11,6 +11,10 @@ const MIB: usize = 1024 * KIB;
 pub(crate) const TIME_MS: u64 = 300;
 /// So many milliseconds of their commands do not count.
 pub(crate) const COMMAND_TIME_MS: u64 = 1_000;
+/// So many microseconds of each script count like a command, so that a transaction can have many short scripts.
+pub(crate) const START_TIME_US: u64 = 100;
+/// If earlier scripts leave one less than this many milliseconds, and that is not enough, their transaction is divided.
+pub(crate) const LEAST_TIME_MS: u64 = 200;
 /// Replaces `TIME_MS` after a script has run out of time in the same step of the shard.
 pub(crate) const LATE_TIME_MS: u64 = 5;
 /// Most memory that the interpreter of a thread may use, in bytes.

@@ -1,7 +1,7 @@
 //! Turns a command on the keys of one slot into one change.
 
 use crate::{
-    Call, Change, Command, Steps,
+    Call, Change, Command, PopTimeout, Steps,
     items::moves::Move,
     limits::{ChangeLimits, ENCODING_BYTES},
     server::connection,
@@ -37,7 +37,11 @@ impl Command {
 impl Call {
     /// Makes a command that writes in steps one change, if all its keys are in one slot. Its keys must be stored keys.
     pub fn join_steps(&mut self, args: &Args, limits: &ChangeLimits) {
-        let writes = matches!(&self.command, Command::Steps(steps) if steps.writes() && !matches!(steps, Steps::Pop(_) | Steps::Restore(_)));
+        let writes = match &self.command {
+            Command::Steps(Steps::Pop(pop)) => pop.timeout == PopTimeout::NoWait && pop.keys.len() > 1,
+            Command::Steps(steps) => steps.writes() && !matches!(steps, Steps::Restore(_)),
+            _ => false,
+        };
         // The change must fit into the result that sends it back to its steps.
         if !writes
             || args.iter().map(|arg| arg.len() + 4).sum::<usize>() + ENCODING_BYTES > limits.echo_bytes()

@@ -168,9 +168,14 @@ fn a_change_that_cannot_be_a_batch_comes_back_with_nothing_applied() {
 
 #[test]
 fn only_writes_in_one_slot_are_joined() {
-    for (line, joins) in
-        [("rename {t}a {t}b", true), ("move a 1", true), ("rename a b", false), ("sinter {t}a {t}b", false)]
-    {
+    for (line, joins) in [
+        ("rename {t}a {t}b", true),
+        ("move a 1", true),
+        ("lmpop 2 {t}a {t}b left", true),
+        ("blpop {t}a {t}b 0", false),
+        ("rename a b", false),
+        ("sinter {t}a {t}b", false),
+    ] {
         let mut call = call(line, Database::ZERO);
         call.join_steps(&args(line), &crate::limits::ChangeLimits::LARGE);
         assert_eq!(

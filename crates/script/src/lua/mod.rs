@@ -43,14 +43,14 @@ mod worker;
 use crate::{
     digest,
     limits::{
-        COMMAND_TIME_MS, COMPILED, COMPILED_BYTES, ERROR_CHARS, KEPT_BYTES, LATE_TIME_MS, LEFT_BYTES,
-        LEFT_OBJECT_BYTES, MEMORY_BYTES, TIME_MS,
+        COMMAND_TIME_MS, COMPILED, COMPILED_BYTES, ERROR_CHARS, KEPT_BYTES, LATE_TIME_MS, LEAST_TIME_MS,
+        LEFT_BYTES, LEFT_OBJECT_BYTES, MEMORY_BYTES, START_TIME_US, TIME_MS,
     },
 };
 use budget::{Budget, Excess, TimeLeft, thread_cpu_time};
 use bytes::Bytes;
 use call::Running;
-use clockwise_commands::{ChangeResult, Fault, Script, ScriptEnd, ScriptState};
+use clockwise_commands::{ChangeResult, Exceeded, Fault, Script, ScriptEnd, ScriptState};
 use clockwise_core::change::View;
 use clockwise_policy::User;
 use header::Header;
@@ -76,6 +76,8 @@ thread_local! {
     static INTERPRETER: RefCell<Option<Interpreter>> = const { RefCell::new(None) };
     /// The remaining CPU time for the scripts of this read-modify-write.
     static LEFT: Cell<TimeLeft> = Cell::default();
+    /// Whether these scripts have got their full time, and none has failed for lack of it.
+    static IS_IN_TIME: Cell<bool> = const { Cell::new(false) };
     /// The current step of the thread, and whether a script has run out of time in that step.
     static STEP: Cell<(u64, bool)> = const { Cell::new((0, false)) };
     static WORKERS: RefCell<worker::Workers> = RefCell::default();
@@ -87,18 +89,47 @@ thread_local! {
 pub(crate) fn begin_in(step: u64) {
     begin();
     match STEP.get() == (step, true) {
-        true => LEFT.set(TimeLeft { own: Duration::from_millis(LATE_TIME_MS), commands: Duration::ZERO }),
+        true => {
+            LEFT.set(TimeLeft { own: Duration::from_millis(LATE_TIME_MS), commands: Duration::ZERO });
+            IS_IN_TIME.set(false);
+        }
         false => STEP.set((step, false)),
     }
 }
 
 /// Resets the budgets of time and log lines, for the scripts of the next read-modify-write.
 pub(crate) fn begin() {
+    IS_IN_TIME.set(true);
     LEFT.set(TimeLeft {
         own: Duration::from_millis(TIME_MS),
         commands: Duration::from_millis(COMMAND_TIME_MS),
     });
     log::begin();
+}
+
+/// See [`crate::run`].
+pub(crate) fn run(
+    script: &Script,
+    state: &ScriptState,
+    view: &dyn View,
+) -> std::result::Result<(ChangeResult, ScriptState), ScriptEnd> {
+    let (own, start, before, step) = (script.clone(), state.clone(), LEFT.get().own, STEP.get());
+    let result =
+        with(&script.text, view, move |interpreter, view| interpreter.run(&own, start.clone(), view));
+    let left = LEFT.get();
+    if result.is_ok() || !left.own.is_zero() {
+        let refund =
+            before.saturating_sub(left.own).min(Duration::from_micros(START_TIME_US)).min(left.commands);
+        LEFT.set(TimeLeft { own: left.own + refund, commands: left.commands - refund });
+    } else if IS_IN_TIME.replace(false)
+        && before < Duration::from_millis(LEAST_TIME_MS)
+        && state.allows_batches()
+    {
+        // No script is to blame, so the pieces get their full time.
+        STEP.set(step);
+        return Err(ScriptEnd::Exceeds(Exceeded::ScriptMs(TIME_MS)));
+    }
+    result.unwrap_or_else(|error| Err(ScriptEnd::Error(error)))
 }
 
 /// Runs `act` for the script `text` within the limits: on this thread, or on its worker if the script has large objects.
