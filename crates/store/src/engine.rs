@@ -14,7 +14,7 @@ use crate::{
     limits::PENDING_LOG_BYTES,
     log::{Flushed, LogBatch},
     options::Options,
-    table::{BuilderOptions, KeyRef, Table},
+    table::{KeyRef, Table},
 };
 use bytes::Bytes;
 use cell::Cell;
@@ -27,6 +27,7 @@ use clockwise_core::{
     storage::{Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, SpaceUse, Storage},
     tree::{RangeSums, Sum},
 };
+use settings::Settings;
 use space::SpaceWatch;
 use std::{borrow::Cow, sync::Arc};
 
@@ -50,6 +51,7 @@ mod remembered;
 mod retained;
 mod scan;
 mod search;
+mod settings;
 mod shrink;
 mod space;
 mod stats;
@@ -127,30 +129,6 @@ pub struct Engine {
     stats: EngineStats,
 }
 
-/// The options that concern one engine. Byte figures are the engine's share.
-struct Settings {
-    shards: usize,
-    memtable_bytes: usize,
-    headroom_bytes: usize,
-    /// When the active memtables take this much memory, the largest one is flushed. The rest of the budget has space for the
-    /// memtable of one cell.
-    flush_bytes: usize,
-    /// The budget for indexes, filters and the cache.
-    cache_bytes: usize,
-    log_bytes: u64,
-    space_check_bytes: u64,
-    hash_seed: u64,
-    builder: BuilderOptions,
-    options: Options,
-}
-
-impl Settings {
-    /// How far memtables may exceed their budget while flushes are behind. Beyond this excess, writes are refused.
-    fn excess_bytes(&self) -> usize {
-        self.memtable_bytes / 2
-    }
-}
-
 /// After this many refusals an engine checks again whether the cause of the refusals still exists, even if nobody calls [`Engine::tick`].
 const REFUSALS_PER_TICK: u64 = 64;
 /// How many times each tick calls [`Cache::tend`].
@@ -165,31 +143,7 @@ impl Engine {
         gate: Arc<MergeGate>,
     ) -> Engine {
         let shards = options.shards;
-        let builder = BuilderOptions {
-            compression: options.compression,
-            block_bytes: options.block_bytes,
-            bloom_bits_per_key: options.bloom_bits_per_key,
-            flat_index_bytes: options.flat_index_bytes,
-            record_time: options.record_time,
-            // Recovery syncs each table once and does not pause. `begin_above` sets the configured values.
-            sync_part: |file| file.sync(),
-            part_bytes: usize::MAX,
-            indexed: None,
-        };
-        let memtable_bytes = options.memtable_bytes * cells.len() / usize::from(CELLS);
-        let settings = Settings {
-            shards,
-            memtable_bytes,
-            headroom_bytes: options.headroom_bytes,
-            flush_bytes: ((memtable_bytes * cells.len() / (cells.len() + 1)) as u64).min(memtable::MOST_BYTES)
-                as usize,
-            cache_bytes: options.cache_bytes / shards,
-            log_bytes: options.log_bytes / shards as u64,
-            space_check_bytes: crate::limits::SPACE_CHECK_BYTES.min(options.segment_bytes),
-            hash_seed: options.hash_seed,
-            builder,
-            options: options.clone(),
-        };
+        let settings = Settings::new(options, cells.len());
         let mut engine = Engine {
             shard,
             cells,
