@@ -240,6 +240,10 @@ pub enum Bug {
     FetchFromPromises,
     /// An owner answers reads although it holds a batch that may be decided.
     BatchNotAwaited,
+    /// An owner acknowledges writes while the others are still pinning a snapshot.
+    PinnedWithoutPause,
+    /// A snapshot has only the records.
+    ProposalsNotPinned,
     /// The sweep deletes pages without reading their root from a majority.
     SweepAlone,
     /// A proposer runs the requests of a batch again although the batch may be decided.

@@ -101,7 +101,12 @@ pub fn stored(database: Database, key: Bytes) -> Bytes {
     if database == Database::ZERO && !is_hidden(&key) { key } else { hidden(database, &key) }
 }
 
-fn hidden(database: Database, name: &[u8]) -> Bytes {
+/// The lowest hidden key, and the lowest key behind all hidden ones.
+pub(crate) fn hidden_range() -> ([u8; 8], [u8; 8]) {
+    (MAGIC, (u64::from_be_bytes(MAGIC) + 1).to_be_bytes())
+}
+
+pub(crate) fn hidden(database: Database, name: &[u8]) -> Bytes {
     let mut key = Vec::with_capacity(PREFIX_BYTES + name.len());
     key.extend_from_slice(&MAGIC);
     key.extend_from_slice(&[CLIENT, database.0]);

@@ -26,6 +26,7 @@
 //! | `drain` | the orderly stop of a server |
 //! | [`gc`] | GC rounds, and the removal of deleted and expired records |
 //! | [`eviction`] | which keys go when disk space is short, and how they are deleted |
+//! | [`snapshot`] | the slots of a cell at one moment, for backups |
 //! | `task` | what state machines ask of each other, and what waits for the disk |
 //! | `rate_limit` | a token bucket for received bytes |
 //! | [`version`] | concurrent versions of a key: dots, records, joins, new writes, tokens |
@@ -101,6 +102,7 @@ pub mod shard;
 mod sip;
 pub mod sizes;
 pub mod slot;
+pub mod snapshot;
 pub mod storage;
 mod straggler;
 mod task;

@@ -284,6 +284,12 @@ pub const LISTS_SERVED: usize = 32;
 pub const LIST_PAGES: usize = 64;
 /// Most queued requests for lists.
 pub const LISTS_WAITING: usize = 1_024;
+/// Most bytes of a question about a snapshot, and of an answer with several records.
+pub const SNAPSHOT_PAGE_BYTES: usize = 512 * 1024;
+/// Longest wait for the members to pin a snapshot. Writes are not acknowledged meanwhile.
+pub const SNAPSHOT_WAIT_MS: u64 = 800;
+/// A snapshot ends when its client has been silent for this long.
+pub const SNAPSHOT_IDLE_MS: u64 = 30_000;
 /// Keys that are read for one list, because its owners do not agree about them. The rest is left for the next list.
 pub const LIST_READS: usize = 64;
 /// With more operations in flight, a shard is busy and background work waits.

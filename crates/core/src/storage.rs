@@ -13,7 +13,7 @@ use crate::{
     tree::{HashSpan, RangeSums, Sum, point_hash},
     version::DigestKey,
 };
-use alloc::{borrow::Cow, vec::Vec};
+use alloc::{borrow::Cow, boxed::Box, vec::Vec};
 use bytes::Bytes;
 
 /// A lookup or scan that needs the disk. Unique within a shard while it is open.
@@ -276,6 +276,47 @@ impl SpaceUse {
     }
 }
 
+/// Keys with their encoded records, in order.
+pub type PinnedRecords<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), LoadError>> + 'a>;
+/// Work that reads a [`PinnedCell`].
+pub type PinnedWork = Box<dyn FnOnce() -> Result<Bytes, LoadError> + Send>;
+
+/// The records of a cell at one moment. Reading them waits for the disk, so only [`PinnedWork`] may do it.
+pub trait PinnedCell: Send + Sync {
+    /// The record of a key.
+    fn get(&self, slot: Slot, key: &[u8]) -> Result<Option<Bytes>, LoadError>;
+
+    /// The records of a slot from this key on.
+    fn scan(&self, slot: Slot, from: &[u8]) -> PinnedRecords<'_>;
+
+    /// Whether the table with this id must stay on disk for the pin.
+    fn keeps_table(&self, id: u64) -> bool;
+}
+
+/// What snapshots need from a storage (rule R60).
+pub trait Pinning {
+    /// Pins everything that was applied to the cell with this first slot.
+    fn pin(&mut self, cell: Slot) -> Box<dyn PinnedCell>;
+
+    /// While the log is paused, it is written as usual, but [`Storage::durable`] and [`Storage::written`] do not advance.
+    fn pause_log(&mut self, is_paused: bool);
+
+    /// Runs work on another thread. The result arrives as [`Page::of_work`].
+    fn run(&mut self, slot: Slot, work: PinnedWork) -> JobId;
+
+    /// Whether a pin keeps disk space that writes need.
+    fn needs_space_of(&self, pinned: &dyn PinnedCell) -> bool;
+}
+
+impl Page {
+    /// Does the work. Its result is the only record.
+    pub fn of_work(job: JobId, slot: Slot, work: PinnedWork) -> Page {
+        let mut records = Vec::new();
+        let result = work().map(|bytes| records.push((Bytes::new(), bytes)));
+        Page { job, slot, records, result: result.map(|()| PageEnd::Done) }
+    }
+}
+
 /// A shard's storage: the cells that the shard owns.
 pub trait Storage {
     /// Looks up the record of a key.
@@ -370,6 +411,11 @@ pub trait Storage {
     /// The depth of the slot's digest tree, if its sums are known. Called for every write.
     fn tree_depth(&self, slot: Slot) -> Option<u8> {
         self.sums(slot).map(|sums| crate::tree::depth(&sums))
+    }
+
+    /// `None`: this storage has no snapshots.
+    fn pinning(&mut self) -> Option<&mut dyn Pinning> {
+        None
     }
 
     /// Whether writes are accepted at the moment.

@@ -68,6 +68,8 @@ mod retries;
 mod set_back;
 #[path = "coordinator/slow.rs"]
 mod slow;
+#[path = "coordinator/snapshots.rs"]
+mod snapshots;
 #[path = "coordinator/speculative_reads.rs"]
 mod speculative_reads;
 #[path = "coordinator/speed.rs"]

@@ -44,6 +44,7 @@ mod large;
 mod lookup;
 mod memory;
 pub(crate) mod memtable;
+pub mod pinned;
 mod plan;
 mod ranges;
 mod reclaim;

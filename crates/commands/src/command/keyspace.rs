@@ -42,6 +42,8 @@ pub enum KeyspaceCommand {
         /// About how many keys to examine.
         count: u64,
     },
+    /// `CW.SNAPSHOT`.
+    Snapshot(Box<clockwise_core::snapshot::SnapshotQuery>),
     /// `KEYS pattern`.
     Keys {
         /// A glob.

@@ -1,10 +1,11 @@
-//! `CW.LIST` and `CW.DUMP`, with which backups and exports read a cluster. Both read at strict quorum, whatever the connection's level is.
+//! `CW.SNAPSHOT`, `CW.LIST` and `CW.DUMP`, with which backups and exports read a cluster. They ignore the connection's level.
 
 use crate::{
     Command, Cursor, DumpDetail, KeyspaceCommand,
     args::{LimitedArgs, Params, exclusive_option, is, syntax},
     command::row::*,
 };
+use clockwise_core::snapshot::SnapshotQuery;
 use clockwise_wire::{error::WireError, resp::Args};
 
 pub(crate) static CW_DUMP: CommandSpec = readonly("cw.dump", Group::Generic, &[], Metric::CwGet)
@@ -60,4 +61,19 @@ fn parse_list(args: &Args) -> Result<Command, WireError> {
         }
     }
     Ok(Command::Keyspace(KeyspaceCommand::List { from, pattern, count: count.min(MOST_COUNT) }))
+}
+
+pub(crate) static CW_SNAPSHOT: CommandSpec = command("cw.snapshot", Group::Generic, &[ReadOnly, NoScript])
+    .args(2, "query")
+    .docs("0.4.0", "Takes, reads or ends a snapshot for a backup")
+    .complexity("O(N) for N records")
+    .tips(&[Nondeterministic])
+    .metric(Metric::Scan)
+    .barrier()
+    .parse(parse_snapshot);
+
+fn parse_snapshot(args: &Args) -> Result<Command, WireError> {
+    let query = SnapshotQuery::decode(args.value(1)?);
+    let query = query.map_err(|_| WireError::answer("ERR this version does not understand the query"))?;
+    Ok(Command::Keyspace(KeyspaceCommand::Snapshot(query.into())))
 }

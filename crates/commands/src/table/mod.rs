@@ -78,6 +78,7 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &admin::CW_SCALE,
     &cw::CW_SESSION,
     &cw::CW_SET,
+    &cw::transfer::CW_SNAPSHOT,
     &admin::CW_STATUS,
     &once::CW_TOKEN,
     &keyspace::DBSIZE,

@@ -145,6 +145,7 @@ impl Message {
                 | Body::Drained
                 | Body::Straggler(StragglerMessage::Waits(_) | StragglerMessage::Avoid { .. })
         ) || matches!(&self.body, Body::Exchange(exchange) if exchange.is_answer())
+            || matches!(&self.body, Body::Snapshot(bytes) if bytes.starts_with(&[1]))
     }
 }
 
@@ -585,6 +586,8 @@ pub enum Body {
     Script(Bytes),
     /// A message about the users and settings of the cluster, which the crate `policy` encodes. Valid under any layout.
     Policy(Bytes),
+    /// A question (first byte 0) or an answer (1) about a [snapshot](crate::snapshot). Needs protocol level V9.
+    Snapshot(Bytes),
     /// Published messages, or a question or an answer about subscriptions, which the crate `server` encodes. The slot stands
     /// for the shard that has published or asked. Valid under any layout.
     PubSub(Bytes),

@@ -23,6 +23,7 @@
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
 //! | `intents` | which intents of `RENAME` are in the records |
 //! | `reader` | reading a slot page by page, past damage |
+//! | `pinning` | what a snapshot pins |
 //! | `places` | the slots of this shard, in scan order |
 //!
 //! The replica does not know the purpose of a task.
@@ -38,6 +39,7 @@ mod intents;
 mod join;
 mod large;
 mod observed;
+mod pinning;
 mod places;
 mod promises;
 mod proposals;

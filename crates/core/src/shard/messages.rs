@@ -446,6 +446,7 @@ impl Machines {
     /// Handles pings and the search for stragglers, and passes on any other message.
     fn health_message(&mut self, from: MemberNumber, message: Message, cx: &mut Context<'_>) {
         match message.body {
+            Body::Snapshot(bytes) => self.snapshot_message((from, message.epoch, message.slot), bytes, cx),
             Body::Straggler(body) => stragglers::receive(&mut self.detector, (from, message.slot), body, cx),
             Body::Ping { sent_ms } => {
                 stragglers::announce(&self.detector, from, message.slot, cx);
@@ -513,6 +514,7 @@ impl Machines {
             Body::Exchange(Exchange::Rebuild { .. }) => self.rebuilds.peer_lost(peer, cx),
             Body::Exchange(ask) if self.gc.is_fetch(ask.session()) => self.gc.peer_lost(peer, cx),
             Body::Exchange(ask) if !ask.is_answer() => self.comparer.peer_lost(peer, cx),
+            Body::Snapshot(bytes) => self.snapshots.unsent(peer, bytes),
             Body::Rounds(_) => self.gc.peer_lost(peer, cx),
             Body::Deliver { op, .. } if self.rebuilds.salvage_failed(*op, cx) => {}
             Body::Deliver { op, .. } => self.hints.delivery_failed(*op, peer, cx.now.mono_ms),

@@ -11,6 +11,7 @@
 //! | `duplicates` | recognises proposals that arrive twice |
 //! | `route` | routes steps between state machines, what storage has read, and answers that waited for the log |
 //! | `layouts` | refuses messages under another layout, and exchanges layouts with other servers |
+//! | `snapshots` | routes questions about snapshots |
 //! | `stragglers` | compares the waits of this shard with those of its peers |
 //! | `invariants` | what holds between any two inputs |
 //! | `stats` | numbers for metrics |
@@ -22,6 +23,7 @@ mod messages;
 
 mod requests;
 mod route;
+mod snapshots;
 mod stats;
 mod stragglers;
 
@@ -87,6 +89,7 @@ struct Machines {
     sweep: PageSweep,
     renames: IntentFinder,
     lister: Lister,
+    snapshots: crate::snapshot::SnapshotService,
     layouts: Layouts,
     catch_up: CatchUp,
     drain: Drain,
@@ -111,6 +114,7 @@ impl Shard {
             sweep: PageSweep::default(),
             renames: IntentFinder::default(),
             lister: Lister::default(),
+            snapshots: Default::default(),
             layouts: Layouts::default(),
             catch_up: CatchUp::default(),
             drain: Drain::default(),
@@ -203,6 +207,7 @@ impl Shard {
             machines.coordinator.tick(cx);
             machines.drain.tick(&mut machines.coordinator, cx);
             machines.hints.tick(cx);
+            machines.with_snapshots(cx, |snapshots, cx| snapshots.tick(cx));
             cx.votes_tick();
             cx.reads_tick();
             cx.release_copies();
@@ -543,6 +548,7 @@ impl Shard {
         let moves = comparer.is_asking()
             || self.machines.catch_up.left() > 0
             || rebuilds.has_work()
+            || self.machines.snapshots.has_work()
             || hints.are_moving(&self.env.liveness);
         let begins = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;
         let straggles = self.machines.detector.left_ms(now.mono_ms).is_some();

@@ -275,6 +275,7 @@ impl Machines {
             || cx.counted_page(&page)
             || self.gc.swept_page(&page, cx)
             || self.sweep.paged(&page, self.coordinator.batches(), cx)
+            || self.snapshots.paged(&page, cx)
             || self.renames.paged(&page, cx)
             || self.lister.listed_page(&page, cx)
             || self.comparer.listed_page(page, cx);

@@ -67,6 +67,13 @@ impl Version {
         self.expires_ms.is_some_and(|at| at <= wall_ms) || self.value == Value::Freed
     }
 
+    /// What the digest in a backup is made of. A dot names one write of a key, and so its value. The times tell the writes of
+    /// different clusters apart.
+    pub fn identity(&self) -> [[u8; 8]; 4] {
+        let actor = u64::from(self.dot.actor.member.0) << 32 | u64::from(self.dot.actor.incarnation);
+        [actor, self.dot.counter, self.time.0, self.expires_ms.unwrap_or(0)].map(u64::to_le_bytes)
+    }
+
     /// The version's order among plain writes: see [`Write::rank`].
     pub(super) fn rank(&self) -> (Hlc, Dot) {
         rank(self.dot, self.time, self.cmark.flatten())
@@ -120,6 +127,14 @@ impl Record {
     /// The version that `GET` returns: the one with the highest (time, dot) that has not expired.
     pub fn plain(&self, wall_ms: u64) -> Option<&Version> {
         self.versions.iter().filter(|v| !v.expired(wall_ms)).max_by_key(|v| (v.time, v.dot))
+    }
+
+    /// The versions that have not expired, the oldest first.
+    pub fn siblings(&self, wall_ms: u64) -> Vec<&Version> {
+        let mut live: Vec<&Version> =
+            self.versions.iter().filter(|version| !version.expired(wall_ms)).collect();
+        live.sort_unstable_by_key(|version| (version.time, version.dot));
+        live
     }
 
     /// Joins another record of the same key into this one (rule R1).

@@ -11,7 +11,7 @@ use clockwise_core::{
     slot::Slot,
     storage::{
         Found, HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, PageEnd,
-        PageLimit, Probe, Refusal, SpaceUse, Storage,
+        PageLimit, PinnedCell, PinnedWork, Pinning, Probe, Refusal, SpaceUse, Storage,
     },
     tree::{RangeSums, Sum, Sums},
 };
@@ -50,6 +50,8 @@ pub struct Memory {
     pub pages_are_costly: bool,
     /// How many pages will still be answered with an error of the disk.
     pub failing_pages: u32,
+    /// The durable and the written position when the log was paused.
+    paused: Option<(u64, u64)>,
     next_job: u64,
 }
 
@@ -268,10 +270,36 @@ impl Storage for Memory {
     }
 
     fn durable(&self) -> Lsn {
-        Lsn(self.durable)
+        Lsn(self.paused.map_or(self.durable, |(durable, _)| durable))
     }
 
     fn written(&self) -> Lsn {
-        Lsn(self.last)
+        Lsn(self.paused.map_or(self.last, |(_, written)| written))
+    }
+
+    fn pinning(&mut self) -> Option<&mut dyn Pinning> {
+        Some(self)
+    }
+}
+
+impl Pinning for Memory {
+    fn pin(&mut self, _: Slot) -> Box<dyn PinnedCell> {
+        let mut records = self.tables.clone();
+        records.extend(self.records.iter().map(|(key, (record, _))| (key.clone(), record.clone())));
+        Box::new(super::pinned::CopiedRecords(records))
+    }
+
+    fn pause_log(&mut self, is_paused: bool) {
+        self.paused = is_paused.then_some((self.durable, self.last));
+    }
+
+    fn run(&mut self, slot: Slot, work: PinnedWork) -> JobId {
+        self.next_job += 1;
+        self.jobs.push_back(Loaded::Page(Page::of_work(JobId(self.next_job), slot, work)));
+        JobId(self.next_job)
+    }
+
+    fn needs_space_of(&self, _: &dyn PinnedCell) -> bool {
+        self.is_in_reserve
     }
 }

@@ -6,6 +6,7 @@
 
 pub mod kinds;
 mod memory;
+mod pinned;
 mod renames;
 mod several;
 

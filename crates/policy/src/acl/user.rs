@@ -210,6 +210,19 @@ impl User {
             // These commands list names. Their categories must not give them to a user from whom `SCAN` was taken.
             "cw.list" | "cw.keys|hot" | "cw.keys|largest" | "cw.keys|local" | "cw.keys|search"
             | "cw.keys|siblings" => find(b"scan").map_or(Ok(()), |scan| self.check_command(scan)),
+            // A snapshot has the keys and values of all databases.
+            "cw.snapshot" if !self.may_read_all_keys() => Err(Denial::Key(Bytes::from_static(b"*"))),
+            "cw.snapshot" => {
+                self.check(&Args::from_slices(&[b"cw.list", b"0"]))?;
+                clockwise_core::key::Database::all().try_for_each(|database| {
+                    self.check(&Args::from_slices(&[
+                        b"cw.dump",
+                        b"*",
+                        b"db",
+                        format!("{database}").as_bytes(),
+                    ]))
+                })
+            }
             // The elements choose the keys that a pattern reads.
             "sort" | "sort_ro" if !self.may_read_all_keys() && sort_has_key_patterns(args) => {
                 Err(Denial::Key(Bytes::from_static(b"*")))

@@ -163,6 +163,7 @@ impl Driver {
             for refused in outgoing.requests.drain(..) {
                 if let ShardMessage::Request { ticket, .. }
                 | ShardMessage::Count { ticket, .. }
+                | ShardMessage::Snapshot { ticket, .. }
                 | ShardMessage::List { ticket, .. } = refused
                 {
                     let overloaded = Outcome::Rejected(Rejected::Overloaded);

@@ -82,7 +82,7 @@ impl Driver {
 
     /// The log is durable up to this position.
     pub(crate) fn on_durable(&mut self, lsn: Lsn) {
-        self.store.engine.on_durable(lsn);
+        self.store.on_durable(lsn);
         self.answer_written();
         self.flush_later();
     }

@@ -11,6 +11,7 @@ use clockwise_core::{
     request::{Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request, Ticket},
     sizes::Sizes,
     slot::Slot,
+    snapshot::SnapshotQuery,
 };
 use std::sync::Arc;
 
@@ -249,6 +250,21 @@ impl Driver {
                 self.outgoing[usize::from(owner)].requests.push(message);
             }
             _ => self.outbox.replies.push((ticket, Outcome::Rejected(Rejected::NotReady))),
+        }
+    }
+
+    /// Passes a question about a snapshot to the shard that owns the cell.
+    pub(crate) fn submit_snapshot(&mut self, requester: Requester, query: Box<SnapshotQuery>) {
+        let (ticket, owner) = (self.open_ticket(requester, 0), self.owner_of(query.cell));
+        match self.core.as_mut().filter(|_| !self.stopping) {
+            Some(core) if owner == self.id => {
+                core.on_snapshot(ticket, *query, self.reading.now, &mut self.store, &mut self.outbox);
+            }
+            Some(_) => {
+                let message = ShardMessage::Snapshot { from: self.id, ticket, query };
+                self.outgoing[usize::from(owner)].requests.push(message);
+            }
+            None => self.outbox.replies.push((ticket, Outcome::Rejected(Rejected::NotReady))),
         }
     }
 

@@ -7,10 +7,13 @@ use clockwise_core::{
     counts::{DatabaseCounts, HiddenCounts},
     ids::Lsn,
     slot::Slot,
-    storage::{HashSelection, JobId, LoadedRecord, Lookup, Mutation, PageLimit, Refusal, SpaceUse, Storage},
+    storage::{
+        HashSelection, JobId, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell, PinnedWork, Pinning,
+        Refusal, SpaceUse, Storage,
+    },
     tree::{RangeSums, Sum, lasting},
 };
-use clockwise_store::Engine;
+use clockwise_store::{Engine, pinned};
 use std::{
     borrow::Cow,
     sync::Arc,
@@ -39,6 +42,8 @@ pub(crate) struct Store {
     log: Arc<LogQueue>,
     /// The position up to which the log is written to the operating system. Only used with periodic durability.
     written: Lsn,
+    /// While a snapshot is being taken: how far the log is written and durable. `core` learns that afterwards.
+    paused: Option<(Lsn, Lsn)>,
     /// Something was applied or looked up since the last flush.
     touched: bool,
     /// About how many bytes of decided writes were applied since then. Alone they do not start a sync of the log.
@@ -55,6 +60,7 @@ impl Store {
             engine,
             log,
             written: Lsn(0),
+            paused: None,
             touched: true,
             deferred_bytes: 0,
             blocked: Duration::ZERO,
@@ -111,7 +117,16 @@ impl Store {
 
     /// Notes that the log is written to the operating system up to this position.
     pub(crate) fn on_written(&mut self, written: Lsn) {
-        self.written = self.written.max(written);
+        let known = self.paused.as_mut().map_or(&mut self.written, |(written, _)| written);
+        *known = written.max(*known);
+    }
+
+    /// Notes that the log is durable up to this position.
+    pub(crate) fn on_durable(&mut self, durable: Lsn) {
+        match &mut self.paused {
+            Some((_, known)) => *known = durable.max(*known),
+            None => self.engine.on_durable(durable),
+        }
     }
 
     /// Notes that the engine may have batches or jobs to be taken.
@@ -133,6 +148,32 @@ fn due(pause: Duration, owed: &mut Duration) -> Option<Duration> {
     let due = Duration::from_millis(owed.as_millis() as u64);
     *owed -= due;
     (!due.is_zero()).then_some(due)
+}
+
+impl Pinning for Store {
+    fn pin(&mut self, cell: Slot) -> Box<dyn PinnedCell> {
+        self.touched = true;
+        pinned::pin_cell(cell, &mut self.engine)
+    }
+
+    fn pause_log(&mut self, is_paused: bool) {
+        if is_paused {
+            self.paused.get_or_insert_default();
+        } else if let Some((written, durable)) = self.paused.take() {
+            self.touched = true;
+            self.on_written(written);
+            self.on_durable(durable);
+        }
+    }
+
+    fn run(&mut self, slot: Slot, work: PinnedWork) -> JobId {
+        self.touched = true;
+        pinned::run_on_pin(slot, work, &mut self.engine)
+    }
+
+    fn needs_space_of(&self, pinned: &dyn PinnedCell) -> bool {
+        pinned::pin_wastes_space(pinned, &self.engine)
+    }
 }
 
 impl Storage for Store {
@@ -241,6 +282,10 @@ impl Storage for Store {
             return Err(Refusal::Backlog);
         }
         self.engine.admits_for(usage)
+    }
+
+    fn pinning(&mut self) -> Option<&mut dyn Pinning> {
+        Some(self)
     }
 
     fn durable(&self) -> Lsn {

@@ -95,6 +95,9 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::List { from, ticket, request } => {
             driver().submit_list(Requester::Shard(from, ticket), request)
         }
+        ShardMessage::Snapshot { from, ticket, query } => {
+            driver().submit_snapshot(Requester::Shard(from, ticket), query)
+        }
         ShardMessage::Reply { ticket, outcome } => driver().on_reply(ticket, outcome),
         ShardMessage::FastReply { ticket, outcome } => driver().on_fast_reply(ticket, outcome),
         ShardMessage::External(request) => driver().on_external(*request),

@@ -45,6 +45,8 @@ pub(crate) enum ShardMessage {
     Count { from: u16, ticket: Ticket, cell: u16, targets: Arc<CountTargets>, expiring: bool },
     /// A client of another shard lists keys of a cell of this shard.
     List { from: u16, ticket: Ticket, request: ListRequest },
+    /// A client of another shard asks about a snapshot of a cell of this shard.
+    Snapshot { from: u16, ticket: Ticket, query: Box<clockwise_core::snapshot::SnapshotQuery> },
     /// The answer to a request of this shard.
     Reply { ticket: Ticket, outcome: Outcome },
     /// A thread that is not a shard asks for a key of this shard.

@@ -70,6 +70,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         {
             ProtocolLevel::V9
         }
+        Body::Snapshot(_) => ProtocolLevel::V9,
         Body::Wake { .. } | Body::Batch { .. } | Body::BatchAck { .. } | Body::PubSub(_) => V8,
     }
 }

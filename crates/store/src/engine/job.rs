@@ -10,7 +10,10 @@ use crate::{
     manifest, meta,
     table::{Damage, Table},
 };
-use clockwise_core::storage::Page;
+use clockwise_core::{
+    slot::Slot,
+    storage::{JobId, Page, PinnedWork},
+};
 use std::{io, sync::Arc};
 
 mod checkpoint;
@@ -122,6 +125,7 @@ pub(crate) enum Work {
     Read(ReadJob),
     Scan(Box<ScanJob>),
     HashPage(Box<HashPageJob>),
+    Pinned(JobId, Slot, PinnedWork),
     Flush(FlushJob),
     Compact(Box<CompactJob>),
     Checkpoint(CheckpointJob),
@@ -193,7 +197,7 @@ impl Job {
     pub fn kind(&self) -> JobKind {
         match self.work {
             Work::Read(_) => JobKind::Read,
-            Work::Scan(_) | Work::HashPage(_) => JobKind::Scan,
+            Work::Scan(_) | Work::HashPage(_) | Work::Pinned(..) => JobKind::Scan,
             Work::Flush(_) => JobKind::Flush,
             Work::Compact(_) => JobKind::Compact,
             Work::Checkpoint(_) => JobKind::Checkpoint,
@@ -236,6 +240,9 @@ impl Job {
             Work::Read(job) => Done::Read(job.run()),
             Work::Scan(job) => job.run(),
             Work::HashPage(job) => job.run(),
+            Work::Pinned(id, slot, work) => {
+                Done::Scan { page: Page::of_work(id, slot, work), damaged: Vec::new() }
+            }
             Work::Flush(job) => job.run(disk, pacer),
             Work::Compact(job) => job.run(disk, pacer),
             Work::Checkpoint(job) => Done::Checkpoint(job.run(disk)),

@@ -11,7 +11,7 @@ use clockwise_core::{
     slot::Slot,
     storage::{LoadError, PageEnd, PageLimit, Storage},
 };
-use clockwise_store::{Scan, ScanRange, Scanned, SimDisk};
+use clockwise_store::{Scan, ScanRange, Scanned, SimDisk, pinned::pin_cell};
 use fastrand::Rng;
 use std::{
     collections::BTreeMap,
@@ -72,7 +72,7 @@ pub fn scan_all(server: &mut Server, states: &BTreeMap<u16, State>, rng: &mut Rn
 }
 
 #[test]
-fn a_scan_shows_the_instant_of_its_beginning() {
+fn a_scan_and_a_pin_show_the_instant_of_their_beginning() {
     let mut rng = Rng::with_seed(3);
     let mut server = Server::open(Arc::new(SimDisk::new(3)), &small(2)).expect("an empty disk opens");
     let mut states: BTreeMap<u16, State> = BTreeMap::new();
@@ -87,6 +87,7 @@ fn a_scan_shows_the_instant_of_its_beginning() {
             let (&cell, state) = states.iter().nth(rng.usize(..states.len())).expect("something was written");
             let before = expected(state, &whole(cell));
             let mut scan = server.engine(slot(cell)).scan(whole(cell));
+            let pin = pin_cell(slot(cell), server.engine(slot(cell)));
             let mut found = Vec::new();
             let mut more = true;
             let mut later = 10_000 * (serial + 1);
@@ -100,6 +101,26 @@ fn a_scan_shows_the_instant_of_its_beginning() {
                 server.settle();
             }
             assert_eq!(listed(&found), before);
+            let records = |slot| {
+                pin.scan(slot, b"").map(move |it| it.map(|(key, record)| Scanned { slot, key, record }))
+            };
+            assert_eq!(
+                Slot::of_cell(cell).flat_map(records).collect::<Result<Vec<_>, _>>().as_ref(),
+                Ok(&found)
+            );
+            for Scanned { slot, key, .. } in
+                found.iter().chain(&read(server.engine(slot(cell)).scan(whole(cell)), 500))
+            {
+                let next = found.iter().find(|it| it.slot == *slot && it.key >= key);
+                assert_eq!(
+                    pin.scan(*slot, key).next(),
+                    next.map(|it| Ok((it.key.clone(), it.record.clone())))
+                );
+                assert_eq!(
+                    pin.get(*slot, key),
+                    Ok(next.filter(|it| it.key == key).map(|it| it.record.clone()))
+                );
+            }
         }
     }
 }

@@ -104,6 +104,7 @@ variants! {
             ranges: List<(Slot, Slot), COUNT_RANGES> where are_ascending(&ranges),
             database: Option<Database>,
         },
+        83 => Snapshot(message: Rest<{ crate::limits::SNAPSHOT_MESSAGE_BYTES }>),
     }
     by hand {
         3 => Read { op, key, digest, durable }: put_read, get_read,

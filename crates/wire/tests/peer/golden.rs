@@ -249,3 +249,12 @@ fn golden_gossip() {
     let entries = GossipMessage::Entries { entries: vec![entry] };
     assert_eq!(body(entries), [&[2, 1][..], &written].concat());
 }
+
+#[test]
+fn a_message_about_a_snapshot_keeps_its_bytes() {
+    let message = Message { body: Body::Snapshot(b"\x01\x07ab"[..].into()), ..ping() };
+    let bytes = frame(&message);
+    assert!(bytes[5] == 83 && bytes[..bytes.len() - 4].ends_with(b"\x01\x07ab"), "{bytes:?}");
+    assert!(message.is_answer());
+    assert_eq!(feed([&bytes[..]]).0, [message]);
+}

@@ -60,6 +60,10 @@ impl HeldBatches {
         self.batches.values().filter(|held| held.stored.is_large()).map(|held| &*held.batch)
     }
 
+    pub(in crate::replica) fn all(&self) -> impl Iterator<Item = (Slot, Unsettled)> {
+        self.batches.iter().map(|((slot, _), held)| (*slot, Unsettled::Batch(Arc::clone(&held.batch))))
+    }
+
     /// Whether a GC round must wait, whatever times it covers. A delete that a batch did not know must stay until the batch is
     /// dropped: nobody could seal it (rule R54).
     fn stops_gc(&self, slot: Slot, origin: BatchId, now_ms: u64) -> bool {

@@ -305,6 +305,7 @@ impl Handler<'_> {
                 Err(text) => self.reply(|writer| writer.error(&text)),
                 Ok(()) => self.start_scan(ScanGoal::List(count), from, pattern),
             },
+            KeyspaceCommand::Snapshot(query) => self.ask_snapshot(query),
             KeyspaceCommand::Keys { pattern } => self.start_scan(ScanGoal::All, Cursor::START, Some(pattern)),
             KeyspaceCommand::RandomKey => self.start_scan(ScanGoal::Random, random_cursor(), None),
             KeyspaceCommand::Report(query) => {

@@ -76,10 +76,7 @@ fn values(
     wall_ms: u64,
     mut whole: Option<Entry>,
 ) -> Reply {
-    let mut live: Vec<&Version> =
-        record.versions.iter().filter(|version| !version.expired(wall_ms)).collect();
-    // `GET` answers the last one.
-    live.sort_unstable_by_key(|version| (version.time, version.dot));
+    let live = record.siblings(wall_ms);
     if live.is_empty() {
         return Reply::Null;
     }
@@ -109,15 +106,9 @@ fn values(
     Reply::Array(vec![Reply::Bulk(digest), Reply::Integer(size as i64), Reply::Array(values)])
 }
 
-/// A dot names one write of a key, and so its value. The values are not hashed, because 8 MiB would hold up the shard. The times
-/// tell the writes of different clusters apart.
+/// The values are not hashed, because 8 MiB would hold up the shard.
 fn digest(versions: &[&Version]) -> [u8; DIGEST_BYTES] {
     let mut hash = Sha256::new();
-    for Version { dot, time, expires_ms, .. } in versions {
-        let actor = u64::from(dot.actor.member.0) << 32 | u64::from(dot.actor.incarnation);
-        for word in [actor, dot.counter, time.0, expires_ms.unwrap_or(0)] {
-            hash.update(word.to_le_bytes());
-        }
-    }
+    versions.iter().for_each(|version| hash.update(version.identity().as_flattened()));
     *hash.finalize().first_chunk().expect("SHA-256 has 32 bytes")
 }

@@ -30,6 +30,8 @@ pub(crate) enum ReplyKind {
     Checked(Bytes),
     /// `CW.DUMP`.
     Dump(Bytes, DumpDetail),
+    /// `CW.SNAPSHOT`.
+    Snapshot,
     /// `CW.EXPLAIN`.
     Explanation(Bytes),
 }

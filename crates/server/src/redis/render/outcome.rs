@@ -105,6 +105,7 @@ pub(crate) fn write_outcome(
         (ReplyKind::Count(database), Outcome::Counted(keys)) => {
             writer.integer(i64::try_from(keys[*database]).unwrap_or(i64::MAX))
         }
+        (ReplyKind::Snapshot, Outcome::Changed(answer)) => writer.bulk(&answer.reply),
         (ReplyKind::Change, Outcome::Changed(changed)) => {
             return change_result(&changed.reply, published, writer);
         }

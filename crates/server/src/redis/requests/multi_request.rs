@@ -13,7 +13,9 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Command, Cursor, KeySelection, Runner, Scan, ScanGoal, Steps};
-use clockwise_core::{gossip::ProtocolLevel, ids::MemberNumber, request::Rejected, slot::Slot};
+use clockwise_core::{
+    gossip::ProtocolLevel, ids::MemberNumber, request::Rejected, slot::Slot, snapshot::SnapshotQuery,
+};
 use clockwise_wire::glob::Pattern;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -88,6 +90,15 @@ impl Handler<'_> {
         let targets = Arc::new(vec![(topology.map.row(slot).master, vec![(slot, slot)])]);
         let seq = self.begin(PendingWork::One(ReplyKind::Count(self.client.session.database)));
         self.driver.submit_count(self.requester(seq, 0), slot.cell(), &targets, false);
+    }
+
+    /// `CW.SNAPSHOT`.
+    pub(crate) fn ask_snapshot(&mut self, query: Box<SnapshotQuery>) {
+        if let Err(text) = self.driver.shared.membership().require(ProtocolLevel::V9, "has no snapshots") {
+            return self.reply(|writer| writer.error(&text));
+        }
+        let seq = self.begin_barrier(PendingWork::One(ReplyKind::Snapshot));
+        self.driver.submit_snapshot(self.requester(seq, 0), query);
     }
 
     /// `SCAN`.

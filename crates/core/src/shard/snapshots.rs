@@ -1,0 +1,55 @@
+//! Routes questions about snapshots, and sends the answers that their pause has held back.
+
+use super::{Machines, Shard};
+use crate::{
+    hlc::Now,
+    ids::{Epoch, MemberNumber},
+    outbox::Outbox,
+    replica::Context,
+    request::Ticket,
+    slot::Slot,
+    snapshot::{SnapshotQuery, SnapshotService},
+    storage::Storage,
+};
+use bytes::Bytes;
+
+impl Shard {
+    /// A client's question about a snapshot of a cell of this shard. The answer is the reply of an
+    /// [`Outcome::Changed`](crate::request::Outcome::Changed).
+    pub fn on_snapshot(
+        &mut self,
+        ticket: Ticket,
+        query: SnapshotQuery,
+        now: Now,
+        store: &mut dyn Storage,
+        out: &mut Outbox,
+    ) {
+        self.input(now, store, out, |machines, cx| {
+            machines.with_snapshots(cx, |snapshots, cx| snapshots.begin(ticket, query, cx));
+        });
+    }
+}
+
+impl Machines {
+    #[cold]
+    pub(super) fn snapshot_message(
+        &mut self,
+        head: (MemberNumber, Epoch, Option<Slot>),
+        message: Bytes,
+        cx: &mut Context<'_>,
+    ) {
+        self.with_snapshots(cx, |snapshots, cx| snapshots.receive(head, message, cx));
+    }
+
+    pub(super) fn with_snapshots(
+        &mut self,
+        cx: &mut Context<'_>,
+        step: impl FnOnce(&mut SnapshotService, &mut Context<'_>),
+    ) {
+        let before = (cx.answerable(), cx.durable());
+        step(&mut self.snapshots, cx);
+        if (cx.answerable(), cx.durable()) != before {
+            self.release(cx);
+        }
+    }
+}

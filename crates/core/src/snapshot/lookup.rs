@@ -1,0 +1,188 @@
+//! Answers questions from a pin. This waits for the disk, so it runs as a job of the storage.
+
+use super::query::{Position, SnapshotQuestion, VERSION};
+use crate::{
+    key::{self, Database, POLICY, StoredKey},
+    limits::SNAPSHOT_PAGE_BYTES,
+    pages::generation_of,
+    replica::batch::Unsettled,
+    slot::Slot,
+    storage::{LoadError, PinnedCell, PinnedRecords},
+    varint::{put_bytes, put_u64},
+    version::{Record, Value},
+};
+use alloc::{boxed::Box, vec, vec::Vec};
+use bytes::Bytes;
+
+/// A list has the values of records up to this size, which saves a second question.
+const LISTED_BYTES: usize = 320;
+/// An answer ends when this much was read for it, ...
+const READ_BYTES: usize = 16 * 1024 * 1024;
+/// ... or with this many rows.
+const ROWS: usize = 4_096;
+
+/// What an owner had of a cell at one moment.
+pub(super) struct PinnedState {
+    pub(super) records: Box<dyn PinnedCell>,
+    pub(super) proposals: Vec<Unsettled>,
+}
+
+impl core::fmt::Debug for PinnedState {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.write_str("PinnedState(..)")
+    }
+}
+
+/// An answer that is being written: the version, whether rows are left, and the rows.
+struct RowWriter {
+    out: Vec<u8>,
+    rows: usize,
+    read_bytes: usize,
+}
+
+impl RowWriter {
+    /// False: the answer is full, and does not have this row.
+    fn push(&mut self, key: &[u8], number: usize, content: &[u8]) -> bool {
+        let is_long = self.out.len() + key.len() + content.len() > SNAPSHOT_PAGE_BYTES;
+        if self.rows == ROWS || self.rows > 0 && (is_long || self.read_bytes > READ_BYTES) {
+            self.out[1] = 1;
+            return false;
+        }
+        self.rows += 1;
+        put_bytes(&mut self.out, key);
+        put_u64(&mut self.out, number as u64);
+        put_bytes(&mut self.out, content);
+        true
+    }
+
+    /// Adds a record. Of a long one, only the first byte of each value stays. A root stays whole, because it tells the size.
+    fn push_head(&mut self, key: &[u8], stored: Bytes) -> Result<bool, LoadError> {
+        self.read_bytes += stored.len();
+        if stored.len() <= LISTED_BYTES {
+            return Ok(self.push(key, 0, &stored));
+        }
+        let mut record = Record { retries: None, ..Record::decode(stored).map_err(|_| LoadError::Damaged)? };
+        let (mut omitted_bytes, mut head) = (0, Vec::new());
+        for version in &mut record.versions {
+            if version.entry().as_ref().and_then(generation_of).is_none()
+                && let Value::Bytes(value) = &mut version.value
+            {
+                omitted_bytes += value.len().saturating_sub(1);
+                value.truncate(1);
+            }
+        }
+        record.encode(&mut head);
+        Ok(self.push(key, omitted_bytes, &head))
+    }
+}
+
+impl PinnedState {
+    pub(super) fn answer(&self, question: &SnapshotQuestion) -> Result<Bytes, LoadError> {
+        let mut rows = RowWriter { out: vec![VERSION, 0], rows: 0, read_bytes: 0 };
+        match question {
+            SnapshotQuestion::Proposals(_, skipped) => self.list_proposals(*skipped as usize, &mut rows),
+            SnapshotQuestion::List(_, slots, after) => {
+                for &slot in slots {
+                    if !self.list(slot, after.as_ref().filter(|after| after.slot == slot), &mut rows)? {
+                        break;
+                    }
+                }
+            }
+            SnapshotQuestion::Heads(_, keys) | SnapshotQuestion::Records(_, keys) => {
+                let is_whole = matches!(question, SnapshotQuestion::Records(..));
+                for key in keys {
+                    // The policy has the hashes of passwords, which need another right than keys.
+                    let stored =
+                        self.records.get(Slot::of(key), key)?.filter(|_| key != POLICY).unwrap_or_default();
+                    if !if is_whole { rows.push(&[], 0, &stored) } else { rows.push_head(&[], stored)? } {
+                        break;
+                    }
+                }
+            }
+            _ => {}
+        }
+        Ok(rows.out.into())
+    }
+
+    /// A row has the position of its key in the proposal, and the write unless the key is only read.
+    fn list_proposals(&self, skipped: usize, rows: &mut RowWriter) {
+        let keys = self.proposals.iter().flat_map(|proposal| {
+            let (writes, reads) = match proposal {
+                Unsettled::Batch(batch) => (&batch.writes[..], &batch.reads[..]),
+                Unsettled::One(write) => (core::slice::from_ref(write), &[][..]),
+            };
+            let writes = writes.iter().map(|write| (&write.key, Some(write)));
+            writes.chain(reads.iter().map(|key| (key, None))).filter(|(key, _)| *key != POLICY).enumerate()
+        });
+        for (number, (key, write)) in keys.skip(skipped) {
+            let mut encoded = Vec::new();
+            write.into_iter().for_each(|write| write.encode(&mut encoded));
+            if !rows.push(key, number, &encoded) {
+                return;
+            }
+        }
+    }
+
+    /// Merges the databases of a slot by name. False: the answer is full.
+    fn list(&self, slot: Slot, after: Option<&Position>, rows: &mut RowWriter) -> Result<bool, LoadError> {
+        let name = after.map_or(&[][..], |after| &after.name);
+        let open = |from: &[u8], hidden| KeyRange::new(self.records.scan(slot, from), hidden);
+        // Plain keys lie before and behind the hidden ones, among which may be millions of pages.
+        let mut ranges = vec![open(name, None)?];
+        let (first_hidden, behind_hidden) = key::hidden_range();
+        if name < &behind_hidden[..]
+            && ranges[0].next.as_ref().is_some_and(|(key, _)| key[..] < behind_hidden[..])
+        {
+            ranges[0].end = Some(first_hidden);
+            ranges.push(open(&behind_hidden, None)?);
+        }
+        let mut database = Some(Database::ZERO);
+        while let Some(current) = database {
+            let range = open(&key::hidden(current, name), Some(current))?;
+            database = match range
+                .next
+                .as_ref()
+                .filter(|(key, _)| key::is_hidden(key))
+                .map(|(key, _)| StoredKey::parse(key))
+            {
+                Some(StoredKey::Client(found, _)) => Database::new(found.number().max(current.number() + 1)),
+                _ => None,
+            };
+            ranges.push(range);
+        }
+        loop {
+            let heads = ranges.iter().enumerate().filter_map(|(at, range)| Some((range.head()?, at)));
+            let Some((head, at)) = heads.min() else { return Ok(true) };
+            let is_new = after.is_none_or(|after| head > (&after.name[..], after.database));
+            let (key, stored) = ranges[at].advance()?.expect("the range has a head");
+            if is_new && !rows.push_head(&key, stored)? {
+                return Ok(false);
+            }
+        }
+    }
+}
+
+/// Stored keys that are in the order of their names: plain ones, or the hidden ones of one database.
+struct KeyRange<'a> {
+    records: PinnedRecords<'a>,
+    hidden: Option<Database>,
+    end: Option<[u8; 8]>,
+    next: Option<(Bytes, Bytes)>,
+}
+
+impl<'a> KeyRange<'a> {
+    fn new(mut records: PinnedRecords<'a>, hidden: Option<Database>) -> Result<KeyRange<'a>, LoadError> {
+        Ok(KeyRange { next: records.next().transpose()?, records, hidden, end: None })
+    }
+
+    /// The name and the database of the next key. `None` at the end of the range.
+    fn head(&self) -> Option<(&[u8], Database)> {
+        let (key, _) = self.next.as_ref().filter(|(key, _)| self.end.is_none_or(|end| key[..] < end[..]))?;
+        let StoredKey::Client(database, name) = StoredKey::parse(key) else { return None };
+        (key::is_hidden(key).then_some(database) == self.hidden).then_some((name, database))
+    }
+
+    fn advance(&mut self) -> Result<Option<(Bytes, Bytes)>, LoadError> {
+        Ok(core::mem::replace(&mut self.next, self.records.next().transpose()?))
+    }
+}

@@ -1,0 +1,138 @@
+//! An owner's part of snapshots: its pins, and the pause of its acknowledgements.
+
+use super::{
+    lookup::PinnedState,
+    query::{SnapshotQuery, SnapshotQuestion, VERSION},
+};
+use crate::{
+    bug::Bug,
+    ids::MemberNumber,
+    limits::SNAPSHOT_IDLE_MS,
+    replica::Context,
+    slot::Slot,
+    storage::{JobId, Page},
+};
+use alloc::{boxed::Box, collections::BTreeMap, sync::Arc};
+use bytes::Bytes;
+
+/// Most pins of a shard. Each may keep the memtables of a cell in memory.
+const PINS: usize = 4;
+/// Most jobs that read pins.
+const JOBS: usize = 16;
+/// Acknowledgements pause for twice the coordinator's wait at most, plus this time for its tick.
+const PAUSE_MARGIN_MS: u64 = 50;
+
+/// The server that asks, and its number for the question.
+pub(super) type Asker = (MemberNumber, u64);
+/// The cell and the id of a snapshot.
+type PinName = (Slot, u64);
+
+/// The pins of a shard.
+#[derive(Debug, Default)]
+pub(super) struct Pins {
+    /// Each with the time at which it expires, in monotonic milliseconds.
+    pins: BTreeMap<PinName, (Arc<PinnedState>, u64)>,
+    /// The pin for which acknowledgements pause. Only one at a time, so that pauses do not add up.
+    pausing: Option<PinName>,
+    /// `None`: the job frees a pin.
+    jobs: BTreeMap<JobId, Option<Asker>>,
+}
+
+impl Pins {
+    pub(super) fn is_pausing(&self) -> bool {
+        self.pausing.is_some()
+    }
+
+    /// Returns the answer, unless the question has none or a job gives it.
+    pub(super) fn asked(
+        &mut self,
+        asker: Asker,
+        query: SnapshotQuery,
+        cx: &mut Context<'_>,
+    ) -> Option<Bytes> {
+        let name = (query.cell, query.id);
+        match query.question {
+            SnapshotQuestion::Take(wait_ms) => Some(self.pin(name, wait_ms, cx).unwrap_or_default()),
+            SnapshotQuestion::Resume => {
+                self.resume(name, cx);
+                // A pin whose pause has ended too early is gone.
+                Some(self.keep(name, cx).map(|_| Bytes::from_static(&[VERSION])).unwrap_or_default())
+            }
+            SnapshotQuestion::Keep => self.keep(name, cx).and(None),
+            SnapshotQuestion::End => {
+                self.end(name, cx);
+                None
+            }
+            question => {
+                let Some(pin) = self.keep(name, cx).filter(|_| self.jobs.len() < JOBS) else {
+                    return Some(Bytes::new());
+                };
+                self.jobs.insert(
+                    cx.pinning()?.run(query.cell, Box::new(move || pin.answer(&question))),
+                    Some(asker),
+                );
+                None
+            }
+        }
+    }
+
+    /// The answer says for each slot of the cell whether the pin counts.
+    fn pin(&mut self, name @ (cell, _): PinName, wait_ms: u64, cx: &mut Context<'_>) -> Option<Bytes> {
+        if self.is_pausing() || self.pins.len() >= PINS || self.pins.contains_key(&name) {
+            return None;
+        }
+        let (bug, mut proposals) = (cx.config.bug, cx.proposals_of_cell(cell.cell()));
+        proposals.retain(|_| !bug.is(Bug::ProposalsNotPinned));
+        let until_ms = cx.now.mono_ms + 2 * wait_ms + PAUSE_MARGIN_MS;
+        let store = cx.pinning()?;
+        store.pause_log(!bug.is(Bug::PinnedWithoutPause));
+        self.pins.insert(name, (Arc::new(PinnedState { records: store.pin(cell), proposals }), until_ms));
+        self.pausing = Some(name);
+        Some(
+            [VERSION]
+                .into_iter()
+                .chain(Slot::of_cell(cell.cell()).map(|slot| cx.has_whole_state(slot).into()))
+                .collect(),
+        )
+    }
+
+    fn keep(&mut self, name: PinName, cx: &Context<'_>) -> Option<Arc<PinnedState>> {
+        let (pin, until_ms) = self.pins.get_mut(&name).filter(|_| self.pausing != Some(name))?;
+        *until_ms = cx.now.mono_ms + SNAPSHOT_IDLE_MS;
+        Some(Arc::clone(pin))
+    }
+
+    fn resume(&mut self, name: PinName, cx: &mut Context<'_>) {
+        if self.pausing.take_if(|pausing| *pausing == name).is_some()
+            && let Some(store) = cx.pinning()
+        {
+            store.pause_log(false);
+        }
+    }
+
+    fn end(&mut self, name: PinName, cx: &mut Context<'_>) {
+        self.resume(name, cx);
+        let Some(((pin, _), store)) = self.pins.remove(&name).zip(cx.pinning()) else { return };
+        // Freeing a memtable would hold up the shard.
+        let free = move || {
+            drop(pin);
+            Ok(Bytes::new())
+        };
+        self.jobs.insert(store.run(name.0, Box::new(free)), None);
+    }
+
+    /// Ends the pins that have expired, or whose disk space the writers need.
+    pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
+        while let Some((&name, _)) = self.pins.iter().find(|(_, (pin, until_ms))| {
+            *until_ms <= cx.now.mono_ms
+                || cx.pinning().is_some_and(|store| store.needs_space_of(&*pin.records))
+        }) {
+            self.end(name, cx);
+        }
+    }
+
+    /// Who waits for the result of a job. `None`: the job is not one of these.
+    pub(super) fn job_done(&mut self, page: &Page) -> Option<Option<Asker>> {
+        self.jobs.remove(&page.job)
+    }
+}

@@ -1,0 +1,221 @@
+//! The questions about a snapshot, and their answers. `docs/internals/formats/snapshot.md` has the bytes.
+
+use crate::{
+    ids::MemberNumber,
+    key::{self, Database, StoredKey},
+    limits::{CELLS, SLOTS, SNAPSHOT_PAGE_BYTES, SNAPSHOT_WAIT_MS, STORED_KEY_BYTES},
+    slot::Slot,
+    varint::{Malformed, Reader, put_bytes, put_u64},
+};
+use alloc::{vec, vec::Vec};
+use bytes::Bytes;
+
+/// The first byte of a query and of an answer. A refusal has no bytes.
+pub(super) const VERSION: u8 = 1;
+/// Most elements of a list in a query.
+pub(super) const LIST_LENGTH: usize = (SLOTS / CELLS) as usize;
+
+/// A client's key in the order in which a snapshot lists it, which is the order of a backup.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Position {
+    /// The slot.
+    pub slot: Slot,
+    /// The name, as clients write it.
+    pub name: Bytes,
+    /// The database.
+    pub database: Database,
+}
+
+impl Position {
+    /// `None`: no client can name the stored key.
+    pub(super) fn of(key: &Bytes) -> Option<Position> {
+        let StoredKey::Client(database, name) = StoredKey::parse(key) else { return None };
+        Some(Position { slot: Slot::of(key), name: key.slice_ref(name), database })
+    }
+
+    /// The stored key.
+    pub fn key(&self) -> Bytes {
+        key::stored(self.database, self.name.clone())
+    }
+}
+
+/// What is asked about a snapshot.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum SnapshotQuestion {
+    /// Takes the snapshot at all members that answer within this many milliseconds. The answer is [`SnapshotSources`].
+    Take(u64),
+    /// Between servers: all members have pinned the cell.
+    Resume,
+    /// The snapshot is still in use.
+    Keep,
+    /// The snapshot is not needed any more.
+    End,
+    /// The keys of a member's open proposals, without this many at the front.
+    Proposals(MemberNumber, u64),
+    /// A member's records of clients' keys in these slots, behind a position. Long values are left out.
+    List(MemberNumber, Vec<Slot>, Option<Position>),
+    /// A member's records of the first of these stored keys. Long values are left out.
+    Heads(MemberNumber, Vec<Bytes>),
+    /// The same with all values.
+    Records(MemberNumber, Vec<Bytes>),
+}
+
+impl SnapshotQuestion {
+    /// The member whose pin is read.
+    pub(super) fn member(&self) -> Option<MemberNumber> {
+        match self {
+            Self::Take(_) | Self::Resume | Self::Keep | Self::End => None,
+            Self::Proposals(it, _) | Self::List(it, ..) | Self::Heads(it, _) | Self::Records(it, _) => {
+                Some(*it)
+            }
+        }
+    }
+}
+
+/// The argument of `CW.SNAPSHOT`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SnapshotQuery {
+    /// The first slot of the cell.
+    pub cell: Slot,
+    /// A random number that names the snapshot.
+    pub id: u64,
+    /// What is asked.
+    pub question: SnapshotQuestion,
+}
+
+impl SnapshotQuery {
+    /// The bytes.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = vec![VERSION];
+        let (kind, number) = match &self.question {
+            SnapshotQuestion::Take(wait_ms) => (0, *wait_ms),
+            SnapshotQuestion::Resume => (1, 0),
+            SnapshotQuestion::Keep => (2, 0),
+            SnapshotQuestion::End => (3, 0),
+            SnapshotQuestion::Proposals(_, skipped) => (4, *skipped),
+            SnapshotQuestion::List(_, slots, _) => (5, slots.len() as u64),
+            SnapshotQuestion::Heads(_, keys) => (6, keys.len() as u64),
+            SnapshotQuestion::Records(_, keys) => (7, keys.len() as u64),
+        };
+        let member = self.question.member().map_or(0, |member| member.0.into());
+        for field in [self.cell.number().into(), self.id, kind, member, number] {
+            put_u64(&mut out, field);
+        }
+        match &self.question {
+            SnapshotQuestion::List(_, slots, after) => {
+                slots.iter().for_each(|slot| put_u64(&mut out, slot.number().into()));
+                after.iter().for_each(|after| put_bytes(&mut out, &after.key()));
+            }
+            SnapshotQuestion::Heads(_, keys) | SnapshotQuestion::Records(_, keys) => {
+                keys.iter().for_each(|key| put_bytes(&mut out, key));
+            }
+            _ => {}
+        }
+        out
+    }
+
+    /// The reverse of [`SnapshotQuery::encode`].
+    pub fn decode(bytes: Bytes) -> Result<SnapshotQuery, Malformed> {
+        let slot = |input: &mut Reader| u16::try_from(input.u64()?).ok().and_then(Slot::new).ok_or(Malformed);
+        let key = |input: &mut Reader| {
+            Some(input.bytes()?).filter(|it| it.len() <= STORED_KEY_BYTES).ok_or(Malformed)
+        };
+        let input = &mut open(bytes)?;
+        let (cell, id, kind) = (slot(input)?, input.u64()?, input.u64()?);
+        let (member, number) = (MemberNumber(input.u32()?), input.u64()?);
+        let question = match kind {
+            _ if cell.number() >= CELLS || input.remaining() > SNAPSHOT_PAGE_BYTES => return Err(Malformed),
+            0 if number <= SNAPSHOT_WAIT_MS => SnapshotQuestion::Take(number),
+            1 => SnapshotQuestion::Resume,
+            2 => SnapshotQuestion::Keep,
+            3 => SnapshotQuestion::End,
+            4 => SnapshotQuestion::Proposals(member, number),
+            5 => {
+                let slots = list(input, number, slot)?;
+                let after = (input.remaining() > 0).then(|| Position::of(&key(input)?).ok_or(Malformed));
+                SnapshotQuestion::List(member, slots, after.transpose()?)
+            }
+            6 => SnapshotQuestion::Heads(member, list(input, number, key)?),
+            7 => SnapshotQuestion::Records(member, list(input, number, key)?),
+            _ => return Err(Malformed),
+        };
+        input.end().map(|()| SnapshotQuery { cell, id, question })
+    }
+}
+
+/// Who has pinned the slots of a snapshot.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SnapshotSources {
+    /// The time of the snapshot, by which values expire.
+    pub wall_ms: u64,
+    /// A healthy member has no pin. Another attempt may give a snapshot that survives more failures.
+    pub lacks_member: bool,
+    /// For each slot of the cell: how many owners are a majority, and the owners with a complete copy, the nearest first.
+    pub(super) slots: Vec<(usize, Vec<MemberNumber>)>,
+}
+
+impl SnapshotSources {
+    pub(super) fn encode(&self) -> Bytes {
+        let mut out = vec![VERSION, self.lacks_member.into()];
+        put_u64(&mut out, self.wall_ms);
+        for (majority, owners) in &self.slots {
+            out.extend([*majority as u8, owners.len() as u8]);
+            owners.iter().for_each(|owner| put_u64(&mut out, owner.0.into()));
+        }
+        out.into()
+    }
+
+    /// Reads the answer to [`SnapshotQuestion::Take`].
+    pub fn decode(answer: Bytes) -> Result<SnapshotSources, Malformed> {
+        let input = &mut open(answer)?;
+        let (lacks_member, wall_ms) = (input.u8()? != 0, input.u64()?);
+        let slots = list(input, LIST_LENGTH as u64, |input| {
+            let [majority @ 1..=u8::MAX, count] = input.array()? else { return Err(Malformed) };
+            Ok((majority.into(), list(input, count.into(), |input| input.u32().map(MemberNumber))?))
+        })?;
+        Ok(SnapshotSources { wall_ms, lacks_member, slots })
+    }
+}
+
+/// The bytes behind the version.
+pub(super) fn open(bytes: Bytes) -> Result<Reader, Malformed> {
+    let mut input = Reader::new(bytes);
+    if input.u8()? == VERSION { Ok(input) } else { Err(Malformed) }
+}
+
+fn list<T>(
+    input: &mut Reader,
+    count: u64,
+    element: impl Fn(&mut Reader) -> Result<T, Malformed>,
+) -> Result<Vec<T>, Malformed> {
+    if count > LIST_LENGTH as u64 { Err(Malformed) } else { (0..count).map(|_| element(input)).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SnapshotQuestion::*, *};
+
+    #[test]
+    fn queries_keep_their_bytes() {
+        let (cell, member, key) = (Slot::new(3).unwrap(), MemberNumber(2), Bytes::from_static(b"k"));
+        let golden: [(_, &[u8]); 8] = [
+            (Take(50), &[0, 0, 50]),
+            (Resume, &[1, 0, 0]),
+            (Keep, &[2, 0, 0]),
+            (End, &[3, 0, 0]),
+            (Proposals(member, 7), &[4, 2, 7]),
+            (List(member, vec![cell], Position::of(&key)), &[5, 2, 1, 3, 1, b'k']),
+            (Heads(member, vec![key.clone()]), &[6, 2, 1, 1, b'k']),
+            (Records(member, vec![key]), &[7, 2, 1, 1, b'k']),
+        ];
+        for (question, end) in golden {
+            let (query, bytes) =
+                (SnapshotQuery { cell, id: 9, question }, Bytes::from([&[1, 3, 9], end].concat()));
+            assert_eq!(query.encode(), bytes);
+            assert_eq!(SnapshotQuery::decode(bytes.slice(..bytes.len() - 1)), Err(Malformed));
+            assert_eq!(SnapshotQuery::decode(bytes), Ok(query));
+        }
+        let endless = SnapshotQuery { cell, id: 9, question: Take(SNAPSHOT_WAIT_MS + 1) };
+        assert_eq!(SnapshotQuery::decode(endless.encode().into()), Err(Malformed));
+    }
+}

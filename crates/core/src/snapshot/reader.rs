@@ -1,0 +1,345 @@
+//! Reads a snapshot in the client: joins the records of a majority, and the open proposals that Paxos would adopt.
+//!
+//! With the proposals of all pins, every majority has the same decided writes. So another owner can replace one that fails, even in the
+//! middle of a slot.
+
+use super::query::{LIST_LENGTH, Position, SnapshotQuestion, SnapshotSources, open};
+use crate::{
+    ids::{Dot, MemberNumber},
+    limits::{CELLS, SNAPSHOT_PAGE_BYTES},
+    slot::Slot,
+    varint::{Malformed, Reader},
+    version::{Record, Write},
+};
+use alloc::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    vec,
+    vec::Vec,
+};
+use bytes::Bytes;
+use core::ops::Bound;
+
+/// Asks any server about one snapshot.
+pub trait SnapshotRelay {
+    /// Waits for the answer. It is empty if the member has refused or failed.
+    fn ask(&mut self, question: SnapshotQuestion) -> Bytes;
+}
+
+/// Too few owners of this slot have the snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct NoMajority(pub Slot);
+
+/// The record of a key in a snapshot.
+#[derive(Clone, Default, Debug)]
+pub struct JoinedRecord {
+    /// The record.
+    pub record: Record,
+    /// About how many bytes its values lack. Unless this is 0, only [`SnapshotReader::get`] has the values.
+    pub omitted_bytes: u64,
+}
+
+impl JoinedRecord {
+    fn join(&mut self, mut other: JoinedRecord) {
+        // A version that both have keeps the value of the first.
+        if self.record.is_empty() || other.omitted_bytes < self.omitted_bytes {
+            core::mem::swap(self, &mut other);
+        }
+        if other.record.versions.iter().any(|version| !self.record.seen.contains(version.dot)) {
+            self.omitted_bytes = self.omitted_bytes.saturating_add(other.omitted_bytes);
+        }
+        self.record.join(&other.record);
+    }
+}
+
+/// Why an attempt has ended.
+enum Interruption {
+    MemberFailed(MemberNumber),
+    Lost(NoMajority),
+}
+
+/// The dot and the first key of a proposal. Proposals for different keys may have the same dot.
+type ProposalName = (Dot, Bytes);
+/// One key of a proposal, with its write unless the key is only read.
+type ProposedKey = (Bytes, (ProposalName, Option<Write>));
+
+/// How far one member's slots are listed.
+struct MemberListing {
+    member: MemberNumber,
+    /// Empty after the last page.
+    slots: Vec<Slot>,
+    records: VecDeque<(Position, JoinedRecord)>,
+}
+
+/// Reads slots of one cell.
+pub struct SnapshotReader<R> {
+    relay: R,
+    sources: SnapshotSources,
+    /// The sources whose proposals are known, including those that have failed since.
+    all_sources: Option<SnapshotSources>,
+    /// Ascending.
+    slots: Vec<Slot>,
+    /// The last key that was listed.
+    after: Option<Position>,
+    /// Empty until the slots are assigned to members.
+    listings: Vec<MemberListing>,
+    /// The writes of the adopted proposals, and those of their keys that are to be listed.
+    adopted: BTreeMap<Bytes, Write>,
+    adopted_keys: BTreeSet<Position>,
+}
+
+impl<R: SnapshotRelay> SnapshotReader<R> {
+    /// Prepares to list these ascending slots, behind a position in the first one.
+    pub fn new(
+        relay: R,
+        sources: SnapshotSources,
+        slots: Vec<Slot>,
+        after: Option<Position>,
+    ) -> Result<SnapshotReader<R>, NoMajority> {
+        let (all_sources, listings, adopted, adopted_keys) = Default::default();
+        let mut reader =
+            SnapshotReader { relay, sources, all_sources, slots, after, listings, adopted, adopted_keys };
+        reader.adopted = reader.with_failover(Self::adopt)?;
+        reader.adopted_keys = reader.adopted.keys().filter_map(Position::of).collect();
+        reader.all_sources = Some(reader.sources.clone());
+        Ok(reader)
+    }
+
+    /// The time of the snapshot.
+    pub fn wall_ms(&self) -> u64 {
+        self.sources.wall_ms
+    }
+
+    /// The next key of a client. It may be deleted or have expired.
+    pub fn next_key(&mut self) -> Result<Option<(Position, JoinedRecord)>, NoMajority> {
+        self.with_failover(Self::fill_listings)?;
+        let behind = (self.after.as_ref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let adopted = self.adopted_keys.range::<Position, _>(behind).next();
+        let heads = self.listings.iter().filter_map(|listing| Some(&listing.records.front()?.0));
+        let Some(first) = heads.chain(adopted).min().cloned() else { return Ok(None) };
+        let mut joined = JoinedRecord::default();
+        for listing in &mut self.listings {
+            if listing.records.front().is_some_and(|(position, _)| *position == first) {
+                listing.records.pop_front().into_iter().for_each(|(_, record)| joined.join(record));
+            }
+        }
+        if let Some(write) = adopted.filter(|it| **it == first).and_then(|it| self.adopted.get(&it.key())) {
+            joined.record.join_write(write);
+        }
+        self.after = Some(first.clone());
+        Ok(Some((first, joined)))
+    }
+
+    /// The whole records of stored keys. `None`: the answer had no room for the record. Within a slot, those are the last keys, and
+    /// the very first key always has its record.
+    pub fn get(&mut self, keys: &[Bytes]) -> Result<Vec<Option<Record>>, NoMajority> {
+        self.with_failover(|reader| {
+            let (mut records, mut read) = (vec![JoinedRecord::default(); keys.len()], Vec::new());
+            for (member, asked) in reader.assign(keys, 0..keys.len(), |owners| &owners[..1])? {
+                let count = reader.fetch(member, keys, &asked, true, &mut records)?;
+                read.extend_from_slice(&asked[..count]);
+            }
+            let others = reader.assign(keys, read.iter().copied(), |owners| &owners[1..])?;
+            reader.fetch_all(others, keys, false, &mut records)?;
+            // The first owner lacks a value of these keys.
+            let lagging: Vec<usize> =
+                read.iter().copied().filter(|at| records[*at].omitted_bytes > 0).collect();
+            lagging.iter().for_each(|at| records[*at] = JoinedRecord::default());
+            let mut bytes = 0;
+            for at in lagging {
+                if bytes > SNAPSHOT_PAGE_BYTES && at > 0 {
+                    read.retain(|other| *other < at);
+                    continue;
+                }
+                reader.fetch_all(reader.assign(keys, at..=at, |owners| owners)?, keys, true, &mut records)?;
+                bytes += records[at]
+                    .record
+                    .versions
+                    .iter()
+                    .filter_map(|it| Some(it.entry()?.bytes.len()))
+                    .sum::<usize>();
+            }
+            let mut found = vec![None; keys.len()];
+            for at in read {
+                let record = found[at].insert(core::mem::take(&mut records[at].record));
+                reader.adopted.get(&keys[at]).into_iter().for_each(|write| record.join_write(write));
+            }
+            Ok(found)
+        })
+    }
+
+    fn with_failover<T>(
+        &mut self,
+        attempt: impl Fn(&mut Self) -> Result<T, Interruption>,
+    ) -> Result<T, NoMajority> {
+        let mut has_retried = false;
+        loop {
+            match attempt(self) {
+                Ok(result) => return Ok(result),
+                // A member that has failed long ago may answer again.
+                Err(Interruption::Lost(lost)) => {
+                    self.sources = self.all_sources.clone().filter(|_| !has_retried).ok_or(lost)?;
+                    has_retried = true;
+                }
+                Err(Interruption::MemberFailed(member)) => {
+                    self.sources.slots.iter_mut().for_each(|(_, owners)| owners.retain(|it| *it != member));
+                    self.listings.clear();
+                }
+            }
+        }
+    }
+
+    fn majority(&self, slot: Slot) -> Result<&[MemberNumber], Interruption> {
+        let (majority, owners) = &self.sources.slots[usize::from(slot.number() / CELLS)];
+        owners.get(..*majority).ok_or(Interruption::Lost(NoMajority(slot)))
+    }
+
+    /// Settles the open proposals as rule R53 does: one is adopted whole, unless a key has a higher proposal or a later decision.
+    fn adopt(&mut self) -> Result<BTreeMap<Bytes, Write>, Interruption> {
+        let members: BTreeSet<_> =
+            self.sources.slots.iter().flat_map(|(_, owners)| owners).copied().collect();
+        let (mut highest, mut overtaken) = (BTreeMap::<Bytes, (ProposalName, _)>::new(), BTreeSet::new());
+        for member in members {
+            for (key, mut proposed) in self.proposals(member)? {
+                let slot = Slot::of(&key);
+                let (_, owners) = &self.sources.slots[usize::from(slot.number() / CELLS)];
+                if !owners.contains(&member) || self.slots.binary_search(&slot).is_err() {
+                    continue;
+                }
+                let known = highest.entry(key).or_insert_with(|| proposed.clone());
+                if proposed.0 > known.0 {
+                    core::mem::swap(known, &mut proposed);
+                }
+                overtaken.extend((proposed.0 < known.0).then_some(proposed.0));
+            }
+        }
+        let keys: Vec<Bytes> = highest.keys().cloned().collect();
+        for keys in keys.chunks(LIST_LENGTH) {
+            let mut records = vec![JoinedRecord::default(); keys.len()];
+            self.fetch_all(self.assign(keys, 0..keys.len(), |owners| owners)?, keys, false, &mut records)?;
+            let names = keys.iter().map(|key| &highest[key].0).zip(records);
+            overtaken.extend(
+                names.filter(|(name, it)| it.record.last_decided() > Some(name.0)).map(|it| it.0.clone()),
+            );
+        }
+        highest.retain(|_, (name, _)| !overtaken.contains(name));
+        Ok(highest.into_iter().filter_map(|(key, (_, write))| Some((key, write?))).collect())
+    }
+
+    fn proposals(&mut self, member: MemberNumber) -> Result<Vec<ProposedKey>, Interruption> {
+        let mut keys: Vec<ProposedKey> = Vec::new();
+        while self.rows(SnapshotQuestion::Proposals(member, keys.len() as u64), |key, number, write| {
+            let write = (!write.is_empty()).then(|| Write::decode(&mut Reader::new(write))).transpose()?;
+            let name = match number {
+                0 => write.as_ref().map(|write| (write.dot, key.clone())),
+                _ => keys.last().map(|(_, (name, _))| name.clone()),
+            };
+            keys.push((key, (name.ok_or(Malformed)?, write)));
+            Ok(())
+        })? {}
+        Ok(keys)
+    }
+
+    /// Gives each listing a next record, unless it has ended.
+    fn fill_listings(&mut self) -> Result<(), Interruption> {
+        let first = self.after.as_ref().map_or(Slot::FIRST, |after| after.slot);
+        if self.listings.is_empty() {
+            let mut assigned: BTreeMap<MemberNumber, Vec<Slot>> = BTreeMap::new();
+            for &slot in self.slots.iter().filter(|slot| **slot >= first) {
+                self.majority(slot)?.iter().for_each(|owner| assigned.entry(*owner).or_default().push(slot));
+            }
+            let listing = |(member, slots)| MemberListing { member, slots, records: VecDeque::new() };
+            self.listings.extend(assigned.into_iter().map(listing));
+        }
+        while let Some(at) = self.listings.iter().position(|it| it.records.is_empty() && !it.slots.is_empty())
+        {
+            let (member, mut records) = (self.listings[at].member, VecDeque::new());
+            let mut slots = core::mem::take(&mut self.listings[at].slots);
+            slots.retain(|slot| *slot >= first);
+            let question = SnapshotQuestion::List(member, slots.clone(), self.after.clone());
+            let has_more = self.rows(question, |key, omitted_bytes, record| {
+                let record = JoinedRecord { record: Record::decode(record)?, omitted_bytes };
+                records.push_back((Position::of(&key).ok_or(Malformed)?, record));
+                Ok(())
+            })?;
+            self.listings[at] =
+                MemberListing { member, slots: if has_more { slots } else { Vec::new() }, records };
+        }
+        Ok(())
+    }
+
+    /// Which of the `wanted` keys each member is asked for. `choose` gets the majority of a key.
+    fn assign(
+        &self,
+        keys: &[Bytes],
+        wanted: impl Iterator<Item = usize>,
+        choose: fn(&[MemberNumber]) -> &[MemberNumber],
+    ) -> Result<BTreeMap<MemberNumber, Vec<usize>>, Interruption> {
+        let mut assigned: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for at in wanted {
+            for owner in choose(self.majority(Slot::of(&keys[at]))?) {
+                assigned.entry(*owner).or_default().push(at);
+            }
+        }
+        Ok(assigned)
+    }
+
+    fn fetch_all(
+        &mut self,
+        assigned: BTreeMap<MemberNumber, Vec<usize>>,
+        keys: &[Bytes],
+        with_values: bool,
+        records: &mut [JoinedRecord],
+    ) -> Result<(), Interruption> {
+        for (member, asked) in assigned {
+            let mut done = 0;
+            while done < asked.len() {
+                done += self.fetch(member, keys, &asked[done..], with_values, records)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Joins a member's records of the first `asked` keys into `records`, and returns their number.
+    fn fetch(
+        &mut self,
+        member: MemberNumber,
+        keys: &[Bytes],
+        asked: &[usize],
+        with_values: bool,
+        records: &mut [JoinedRecord],
+    ) -> Result<usize, Interruption> {
+        let (mut bytes, mut count) = (0, 0);
+        let fitting = asked.iter().take(LIST_LENGTH).map(|at| keys[*at].clone()).take_while(|key| {
+            bytes += key.len();
+            bytes <= SNAPSHOT_PAGE_BYTES / 8
+        });
+        let question = if with_values { SnapshotQuestion::Records } else { SnapshotQuestion::Heads };
+        self.rows(question(member, fitting.collect()), |_, omitted_bytes, record| {
+            let at = *asked.get(count).ok_or(Malformed)?;
+            records[at].join(JoinedRecord { record: Record::decode(record)?, omitted_bytes });
+            count += 1;
+            Ok(())
+        })?;
+        if count == 0 { Err(Interruption::MemberFailed(member)) } else { Ok(count) }
+    }
+
+    /// Visits the rows of an answer, and returns whether more are left.
+    fn rows(
+        &mut self,
+        question: SnapshotQuestion,
+        mut visit: impl FnMut(Bytes, u64, Bytes) -> Result<(), Malformed>,
+    ) -> Result<bool, Interruption> {
+        let member = question.member().expect("only a member answers with rows");
+        let read = open(self.relay.ask(question)).and_then(|mut input| {
+            let has_more = input.u8()? != 0;
+            if has_more && input.remaining() == 0 {
+                return Err(Malformed);
+            }
+            while input.remaining() > 0 {
+                visit(input.bytes()?, input.u64()?, input.bytes()?)?;
+            }
+            Ok(has_more)
+        });
+        read.map_err(|Malformed| Interruption::MemberFailed(member))
+    }
+}
