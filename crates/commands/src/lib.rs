@@ -97,7 +97,7 @@ pub use command::{
     spec::{CommandSpec, KeyRead},
 };
 pub use cw::{
-    large::{LOAD_LOST, fetch_command, load_commands},
+    large::{LOAD_LOST, fetch_command, load_commands, load_encoder},
     read_need, read_timeout_ms,
 };
 pub use draft::Draft;

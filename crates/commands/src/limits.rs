@@ -162,7 +162,7 @@ pub(crate) const LOAD_PAGES: usize = 512;
 /// Backups, exports and imports move a collection with more bytes than this in parts, so that no server holds all of it.
 pub const UNDIVIDED_BYTES: usize = 8 * 1024 * 1024;
 /// The size of such a part in `CW.LOAD`.
-pub(crate) const LOAD_PART_BYTES: usize = 512 * 1024;
+pub const LOAD_PART_BYTES: usize = 512 * 1024;
 /// The pages of a new collection are given up if no further part arrives for this many milliseconds.
 pub(crate) const LOAD_EXPIRY_MS: u64 = 60_000;
 /// The most items, or commands of a transaction, in the first piece of a write that is too large for one change, ...

@@ -1,5 +1,6 @@
 //! A key with all its values, independent of any cluster, and the order in which keys are read.
 
+use crate::spooled::SpooledCollection;
 use bytes::Bytes;
 use clockwise_commands::{
     collection::{Collection, ValueType},
@@ -7,6 +8,7 @@ use clockwise_commands::{
 };
 use clockwise_core::{
     limits::{CELLS, RECORD_BYTES, SIBLINGS, SLOTS, VALUE_BYTES},
+    pages::name_hash,
     slot::Slot,
 };
 use std::{
@@ -17,7 +19,7 @@ use std::{
 pub use clockwise_core::{key::Database, version::Kind};
 
 /// Slots in each cell.
-const CELL_SLOTS: u16 = SLOTS / CELLS;
+pub(crate) const CELL_SLOTS: u16 = SLOTS / CELLS;
 /// Upper estimate of the bytes that a sibling takes in a record besides its value.
 const SIBLING_OVERHEAD_BYTES: usize = 128;
 /// Most bytes of a key in a message.
@@ -88,37 +90,73 @@ pub enum Value {
     String(Bytes),
     /// A hash, set, sorted set or list. Its sibling is never causal.
     Collection(Collection),
+    /// A large collection. Unless it is a list, its items may be in any order.
+    Spooled(SpooledCollection),
 }
 
 impl Value {
     /// The value in a payload of `DUMP`.
     pub(crate) fn from_payload(payload: &[u8]) -> Result<Value, rdb::PayloadError> {
-        let entry = rdb::decode(payload)?;
-        Ok(Collection::of(&entry).map_or(Value::String(entry.bytes), Value::Collection))
+        rdb::decode(payload).map(Value::of)
+    }
+
+    /// A string, or a collection in one piece.
+    pub(crate) fn of(entry: clockwise_core::change::Entry) -> Value {
+        Collection::of(&entry).map_or(Value::String(entry.bytes), Value::Collection)
     }
 
     /// Whether the content is the same. The order of a hash's fields depends on how a cluster stores the hash.
-    pub(crate) fn equals(&self, other: &Value) -> bool {
-        fn fields(value: &Value) -> Option<Vec<(&[u8], &[u8])>> {
-            let Value::Collection(hash) = value else { return None };
-            let mut fields: Vec<_> = (hash.kind() == ValueType::Hash)
-                .then(|| hash.iter().map(|it| (it.key, it.value)).collect())?;
-            fields.sort_unstable();
-            Some(fields)
+    pub(crate) fn equals(&self, other: &Value) -> crate::Result<bool> {
+        let is_alike = self.is_collection() && (self.kind(), self.items()) == (other.kind(), other.items());
+        Ok(self == other || is_alike && self.fingerprint()? == other.fingerprint()?)
+    }
+
+    /// A hash of the items. Only that of a list depends on their order.
+    fn fingerprint(&self) -> crate::Result<u64> {
+        let mut sum = 0_u64;
+        for block in self.blocks() {
+            for item in &block? {
+                let before = if self.kind() == ValueType::List { sum } else { 0 };
+                let words = [before, name_hash(item.key), name_hash(item.value)].map(u64::to_le_bytes);
+                sum = sum.wrapping_add(name_hash(words.as_flattened()));
+            }
         }
-        self == other || fields(self).is_some_and(|own| Some(own) == fields(other))
+        Ok(sum)
+    }
+
+    /// The items of a collection, some at a time.
+    pub(crate) fn blocks(&self) -> Box<dyn Iterator<Item = crate::Result<Collection>> + '_> {
+        match self {
+            Value::String(_) => Box::new(std::iter::empty()),
+            Value::Collection(collection) => Box::new(std::iter::once(Ok(collection.clone()))),
+            Value::Spooled(collection) => Box::new(collection.blocks()),
+        }
+    }
+
+    /// The number of items of a collection.
+    pub(crate) fn items(&self) -> usize {
+        match self {
+            Value::String(_) => 0,
+            Value::Collection(collection) => collection.len(),
+            Value::Spooled(collection) => collection.len(),
+        }
     }
 
     pub(crate) fn is_collection(&self) -> bool {
-        matches!(self, Value::Collection(_))
+        !matches!(self, Value::String(_))
+    }
+
+    pub(crate) fn kind(&self) -> ValueType {
+        match self {
+            Value::String(_) => ValueType::String,
+            Value::Collection(collection) => collection.kind(),
+            Value::Spooled(collection) => collection.kind(),
+        }
     }
 
     /// The name of the type, as `TYPE` answers it.
     pub fn type_name(&self) -> &'static str {
-        match self {
-            Value::String(_) => "string",
-            Value::Collection(collection) => collection.kind().name(),
-        }
+        self.kind().name()
     }
 
     /// The size of the content.
@@ -126,6 +164,8 @@ impl Value {
         match self {
             Value::String(bytes) => bytes.len(),
             Value::Collection(collection) => collection.stored_bytes(),
+            // As in memory, with the type and the count.
+            Value::Spooled(all) => all.item_bytes() + 2 + all.len().max(1).ilog2() as usize / 7,
         }
     }
 }
@@ -139,33 +179,6 @@ pub struct Sibling {
     pub kind: Kind,
     /// When the value expires, in milliseconds since 1970. `None`: never.
     pub expires_ms: Option<u64>,
-}
-
-fn first_collection(siblings: &mut [Sibling]) -> Option<&mut Collection> {
-    siblings.iter_mut().find_map(|sibling| match &mut sibling.value {
-        Value::Collection(collection) => Some(collection),
-        Value::String(_) => None,
-    })
-}
-
-/// Divides the first collection of the siblings for a file. The sibling keeps the last part, and the parts before it are returned.
-pub(crate) fn take_leading_parts(siblings: &mut [Sibling], part_bytes: usize) -> Vec<Collection> {
-    let Some(collection) = first_collection(siblings).filter(|it| it.item_bytes() > part_bytes) else {
-        return Vec::new();
-    };
-    let mut parts = collection.pieces(part_bytes, part_bytes);
-    *collection = parts.pop().expect("a collection has items");
-    parts
-}
-
-/// The reverse of [`take_leading_parts`]. `None`: the siblings have no collection of the parts' type.
-pub(crate) fn join_leading_parts(mut parts: Vec<Collection>, siblings: &mut [Sibling]) -> Option<()> {
-    if !parts.is_empty() {
-        let collection = first_collection(siblings)?;
-        parts.push(collection.clone());
-        *collection = Collection::concat(&parts)?;
-    }
-    Some(())
 }
 
 /// A key and its values.
@@ -215,7 +228,7 @@ impl Entry {
 }
 
 /// Identifies the writes that made a key's values. If two digests of a key are equal, so are its values and expiries. The
-/// reverse does not hold: writing the same value again changes the digest. Only servers compute digests.
+/// reverse does not hold: writing the same value again changes the digest.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Digest(pub [u8; 16]);
 

@@ -1,4 +1,4 @@
-//! Reads and writes one large collection in parts. This program holds the whole collection, and a server only one part.
+//! Writes one large collection in parts, and reads one where there is no snapshot. Such a read holds the whole collection.
 //!
 //! A failed request is repeated by itself, so that a restart of a server does not lose the parts before it.
 
@@ -6,11 +6,16 @@ use crate::{
     Cluster, Error, ErrorKind, Key, Kind, Progress, Result, Sibling, Value,
     pipelines::Pipelines,
     retry::{Retry, Setback},
+    spooled::{regroup, sorted},
 };
 use bytes::Bytes;
 use clockwise_admin::random::os_random;
 use clockwise_commands::{
-    ChangeResult, LOAD_LOST, ReadProgress, WholeRead, collection::Collection, fetch_command, load_commands,
+    ChangeResult, LOAD_LOST, ReadProgress, WholeRead,
+    collection::{Collection, ItemOrder},
+    fetch_command,
+    limits::LOAD_PART_BYTES,
+    load_commands, load_encoder,
 };
 use clockwise_core::change;
 use clockwise_wire::{error::WireError, resp::Reply};
@@ -59,13 +64,28 @@ impl<'a> LargeTransfer<'a> {
     }
 
     /// Stores all parts but the last, which no client sees. Returns the command that completes the collection and replaces the key.
-    pub(crate) fn stage(&mut self, collection: &Collection, expires_ms: Option<u64>) -> Result<Vec<Bytes>> {
+    pub(crate) fn stage(&mut self, value: &Value, expires_ms: Option<u64>) -> Result<Vec<Bytes>> {
         let mut id = [0; size_of::<u64>()];
         os_random(&mut id)?;
-        let mut commands = load_commands(self.key.name(), u64::from_le_bytes(id), collection, expires_ms);
-        let last = commands.pop().expect("a collection has items");
-        commands.into_iter().try_for_each(|command| self.call(&command).map(drop))?;
-        Ok(last)
+        let (name, id, mut last) = (self.key.name(), u64::from_le_bytes(id), None);
+        let mut send =
+            |next: Vec<Bytes>| last.replace(next).map_or(Ok(()), |command| self.call(&command).map(drop));
+        match value {
+            Value::String(_) => {}
+            Value::Collection(all) => {
+                load_commands(name, id, all, expires_ms).into_iter().try_for_each(send)?
+            }
+            Value::Spooled(all) => {
+                // Everything is sorted first, because a load expires in a long pause.
+                let passes = ItemOrder::of_load(all.kind())
+                    .map(|order| order.map_or(Ok(all.clone()), |it| sorted(all, it)));
+                let mut command = load_encoder(name, id, all.len(), expires_ms);
+                for pass in passes.collect::<Result<Vec<_>>>()? {
+                    regroup(pass.blocks(), LOAD_PART_BYTES).try_for_each(|part| send(command(part?)))?;
+                }
+            }
+        }
+        Ok(last.expect("a collection has items"))
     }
 
     fn call(&mut self, command: &[Bytes]) -> Result<Reply> {

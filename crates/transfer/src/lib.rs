@@ -7,6 +7,7 @@
 //! | [`cluster`], `slot_map`, `pipelines` | the servers to talk to, and the connections to them |
 //! | `retry`, `error` | which failures are retried, and shared errors |
 //! | [`reader`], [`writer`], `large` | reading and writing the entries of a cluster |
+//! | [`spooled`], `parts` | large collections in temporary files; joining and dividing them |
 //! | [`lines`] | entries as JSON lines |
 //! | [`redis`] | copying a running Redis |
 //! | [`progress`], [`pace`] | how far a transfer is, and how fast it may go |
@@ -20,12 +21,14 @@ mod error;
 mod large;
 pub mod lines;
 pub mod pace;
+mod parts;
 mod pipelines;
 pub mod progress;
 pub mod reader;
 pub mod redis;
 mod retry;
 mod slot_map;
+pub mod spooled;
 pub mod storage;
 pub mod utc;
 pub mod writer;

@@ -60,7 +60,11 @@ impl Progress {
     /// The warnings of all stages.
     pub fn warnings(&self) -> Vec<String> {
         let (kept, more) = &*self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.iter().cloned().chain((*more > 0).then(|| format!("and {more} more warnings"))).collect()
+        kept.iter()
+            .cloned()
+            .chain(crate::spooled::lack_of_space())
+            .chain((*more > 0).then(|| format!("and {more} more warnings")))
+            .collect()
     }
 
     /// The counts now.

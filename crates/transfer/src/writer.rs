@@ -124,7 +124,7 @@ impl Writer {
         if let excess @ 1.. = entry.excess_siblings() {
             let (key, all) = (&entry.key, entry.siblings.len());
             let cause = match entry.siblings[excess].value {
-                Value::Collection(_) => "siblings that are older than its collection",
+                Value::Collection(_) | Value::Spooled(_) => "siblings that are older than its collection",
                 Value::String(_) => "too many siblings",
             };
             self.options
@@ -197,8 +197,9 @@ impl Writer {
 
     /// See [`LargeTransfer::stage`]. `None`: the entry needs no parts. Only the oldest sibling can be a collection.
     fn stage(&self, Entry { key, siblings }: &Entry) -> Result<Option<Vec<Bytes>>> {
-        let Some(Sibling { value: Value::Collection(collection), expires_ms, .. }) =
-            siblings.first().filter(|oldest| oldest.value.bytes() > UNDIVIDED_BYTES)
+        let Some(Sibling { value: collection, expires_ms, .. }) = siblings
+            .first()
+            .filter(|oldest| oldest.value.is_collection() && oldest.value.bytes() > UNDIVIDED_BYTES)
         else {
             return Ok(None);
         };
@@ -293,7 +294,7 @@ fn plain_value(entry: &Entry) -> Option<&Sibling> {
     }
 }
 
-/// For an entry with a collection that a server loads in steps: how many bytes one command may have.
+/// For an entry with a large value: how many bytes one command may have.
 fn large_bytes(entry: &Entry) -> Option<usize> {
     entry
         .siblings
@@ -366,6 +367,7 @@ fn push_write(
     let expiry = sibling.expires_ms.map(|at_ms| at_ms.to_string());
     let value = match &sibling.value {
         Value::String(value) => value,
+        Value::Spooled(_) => unreachable!("a collection of this size is staged"),
         Value::Collection(collection) => {
             let (at_ms, payload) = (expiry.as_deref().unwrap_or("0"), rdb::encode_collection(collection));
             return pipeline.push(&[

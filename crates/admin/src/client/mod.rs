@@ -117,6 +117,31 @@ impl Client {
         self.socket.send(commands).map_err(|error| self.broken(error))
     }
 
+    /// If the next answer is a string, passes it to `take` in pieces as it arrives. False: the answer is another one, and still unread.
+    pub fn receive_in_pieces(&mut self, mut take: impl FnMut(&[u8])) -> Result<bool> {
+        while self.input.len() < READ_BYTES && !self.input.contains(&b'\n') {
+            self.fill()?;
+        }
+        let head = self.input.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
+        let digits = head.strip_prefix(b"$").and_then(|rest| rest.strip_suffix(b"\r\n"));
+        let Some(mut left) = digits.and_then(clockwise_wire::decimal::parse_u64) else { return Ok(false) };
+        drop(self.input.split_to(head.len()));
+        loop {
+            let count = left.min(self.input.len() as u64);
+            take(&self.input.split_to(count as usize));
+            left -= count;
+            if self.input.len() >= 2 {
+                let is_ended = self.input.split_to(2) == b"\r\n"[..];
+                return if is_ended {
+                    Ok(true)
+                } else {
+                    Err(self.strange("a string has another length than it says"))
+                };
+            }
+            self.fill()?;
+        }
+    }
+
     /// Waits for the next answer. An error reply is [`ErrorKind::Refused`], and leaves the connection usable.
     pub fn receive(&mut self) -> Result<Reply> {
         loop {

@@ -10,6 +10,7 @@ mod pager;
 mod root;
 mod search;
 mod snapshot;
+mod streaming;
 mod tree;
 
 pub(crate) use bulk_load::BulkLoad;
@@ -25,6 +26,7 @@ pub use root::{Root, build, needs_pages};
 pub use search::SearchCursor;
 pub(crate) use search::{SearchStep, Sought};
 pub use snapshot::{Snapshot, WhichTree, changed_pages, read_page};
+pub use streaming::{ItemOrder, LeafWalk};
 pub(crate) use tree::Tree;
 
 use clockwise_core::{change::Entry, pages::ROOT_BIT};

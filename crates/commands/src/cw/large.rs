@@ -136,14 +136,24 @@ pub fn load_commands(
     collection: &Collection,
     expires_ms: Option<u64>,
 ) -> Vec<Vec<Bytes>> {
-    let (len, mut offset) = (collection.len() as u64, 0);
-    let command = |part: Collection| {
-        let mut command = command_with("CW.LOAD", key, [id, len, offset, expires_ms.unwrap_or(0)]);
+    let command = load_encoder(key, id, collection.len(), expires_ms);
+    BulkLoad::parts(collection, LOAD_PART_BYTES).into_iter().map(command).collect()
+}
+
+/// Makes the `CW.LOAD` for each part of a collection with `len` items.
+pub fn load_encoder(
+    key: &Bytes,
+    id: u64,
+    len: usize,
+    expires_ms: Option<u64>,
+) -> impl FnMut(Collection) -> Vec<Bytes> {
+    let mut offset = 0;
+    move |part| {
+        let mut command = command_with("CW.LOAD", key, [id, len as u64, offset, expires_ms.unwrap_or(0)]);
         offset += part.len() as u64;
         command.push(part.into_entry(None).bytes);
         command
-    };
-    BulkLoad::parts(collection, LOAD_PART_BYTES).into_iter().map(command).collect()
+    }
 }
 
 fn load(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {

@@ -1,9 +1,13 @@
 //! The checksum of a payload: CRC-64 with the polynomial 0xad93d23594c935a9, reflected, start 0.
 
-/// Takes eight bytes in each step. Byte by byte, the longest payload would hold up a shard for over 5 ms.
 pub(super) fn crc64(bytes: &[u8]) -> u64 {
+    extend(0, bytes)
+}
+
+/// Takes eight bytes in each step. Byte by byte, the longest payload would hold up a shard for over 5 ms.
+pub(super) fn extend(crc: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<8>();
-    let crc = words.iter().fold(0, |crc: u64, word| {
+    let crc = words.iter().fold(crc, |crc: u64, word| {
         let mixed = (crc ^ u64::from_le_bytes(*word)).to_be_bytes();
         mixed.iter().zip(&TABLES).fold(0, |sum, (byte, table)| sum ^ table[usize::from(*byte)])
     });

@@ -7,12 +7,14 @@ mod crc64;
 mod input;
 mod items;
 mod packed;
+mod parts;
 mod read;
 
 #[cfg(test)]
 mod tests;
 
 pub use items::{ItemBuffer, ItemsError};
+pub use parts::PayloadCutter;
 
 use crate::{
     collection::{Collection, ValueType},

@@ -59,6 +59,11 @@ pub(super) fn value(bytes: &[u8], most_bytes: usize) -> Result<Entry, PayloadErr
     Ok(items.finish()?.into_entry(None))
 }
 
+/// Fails unless the type byte is that of a collection that can be read.
+pub(super) fn check_type(type_byte: u8) -> Result<(), PayloadError> {
+    meaning(type_byte).map(drop)
+}
+
 /// Up to 21, Redis and Valkey give each number the same meaning.
 fn meaning(type_byte: u8) -> Result<(ValueType, Encoding), PayloadError> {
     Ok(match type_byte {

@@ -3,6 +3,7 @@
 use super::{
     catalog::{Catalog, Files},
     claim::Lease,
+    earlier::EarlierKeys,
     error::{BackupError, Result},
     manifest::{CHAIN, MANIFEST, Manifest, POLICY, Summary, new_id},
     object::{Location, Objects},
@@ -13,16 +14,14 @@ use super::{
 };
 use crate::{
     Cluster, Digest, Entry, Key, Pace, Progress, Reader,
-    entry::{now_ms, take_leading_parts},
-    reader::{self, ReadOptions, Stream},
+    entry::now_ms,
+    parts::take_leading_parts,
+    reader::{self, EntrySource, ReadOptions},
 };
 use clockwise_admin::{
     Credentials,
     members::{Members, failures},
 };
-
-/// Changed keys are fetched when this many have been found.
-const FETCH_KEYS: usize = if cfg!(test) { 16 } else { 4_096 };
 
 /// How to back up.
 #[derive(Clone, Debug, Default)]
@@ -50,9 +49,7 @@ pub struct Created {
 pub(super) trait Origin {
     fn id(&self) -> &str;
     fn policy(&self) -> Result<Vec<u8>>;
-    fn entries(&self) -> Stream<(Entry, Digest)>;
-    fn digests(&self) -> Stream<(Key, Digest)>;
-    fn fetch(&self, keys: Vec<Key>) -> Stream<(Entry, Digest)>;
+    fn entries(&self) -> Box<dyn EntrySource>;
 }
 
 struct RunningCluster<'a>(&'a Cluster, Reader, &'a Progress);
@@ -66,16 +63,8 @@ impl Origin for RunningCluster<'_> {
         users::read(self.0, self.2)
     }
 
-    fn entries(&self) -> Stream<(Entry, Digest)> {
-        self.1.entries(reader::ALL)
-    }
-
-    fn digests(&self) -> Stream<(Key, Digest)> {
-        self.1.digests(reader::ALL)
-    }
-
-    fn fetch(&self, keys: Vec<Key>) -> Stream<(Entry, Digest)> {
-        self.1.fetch(keys)
+    fn entries(&self) -> Box<dyn EntrySource> {
+        self.1.source(reader::ALL)
     }
 }
 
@@ -167,14 +156,10 @@ fn write_objects(
     let chain = choose_chain(location, &mut summary, options.full)?;
     lease.narrow_to(summary.full())?;
     let [data, index] = Part::ALL.map(|part| StreamWriter::new(objects, part));
-    let mut run = Run { origin, lease, data, index, summary, last: None };
-    if chain.is_empty() {
-        options.progress.begin("reading");
-        origin.entries().try_for_each(|entry| run.store(entry?))?;
-    } else {
-        options.progress.begin("comparing");
-        run.store_changes(Merge::new(location, &chain, Part::Index)?)?;
-    }
+    options.progress.begin(if chain.is_empty() { "reading" } else { "comparing" });
+    let earlier = (!chain.is_empty()).then(|| Merge::new(location, &chain, Part::Index)).transpose()?;
+    let mut run = Run { earlier: EarlierKeys::new(earlier, lease), data, index, summary, last: None };
+    run.store_changes(origin.entries())?;
     let (data, index) = (run.data.finish()?, run.index.finish()?);
     let mut warnings = options.progress.warnings();
     // The manifest is not encrypted, and other warnings name keys.
@@ -189,7 +174,7 @@ fn write_objects(
             )));
         }
     }
-    run.lease.renew_if_due()?;
+    run.earlier.renew_lease()?;
     Ok(manifest)
 }
 
@@ -214,19 +199,11 @@ fn choose_chain(location: &Location, summary: &mut Summary, full: bool) -> Resul
 
 /// A backup while it reads the cluster.
 struct Run<'a, 'b> {
-    origin: &'a dyn Origin,
-    lease: &'a mut Lease<'b>,
+    earlier: EarlierKeys<'a, 'b>,
     data: StreamWriter<'a>,
     index: StreamWriter<'a>,
     summary: Summary,
     last: Option<Key>,
-}
-
-/// A key that is not as in the index.
-struct Change {
-    key: Key,
-    is_in_index: bool,
-    is_in_cluster: bool,
 }
 
 impl Run<'_, '_> {
@@ -237,64 +214,34 @@ impl Run<'_, '_> {
         self.data.push(&key, data)?;
         self.index.push(&key, index)?;
         self.last = Some(key);
-        self.lease.renew_if_due()
+        Ok(())
     }
 
     fn store(&mut self, (mut entry, digest): (Entry, Digest)) -> Result<()> {
-        for part in take_leading_parts(&mut entry.siblings, TARGET_BYTES) {
+        take_leading_parts(&mut entry.siblings, TARGET_BYTES, |part| {
             self.data.push(&entry.key, &Content::LeadingItems(part))?;
-            self.lease.renew_if_due()?;
-        }
+            self.earlier.renew_lease()
+        })?;
         self.summary.keys += 1;
         self.summary.changed_keys += 1;
         self.push(entry.key, &Content::Siblings(entry.siblings), &Content::Digest(digest))
     }
 
     /// Walks through the index and the cluster's digests side by side.
-    fn store_changes(&mut self, mut index: Merge<'_>) -> Result<()> {
-        let (mut digests, mut changes) = (self.origin.digests(), Vec::new());
-        let (mut old, mut new) = (index.next_record()?, digests.next().transpose()?);
-        while let Some(key) =
-            [old.as_ref().map(|it| &it.0), new.as_ref().map(|it| &it.0)].into_iter().flatten().min()
-        {
-            let key = key.clone();
-            let (was, is) = (old.take_if(|it| it.0 == key), new.take_if(|it| it.0 == key));
-            let change = Change { key, is_in_index: was.is_some(), is_in_cluster: is.is_some() };
-            if change.is_in_index {
-                old = index.next_record()?;
-            }
-            if change.is_in_cluster {
-                new = digests.next().transpose()?;
-            }
-            match was.map(|it| it.1) == is.map(|it| Content::Digest(it.1)) {
-                true => self.summary.keys += 1,
-                false => changes.push(change),
-            }
-            if changes.len() == FETCH_KEYS {
-                self.fetch(std::mem::take(&mut changes))?;
-            }
-            self.lease.renew_if_due()?;
-        }
-        self.fetch(changes)
-    }
-
-    fn fetch(&mut self, changes: Vec<Change>) -> Result<()> {
-        let keys = changes.iter().filter(|change| change.is_in_cluster).map(|change| change.key.clone());
-        let mut entries = self.origin.fetch(keys.collect());
-        let mut next = entries.next().transpose()?;
-        for change in changes {
-            // A key may have been deleted since it was listed.
-            if let Some(entry) = next.take_if(|(entry, _)| entry.key == change.key) {
-                self.store(entry)?;
-                next = entries.next().transpose()?;
-            } else if change.is_in_index {
+    fn store_changes(&mut self, mut entries: Box<dyn EntrySource>) -> Result<()> {
+        loop {
+            let next = entries.next_entry(&mut self.earlier)?;
+            while let Some((key, _)) =
+                self.earlier.next_if(|key| next.as_ref().is_none_or(|it| *key < it.0.key))?
+            {
                 self.summary.deleted_keys += 1;
-                self.push(change.key, &Content::Deleted, &Content::Deleted)?;
+                self.push(key, &Content::Deleted, &Content::Deleted)?;
             }
-        }
-        match next {
-            None => Ok(()),
-            Some(_) => Err("the cluster has answered a key that was not asked for".to_owned().into()),
+            let Some((entry, digest)) = next else { return Ok(()) };
+            match self.earlier.next_if(|key| *key == entry.key)? {
+                Some((_, Content::Digest(earlier))) if earlier == digest => self.summary.keys += 1,
+                _ => self.store((entry, digest))?,
+            }
         }
     }
 }

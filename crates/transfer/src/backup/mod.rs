@@ -14,6 +14,7 @@
 mod catalog;
 mod claim;
 mod create;
+mod earlier;
 mod error;
 mod key;
 mod manifest;

@@ -68,6 +68,7 @@ fn put_sibling(out: &mut Vec<u8>, Sibling { value, kind, expires_ms }: &Sibling)
     out.put_u8(if *kind == Kind::Causal { CAUSAL } else { 0 } | expires_ms.map_or(0, |_| EXPIRES));
     expires_ms.iter().for_each(|time_ms| out.put_u64_le(*time_ms));
     match value {
+        Value::Spooled(_) => unreachable!("a collection of this size is divided"),
         Value::String(bytes) => {
             out.put_u8(STRING);
             put_bytes(out, bytes);

@@ -140,14 +140,18 @@ impl<'a> Restorable<'a> {
         self.each(progress, |entry| {
             progress.add(1, entry.bytes() as u64);
             let Some((found, _)) = next.take_if(|(found, _)| found.key <= entry.key) else { return Ok(()) };
-            let is_in_backup = |found: &crate::Sibling| {
-                entry
+            for sibling in &found.siblings {
+                let alike = entry
                     .siblings
                     .iter()
-                    .any(|it| it.value.equals(&found.value) && it.expires_ms == found.expires_ms)
-            };
-            if found.key != entry.key || !found.siblings.iter().all(is_in_backup) {
-                return occupied();
+                    .filter(|it| found.key == entry.key && it.expires_ms == sibling.expires_ms);
+                if !alike
+                    .map(|it| it.value.equals(&sibling.value))
+                    .collect::<crate::Result<Vec<_>>>()?
+                    .contains(&true)
+                {
+                    return occupied();
+                }
             }
             next = present.next().transpose()?;
             Ok(())

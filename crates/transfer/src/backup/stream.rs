@@ -7,7 +7,7 @@ use super::{
     object::{CONTENT_BYTES, Location, ObjectFacts, Objects},
     record::{self, BadRecord, Content},
 };
-use crate::{Key, entry::join_leading_parts};
+use crate::{Key, parts::PartJoiner};
 use bytes::Bytes;
 
 /// An object has at most this many bytes of records, or one larger record.
@@ -146,14 +146,13 @@ struct Cursor<'a> {
 impl Cursor<'_> {
     /// Returns the head's key with its whole collection.
     fn take_key(&mut self) -> Result<Option<(Key, Content)>> {
-        let mut parts = Vec::new();
+        let mut parts = PartJoiner::default();
         let joined = loop {
             match self.advance()? {
                 Some((_, Content::LeadingItems(part))) => parts.push(part),
                 record if parts.is_empty() => return Ok(record),
                 Some((key, Content::Siblings(mut siblings))) => {
-                    break join_leading_parts(parts, &mut siblings)
-                        .map(|()| (key, Content::Siblings(siblings)));
+                    break parts.prepend_to(&mut siblings)?.then_some((key, Content::Siblings(siblings)));
                 }
                 _ => break None,
             }

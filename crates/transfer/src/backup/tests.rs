@@ -13,7 +13,7 @@ use super::{
 use crate::{
     Digest, Entry, Key, Kind, Progress, Sibling, Value,
     entry::{Database, now_ms},
-    reader::Stream,
+    reader::{Baseline, EntrySource, Stream},
     storage,
     utc::{self, DAY_MS},
 };
@@ -81,19 +81,22 @@ impl Origin for Model {
         Ok(br#"{"users":{"default":"on nopass ~* +@all"},"settings":{}}"#.to_vec())
     }
 
-    fn entries(&self) -> Stream<(Entry, Digest)> {
-        stream(self.entries.values().cloned())
-    }
-
-    fn digests(&self) -> Stream<(Key, Digest)> {
+    fn entries(&self) -> Box<dyn EntrySource> {
         self.meanwhile.iter().for_each(|act| act());
-        let listed = self.entries.iter().map(|(key, (_, digest))| (key.clone(), *digest));
-        let vanishing = self.vanishing.iter().map(|key| (key.clone(), Digest([0; 16])));
-        stream(BTreeMap::from_iter(listed.chain(vanishing)).into_iter())
+        Box::new(ModelSource(self.entries.clone(), self.vanishing.clone()))
     }
+}
 
-    fn fetch(&self, keys: Vec<Key>) -> Stream<(Entry, Digest)> {
-        stream(keys.iter().filter_map(|key| self.entries.get(key).cloned()))
+/// The entries to come, and the vanishing keys.
+struct ModelSource(BTreeMap<Key, (Entry, Digest)>, Vec<Key>);
+
+impl EntrySource for ModelSource {
+    fn next_entry(&mut self, baseline: &mut dyn Baseline) -> crate::Result<Option<(Entry, Digest)>> {
+        assert!(!self.1.drain(..).any(|key| baseline.has(&key, Digest([0; 16]))));
+        Ok(self.0.pop_first().map(|(key, (entry, digest))| match baseline.has(&key, digest) {
+            true => (Entry { key, siblings: Vec::new() }, digest),
+            false => (entry, digest),
+        }))
     }
 }
 
@@ -263,7 +266,9 @@ fn only_a_cluster_with_a_part_of_the_backup_is_not_refused() {
     let (location, model) = (at(folder.path(), None), Model::new("a", 40));
     model.back_up(&location, false, 1).unwrap();
     let backup = Restorable::open(&location, &Choice::default()).unwrap();
-    let passes = |cluster: &Model| backup.check(cluster.entries(), &Progress::default()).is_ok();
+    let passes = |cluster: &Model| {
+        backup.check(stream(cluster.entries.values().cloned()), &Progress::default()).is_ok()
+    };
     assert!(passes(&Model::new("b", 17)) && passes(&model));
     for number in 0..200 {
         let mut cluster = Model::new("b", 17);

@@ -1,31 +1,45 @@
 //! Writes an entry as one line, or as several if no reader takes its collection in one.
 
 use super::{PartNumber, VERSION};
-use crate::{Entry, Kind, Sibling, Value, entry::take_leading_parts};
+use crate::{
+    Entry, Kind, Sibling, Value,
+    parts::{first_collection, take_leading_parts},
+    spooled::{regroup, sorted},
+};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_admin::view::is_text;
 use clockwise_commands::{
-    collection::{Collection, Score, ValueType},
+    collection::{Item, ItemOrder, Score, ValueType},
     limits::{UNDIVIDED_BYTES, WHOLE_BYTES},
 };
 use std::io::{self, Write};
 
 /// Writes the lines of an entry, with their line feeds.
 pub fn write_entry(out: &mut impl Write, entry: &Entry) -> io::Result<()> {
+    let mut entry = entry.clone();
+    if let Some(Value::Spooled(set)) =
+        first_collection(&mut entry.siblings).filter(|it| it.kind() == ValueType::Set)
+    {
+        *set = sorted(set, ItemOrder::Member).map_err(io::Error::other)?;
+    }
     if entry.bytes() > WHOLE_BYTES {
-        write_parts(out, entry.clone(), UNDIVIDED_BYTES)
+        write_parts(out, entry, UNDIVIDED_BYTES)
     } else {
-        write_line(out, entry, None)
+        write_line(out, &entry, None)
     }
 }
 
 pub(super) fn write_parts(out: &mut impl Write, mut entry: Entry, part_bytes: usize) -> io::Result<()> {
-    let leading = take_leading_parts(&mut entry.siblings, part_bytes);
-    let (parts, key) = (leading.len() as u64 + 1, entry.key.clone());
-    let lines = leading.into_iter().map(|items| Entry::single(key.clone(), Value::Collection(items), None));
-    (1..)
-        .zip(lines.chain([entry]))
-        .try_for_each(|(part, line)| write_line(out, &line, Some(PartNumber { part, parts })))
+    let parts =
+        first_collection(&mut entry.siblings).map_or(1, |all| regroup(all.blocks(), part_bytes).count());
+    let mut number = PartNumber { part: 1, parts: parts as u64 };
+    let written = take_leading_parts(&mut entry.siblings, part_bytes, |items| {
+        write_line(out, &Entry::single(entry.key.clone(), Value::Collection(items), None), Some(number))?;
+        number.part += 1;
+        Ok::<(), Box<dyn std::error::Error + Send + Sync>>(())
+    });
+    written.map_err(|error| error.downcast().map_or_else(io::Error::other, |error| *error))?;
+    write_line(out, &entry, Some(number))
 }
 
 fn write_line(out: &mut impl Write, entry: &Entry, number: Option<PartNumber>) -> io::Result<()> {
@@ -53,7 +67,7 @@ fn write_sibling(out: &mut impl Write, sibling: &Sibling) -> io::Result<()> {
     write!(out, "\"type\":\"{}\",", sibling.value.type_name())?;
     match &sibling.value {
         Value::String(bytes) => write_bytes(out, "value", bytes)?,
-        Value::Collection(collection) => write_collection(out, collection)?,
+        collection => write_collection(out, collection)?,
     }
     if sibling.kind == Kind::Causal {
         out.write_all(b",\"kind\":\"causal\"")?;
@@ -62,29 +76,38 @@ fn write_sibling(out: &mut impl Write, sibling: &Sibling) -> io::Result<()> {
 }
 
 /// Writes `"value":…`, or `"value_base64":…` with all strings in base64 if one of them is no text.
-fn write_collection(out: &mut impl Write, collection: &Collection) -> io::Result<()> {
+fn write_collection(out: &mut impl Write, collection: &Value) -> io::Result<()> {
     let kind = collection.kind();
     let is_hash = kind == ValueType::Hash;
-    let as_text = collection.iter().all(|item| is_text(item.key) && (!is_hash || is_text(item.value)));
+    let blocks = || collection.blocks().map(|block| block.map_err(io::Error::other));
+    let (mut as_text, mut separator) = (true, "");
+    for block in blocks() {
+        as_text = as_text && block?.iter().all(|item| is_text(item.key) && (!is_hash || is_text(item.value)));
+    }
     write!(out, "\"value{}\":{}", if as_text { "" } else { "_base64" }, if is_hash { '{' } else { '[' })?;
-    for (at, item) in collection.iter().enumerate() {
-        if at > 0 {
-            out.write_all(b",")?;
-        }
-        if kind == ValueType::SortedSet {
-            out.write_all(b"{\"member\":")?;
-        }
-        write_string(out, item.key, as_text)?;
-        if is_hash {
-            out.write_all(b":")?;
-            write_string(out, item.value, as_text)?;
-        } else if kind == ValueType::SortedSet {
-            // JSON has no infinite numbers.
-            let quote = if item.score().is_finite() { "" } else { "\"" };
-            write!(out, ",\"score\":{quote}{}{quote}}}", Score::text(item.score()))?;
+    for block in blocks() {
+        for item in &block? {
+            out.write_all(std::mem::replace(&mut separator, ",").as_bytes())?;
+            write_item(out, kind, item, as_text)?;
         }
     }
     out.write_all(if is_hash { b"}" } else { b"]" })
+}
+
+fn write_item(out: &mut impl Write, kind: ValueType, item: Item<'_>, as_text: bool) -> io::Result<()> {
+    if kind == ValueType::SortedSet {
+        out.write_all(b"{\"member\":")?;
+    }
+    write_string(out, item.key, as_text)?;
+    if kind == ValueType::Hash {
+        out.write_all(b":")?;
+        write_string(out, item.value, as_text)?;
+    } else if kind == ValueType::SortedSet {
+        // JSON has no infinite numbers.
+        let quote = if item.score().is_finite() { "" } else { "\"" };
+        write!(out, ",\"score\":{quote}{}{quote}}}", Score::text(item.score()))?;
+    }
+    Ok(())
 }
 
 /// Writes `"name":"text"`, or `"name_base64":"…"` for other bytes.

@@ -6,6 +6,7 @@
 mod collection;
 mod decode;
 mod encode;
+mod long;
 mod split;
 mod utf16;
 
@@ -15,10 +16,7 @@ mod tests;
 pub(crate) use encode::write_bytes;
 pub use encode::write_entry;
 
-use crate::{
-    Entry, Error, ErrorKind, Result, Sibling, Value,
-    entry::{Database, join_leading_parts},
-};
+use crate::{Entry, Error, ErrorKind, Result, Sibling, Value, entry::Database, parts::PartJoiner};
 use base64::{
     alphabet,
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
@@ -113,13 +111,17 @@ impl<R: Read> LineReader<R> {
         if part != 1 {
             return Err(missing(1, &entry));
         }
-        let mut leading = Vec::new();
+        let mut leading = PartJoiner::default();
         for part in 2..=parts {
-            let [Sibling { value: Value::Collection(items), expires_ms: None, .. }] = &entry.siblings[..]
+            let [
+                Sibling {
+                    value: items @ (Value::Collection(_) | Value::Spooled(_)), expires_ms: None, ..
+                },
+            ] = &entry.siblings[..]
             else {
                 return Err("a part before the last has one collection, and no expiry".to_owned());
             };
-            leading.push(items.clone());
+            leading.push_all(items).map_err(|error| error.message)?;
             entry = match self.read_line()? {
                 Some((next, number)) if next.key == entry.key && number == (PartNumber { part, parts }) => {
                     next
@@ -127,12 +129,17 @@ impl<R: Read> LineReader<R> {
                 _ => return Err(missing(part, &entry)),
             };
         }
-        join_leading_parts(leading, &mut entry.siblings).ok_or("the parts have different types")?;
+        if !leading.prepend_to(&mut entry.siblings).map_err(|error| error.message)? {
+            return Err("the parts have different types".to_owned());
+        }
         Ok(Some(entry))
     }
 
     fn read_line(&mut self) -> Result<Option<(Entry, PartNumber)>, String> {
-        self.lines.next_line()?.map(|line| decode::parse_entry(line, &mut self.target)).transpose()
+        let Some(line) = self.lines.next_line()? else { return Ok(None) };
+        let (mut entry, number) = decode::parse_entry(line, &mut self.target)?;
+        self.lines.take_moved().restore(&mut entry.siblings)?;
+        Ok(Some((entry, number)))
     }
 }
 

@@ -1,10 +1,10 @@
 //! Splits a text file into lines, as editors and shells of any system save it.
 
-use super::utf16::Utf8Reader;
+use super::{long::MovedItems, utf16::Utf8Reader};
 use clockwise_commands::limits::WHOLE_BYTES;
 use std::io::{self, BufRead, BufReader, Read};
 
-/// Longest line, in bytes. A sorted set with short members and long scores grows most: from 12 bytes for an item to 53.
+/// Longest line, in bytes, without the items that were moved out of it.
 pub(super) const LINE_BYTES: usize = if cfg!(test) { 32 * 1024 * 1024 } else { 5 * WHOLE_BYTES };
 /// Longest line that does not begin like an object. It ends the reading of a wrong file early.
 const STRANGE_LINE_BYTES: usize = 32 * 1024 * 1024;
@@ -21,6 +21,7 @@ const PACKED: [(&[u8], &str); 4] = [
 pub(super) struct LineSplitter<R> {
     input: BufReader<Utf8Reader<R>>,
     line: Vec<u8>,
+    moved: MovedItems,
     number: u64,
     /// Whether the last line has ended with CR, so that an LF belongs to it.
     follows_return: bool,
@@ -29,7 +30,13 @@ pub(super) struct LineSplitter<R> {
 impl<R: Read> LineSplitter<R> {
     pub(super) fn new(input: R) -> LineSplitter<R> {
         let input = BufReader::with_capacity(BUFFER_BYTES, Utf8Reader::new(input));
-        LineSplitter { input, line: Vec::new(), number: 0, follows_return: false }
+        LineSplitter {
+            input,
+            line: Vec::new(),
+            moved: MovedItems::default(),
+            number: 0,
+            follows_return: false,
+        }
     }
 
     /// The number of the last line, from 1.
@@ -50,6 +57,11 @@ impl<R: Read> LineSplitter<R> {
         }
     }
 
+    /// The items that the last line lacks.
+    pub(super) fn take_moved(&mut self) -> MovedItems {
+        std::mem::take(&mut self.moved)
+    }
+
     fn text(&self) -> Result<&str, String> {
         // Files that were joined have byte-order marks in the middle, and DOS ends a file with Ctrl-Z.
         let is_blank = |c: char| c.is_whitespace() || matches!(c, '\u{feff}' | '\u{1a}');
@@ -67,6 +79,7 @@ impl<R: Read> LineSplitter<R> {
     /// Reads a line without its end. Returns false at the end of the input.
     fn read_line(&mut self) -> Result<bool, String> {
         self.line.clear();
+        self.take_moved();
         self.line.shrink_to(STRANGE_LINE_BYTES);
         self.number += 1;
         loop {
@@ -88,6 +101,7 @@ impl<R: Read> LineSplitter<R> {
                 return Err(format!("the line is longer than {most} bytes"));
             }
             self.line.extend_from_slice(part);
+            self.moved.shorten(&mut self.line);
             self.follows_return = end.is_some_and(|end| buffer[end] == b'\r');
             let taken = part.len() + usize::from(end.is_some());
             self.input.consume(taken);

@@ -258,3 +258,22 @@ fn the_parts_of_a_collection_are_read_only_if_all_are_there() {
         assert!(message.contains(cause), "{message}");
     }
 }
+
+#[test]
+fn a_long_line_is_read_in_pieces() {
+    let read = |line: &str| LineReader::new(line.as_bytes(), TargetDatabase::AsNamed).next().unwrap();
+    let (text, written) = ("x".repeat(100_000), |entry: &Entry| {
+        let mut out = Vec::new();
+        write_entry(&mut out, entry).map(|()| String::from_utf8(out).unwrap()).unwrap()
+    });
+    for count in [50, 90] {
+        let items =
+            Vec::from_iter((0..count).map(|at| format!(r#""{at:02}\",]\"value\":[{text}\\""#))).join(",");
+        let start = r#"{"v":1,"db":0,"key":"k","siblings":[{"type":"string","value":"a"},"#;
+        let entry = read(&format!(r#"{start}{{"value" : [{items}],"type":"set"}}]}}"#)).unwrap();
+        assert_eq!(matches!(entry.siblings[1].value, Value::Spooled(_)), count == 90);
+        assert!(written(&entry).trim_end() == format!(r#"{start}{{"type":"set","value":[{items}]}}]}}"#));
+        let twice = read(&format!(r#"{{"key":"k","type":"set","value":["a",{items},"a"]}}"#));
+        assert_eq!(twice.unwrap_err().message, "line 1: in the set: a field or member is there twice");
+    }
+}

@@ -222,12 +222,6 @@ impl<I: Iterator<Item = Result<Key>>> Dumps<I> {
         self.window_bytes = (self.window_bytes + REQUEST_BYTES / 4).min(WINDOW_BYTES);
         self.retry.succeeded();
         let Some(dumped) = dumped else { return Ok(None) };
-        if dumped.entry.excess_siblings() > 0 {
-            let key = &dumped.entry.key;
-            self.progress.warn(format!(
-                "key {key} has more siblings than an import or a restore can write: merge them"
-            ));
-        }
         self.pace.take(dumped.bytes);
         Ok(Some(dumped))
     }

@@ -28,7 +28,7 @@ pub enum SkipReason {
     KeyTooLong,
     /// The value has this many bytes.
     ValueTooLong(u64),
-    /// The collection has too many bytes.
+    /// The collection has too many bytes for an encoding that is read in one piece.
     CollectionTooLarge {
         /// Its type.
         type_name: &'static str,

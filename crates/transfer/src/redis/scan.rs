@@ -1,15 +1,19 @@
 //! Reads one database of the source: `SCAN`, then the size of each value, then values and expiries.
 //!
-//! Redis buffers the replies of a whole pipeline. The sizes keep each pipeline of `GET`s and `DUMP`s small, and huge values unread.
+//! Redis buffers the replies of a whole pipeline. The sizes keep each pipeline of `GET`s and `DUMP`s small. A `DUMP` is decoded while it arrives.
 
 use super::{SkipReason, SkippedKey, SourceBatch, server::RedisServer};
 use crate::{
     Entry, Key, Result, Value,
     entry::{Database, now_ms},
     error::{strange_reply, within},
+    parts::{PartJoiner, distinct},
 };
 use bytes::Bytes;
-use clockwise_commands::{collection::ValueType, limits::WHOLE_BYTES, rdb::PayloadError};
+use clockwise_commands::{
+    collection::{Collection, ValueType},
+    rdb::{PayloadCutter, PayloadError},
+};
 use clockwise_core::limits::{KEY_BYTES, STRING_BYTES};
 use clockwise_wire::resp::{Reply, encode_command};
 use std::collections::VecDeque;
@@ -18,8 +22,6 @@ use std::collections::VecDeque;
 const COUNT: &[u8] = b"1000";
 /// Most bytes of the values of one batch, besides its last value.
 const BATCH_BYTES: u64 = 2 * 1024 * 1024;
-/// Redis takes less memory than this for a field or member, besides its bytes.
-const SOURCE_ITEM_BYTES: u64 = 128;
 /// The source adds up the memory of this many items. That of a longer collection is estimated from them.
 const SAMPLES: &[u8] = b"100000";
 
@@ -39,32 +41,22 @@ impl Measured {
         if self.kind == ValueType::String { "GET" } else { "DUMP" }
     }
 
-    /// The value in the reply to the command.
-    fn value(&self, read: Bytes) -> Result<Value, SkipReason> {
-        match self.kind {
-            ValueType::String if read.len() > STRING_BYTES => {
-                Err(SkipReason::ValueTooLong(read.len() as u64))
-            }
-            ValueType::String => Ok(Value::String(read)),
-            _ => Value::from_payload(&read).map_err(|error| match error {
-                PayloadError::TooLarge => self.too_large(),
-                PayloadError::StringTooLong => SkipReason::ItemTooLong,
-                PayloadError::FieldExpiry => SkipReason::FieldExpiry,
-                error => SkipReason::Encoding(error),
-            }),
+    fn skip_reason(&self, error: PayloadError) -> SkipReason {
+        match error {
+            PayloadError::TooLarge => self.too_large(),
+            PayloadError::StringTooLong => SkipReason::ItemTooLong,
+            PayloadError::FieldExpiry => SkipReason::FieldExpiry,
+            error => SkipReason::Encoding(error),
         }
-    }
-
-    /// Whether the memory in the source shows that a collection is too large. An allocator rounds sizes up by a quarter at most.
-    fn cannot_fit(&self) -> bool {
-        let overhead = if self.kind == ValueType::List { 8 } else { SOURCE_ITEM_BYTES };
-        self.bytes.saturating_sub(self.items * overhead) > WHOLE_BYTES as u64 / 4 * 5
     }
 
     fn too_large(&self) -> SkipReason {
         SkipReason::CollectionTooLarge { type_name: self.kind.name(), items: self.items }
     }
 }
+
+/// A value of the source, or why it cannot be copied.
+type SourceValue = Result<Value, SkipReason>;
 
 /// The answer to a command on a key.
 enum KeyAnswer {
@@ -180,7 +172,6 @@ impl<'a> DatabaseScan<'a> {
         Ok(collections)
     }
 
-    /// Skips collections with too many items, which the source would take long to weigh.
     fn count_items(&mut self, collections: Vec<(Key, ValueType)>) -> Result<Vec<Measured>> {
         let command = |kind: &ValueType| match kind {
             ValueType::Hash => "HLEN",
@@ -193,13 +184,7 @@ impl<'a> DatabaseScan<'a> {
         for (key, kind) in collections {
             match self.answer()? {
                 KeyAnswer::Reply(Reply::Integer(items @ 0..)) => {
-                    let measured = Measured { key, kind, items: items as u64, bytes: BATCH_BYTES };
-                    // A stored item takes at least one byte.
-                    if measured.items > WHOLE_BYTES as u64 {
-                        self.skip(measured.key.name(), measured.too_large());
-                    } else {
-                        counted.push(measured);
-                    }
+                    counted.push(Measured { key, kind, items: items as u64, bytes: BATCH_BYTES });
                 }
                 KeyAnswer::Reply(_) => return Err(self.strange(command(&kind))),
                 KeyAnswer::WrongType => self.retyped.push(key),
@@ -209,7 +194,7 @@ impl<'a> DatabaseScan<'a> {
         Ok(counted)
     }
 
-    /// Adds collections to `unread`, unless their memory in the source shows that they cannot fit.
+    /// Adds collections to `unread`, with their memory in the source.
     fn weigh(&mut self, collections: Vec<Measured>) -> Result<()> {
         self.ask(
             collections.iter().map(|it| [b"MEMORY", &b"USAGE"[..], it.key.name(), b"SAMPLES", SAMPLES]),
@@ -221,11 +206,7 @@ impl<'a> DatabaseScan<'a> {
                 // The key is gone, or the source lacks the command. Then the collection counts as a whole batch.
                 _ => {}
             }
-            if measured.cannot_fit() {
-                self.skip(measured.key.name(), measured.too_large());
-            } else {
-                self.unread.push_back(measured);
-            }
+            self.unread.push_back(measured);
         }
         Ok(())
     }
@@ -245,17 +226,17 @@ impl<'a> DatabaseScan<'a> {
         )?;
         for measured in keys {
             let named = |error| within(format_args!("key {} could not be read", measured.key), error);
-            match (self.answer().map_err(named)?, self.answer()?) {
-                (KeyAnswer::WrongType, _) => self.retyped.push(measured.key),
-                (KeyAnswer::NoPermission, _) | (_, KeyAnswer::NoPermission) => {
+            match (self.value(&measured).map_err(named)?, self.answer()?) {
+                (Err(KeyAnswer::WrongType), _) => self.retyped.push(measured.key),
+                (Err(KeyAnswer::NoPermission), _) | (_, KeyAnswer::NoPermission) => {
                     self.skip(measured.key.name(), SkipReason::NoPermission);
                 }
                 // The key was deleted or has expired since it was listed.
-                (KeyAnswer::Reply(Reply::Null), _) | (_, KeyAnswer::Reply(Reply::Integer(-2))) => {}
-                (KeyAnswer::Reply(Reply::Bulk(read)), KeyAnswer::Reply(Reply::Integer(expiry @ -1..))) => {
+                (Err(KeyAnswer::Reply(Reply::Null)), _) | (_, KeyAnswer::Reply(Reply::Integer(-2))) => {}
+                (Ok(read), KeyAnswer::Reply(Reply::Integer(expiry @ -1..))) => {
                     let base_ms = if is_absolute { 0 } else { asked_ms };
                     let expires_ms = u64::try_from(expiry).ok().map(|ms| (base_ms + ms).min(i64::MAX as u64));
-                    match measured.value(read) {
+                    match read {
                         Ok(value) => self.batch.entries.push(Entry::single(measured.key, value, expires_ms)),
                         Err(reason) => self.skip(measured.key.name(), reason),
                     }
@@ -264,6 +245,41 @@ impl<'a> DatabaseScan<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Receives the answer to [`Measured::command`]. The inner error is an answer without a value.
+    fn value(&mut self, measured: &Measured) -> Result<Result<SourceValue, KeyAnswer>> {
+        if measured.kind != ValueType::String
+            && let Some(decoded) = self.payload()?
+        {
+            return Ok(Ok(decoded.map_err(|error| measured.skip_reason(error))));
+        }
+        Ok(match self.answer()? {
+            KeyAnswer::Reply(Reply::Bulk(read)) if read.len() > STRING_BYTES => {
+                Ok(Err(SkipReason::ValueTooLong(read.len() as u64)))
+            }
+            KeyAnswer::Reply(Reply::Bulk(read)) => Ok(Ok(Value::String(read))),
+            other => Err(other),
+        })
+    }
+
+    /// `None`: the next answer is no payload.
+    fn payload(&mut self) -> Result<Option<Result<Value, PayloadError>>> {
+        let (mut cutter, mut parts, mut state) = (PayloadCutter::default(), PartJoiner::default(), Ok(()));
+        let received = self.server.client.receive_in_pieces(|piece| {
+            let part = state.and_then(|()| cutter.push(piece));
+            state = part.map(|part| part.iter().filter_map(Collection::of).for_each(|part| parts.push(part)));
+        });
+        if !received.map_err(|error| self.server.explain(error))? {
+            return Ok(None);
+        }
+        Ok(Some(match state.and_then(|()| cutter.finish()).map(Value::of) {
+            Ok(last) if !parts.is_empty() => {
+                parts.push_all(&last)?;
+                Ok(distinct(parts.finish().expect("the parts have one type"))?)
+            }
+            whole => whole,
+        }))
     }
 
     /// Sends the commands in one pipeline.

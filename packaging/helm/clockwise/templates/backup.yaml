@@ -62,6 +62,7 @@ spec:
                 {{- toYaml $backup.resources | nindent 16 }}
               volumeMounts:
                 - { name: login, mountPath: /etc/clockwise/login, readOnly: true }
+                - { name: temporary, mountPath: /var/tmp }
                 {{- range $name, $secret := dict "tls" $tls "client" $client "key" $backup.keySecret }}
                 {{- if $secret }}
                 - { name: {{ $name }}, mountPath: /etc/clockwise/{{ $name }}, readOnly: true }
@@ -73,6 +74,7 @@ spec:
           volumes:
             {{- $login := $backup.passwordSecret | default (include "clockwise.secret" .) }}
             {{- include "clockwise.secretVolume" (list "login" $login "password") | nindent 12 }}
+            - { name: temporary, emptyDir: {} }
             {{- with $tls }}
             {{- include "clockwise.secretVolume" (list "tls" . "ca.crt") | nindent 12 }}
             {{- end }}

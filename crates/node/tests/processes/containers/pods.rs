@@ -84,6 +84,9 @@ impl Release {
             assert_eq!(owner["spec"]["volumeClaimTemplates"][0]["metadata"]["name"], *name);
             return self.runtime.volume(&folder);
         };
+        if volume["emptyDir"].is_object() {
+            return self.runtime.volume(&folder);
+        }
         if let Some(claim) = volume["persistentVolumeClaim"]["claimName"].as_str() {
             return self.runtime.volume(claim);
         }

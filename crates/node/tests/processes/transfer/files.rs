@@ -97,7 +97,8 @@ fn a_user_exports_only_its_keys(cluster: &TestCluster) {
 fn digests_change_with_their_keys(source: &TestCluster) {
     let cluster = Cluster::connect(&source.plain(3).to_string(), &Credentials::default()).unwrap();
     let reader = Reader::new(&cluster, ReadOptions::default());
-    let before: Vec<_> = reader.digests(ALL).collect::<Result<_>>().unwrap();
+    let digests = |ranks| reader.entries(ranks).map(|read| read.map(|(entry, digest)| (entry.key, digest)));
+    let before: Vec<_> = digests(ALL).collect::<Result<_>>().unwrap();
     assert!(before.len() == 207 && before.is_sorted_by(|first, second| first.0 < second.0));
     let mut pipe = connect(source.plain(4));
     for command in
@@ -105,13 +106,15 @@ fn digests_change_with_their_keys(source: &TestCluster) {
     {
         say(&mut pipe, command);
     }
-    let after = reader.digests(0..8_000).chain(reader.digests(8_000..ALL.end)).map(Result::unwrap);
+    let after = digests(0..8_000).chain(digests(8_000..ALL.end)).map(Result::unwrap);
     let changed: Vec<_> = after.filter(|found| !before.contains(found)).collect();
     let mut names: Vec<_> = changed.iter().map(|(key, _)| key.name().clone()).collect();
     names.sort();
     assert_eq!(names, ["counter", "k1", "k2", "k3", "session"]);
-    let fetched = reader.fetch(changed.iter().map(|(key, _)| key.clone()).collect()).map(Result::unwrap);
-    assert_eq!(Vec::from_iter(fetched.map(|(entry, digest)| (entry.key, digest))), changed);
+    for (key, digest) in changed {
+        let dumped = pipe.call(&[b"CW.DUMP", key.name(), b"DIGEST"]).unwrap();
+        assert_eq!(dumped.as_elements().unwrap()[0].as_bytes(), Some(&digest.0[..]));
+    }
 }
 
 #[test]

@@ -229,9 +229,11 @@ fn move_huge_list(out_and_in: fn(&TestCluster, &mut Pipe)) {
         );
     }
 
-    // Only a server reads a collection behind a newer sibling.
     say(&mut pipe, "CW.SET huge newer");
     let location = cluster.folder.path().join("hidden").to_str().unwrap().to_owned();
+    succeed(cluster.cluster(0), &["backup", "--to", &format!("{location}-snapshot")]);
+    // Without a snapshot, only a server reads a collection behind a newer sibling.
+    say(&mut pipe, "ACL SETUSER default -cw.snapshot");
     for command in [&["backup", "--to", &location][..], &["export"]] {
         let done = run(cluster.cluster(0), command);
         let is_explained =

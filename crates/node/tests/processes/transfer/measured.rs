@@ -12,13 +12,21 @@ use std::{fs, thread, time::Instant};
 /// The most memory that one of the commands may take, in MiB.
 const MEMORY_MIB: u64 = 96;
 
+/// The peak memory of a process that runs.
+fn peak_kib_of(pid: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse().ok())
+}
+
 /// Runs a command that must succeed. Prints and checks its peak memory, and returns its time.
 fn measure(server: SocketAddr, arguments: &[&str]) -> Duration {
-    let (began, mut child, mut peak_kib) = (Instant::now(), spawn(server, arguments), 0);
+    measure_child(spawn(server, arguments), arguments)
+}
+
+fn measure_child(mut child: Child, arguments: &[&str]) -> Duration {
+    let (began, mut peak_kib) = (Instant::now(), 0);
     while child.try_wait().unwrap().is_none() {
-        let status = fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap_or_default();
-        let found = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
-        peak_kib = found.map_or(peak_kib, |kib| kib.parse().unwrap());
+        peak_kib = peak_kib_of(child.id()).unwrap_or(peak_kib);
         thread::sleep(Duration::from_millis(10));
     }
     let (took, done) = (began.elapsed(), end_with(child, ""));
@@ -108,4 +116,41 @@ fn copy_large_values(test: &str, count: usize, then: impl FnOnce(SocketAddr, &st
     let (server, file) = (cluster.cluster(0), save(&cluster, "all.jsonl", ""));
     measure(server, &["import", "--from", &format!("redis://{}", redis.address)]);
     then(server, &file);
+}
+
+/// A sorted set, because it is sorted twice on its way into a cluster. `CLOCKWISE_TEST_MIB` changes its size.
+#[test]
+#[ignore = "long: needs redis-server, and moves 128 MiB six times"]
+fn a_collection_needs_less_memory_than_it_has() {
+    const SERVER_MIB: u64 = 128;
+    let count = std::env::var("CLOCKWISE_TEST_MIB").map_or(128, |mib| mib.parse::<usize>().unwrap()) * 128;
+    let (ports, member) = (Ports::reserve(), |at: usize| format!("{at:08}").repeat(1_024));
+    let Some(mut redis) = RedisServer::source("a_collection_needs_less", ports.of(0)[0], &[]) else { return };
+    for at in 0..count {
+        redis.pipe.call(&[b"ZADD", b"z", at.to_string().as_bytes(), member(at).as_bytes()]).unwrap();
+    }
+    let cluster =
+        TestCluster::ready(1, &[&FLAGS[..], &["--durability", "periodic", "--memory", "32MiB"]].concat());
+    let (server, file, mut pipe) =
+        (cluster.cluster(0), save(&cluster, "all.jsonl", ""), connect(cluster.plain(0)));
+    let location = format!("{file}.backups");
+    measure(server, &["import", "--from", &format!("redis://{}", redis.address)]);
+    measure(server, &["backup", "--to", &location]);
+    let verify = ["backups", "verify", &location];
+    measure_child(
+        clockwise().args(verify).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap(),
+        &verify,
+    );
+    // The restore compares the collection with the one in the cluster, and then replaces it.
+    measure(server, &["restore", "--from", &location]);
+    measure(server, &["export", &file]);
+    say(&mut pipe, "DEL z");
+    measure(server, &["import", &file]);
+    assert_eq!(say(&mut pipe, "ZCARD z"), Reply::Integer(count as i64));
+    for at in (0..count).step_by(97) {
+        assert_eq!(say(&mut pipe, &format!("ZRANK z {}", member(at))), Reply::Integer(at as i64));
+    }
+    let server_mib = peak_kib_of(cluster.process(0).pid()).unwrap() / 1024;
+    println!("server: {server_mib} MiB");
+    assert!(server_mib < SERVER_MIB);
 }

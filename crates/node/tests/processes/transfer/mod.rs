@@ -6,6 +6,7 @@ mod files;
 mod from_redis;
 mod large;
 mod measured;
+mod moments;
 
 use crate::harness::{Finished, Pipe, TestCluster, clockwise, eventually, finish};
 use clockwise_wire::resp::Reply;

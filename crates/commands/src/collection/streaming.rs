@@ -1,0 +1,79 @@
+//! What a client needs to move a collection without holding it: a walk through pages that do not change, and the orders of items.
+
+use super::{
+    Collection, Item, Root, ValueType, member_sort_key,
+    node::{Child, Inner, Node, Order},
+};
+use alloc::vec::Vec;
+use bytes::Bytes;
+
+/// An order of items: by a number, and then by the field or member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ItemOrder {
+    /// That of a set in replies and exports.
+    Member,
+    /// That of the tree which finds fields and members.
+    Name,
+    /// That of a sorted set.
+    Score,
+}
+
+impl ItemOrder {
+    /// The passes in which `CW.LOAD` takes the items of a type. `None`: as they are.
+    pub fn of_load(kind: ValueType) -> impl Iterator<Item = Option<ItemOrder>> {
+        Order::all(kind).iter().map(|order| match order {
+            Order::Rank => None,
+            Order::Name => Some(ItemOrder::Name),
+            Order::Score => Some(ItemOrder::Score),
+        })
+    }
+
+    /// The number of an item.
+    pub fn number(self, item: &Item<'_>) -> i128 {
+        match self {
+            ItemOrder::Member => member_sort_key(item.key).map_or(i128::MAX, i128::from),
+            ItemOrder::Name => Order::Name.major(item).into(),
+            ItemOrder::Score => Order::Score.major(item).into(),
+        }
+    }
+}
+
+/// Visits the leaves of a collection in order. It holds the entries of one path.
+#[derive(Debug)]
+pub struct LeafWalk {
+    kind: ValueType,
+    /// The pages to come, each with the height of its parent. The next one is the last.
+    pending: Vec<(Child, u8)>,
+}
+
+impl LeafWalk {
+    /// `None`: the root is damaged.
+    pub fn new(root: &Root) -> Option<LeafWalk> {
+        let mut walk = LeafWalk { kind: root.kind(), pending: Vec::new() };
+        walk.enter(root.tops()?.swap_remove(0));
+        Some(walk)
+    }
+
+    /// The numbers of the next pages, up to the first that is no leaf. Empty at the end.
+    pub fn wanted(&self) -> impl Iterator<Item = u64> {
+        let leaves = self.pending.iter().rev().take_while(|(_, height)| *height == 1).count();
+        self.pending.iter().rev().take(leaves + 1).map(|(child, _)| child.number)
+    }
+
+    /// Takes the next page, and returns its items. `None`: it is not the page that its parent names.
+    pub fn take(&mut self, page: &Bytes) -> Option<Collection> {
+        let (child, height) = self.pending.pop()?;
+        let (node, version) = Node::decode(self.kind, Order::all(self.kind)[0], page)?;
+        match Some(node).filter(|node| version == child.version && node.fits(&child, height))? {
+            Node::Leaf(items) => Some(items),
+            Node::Inner(inner) => {
+                self.enter(inner);
+                Some(Collection::empty(self.kind))
+            }
+        }
+    }
+
+    fn enter(&mut self, inner: Inner) {
+        self.pending.extend(inner.children.into_iter().rev().map(|child| (child, inner.height)));
+    }
+}

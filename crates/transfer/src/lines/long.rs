@@ -1,0 +1,112 @@
+//! Moves the leading items of large collections out of a line while the line is being read. What stays is a short line of the same form.
+
+use super::collection::parse_collection;
+use crate::{
+    Sibling,
+    parts::{PartJoiner, distinct},
+    spooled::Spool,
+};
+
+/// A line stays whole up to this length, ...
+const WHOLE_LINE_BYTES: usize = 4 * 1024 * 1024;
+/// ... and items leave a longer one in pieces of this length.
+const PIECE_BYTES: usize = 512 * 1024;
+
+/// The array or object of a collection in a line.
+#[derive(Clone, Copy)]
+struct ItemList {
+    /// Which of the line's collections it is, from 0.
+    number: usize,
+    is_base64: bool,
+    /// The position and the depth behind its bracket.
+    start: usize,
+    depth: usize,
+}
+
+/// The items that have left one line. They stay text, because their type may come later in the line.
+#[derive(Default)]
+pub(super) struct MovedItems {
+    scanned: usize,
+    depth: usize,
+    is_in_string: bool,
+    collections: usize,
+    open: Option<ItemList>,
+    /// The collection of each block in `spool`.
+    pieces: Vec<ItemList>,
+    spool: Spool,
+}
+
+impl MovedItems {
+    /// To be called when the line has grown.
+    pub(super) fn shorten(&mut self, line: &mut Vec<u8>) {
+        if self.scanned == 0 && line.len() <= WHOLE_LINE_BYTES {
+            return;
+        }
+        while let Some(&byte) = line.get(self.scanned) {
+            self.scanned += 1;
+            match byte {
+                b'"' => self.is_in_string = !self.is_in_string,
+                b'\\' => self.scanned += 1,
+                _ if self.is_in_string => {
+                    let rest = &line[self.scanned..];
+                    self.scanned += memchr::memchr2(b'"', b'\\', rest).unwrap_or(rest.len());
+                }
+                b'[' | b'{' => self.enter(&line[..self.scanned - 1]),
+                b']' | b'}' => {
+                    self.open.take_if(|list| list.depth == self.depth);
+                    self.depth = self.depth.saturating_sub(1);
+                }
+                b',' => self.cut(line),
+                _ => {}
+            }
+        }
+    }
+
+    fn enter(&mut self, before: &[u8]) {
+        self.depth += 1;
+        let Some(before) = before.trim_ascii_end().strip_suffix(b":").filter(|_| self.open.is_none()) else {
+            return;
+        };
+        let quote = memchr::memrchr_iter(b'"', before).nth(1).unwrap_or(before.len());
+        let name: String = serde_json::from_slice(&before[quote..]).unwrap_or_default();
+        if let "value" | "value_base64" = &name[..] {
+            let (number, start, depth) = (self.collections, self.scanned, self.depth);
+            self.open = Some(ItemList { number, is_base64: name != "value", start, depth });
+            self.collections += 1;
+        }
+    }
+
+    /// Moves the items before a comma, if they are enough.
+    fn cut(&mut self, line: &mut Vec<u8>) {
+        if let Some(list) =
+            self.open.filter(|it| it.depth == self.depth && self.scanned - it.start > PIECE_BYTES)
+        {
+            line[self.scanned - 1] = if line[list.start - 1] == b'[' { b']' } else { b'}' };
+            self.spool.push(&line[list.start - 1..self.scanned]);
+            self.pieces.push(list);
+            line.drain(list.start..self.scanned);
+            self.scanned = list.start;
+        }
+    }
+
+    /// Returns the items to the siblings that were parsed from the rest of the line.
+    pub(super) fn restore(self, siblings: &mut [Sibling]) -> Result<(), String> {
+        let values =
+            siblings.iter_mut().map(|sibling| &mut sibling.value).filter(|value| value.is_collection());
+        for (number, value) in values.enumerate() {
+            let (kind, mut parts) = (value.kind(), PartJoiner::default());
+            let named = |error: crate::Error| format!("in the {}: {error}", kind.name());
+            for (block, list) in self.pieces.iter().enumerate().filter(|(_, list)| list.number == number) {
+                let json = self.spool.get(block).map_err(named)?;
+                let json =
+                    str::from_utf8(&json).map_err(|_| "an item is not UTF-8: save the file as UTF-8")?;
+                parts.push(parse_collection(kind, json, list.is_base64)?);
+            }
+            if !parts.is_empty() {
+                parts.push_all(value).map_err(named)?;
+                *value = distinct(parts.finish().expect("the parts have one type")).map_err(named)?;
+            }
+        }
+        Ok(())
+    }
+}

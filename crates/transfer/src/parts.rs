@@ -1,0 +1,100 @@
+//! Joins the parts in which a large collection arrives, and divides it again for a file.
+
+use crate::{
+    Error, Result, Sibling, Value,
+    spooled::{ItemSpooler, duplicate, regroup, sorted},
+};
+use clockwise_commands::{
+    collection::{Collection, ItemOrder, ValueType},
+    limits::UNDIVIDED_BYTES,
+};
+
+/// Gathers the parts of a collection: up to [`UNDIVIDED_BYTES`] in memory, and beyond that in a temporary file.
+#[derive(Default)]
+pub(crate) struct PartJoiner {
+    kind: Option<ValueType>,
+    is_mixed: bool,
+    held: Vec<Collection>,
+    held_bytes: usize,
+    spooler: ItemSpooler,
+}
+
+impl PartJoiner {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.kind.is_none()
+    }
+
+    pub(crate) fn push(&mut self, part: Collection) {
+        self.is_mixed |= *self.kind.get_or_insert(part.kind()) != part.kind();
+        self.held_bytes += part.item_bytes();
+        self.held.push(part);
+        if self.held_bytes > if self.spooler.blocks() == 0 { UNDIVIDED_BYTES } else { UNDIVIDED_BYTES / 8 } {
+            self.spill();
+        }
+    }
+
+    pub(crate) fn push_all(&mut self, value: &Value) -> Result<()> {
+        value.blocks().try_for_each(|block| block.map(|block| self.push(block)))
+    }
+
+    fn spill(&mut self) {
+        let joined = Collection::concat(&std::mem::take(&mut self.held));
+        joined.iter().for_each(|items| self.spooler.push(items));
+        self.held_bytes = 0;
+    }
+
+    /// `None`: there is no part, or their types differ.
+    pub(crate) fn finish(mut self) -> Option<Value> {
+        let kind = self.kind.filter(|_| !self.is_mixed)?;
+        if self.spooler.blocks() == 0 {
+            return Collection::concat(&self.held).map(Value::Collection);
+        }
+        self.spill();
+        Some(Value::Spooled(self.spooler.finish(kind)))
+    }
+
+    /// Puts the parts before the items of the first collection. False: the siblings have no collection of the parts' type.
+    pub(crate) fn prepend_to(mut self, siblings: &mut [Sibling]) -> Result<bool> {
+        let Some(value) = first_collection(siblings).filter(|_| !self.is_empty()) else {
+            return Ok(self.is_empty());
+        };
+        self.push_all(value)?;
+        Ok(self.finish().map(|joined| *value = joined).is_some())
+    }
+}
+
+/// Checks that no field or member of joined parts is there twice. A collection in memory gets the order of its type.
+pub(crate) fn distinct(value: Value) -> Result<Value> {
+    match value {
+        Value::Collection(all) if all.kind() != ValueType::List => {
+            Collection::from_unordered(all.kind(), all.iter().collect())
+                .map(Value::Collection)
+                .map_err(|_| duplicate())
+        }
+        Value::Spooled(all) if all.kind() != ValueType::List => {
+            sorted(&all, ItemOrder::Name).map(Value::Spooled)
+        }
+        other => Ok(other),
+    }
+}
+
+pub(crate) fn first_collection(siblings: &mut [Sibling]) -> Option<&mut Value> {
+    siblings.iter_mut().map(|sibling| &mut sibling.value).find(|value| value.is_collection())
+}
+
+/// Divides the first collection of the siblings. The sibling keeps the last part, and `visit` gets the parts before it.
+pub(crate) fn take_leading_parts<E: From<Error>>(
+    siblings: &mut [Sibling],
+    part_bytes: usize,
+    mut visit: impl FnMut(Collection) -> Result<(), E>,
+) -> Result<(), E> {
+    let Some(value) = first_collection(siblings).filter(|it| it.bytes() > part_bytes) else { return Ok(()) };
+    let whole = value.clone();
+    let mut left = whole.items();
+    for part in regroup(whole.blocks(), part_bytes) {
+        let part = part?;
+        left -= part.len();
+        if left == 0 { *value = Value::Collection(part) } else { visit(part)? }
+    }
+    Ok(())
+}

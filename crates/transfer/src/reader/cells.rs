@@ -1,0 +1,196 @@
+//! Reads cell after cell from snapshots, takes a new one when one is lost, and warns wherever a slot is not of one moment.
+
+use super::{
+    ReadOptions,
+    baseline::{Baseline, EntrySource, ReadEntry},
+    by_key::KeyByKey,
+    hints,
+    listing::Listing,
+    relay::SnapshotSession,
+    window::{WindowReader, lost},
+};
+use crate::{
+    Cluster, Key, Result,
+    entry::{CELL_SLOTS, Database},
+    retry::{Retry, Setback},
+};
+use clockwise_core::{
+    limits::SNAPSHOT_WAIT_MS,
+    slot::Slot,
+    snapshot::{Position, SnapshotReader},
+};
+use clockwise_wire::glob::Pattern;
+use std::{collections::VecDeque, ops::Range, time::Duration};
+
+/// How long the members get at first to pin a snapshot. Writes wait for that long only if a member does not answer.
+const FIRST_WAIT_MS: u64 = SNAPSHOT_WAIT_MS / 16;
+/// Attempts to include every healthy member, so that the snapshot survives the failure of another one.
+const ATTEMPTS: usize = 3;
+/// The manifest keeps the warnings that end like this.
+const CONSEQUENCE: &str = "so what moved between the keys of a slot may be there twice or may be missing";
+
+pub(super) struct CellScan {
+    cluster: Cluster,
+    options: ReadOptions,
+    database: Option<Database>,
+    all: Range<u16>,
+    /// The first rank that is not read completely, and the last key that was read of it.
+    next_rank: u16,
+    after: Option<Key>,
+    /// The snapshot, and the server that took it.
+    snapshot: Option<(WindowReader, String)>,
+    by_key: Option<KeyByKey>,
+    ready: VecDeque<ReadEntry>,
+    wait_ms: u64,
+    has_begun: bool,
+    retry: Retry,
+}
+
+impl CellScan {
+    pub(super) fn new(
+        cluster: Cluster,
+        options: ReadOptions,
+        database: Option<Database>,
+        all: Range<u16>,
+    ) -> CellScan {
+        let (after, snapshot, by_key, ready, has_begun) = Default::default();
+        let (next_rank, wait_ms, retry) = (all.start, FIRST_WAIT_MS, Retry::new(&cluster, &options.progress));
+        CellScan {
+            cluster,
+            options,
+            database,
+            all,
+            next_rank,
+            after,
+            snapshot,
+            by_key,
+            ready,
+            wait_ms,
+            has_begun,
+            retry,
+        }
+    }
+
+    fn end_of_cell(&self) -> u16 {
+        (self.next_rank + 1).next_multiple_of(CELL_SLOTS).min(self.all.end)
+    }
+
+    fn take_snapshot(&mut self) -> Result<(WindowReader, String), Setback> {
+        let cell = Slot::new(self.next_rank / CELL_SLOTS).expect("a cell has the number of its first slot");
+        let take = |wait_ms| SnapshotSession::take(&self.cluster, &self.options.progress, cell, wait_ms);
+        let mut taken = take(self.wait_ms)?;
+        for attempt in 1..ATTEMPTS {
+            if taken.1.lacks_member {
+                drop(taken);
+                // The writes that have waited go first, and so does another backup that takes a snapshot.
+                std::thread::sleep(Duration::from_millis(self.wait_ms));
+                taken = take(self.wait_ms.max(FIRST_WAIT_MS << attempt))?;
+            }
+        }
+        let (session, sources, server) = taken;
+        let slots = Slot::of_cell(cell.cell()).skip(usize::from(self.next_rank % CELL_SLOTS));
+        let slots: Vec<Slot> = slots.take(usize::from(self.end_of_cell() - self.next_rank)).collect();
+        let after = self.after.as_ref().map(|key| Position {
+            slot: slots[0],
+            name: key.name().clone(),
+            database: key.database(),
+        });
+        let snapshot = SnapshotReader::new(session, sources, slots, after)
+            .map_err(|why| Setback::at(&server, lost(why)))?;
+        Ok((WindowReader::new(snapshot, self.options.clone()), server))
+    }
+
+    fn read_window(&mut self, baseline: &mut dyn Baseline) -> Result<(), Setback> {
+        let torn_slot = self.after.as_ref().filter(|_| self.snapshot.is_none()).map(Key::slot);
+        let (mut snapshot, server) = self.snapshot.take().map_or_else(|| self.take_snapshot(), Ok)?;
+        let pattern = self.options.pattern.clone().map(Pattern::new);
+        let is_wanted = |key: &Key| {
+            self.database.is_none_or(|it| it == key.database())
+                && pattern.as_ref().is_none_or(|it| it.matches(key.name()))
+        };
+        let window =
+            snapshot.next_window(is_wanted, baseline).map_err(|error| Setback::at(&server, error))?;
+        if let Some(slot) = torn_slot {
+            self.options
+                .progress
+                .warn(format!("slot {slot} is not of one moment: its snapshot was lost, {CONSEQUENCE}"));
+        }
+        let end = self.end_of_cell();
+        (self.next_rank, self.after) = match window.entries.last() {
+            Some((last, _)) if window.ends_within_slot => (last.key.rank(), Some(last.key.clone())),
+            Some((last, _)) => (last.key.rank() + 1, None),
+            None if window.has_more => (self.next_rank, self.after.take()),
+            None => (end, None),
+        };
+        (self.snapshot, self.ready) =
+            ((self.next_rank < end).then_some((snapshot, server)), window.entries.into());
+        Ok(())
+    }
+
+    /// Prepares another attempt, or goes on without a snapshot.
+    fn recover(&mut self, setback: Setback, baseline: &dyn Baseline) -> Result<()> {
+        let (why, end) = match setback.error.reply().filter(|_| !setback.may_pass()) {
+            Some(reply) if reply.starts_with("NOPERM") => {
+                ("this user may not run CW.SNAPSHOT, which reads all keys", self.all.end)
+            }
+            Some(reply) if reply.starts_with("ERR") => {
+                ("a server runs a version without these snapshots", self.all.end)
+            }
+            _ if !setback.may_pass() => return Err(setback.error),
+            _ => {
+                self.wait_ms = (self.wait_ms * 2).min(SNAPSHOT_WAIT_MS);
+                let Err(error) = self.retry.failed(setback) else { return Ok(()) };
+                // Owners that cannot vote still answer reads.
+                let (end, impatient) =
+                    (self.end_of_cell(), self.cluster.clone().with_patience(Duration::ZERO));
+                Listing::new(&impatient, &self.options, self.next_rank..end)
+                    .try_for_each(|key| key.map(drop))
+                    .map_err(|_| error)?;
+                self.retry.succeeded();
+                ("no quorum has kept a snapshot", end)
+            }
+        };
+        self.options.progress.warn(format!("slots are not of one moment: {why}, {CONSEQUENCE}"));
+        let (database, after) = (self.database, self.after.take());
+        let is_other =
+            move |key: &Key| database.is_some_and(|it| it != key.database()) || Some(key) <= after.as_ref();
+        let keys =
+            Listing::new(&self.cluster, &self.options, std::mem::replace(&mut self.next_rank, end)..end);
+        let keys = Box::new(keys.filter(move |key| !key.as_ref().is_ok_and(&is_other)));
+        self.by_key = Some(KeyByKey::new(self.cluster.clone(), self.options.clone(), keys, baseline));
+        Ok(())
+    }
+}
+
+impl EntrySource for CellScan {
+    fn next_entry(&mut self, baseline: &mut dyn Baseline) -> Result<Option<ReadEntry>> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            hints::await_delivery(&self.cluster, &self.options.progress);
+        }
+        while self.ready.is_empty() {
+            if let Some(by_key) = &mut self.by_key {
+                self.ready.extend(by_key.next_entry(baseline)?);
+                self.by_key.take_if(|_| self.ready.is_empty());
+            } else if self.next_rank >= self.all.end {
+                break;
+            } else {
+                match self.read_window(baseline) {
+                    Ok(()) => {
+                        self.retry.succeeded();
+                        self.wait_ms = (self.wait_ms / 2).max(FIRST_WAIT_MS);
+                    }
+                    Err(setback) => self.recover(setback, baseline)?,
+                }
+            }
+        }
+        Ok(self.ready.pop_front().inspect(|(entry, _)| {
+            let (key, progress) = (&entry.key, &self.options.progress);
+            if entry.excess_siblings() > 0 {
+                progress.warn(format!(
+                    "key {key} has more siblings than an import or a restore can write: merge them"
+                ));
+            }
+            progress.set_share(u64::from(key.rank() - self.all.start), self.all.len() as u64);
+        }))
+    }
+}

@@ -1,0 +1,193 @@
+//! Reads the snapshot of a cell in *windows*: some whole slots, or a part of a large one. A window is returned only when it is complete,
+//! so that a new snapshot can replace a lost one.
+
+use super::{
+    ReadOptions,
+    baseline::{Baseline, ReadEntry},
+    relay::SnapshotSession,
+};
+use crate::{
+    Digest, Entry, Error, ErrorKind, Key, Result, Sibling, Value,
+    parts::{PartJoiner, distinct},
+};
+use bytes::Bytes;
+use clockwise_commands::collection::{Collection, LeafWalk, Root, ValueType};
+use clockwise_core::{
+    key,
+    pages::PageId,
+    slot::Slot,
+    snapshot::{JoinedRecord, NoMajority, SnapshotReader},
+    version::{Record, Version},
+};
+use ring::digest;
+
+/// A window is full with this many bytes, ...
+const WINDOW_BYTES: usize = 4 * 1024 * 1024;
+/// ... of which a key takes so many besides its name and values.
+const KEY_OVERHEAD_BYTES: usize = 512;
+
+/// The error of a snapshot that lacks a majority. Another attempt may succeed.
+pub(super) fn lost(NoMajority(slot): NoMajority) -> Error {
+    let message =
+        format!("slot {} could not be read: NOQUORUM too few of its owners have a snapshot", slot.number());
+    Error { kind: ErrorKind::Unavailable, message }
+}
+
+/// A key that exists.
+struct ListedKey {
+    key: Key,
+    listed: JoinedRecord,
+    digest: Digest,
+    bytes: usize,
+    is_known: bool,
+}
+
+/// Entries in order.
+pub(super) struct EntryWindow {
+    pub(super) entries: Vec<ReadEntry>,
+    /// The cell has further keys.
+    pub(super) has_more: bool,
+    /// The slot of the last entry has further keys.
+    pub(super) ends_within_slot: bool,
+}
+
+pub(super) struct WindowReader {
+    snapshot: SnapshotReader<SnapshotSession>,
+    options: ReadOptions,
+    listed: Vec<ListedKey>,
+}
+
+impl WindowReader {
+    pub(super) fn new(snapshot: SnapshotReader<SnapshotSession>, options: ReadOptions) -> WindowReader {
+        WindowReader { snapshot, options, listed: Vec::new() }
+    }
+
+    pub(super) fn next_window(
+        &mut self,
+        is_wanted: impl Fn(&Key) -> bool,
+        baseline: &mut dyn Baseline,
+    ) -> Result<EntryWindow> {
+        let end = self.list(is_wanted, baseline)?;
+        let mut keys: Vec<ListedKey> = self.listed.drain(..end).collect();
+        let ends_within_slot =
+            keys.last().zip(self.listed.first()).is_some_and(|(a, b)| a.key.rank() == b.key.rank());
+        self.fetch_values(&mut keys)?;
+        let (mut entries, bytes) = (Vec::new(), keys.iter().map(|it| it.bytes as u64).sum());
+        for ListedKey { key, listed, digest, is_known, .. } in keys {
+            let values = listed.record.versions.iter().filter_map(|it| Some(it.entry()?.bytes.len()));
+            self.options.pace.take(key.name().len() + listed.omitted_bytes as usize + values.sum::<usize>());
+            baseline.keep_alive();
+            let versions =
+                if is_known { Vec::new() } else { listed.record.siblings(self.snapshot.wall_ms()) };
+            let siblings =
+                versions.into_iter().map(|it| self.sibling(&key, it, baseline)).collect::<Result<_>>()?;
+            entries.push((Entry { key, siblings }, digest));
+        }
+        self.options.progress.add(entries.len() as u64, bytes);
+        Ok(EntryWindow { entries, has_more: !self.listed.is_empty(), ends_within_slot })
+    }
+
+    /// Lists at least one key more than a window takes, and returns how many it takes.
+    fn list(&mut self, is_wanted: impl Fn(&Key) -> bool, baseline: &mut dyn Baseline) -> Result<usize> {
+        let weight =
+            |it: &ListedKey| KEY_OVERHEAD_BYTES + if it.is_known { it.key.name().len() } else { it.bytes };
+        let mut held_bytes: usize = self.listed.iter().map(weight).sum();
+        while let Some((position, listed)) = self.snapshot.next_key().map_err(lost)? {
+            let key = Key::new(position.database, position.name);
+            let Some(digest) = self.digest(&listed.record).filter(|_| is_wanted(&key)) else { continue };
+            let values = listed.record.versions.iter().filter_map(Version::entry);
+            let values =
+                values.map(|value| Root::of(&value).map_or(value.bytes.len(), |root| root.item_bytes()));
+            let bytes = key.name().len() + listed.omitted_bytes as usize + values.sum::<usize>();
+            let next =
+                detached(ListedKey { is_known: baseline.has(&key, digest), key, listed, digest, bytes });
+            let (rank, is_full) = (next.key.rank(), held_bytes >= WINDOW_BYTES);
+            held_bytes += weight(&next);
+            self.listed.push(next);
+            if is_full {
+                let whole_slots = self.listed.partition_point(|it| it.key.rank() < rank);
+                return Ok(if whole_slots > 0 { whole_slots } else { self.listed.len() - 1 });
+            }
+        }
+        Ok(self.listed.len())
+    }
+
+    /// The digest that `CW.DUMP` answers. `None`: the key does not exist.
+    fn digest(&self, record: &Record) -> Option<Digest> {
+        let siblings = Some(record.siblings(self.snapshot.wall_ms())).filter(|it| !it.is_empty())?;
+        let mut hash = digest::Context::new(&digest::SHA256);
+        siblings.iter().for_each(|version| hash.update(version.identity().as_flattened()));
+        hash.finish().as_ref().first_chunk().copied().map(Digest)
+    }
+
+    /// Gets the values that the list has left out.
+    fn fetch_values(&mut self, keys: &mut Vec<ListedKey>) -> Result<()> {
+        let is_lacking = |it: &&mut ListedKey| !it.is_known && it.listed.omitted_bytes > 0;
+        loop {
+            let lacking: Vec<_> = keys.iter_mut().filter(is_lacking).collect();
+            if lacking.is_empty() {
+                // Another majority may know of a delete that was under way.
+                keys.retain(|it| it.listed.record.plain(self.snapshot.wall_ms()).is_some());
+                return Ok(());
+            }
+            let names: Vec<Bytes> =
+                lacking.iter().map(|it| key::stored(it.key.database(), it.key.name().clone())).collect();
+            for (key, record) in lacking.into_iter().zip(self.snapshot.get(&names).map_err(lost)?) {
+                let Some(record) = record else { continue };
+                key.digest = self.digest(&record).unwrap_or(key.digest);
+                key.listed = JoinedRecord { record, omitted_bytes: 0 };
+            }
+        }
+    }
+
+    fn sibling(&mut self, key: &Key, version: &Version, baseline: &mut dyn Baseline) -> Result<Sibling> {
+        let entry = version.entry().expect("a sibling has not expired");
+        let value = match Root::of(&entry) {
+            Some(root) => self.read_pages(Slot::of_client(key.name()), &root, baseline)?,
+            None if entry.typed => Collection::of(&entry).map(Value::Collection),
+            None => Some(Value::String(entry.bytes)),
+        };
+        let value = value.ok_or_else(|| Error {
+            kind: ErrorKind::Refused("DAMAGED".to_owned()),
+            message: format!("key {key} could not be read: its collection is damaged, or of an unknown type"),
+        })?;
+        Ok(Sibling { value, kind: version.kind, expires_ms: version.expires_ms })
+    }
+
+    /// `None`: a page is not the one that its parent names.
+    fn read_pages(&mut self, slot: Slot, root: &Root, baseline: &mut dyn Baseline) -> Result<Option<Value>> {
+        let (Some(mut walk), mut parts) = (LeafWalk::new(root), PartJoiner::default()) else {
+            return Ok(None);
+        };
+        while walk.wanted().next().is_some() {
+            let keys: Vec<Bytes> = walk
+                .wanted()
+                .map(|number| PageId { generation: root.generation(), number }.key(slot))
+                .collect();
+            for record in self.snapshot.get(&keys).map_err(lost)?.into_iter().map_while(|record| record) {
+                let page = record.plain(self.snapshot.wall_ms()).and_then(Version::entry);
+                let Some(items) = page.and_then(|page| walk.take(&page.bytes)) else { return Ok(None) };
+                self.options.pace.take(items.item_bytes());
+                baseline.keep_alive();
+                parts.push(items);
+            }
+        }
+        match parts.finish() {
+            // Pages have the members in the order of their hashes.
+            Some(set @ Value::Collection(_)) if root.kind() == ValueType::Set => distinct(set).map(Some),
+            other => Ok(other),
+        }
+    }
+}
+
+/// Copies name and values, so that one wanted key does not keep a whole answer in memory.
+fn detached(mut key: ListedKey) -> ListedKey {
+    key.key = Key::new(key.key.database(), Bytes::copy_from_slice(key.key.name()));
+    key.listed.record.retries = None;
+    for version in &mut key.listed.record.versions {
+        if let clockwise_core::version::Value::Bytes(bytes) = &mut version.value {
+            *bytes = Bytes::copy_from_slice(bytes);
+        }
+    }
+    key
+}

@@ -1,0 +1,16 @@
+//! Collections that are too large for memory. They wait in temporary files.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `file` | blocks of bytes in a temporary file |
+//! | `collection` | a collection in such blocks |
+//! | `sort` | an external merge sort of its items |
+
+mod collection;
+mod file;
+mod sort;
+
+pub use collection::SpooledCollection;
+pub(crate) use collection::{ItemSpooler, regroup};
+pub(crate) use file::{Spool, lack_of_space};
+pub(crate) use sort::{duplicate, sorted};
