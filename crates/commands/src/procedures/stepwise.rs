@@ -1,7 +1,7 @@
 //! Runs [`Steps`], which know only whole values, on keys of any slots and values of any size.
 
 use crate::{
-    Change, ChangeResult, PagedChange, Step, StepOutcome, Steps,
+    Change, ChangeResult, Step, StepOutcome, Steps,
     large::{Pieces, ReadWhole, StoreWhole},
     limits::SHARD_VALUE_BYTES,
     runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
@@ -9,6 +9,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
+use clockwise_core::request::Rejected;
 use clockwise_wire::resp::Args;
 
 /// The longest command that is sent as one read. Every release takes a change of this size.
@@ -57,9 +58,8 @@ impl Stepwise {
     fn as_one_read(&self, cx: &RunContext) -> Option<Next> {
         let Steps::Derive(derivation) = &self.steps else { return None };
         let (key, args) = derivation.as_read_of_slot()?;
-        (cx.env.allows_batches && cx.env.reads_in_changes() && args.frame_bytes() <= ONE_READ_BYTES).then(
-            || Next::change(key, PagedChange::Read { seed: 0, args: args.clone() }.into(), Impact::Unseen),
-        )
+        (cx.env.allows_batches && cx.env.reads_in_changes() && args.frame_bytes() <= ONE_READ_BYTES)
+            .then(|| Next::change(key, Change::Command(args.clone()), Impact::Unseen))
     }
 
     fn read(&mut self, key: Bytes) -> Next {
@@ -108,7 +108,7 @@ impl Procedure for Stepwise {
                     return Ok(Next::Done(Answer::Result(result)));
                 }
                 // Separate reads take sources of any size, and may do without a majority. They find any other error again.
-                Ok(_) => StepOutcome::Begun,
+                Ok(_) | Err(Failure::Rejected(Rejected::RecordTooLarge)) => StepOutcome::Begun,
                 Err(failure) if failure.lacks_majority() => StepOutcome::Begun,
                 Err(failure) => return Err(failure),
             },
