@@ -145,6 +145,13 @@ impl<T> Lanes<T> {
             .filter(|uses| !self.is_free(uses))
     }
 
+    /// How many commands are running or held on the slot of a key. 0 if lanes do not keep the order of a slot.
+    pub fn commands_on_slot(&self, key: &[u8]) -> usize {
+        let id = LaneId(Slot::of(key).number());
+        let lane = self.lanes.find(id.hash(), |lane| lane.current.lane == id).filter(|_| !self.is_by_key);
+        lane.map_or(0, |lane| lane.running as usize + self.held.get(&id).map_or(0, VecDeque::len))
+    }
+
     /// A command starts whose lane is free.
     #[inline(always)]
     pub fn start(&mut self, uses: LaneUse) {

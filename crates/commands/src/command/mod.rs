@@ -184,19 +184,17 @@ impl Call {
     pub fn order(&self) -> PipelineOrder<'_> {
         let is_barrier = || (self.spec.barrier || self.spec.has_keys()) && !self.command.is_local();
         match self.command.key() {
-            Some(_) if self.is_barrier_change() => PipelineOrder::Barrier,
+            Some(_) if self.uses_several_keys() => PipelineOrder::Barrier,
             Some(key) => PipelineOrder::Key(key),
             None if is_barrier() => PipelineOrder::Barrier,
             None => PipelineOrder::Free,
         }
     }
 
-    /// Whether the command is a change that runs alone in its pipeline. A move is short and stays in its slot, so its lane orders it.
-    #[inline]
-    pub fn is_barrier_change(&self) -> bool {
-        self.uses_several_keys()
-            && !(self.spec.moves.is_some()
-                && matches!(self.command, Command::Modify { change: Change::Command(_), .. }))
+    /// Whether the command moves an item within a slot. It is a barrier for other slots only, and shares the rounds of its own.
+    pub fn is_move(&self) -> bool {
+        self.spec.moves.is_some()
+            && matches!(self.command, Command::Modify { change: Change::Command(_), .. })
     }
 
     /// Whether the command is a change that may use other keys than that of its request.

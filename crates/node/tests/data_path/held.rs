@@ -72,6 +72,20 @@ fn a_change_that_waits_for_its_followers_starts_whatever_follows() {
 }
 
 #[test]
+fn a_move_in_a_shared_round_keeps_its_order_with_other_slots() {
+    let cluster = Cluster::start_with(&[1, 1, 1], |_| {});
+    let [mut client, mut observer] = [0, 0].map(|server| cluster.servers[server].plain_client());
+    let job = lines("RPUSH {q}a job; LMOVE {q}a {q}b LEFT LEFT");
+    client.send(&[increments("before"), job.clone()].concat());
+    wait_until("the job has moved", || observer.text("LLEN {q}b") == "1");
+    assert_eq!(observer.text("GET before"), "9");
+    // Searches share no round, so the move is late.
+    client.send(&[vec!["LREM {q}b 0 absent".to_owned(); 9], job, lines("SET after v")].concat());
+    wait_until("the last command is applied", || observer.text("GET after") == "v");
+    assert_eq!(observer.text("LLEN {q}b"), "2");
+}
+
+#[test]
 #[ignore = "long: acts between delayed round trips"]
 fn timed_held_commands_let_other_keys_pass_wait_for_a_pause_and_outlive_their_client_unless_it_is_killed() {
     let cluster = Cluster::distant(100);

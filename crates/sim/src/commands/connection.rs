@@ -245,7 +245,9 @@ impl SimConnection {
     }
 
     fn start_in_order(&mut self, call: Call, args: Args) {
-        let PipelineOrder::Key(key) = call.order() else {
+        // A server lets a move join its lane only if no other lane is in use. This allows more orders.
+        let has_lane = matches!(call.order(), PipelineOrder::Key(_)) || call.is_move();
+        let Some(key) = call.command.key().filter(|_| has_lane) else {
             if !self.jobs.is_empty() || self.lanes.has_round() {
                 return self.waiting = Some((call, args));
             }

@@ -270,7 +270,7 @@ impl Connection {
     pub(crate) fn last_begun(&self) -> Option<Seq> {
         let of_transaction =
             self.due.as_ref().map(|due| self.replies.next_seq() + due.execution.steps_left() as Seq);
-        of_transaction.or(self.barrier).or(self.held.last().max(self.runs.open.keys().next_back().copied()))
+        of_transaction.or(self.barrier.max(self.held.last()).max(self.runs.open.keys().next_back().copied()))
     }
 
     /// Estimates the size of the reply to a request. `large` is the largest recent reply of the shard.

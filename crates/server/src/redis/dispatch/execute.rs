@@ -1,7 +1,8 @@
 //! Executes one command of a connection: it is answered immediately, started, or delayed until it may start.
 //!
 //! Commands start in order, and those on one slot take effect in order: a command whose lane is busy is [held].
-//! A command that may use several keys, other than a move, waits for everything before it and holds back everything after it until it is done.
+//! A command that may use several keys waits for everything before it and holds back everything after it until it is done.
+//! While all commands are on one slot, their lane keeps that order.
 //! Nothing starts beyond the connection's budgets. A command that waits here holds up all later ones.
 
 use crate::{
@@ -203,10 +204,13 @@ impl Handler<'_> {
         let lanes = &self.client.held.lanes;
         if let Some(uses) = lanes.blocked_use(&call) {
             self.client.waited_ms = 0;
+            if call.uses_several_keys() {
+                self.client.barrier = Some(self.client.replies.next_seq());
+            }
             held::start_or_hold(self, call, args, uses);
             return Step::Taken;
         }
-        let barrier = (call.is_barrier_change() && call.command.key().is_some())
+        let barrier = (call.uses_several_keys() && call.command.key().is_some())
             .then(|| self.client.replies.next_seq());
         let step = self.start(call.command);
         // The command has not ended if it is the only one in progress, because it has waited for all earlier ones.
@@ -228,10 +232,24 @@ impl Handler<'_> {
             PipelineOrder::Barrier => !replies.is_empty(),
             PipelineOrder::Key(_) => client.held.lanes.blocked_use(call).is_some() && !self.may_hold(call),
         };
-        conflicts
-            || client.held.is_paused
-            || client.barrier.is_some()
-            || !self.driver.allows_request(replies.open() - client.held.without_request)
+        let (is_paused, requests) = (client.held.is_paused, replies.open() - client.held.without_request);
+        let is_behind = conflicts || client.barrier.is_some();
+        is_behind && !self.joins_only_lane(call) || is_paused || !self.driver.allows_request(requests)
+    }
+
+    /// Whether all commands in progress are on the slot of this one, so that it can be held instead of waiting at or as a barrier.
+    fn joins_only_lane(&mut self, call: &Call) -> bool {
+        let (client, lanes) = (&*self.client, &self.client.held.lanes);
+        let is_only_lane =
+            call.command.key().is_some_and(|key| lanes.commands_on_slot(key) == client.replies.open());
+        // The command must not queue for admission: the connection's one place there belongs to its barrier.
+        is_only_lane
+            && (call.is_move() || !call.uses_several_keys())
+            && lanes.blocked_use(call).is_some()
+            && client.blocking_pop().is_none()
+            && self.may_hold(call)
+            && client.admission == Admission::None
+            && self.driver.admits_small_write(write_size(&call.command).0)
     }
 
     /// Whether nothing but its lane keeps a command from becoming a request.

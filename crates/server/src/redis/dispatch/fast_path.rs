@@ -136,7 +136,7 @@ impl Handler<'_> {
                 return Some(call);
             }
             Command::Modify { change: Change::Once { .. }, .. } => return Some(call),
-            _ if call.is_barrier_change() => return Some(call),
+            _ if call.uses_several_keys() => return Some(call),
             Command::Modify { key, change }
                 if lacking_level(protocol_level(change), &self.driver.shared).is_none() =>
             {

@@ -179,7 +179,7 @@ pub(crate) fn run_commands(
         };
         in_transaction |= matches!(call.command, Command::Connection(ConnectionCommand::Exec));
         handler.client.note_following(!input.is_empty());
-        match execute(handler, call, &args) {
+        match execute(handler, call, &args, !input.is_empty()) {
             Step::Taken => {}
             Step::Wait(call) => return WaitingCommand::step(handler, Some(call), args),
             Step::Queued(call) => handler.queue(call, args),
@@ -228,11 +228,15 @@ fn check_rights(handler: &mut Handler<'_>, args: &Args) -> Result<(), Option<Wir
 
 /// Executes a command. The reply of an administration command goes to the audit log too.
 #[inline(always)]
-fn execute(handler: &mut Handler<'_>, call: Call, args: &Args) -> Step {
+fn execute(handler: &mut Handler<'_>, call: Call, args: &Args, is_followed: bool) -> Step {
     let is_audited =
         handler.driver.shared.audit.file.is_open() && handler.client.begin_audit(call.spec, args);
     let step = handler.execute(call, args);
-    handler.go_on();
+    // A round that gathers commands stays open for the next one, until the flush.
+    let client = &*handler.client;
+    if !(is_followed && client.output.dirty && client.runs.due.is_empty()) {
+        handler.go_on();
+    }
     if is_audited && !matches!(step, Step::Taken) {
         handler.client.audited.cancel();
     }
