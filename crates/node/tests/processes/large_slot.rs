@@ -68,6 +68,10 @@ fn scan(client: &mut Client, cursor: &mut String, count: usize) -> Vec<String> {
 
 fn costs(cluster: &mut TestCluster, keys: usize) -> [(&'static str, f64); 4] {
     let (mut client, mut cursor) = (Client::connect(cluster.plain(0)), "0".to_owned());
+    // The first call sorts the memtables and starts their flush. That cost depends on the recent writes, and not on the slot.
+    let first = cpu_us_of(cluster, || drop(scan(&mut client, &mut cursor, 100)));
+    println!("{keys} keys: the first SCAN after loading takes {first:.0} µs of CPU");
+    settle(cluster);
     let scans = cpu_us_of(cluster, || {
         (0..150).for_each(|_| assert!(scan(&mut client, &mut cursor, 100).len() >= 100))
     });

@@ -2,7 +2,7 @@
 //! first: the active memtable, closed (frozen) ones, a retained one, then tables. A cell starts no work itself.
 
 use super::{
-    memtable::{self, Memtable, MemtableEntry},
+    memtable::{self, HashOrders, Memtable, MemtableEntry},
     ranges::KeyRanges,
     remembered::{Draft, Remembered},
     trees::Trees,
@@ -128,6 +128,7 @@ pub(crate) struct Compaction {
 /// A frozen (closed, immutable) memtable, with the state of each slot at the time it was closed.
 pub(crate) struct Frozen {
     pub(crate) memtable: Memtable,
+    pub(crate) by_hash: HashOrders,
     /// How many bytes the engine had logged at the memtable's first change. The oldest memtable is flushed first.
     pub(crate) oldest_mark: u64,
     pub(crate) slots: Arc<Remembered>,
@@ -502,7 +503,8 @@ impl Cell {
             &self.dropped,
         );
         let slots = Arc::new(slots);
-        self.frozen.push_front(Arc::new(Frozen { memtable, oldest_mark: self.oldest_mark, slots }));
+        let by_hash = HashOrders::default();
+        self.frozen.push_front(Arc::new(Frozen { memtable, by_hash, oldest_mark: self.oldest_mark, slots }));
         bytes
     }
 

@@ -6,6 +6,7 @@
 //! readers get a copy. [`large`] records are kept apart and shared.
 
 mod arena;
+mod by_hash;
 mod index;
 mod large;
 mod slots;
@@ -19,6 +20,8 @@ use bytes::Bytes;
 use clockwise_core::{copies::Copies, ids::Lsn, slot::Slot};
 use index::Index;
 use large::LargeRecords;
+
+pub(crate) use by_hash::HashOrders;
 
 /// How many entries one step of the engine may visit. That takes about a millisecond.
 pub(crate) const FEW_ENTRIES: usize = 4_096;
@@ -343,12 +346,16 @@ impl Memtable {
 
     /// All entries of a slot, in no particular order.
     pub(crate) fn of_slot(&self, slot: Slot) -> impl Iterator<Item = MemtableEntry<'_>> {
+        self.places_of(slot).into_iter().map(|place| self.entry(place))
+    }
+
+    fn places_of(&self, slot: Slot) -> Vec<Place> {
         let mut places: Vec<Place> =
             self.slots.of(slot).into_iter().flat_map(|hash| self.places_in(slot, hash)).collect();
         // The index keeps half of each hash, so two hashes may lead to the same entries.
         places.sort_unstable();
         places.dedup();
-        places.into_iter().map(|place| self.entry(place))
+        places
     }
 
     /// All entries, in the order (slot, key).

@@ -6,7 +6,7 @@ use super::Done;
 use crate::{
     engine::{
         cell::{Cell, Frozen},
-        memtable::Memtable,
+        memtable::MemtableEntry,
     },
     table::{EntryPosition, Table},
 };
@@ -37,6 +37,12 @@ enum HashedEntry {
     Copied(Bytes, Option<Bytes>),
     /// The index of a table in [`HashPageJob::tables`], and a position in that table.
     Stored(usize, EntryPosition),
+}
+
+impl HashedEntry {
+    fn copy(entry: &MemtableEntry<'_>, copies: &mut Copies) -> HashedEntry {
+        HashedEntry::Copied(Bytes::copy_from_slice(entry.key().key), entry.owned_record(copies))
+    }
 }
 
 /// The entries with the lowest hashes so far.
@@ -85,22 +91,14 @@ impl HashPageJob {
             .iter()
             .filter(|table| table.slots().contains(slot) && !cell.hides(slot, table.info().newest));
         let (frozen, tables) = (frozen.cloned().collect(), tables.cloned().collect());
-        let lowest = LowestEntries { most: limit.records, ..LowestEntries::default() };
-        let mut job = HashPageJob { id, slot, selection, most_bytes: limit.bytes, lowest, frozen, tables };
-        job.search(&cell.active);
-        job
-    }
-
-    fn search(&mut self, memtable: &Memtable) {
+        let mut lowest = LowestEntries { most: limit.records, ..LowestEntries::default() };
         let mut copies = Copies::default();
-        for entry in memtable.of_slot(self.slot) {
-            let key = entry.key().key;
-            if let Some(hash) = self.selection.hash_of(key) {
-                self.lowest.offer(hash, || {
-                    HashedEntry::Copied(Bytes::copy_from_slice(key), entry.owned_record(&mut copies))
-                });
+        for entry in cell.active.of_slot(slot) {
+            if let Some(hash) = selection.hash_of(entry.key().key) {
+                lowest.offer(hash, || HashedEntry::copy(&entry, &mut copies));
             }
         }
+        HashPageJob { id, slot, selection, most_bytes: limit.bytes, lowest, frozen, tables }
     }
 
     pub(super) fn run(mut self) -> Done {
@@ -114,8 +112,11 @@ impl HashPageJob {
 
     /// An error comes with the index of its table.
     fn read(&mut self, records: &mut Vec<(Bytes, Bytes)>) -> Result<PageEnd, (usize, LoadError)> {
+        let mut copies = Copies::default();
         for frozen in std::mem::take(&mut self.frozen) {
-            self.search(&frozen.memtable);
+            frozen.by_hash.find(&frozen.memtable, self.slot, &self.selection, |hash, entry| {
+                self.lowest.offer(hash, || HashedEntry::copy(entry, &mut copies))
+            });
         }
         for (at, table) in self.tables.iter().enumerate() {
             let mut offer = |hash, position| self.lowest.offer(hash, || HashedEntry::Stored(at, position));
