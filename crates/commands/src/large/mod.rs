@@ -1,5 +1,6 @@
 //! Procedures for collections that are too large for one atomic change: whole reads, loads, searches, and writes in pieces.
 
+mod copies;
 mod load;
 mod pieces;
 mod read;
@@ -9,6 +10,7 @@ mod whole;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use copies::ReadCopies;
 pub(crate) use load::StoreWhole;
 pub(crate) use pieces::{PieceSize, Pieces};
 pub(crate) use read::ReadWhole;

@@ -1,6 +1,9 @@
 //! Reads the value of a key. A collection in pages comes with all its items, never as its root.
 
-use super::whole::{ReadProgress, WholeRead};
+use super::{
+    copies::ReadCopies,
+    whole::{ReadProgress, WholeRead},
+};
 use crate::{
     Change,
     limits::REPLACED_READS,
@@ -22,6 +25,8 @@ pub(crate) struct ReadWhole {
     /// If the collection is replaced or outgrows this size, the caller wants the key's record instead.
     most_bytes: Option<usize>,
     read: Option<Box<WholeRead>>,
+    /// The root with which `read` has begun.
+    root: Option<Entry>,
     /// What this read has added to the forecast.
     expected_bytes: usize,
     replaced: usize,
@@ -36,6 +41,7 @@ impl ReadWhole {
             lookup: None,
             most_bytes: None,
             read: None,
+            root: None,
             expected_bytes: 0,
             replaced: 0,
         }
@@ -66,6 +72,7 @@ impl ReadWhole {
             Some(args) => WholeRead::begin_lookup(root, args),
             None => WholeRead::begin(root),
         }?;
+        self.root = Some(root.clone());
         cx.work_bytes += read.expected_bytes();
         Ok(self.fetch(Box::new(read), change, cx))
     }
@@ -84,7 +91,11 @@ impl Procedure for ReadWhole {
         let answer = match (event, self.found.take()) {
             (Event::Ready, Some((root, is_hidden))) => return self.begin(&root, is_hidden, cx),
             (Event::Ready, None) => return Ok(Next::read(&self.key, self.purpose)),
-            (Event::Ended(_, ending), _) => ending?,
+            (Event::Ended(_, Err(failure)), _) => {
+                let root = self.read.take().and(self.root.take());
+                return ReadCopies::after(failure, &self.key, root, self.purpose);
+            }
+            (Event::Ended(_, Ok(answer)), _) => answer,
         };
         let Some(mut read) = self.read.take() else {
             if self.most_bytes.is_some() {

@@ -138,3 +138,17 @@ fn copies_of_pages_answer_only_in_the_versions_of_the_root() {
     assert_eq!(reply("lindex k 0", &old), None);
     assert_eq!(reply("lindex k -1", &old), Some(format!("{:0100}", 499)));
 }
+
+#[test]
+fn a_short_collection_in_pages_is_read_without_a_majority() {
+    let (mut store, long) = (Store::default(), "x".repeat(1_000));
+    store.run("sadd k a");
+    store.run("sadd other a b");
+    (0..30).for_each(|number| drop(store.run(&format!("sadd k {number}{long}"))));
+    let root = Root::of(&store.live(b"k").unwrap()).unwrap();
+    store.has_no_majority = true;
+    assert_eq!(store.run("sismember k a"), integer(1));
+    assert_eq!(store.run("sintercard 2 k other"), integer(1));
+    store.keys.remove(&page_key(root.generation(), 1));
+    assert!(matches!(store.run("smembers k"), Reply::Error(_)));
+}

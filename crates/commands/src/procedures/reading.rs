@@ -4,7 +4,7 @@ use crate::{
     ChangeResult, Draft, Fault, KeyRead, PagedChange, SlotDraft,
     collection::Root,
     command::division::Division,
-    large::{LongSearch, ReadWhole},
+    large::{LongSearch, ReadCopies, ReadWhole},
     limits::{ChangeLimits, OPTIONAL_WHOLE_BYTES, SCATTERED_PICKS, SCATTERED_READS},
     runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
     slot_draft::ChangeScope,
@@ -23,16 +23,20 @@ pub(super) struct KeyReading {
     division: Option<Division>,
     /// What a first request of the caller has found.
     found: Option<Entry>,
+    /// The root whose pages are being read.
+    root: Option<Entry>,
     has_searched: bool,
 }
 
 impl KeyReading {
     pub(super) fn new(key: Bytes, read: KeyRead, found: Option<Entry>) -> KeyReading {
-        KeyReading { key, division: division_of(&read.args), read, found, has_searched: false }
+        KeyReading { key, division: division_of(&read.args), read, found, root: None, has_searched: false }
     }
 
-    fn on_value(&self, value: Option<Entry>, age_ms: u64, cx: &mut RunContext) -> Next {
+    fn on_value(&mut self, value: Option<Entry>, age_ms: u64, cx: &mut RunContext) -> Next {
         let root = value.as_ref().and_then(Root::of);
+        self.root =
+            value.clone().filter(|_| root.is_some() && !matches!(self.division, Some(Division::ByClient)));
         let mut slot = SlotDraft::new(
             &self.key,
             &NoKeys,
@@ -88,7 +92,11 @@ impl Procedure for KeyReading {
                 None => Next::read(&self.key, ReadFor::Client),
             });
         };
-        Ok(match ending? {
+        let answer = match ending {
+            Ok(answer) => answer,
+            Err(failure) => return ReadCopies::after(failure, &self.key, self.root.take(), ReadFor::Client),
+        };
+        Ok(match answer {
             Answer::Record(record) => {
                 let version = record.plain(cx.wall_ms);
                 let age_ms = version.map_or(0, |version| cx.wall_ms.saturating_sub(version.time.wall_ms()));

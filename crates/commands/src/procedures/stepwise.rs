@@ -107,8 +107,11 @@ impl Procedure for Stepwise {
                 Ok(Answer::Result(result)) if !result.is_error() => {
                     return Ok(Next::Done(Answer::Result(result)));
                 }
-                // Separate reads take sources of any size, and may do without a majority. They find any other error again.
-                Ok(_) | Err(Failure::Rejected(Rejected::RecordTooLarge)) => StepOutcome::Begun,
+                // Separate reads take sources of any size, and need no space and perhaps no majority. They find any other error again.
+                Ok(_)
+                | Err(Failure::Rejected(
+                    Rejected::RecordTooLarge | Rejected::DiskFull | Rejected::NotReady,
+                )) => StepOutcome::Begun,
                 Err(failure) if failure.lacks_majority() => StepOutcome::Begun,
                 Err(failure) => return Err(failure),
             },
