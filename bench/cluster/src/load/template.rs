@@ -58,6 +58,7 @@ fn commands(kind: Kind, value_bytes: usize) -> Vec<(String, Expected)> {
             one("RPOP {q}active", value),
         ]
         .concat(),
+        Kind::Push => one("LPUSH {q}waiting ~", Expected::Positive),
         Kind::ZAdd => one("ZADD board ? m:#", Expected::NotNegative),
         Kind::ZRevRank => one("ZREVRANK board m:#", Expected::NotNegative),
     }

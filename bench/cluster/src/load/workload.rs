@@ -49,6 +49,8 @@ pub enum Kind {
     Transfer,
     /// `LPUSH`, `LMOVE` and `RPOP` on the one queue.
     Job,
+    /// `LPUSH` on that queue.
+    Push,
     /// `ZADD` of a member with a random score to the one sorted set.
     ZAdd,
     /// `ZREVRANK` of a member.
@@ -57,7 +59,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Kind; 22] = [
+    pub const ALL: [Kind; 23] = [
         Kind::Set,
         Kind::Get,
         Kind::SetEx,
@@ -78,6 +80,7 @@ impl Kind {
         Kind::EvalSha,
         Kind::Transfer,
         Kind::Job,
+        Kind::Push,
         Kind::ZAdd,
         Kind::ZRevRank,
     ];

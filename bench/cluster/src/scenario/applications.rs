@@ -22,6 +22,7 @@ pub fn rows() -> Vec<Comparison> {
         ("script of a rate limiter", data(20_000, 0, &[Kind::Eval]), Kind::EvalSha, Some(0.6)),
         ("MULTI with INCR and DECR", data(20_000, 0, &[]), Kind::Transfer, Some(0.5)),
         ("one queue", data(1, 200, &[]), Kind::Job, Some(0.7)),
+        ("one queue with a backlog", data(1_000, 200, &[Kind::Push]), Kind::Job, Some(0.7)),
         ("ZADD on 100,000 members", board, Kind::ZAdd, Some(0.3)),
         ("ZREVRANK on 100,000 members", board, Kind::ZRevRank, Some(0.3)),
     ];
