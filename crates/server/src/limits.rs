@@ -21,6 +21,10 @@ pub const CONNECTION_REPLY_BYTES: usize = 4 * 1024 * 1024;
 pub const COLD_REPLY_BYTES: usize = 128 * 1024;
 /// The lowest estimate for a reply from another shard or server, where the value is probably in memory.
 pub const FOREIGN_REPLY_BYTES: usize = 40 * 1024;
+/// No estimate is lower than the longest value that the shard has recently answered, divided by this.
+pub const REPLY_UNDERESTIMATE: usize = 8;
+/// Reads of unknown size that a new connection starts before its first reply shows how long its values are.
+pub const FIRST_READS: usize = 8;
 /// Rendered bytes that the socket has not accepted, at which the connection renders no further reply and starts no
 /// further command.
 pub const OUTPUT_SOFT_BYTES: usize = 1024 * 1024;
@@ -381,10 +385,11 @@ pub const STDERR_BYTES: usize = 1024 * 1024;
 const _: () = assert!(OUTPUT_HARD_BYTES > OUTPUT_SOFT_BYTES + GATHER_BYTES + RECORD_BYTES);
 const _: () = assert!(SLOW_PEER_MS * 10 < SILENT_MS && LOG_SLOW_BYTES < LOG_BACKLOG_BYTES);
 const _: () = assert!(OUTPUT_SOFT_BYTES <= CONNECTION_REPLY_BYTES);
-// The estimates must not slow down ordinary pipelining. And if all replies from disk turn out to be large, their memory
+// The estimates must not slow down ordinary pipelining. And if all replies are as large as a recent one, their memory
 // must stay bounded.
 const _: () = assert!(CONNECTION_REPLY_BYTES / FOREIGN_REPLY_BYTES >= 100);
-const _: () = assert!(CONNECTION_REPLY_BYTES / COLD_REPLY_BYTES * STRING_BYTES <= CLIENT_MEMORY_BYTES);
+const _: () = assert!(CONNECTION_REPLY_BYTES * REPLY_UNDERESTIMATE <= 32 * 1024 * 1024);
+const _: () = assert!(FIRST_READS * STRING_BYTES < CLIENT_MEMORY_LEAST_BYTES);
 const _: () = assert!(OUTPUT_CROWDED_BYTES < OUTPUT_SOFT_BYTES && UNCOUNTED_BYTES < OUTPUT_CROWDED_BYTES);
 const _: () = assert!(
     CLIENT_MEMORY_LEAST_BYTES >= 2 * GATHER_BYTES && CLIENT_MEMORY_BYTES >= CLIENT_MEMORY_LEAST_BYTES

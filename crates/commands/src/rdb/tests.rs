@@ -148,7 +148,7 @@ fn strings_of_every_version_are_restored() {
 #[test]
 fn what_cannot_be_restored_says_why() {
     for (value, why) in [
-        (&b"\x00\xc3\x03\x80\x00\x10\x00\x01\x01aa"[..], StringTooLong),
+        (&b"\x00\xc3\x03\x80\x00\x90\x00\x01\x01aa"[..], StringTooLong),
         (b"\x00\xc3\x09\x40\x64\x01aa\xe0\x57\x09\x01aa", Malformed),
         (b"\x00\xc4\x01a", Malformed),
         (b"", Malformed),

@@ -149,3 +149,16 @@ fn the_longest_values_pass_exports_and_backups() {
         check(&target, 0);
     }
 }
+
+#[test]
+#[ignore = "long: moves hundreds of megabytes"]
+fn a_pipeline_reads_more_of_the_longest_values_than_the_memory_of_clients_holds() {
+    let cluster = TestCluster::ready_sharded(1, 2, &FLAGS);
+    let (mut client, mut reader) = (LongClient::of(&cluster, 0), LongClient::of(&cluster, 0).pipe);
+    let keys = Vec::from_iter((0..40).map(|key| format!("k{key}")));
+    keys.iter().for_each(|key| client.succeed(&format!("SET {key} #")));
+    reader.send(&Vec::from_iter(keys.iter().map(|key| vec![&b"GET"[..], key.as_bytes()]))).unwrap();
+    for key in &keys {
+        assert!(reader.receive().unwrap().as_bytes() == Some(client.value.as_bytes()), "{key}");
+    }
+}

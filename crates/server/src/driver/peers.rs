@@ -61,6 +61,14 @@ impl Driver {
         self.flush_later();
     }
 
+    /// A fragment shows that its sender runs, as a batch without messages does. A ping may be behind megabytes in the socket.
+    #[cold]
+    pub(crate) fn on_fragment(&mut self, from: MemberNumber) {
+        if let Some(core) = &mut self.core {
+            core.on_batch(from, &[], self.reading.now, &mut self.store, &mut self.outbox);
+        }
+    }
+
     /// Handles a message that has arrived in fragments. Forwarded changes may take half as much memory as this server's own clients.
     #[cold]
     pub(crate) fn on_long_message(

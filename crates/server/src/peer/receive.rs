@@ -167,7 +167,10 @@ fn handle_all(
                 continue;
             }
             Ok(Some(Frame::Fragment(fragment))) => match fragments.push(&fragment, *frames) {
-                Ok(None) => continue,
+                Ok(None) => {
+                    driver.on_fragment(peer);
+                    continue;
+                }
                 Ok(Some((message, bytes))) => {
                     driver.on_messages(peer, parsed.drain(..));
                     driver.on_long_message(peer, message, bytes, crossed);

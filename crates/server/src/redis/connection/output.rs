@@ -2,7 +2,7 @@
 
 use super::{
     pending::{Pending, PendingWork, Ready},
-    queues::Queues,
+    queues::{Queues, raise_estimate},
     state::Connection,
 };
 use crate::{
@@ -89,7 +89,8 @@ pub(crate) fn render_replies(
             client.output.buffer().truncate(begin);
         }
         client.replied(bytes);
-        queues.large_reply = queues.large_reply.max(bytes);
+        let is_get = || counted.is_some_and(|(pending, _)| matches!(pending.metric, Metric::Get));
+        raise_estimate(&mut queues.large_reply, bytes, is_get);
         next = client.next_reply();
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     driver::Driver,
-    limits::{GATHER_PATIENCE_MS, SLOWED_MS},
+    limits::{COLD_REPLY_BYTES, GATHER_PATIENCE_MS, REPLY_UNDERESTIMATE, SLOWED_MS},
     redis::pubsub::ShardPubSub,
     shared::{ConnectionId, Seq},
 };
@@ -34,11 +34,20 @@ pub(crate) struct Queues {
     pub(crate) leaving: Vec<ConnectionId>,
     pub(crate) large_gathers: LargeGathers,
     pub(crate) pubsub: ShardPubSub,
-    /// The largest recent reply, in bytes; halved every second.
+    /// The estimate that the largest recent reply suggests for other connections, in bytes; halved every second.
     pub(crate) large_reply: usize,
     /// Up to this time, in monotonic microseconds, the commands of unauthenticated clients have used up their share of
     /// the shard's time. Further ones wait until then.
     pub(crate) unauthenticated_until_us: u64,
+}
+
+/// Notes a reply in [`Queues::large_reply`]. Only a long value, not a long collection, slows other pipelines down further than a disk does.
+#[inline(always)]
+pub(crate) fn raise_estimate(estimate: &mut usize, bytes: usize, is_one_value: impl FnOnce() -> bool) {
+    if bytes > *estimate {
+        let of_value = if is_one_value() { bytes / REPLY_UNDERESTIMATE } else { 0 };
+        *estimate = bytes.min(COLD_REPLY_BYTES).max(of_value).max(*estimate);
+    }
 }
 
 /// Commands over several keys with large replies, which wait until other such commands are done.

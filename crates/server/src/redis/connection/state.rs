@@ -273,15 +273,12 @@ impl Connection {
         of_transaction.or(self.barrier.max(self.held.last()).max(self.runs.open.keys().next_back().copied()))
     }
 
-    /// Estimates the size of the reply to a request. `large` is the largest recent reply of the shard.
+    /// Estimates the size of the reply to a request. `large` is what the recent replies of the shard suggest.
     pub(crate) fn estimate(&self, expected: ReplySize, large: usize) -> usize {
         match expected {
             ReplySize::Known(bytes) => bytes,
-            ReplySize::Cold => self.largest_reply.max(COLD_REPLY_BYTES),
-            ReplySize::Foreign => {
-                let least = large.clamp(FOREIGN_REPLY_BYTES, COLD_REPLY_BYTES);
-                self.largest_reply.max(least)
-            }
+            ReplySize::Cold => self.largest_reply.max(large).max(COLD_REPLY_BYTES),
+            ReplySize::Foreign => self.largest_reply.max(large).max(FOREIGN_REPLY_BYTES),
         }
     }
 

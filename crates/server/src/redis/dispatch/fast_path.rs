@@ -6,7 +6,7 @@ use crate::{
     driver::Admission,
     limits::{CONNECTION_READS, OUTPUT_CROWDED_BYTES},
     redis::{
-        connection::{Pending, PendingRun, PendingWork, Ready},
+        connection::{Pending, PendingRun, PendingWork, Ready, raise_estimate},
         render::ReplyKind,
         requests::{Handler, held, large, set_expire},
         session::{Silence, lacking_level, protocol_level},
@@ -228,7 +228,7 @@ impl Handler<'_> {
         ReplyWriter::new(out, self.client.session.protocol).optional(value.as_deref());
         let bytes = out.len() - begin;
         self.client.replied(bytes);
-        self.queues.large_reply = self.queues.large_reply.max(bytes);
+        raise_estimate(&mut self.queues.large_reply, bytes, || true);
         self.driver.metrics.commands[Metric::Get].done.one();
         self.queues.ended.push((Metric::Get, self.driver.reading.mono_us));
         self.mark_dirty();

@@ -2,6 +2,7 @@
 
 use super::{handler::Handler, large};
 use crate::{
+    limits::{CONNECTION_REPLY_BYTES, FIRST_READS, FOREIGN_REPLY_BYTES},
     redis::{
         connection::{Pending, PendingWork, Ready, outcome_bytes},
         render::ReplyKind,
@@ -76,7 +77,11 @@ impl Handler<'_> {
     pub(crate) fn begin_request(&mut self, request: Request, uses: LaneUse, kind: ReplyKind, part: u32) {
         let detail = kind.detail();
         let seq = self.reserve_place(&request.key, uses, kind);
-        let bytes = self.submit(detail, (seq, part), uses.slot, request);
+        let is_early_read = seq < FIRST_READS as Seq && matches!(request.op, Op::Get);
+        let mut bytes = self.submit(detail, (seq, part), uses.slot, request);
+        if is_early_read && bytes >= FOREIGN_REPLY_BYTES {
+            bytes = bytes.max(CONNECTION_REPLY_BYTES / FIRST_READS);
+        }
         self.client.replies.charge(seq, bytes);
     }
 
