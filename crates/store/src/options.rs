@@ -80,6 +80,8 @@ pub struct Options {
     /// Whether only one shard at a time may merge the oldest table of a key range. Such a merge needs free space for the whole
     /// range, and a disk that is kept nearly full has space for one.
     pub serial_full_merges: bool,
+    /// Whether large cells are divided into key ranges. Release 0.3 can read their tables, but stalls with so many.
+    pub allows_key_ranges: bool,
     /// On a large disk no key range of a cell is split below this size, in bytes.
     pub range_bytes: u64,
     /// Seed of the memtables' hash tables. A server chooses it at random, so that clients cannot choose keys that
@@ -125,6 +127,7 @@ impl Options {
             reserve_percent: 5,
             reserve_bytes_percent: 10,
             serial_full_merges: false,
+            allows_key_ranges: true,
             range_bytes: 1 << 30,
             hash_seed: 0,
             record_time: |_, _| None,
@@ -183,6 +186,9 @@ impl Options {
     /// The size above which a key range is split, on a server with this many bytes of tables. The merge of a range must fit into a part of the
     /// reserve, and must not take much longer than that of a cell does when the data is spread evenly.
     pub(crate) fn range_limit(&self, space: Space, table_bytes: u64) -> u64 {
+        if !self.allows_key_ranges {
+            return u64::MAX;
+        }
         let fitting = (self.reserve(space) / 4).max(space.total_bytes / 64).max(1 << 20);
         fitting.min(self.range_bytes.max(table_bytes / 8)).max(1)
     }

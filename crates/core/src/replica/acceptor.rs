@@ -256,8 +256,7 @@ impl Context<'_> {
         Some(lsn)
     }
 
-    /// Whether the table and the disk have space for a proposal. `is_listed`: its key has an entry in the table. Without the `record`, a value
-    /// counts as new data.
+    /// Whether table and disk have space for a proposal. `is_listed`: its key is in the table. Without `record`, a value is new data.
     fn has_space_for(
         &mut self,
         write: &Write,

@@ -6,7 +6,7 @@ use crate::{
     limits::{SETTLE_BYTES, SETTLE_MS},
     shared::{LogMessage, ShardMessage, metrics::Gauges},
 };
-use clockwise_core::{ids::Lsn, shard::Durability};
+use clockwise_core::{ids::Lsn, shard::Durability, upgrade::FormatVersion};
 use clockwise_store::{Flushed, Job, JobDone, checkpoint::Part};
 use std::{
     io,
@@ -182,6 +182,9 @@ impl Driver {
     pub(crate) fn publish_gauges(&mut self) {
         let Some(core) = &self.core else { return };
         self.sampler.forget_old(self.reading.now.mono_ms);
+        if self.shared.upgrade.format() >= FormatVersion::V5 as u8 {
+            self.store.engine.allow_key_ranges();
+        }
         self.store.engine.tick();
         self.store.touch();
         let mut engine = self.store.engine.stats();

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     eviction::{Blocked, Census, Order, Rank},
-    gossip::ProtocolLevel,
     request::{Op, Outcome, Request},
     slot::Slot,
     version::Record,
@@ -74,7 +73,8 @@ pub(super) fn run(
         *reached = cutoff;
         deletes.run(shards, &slots, order, cutoff)?;
     }
-    if shards.shared.membership().protocol().at_most >= ProtocolLevel::V9 {
+    // A member that has not been heard yet may run 0.3, unless this folder shows that all were upgraded.
+    if shards.shared.has_large_sizes() {
         let groups = sweeps.up_to(choice.cutoff.filter(|_| deletes.failures == 0));
         deletes.send(
             shards,

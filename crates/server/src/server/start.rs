@@ -89,7 +89,9 @@ impl Server {
         let stored = folder.policy().document().map(|document| document.policy().settings.clone());
         let values = Effective::new(&settings.own, &Texts::new(), &stored.unwrap_or_default(), None).values;
         crate::shared::raise_limit(values.max_connections);
-        let opened = open(settings.store_options(&values), &folder)?;
+        let mut options = settings.store_options(&values);
+        options.allows_key_ranges = folder.format >= FormatVersion::V5;
+        let opened = open(options, &folder)?;
         let before = folder.identity.incarnation;
         take_new_incarnation_after_loss(&mut folder, &opened.report)?;
         let start = StartState {

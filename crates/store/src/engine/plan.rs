@@ -156,6 +156,11 @@ impl Engine {
         }
     }
 
+    /// Sets [`Options::allows_key_ranges`](crate::Options::allows_key_ranges) while the engine runs.
+    pub fn allow_key_ranges(&mut self) {
+        self.settings.options.allows_key_ranges = true;
+    }
+
     /// Finds the key ranges when an engine starts.
     pub(super) fn recover_ranges(&mut self) {
         let limit_bytes = self.settings.options.range_limit(self.space.last, 0);

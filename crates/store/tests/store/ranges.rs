@@ -60,6 +60,23 @@ fn space_comes_back_with_far_less_free_than_the_slot_takes() {
 }
 
 #[test]
+fn a_cell_is_divided_only_once_that_is_allowed() {
+    let options =
+        Options { allows_key_ranges: false, range_bytes: 4 << 10, flat_index_bytes: 1 << 20, ..small(1) };
+    let mut server = Server::open(Arc::new(SimDisk::new(1)), &options).expect("an empty disk opens");
+    let mut rng = Rng::with_seed(1);
+    (0..400).for_each(|number| write(&mut server, number, Some(noise(&mut rng, 100))));
+    for is_divided in [false, true] {
+        server.engines[0].freeze_all();
+        server.engines[0].tick();
+        server.settle();
+        let size = server.engines[0].cell_sizes().next().unwrap();
+        assert_eq!(size.merge_bytes < size.table_bytes, is_divided, "{size:?}");
+        server.engines[0].allow_key_ranges();
+    }
+}
+
+#[test]
 fn ranges_that_split_and_join_behave_like_a_map_through_power_losses() {
     for seed in 0..4 {
         let (disk, mut rng) = (SimDisk::new(seed), Rng::with_seed(seed));
