@@ -199,6 +199,8 @@ pub const SCAN_KEYS: u64 = 100_000;
 pub const SCAN_BYTES: usize = 1024 * 1024;
 /// Most key scans on a server that list several cells concurrently. Further scans list one cell after another.
 pub const PREFETCHING_SCANS: usize = 8;
+/// An `MGET` of one slot with more bytes than this first learns their number, so that its server can reserve the memory.
+pub(crate) const UNRESERVED_BYTES: usize = 512 * 1024;
 /// Reply bytes of one command with many keys.
 pub const GATHER_BYTES: usize = 48 * 1024 * 1024;
 /// A write that has waited this long for admission is refused, in milliseconds, unless the client has set a deadline.

@@ -24,7 +24,7 @@ const CONDITIONS: [Option<bool>; 3] = [None, Some(false), Some(true)];
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the comment of each variant explains its fields")]
 pub enum PagedChange {
-    /// A command that only reads. `seed` makes its random picks differ from those of other reads.
+    /// A command that only reads. `seed` makes its random picks differ from those of other reads. A large `MGET` answers only its size.
     Read { seed: u64, args: Args },
     /// Answers the root if it has this generation, the pages of `tree` that were written after `known_changes` changes, and the
     /// `wanted` pages, each named by number and version.

@@ -3,11 +3,12 @@
 use super::{Abort, executor::Executor};
 use crate::{
     Change, ChangeResult, Draft, Exceeded, Fault, PagedChange, SetReply, SlotDraft,
+    args::is,
     collection::{Root, SearchCursor, SearchStep, WhichTree, page_entry},
     command::Handler,
     cw::large::{LOAD_LOST, fetch_pages},
-    limits::{LOAD_EXPIRY_MS, SEARCH_BYTES},
-    reply::{error, ok},
+    limits::{LOAD_EXPIRY_MS, SEARCH_BYTES, UNRESERVED_BYTES},
+    reply::{error, integer, memory_bytes, ok},
     strings,
     table::{list_search_of, resolve},
 };
@@ -32,7 +33,10 @@ pub(super) fn apply(
     let reply = match change {
         PagedChange::Read { seed, args } => {
             executor.own = core::mem::take(&mut executor.own).with_seed(seed);
-            return executor.args(key, &args).map(ChangeResult::from);
+            let reply = executor.args(key, &args)?;
+            let bytes =
+                if args.get(0).is_some_and(|name| is(name, "mget")) { memory_bytes(&reply) } else { 0 };
+            return Ok(ChangeResult::from(if bytes > UNRESERVED_BYTES { integer(bytes) } else { reply }));
         }
         PagedChange::Search { budget_bytes, args, cursor } => {
             let command = list_search_of(&args).ok_or(Abort::UnknownCommand)?;

@@ -65,10 +65,13 @@ pub(super) fn apply(
             _ => (old.as_ref(), false),
         };
         let hash = name_hash(&key);
-        let is_overtaken = expected.get(&hash).is_some_and(|note| match note.is_read {
-            true => note.digest != old.as_ref().map_or(0, Entry::digest),
-            // The piece would bring back a part of an expired collection, without the expiry.
-            false => (1..=conditions.wall_ms).contains(&note.expires_ms) && new.is_some_and(|new| new.typed),
+        let is_overtaken = expected.get(&hash).is_some_and(|note| {
+            let is_due = (1..=conditions.wall_ms).contains(&note.expires_ms);
+            // An expiry alone does harm only if the piece brings back a part of the value, without the expiry.
+            let revives =
+                is_due && new.is_some_and(|new| new.expires_ms.is_none() && (new.typed || note.is_read));
+            let has_expired = is_due && old.is_none();
+            revives || note.is_read && !has_expired && note.digest != old.as_ref().map_or(0, Entry::digest)
         });
         if is_overtaken {
             return refuse(ChangeResult::error(OVERTAKEN));

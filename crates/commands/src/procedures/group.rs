@@ -224,9 +224,12 @@ impl CommandGroup {
     fn validation(&mut self, count: usize, cx: &RunContext) -> Option<Validation> {
         let writes = self.writes(count);
         let checked = self.checked.as_mut().filter(|checked| !checked.is_validated)?;
+        // A script may use any key, also one whose note does not fit into its envelope.
+        let lacks_notes = !cx.read_sets.fit(checked.slot, &cx.env)
+            && self.rest.iter().take(count).any(|member| matches!(member.change, Change::Eval(_)));
         let is_due = match self.rest.len() {
             0 => !checked.unconfirmed.is_empty(),
-            left => writes && (!checked.has_written || count.max(1) == left),
+            left => writes && (!checked.has_written || lacks_notes || count.max(1) == left),
         };
         let mut keys = if is_due { cx.read_sets.unwritten(checked.slot).collect() } else { Vec::new() };
         // A command that runs by itself may read without a change, which would leave no note.

@@ -2,7 +2,7 @@
 
 use super::single::procedure_of;
 use crate::{
-    Change, ChangeResult, Command, Weakening,
+    Change, ChangeResult, Command, PagedChange, Weakening,
     change::ChangeRefusal,
     limits::ENCODING_BYTES,
     reply::{integer, ok},
@@ -16,7 +16,7 @@ use clockwise_core::{
     request::{Need, Rejected},
     slot::Slot,
 };
-use clockwise_wire::resp::Args;
+use clockwise_wire::resp::{Args, Reply};
 
 /// Without a majority, and beyond the limits of a change, the command goes key by key.
 #[derive(Debug)]
@@ -36,13 +36,14 @@ fn writes(command: &Command) -> bool {
     matches!(command, Command::MultiSet { .. } | Command::Delete { .. })
 }
 
-/// The keys of the command, and its change of the first one.
-fn change_of(command: &mut Command) -> (Vec<Bytes>, Change) {
+/// The keys of the command, and its change of the first one. `has_memory`: the reply may be large.
+fn change_of(command: &mut Command, has_memory: bool) -> (Vec<Bytes>, Change) {
     let keys = command.stored_keys();
     let write = |key: &Bytes, value| Change::Overwrite { value, expiry: None }.on(key, &keys[0]);
     let read = |name: &'static [u8]| {
         let words: Vec<&[u8]> = [name].into_iter().chain(keys.iter().map(|key| key::name(key))).collect();
-        Change::Command(Args::from_slices(&words))
+        let args = Args::from_slices(&words);
+        if has_memory { Change::Command(args) } else { Change::from(PagedChange::Read { seed: 0, args }) }
     };
     let change = match command {
         Command::MultiSet { pairs } => {
@@ -78,7 +79,7 @@ impl SlotKeys {
         if is_too_large && writes(&command) {
             cx.weaken(Weakening::WriteInPieces)?;
         }
-        self.bytes = 0;
+        (self.bytes, cx.forecast.whole_bytes) = (0, 0);
         Ok(Next::Ask(Query::Run(procedure_of(command, &cx.env).expect("it names its keys"))))
     }
 }
@@ -87,7 +88,8 @@ impl Procedure for SlotKeys {
     fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
         let (command, ending) = match (&mut self.command, event) {
             (Some(command), Event::Ready) => {
-                let ((keys, change), limits) = (change_of(command), cx.env.limits());
+                let ((keys, change), limits) =
+                    (change_of(command, cx.forecast.whole_bytes > 0), cx.env.limits());
                 self.bytes = change.value_bytes() + keys.len() * ENCODING_BYTES;
                 if keys.len() > limits.sizes.batch_keys || self.bytes > limits.echo_bytes() {
                     return self.key_by_key(true, cx);
@@ -100,7 +102,7 @@ impl Procedure for SlotKeys {
             }
             (Some(command), Event::Ended(_, ending)) => (command, ending),
             (None, Event::Ended(_, ending)) => return ending.map(Next::Done),
-            (None, Event::Ready) => unreachable!("a procedure begins once"),
+            (None, Event::Ready) => unreachable!("it waits for its keys"),
         };
         match ending.and_then(Answer::into_result) {
             Ok(ChangeResult::Transaction(_)) if matches!(command, Command::MultiSet { .. }) => {
@@ -109,6 +111,10 @@ impl Procedure for SlotKeys {
             Ok(ChangeResult::Transaction(results)) => {
                 let deleted = ChangeResult::from(integer(1));
                 Ok(Next::reply(integer(results.iter().filter(|result| **result == deleted).count())))
+            }
+            Ok(ChangeResult::Reply(Reply::Integer(bytes))) if matches!(command, Command::MultiGet { .. }) => {
+                cx.forecast.whole_bytes = bytes.unsigned_abs() as usize;
+                Ok(Next::Continue)
             }
             Ok(result) if ChangeRefusal::of(&result) == Some(ChangeRefusal::TooLarge) => {
                 self.key_by_key(true, cx)

@@ -66,6 +66,11 @@ impl ReadSets {
         notes.filter(|(note, _)| !note.is_written).filter_map(|(_, key)| key.clone())
     }
 
+    /// Whether one envelope holds all notes.
+    pub(crate) fn fit(&self, slot: Slot, env: &Environment) -> bool {
+        self.0.get(&slot).is_none_or(|set| set.notes.len() <= env.limits().sizes.batch_keys)
+    }
+
     pub(super) fn memory_bytes(&self) -> usize {
         self.0.values().map(|set| set.notes.len() * size_of::<(u64, KeyNote, Bytes)>()).sum()
     }

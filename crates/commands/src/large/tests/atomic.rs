@@ -104,3 +104,11 @@ fn a_command_on_keys_of_one_slot_is_one_request_while_there_is_a_majority() {
         }
     }
 }
+
+#[test]
+fn a_large_mget_first_asks_for_its_size() {
+    let (mut store, value, mut requests) = (large(), "x".repeat(400_000), 0);
+    store.run(&format!("MSET {{t}}a {value} {{t}}b {value}"));
+    let reply = store.run_with("MGET {t}a {t}b", |_, _| requests += 1);
+    assert!(reply == Reply::Array(vec![Reply::Bulk(value.into()); 2]) && requests == 2);
+}
