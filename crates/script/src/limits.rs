@@ -8,9 +8,9 @@ const MIB: usize = 1024 * KIB;
 
 /// Most CPU time that the scripts of one read-modify-write may take, in milliseconds. Other requests of the shard wait
 /// meanwhile. The checks of the budget make Lua several times slower than in Redis.
-pub(crate) const TIME_MS: u64 = 300;
+pub(crate) const TIME_MS: u64 = 400;
 /// So many milliseconds of their commands do not count.
-pub(crate) const COMMAND_TIME_MS: u64 = 1_000;
+pub(crate) const COMMAND_TIME_MS: u64 = 1_500;
 /// So many microseconds of each script count like a command, so that a transaction can have many short scripts.
 pub(crate) const START_TIME_US: u64 = 100;
 /// If earlier scripts leave one less than this many milliseconds, and that is not enough, their transaction is divided.

@@ -107,7 +107,7 @@ impl Budget {
         }
     }
 
-    /// Runs a command, or makes the answer. That uses the time for commands first.
+    /// Runs a command, or converts the arguments or the answer. That uses the time for commands first.
     pub(super) fn as_command<T>(&self, act: impl FnOnce() -> T) -> T {
         let (began, granted) = (Instant::now(), self.command_time.take());
         self.deadline.set(self.deadline.get() + granted);

@@ -402,6 +402,7 @@ impl Interpreter {
             }
             Result::Ok(list)
         };
+        let list = |texts: &[Bytes]| self.state.budget.as_command(|| list(texts));
         let keys = if script.has_names {
             list(script.names())?
         } else {

@@ -250,7 +250,7 @@ fn scripts_get_little_time_in_a_step_in_which_one_has_run_out_of_it() {
     };
     let (quick, endless) = ("return 1", "while true do end");
     let steps = [(1, quick), (1, endless), (1, endless), (1, quick), (2, quick)];
-    assert_eq!(steps.map(|(step, text)| time_ms(step, text)), [300, 300, 5, 5, 300]);
+    assert_eq!(steps.map(|(step, text)| time_ms(step, text)), [400, 400, 5, 5, 400]);
 }
 
 #[test]
@@ -260,6 +260,12 @@ fn a_table_whose_keys_collide_when_it_grows_does_not_hold_the_thread() {
     assert!(answer(&colliding, None).0.contains("took longer"));
     assert!((super::thread_cpu_time() - began).as_millis() < 300);
     replies("return #string.rep('x', 2^20) + #redis.call('get', KEYS[1])", ":1048580");
+}
+
+#[test]
+fn long_strings_that_differ_in_few_bytes_do_not_collide() {
+    let args = (0..50_000).map(|id| format!("{id:0199}}}").into()).collect();
+    assert_eq!(answer(&Script { args, ..script("return #ARGV") }, None).0, ":50000");
 }
 
 #[test]

@@ -10,8 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Most time of the processor that the server may spend on one script: its limits of 300 and 1,000 ms, and 400 ms more.
-const SCRIPT_TIME: Duration = Duration::from_millis(1_700);
+/// Most time of the processor that the server may spend on one script: its limits of 400 and 1,500 ms, and 400 ms more.
+const SCRIPT_TIME: Duration = Duration::from_millis(2_300);
 /// The address space of the server, in KiB. It ends if it needs more.
 const ADDRESS_SPACE_KIB: u64 = 2 * 1024 * 1024;
 /// Most memory that the server may ever have used, in KiB: four times the limit of a script.
