@@ -36,7 +36,7 @@ struct Model {
     /// Listed, but deleted before they are fetched.
     vanishing: Vec<Key>,
     writes: u64,
-    /// Runs when a backup begins to compare.
+    /// Runs when a backup begins to read.
     meanwhile: Option<Box<dyn Fn()>>,
 }
 
@@ -364,6 +364,7 @@ fn pruning_spares_a_running_backup_and_removes_a_killed_one() {
     assert_eq!(restored(&location, &Choice { id, ..Choice::default() }).unwrap(), model.state());
 
     // Killed before it has chosen a chain.
+    model.meanwhile = None;
     let killed = manifest::new_id(now_ms()).unwrap();
     Lease::take(&*location.storage, &killed, "a").unwrap();
     fs::write(folder.path().join(&killed).join("policy.part"), "x").unwrap();
