@@ -70,9 +70,11 @@ pub(crate) const LEFT_OBJECT_BYTES: usize = 512 * KIB;
 pub(crate) const KEPT_BYTES: usize = 8 * MIB;
 
 const _: () = assert!(STRING_BYTES < MEMORY_BYTES && KEPT_BYTES + LEFT_BYTES < MEMORY_BYTES / 2);
-/// A script with a string or table of more bytes than this runs on a worker thread. A table of this size has about
-/// 4,000 keys, and grows in some tens of milliseconds even if they all collide.
-pub(crate) const INLINE_OBJECT_BYTES: usize = 128 * 1024;
+/// A script that makes a longer string, or grows a table by more bytes, runs on a worker thread, where each key costs two
+/// switches of threads. Below this, an array has 65,536 elements, and a table that grows has 16,384 keys that might collide.
+pub(crate) const INLINE_OBJECT_BYTES: usize = 600 * KIB;
+/// An array that is made at once counts with this many bytes for each element, like one that has doubled its size.
+pub(crate) const ELEMENT_BYTES: usize = 8;
 /// A worker is abandoned when its script has exceeded its budget by this many milliseconds of CPU time, ...
 pub(crate) const WORKER_GRACE_MS: u64 = 150;
 /// ... which is checked this often, in milliseconds.

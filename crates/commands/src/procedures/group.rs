@@ -12,7 +12,7 @@ use crate::{
     },
     execute::named_keys,
     large::PieceSize,
-    limits::{ChangeLimits, ENCODING_BYTES, PIECE_RESTARTS, SHARD_VALUE_BYTES},
+    limits::{ChangeLimits, ENCODING_BYTES, PIECE_ITEMS, PIECE_RESTARTS, SHARD_VALUE_BYTES},
     resolve,
     runner::{
         Answer, CommandResult, Ending, Event, Failure, Guards, Impact, Next, Procedure, Query, RunContext,
@@ -212,7 +212,8 @@ impl CommandGroup {
             });
         }
         limits.sizes.change_bytes -= envelope_bytes(limits.sizes.batch_keys);
-        Ok(fitting(self.rest.iter().take(most), &cx.guards, &limits))
+        // The transaction is not atomic anyway, so a piece need not hold up others for long.
+        Ok(fitting(self.rest.iter().take(most.min(PIECE_ITEMS)), &cx.guards, &limits))
     }
 
     /// Whether the next piece may write. `count`: as in `sent`.

@@ -74,9 +74,12 @@ pub(super) fn invoke(lua: &Lua, state: &State, words: MultiValue, raises: bool) 
         Reply::Error(text) if raises => Err(raised(&String::from_utf8_lossy(&text))),
         reply => {
             let used_before = lua.used_memory();
-            let value = to_lua(lua, &state.budget, &reply, running.resp3);
+            let value = state.budget.as_command(|| to_lua(lua, &state.budget, &reply, running.resp3));
             // Many short strings must not count as one long one, which would make the rest of the script slow.
-            state.budget.explain_growth(used_before, lua, largest_object_bytes(&reply));
+            // With RESP3, a reply may become a hash table, which counts in full.
+            if !running.resp3 {
+                state.budget.explain_growth(used_before, lua, largest_object_bytes(&reply));
+            }
             value
         }
     }

@@ -4,7 +4,7 @@ use super::{
     budget::{Budget, Excess},
     number,
 };
-use crate::limits::ANSWER_VALUES;
+use crate::limits::{ANSWER_VALUES, ELEMENT_BYTES};
 use bytes::Bytes;
 use clockwise_commands::{ChangeResult, collection::Score, limits::ChangeLimits};
 use clockwise_wire::{
@@ -97,15 +97,13 @@ pub(super) fn to_lua(lua: &Lua, budget: &Budget, reply: &Reply, resp3: bool) -> 
 
 /// About the size of the largest string or table that [`to_lua`] makes of a reply.
 pub(super) fn largest_object_bytes(reply: &Reply) -> usize {
-    // An entry of a hash table. Two elements of an array take less.
-    const ENTRY_BYTES: usize = 40;
     match reply {
         Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => {
-            items.iter().map(largest_object_bytes).fold(items.len() * ENTRY_BYTES / 2, usize::max)
+            items.iter().map(largest_object_bytes).fold(items.len() * ELEMENT_BYTES, usize::max)
         }
         Reply::Map(pairs) | Reply::Pairs(pairs) => {
             let items = pairs.iter().flat_map(|(first, second)| [first, second]);
-            items.map(largest_object_bytes).fold(pairs.len() * ENTRY_BYTES, usize::max)
+            items.map(largest_object_bytes).fold(2 * pairs.len() * ELEMENT_BYTES, usize::max)
         }
         Reply::Bulk(text) | Reply::Simple(text) | Reply::Error(text) | Reply::Verbatim { text, .. } => {
             text.len()

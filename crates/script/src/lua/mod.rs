@@ -43,8 +43,8 @@ mod worker;
 use crate::{
     digest,
     limits::{
-        COMMAND_TIME_MS, COMPILED, COMPILED_BYTES, ERROR_CHARS, KEPT_BYTES, LATE_TIME_MS, LEAST_TIME_MS,
-        LEFT_BYTES, LEFT_OBJECT_BYTES, MEMORY_BYTES, START_TIME_US, TIME_MS,
+        COMMAND_TIME_MS, COMPILED, COMPILED_BYTES, ELEMENT_BYTES, ERROR_CHARS, KEPT_BYTES, LATE_TIME_MS,
+        LEAST_TIME_MS, LEFT_BYTES, LEFT_OBJECT_BYTES, MEMORY_BYTES, START_TIME_US, TIME_MS,
     },
 };
 use budget::{Budget, Excess, TimeLeft, thread_cpu_time};
@@ -395,7 +395,9 @@ impl Interpreter {
     /// Returns whether the script has ended without an error, and its result or the error.
     fn start(&self, script: &Script, place: usize) -> Result<(bool, Value)> {
         let list = |texts: &[Bytes]| {
+            let used_before = self.lua.used_memory();
             let list = self.lua.create_table_with_capacity(texts.len(), 0)?;
+            self.state.budget.explain_growth(used_before, &self.lua, texts.len() * ELEMENT_BYTES);
             for text in texts {
                 list.raw_push(self.lua.create_string(text)?)?;
                 self.state.budget.sample(&self.lua)?;

@@ -163,3 +163,12 @@ fn a_transaction_is_divided_if_its_scripts_take_too_long_only_together() {
     assert!(ChangeResult::is_too_large(&short.reply) && short.effect == Effect::None);
     assert!(!ChangeResult::is_too_large(&run_all("while true do end").reply));
 }
+
+#[test]
+fn a_script_that_cleans_many_jobs_needs_no_worker() {
+    let text = "local ids = {} for i = 1, 20000 do ids[i] = i end \
+        for i = 1, 20000, 5000 do redis.call('rpush', KEYS[1], unpack(ids, i, i + 4999)) end \
+        return #redis.call('lrange', KEYS[1], 0, -1)";
+    assert_eq!(eval(text, &["{t}a"], &values()).0, Reply::Integer(20_000));
+    assert!(super::LARGE.with_borrow(Option::is_none));
+}
