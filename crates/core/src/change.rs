@@ -77,6 +77,11 @@ pub trait View {
         self.get(key)
     }
 
+    /// The change is about to do long work. It may go on only as a large change, which gets more time (rule R58).
+    fn begin_long_run(&self) -> Result<(), Unavailable> {
+        Ok(())
+    }
+
     /// The change stands for a plain write of this key, which may be that of the request. The key gets a write even if its value stays, and
     /// the write ranks among plain writes by its time (rule R38).
     fn overwrite(&self, key: &Bytes) {

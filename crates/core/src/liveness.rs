@@ -12,7 +12,9 @@ use crate::{
     gossip::Verdict,
     hlc::{Hlc, Now},
     ids::MemberNumber,
-    limits::{CLOCK_SKEW_MS, LONG_STEP_MS, PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS, STALLED_MS},
+    limits::{
+        CLOCK_SKEW_MS, HLC_RESERVE_MS, LONG_STEP_MS, PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS, STALLED_MS,
+    },
     message::{Body, StragglerMessage},
     outbox::Event,
     straggler::Stragglers,
@@ -42,6 +44,8 @@ struct Peer {
     late_until_ms: u64,
     /// A silence that begins before this time may be a long step of a large change.
     busy_until_ms: u64,
+    /// Until then a new process of the peer may have ruled out the ballots of this server's clock.
+    restarted_until_ms: u64,
     /// The peer has sent `Stopping` over this link.
     stopping: bool,
     /// The peer's disk counts as full until then.
@@ -97,6 +101,11 @@ impl Liveness {
     /// Whether nothing has arrived from the peer for this long. That is normal if the peer has had no requests.
     pub(crate) fn is_silent(&self, peer: MemberNumber, for_ms: u64, now: Now) -> bool {
         self.peers.get(&peer).is_none_or(|peer| peer.heard_ms + for_ms <= now.mono_ms)
+    }
+
+    /// Whether the peer may have started so lately that its clock is still ahead.
+    pub(crate) fn may_have_restarted(&self, peer: MemberNumber, now: Now) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| now.mono_ms < peer.restarted_until_ms)
     }
 
     /// The shortest round trip of a ping to a peer, in milliseconds; 0 if there was none yet.
@@ -237,13 +246,22 @@ impl Liveness {
 
     /// A link came up or went down.
     pub(crate) fn link(&mut self, number: MemberNumber, up: bool, now: Now, events: &mut Vec<Event>) {
+        let is_known = self.peers.contains_key(&number);
+        let restarted_until_ms = if is_known { now.mono_ms + HLC_RESERVE_MS + CLOCK_SKEW_MS } else { 0 };
         let peer = self.peers.entry(number).or_default();
         peer.up = up;
         if up {
             // The peer may be a new process. If it is still a straggler, it says so at the first ping.
             self.stragglers.forget(number);
             let Peer { live, late_until_ms, .. } = *peer;
-            *peer = Peer { up, live, late_until_ms, heard_ms: now.mono_ms, ..Peer::default() };
+            *peer = Peer {
+                up,
+                live,
+                late_until_ms,
+                restarted_until_ms,
+                heard_ms: now.mono_ms,
+                ..Peer::default()
+            };
         }
         Self::judge(number, peer, now, events);
     }

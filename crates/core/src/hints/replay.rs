@@ -155,6 +155,7 @@ impl Hints {
         let Some(purpose) = self.pages.remove(&page.job) else { return false };
         match purpose {
             PagePurpose::Ledger => {
+                cx.load_proposals(page);
                 self.hints_counted(page, cx);
                 self.count_hints(cx);
             }

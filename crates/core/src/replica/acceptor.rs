@@ -562,10 +562,9 @@ impl Context<'_> {
 
     /// All stored proposals of a slot were read.
     pub(crate) fn proposals_loaded(&mut self, slot: Slot) {
-        if let Some(unread) = &mut self.replica.acceptor.unread {
-            unread.remove(&slot);
-        }
-        self.replica.acceptor.barred.extend(self.replica.batches.parts.give_up().then_some(slot));
+        let Acceptor { unread, barred, .. } = &mut self.replica.acceptor;
+        unread.iter_mut().for_each(|unread| _ = unread.remove(&slot));
+        barred.extend(self.replica.batches.parts.give_up().then_some(slot));
     }
 
     /// A new layout has taken effect: drops the accepted proposals of slots that this server no longer keeps.

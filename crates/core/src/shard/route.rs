@@ -266,9 +266,6 @@ impl Machines {
 
     /// Passes a page to the state machine that requested it.
     pub(super) fn paged(&mut self, page: Page, cx: &mut Context<'_>) {
-        if page.slot.keeps_hints() && !self.hints.knows(page.slot.of_keys()) {
-            cx.load_proposals(&page);
-        }
         let _taken = self.hints.hints_read(&page, cx)
             || self.rebuilds.rebuild_paged(&page, cx)
             || self.rebuilds.send_served_page(&page, cx)

@@ -179,6 +179,11 @@ fn has_seen_all(token: &Token, record: &Record, cx: &Context<'_>) -> bool {
 struct NoOtherKeys(Cell<bool>);
 
 impl View for NoOtherKeys {
+    fn begin_long_run(&self) -> Result<(), Unavailable> {
+        self.0.set(true);
+        Err(Unavailable)
+    }
+
     fn get(&self, _: &Bytes) -> Result<Option<Entry>, Unavailable> {
         self.0.set(true);
         Err(Unavailable)

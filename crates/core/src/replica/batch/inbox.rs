@@ -73,15 +73,13 @@ fn memory(batch: &Batch) -> usize {
 fn room(request: &BatchRequest, is_large: bool, cx: &Context<'_>) -> usize {
     match request {
         _ if !is_large => BATCH_INBOX_BYTES,
-        // Only a new batch: the other requests lead to the end of a held one.
-        BatchRequest::Accept(batch) if batch.dot() == batch.origin.dot => {
-            let others = cx
-                .replica
-                .batches
-                .held
-                .large()
-                .filter(|it| it.origin != batch.origin && it.origin.proposer != cx.config.me);
-            LARGE_HELD_BYTES.saturating_sub(others.map(memory).sum())
+        BatchRequest::Accept(batch)
+            if !cx.replica.batches.held.large().any(|it| it.origin == batch.origin) =>
+        {
+            // To settle a batch frees memory, so it has a higher limit.
+            let most = if batch.dot() == batch.origin.dot { LARGE_HELD_BYTES } else { 2 * LARGE_HELD_BYTES };
+            let others = cx.replica.batches.held.large().filter(|it| it.origin.proposer != cx.config.me);
+            most.saturating_sub(others.map(memory).sum())
         }
         _ => LARGE_HELD_BYTES,
     }

@@ -117,17 +117,15 @@ impl ReadParts {
     fn add(&mut self, name: &[u8], record: &Bytes) -> Result<Option<(u32, Bytes)>, Malformed> {
         let name = PartName::try_from(name).or(Err(Malformed))?;
         let count = u32::from_be_bytes(*record[1..].first_chunk().ok_or(Malformed)?);
-        let parts = self.0.entry(name[1..17].to_vec()).or_default();
+        // The rest of a damaged batch may have the same name.
+        let batch = [&name[1..17], &record[1..5]].concat();
+        let parts = self.0.entry(batch.clone()).or_default();
         parts.insert(name[17..].to_vec(), record.slice(5..));
         if parts.len() < count as usize {
             return Ok(None);
         }
         let mut encoded = vec![];
-        self.0
-            .remove(&name[1..17])
-            .into_iter()
-            .flatten()
-            .for_each(|(_, part)| encoded.extend_from_slice(&part));
+        self.0.remove(&batch).into_iter().flatten().for_each(|(_, part)| encoded.extend_from_slice(&part));
         Ok(Some((count, encoded.into())))
     }
 

@@ -1,7 +1,7 @@
 //! Batches that are attached to their prepare (rule R57).
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
-use clockwise_core::{bug::Bug, shard::Capacity};
+use clockwise_core::{bug::Bug, message::Body, shard::Capacity};
 
 fn scene(bug: Bug) -> BatchScene {
     BatchScene::with(Capacity::default(), bug)
@@ -80,4 +80,19 @@ fn an_owner_judges_an_attached_batch_once() {
         scene.holds(B)
     };
     assert_eq!([Bug::None, Bug::DeclinedBatchAccepted].map(is_accepted), [false, true]);
+}
+
+#[test]
+fn no_batch_is_attached_right_after_an_owner_has_restarted() {
+    let mut scene = scene(Bug::None);
+    scene.cluster.stop(B);
+    scene.cluster.start_again(B, Bug::None);
+    let ticket = scene.begin(A, "1XY");
+    assert!(
+        scene
+            .cluster
+            .hold(|body| matches!(body, Body::Batch { request, .. } if request.batch().is_some()))
+            .is_empty()
+    );
+    assert_eq!(scene.reply(ticket, &ALL), ",");
 }

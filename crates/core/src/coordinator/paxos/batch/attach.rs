@@ -7,29 +7,20 @@ use super::{
     super::attach::{SECOND_OWNER_MS, may_attach},
     BatchProposer,
     queue::confirms,
-    round::{Job, Round, RoundPhase, Votes, send},
+    round::{Attachment, Job, Round, RoundPhase, Votes, send},
     run::Run,
     sweep::usual_proposer,
 };
 use crate::{
     gossip::ProtocolLevel,
     ids::MemberNumber,
-    message::{Batch, BatchAnswer, BatchRequest, KeysQuestion},
+    message::{Batch, BatchAnswer, BatchRequest},
     replica::{Context, batch::Unsettled},
     request::Level,
     slot::Slot,
     task::Members,
 };
 use alloc::sync::Arc;
-
-/// An attached batch for which this server has not voted.
-#[derive(Debug)]
-pub(super) struct Attachment {
-    pub(super) question: Arc<KeysQuestion>,
-    pub(super) batch: Arc<Batch>,
-    /// The owners that have got the batch, and have not declined it.
-    pub(super) may_hold: Members,
-}
 
 impl BatchProposer<'_> {
     /// Whether the batch of a run is likely to be accepted without a prepare of its own.
@@ -42,6 +33,8 @@ impl BatchProposer<'_> {
             && usual_proposer(job.slot, cx) == Some(cx.config.me)
             && cx.admits().is_ok()
             && !cx.liveness.has_full_peer(cx.now)
+            // A new process could not say that it has never accepted the batch.
+            && !cx.other_owners(job.slot).iter().any(|it| cx.liveness.may_have_restarted(*it, cx.now))
             // A slow owner might miss the deadline, and only a prepare finds that out without doubt.
             && cx.other_owners(job.slot).iter().any(|it| cx.is_live(*it) && !cx.is_slow(*it))
     }

@@ -8,8 +8,7 @@ use super::{
         roles::{has_space, voters},
     },
     BatchProposer,
-    attach::Attachment,
-    round::{Clients, Job, Round, RoundPhase, Votes, send},
+    round::{Attachment, Clients, Job, Round, RoundPhase, Votes, send},
     run::Run,
 };
 use crate::{

@@ -79,6 +79,15 @@ impl LargeTurns {
         })
     }
 
+    /// A change that waits for the large changes of another proposer lets those of other slots pass.
+    pub(super) fn yield_to_rival(&mut self, slot: Slot, cx: &Context<'_>) {
+        if self.0.front().is_some_and(|turn| turn.slot == slot)
+            && reserved_for(slot, cx).is_some_and(|it| it != cx.config.me)
+        {
+            self.0.rotate_left(1);
+        }
+    }
+
     /// The change of a slot is done.
     pub(super) fn end(&mut self, slot: Slot, cx: &mut Context<'_>) {
         for member in self.take(slot).into_iter().flat_map(|turn| turn.notified) {

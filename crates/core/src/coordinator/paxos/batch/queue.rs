@@ -130,6 +130,9 @@ impl BatchProposer<'_> {
         for (slot, op) in self.paxos.batches.large.all() {
             let Batches { queues, large, .. } = &mut self.paxos.batches;
             let queue = queues.get(&slot);
+            if queue.is_some_and(|it| it.in_progress.is_none()) {
+                large.yield_to_rival(slot, cx);
+            }
             let is_first =
                 queue.is_some_and(|it| it.waiting.front() == Some(&op) || !it.waiting.contains(&op));
             // The next writes wait until a large batch is flushed.

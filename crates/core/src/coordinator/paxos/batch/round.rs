@@ -5,7 +5,6 @@
 
 use super::{
     super::{Results, roles::voters},
-    attach::Attachment,
     run::Run,
 };
 use crate::{
@@ -44,6 +43,15 @@ pub(super) enum RoundPhase {
     Fetch { fetch: Fetch, reports: Vec<KeysReport> },
     /// For this server's disk, to join these records.
     Join { fetch: Fetch, records: Vec<(Bytes, StampedRecord)> },
+}
+
+/// An attached batch for which this server has not voted.
+#[derive(Debug)]
+pub(super) struct Attachment {
+    pub(super) question: Arc<KeysQuestion>,
+    pub(super) batch: Arc<Batch>,
+    /// The owners that have got the batch, and have not declined it.
+    pub(super) may_hold: Members,
 }
 
 /// The progress of dropping an overtaken proposal.

@@ -245,6 +245,12 @@ impl View for RefCell<Keys<'_, '_>> {
         Ok(self.borrow_mut().state(key)?.value.clone())
     }
 
+    fn begin_long_run(&self) -> Result<(), Unavailable> {
+        let source = &mut self.borrow_mut().source;
+        source.is_exhausted |= source.budget.beyond == NotRun::Large;
+        if source.is_exhausted { Err(Unavailable) } else { Ok(()) }
+    }
+
     fn overwrite(&self, key: &Bytes) {
         if let Ok(state) = self.borrow_mut().state_to_change(key) {
             state.is_changed = true;

@@ -6,8 +6,7 @@
 use super::{
     super::{next_number, prepare::lead},
     BatchProposer,
-    attach::Attachment,
-    round::{Clients, Fetch, Job, Round, RoundPhase, Votes},
+    round::{Attachment, Clients, Fetch, Job, Round, RoundPhase, Votes},
 };
 use crate::{
     bug::Bug,
