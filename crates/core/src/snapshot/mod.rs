@@ -20,3 +20,4 @@ mod service;
 pub use query::{Position, SnapshotQuery, SnapshotQuestion, SnapshotSources};
 pub use reader::{JoinedRecord, NoMajority, SnapshotReader, SnapshotRelay};
 pub(crate) use service::SnapshotService;
+pub use service::allows_snapshots;

@@ -6,7 +6,7 @@ use super::{
     query::{SnapshotQuery, SnapshotQuestion, SnapshotSources},
 };
 use crate::{
-    gossip::ProtocolLevel,
+    gossip::{ClusterProtocol, ProtocolLevel},
     ids::{Epoch, MemberNumber},
     message::Body,
     replica::Context,
@@ -28,6 +28,11 @@ const RESUME_MS: u64 = 2_000;
 /// The first byte of a message.
 const QUESTION: u8 = 0;
 const ANSWER: u8 = 1;
+
+/// Whether all members know the messages. Folders reach V10 only after all members were at V9, so then a silent member counts too.
+pub fn allows_snapshots(protocol: ClusterProtocol) -> bool {
+    protocol.at_least >= ProtocolLevel::V9 || protocol.at_most >= ProtocolLevel::V10
+}
 
 /// A question that was sent to members.
 #[derive(Debug)]
@@ -60,7 +65,7 @@ impl SnapshotService {
         let awaited: Members = members.filter(is_asked).filter(|member| cx.is_live(*member)).collect();
         let refusal = match query.question {
             SnapshotQuestion::Resume => Rejected::BadRequest,
-            _ if cx.protocol.at_most < ProtocolLevel::V9 => Rejected::NotReady,
+            _ if !allows_snapshots(cx.protocol) => Rejected::NotReady,
             SnapshotQuestion::Keep | SnapshotQuestion::End => {
                 self.ask(awaited, 0, query, cx);
                 return reply(ticket, Bytes::new(), cx);

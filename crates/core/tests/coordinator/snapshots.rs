@@ -4,6 +4,7 @@ use crate::cluster::Cluster;
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
+    gossip::{ClusterProtocol, ProtocolLevel},
     ids::MemberNumber,
     key::{self, Database, POLICY},
     limits::SNAPSHOT_IDLE_MS,
@@ -297,4 +298,14 @@ fn pins_are_few_expire_and_give_way_on_a_full_disk() {
     assert!(is_kept(&mut cluster, 0) && !is_kept(&mut cluster, 1));
     cluster.servers.iter_mut().for_each(|server| server.store.is_in_reserve = true);
     assert!(!is_kept(&mut cluster, 0));
+}
+
+#[test]
+fn a_member_that_may_be_older_gets_no_question() {
+    let mut cluster = with_keys(&[]);
+    for (at_most, is_asked) in [(ProtocolLevel::V9, false), (ProtocolLevel::V10, true)] {
+        cluster.servers[0].shard.set_protocol(ClusterProtocol { at_least: ProtocolLevel::V1, at_most });
+        Tool::new(&mut cluster).begin(SnapshotQuestion::Take(50));
+        assert_eq!(cluster.queue.is_empty(), !is_asked);
+    }
 }

@@ -134,7 +134,7 @@ impl CellScan {
                 ("this user may not run CW.SNAPSHOT, which reads all keys", self.all.end)
             }
             Some(reply) if reply.starts_with("ERR") => {
-                ("a server runs a version without these snapshots", self.all.end)
+                ("not all servers are known to have these snapshots", self.all.end)
             }
             _ if !setback.may_pass() => return Err(setback.error),
             _ => {

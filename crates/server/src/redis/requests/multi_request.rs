@@ -14,7 +14,11 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::{Command, Cursor, KeySelection, Runner, Scan, ScanGoal, Steps};
 use clockwise_core::{
-    gossip::ProtocolLevel, ids::MemberNumber, request::Rejected, slot::Slot, snapshot::SnapshotQuery,
+    gossip::ProtocolLevel,
+    ids::MemberNumber,
+    request::Rejected,
+    slot::Slot,
+    snapshot::{SnapshotQuery, allows_snapshots},
 };
 use clockwise_wire::glob::Pattern;
 use std::{collections::BTreeMap, sync::Arc};
@@ -94,8 +98,9 @@ impl Handler<'_> {
 
     /// `CW.SNAPSHOT`.
     pub(crate) fn ask_snapshot(&mut self, query: Box<SnapshotQuery>) {
-        if let Err(text) = self.driver.shared.membership().require(ProtocolLevel::V9, "has no snapshots") {
-            return self.reply(|writer| writer.error(&text));
+        let protocol = self.driver.shared.membership().protocol();
+        if !allows_snapshots(protocol) {
+            return self.reply(|writer| writer.error("ERR a member may run a version that has no snapshots"));
         }
         let seq = self.begin_barrier(PendingWork::One(ReplyKind::Snapshot));
         self.driver.submit_snapshot(self.requester(seq, 0), query);
