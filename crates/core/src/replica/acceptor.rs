@@ -582,7 +582,7 @@ impl Context<'_> {
     pub(crate) fn votes_tick(&mut self) {
         let now_ms = self.now.mono_ms;
         let mut due = Vec::new();
-        let proposals = self.replica.acceptor.proposals.iter_mut().filter(|(_, it)| it.batch.is_none());
+        let proposals = self.replica.acceptor.proposals.singles_to_check(now_ms);
         for (slot, accepted) in proposals.filter(|(_, it)| it.since_ms + SETTLE_AWAITED_MS <= now_ms) {
             // The owners try one after another, so that they do not compete.
             let (owners, at) = (self.layout.owners(slot), (slot, accepted.write.key.clone()));

@@ -115,6 +115,12 @@ impl Replica {
         self.batches.reservations.holder(slot).is_some()
     }
 
+    /// Whether a new request may have to wait for a large change, whatever its slot.
+    #[inline]
+    pub(crate) fn expects_delays(&self, now_ms: u64) -> bool {
+        now_ms < self.batches.delays_until_ms
+    }
+
     /// How many tasks wait for the disk.
     pub(crate) fn parked(&self) -> usize {
         self.parked.tasks

@@ -4,7 +4,14 @@
 //! answers that.
 
 use super::Replaced;
-use crate::{ids::Lsn, limits::SLOTS, message::BatchId, prefetch::prefetch, slot::Slot, version::Write};
+use crate::{
+    ids::Lsn,
+    limits::{SETTLE_AWAITED_MS, SLOTS},
+    message::BatchId,
+    prefetch::prefetch,
+    slot::Slot,
+    version::Write,
+};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use smallvec::SmallVec;
 
@@ -71,6 +78,8 @@ pub(super) struct Proposals {
     len: usize,
     /// How many entries belong to large batches, which have a limit of their own.
     pub(super) of_large: usize,
+    /// See [`Proposals::singles_to_check`]. Monotonic milliseconds.
+    checked_ms: u64,
 }
 
 impl Proposals {
@@ -189,6 +198,13 @@ impl Proposals {
     /// Like [`Proposals::iter`], to change anything but their keys.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (Slot, &mut Accepted)> {
         self.lists.iter_mut().flat_map(|(slot, list)| list.iter_mut().map(|accepted| (*slot, accepted)))
+    }
+
+    /// The proposals of one key, for a tick. Beside a large batch most ticks get none, because the search takes long.
+    pub(super) fn singles_to_check(&mut self, now_ms: u64) -> impl Iterator<Item = (Slot, &mut Accepted)> {
+        let is_due = self.of_large == 0 || self.checked_ms + SETTLE_AWAITED_MS <= now_ms;
+        self.checked_ms = if is_due { now_ms } else { self.checked_ms };
+        self.iter_mut().take_while(move |_| is_due).filter(|(_, it)| it.batch.is_none())
     }
 
     pub(super) fn check_invariants(&self) {

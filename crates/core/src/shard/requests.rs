@@ -27,7 +27,7 @@ impl Shard {
         out: &mut Outbox,
     ) {
         debug_assert_eq!(slot, request.slot());
-        if self.env.replica.is_reserved(slot) {
+        if self.env.replica.expects_delays(now.mono_ms) {
             request.extend_timeout();
         }
         self.asked_ms = Some(now.mono_ms);

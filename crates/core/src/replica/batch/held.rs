@@ -27,6 +27,8 @@ pub(super) struct HeldBatch {
     pub(super) batch: Arc<Batch>,
     pub(super) lsn: Lsn,
     stored: StoredBatch,
+    /// See [`Batch::work_ms`].
+    work_ms: u64,
     accepted_ms: u64,
     /// When the batch was accepted, or when this server last began to settle it.
     since_ms: u64,
@@ -212,6 +214,7 @@ fn list(
         batch: Arc::clone(batch),
         lsn,
         stored,
+        work_ms: batch.work_ms(),
         accepted_ms: now_ms,
         since_ms: now_ms,
         is_entered: false,
@@ -309,7 +312,7 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
             && !cx.liveness.is_down(proposer)
             && !cx.config.bug.is(Bug::SlowRoundsAbandoned);
         let (work_ms, patience_ms) =
-            (held.batch.work_ms(), if held.is_awaited { SETTLE_AWAITED_MS } else { SETTLE_MS });
+            (held.work_ms, if held.is_awaited { SETTLE_AWAITED_MS } else { SETTLE_MS });
         let is_overdue = match held.stored.is_large() {
             true if replica.batches.reservations.is_held_by(slot, proposer) => {
                 is_due(slot, held.since_ms + 2 * work_ms, SETTLE_MS)

@@ -28,6 +28,8 @@ pub(in crate::replica) struct LoadedRecords {
     /// Each with the time of its last use, in monotonic milliseconds.
     records: BTreeMap<Slot, BTreeMap<Bytes, (LookupResult, u64)>>,
     bytes: usize,
+    /// When old records and errors are dropped next, in monotonic milliseconds.
+    expires_ms: u64,
     pending: BTreeMap<Slot, BTreeSet<Bytes>>,
 }
 
@@ -66,6 +68,10 @@ impl LoadedRecords {
     /// Time passed. An error is kept only until the next tick, so that the next try reads again. The records of a slot stay
     /// while others are being loaded: a slow server would otherwise lose the first records of a batch before it has the last.
     pub(super) fn expire(&mut self, now_ms: u64, reservations: &Reservations) {
+        if now_ms < self.expires_ms {
+            return;
+        }
+        self.expires_ms = now_ms + LOADED_MS / 4;
         let pending = core::mem::take(&mut self.pending);
         self.retain(|slot, looked, since_ms| {
             looked.is_ok()
@@ -95,6 +101,9 @@ impl LoadedRecords {
             self.retain(|_, _, _| false);
         }
         self.invalidate(slot, key);
+        if looked.is_err() {
+            self.expires_ms = 0;
+        }
         self.bytes += size(key, &looked);
         // A copy: the key may be a part of a large message.
         self.records.entry(slot).or_default().insert(Bytes::copy_from_slice(key), (looked, now_ms));

@@ -35,6 +35,8 @@ pub(super) struct BatchAcceptor {
     pub(super) held: held::HeldBatches,
     pub(super) loaded: loaded::LoadedRecords,
     pub(super) reservations: Reservations,
+    /// Until then a large change may hold up this shard or that of a peer, in monotonic milliseconds.
+    pub(super) delays_until_ms: u64,
     pub(super) parts: stored::ReadParts,
     judged: attached::JudgedBatches,
     commits: commits::Commits,

@@ -49,6 +49,7 @@ impl Reservations {
     /// Begins or renews an entry.
     pub(super) fn renew(slot: Slot, proposer: Option<MemberNumber>, cx: &mut Context<'_>) {
         cx.replica.batches.reservations.0.insert((slot, proposer), cx.now.mono_ms + RESERVATION_MS);
+        cx.replica.batches.delays_until_ms = cx.now.mono_ms + RESERVATION_MS;
         cx.replica.acceptor.promises.extra_keys = 3 * BATCH_KEYS;
         cx.out.actions.push(Action::LongSteps(slot));
     }
