@@ -67,11 +67,6 @@ impl Hints {
         HintStats { behind: self.behind.len() as u64, ..self.ledger.stats() }
     }
 
-    /// Whether the hints of a slot were counted since the start.
-    pub(crate) fn knows(&self, slot: Slot) -> bool {
-        self.ledger.knows(slot)
-    }
-
     /// The hints for each owner.
     pub(crate) fn held_for(&self) -> impl Iterator<Item = HintsFor> + '_ {
         self.ledger.held_for()
