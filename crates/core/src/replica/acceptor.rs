@@ -11,6 +11,7 @@ use super::{
     promises::Promises,
     proposals::{Accepted, Proposals, StoredName},
     recent,
+    waiting::is_decided_soon,
 };
 use crate::{
     bug::Bug,
@@ -494,8 +495,8 @@ impl Context<'_> {
             // Another proposer may have chosen the same ballot, so the promise alone does not say whose proposal this is.
             let is_unanswered = it.is_own && !it.adopts && self.holds_promise(key, it.write.dot.counter);
             let is_ignored = self.config.bug.is(Bug::BatchNotAwaited) && it.batch.is_some();
-            let is_large = || it.batch.is_some() && self.replica.is_reserved(slot);
-            !it.known && (recent(it.accepted_ms) || is_large()) && !is_unanswered && !is_ignored
+            let is_awaited = || recent(it.accepted_ms) || is_decided_soon(slot, it, self);
+            !it.known && !is_unanswered && !is_ignored && is_awaited()
         });
         is_open || !unread.is_empty() && unread.contains(&slot) && recent(acceptor.began_ms)
     }

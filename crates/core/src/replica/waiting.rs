@@ -4,12 +4,12 @@
 //! other. An answer leaves only when the log position that it relies on is durable, as the durability setting defines
 //! it.
 
-use super::{Context, Replica};
+use super::{Context, Replica, proposals::Accepted};
 use crate::{
     bug::Bug,
     config::Durability,
     ids::{Lsn, MemberNumber},
-    limits::BACKGROUND_LOOKUPS,
+    limits::{BACKGROUND_LOOKUPS, HLC_RESERVE_MS, SETTLE_MS},
     message::{Body, OpId, ReadVerdict, RepairVerdict, WriteVerdict},
     slot::Slot,
     storage::{Found, JobId, LoadError, Lookup, Probe},
@@ -334,6 +334,15 @@ impl Context<'_> {
         self.replica.awaited.count -= refused.len();
         refused
     }
+}
+
+/// Whether sloppy reads go on waiting for a proposal that is older than [`SETTLE_MS`]. A majority can decide it, but after a restart that
+/// takes several tries.
+#[cold]
+pub(super) fn is_decided_soon(slot: Slot, accepted: &Accepted, cx: &Context<'_>) -> bool {
+    let has_majority = 2 * cx.live_owners(slot) > cx.layout.owners(slot).len();
+    has_majority && cx.now.mono_ms < accepted.accepted_ms + SETTLE_MS + HLC_RESERVE_MS
+        || accepted.batch.is_some() && cx.replica.is_reserved(slot)
 }
 
 /// The refusal that is sent in place of an answer, if the data that it relies on is gone.

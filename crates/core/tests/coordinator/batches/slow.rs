@@ -3,7 +3,7 @@
 use super::scene::{A, ALL, B, BatchScene, C, Step};
 use clockwise_core::{
     bug::Bug,
-    request::{Outcome, Rejected, Ticket},
+    request::{Level, Op, Outcome, Rejected, Ticket},
 };
 
 /// Lets the answers of all owners arrive only every `gap_ms`, until a request ends.
@@ -53,4 +53,14 @@ fn a_batch_that_would_miss_its_deadline_is_not_proposed() {
     let ticket = scene.begin(A, "1XY");
     assert_eq!(answer_slowly(&mut scene, ticket, 2_600), Outcome::Rejected(Rejected::Overloaded));
     assert_eq!(scene.end(), ",");
+}
+
+#[test]
+fn a_sloppy_read_waits_while_a_majority_settles_slowly() {
+    let mut scene = BatchScene::new(3, Bug::None);
+    scene.decide(&[A, B], "1XY");
+    scene.cluster.stop(A);
+    let get = scene.cluster.begin(C, "{k}y", Op::Get, Level::DEFAULT);
+    scene.pass(1_200, &[B, C], &[Step::Settle]);
+    assert_eq!(scene.reply(get, &[B, C]), "1");
 }
