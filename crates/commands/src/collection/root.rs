@@ -18,14 +18,16 @@ const INLINE_BYTES: usize = 8 * 1024;
 /// ... and more than this many items.
 const INLINE_ITEMS: usize = 128;
 
-/// A collection with fewer items gets pages when it is changed and has more than this many bytes. A hash whose order Redis keeps, with 128
-/// fields and values of 64 bytes, is smaller.
+/// A collection with fewer items gets pages when it is changed and has more than this many bytes. Not a hash: release 0.3 promises
+/// the order of its fields.
 const REWRITTEN_BYTES: usize = 20 * 1024;
 
 /// Whether a further change would write much more of this collection as one value than in pages.
 #[inline]
 pub(crate) fn is_costly_to_rewrite(collection: &Collection) -> bool {
-    collection.stored_bytes() > REWRITTEN_BYTES && collection.len() > 1
+    collection.stored_bytes() > REWRITTEN_BYTES
+        && collection.len() > 1
+        && collection.kind() != ValueType::Hash
 }
 
 /// Whether a collection is too large to be stored as one value.

@@ -13,12 +13,7 @@ use clockwise_core::change::Target;
 
 #[test]
 fn a_short_queue_of_large_jobs_writes_no_more_than_a_long_one() {
-    for [add, remove] in [
-        ["lpush k #", "rpop k"],
-        ["sadd k #", "srem k #"],
-        ["zadd k 1 #", "zpopmin k"],
-        ["hset k # v", "hdel k #"],
-    ] {
+    for [add, remove] in [["lpush k #", "rpop k"], ["sadd k #", "srem k #"], ["zadd k 1 #", "zpopmin k"]] {
         let written = |backlog: usize| {
             let (mut shelf, mut bytes) = (Shelf::default(), 0);
             let line = |command: &str, job: usize| command.replace('#', &format!("{job:04}").repeat(2_000));
@@ -38,6 +33,13 @@ fn a_short_queue_of_large_jobs_writes_no_more_than_a_long_one() {
             assert!(written(backlog) <= long * 5 / 4, "{add} with {backlog}");
         }
     }
+}
+
+#[test]
+fn a_short_hash_of_large_values_keeps_the_order_of_its_fields() {
+    let mut store = Store::default();
+    (0..10).for_each(|field| drop(store.run(&format!("hset k {field} {}", "v".repeat(8_000)))));
+    assert_eq!(words(&store.run("hkeys k")), "0 1 2 3 4 5 6 7 8 9");
 }
 
 fn members(kind: ValueType, numbers: impl Iterator<Item = u32>) -> Collection {
