@@ -220,3 +220,6 @@ pub(crate) const SPENT_RECEIPT_MS: i64 = 600_000;
 pub(crate) const RESERVATION_MS: u64 = 5_000;
 /// A `RENAME` has one millisecond for so many bytes of a large collection, before another server moves them too.
 pub(crate) const RENAME_BYTES_PER_MS: usize = 4_096;
+
+/// A transaction or script with more commands runs as a large change, even if it uses few keys.
+pub(crate) const LONG_RUN_COMMANDS: usize = 10_000;

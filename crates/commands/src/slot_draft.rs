@@ -110,6 +110,10 @@ impl fmt::Debug for SlotDraft<'_> {
 
 /// The keys as the earlier commands of a transaction have left them. The draft notes why a key is unavailable.
 impl View for SlotDraft<'_> {
+    fn begin_long_run(&self) -> Result<(), Unavailable> {
+        self.view.begin_long_run()
+    }
+
     fn get(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
         SlotDraft::get(self, key).map_err(|_| Unavailable)
     }
@@ -203,6 +207,14 @@ impl<'a> SlotDraft<'a> {
     /// Replaces the contents, and returns the old ones.
     pub(crate) fn swap_used_keys(&self, new: Option<Box<UsedKeys>>) -> Option<Box<UsedKeys>> {
         self.contents.replace(new)
+    }
+
+    /// The change has [so many commands](crate::limits::LONG_RUN_COMMANDS) that it needs the time of a large change.
+    #[cold]
+    pub(crate) fn ask_for_time(&self) -> Result<(), Fault> {
+        let has_large = self.conditions.allows_batches
+            && self.conditions.level >= clockwise_core::gossip::ProtocolLevel::V10;
+        if has_large { self.view.begin_long_run().or(Err(Fault::Unavailable)) } else { Ok(()) }
     }
 
     /// Asks for stored keys that the change is likely to use, so that the proposer loads them together.

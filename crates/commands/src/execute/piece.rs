@@ -35,6 +35,10 @@ impl View for RecordingView<'_> {
         self.view.peek(key)
     }
 
+    fn begin_long_run(&self) -> Result<(), Unavailable> {
+        self.view.begin_long_run()
+    }
+
     fn overwrite(&self, key: &Bytes) {
         self.overwritten.borrow_mut().push(key.clone());
     }

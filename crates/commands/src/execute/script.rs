@@ -3,7 +3,11 @@
 use super::{Abort, executor::Executor, key_uses::database_of};
 use crate::{
     Change, ChangeResult, Command, ConnectionCommand, Exceeded, Fault, Script, ServerCommand, SlotDraft,
-    Steps, draft::ParkedDraft, limits::ChangeLimits, reply::ok, slot_draft::UsedKeys,
+    Steps,
+    draft::ParkedDraft,
+    limits::{ChangeLimits, LONG_RUN_COMMANDS},
+    reply::ok,
+    slot_draft::UsedKeys,
 };
 use alloc::{
     boxed::Box,
@@ -70,13 +74,23 @@ pub struct ScriptState {
     conditions: Conditions,
     database: Database,
     declares_keys: bool,
+    /// How many commands on keys the script has called.
+    calls: usize,
 }
 
 impl ScriptState {
     /// For a script that declares no key. If `conditions` allow batches, its first key ends it with [`ScriptEnd::NeedsKey`].
     pub fn without_slot(script: &Script, conditions: Conditions) -> ScriptState {
         let (own, others, database) = (ParkedDraft::new(None), None, database_of(&script.key));
-        ScriptState { anchor: None, own, others, conditions, database, declares_keys: script.keys > 0 }
+        ScriptState {
+            anchor: None,
+            own,
+            others,
+            conditions,
+            database,
+            declares_keys: script.keys > 0,
+            calls: 0,
+        }
     }
 
     /// `own`: the present value of the request's key.
@@ -143,7 +157,7 @@ impl ScriptState {
         {
             return Err(ScriptRefusal::OtherKey);
         }
-        let Some(anchor) = &self.anchor else {
+        let Some(anchor) = &self.anchor.clone() else {
             let first = command.stored_keys().into_iter().next().ok_or(ScriptRefusal::NotAllowed)?;
             return Err(ScriptRefusal::End(ScriptEnd::NeedsKey(first)));
         };
@@ -153,9 +167,18 @@ impl ScriptState {
         if leaves_slot {
             return Err(ScriptRefusal::OtherSlot);
         }
+        self.run(command, &slot)
+    }
+
+    /// Runs a command whose keys are in the slot.
+    fn run(&mut self, command: Command, slot: &SlotDraft<'_>) -> Result<Reply, ScriptRefusal> {
+        if self.calls == LONG_RUN_COMMANDS {
+            slot.ask_for_time().map_err(|fault| ScriptRefusal::End(ScriptEnd::Fault(fault)))?;
+        }
+        self.calls += 1;
         slot.swap_used_keys(take(&mut self.others));
         slot.keeps_trees.set(true);
-        let mut executor = Executor::new(&slot, take(&mut self.own).resume(wall_ms), None);
+        let mut executor = Executor::new(slot, take(&mut self.own).resume(self.conditions.wall_ms), None);
         let (reply, is_too_large) = (executor.command(command), executor.own.is_too_large());
         (self.own, self.others) = (executor.own.park(), slot.swap_used_keys(None));
         match reply {

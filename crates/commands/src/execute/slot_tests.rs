@@ -207,3 +207,24 @@ fn a_guard_does_not_overtake_a_move_into_its_key() {
         (store.watch("{t}b"), ["lpush {t}b 1", "rpoplpush {t}a {t}b", "lpop {t}b", "set other 1"]);
     assert_eq!(words(&store.exec(watched, &lines, |_, _| {})), "1 2 2 OK");
 }
+
+#[test]
+fn a_long_transaction_on_one_key_waits_for_the_time_of_a_large_change() {
+    use clockwise_core::change::{Unavailable, View};
+    struct SmallRun;
+    impl View for SmallRun {
+        fn get(&self, _: &Bytes) -> Result<Option<Entry>, Unavailable> {
+            Ok(None)
+        }
+
+        fn begin_long_run(&self) -> Result<(), Unavailable> {
+            Err(Unavailable)
+        }
+    }
+    let writes = |commands: usize| {
+        let change = Change::Transaction((0..commands).map(|_| Change::Command(args("sadd k a"))).collect());
+        let target = Target { key: &"k".into(), old: None, others: &SmallRun };
+        apply(&change.encode(), target, Conditions::at(1), no_scripts).effect != Effect::None
+    };
+    assert_eq!([10_000, 10_001].map(writes), [true, false]);
+}

@@ -18,6 +18,9 @@ use clockwise_core::{
 };
 use clockwise_wire::resp::{Args, Reply};
 
+/// A larger command that is refused for overload stays refused: its keys would add to the load.
+const CONTENDED_BYTES: usize = 64 * 1024;
+
 /// Without a majority, and beyond the limits of a change, the command goes key by key.
 #[derive(Debug)]
 pub(super) struct SlotKeys {
@@ -122,6 +125,15 @@ impl Procedure for SlotKeys {
             Ok(result) => Ok(Next::Done(Answer::Result(result))),
             // A batch that only reads may have to seal keys, which takes space.
             Err(Failure::Rejected(Rejected::DiskFull)) if !matches!(command, Command::MultiSet { .. }) => {
+                self.key_by_key(false, cx)
+            }
+            // Steady plain writes of one key can keep the owners from agreeing (rule R51).
+            Err(Failure::Rejected(Rejected::Overloaded)) if self.bytes <= CONTENDED_BYTES => {
+                cx.weaken(if writes(command) {
+                    Weakening::WriteInPieces
+                } else {
+                    Weakening::NonAtomicTransaction
+                })?;
                 self.key_by_key(false, cx)
             }
             Err(failure) if failure.lacks_majority() || failure == Failure::Rejected(Rejected::NotReady) => {

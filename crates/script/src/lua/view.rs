@@ -15,6 +15,7 @@ pub(super) type Found = std::result::Result<Option<Entry>, Unavailable>;
 pub(super) enum Lookup {
     Get(Bytes),
     Peek(Bytes),
+    LongRun,
 }
 
 impl Lookup {
@@ -22,6 +23,7 @@ impl Lookup {
         match self {
             Lookup::Get(key) => view.get(key),
             Lookup::Peek(key) => view.peek(key),
+            Lookup::LongRun => view.begin_long_run().map(|()| None),
         }
     }
 }
@@ -59,6 +61,10 @@ impl LentView {
 impl View for LentView {
     fn get(&self, key: &Bytes) -> Found {
         self.ask(Lookup::Get(key.clone()))
+    }
+
+    fn begin_long_run(&self) -> std::result::Result<(), Unavailable> {
+        self.ask(Lookup::LongRun).map(drop)
     }
 
     fn peek(&self, key: &Bytes) -> Found {

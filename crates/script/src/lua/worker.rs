@@ -60,6 +60,10 @@ impl<T> View for RemoteView<T> {
         self.ask(Lookup::Get(key.clone()))
     }
 
+    fn begin_long_run(&self) -> Result<(), Unavailable> {
+        self.ask(Lookup::LongRun).map(drop)
+    }
+
     fn peek(&self, key: &Bytes) -> Found {
         self.ask(Lookup::Peek(key.clone()))
     }
