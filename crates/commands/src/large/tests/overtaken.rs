@@ -96,8 +96,10 @@ fn no_part_of_a_command_outlives_the_expiry_of_its_key() {
 
 #[test]
 fn the_expiry_of_a_key_that_was_only_read_stops_nothing() {
-    let (mut store, lines) =
-        (Store::default(), Vec::from_iter(["GET l".to_owned()].into_iter().chain(filler("INCR"))));
+    let (mut store, lines) = (
+        Store::default(),
+        Vec::from_iter([alloc::string::String::from("GET l")].into_iter().chain(filler("INCR"))),
+    );
     store.run("SET l 1 PX 1500");
     let reply = store.exec(Watched::new(), &lines, |store, _| store.wall_ms += 1_000);
     assert_eq!(shown(&reply), ["1"; 1_101].join(" "));
