@@ -107,7 +107,8 @@ fn commands_take_a_hundred_thousand_arguments() {
     assert_eq!(ask("SMISMEMBER s #"), ["1"; 100_000].join(" "));
     assert_eq!(ask("HMGET h #").matches("(nil)").count(), 50_000);
     assert_eq!(ask("SORT l DESC LIMIT 0 2"), "99999 99998");
-    assert_eq!(ask("SORT l BY weight:*"), "ERR the patterns of SORT may name at most 50000 keys");
+    assert_eq!(ask("LPUSH l #"), "200000");
+    assert_eq!(ask("SORT l BY weight:*"), "ERR the patterns of SORT may name at most 131072 keys");
     assert_eq!(ask("SORT s LIMIT 5 1 GET weight:*"), "(nil)");
     assert_eq!([ask("SREM s #"), ask("HDEL h #"), ask("EXISTS s h")], ["100000", "50000", "0"]);
 }

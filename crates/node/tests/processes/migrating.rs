@@ -76,8 +76,8 @@ fn moves(source: &mut Pipe, target: &mut Pipe, address: SocketAddr) {
         assert_eq!(call(target, &["LLEN", key]), Reply::Integer(6));
         assert!(call(target, &["LINDEX", key, "5"]).as_bytes() == Some(element.as_bytes()), "{key}");
     }
-    call(source, &["RPUSH", "large", &compressible.repeat(2), "a"]);
-    call(source, &["SET", "long", &compressible.repeat(3)]);
+    call(source, &["RPUSH", "large", &compressible.repeat(9), "a"]);
+    call(source, &["SET", "long", &compressible.repeat(10)]);
     for (key, why) in
         [("stream", "is a stream"), ("large", "value is too long"), ("long", "value is too long")]
     {
