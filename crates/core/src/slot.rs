@@ -81,8 +81,7 @@ impl Slot {
 /// The part of a key that is hashed: the text between the first `{` and the next `}` if it is not empty, else the whole
 /// key.
 fn hash_tag(key: &[u8]) -> &[u8] {
-    // Most keys have no hash tag. Without an early exit, the compiler vectorises this search.
-    if !key.iter().fold(false, |found, &byte| found | (byte == b'{')) {
+    if !has_brace(key) {
         return key;
     }
     let Some(open) = key.iter().position(|&byte| byte == b'{') else { return key };
@@ -93,24 +92,38 @@ fn hash_tag(key: &[u8]) -> &[u8] {
     }
 }
 
-/// CRC16/XMODEM (polynomial 0x1021, start 0). Each step depends on the previous step, so four bytes are processed per step.
+/// Most keys have no `{`, so eight bytes are compared at a time.
+fn has_brace(key: &[u8]) -> bool {
+    const ONES: u64 = u64::MAX / 0xff;
+    let is_in = |word: &[u8; 8]| {
+        let word = u64::from_le_bytes(*word) ^ (ONES * u64::from(b'{'));
+        word.wrapping_sub(ONES) & !word & (ONES << 7) != 0
+    };
+    match key.last_chunk() {
+        Some(last) => is_in(last) || key[..key.len() - 1].as_chunks().0.iter().any(is_in),
+        None => key.contains(&b'{'),
+    }
+}
+
+/// CRC16/XMODEM (polynomial 0x1021, start 0). Each step depends on the previous step, so eight bytes are processed per step.
 fn crc16(bytes: &[u8]) -> u16 {
-    let (words, rest) = bytes.as_chunks::<4>();
+    let (words, rest) = bytes.as_chunks::<8>();
     let of = |zeros: usize, byte: u8| TABLES[zeros][usize::from(byte)];
-    let crc = words.iter().fold(0u16, |crc, &[a, b, c, d]| {
-        of(3, a ^ (crc >> 8) as u8) ^ of(2, b ^ crc as u8) ^ of(1, c) ^ of(0, d)
+    let crc = words.iter().fold(0u16, |crc, word| {
+        let first = of(7, word[0] ^ (crc >> 8) as u8) ^ of(6, word[1] ^ crc as u8);
+        (2..8).fold(first, |crc, at| crc ^ of(7 - at, word[at]))
     });
     rest.iter().fold(crc, |crc, &byte| (crc << 8) ^ of(0, (crc >> 8) as u8 ^ byte))
 }
 
-/// The CRC of each byte with no, one, two and three zero bytes after it.
-static TABLES: [[u16; 256]; 4] = {
-    let mut tables = [[0u16; 256]; 4];
+/// The CRC of each byte with up to seven zero bytes after it.
+static TABLES: [[u16; 256]; 8] = {
+    let mut tables = [[0u16; 256]; 8];
     let mut index = 0;
     while index < 256 {
         let mut crc = (index as u16) << 8;
         let mut bit = 0;
-        while bit < 32 {
+        while bit < 64 {
             crc = if crc & 0x8000 != 0 { (crc << 1) ^ 0x1021 } else { crc << 1 };
             tables[bit / 8][index] = crc;
             bit += 1;
@@ -144,6 +157,16 @@ mod tests {
             assert!(hints.keeps_hints() && !slot.keeps_hints() && Slot::new(hints.number()).is_none());
             assert_eq!((hints.cell(), hints.of_keys()), (slot.cell(), slot));
             assert_eq!(Slot::stored(hints.number()), Some(hints));
+        }
+    }
+
+    #[test]
+    fn keys_of_every_length_have_the_bytewise_crc_and_show_their_brace() {
+        for length in 0..40 {
+            let key: alloc::vec::Vec<u8> = (0..length).map(|at| 124 + 3 * at).collect();
+            let step = |crc: u16, byte: &u8| (crc << 8) ^ TABLES[0][usize::from((crc >> 8) as u8 ^ byte)];
+            assert_eq!((crc16(&key), has_brace(&key)), (key.iter().fold(0, step), false));
+            assert!((0..=key.len()).all(|at| has_brace(&[&key[..at], b"{", &key[at..]].concat())));
         }
     }
 
