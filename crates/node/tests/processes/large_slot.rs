@@ -77,6 +77,10 @@ fn costs(cluster: &mut TestCluster, keys: usize) -> [(&'static str, f64); 4] {
     });
     let mut set = |key: usize| assert_eq!(client.say(&format!("SET {{app}}:{} 1", key * 7_919 % keys)), ok());
     let writes = cpu_us_of(cluster, || (0..10_000).for_each(&mut set));
+    // A stop flushes these writes, and a merge may follow. Neither is a part of the repair.
+    cluster.stop(2);
+    cluster.start(2, &[]);
+    cluster.wait_until_it_answers(2);
     settle(cluster);
     let listed = exchanged(cluster, 0..2, "keys_listed");
     cluster.stop(2);
