@@ -19,6 +19,16 @@ use smallvec::SmallVec;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Ticket(pub u64);
 
+impl Ticket {
+    /// The caller sets this bit if the client has chosen the deadline, which no large change may then extend (rule R58). The ticket
+    /// stays with a request when it is deferred or forwarded, whereas its timeout changes.
+    pub const FIXED_DEADLINE: u64 = 1 << 31;
+
+    pub(crate) fn has_fixed_deadline(self) -> bool {
+        self.0 & Ticket::FIXED_DEADLINE != 0
+    }
+}
+
 /// How many answers a request needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Need {
@@ -174,8 +184,8 @@ pub struct Request {
 impl Request {
     /// Adds the time for a large change (rule R58).
     #[cold]
-    pub(crate) fn extend_timeout(&mut self) {
-        if self.timeout_ms >= crate::limits::EXTENDED_TIMEOUT_MS {
+    pub(crate) fn extend_timeout(&mut self, ticket: Ticket) {
+        if !ticket.has_fixed_deadline() && self.timeout_ms >= crate::limits::EXTENDED_TIMEOUT_MS {
             self.timeout_ms = self.timeout_ms.max(crate::limits::LARGE_EXTENSION_MS);
         }
     }

@@ -42,8 +42,9 @@ impl Coordinator {
     /// sloppy read goes to the first healthy stand-in.
     pub(crate) fn forward(&mut self, origin: Origin, slot: Slot, mut request: Request, cx: &mut Context<'_>) {
         if matches!(&request.op, Op::Rmw { change } | Op::Once { change, .. } if change.len() > Sizes::SMALL.change_bytes)
+            && let Origin::Client(ticket) = origin
         {
-            request.extend_timeout();
+            request.extend_timeout(ticket);
         }
         let op = self.insert_forward(origin, slot, ForwardOp::new(request, false), cx);
         self.forward_next(op, cx);

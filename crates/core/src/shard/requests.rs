@@ -28,7 +28,7 @@ impl Shard {
     ) {
         debug_assert_eq!(slot, request.slot());
         if self.env.replica.expects_delays(now.mono_ms) {
-            request.extend_timeout();
+            request.extend_timeout(ticket);
         }
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
@@ -38,7 +38,7 @@ impl Shard {
             ) {
                 // A few such values at once keep links and disks busy for longer than the default deadline.
                 if matches!(&request.op, Op::Set { value, .. } if value.len() > Sizes::SMALL.string_bytes) {
-                    request.extend_timeout();
+                    request.extend_timeout(ticket);
                 }
                 machines.coordinator.begin(Origin::Client(ticket), request, cx);
             }

@@ -78,7 +78,10 @@ impl Driver {
         // A client's command that has begun may finish during a shutdown: `Handler::submit` decides that.
         let is_too_late = self.stopping
             && matches!(requester, Requester::External(_) | Requester::Policy | Requester::Eviction(_));
-        let ticket = self.open_ticket(requester, large_bytes);
+        let mut ticket = self.open_ticket(requester, large_bytes);
+        if request.timeout_ms != self.shared.run_time.requests().timeout_ms {
+            ticket.0 |= Ticket::FIXED_DEADLINE;
+        }
         let refusal = match () {
             () if is_overloaded => Rejected::Overloaded,
             () if self.core.is_none() || is_too_late => Rejected::NotReady,
@@ -163,7 +166,8 @@ impl Driver {
     /// Notes that a request has ended, and returns its requester. `None` for a second outcome, which an injected bug can cause.
     #[inline]
     fn close_ticket(&mut self, ticket: Ticket) -> Option<Requester> {
-        let OpenRequest { requester, large_bytes, since_ms } = self.requests.remove(ticket.0)?;
+        let OpenRequest { requester, large_bytes, since_ms } =
+            self.requests.remove(ticket.0 & !Ticket::FIXED_DEADLINE)?;
         self.admission.large_bytes -= large_bytes;
         let now_ms = self.reading.now.mono_ms;
         let took_ms = now_ms.saturating_sub(since_ms);

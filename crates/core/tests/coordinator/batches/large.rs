@@ -4,7 +4,7 @@ use super::scene::{A, ALL, B, BatchScene, C, Step};
 use crate::paxos::change;
 use clockwise_core::{
     bug::Bug,
-    request::{Basis, Level, Outcome},
+    request::{Basis, Detail, Level, Outcome, Rejected, Request, Ticket},
     shard::Capacity,
     slot::Slot,
     storage::Storage,
@@ -61,4 +61,26 @@ fn a_batch_in_parts_is_settled_after_all_owners_restart() {
         matches!(scene.cluster.run(B, "{k}y", change("="), Level::DEFAULT), Outcome::Changed(it) if it.reply == "1")
     );
     assert_eq!((scene.end(), stored(&scene)), (format!("{long}1,1"), 0));
+}
+
+#[test]
+fn a_deadline_that_the_client_has_chosen_is_not_extended() {
+    let mut scene = scene();
+    scene.begin(A, "1XY");
+    scene.pass(50, &ALL, &[Step::Accept]);
+    let tickets = [A, B].map(|at| {
+        let ticket = Ticket(Ticket::FIXED_DEADLINE + u64::from(at));
+        let request =
+            Request { key: "{k}x".into(), op: change("&2X"), level: Level::DEFAULT, timeout_ms: 1_000 };
+        scene.cluster.with(at, |shard, now, store, out| {
+            shard.on_request((ticket, Detail::Full), request.slot(), request, now, store, out)
+        });
+        ticket
+    });
+    scene.pass(1_050, &ALL, &[Step::Accept]);
+    let outcomes = tickets.map(|ticket| scene.cluster.replies.get(&ticket));
+    assert!(
+        matches!(outcomes, [Some(Outcome::Rejected(Rejected::Overloaded)), Some(Outcome::Unknown { .. })]),
+        "{outcomes:?}"
+    );
 }

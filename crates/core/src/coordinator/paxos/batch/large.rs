@@ -131,6 +131,10 @@ fn notify(member: MemberNumber, slot: Slot, request: BatchRequest, cx: &mut Cont
     }
 }
 
+fn is_extendable(operation: &Operation) -> bool {
+    !matches!(operation.origin, Origin::Client(ticket) if ticket.has_fixed_deadline())
+}
+
 fn needs_extension(operation: &Operation, now_ms: u64) -> bool {
     let OperationKind::Rmw(rmw) = &operation.kind else { return false };
     let most_ms = match rmw.phase {
@@ -139,6 +143,7 @@ fn needs_extension(operation: &Operation, now_ms: u64) -> bool {
     };
     // A server that has forwarded the request must hear of the extension before it gives up.
     (now_ms + 1..now_ms + LARGE_EXTENSION_MS * 3 / 4).contains(&operation.deadline_ms)
+        && is_extendable(operation)
         && operation.deadline_ms - operation.began_ms >= EXTENDED_TIMEOUT_MS
         && now_ms - operation.began_ms <= most_ms
 }
@@ -151,7 +156,9 @@ pub(super) fn extend_forwarded(
     cx: &Context<'_>,
 ) {
     for op in extended {
-        if let Some(operation) = operations.expand_mut(*op).filter(|it| it.waits_for(proposer)) {
+        if let Some(operation) =
+            operations.expand_mut(*op).filter(|it| it.waits_for(proposer) && is_extendable(it))
+        {
             operation.deadline_ms =
                 operation.deadline_ms.max(cx.now.mono_ms + LARGE_EXTENSION_MS + ANSWER_MS);
         }
