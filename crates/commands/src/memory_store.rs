@@ -2,7 +2,7 @@
 
 use crate::{
     Answer, Call, Change, ChangeResult, Command, Dispatch, Ending, Environment, ExecStep, Execution, Expiry,
-    Failure, RunState, RunThread, Runner, Step, Watched, no_scripts, reply::ok, without_envelope,
+    Failure, RunState, RunThread, Runner, Step, Watched, Weakening, no_scripts, reply::ok, without_envelope,
 };
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use bytes::Bytes;
@@ -27,6 +27,8 @@ pub(crate) struct Store {
     pub(crate) has_no_majority: bool,
     /// The default is the small limits, which tests exceed quickly.
     pub(crate) has_large_limits: bool,
+    /// The first one of the last runner.
+    pub(crate) weakening: Option<Weakening>,
 }
 
 pub(crate) use crate::sorted_sets::tests::args;
@@ -139,7 +141,10 @@ impl Store {
     fn drive(&mut self, mut runner: Runner, mut meanwhile: impl FnMut(&mut Store, &Step)) -> Ending {
         loop {
             match runner.advance(self.wall_ms, RunThread::Worker) {
-                RunState::Ended(ending) => return ending,
+                RunState::Ended(ending) => {
+                    self.weakening = runner.weakenings().first().copied();
+                    return ending;
+                }
                 RunState::Sleep => {
                     self.wall_ms += 100;
                     runner.wake();

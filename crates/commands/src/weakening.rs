@@ -9,12 +9,18 @@ pub enum Weakening {
     WatchAcrossSlots,
     /// One command was too large to be atomic, and other clients could see a part of it.
     WriteInPieces,
+    /// A command on several keys of one slot could not be one change. No setting refuses it, because release 0.3 always ran it so.
+    KeyByKey,
 }
 
 impl Weakening {
     /// All kinds, in the order of their declaration.
-    pub const ALL: [Weakening; 3] =
-        [Weakening::NonAtomicTransaction, Weakening::WatchAcrossSlots, Weakening::WriteInPieces];
+    pub const ALL: [Weakening; 4] = [
+        Weakening::NonAtomicTransaction,
+        Weakening::WatchAcrossSlots,
+        Weakening::WriteInPieces,
+        Weakening::KeyByKey,
+    ];
 
     /// Its name in logs and in JSON.
     pub fn name(self) -> &'static str {
@@ -22,6 +28,7 @@ impl Weakening {
             Weakening::NonAtomicTransaction => "non_atomic_transaction",
             Weakening::WatchAcrossSlots => "watch_across_slots",
             Weakening::WriteInPieces => "write_in_pieces",
+            Weakening::KeyByKey => "key_by_key",
         }
     }
 
@@ -31,6 +38,7 @@ impl Weakening {
             Weakening::NonAtomicTransaction => "non-atomic transactions, which other clients can see in part",
             Weakening::WatchAcrossSlots => "WATCH across slots, which can miss a concurrent write",
             Weakening::WriteInPieces => "writes in pieces, which other clients can see in part",
+            Weakening::KeyByKey => "commands on one slot that ran key by key",
         }
     }
 
@@ -44,6 +52,9 @@ impl Weakening {
             Weakening::WatchAcrossSlots => {
                 "Give the watched keys and the keys of the transaction one hash tag, as in `{user1}:cart`. \
                  `non-atomic-transactions = refuse` refuses such transactions."
+            }
+            Weakening::KeyByKey => {
+                "Look for missing servers, full disks and overload, or name fewer keys. In a script, the command is atomic or fails."
             }
             Weakening::WriteInPieces => {
                 "Send fewer items in one command, or fill a new key with the same hash tag and RENAME it. \

@@ -154,3 +154,26 @@ fn a_short_collection_in_pages_is_read_without_a_majority() {
     store.keys.remove(&page_key(root.generation(), 1));
     assert!(matches!(store.run("smembers k"), Reply::Error(_)));
 }
+
+#[test]
+fn a_command_on_one_slot_that_goes_key_by_key_is_reported() {
+    use clockwise_core::request::{Outcome, Rejected};
+    let no_quorum = Rejected::NoQuorum { required: 2, alive: 1 };
+    for (line, reason) in [
+        ("mset {k}a 1 {k}b 2", no_quorum),
+        ("mset {k}a 1 {k}b 2", Rejected::Overloaded),
+        ("mget {k}a {k}text", Rejected::DiskFull),
+        ("exists {k}a {k}text", Rejected::NotReady),
+        ("sinter {k}few {k}mid", no_quorum),
+    ] {
+        let mut store = Store { has_large_limits: true, ..sources(false) };
+        let atomic = words(&store.run(line));
+        assert_eq!(store.weakening, None, "{line}");
+        store.failure = Some(Outcome::Rejected(reason));
+        assert_eq!(
+            (words(&store.run(line)), store.weakening),
+            (atomic, Some(crate::Weakening::KeyByKey)),
+            "{line}"
+        );
+    }
+}

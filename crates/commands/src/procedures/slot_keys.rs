@@ -79,9 +79,11 @@ impl SlotKeys {
 
     fn key_by_key(&mut self, is_too_large: bool, cx: &mut RunContext) -> Result<Next, Failure> {
         let command = self.command.take().expect("a command is divided once");
-        if is_too_large && writes(&command) {
-            cx.weaken(Weakening::WriteInPieces)?;
-        }
+        cx.weaken(if is_too_large && writes(&command) {
+            Weakening::WriteInPieces
+        } else {
+            Weakening::KeyByKey
+        })?;
         (self.bytes, cx.forecast.whole_bytes) = (0, 0);
         Ok(Next::Ask(Query::Run(procedure_of(command, &cx.env).expect("it names its keys"))))
     }
@@ -129,11 +131,6 @@ impl Procedure for SlotKeys {
             }
             // Steady plain writes of one key can keep the owners from agreeing (rule R51).
             Err(Failure::Rejected(Rejected::Overloaded)) if self.bytes <= CONTENDED_BYTES => {
-                cx.weaken(if writes(command) {
-                    Weakening::WriteInPieces
-                } else {
-                    Weakening::NonAtomicTransaction
-                })?;
                 self.key_by_key(false, cx)
             }
             Err(failure) if failure.lacks_majority() || failure == Failure::Rejected(Rejected::NotReady) => {

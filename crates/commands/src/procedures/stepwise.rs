@@ -1,7 +1,7 @@
 //! Runs [`Steps`], which know only whole values, on keys of any slots and values of any size.
 
 use crate::{
-    Change, ChangeResult, Step, StepOutcome, Steps,
+    Change, ChangeResult, Step, StepOutcome, Steps, Weakening,
     large::{Pieces, ReadWhole, StoreWhole},
     limits::SHARD_VALUE_BYTES,
     runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
@@ -10,7 +10,7 @@ use crate::{
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::request::Rejected;
-use clockwise_wire::resp::Args;
+use clockwise_wire::resp::{Args, Reply};
 
 /// The longest command that is sent as one read. Every release takes a change of this size.
 const ONE_READ_BYTES: usize = 2 * 1024 * 1024;
@@ -27,6 +27,8 @@ pub(super) struct Stepwise {
     has_begun: bool,
     /// The command is under way as one change.
     is_one_read: bool,
+    /// That read has failed, so the sources of one slot are read separately.
+    is_key_by_key: bool,
 }
 
 impl Stepwise {
@@ -38,6 +40,7 @@ impl Stepwise {
             digests: BTreeMap::new(),
             has_begun: false,
             is_one_read: false,
+            is_key_by_key: false,
         }
     }
 
@@ -101,6 +104,7 @@ impl Procedure for Stepwise {
             cx.is_patient = true;
             return Ok(Next::Continue);
         }
+        self.is_key_by_key |= self.is_one_read;
         let outcome = match (event, self.pieces.take()) {
             (Event::Ready, _) => StepOutcome::Begun,
             (Event::Ended(_, ending), _) if core::mem::take(&mut self.is_one_read) => match ending {
@@ -129,7 +133,12 @@ impl Procedure for Stepwise {
             Step::Read(key) => self.read(key),
             Step::Change(key, change) => self.write(key, change),
             Step::Pause => Next::Yield,
-            Step::Reply(reply) => Next::reply(reply),
+            Step::Reply(reply) => {
+                if self.is_key_by_key && !matches!(reply, Reply::Error(_)) {
+                    cx.weaken(Weakening::KeyByKey)?;
+                }
+                Next::reply(reply)
+            }
         })
     }
 

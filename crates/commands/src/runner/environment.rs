@@ -133,6 +133,7 @@ impl Environment {
         match weakening {
             Weakening::NonAtomicTransaction | Weakening::WatchAcrossSlots => self.refuses_non_atomic,
             Weakening::WriteInPieces => self.refuses_pieces,
+            Weakening::KeyByKey => false,
         }
     }
 }

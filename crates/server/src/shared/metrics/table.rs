@@ -127,6 +127,8 @@ numbers! {
             => counter("watches_across_slots", "Transactions whose WATCH spanned several slots");
         "writes_in_pieces" counters.weakenings(Weakening::WriteInPieces)
             => counter("writes_in_pieces", "Commands that were too large to be atomic, and ran in pieces");
+        "commands_key_by_key" counters.weakenings(Weakening::KeyByKey)
+            => counter("commands_key_by_key", "Commands on one slot that could not be atomic, and ran key by key");
         "pubsub_clients" counters.pubsub.subscribers.get() => gauge("pubsub_clients", "Connections with subscriptions");
         "pubsub_subscriptions" counters.pubsub.subscriptions.get()
             => gauge("pubsub_subscriptions", "Subscriptions to channels and patterns");
