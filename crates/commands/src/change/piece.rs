@@ -26,6 +26,9 @@ pub(crate) struct KeyNote {
     pub(crate) is_written: bool,
 }
 
+/// The hash of a note which says that further notes did not fit into the envelope.
+pub(crate) const TRUNCATED: u64 = u64::MAX;
+
 /// An upper limit for the bytes that an envelope with so many notes adds.
 pub(crate) fn envelope_bytes(notes: usize) -> usize {
     11 + 35 * notes

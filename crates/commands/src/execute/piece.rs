@@ -2,7 +2,7 @@
 
 use crate::{
     ChangeResult, Exceeded,
-    change::piece::{KeyNote, OVERTAKEN, envelope_bytes, wrap},
+    change::piece::{KeyNote, OVERTAKEN, TRUNCATED, envelope_bytes, wrap},
     limits::ChangeLimits,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -69,6 +69,10 @@ pub(super) fn apply(
             _ => (old.as_ref(), false),
         };
         let hash = name_hash(&key);
+        // The transaction may have read this value, and another client may have changed it since.
+        if is_written && old.is_some() && expected.contains_key(&TRUNCATED) && !expected.contains_key(&hash) {
+            return refuse(ChangeResult::too_large(change, Exceeded::Keys(expected.len()).text()));
+        }
         let is_overtaken = expected.get(&hash).is_some_and(|note| {
             let is_due = (1..=conditions.wall_ms).contains(&note.expires_ms);
             // An expiry alone does harm only if the piece brings back a part of the value, without the expiry.
@@ -89,4 +93,23 @@ pub(super) fn apply(
     }
     view.overwritten.into_inner().iter().for_each(|key| target.others.overwrite(key));
     Changed { reply: wrap(&report, &changed.reply), unstored_bytes: 0, ..changed }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_truncated_envelope_lets_a_piece_replace_only_values_that_have_a_note() {
+        let (key, old) = (Bytes::from("k"), Entry::string("v".into(), None));
+        let deletes = |hashes: &[u64]| {
+            let notes = hashes.iter().map(|&hash| KeyNote { hash, ..KeyNote::default() }).collect();
+            let target = Target { key: &key, ..Target::alone(Some(&old)) };
+            let delete = |_: &Bytes, _: Target<'_>| {
+                Changed::new(Effect::Delete, ChangeResult::from(crate::reply::ok()).encode())
+            };
+            apply((notes, Bytes::new()), target, Conditions::at(1), &delete).effect == Effect::Delete
+        };
+        assert!(deletes(&[]) && deletes(&[TRUNCATED, name_hash(&key)]) && !deletes(&[TRUNCATED]));
+    }
 }

@@ -6,7 +6,7 @@ use crate::{
     Change, ChangeResult,
     change::{
         NamedKeys,
-        piece::{self, KeyNote, OVERTAKEN},
+        piece::{self, KeyNote, OVERTAKEN, TRUNCATED},
     },
 };
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -98,10 +98,14 @@ impl ReadSets {
                 reads.has_unnamed_keys |= uses.has_unnamed_keys;
             });
         }
-        let named = reads.named.keys().filter_map(|hash| set.notes.get(hash));
-        let others = set.notes.values().take_while(|_| reads.has_unnamed_keys);
-        let all = named.chain(others.filter(|(note, _)| !reads.named.contains_key(&note.hash)));
-        let notes: Vec<KeyNote> = all.map(|(note, _)| *note).take(env.limits().sizes.batch_keys).collect();
+        let is_truncated = reads.has_unnamed_keys && !self.fit(reads.slot, env);
+        // In a truncated envelope, only a blank note shows that a key was not read.
+        let blank = |hash| is_truncated.then(|| KeyNote { hash, ..KeyNote::default() });
+        let named = reads.named.keys().filter_map(|hash| set.notes.get(hash).map(|it| it.0).or(blank(*hash)));
+        let others = set.notes.values().map(|it| it.0).take_while(|_| reads.has_unnamed_keys);
+        let all = named.chain(others.filter(|note| !reads.named.contains_key(&note.hash)));
+        let notes: Vec<KeyNote> =
+            blank(TRUNCATED).into_iter().chain(all).take(env.limits().sizes.batch_keys).collect();
         (piece::wrap(&notes, &change.encode()), Some(reads))
     }
 
