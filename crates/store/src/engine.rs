@@ -1,4 +1,5 @@
-//! One shard's storage: the cells that the shard owns. An engine never waits for the disk, and works only when it is called.
+//! One shard's storage: the cells that the shard owns. An engine waits for the disk only in [`Engine::read_blocking`],
+//! and works only when it is called.
 //!
 //! A change is in memory when `apply` returns, and in the next batch that [`Engine::take_batch`] returns for the log.
 //! Lookups read blocks from the system's page cache. All other disk work leaves the engine as a [`Job`] and returns as a [`JobDone`]. Jobs may run on any
