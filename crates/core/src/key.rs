@@ -3,16 +3,18 @@
 //! A key of database 0 is stored as it is. Every other key is a *hidden key*: [`MAGIC`], a kind, a database, and a name.
 //! A key of database 0 that begins with [`MAGIC`] is hidden too, so no client can name a key outside its database. The
 //! slot of a hidden key is the slot of its name, so a key has the same slot in all databases.
+//!
+//! The keys of a [`Namespace`] are hidden keys of another kind, whose prefix names their slot.
 
-use alloc::vec::Vec;
+use crate::limits::SLOTS;
 use bytes::Bytes;
-use core::fmt;
+use core::{fmt, num::NonZeroU32};
 
 /// The first bytes of every hidden key. They are random, and the first one occurs in no UTF-8 text.
 const MAGIC: [u8; 8] = [0xFF, 0xEE, 0x90, 0x7A, 0x8D, 0x12, 0x94, 0xBE];
 
-/// The bytes of a hidden key before its name.
-pub const PREFIX_BYTES: usize = MAGIC.len() + 2;
+/// The most bytes of a hidden key before its name.
+pub const PREFIX_BYTES: usize = MAGIC.len() + 8;
 
 /// The kind of a client's key.
 const CLIENT: u8 = 0;
@@ -26,36 +28,81 @@ pub(crate) const PAGE: u8 = 2;
 /// The kind of a temporary key, which no client can name. Its slot follows as for a page.
 const TEMPORARY: u8 = 3;
 
-/// One of the numbered key spaces that `SELECT` chooses from.
+/// The kind of a client's key in a namespace. The slot (2 bytes), the id (4) and the database (1) follow, big-endian.
+const NAMESPACED: u8 = 4;
+
+/// A keyspace that lies in one slot. Namespaces sort like their stored keys.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Namespace {
+    slot_number: u16,
+    id: NonZeroU32,
+}
+
+impl Namespace {
+    /// `None`: the id is 0, or there is no such slot.
+    #[inline]
+    pub fn new(id: u32, slot_number: u16) -> Option<Namespace> {
+        NonZeroU32::new(id).filter(|_| slot_number < SLOTS).map(|id| Namespace { slot_number, id })
+    }
+
+    /// No other namespace of the cluster ever has this id.
+    pub fn id(self) -> u32 {
+        self.id.get()
+    }
+
+    /// The number of the slot of all its keys.
+    pub fn slot_number(self) -> u16 {
+        self.slot_number
+    }
+}
+
+/// One of the numbered key spaces that `SELECT` chooses from, in the sharded keyspace or in a namespace.
+///
+/// Slot, id and number share one word, because every request compares its database with [`Database::ZERO`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct Database(u8);
+pub struct Database(u64);
 
 impl Database {
-    /// How many databases there are.
+    /// How many databases the sharded keyspace and each namespace have.
     pub const COUNT: usize = 16;
-    /// The database of a client that has not chosen one.
+    /// The database of a client of the sharded keyspace that has not chosen one.
     pub const ZERO: Database = Database(0);
 
-    /// The database with this number, if there is one.
+    /// The database of the sharded keyspace with this number, if there is one.
     pub fn new(number: impl TryInto<u8>) -> Option<Database> {
-        number.try_into().ok().filter(|number| usize::from(*number) < Database::COUNT).map(Database)
+        let number = number.try_into().ok()?;
+        (usize::from(number) < Database::COUNT).then_some(Database(number.into()))
     }
 
-    /// Its number.
+    /// Its number. Databases of different namespaces have the same numbers.
     #[inline]
     pub fn number(self) -> u8 {
-        self.0
+        self.0 as u8
     }
 
-    /// All databases in order.
+    /// `None`: the sharded keyspace.
+    #[inline]
+    pub fn namespace(self) -> Option<Namespace> {
+        NonZeroU32::new((self.0 >> 8) as u32).map(|id| Namespace { slot_number: (self.0 >> 40) as u16, id })
+    }
+
+    /// The database with the same number in a namespace, or in the sharded keyspace.
+    #[inline]
+    #[must_use]
+    pub fn within(self, namespace: Option<Namespace>) -> Database {
+        let place = namespace.map_or(0, |it| u64::from(it.slot_number) << 40 | u64::from(it.id()) << 8);
+        Database(place | u64::from(self.number()))
+    }
+
+    /// All databases of the sharded keyspace in order.
     pub fn all() -> impl Iterator<Item = Database> {
-        (0..Database::COUNT as u8).map(Database)
+        (0..Database::COUNT as u64).map(Database)
     }
 }
 
 impl fmt::Display for Database {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        self.number().fmt(f)
     }
 }
 
@@ -80,13 +127,28 @@ impl StoredKey<'_> {
         if !is_hidden(key) {
             return StoredKey::Client(Database::ZERO, key);
         }
-        match key[MAGIC.len()..] {
-            [CLIENT, database, ref name @ ..] => {
-                Database::new(database).map_or(StoredKey::Internal, |it| StoredKey::Client(it, name))
+        let (database, name) = match key[MAGIC.len()..] {
+            [CLIENT, number, ref name @ ..] => (Database::new(number), name),
+            [NAMESPACED, high, low, a, b, c, d, number, ref name @ ..] => {
+                let namespace =
+                    Namespace::new(u32::from_be_bytes([a, b, c, d]), u16::from_be_bytes([high, low]));
+                (namespace.and(Database::new(number)).map(|database| database.within(namespace)), name)
             }
-            _ => StoredKey::Internal,
-        }
+            _ => return StoredKey::Internal,
+        };
+        database.map_or(StoredKey::Internal, |database| StoredKey::Client(database, name))
     }
+}
+
+/// Whether a stored key is a client's key in a namespace.
+#[inline]
+pub fn is_namespaced(key: &[u8]) -> bool {
+    is_hidden(key) && key.get(MAGIC.len()) == Some(&NAMESPACED)
+}
+
+/// The namespace of a client's stored key.
+pub fn namespace_of(key: &[u8]) -> Option<Namespace> {
+    StoredKey::parse(key).database()?.namespace()
 }
 
 /// Whether the key begins with the reserved bytes.
@@ -107,11 +169,9 @@ pub(crate) fn hidden_range() -> ([u8; 8], [u8; 8]) {
 }
 
 pub(crate) fn hidden(database: Database, name: &[u8]) -> Bytes {
-    let mut key = Vec::with_capacity(PREFIX_BYTES + name.len());
-    key.extend_from_slice(&MAGIC);
-    key.extend_from_slice(&[CLIENT, database.0]);
-    key.extend_from_slice(name);
-    key.into()
+    let place = (u64::from(NAMESPACED) << 56 | database.0).to_be_bytes();
+    let place = if database.namespace().is_some() { &place[..] } else { &[CLIENT, database.number()] };
+    [&MAGIC, place, name].concat().into()
 }
 
 /// The first bytes of the keys of a kind that name their slot by its number.
@@ -158,7 +218,7 @@ impl RenameKey {
 #[inline]
 pub(crate) fn slot_number(hidden: &[u8]) -> Option<u16> {
     match hidden[MAGIC.len()..] {
-        [PAGE | TEMPORARY, high, low, ..] => Some(u16::from_be_bytes([high, low])),
+        [PAGE | TEMPORARY | NAMESPACED, high, low, ..] => Some(u16::from_be_bytes([high, low])),
         _ => None,
     }
 }
@@ -166,7 +226,10 @@ pub(crate) fn slot_number(hidden: &[u8]) -> Option<u16> {
 /// A stored key without its prefix, if it has one.
 #[inline]
 pub fn name(key: &[u8]) -> &[u8] {
-    if is_hidden(key) { key.get(PREFIX_BYTES..).unwrap_or_default() } else { key }
+    if !is_hidden(key) {
+        return key;
+    }
+    key.get(if is_namespaced(key) { PREFIX_BYTES } else { MAGIC.len() + 2 }..).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -180,6 +243,18 @@ mod tests {
         assert_eq!(&key[..], b"\xFF\xEE\x90\x7A\x8D\x12\x94\xBE\x00\x03a");
         assert_eq!(stored(Database::ZERO, Bytes::from_static(b"\xFFa")), &b"\xFFa"[..]);
         assert_eq!((StoredKey::parse(POLICY), name(POLICY)), (StoredKey::Internal, &b"policy"[..]));
+    }
+
+    #[test]
+    fn keys_of_a_namespace_keep_their_bytes_and_ignore_hash_tags() {
+        let namespace = Namespace::new(0x0304_0506, 0x0102);
+        let database = Database(7).within(namespace);
+        let key = stored(database, Bytes::from_static(b"{a}"));
+        assert_eq!(&key[8..], b"\x04\x01\x02\x03\x04\x05\x06\x07{a}");
+        assert_eq!((StoredKey::parse(&key), name(&key)), (StoredKey::Client(database, b"{a}"), &b"{a}"[..]));
+        assert_eq!((Slot::of(&key).number(), namespace_of(&key)), (0x0102, namespace));
+        assert_eq!((database.within(None), namespace_of(&stored(Database::ZERO, key))), (Database(7), None));
+        assert_eq!([Namespace::new(0, 1), Namespace::new(1, SLOTS)], [None; 2]);
     }
 
     #[test]

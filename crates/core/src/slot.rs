@@ -44,12 +44,17 @@ impl Slot {
         Slot(self.0 % SLOTS)
     }
 
-    /// The slot of a stored key: that of its name, without the prefix of a [hidden key](crate::key), or the one that a page names.
+    /// The slot of a stored key: that of its name, without the prefix of a [hidden key](crate::key), or the one that its prefix names.
     pub fn of(key: &[u8]) -> Slot {
         if !key::is_hidden(key) {
             return Slot::of_client(key);
         }
         key::slot_number(key).map_or_else(|| Slot::of_client(key::name(key)), |number| Slot(number % SLOTS))
+    }
+
+    /// The slot of all keys of a namespace.
+    pub fn of_namespace(namespace: key::Namespace) -> Slot {
+        Slot(namespace.slot_number())
     }
 
     /// The slot of a key as a client names it: CRC16 of the key or of its `{hash tag}`, mod 16384.

@@ -21,14 +21,17 @@ impl Command {
     fn store_keys(&mut self, database: Database) -> bool {
         let mut has_hidden_key = false;
         self.visit_keys(|key, named| {
-            let database = named.unwrap_or(database);
+            let database = named.unwrap_or(database).within(database.namespace());
             if database != Database::ZERO || key::is_hidden(key) {
                 *key = key::stored(database, core::mem::take(key));
                 has_hidden_key = true;
             }
         });
         match self {
-            Command::Connection(ConnectionCommand::Select(selected)) => return *selected != Database::ZERO,
+            Command::Connection(ConnectionCommand::Select(selected)) => {
+                *selected = selected.within(database.namespace());
+                return *selected != Database::ZERO;
+            }
             Command::Eval(eval) => eval.database = database,
             _ => {}
         }
