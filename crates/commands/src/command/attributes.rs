@@ -59,6 +59,7 @@ named_enum! {
         String = "string", Bitmap = "bitmap", Generic = "generic", Connection = "connection",
         Transactions = "transactions", Scripting = "scripting", Server = "server", Cluster = "cluster",
         Hash = "hash", Set = "set", SortedSet = "sorted-set", List = "list", PubSub = "pubsub",
+        HyperLogLog = "hyperloglog", Geo = "geo", Stream = "stream",
     }
 }
 

@@ -24,6 +24,7 @@ use crate::{
 use alloc::{boxed::Box, format, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    gossip::ProtocolLevel,
     key::{self, Database},
     request::{Basis, Level, Need, Op},
     slot::Slot,
@@ -177,6 +178,12 @@ impl Call {
             command if command.is_local() && self.spec.metric != Metric::Ping => Metric::Connection,
             _ => self.spec.metric,
         }
+    }
+
+    /// The protocol level that all members need before the command is accepted.
+    #[inline]
+    pub fn needed_level(&self) -> Option<ProtocolLevel> {
+        self.spec.option_level.and_then(|find| find(&self.command)).or(self.spec.level)
     }
 
     /// What the command waits for in a pipeline.

@@ -6,6 +6,7 @@
 pub(crate) use super::attributes::{Category, Flag::*, Group, KeyFlag::*, Tip::*};
 pub(crate) use super::division::{Division, HandOver, ListSearch};
 pub(crate) use crate::{CommandSpec, Metric, items::moves::MoveKind};
+pub(crate) use clockwise_core::gossip::ProtocolLevel;
 
 use super::{
     Handler, ParseFn, ReadFn, WriteFn,
@@ -38,6 +39,9 @@ pub(crate) const fn command(name: &'static str, group: Group, flags: &[Flag]) ->
             Group::Set => &[Category::Set],
             Group::SortedSet => &[Category::SortedSet],
             Group::List => &[Category::List],
+            Group::HyperLogLog => &[Category::HyperLogLog],
+            Group::Geo => &[Category::Geo],
+            Group::Stream => &[Category::Stream],
             Group::Server | Group::Cluster | Group::PubSub => &[],
         },
         tips: &[],
@@ -59,6 +63,14 @@ pub(crate) const fn command(name: &'static str, group: Group, flags: &[Flag]) ->
         hand_over: HandOver::Never,
         moves: None,
         has_two_databases: false,
+        level: match group {
+            Group::Hash | Group::Set | Group::SortedSet | Group::List | Group::PubSub => {
+                Some(ProtocolLevel::V8)
+            }
+            Group::HyperLogLog | Group::Geo | Group::Stream => Some(ProtocolLevel::V10),
+            _ => None,
+        },
+        option_level: None,
         // A container keeps this handler but never runs it: without a subcommand, the arity check fails first.
         handler: Handler::Parse(|_| Err(syntax())),
     };
@@ -121,6 +133,8 @@ impl CommandSpec {
         categories(own_categories: &'static [Category]) { own_categories }
         tips(tips: &'static [Tip]) { tips }
         metric(metric: Metric) { metric }
+        /// Replaces the protocol level of the group.
+        needs(level: ProtocolLevel) { level: Some(level) }
         barrier() { barrier: true }
         not_queued() { queued: false }
         not_redirected() { redirects: false }

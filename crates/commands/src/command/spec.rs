@@ -4,6 +4,7 @@ use super::division::{Division, HandOver};
 use crate::{Category, Command, Draft, Flag, Group, KeyFlag, Metric, Tip, items::moves::MoveKind};
 use alloc::{format, vec::Vec};
 use bytes::Bytes;
+use clockwise_core::gossip::ProtocolLevel;
 use clockwise_wire::{
     decimal,
     error::{Text, WireError},
@@ -69,6 +70,10 @@ pub struct CommandSpec {
     pub(crate) moves: Option<MoveKind>,
     /// The command uses its key in two databases.
     pub(crate) has_two_databases: bool,
+    /// The command is refused until all members have this protocol level.
+    pub(crate) level: Option<ProtocolLevel>,
+    /// Finds the higher level that a newer option of the command needs.
+    pub(crate) option_level: Option<OptionLevelFn>,
     pub(crate) handler: Handler,
 }
 
@@ -121,14 +126,6 @@ impl CommandSpec {
             _ => false,
         };
         implied || self.own_categories.contains(&category)
-    }
-
-    /// Whether the command is refused until all members have protocol level V8.
-    #[inline]
-    pub fn needs_collections(&self) -> bool {
-        // `SORT` is a generic command in the categories of the types that it sorts.
-        matches!(self.group, Group::Hash | Group::Set | Group::SortedSet | Group::List | Group::PubSub)
-            || self.group == Group::Generic && self.own_categories.contains(&Category::List)
     }
 
     /// Whether the command may have keys.
@@ -215,6 +212,7 @@ pub(crate) type ReadFn = fn(&Args, &Draft) -> Result<Reply, WireError>;
 pub(crate) type WriteFn = fn(&Args, &mut Draft) -> Result<Reply, WireError>;
 pub(crate) type KeyFlagsFn = fn(&Args, usize) -> &'static [KeyFlag];
 pub(crate) type KeyIndexFn = fn(&Args, usize) -> Option<usize>;
+pub(crate) type OptionLevelFn = fn(&Command) -> Option<ProtocolLevel>;
 pub(crate) type ParseFn = fn(&Args) -> Result<Command, WireError>;
 
 /// A read of one key with its arguments.

@@ -1,7 +1,7 @@
 //! Applies changes and commands to the keys of one slot.
 
 use super::{
-    Abort, RunScript, ScriptEnd, ScriptState,
+    Abort, RunScript, ScriptEnd, ScriptState, is_too_new,
     key_uses::{database_of, named_keys},
 };
 use crate::{
@@ -136,6 +136,9 @@ impl<'a> Executor<'a> {
     /// Runs a command that was sent as its arguments. `key` is its first key, and names the database of the others.
     pub(super) fn args(&mut self, key: &Bytes, args: &Args) -> Result<Reply, Abort> {
         let spec = resolve(args).map_err(|_| Abort::UnknownCommand)?;
+        if is_too_new(spec.level, self.slot.conditions()) {
+            return Err(Abort::NewCommand);
+        }
         if spec.moves.is_some()
             && let Some(step) = Move::between_keys(spec.moves, args)
         {

@@ -73,6 +73,8 @@ enum Abort {
     UpgradeEnding,
     /// The change writes a value that some member would take for damage, because of its length.
     LongValue,
+    /// The command needs a protocol level that the cluster lacks, as far as the proposer has heard.
+    NewCommand,
     /// The change cannot be a batch.
     Fault(Fault),
     /// A command of a script names a second key, and the cluster allows no batches.
@@ -103,6 +105,9 @@ impl Abort {
             Abort::LongValue => {
                 "ERR a value or an item may have at most 1 MiB until the upgrade of all servers is finished; nothing was applied".into()
             }
+            Abort::NewCommand => {
+                "TRYAGAIN the upgrade is not finished: this command works a few seconds after all servers run this version".into()
+            }
             Abort::OlderMember => {
                 "ERR a server runs a version that does not know collections and PUBLISH: upgrade it first"
                     .into()
@@ -118,6 +123,11 @@ impl Abort {
             _ => ChangeResult::error(text),
         }
     }
+}
+
+/// Whether a command that needs this level must not run. Up to V8, the proposer checks what a change writes instead.
+fn is_too_new(needed: Option<ProtocolLevel>, conditions: Conditions) -> bool {
+    needed.is_some_and(|level| level > conditions.level.max(ProtocolLevel::V8))
 }
 
 /// The result of a change, and what it does to the request's key and to other keys.

@@ -1,9 +1,9 @@
 //! What the commands of a script read and change. The crate `script` has the interpreter.
 
-use super::{Abort, executor::Executor, key_uses::database_of};
+use super::{Abort, executor::Executor, is_too_new, key_uses::database_of};
 use crate::{
-    Change, ChangeResult, Command, ConnectionCommand, Exceeded, Fault, Script, ServerCommand, SlotDraft,
-    Steps,
+    Call, Change, ChangeResult, Command, ConnectionCommand, Exceeded, Fault, Script, ServerCommand,
+    SlotDraft, Steps,
     draft::ParkedDraft,
     limits::{ChangeLimits, LONG_RUN_COMMANDS},
     reply::ok,
@@ -117,6 +117,11 @@ impl ScriptState {
     /// Whether the script may use several keys.
     pub fn allows_batches(&self) -> bool {
         self.conditions.allows_batches
+    }
+
+    /// Whether some member may not know the command.
+    pub fn is_too_new(&self, call: &Call) -> bool {
+        is_too_new(call.needed_level(), self.conditions)
     }
 
     /// Executes a `redis.call`. The keys of `command` are those of the client.

@@ -181,6 +181,9 @@ impl Running {
             text if text == Fault::OtherSlot.text() => Refusal::OtherSlot,
             text => Refusal::Error(text.to_owned().into()),
         })?;
+        if self.keys.is_too_new(&call) {
+            return refuse(b"ERR this command is refused until the upgrade of all servers is finished");
+        }
         if let Command::PubSub(PubSubCommand::Publish(message)) = call.command {
             return self.publish(*message);
         }

@@ -193,7 +193,7 @@ impl Handler<'_> {
 
     /// Replies with an error if some member lacks what a command needs. Returns whether the command was refused.
     fn refuses_during_upgrade(&mut self, call: &Call, args: &Args) -> bool {
-        call.spec.needs_collections() && self.refuses_command(ProtocolLevel::V8)
+        call.needed_level().is_some_and(|level| self.refuses_command(level))
             || lacking_sizes(call, args, &self.driver.shared)
                 .map(|text| self.reply(|writer| writer.error(&text)))
                 .is_some()

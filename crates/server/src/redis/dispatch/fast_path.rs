@@ -16,7 +16,6 @@ use crate::{
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, Change, Command, LaneAccess, LaneUse, Metric};
 use clockwise_core::{
-    gossip::ProtocolLevel,
     key::{self, Database},
     request::{Basis, FastKind, FastOutcome, Level, Op, Request},
     slot::Slot,
@@ -130,8 +129,9 @@ impl Handler<'_> {
     #[inline(never)]
     fn try_other(&mut self, call: Call, args: &Args, input: &[u8]) -> Option<Call> {
         let (key, demand) = match &call.command {
-            _ if call.spec.needs_collections()
-                && lacking_level(ProtocolLevel::V8, &self.driver.shared).is_some() =>
+            _ if call
+                .needed_level()
+                .is_some_and(|level| lacking_level(level, &self.driver.shared).is_some()) =>
             {
                 return Some(call);
             }
