@@ -13,6 +13,7 @@
 //! | `weakening` | the ways in which a command can be weaker than in Redis |
 //! | `fault`, `slot_draft` | why a change is aborted, and the keys of a slot while a change works on them |
 //! | [`collection`] | the stored forms of hashes, sets, sorted sets and lists: inline, and in pages |
+//! | [`stream_form`] | a stream as the items of a collection |
 //! | [`rdb`] | the payloads of `DUMP` and `RESTORE` |
 //! | `draft`, `stored` | the value of one key while commands work on it, and its collection |
 //! | `items` | what the commands on collections share: lookups, scans, random picks |
@@ -70,6 +71,7 @@ mod slot_draft;
 mod sorted_sets;
 mod steps;
 mod stored;
+pub mod stream_form;
 mod strings;
 mod table;
 mod weakening;

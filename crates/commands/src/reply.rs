@@ -48,7 +48,7 @@ pub(crate) fn score(score: f64) -> Reply {
 pub(crate) fn memory_bytes(reply: &Reply) -> usize {
     32 + match reply {
         Reply::Bulk(bytes) | Reply::Simple(bytes) | Reply::Error(bytes) => bytes.len(),
-        Reply::Map(pairs) | Reply::Pairs(pairs) => {
+        Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Streams(pairs) => {
             pairs.iter().map(|(a, b)| memory_bytes(a) + memory_bytes(b)).sum()
         }
         other => other.as_elements().unwrap_or_default().iter().map(memory_bytes).sum(),

@@ -36,6 +36,7 @@ impl CollectionSummary {
             ValueType::Hash => "HSCAN",
             ValueType::Set => "SSCAN",
             ValueType::SortedSet => "ZRANGE",
+            ValueType::Stream => "XRANGE",
             ValueType::List | ValueType::String => "LRANGE",
         };
         let (name, most) = (kind.name(), SHOWN_BYTES >> 20);
@@ -53,7 +54,7 @@ impl CollectionSummary {
 
 pub(crate) fn elements(collection: &Collection) -> impl Iterator<Item = Element<'_>> + Clone {
     collection.iter().map(|item| match collection.kind() {
-        ValueType::Hash => Element::Field(item.key, item.value),
+        ValueType::Hash | ValueType::Stream => Element::Field(item.key, item.value),
         ValueType::SortedSet => Element::Scored(item.key, item.score()),
         ValueType::Set | ValueType::List | ValueType::String => Element::Member(item.key),
     })
@@ -75,7 +76,7 @@ pub(crate) fn json_bytes(collection: &Collection) -> usize {
 pub(crate) fn write(collection: &Collection, writer: &mut ReplyWriter<'_>) {
     let is_flat = writer.protocol() == Protocol::Resp2;
     match collection.kind() {
-        ValueType::Hash => writer.map(collection.len()),
+        ValueType::Hash | ValueType::Stream => writer.map(collection.len()),
         ValueType::Set => writer.set(collection.len()),
         ValueType::SortedSet if is_flat => writer.array(2 * collection.len()),
         ValueType::SortedSet | ValueType::List | ValueType::String => writer.array(collection.len()),

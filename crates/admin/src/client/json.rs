@@ -19,7 +19,9 @@ pub fn to_json(reply: &Reply) -> Value {
         Reply::Map(pairs) => {
             pairs.iter().map(|(name, value)| (label(name), to_json(value))).collect::<Map<_, _>>().into()
         }
-        Reply::Pairs(pairs) => pairs.iter().map(|(a, b)| json!([to_json(a), to_json(b)])).collect(),
+        Reply::Pairs(pairs) | Reply::Streams(pairs) => {
+            pairs.iter().map(|(a, b)| json!([to_json(a), to_json(b)])).collect()
+        }
         Reply::Attributed { reply, .. } => to_json(reply),
     }
 }

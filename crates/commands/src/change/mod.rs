@@ -8,6 +8,7 @@ mod paged;
 pub(crate) mod piece;
 mod publication;
 mod refusal;
+mod resp3;
 mod verbatim;
 
 pub use paged::PagedChange;
@@ -17,9 +18,10 @@ pub(crate) use refusal::ChangeRefusal;
 
 use crate::{expiry::Expiry, limits::ENCODING_BYTES};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use clockwise_core::{key, sizes::Sizes, version::RetryToken};
-use clockwise_wire::resp::{Args, Protocol, Reply, ReplyParser, ReplyWriter};
+use clockwise_wire::resp::{Args, Reply, ReplyWriter};
+use resp3::{parse_pairs, parse_resp3, parse_streams, resp3_bytes};
 
 /// A read-modify-write of the key of its request, and perhaps of other keys of that slot. A new command needs no variant: it travels as [`Change::Command`]. The other variants
 /// have their own codes in the encoding, which released servers depend on.
@@ -370,6 +372,8 @@ pub enum ChangeResult {
     Resp3(Bytes),
     /// [`Reply::Pairs`], as the RESP3 of a map.
     Pairs(Bytes),
+    /// [`Reply::Streams`] in RESP3.
+    Streams(Bytes),
     /// The results of the commands of a transaction.
     Transaction(Vec<ChangeResult>),
     /// Nothing was done, because a watched value has changed.
@@ -405,6 +409,7 @@ impl From<Reply> for ChangeResult {
             }
             _ => match reply {
                 Reply::Pairs(pairs) => ChangeResult::Pairs(resp3_bytes(&Reply::Map(pairs))),
+                Reply::Streams(_) => ChangeResult::Streams(resp3_bytes(&reply)),
                 reply => ChangeResult::resp3(&reply),
             },
         }
@@ -448,6 +453,7 @@ impl ChangeResult {
             }
             ChangeResult::Reply(Reply::Bulk(bytes) | Reply::Error(bytes) | Reply::Simple(bytes))
             | ChangeResult::Pairs(bytes)
+            | ChangeResult::Streams(bytes)
             | ChangeResult::Resp3(bytes) => bytes.len(),
             ChangeResult::TooLarge(oversized) => oversized.change.len() + oversized.error.len(),
             ChangeResult::Denied(denied) => {
@@ -519,6 +525,7 @@ impl ChangeResult {
                 None => writer.error("ERR internal: the answer of a script is malformed"),
             },
             ChangeResult::Pairs(bytes) => writer.reply(&parse_pairs(bytes)),
+            ChangeResult::Streams(bytes) => writer.reply(&parse_streams(bytes)),
             ChangeResult::Transaction(results) => {
                 writer.array(results.len());
                 results.iter().for_each(|result| result.write(writer));
@@ -536,6 +543,7 @@ impl ChangeResult {
             ChangeResult::Reply(reply) => reply,
             ChangeResult::Resp3(bytes) => parse_resp3(&bytes).unwrap_or(Reply::Null),
             ChangeResult::Pairs(bytes) => parse_pairs(&bytes),
+            ChangeResult::Streams(bytes) => parse_streams(&bytes),
             ChangeResult::Transaction(results) => {
                 Reply::Array(results.into_iter().map(ChangeResult::into_reply).collect())
             }
@@ -545,21 +553,4 @@ impl ChangeResult {
             ChangeResult::TooLarge(oversized) => Reply::Error(oversized.error),
         }
     }
-}
-
-fn resp3_bytes(reply: &Reply) -> Bytes {
-    let mut bytes = Vec::new();
-    ReplyWriter::new(&mut bytes, Protocol::Resp3).reply(reply);
-    bytes.into()
-}
-
-fn parse_pairs(bytes: &Bytes) -> Reply {
-    match parse_resp3(bytes) {
-        Some(Reply::Map(pairs)) => Reply::Pairs(pairs),
-        _ => Reply::Error("ERR internal: the answer of the proposer is malformed".into()),
-    }
-}
-
-fn parse_resp3(bytes: &Bytes) -> Option<Reply> {
-    ReplyParser::new().next(&mut BytesMut::from(&bytes[..])).ok().flatten()
 }

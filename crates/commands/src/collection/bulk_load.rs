@@ -148,6 +148,9 @@ impl BulkLoad {
         if self.tops.is_empty() {
             self.root.item_bytes += part.item_bytes();
         }
+        if part.kind() == ValueType::Stream {
+            self.root.stream_entries += part.shown_len();
+        }
         if part.kind() == ValueType::SortedSet {
             let mut salted = Vec::from(self.salt.to_le_bytes());
             for item in part {

@@ -1,4 +1,4 @@
-//! Hashes, sets, sorted sets and lists as stored values. The commands on them are in the modules of their families.
+//! Hashes, sets, sorted sets, lists and streams as stored values. The commands on them are in the modules of their families.
 
 mod bulk_load;
 mod edit;
@@ -35,6 +35,9 @@ use clockwise_wire::error::WireError;
 /// The error of a command on a key of another type.
 pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
+/// The key of the item that every stream has. The items before it are the entries.
+pub(crate) const STREAM_HEAD_KEY: &[u8] = &[1];
+
 #[cold]
 pub(crate) fn wrong_type() -> WireError {
     WireError::answer(WRONG_TYPE)
@@ -53,12 +56,20 @@ pub enum ValueType {
     SortedSet = 3,
     /// A sequence of elements.
     List = 4,
+    /// Entries with rising ids, and consumer groups. [`stream_form`](crate::stream_form) explains the items.
+    Stream = 5,
 }
 
 impl ValueType {
     /// All types, by their numbers.
-    pub const ALL: [ValueType; 5] =
-        [ValueType::String, ValueType::Hash, ValueType::Set, ValueType::SortedSet, ValueType::List];
+    pub const ALL: [ValueType; 6] = [
+        ValueType::String,
+        ValueType::Hash,
+        ValueType::Set,
+        ValueType::SortedSet,
+        ValueType::List,
+        ValueType::Stream,
+    ];
 
     /// The type of a value.
     #[inline]
@@ -72,7 +83,7 @@ impl ValueType {
 
     /// The name that `TYPE` answers.
     pub fn name(self) -> &'static str {
-        ["string", "hash", "set", "zset", "list"][self as usize]
+        ["string", "hash", "set", "zset", "list", "stream"][self as usize]
     }
 
     /// The type with this name, in any case.

@@ -14,7 +14,9 @@ use core::{cell::OnceCell, cmp::Ordering};
 const LEAF_BYTES: usize = 4096;
 /// ... and an inner node above this number of children. The pieces are at most three quarters full.
 pub(super) const CHILDREN: usize = 128;
-/// How much of its first member the entry of a child holds, in the order of scores.
+/// The size above which the leaf of a stream is cut. Each new entry writes the last leaf again.
+pub(super) const STREAM_LEAF_BYTES: usize = 2048;
+/// How much of its first key the entry of a child holds, in the orders of scores and of keys.
 const PREFIX_BYTES: usize = 16;
 /// The first byte of a page is this plus its height. It is neither a type nor a root.
 const PAGE_TAG: u8 = 0x40;
@@ -30,6 +32,8 @@ pub(super) enum Order {
     Name,
     /// By the score, then by the member.
     Score,
+    /// By the bytes of the key.
+    Key,
 }
 
 impl Order {
@@ -39,13 +43,24 @@ impl Order {
             ValueType::Hash | ValueType::Set => &[Order::Name],
             ValueType::SortedSet => &[Order::Score, Order::Name],
             ValueType::List | ValueType::String => &[Order::Rank],
+            ValueType::Stream => &[Order::Key],
         }
+    }
+
+    /// Whether a separator has the [major](Order::major) number of its item, ...
+    fn has_major(self) -> bool {
+        matches!(self, Order::Name | Order::Score)
+    }
+
+    /// ... and the start of its key.
+    fn has_prefix(self) -> bool {
+        matches!(self, Order::Score | Order::Key)
     }
 
     /// The number by which an item is ordered before its key.
     pub(super) fn major(self, item: &Item<'_>) -> u64 {
         match self {
-            Order::Rank => 0,
+            Order::Rank | Order::Key => 0,
             Order::Name => name_hash(item.key),
             Order::Score => score_major(item.score()),
         }
@@ -71,7 +86,7 @@ impl<'a> Probe<'a> {
         Probe { major: Some(score_major(score)), key: None }
     }
 
-    /// A member of a sorted set whose scores are all equal.
+    /// A member of a sorted set whose scores are all equal, or the key of an item of a stream.
     pub(crate) fn member(member: &'a [u8]) -> Probe<'a> {
         Probe { major: None, key: Some(member) }
     }
@@ -110,7 +125,7 @@ impl Separator {
     pub(super) fn side(&self, order: Order, probe: &Probe<'_>) -> Option<Ordering> {
         let by_major = probe.major.map_or(Ordering::Equal, |major| self.major.cmp(&major));
         let Some(key) = probe.key.filter(|_| by_major.is_eq()) else { return Some(by_major) };
-        let is_whole = order == Order::Score && self.prefix().len() < PREFIX_BYTES;
+        let is_whole = order.has_prefix() && self.prefix().len() < PREFIX_BYTES;
         (is_whole || !key.starts_with(self.prefix())).then(|| self.prefix().cmp(key))
     }
 }
@@ -135,7 +150,7 @@ impl Child {
         let first = match &node {
             Node::Inner(inner) => inner.children.first().map(|child| child.first),
             Node::Leaf(leaf) => leaf.iter().next().map(|item| {
-                Separator::new(order.major(&item), if order == Order::Score { item.key } else { &[] })
+                Separator::new(order.major(&item), if order.has_prefix() { item.key } else { &[] })
             }),
         };
         let (len, first) = (node.len(), first.unwrap_or_default());
@@ -170,16 +185,16 @@ impl Inner {
     }
 
     pub(super) fn encode(&self, order: Order, out: &mut Vec<u8>) {
-        out.reserve(self.children.len() * [8, 16, 32][order as usize]);
+        out.reserve(self.children.len() * [8, 16, 32, 24][order as usize]);
         put_u64(out, self.children.len() as u64);
         for child in &self.children {
             put_u64(out, child.number);
             put_u64(out, child.version);
             put_u64(out, child.len as u64);
-            if order != Order::Rank {
+            if order.has_major() {
                 out.extend_from_slice(&child.first.major.to_le_bytes());
             }
-            if order == Order::Score {
+            if order.has_prefix() {
                 put_bytes(out, child.first.prefix());
             }
         }
@@ -191,10 +206,10 @@ impl Inner {
         for _ in 0..count {
             let (number, version, len) = (take_number(input)?, take_number(input)?, take_size(input)?);
             let mut first = Separator::default();
-            if order != Order::Rank {
+            if order.has_major() {
                 first.major = u64::from_le_bytes(input.split_off(..8)?.try_into().ok()?);
             }
-            if order == Order::Score {
+            if order.has_prefix() {
                 let length = take_size(input)?;
                 first = Separator::new(first.major, input.split_off(..length)?);
             }
@@ -234,6 +249,11 @@ impl Node {
         let child = |node| Child::new(order, node);
         match self {
             _ if self.len() == 0 => Vec::new(),
+            // A stream grows at its end, so the last piece is the small one.
+            Node::Leaf(leaf) if order == Order::Key && leaf.item_bytes() > STREAM_LEAF_BYTES => {
+                let pieces = leaf.pieces(STREAM_LEAF_BYTES / 8 * 7, STREAM_LEAF_BYTES);
+                pieces.into_iter().map(Node::Leaf).map(child).collect()
+            }
             Node::Leaf(leaf) if leaf.item_bytes() > LEAF_BYTES && leaf.len() > 1 => {
                 let even = leaf.item_bytes().div_ceil(leaf.item_bytes().div_ceil(LEAF_BYTES / 4 * 3));
                 leaf.pieces(even, LEAF_BYTES).into_iter().map(Node::Leaf).map(child).collect()

@@ -1,6 +1,6 @@
 //! The stored form of a collection: `type · count · item …`; see `docs/internals/formats/collections.md`. Items are searched from the front.
 
-use super::{Score, ValueType, member_order, member_sort_key, score_order};
+use super::{STREAM_HEAD_KEY, Score, ValueType, member_order, member_sort_key, score_order};
 use crate::limits::{ITEM_BYTES, UNPAGED_BYTES, WHOLE_BYTES};
 use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
@@ -44,7 +44,7 @@ impl<'a> Item<'a> {
     fn put(&self, kind: ValueType, out: &mut Vec<u8>) {
         put_bytes(out, self.key);
         match kind {
-            ValueType::Hash => put_bytes(out, self.value),
+            ValueType::Hash | ValueType::Stream => put_bytes(out, self.value),
             ValueType::SortedSet => out.extend_from_slice(&self.score().to_le_bytes()),
             ValueType::Set | ValueType::List | ValueType::String => {}
         }
@@ -77,7 +77,7 @@ impl<'a> Iterator for Items<'a> {
     fn next(&mut self) -> Option<Item<'a>> {
         let key = self.bytes()?;
         let value = match self.kind {
-            ValueType::Hash => self.bytes()?,
+            ValueType::Hash | ValueType::Stream => self.bytes()?,
             ValueType::SortedSet => self.rest.split_off(..size_of::<Score>())?,
             ValueType::Set | ValueType::List | ValueType::String => &[],
         };
@@ -85,7 +85,7 @@ impl<'a> Iterator for Items<'a> {
     }
 }
 
-/// A hash, set, sorted set or list. Clones share the bytes; a change makes a new collection.
+/// A hash, set, sorted set, list or stream. Clones share the bytes; a change makes a new collection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Collection {
     kind: ValueType,
@@ -136,6 +136,7 @@ impl Collection {
         match kind {
             ValueType::Set => items.sort_unstable_by(|a, b| member_order(a.key, b.key)),
             ValueType::SortedSet => items.sort_unstable_by(score_order),
+            ValueType::Stream => items.sort_unstable_by_key(|item| item.key),
             ValueType::Hash | ValueType::List | ValueType::String => {}
         }
         Collection::pack(kind, items)
@@ -149,6 +150,14 @@ impl Collection {
     /// The number of items.
     pub fn len(&self) -> usize {
         self.len
+    }
+
+    /// The length that clients see. Of a stream, only the entries count.
+    pub fn shown_len(&self) -> usize {
+        match self.kind {
+            ValueType::Stream => self.iter().take_while(|item| item.key < STREAM_HEAD_KEY).count(),
+            _ => self.len,
+        }
     }
 
     /// Whether there is no item.
@@ -218,6 +227,13 @@ impl Collection {
         Collection { kind, len, bytes: Bytes::from(out).slice(HEAD_BYTES - start..end), start }
     }
 
+    /// A collection of `len` items that are in their packed form.
+    pub(crate) fn of_packed(kind: ValueType, len: usize, items: &[u8]) -> Collection {
+        let mut out = Collection::buffer(items.len());
+        out.extend_from_slice(items);
+        Collection::finish(kind, len, out)
+    }
+
     fn buffer(item_bytes: usize) -> Vec<u8> {
         let mut out = Vec::with_capacity(2 * HEAD_BYTES + item_bytes);
         out.extend_from_slice(&[0; HEAD_BYTES]);
@@ -276,9 +292,7 @@ impl Collection {
             if len == 0 {
                 return pieces;
             }
-            let mut out = Collection::buffer(bytes);
-            out.extend_from_slice(&all[..bytes]);
-            pieces.push(Collection::finish(self.kind, len, out));
+            pieces.push(Collection::of_packed(self.kind, len, &all[..bytes]));
             items.rest = &all[bytes..];
         }
     }

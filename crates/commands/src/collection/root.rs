@@ -2,7 +2,7 @@
 
 use super::{
     Collection, ValueType,
-    node::{Inner, Node, Order, take_number, take_size},
+    node::{Inner, Node, Order, STREAM_LEAF_BYTES, take_number, take_size},
 };
 use crate::limits::UNPAGED_BYTES;
 use alloc::{vec, vec::Vec};
@@ -22,10 +22,15 @@ const INLINE_ITEMS: usize = 128;
 /// the order of its fields.
 const REWRITTEN_BYTES: usize = 20 * 1024;
 
+#[inline]
+fn rewritten_bytes(kind: ValueType) -> usize {
+    if kind == ValueType::Stream { STREAM_LEAF_BYTES } else { REWRITTEN_BYTES }
+}
+
 /// Whether a further change would write much more of this collection as one value than in pages.
 #[inline]
 pub(crate) fn is_costly_to_rewrite(collection: &Collection) -> bool {
-    collection.stored_bytes() > REWRITTEN_BYTES
+    collection.stored_bytes() > rewritten_bytes(collection.kind())
         && collection.len() > 1
         && collection.kind() != ValueType::Hash
 }
@@ -51,6 +56,8 @@ pub struct Root {
     pub(super) pages: usize,
     pub(super) len: usize,
     pub(super) item_bytes: usize,
+    /// How many items of a stream are entries. 0 for other types.
+    pub(super) stream_entries: usize,
     /// The top node of each tree, encoded.
     tops: Bytes,
 }
@@ -64,8 +71,9 @@ impl Root {
         let input = &mut entry.bytes.get(1 + size_of::<u64>()..)?;
         let (changes, next_number) = (take_size(input)? as u64, take_size(input)? as u64);
         let (pages, len, item_bytes) = (take_size(input)?, take_size(input)?, take_size(input)?);
+        let stream_entries = if kind == ValueType::Stream { take_size(input)? } else { 0 };
         let tops = entry.bytes.slice_ref(input);
-        Some(Root { kind, generation, changes, next_number, pages, len, item_bytes, tops })
+        Some(Root { kind, generation, changes, next_number, pages, len, item_bytes, stream_entries, tops })
     }
 
     /// The root of a new collection, during its first change.
@@ -78,6 +86,7 @@ impl Root {
             pages: 0,
             len,
             item_bytes: 0,
+            stream_entries: 0,
             tops: Bytes::new(),
         }
     }
@@ -90,6 +99,11 @@ impl Root {
     /// The number of items.
     pub fn len(&self) -> usize {
         self.len
+    }
+
+    /// See [`Collection::shown_len`].
+    pub fn shown_len(&self) -> usize {
+        if self.kind == ValueType::Stream { self.stream_entries } else { self.len }
     }
 
     /// Whether there is no item. A stored root has items.
@@ -124,7 +138,7 @@ impl Root {
 
     /// Whether the collection has shrunk to half the size at which it gets pages.
     pub(super) fn fits_inline(&self) -> bool {
-        !is_large(self.len * 2, self.item_bytes * 2) && self.item_bytes * 2 <= REWRITTEN_BYTES
+        !is_large(self.len * 2, self.item_bytes * 2) && self.item_bytes * 2 <= rewritten_bytes(self.kind)
     }
 
     /// Whether the collection would be one value if it had been written at once.
@@ -164,6 +178,9 @@ impl Root {
         let sizes = [self.pages, self.len, self.item_bytes].map(|size| size as u64);
         for number in [self.changes, self.next_number].into_iter().chain(sizes) {
             put_u64(&mut out, number);
+        }
+        if self.kind == ValueType::Stream {
+            put_u64(&mut out, self.stream_entries as u64);
         }
         out
     }
@@ -213,6 +230,7 @@ pub fn build(collection: &Collection, generation: u64) -> (Entry, Vec<(u64, Byte
     Root {
         changes: 0,
         item_bytes: collection.item_bytes(),
+        stream_entries: if kind == ValueType::Stream { collection.shown_len() } else { 0 },
         ..Root::without_pages(kind, generation, collection.len())
     }
     .write(&mut tops)

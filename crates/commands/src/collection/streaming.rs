@@ -22,7 +22,7 @@ impl ItemOrder {
     /// The passes in which `CW.LOAD` takes the items of a type. `None`: as they are.
     pub fn of_load(kind: ValueType) -> impl Iterator<Item = Option<ItemOrder>> {
         Order::all(kind).iter().map(|order| match order {
-            Order::Rank => None,
+            Order::Rank | Order::Key => None,
             Order::Name => Some(ItemOrder::Name),
             Order::Score => Some(ItemOrder::Score),
         })

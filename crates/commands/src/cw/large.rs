@@ -5,11 +5,12 @@ use crate::{
     Change, Draft, Fault, PagedChange, SlotDraft,
     args::{LimitedArgs, integer_at, syntax},
     change::WANTED_PAGES,
-    collection::{BulkLoad, Collection, Root, WhichTree, changed_pages, read_page},
+    collection::{BulkLoad, Collection, Root, ValueType, WhichTree, changed_pages, read_page},
     command::row::*,
     limits::{CHANGED_PAGE_BYTES, FETCH_BYTES, LOAD_EXPIRY_MS, LOAD_PART_BYTES},
     reply::{error, ok},
     stored::{free_generation, write_header},
+    stream_form::items::is_well_formed,
 };
 use alloc::{collections::BTreeMap, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
@@ -168,6 +169,9 @@ fn load(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let temporary = key::temporary(slot.slot().number(), u128::from(name_hash(key)) << 64 | u128::from(id));
     let held = slot.get(&temporary)?;
     let part = BulkLoad::check_part(items)?;
+    if part.kind() == ValueType::Stream && !part.iter().all(is_well_formed) {
+        return Err(WireError::answer("ERR the items are not those of a stream"));
+    }
     let (mut load, new_generation) = match held.as_ref().and_then(BulkLoad::decode) {
         Some(load) if load.offset() == offset => (load, None),
         // The client repeats a part whose reply was lost.

@@ -19,6 +19,7 @@ pub use script::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, no_scripts};
 use crate::{
     Change, ChangeResult, Draft, Exceeded, Fault, PagedChange, SlotDraft,
     change::ChangeRefusal,
+    collection::ValueType,
     cw::large::LOAD_LOST,
     limits::{ChangeLimits, ENCODING_BYTES},
     slot_draft::ChangeScope,
@@ -134,9 +135,9 @@ fn is_too_new(needed: Option<ProtocolLevel>, conditions: Conditions) -> bool {
 type Applied = (ChangeResult, Effect, Vec<(Bytes, Effect)>);
 
 #[cold]
-fn has_long_value(own: &Effect, others: &[(Bytes, Effect)]) -> bool {
+fn stores(own: &Effect, others: &[(Bytes, Effect)], is_sought: fn(&Entry) -> bool) -> bool {
     let mut effects = others.iter().map(|(_, effect)| effect).chain([own]);
-    effects.any(|it| matches!(it, Effect::Set(entry) if entry.bytes.len() > Sizes::SMALL.value_bytes))
+    effects.any(|it| matches!(it, Effect::Set(entry) if is_sought(entry)))
 }
 
 impl Change {
@@ -153,7 +154,7 @@ impl Change {
         let mut executor =
             Executor::new(&slot, Draft::new(target.old.cloned(), conditions.wall_ms), Some(run));
         let result = executor.change(key, self).and_then(|result| match result {
-            ChangeResult::Resp3(bytes) | ChangeResult::Pairs(bytes)
+            ChangeResult::Resp3(bytes) | ChangeResult::Pairs(bytes) | ChangeResult::Streams(bytes)
                 if bytes.len() + ENCODING_BYTES > slot.limits().sizes.change_bytes =>
             {
                 Err(Abort::ReplyTooLarge)
@@ -179,8 +180,16 @@ impl Change {
             return Err(if is_upgrade_ending { Abort::UpgradeEnding } else { Abort::OlderMember });
         }
         let others = slot.effects();
-        if conditions.level < ProtocolLevel::V10 && has_long_value(&effect, &others) {
+        if conditions.level < ProtocolLevel::V10
+            && stores(&effect, &others, |it| it.bytes.len() > Sizes::SMALL.value_bytes)
+        {
             return Err(Abort::LongValue);
+        }
+        // `RESTORE` and `CW.LOAD` are older than streams.
+        if conditions.level < ProtocolLevel::V10
+            && stores(&effect, &others, |it| ValueType::of(it) == ValueType::Stream)
+        {
+            return Err(Abort::NewCommand);
         }
         Ok((result, effect, others))
     }

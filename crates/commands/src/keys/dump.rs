@@ -1,7 +1,7 @@
 //! `DUMP` and `RESTORE`, with which Clockwise exchanges values with Redis and Valkey. The module `rdb` has the format.
 
 use crate::{
-    Change, Command, Draft, Expiry, Restore, SetReply, Steps,
+    Change, Command, Draft, Expiry, Fault, Restore, SetReply, Steps,
     args::{LimitedArgs, Params, answer, is, syntax},
     collection::ValueType,
     command::row::*,
@@ -29,6 +29,8 @@ fn dump(draft: &Draft) -> Result<Reply, WireError> {
     let Some(entry) = draft.entry() else { return Ok(Reply::Null) };
     let payload = match ValueType::of(entry) {
         ValueType::String => rdb::encode_string(&entry.bytes),
+        ValueType::Stream => rdb::encode_stream(&draft.whole(ValueType::Stream)?)
+            .ok_or(WireError::answer(Fault::Damaged.text()))?,
         kind => rdb::encode_collection(&draft.whole(kind)?),
     };
     Ok(Reply::Bulk(payload.into()))

@@ -39,6 +39,7 @@ fn large_name(kind: ValueType) -> &'static str {
     match kind {
         ValueType::Hash | ValueType::Set => "hashtable",
         ValueType::SortedSet => "skiplist",
+        ValueType::Stream => "stream",
         ValueType::List | ValueType::String => "quicklist",
     }
 }

@@ -43,7 +43,8 @@ pub struct ItemBuffer {
 }
 
 impl ItemBuffer {
-    /// An empty buffer for a collection of this type, of up to [`WHOLE_BYTES`].
+    /// An empty buffer for a collection of this type, of up to [`WHOLE_BYTES`]. A stream needs a
+    /// [`StreamBuilder`](crate::stream_form::StreamBuilder) instead.
     pub fn new(kind: ValueType) -> ItemBuffer {
         ItemBuffer::up_to(kind, WHOLE_BYTES)
     }
@@ -111,6 +112,7 @@ impl ItemBuffer {
         }
         let packed = match self.kind {
             ValueType::List | ValueType::String => Collection::pack(self.kind, self.starts().map(item)),
+            ValueType::Stream => return Err(ItemsError::Incomplete),
             ValueType::Hash => {
                 self.distinct_starts()?;
                 Collection::pack(self.kind, self.starts().map(item))
@@ -154,7 +156,7 @@ impl ItemBuffer {
         let (value, end) = match self.kind {
             ValueType::Hash => self.string_at(end),
             ValueType::SortedSet => (&self.bytes[end..][..size_of::<Score>()], end + size_of::<Score>()),
-            ValueType::Set | ValueType::List | ValueType::String => (&[][..], end),
+            ValueType::Set | ValueType::List | ValueType::Stream | ValueType::String => (&[][..], end),
         };
         (Item { key, value }, end)
     }

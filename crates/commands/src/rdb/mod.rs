@@ -1,6 +1,6 @@
 //! Payloads of `DUMP` and `RESTORE`: one value in the format of a Redis snapshot (RDB). See `docs/internals/formats/dump.md`.
 //!
-//! Values are written in the plain encodings, which every Redis and Valkey reads. All encodings of the five types are read.
+//! Values are written in the plain encodings, which every Redis and Valkey reads. All encodings of the six types are read.
 //! The version of a payload is ignored: a type byte has never changed its meaning.
 
 mod crc64;
@@ -9,16 +9,20 @@ mod items;
 mod packed;
 mod parts;
 mod read;
+mod stream_read;
+mod stream_write;
 
 #[cfg(test)]
 mod tests;
 
 pub use items::{ItemBuffer, ItemsError};
 pub use parts::PayloadCutter;
+pub(crate) use stream_write::encode_stream;
 
 use crate::{
     collection::{Collection, ValueType},
     limits::WHOLE_BYTES,
+    stream_form::StreamError,
 };
 use alloc::vec::Vec;
 use clockwise_core::{change::Entry, limits::STRING_BYTES};
@@ -34,6 +38,10 @@ const LIST: u8 = 1;
 const SET: u8 = 2;
 const HASH: u8 = 4;
 const SORTED_SET: u8 = 5;
+/// The type bytes of a stream from Redis 5, 7.0 and 7.2 on.
+const STREAM: u8 = 15;
+const STREAM_2: u8 = 19;
+const STREAM_3: u8 = 21;
 /// The length of the longest text that is dumped as an integer.
 const INTEGER_BYTES: usize = 11;
 /// Bytes of the version and the checksum after the value.
@@ -52,7 +60,7 @@ pub enum PayloadError {
     TooLarge,
     /// The value, or a string of the collection, has more than [`STRING_BYTES`].
     StringTooLong,
-    /// The value is a stream.
+    /// The value is a stream in an encoding that came after Redis 7.2.
     Stream,
     /// The value has the type of a module.
     Module,
@@ -72,6 +80,16 @@ impl From<ItemsError> for PayloadError {
     }
 }
 
+impl From<StreamError> for PayloadError {
+    fn from(error: StreamError) -> PayloadError {
+        match error {
+            StreamError::TooLarge => PayloadError::TooLarge,
+            StreamError::ItemTooLong => PayloadError::StringTooLong,
+            StreamError::Invalid(_) => PayloadError::Malformed,
+        }
+    }
+}
+
 /// The first two texts are those of Redis.
 impl fmt::Display for PayloadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -80,7 +98,9 @@ impl fmt::Display for PayloadError {
             PayloadError::Malformed => f.write_str("Bad data format"),
             PayloadError::TooLarge => write!(f, "the collection is too large (at most {WHOLE_BYTES} bytes)"),
             PayloadError::StringTooLong => write!(f, "value is too long (at most {STRING_BYTES} bytes)"),
-            PayloadError::Stream => f.write_str("the value is a stream, and Clockwise has no streams"),
+            PayloadError::Stream => {
+                f.write_str("the value is a stream in a newer encoding than that of Redis 7.2")
+            }
             PayloadError::Module => {
                 f.write_str("the value has the type of a module, and Clockwise has no modules")
             }
@@ -102,6 +122,10 @@ pub fn decode(payload: &[u8]) -> Result<Entry, PayloadError> {
 /// Whether a payload says that it holds a string.
 pub(crate) fn is_string(payload: &[u8]) -> bool {
     payload.first() == Some(&STRING)
+}
+
+fn is_stream(type_byte: u8) -> bool {
+    matches!(type_byte, STREAM | STREAM_2 | STREAM_3)
 }
 
 /// Like [`decode`], but stops with [`PayloadError::TooLarge`] when a collection exceeds `most_bytes`.
@@ -140,12 +164,13 @@ pub(crate) fn encode_string(value: &[u8]) -> Vec<u8> {
     signed(out)
 }
 
-/// The payload of a collection, with the items in its order.
+/// The payload of a collection, with the items in its order. A damaged stream gives no bytes, which no server restores.
 pub fn encode_collection(collection: &Collection) -> Vec<u8> {
     let kind = collection.kind();
     // A length of 64 or more may take one byte more than in the stored value.
     let mut out = Vec::with_capacity(collection.stored_bytes() * 65 / 64 + 16);
     out.push(match kind {
+        ValueType::Stream => return encode_stream(collection).unwrap_or_default(),
         ValueType::Hash => HASH,
         ValueType::Set => SET,
         ValueType::SortedSet => SORTED_SET,
@@ -157,7 +182,7 @@ pub fn encode_collection(collection: &Collection) -> Vec<u8> {
         match kind {
             ValueType::Hash => put_string(&mut out, item.value),
             ValueType::SortedSet => out.extend_from_slice(&item.score().to_le_bytes()),
-            ValueType::Set | ValueType::List | ValueType::String => {}
+            ValueType::Set | ValueType::List | ValueType::Stream | ValueType::String => {}
         }
     }
     signed(out)
@@ -167,6 +192,10 @@ fn put_length(out: &mut Vec<u8>, length: usize) {
     match length {
         0..64 => out.push(length as u8),
         64..16_384 => out.extend_from_slice(&(0x4000 | length as u16).to_be_bytes()),
+        _ if u32::try_from(length).is_err() => {
+            out.push(0x81);
+            out.extend_from_slice(&(length as u64).to_be_bytes());
+        }
         _ => {
             out.push(0x80);
             out.extend_from_slice(&(length as u32).to_be_bytes());
@@ -180,8 +209,12 @@ fn put_string(out: &mut Vec<u8>, string: &[u8]) {
 }
 
 /// Appends the version and the checksum to a value.
-fn signed(mut out: Vec<u8>) -> Vec<u8> {
-    out.extend_from_slice(&VERSION.to_le_bytes());
+fn signed(out: Vec<u8>) -> Vec<u8> {
+    signed_as(out, VERSION)
+}
+
+fn signed_as(mut out: Vec<u8>, version: u16) -> Vec<u8> {
+    out.extend_from_slice(&version.to_le_bytes());
     let sum = crc64(&out);
     out.extend_from_slice(&sum.to_le_bytes());
     out

@@ -1,10 +1,11 @@
 //! Decodes a payload while it arrives, so that a collection of any size needs little memory.
 
 use super::{
-    FOOTER_BYTES, HASH, LIST, PayloadError, SET, SORTED_SET, crc64::extend, input::Input, put_length, read,
+    FOOTER_BYTES, HASH, LIST, PayloadError, SET, SORTED_SET, crc64::extend, input::Input, is_stream,
+    put_length, read, stream_read::StreamDecoder,
 };
 use crate::limits::WHOLE_BYTES;
-use alloc::{vec, vec::Vec};
+use alloc::{boxed::Box, vec, vec::Vec};
 use clockwise_core::{change::Entry, limits::VALUE_BYTES};
 use clockwise_wire::limits::PAYLOAD_BYTES;
 
@@ -21,6 +22,8 @@ pub struct PayloadCutter {
     crc: u64,
     /// After the first cut: the type byte, and how many elements are left.
     head: Option<(u8, usize)>,
+    /// After the first cut of a stream, whose elements are its nodes.
+    stream: Option<Box<StreamDecoder>>,
 }
 
 impl PayloadCutter {
@@ -34,6 +37,7 @@ impl PayloadCutter {
         let (type_byte, left) = match (self.head, self.unread[0]) {
             (Some(head), _) => head,
             (_, LIST | SET | HASH | SORTED_SET | QUICKLIST | QUICKLIST_2) => (input.byte()?, input.length()?),
+            (_, first) if is_stream(first) => (input.byte()?, input.length()?),
             _ if self.unread.len() > PAYLOAD_BYTES => return Err(PayloadError::TooLarge),
             (_, super::STRING) => return Ok(None),
             (_, other) => return read::check_type(other).map(|()| None),
@@ -44,6 +48,10 @@ impl PayloadCutter {
         while count + 1 < left && skip_element(type_byte, &mut input).is_ok() {
             (count, end) = (count + 1, self.unread.len() - input.left());
         }
+        // The groups of a stream follow its last node.
+        if is_stream(type_byte) && left <= 1 {
+            return if self.unread.len() > PAYLOAD_BYTES { Err(PayloadError::TooLarge) } else { Ok(None) };
+        }
         if count == 0 {
             return if self.unread.len() > 3 * VALUE_BYTES {
                 Err(PayloadError::StringTooLong)
@@ -51,10 +59,16 @@ impl PayloadCutter {
                 Ok(None)
             };
         }
-        let part = decode_elements(type_byte, count, &self.unread[start..end])?;
+        let part = if is_stream(type_byte) {
+            let stream = self.stream.get_or_insert_with(|| StreamDecoder::new(type_byte, WHOLE_BYTES).into());
+            stream.nodes(count, &mut Input::new(&self.unread[start..end]))?;
+            Some(stream.builder.take_part()).filter(|part| !part.is_empty()).map(|part| part.into_entry(None))
+        } else {
+            Some(decode_elements(type_byte, count, &self.unread[start..end])?)
+        };
         (self.crc, self.head) = (extend(self.crc, &self.unread[..end]), Some((type_byte, left - count)));
         self.unread.drain(..end);
-        Ok(Some(part))
+        Ok(part)
     }
 
     /// Checks the checksum, and returns the last items or the whole value.
@@ -62,9 +76,10 @@ impl PayloadCutter {
         let Some((type_byte, left)) = self.head else { return super::decode(&self.unread) };
         let end = self.unread.len().checked_sub(FOOTER_BYTES).ok_or(PayloadError::Checksum)?;
         match self.unread.split_last_chunk() {
-            Some((signed, sum)) if *sum == extend(self.crc, signed).to_le_bytes() => {
-                decode_elements(type_byte, left, &self.unread[..end])
-            }
+            Some((signed, sum)) if *sum == extend(self.crc, signed).to_le_bytes() => match self.stream {
+                Some(stream) => Ok(stream.finish(left, Input::new(&self.unread[..end]))?.into_entry(None)),
+                None => decode_elements(type_byte, left, &self.unread[..end]),
+            },
             _ => Err(PayloadError::Checksum),
         }
     }
@@ -81,7 +96,7 @@ fn skip_element(type_byte: u8, input: &mut Input<'_>) -> Result<(), PayloadError
     if type_byte == QUICKLIST_2 {
         input.length()?;
     }
-    for _ in 0..1 + usize::from(type_byte == HASH) {
+    for _ in 0..1 + usize::from(type_byte == HASH || is_stream(type_byte)) {
         let length = match input.byte()? {
             integer @ 0xc0..=0xc2 => 1 << (integer - 0xc0),
             // The lengths of the compressed and of the plain string.
@@ -110,7 +125,7 @@ mod tests {
     #[test]
     fn the_parts_have_all_items_and_the_checksum_covers_them() {
         let names = Vec::from_iter((0..1_000).map(|at| alloc::format!("{at:0400}")));
-        for kind in &ValueType::ALL[1..] {
+        for kind in &ValueType::ALL[1..5] {
             let all =
                 Collection::pack(*kind, names.iter().map(|name| Item::member(name.as_bytes()))).unwrap();
             let mut payload = crate::rdb::encode_collection(&all);

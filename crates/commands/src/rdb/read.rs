@@ -5,6 +5,7 @@ use super::{
     PayloadError::{self, FieldExpiry, Malformed, Module, Stream, UnknownType},
     input::{Element, Input},
     packed::Packing::{self, Intset, Listpack, Ziplist},
+    stream_read::StreamDecoder,
 };
 use crate::collection::ValueType::{self, Hash, List, Set, SortedSet};
 use bytes::Bytes;
@@ -39,6 +40,11 @@ pub(super) fn value(bytes: &[u8], most_bytes: usize) -> Result<Entry, PayloadErr
     if type_byte == super::STRING {
         let bytes = Bytes::copy_from_slice(&input.string()?.into_bytes());
         return input.end().map(|()| Entry { bytes, expires_ms: None, typed: false });
+    }
+    if super::is_stream(type_byte) {
+        return Ok(StreamDecoder::new(type_byte, most_bytes)
+            .finish(input.length()?, input)?
+            .into_entry(None));
     }
     let (kind, encoding) = meaning(type_byte)?;
     let mut items = ItemBuffer::up_to(kind, most_bytes);
@@ -83,7 +89,7 @@ fn meaning(type_byte: u8) -> Result<(ValueType, Encoding), PayloadError> {
         20 => (Set, Encoding::Packed(Listpack)),
         25 => (Hash, Encoding::ListpackWithExpiries),
         6 | 7 => return Err(Module),
-        15 | 19 | 21 | 26 | 27 => return Err(Stream),
+        26 | 27 => return Err(Stream),
         22..=24 => return Err(FieldExpiry),
         other => return Err(UnknownType(other)),
     })

@@ -67,7 +67,7 @@ pub(super) fn to_lua(lua: &Lua, budget: &Budget, reply: &Reply, resp3: bool) -> 
         Reply::Double(text) => Value::String(lua.create_string(text)?),
         Reply::Simple(text) => return field(lua, "ok", text),
         Reply::Error(text) => return field(lua, "err", text),
-        Reply::Map(pairs) if resp3 => {
+        Reply::Map(pairs) | Reply::Streams(pairs) if resp3 => {
             let pairs = pairs.iter().map(|(key, value)| Ok((convert(key)?, convert(value)?)));
             return wrapped(lua, "map", map(lua, budget, pairs)?);
         }
@@ -75,7 +75,7 @@ pub(super) fn to_lua(lua: &Lua, budget: &Budget, reply: &Reply, resp3: bool) -> 
             let pairs = members.iter().map(|member| Ok((convert(member)?, Value::Boolean(true))));
             return wrapped(lua, "set", map(lua, budget, pairs)?);
         }
-        Reply::Pairs(pairs) if resp3 => {
+        Reply::Pairs(pairs) | Reply::Streams(pairs) if resp3 || matches!(reply, Reply::Streams(_)) => {
             let pair = |(first, second): &(Reply, Reply)| {
                 list(lua, budget, 2, [first, second].into_iter().map(convert))
             };
@@ -101,7 +101,7 @@ pub(super) fn largest_object_bytes(reply: &Reply) -> usize {
         Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => {
             items.iter().map(largest_object_bytes).fold(items.len() * ELEMENT_BYTES, usize::max)
         }
-        Reply::Map(pairs) | Reply::Pairs(pairs) => {
+        Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Streams(pairs) => {
             let items = pairs.iter().flat_map(|(first, second)| [first, second]);
             items.map(largest_object_bytes).fold(2 * pairs.len() * ELEMENT_BYTES, usize::max)
         }

@@ -177,6 +177,7 @@ impl<'a> DatabaseScan<'a> {
             ValueType::Hash => "HLEN",
             ValueType::Set => "SCARD",
             ValueType::SortedSet => "ZCARD",
+            ValueType::Stream => "XLEN",
             ValueType::List | ValueType::String => "LLEN",
         };
         self.ask(collections.iter().map(|(key, kind)| [command(kind).as_bytes(), key.name()]))?;

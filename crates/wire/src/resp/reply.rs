@@ -21,6 +21,8 @@ pub enum Reply {
     NullArray,
     /// An array of arrays of two, which is flat in RESP2: members with their scores. The parser never gives it.
     Pairs(Vec<(Reply, Reply)>),
+    /// A map, which is an array of arrays of two in RESP2: streams with their entries. The parser never gives it.
+    Streams(Vec<(Reply, Reply)>),
     /// `*n`.
     Array(Vec<Reply>),
     /// `%n`.

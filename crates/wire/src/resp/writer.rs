@@ -199,7 +199,15 @@ impl<'a> ReplyWriter<'a> {
                 self.set(items.len());
                 items.iter().for_each(|item| self.reply(item));
             }
-            Reply::Map(pairs) => {
+            Reply::Streams(pairs) if self.protocol == Protocol::Resp2 => {
+                self.array(pairs.len());
+                for (key, entries) in pairs {
+                    self.array(2);
+                    self.reply(key);
+                    self.reply(entries);
+                }
+            }
+            Reply::Map(pairs) | Reply::Streams(pairs) => {
                 self.map(pairs.len());
                 for (key, value) in pairs {
                     self.reply(key);

@@ -293,6 +293,7 @@ impl Encoder {
             ChangeResult::Reply(Reply::Simple(word)) => self.byte(5).bytes(word),
             ChangeResult::Reply(Reply::NullArray) => self.byte(10),
             ChangeResult::Pairs(bytes) => self.byte(11).bytes(bytes),
+            ChangeResult::Streams(bytes) => self.byte(29).bytes(bytes),
             ChangeResult::Reply(other) => self.result(&ChangeResult::resp3(other)),
             ChangeResult::Transaction(results) => self.byte(6).list(results.iter(), Self::result),
             ChangeResult::Resp3(bytes) => self.byte(7).bytes(bytes),
@@ -501,6 +502,7 @@ impl Decoder {
             }
             10 => ChangeResult::Reply(Reply::NullArray),
             11 => ChangeResult::Pairs(self.long_bytes()?),
+            29 => ChangeResult::Streams(self.long_bytes()?),
             PUBLISHED_CODE if matches!(within, Within::Request | Within::Transaction) => {
                 let messages = self.list(CHANGES, |input| Publication::decode(&mut input.0))?;
                 ChangeResult::Published((messages, self.result(Within::Published)?).into())

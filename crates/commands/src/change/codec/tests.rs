@@ -135,6 +135,7 @@ fn the_bytes_of_results_are_golden() {
     let denial = ScriptDenial { command: "get".into(), key: Some("k".into()) };
     let results: [(ChangeResult, &[u8]); _] = [
         (Reply::NullArray.into(), b"\x0a"),
+        (Reply::Streams(vec![(Reply::Null, Reply::Null)]).into(), b"\x1d\x0a%1\r\n_\r\n_\r\n"),
         (Reply::Pairs(vec![(Reply::Null, Reply::Null)]).into(), b"\x0b\x0a%1\r\n_\r\n_\r\n"),
         (ChangeResult::Denied((denial, Reply::Null.into()).into()), b"\x09\x03get\x01\x01k\x02"),
         (ChangeResult::Reply(Reply::Integer(1)), b"\x00\x01\x00\x00\x00\x00\x00\x00\x00"),

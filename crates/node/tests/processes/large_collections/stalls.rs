@@ -149,7 +149,7 @@ fn by_hand_no_command_holds_up_other_clients() {
     let only = env::var("CLOCKWISE_TEST_ONLY").unwrap_or_default();
     let all = Vec::from_iter((0..ITEMS).map(|number| (member(number), Score::new(number as f64))));
     println!("{:44} {:>8} {:>8} {:>8}", "milliseconds", "command", "PING", "CPU");
-    for kind in &ValueType::ALL[1..] {
+    for kind in &ValueType::ALL[1..5] {
         for (key, count) in [(kind.name().to_owned(), ITEMS), (format!("{{t}}{}", kind.name()), 30_000)] {
             let (name, payload) = (format!("RESTORE {key}"), payload(*kind, &all[..count]));
             let restore = |pipe: &mut Pipe| {

@@ -1,0 +1,41 @@
+//! Replies in RESP3, in which they travel from the proposer.
+
+use alloc::vec::Vec;
+use bytes::{Bytes, BytesMut};
+use clockwise_wire::resp::{Protocol, Reply, ReplyParser, ReplyWriter};
+
+pub(super) fn resp3_bytes(reply: &Reply) -> Bytes {
+    let mut bytes = Vec::new();
+    ReplyWriter::new(&mut bytes, Protocol::Resp3).reply(reply);
+    bytes.into()
+}
+
+pub(super) fn parse_pairs(bytes: &Bytes) -> Reply {
+    match parse_resp3(bytes) {
+        Some(Reply::Map(pairs)) => Reply::Pairs(pairs),
+        _ => Reply::Error("ERR internal: the answer of the proposer is malformed".into()),
+    }
+}
+
+pub(super) fn parse_resp3(bytes: &Bytes) -> Option<Reply> {
+    ReplyParser::new().next(&mut BytesMut::from(&bytes[..])).ok().flatten()
+}
+
+pub(super) fn parse_streams(bytes: &Bytes) -> Reply {
+    match parse_pairs(bytes) {
+        Reply::Pairs(mut streams) => {
+            streams.iter_mut().for_each(|(_, entries)| restore_null_arrays(entries));
+            Reply::Streams(streams)
+        }
+        malformed => malformed,
+    }
+}
+
+/// The fields of a deleted entry are a null array, which RESP3 does not tell from other nulls.
+fn restore_null_arrays(reply: &mut Reply) {
+    match reply {
+        Reply::Null => *reply = Reply::NullArray,
+        Reply::Array(parts) => parts.iter_mut().for_each(restore_null_arrays),
+        _ => {}
+    }
+}
