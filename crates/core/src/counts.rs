@@ -1,27 +1,34 @@
 //! Numbers of keys by database, so that `DBSIZE` and `INFO` read no data, and a scan skips the slots without keys of its database.
 //!
 //! A slot counts all its live keys. Beside that it counts its [hidden keys](crate::key), by database. The rest is database 0. So a
-//! cluster that uses only database 0 stores nothing here.
+//! cluster that uses only database 0 stores nothing here. The databases of a namespace also count their bytes.
 
 use crate::{
-    key::{Database, StoredKey, is_hidden},
+    hlc::Hlc,
+    key::{Database, Databases, Namespace, StoredKey, is_hidden},
     tree::{Sum, lasting_change},
     varint::{Malformed, Reader, put_i64, put_u64},
 };
 use alloc::vec::Vec;
 use core::ops::{AddAssign, Index};
 
-/// The number under which keys are counted that are in no database.
-const INTERNAL: u8 = 255;
-
 /// The hidden keys of one database in one slot. A number is below zero only if damage has lost changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Row {
-    /// The number of the database, or [`INTERNAL`].
-    database: u8,
+    /// `None`: the internal keys.
+    database: Option<Database>,
     live: i64,
     /// Live keys without an expiry.
     lasting: i64,
+    /// Only in a namespace.
+    bytes: i64,
+}
+
+impl Row {
+    /// The internal keys come last.
+    fn place(&self) -> (bool, Option<Database>) {
+        (self.database.is_none(), self.database)
+    }
 }
 
 /// The hidden keys of one slot.
@@ -45,36 +52,68 @@ impl HiddenCounts {
         if !is_hidden(key) {
             return;
         }
-        let database = match StoredKey::parse(key) {
-            StoredKey::Client(database, _) => database.number(),
-            StoredKey::Internal => INTERNAL,
-        };
-        let (live, lasting) = (i64::from(live), lasting_change(sums));
-        match self.rows.binary_search_by_key(&database, |row| row.database) {
+        let database = StoredKey::parse(key).database();
+        self.add_row(Row { database, live: live.into(), lasting: lasting_change(sums), bytes: 0 });
+    }
+
+    /// Counts a change of the size of a database. Ignores the sharded keyspace.
+    pub fn resize(&mut self, database: Database, bytes: i64) {
+        if database.namespace().is_some() {
+            self.add_row(Row { database: Some(database), live: 0, lasting: 0, bytes });
+        }
+    }
+
+    fn add_row(&mut self, change: Row) {
+        let is_zero = |row: &Row| (row.live, row.lasting, row.bytes) == (0, 0, 0);
+        if is_zero(&change) {
+            return;
+        }
+        match self.rows.binary_search_by_key(&change.place(), Row::place) {
             Ok(at) => {
                 let row = &mut self.rows[at];
-                (row.live, row.lasting) =
-                    (row.live.saturating_add(live), row.lasting.saturating_add(lasting));
-                if (row.live, row.lasting) == (0, 0) {
+                row.live = row.live.saturating_add(change.live);
+                row.lasting = row.lasting.saturating_add(change.lasting);
+                row.bytes = row.bytes.saturating_add(change.bytes);
+                if is_zero(row) {
                     self.rows.remove(at);
                 }
             }
-            Err(at) if (live, lasting) != (0, 0) => self.rows.insert(at, Row { database, live, lasting }),
-            Err(_) => {}
+            Err(at) => self.rows.insert(at, change),
         }
+    }
+
+    fn rows_of(&self, databases: Databases) -> impl Iterator<Item = (Database, &Row)> {
+        self.rows.iter().filter_map(move |row| Some((row.database.filter(|it| databases.include(*it))?, row)))
+    }
+
+    /// The size of a namespace.
+    pub fn bytes_of(&self, namespace: Namespace) -> u64 {
+        self.rows_of(Databases::All(Some(namespace)))
+            .map(|(_, row)| row.bytes.max(0) as u64)
+            .fold(0, u64::saturating_add)
+    }
+
+    /// The numbers of a namespace.
+    pub fn tally(&self, namespace: Namespace) -> KeyTally {
+        let mut tally = KeyTally { bytes: self.bytes_of(namespace), ..KeyTally::default() };
+        for (database, row) in self.rows_of(Databases::All(Some(namespace))) {
+            tally.keys.add(database, row.live.max(0) as u64);
+            tally.expiring.add(database, row.live.saturating_sub(row.lasting).max(0) as u64);
+        }
+        tally
     }
 
     /// The live keys that are in no database.
     pub fn internal(&self) -> u64 {
-        self.rows.last().filter(|row| row.database == INTERNAL).map_or(0, |row| row.live.max(0) as u64)
+        self.rows.last().filter(|row| row.database.is_none()).map_or(0, |row| row.live.max(0) as u64)
     }
 
     /// Whether any of those keys has no expiry.
     pub(crate) fn has_lasting_internal(&self) -> bool {
-        self.rows.last().is_some_and(|row| row.database == INTERNAL && row.lasting > 0)
+        self.rows.last().is_some_and(|row| row.database.is_none() && row.lasting > 0)
     }
 
-    /// Adds the slot's live keys to `counts`. `all` is their number, hidden or not.
+    /// Adds the slot's live keys of the sharded keyspace to `counts`. `all` is their number, hidden or not.
     pub fn count_live(&self, all: u64, counts: &mut DatabaseCounts) {
         self.divide(all, |row| row.live, counts);
     }
@@ -88,27 +127,36 @@ impl HiddenCounts {
         for row in &self.rows {
             let keys = number(row).max(0) as u64;
             rest = rest.saturating_sub(keys);
-            if let Some(database) = Database::new(row.database) {
+            if let Some(database) = row.database.filter(|it| it.namespace().is_none()) {
                 counts.add(database, keys);
             }
         }
         counts.add(Database::ZERO, rest);
     }
 
-    /// Whether a database, or with `None` any database, has keys among `all` live keys of the slot.
-    pub fn has_keys(&self, all: u64, database: Option<Database>) -> bool {
-        let mut counts = DatabaseCounts::default();
-        self.count_live(all, &mut counts);
-        database.map_or(!counts.0.is_empty(), |database| counts[database] > 0)
+    /// How many of `all` live keys of the slot are in some databases.
+    pub fn keys_in(&self, all: u64, databases: Databases) -> u64 {
+        let live = |row: &Row| row.live.max(0) as u64;
+        let rest = self.rows.iter().map(live).fold(all, u64::saturating_sub);
+        let rest = if databases.include(Database::ZERO) { rest } else { 0 };
+        self.rows_of(databases).map(|(_, row)| live(row)).fold(rest, u64::saturating_add)
+    }
+
+    /// Whether some databases have keys among `all` live keys of the slot.
+    pub fn has_keys(&self, all: u64, databases: impl Into<Databases>) -> bool {
+        self.keys_in(all, databases.into()) > 0
     }
 
     /// Appends the form in the commit log and in manifests.
     pub fn encode(&self, out: &mut Vec<u8>) {
         put_u64(out, self.rows.len() as u64);
         for row in &self.rows {
-            out.push(row.database);
+            Database::encode_optional(row.database, out);
             put_i64(out, row.live);
             put_i64(out, row.lasting);
+            if row.database.and_then(Database::namespace).is_some() {
+                put_i64(out, row.bytes);
+            }
         }
     }
 
@@ -116,9 +164,11 @@ impl HiddenCounts {
     pub fn decode(reader: &mut Reader) -> Result<HiddenCounts, Malformed> {
         let mut rows: Vec<Row> = Vec::new();
         for _ in 0..reader.u64()? {
-            let row = Row { database: reader.u8()?, live: reader.i64()?, lasting: reader.i64()? };
-            let is_known = row.database == INTERNAL || Database::new(row.database).is_some();
-            if !is_known || rows.last().is_some_and(|last| last.database >= row.database) {
+            let (database, live, lasting) =
+                (Database::decode_optional(reader)?, reader.i64()?, reader.i64()?);
+            let bytes = if database.and_then(Database::namespace).is_some() { reader.i64()? } else { 0 };
+            let row = Row { database, live, lasting, bytes };
+            if rows.last().is_some_and(|last| last.place() >= row.place()) {
                 return Err(Malformed);
             }
             rows.push(row);
@@ -127,7 +177,22 @@ impl HiddenCounts {
     }
 }
 
-/// A number of keys for each database.
+/// What one owner has counted of a namespace (rule R64). Expired keys count until they are collected.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct KeyTally {
+    /// The live keys.
+    pub keys: DatabaseCounts,
+    /// Those with an expiry.
+    pub expiring: DatabaseCounts,
+    /// Their size.
+    pub bytes: u64,
+    /// The sum of the slot's records. `None`: it is unknown, and the numbers may be wrong.
+    pub digest: Option<u128>,
+    /// The earliest and the latest time of the proposals whose writes the numbers may lack.
+    pub open: Option<(Hlc, Hlc)>,
+}
+
+/// A number of keys for each database of one keyspace.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DatabaseCounts(Vec<u64>);
 
@@ -144,7 +209,19 @@ impl DatabaseCounts {
         &self.0
     }
 
-    fn add(&mut self, database: Database, keys: u64) {
+    /// The keys of all databases.
+    pub fn total(&self) -> u64 {
+        self.0.iter().copied().fold(0, u64::saturating_add)
+    }
+
+    /// Combines the numbers of each database.
+    #[must_use]
+    pub fn combined(&self, other: &DatabaseCounts, combine: fn(u64, u64) -> u64) -> DatabaseCounts {
+        DatabaseCounts::new(&Database::all().map(|it| combine(self[it], other[it])).collect::<Vec<_>>())
+    }
+
+    /// Counts keys of a database.
+    pub fn add(&mut self, database: Database, keys: u64) {
         let at = usize::from(database.number());
         if keys > 0 {
             self.0.resize(self.0.len().max(at + 1), 0);
@@ -172,6 +249,21 @@ mod tests {
     use super::*;
     use crate::key::{POLICY, stored};
     use bytes::Bytes;
+
+    #[test]
+    fn namespaces_are_counted_apart_and_keep_their_bytes() {
+        let namespace = Namespace::new(7, 0x0102).unwrap();
+        let (database, mut hidden) = (Database::ZERO.within(Some(namespace)), HiddenCounts::default());
+        hidden.add(&stored(database, "k".into()), 1, &[]);
+        hidden.resize(database, 5);
+        let scopes = [None, Some(namespace), Namespace::new(8, 0x0102)].map(Databases::All);
+        assert_eq!(scopes.map(|it| hidden.keys_in(3, it)), [2, 1, 0]);
+        let (mut sharded, mut bytes) = Default::default();
+        hidden.count_live(3, &mut sharded);
+        hidden.encode(&mut bytes);
+        assert_eq!((sharded.total(), &bytes[..]), (2, &[1, 254, 1, 2, 0, 0, 0, 7, 0, 2, 0, 10][..]));
+        assert_eq!(HiddenCounts::decode(&mut Reader::new(bytes.into())), Ok(hidden));
+    }
 
     #[test]
     fn hidden_keys_are_taken_out_of_database_0_and_keep_their_bytes() {

@@ -6,7 +6,11 @@
 //!
 //! The keys of a [`Namespace`] are hidden keys of another kind, whose prefix names their slot.
 
-use crate::limits::SLOTS;
+use crate::{
+    limits::SLOTS,
+    varint::{Malformed, Reader},
+};
+use alloc::vec::Vec;
 use bytes::Bytes;
 use core::{fmt, num::NonZeroU32};
 
@@ -54,6 +58,11 @@ impl Namespace {
     pub fn slot_number(self) -> u16 {
         self.slot_number
     }
+
+    /// All its stored keys begin with these bytes, and are longer.
+    pub(crate) fn key_prefix(self) -> Bytes {
+        hidden(Database::ZERO.within(Some(self)), b"").slice(..PREFIX_BYTES - 1)
+    }
 }
 
 /// One of the numbered key spaces that `SELECT` chooses from, in the sharded keyspace or in a namespace.
@@ -97,6 +106,76 @@ impl Database {
     /// All databases of the sharded keyspace in order.
     pub fn all() -> impl Iterator<Item = Database> {
         (0..Database::COUNT as u64).map(Database)
+    }
+
+    /// Appends the form in files and messages: the number, and in a namespace a mark, the slot and the id before it.
+    pub fn encode(self, out: &mut Vec<u8>) {
+        match self.namespace() {
+            Some(_) => out.extend((u64::from(IN_NAMESPACE) << 56 | self.0).to_be_bytes()),
+            None => out.push(self.number()),
+        }
+    }
+
+    /// Reads what [`Database::encode`] has written.
+    pub fn decode(reader: &mut Reader) -> Result<Database, Malformed> {
+        Database::decode_optional(reader)?.ok_or(Malformed)
+    }
+
+    /// Like [`Database::encode`]. `None` stands for the internal keys.
+    pub fn encode_optional(database: Option<Database>, out: &mut Vec<u8>) {
+        match database {
+            Some(database) => database.encode(out),
+            None => out.push(NO_DATABASE),
+        }
+    }
+
+    /// Reads what [`Database::encode_optional`] has written.
+    pub fn decode_optional(reader: &mut Reader) -> Result<Option<Database>, Malformed> {
+        let (namespace, number) = match reader.u8()? {
+            NO_DATABASE => return Ok(None),
+            IN_NAMESPACE => {
+                let (slot_number, id) =
+                    (u16::from_be_bytes(reader.array()?), u32::from_be_bytes(reader.array()?));
+                (Some(Namespace::new(id, slot_number).ok_or(Malformed)?), reader.u8()?)
+            }
+            number => (None, number),
+        };
+        Ok(Some(Database::new(number).ok_or(Malformed)?.within(namespace)))
+    }
+}
+
+/// First bytes of an encoded database that are no number.
+const IN_NAMESPACE: u8 = 254;
+const NO_DATABASE: u8 = 255;
+
+/// Some databases of one keyspace.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Databases {
+    /// Only this one.
+    One(Database),
+    /// All of a namespace, or of the sharded keyspace.
+    All(Option<Namespace>),
+}
+
+impl Databases {
+    /// `None`: the sharded keyspace.
+    pub fn namespace(self) -> Option<Namespace> {
+        match self {
+            Databases::One(database) => database.namespace(),
+            Databases::All(namespace) => namespace,
+        }
+    }
+
+    /// Whether a database is among them.
+    pub fn include(self, database: Database) -> bool {
+        self == Databases::One(database) || self == Databases::All(database.namespace())
+    }
+}
+
+/// `None`: all databases of the sharded keyspace.
+impl From<Option<Database>> for Databases {
+    fn from(database: Option<Database>) -> Databases {
+        database.map_or(Databases::All(None), Databases::One)
     }
 }
 

@@ -11,7 +11,8 @@
 
 use crate::{
     bug::Bug,
-    key::{Database, StoredKey},
+    counts::KeyTally,
+    key::{self, Databases, Namespace, StoredKey},
     limits::{
         CELLS, EARLY_OWNERS, LIST_BYTES, LIST_KEYS, LIST_PAGES, LIST_SLOTS, LISTS_SERVED, LISTS_WAITING,
         SCRUB_BYTES, SCRUB_RECORDS,
@@ -20,13 +21,15 @@ use crate::{
     pages::PageId,
     point::Point,
     replica::Context,
+    request::{ListKind, ListScope},
     slot::Slot,
     storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
     task::{KeyListRequest, Requester, Step},
-    tree::HashSpan,
+    tree::{self, HashSpan},
     version::Record,
 };
 use alloc::{
+    boxed::Box,
     collections::{BTreeMap, VecDeque},
     vec::Vec,
 };
@@ -87,6 +90,19 @@ impl Lister {
     /// A coordinator asks for a list.
     pub(crate) fn asked(&mut self, question: KeyListRequest, cx: &mut Context<'_>) {
         match () {
+            () if question.scope.kind == ListKind::Tally => {
+                let tally = question
+                    .scope
+                    .databases
+                    .namespace()
+                    .filter(|it| Slot::from(*it) == question.from.slot)
+                    .and_then(|it| tally(it, cx));
+                answer(
+                    &question,
+                    tally.map(|it| KeyList { tally: Some(Box::new(it)), ..KeyList::default() }),
+                    cx,
+                );
+            }
             () if self.lists.len() < LISTS_SERVED => self.begin(question, cx),
             () if self.waiting.len() < LISTS_WAITING => self.waiting.push_back(question),
             () => answer(&question, None, cx),
@@ -118,7 +134,8 @@ impl Lister {
             let Some(slot) = list.next_slot() else { break };
             // The proposals come first: one that is committed while the pages are read is in none of them.
             let is_known = list.take_proposals(slot, cx);
-            match if is_known { source(slot, list.question.database, cx) } else { KeySource::Unknown } {
+            match if is_known { source(slot, list.question.scope.databases, cx) } else { KeySource::Unknown }
+            {
                 KeySource::Nothing => {}
                 KeySource::Unknown => list.lacking.push(slot),
                 KeySource::Stored(stored) => {
@@ -135,7 +152,7 @@ impl Lister {
         let Listing { question, keys, upto, lacking, .. } =
             self.lists.remove(&number).expect("only a running list advances");
         let keys = keys.into_iter().map(|((_, key), digest)| (key, digest)).collect();
-        answer(&question, Some(KeyList { keys, upto, lacking }), cx);
+        answer(&question, Some(KeyList { keys, upto, lacking, tally: None }), cx);
     }
 
     /// Adds a page to its list. Returns false if the page was read for something else.
@@ -156,9 +173,7 @@ impl Lister {
             list.take(page, cx);
             match (page.result, page.records.last()) {
                 (Ok(PageEnd::More), Some((last, _))) => {
-                    // No key of a client lies among the pages of large collections, and there may be millions.
-                    let last_page = |_| PageId { generation: u64::MAX, number: u64::MAX }.key(slot);
-                    let after = PageId::parse(slot, last).map_or_else(|| last.clone(), last_page);
+                    let after = list.resume_after(slot, last);
                     self.pages.insert(cx.page(page.slot, Some(after), PAGE), (number, slot));
                 }
                 _ => {
@@ -185,16 +200,33 @@ const LEAST_RECORDS: u64 = 32;
 
 impl Listing {
     fn read_first_page(&self, stored: Slot, cx: &mut Context<'_>) -> JobId {
+        let KeyListRequest { from, wanted, scope: ListScope { databases, .. }, .. } = self.question;
         if cx.range_sums(stored).is_none() {
-            return cx.page(stored, None, PAGE);
+            return cx.page(stored, databases.namespace().map(Namespace::key_prefix), PAGE);
         }
-        let KeyListRequest { from, wanted, database, .. } = self.question;
         let span = HashSpan::starting_at(if from.slot == stored { from.hash } else { 0 });
         let keys = (wanted as u64).saturating_sub(self.expected).max(LEAST_RECORDS);
         // Tombstones count towards the limit.
-        let records = keys.saturating_mul(cx.record_count(stored)) / cx.live(stored).max(1);
+        let records = match databases.namespace() {
+            // A few keys should fit into one list, however often they were overwritten.
+            Some(_) if cx.hidden(stored).keys_in(0, databases) <= keys => u64::MAX,
+            _ => keys.saturating_mul(cx.record_count(stored)) / cx.live(stored).max(1),
+        };
         let limit = PageLimit { records: records.clamp(LEAST_RECORDS, PAGE.records as u64) as usize, ..PAGE };
-        cx.page_by_hash(stored, alloc::vec![span], KeyScope::Clients(database), limit)
+        cx.page_by_hash(stored, alloc::vec![span], KeyScope::Clients(databases), limit)
+    }
+
+    /// The key after which the next page begins. It skips the pages of collections and other namespaces, which may be large.
+    fn resume_after(&self, slot: Slot, last: &Bytes) -> Bytes {
+        match key::namespace_of(last) {
+            Some(other) if Some(other) != self.question.scope.databases.namespace() => {
+                [&other.key_prefix()[..], &[u8::MAX]].concat().into()
+            }
+            None if PageId::parse(slot, last).is_some() => {
+                PageId { generation: u64::MAX, number: u64::MAX }.key(slot)
+            }
+            _ => last.clone(),
+        }
     }
 
     /// The next requested slot, unless the list has enough keys or is full.
@@ -229,7 +261,7 @@ impl Listing {
 
     /// The point of a key that belongs into this list.
     fn point_of(&self, key: &[u8], cx: &Context<'_>) -> Option<Point> {
-        let is_asked = |database| self.question.database.is_none_or(|asked| asked == database);
+        let is_asked = |database| self.question.scope.databases.include(database);
         if !matches!(StoredKey::parse(key), StoredKey::Client(database, _) if is_asked(database)) {
             return None;
         }
@@ -245,7 +277,12 @@ impl Listing {
                 true => 0,
                 false => {
                     let Ok(record) = Record::decode(record.clone()) else { continue };
-                    let Some(newest) = record.plain(cx.now.wall_ms) else { continue };
+                    let Some(newest) = record.plain(cx.now.wall_ms) else {
+                        if self.question.scope.kind == ListKind::Stored && !record.versions.is_empty() {
+                            self.add(point, key, 0);
+                        }
+                        continue;
+                    };
                     let mark = if newest.typed { TYPED_MARK } else { 0 };
                     (cx.item(page.slot, key, &record).digest >> 64) as u64 | mark
                 }
@@ -290,8 +327,22 @@ pub(crate) fn following(slot: Slot) -> Option<Slot> {
     Slot::new(slot.number() + CELLS)
 }
 
-fn source(slot: Slot, database: Option<Database>, cx: &Context<'_>) -> KeySource {
-    let has_keys = || cx.hidden(slot).has_keys(cx.live(slot), database);
+/// `None`: this server cannot tell.
+fn tally(namespace: Namespace, cx: &Context<'_>) -> Option<KeyTally> {
+    let slot = Some(Slot::from(namespace)).filter(|slot| cx.holds(*slot) && !cx.withholds(*slot))?;
+    let times = cx
+        .undecided_keys(slot)?
+        .filter_map(|key| cx.open_proposal(key))
+        .map(|write| (write.time, write.time));
+    Some(KeyTally {
+        open: times.reduce(|all, one| (all.0.min(one.0), all.1.max(one.1))),
+        digest: cx.sums(slot).map(|sums| tree::total(&sums, cx.watermarks(slot).watermark)),
+        ..cx.hidden(slot).tally(namespace)
+    })
+}
+
+fn source(slot: Slot, databases: Databases, cx: &Context<'_>) -> KeySource {
+    let has_keys = || cx.hidden(slot).has_keys(cx.live(slot), databases);
     match () {
         () if cx.withholds(slot) => KeySource::Unknown,
         // Without sums, the number of live keys may be wrong too.

@@ -1,10 +1,10 @@
 //! Requests of clients to a shard, and the replies.
 
 use crate::{
-    counts::DatabaseCounts,
+    counts::{DatabaseCounts, KeyTally},
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
-    key::Database,
+    key::{Database, Databases},
     point::Point,
     slot::Slot,
     storage::Probe,
@@ -196,6 +196,33 @@ impl Request {
     }
 }
 
+/// What a list has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ListKind {
+    /// The keys that exist.
+    Live,
+    /// The keys that a flush must delete: also those that have expired, or that only some owners have. Below protocol level V9 like `Live`.
+    Stored,
+    /// No keys, but what each owner has counted of a namespace.
+    Tally,
+}
+
+/// The keys that a list is about.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ListScope {
+    /// Their databases.
+    pub databases: Databases,
+    /// What is wanted of them.
+    pub kind: ListKind,
+}
+
+/// The live keys of a database, or with `None` of the sharded keyspace.
+impl From<Option<Database>> for ListScope {
+    fn from(database: Option<Database>) -> ListScope {
+        ListScope { databases: database.into(), kind: ListKind::Live }
+    }
+}
+
 /// A request for the next keys in the order of their [`Point`]s. Each request stays within one cell.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListRequest {
@@ -203,8 +230,8 @@ pub struct ListRequest {
     pub from: Point,
     /// First and last slot of each range, ascending. Other slots are left out.
     pub ranges: Vec<(Slot, Slot)>,
-    /// Only keys of this database. `None`: of all. Any choice but database 0 needs protocol level V8Ready.
-    pub database: Option<Database>,
+    /// Only these keys. Any choice but database 0 needs protocol level V8Ready.
+    pub scope: ListScope,
     /// About how many keys the page should have. The answer has more if a slot has more, and fewer at the end of the cell.
     pub wanted: usize,
     /// How many owners of each slot must answer, as for a read.
@@ -222,6 +249,8 @@ pub struct KeyPage {
     pub strings: usize,
     /// Where the next page begins; `None` at the end of the cell.
     pub next: Option<Point>,
+    /// For [`ListKind::Tally`]: the answers of as many owners as the level needs.
+    pub tallies: Vec<(MemberNumber, KeyTally)>,
 }
 
 /// A replica's acknowledgement, and how it counts.

@@ -11,6 +11,12 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Slot(u16);
 
+impl From<crate::key::Namespace> for Slot {
+    fn from(namespace: crate::key::Namespace) -> Slot {
+        Slot::new(namespace.slot_number()).expect("a namespace has a valid slot")
+    }
+}
+
 impl Slot {
     /// The first one.
     pub const FIRST: Slot = Slot(0);

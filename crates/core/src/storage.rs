@@ -8,7 +8,7 @@
 use crate::{
     counts::HiddenCounts,
     ids::Lsn,
-    key::{Database, StoredKey},
+    key::{Database, Databases, StoredKey},
     slot::Slot,
     tree::{HashSpan, RangeSums, Sum, point_hash},
     version::DigestKey,
@@ -160,8 +160,8 @@ impl HashSelection {
 pub enum KeyScope {
     /// Internal keys too.
     All,
-    /// The keys of clients in one database, or in all.
-    Clients(Option<Database>),
+    /// The keys of clients in some databases.
+    Clients(Databases),
 }
 
 impl KeyScope {
@@ -169,7 +169,7 @@ impl KeyScope {
     pub fn includes(self, database: Option<Database>) -> bool {
         match self {
             KeyScope::All => true,
-            KeyScope::Clients(only) => database.is_some() && (only.is_none() || only == database),
+            KeyScope::Clients(only) => database.is_some_and(|it| only.include(it)),
         }
     }
 }
@@ -216,6 +216,8 @@ pub enum Mutation<'a> {
         /// The sums. They must be valid according to [`crate::tree::is_sound`].
         sums: &'a [Sum],
     },
+    /// Adds bytes to the size of a database in a namespace.
+    Resize(Database, i64),
     /// Replaces or removes the slot's range sums. Storage keeps them up to date until the slot is dropped or its sums become unknown.
     Ranges(Option<&'a RangeSums>),
     /// Replaces the slot metadata.

@@ -4,7 +4,6 @@
 use crate::{
     hlc::Hlc,
     ids::{Dot, Lsn, MemberNumber},
-    key::Database,
     message::{BatchAnswer, Body, Delivered, KeyList, OpId, RepairVerdict, StampedRecord, Vote, Watermarks},
     point::Point,
     slot::Slot,
@@ -95,8 +94,8 @@ pub(crate) struct KeyListRequest {
     pub(crate) from: Point,
     /// First and last slot of each range. Other slots are left out.
     pub(crate) ranges: Vec<(Slot, Slot)>,
-    /// Only keys of this database. `None`: of all.
-    pub(crate) database: Option<Database>,
+    /// Only these keys.
+    pub(crate) scope: crate::request::ListScope,
     /// No further slot is started once the list has this many keys.
     pub(crate) wanted: usize,
 }

@@ -14,6 +14,7 @@ mod scale;
 mod settings;
 mod status;
 mod tls;
+mod usage;
 mod weakening;
 
 pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
@@ -34,6 +35,7 @@ pub use status::{
     ClockView, DefaultUserView, GossipView, HealthView, HintsView, LoadView, MemberView, StatusView, WaitView,
 };
 pub use tls::TlsView;
+pub use usage::NamespaceUsage;
 pub use weakening::{WeakenedClient, WeakeningView};
 
 /// The refusal of `CW.BACKUP` while another backup uses the server's snapshot.

@@ -1,6 +1,6 @@
 //! The answer to `CW.STATUS`.
 
-use super::{EncryptionView, Identified, MetricsSnapshot, ServerAddresses};
+use super::{EncryptionView, Identified, MetricsSnapshot, NamespaceUsage, ServerAddresses};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -64,6 +64,9 @@ pub struct StatusView {
     /// The kinds of commands that have run with a weaker guarantee than in Redis.
     #[serde(default)]
     pub weakenings: Vec<super::WeakeningView>,
+    /// Its part of the use of namespaces. Those of which it has seen neither keys nor commands are left out.
+    #[serde(default)]
+    pub namespaces: Vec<NamespaceUsage>,
     /// All metrics.
     pub metrics: MetricsSnapshot,
 }
@@ -212,6 +215,17 @@ impl MemberView {
             Some(gossip) if gossip.state == "stale" => "stale",
             _ => "live",
         }
+    }
+}
+
+impl NamespaceUsage {
+    /// Combines the parts of the members, by name. Namespaces without keys and commands are missing.
+    pub fn of_cluster<'a>(views: impl Iterator<Item = &'a StatusView>) -> BTreeMap<String, NamespaceUsage> {
+        let mut all: BTreeMap<String, NamespaceUsage> = BTreeMap::new();
+        for part in views.flat_map(|view| &view.namespaces) {
+            all.entry(part.name.clone()).and_modify(|sum| sum.add(part)).or_insert_with(|| part.clone());
+        }
+        all
     }
 }
 

@@ -1,6 +1,7 @@
 //! Applies changes and the commands of scripts to the keys of a slot. What each command does is in the module of its family.
 
 mod executor;
+mod exempt;
 mod key_uses;
 mod one_slot;
 mod paged;

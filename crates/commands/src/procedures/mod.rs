@@ -1,9 +1,11 @@
 //! The commands of several requests as procedures, and the constructors of their [`Runner`]s. All keys are stored keys.
 
+mod batch_delete;
 mod count;
 mod fan_out;
 mod group;
 mod look_ahead;
+mod namespace_count;
 mod pop;
 mod reading;
 mod rename;
@@ -28,7 +30,10 @@ use crate::{
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
-use clockwise_core::change::Entry;
+use clockwise_core::{
+    change::Entry,
+    key::{Databases, Namespace},
+};
 use fan_out::{EachKey, FanOut};
 use slot_keys::SlotKeys;
 
@@ -102,6 +107,18 @@ impl Runner {
     /// Counts the keys.
     pub fn of_count(with_expiring: bool, env: Environment) -> Runner {
         Runner::new(Box::new(count::KeyCount::new(with_expiring)), env)
+    }
+
+    /// Counts the keys of a namespace. For `INFO` it ends soon even if the owners do not agree.
+    pub fn of_namespace_count(namespace: Namespace, is_info: bool, env: Environment) -> Runner {
+        Runner::new(Box::new(namespace_count::NamespaceCount::new(namespace, is_info)), env)
+    }
+
+    /// Deletes all keys of a namespace.
+    pub fn of_purge(namespace: Namespace, env: Environment) -> Runner {
+        let (databases, rights) = (Databases::All(Some(namespace)), Box::new(scan::AllKeys));
+        let selection = KeySelection { ranges: Default::default(), databases, pattern: None, rights };
+        Runner::of_scan(ScanGoal::DeleteAll, selection, Cursor::START, &Permits::default(), env)
     }
 
     /// For `WAIT`: succeeds when so many owners have each key.

@@ -6,8 +6,11 @@
 //!
 //! A flush deletes the keys that it has listed before it goes on. These are deletes like any others, so a server
 //! that was away learns of them.
+//!
+//! A namespace has one slot, which a strict majority lists. Its flush deletes many keys in one batch.
 
 use super::{
+    batch_delete::{BatchDelete, DELETED_KEYS},
     fan_out::{EachKey, FanOut},
     look_ahead::{FirstPage, LookAhead, Permits},
 };
@@ -21,10 +24,10 @@ use crate::{
 use alloc::{boxed::Box, format, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    key::{self, Database, StoredKey},
+    key::{self, Database, Databases, StoredKey},
     limits::{CELLS, LIST_KEYS},
     point::{POINT_HASH_BITS, Point},
-    request::{KeyPage, Level, ListRequest},
+    request::{KeyPage, Level, ListKind, ListRequest, ListScope},
     slot::Slot,
 };
 use clockwise_wire::{glob::Pattern, resp::Reply};
@@ -39,6 +42,20 @@ pub trait KeyFilter: Debug + Send {
     fn allows(&self, name: &[u8], deletes: bool) -> bool;
     /// Whether the user may select a database.
     fn allows_database(&self, database: Database) -> bool;
+}
+
+/// Rights to all keys.
+#[derive(Debug)]
+pub(crate) struct AllKeys;
+
+impl KeyFilter for AllKeys {
+    fn allows(&self, _: &[u8], _: bool) -> bool {
+        true
+    }
+
+    fn allows_database(&self, _: Database) -> bool {
+        true
+    }
 }
 
 /// The beginning of a cell, if there is such a cell.
@@ -66,10 +83,10 @@ pub enum ScanGoal {
 /// The keys that a scan returns or deletes.
 #[derive(Debug)]
 pub struct KeySelection {
-    /// First and last slot of each range, ascending.
+    /// First and last slot of each range, ascending. Ignored in a namespace.
     pub ranges: Vec<(Slot, Slot)>,
-    /// `None`: all databases.
-    pub database: Option<Database>,
+    /// Their databases.
+    pub databases: Databases,
     /// `None`: all names.
     pub pattern: Option<Pattern>,
     /// A listing has only keys that the user may read, and a flush only keys that the user may write.
@@ -116,7 +133,22 @@ pub(crate) struct KeyScan {
 }
 
 impl KeyScan {
-    pub(super) fn new(goal: ScanGoal, selection: KeySelection, from: Cursor, permits: Permits) -> KeyScan {
+    pub(super) fn new(
+        goal: ScanGoal,
+        mut selection: KeySelection,
+        from: Cursor,
+        permits: Permits,
+    ) -> KeyScan {
+        let mut after = Some(from.point);
+        if let Some(slot) = selection.databases.namespace().map(Slot::from) {
+            selection.ranges = vec![(slot, slot)];
+            let is_before = (from.point.slot.cell(), from.point.slot) < (slot.cell(), slot);
+            after = if is_before || goal == ScanGoal::Random {
+                Some(Point::first(slot))
+            } else {
+                after.filter(|it| it.slot == slot)
+            };
+        }
         KeyScan {
             goal,
             selection,
@@ -127,7 +159,7 @@ impl KeyScan {
             keys: Vec::new(),
             unread: Vec::new(),
             bytes: 0,
-            after: Some(from.point),
+            after,
             is_fanning_out: false,
             has_deleted: false,
             is_due: true,
@@ -140,6 +172,11 @@ impl KeyScan {
     /// Whether it is `FLUSHDB` or `FLUSHALL`.
     pub(super) fn is_flush(&self) -> bool {
         matches!(self.goal, ScanGoal::Delete | ScanGoal::DeleteAll)
+    }
+
+    /// The only slot, in a namespace.
+    fn only_slot(&self) -> Option<Slot> {
+        self.selection.databases.namespace().map(Slot::from)
     }
 
     /// The cells after `cell` that will probably be needed, if each has as many `keys`.
@@ -156,18 +193,23 @@ impl KeyScan {
     }
 
     fn list(&self, from: Point) -> Query {
-        let KeySelection { ranges, database, .. } = &self.selection;
+        let KeySelection { ranges, databases, .. } = &self.selection;
+        let kind = if self.is_flush() { ListKind::Stored } else { ListKind::Live };
         let list = ListRequest {
             from,
             ranges: ranges.clone(),
-            database: *database,
+            scope: ListScope { databases: *databases, kind },
             wanted: self.next_count(),
             level: Level::DEFAULT,
             timeout_ms: 0,
         };
         Query::List(
             list,
-            if matches!(self.goal, ScanGoal::List(_)) { ReadFor::Transfer } else { ReadFor::Client },
+            if matches!(self.goal, ScanGoal::List(_)) || self.only_slot().is_some() {
+                ReadFor::Transfer
+            } else {
+                ReadFor::Client
+            },
         )
     }
 
@@ -179,7 +221,10 @@ impl KeyScan {
     fn take(&mut self, page: KeyPage, cell: u16) -> Option<Point> {
         // A page that ends within a slot has examined records, even if all were deleted. There may be millions more of those.
         let is_all_deleted = page.keys.is_empty() && page.next.is_some_and(|next| next.hash > 0);
-        self.looked += if is_all_deleted { self.next_count() } else { page.keys.len() } as u64;
+        // Clients of one Redis expect a few keys in one reply, so a namespace goes through several such pages.
+        let deleted =
+            if self.only_slot().is_some() { self.next_count().div_ceil(8) } else { self.next_count() };
+        self.looked += if is_all_deleted { deleted } else { page.keys.len() } as u64;
         for (at, key) in page.keys.into_iter().enumerate() {
             if !self.selection.has(key::name(&key), self.is_flush()) {
                 continue;
@@ -191,6 +236,9 @@ impl KeyScan {
             };
             self.bytes += key.len();
             keys.push(key);
+        }
+        if let Some(slot) = self.only_slot() {
+            return page.next.filter(|next| next.slot == slot);
         }
         let next = page.next.or_else(|| first_of(cell + 1));
         match self.goal {
@@ -273,10 +321,15 @@ impl KeyScan {
     /// Deletes what is listed, asks for the next page, or answers.
     fn go_on(&mut self, cx: &mut RunContext) -> Result<Next, Failure> {
         // The keys of several small pages are deleted together.
-        if self.is_flush() && self.keys.len() >= if self.after.is_some() { RUN_WINDOW } else { 1 } {
+        let together = if self.only_slot().is_some() { DELETED_KEYS } else { RUN_WINDOW };
+        if self.is_flush() && self.keys.len() >= if self.after.is_some() { together } else { 1 } {
             let keys = take(&mut self.keys);
             self.bytes = 0;
             self.has_deleted = true;
+            if self.only_slot().is_some() {
+                self.is_fanning_out = true;
+                return Ok(Next::run(BatchDelete::new(keys)));
+            }
             return Ok(self.fan_out(keys, EachKey::Delete));
         }
         if self.goal == ScanGoal::Random && self.is_done() && !self.has_jumped {
@@ -373,25 +426,12 @@ impl Procedure for KeyScan {
 mod tests {
     use super::*;
 
-    #[derive(Debug)]
-    struct AllKeys;
-
-    impl KeyFilter for AllKeys {
-        fn allows(&self, _: &[u8], _: bool) -> bool {
-            true
-        }
-
-        fn allows_database(&self, _: Database) -> bool {
-            true
-        }
-    }
-
     fn key_scan(goal: ScanGoal, pattern: Option<&'static str>, cell: u16) -> KeyScan {
         let from = Cursor { point: first_of(cell).expect("a cell"), part: 0 };
         KeyScan::new(
             goal,
             KeySelection {
-                database: None,
+                databases: Databases::All(None),
                 pattern: pattern.map(|it| Pattern::new(it.into())),
                 rights: Box::new(AllKeys),
                 ranges: Vec::new(),
@@ -402,7 +442,7 @@ mod tests {
     }
 
     fn page(keys: &[&'static str]) -> KeyPage {
-        KeyPage { keys: keys.iter().map(|key| Bytes::from(*key)).collect(), strings: 0, next: None }
+        KeyPage { keys: keys.iter().map(|key| Bytes::from(*key)).collect(), ..KeyPage::default() }
     }
 
     #[test]

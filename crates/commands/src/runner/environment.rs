@@ -58,7 +58,7 @@ pub(crate) enum ReadFor {
     Write,
     /// `WAIT` asks whether so many owners have the value.
     Copies(u8),
-    /// A backup or an export.
+    /// A backup, an export, or a listing of a namespace.
     Transfer,
 }
 

@@ -11,7 +11,7 @@ use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     change::Entry,
-    counts::DatabaseCounts,
+    counts::{DatabaseCounts, KeyTally},
     request::{KeyPage, ListRequest, Op},
     version::Record,
 };
@@ -126,6 +126,8 @@ pub enum Answer {
     Page(KeyPage),
     /// Numbers of keys: all, and those that expire.
     Counts(Box<(DatabaseCounts, DatabaseCounts)>),
+    /// The numbers of a namespace.
+    Tally(Box<KeyTally>),
     /// The watches of `WATCH`, which the connection keeps even if the reply is this failure.
     Watched(Watched, Option<Failure>),
 }

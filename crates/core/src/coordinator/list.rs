@@ -17,10 +17,10 @@ use crate::{
     key::Database,
     limits::{LIST_KEYS, LIST_READS},
     lister::{TYPED_MARK, following},
-    message::{Body, KeyList, OpId},
+    message::{Body, KeyList, OpId, ProtocolLevel},
     point::Point,
     replica::Context,
-    request::{KeyPage, Level, ListRequest, Op, Outcome, Rejected, Request},
+    request::{KeyPage, Level, ListKind, ListRequest, Op, Outcome, Rejected, Request},
     slot::Slot,
     task::{KeyListRequest, Members, Requester, Step},
 };
@@ -60,6 +60,10 @@ pub(super) enum ListStep {
 impl ListOp {
     /// A page for which no server was asked yet. `None`: no slot is left.
     pub(super) fn new(mut request: ListRequest, cx: &Context<'_>) -> Option<ListOp> {
+        let is_sharded = request.scope.databases.namespace().is_none();
+        if is_sharded && !cx.all_speak(ProtocolLevel::V9) {
+            request.scope.kind = ListKind::Live;
+        }
         let slots = slots(&request, cx);
         let (first, last) = (*slots.first()?, *slots.last()?);
         request.ranges.retain(|range| range.0 <= last && range.1 >= first);
@@ -70,11 +74,11 @@ impl ListOp {
     }
 
     fn question(&self, op: OpId) -> Body {
-        let ListRequest { from, ref ranges, wanted, database, .. } = self.request;
+        let ListRequest { from, ref ranges, wanted, scope, .. } = self.request;
         let (wanted, ranges) = (u32::try_from(wanted).unwrap_or(u32::MAX), ranges.clone());
-        match database {
-            Some(Database::ZERO) => Body::List { op, from, wanted, ranges },
-            _ => Body::ListDatabase { op, from, wanted, ranges, database },
+        match scope == Some(Database::ZERO).into() {
+            true => Body::List { op, from, wanted, ranges },
+            false => Body::ListDatabase { op, from, wanted, ranges, scope },
         }
     }
 
@@ -117,7 +121,7 @@ impl ListOp {
         is_starting: bool,
         cx: &mut Context<'_>,
     ) -> ListStep {
-        let ListRequest { from, ref ranges, wanted, level, database, .. } = self.request;
+        let ListRequest { from, ref ranges, wanted, level, scope, .. } = self.request;
         let left_ms = remaining_ms(deadline_ms, cx.now.mono_ms);
         if self.reading > 0 {
             return ListStep::Wait;
@@ -131,7 +135,7 @@ impl ListOp {
                         requester,
                         from,
                         ranges: ranges.clone(),
-                        database,
+                        scope,
                         wanted,
                     }));
                 }
@@ -148,7 +152,12 @@ impl ListOp {
             Sources::Known(gap) => {
                 let Compared { keys, strings, disputed, upto } = compare(self, level, gap, cx);
                 let behind = || self.slots.last().and_then(|slot| following(*slot)).map(Point::first);
-                self.page = KeyPage { keys, strings, next: upto.or_else(behind) };
+                let tallies = self
+                    .lists
+                    .iter_mut()
+                    .filter_map(|(member, list)| Some((*member, *list.tally.take()?)))
+                    .collect();
+                self.page = KeyPage { keys, strings, next: upto.or_else(behind), tallies };
                 (self.lists, self.reading, self.disputed) = (Vec::new(), disputed.len(), disputed);
                 let read = |key: &Bytes| Request {
                     key: key.clone(),
@@ -206,9 +215,13 @@ fn slots(request: &ListRequest, cx: &Context<'_>) -> Vec<Slot> {
     while let Some(slot) = next.filter(|_| keys < request.wanted.max(1) as u64) {
         if request.ranges.iter().any(|(first, last)| (*first..=*last).contains(&slot)) {
             slots.push(slot);
-            keys += if cx.hidden(slot).has_keys(cx.live(slot), request.database) { cx.live(slot) } else { 0 };
+            keys += if cx.hidden(slot).has_keys(cx.live(slot), request.scope.databases) {
+                cx.live(slot)
+            } else {
+                0
+            };
         }
-        next = following(slot);
+        next = following(slot).filter(|next| request.ranges.last().is_some_and(|(_, last)| next <= last));
     }
     slots
 }
@@ -332,6 +345,7 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
         match agreed_digest(point.slot, &holders, level, cx) {
             Some(digest) if digest & TYPED_MARK == TYPED_MARK => marked.push(key.clone()),
             Some(_) => keys.push(key.clone()),
+            None if list.request.scope.kind == ListKind::Stored => marked.push(key.clone()),
             None => disputed.push(key.clone()),
         }
     }

@@ -6,7 +6,7 @@ use super::{Blocked, Eviction, PageGroup, Rank, Sweeps};
 use crate::{
     bug::Bug,
     config::Rmw,
-    key::StoredKey,
+    key::{StoredKey, is_namespaced},
     limits::DEFAULT_TIMEOUT_MS,
     pages::{PageId, generation_of},
     request::{Basis, Level, Op, Request},
@@ -36,6 +36,8 @@ const STEPS: usize = 4_096;
 pub struct Order {
     /// The policy.
     pub eviction: Eviction,
+    /// The policy of the record's namespace, if it has one. Both policies must allow the eviction.
+    pub in_namespace: Eviction,
     /// When the turn began, by the wall clock.
     pub began_ms: u64,
     /// When the page of the record was read.
@@ -65,9 +67,15 @@ impl Order {
             return None;
         }
         let last_expiry = || record.versions.iter().try_fold(0, |last, it| Some(it.expires_ms?.max(last)));
+        let is_kept = || match self.in_namespace {
+            Eviction::None => true,
+            Eviction::Volatile => last_expiry().is_none(),
+            Eviction::All => false,
+        };
         let expiry = match self.eviction {
             Eviction::None => return None,
             _ if record.plain(self.began_ms).is_none() => 0,
+            _ if is_namespaced(key) && is_kept() => return None,
             Eviction::Volatile => last_expiry()?,
             Eviction::All => u64::MAX,
         };
@@ -193,6 +201,11 @@ impl Census {
             None => (value.has_root, value.rank) = (true, self.order.rank(key, record)),
         }
         true
+    }
+
+    /// Sets [`Order::in_namespace`] for the next records.
+    pub fn enter_namespace(&mut self, eviction: Eviction) {
+        self.order.in_namespace = eviction;
     }
 
     /// Counts hints, and slots that this server cannot read.

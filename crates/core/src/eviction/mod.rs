@@ -4,15 +4,18 @@
 //! | file | owns |
 //! |---|---|
 //! | `policy` | the setting |
+//! | `quota` | the size limit of a namespace, which its proposer enforces |
 //! | `choice` | the order of keys, how many of them go, and their deletes |
 //! | `sweeps` | the deletes of their pages |
 
 mod choice;
 mod policy;
+mod quota;
 mod sweeps;
 
 pub use choice::{Census, Choice, Order};
 pub use policy::{Eviction, Rank};
+pub use quota::Quota;
 pub use sweeps::{PageGroup, Sweeps};
 
 /// Why eviction frees no space although space is short.

@@ -1,7 +1,7 @@
 //! Lists of keys, with which a coordinator finds out which keys exist.
 
-use crate::{point::Point, slot::Slot};
-use alloc::vec::Vec;
+use crate::{counts::KeyTally, point::Point, slot::Slot};
+use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 
 /// The live keys of some slots at one server, in the order of their [`Point`]s.
@@ -14,4 +14,6 @@ pub struct KeyList {
     pub upto: Option<Point>,
     /// Slots whose keys the server cannot list, for example because its copy is incomplete or a read failed.
     pub lacking: Vec<Slot>,
+    /// The numbers of a namespace, if they were asked for.
+    pub tally: Option<Box<KeyTally>>,
 }

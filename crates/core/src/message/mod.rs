@@ -33,10 +33,9 @@ use crate::{
     counts::DatabaseCounts,
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
-    key::Database,
     limits::{ALL_OPERATIONS, OPERATIONS},
     point::Point,
-    request::{Ack, Outcome, Request},
+    request::{Ack, ListScope, Outcome, Request},
     slot::Slot,
     storage::Probe,
     version::{Token, Write},
@@ -445,8 +444,8 @@ pub enum Body {
         wanted: u32,
         /// First and last slot of each range.
         ranges: Vec<(Slot, Slot)>,
-        /// `None`: all databases.
-        database: Option<Database>,
+        /// Only these keys.
+        scope: ListScope,
     },
     /// Asks for the live keys of database 0 in ranges of slots, within the cell of the message's slot.
     List {

@@ -3,7 +3,7 @@
 //! At its vote an owner notes whether the proposal replaces its whole record. If the record is still the same at the commit, the new
 //! record follows from the proposal alone. Then the old record is not read again, even if it has left the memory.
 
-use super::{Context, Current, Fate, record::SCRATCH_BYTES};
+use super::{Context, Current, Fate, record::SCRATCH_BYTES, size};
 use crate::{
     bug::Bug,
     gossip::ProtocolLevel,
@@ -26,6 +26,8 @@ use bytes::Bytes;
 pub(crate) struct Replaced {
     item: Item,
     had_version: bool,
+    /// The size of a key in a namespace. 0 if it is not known.
+    bytes: i64,
 }
 
 impl Replaced {
@@ -34,6 +36,7 @@ impl Replaced {
     pub(crate) fn of(header: &RecordHeader, digest: u128, write: &Write) -> Option<Replaced> {
         let RecordHeader { seen, mark, hi, has_version, expires_ms, .. } = header;
         replaces(write, seen, *mark, *hi).then(|| Replaced {
+            bytes: 0,
             item: if seen.is_empty() {
                 Item::default()
             } else {
@@ -75,6 +78,7 @@ pub(super) fn replaced_by(slot: Slot, record: &Record, write: &Write, cx: &Conte
     (record.retries.is_none() && replaces(write, &record.seen, record.mark, record.hi)).then(|| Replaced {
         item: cx.item(slot, &write.key, record),
         had_version: !record.versions.is_empty(),
+        bytes: size::of_record(&write.key, record),
     })
 }
 
@@ -242,20 +246,48 @@ fn replace_record(
     debug_assert!(is_delta(write, &record), "the fast path gives the same record");
     let mut lsn = None;
     if record.len() <= RECORD_BYTES {
+        let resize = if crate::key::is_namespaced(key) { resized(slot, write, &replaced, cx)? } else { None };
         cx.observe(key, write.cmark, &write.ctx, Fate::Decided);
         let expires_ms =
             if let Payload::Value { expires_ms, .. } = write.payload { expires_ms } else { None };
         let item = Item::of_parts(digest, write.has_value(), expires_ms, write.time);
         let live = i8::from(write.has_value()) - i8::from(replaced.had_version);
         let sums = cx.tree_changed(slot, key, live, replaced.item, item);
-        lsn =
-            Some(cx.store.apply_decided(slot, &[Mutation::Put { key, record: &record, live, sums: &sums }]));
+        let put = Mutation::Put { key, record: &record, live, sums: &sums };
+        lsn = Some(match resize {
+            Some(resize) => cx.store.apply_decided(slot, &[put, resize]),
+            None => cx.store.apply_decided(slot, &[put]),
+        });
     }
     // A large buffer may still contain the deleted value.
     if write.has_value() || record.capacity() <= SCRATCH_BYTES {
         cx.replica.scratch = record;
     }
     lsn
+}
+
+/// What a write does to the size of its namespace. The outer `None`: only the slow path can tell.
+#[cold]
+fn resized(
+    slot: Slot,
+    write: &Write,
+    replaced: &Replaced,
+    cx: &mut Context<'_>,
+) -> Option<Option<Mutation<'static>>> {
+    let key = &write.key;
+    let old = match replaced.bytes {
+        0 if replaced.had_version => {
+            size::of_record(key, &Record::decode(cx.store.get_from_memory(slot, key)?).ok()?)
+        }
+        bytes => bytes,
+    };
+    let new = match write.payload.clone() {
+        Payload::Value { bytes, expires_ms, typed } => {
+            Some(crate::change::Entry { bytes, expires_ms, typed })
+        }
+        Payload::Delete => None,
+    };
+    Some(size::changed(slot, key, (old, size::of_entry(key, new.as_ref())), cx))
 }
 
 /// An owner's slow path of a commit: joins the proposal with this dot into the record, or asks the proposer for the write.

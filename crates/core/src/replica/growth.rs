@@ -28,7 +28,7 @@ pub(crate) struct Growth {
 }
 
 /// The items of a collection and their bytes; see `docs/internals/formats/collections.md`.
-fn items_and_bytes(value: &[u8]) -> Option<(u64, u64)> {
+pub(super) fn items_and_bytes(value: &[u8]) -> Option<(u64, u64)> {
     let (first, rest) = value.split_first()?;
     if first & ROOT_BIT == 0 {
         return front_u64(rest).map(|(items, length)| (items, (rest.len() - length) as u64));

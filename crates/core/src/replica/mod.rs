@@ -19,6 +19,7 @@
 //! | `attached` | the answer to a prepare that carries its proposal |
 //! | `quorum` | how many answers a level needs, also by data centre |
 //! | `trees` | the sums of slots, which are counted again from time to time |
+//! | `size`, `quota` | the bytes of namespaces; their limits and their eviction |
 //! | `large` | which slots have range sums, and reading them by hash |
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
 //! | `intents` | which intents of `RENAME` are in the records |
@@ -43,9 +44,11 @@ mod pinning;
 mod places;
 mod promises;
 mod proposals;
+pub(crate) mod quota;
 mod reader;
 mod recent;
 mod record;
+mod size;
 mod slot_meta;
 mod slow_reason;
 
@@ -89,6 +92,7 @@ pub(crate) struct Replica {
     batches: batch::BatchAcceptor,
     awaited: DecisionWaiters,
     observed: Observed,
+    pub(crate) quotas: quota::Quotas,
     intents: NotedIntents,
     /// Since when the disk is known to be full, in monotonic milliseconds.
     full_since_ms: Option<u64>,

@@ -1,6 +1,6 @@
 //! Changes records. The same batch changes the sums of the slot and its number of live keys.
 
-use super::{Context, LookupResult};
+use super::{Context, LookupResult, size};
 use crate::{
     bug::Bug,
     ids::Lsn,
@@ -50,6 +50,7 @@ pub(crate) struct Before {
     encoded: Bytes,
     had_versions: bool,
     item: Item,
+    bytes: i64,
 }
 
 impl Before {
@@ -76,6 +77,7 @@ impl Context<'_> {
             encoded: current.encoded.clone(),
             had_versions: !current.record.versions.is_empty(),
             item: self.item(slot, key, &current.record),
+            bytes: size::of_record(key, &current.record),
         }
     }
 
@@ -119,7 +121,11 @@ impl Context<'_> {
             bytes if new.versions.len() > 1 && bytes > self.sizes().record_bytes => Err(NotKept::TooLarge),
             0..=RECORD_BYTES => {
                 let sums = self.tree_changed(slot, key, live, before.item, self.item(slot, key, new));
-                Ok(self.store.apply(slot, &[Mutation::Put { key, record: &encoded, live, sums: &sums }]))
+                let put = Mutation::Put { key, record: &encoded, live, sums: &sums };
+                Ok(match size::changed(slot, key, (before.bytes, size::of_record(key, new)), self) {
+                    Some(resize) => self.store.apply(slot, &[put, resize]),
+                    None => self.store.apply(slot, &[put]),
+                })
             }
             _ => Err(NotKept::TooLarge),
         };
@@ -145,7 +151,11 @@ impl Context<'_> {
         if !self.config.bug.is(Bug::CollectForgetsUsed) {
             meta.collected(self.actor(), &current.record);
         }
-        self.apply_with_meta(slot, Mutation::Forget { key, live, sums: &sums }, &before, &meta);
+        let forget = Mutation::Forget { key, live, sums: &sums };
+        match size::changed(slot, key, (size::of_record(key, &current.record), 0), self) {
+            Some(resize) => self.apply_with_meta(slot, &[forget, resize], &before, &meta),
+            None => self.apply_with_meta(slot, &[forget], &before, &meta),
+        };
     }
 
     /// Stores the hints of a key in the slot for hints, or removes the key if `record` is empty.
@@ -161,23 +171,23 @@ impl Context<'_> {
             true => Mutation::Forget { key, live, sums: &[] },
             false => Mutation::Put { key, record, live, sums: &[] },
         };
-        self.apply_with_meta(place, change, before, meta)
+        self.apply_with_meta(place, &[change], before, meta)
     }
 
-    /// Applies a change. If the slot metadata has changed, the same batch writes it.
+    /// Applies changes. If the slot metadata has changed, the same batch writes it.
     fn apply_with_meta(
         &mut self,
         slot: Slot,
-        change: Mutation<'_>,
+        changes: &[Mutation<'_>],
         before: &SlotMeta,
         meta: &SlotMeta,
     ) -> Lsn {
         if meta == before {
-            return self.store.apply(slot, &[change]);
+            return self.store.apply(slot, changes);
         }
         let mut encoded = Vec::new();
         meta.encode(&mut encoded);
-        self.store.apply(slot, &[change, Mutation::SlotMeta(&encoded)])
+        self.store.apply(slot, &[changes, &[Mutation::SlotMeta(&encoded)]].concat())
     }
 }
 

@@ -9,11 +9,12 @@
 //! A recount is exact although writes continue. It adds up the pages, each a snapshot from when it was requested, and all later changes to
 //! their keys. Other modules answer the requests of other owners.
 
-use super::Context;
+use super::{Context, size};
 use crate::{
     bug::Bug,
     counts::HiddenCounts,
     hlc::Hlc,
+    key::StoredKey,
     limits::{SCRUB_AGAIN_MS, SCRUB_BYTES, SCRUB_PAUSE_MS, SCRUB_RECORDS, SCRUB_WAITING, SCRUB_WAITS},
     outbox::Event,
     slot::Slot,
@@ -34,6 +35,7 @@ struct PendingDelta {
     key: Bytes,
     live: i8,
     deltas: Deltas,
+    bytes: i64,
 }
 
 /// A slot that is being counted.
@@ -85,6 +87,13 @@ pub(super) struct Trees {
 }
 
 impl Trees {
+    /// Applies a change of a key's size to a running count of its slot.
+    pub(super) fn resized(&mut self, slot: Slot, key: &[u8], bytes: i64) {
+        for count in self.urgent.iter_mut().chain(&mut self.regular).filter(|count| count.slot == slot) {
+            count.note(key, 0, Deltas::new(), bytes);
+        }
+    }
+
     /// How many slots were counted, how many of these had wrong sums, and how many are due to be counted.
     pub(super) fn figures(&self) -> (u64, u64, u64) {
         (self.counted, self.repaired, self.due.len() as u64)
@@ -350,22 +359,28 @@ impl Recount {
         self.job = Some(store.page(self.slot, self.after.clone(), limit));
     }
 
-    fn add(&mut self, key: &[u8], live: i8, deltas: &[Sum]) {
+    fn add(&mut self, key: &[u8], live: i8, deltas: &[Sum], bytes: i64) {
         deltas.iter().for_each(|delta| self.sums.add(*delta));
         self.ranges.iter_mut().for_each(|ranges| ranges.add(key, deltas));
         self.live += i64::from(live);
         self.hidden.add(key, live, deltas);
+        if let Some(database) = StoredKey::parse(key).database() {
+            self.hidden.resize(database, bytes);
+        }
     }
 
     /// Applies a change of a record to the count.
     fn change(&mut self, key: &[u8], live: i8, old: Item, new: Item, hash: u64) {
-        let deltas = tree::delta(old, new, hash, self.depth);
+        self.note(key, live, tree::delta(old, new, hash, self.depth), 0);
+    }
+
+    fn note(&mut self, key: &[u8], live: i8, deltas: Deltas, bytes: i64) {
         if self.after.as_ref().is_some_and(|after| key <= &after[..]) {
-            return self.add(key, live, &deltas);
+            return self.add(key, live, &deltas, bytes);
         }
         // If no page is being read, the next page will include the change.
         if self.job.is_some() {
-            self.pending.push(PendingDelta { key: Bytes::copy_from_slice(key), live, deltas });
+            self.pending.push(PendingDelta { key: Bytes::copy_from_slice(key), live, deltas, bytes });
         }
         if self.pending.len() > SCRUB_WAITING {
             // Only this page is read again: the count of a large, busy slot would never end if it started anew.
@@ -380,7 +395,7 @@ impl Recount {
             let item = cx.item(self.slot, key, &record);
             let hash = tree::key_hash(&cx.layout.spec().digest_key, key);
             let deltas: Deltas = tree::delta(Item::default(), item, hash, self.depth);
-            self.add(key, i8::from(!record.versions.is_empty()), &deltas);
+            self.add(key, i8::from(!record.versions.is_empty()), &deltas, size::of_record(key, &record));
         }
         if let Some((last, _)) = page.records.last() {
             self.after = Some(last.clone());
@@ -389,7 +404,7 @@ impl Recount {
         for change in core::mem::take(&mut self.pending) {
             // The next page includes the changes of later keys.
             if all || self.after.as_ref().is_some_and(|after| change.key <= *after) {
-                self.add(&change.key, change.live, &change.deltas);
+                self.add(&change.key, change.live, &change.deltas, change.bytes);
             }
         }
     }

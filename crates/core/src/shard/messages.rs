@@ -309,9 +309,9 @@ impl Machines {
         body: Body,
         cx: &mut Context<'_>,
     ) {
-        let list = |op, point, wanted: u32, ranges, database| {
+        let list = |op, point, wanted: u32, ranges, scope| {
             let requester = Requester { from, op, until_ms };
-            KeyListRequest { requester, from: point, ranges, database, wanted: wanted as usize }
+            KeyListRequest { requester, from: point, ranges, scope, wanted: wanted as usize }
         };
         match body {
             Body::Hint { op, targets, write } => {
@@ -345,12 +345,12 @@ impl Machines {
                 cx.send(from, Some(slot), 0, answer);
             }
             Body::List { op, from: point, wanted, ranges } if point.slot.cell() == slot.cell() => {
-                self.lister.asked(list(op, point, wanted, ranges, Some(Database::ZERO)), cx);
+                self.lister.asked(list(op, point, wanted, ranges, Some(Database::ZERO).into()), cx);
             }
-            Body::ListDatabase { op, from: point, wanted, ranges, database }
+            Body::ListDatabase { op, from: point, wanted, ranges, scope }
                 if point.slot.cell() == slot.cell() =>
             {
-                self.lister.asked(list(op, point, wanted, ranges, database), cx);
+                self.lister.asked(list(op, point, wanted, ranges, scope), cx);
             }
             // A peer has named the wrong slot.
             _ => {}

@@ -207,6 +207,7 @@ impl Shard {
             machines.coordinator.tick(cx);
             machines.drain.tick(&mut machines.coordinator, cx);
             machines.hints.tick(cx);
+            cx.forget_victims();
             machines.with_snapshots(cx, |snapshots, cx| snapshots.tick(cx));
             cx.votes_tick();
             cx.reads_tick();

@@ -3,15 +3,17 @@
 use super::Shard;
 use crate::{
     coordinator::{ClientRequest, Origin},
+    eviction::Quota,
     hlc::Now,
     ids::MemberNumber,
+    key::Namespace,
     outbox::Outbox,
     request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
     sizes::Sizes,
     slot::Slot,
     storage::Storage,
 };
-use alloc::vec::Vec;
+use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
 impl Shard {
@@ -78,6 +80,16 @@ impl Shard {
         })?;
         self.asked_ms = Some(now.mono_ms);
         Some(value)
+    }
+
+    /// Replaces the size limits of this shard's namespaces.
+    pub fn set_quotas(&mut self, quotas: Vec<Quota>) {
+        self.env.replica.quotas.set(quotas);
+    }
+
+    /// How many keys this shard has evicted for these limits since the last call.
+    pub fn take_evicted(&mut self) -> BTreeMap<Namespace, u64> {
+        self.env.replica.quotas.take_evicted()
     }
 
     /// Counts live keys in ranges of slots. `targets` says which member counts which ranges. Only slots of `cell` are

@@ -274,6 +274,7 @@ impl Machines {
             || self.sweep.paged(&page, self.coordinator.batches(), cx)
             || self.snapshots.paged(&page, cx)
             || self.renames.paged(&page, cx)
+            || cx.searched_page(&page)
             || self.lister.listed_page(&page, cx)
             || self.comparer.listed_page(page, cx);
     }

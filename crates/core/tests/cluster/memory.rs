@@ -218,6 +218,9 @@ impl Storage for Memory {
                     *self.live.entry(slot).or_default() += i64::from(live);
                     self.hidden.entry(slot).or_default().add(key, live, sums);
                 }
+                Mutation::Resize(database, bytes) => {
+                    self.hidden.entry(slot).or_default().resize(database, bytes)
+                }
                 Mutation::SlotMeta(meta) => {
                     self.meta.insert(slot, Bytes::copy_from_slice(meta));
                 }

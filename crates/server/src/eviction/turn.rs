@@ -47,7 +47,7 @@ pub(super) fn run(
     let of = Slot::of_cell(cell).next().expect("a cell has slots");
     let size = |cells: &[CellSize]| cells.iter().find(|it| it.cell == cell).copied().unwrap_or_default();
     let began_ms = shards.wall_ms();
-    let order = Order { eviction, began_ms, now_ms: began_ms, bug: Bug::None };
+    let order = Order { eviction, in_namespace: Eviction::None, began_ms, now_ms: began_ms, bug: Bug::None };
     let disk = shards.shrink(of, false)?;
     let before = size(&disk.cells);
     let (reply, answer) = channel();

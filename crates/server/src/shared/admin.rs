@@ -17,6 +17,7 @@ use std::sync::{
 pub(crate) struct Admin {
     pub(crate) slow_log: SlowLog,
     pub(crate) pause: Pause,
+    pub(crate) namespace_usage: super::usage::UsageBoard,
     pub(crate) blocked: super::blocked::BlockedClients,
     pub(crate) scripts: Scripts,
     pub(crate) maps: Maps,

@@ -51,6 +51,7 @@ pub(crate) mod secrets;
 mod slow_log;
 mod topology;
 mod upgrade;
+pub(crate) mod usage;
 mod weakenings;
 mod workers;
 

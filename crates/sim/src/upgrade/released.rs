@@ -22,6 +22,12 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         Body::Forward { request, .. } if request.op.is_decided() => V2,
         // The form with the digest of the old record.
         Body::Overwrite { over, .. } if over.first() == Some(&0) => V8Ready,
+        Body::ListDatabase { scope, .. }
+            if scope.kind != clockwise_core::request::ListKind::Live
+                || scope.databases.namespace().is_some() =>
+        {
+            ProtocolLevel::V9
+        }
         // The form with a proof.
         Body::Overwrite { over, .. } if over.first() == Some(&0xff) => ProtocolLevel::V9,
         Body::Exchange(

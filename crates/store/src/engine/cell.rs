@@ -326,6 +326,10 @@ impl Cell {
                 self.trees.set(place(slot), Some(sums));
                 self.active.touch(lsn);
             }
+            Mutation::Resize(database, bytes) => {
+                self.change_hidden(slot, |counts| counts.resize(database, bytes));
+                self.active.touch(lsn);
+            }
             Mutation::Ranges(ranges) => {
                 self.trees.set_ranges(place(slot), ranges.cloned().map(Arc::new));
                 self.active.touch(lsn);
@@ -447,6 +451,7 @@ impl Cell {
                 Change::SlotMeta(slot_meta) if slot_meta.len() > SLOT_META_BYTES => continue,
                 Change::SlotMeta(slot_meta) => Mutation::SlotMeta(slot_meta),
                 Change::Ranges(ranges) => Mutation::Ranges(ranges.as_ref()),
+                Change::Resize(database, bytes) => Mutation::Resize(*database, *bytes),
                 Change::DropSlot => Mutation::DropSlot,
             };
             self.apply(seed, applied.slot, &mutation, applied.lsn);

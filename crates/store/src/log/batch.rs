@@ -9,11 +9,12 @@ use bytes::Bytes;
 use clockwise_core::{
     counts::HiddenCounts,
     ids::Lsn,
+    key::Database,
     limits::{CELLS, RECORD_BYTES, STORED_KEY_BYTES},
     slot::Slot,
     storage::Mutation,
     tree::{self, Deltas, RangeSums, Sum},
-    varint::{Malformed, Reader, put_bytes, put_u64},
+    varint::{Malformed, Reader, put_bytes, put_i64, put_u64},
 };
 
 const PUT: u8 = 0;
@@ -29,6 +30,8 @@ const TREE_AND_HIDDEN: u8 = TREE | 1;
 /// The range sums of a slot are replaced, or removed. Only in folders of format 5.
 const RANGES: u8 = TREE | 2;
 const NO_RANGES: u8 = TREE | 3;
+/// The size of a namespace changes. Only in folders of format 5.
+const RESIZE: u8 = TREE | 4;
 /// The most sums that one change updates.
 const DELTAS: u64 = 2;
 
@@ -78,6 +81,7 @@ pub(crate) enum Change {
     Forget { key: Bytes, live: i8, sums: Option<Deltas> },
     Tree { live: u64, hidden: HiddenCounts, sums: Vec<Sum> },
     Ranges(Option<RangeSums>),
+    Resize(Database, i64),
     SlotMeta(Bytes),
     DropSlot,
 }
@@ -166,6 +170,11 @@ impl LogBatch {
                     if !hidden.is_empty() {
                         hidden.encode(&mut self.payload);
                     }
+                }
+                Mutation::Resize(database, bytes) => {
+                    self.payload.push(RESIZE);
+                    database.encode(&mut self.payload);
+                    put_i64(&mut self.payload, bytes);
                 }
                 Mutation::Ranges(None) => self.payload.push(NO_RANGES),
                 Mutation::Ranges(Some(ranges)) => {
@@ -337,6 +346,9 @@ fn decode_change(reader: &mut Reader, tag: u8) -> Result<Change, Malformed> {
         let (live, sums) = (reader.u64()?, get_sums(reader)?);
         let hidden = if tag == TREE { HiddenCounts::default() } else { HiddenCounts::decode(reader)? };
         return Ok(Change::Tree { live, hidden, sums });
+    }
+    if tag == RESIZE {
+        return Ok(Change::Resize(Database::decode(reader)?, reader.i64()?));
     }
     if tag == RANGES || tag == NO_RANGES {
         return (tag == RANGES).then(|| RangeSums::decode(reader)).transpose().map(Change::Ranges);

@@ -28,8 +28,6 @@ const HASH_SHIFT: u32 = u64::BITS - POINT_HASH_BITS;
 /// Most items of a run. Each may have a block of its own.
 const RUN_ITEMS: usize = 1 << (HASH_SHIFT - ENTRY_BITS);
 const CHUNK_ITEMS: usize = 256;
-/// Stored instead of a database for internal keys.
-const INTERNAL: u8 = u8::MAX;
 /// Marks a collected hash whose entry is in the block after that of the previous one.
 const NEXT_BLOCK: u32 = 1 << POINT_HASH_BITS;
 
@@ -159,7 +157,7 @@ impl HashIndex {
         let mut out = [&[VERSION][..], &self.digest_key.0].concat();
         for run in &self.runs {
             out.extend_from_slice(&run.slot.number().to_le_bytes());
-            out.push(run.database.map_or(INTERNAL, Database::number));
+            Database::encode_optional(run.database, &mut out);
             [run.first_block.into(), run.items as u64, run.offset]
                 .into_iter()
                 .for_each(|it| put_u64(&mut out, it));
@@ -176,7 +174,7 @@ impl HashIndex {
         let (digest_key, mut runs) = (DigestKey(reader.array()?), Vec::new());
         while reader.remaining() > 0 {
             let slot = Slot::new(u16::from_le_bytes(reader.array()?)).ok_or(Malformed)?;
-            let database = Database::new(reader.u8()?);
+            let database = Database::decode_optional(&mut reader)?;
             let (first_block, items, offset) = (reader.u32()?, reader.u32()? as usize, reader.u64()?);
             let first_hashes =
                 (0..items.div_ceil(CHUNK_ITEMS)).map(|_| reader.array().map(u32::from_le_bytes));

@@ -38,8 +38,13 @@ fn page(server: &mut Server, selection: HashSelection, limit: PageLimit) -> Page
 fn check_pages(server: &mut Server, model: &BTreeMap<Bytes, Bytes>, rng: &mut Rng) {
     let spans =
         vec![HashSpan { from: 0, to: rng.u32(1..1 << 28) }, HashSpan::starting_at(rng.u32(1 << 28..1 << 29))];
-    let scopes = [KeyScope::All, KeyScope::Clients(None), KeyScope::Clients(Database::new(1))];
-    let mut rest = selection(spans, scopes[rng.usize(..3)]);
+    let scopes = [
+        KeyScope::All,
+        KeyScope::Clients(None.into()),
+        KeyScope::Clients(Database::new(1).into()),
+        KeyScope::Clients(key::Databases::All(key::Namespace::new(1, 0))),
+    ];
+    let mut rest = selection(spans, scopes[rng.usize(..4)]);
     let mut expected: Vec<_> =
         model.clone().into_iter().filter(|(key, _)| rest.hash_of(key).is_some()).collect();
     expected.sort_by_cached_key(|(key, _)| rest.hash_of(key));
@@ -72,7 +77,12 @@ fn pages_and_range_sums_follow_changes_merges_drops_and_restarts() {
         for _ in 0..200 {
             let key = match rng.u32(..1_200) {
                 number @ ..100 => key::temporary(0, number.into()),
-                number => key::stored(Database::new(number / 800).unwrap(), number.to_string().into()),
+                number => key::stored(
+                    Database::new(number / 800)
+                        .unwrap()
+                        .within(key::Namespace::new((number % 3 == 0).into(), 0)),
+                    number.to_string().into(),
+                ),
             };
             let (record, sums) =
                 (Bytes::from(rng.u64(..).to_string()), &[Sum { name: 4, value: rng.u128(..) << 32 }]);

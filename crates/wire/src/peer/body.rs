@@ -6,11 +6,11 @@
 use super::{
     field::{Field, Variants, fields, variants},
     gossip::Gossip,
-    parts::{Boxed, EncodedRecord, Fixed, Key, LastRecord, List, Rest, Shared, Stamped},
+    lists::ListAnswer,
+    parts::{Boxed, EncodedRecord, Key, LastRecord, List, Rest, Shared, Stamped},
 };
 use crate::limits::{
-    CHANGE_BYTES, COUNT_RANGES, LIST_KEYS, LIST_SLOTS, POLICY_MESSAGE_BYTES, PUBSUB_MESSAGE_BYTES,
-    REPAIR_RECORDS, ROUND_STEPS,
+    CHANGE_BYTES, COUNT_RANGES, POLICY_MESSAGE_BYTES, PUBSUB_MESSAGE_BYTES, REPAIR_RECORDS, ROUND_STEPS,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
@@ -18,14 +18,13 @@ use clockwise_core::{
     counts::DatabaseCounts,
     hlc::Hlc,
     ids::MemberNumber,
-    key::Database,
     limits::{DELIVERED_WRITES, REPLICAS},
     message::{
-        BatchAnswer, BatchRequest, Body, Delivered, Exchange, KeyList, LayoutMessage, OpId, ReadVerdict,
+        BatchAnswer, BatchRequest, Body, Delivered, Exchange, LayoutMessage, OpId, ReadVerdict,
         RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks, WriteVerdict,
     },
     point::Point,
-    request::{Ack, Outcome, Request},
+    request::{Ack, ListScope, Outcome, Request},
     slot::Slot,
     storage::Probe,
     varint::{Malformed, Reader},
@@ -77,7 +76,7 @@ variants! {
             wanted: u32,
             ranges: List<(Slot, Slot), COUNT_RANGES> where are_ascending(&ranges),
         },
-        29 => ListAck { op: OpId, list: Option<KeyList> },
+        29 => ListAck { op: OpId, list: ListAnswer },
         30 => Prepare { op: OpId, number: u64, watermarks: Watermarks, key: Key },
         32 => Vote { op: OpId, number: u64, vote: Vote },
         33 => Script(text: Rest<CHANGE_BYTES>),
@@ -102,21 +101,13 @@ variants! {
             from: Point,
             wanted: u32,
             ranges: List<(Slot, Slot), COUNT_RANGES> where are_ascending(&ranges),
-            database: Option<Database>,
+            scope: ListScope,
         },
         83 => Snapshot(message: Rest<{ crate::limits::SNAPSHOT_MESSAGE_BYTES }>),
     }
     by hand {
         3 => Read { op, key, digest, durable }: put_read, get_read,
         31 => Accept { op, watermark, repeats, current, write }: put_accept, get_accept,
-    }
-}
-
-fields! {
-    KeyList {
-        keys: List<(Key, Fixed<u64>), LIST_KEYS>,
-        upto: Option<Point>,
-        lacking: List<Slot, LIST_SLOTS>,
     }
 }
 

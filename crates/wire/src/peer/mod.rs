@@ -19,6 +19,7 @@ mod frame;
 mod gossip;
 mod handshake;
 mod layout_log;
+mod lists;
 mod outcome;
 mod parts;
 mod proofs;

@@ -336,11 +336,11 @@ impl Field for Database {
     type Value = Database;
 
     fn put(value: &Database, out: &mut Vec<u8>) {
-        out.push(value.number());
+        value.encode(out);
     }
 
     fn get(reader: &mut Reader) -> Result<Database, Malformed> {
-        Database::new(reader.u8()?).ok_or(Malformed)
+        Database::decode(reader)
     }
 }
 

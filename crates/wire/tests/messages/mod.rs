@@ -6,10 +6,10 @@ mod rounds;
 use bytes::Bytes;
 use clockwise_core::{
     anti_entropy::{Exchange, Watermarks},
-    counts::DatabaseCounts,
+    counts::{DatabaseCounts, KeyTally},
     hlc::Hlc,
     ids::{Actor, Dot, Epoch, MemberNumber, NodeId},
-    key::Database,
+    key::{Database, Databases, Namespace},
     layout::Addresses,
     message::{
         AcceptedRecord, BallotMessage, BallotStep, Body, Delivered, KeyList, LayoutMessage, Message, OpId,
@@ -18,8 +18,8 @@ use clockwise_core::{
     },
     point::{POINT_HASH_BITS, Point},
     request::{
-        Ack, Basis, Explanation, Holding, Level, Need, Op, Outcome, ReadAnswer, Receipt, Rejected, Request,
-        RmwAnswer, WriteAnswer,
+        Ack, Basis, Explanation, Holding, Level, ListKind, ListScope, Need, Op, Outcome, ReadAnswer, Receipt,
+        Rejected, Request, RmwAnswer, WriteAnswer,
     },
     slot::Slot,
     storage::Probe,
@@ -145,7 +145,7 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             from: point(rng),
             wanted: number(rng) as u32,
             ranges: ranges(rng),
-            database: Database::new(rng.u8(..20)),
+            scope: list_scope(rng),
         },
         26 => Body::List { op, from: point(rng), wanted: number(rng) as u32, ranges: ranges(rng) },
         27 => Body::ListAck { op, list: rng.bool().then(|| key_list(rng)) },
@@ -399,8 +399,17 @@ fn point(rng: &mut Rng) -> Point {
     Point { slot: slot(rng), hash: rng.u32(..1 << POINT_HASH_BITS) }
 }
 
+fn list_scope(rng: &mut Rng) -> ListScope {
+    let namespace = Namespace::new(rng.u32(..3), slot(rng).number());
+    let one = Database::new(rng.u8(..20)).map(|it| Databases::One(it.within(namespace)));
+    let kind = [ListKind::Live, ListKind::Stored, ListKind::Tally][rng.usize(..3)];
+    ListScope { databases: one.unwrap_or(Databases::All(namespace)), kind }
+}
+
 fn key_list(rng: &mut Rng) -> KeyList {
+    let tally = KeyTally { bytes: number(rng), digest: Some(rng.u128(..)), ..KeyTally::default() };
     KeyList {
+        tally: rng.bool().then(|| tally.into()),
         keys: (0..rng.usize(..5)).map(|_| (key(rng), rng.u64(..))).collect(),
         upto: rng.bool().then(|| point(rng)),
         lacking: (0..rng.usize(..3)).map(|_| slot(rng)).collect(),

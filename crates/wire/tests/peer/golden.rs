@@ -168,15 +168,26 @@ fn golden_lists() {
     let content = [&op[..], &point, &[0xac, 2, 1, 0x96, 0x2f, 0xa6, 0x2f]].concat();
     assert_eq!(body(ask), (28, content));
     let (ranges, database) = (vec![], clockwise_core::key::Database::new(3));
-    let ask = Body::ListDatabase { op: OpId(258), from, wanted: 1, ranges, database };
+    let ask = Body::ListDatabase { op: OpId(258), from, wanted: 1, ranges, scope: database.into() };
     assert_eq!(body(ask), (61, [&op[..], &point, &[1, 0, 1, 3]].concat()));
     let keys = clockwise_core::counts::DatabaseCounts::new(&[0, 300, 0]);
     assert_eq!(body(Body::DatabasesAck { op: OpId(258), keys }), (60, [&op[..], &[2, 0, 0xac, 2]].concat()));
-    let list = KeyList { keys: vec![("ab".into(), 5)], upto: Some(from), lacking: vec![last] };
+    let list = KeyList { keys: vec![("ab".into(), 5)], upto: Some(from), lacking: vec![last], tally: None };
     let keys = [1, 2, b'a', b'b', 5, 0, 0, 0, 0, 0, 0, 0];
     let content = [&op[..], &[1], &keys, &[1], &point, &[1, 0xa6, 0x2f]].concat();
     assert_eq!(body(Body::ListAck { op: OpId(258), list: Some(list) }), (29, content));
     assert_eq!(body(Body::ListAck { op: OpId(258), list: None }), (29, [&op[..], &[0]].concat()));
+    let databases = clockwise_core::key::Databases::All(clockwise_core::key::Namespace::new(7, 258));
+    let scope =
+        clockwise_core::request::ListScope { databases, kind: clockwise_core::request::ListKind::Tally };
+    let ask = Body::ListDatabase { op: OpId(258), from, wanted: 1, ranges: vec![], scope };
+    assert_eq!(body(ask), (61, [&op[..], &point, &[1, 0, 10, 254, 1, 2, 0, 0, 0, 7, 0]].concat()));
+    let tally = clockwise_core::counts::KeyTally { bytes: 9, ..Default::default() };
+    let list = Some(KeyList { tally: Some(tally.into()), ..KeyList::default() });
+    assert_eq!(
+        body(Body::ListAck { op: OpId(258), list }),
+        (29, [&op[..], &[2, 0, 0, 0, 0, 0, 9, 0, 0]].concat())
+    );
     // A hash with more bits than there are.
     let beyond = Point { hash: 1 << POINT_HASH_BITS, ..from };
     let ask = Body::List { op: OpId(1), from: beyond, wanted: 1, ranges: vec![] };

@@ -200,7 +200,7 @@ pub(super) fn apply_alone(
 ) -> Option<Changed> {
     // Only the queue of a slot bounds the memory of large changes, and gives them time.
     let is_large = |bytes: &Bytes| bytes.len() > Sizes::SMALL.change_bytes && cx.conditions().allows_batches;
-    if is_large(change) {
+    if is_large(change) || cx.quotas().limit_key(key) {
         return None;
     }
     let others = NoOtherKeys(Cell::new(false));
@@ -253,7 +253,8 @@ fn apply_each(
             }
             // Owners do not know the writes that stand-ins hold. So at a sloppy level there is always something to delete.
             RmwRequest::Delete { strict, .. } => {
-                changed |= value.is_some() || !strict;
+                // An expired value counts as a key until it is deleted or collected.
+                changed |= value.is_some() || !strict || !base.versions.is_empty();
                 results.push((*op, RmwResult::Deleted(value.take().is_some())));
                 continue;
             }

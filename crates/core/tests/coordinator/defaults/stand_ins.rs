@@ -38,7 +38,7 @@ fn begin_list(cluster: &mut Cluster, at: u32) -> Ticket {
     let request = ListRequest {
         from,
         ranges,
-        database: None,
+        scope: None.into(),
         wanted: 10,
         level: Level::DEFAULT,
         timeout_ms: DEFAULT_TIMEOUT_MS,

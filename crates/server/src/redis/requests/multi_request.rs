@@ -16,6 +16,7 @@ use clockwise_commands::{Command, Cursor, KeySelection, Runner, Scan, ScanGoal, 
 use clockwise_core::{
     gossip::ProtocolLevel,
     ids::MemberNumber,
+    key::Databases,
     request::Rejected,
     slot::Slot,
     snapshot::{SnapshotQuery, allows_snapshots},
@@ -69,6 +70,15 @@ impl Handler<'_> {
     /// `DBSIZE`, and the number of keys for `INFO`. On the cluster port, only the slots for which the routing map names
     /// this server are counted, else all.
     pub(crate) fn count_keys(&mut self, report: Option<Report>) {
+        if let Some(namespace) = self.client.session.database.namespace() {
+            let runner = Runner::of_namespace_count(
+                namespace,
+                report.is_some(),
+                environment(&self.client.session, self.driver),
+            );
+            let work = report.map_or(PendingWork::Run, |report| PendingWork::Info(Some(Box::new(report))));
+            return self.begin_run(work, PendingRun::new(runner, false));
+        }
         // `INFO` describes only this server, so an outdated routing map of the client does not matter.
         if report.is_none()
             && let Err(text) = self.client.routing().check_map(self.driver, KeylessCommand::Count)
@@ -134,12 +144,14 @@ impl Handler<'_> {
         };
         // Members of older versions have only database 0, and do not know the message that asks for all.
         let is_all = matches!(goal, ScanGoal::DeleteAll | ScanGoal::List(_))
-            && self.driver.shared.allows_hidden_keys().is_ok();
-        let database = (!is_all).then_some(self.client.session.database);
+            && (self.client.session.database.namespace().is_some()
+                || self.driver.shared.allows_hidden_keys().is_ok());
+        let database = self.client.session.database;
+        let databases = if is_all { Databases::All(database.namespace()) } else { Databases::One(database) };
         let (session, permits) = (&self.client.session, &self.driver.shared.admin.look_ahead);
         let selection = KeySelection {
             ranges,
-            database,
+            databases,
             pattern: pattern.map(Pattern::new),
             rights: Box::new(session.login.keys()),
         };

@@ -146,8 +146,15 @@ impl Handler<'_> {
             }
             (PendingWork::Waves, ending, _) => self.end_waves(seq, ending),
             (PendingWork::Info(report), ending, _) => {
-                let keys = if let Ok(Answer::Counts(keys)) = ending { Some(*keys) } else { None };
-                let text = report.take().expect("a count ends once").finish(self.driver, keys);
+                let report = report.take().expect("a count ends once");
+                let text = match ending {
+                    Ok(Answer::Counts(keys)) => report.finish(self.driver, Some(*keys)),
+                    Ok(Answer::Tally(tally)) => report.finish_namespace(&tally),
+                    _ if self.client.session.database.namespace().is_some() => {
+                        report.finish_namespace(&Default::default())
+                    }
+                    _ => report.finish(self.driver, None),
+                };
                 self.finish_with(seq, Counted::Done, |writer| writer.verbatim(text.as_bytes()));
             }
             (PendingWork::Round(places), ending, _) => {
@@ -172,6 +179,7 @@ impl Handler<'_> {
             Answer::Counts(keys) => {
                 Ok(Reply::Integer(i64::try_from(keys.0[session.database]).unwrap_or(i64::MAX)).into())
             }
+            Answer::Tally(tally) => self.result_of(Answer::Counts(Box::new((tally.keys, tally.expiring)))),
             Answer::Watched(watched, failure) => {
                 watched.iter().for_each(|(key, watch)| session.watched.add(key, *watch));
                 failure.map_or(Ok(Reply::Simple("OK".into()).into()), Err)

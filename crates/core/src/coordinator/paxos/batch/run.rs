@@ -19,6 +19,7 @@ use crate::{
     replica::{
         Context,
         batch::{NotLoaded, load},
+        quota::{Demand, Fit, RunUsage},
     },
     request::Rejected,
     sizes::Sizes,
@@ -26,7 +27,7 @@ use crate::{
     version::{Kind, Payload, Record, Repeated, Retries, RetryStatus, RetryToken, Version, Write},
 };
 use alloc::{
-    collections::{BTreeMap, btree_map},
+    collections::{BTreeMap, BTreeSet, btree_map},
     sync::Arc,
     vec::Vec,
 };
@@ -131,12 +132,19 @@ struct Keys<'a, 'b> {
     /// What the present request has replaced in `used`. `None` for the first request, which is never taken back.
     undo: Option<Vec<(Bytes, Option<KeyState>)>>,
     peeked: BTreeMap<Bytes, Arc<Record>>,
+    usage: RunUsage,
 }
 
 impl<'a, 'b> Keys<'a, 'b> {
     fn new(slot: Slot, budget: Budget, cx: &'a mut Context<'b>) -> Keys<'a, 'b> {
         let source = Source { slot, cx, budget, work: 0, is_exhausted: false, missing: None };
-        Keys { source, used: BTreeMap::new(), undo: None, peeked: BTreeMap::new() }
+        Keys {
+            source,
+            used: BTreeMap::new(),
+            undo: None,
+            peeked: BTreeMap::new(),
+            usage: RunUsage::default(),
+        }
     }
 
     /// Makes a key a part of the batch.
@@ -150,7 +158,7 @@ impl<'a, 'b> Keys<'a, 'b> {
     }
 
     fn enter(&mut self, key: &Bytes, changes: bool) -> Result<&mut KeyState, Unavailable> {
-        let Keys { source, used, undo, peeked } = self;
+        let Keys { source, used, undo, peeked, .. } = self;
         source.is_exhausted |= used.len() > source.budget.keys;
         let vacant = match used.entry(key.clone()) {
             btree_map::Entry::Vacant(vacant) => vacant,
@@ -190,6 +198,34 @@ impl<'a, 'b> Keys<'a, 'b> {
         state.is_changed |= state.value.is_some() || value.is_some();
         state.value = value;
         Ok(())
+    }
+
+    /// Evicts keys so that the effects of a change fit into their namespace (rule R65). Returns the answer if they do not fit.
+    fn make_room<'e>(
+        &mut self,
+        change: &Bytes,
+        effects: impl Iterator<Item = (&'e Bytes, &'e Effect)>,
+    ) -> Result<Option<Bytes>, Unavailable> {
+        let (mut demand, mut written) = (Demand::default(), BTreeSet::new());
+        for (key, effect) in effects.filter(|(_, effect)| **effect != Effect::None) {
+            let Ok(state) = self.state(key) else { continue };
+            let new = if let Effect::Set(entry) = effect { Some(entry) } else { None };
+            demand.add(key, (!state.is_changed).then_some(&state.record), state.value.as_ref(), new);
+            written.insert(key);
+        }
+        let Keys { source, used, usage, undo, .. } = self;
+        let is_written = |key: &Bytes| written.contains(key) || used.get(key).is_some_and(|it| it.is_changed);
+        match usage.admit(source.slot, (change, &demand, undo.is_none()), is_written, source.cx) {
+            Fit::Without(victims) => {
+                let evict =
+                    |key| self.state_to_change(key).map(|it| (it.value, it.is_changed) = (None, true));
+                return victims.iter().map(evict).fold(Ok(()), Result::and).map(|()| None);
+            }
+            Fit::Refused(reply) => return Ok(Some(reply)),
+            Fit::NextBatch => source.is_exhausted = true,
+            Fit::Later => source.missing = source.missing.or(Some(NotLoaded::Pending)),
+        }
+        Err(Unavailable)
     }
 
     /// Takes back what the present request has done.
@@ -290,6 +326,12 @@ fn apply(
     let Changed { effect, others, reply, unstored_bytes } =
         function(change, Target { key, old: old.as_ref(), others: keys }, conditions);
     let keys = &mut *keys.borrow_mut();
+    if keys.source.cx.quotas().limit_slot(keys.source.slot) {
+        let effects = others.iter().map(|(key, effect)| (key, effect)).chain([(key, &effect)]);
+        if let Some(refusal) = keys.make_room(change, effects)? {
+            return Ok(RmwResult::Reply(refusal));
+        }
+    }
     let effects = others.into_iter().chain([(key.clone(), effect)]);
     effects.map(|(key, effect)| keys.write(&key, effect)).fold(Ok(()), Result::and)?;
     if let Some(token) = token {

@@ -16,7 +16,13 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::{hex::hex, view::MetricsSnapshot};
 use clockwise_commands::REDIS_VERSION;
-use clockwise_core::{counts::DatabaseCounts, key::Database, limits::SLOTS, shard::Durability, slot::Slot};
+use clockwise_core::{
+    counts::{DatabaseCounts, KeyTally},
+    key::Database,
+    limits::SLOTS,
+    shard::Durability,
+    slot::Slot,
+};
 use statistics::Lines;
 use std::fmt::Write;
 
@@ -242,11 +248,7 @@ impl Report {
     }
 
     /// The whole text. `counts` are all keys and the keys that expire. If counting has failed, the last counts are shown.
-    pub(crate) fn finish(
-        mut self,
-        driver: &Driver,
-        counts: Option<(DatabaseCounts, DatabaseCounts)>,
-    ) -> String {
+    pub(crate) fn finish(self, driver: &Driver, counts: Option<(DatabaseCounts, DatabaseCounts)>) -> String {
         let (metrics, is_cluster) = (&driver.shared.metrics, self.port == Port::Cluster);
         if let Some(counts) = counts {
             metrics.set_counted_keys(is_cluster, counts);
@@ -254,9 +256,17 @@ impl Report {
         let (keys, expiring) = metrics.counted_keys(is_cluster);
         // Only this server's copies tell what expires. Keys are spread evenly, so the other slots are estimated from those.
         let counted_slots = if is_cluster { u64::from(SLOTS) } else { own_slots(driver) };
+        self.with_keyspace(&keys, |database| expiring[database] * u64::from(SLOTS) / counted_slots.max(1))
+    }
+
+    /// The whole text for a namespace.
+    pub(crate) fn finish_namespace(self, tally: &KeyTally) -> String {
+        self.with_keyspace(&tally.keys, |database| tally.expiring[database])
+    }
+
+    fn with_keyspace(mut self, keys: &DatabaseCounts, expiring: impl Fn(Database) -> u64) -> String {
         for database in Database::all().filter(|database| keys[*database] > 0) {
-            let keys = keys[database];
-            let expiring = (expiring[database] * u64::from(SLOTS) / counted_slots.max(1)).min(keys);
+            let (keys, expiring) = (keys[database], expiring(database).min(keys[database]));
             write!(self.text, "db{database}:keys={keys},expires={expiring},avg_ttl=0\r\n")
                 .expect("writing to a string cannot fail");
         }

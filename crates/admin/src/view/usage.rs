@@ -1,0 +1,35 @@
+//! What namespaces hold, and how busy they are.
+
+use serde::{Deserialize, Serialize};
+
+/// The use of one namespace, at one server or in the cluster. Expired keys count until they are collected.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(default)]
+pub struct NamespaceUsage {
+    /// Its name.
+    pub name: String,
+    /// Its slot.
+    pub slot: u16,
+    /// The keys in one copy.
+    pub keys: u64,
+    /// Their size, as the limit counts it.
+    pub bytes: u64,
+    /// The limit.
+    pub max_bytes: Option<u64>,
+    /// Commands of its clients since the server has started.
+    pub commands: u64,
+    /// Their rate in the last second.
+    pub commands_per_s: u64,
+    /// Keys that were evicted for the limit since the server has started.
+    pub evicted_keys: u64,
+}
+
+impl NamespaceUsage {
+    /// Adds the part of another server or shard. Each owner has all keys, so the largest copy counts.
+    pub fn add(&mut self, part: &NamespaceUsage) {
+        (self.keys, self.bytes) = (self.keys.max(part.keys), self.bytes.max(part.bytes));
+        self.commands = self.commands.saturating_add(part.commands);
+        self.commands_per_s = self.commands_per_s.saturating_add(part.commands_per_s);
+        self.evicted_keys = self.evicted_keys.saturating_add(part.evicted_keys);
+    }
+}

@@ -1,0 +1,27 @@
+//! Which changes may go on in a full namespace although they add a little.
+
+use crate::{Change, Flag, table::resolve};
+use bytes::Bytes;
+
+impl Change {
+    /// Whether an encoded change has no command that Redis refuses when its memory is full.
+    pub fn is_exempt_from_oom(encoded: &Bytes) -> bool {
+        Change::decode(encoded).is_some_and(|change| is_exempt(&change))
+    }
+}
+
+fn is_exempt(change: &Change) -> bool {
+    match change {
+        Change::Command(args) => resolve(args).is_ok_and(|spec| !spec.has_flag(Flag::DenyOom)),
+        Change::On { change, .. } | Change::Once { change, .. } => is_exempt(change),
+        Change::Transaction(changes) => changes.iter().all(is_exempt),
+        Change::Eval(script) => {
+            let header =
+                script.text.strip_prefix(b"#!").and_then(|text| text.split(|byte| *byte == b'\n').next());
+            header
+                .is_some_and(|line| line.split(|byte| b" =,".contains(byte)).any(|flag| flag == b"allow-oom"))
+        }
+        Change::IfUnchanged { .. } | Change::Expire { .. } | Change::Persist | Change::Delete => true,
+        _ => false,
+    }
+}

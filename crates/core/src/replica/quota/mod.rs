@@ -1,0 +1,216 @@
+//! Keeps namespaces within their sizes (rule R65). The proposer asks here for each change of a batch. Keys that must make room are deleted by
+//! the same batch.
+
+mod victims;
+
+use super::{
+    Context,
+    batch::{NotLoaded, load},
+    growth::items_and_bytes,
+    size,
+};
+use crate::{
+    change::Entry,
+    eviction::Quota,
+    key::{self, Namespace},
+    slot::Slot,
+    storage::Page,
+    task::Step,
+    version::Record,
+};
+use alloc::{collections::BTreeMap, vec::Vec};
+use bytes::Bytes;
+use victims::{Victim, Victims};
+
+/// A change that has made room for itself evicts up to so many keys, if the limit was lowered.
+const CATCH_UP_KEYS: usize = 128;
+
+/// The limits of a shard's namespaces.
+#[derive(Debug, Default)]
+pub(crate) struct Quotas {
+    limits: BTreeMap<Slot, Quota>,
+    /// Only for namespaces that have been full lately.
+    victims: BTreeMap<Slot, Victims>,
+    evicted: BTreeMap<Namespace, u64>,
+}
+
+impl Quotas {
+    pub(crate) fn set(&mut self, quotas: Vec<Quota>) {
+        let old = core::mem::replace(
+            &mut self.limits,
+            quotas.into_iter().map(|it| (it.namespace.into(), it)).collect(),
+        );
+        let order = |quota: &Quota| (quota.namespace, quota.eviction);
+        self.victims.retain(|slot, _| self.limits.get(slot).map(order) == old.get(slot).map(order));
+    }
+
+    /// The keys that this shard has evicted since the last call.
+    pub(crate) fn take_evicted(&mut self) -> BTreeMap<Namespace, u64> {
+        core::mem::take(&mut self.evicted)
+    }
+
+    /// Whether a namespace in the slot has a limit.
+    pub(crate) fn limit_slot(&self, slot: Slot) -> bool {
+        self.limits.contains_key(&slot)
+    }
+
+    /// Whether changes of a key need a batch, so that they are checked one after another.
+    #[inline]
+    pub(crate) fn limit_key(&self, key: &[u8]) -> bool {
+        !self.limits.is_empty() && key::is_namespaced(key) && self.limit_slot(Slot::of(key))
+    }
+
+    /// Whether the first change in the queue of a slot waits for a search.
+    pub(super) fn hold_queue(&self, slot: Slot, now_ms: u64) -> bool {
+        self.victims.get(&slot).is_some_and(|it| it.is_awaited(now_ms))
+    }
+
+    /// The size of a record has changed.
+    pub(super) fn resized(&mut self, slot: Slot, key: &[u8], is_deleted: bool) {
+        if self.victims.get_mut(&slot).is_some_and(|it| it.take_chosen(key)) && is_deleted {
+            *self.evicted.entry(self.limits[&slot].namespace).or_default() += 1;
+        }
+    }
+}
+
+impl Context<'_> {
+    #[inline]
+    pub(crate) fn quotas(&self) -> &Quotas {
+        &self.replica.quotas
+    }
+
+    /// Time passed: frees old lists of keys to evict.
+    pub(crate) fn forget_victims(&mut self) {
+        self.replica.quotas.victims.retain(|_, it| it.tick(self.now.mono_ms));
+    }
+
+    /// Adds a page to a search for keys to evict. Returns false if the page was read for something else.
+    pub(crate) fn searched_page(&mut self, page: &Page) -> bool {
+        let is_searched = self.replica.quotas.victims.get(&page.slot).is_some_and(|it| it.reads(page.job));
+        if is_searched {
+            self.with_victims(page.slot, |victims, quota, cx| victims.take(page, quota, cx));
+            self.queue_step(Step::NextBatch(page.slot));
+        }
+        is_searched
+    }
+
+    fn with_victims<T>(&mut self, slot: Slot, act: impl FnOnce(&mut Victims, &Quota, &mut Self) -> T) -> T {
+        let quotas = &mut self.replica.quotas;
+        let (mut victims, quota) =
+            (quotas.victims.remove(&slot).unwrap_or_default(), quotas.limits[&slot].clone());
+        let result = act(&mut victims, &quota, self);
+        self.replica.quotas.victims.insert(slot, victims);
+        result
+    }
+}
+
+/// What one change does to the size of its namespace.
+#[derive(Default, Debug)]
+pub(crate) struct Demand {
+    added_bytes: i64,
+    /// The size of the keys that it writes.
+    own_bytes: i64,
+    /// It deletes a key, or takes items from a collection.
+    removes: bool,
+}
+
+impl Demand {
+    /// Counts a write. `record`: the key's record, unless the batch has changed the key already.
+    pub(crate) fn add(
+        &mut self,
+        key: &[u8],
+        record: Option<&Record>,
+        old: Option<&Entry>,
+        new: Option<&Entry>,
+    ) {
+        if !key::is_namespaced(key) || old.or(new).is_none() {
+            return;
+        }
+        let items =
+            |entry: &Entry| items_and_bytes(&entry.bytes).filter(|_| entry.typed).map(|(items, _)| items);
+        let bytes = size::of_entry(key, new);
+        self.own_bytes += bytes;
+        self.added_bytes +=
+            bytes - record.map_or_else(|| size::of_entry(key, old), |it| size::of_record(key, it));
+        self.removes |= new.map(items) < old.map(items);
+    }
+}
+
+/// Whether a change fits.
+#[derive(Debug)]
+pub(crate) enum Fit {
+    /// It does once these keys are deleted.
+    Without(Vec<Bytes>),
+    /// The change gets this answer, and has no effect.
+    Refused(Bytes),
+    /// It must be the first of a batch.
+    NextBatch,
+    /// It must run again after a search.
+    Later,
+}
+
+/// What the changes of one run have done to the size of their namespace.
+#[derive(Default, Debug)]
+pub(crate) struct RunUsage {
+    added_bytes: i64,
+    last_victim: Option<Victim>,
+}
+
+impl RunUsage {
+    /// Judges a change in a slot with a limit. `is_written`: whether the change or an earlier one of the run writes a key.
+    pub(crate) fn admit(
+        &mut self,
+        slot: Slot,
+        (change, demand, is_first): (&Bytes, &Demand, bool),
+        is_written: impl Fn(&Bytes) -> bool,
+        cx: &mut Context<'_>,
+    ) -> Fit {
+        let quota = &cx.replica.quotas.limits[&slot];
+        let bytes = cx
+            .hidden(slot)
+            .bytes_of(quota.namespace)
+            .saturating_add_signed(self.added_bytes + demand.added_bytes);
+        let excess = i64::try_from(bytes.saturating_sub(quota.max_bytes)).unwrap_or(i64::MAX);
+        let needed = excess.min(demand.added_bytes);
+        if needed <= 0 {
+            self.added_bytes += demand.added_bytes;
+            return Fit::Without(Vec::new());
+        }
+        cx.with_victims(slot, |victims, quota, cx| {
+            let can_fit = demand.own_bytes as u64 <= quota.max_bytes;
+            let (mut last, mut chosen, mut freed) = (self.last_victim.clone(), Vec::new(), 0);
+            while can_fit
+                && (freed < needed || freed < excess && chosen.len() < CATCH_UP_KEYS)
+                && let Some((victim, size)) = victims.after(last.as_ref())
+            {
+                let victim = &*last.insert(victim);
+                match load(slot, &victim.key, cx).map(|current| victim.is_unchanged(&current.record)) {
+                    Ok(false) | Err(NotLoaded::Failed(_)) => victims.remove(victim),
+                    _ if is_written(&victim.key) => {}
+                    // The run is repeated when the record is loaded.
+                    Ok(true) | Err(NotLoaded::Pending) => {
+                        freed += size;
+                        chosen.push(victim.clone());
+                    }
+                }
+            }
+            if freed >= needed {
+                self.added_bytes += demand.added_bytes - freed;
+                self.last_victim = last;
+                return Fit::Without(victims.choose(chosen, quota, cx));
+            }
+            if bytes <= quota.ceiling_bytes() && (demand.removes || (quota.is_exempt)(change)) {
+                self.added_bytes += demand.added_bytes;
+                return Fit::Without(Vec::new());
+            }
+            match can_fit && victims.may_find_more(quota, cx) {
+                true if is_first => {
+                    victims.await_search(quota, cx);
+                    Fit::Later
+                }
+                true => Fit::NextBatch,
+                false => Fit::Refused(quota.refusal.clone()),
+            }
+        })
+    }
+}

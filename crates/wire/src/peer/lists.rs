@@ -1,0 +1,78 @@
+//! The scope of a list of keys, and the answer. Release 0.3 knows only the forms 0 and 1 of each.
+
+use super::{
+    field::{Field, fields},
+    parts::{Fixed, Key, List},
+};
+use crate::limits::{LIST_KEYS, LIST_SLOTS};
+use alloc::{boxed::Box, vec::Vec};
+use clockwise_core::{
+    counts::{DatabaseCounts, KeyTally},
+    hlc::Hlc,
+    key::{Database, Databases},
+    message::KeyList,
+    point::Point,
+    request::{ListKind, ListScope},
+    slot::Slot,
+    varint::{Malformed, Reader},
+};
+
+/// The first byte has the kind above two bits for the form of the databases.
+impl Field for ListScope {
+    type Value = ListScope;
+
+    fn put(scope: &ListScope, out: &mut Vec<u8>) {
+        let (form, database) = match scope.databases {
+            Databases::All(None) => (0, None),
+            Databases::One(database) => (1, Some(database)),
+            Databases::All(namespace) => (2, Some(Database::ZERO.within(namespace))),
+        };
+        out.push((scope.kind as u8) << 2 | form);
+        database.iter().for_each(|database| Database::put(database, out));
+    }
+
+    fn get(reader: &mut Reader) -> Result<ListScope, Malformed> {
+        let (first, kinds) = (reader.u8()?, [ListKind::Live, ListKind::Stored, ListKind::Tally]);
+        let databases = match (first & 3, (first & 3 > 0).then(|| Database::get(reader)).transpose()?) {
+            (0 | 1, database) => database.into(),
+            (2, Some(it)) if it.number() == 0 && it.namespace().is_some() => Databases::All(it.namespace()),
+            _ => return Err(Malformed),
+        };
+        Ok(ListScope { databases, kind: *kinds.get(usize::from(first >> 2)).ok_or(Malformed)? })
+    }
+}
+
+fields! {
+    KeyTally { keys: DatabaseCounts, expiring: DatabaseCounts, bytes: u64, digest: Option<u128>, open: Option<(Hlc, Hlc)> }
+}
+
+/// 0 for a refusal, 1 before a list, or 2 before a list and its tally.
+pub(super) struct ListAnswer;
+
+type ListedKeys = List<(Key, Fixed<u64>), LIST_KEYS>;
+
+impl Field for ListAnswer {
+    type Value = Option<KeyList>;
+
+    fn put(list: &Option<KeyList>, out: &mut Vec<u8>) {
+        let Some(KeyList { keys, upto, lacking, tally }) = list else { return out.push(0) };
+        out.push(1 + u8::from(tally.is_some()));
+        ListedKeys::put(keys, out);
+        Option::<Point>::put(upto, out);
+        List::<Slot, LIST_SLOTS>::put(lacking, out);
+        tally.iter().for_each(|tally| KeyTally::put(tally, out));
+    }
+
+    fn get(reader: &mut Reader) -> Result<Option<KeyList>, Malformed> {
+        match reader.u8()? {
+            0 => Ok(None),
+            form @ (1 | 2) => Ok(Some(KeyList {
+                keys: ListedKeys::get(reader)?,
+                upto: Option::<Point>::get(reader)?,
+                lacking: List::<Slot, LIST_SLOTS>::get(reader)?,
+                tally: (form == 2).then(|| KeyTally::get(reader).map(Box::new)).transpose()?,
+            })),
+            _ => Err(Malformed),
+        }
+    }
+}
