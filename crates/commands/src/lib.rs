@@ -93,8 +93,9 @@ pub use command::{
     keyspace::{Cursor, KeyspaceCommand, Scan},
     pubsub::{PubSubCommand, PubSubQuery, Topic},
     server::{
-        AdminCommand, ClusterCommand, CommandQuery, ConfigCommand, LayoutCommand, ListFilter, ScaleCommand,
-        ScriptCommand, ServerCommand, SlowLogCommand, UserCommand,
+        AdminCommand, ClusterCommand, CommandQuery, ConfigCommand, LayoutCommand, ListFilter,
+        NamespaceCommand, NamespaceLimits, ScaleCommand, ScriptCommand, ServerCommand, SlowLogCommand,
+        UserCommand,
     },
     spec::{CommandSpec, KeyRead},
 };

@@ -1,8 +1,9 @@
 //! The policy document, its version, and its bytes. The format is described in `docs/internals/formats/policy.md`.
 
-use crate::Users;
+use crate::{Namespaces, User, Users};
 use bytes::{Buf, BufMut, Bytes};
-use clockwise_core::sizes::Sizes;
+use clockwise_core::{key::Namespace, sizes::Sizes};
+use clockwise_wire::namespace::unknown;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::{
@@ -70,6 +71,9 @@ pub struct ClusterPolicy {
     pub version: PolicyVersion,
     /// The users and their rights.
     pub users: Users,
+    /// The namespaces.
+    #[serde(default, skip_serializing_if = "Namespaces::is_unused")]
+    pub namespaces: Namespaces,
     /// The settings that were set for the whole cluster: the text of each, by name.
     pub settings: BTreeMap<String, String>,
     /// The last changes, oldest first.
@@ -87,6 +91,12 @@ impl fmt::Debug for ClusterPolicy {
 }
 
 impl ClusterPolicy {
+    /// Where the keys of a user of this policy are. `None`: in the sharded keyspace. The error is the reply to a client.
+    pub fn namespace_of(&self, user: &User) -> Result<Option<Namespace>, String> {
+        let find = |name| self.namespaces.get(name).map(|entry| entry.namespace).ok_or_else(|| unknown(name));
+        user.namespace().map(find).transpose()
+    }
+
     fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![FORMAT];
         self.version.put(&mut bytes);

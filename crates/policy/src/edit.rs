@@ -1,7 +1,7 @@
 //! Edits of the policy: what each one does to the document, and how it can fail.
 
 use crate::{
-    Rules, Users,
+    NamespaceEdit, Rules, Users,
     document::{ClusterPolicy, POLICY_BYTES, PolicyChange, PolicyVersion},
 };
 use bytes::Bytes;
@@ -26,6 +26,8 @@ pub enum PolicyEdit {
     DeleteUsers(Vec<Bytes>),
     /// Sets each setting to its text, or unsets it. The caller has checked names and values.
     SetSettings(BTreeMap<String, Option<String>>),
+    /// `CW.NAMESPACE`.
+    Namespace(NamespaceEdit),
 }
 
 /// Shows only the kind, because rules hold hashes of passwords.
@@ -35,6 +37,7 @@ impl fmt::Debug for PolicyEdit {
             PolicyEdit::SetUser { .. } => "SetUser",
             PolicyEdit::DeleteUsers(_) => "DeleteUsers",
             PolicyEdit::SetSettings(_) => "SetSettings",
+            PolicyEdit::Namespace(_) => "Namespace",
         })
     }
 }
@@ -92,9 +95,15 @@ impl PolicyEdit {
     /// Applies the edit and raises the version. After an error, or if nothing changes, the policy stays as it is.
     pub fn apply(&self, policy: &mut ClusterPolicy, stamp: EditStamp<'_>) -> EditResult {
         let (mut users, mut settings) = (policy.users.clone(), policy.settings.clone());
-        let mut count = None;
+        let (mut namespaces, mut count) = (policy.namespaces.clone(), None);
         match self {
-            PolicyEdit::SetUser { name, rules } => users.set(name, rules).map_err(EditError::Refused)?,
+            PolicyEdit::SetUser { name, rules } => {
+                users.set(name, rules).map_err(EditError::Refused)?;
+                policy.namespace_of(users.get(name).expect("it was just set")).map_err(EditError::Refused)?;
+            }
+            PolicyEdit::Namespace(edit) => edit
+                .apply(&mut namespaces, &mut users, stamp.time_ms, stamp.id)
+                .map_err(EditError::Refused)?,
             PolicyEdit::DeleteUsers(names) => count = Some(users.delete(names).map_err(EditError::Refused)?),
             PolicyEdit::SetSettings(changes) => {
                 for (name, text) in changes {
@@ -105,14 +114,15 @@ impl PolicyEdit {
                 }
             }
         }
-        let [before, after] = [(&policy.users, &policy.settings), (&users, &settings)]
-            .map(|content| serde_json::to_vec(&content).expect("all keys of maps are strings"));
+        let [before, after] =
+            [(&policy.users, &policy.settings, &policy.namespaces), (&users, &settings, &namespaces)]
+                .map(|content| serde_json::to_vec(&content).expect("all keys of maps are strings"));
         if after.len() > CONTENT_BYTES.max(before.len()) {
             return Err(too_large());
         }
         if after != before {
             let summary = shortened(&self.summary(&policy.users));
-            (policy.users, policy.settings) = (users, settings);
+            (policy.users, policy.settings, policy.namespaces) = (users, settings, namespaces);
             let PolicyVersion { epoch, number, .. } = policy.version;
             let number = number.saturating_add(1);
             policy.version = PolicyVersion { epoch: epoch.max(stamp.epoch), number, id: stamp.id };
@@ -135,6 +145,7 @@ impl PolicyEdit {
             PolicyEdit::SetUser { name, rules } => {
                 format!("set user {} {rules}", text(name)).trim_end().to_owned()
             }
+            PolicyEdit::Namespace(edit) => edit.summary(),
             PolicyEdit::DeleteUsers(names) => {
                 // Any other argument could read as the names of users that stay.
                 let deleted = names.iter().filter(|name| users.get(name).is_some());

@@ -1,4 +1,4 @@
-//! The policy: one document with the users and the settings of the whole cluster. No I/O.
+//! The policy: one document with the users, the namespaces and the settings of the whole cluster. No I/O.
 #![forbid(unsafe_code)]
 
 mod acl;
@@ -6,6 +6,7 @@ mod document;
 mod edit;
 mod keeper;
 mod message;
+mod namespaces;
 mod record;
 
 pub use acl::{DEFAULT_USER, Denial, KeyAccess, PasswordHash, Role, Rules, User, Users};
@@ -13,4 +14,5 @@ pub use document::{CHANGES, ClusterPolicy, Document, POLICY_BYTES, PolicyChange,
 pub use edit::{EditError, EditResult, EditStamp, Edited, PolicyEdit};
 pub use keeper::{Effect, Input, Keeper, KeyOutcome, PolicyPeer, Situation};
 pub use message::PolicyMessage;
+pub use namespaces::{NamespaceEdit, NamespaceEntry, Namespaces, RemovedNamespace, SlotChooser};
 pub use record::PolicyRecord;

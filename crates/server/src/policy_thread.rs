@@ -174,6 +174,7 @@ impl PolicyThread {
                         );
                     }
                     self.shared.policy.publish(record);
+                    self.shared.admin.keep_only(&self.shared.policy.current().namespaces);
                     crate::shared::run_time::refresh(&self.shared);
                     self.must_store = true;
                 }

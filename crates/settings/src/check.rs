@@ -69,6 +69,7 @@ pub(super) fn check(mut settings: Settings) -> Result<Checked, SettingsError> {
     s.client_tls = super::tls::client_tls(s)?;
     super::tls::check_scaling(s, scales)?;
     safety(s)?;
+    s.namespace_sockets = super::namespace_ports::sockets(s)?;
     Ok(Checked { settings, log, warnings })
 }
 

@@ -20,6 +20,7 @@ pub mod limits;
 mod load;
 mod login;
 mod machine;
+mod namespace_ports;
 pub mod run_time;
 mod size;
 mod syntax;
@@ -187,6 +188,9 @@ settings! {
         listen_plain: Option<SocketAddr> = None => SocketAddr, "IP:PORT", "CLOCKWISE_LISTEN_PLAIN";
         /// Socket for HTTP
         listen_http: Option<SocketAddr> = None => SocketAddr, "IP:PORT", "CLOCKWISE_LISTEN_HTTP";
+        /// A further port for Redis clients, who are in this namespace without a login. Separate several by commas
+        #[arg(value_delimiter = ',')]
+        namespace_port: Vec<String> = Vec::new() => Vec<String>, "NAME=[IP:]PORT", "CLOCKWISE_NAMESPACE_PORT";
         /// Host name or address under which others reach this server [default: the address bound to]
         advertise_host: Option<String> = None => String, "HOST", "CLOCKWISE_ADVERTISE_HOST";
         /// Where other servers of the cluster may be found, separated by commas: host, and their port for servers if it is not
@@ -398,6 +402,9 @@ settings! {
         /// Where the server listens: from `host`, `port` and the four `listen_` settings.
         #[arg(skip)]
         listen: Listen = Listen::default();
+        /// The sockets of `namespace_port`, each with the name of its namespace.
+        #[arg(skip)]
+        namespace_sockets: Vec<(String, SocketAddr)> = Vec::new();
         /// Where others reach the server: from `listen` and `advertise_host`.
         #[arg(skip)]
         advertise: Addresses = Listen::default().addresses();

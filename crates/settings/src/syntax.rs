@@ -192,7 +192,7 @@ fn parse_ip(text: &str) -> Result<IpAddr, String> {
 }
 
 /// Reads an address with a port to bind to.
-fn parse_socket(text: &str) -> Result<SocketAddr, String> {
+pub(super) fn parse_socket(text: &str) -> Result<SocketAddr, String> {
     let wrong = || format!("`{text}` is no IP address with a port, such as 127.0.0.1:7001");
     let (ip, port) = text.rsplit_once(':').ok_or_else(wrong)?;
     match text.parse() {

@@ -9,6 +9,7 @@
 //! | [`peer`] | messages and handshake between servers |
 //! | [`context`] | the text form of a context token |
 //! | [`glob`] | patterns as in `CONFIG GET max*` |
+//! | [`namespace`] | the names of namespaces |
 //! | [`decimal`] | integers as text |
 //! | [`error`] | errors, by what the caller must do |
 //! | [`limits`] | all limits, with the relations between them |
@@ -24,5 +25,6 @@ pub mod decimal;
 pub mod error;
 pub mod glob;
 pub mod limits;
+pub mod namespace;
 pub mod peer;
 pub mod resp;

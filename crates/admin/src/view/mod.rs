@@ -9,6 +9,7 @@ mod history;
 mod identity;
 mod keys;
 mod metrics;
+mod namespace;
 mod policy;
 mod scale;
 mod settings;
@@ -28,6 +29,7 @@ pub use metrics::{
     AuditCounts, CommandCounts, HistogramSnapshot, MetricGroup, MetricsSnapshot, Numbers, Rates,
     ShardNumbers, Traffic,
 };
+pub use namespace::NamespaceView;
 pub use policy::{PolicyChangeView, PolicyCounts, PolicyMemberView, PolicyView};
 pub use scale::{ScaleEvent, ScaleLoad, ScaleView};
 pub use settings::{SettingSource, SettingView};

@@ -1,9 +1,10 @@
 //! The parsed forms of the commands about a server or the cluster. Their parsers are in `server`, `cw` and `table`.
 
 use crate::command::spec::CommandSpec;
-use alloc::vec::Vec;
+use alloc::{boxed::Box, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    eviction::Eviction,
     ids::{Epoch, MemberNumber, NodeId},
     slot::Slot,
 };
@@ -41,6 +42,32 @@ pub enum ServerCommand {
     Config(ConfigCommand),
     /// `CONFIG RESETSTAT`.
     ResetStatistics,
+    /// `CW.NAMESPACE …`.
+    Namespace(Box<NamespaceCommand>),
+}
+
+/// One `CW.NAMESPACE` subcommand. Names are valid.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum NamespaceCommand {
+    /// `ADD`, with the password of the namespace's first user.
+    Add(String, Option<Bytes>, NamespaceLimits),
+    /// `SET`, with a password that replaces those of that user.
+    Set(String, Option<Bytes>, NamespaceLimits),
+    /// `REMOVE`.
+    Remove(String),
+    /// `LIST`.
+    List,
+    /// `USE`. `None`: the sharded keyspace.
+    Use(Option<String>),
+}
+
+/// The limits that a command gives a namespace. `None` leaves one as it is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct NamespaceLimits {
+    /// `MAXBYTES`. `Some(None)` lifts the limit.
+    pub max_bytes: Option<Option<u64>>,
+    /// `EVICTION`.
+    pub eviction: Option<Eviction>,
 }
 
 /// A command that shows or changes settings.
@@ -207,7 +234,7 @@ pub enum AdminCommand {
     /// `CW.MEET address …`.
     Meet {
         /// `host:port` of other servers' peer ports.
-        addresses: Vec<alloc::string::String>,
+        addresses: Vec<String>,
     },
     /// `CW.FORCE-COMPLETE slot …|ALL`.
     ForceComplete {

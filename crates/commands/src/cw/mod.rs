@@ -3,6 +3,7 @@
 pub(crate) mod admin;
 pub(crate) mod key_reports;
 pub(crate) mod large;
+pub(crate) mod namespace;
 pub(crate) mod prove;
 pub(crate) mod transfer;
 

@@ -2,6 +2,7 @@
 
 mod acl;
 pub(crate) mod describe;
+mod isolation;
 mod once;
 mod syntax;
 
@@ -71,6 +72,7 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &cw::transfer::CW_LIST,
     &cw::large::CW_LOAD,
     &admin::CW_MEET,
+    &cw::namespace::CW_NAMESPACE,
     &once::CW_ONCE,
     &admin::CW_POLICY,
     &cw::prove::CW_PROVE,

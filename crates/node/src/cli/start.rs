@@ -85,7 +85,7 @@ impl Start {
         check_files().map_err(|error| SettingsError(error.to_string()))?;
         self.rejoin.prepare(&settings);
         // Bind first: if a port is taken, the start fails before the data folder records a new incarnation.
-        let listeners = Listeners::bind(&settings.listen)?;
+        let listeners = Listeners::bind(&settings)?;
         let http = TcpListener::bind(settings.listen.http).map_err(|error| StartError::Bind {
             name: "http",
             address: settings.listen.http,

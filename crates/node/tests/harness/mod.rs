@@ -13,6 +13,7 @@ mod process;
 mod redis_server;
 mod sockets;
 mod static_program;
+mod tenants;
 mod wait;
 mod writers;
 
@@ -26,6 +27,7 @@ pub use process::{Finished, Process, clockwise, clockwise_in, finish, send_signa
 pub use redis_server::{RedisServer, SourceRedis};
 pub use sockets::{read_some, socket};
 pub use static_program::{in_repository, static_program};
+pub use tenants::{add_namespace, namespace_client, namespace_password};
 pub use wait::{HANG_GUARD, PATIENT, comes_true, eventually, wait_until};
 pub use writers::{Acknowledged, Writers};
 

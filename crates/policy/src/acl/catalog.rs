@@ -19,6 +19,7 @@ pub(super) struct Entry {
     /// In lower case; a subcommand is `parent|name`.
     pub(super) name: String,
     spec: &'static CommandSpec,
+    pub(super) works_in_namespaces: bool,
 }
 
 impl Entry {
@@ -44,9 +45,10 @@ impl Catalog {
     fn new() -> Catalog {
         let mut entries = Vec::new();
         for spec in all_specs() {
-            entries.push(Entry { name: spec.name.to_owned(), spec });
+            let works_in_namespaces = spec.works_in_namespaces();
+            entries.push(Entry { name: spec.name.to_owned(), spec, works_in_namespaces });
             if !spec.subcommands.is_empty() {
-                entries.push(Entry { name: format!("{}|help", spec.name), spec });
+                entries.push(Entry { name: format!("{}|help", spec.name), spec, works_in_namespaces });
             }
         }
         assert!(entries.len() <= CAPACITY, "the command table has outgrown the bit set");

@@ -1,7 +1,9 @@
 //! The limits of users and rules. They apply to changes: stored users are read whatever their size.
 
-/// The most users, including `default`.
+/// The most users outside of namespaces, including `default`.
 pub const USERS: usize = 1_000;
+/// The most users of all namespaces together.
+pub const NAMESPACE_USERS: usize = 4_000;
 /// The longest name of a user.
 pub const NAME_BYTES: usize = 256;
 /// The most passwords of one user.

@@ -27,7 +27,7 @@ impl PasswordHash {
 
     /// 64 hex digits, as in the rule `#hash`.
     pub fn to_hex(&self) -> String {
-        self.0.iter().map(|byte| format!("{byte:02x}")).collect()
+        self.0.as_chunks().0.iter().map(|half| format!("{:032x}", u128::from_be_bytes(*half))).collect()
     }
 }
 

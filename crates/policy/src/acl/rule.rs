@@ -11,8 +11,8 @@ use super::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Category, find};
-use clockwise_wire::{error::echo, limits::CREDENTIAL_BYTES};
-use std::fmt;
+use clockwise_wire::{error::echo, limits::CREDENTIAL_BYTES, namespace::check_name};
+use std::{fmt, sync::Arc};
 
 const SYNTAX: &str = "Syntax error";
 const UNKNOWN: &str = "Unknown command or category name in ACL";
@@ -39,6 +39,7 @@ pub(super) enum Rule {
     Channels(Bytes),
     AllCommands(bool),
     Command(CommandRule),
+    Namespace(Arc<str>),
     Reset,
     /// An empty rule, or `clearselectors`.
     Nothing,
@@ -68,6 +69,9 @@ const KEYWORDS: [(&str, Rule); 20] = [
     ("", Rule::Nothing),
 ];
 
+/// Begins the rule that puts a new user into a namespace.
+const NAMESPACE: &[u8] = b"namespace=";
+
 /// The stored form of [`StartupPassword::AcceptedOrNoPass`]. Clients cannot send it.
 const STARTUP_OR_NOPASS: &str = "startup-password-or-nopass";
 
@@ -84,6 +88,10 @@ impl Rule {
         if let Some((_, rule)) = KEYWORDS.iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()))
         {
             return Ok(rule.clone());
+        }
+        if let Some(name) = word.strip_prefix(NAMESPACE) {
+            let name = str::from_utf8(name).ok().filter(|name| check_name(name).is_ok());
+            return name.map(|name| Rule::Namespace(name.into())).ok_or("Invalid name of a namespace");
         }
         let remove = |hash| Rule::RemovePassword { hash, is_startup: false };
         match word {
@@ -126,6 +134,7 @@ impl Rule {
             Rule::Keys(pattern, access) => [access.prefix(), pattern].concat(),
             Rule::Channels(pattern) => [b"&", &pattern[..]].concat(),
             Rule::Command(rule) => rule.text(),
+            Rule::Namespace(name) => [NAMESPACE, name.as_bytes()].concat(),
             _ => KEYWORDS.iter().find(|(_, rule)| rule == self).map_or("", |(name, _)| name).into(),
         }
     }
@@ -194,8 +203,8 @@ fn quote(word: &[u8]) -> String {
 pub struct Rules {
     /// Each rule with its quotation.
     pub(super) list: Vec<(Rule, String)>,
-    /// The server that got the rules has a start-up password.
-    pub(super) has_startup_password: bool,
+    /// The start-up password of the server that got the rules.
+    pub(super) startup: Option<PasswordHash>,
 }
 
 impl Rules {
@@ -216,7 +225,7 @@ impl Rules {
             Err(why) => Err(rule_error(&quote(word), &why)),
         };
         let list = words.iter().map(|word| parse(word.as_ref())).collect::<Result<_, _>>()?;
-        Ok(Rules { list, has_startup_password: startup.is_some() })
+        Ok(Rules { list, startup: startup.copied() })
     }
 }
 

@@ -13,6 +13,7 @@ use super::{
 use bytes::Bytes;
 use clockwise_commands::{CommandSpec, Flag, Topic, find, resolve, sort_has_key_patterns};
 use clockwise_wire::resp::{Args, ReplyWriter};
+use std::sync::Arc;
 
 /// The user of a connection that has not logged in, and of `AUTH` without a name.
 pub const DEFAULT_USER: &[u8] = b"default";
@@ -28,6 +29,7 @@ const AFTER_ALL_CHANNELS: &str = "Adding a pattern after the * pattern (or the '
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
     name: Bytes,
+    namespace: Option<Arc<str>>,
     enabled: bool,
     /// Only shown: `RESTORE` always checks its payload. `None` for a `default` that never had the rule.
     sanitize_payload: Option<bool>,
@@ -47,6 +49,7 @@ impl User {
     pub(super) fn without_flags(name: &[u8]) -> User {
         User {
             name: Bytes::copy_from_slice(name),
+            namespace: None,
             enabled: false,
             sanitize_payload: None,
             credentials: Credentials::default(),
@@ -60,6 +63,17 @@ impl User {
     pub fn unrestricted(name: &[u8]) -> User {
         let (keys, channels, commands) = (Patterns::ALL, Patterns::ALL, CommandRights::all(true));
         User { enabled: true, keys, channels, commands, ..User::without_flags(name) }
+    }
+
+    /// The user of the clients at a port of this namespace.
+    pub fn of_port(namespace: &str) -> User {
+        let credentials = Credentials { nopass: true, ..Credentials::default() };
+        User { namespace: Some(namespace.into()), credentials, ..User::unrestricted(DEFAULT_USER) }
+    }
+
+    /// The name of the user's namespace, which never changes. `None`: the sharded keyspace.
+    pub fn namespace(&self) -> Option<&str> {
+        self.namespace.as_deref()
     }
 
     /// The name.
@@ -91,7 +105,7 @@ impl User {
     pub fn is_administrator(&self) -> bool {
         let may_set_users =
             catalog::number(b"acl|setuser").is_some_and(|number| self.commands.allows(number, None));
-        self.enabled && !self.credentials.is_empty() && may_set_users
+        self.enabled && !self.credentials.is_empty() && may_set_users && self.namespace.is_none()
     }
 
     /// Whether the user may read and write every key.
@@ -106,6 +120,11 @@ impl User {
 
     /// Whether the user may run every command on every key. Channels may be limited.
     pub fn is_unrestricted(&self) -> bool {
+        self.namespace.is_none() && self.has_all_rules()
+    }
+
+    /// Whether no rule limits the user's commands and keys. A namespace may do so.
+    pub fn has_all_rules(&self) -> bool {
         self.may_use_all_keys() && self.commands.allows_all()
     }
 
@@ -167,7 +186,8 @@ impl User {
         // The row of a command with subcommands stands for its `HELP`, unless the command runs alone.
         let is_help = !spec.subcommands.is_empty() && (first_argument.is_some() || !spec.takes(1));
         let number = number + usize::from(is_help);
-        match self.commands.allows(number, first_argument) {
+        let is_available = self.namespace.is_none() || catalog::entries()[number].works_in_namespaces;
+        match is_available && self.commands.allows(number, first_argument) {
             true => Ok(()),
             false => Err(Denial::Command(&catalog::entries()[number].name)),
         }
@@ -265,7 +285,8 @@ impl User {
             Rule::Channels(pattern) => self.channels.add(pattern, KeyAccess::ReadWrite),
             Rule::AllCommands(allows) => self.commands = CommandRights::all(*allows),
             Rule::Command(rule) => self.commands.apply(rule),
-            Rule::Reset => *self = User::new(&self.name),
+            Rule::Namespace(name) => self.namespace = Some(Arc::clone(name)),
+            Rule::Reset => *self = User { namespace: self.namespace.take(), ..User::new(&self.name) },
             Rule::Nothing => {}
         }
         Ok(())
@@ -288,6 +309,7 @@ impl User {
             Some(Rule::Enabled(self.enabled)),
             nopass.then_some(Rule::NoPass),
             self.sanitize_payload.map(Rule::SanitizePayload),
+            self.namespace.clone().map(Rule::Namespace),
         ];
         flags.iter().flatten().map(Rule::shown).collect()
     }

@@ -5,34 +5,53 @@
 
 use super::{
     credentials::StartupPassword,
-    limits::{NAME_BYTES, USERS},
+    limits::{NAME_BYTES, NAMESPACE_USERS, USERS},
+    password::PasswordHash,
     rule::{Rule, Rules, has_space, rule_error},
     user::{DEFAULT_USER, User},
 };
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 const LAST_ADMINISTRATOR: &str = "ERR This would leave no administrator: first create another user that is on, \
                                   has a password and may run ACL SETUSER";
 
+const SHARED_PASSWORD: &str = "ERR This password is taken: 'default' and the users of namespaces need passwords of \
+    their own, because a password alone logs them in";
+
 /// The users by name. `default` is always one of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Users(BTreeMap<Bytes, Arc<User>>);
+pub struct Users {
+    by_name: BTreeMap<Bytes, Arc<User>>,
+    /// The users of namespaces, for clients that send only a password.
+    by_password: HashMap<PasswordHash, Arc<User>>,
+}
 
 impl Default for Users {
     /// Only `default`, with all rights and the start-up password.
     fn default() -> Users {
         let mut user = User::unrestricted(DEFAULT_USER);
         user.credentials.startup = StartupPassword::AcceptedOrNoPass;
-        Users(BTreeMap::from([(user.name().clone(), Arc::new(user))]))
+        Users {
+            by_name: BTreeMap::from([(user.name().clone(), Arc::new(user))]),
+            by_password: HashMap::new(),
+        }
     }
 }
 
 impl Users {
     /// The user with this name.
     pub fn get(&self, name: &[u8]) -> Option<&Arc<User>> {
-        self.0.get(name)
+        self.by_name.get(name)
+    }
+
+    /// The user of a namespace that has this password.
+    pub fn with_password(&self, password: &PasswordHash) -> Option<&Arc<User>> {
+        self.by_password.get(password)
     }
 
     /// The user `default`.
@@ -42,7 +61,7 @@ impl Users {
 
     /// All users, sorted by name.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<User>> {
-        self.0.values()
+        self.by_name.values()
     }
 
     /// Refuses a name that a user cannot have, with the reply to the client.
@@ -61,7 +80,7 @@ impl Users {
         Users::check_name(name)?;
         let mut changed = self.clone();
         // The cluster is run with a password. A server that is started without it must not let everybody in.
-        if rules.has_startup_password
+        if rules.startup.is_some()
             && self.default_user().credentials.startup == StartupPassword::AcceptedOrNoPass
         {
             let mut user = User::clone(self.default_user());
@@ -70,16 +89,18 @@ impl Users {
         }
         let mut user = match changed.get(name) {
             Some(user) => User::clone(user),
-            None if self.0.len() >= USERS => return Err(format!("ERR There may be at most {USERS} users")),
+
             None => User::new(name),
         };
         for (rule, quoted) in &rules.list {
-            if *rule == Rule::Startup(StartupPassword::Accepted) && !rules.has_startup_password {
+            if *rule == Rule::Startup(StartupPassword::Accepted) && rules.startup.is_none() {
                 return Err(rule_error(quoted, "This server was started without a password"));
             }
             user.apply(rule).map_err(|why| rule_error(quoted, why))?;
         }
         user.check_limits()?;
+        self.check_place(&user)?;
+        self.check_passwords(&user, rules.startup.as_ref())?;
         changed.insert(user);
         self.replace(changed)
     }
@@ -90,12 +111,51 @@ impl Users {
             return Err("ERR The 'default' user cannot be removed".to_owned());
         }
         let mut changed = self.clone();
-        let deleted = names.iter().filter_map(|name| changed.0.remove(name.as_ref())).count();
+        let deleted = names.iter().filter_map(|name| changed.remove(name.as_ref())).count();
         self.replace(changed).map(|()| deleted)
     }
 
     fn insert(&mut self, user: User) {
-        self.0.insert(user.name().clone(), Arc::new(user));
+        self.remove(user.name());
+        let user = Arc::new(user);
+        if user.namespace().is_some() {
+            self.by_password.extend(user.credentials.passwords.iter().map(|hash| (*hash, Arc::clone(&user))));
+        }
+        self.by_name.insert(user.name().clone(), user);
+    }
+
+    fn remove(&mut self, name: &[u8]) -> Option<Arc<User>> {
+        let user = self.by_name.remove(name)?;
+        if user.namespace().is_some() {
+            user.credentials.passwords.iter().for_each(|hash| _ = self.by_password.remove(hash));
+        }
+        Some(user)
+    }
+
+    /// Refuses a user that changes its namespace, or for which there is no room.
+    fn check_place(&self, user: &User) -> Result<(), String> {
+        let alike =
+            || self.iter().filter(|other| other.namespace().is_some() == user.namespace().is_some()).count();
+        match (self.get(user.name()), user.namespace()) {
+            (Some(before), namespace) if before.namespace() != namespace => {
+                Err("ERR A user cannot change its namespace: delete it, and create it again".to_owned())
+            }
+            (None, None) if alike() >= USERS => Err(format!("ERR There may be at most {USERS} users")),
+            (None, Some(_)) if alike() >= NAMESPACE_USERS => {
+                Err(format!("ERR There may be at most {NAMESPACE_USERS} users in all namespaces"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses a password that would stand for two users if it is sent without a name.
+    fn check_passwords(&self, user: &User, startup: Option<&PasswordHash>) -> Result<(), String> {
+        let is_taken = |hash: &PasswordHash| match user.namespace() {
+            Some(_) if startup == Some(hash) || self.default_user().has_password(hash, None) => true,
+            None if user.name() != DEFAULT_USER => false,
+            _ => self.with_password(hash).is_some_and(|other| other.name() != user.name()),
+        };
+        if user.credentials.passwords.iter().any(is_taken) { Err(SHARED_PASSWORD.to_owned()) } else { Ok(()) }
     }
 
     fn replace(&mut self, changed: Users) -> Result<(), String> {
@@ -150,7 +210,7 @@ impl Serialize for Users {
 
 impl<'de> Deserialize<'de> for Users {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Users, D::Error> {
-        let mut users = Users(BTreeMap::new());
+        let mut users = Users { by_name: BTreeMap::new(), by_password: HashMap::new() };
         for (name, rules) in BTreeMap::<String, String>::deserialize(deserializer)? {
             let user = read_user(&name, &rules);
             users

@@ -94,7 +94,7 @@ impl Driver {
                 Action::LayoutLog(from, message) => (Control::LayoutLog(from, message), true),
                 Action::PeerHasNewer(from) => (Control::PeerHasNewer(from), true),
                 Action::Script(text) => {
-                    self.shared.admin.scripts.on_shared(&text);
+                    self.shared.admin.scripts.on_shared(None, &text);
                     continue;
                 }
                 Action::Policy(from, message) => {
@@ -114,10 +114,7 @@ impl Driver {
                     continue;
                 }
                 Action::PubSub(from, cell, bytes) => {
-                    if bytes.first() != Some(&pubsub::BATCH) {
-                        self.shared.mailboxes[usize::from(self.id)]
-                            .post(ShardMessage::PubSubQuery(from, cell, bytes));
-                    } else if !pubsub::post_foreign(&self.shared, from, cell, &bytes) {
+                    if !pubsub::on_peer_message(&self.shared, self.id, from, cell, bytes) {
                         self.metrics.pubsub.dropped.one();
                     }
                     continue;

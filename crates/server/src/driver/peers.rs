@@ -3,11 +3,12 @@
 //! A message that arrives on a link of one shard may be for another. It then crosses to that shard as a [`Crossing`].
 
 use super::Driver;
-use crate::shared::{Crossed, Crossing, ShardMessage};
+use crate::shared::{Crossed, Crossing, ShardMessage, pubsub};
 use bytes::Bytes;
 use clockwise_core::{
     gossip::{Gossip, GossipOut, ProtocolLevel},
     ids::MemberNumber,
+    key::Namespace,
     message::{Body, BodyRef, LayoutMessage, Message, MessageRef},
     outbox::Send,
     request::{Outcome, Rejected},
@@ -15,6 +16,7 @@ use clockwise_core::{
     slot::Slot,
     timekeeper::Judgement,
 };
+use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;
 
 impl Driver {
     /// Prefetches the record of a key before its lookup, so that the records of a batch are fetched together. No reply
@@ -170,9 +172,14 @@ impl Driver {
     }
 
     /// Sends a script of a client to the other servers.
-    pub(crate) fn share_script(&mut self, text: Bytes) {
+    pub(crate) fn share_script(&mut self, namespace: Option<Namespace>, text: Bytes) {
         self.shared.admin.scripts.shared(&text);
-        if let Some(core) = &mut self.core {
+        if namespace.is_some() {
+            let message = pubsub::with_namespace(namespace, &[&[pubsub::SCRIPT], &text[..]].concat());
+            if message.len() <= PUBSUB_MESSAGE_BYTES {
+                self.send_pubsub(&self.linked_peers(), self.own_cell(), message.into());
+            }
+        } else if let Some(core) = &mut self.core {
             core.share_script(text, self.reading.now, &mut self.store, &mut self.outbox);
             self.flush_later();
         }

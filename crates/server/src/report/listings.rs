@@ -49,7 +49,7 @@ impl Listing {
             Listing::SlowLog => {
                 let mut bytes = Vec::new();
                 let writer = &mut ReplyWriter::new(&mut bytes, Protocol::Resp2);
-                shared.admin.slow_log.write(SlowLogCommand::Get(usize::MAX), |_| true, writer);
+                shared.admin.slow_log.write(None, SlowLogCommand::Get(usize::MAX), |_| true, writer);
                 let reply = ReplyParser::new().next(&mut BytesMut::from(&bytes[..]));
                 Ok(reply.ok().flatten().expect("the slow log writes one whole reply"))
             }

@@ -8,7 +8,7 @@ use crate::{
     folder::{Folder, FormatVersion},
     policy_thread::start_policy_thread,
     settings::{
-        Listen, Settings,
+        Settings,
         run_time::{Effective, Texts},
     },
     shard::{Listeners, start_shard},
@@ -74,7 +74,7 @@ struct Threads {
 impl Server {
     /// Binds all sockets and starts on them.
     pub fn start(settings: Settings, folder: Folder) -> Result<ServerHandle, StartError> {
-        let listeners = Listeners::bind(&settings.listen)?;
+        let listeners = Listeners::bind(&settings)?;
         Server::start_on(listeners, settings, folder)
     }
 
@@ -260,12 +260,17 @@ const BACKLOG: i32 = 1_024;
 
 impl Listeners {
     /// Binds the sockets of the data path. This comes first, so that a port in use does not leave a server half started.
-    pub fn bind(listen: &Listen) -> Result<Listeners, StartError> {
+    pub fn bind(settings: &Settings) -> Result<Listeners, StartError> {
+        let Settings { listen, namespace_sockets, .. } = settings;
         let at = |name, address| bind(address).map_err(|error| StartError::Bind { name, address, error });
         Ok(Listeners {
             peer: at("peer", listen.peer)?,
             cluster: at("cluster", listen.cluster)?,
             plain: at("plain", listen.plain)?,
+            namespaces: namespace_sockets
+                .iter()
+                .map(|(_, address)| at("namespace", *address))
+                .collect::<Result<_, _>>()?,
         })
     }
 }

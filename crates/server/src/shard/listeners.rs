@@ -8,12 +8,13 @@ use crate::{
 use std::{net::TcpListener, sync::Arc};
 use tokio::task::spawn_local;
 
-/// The bound sockets of the peer port and the two Redis ports.
+/// The bound sockets of the peer port and the Redis ports.
 #[derive(Debug)]
 pub struct Listeners {
     pub(crate) peer: TcpListener,
     pub(crate) cluster: TcpListener,
     pub(crate) plain: TcpListener,
+    pub(crate) namespaces: Vec<TcpListener>,
 }
 
 impl Listeners {
@@ -32,7 +33,8 @@ impl Listeners {
         if let Some(listener) = asynchronous(self.peer) {
             spawn_local(peer::accept(Arc::clone(&shared), listener));
         }
-        let for_clients = [(self.cluster, Port::Cluster), (self.plain, Port::Plain)];
+        let mut for_clients = vec![(self.cluster, Port::Cluster), (self.plain, Port::Plain)];
+        for_clients.extend(self.namespaces.into_iter().zip((0..).map(Port::Namespace)));
         if let Some(tls) = shared.tls.clone() {
             spawn_local(redis::accept_with_tls(Arc::clone(&shared), tls, for_clients));
             return;

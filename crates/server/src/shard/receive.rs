@@ -112,7 +112,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::JobDone(done) => driver().on_job_done(*done),
         ShardMessage::Checkpoint(to) => driver().on_checkpoint(to),
         ShardMessage::LayoutLog(sends) => driver().send_layout_messages(sends),
-        ShardMessage::Script(text) => driver().share_script(text),
+        ShardMessage::Script(namespace, text) => driver().share_script(namespace, text),
         ShardMessage::CopyLimit => driver().limit_copies(),
         ShardMessage::Record(record) => on_record(shard, record, false),
         ShardMessage::Joined(record) => on_record(shard, record, true),
@@ -180,7 +180,11 @@ fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::ListClients(query) => clients().on_list_query(&mut driver(), &query),
         ShardMessage::DescribeClients(reply) => {
             // The receiver is gone if the HTTP client has left.
-            let _ = reply.send(clients().describe_clients(&driver(), &clockwise_commands::ClientFilter::All));
+            let _ = reply.send(clients().describe_clients(
+                &driver(),
+                None,
+                &clockwise_commands::ClientFilter::All,
+            ));
         }
         ShardMessage::ClientLines { connection, seq, lines } => {
             clients().on_list_part(&mut driver(), connection, seq, lines)

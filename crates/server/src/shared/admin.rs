@@ -1,9 +1,13 @@
 //! What all connections of a server share: the slow log, `CLIENT PAUSE`, known scripts, the routing maps that clients
 //! may have, and the baseline of the counters in `INFO`. None of this survives a restart.
 
-use super::{map_fetches::Fetches, map_history::Maps, scripts::Scripts, slow_log::SlowLog};
+use super::{
+    map_fetches::Fetches, map_history::Maps, namespace_clients::NamespaceClients, scripts::Scripts,
+    slow_log::SlowLog,
+};
 use crate::sync::Mutex;
 use clockwise_admin::view::MetricsSnapshot;
+use clockwise_policy::Namespaces;
 use std::sync::{
     Arc,
     atomic::{
@@ -20,6 +24,7 @@ pub(crate) struct Admin {
     pub(crate) namespace_usage: super::usage::UsageBoard,
     pub(crate) blocked: super::blocked::BlockedClients,
     pub(crate) scripts: Scripts,
+    pub(crate) namespace_clients: NamespaceClients,
     pub(crate) maps: Maps,
     pub(crate) fetches: Fetches,
     pub(crate) look_ahead: clockwise_commands::Permits,
@@ -29,6 +34,13 @@ pub(crate) struct Admin {
 }
 
 impl Admin {
+    /// Frees what was kept for namespaces that no longer exist.
+    pub(crate) fn keep_only(&self, namespaces: &Namespaces) {
+        self.slow_log.keep_only(namespaces);
+        self.scripts.keep_only(namespaces);
+        self.namespace_clients.keep_only(namespaces);
+    }
+
     /// The numbers at the last `CONFIG RESETSTAT`; zeros without one.
     pub(crate) fn since(&self) -> Arc<MetricsSnapshot> {
         Arc::clone(&self.since.lock())

@@ -8,6 +8,7 @@ use clockwise_core::{
     gossip::Verdict,
     hlc::Hlc,
     ids::{Epoch, MemberNumber},
+    key::Namespace,
     layout_log::LayoutRecord,
     message::LayoutMessage,
     request::{Detail, FastOutcome, ListRequest, Outcome, Request, Ticket},
@@ -116,7 +117,7 @@ pub(crate) enum ShardMessage {
     /// Messages of the layout log, to be sent to other servers.
     LayoutLog(Vec<(MemberNumber, LayoutMessage)>),
     /// A client has sent a new script, which the other servers should know.
-    Script(Bytes),
+    Script(Option<Namespace>, Bytes),
     /// Published messages for the subscribers of this shard.
     Published(Arc<MessageBatch>),
     /// All shards have delivered these messages of this shard's clients.
@@ -178,6 +179,8 @@ pub(crate) enum Port {
     Cluster,
     /// For single-server clients: commands without a key answer for the whole cluster.
     Plain,
+    /// For one namespace, with its index in `namespace_sockets` of the settings.
+    Namespace(u16),
 }
 
 /// For a count of live keys: the members to ask, each with ranges of slots.
@@ -231,4 +234,6 @@ pub(crate) struct ClientListQuery {
     pub(crate) connection: ConnectionId,
     pub(crate) seq: Seq,
     pub(crate) purpose: Purpose,
+    /// Only the connections in this namespace count. `None`: all.
+    pub(crate) namespace: Option<Namespace>,
 }

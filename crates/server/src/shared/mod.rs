@@ -39,6 +39,7 @@ pub(crate) mod map_history;
 mod membership;
 mod message;
 pub(crate) mod metrics;
+pub(crate) mod namespace_clients;
 mod own_load;
 pub(crate) mod policy;
 pub(crate) mod pubsub;

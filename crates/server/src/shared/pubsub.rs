@@ -12,7 +12,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
-use clockwise_core::{ids::MemberNumber, slot::Slot, varint::Reader};
+use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot, varint::Reader};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     ops::Bound::{Excluded, Unbounded},
@@ -30,6 +30,41 @@ pub(crate) const BATCH: u8 = 0;
 pub(crate) const QUESTION: u8 = 1;
 /// ... or its answer.
 pub(crate) const ANSWER: u8 = 2;
+/// The id and the slot of a namespace follow, and then a batch, a question or a script of that namespace.
+const NAMESPACE: u8 = 3;
+/// The source of a script follows.
+pub(crate) const SCRIPT: u8 = 4;
+
+/// A message between servers for the keyspace to which it belongs.
+pub(crate) fn with_namespace(namespace: Option<Namespace>, message: &[u8]) -> Vec<u8> {
+    let Some(namespace) = namespace else { return message.to_vec() };
+    [&[NAMESPACE][..], &namespace.id().to_le_bytes(), &namespace.slot_number().to_le_bytes(), message]
+        .concat()
+}
+
+/// The reverse of [`with_namespace`]. `None`: the namespace is malformed.
+pub(crate) fn split_namespace(bytes: &[u8]) -> Option<(Option<Namespace>, &[u8])> {
+    let Some(rest) = bytes.strip_prefix(&[NAMESPACE]) else { return Some((None, bytes)) };
+    let (&[id @ .., low, high], message) = rest.split_first_chunk::<6>()?;
+    Some((Some(Namespace::new(u32::from_le_bytes(id), u16::from_le_bytes([low, high]))?), message))
+}
+
+/// Takes a message that `shard` has got from another server. False: the message is dropped.
+pub(crate) fn on_peer_message(
+    shared: &Shared,
+    shard: u16,
+    from: MemberNumber,
+    cell: Slot,
+    bytes: Bytes,
+) -> bool {
+    match split_namespace(&bytes) {
+        Some((namespace, batch @ [BATCH, ..])) => return post_foreign(shared, namespace, from, cell, batch),
+        Some((namespace, [SCRIPT, text @ ..])) => shared.admin.scripts.on_shared(namespace, text),
+        Some(_) => shared.mailboxes[usize::from(shard)].post(ShardMessage::PubSubQuery(from, cell, bytes)),
+        None => return false,
+    }
+    true
+}
 
 /// Where a batch stands among those of its shard. It begins the encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -69,6 +104,8 @@ pub(crate) struct Publishers {
 /// Messages on their way to the subscribers of this server.
 #[derive(Debug)]
 pub(crate) struct MessageBatch {
+    /// Whose channels the messages name.
+    pub(crate) namespace: Option<Namespace>,
     /// Each with the number of subscriptions that it has reached.
     pub(crate) messages: Vec<(Publication, AtomicUsize)>,
     /// `None`: the batch comes from another server.
@@ -77,11 +114,13 @@ pub(crate) struct MessageBatch {
     memory_bytes: usize,
 }
 
+/// For each [`Topic`], the number of subscribers by name.
+type SubscribedNames = [BTreeMap<Bytes, usize>; 3];
+
 /// The state of publish and subscribe that all shards share.
 #[derive(Debug, Default)]
 pub(crate) struct PubSub {
-    /// For each [`Topic`], the number of subscribers by name.
-    names: Mutex<[BTreeMap<Bytes, usize>; 3]>,
+    names: Mutex<BTreeMap<Option<Namespace>, SubscribedNames>>,
     /// A bit for each shard that has subscribers.
     listening: AtomicU16,
     /// The memory of the batches that wait for shards, in bytes: those of other servers, and those of this one.
@@ -91,12 +130,14 @@ pub(crate) struct PubSub {
 }
 
 impl PubSub {
-    pub(crate) fn add_subscriber(&self, topic: Topic, name: &Bytes) {
-        *self.names.lock()[topic as usize].entry(name.clone()).or_default() += 1;
+    pub(crate) fn add_subscriber(&self, namespace: Option<Namespace>, topic: Topic, name: &Bytes) {
+        *self.names.lock().entry(namespace).or_default()[topic as usize].entry(name.clone()).or_default() +=
+            1;
     }
 
-    pub(crate) fn remove_subscriber(&self, topic: Topic, name: Bytes) {
-        let mut names = self.names.lock();
+    pub(crate) fn remove_subscriber(&self, namespace: Option<Namespace>, topic: Topic, name: Bytes) {
+        let mut all = self.names.lock();
+        let names = all.entry(namespace).or_default();
         let Entry::Occupied(mut entry) = names[topic as usize].entry(name) else {
             unreachable!("every subscription is counted")
         };
@@ -104,22 +145,35 @@ impl PubSub {
         if *entry.get() == 0 {
             entry.remove();
         }
+        if names.iter().all(BTreeMap::is_empty) {
+            all.remove(&namespace);
+        }
     }
 
-    pub(crate) fn subscribers(&self, topic: Topic, name: &[u8]) -> usize {
-        self.names.lock()[topic as usize].get(name).copied().unwrap_or(0)
+    pub(crate) fn subscribers(&self, namespace: Option<Namespace>, topic: Topic, name: &[u8]) -> usize {
+        self.names
+            .lock()
+            .get(&namespace)
+            .and_then(|names| names[topic as usize].get(name))
+            .copied()
+            .unwrap_or(0)
     }
 
     /// How many names of this kind have subscribers.
-    pub(crate) fn count_names(&self, topic: Topic) -> usize {
-        self.names.lock()[topic as usize].len()
+    pub(crate) fn count_names(&self, namespace: Option<Namespace>, topic: Topic) -> usize {
+        self.names.lock().get(&namespace).map_or(0, |names| names[topic as usize].len())
     }
 
     /// The first name with subscribers after `name`, or the first of all.
-    pub(crate) fn name_after(&self, topic: Topic, name: Option<&Bytes>) -> Option<Bytes> {
+    pub(crate) fn name_after(
+        &self,
+        namespace: Option<Namespace>,
+        topic: Topic,
+        name: Option<&Bytes>,
+    ) -> Option<Bytes> {
         let names = self.names.lock();
-        let mut later =
-            names[topic as usize].range::<Bytes, _>((name.map_or(Unbounded, Excluded), Unbounded));
+        let mut later = names.get(&namespace)?[topic as usize]
+            .range::<Bytes, _>((name.map_or(Unbounded, Excluded), Unbounded));
         later.next().map(|(name, _)| name.clone())
     }
 
@@ -151,13 +205,20 @@ impl PubSub {
 /// Passes a batch of this server to the shards with subscribers. Its publishers get it back in any case.
 pub(crate) fn post_own(shared: &Shared, bytes: Bytes, publishers: Publishers) {
     let length = bytes.len();
-    let (_, messages) = decode(bytes).expect("this shard has encoded the batch");
-    post(shared, messages, length, Some(publishers));
+    let (namespace, batch) = split_namespace(&bytes).expect("this shard has encoded the batch");
+    let (_, messages) = decode(bytes.slice_ref(batch)).expect("this shard has encoded the batch");
+    post(shared, namespace, messages, length, Some(publishers));
 }
 
 /// Passes a batch of another server to the shards with subscribers. `cell` stands for the shard that has sent it. False: the
 /// batch is dropped.
-pub(crate) fn post_foreign(shared: &Shared, from: MemberNumber, cell: Slot, bytes: &Bytes) -> bool {
+fn post_foreign(
+    shared: &Shared,
+    namespace: Option<Namespace>,
+    from: MemberNumber,
+    cell: Slot,
+    bytes: &[u8],
+) -> bool {
     let pubsub = &shared.pubsub;
     if pubsub.listening.load(SeqCst) == 0 {
         return true;
@@ -171,11 +232,17 @@ pub(crate) fn post_foreign(shared: &Shared, from: MemberNumber, cell: Slot, byte
     else {
         return false;
     };
-    post(shared, messages, bytes.len(), None);
+    post(shared, namespace, messages, bytes.len(), None);
     true
 }
 
-fn post(shared: &Shared, messages: Vec<Publication>, bytes: usize, publishers: Option<Publishers>) {
+fn post(
+    shared: &Shared,
+    namespace: Option<Namespace>,
+    messages: Vec<Publication>,
+    bytes: usize,
+    publishers: Option<Publishers>,
+) {
     let listening = shared.pubsub.listening.load(SeqCst);
     let messages: Vec<_> = messages.into_iter().map(|message| (message, AtomicUsize::new(0))).collect();
     let memory_bytes =
@@ -183,7 +250,7 @@ fn post(shared: &Shared, messages: Vec<Publication>, bytes: usize, publishers: O
     shared.pubsub.waiting_bytes[usize::from(publishers.is_some())].fetch_add(memory_bytes, SeqCst);
     // The caller counts as one more shard, so that a batch for no shard ends too.
     let shards_left = AtomicUsize::new(listening.count_ones() as usize + 1);
-    let batch = Arc::new(MessageBatch { messages, publishers, shards_left, memory_bytes });
+    let batch = Arc::new(MessageBatch { namespace, messages, publishers, shards_left, memory_bytes });
     for (_, mailbox) in shared.mailboxes.iter().enumerate().filter(|(shard, _)| listening & 1 << shard != 0) {
         mailbox.post(ShardMessage::Published(Arc::clone(&batch)));
     }
@@ -207,6 +274,15 @@ mod tests {
     use super::*;
 
     const GOLDEN: &[u8] = b"\x00\x07\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x00\x02ch\x03one\x01\x01s\x00";
+
+    #[test]
+    fn messages_of_a_namespace_keep_their_bytes() {
+        let (namespace, bytes) = (Namespace::new(0x0102_0304, 0x0506), b"\x03\x04\x03\x02\x01\x06\x05\x04x");
+        assert_eq!(with_namespace(namespace, &[SCRIPT, b'x']), bytes);
+        assert_eq!(split_namespace(bytes), Some((namespace, &bytes[7..])));
+        assert!((1..7).all(|length| split_namespace(&bytes[..length]).is_none()));
+        assert_eq!(split_namespace(b"\x03\0\0\0\0\0\0\0"), None);
+    }
 
     #[test]
     fn a_batch_has_golden_bytes_and_malformed_ones_are_refused() {

@@ -5,15 +5,23 @@ use crate::{
     sync::Mutex,
 };
 use bytes::Bytes;
+use clockwise_core::key::Namespace;
+use clockwise_policy::Namespaces;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-/// The scripts that a server knows.
+/// The memory for the scripts of all namespaces. Beyond it, the namespace that takes most loses scripts.
+const NAMESPACES_BYTES: usize = 4 * SCRIPTS_BYTES;
+
+/// The memory of a script besides its source.
+const ENTRY_BYTES: usize = 256;
+
+/// The scripts that a server knows, apart for the sharded keyspace and each namespace.
 #[derive(Debug, Default)]
 pub(crate) struct Scripts {
-    known: Mutex<Known>,
+    known: Mutex<BTreeMap<Option<Namespace>, Known>>,
     /// Length of the scripts that wait to be sent to other servers, in bytes.
     pub(crate) sharing: AtomicUsize,
 }
@@ -61,13 +69,23 @@ impl<const MOST: usize> Cache<MOST> {
         self.by_digest.insert(digest.to_owned(), (Bytes::copy_from_slice(text), self.uses));
         self.by_use.insert(self.uses, digest.to_owned());
         while self.by_digest.len() > MOST || self.bytes > SCRIPTS_BYTES {
-            let Some((_, oldest)) = self.by_use.pop_first() else { break };
-            self.remove(&oldest);
+            self.remove_oldest();
         }
+    }
+
+    /// Returns whether there was a script.
+    fn remove_oldest(&mut self) -> bool {
+        self.by_use.pop_first().map(|(_, oldest)| self.remove(&oldest)).is_some()
     }
 }
 
 impl Known {
+    fn memory_bytes(&self) -> usize {
+        self.loaded.bytes
+            + self.evaluated.bytes
+            + (self.loaded.by_use.len() + self.evaluated.by_use.len()) * ENTRY_BYTES
+    }
+
     pub(crate) fn find(&mut self, digest: &str) -> Option<Bytes> {
         self.loaded.find(digest).or_else(|| self.evaluated.find(digest))
     }
@@ -91,29 +109,54 @@ impl Known {
 }
 
 impl Scripts {
+    /// Changes the scripts of a keyspace, and keeps those of the namespaces within their memory.
+    fn change<T>(&self, namespace: Option<Namespace>, change: impl FnOnce(&mut Known) -> T) -> T {
+        let mut all = self.known.lock();
+        let result = change(all.entry(namespace).or_default());
+        if namespace.is_some() {
+            let mut others: Vec<_> =
+                all.iter_mut().filter_map(|(namespace, known)| namespace.map(|_| known)).collect();
+            let mut total: usize = others.iter().map(|known| known.memory_bytes()).sum();
+            while total > NAMESPACES_BYTES {
+                let largest =
+                    others.iter_mut().max_by_key(|known| known.memory_bytes()).expect("the total is not 0");
+                total -= largest.memory_bytes();
+                if !largest.evaluated.remove_oldest() {
+                    largest.loaded.remove_oldest();
+                }
+                total += largest.memory_bytes();
+            }
+        }
+        result
+    }
+
+    pub(super) fn keep_only(&self, namespaces: &Namespaces) {
+        self.known.lock().retain(|namespace, _| namespace.is_none_or(|it| namespaces.find(it).is_some()));
+    }
+
     /// Keeps a script of `EVAL`, if its syntax is right. Returns whether it is a new one.
-    pub(crate) fn check(&self, text: &[u8]) -> Result<bool, String> {
+    pub(crate) fn check(&self, namespace: Option<Namespace>, text: &[u8]) -> Result<bool, String> {
         let digest = clockwise_script::digest(text);
-        if self.known.lock().find(&digest).is_some() {
+        if self.find(namespace, digest.as_bytes()).is_some() {
             return Ok(false);
         }
         clockwise_script::check(text)?;
-        Ok(self.known.lock().keep(&digest, text))
+        Ok(self.change(namespace, |known| known.keep(&digest, text)))
     }
 
-    pub(crate) fn find(&self, digest: &[u8]) -> Option<Bytes> {
+    pub(crate) fn find(&self, namespace: Option<Namespace>, digest: &[u8]) -> Option<Bytes> {
         let digest = std::str::from_utf8(digest).ok()?.to_ascii_lowercase();
-        self.known.lock().find(&digest)
+        self.known.lock().get_mut(&namespace)?.find(&digest)
     }
 
     /// `SCRIPT LOAD`.
-    pub(crate) fn load(&self, digest: &str, text: &[u8]) {
-        self.known.lock().load(digest, text);
+    pub(crate) fn load(&self, namespace: Option<Namespace>, digest: &str, text: &[u8]) {
+        self.change(namespace, |known| known.load(digest, text));
     }
 
     /// `SCRIPT FLUSH`.
-    pub(crate) fn flush(&self) {
-        *self.known.lock() = Known::default();
+    pub(crate) fn flush(&self, namespace: Option<Namespace>) {
+        self.known.lock().remove(&namespace);
     }
 
     /// Notes that a script no longer waits to be sent to the other servers.
@@ -122,12 +165,13 @@ impl Scripts {
     }
 
     /// Keeps a script that another server has sent. A script that is already known is kept as if by `SCRIPT LOAD`.
-    pub(crate) fn on_shared(&self, text: &[u8]) {
+    pub(crate) fn on_shared(&self, namespace: Option<Namespace>, text: &[u8]) {
         let digest = clockwise_script::digest(text);
-        let mut known = self.known.lock();
-        if !known.keep(&digest, text) {
-            known.load(&digest, text);
-        }
+        self.change(namespace, |known| {
+            if !known.keep(&digest, text) {
+                known.load(&digest, text);
+            }
+        });
     }
 }
 
@@ -136,21 +180,34 @@ mod tests {
     use super::*;
 
     #[test]
+    fn namespaces_with_many_scripts_push_out_only_their_own() {
+        let (scripts, large) = (Scripts::default(), vec![b' '; SCRIPTS_BYTES / 4]);
+        let modest = [None, Namespace::new(1, 1)];
+        modest.into_iter().for_each(|namespace| scripts.load(namespace, "small", b"return 1"));
+        for number in 0..30 {
+            scripts.load(Namespace::new(2 + number / 5, 2), &number.to_string(), &large);
+        }
+        assert!(modest.into_iter().all(|namespace| scripts.find(namespace, b"small").is_some()));
+        assert!(scripts.known.lock().values().map(Known::memory_bytes).sum::<usize>() <= NAMESPACES_BYTES);
+    }
+
+    #[test]
     fn the_scripts_that_were_used_longest_ago_are_forgotten_but_no_loaded_one() {
         let scripts = Scripts::default();
-        let has = |text: &str| scripts.find(clockwise_script::digest(text.as_bytes()).as_bytes()).is_some();
+        let has =
+            |text: &str| scripts.find(None, clockwise_script::digest(text.as_bytes()).as_bytes()).is_some();
         for text in ["return 0", "return 'used'", "return 'loaded'", "return 'loaded'"] {
-            scripts.on_shared(text.as_bytes());
+            scripts.on_shared(None, text.as_bytes());
         }
-        let first = scripts.find(b"06D3D9B2060DD51343D5F19F0E531F15C507E3D1");
+        let first = scripts.find(None, b"06D3D9B2060DD51343D5F19F0E531F15C507E3D1");
         assert_eq!(first, Some(Bytes::from_static(b"return 0")));
         for number in 1..=SCRIPTS {
-            scripts.on_shared(format!("return {number}").as_bytes());
+            scripts.on_shared(None, format!("return {number}").as_bytes());
             assert!(has("return 'used'"));
         }
-        assert_eq!((has("return 0"), scripts.known.lock().evaluated.by_use.len()), (false, SCRIPTS));
-        scripts.on_shared(&vec![b' '; SCRIPTS_BYTES]);
-        assert_eq!(scripts.known.lock().evaluated.by_use.len(), 1);
+        assert_eq!((has("return 0"), scripts.known.lock()[&None].evaluated.by_use.len()), (false, SCRIPTS));
+        scripts.on_shared(None, &vec![b' '; SCRIPTS_BYTES]);
+        assert_eq!(scripts.known.lock()[&None].evaluated.by_use.len(), 1);
         assert!(has("return 'loaded'"));
     }
 }

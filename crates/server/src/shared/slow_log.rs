@@ -8,21 +8,29 @@ use crate::{
     sync::Mutex,
 };
 use clockwise_commands::{Metric, SlowLogCommand};
+use clockwise_core::key::Namespace;
+use clockwise_policy::Namespaces;
 use clockwise_wire::resp::ReplyWriter;
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     net::SocketAddr,
     sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed},
 };
 
-/// The latest slow commands.
+/// The most entries of one namespace.
+const NAMESPACE_COMMANDS: usize = 128;
+
+/// The namespace, the address and the name of a client.
+type SlowClient<'a> = (Option<Namespace>, SocketAddr, &'a [u8]);
+
+/// The latest slow commands of the sharded keyspace and of each namespace.
 #[derive(Debug)]
 pub(crate) struct SlowLog {
     /// The threshold in microseconds: commands that take at least this long are logged. Negative: nothing is logged.
     pub(crate) from_us: AtomicI64,
     /// The most entries.
     most: AtomicUsize,
-    entries: Mutex<Entries>,
+    entries: Mutex<BTreeMap<Option<Namespace>, Entries>>,
 }
 
 #[derive(Debug, Default)]
@@ -59,35 +67,49 @@ impl SlowLog {
 
     /// Notes a command that has ended, if it took long.
     #[inline]
-    pub(crate) fn note(&self, metric: Metric, key: &[u8], took_us: u64, remote: SocketAddr, client: &[u8]) {
+    pub(crate) fn note<'a>(
+        &self,
+        metric: Metric,
+        key: &[u8],
+        took_us: u64,
+        client: impl FnOnce() -> SlowClient<'a>,
+    ) {
         if u64::try_from(self.from_us.load(Relaxed)).is_ok_and(|from_us| took_us >= from_us) {
-            self.add(metric, key, took_us, remote, client);
+            self.add(metric, key, took_us, client());
         }
     }
 
     #[cold]
-    fn add(&self, metric: Metric, key: &[u8], took_us: u64, remote: SocketAddr, client: &[u8]) {
+    fn add(&self, metric: Metric, key: &[u8], took_us: u64, (namespace, remote, client): SlowClient<'_>) {
         let mut arguments = vec![metric.label().as_bytes().to_vec()];
         if !key.is_empty() {
             arguments.push(shortened(clockwise_core::key::name(key)));
         }
-        let mut entries = self.entries.lock();
+        let mut all = self.entries.lock();
+        let entries = all.entry(namespace).or_default();
         let number = entries.next;
         entries.next += 1;
         let ended_s = wall_ms() / 1000;
         let client = client.to_vec();
         entries.slow.push_front(SlowCommand { number, ended_s, took_us, arguments, remote, client });
-        entries.slow.truncate(self.most.load(Relaxed).min(SLOW_COMMANDS));
+        let most = if namespace.is_some() { NAMESPACE_COMMANDS } else { SLOW_COMMANDS };
+        entries.slow.truncate(self.most.load(Relaxed).min(most));
+    }
+
+    pub(super) fn keep_only(&self, namespaces: &Namespaces) {
+        self.entries.lock().retain(|namespace, _| namespace.is_none_or(|it| namespaces.find(it).is_some()));
     }
 
     /// Answers `SLOWLOG`. A key for which `may_see` is false is redacted; it gets `None` for a key that was truncated.
     pub(crate) fn write(
         &self,
+        namespace: Option<Namespace>,
         command: SlowLogCommand,
         may_see: impl Fn(Option<&[u8]>) -> bool,
         writer: &mut ReplyWriter<'_>,
     ) {
-        let mut entries = self.entries.lock();
+        let mut all = self.entries.lock();
+        let entries = all.entry(namespace).or_default();
         match command {
             SlowLogCommand::Length => writer.integer(entries.slow.len() as i64),
             SlowLogCommand::Reset => {
@@ -135,10 +157,11 @@ mod tests {
         let remote = SocketAddr::from(([127, 0, 0, 1], 5));
         let write = |command| {
             let mut out = Vec::new();
-            log.write(command, |_| true, &mut ReplyWriter::new(&mut out, Protocol::Resp2));
+            log.write(None, command, |_| true, &mut ReplyWriter::new(&mut out, Protocol::Resp2));
             String::from_utf8(out).unwrap()
         };
-        let ended = |key: &str, took_us| log.note(Metric::Get, key.as_bytes(), took_us, remote, b"me");
+        let ended =
+            |key: &str, took_us| log.note(Metric::Get, key.as_bytes(), took_us, || (None, remote, b"me"));
         ended("quick", 9_999);
         assert_eq!(write(SlowLogCommand::Length), ":0\r\n");
         (0..200).for_each(|_| ended("slow", 10_000));

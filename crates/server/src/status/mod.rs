@@ -9,7 +9,7 @@ mod policy;
 
 pub(crate) use change::change;
 pub(crate) use owners::{SlotHealth, slot_health};
-pub(crate) use policy::policy;
+pub(crate) use policy::{namespaces, policy};
 
 use crate::{folder::last_backup, settings::durability_text, shared::Shared};
 use capacity::capacity;

@@ -1,7 +1,9 @@
 //! The answer to `CW.POLICY`.
 
 use crate::shared::Shared;
-use clockwise_admin::view::{PolicyChangeView, PolicyMemberView, PolicyView};
+use clockwise_admin::view::{NamespaceView, PolicyChangeView, PolicyMemberView, PolicyView};
+use clockwise_core::slot::Slot;
+use std::collections::BTreeMap;
 
 /// The version of each member's copy, and the last changes.
 pub(crate) fn policy(shared: &Shared) -> PolicyView {
@@ -28,4 +30,26 @@ pub(crate) fn policy(shared: &Shared) -> PolicyView {
         members: members.collect(),
         changes: changes.collect(),
     }
+}
+
+/// `CW.NAMESPACE LIST`.
+pub(crate) fn namespaces(shared: &Shared) -> Vec<NamespaceView> {
+    let (policy, layout) = (shared.policy.current(), shared.layout());
+    let mut users = BTreeMap::<_, Vec<String>>::new();
+    for user in policy.users.iter() {
+        users.entry(user.namespace()).or_default().push(String::from_utf8_lossy(user.name()).into_owned());
+    }
+    let views = policy.namespaces.iter().map(|entry| {
+        let owners = layout.iter().flat_map(|layout| layout.owners(Slot::of_namespace(entry.namespace)));
+        NamespaceView {
+            name: entry.name.to_string(),
+            id: entry.namespace.id(),
+            slot: entry.namespace.slot_number(),
+            max_bytes: entry.max_bytes,
+            eviction: entry.eviction.text().to_owned(),
+            users: users.remove(&Some(&*entry.name)).unwrap_or_default(),
+            owners: owners.map(ToString::to_string).collect(),
+        }
+    });
+    views.collect()
 }

@@ -82,6 +82,9 @@ impl Login {
                 })?
             }
         };
+        if user.namespace().is_some() {
+            return Err(Failure::forbidden("the users of a namespace cannot use HTTP".to_owned()));
+        }
         Ok(Login { user, address, policy })
     }
 

@@ -12,6 +12,7 @@ use crate::{
     shared::{ClientListQuery, ConnectionId, Lines, Purpose, Seq, ShardMessage},
 };
 use clockwise_commands::{ClientFilter, ClientKill};
+use clockwise_core::key::Namespace;
 use clockwise_wire::resp::{Reply, ReplyWriter};
 
 const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
@@ -26,13 +27,23 @@ fn passes(client: &Connection, filter: &ClientFilter) -> bool {
     }
 }
 
+/// A namespace sees only its own connections.
+fn is_seen_from(namespace: Option<Namespace>, client: &Connection) -> bool {
+    namespace.is_none() || client.session.database.namespace() == namespace
+}
+
 impl Clients {
     /// Runs a query on this shard's connections, and sends the result to the shard that asked.
     pub(crate) fn on_list_query(&mut self, driver: &mut Driver, query: &ClientListQuery) {
         let named = |ids: Vec<u64>| ids.into_iter().map(|id| (id, String::new())).collect();
         let lines = match &query.purpose {
-            Purpose::List(filter) => self.describe_clients(driver, filter),
-            Purpose::Kill(kill, by) => named(self.kill(driver, kill, *by)),
+            Purpose::List(filter) => self.describe_clients(driver, query.namespace, filter),
+            Purpose::Kill(kill, by) => named(self.kill(driver, query.namespace, kill, *by)),
+            Purpose::Unblock { id, .. }
+                if !self.iter().any(|(_, it)| it.id == *id && is_seen_from(query.namespace, it)) =>
+            {
+                Lines::new()
+            }
             Purpose::Unblock { id, error } => named(self.unblock(driver, *id, *error)),
         };
         let answer = ShardMessage::ClientLines { connection: query.connection, seq: query.seq, lines };
@@ -40,21 +51,33 @@ impl Clients {
     }
 
     /// The lines of `CLIENT LIST` for this shard's connections.
-    pub(crate) fn describe_clients(&self, driver: &Driver, filter: &ClientFilter) -> Lines {
+    pub(crate) fn describe_clients(
+        &self,
+        driver: &Driver,
+        namespace: Option<Namespace>,
+        filter: &ClientFilter,
+    ) -> Lines {
         let now_ms = driver.reading.now.mono_ms;
         let clients = self.iter().map(|(_, client)| client);
-        let listed = clients.filter(|client| passes(client, filter));
+        let listed = clients.filter(|client| is_seen_from(namespace, client) && passes(client, filter));
         listed.map(|client| (client.id, client.describe(now_ms))).collect()
     }
 
     /// Closes the connections of this shard that match the filters of `CLIENT KILL`, and returns their ids. The
     /// connection that sent the command (`by`) stays open for the reply.
-    fn kill(&mut self, driver: &mut Driver, kill: &ClientKill, by: u64) -> Vec<u64> {
+    fn kill(
+        &mut self,
+        driver: &mut Driver,
+        namespace: Option<Namespace>,
+        kill: &ClientKill,
+        by: u64,
+    ) -> Vec<u64> {
         let is_meant = |client: &Connection| {
             let remote = client.remote.to_string();
             let local = || client.output.transport().local_address().map(|local| local.to_string());
             !client.broken
                 && !client.ended
+                && is_seen_from(namespace, client)
                 && passes(client, &kill.kind)
                 && kill.id.is_none_or(|id| id == client.id)
                 && kill.user.as_ref().is_none_or(|user| user == client.session.login.name())

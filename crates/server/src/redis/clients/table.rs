@@ -162,7 +162,16 @@ impl Clients {
     /// Applies a new policy to all connections, so that idle ones of a deleted user are closed too.
     pub(crate) fn follow_policy(&mut self, driver: &mut Driver) {
         for connection in self.connections.keys() {
-            self.with(driver, connection, |handler| handler.follow_policy());
+            self.with(driver, connection, |handler| {
+                handler.follow_policy();
+                // Other clients get the error with their next command.
+                let Some(text) = handler.client.session.login.namespace_error() else { return };
+                if !blocking::interrupt(handler, Reply::Error(text.clone().into()))
+                    && handler.client.is_subscribed()
+                {
+                    handler.close_with_error(&text);
+                }
+            });
         }
     }
 }

@@ -7,6 +7,7 @@
 use super::state::Connection;
 use crate::{
     driver::{Admission, Driver},
+    redis::session::Tenancy,
     shared::{
         Shared,
         audit::{AuditContext, AuditEvent},
@@ -42,6 +43,9 @@ pub(crate) enum Clearance {
 pub(crate) fn check(client: &mut Connection, driver: &Driver, args: &Args) -> Clearance {
     let now_ms = driver.reading.now.mono_ms;
     let login = &mut client.session.login;
+    if let Some(counted) = login.tenancy().and_then(Tenancy::client) {
+        counted.count_command();
+    }
     if login.allows_plain(args) {
         return Clearance::Allowed;
     }
@@ -50,6 +54,9 @@ pub(crate) fn check(client: &mut Connection, driver: &Driver, args: &Args) -> Cl
     let lacks_policy = login.awaits_policy() && !PROBES.contains(&spec.name);
     if lacks_policy && login.waited_ms(now_ms) < POLICY_WAIT_MS {
         return Clearance::WaitForPolicy;
+    }
+    if let Some(text) = login.namespace_error().filter(|_| !lacks_policy) {
+        return Clearance::Refused(WireError::Close(text.into()));
     }
     let refusal = match () {
         () if lacks_policy => {
@@ -71,7 +78,8 @@ pub(crate) fn check(client: &mut Connection, driver: &Driver, args: &Args) -> Cl
         let queues = client.session.transaction.is_some();
         let context = if queues { AuditContext::Multi } else { AuditContext::TopLevel };
         record(client, &driver.shared, (spec, &denial), context, now_ms);
-        denial.error(client.session.login.name())
+        let is_unavailable = client.session.login.is_confined() && !spec.works_in_namespaces();
+        denial.error(client.session.login.name()) + if is_unavailable { " in a namespace" } else { "" }
     });
     if spec.name == "exec" && client.session.transaction.take().is_some() {
         client.session.watched.clear();
@@ -84,6 +92,9 @@ pub(crate) fn check(client: &mut Connection, driver: &Driver, args: &Args) -> Cl
 #[cold]
 pub(crate) fn check_held(client: &Connection, driver: &Driver, args: &Args) -> Result<(), String> {
     let login = &client.session.login;
+    if let Some(text) = login.namespace_error() {
+        return Err(text);
+    }
     if !login.is_authenticated() {
         return Err(NOT_AUTHENTICATED.to_owned());
     }

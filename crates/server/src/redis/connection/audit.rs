@@ -14,7 +14,7 @@ use clockwise_policy::Rules;
 use clockwise_wire::resp::Args;
 
 /// Administration commands that change nothing and show no secret. Tools poll them, which would drown the log.
-const QUERIES: [&str; 17] = [
+const QUERIES: [&str; 18] = [
     "acl|dryrun",
     "acl|users",
     "client|list",
@@ -25,6 +25,7 @@ const QUERIES: [&str; 17] = [
     "cw.config|show",
     "cw.identify",
     "cw.keys|local",
+    "cw.namespace|list",
     "cw.policy",
     "cw.scale|status",
     "cw.status",
@@ -120,8 +121,8 @@ fn shown_arguments(spec: &CommandSpec, args: &Args) -> Vec<String> {
                 .collect()
         }
         ("config" | "cw.config", "set") => words.step_by(2).take(ARGUMENTS).map(text).collect(),
-        // Layouts hold the keys of contexts and digests.
-        ("cw.change", "begin") => words.take(1).map(text).collect(),
+        // Layouts hold the keys of contexts and digests, and the options of a namespace its password.
+        ("cw.change", "begin") | ("cw.namespace", _) => words.take(1).map(text).collect(),
         ("acl", "deluser" | "getuser" | "log")
         | ("cw.config", "unset")
         | ("client" | "cw.change" | "cw.meet" | "cw.backup" | "cw.force-complete", _) => {

@@ -54,7 +54,7 @@ pub(crate) fn render_replies(
             Ready::One(pending @ Pending { work: PendingWork::One(kind), .. }, outcome) => {
                 let mut published = Vec::new();
                 let verdict = write_outcome(kind, outcome, &cx, &mut published, writer);
-                queues.pubsub.outgoing.push_all(driver, &published);
+                queues.pubsub.outgoing.push_all(driver, client.session.database, &published);
                 Some((pending, verdict))
             }
             Ready::Ran(pending, reply) => {
@@ -79,8 +79,7 @@ pub(crate) fn render_replies(
                 pending.metric,
                 &pending.key,
                 cx.reading.mono_us.saturating_sub(pending.started_us),
-                client.remote,
-                &client.session.name,
+                || (client.session.database.namespace(), client.remote, &client.session.name),
             );
         }
         // For a command over several keys, the size per key.

@@ -30,7 +30,7 @@ use crate::{
         pubsub::Subscriber,
         render::ReplyKind,
         routing::{ClientMap, RoutedClient},
-        session::{DueTransaction, Session},
+        session::{DueTransaction, Session, Tenancy},
     },
     shared::{ClientDescription, ClientMemory, Port, Seq, Shared, logins::LoginTurn, map_fetches::Program},
     transport::{Output, Transport},
@@ -47,6 +47,9 @@ const _: () = assert!(ReplyQueue::<Pending, Ready>::EMPTY_BYTES < UNCOUNTED_BYTE
 pub(crate) struct Connection {
     /// As in `CLIENT ID`.
     pub(crate) id: u64,
+    /// The port at which the client has connected.
+    pub(super) accepted_on: Port,
+    /// How the connection behaves. In a namespace that is always [`Port::Plain`].
     pub(crate) port: Port,
     pub(crate) remote: SocketAddr,
     pub(crate) connected_ms: u64,
@@ -117,6 +120,7 @@ impl Connection {
     ) -> Connection {
         Connection {
             id,
+            accepted_on: port,
             port,
             remote,
             connected_ms: crate::shared::clock::wall_ms(),
@@ -151,6 +155,36 @@ impl Connection {
             publishing: 0,
             largest_reply: 0,
         }
+    }
+
+    /// `RESET`. The connection has no subscriptions.
+    pub(crate) fn reset(&mut self, shared: &Shared) {
+        let before =
+            std::mem::replace(&mut self.session, Session::new(shared, self.remote, self.accepted_on));
+        self.session.login.stay_in_namespace_of(before.login);
+        self.session.login.log_in_by_certificate(shared, self.output.transport());
+        self.follow_namespace(shared);
+    }
+
+    /// Moves the connection into the namespace of its login. Call this after every change of the login.
+    pub(crate) fn follow_namespace(&mut self, shared: &Shared) {
+        let tenancy = self.session.login.tenancy();
+        self.session.database = self.session.database.within(tenancy.and_then(Tenancy::namespace));
+        let port = if tenancy.is_some() { Port::Plain } else { self.accepted_on };
+        if std::mem::replace(&mut self.port, port) != port {
+            self.map = (port == Port::Cluster).then(|| ClientMap::new(shared.map_number()));
+        }
+    }
+
+    /// Fails if the connection holds something that belongs to its present keyspace.
+    pub(crate) fn check_may_change_namespace(&self) -> Result<(), &'static str> {
+        let is_free = self.session.transaction.is_none()
+            && self.due.is_none()
+            && self.session.watched.is_empty()
+            && !self.is_subscribed();
+        is_free
+            .then_some(())
+            .ok_or("ERR a connection cannot change its namespace during MULTI, WATCH or a subscription")
     }
 
     /// Whether the connection's budgets allow another command. `crowded`: clients use more than half of their memory limit.

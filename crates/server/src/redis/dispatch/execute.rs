@@ -12,7 +12,7 @@ use crate::{
         local::{ScriptRunner, admin, authentication, client, key_reports, prove, server, transaction},
         render::ReplyKind,
         requests::{Handler, blocking, held},
-        session::{Session, lacking_level, lacking_sizes, protocol_level, random_cursor},
+        session::{lacking_level, lacking_sizes, protocol_level, random_cursor},
     },
 };
 use clockwise_commands::{
@@ -394,11 +394,7 @@ impl Handler<'_> {
             }
             ConnectionCommand::Reset => {
                 self.pubsub(|it| it.leave());
-                self.client.session = Session::new(&self.driver.shared, self.client.remote);
-                self.client
-                    .session
-                    .login
-                    .log_in_by_certificate(&self.driver.shared, self.client.output.transport());
+                self.client.reset(&self.driver.shared);
                 self.reply(|writer| writer.simple("RESET"));
             }
             ConnectionCommand::Select(database) => {

@@ -44,7 +44,9 @@ impl Handler<'_> {
     fn query_all_shards(&mut self, purpose: Purpose) {
         let list = ClientList::new(purpose.clone(), self.driver.shared.shards);
         let seq = self.begin(PendingWork::ClientList(Box::new(list)));
-        let call = ClientListQuery { shard: self.driver.id, connection: self.connection, seq, purpose };
+        let namespace = self.client.session.database.namespace();
+        let call =
+            ClientListQuery { shard: self.driver.id, connection: self.connection, seq, purpose, namespace };
         self.driver.shared.mailboxes.broadcast(|| ShardMessage::ListClients(Box::new(call.clone())));
     }
 
@@ -93,7 +95,7 @@ impl Handler<'_> {
         match command {
             PubSubCommand::Publish(message) => self.publish(&message),
             PubSubCommand::ScriptResult(result) => {
-                self.queues.pubsub.outgoing.push_all(self.driver, &result.0);
+                self.queues.pubsub.outgoing.push_all(self.driver, self.client.session.database, &result.0);
                 self.reply(|writer| writer.reply(&result.1));
             }
             PubSubCommand::Subscribe(Topic::ShardChannel, _) if self.client.due.is_some() => {
@@ -128,7 +130,12 @@ impl Handler<'_> {
         }
         let seq = self.begin(PendingWork::One(ReplyKind::Done));
         self.client.publishing += 1;
-        self.queues.pubsub.outgoing.push(self.driver, message, Some((self.connection, seq)));
+        self.queues.pubsub.outgoing.push(
+            self.driver,
+            self.client.session.database,
+            message,
+            Some((self.connection, seq)),
+        );
         self.driver.flush_later();
     }
 }

@@ -3,17 +3,27 @@
 use super::reply::LocalReply;
 use crate::{
     driver::Driver,
-    redis::connection::Connection,
-    shared::logins::{self, LoginRefusal, THROTTLED},
+    redis::{
+        connection::Connection,
+        session::{Entrance, Login},
+    },
+    shared::{
+        Shared,
+        logins::{self, LoginRefusal, THROTTLED},
+    },
 };
-use clockwise_commands::{Command, ConnectionCommand, Hello};
+use clockwise_commands::{Command, ConnectionCommand, Hello, NamespaceCommand, ServerCommand};
 use clockwise_policy::{DEFAULT_USER, PasswordHash};
 
 const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the default user. \
                            Are you sure your configuration is correct?";
 
-/// Whether the command is a login that must wait for its turn after failed logins.
+pub(super) const CONFINED: &str =
+    "ERR this connection stays in its namespace: open another one for this login";
+
+/// Whether the command is a login that must wait: for its turn after failed logins, or for earlier commands because it may
+/// change the namespace.
 #[inline]
 pub(crate) fn waits_for_login(command: &Command, client: &mut Connection, driver: &Driver) -> bool {
     match command {
@@ -23,6 +33,9 @@ pub(crate) fn waits_for_login(command: &Command, client: &mut Connection, driver
         Command::Connection(ConnectionCommand::Hello(Hello {
             credentials: Some((user, password)), ..
         })) => waits_for_turn(user, password, client, driver),
+        Command::Connection(ConnectionCommand::Reset) => {
+            client.session.login.tenancy().is_some() && !client.replies.is_empty()
+        }
         _ => false,
     }
 }
@@ -30,6 +43,9 @@ pub(crate) fn waits_for_login(command: &Command, client: &mut Connection, driver
 /// Leaves the login's turn in the connection, unless the throttle refuses the login.
 #[cold]
 fn waits_for_turn(name: &[u8], password: &[u8], client: &mut Connection, driver: &Driver) -> bool {
+    if !client.replies.is_empty() && !driver.shared.policy.current().namespaces.is_empty() {
+        return true;
+    }
     let now_ms = driver.reading.now.mono_ms;
     if client.login_turn.is_none() {
         let throttle = &driver.shared.logins.throttle;
@@ -46,35 +62,69 @@ pub(crate) fn auth(
     client: &mut Connection,
     driver: &Driver,
 ) -> LocalReply {
-    let shared = &driver.shared;
-    let is_open =
-        || shared.logins.is_nopass(shared.policy.current().users.default_user(), client.remote.ip());
-    let result = if name.is_none() && is_open() {
-        client.login_turn = None;
-        Err(NO_PASSWORD)
-    } else {
-        log_in(name.unwrap_or(DEFAULT_USER), password, client, driver)
-    };
-    result.map_or_else(LocalReply::error, |()| LocalReply::ok())
+    log_in(name, password, client, driver).map_or_else(LocalReply::error, |()| LocalReply::ok())
 }
 
-/// Makes the connection this user. After an error, which is the reply, the connection stays the user that it was.
+/// Makes the connection this user. After an error, which is the reply, the connection stays the user that it was. But it
+/// does not stay `default` without a login if it was meant for a namespace: its next commands may be on their way.
 pub(super) fn log_in(
-    name: &[u8],
+    name: Option<&[u8]>,
     password: &[u8],
     client: &mut Connection,
     driver: &Driver,
 ) -> Result<(), &'static str> {
-    let (shared, now_ms) = (&driver.shared, driver.reading.now.mono_ms);
+    let (shared, policy) = (&driver.shared, driver.shared.policy.current());
     let turn = client.login_turn.take().map(|turn| *turn);
-    let credentials = (name, &PasswordHash::of(password));
-    let actor = || client.actor(name, now_ms);
-    match logins::finish(shared, turn, credentials, client.remote.ip(), now_ms, actor) {
-        Ok(user) => {
-            client.session.login.log_in(user);
-            Ok(())
+    let (has_name, name) = (name.is_some(), name.unwrap_or(DEFAULT_USER));
+    let is_at_port = client.session.login.tenancy().is_some_and(|it| it.entrance == Entrance::Port);
+    if is_at_port && name == DEFAULT_USER && !logins::is_for_namespace(password) {
+        return has_name.then(|| client.session.login.log_in_by_port()).ok_or(NO_PASSWORD);
+    }
+    let (address, now_ms) = (client.remote.ip(), driver.reading.now.mono_ms);
+    let is_for_namespace = logins::is_for_namespace(password)
+        || shared
+            .logins
+            .meant_user(&policy.users, name, password)
+            .is_some_and(|user| user.namespace().is_some());
+    let is_needless =
+        !has_name && !is_for_namespace && shared.logins.is_nopass(policy.users.default_user(), address);
+    if is_needless && policy.namespaces.is_empty() {
+        return Err(NO_PASSWORD);
+    }
+    let login = &client.session.login;
+    let user = match logins::finish(shared, &policy, turn, (name, password), address, now_ms, || {
+        client.actor(name, now_ms)
+    }) {
+        Err(LoginRefusal::Throttled) => {
+            // Whatever the password, or the next command would show whether it was right.
+            if !policy.namespaces.is_unused() {
+                client.session.login.require_credentials();
+            }
+            return Err(THROTTLED);
         }
+        _ if is_needless => Err(NO_PASSWORD),
         Err(LoginRefusal::Wrong) => Err(WRONG_PASSWORD),
-        Err(LoginRefusal::Throttled) => Err(THROTTLED),
+        Ok(user) if !login.may_become(&user) => Err(CONFINED),
+        Ok(user) if user.namespace() != login.namespace() => {
+            client.check_may_change_namespace().map(|()| user)
+        }
+        Ok(user) => Ok(user),
+    };
+    if user.is_err() && is_for_namespace {
+        client.session.login.require_credentials();
+    }
+    client.session.login.log_in(user?, &policy, shared);
+    client.follow_namespace(shared);
+    Ok(())
+}
+
+/// Whether a command may move the connection into another keyspace.
+pub(super) fn may_change_namespace(command: &Command, login: &Login, shared: &Shared) -> bool {
+    match command {
+        Command::Connection(
+            ConnectionCommand::Auth { .. } | ConnectionCommand::Hello(Hello { credentials: Some(_), .. }),
+        ) => !login.is_confined() && !shared.policy.current().namespaces.is_unused(),
+        Command::Server(ServerCommand::Namespace(command)) => matches!(**command, NamespaceCommand::Use(_)),
+        _ => false,
     }
 }

@@ -1,6 +1,6 @@
 //! Commands about the connection itself: `HELLO`, `CLIENT …` and `CW.SESSION`.
 
-use super::{authentication, reply::LocalReply};
+use super::{authentication, reply::LocalReply, users::visible_user};
 use crate::{
     driver::Driver,
     redis::{
@@ -14,7 +14,7 @@ use clockwise_core::request::{Level, Rejected};
 
 pub(crate) fn hello(hello: Hello, client: &mut Connection, driver: &Driver) -> LocalReply {
     if let Some((user, password)) = &hello.credentials
-        && let Err(text) = authentication::log_in(user, password, client, driver)
+        && let Err(text) = authentication::log_in(Some(user), password, client, driver)
     {
         return LocalReply::error(text);
     }
@@ -56,7 +56,9 @@ pub(crate) fn run(command: ClientCommand, client: &mut Connection, driver: &Driv
         ClientCommand::List(filter) => return LocalReply::FromShards(Purpose::List(filter)),
         ClientCommand::Kill(kill) => {
             let policy = driver.shared.policy.current();
-            if let Some(user) = kill.user.as_ref().filter(|user| policy.users.get(user).is_none()) {
+            if let Some(user) =
+                kill.user.as_ref().filter(|user| visible_user(&policy.users, &session.login, user).is_none())
+            {
                 let text = format!("ERR No such user '{}'", clockwise_wire::error::echo(user));
                 return LocalReply::error(text);
             }

@@ -19,7 +19,7 @@ use clockwise_admin::view::SettingSource;
 use clockwise_commands::ConfigCommand;
 use clockwise_core::{gossip::ProtocolLevel, limits::STRING_BYTES, shard::Durability};
 use clockwise_policy::{Edited, PolicyEdit};
-use clockwise_wire::glob;
+use clockwise_wire::{error::echo, glob};
 use std::{borrow::Cow, sync::Arc};
 
 /// The longest part of an unknown name that an error quotes.
@@ -28,6 +28,10 @@ const NAME_BYTES: usize = 128;
 /// when the cluster is in trouble.
 const SLOW_LOG_PREFIX: &str = "slowlog-";
 
+/// The settings of the server that a namespace sees.
+const SHOWN_IN_NAMESPACES: &str = "appendfsync appendonly databases latency-monitor-threshold latency-tracking maxclients \
+    proto-max-bulk-len save slowlog-log-slower-than slowlog-max-len timeout";
+
 /// Carries out a command.
 pub(super) fn run(command: ConfigCommand, login: &Login, shared: &Arc<Shared>) -> LocalReply {
     let effective = run_time::refresh(shared);
@@ -35,7 +39,7 @@ pub(super) fn run(command: ConfigCommand, login: &Login, shared: &Arc<Shared>) -
     let is_redis = matches!(command, ConfigCommand::Set(_));
     let edit = match command {
         ConfigCommand::Get(patterns) => {
-            let found = find(&shared.settings, &effective, &patterns);
+            let found = find(shown(shared, &effective, login), &patterns);
             return LocalReply::with(move |writer| {
                 writer.map(found.len());
                 for (name, value) in &found {
@@ -45,6 +49,9 @@ pub(super) fn run(command: ConfigCommand, login: &Login, shared: &Arc<Shared>) -
             });
         }
         ConfigCommand::Show => return LocalReply::json(&effective.view()),
+        ConfigCommand::Set(pairs) if login.namespace().is_some() => {
+            return set_in_namespace(&shown(shared, &effective, login), &pairs);
+        }
         ConfigCommand::Set(pairs)
             if pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(b"requirepass")) =>
         {
@@ -136,12 +143,44 @@ fn redis_value(row: &Row, effective: &Effective) -> String {
     }
 }
 
-/// Settings whose name matches any of the patterns, each once.
-fn find(settings: &Settings, effective: &Effective, patterns: &[Bytes]) -> Vec<(String, String)> {
+/// The names and values of all settings.
+fn all(settings: &Settings, effective: &Effective) -> impl Iterator<Item = (String, String)> {
     let fixed = fixed(settings).into_iter().map(|(name, value)| (name.to_owned(), value));
-    let run_time = RUN_TIME_ROWS.iter().map(|row| (redis_name(row), redis_value(row, effective)));
-    let matches = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes(), true));
-    let mut found: Vec<_> = fixed.chain(run_time).filter(|(name, _)| matches(name)).collect();
+    fixed.chain(RUN_TIME_ROWS.iter().map(|row| (redis_name(row), redis_value(row, effective))))
+}
+
+/// The names and values that `CONFIG GET` shows to a connection.
+fn shown(shared: &Shared, effective: &Effective, login: &Login) -> Vec<(String, String)> {
+    let all = all(&shared.settings, effective);
+    let Some(namespace) = login.namespace() else { return all.collect() };
+    let own = shared.policy.current().namespaces.get(namespace).map(|entry| {
+        [
+            ("cluster-enabled", "no".to_owned()),
+            ("maxmemory", entry.max_bytes.unwrap_or(0).to_string()),
+            ("maxmemory-policy", entry.eviction.redis_text().to_owned()),
+        ]
+    });
+    let own = own.into_iter().flatten().map(|(name, value)| (name.to_owned(), value));
+    all.filter(|(name, _)| SHOWN_IN_NAMESPACES.split(' ').any(|shown| shown == name)).chain(own).collect()
+}
+
+/// `CONFIG SET` in a namespace succeeds only if it changes nothing.
+fn set_in_namespace(shown: &[(String, String)], pairs: &[(Bytes, Bytes)]) -> LocalReply {
+    let is_same = |given: &Bytes, present: &str| given.eq_ignore_ascii_case(present.as_bytes());
+    let changed = pairs
+        .iter()
+        .find(|(name, value)| !shown.iter().any(|it| is_same(name, &it.0) && is_same(value, &it.1)));
+    changed.map_or_else(LocalReply::ok, |(name, _)| {
+        LocalReply::error(format!(
+            "ERR CONFIG SET failed (possibly related to argument '{}') - a namespace cannot change settings",
+            echo(name)
+        ))
+    })
+}
+
+/// Settings whose name matches any of the patterns, each once.
+fn find(mut found: Vec<(String, String)>, patterns: &[Bytes]) -> Vec<(String, String)> {
+    found.retain(|(name, _)| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes(), true)));
     found.sort();
     found
 }
@@ -266,7 +305,10 @@ mod tests {
         let (settings, effective) = defaults();
         let names = |patterns: &[&'static str]| {
             let patterns: Vec<Bytes> = patterns.iter().map(|pattern| Bytes::from(*pattern)).collect();
-            find(&settings, &effective, &patterns).into_iter().map(|(name, _)| name).collect::<Vec<_>>()
+            find(all(&settings, &effective).collect(), &patterns)
+                .into_iter()
+                .map(|(name, _)| name)
+                .collect::<Vec<_>>()
         };
         assert_eq!(names(&["save", "APPENDONLY", "append*"]), ["appendfsync", "appendonly", "save"]);
         assert!(names(&["no-such-setting"]).is_empty());
@@ -275,7 +317,7 @@ mod tests {
     #[test]
     fn everything_can_be_set_to_what_it_is_without_a_write() {
         let (settings, effective) = defaults();
-        let all = find(&settings, &effective, &["*".into()]);
+        let all = find(all(&settings, &effective).collect(), &["*".into()]);
         let pairs: Vec<(&str, &str)> = all.iter().map(|(name, value)| (&**name, &**value)).collect();
         assert_eq!(set(&pairs), Ok(Vec::new()));
         for shown in [("cw-hints", "1073741824"), ("cw-disk-reserve", "auto"), ("loglevel", "notice")] {

@@ -1,6 +1,6 @@
 //! `CW.PROVE`: a client that proves the cluster secret gets all rights, whatever users there are.
 
-use super::reply::LocalReply;
+use super::{authentication::CONFINED, reply::LocalReply};
 use crate::{
     driver::Driver,
     redis::{
@@ -20,6 +20,7 @@ pub(crate) fn run(proof: Option<&SecretProof>, client: &mut Connection, driver: 
     // A challenge is good for one attempt.
     let challenge = client.session.challenge.take();
     let answer = match (proof, challenge) {
+        _ if client.session.login.is_confined() => Err(CONFINED),
         _ if driver.shared.secrets.current().iter().all(|secret| secret.bytes().is_empty()) => {
             Err("ERR this server has no cluster secret: start it with --cluster-secret-file")
         }

@@ -21,6 +21,7 @@ use clockwise_commands::{
 use clockwise_core::{
     change::{Conditions, NoKeys},
     gossip::ProtocolLevel,
+    key::Namespace,
 };
 use clockwise_wire::{error::WireError, resp::Reply};
 use std::sync::atomic::Ordering::Relaxed;
@@ -36,6 +37,10 @@ pub(crate) struct ScriptRunner<'a> {
 impl<'a> ScriptRunner<'a> {
     pub(crate) fn new(driver: &'a Driver, client: &'a Connection) -> ScriptRunner<'a> {
         ScriptRunner { driver, client, shared: &driver.shared, wall_ms: driver.reading.now.wall_ms }
+    }
+
+    fn namespace(&self) -> Option<Namespace> {
+        self.client.session.database.namespace()
     }
 
     /// The command that runs a script: a read-modify-write of its key, or a ready reply if the script names no key or cannot run.
@@ -77,7 +82,7 @@ impl<'a> ScriptRunner<'a> {
             Err(error) => return Command::Reply(Reply::from(&error)),
         };
         if has_text {
-            match self.shared.admin.scripts.check(&script.text) {
+            match self.shared.admin.scripts.check(self.namespace(), &script.text) {
                 Ok(is_new) => self.share_with_others(&script.text, usize::from(is_new)),
                 Err(error) => return Command::Reply(Reply::Error(error.into())),
             }
@@ -135,7 +140,7 @@ impl<'a> ScriptRunner<'a> {
         if times > 0 && fits && self.shared.membership().protocol().at_least >= ProtocolLevel::V2 {
             scripts.sharing.fetch_add(times * text.len(), Relaxed);
             for text in std::iter::repeat_n(Bytes::copy_from_slice(text), times) {
-                self.shared.mailboxes[0].post(ShardMessage::Script(text));
+                self.shared.mailboxes[0].post(ShardMessage::Script(self.namespace(), text));
             }
         }
     }
@@ -145,7 +150,7 @@ impl<'a> ScriptRunner<'a> {
         clockwise_script::begin();
         clockwise_script::check(text)?;
         let digest = clockwise_script::digest(text);
-        self.shared.admin.scripts.load(&digest, text);
+        self.shared.admin.scripts.load(self.namespace(), &digest, text);
         // Shared even if this server knows the script: another server may have restarted and answered `NOSCRIPT`.
         self.share_with_others(text, 2);
         Ok(digest)
@@ -154,9 +159,12 @@ impl<'a> ScriptRunner<'a> {
     fn source(&self, source: &Source) -> Result<Bytes, WireError> {
         match source {
             Source::Text(text) => Ok(text.clone()),
-            Source::Digest(digest) => {
-                self.shared.admin.scripts.find(digest).ok_or(WireError::Answer(NO_SCRIPT.into()))
-            }
+            Source::Digest(digest) => self
+                .shared
+                .admin
+                .scripts
+                .find(self.namespace(), digest)
+                .ok_or(WireError::Answer(NO_SCRIPT.into())),
         }
     }
 
@@ -171,11 +179,11 @@ impl<'a> ScriptRunner<'a> {
             ScriptCommand::Exists(digests) => Reply::Array(
                 digests
                     .iter()
-                    .map(|digest| Reply::Integer(i64::from(scripts.find(digest).is_some())))
+                    .map(|digest| Reply::Integer(i64::from(scripts.find(self.namespace(), digest).is_some())))
                     .collect(),
             ),
             ScriptCommand::Flush => {
-                scripts.flush();
+                scripts.flush(self.namespace());
                 Reply::Simple("OK".into())
             }
         }

@@ -1,12 +1,13 @@
 //! The commands of Redis about the server, such as `INFO`, `CLUSTER`, `TIME` and `SLOWLOG`.
 
-use super::{config, reply::LocalReply, scripts::ScriptRunner, users};
+use super::{config, namespaces, reply::LocalReply, scripts::ScriptRunner, users};
 use crate::{
     driver::Driver,
     process,
     redis::{
         connection::Connection,
         render::{Report, cluster},
+        session::Tenancy,
     },
     shared::{Port, Shared},
     status::snapshot,
@@ -19,6 +20,7 @@ use std::{
 };
 
 pub(crate) fn run(command: ServerCommand, client: &mut Connection, driver: &Driver) -> LocalReply {
+    let namespace = client.session.database.namespace();
     match command {
         ServerCommand::Time => LocalReply::with(write_time),
         ServerCommand::NewToken => new_token(driver.reading.now.wall_ms),
@@ -26,7 +28,7 @@ pub(crate) fn run(command: ServerCommand, client: &mut Connection, driver: &Driv
         ServerCommand::Help(spec) => LocalReply::with(move |writer| write_help(spec, writer)),
         ServerCommand::Cluster(command) => describe_cluster(command, client, &driver.shared),
         ServerCommand::Info { sections } => {
-            match Report::new(driver, client.port, &client.session.login.keys(), &sections) {
+            match Report::new(driver, client.port, &client.session.login, &sections) {
                 report if report.needs_keys => LocalReply::WithKeyCount(report),
                 report => LocalReply::with(move |writer| writer.verbatim(report.text.as_bytes())),
             }
@@ -35,7 +37,7 @@ pub(crate) fn run(command: ServerCommand, client: &mut Connection, driver: &Driv
             let started_s = driver.reading.now.wall_ms.saturating_sub(driver.reading.now.mono_ms) / 1000;
             LocalReply::with(move |writer| writer.integer(started_s as i64))
         }
-        ServerCommand::MemoryStats => memory_stats(&driver.shared),
+        ServerCommand::MemoryStats => memory_stats(&driver.shared, namespace.is_some()),
         ServerCommand::Script(command) => {
             let reply = ScriptRunner::new(driver, client).administer(command);
             LocalReply::with(move |writer| writer.reply(&reply))
@@ -43,12 +45,18 @@ pub(crate) fn run(command: ServerCommand, client: &mut Connection, driver: &Driv
         ServerCommand::SlowLog(command) => {
             let (shared, keys) = (Arc::clone(&driver.shared), client.session.login.keys());
             let may_see = move |key: Option<&[u8]>| key.map_or(keys.reads_all(), |key| keys.may_read(key));
-            LocalReply::with(move |writer| shared.admin.slow_log.write(command, may_see, writer))
+            LocalReply::with(move |writer| shared.admin.slow_log.write(namespace, command, may_see, writer))
         }
         ServerCommand::Users(command) => users::run(command, &client.session.login, &driver.shared),
         ServerCommand::Config(command) => config::run(command, &client.session.login, &driver.shared),
+        ServerCommand::Namespace(command) => {
+            namespaces::run(*command, client, &driver.shared).unwrap_or_else(LocalReply::error)
+        }
         ServerCommand::ResetStatistics => {
-            driver.shared.admin.count_from(crate::status::snapshot(&driver.shared));
+            match client.session.login.tenancy().and_then(Tenancy::client) {
+                Some(counted) => counted.reset_totals(),
+                None => driver.shared.admin.count_from(snapshot(&driver.shared)),
+            }
             LocalReply::ok()
         }
     }
@@ -67,8 +75,8 @@ fn describe_cluster(command: ClusterCommand, client: &mut Connection, shared: &A
 }
 
 /// `MEMORY STATS`: the fields of Redis that are measured here, and those that are 0 in a Redis without followers and
-/// scripts.
-fn memory_stats(shared: &Shared) -> LocalReply {
+/// scripts. A namespace has no memory of its own, and gets 0 for all.
+fn memory_stats(shared: &Shared, is_in_namespace: bool) -> LocalReply {
     let memory = process::memory();
     let metrics = snapshot(shared);
     let clients = shared.client_memory.held() as u64;
@@ -82,14 +90,15 @@ fn memory_stats(shared: &Shared) -> LocalReply {
         ("lua.caches", 0),
         ("functions.caches", 0),
     ];
+    let shown = move |value: u64| if is_in_namespace { 0 } else { value };
     LocalReply::with(move |writer| {
         writer.map(fields.len() + 1);
         for (name, value) in fields {
             writer.bulk(name.as_bytes());
-            writer.integer(i64::try_from(value).unwrap_or(i64::MAX));
+            writer.integer(i64::try_from(shown(value)).unwrap_or(i64::MAX));
         }
         writer.bulk(b"peak.percentage");
-        writer.double(memory.resident as f64 * 100.0 / memory.peak.max(1) as f64);
+        writer.double(shown(memory.resident) as f64 * 100.0 / memory.peak.max(1) as f64);
     })
 }
 

@@ -2,7 +2,7 @@
 //!
 //! [`Execution`] plans the transaction, and says what the connection does next.
 
-use super::{reply::LocalReply, scripts::ScriptRunner};
+use super::{authentication::may_change_namespace, reply::LocalReply, scripts::ScriptRunner};
 use crate::{
     driver::Driver,
     limits::{INPUT_LARGE_BYTES, TRANSACTION_BYTES},
@@ -61,6 +61,10 @@ pub(crate) fn queue(mut call: Call, args: Args, client: &mut Connection, driver:
         // `CLIENT REPLY` would change the number of replies.
         Command::Connection(ConnectionCommand::Client(ClientCommand::Reply(_))) => {
             Some("ERR Command not allowed inside a transaction".to_owned())
+        }
+        // The keys of the later commands are placed when they are queued.
+        command if may_change_namespace(command, &client.session.login, &driver.shared) => {
+            Some("ERR Command not allowed inside a transaction: it may change the namespace".to_owned())
         }
         _ if call.moves_between_keys(&args) && !driver.shared.allows_batches() => {
             Some(Fault::NoBatches.text().to_owned())

@@ -7,7 +7,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{CommandSpec, UserCommand, find, resolve};
-use clockwise_policy::{DEFAULT_USER, PolicyEdit, Rules, Users};
+use clockwise_policy::{DEFAULT_USER, PolicyEdit, Rules, User, Users};
 use clockwise_wire::{
     error::echo,
     resp::{Args, ReplyWriter},
@@ -20,24 +20,19 @@ pub(super) fn run(command: UserCommand, login: &Login, shared: &Arc<Shared>) -> 
     match command {
         UserCommand::Set { name, rules } => set_user(login, shared, &name, &rules),
         UserCommand::Delete(names) => LocalReply::edit_policy(login, PolicyEdit::DeleteUsers(names)),
-        UserCommand::Get(name) => LocalReply::with(move |writer| match policy.users.get(&name) {
-            Some(user) => user.describe(startup.as_ref(), writer),
-            None => writer.null(),
-        }),
-        UserCommand::List => LocalReply::with(move |writer| {
-            writer.array(policy.users.iter().len());
-            policy.users.iter().for_each(|user| writer.bulk(&user.line(startup.as_ref())));
-        }),
-        UserCommand::Names => LocalReply::with(move |writer| {
-            writer.array(policy.users.iter().len());
-            policy.users.iter().for_each(|user| writer.bulk(user.name()));
-        }),
+        UserCommand::Get(name) => match visible_user(&policy.users, login, &name) {
+            Some(user) => LocalReply::with(move |writer| user.describe(startup.as_ref(), writer)),
+            None => LocalReply::with(|writer| writer.null()),
+        },
+        UserCommand::List => list(&policy.users, login, |user| user.line(startup.as_ref())),
+        UserCommand::Names => list(&policy.users, login, |user| user.name().to_vec()),
         UserCommand::WhoAmI => {
             let name = login.name().clone();
             LocalReply::with(move |writer| writer.bulk(&name))
         }
         UserCommand::DryRun { name, command } => {
-            LocalReply::with(move |writer| dry_run(&policy.users, &name, &command, writer))
+            let user = visible_user(&policy.users, login, &name);
+            LocalReply::with(move |writer| dry_run(user.as_deref(), &name, &command, writer))
         }
         UserCommand::Log(count) => {
             let (shared, user) = (Arc::clone(shared), Arc::clone(login.user()));
@@ -49,6 +44,24 @@ pub(super) fn run(command: UserCommand, login: &Login, shared: &Arc<Shared>) -> 
         }
         UserCommand::NewPassword { digits } => LocalReply::with(move |writer| new_password(digits, writer)),
     }
+}
+
+/// The users that a connection may learn of. In a namespace, `default` is the user of its port.
+fn visible_users<'a>(users: &'a Users, login: &'a Login) -> impl Iterator<Item = &'a Arc<User>> {
+    let of_port = Some(login.user()).filter(|user| user.name() == DEFAULT_USER && user.namespace().is_some());
+    users.iter().filter(|user| login.sees(user)).chain(of_port)
+}
+
+pub(super) fn visible_user(users: &Users, login: &Login, name: &[u8]) -> Option<Arc<User>> {
+    visible_users(users, login).find(|user| user.name() == name).cloned()
+}
+
+fn list(users: &Users, login: &Login, line: impl Fn(&User) -> Vec<u8>) -> LocalReply {
+    let lines: Vec<_> = visible_users(users, login).map(|user| line(user)).collect();
+    LocalReply::with(move |writer| {
+        writer.array(lines.len());
+        lines.iter().for_each(|line| writer.bulk(line));
+    })
 }
 
 /// `CONFIG SET requirepass password`: replaces all passwords of `default`. An empty password makes the user `nopass`.
@@ -81,8 +94,8 @@ fn set_user(login: &Login, shared: &Shared, name: &[u8], rules: &[impl AsRef<[u8
     }
 }
 
-fn dry_run(users: &Users, name: &[u8], command: &Args, writer: &mut ReplyWriter<'_>) {
-    let Some(user) = users.get(name) else {
+fn dry_run(user: Option<&User>, name: &[u8], command: &Args, writer: &mut ReplyWriter<'_>) {
+    let Some(user) = user else {
         return writer.error(&format!("ERR User '{}' not found", echo(name)));
     };
     let (word, second) = (command.get(0).unwrap_or_default(), command.get(1));

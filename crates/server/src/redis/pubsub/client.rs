@@ -11,6 +11,7 @@ use crate::{
     transport::Output,
 };
 use clockwise_commands::{Topic, resolve};
+use clockwise_core::key::Namespace;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Protocol},
@@ -57,6 +58,11 @@ pub(crate) struct SocketEffects {
 }
 
 impl PubSubClient<'_> {
+    /// It does not change while the connection has subscriptions.
+    pub(super) fn namespace(&self) -> Option<Namespace> {
+        self.session.database.namespace()
+    }
+
     pub(super) fn count_subscriptions(&self, topic: Topic) -> usize {
         self.subscriber.as_ref().map_or(0, |subscriber| subscriber.count(topic))
     }
@@ -74,14 +80,19 @@ impl PubSubClient<'_> {
             count_subscriber(&self.driver.metrics, 1);
         }
         subscriber.subscriptions.add(subscription.clone());
-        self.shard.index.add(self.driver, self.connection, subscription);
+        self.shard.index.add(self.driver, self.session.database.namespace(), self.connection, subscription);
     }
 
     /// Ends a subscription, if the connection has it.
     pub(super) fn unsubscribe(&mut self, subscription: Subscription) {
         let subscriber = self.subscriber.as_mut().expect("a command is running");
         if subscriber.subscriptions.remove(&subscription) {
-            self.shard.index.remove(self.driver, self.connection, subscription);
+            self.shard.index.remove(
+                self.driver,
+                self.session.database.namespace(),
+                self.connection,
+                subscription,
+            );
             if subscriber.subscriptions.is_empty() {
                 count_subscriber(&self.driver.metrics, -1);
             }
@@ -95,7 +106,11 @@ impl PubSubClient<'_> {
         };
         count_subscriber(&self.driver.metrics, -1);
         let pubsub = &mut *self.shard;
-        pubsub.ended.push((self.connection, std::mem::take(&mut subscriber.subscriptions)));
+        pubsub.ended.push((
+            self.session.database.namespace(),
+            self.connection,
+            std::mem::take(&mut subscriber.subscriptions),
+        ));
         // So that the next `PUBSUB` does not find the few subscriptions of a usual connection.
         pubsub.remove_ended(self.driver, TimeSlice(TimeSlice::WHOLE / 16));
         pubsub.has_work.notify_one();

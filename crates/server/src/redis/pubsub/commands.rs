@@ -36,6 +36,7 @@ impl PubSubClient<'_> {
             PubSubCommand::Unsubscribe(topic, names) => CommandTask::Unsubscribe(topic, listed(names)),
             PubSubCommand::Query(query) => CommandTask::Query(Box::new(self.shard.questions.ask(
                 self.driver,
+                self.session.database.namespace(),
                 self.connection,
                 port,
                 &query,

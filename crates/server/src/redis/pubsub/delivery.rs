@@ -25,6 +25,10 @@ const BYTES_A_STEP: usize = 8;
 impl PubSubClient<'_> {
     /// Gives the connection one copy of a message for each matching subscription, and counts them for the publisher.
     pub(crate) fn deliver(&mut self, batch: &MessageBatch, recipient: &Recipient, slice: &mut TimeSlice) {
+        // The index may still list a subscription from before the connection changed its namespace.
+        if batch.namespace != self.namespace() {
+            return;
+        }
         let (message, receivers) = &batch.messages[recipient.index];
         receivers.fetch_add(self.offer(message, recipient, slice), Relaxed);
     }

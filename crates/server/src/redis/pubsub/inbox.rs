@@ -58,8 +58,9 @@ impl Inbox {
                 slice.spend(TimeSlice::NAME / 4);
                 return Some(Recipient { connection, interest, index: self.begun - 1, number: self.number });
             }
-            let (message, _) = self.batches.front()?.messages.get(self.begun)?;
-            let look_ups = index.find(message, &mut self.candidates);
+            let batch = self.batches.front()?;
+            let (message, _) = batch.messages.get(self.begun)?;
+            let look_ups = index.find(batch.namespace, message, &mut self.candidates);
             slice.spend(look_ups * TimeSlice::NAME / 2 + 8 * self.candidates.len());
             (self.begun, self.number) = (self.begun + 1, self.number + 1);
         }

@@ -8,11 +8,12 @@ use crate::{
     limits::{PUBLISHED_BATCH_BYTES, PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES, PUBLISHERS_WAIT_BYTES},
     shared::{
         ConnectionId, Seq,
-        pubsub::{BatchNumber, Publishers, post_own},
+        pubsub::{BatchNumber, Publishers, post_own, with_namespace},
     },
 };
 use bytes::Bytes;
 use clockwise_commands::Publication;
+use clockwise_core::key::{Database, Namespace};
 
 /// The messages that a shard has yet to send.
 pub(crate) struct PublishQueue {
@@ -22,6 +23,7 @@ pub(crate) struct PublishQueue {
 }
 
 struct OpenBatch {
+    namespace: Option<Namespace>,
     encoded: Vec<u8>,
     messages: usize,
     places: Vec<(usize, ConnectionId, Seq)>,
@@ -43,16 +45,20 @@ impl PublishQueue {
     pub(crate) fn push(
         &mut self,
         driver: &Driver,
+        database: Database,
         message: &Publication,
         place: Option<(ConnectionId, Seq)>,
     ) {
+        let namespace = database.namespace();
         let has_room = |batch: &OpenBatch| {
-            batch.messages < PUBLISHED_BATCH_MESSAGES
+            batch.namespace == namespace
+                && batch.messages < PUBLISHED_BATCH_MESSAGES
                 && batch.encoded.len() + message.encoded_bytes() <= PUBLISHED_BATCH_BYTES
         };
         if !self.batches.last().is_some_and(has_room) {
             self.latest.number += 1;
-            self.batches.push(OpenBatch { encoded: self.latest.encode(), messages: 0, places: Vec::new() });
+            let encoded = with_namespace(namespace, &self.latest.encode());
+            self.batches.push(OpenBatch { namespace, encoded, messages: 0, places: Vec::new() });
         }
         let batch = self.batches.last_mut().expect("one was just added");
         message.encode(&mut batch.encoded);
@@ -64,11 +70,11 @@ impl PublishQueue {
 
     /// Queues the messages of a script. The script has run and cannot wait, so they are dropped if the queues are full.
     #[inline]
-    pub(crate) fn push_all(&mut self, driver: &Driver, messages: &[Publication]) {
+    pub(crate) fn push_all(&mut self, driver: &Driver, database: Database, messages: &[Publication]) {
         if !messages.is_empty() && self.waiting_bytes(driver) >= PUBLISHED_BYTES {
             return driver.metrics.pubsub.dropped.one();
         }
-        messages.iter().for_each(|message| self.push(driver, message, None));
+        messages.iter().for_each(|message| self.push(driver, database, message, None));
     }
 
     /// Whether publishers must wait until the shards have delivered what is queued.

@@ -10,13 +10,14 @@ use crate::{
     redis::session::Session,
     shared::{
         ConnectionId, Port,
-        pubsub::{ANSWER, PubSub, QUESTION},
+        pubsub::{ANSWER, PubSub, QUESTION, split_namespace, with_namespace},
     },
 };
 use bytes::Bytes;
 use clockwise_commands::{PubSubQuery, Topic, limits::CHANNEL_PATTERN_BYTES};
 use clockwise_core::{
     ids::MemberNumber,
+    key::Namespace,
     slot::Slot,
     varint::{Reader, put_bytes, put_u64},
 };
@@ -59,6 +60,7 @@ fn encode_question(number: u64, query: &PubSubQuery) -> Bytes {
 /// This server's answer to a question, while it is being made.
 #[derive(Debug)]
 struct LocalAnswer {
+    namespace: Option<Namespace>,
     asked: Asked,
     names: Reader,
     /// For a list: the pattern, and the latest name that was tried.
@@ -68,9 +70,10 @@ struct LocalAnswer {
 
 impl LocalAnswer {
     /// `None`: the question is malformed.
-    fn new(question: &Bytes) -> Option<LocalAnswer> {
+    fn new(message: &Bytes) -> Option<LocalAnswer> {
+        let (namespace, question) = split_namespace(message)?;
         let asked = *ASKED.get(usize::from(*question.get(HEAD_BYTES - 1)?))?;
-        let mut names = Reader::new(question.slice(HEAD_BYTES..));
+        let mut names = Reader::new(message.slice_ref(&question[HEAD_BYTES..]));
         let listing = match asked {
             Asked::Names(_) => {
                 Some(names.bytes().ok().filter(|pattern| pattern.len() <= CHANNEL_PATTERN_BYTES)?)
@@ -78,7 +81,13 @@ impl LocalAnswer {
             _ => None,
         };
         let encoded = [&[ANSWER], &question[1..HEAD_BYTES - 1], &[1]].concat();
-        Some(LocalAnswer { asked, names, listing: listing.map(|it| (Pattern::new(it), None)), encoded })
+        Some(LocalAnswer {
+            namespace,
+            asked,
+            names,
+            listing: listing.map(|it| (Pattern::new(it), None)),
+            encoded,
+        })
     }
 
     /// Returns whether the answer is finished.
@@ -88,10 +97,12 @@ impl LocalAnswer {
             match (self.asked, &mut self.listing) {
                 (Asked::Subscribers(topic), _) => {
                     let Ok(name) = self.names.bytes() else { return true };
-                    put_u64(&mut self.encoded, pubsub.subscribers(topic, &name) as u64);
+                    put_u64(&mut self.encoded, pubsub.subscribers(self.namespace, topic, &name) as u64);
                 }
                 (Asked::Names(topic), Some((pattern, latest))) => {
-                    let Some(name) = pubsub.name_after(topic, latest.as_ref()) else { return true };
+                    let Some(name) = pubsub.name_after(self.namespace, topic, latest.as_ref()) else {
+                        return true;
+                    };
                     let (matches, steps) = pattern.matches_with_steps(&name);
                     slice.spend(2 * steps + name.len());
                     if matches {
@@ -100,7 +111,7 @@ impl LocalAnswer {
                     *latest = Some(name);
                 }
                 _ => {
-                    put_u64(&mut self.encoded, pubsub.count_names(Topic::Pattern) as u64);
+                    put_u64(&mut self.encoded, pubsub.count_names(self.namespace, Topic::Pattern) as u64);
                     return true;
                 }
             }
@@ -152,6 +163,7 @@ impl Questions {
     pub(super) fn ask(
         &mut self,
         driver: &mut Driver,
+        namespace: Option<Namespace>,
         connection: ConnectionId,
         port: Port,
         query: &PubSubQuery,
@@ -159,12 +171,13 @@ impl Questions {
         // The clock keeps an answer to the previous process from being taken for one to this.
         self.latest = (self.latest + 1).max(driver.reading.now.wall_ms << 16);
         let (number, question) = (self.latest, encode_question(self.latest, query));
+        let message = Bytes::from(with_namespace(namespace, &question));
         let awaited = if port == Port::Plain { driver.live_peers() } else { Vec::new() };
         if !awaited.is_empty() {
-            driver.send_pubsub(&awaited, driver.own_cell(), question.clone());
+            driver.send_pubsub(&awaited, driver.own_cell(), message.clone());
             self.asked.insert(number, (connection, driver.reading.now.mono_ms + PUBSUB_ANSWER_MS));
         }
-        let local = LocalAnswer::new(&question).expect("the question was just encoded");
+        let local = LocalAnswer::new(&message).expect("the question was just encoded");
         RunningQuery {
             number,
             asked: local.asked,
@@ -185,7 +198,7 @@ impl Questions {
         cell: Slot,
         bytes: &[u8],
     ) -> Option<ConnectionId> {
-        let &[kind, number @ .., _] = bytes.first_chunk::<HEAD_BYTES>()?;
+        let &[kind, number @ .., _] = split_namespace(bytes)?.1.first_chunk::<HEAD_BYTES>()?;
         if kind != QUESTION {
             return self.asked.get(&u64::from_le_bytes(number)).map(|(connection, _)| *connection);
         }
@@ -319,7 +332,7 @@ mod tests {
         for (topic, name) in
             [(Topic::Channel, "b"), (Topic::Channel, "ab"), (Topic::Channel, "b"), (Topic::Pattern, "*")]
         {
-            pubsub.add_subscriber(topic, &name.into());
+            pubsub.add_subscriber(None, topic, &name.into());
         }
         let cases: [(PubSubQuery, &[u8], &[u8]); 4] = [
             (

@@ -11,7 +11,7 @@ use crate::{
     driver::Driver,
     shared::{ConnectionId, pubsub::MessageBatch},
 };
-use clockwise_core::{ids::MemberNumber, slot::Slot};
+use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot};
 use std::{collections::VecDeque, rc::Rc, sync::Arc};
 use tokio::sync::Notify;
 
@@ -25,7 +25,7 @@ pub(crate) struct ShardPubSub {
     /// The connections with a command that is not finished, in the order of their next turns.
     pub(crate) busy: VecDeque<ConnectionId>,
     /// Subscriptions that have ended with their connection, and are still in the index.
-    pub(super) ended: Vec<(ConnectionId, Subscriptions)>,
+    pub(super) ended: Vec<(Option<Namespace>, ConnectionId, Subscriptions)>,
     pub(crate) has_work: Rc<Notify>,
 }
 
@@ -63,11 +63,11 @@ impl ShardPubSub {
     /// Takes the subscriptions of connections that have ended out of the index.
     pub(crate) fn remove_ended(&mut self, driver: &Driver, mut slice: TimeSlice) {
         while !slice.is_over()
-            && let Some((connection, subscriptions)) = self.ended.last_mut()
+            && let Some((namespace, connection, subscriptions)) = self.ended.last_mut()
         {
             slice.spend(TimeSlice::NAME);
             match subscriptions.pop() {
-                Some(subscription) => self.index.remove(driver, *connection, subscription),
+                Some(subscription) => self.index.remove(driver, *namespace, *connection, subscription),
                 None => drop(self.ended.pop()),
             }
         }

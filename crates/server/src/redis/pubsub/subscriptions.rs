@@ -6,6 +6,7 @@
 use crate::{driver::Driver, shared::ConnectionId};
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
+use clockwise_core::key::Namespace;
 use clockwise_wire::glob::Pattern;
 use std::collections::{BTreeMap, btree_map::Entry};
 
@@ -109,10 +110,13 @@ pub(super) enum Interest {
     Prefix(usize),
 }
 
+/// The namespace, the indexed part of a name, and the connection.
+type IndexKey = (Option<Namespace>, Bytes, u64);
+
 /// The subscriptions of all connections of a shard. It may still list some that have ended.
 pub(super) struct SubscriptionIndex {
-    /// For each [`Topic`], the number of subscriptions by indexed part and connection.
-    by_topic: [BTreeMap<(Bytes, u64), usize>; 3],
+    /// For each [`Topic`], the number of subscriptions.
+    by_topic: [BTreeMap<IndexKey, usize>; 3],
     /// The number of patterns by the length of their prefix.
     prefix_lengths: [usize; PREFIX_BYTES + 1],
     count: u64,
@@ -125,22 +129,35 @@ impl Default for SubscriptionIndex {
 }
 
 impl SubscriptionIndex {
-    pub(super) fn add(&mut self, driver: &Driver, connection: ConnectionId, subscription: Subscription) {
+    pub(super) fn add(
+        &mut self,
+        driver: &Driver,
+        namespace: Option<Namespace>,
+        connection: ConnectionId,
+        subscription: Subscription,
+    ) {
         let Subscription { topic, indexed, name } = subscription;
         if topic == Topic::Pattern {
             self.prefix_lengths[indexed.len()] += 1;
         }
-        *self.by_topic[topic as usize].entry((indexed, connection.into())).or_default() += 1;
-        driver.shared.pubsub.add_subscriber(topic, &name);
+        *self.by_topic[topic as usize].entry((namespace, indexed, connection.into())).or_default() += 1;
+        driver.shared.pubsub.add_subscriber(namespace, topic, &name);
         self.set_count(driver, self.count + 1);
     }
 
-    pub(super) fn remove(&mut self, driver: &Driver, connection: ConnectionId, subscription: Subscription) {
+    pub(super) fn remove(
+        &mut self,
+        driver: &Driver,
+        namespace: Option<Namespace>,
+        connection: ConnectionId,
+        subscription: Subscription,
+    ) {
         let Subscription { topic, indexed, name } = subscription;
         if topic == Topic::Pattern {
             self.prefix_lengths[indexed.len()] -= 1;
         }
-        let Entry::Occupied(mut entry) = self.by_topic[topic as usize].entry((indexed, connection.into()))
+        let Entry::Occupied(mut entry) =
+            self.by_topic[topic as usize].entry((namespace, indexed, connection.into()))
         else {
             unreachable!("every subscription is in the index")
         };
@@ -148,7 +165,7 @@ impl SubscriptionIndex {
         if *entry.get() == 0 {
             entry.remove();
         }
-        driver.shared.pubsub.remove_subscriber(topic, name);
+        driver.shared.pubsub.remove_subscriber(namespace, topic, name);
         self.set_count(driver, self.count - 1);
     }
 
@@ -162,11 +179,17 @@ impl SubscriptionIndex {
 
     /// Appends the connections that may want a message: those with patterns, then those with its channel. Returns the number
     /// of look-ups.
-    pub(super) fn find(&self, message: &Publication, found: &mut Vec<(ConnectionId, Interest)>) -> usize {
+    pub(super) fn find(
+        &self,
+        namespace: Option<Namespace>,
+        message: &Publication,
+        found: &mut Vec<(ConnectionId, Interest)>,
+    ) -> usize {
         let mut look_ups = 0;
         let mut look_up = |topic: Topic, indexed: Bytes, interest| {
-            let entries = self.by_topic[topic as usize].range((indexed.clone(), 0)..=(indexed, u64::MAX));
-            found.extend(entries.map(|((_, connection), _)| (ConnectionId::from(*connection), interest)));
+            let entries = self.by_topic[topic as usize]
+                .range((namespace, indexed.clone(), 0)..=(namespace, indexed, u64::MAX));
+            found.extend(entries.map(|((.., connection), _)| (ConnectionId::from(*connection), interest)));
             look_ups += 1;
         };
         let channel = &message.channel;

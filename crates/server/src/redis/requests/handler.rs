@@ -260,6 +260,7 @@ impl Handler<'_> {
         let client = &mut *self.client;
         client.wake();
         if client.session.login.update(&self.driver.shared, now_ms) {
+            client.follow_namespace(&self.driver.shared);
             return self.pubsub(|it| it.follow_rights());
         }
         if client.is_idle() || client.output.blocked {

@@ -214,7 +214,7 @@ impl Handler<'_> {
                 let mut published = Vec::new();
                 self.client.audit_scripts(self.driver, &result);
                 result.take_publications(&mut published);
-                self.queues.pubsub.outgoing.push_all(self.driver, &published);
+                self.queues.pubsub.outgoing.push_all(self.driver, self.client.session.database, &published);
                 result.write(writer);
                 if result.is_error() { Verdict::Rejected } else { Verdict::Done }
             }

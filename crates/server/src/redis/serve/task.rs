@@ -55,10 +55,11 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
     let plain_client =
         shared.tls.as_ref().filter(|_| !transport.is_encrypted()).map(ClientTls::count_plain_client);
     let input = ClientInput::new(transport.clone());
-    let mut session = Session::new(shared, remote);
-    session.login.log_in_by_certificate(shared, &transport);
+    let session = Session::new(shared, remote, port);
     let mut client = Connection::new(shared.clients.next_id(), port, remote, transport, session, shared);
     client.is_spare = is_spare;
+    client.session.login.log_in_by_certificate(shared, client.output.transport());
+    client.follow_namespace(shared);
     let connection = clients.connections.insert(client);
     driver.metrics.clients.set(clients.connections.len() as u64);
     spawn_local(ConnectionTask { shard: shard.clone(), connection }.serve(input, plain_client));

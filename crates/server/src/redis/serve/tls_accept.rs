@@ -33,7 +33,7 @@ const NEEDS_TLS: &str = "ERR this port requires TLS: connect with redis-cli --tl
 pub(crate) async fn accept_with_tls(
     shared: Arc<Shared>,
     tls: Arc<ClientTls>,
-    listeners: [(std::net::TcpListener, Port); 2],
+    listeners: Vec<(std::net::TcpListener, Port)>,
 ) {
     let (_runs, stopped) = oneshot::channel::<()>();
     let for_thread = Arc::clone(&shared);

@@ -3,9 +3,10 @@
 //! A connection compares its login with the policy once before it works on input that it has read. So every command that was
 //! sent after an edit was answered meets the new rights, and a command of a user with all rights costs one branch.
 
+use super::tenancy::{Entrance, Tenancy};
 use crate::{
     shared::{
-        Shared,
+        Port, Shared,
         policy::{EditAuthor, PolicyCopy},
     },
     transport::Transport,
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use clockwise_admin::view::Traffic;
 use clockwise_commands::{KeyFilter, find};
 use clockwise_core::key::Database;
-use clockwise_policy::{KeyAccess, User};
+use clockwise_policy::{ClusterPolicy, KeyAccess, User};
 use clockwise_wire::resp::Args;
 use std::{net::IpAddr, sync::Arc};
 
@@ -32,6 +33,10 @@ enum Proof {
     None,
     /// `default` needed no password when the connection began. As in Redis, a later password does not log it out.
     Implicit,
+    /// It has not logged in, and must do so even if `default` needs no password: it is meant for a namespace.
+    Required,
+    /// It has come through the port of a namespace.
+    Port,
     /// A password or a certificate.
     Credentials,
     /// The cluster secret. The policy does not apply.
@@ -59,6 +64,8 @@ impl PolicyState {
 pub(crate) struct Login {
     user: Arc<User>,
     proof: Proof,
+    /// `None`: the sharded keyspace.
+    tenancy: Option<Box<Tenancy>>,
     address: IpAddr,
     /// The name in the client's certificate, while an outdated policy lacks such a user.
     certificate_name: Option<Box<str>>,
@@ -84,7 +91,7 @@ pub(crate) struct Login {
 
 impl Login {
     /// The login of a new connection.
-    pub(crate) fn new(shared: &Shared, address: IpAddr) -> Login {
+    pub(crate) fn new(shared: &Shared, address: IpAddr, port: Port) -> Login {
         let seen = PolicyState::of(&shared.policy, shared.clock.read().now.mono_ms);
         let policy = shared.policy.current();
         let user = Arc::clone(policy.users.default_user());
@@ -92,6 +99,7 @@ impl Login {
         let mut login = Login {
             user,
             proof: if is_open { Proof::Implicit } else { Proof::None },
+            tenancy: None,
             address,
             certificate_name: None,
             seen,
@@ -106,11 +114,78 @@ impl Login {
             script_rights: None,
         };
         login.derive(is_open);
+        if let Port::Namespace(index) = port {
+            let (name, _) = &shared.settings.namespace_sockets[usize::from(index)];
+            login.tenancy = Some(Box::new(Tenancy::new(name, Entrance::Port, &policy, shared)));
+            login.log_in_by_port();
+        }
         login
     }
 
+    /// Makes a connection at the port of a namespace the `default` of that port.
+    pub(crate) fn log_in_by_port(&mut self) {
+        let tenancy = self.tenancy().expect("the port has a namespace");
+        (self.user, self.proof) = (Arc::new(User::of_port(&tenancy.name)), Proof::Port);
+        self.derive(true);
+    }
+
+    /// For the new login of `RESET`.
+    pub(crate) fn stay_in_namespace_of(&mut self, before: Login) {
+        if before.is_confined() || before.proof == Proof::Required {
+            self.tenancy = before.tenancy;
+            self.require_credentials();
+        }
+    }
+
+    /// Keeps a connection that has not logged in from acting as `default`.
+    pub(crate) fn require_credentials(&mut self) {
+        if matches!(self.proof, Proof::None | Proof::Implicit) {
+            self.proof = Proof::Required;
+        }
+        self.derive(self.is_authenticated && self.proof != Proof::Required);
+    }
+
+    /// `CW.NAMESPACE USE`.
+    pub(crate) fn use_namespace(&mut self, tenancy: Option<Tenancy>) {
+        assert!(!self.is_confined(), "the users of a namespace lack the right");
+        self.tenancy = tenancy.map(Box::new);
+    }
+
+    pub(crate) fn tenancy(&self) -> Option<&Tenancy> {
+        self.tenancy.as_deref()
+    }
+
+    /// The name of the connection's namespace.
+    pub(crate) fn namespace(&self) -> Option<&str> {
+        self.tenancy().map(|tenancy| &*tenancy.name)
+    }
+
+    /// The reply to every command, if the connection's namespace does not exist.
+    pub(crate) fn namespace_error(&self) -> Option<String> {
+        self.tenancy()?.error()
+    }
+
+    /// Whether the connection stays in its namespace until it is closed.
+    pub(crate) fn is_confined(&self) -> bool {
+        self.tenancy().is_some_and(|tenancy| tenancy.entrance != Entrance::Use)
+    }
+
+    pub(crate) fn may_become(&self, user: &User) -> bool {
+        !self.is_confined() || self.sees(user)
+    }
+
+    /// Whether the connection may learn of a user.
+    pub(crate) fn sees(&self, user: &User) -> bool {
+        self.namespace().is_none_or(|own| user.namespace() == Some(own))
+    }
+
     /// Makes the connection a user whose password or certificate was checked just now.
-    pub(crate) fn log_in(&mut self, user: Arc<User>) {
+    pub(crate) fn log_in(&mut self, user: Arc<User>, policy: &ClusterPolicy, shared: &Shared) {
+        assert!(self.may_become(&user), "the caller has checked the namespace");
+        if !self.is_confined() {
+            self.tenancy =
+                user.namespace().map(|name| Box::new(Tenancy::new(name, Entrance::Login, policy, shared)));
+        }
         // `user` is at least as new as `seen`, so the next comparison with the policy notices any later edit.
         (self.user, self.proof, self.is_provisional) = (user, Proof::Credentials, !self.seen.is_current);
         self.derive(true);
@@ -124,11 +199,17 @@ impl Login {
     }
 
     fn try_certificate(&mut self, shared: &Shared) {
-        let name =
-            self.certificate_name.take().filter(|_| matches!(self.proof, Proof::None | Proof::Implicit));
+        let is_anonymous =
+            matches!(self.proof, Proof::None | Proof::Implicit | Proof::Required | Proof::Port);
+        let name = self.certificate_name.take().filter(|_| is_anonymous);
         let Some(name) = name else { return };
-        match shared.logins.by_certificate(&shared.policy.current().users, name.as_bytes()) {
-            Some(user) => self.log_in(user),
+        let policy = shared.policy.current();
+        match shared
+            .logins
+            .by_certificate(&policy.users, name.as_bytes())
+            .filter(|user| self.may_become(user))
+        {
+            Some(user) => self.log_in(user, &policy, shared),
             None => self.certificate_name = Some(name).filter(|_| !self.seen.is_current),
         }
     }
@@ -152,12 +233,23 @@ impl Login {
         self.waits_since_ms.take_if(|_| self.seen.is_current);
         let policy = shared.policy.current();
         let since = std::mem::replace(&mut self.version, policy.version.number);
-        if matches!(self.proof, Proof::ClusterSecret | Proof::Revoked) {
+        if self.proof == Proof::Revoked {
             return true;
         }
+        if let Some(tenancy) = &mut self.tenancy {
+            tenancy.follow(&policy, shared);
+        }
         self.try_certificate(shared);
+        // A connection whose namespace is gone stays open until it has been told so.
+        if matches!(self.proof, Proof::ClusterSecret | Proof::Port | Proof::Required)
+            || self.namespace_error().is_some()
+        {
+            self.derive(self.is_authenticated);
+            return true;
+        }
         // A server that has missed some versions may find a new user with the name of the deleted one.
         let user = policy.users.get(self.user.name()).filter(|user| !policy.has_deleted(user.name(), since));
+        let user = user.filter(|user| self.keeps_namespace_as(user));
         let is_open = shared.logins.anonymous(&policy.users, self.address).is_some();
         let accepts_again = |user: &User| user.accepts_logins_of(&self.user, shared.logins.startup());
         self.proof = match (self.proof, user) {
@@ -175,13 +267,21 @@ impl Login {
         self.proof != Proof::Revoked
     }
 
+    /// Whether a new version of the connection's user still gives it its keyspace.
+    fn keeps_namespace_as(&self, user: &User) -> bool {
+        let may_use = || user.check(&Args::from_slices(&[b"cw.namespace", b"use"])).is_ok();
+        user.namespace() == self.user.namespace()
+            && (self.tenancy.is_none() || self.is_confined() || may_use())
+    }
+
     fn derive(&mut self, is_authenticated: bool) {
-        let (user, is_ready) = (&self.user, is_authenticated && !self.awaits_policy());
+        let (user, is_ready) =
+            (&self.user, is_authenticated && !self.awaits_policy() && self.namespace_error().is_none());
         let may = |name: &[u8]| is_ready && find(name).is_some_and(|spec| user.check_command(spec).is_ok());
         (self.may_get, self.may_set) = (may(b"get"), may(b"set"));
         self.is_authenticated = is_authenticated;
         self.is_unrestricted = is_ready && user.is_unrestricted();
-        self.script_rights = (!user.is_unrestricted() || !user.may_use_all_channels())
+        self.script_rights = (!user.has_all_rules() || !user.may_use_all_channels())
             .then(|| Arc::new(user.rights_line().into()));
         self.revision += 1;
     }

@@ -5,12 +5,14 @@ mod environment;
 mod login;
 mod random;
 mod settings;
+mod tenancy;
 mod transaction;
 mod upgrade;
 
 pub(super) use environment::environment;
-pub(super) use login::{CLUSTER_SECRET, KeyRights, Login};
+pub(super) use login::{CLUSTER_SECRET, Login};
 pub(super) use random::{next_seed, random_cursor};
 pub(super) use settings::{Session, Silence};
+pub(super) use tenancy::{Entrance, Tenancy};
 pub(super) use transaction::{DueTransaction, Transaction};
 pub(super) use upgrade::{check_level, lacking_level, lacking_sizes, protocol_level};

@@ -1,7 +1,7 @@
 //! The settings of a connection.
 
 use super::{login::Login, transaction::Transaction};
-use crate::shared::{RequestDefaults, Shared};
+use crate::shared::{Port, RequestDefaults, Shared};
 use bytes::Bytes;
 use clockwise_commands::{SessionChange, Watched};
 use clockwise_core::{
@@ -47,11 +47,11 @@ impl Session {
     }
 
     /// The session of a new connection.
-    pub(crate) fn new(shared: &Shared, remote: SocketAddr) -> Session {
+    pub(crate) fn new(shared: &Shared, remote: SocketAddr, port: Port) -> Session {
         let RequestDefaults { read, write, timeout_ms } = shared.run_time.requests();
         Session {
             protocol: Protocol::Resp2,
-            login: Login::new(shared, remote.ip()),
+            login: Login::new(shared, remote.ip(), port),
             challenge: None,
             database: Database::ZERO,
             name: Vec::new(),

@@ -10,7 +10,8 @@ use super::{
     audit::{Actor, AuditEvent},
 };
 use crate::settings::Settings;
-use clockwise_policy::{DEFAULT_USER, PasswordHash, User, Users};
+use clockwise_policy::{ClusterPolicy, DEFAULT_USER, PasswordHash, User, Users};
+use clockwise_wire::namespace::PASSWORD_PREFIX;
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -69,6 +70,23 @@ impl Logins {
         users.get(name).filter(|user| user.accepts_certificate()).cloned()
     }
 
+    /// The user that a login asks for. With the name `default`, the password may stand for the user of a namespace.
+    pub(crate) fn meant_user<'a>(
+        &self,
+        users: &'a Users,
+        name: &[u8],
+        password: &[u8],
+    ) -> Option<&'a Arc<User>> {
+        if name != DEFAULT_USER {
+            return users.get(name);
+        }
+        let (default, hash) = (users.default_user(), PasswordHash::of(password));
+        if default.has_password(&hash, self.startup()) {
+            return Some(default);
+        }
+        users.with_password(&hash).or(Some(default).filter(|_| !is_for_namespace(password)))
+    }
+
     /// Whether a password logs the user in. The caller has a turn from the throttle.
     pub(crate) fn accepts(&self, user: &User, password: &PasswordHash, address: IpAddr) -> bool {
         let is_right = match user.is_nopass(self.startup()) {
@@ -80,6 +98,11 @@ impl Logins {
     }
 }
 
+/// Whether a tool has made this password for the user of a namespace.
+pub(crate) fn is_for_namespace(password: &[u8]) -> bool {
+    password.starts_with(PASSWORD_PREFIX.as_bytes())
+}
+
 /// Logs in a client of HTTP, and audits a failure. Waits while the address is slowed down.
 pub(crate) async fn log_in(
     shared: &Shared,
@@ -87,30 +110,38 @@ pub(crate) async fn log_in(
     password: &[u8],
     address: SocketAddr,
 ) -> Result<Arc<User>, LoginRefusal> {
-    let (logins, password, now_ms) =
-        (&shared.logins, PasswordHash::of(password), shared.clock.read().now.mono_ms);
-    let turn = logins.throttle.begin(address.ip(), name, &password, now_ms);
+    let now_ms = shared.clock.read().now.mono_ms;
+    let turn = shared.logins.throttle.begin(address.ip(), name, &PasswordHash::of(password), now_ms);
     if let Some(turn) = turn.as_ref().filter(|turn| turn.due_ms > now_ms) {
         tokio::time::sleep(Duration::from_millis(turn.due_ms - now_ms)).await;
     }
     let now_ms = turn.as_ref().map_or(now_ms, |turn| turn.due_ms);
-    finish(shared, turn, (name, &password), address.ip(), now_ms, || Actor::http(name, address))
+    finish(shared, &shared.policy.current(), turn, (name, password), address.ip(), now_ms, || {
+        Actor::http(name, address)
+    })
 }
 
 /// Compares the password of a login whose turn has come, and audits a failure. Without a turn the login is refused.
 pub(crate) fn finish(
     shared: &Shared,
+    policy: &ClusterPolicy,
     turn: Option<LoginTurn>,
-    (name, password): (&[u8], &PasswordHash),
+    (name, password): (&[u8], &[u8]),
     address: IpAddr,
     now_ms: u64,
     actor: impl FnOnce() -> Actor,
 ) -> Result<Arc<User>, LoginRefusal> {
-    let policy = shared.policy.current();
-    let user = policy.users.get(name);
+    let hash = PasswordHash::of(password);
+    let user = shared.logins.meant_user(&policy.users, name, password);
     let result = turn.ok_or(LoginRefusal::Throttled).and_then(|turn| {
-        let user = user.filter(|user| shared.logins.accepts(user, password, address));
-        shared.logins.throttle.end(&turn, user.is_some(), now_ms);
+        let user = user.filter(|user| shared.logins.accepts(user, &hash, address));
+        // Whatever a `default` without a password accepts was a wrong guess at the passwords of the namespaces.
+        let is_guess = |user: &User| {
+            user.name() == DEFAULT_USER
+                && !policy.namespaces.is_empty()
+                && shared.logins.is_nopass(user, address)
+        };
+        shared.logins.throttle.end(&turn, user.is_some_and(|user| !is_guess(user)), now_ms);
         user.cloned().ok_or(LoginRefusal::Wrong)
     });
     if result.is_err() {

@@ -4,12 +4,13 @@
 //! has the value of a Redis that does not use the feature. The keys of the last section are counted as for `DBSIZE`,
 //! which asks other servers. Meanwhile the text before that section waits in a [`Report`].
 
+mod namespace;
 mod statistics;
 
 use crate::{
     driver::Driver,
     process,
-    redis::session::KeyRights,
+    redis::session::Login,
     shared::Port,
     status::{health, snapshot},
 };
@@ -56,7 +57,7 @@ fn push_section(
     text: &mut String,
     section: &str,
     driver: &Driver,
-    port: Port,
+    (port, login): (Port, &Login),
     (metrics, since): (&MetricsSnapshot, &MetricsSnapshot),
 ) {
     let title = match section {
@@ -67,13 +68,15 @@ fn push_section(
 
     let lines = match section {
         "server" => [server(driver, port), tls(driver)].concat(),
+        "persistence" => persistence(driver, metrics, login),
+        "replication" => replication(driver),
+        "cluster" => vec![("cluster_enabled", u8::from(port == Port::Cluster).to_string())],
+        _ if login.tenancy().is_some() => namespace::section(section, driver, login).unwrap_or_default(),
         "clients" => clients(driver, metrics),
         "memory" => memory(driver),
-        "persistence" => persistence(driver, metrics),
+
         "stats" => statistics::totals(metrics, since, &driver.shared.pubsub),
-        "replication" => replication(driver),
         "cpu" => cpu(),
-        "cluster" => vec![("cluster_enabled", u8::from(port == Port::Cluster).to_string())],
         "clockwise" => clockwise(driver),
         "commandstats" => return statistics::push_commands(text, metrics, since),
         "errorstats" => return statistics::push_errors(text, metrics, since),
@@ -88,7 +91,7 @@ fn server(driver: &Driver, port: Port) -> Lines {
     let settings = &driver.shared.settings;
     let (mode, port) = match port {
         Port::Cluster => ("cluster", settings.listen.cluster.port()),
-        Port::Plain => ("standalone", settings.listen.plain.port()),
+        Port::Plain | Port::Namespace(_) => ("standalone", settings.listen.plain.port()),
     };
     let uptime_s = driver.reading.now.mono_ms / 1000;
     vec![
@@ -150,8 +153,8 @@ fn memory(driver: &Driver) -> Lines {
     ]
 }
 
-fn persistence(driver: &Driver, metrics: &MetricsSnapshot) -> Lines {
-    vec![
+fn persistence(driver: &Driver, metrics: &MetricsSnapshot, login: &Login) -> Lines {
+    let mut lines = vec![
         ("loading", u8::from(health::is_loading(&driver.shared)).to_string()),
         ("async_loading", "0".to_owned()),
         // There are no snapshots: every acknowledged write is in the log.
@@ -163,11 +166,16 @@ fn persistence(driver: &Driver, metrics: &MetricsSnapshot) -> Lines {
         ("aof_rewrite_scheduled", "0".to_owned()),
         ("aof_last_bgrewrite_status", "ok".to_owned()),
         ("aof_last_write_status", if metrics.disk_full() { "err" } else { "ok" }.to_owned()),
-        ("aof_current_size", metrics.log.get("kept_bytes").unwrap_or(0).to_string()),
-        ("clockwise_log_backlog_bytes", metrics.log_backlog_bytes.to_string()),
-        ("clockwise_disk_full", u8::from(metrics.disk_full()).to_string()),
-        ("clockwise_damaged_slots", metrics.damaged_slots().to_string()),
-    ]
+    ];
+    if login.tenancy().is_none() {
+        lines.extend([
+            ("aof_current_size", metrics.log.get("kept_bytes").unwrap_or(0).to_string()),
+            ("clockwise_log_backlog_bytes", metrics.log_backlog_bytes.to_string()),
+            ("clockwise_disk_full", u8::from(metrics.disk_full()).to_string()),
+            ("clockwise_damaged_slots", metrics.damaged_slots().to_string()),
+        ]);
+    }
+    lines
 }
 
 /// Owners are equal: for Redis clients each server is a master without replicas.
@@ -222,7 +230,7 @@ pub(super) fn human(bytes: u64) -> String {
 
 impl Report {
     /// Writes the `requested` sections.
-    pub(crate) fn new(driver: &Driver, port: Port, rights: &KeyRights, requested: &[Bytes]) -> Report {
+    pub(crate) fn new(driver: &Driver, port: Port, login: &Login, requested: &[Bytes]) -> Report {
         let is = |word: &Bytes, names: &[&str]| names.iter().any(|name| word == name);
         let everything = requested.iter().any(|word| is(word, &["all", "everything"]));
         let default = requested.is_empty() || requested.iter().any(|word| is(word, &["default"]));
@@ -238,9 +246,9 @@ impl Report {
                 text.push_str("\r\n");
             }
             if section == "errorstats" {
-                rights.filter_errors(&mut metrics.traffic);
+                login.keys().filter_errors(&mut metrics.traffic);
             }
-            push_section(&mut text, section, driver, port, (&metrics, &since));
+            push_section(&mut text, section, driver, (port, login), (&metrics, &since));
             keys |= section == "keyspace";
         }
         let needs_keys = keys && driver.shared.topology().is_some();

@@ -1,0 +1,23 @@
+//! The reply to `CW.NAMESPACE LIST`.
+
+use serde::{Deserialize, Serialize};
+
+/// One namespace.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NamespaceView {
+    /// Its name.
+    pub name: String,
+    /// No other namespace ever has this id.
+    pub id: u32,
+    /// The slot of all its keys.
+    pub slot: u16,
+    /// The most bytes of its keys.
+    pub max_bytes: Option<u64>,
+    /// Which keys go at that limit: `none`, `volatile` or `all`.
+    pub eviction: String,
+    /// The names of its users.
+    pub users: Vec<String>,
+    /// The members that hold its keys.
+    pub owners: Vec<String>,
+}

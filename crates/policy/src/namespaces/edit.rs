@@ -1,0 +1,126 @@
+//! Adds, changes and removes namespaces, together with their users.
+
+use super::{
+    list::{NamespaceEntry, Namespaces},
+    slots::SlotChooser,
+};
+use crate::acl::{Rules, Users};
+use clockwise_commands::NamespaceLimits;
+use clockwise_core::{eviction::Eviction, key::Namespace};
+use clockwise_wire::namespace::unknown;
+
+/// The most namespaces, including removed ones whose keys are not deleted yet.
+const NAMESPACES: usize = 2_000;
+
+/// A clock beyond this many seconds since 1970 is wrong, and must not use up the ids.
+const LATEST_S: u32 = 4_000_000_000;
+
+/// A change of the namespaces. Rules set the password of the user that has the namespace's name.
+#[derive(Clone, Debug)]
+pub enum NamespaceEdit {
+    /// Makes a namespace.
+    Add(String, Option<Rules>, NamespaceLimits, SlotChooser),
+    /// Changes one.
+    Set(String, Option<Rules>, NamespaceLimits),
+    /// Deletes its users, and lists it as removed.
+    Remove(String),
+    /// Forgets removed namespaces whose keys are deleted, which frees their slots.
+    Purged(Vec<Namespace>),
+}
+
+impl NamespaceEdit {
+    /// After an error, which is the reply to the client, the caller discards both lists.
+    pub(crate) fn apply(
+        &self,
+        namespaces: &mut Namespaces,
+        users: &mut Users,
+        time_ms: u64,
+        random: u64,
+    ) -> Result<(), String> {
+        let (mut entry, password, limits) = match self {
+            NamespaceEdit::Add(name, ..) if namespaces.get(name).is_some() => {
+                return Err(format!("ERR the namespace '{name}' exists already"));
+            }
+            NamespaceEdit::Add(name, password, limits, slots) => {
+                let (name, namespace) = (name.as_str().into(), place(namespaces, slots, time_ms, random)?);
+                let entry = NamespaceEntry {
+                    name,
+                    namespace,
+                    max_bytes: None,
+                    eviction: Eviction::None,
+                    later: Default::default(),
+                };
+                (entry, password, limits)
+            }
+            NamespaceEdit::Set(name, password, limits) => {
+                (NamespaceEntry::clone(namespaces.get(name).ok_or_else(|| unknown(name))?), password, limits)
+            }
+            NamespaceEdit::Remove(name) => {
+                namespaces.remove(name, time_ms).ok_or_else(|| unknown(name))?;
+                let own = users.iter().filter(|user| user.namespace() == Some(name));
+                let names: Vec<_> = own.map(|user| user.name().clone()).collect();
+                return users.delete(&names).map(drop);
+            }
+            NamespaceEdit::Purged(purged) => {
+                namespaces.removed.retain(|removed| !purged.contains(&removed.namespace));
+                return Ok(());
+            }
+        };
+        if let Some(password) = password {
+            set_password(users, &entry.name, password)?;
+        }
+        entry.max_bytes = limits.max_bytes.unwrap_or(entry.max_bytes);
+        entry.eviction = limits.eviction.unwrap_or(entry.eviction);
+        namespaces.insert(entry);
+        Ok(())
+    }
+
+    /// The edit in the list of changes.
+    pub(crate) fn summary(&self) -> String {
+        let (verb, name, password, limits) = match self {
+            NamespaceEdit::Add(name, password, limits, _) => ("add", name, password, limits),
+            NamespaceEdit::Set(name, password, limits) => ("set", name, password, limits),
+            NamespaceEdit::Remove(name) => return format!("remove namespace {name}"),
+            NamespaceEdit::Purged(_) => {
+                return "forget removed namespaces, whose keys are deleted".to_owned();
+            }
+        };
+        let mut text = format!("{verb} namespace {name}");
+        text.extend(password.as_ref().map(|_| " password (redacted)"));
+        text.extend(limits.max_bytes.map(|bytes| format!(" maxbytes {}", bytes.unwrap_or(0))));
+        text.extend(limits.eviction.map(|eviction| format!(" eviction {}", eviction.text())));
+        text
+    }
+}
+
+/// The id and the slot of a new namespace.
+fn place(
+    namespaces: &Namespaces,
+    slots: &SlotChooser,
+    time_ms: u64,
+    random: u64,
+) -> Result<Namespace, String> {
+    if namespaces.iter().len() + namespaces.removed().len() >= NAMESPACES {
+        return Err(format!(
+            "ERR there may be at most {NAMESPACES} namespaces, including removed ones whose keys are not deleted yet"
+        ));
+    }
+    // `recover` can set the policy back, while the keys of a namespace that it has forgotten stay. The clock is not set back.
+    let now_s = u32::try_from(time_ms / 1_000).ok().filter(|now_s| *now_s <= LATEST_S).unwrap_or(0);
+    let id = namespaces.last_id.checked_add(1).map(|next| next.max(now_s));
+    let place = id.and_then(|id| Namespace::new(id, slots.choose(namespaces, random)?.number()));
+    place.ok_or_else(|| "ERR no id or slot is left for a namespace".to_owned())
+}
+
+/// Makes the user with the namespace's name if necessary. An existing one keeps its rights.
+fn set_password(users: &mut Users, name: &str, password: &Rules) -> Result<(), String> {
+    match users.get(name.as_bytes()) {
+        Some(user) if user.namespace() == Some(name) => {}
+        Some(_) => return Err(format!("ERR the user '{name}' exists already, and is not in this namespace")),
+        None => users.set(
+            name.as_bytes(),
+            &Rules::parse(&[&format!("namespace={name}"), "on", "~*", "&*", "+@all"], None)?,
+        )?,
+    }
+    users.set(name.as_bytes(), password)
+}

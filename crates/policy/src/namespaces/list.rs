@@ -1,0 +1,136 @@
+//! All namespaces of a cluster, and their stored form.
+
+use clockwise_core::{eviction::Eviction, key::Namespace};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// One namespace with its limits.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NamespaceEntry {
+    /// After a removal, another namespace may get the same name.
+    pub name: Arc<str>,
+    /// Its id and its slot.
+    pub namespace: Namespace,
+    /// The most bytes of its keys.
+    pub max_bytes: Option<u64>,
+    /// Which keys go at that limit.
+    pub eviction: Eviction,
+    /// Fields of later releases.
+    pub(super) later: Map<String, Value>,
+}
+
+/// A namespace whose keys are still to be deleted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RemovedNamespace {
+    /// Its id and its slot.
+    pub namespace: Namespace,
+    /// When it was removed, in milliseconds since 1970.
+    pub time_ms: u64,
+}
+
+/// The namespaces of a cluster. No two share a slot, not removed ones either.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(try_from = "StoredList", into = "StoredList")]
+pub struct Namespaces {
+    by_name: BTreeMap<Arc<str>, Arc<NamespaceEntry>>,
+    by_place: BTreeMap<Namespace, Arc<NamespaceEntry>>,
+    pub(super) removed: Vec<RemovedNamespace>,
+    /// The highest id that a namespace has had.
+    pub(super) last_id: u32,
+}
+
+impl Namespaces {
+    /// The namespace with this name.
+    pub fn get(&self, name: &str) -> Option<&Arc<NamespaceEntry>> {
+        self.by_name.get(name)
+    }
+
+    /// The namespace with this id and slot, unless it was removed.
+    pub fn find(&self, namespace: Namespace) -> Option<&Arc<NamespaceEntry>> {
+        self.by_place.get(&namespace)
+    }
+
+    /// All namespaces, sorted by name.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<NamespaceEntry>> {
+        self.by_name.values()
+    }
+
+    /// Whether there is no namespace. Removed ones do not count.
+    pub fn is_empty(&self) -> bool {
+        self.by_name.is_empty()
+    }
+
+    /// Whether the cluster has never had a namespace.
+    pub fn is_unused(&self) -> bool {
+        self.last_id == 0
+    }
+
+    /// The namespaces whose keys are still to be deleted, oldest first.
+    pub fn removed(&self) -> &[RemovedNamespace] {
+        &self.removed
+    }
+
+    pub(super) fn insert(&mut self, entry: NamespaceEntry) {
+        let entry = Arc::new(entry);
+        self.last_id = self.last_id.max(entry.namespace.id());
+        self.by_place.insert(entry.namespace, Arc::clone(&entry));
+        self.by_name.insert(Arc::clone(&entry.name), entry);
+    }
+
+    /// `None`: there is no such namespace.
+    pub(super) fn remove(&mut self, name: &str, time_ms: u64) -> Option<()> {
+        let namespace = self.by_name.remove(name)?.namespace;
+        self.removed.push(RemovedNamespace { namespace, time_ms });
+        self.by_place.remove(&namespace).map(drop)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredList {
+    last_id: u32,
+    live: BTreeMap<String, StoredEntry>,
+    /// Id, slot and time.
+    removed: Vec<(u32, u16, u64)>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredEntry {
+    id: u32,
+    slot: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_bytes: Option<u64>,
+    eviction: String,
+    #[serde(flatten)]
+    later: Map<String, Value>,
+}
+
+impl From<Namespaces> for StoredList {
+    fn from(namespaces: Namespaces) -> StoredList {
+        let live = namespaces.iter().map(|entry| {
+            let NamespaceEntry { name, namespace, max_bytes, eviction, later } = NamespaceEntry::clone(entry);
+            let (id, slot, eviction) = (namespace.id(), namespace.slot_number(), eviction.text().to_owned());
+            (name.to_string(), StoredEntry { id, slot, max_bytes, eviction, later })
+        });
+        let removed =
+            namespaces.removed.iter().map(|it| (it.namespace.id(), it.namespace.slot_number(), it.time_ms));
+        StoredList { last_id: namespaces.last_id, live: live.collect(), removed: removed.collect() }
+    }
+}
+
+impl TryFrom<StoredList> for Namespaces {
+    type Error = String;
+
+    fn try_from(stored: StoredList) -> Result<Namespaces, String> {
+        let place = |id, slot| Namespace::new(id, slot).ok_or("a namespace has an invalid id or slot");
+        let mut namespaces = Namespaces { last_id: stored.last_id, ..Namespaces::default() };
+        for (name, StoredEntry { id, slot, max_bytes, eviction, later }) in stored.live {
+            let (namespace, eviction) = (place(id, slot)?, Eviction::parse(&eviction)?);
+            namespaces.insert(NamespaceEntry { name: name.into(), namespace, max_bytes, eviction, later });
+        }
+        for (id, slot, time_ms) in stored.removed {
+            namespaces.removed.push(RemovedNamespace { namespace: place(id, slot)?, time_ms });
+        }
+        Ok(namespaces)
+    }
+}

@@ -1,0 +1,60 @@
+//! Counts the connections and commands of each namespace at this server, for its `INFO`.
+
+use crate::sync::Mutex;
+use clockwise_core::key::Namespace;
+use clockwise_policy::Namespaces;
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+/// The counters of the namespaces that have had a client.
+#[derive(Debug, Default)]
+pub(crate) struct NamespaceClients(Mutex<BTreeMap<Namespace, Arc<ClientTotals>>>);
+
+#[derive(Debug, Default)]
+struct ClientTotals {
+    connections: AtomicU64,
+    commands: AtomicU64,
+}
+
+/// Counts as a connection of its namespace until it is dropped.
+#[derive(Clone, Debug)]
+pub(crate) struct NamespaceClient(Arc<ClientTotals>);
+
+impl NamespaceClients {
+    pub(crate) fn enter(&self, namespace: Namespace) -> NamespaceClient {
+        let totals = Arc::clone(self.0.lock().entry(namespace).or_default());
+        totals.connections.fetch_add(1, Relaxed);
+        NamespaceClient(totals)
+    }
+
+    pub(super) fn keep_only(&self, namespaces: &Namespaces) {
+        self.0.lock().retain(|namespace, _| namespaces.find(*namespace).is_some());
+    }
+}
+
+impl NamespaceClient {
+    pub(crate) fn count_command(&self) {
+        self.0.commands.fetch_add(1, Relaxed);
+    }
+
+    /// The open connections of the namespace.
+    pub(crate) fn connected(&self) -> usize {
+        Arc::strong_count(&self.0) - 1
+    }
+
+    /// The connections and the commands since the start or [`Self::reset_totals`].
+    pub(crate) fn totals(&self) -> (u64, u64) {
+        (self.0.connections.load(Relaxed), self.0.commands.load(Relaxed))
+    }
+
+    /// `CONFIG RESETSTAT`.
+    pub(crate) fn reset_totals(&self) {
+        self.0.connections.store(0, Relaxed);
+        self.0.commands.store(0, Relaxed);
+    }
+}

@@ -1,0 +1,30 @@
+//! The names of namespaces, and the passwords that tools make for their users.
+
+use crate::error::echo;
+use alloc::{format, string::String};
+
+/// The longest name.
+const NAME_BYTES: usize = 64;
+
+/// Begins a generated password. A `default` without a password does not accept such a one, so an application whose
+/// namespace was removed gets an error instead of the sharded keyspace.
+pub const PASSWORD_PREFIX: &str = "cwns_";
+
+/// Refuses a name that would need escaping in a URL, a flag or a label. The error has no code.
+pub fn check_name(name: &str) -> Result<(), String> {
+    if name == "default" {
+        return Err("a namespace cannot be named 'default', because its first user gets its name".into());
+    }
+    let is_valid = name.len() <= NAME_BYTES
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    is_valid.then_some(()).ok_or_else(|| format!(
+        "'{}' is no name for a namespace: take 1 to {NAME_BYTES} letters, digits, '-', '_' and '.', with a letter or digit first",
+        echo(name.as_bytes())
+    ))
+}
+
+/// The reply to a client that names a namespace which the cluster lacks.
+pub fn unknown(name: &str) -> String {
+    format!("ERR the namespace '{name}' does not exist")
+}
