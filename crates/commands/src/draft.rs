@@ -88,6 +88,11 @@ impl<'a> Draft<'a> {
         self.entry.as_ref()
     }
 
+    /// Whether the commands so far have created the key.
+    pub(crate) fn is_created(&self) -> bool {
+        self.exists() && !self.existed
+    }
+
     /// Whether the key has a value of any type.
     pub(crate) fn exists(&self) -> bool {
         self.entry.is_some()

@@ -2,6 +2,8 @@
 //!
 //! Reads run beside reads, and plain `SET`s beside those of the same key, which `core` keeps in order. Any other command is *held*
 //! until its lane is idle. The held commands then start as one *round*, and share a change if that saves round trips.
+//!
+//! In a namespace nothing overlaps, not even reads, and scripts and transactions share rounds too (rule R62).
 
 use crate::{
     Call, Change, Command,
@@ -13,7 +15,7 @@ use alloc::{
     collections::{BTreeMap, VecDeque},
     vec::Vec,
 };
-use clockwise_core::{bug::Bug, request::Op, shard::Rmw, slot::Slot};
+use clockwise_core::{bug::Bug, key::is_namespaced, request::Op, shard::Rmw, slot::Slot};
 use hashbrown::HashTable;
 
 /// Lanes for which an idle connection keeps memory.
@@ -28,6 +30,8 @@ pub enum LaneAccess {
     Set,
     /// Any other write.
     Change,
+    /// Any command in a namespace.
+    Ordered,
 }
 
 impl LaneAccess {
@@ -55,9 +59,17 @@ pub struct LaneUse {
 }
 
 impl LaneUse {
+    /// Whether the command is in a namespace, where every command [waits](Lanes::gather) for those that have arrived behind it.
+    #[inline]
+    pub fn is_ordered(&self) -> bool {
+        self.access == LaneAccess::Ordered
+    }
+
     #[inline]
     fn overlaps(&self, other: &LaneUse) -> bool {
-        self.access == other.access && self.key == other.key && self.access != LaneAccess::Change
+        self.access == other.access
+            && self.key == other.key
+            && matches!(self.access, LaneAccess::Read | LaneAccess::Set)
     }
 }
 
@@ -100,6 +112,7 @@ pub struct Lanes<T> {
     has_writes: bool,
     /// Each key has a lane of its own.
     is_by_key: bool,
+    bug: Bug,
 }
 
 impl<T> Lanes<T> {
@@ -112,6 +125,7 @@ impl<T> Lanes<T> {
             ready: VecDeque::new(),
             has_writes: false,
             is_by_key,
+            bug,
         }
     }
 
@@ -119,6 +133,9 @@ impl<T> Lanes<T> {
     #[inline(always)]
     pub fn use_of(&self, access: LaneAccess, key: &[u8]) -> LaneUse {
         let slot = Slot::of(key);
+        let is_ordered =
+            is_namespaced(key) && !(self.bug.is(Bug::NamespaceReadsOverlap) && access == LaneAccess::Read);
+        let access = if is_ordered { LaneAccess::Ordered } else { access };
         let lane = LaneId(if self.is_by_key { (hash_of(key) >> 48) as u16 } else { slot.number() });
         LaneUse { slot, lane, access, key: if access == LaneAccess::Set { hash_of(key) } else { 0 } }
     }
@@ -221,7 +238,11 @@ impl<T> Lanes<T> {
         let held = self.held.get_mut(&id).expect("a ready lane has held commands");
         let mut current = held[0].0;
         let overlapping = held.iter().take_while(|(uses, ..)| uses.overlaps(&current)).count();
-        let shared = if env.allows_batches && !self.is_by_key { shared_commands(held, env) } else { 0 };
+        let shared = match () {
+            () if !env.allows_batches || self.is_by_key => 0,
+            () if current.is_ordered() => ordered_commands(held, env),
+            () => shared_commands(held, env),
+        };
         let is_shared = shared > overlapping;
         let commands: Vec<_> =
             held.drain(..shared.max(overlapping).max(1)).map(|(_, call, kept)| (call, kept)).collect();
@@ -238,7 +259,7 @@ impl<T> Lanes<T> {
 
     /// Forgets all commands.
     pub fn clear(&mut self) {
-        *self = Lanes { is_by_key: self.is_by_key, ..Lanes::new(Rmw::Linearizable, Bug::None) };
+        *self = Lanes { is_by_key: self.is_by_key, ..Lanes::new(Rmw::Linearizable, self.bug) };
     }
 
     fn lane(&mut self, id: LaneId) -> &mut Lane {
@@ -262,6 +283,25 @@ fn shared_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment) ->
     }
     // A batch takes two round trips, and a plain write that joins one needs a majority to be deleted.
     if changes > 1 || count > 2 && has_several_keys { count } else { 0 }
+}
+
+/// The same in a namespace.
+fn ordered_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment) -> usize {
+    let mut commands = 0;
+    let joins = |(_, call, _): &&(LaneUse, Call, T)| {
+        commands += match &call.command {
+            Command::Modify { change: Change::Transaction(changes), .. } => changes.len(),
+            Command::Modify { change: Change::Eval(_), .. } => 1,
+            _ if call.may_share_round() && (call.may_write() || env.reads_in_changes()) => 1,
+            _ => return false,
+        };
+        commands <= ROUND_COMMANDS
+    };
+    match held.iter().take_while(joins).count() {
+        // Only a runner repeats a change whose proposer has failed.
+        0 | 1 => usize::from(held[0].1.lane_access() != LaneAccess::Read),
+        count => count,
+    }
 }
 
 impl Call {

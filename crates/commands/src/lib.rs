@@ -11,6 +11,7 @@
 //! |---|---|
 //! | [`limits`], `args`, `reply`, `expiry`, `metric` | limits, reading arguments, making replies, labels of the metrics |
 //! | `weakening` | the ways in which a command can be weaker than in Redis |
+//! | `listing` | the names of keys for `KEYS` and `SCAN` inside a change |
 //! | `fault`, `slot_draft` | why a change is aborted, and the keys of a slot while a change works on them |
 //! | [`collection`] | the stored forms of hashes, sets, sorted sets and lists: inline, and in pages |
 //! | [`stream_form`] | a stream as the items of a collection |
@@ -55,6 +56,7 @@ mod keys;
 mod lanes;
 mod large;
 pub mod limits;
+mod listing;
 mod lists;
 #[cfg(test)]
 mod memory_store;
@@ -80,7 +82,7 @@ pub use args::Keys;
 pub use blocking::{Notice, PopFinding, WaitList, WaiterId};
 pub use change::{
     Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Oversized, PagedChange, Publication,
-    Script, ScriptDenial, SetReply, piece::without_envelope,
+    Script, ScriptDenial, SetReply, numbered::WriteNumber, piece::without_envelope,
 };
 pub use command::{
     Call, Command, DumpDetail, Eval, Lcs, PipelineOrder, RequestOptions, Source,
@@ -110,6 +112,7 @@ pub use expiry::Expiry;
 pub use fault::{Exceeded, Fault};
 pub use lanes::{LaneAccess, LaneId, LaneRound, LaneUse, Lanes};
 pub use large::{ReadProgress, WholeRead};
+pub use listing::{ListingQuery, Listings};
 pub use metric::{Access, Metric};
 pub use procedures::{KeyFilter, KeySelection, Permits, ScanGoal, WholeReply};
 pub use runner::{

@@ -223,3 +223,12 @@ pub(crate) const RENAME_BYTES_PER_MS: usize = 4_096;
 
 /// A transaction or script with more commands runs as a large change, even if it uses few keys.
 pub(crate) const LONG_RUN_COMMANDS: usize = 10_000;
+
+/// A `SCAN` inside a change examines at least so many keys, because each page is a request of the client's server.
+pub(crate) const LISTING_PAGE_KEYS: u64 = 1_000;
+/// How often a change is sent again with further listings.
+pub(crate) const LISTING_RUNS: u32 = 256;
+/// So many bytes of a source do not count as memory of each command that names it.
+pub(crate) const CACHED_SOURCE_BYTES: usize = 64 * 1024;
+/// A command of a namespace waits so long for a majority before it is refused, in milliseconds.
+pub(crate) const FAILOVER_MS: u64 = 2_000;

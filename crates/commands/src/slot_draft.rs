@@ -4,10 +4,12 @@ pub(crate) use crate::fault::Fault;
 use crate::{
     fault::Exceeded,
     limits::{ChangeLimits, USED_BYTES},
+    listing::Listings,
 };
 use alloc::{
     boxed::Box,
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     vec::Vec,
 };
 use bytes::Bytes;
@@ -86,6 +88,9 @@ pub(crate) struct UsedKeys {
     /// The change has found a header for each generation from its time up to this one.
     next_generation: u64,
     exceeded: Option<Exceeded>,
+    listings: Option<Arc<Listings>>,
+    /// For a script with listings: the keys that the earlier commands of its transaction have written, and whether each exists.
+    written_before: BTreeMap<Bytes, bool>,
 }
 
 /// What one change has read and written beside the key of its request.
@@ -185,7 +190,23 @@ impl<'a> SlotDraft<'a> {
     /// The contents with which a script begins.
     pub(crate) fn branch(&self) -> Option<Box<UsedKeys>> {
         let next_generation = self.contents.borrow().as_ref()?.next_generation;
-        Some(Box::new(UsedKeys { next_generation, ..UsedKeys::default() }))
+        let listings = self.listings().clone();
+        let written_before = if listings.is_some() { self.written() } else { BTreeMap::new() };
+        Some(Box::new(UsedKeys { next_generation, listings, written_before, ..UsedKeys::default() }))
+    }
+
+    /// The listings that the change carries.
+    pub(crate) fn listings(&self) -> RefMut<'_, Option<Arc<Listings>>> {
+        RefMut::map(self.contents(), |contents| &mut contents.listings)
+    }
+
+    /// The stored keys that the change has written so far, and whether each exists.
+    pub(crate) fn written(&self) -> BTreeMap<Bytes, bool> {
+        let all = self.contents();
+        let own = all.used.iter().filter(|(_, used)| used.is_written);
+        let mut written = all.written_before.clone();
+        written.extend(own.map(|(key, used)| (key.clone(), used.entry.is_some())));
+        written
     }
 
     /// Takes over what a script has done. This draft must keep no trees.

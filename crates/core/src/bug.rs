@@ -260,6 +260,12 @@ pub enum Bug {
     WavesIgnored,
     /// Pipelined commands wait only for those on their own key.
     SlotOrderIgnored,
+    /// `SET` and `DEL` in a namespace are plain writes at the level of their client.
+    NamespaceWrittenPlainly,
+    /// The pipelined reads of a namespace run at the same time.
+    NamespaceReadsOverlap,
+    /// A write of a namespace whose outcome is unknown is sent again under a new number.
+    RepeatRenumbered,
     /// What is written from a read is read at the connection's level.
     SourceReadSloppily,
     /// A command that has applied a write answers the refusal of a later request.

@@ -82,6 +82,9 @@ pub trait View {
         Ok(())
     }
 
+    /// The change has computed for so many microseconds. The proposer then leaves time for other slots (rule R63).
+    fn note_time(&self, _us: u64) {}
+
     /// The change stands for a plain write of this key, which may be that of the request. The key gets a write even if its value stays, and
     /// the write ranks among plain writes by its time (rule R38).
     fn overwrite(&self, key: &Bytes) {

@@ -80,6 +80,17 @@ impl Level {
         self.strict || self.need.is_by_dc()
     }
 
+    /// The weakest strict level that includes this one and a majority of so many owners.
+    #[must_use]
+    pub fn at_least_majority(self, owners: usize) -> Level {
+        let need = match self.need {
+            Need::All | Need::EachQuorum => self.need,
+            Need::Count(count) if 2 * usize::from(count) > owners => self.need,
+            Need::One | Need::Quorum | Need::LocalQuorum | Need::Count(_) => Need::Quorum,
+        };
+        Level { need, strict: true }
+    }
+
     /// A majority of the owners.
     pub const MAJORITY: Level = Level { need: Need::Quorum, strict: true };
 

@@ -4,6 +4,7 @@
 //! therefore depend only on the change, the old values and the time. The module `execute` applies changes.
 
 mod codec;
+pub(crate) mod numbered;
 mod paged;
 pub(crate) mod piece;
 mod publication;
@@ -16,7 +17,11 @@ pub(crate) use paged::WANTED_PAGES;
 pub use publication::Publication;
 pub(crate) use refusal::ChangeRefusal;
 
-use crate::{expiry::Expiry, limits::ENCODING_BYTES};
+use crate::{
+    expiry::Expiry,
+    limits::{CACHED_SOURCE_BYTES, ENCODING_BYTES},
+    listing::Listings,
+};
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{key, sizes::Sizes, version::RetryToken};
@@ -115,6 +120,8 @@ pub enum Change {
     /// In a transaction: a change of a stored key of the slot, which may also be the key of the request. It is no
     /// transaction, and no other `On`.
     On { key: Bytes, change: Box<Change> },
+    /// A script, or the first part of a transaction, with the listings for the whole change.
+    Listed { listings: Arc<Listings>, change: Box<Change> },
     /// One request of a command on a large collection.
     Paged(Box<PagedChange>),
     /// A plain `SET`, or without a value a plain `DEL`, beside other commands. Like a plain write, it wins over earlier plain writes that
@@ -265,6 +272,7 @@ impl Change {
             | Change::Set { value: bytes, .. } => bytes.len(),
             Change::Transaction(changes) => changes.iter().map(Change::value_bytes).sum(),
             Change::Once { change, .. } => change.value_bytes(),
+            Change::Listed { listings, change } => listings.encoded_bytes() + change.value_bytes(),
             Change::Paged(paged) => paged.encoded_bytes(),
             Change::Overwrite { value, .. } => value.as_ref().map_or(0, Bytes::len),
             Change::MoveTo { to, note } => {
@@ -288,6 +296,13 @@ impl Change {
             | Change::IfUnchanged { .. }
             | Change::BitField(_) => 0,
         }
+    }
+
+    /// The memory of a change that waits. The cache of scripts usually holds a short source anyway.
+    pub fn held_bytes(&self) -> usize {
+        let cached =
+            if let Change::Eval(script) = self { script.text.len().min(CACHED_SOURCE_BYTES) } else { 0 };
+        self.value_bytes() - cached
     }
 
     /// This change of `key`, as a part of a transaction whose request has the key `anchor`.
@@ -474,7 +489,7 @@ impl ChangeResult {
     }
 
     /// This result, or those of the commands of a transaction.
-    fn parts(&self) -> &[ChangeResult] {
+    pub(crate) fn parts(&self) -> &[ChangeResult] {
         match self {
             ChangeResult::Transaction(results) => results,
             result => core::slice::from_ref(result),

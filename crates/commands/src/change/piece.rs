@@ -65,11 +65,15 @@ pub(crate) fn open(bytes: &Bytes) -> Option<(Vec<KeyNote>, Bytes)> {
     };
     let notes = (0..count).map(note).collect::<Option<_>>()?;
     let contents = bytes.slice(bytes.len() - input.remaining()..);
-    (*contents.first()? != PIECE_CODE).then_some((notes, contents))
+    (*contents.first()? != PIECE_CODE && super::numbered::Attempt::open(&contents).is_none())
+        .then_some((notes, contents))
 }
 
-/// An encoded change or result without the envelope of a piece, if it has one.
+/// An encoded change or result without the envelope of a piece or of a numbered write, if it has one.
 pub fn without_envelope(bytes: &Bytes) -> Bytes {
+    if let Some((_, change)) = super::numbered::Attempt::open(bytes) {
+        return change;
+    }
     open(bytes).map_or_else(|| bytes.clone(), |(_, contents)| contents)
 }
 

@@ -60,6 +60,14 @@ pub enum KeyspaceCommand {
     },
 }
 
+impl KeyspaceCommand {
+    /// Whether a script or a transaction in a namespace can run the command.
+    pub(crate) fn runs_on_listing(&self) -> bool {
+        use KeyspaceCommand::{CountKeys, Delete, DeleteAll, Keys, RandomKey, Scan};
+        matches!(self, CountKeys | Delete | DeleteAll | Keys { .. } | RandomKey | Scan(_))
+    }
+}
+
 /// The arguments of `SCAN`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Scan {

@@ -191,11 +191,23 @@ impl Call {
     pub fn order(&self) -> PipelineOrder<'_> {
         let is_barrier = || (self.spec.barrier || self.spec.has_keys()) && !self.command.is_local();
         match self.command.key() {
-            Some(_) if self.uses_several_keys() => PipelineOrder::Barrier,
+            Some(_) if self.is_barrier() => PipelineOrder::Barrier,
             Some(key) => PipelineOrder::Key(key),
             None if is_barrier() => PipelineOrder::Barrier,
             None => PipelineOrder::Free,
         }
+    }
+
+    /// Whether the command is a change that no command on another slot may pass. A namespace has only one slot.
+    #[inline]
+    pub fn is_barrier(&self) -> bool {
+        self.uses_several_keys() && !self.is_namespaced()
+    }
+
+    /// Whether the command is a single request in a namespace.
+    #[inline]
+    pub fn is_namespaced(&self) -> bool {
+        self.command.key().is_some_and(|key| key::is_namespaced(key))
     }
 
     /// Whether the command moves an item within a slot. It is a barrier for other slots only, and shares the rounds of its own.

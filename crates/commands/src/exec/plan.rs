@@ -5,9 +5,10 @@ use super::{
     waves::{Wave, WaveKind, WaveUnit, Waves},
 };
 use crate::{
-    Call, Change, Command, Fault, Watched, Weakening,
+    Call, Change, Command, ConnectionCommand, Exceeded, Fault, Watched, Weakening,
     args::answer,
     execute::named_keys,
+    limits::ChangeLimits,
     procedures::{Cohesion, CommandGroup, fitting, procedure_of},
     runner::{Environment, Failure, Guard, Guards},
 };
@@ -18,7 +19,11 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{bug::Bug, slot::Slot};
+use clockwise_core::{
+    bug::Bug,
+    key::{self, Database},
+    slot::Slot,
+};
 use clockwise_wire::{error::WireError, resp::Args};
 use core::mem::take;
 
@@ -49,6 +54,9 @@ pub(super) fn plan(
     watched: Watched,
     env: &Environment,
 ) -> Result<ExecPlan, WireError> {
+    if env.is_namespaced() {
+        join_listings(calls, arguments, !watched.is_empty(), env.database);
+    }
     let keys: Vec<Vec<Bytes>> = calls.iter_mut().map(|call| call.command.stored_keys()).collect();
     let guards = guards_of(calls, &keys, &watched, env);
     let units = Units::of(calls, arguments, &keys, WatchedSlot::of(&guards, calls, &keys, env), env);
@@ -56,13 +64,20 @@ pub(super) fn plan(
     let is_exact = !has_keys || guards.0.len() == watched.len() && !units.cuts_guards;
     let cohesion = match (&units.list[..], &units.barriers[..]) {
         ([], []) => Some(Cohesion::Slot),
-        ([], &[only]) if watched.is_empty() && calls[only].command.key().is_some() => Some(Cohesion::Slot),
+        ([], &[only])
+            if watched.is_empty() && (calls[only].command.key().is_some() || env.is_namespaced()) =>
+        {
+            Some(Cohesion::Slot)
+        }
         ([unit], []) if watched.is_empty() && is_one_request(unit, calls) => Some(Cohesion::Slot),
         ([unit], []) if is_exact && !unit.members.is_empty() => cohesion_of(unit, calls, &guards, env)?,
         _ => None,
     };
     let mut weakenings = Vec::new();
     if cohesion.is_none() {
+        if env.is_namespaced() {
+            return Err(refusal_in_namespace(&units, calls, env));
+        }
         if env.refuses(Weakening::NonAtomicTransaction) {
             let slots: BTreeSet<Slot> =
                 keys.iter().flatten().chain(watched.keys()).map(|key| Slot::of(key)).collect();
@@ -84,6 +99,38 @@ pub(super) fn plan(
         return Ok(ExecPlan::Atomic(one_request(units.remove(0), cohesion)));
     }
     Ok(ExecPlan::Staged(stages(units, calls, (watched, guards), cohesion, env), weakenings))
+}
+
+/// In a namespace, commands on all keys become a part of the transaction's change. One that is alone needs no change, and has no limits.
+fn join_listings(calls: &mut [Call], arguments: &[Args], is_watched: bool, mut database: Database) {
+    if !is_watched && calls.iter().filter(|call| !call.command.is_keyless()).count() < 2 {
+        return;
+    }
+    for (call, args) in calls.iter_mut().zip(arguments) {
+        match &call.command {
+            Command::Connection(ConnectionCommand::Select(selected)) => database = *selected,
+            Command::Keyspace(command) if command.runs_on_listing() => {
+                let key = key::stored(database, Bytes::new());
+                call.command = Command::Modify { key, change: Change::Command(args.clone()) };
+            }
+            _ => {}
+        }
+    }
+}
+
+fn refusal_in_namespace(units: &Units, calls: &[Call], env: &Environment) -> WireError {
+    let sets_levels =
+        |call: &Call| matches!(call.command, Command::Connection(ConnectionCommand::Session(_)));
+    let ChangeLimits { commands, sizes, .. } = env.limits();
+    answer(match !units.barriers.is_empty() || calls.iter().any(sets_levels) {
+        true => "ERR a transaction in a namespace is atomic, so it cannot have a CW. command beside other commands; nothing was applied".into(),
+        false => format!(
+            "{} may have at most {commands} commands, {} keys and {} MiB; nothing was applied",
+            Exceeded::PREFIX,
+            sizes.batch_keys,
+            sizes.change_bytes >> 20
+        ),
+    })
 }
 
 /// The guards of one watched slot: the lowest in which the transaction writes a watched key, or else the lowest that it uses.

@@ -120,6 +120,8 @@ impl Units {
                 // The connection's levels apply to the commands after them.
                 Command::Connection(ConnectionCommand::Session(_)) => units.stage = position + 1,
                 command if command.is_keyless() => {}
+                // A change does not know the age of a value, so that read follows the transaction.
+                _ if call.spec.reads_age && env.is_namespaced() => {}
                 // A pattern may name any key.
                 Command::Steps(Steps::Sort(sort)) if sort.names_keys() && !is_one_domain => {
                     units.add_barrier(position, call, keys, env)

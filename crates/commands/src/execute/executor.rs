@@ -3,6 +3,7 @@
 use super::{
     Abort, RunScript, ScriptEnd, ScriptState, is_too_new,
     key_uses::{database_of, named_keys},
+    listed::ListedDatabase,
 };
 use crate::{
     Change, ChangeResult, Command, Draft, Exceeded, Fault, Script, SlotDraft, Steps,
@@ -120,6 +121,10 @@ impl<'a> Executor<'a> {
             }
             Change::On { key, change } => self.change(&key, *change),
             Change::Once { change, .. } => self.change(key, *change),
+            Change::Listed { listings, change } => {
+                *self.slot.listings() = Some(listings);
+                self.change(key, *change)
+            }
             Change::Transaction(changes) => self.transaction(key, changes),
             Change::Paged(paged) => super::paged::apply(self, key, *paged),
             Change::Eval(script) => self.script(&script),
@@ -156,6 +161,9 @@ impl<'a> Executor<'a> {
                 Command::Read { read, .. } => self.on(key, |draft| unshared(Ok(read.reply(draft)), draft)),
                 Command::Steps(Steps::Pop(pop)) if pop.keys.len() == 1 => {
                     self.on(key, |draft| unshared(blocking::apply(&pop, draft), draft))
+                }
+                Command::Keyspace(command) => {
+                    ListedDatabase { executor: self, database: database_of(key) }.run(command)
                 }
                 // It would come back here without end.
                 Command::Modify { change: Change::Command(inner), .. } if inner.iter().eq(args.iter()) => {
@@ -311,6 +319,7 @@ impl<'a> Executor<'a> {
             Err(ScriptEnd::Fault(Fault::OtherSlot) | ScriptEnd::NeedsKey(_)) => {
                 Ok(ChangeResult::error(Fault::OtherSlot.text()))
             }
+            Err(ScriptEnd::NeedsListing(query)) => Err(Abort::NeedsListing(query)),
             Err(ScriptEnd::Exceeds(limit)) => Err(Abort::Exceeds(limit)),
             Err(ScriptEnd::Fault(fault)) => Err(Abort::Fault(fault)),
         }
@@ -345,6 +354,7 @@ fn change_value(change: Change, draft: &mut Draft) -> Reply {
         Change::Error { error } => Reply::Error(error),
         Change::Command(_)
         | Change::On { .. }
+        | Change::Listed { .. }
         | Change::Paged(_)
         | Change::MoveTo { .. }
         | Change::Overwrite { .. }

@@ -3,6 +3,7 @@
 mod executor;
 mod exempt;
 mod key_uses;
+mod listed;
 mod one_slot;
 mod paged;
 mod piece;
@@ -18,7 +19,7 @@ pub(crate) use key_uses::{database_of, named_keys};
 pub use script::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, no_scripts};
 
 use crate::{
-    Change, ChangeResult, Draft, Exceeded, Fault, PagedChange, SlotDraft,
+    Change, ChangeResult, Draft, Exceeded, Fault, ListingQuery, PagedChange, SlotDraft,
     change::ChangeRefusal,
     collection::ValueType,
     cw::large::LOAD_LOST,
@@ -26,7 +27,7 @@ use crate::{
     slot_draft::ChangeScope,
     table::resolve,
 };
-use alloc::{format, vec::Vec};
+use alloc::{boxed::Box, format, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     change::{Changed, Conditions, Effect, Entry, Target},
@@ -38,18 +39,39 @@ use executor::Executor;
 
 /// Applies an encoded change, for [`ShardConfig::apply`](clockwise_core::shard::ShardConfig).
 pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions, run: RunScript) -> Changed {
-    let Some(decoded) = Change::decode(change) else { return apply_piece(change, target, conditions, run) };
+    let Some(decoded) = Change::decode(change) else {
+        return apply_envelope(change, target, conditions, run);
+    };
     let is_script = matches!(decoded, Change::Eval(_));
     let (result, effect, others) = match decoded.run(target, conditions, run) {
         Ok(applied) => applied,
+        Err(Abort::NeedsListing(query)) => {
+            (ask_for_listing(change, &query, conditions), Effect::None, Vec::new())
+        }
         Err(abort) => (abort.result((!is_script).then_some(change), conditions), Effect::None, Vec::new()),
     };
     Changed { effect, others, reply: result.encode(), unstored_bytes: result.unstored_bytes() }
 }
 
-/// Bytes that are no change are a piece in its envelope, or come from a later release.
 #[cold]
-fn apply_piece(bytes: &Bytes, target: Target<'_>, conditions: Conditions, run: RunScript) -> Changed {
+fn ask_for_listing(change: &Bytes, query: &ListingQuery, conditions: Conditions) -> ChangeResult {
+    let (error, limits) = (query.to_error(), ChangeLimits::at(conditions.level));
+    match Change::decode(change) {
+        // The token would keep this result, and answer the next run with it.
+        Some(Change::Once { .. }) => Abort::NeedsListing(query.clone().into()).result(None, conditions),
+        _ if change.len() + error.len() > limits.echo_bytes() => {
+            ChangeResult::error(Exceeded::RequestBytes(limits.sizes.change_bytes).text())
+        }
+        _ => ChangeResult::too_large(change.clone(), error),
+    }
+}
+
+/// Bytes that are no change are a numbered write or a piece in its envelope, or come from a later release.
+#[inline(never)]
+fn apply_envelope(bytes: &Bytes, target: Target<'_>, conditions: Conditions, run: RunScript) -> Changed {
+    if let Some((attempt, change)) = crate::change::numbered::Attempt::open(bytes) {
+        return attempt.once(target, conditions.wall_ms, || apply(&change, target, conditions, run));
+    }
     match crate::change::piece::open(bytes) {
         Some(opened) => {
             piece::apply(opened, target, conditions, &|change, target| apply(change, target, conditions, run))
@@ -59,7 +81,7 @@ fn apply_piece(bytes: &Bytes, target: Target<'_>, conditions: Conditions, run: R
 }
 
 /// Why a change is aborted with nothing stored.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 enum Abort {
     /// A later release has sent a command that this release lacks.
     UnknownCommand,
@@ -83,6 +105,8 @@ enum Abort {
     OtherKey,
     /// The pages of a new collection have expired before their root was stored.
     LoadLost,
+    /// The client's server must list these keys first.
+    NeedsListing(Box<ListingQuery>),
 }
 
 impl Abort {
@@ -93,6 +117,7 @@ impl Abort {
         let (writes, answers) = (limits.work >> 20, limits.sizes.change_bytes >> 20);
         let text = match self {
             Abort::UnknownCommand => ChangeRefusal::UnknownCommand.text().into(),
+            Abort::NeedsListing(_) => "ERR a script with CW.ONCE cannot list keys; nothing was applied".into(),
             Abort::LoadLost => LOAD_LOST.into(),
             Abort::Fault(fault) => fault.text().into(),
             Abort::OtherKey => Fault::NoBatches.text().into(),

@@ -1,17 +1,21 @@
 //! Turns a command on the keys of one slot into one change.
 
 use crate::{
-    Call, Change, Command, PopTimeout, Steps,
+    Call, Change, Command, ConnectionCommand, PopTimeout, Steps,
     items::moves::Move,
     limits::{ChangeLimits, ENCODING_BYTES},
     server::connection,
 };
 use bytes::Bytes;
-use clockwise_core::slot::Slot;
+use clockwise_core::{request::Level, slot::Slot};
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
+
+const NO_CAUSAL_COMMANDS: &str = "ERR a namespace has no causal commands, because a majority decides each write and there are no siblings: use GET, SET and WATCH";
+const NO_WEAK_LEVELS: &str =
+    "ERR a namespace has no level below quorum:strict, because all its commands have one order";
 
 /// Whether keys are in more than one slot.
 fn crosses_slots<'a>(keys: impl IntoIterator<Item = &'a Bytes>) -> bool {
@@ -53,6 +57,38 @@ impl Call {
             self.command =
                 Command::Modify { key: keys.swap_remove(0), change: Change::Command(args.clone()) };
         }
+    }
+
+    /// Prepares a command with stored keys for a namespace (rule R62). One that names several keys becomes one change. Fails for one
+    /// that would leave the order of the namespace.
+    pub fn join_namespace(&mut self, args: &Args, replicas: usize) -> Result<(), WireError> {
+        let is_weak = |level: Level| level != level.at_least_majority(replicas);
+        let joins = match &self.command {
+            Command::CausalGet { any_type: false, .. }
+            | Command::CausalSet { .. }
+            | Command::CausalDelete { .. } => {
+                return Err(WireError::answer(NO_CAUSAL_COMMANDS));
+            }
+            Command::CausalGet { options, .. } if is_weak(options.level(Level::MAJORITY)) => {
+                return Err(WireError::answer(NO_WEAK_LEVELS));
+            }
+            Command::Connection(ConnectionCommand::Session(change)) => {
+                let (read, write) = change.levels(Level::MAJORITY, Level::MAJORITY);
+                return if is_weak(read) || is_weak(write) {
+                    Err(WireError::answer(NO_WEAK_LEVELS))
+                } else {
+                    Ok(())
+                };
+            }
+            Command::Steps(Steps::Pop(pop)) => pop.timeout == PopTimeout::NoWait,
+            Command::Lcs { .. } => true,
+            command => command.key().is_none() && command.runs_in_changes(),
+        };
+        if joins {
+            let key = self.command.stored_keys().swap_remove(0);
+            self.command = Command::Modify { key, change: Change::Command(args.clone()) };
+        }
+        Ok(())
     }
 
     /// Whether the command moves an element or a member to another key.

@@ -1,9 +1,9 @@
 //! What the commands of a script read and change. The crate `script` has the interpreter.
 
-use super::{Abort, executor::Executor, is_too_new, key_uses::database_of};
+use super::{Abort, executor::Executor, is_too_new, key_uses::database_of, listed::ListedDatabase};
 use crate::{
-    Call, Change, ChangeResult, Command, ConnectionCommand, Exceeded, Fault, Script, ServerCommand,
-    SlotDraft, Steps,
+    Call, Change, ChangeResult, Command, ConnectionCommand, Exceeded, Fault, ListingQuery, Script,
+    ServerCommand, SlotDraft, Steps,
     draft::ParkedDraft,
     limits::{ChangeLimits, LONG_RUN_COMMANDS},
     reply::ok,
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use clockwise_core::{
     change::{Conditions, Effect, Entry, View},
     gossip::ProtocolLevel,
-    key::Database,
+    key::{self, Database},
 };
 use clockwise_wire::{error::WireError, resp::Reply};
 use core::mem::take;
@@ -45,6 +45,8 @@ pub enum ScriptEnd {
     Exceeds(Exceeded),
     /// A script [without a slot](ScriptState::without_slot) uses this stored key, and must run in its slot.
     NeedsKey(Bytes),
+    /// The client's server must list these keys first.
+    NeedsListing(Box<ListingQuery>),
 }
 
 /// Why a command of a script has no reply.
@@ -74,6 +76,7 @@ pub struct ScriptState {
     conditions: Conditions,
     database: Database,
     declares_keys: bool,
+    is_in_transaction: bool,
     /// How many commands on keys the script has called.
     calls: usize,
 }
@@ -89,6 +92,7 @@ impl ScriptState {
             conditions,
             database,
             declares_keys: script.keys > 0,
+            is_in_transaction: false,
             calls: 0,
         }
     }
@@ -99,6 +103,7 @@ impl ScriptState {
             anchor: Some(slot.anchor().clone()),
             own: ParkedDraft::new(own),
             others: slot.branch(),
+            is_in_transaction: slot.keeps_trees.get(),
             ..ScriptState::without_slot(script, slot.conditions())
         }
     }
@@ -112,6 +117,11 @@ impl ScriptState {
     /// The limits of the change.
     pub fn limits(&self) -> &'static ChangeLimits {
         ChangeLimits::at(self.conditions.level)
+    }
+
+    /// Whether the script may share its time with its neighbours in a pipeline. If the time runs out, none of them is applied.
+    pub fn may_share_round(&self) -> bool {
+        self.is_in_transaction && self.database.namespace().is_some()
     }
 
     /// Whether the script may use several keys.
@@ -131,10 +141,11 @@ impl ScriptState {
             Command::Reply(reply) => return Ok(reply),
             // As in Redis, the connection keeps its database.
             Command::Connection(ConnectionCommand::Select(selected)) => {
-                if self.declares_keys && selected != self.database {
+                let namespace = self.database.namespace();
+                if self.declares_keys && selected != self.database && namespace.is_none() {
                     return Err(ScriptRefusal::OtherDatabase);
                 }
-                self.database = selected;
+                self.database = selected.within(namespace);
                 return Ok(ok());
             }
             Command::Server(ServerCommand::Time) => {
@@ -147,6 +158,17 @@ impl ScriptState {
                 return Ok(Reply::Error(
                     "ERR a script cannot restore a collection of more than 1 MiB".into(),
                 ));
+            }
+            Command::Keyspace(ref listing)
+                if listing.runs_on_listing() && self.database.namespace().is_some() =>
+            {
+                let needs_slot = self.anchor.is_none() && self.allows_batches();
+                if needs_slot {
+                    return Err(ScriptRefusal::End(ScriptEnd::NeedsKey(key::stored(
+                        self.database,
+                        Bytes::new(),
+                    ))));
+                }
             }
             _ if !command.runs_in_changes() => return Err(ScriptRefusal::NotAllowed),
             Command::Steps(
@@ -184,11 +206,18 @@ impl ScriptState {
         slot.swap_used_keys(take(&mut self.others));
         slot.keeps_trees.set(true);
         let mut executor = Executor::new(slot, take(&mut self.own).resume(self.conditions.wall_ms), None);
-        let (reply, is_too_large) = (executor.command(command), executor.own.is_too_large());
+        let reply = match command {
+            Command::Keyspace(command) => {
+                ListedDatabase { executor: &mut executor, database: self.database }.run(command)
+            }
+            command => executor.command(command),
+        };
+        let is_too_large = executor.own.is_too_large();
         (self.own, self.others) = (executor.own.park(), slot.swap_used_keys(None));
         match reply {
             Err(Abort::Fault(fault)) => Err(ScriptRefusal::End(ScriptEnd::Fault(fault))),
             Err(Abort::Exceeds(limit)) => Err(ScriptRefusal::End(ScriptEnd::Exceeds(limit))),
+            Err(Abort::NeedsListing(query)) => Err(ScriptRefusal::End(ScriptEnd::NeedsListing(query))),
             Err(Abort::OtherKey) => Err(ScriptRefusal::OtherKey),
             Err(Abort::UnknownCommand) => Err(ScriptRefusal::NotAllowed),
             Ok(reply) if !is_too_large => Ok(reply),

@@ -85,6 +85,16 @@ impl GroupMember {
         Next::run(OneChange::too_large(self.key.clone(), self.change.clone(), error))
     }
 
+    /// A read has no effect that could be unknown.
+    pub(super) fn result(&self, result: CommandResult) -> CommandResult {
+        match result {
+            Err(Failure::Unknown { required, acked }) if !self.writes => {
+                Err(Failure::Rejected(Rejected::ReadTimeout { required, acked }))
+            }
+            result => result,
+        }
+    }
+
     fn impact(&self) -> Impact {
         if self.writes { Impact::Write } else { Impact::Read }
     }
@@ -325,18 +335,20 @@ impl CommandGroup {
             overwrite.unwrap_or_else(|| member.change.clone()).on(&member.key, &first.key)
         });
         let impact = self.rest.iter().take(count).find(|member| member.writes).unwrap_or(first).impact();
-        Ok(Next::change(&first.key, Change::Transaction(changes.collect()), impact))
+        let change = Change::Transaction(changes.collect());
+        Ok(match cx.env.is_namespaced() {
+            // It may need listings.
+            true => Next::run(OneChange::new(first.key.clone(), change, impact)),
+            false => Next::change(&first.key, change, impact),
+        })
     }
 
     /// Takes the results of the commands that are under way.
     fn finish(&mut self, results: impl IntoIterator<Item = CommandResult>) {
         let writes = self.writes(self.sent);
-        for mut result in results {
+        for result in results {
             let member = self.rest.pop_front().expect("each result has a command");
-            // A read has no effect that could be unknown.
-            if let (false, &Err(Failure::Unknown { required, acked })) = (member.writes, &result) {
-                result = Err(Failure::Rejected(Rejected::ReadTimeout { required, acked }));
-            }
+            let result = member.result(result);
             self.bytes += result.as_ref().map_or(0, ChangeResult::memory_bytes);
             self.results.push(result);
             if let Some(checked) = &mut self.checked {
@@ -374,6 +386,7 @@ impl CommandGroup {
             Err(failure) => return self.on_failure(failure),
         };
         match (ChangeRefusal::of(&result), self.cohesion) {
+            _ if cx.env.is_namespaced() => Err(Failure::of_error(result)),
             (Some(ChangeRefusal::TooManyBytes), Cohesion::OneKey) => Err(Failure::of_error(result)),
             (Some(ChangeRefusal::TooLarge | ChangeRefusal::TooManyBytes), _) => {
                 self.shrink(Failure::of_error(result).text().into(), cx);

@@ -4,8 +4,10 @@ mod batch_delete;
 mod count;
 mod fan_out;
 mod group;
+mod listed_change;
 mod look_ahead;
 mod namespace_count;
+mod ordered_round;
 mod pop;
 mod reading;
 mod rename;
@@ -50,7 +52,7 @@ impl Runner {
     pub fn after_too_large(key: &Bytes, result: &Bytes, env: Environment) -> Option<Runner> {
         let ChangeResult::TooLarge(echo) = ChangeResult::decode(result)? else { return None };
         Some(match Change::decode(&echo.change)? {
-            Change::Transaction(changes) => {
+            Change::Transaction(changes) if !env.is_namespaced() => {
                 let members = changes.into_iter().map(|change| GroupMember::of_change(key, change));
                 Runner::new(Box::new(CommandGroup::too_large(members.collect())), env)
             }
@@ -90,7 +92,10 @@ impl Runner {
             let (key, change) = call.as_change().expect("only such commands share a round");
             GroupMember::new(call, key.clone(), change)
         });
-        Runner::new(Box::new(CommandGroup::new(members.collect(), Cohesion::Pipeline)), env)
+        match env.is_namespaced() {
+            true => Runner::new(Box::new(ordered_round::OrderedRound::new(members.collect())), env),
+            false => Runner::new(Box::new(CommandGroup::new(members.collect(), Cohesion::Pipeline)), env),
+        }
     }
 
     /// A command that goes through the keys.

@@ -2,6 +2,7 @@
 
 use super::{
     fan_out::{EachKey, FanOut},
+    listed_change::ListedChange,
     reading::KeyReading,
     rename::Renaming,
     set_new::SetAllNew,
@@ -9,7 +10,7 @@ use super::{
     watch::WatchKeys,
 };
 use crate::{
-    Call, Change, ChangeResult, Command, Draft, PagedChange, Steps, Weakening,
+    Call, Change, ChangeResult, Command, Draft, ListingQuery, PagedChange, Steps, Weakening,
     execute::database_of,
     large::{LongSearch, Pieces, StoreWhole},
     reply::ok,
@@ -99,6 +100,9 @@ impl OneChange {
 
     fn divide(&self, change: Change, cx: &mut RunContext) -> Result<Next, Failure> {
         let key = &self.key;
+        if let Some(query) = ListingQuery::of_error(&self.error) {
+            return Ok(Next::run(ListedChange::new(key.clone(), change, query)));
+        }
         // The change would have read from a majority.
         cx.env.read = cx.env.guard_level();
         if let Some(search) = LongSearch::of(key, &change).filter(LongSearch::writes) {
@@ -124,6 +128,14 @@ impl OneChange {
         let _is_hidden = command.enter(database_of(key));
         match &mut command {
             Command::Modify { .. } => return Ok(indivisible),
+            // Its keys would not be from one moment.
+            command
+                if cx.env.is_namespaced()
+                    && command.key().is_none()
+                    && !matches!(command, Command::Steps(Steps::Restore(_))) =>
+            {
+                return Ok(indivisible);
+            }
             Command::Delete { .. } | Command::MultiSet { .. } | Command::Steps(Steps::SetNew(_)) => {
                 cx.weaken(Weakening::WriteInPieces)?
             }

@@ -1,12 +1,13 @@
 //! What the runner knows of its connection and its cluster, and the levels that follow from that.
 
 use crate::{
-    Weakening,
+    Weakening, WriteNumber,
     limits::{ChangeLimits, SLOWED_MS},
 };
 use clockwise_core::{
     bug::Bug,
     gossip::ProtocolLevel,
+    key::Database,
     limits::DEFAULT_TIMEOUT_MS,
     request::{Level, Need},
     shard::Rmw,
@@ -39,6 +40,12 @@ pub struct Environment {
     pub refuses_non_atomic: bool,
     /// The setting `writes-in-pieces = refuse`.
     pub refuses_pieces: bool,
+    /// The database of the connection. See [`Environment::within`].
+    pub database: Database,
+    /// Whether the user may list and delete all keys of its namespace.
+    pub has_all_keys: bool,
+    /// In a namespace: the number of the command's first write. Without one, no write with an unknown outcome is repeated.
+    pub number: Option<WriteNumber>,
     /// Random, and different for each command.
     pub seed: u64,
     /// The injected bug.
@@ -78,9 +85,27 @@ impl Environment {
             has_command_code: true,
             refuses_non_atomic: false,
             refuses_pieces: false,
+            database: Database::ZERO,
+            has_all_keys: true,
+            number: None,
             seed,
             bug: Bug::None,
         }
+    }
+
+    /// The same settings for a connection in this database. A namespace has no level below a strict majority.
+    #[must_use]
+    pub fn within(mut self, database: Database) -> Environment {
+        self.database = database;
+        if self.is_namespaced() {
+            self.read = self.read.at_least_majority(self.replicas);
+            self.write = self.write.at_least_majority(self.replicas);
+        }
+        self
+    }
+
+    pub(crate) fn is_namespaced(&self) -> bool {
+        self.database.namespace().is_some()
     }
 
     /// The limits of one change.

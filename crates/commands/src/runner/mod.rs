@@ -8,6 +8,7 @@ mod failure;
 mod guards;
 mod procedure;
 mod read_sets;
+mod repeats;
 mod requests;
 
 pub use environment::Environment;

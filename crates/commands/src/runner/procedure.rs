@@ -198,6 +198,9 @@ pub(crate) struct RunContext {
 impl RunContext {
     /// Must be called before a command gives up a guarantee. Fails if the settings forbid that.
     pub(crate) fn weaken(&mut self, weakening: Weakening) -> Result<(), Failure> {
+        if self.env.is_namespaced() {
+            return Err(Failure::batch_too_large(self.env.limits()));
+        }
         if self.env.refuses(weakening) {
             return Err(Failure::Forbidden(weakening));
         }

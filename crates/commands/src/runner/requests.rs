@@ -6,9 +6,13 @@ use super::{
     guards::Guards,
     procedure::{Answer, Ending, Impact, Query, RunContext},
     read_sets::PieceReads,
+    repeats::NumberedWrites,
 };
 use crate::{
-    Change, ChangeResult, Watched, change::piece::OVERTAKEN, limits::RUN_WINDOW, reply::integer,
+    Change, ChangeResult, Watched,
+    change::{numbered::Attempt, piece::OVERTAKEN},
+    limits::{FAILOVER_MS, RUN_WINDOW},
+    reply::integer,
     without_envelope,
 };
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
@@ -75,10 +79,23 @@ struct OpenQuery {
     /// The outcome of an earlier attempt, if that was unknown.
     doubt: Option<Failure>,
     since_ms: u64,
+    is_numbered: bool,
 }
 
 impl OpenQuery {
     fn ending(&self, mut outcome: Outcome, cx: &mut RunContext) -> Ending {
+        if self.is_numbered {
+            match (&mut outcome, self.doubt.is_some()) {
+                (Outcome::Changed(changed), is_repeat) => match Attempt::result_of_repeat(&changed.reply) {
+                    Some(result) => changed.reply = result,
+                    // The caller reports the doubt instead of any failure.
+                    None if is_repeat => return Err(Failure::mismatch()),
+                    None => {}
+                },
+                (Outcome::Rejected(why), true) => return Err(Failure::Rejected(*why)),
+                _ => {}
+            }
+        }
         if let (Some(reads), Outcome::Changed(changed)) = (&self.piece, &mut outcome)
             && !cx.read_sets.take_report(reads, &mut changed.reply)
         {
@@ -108,6 +125,7 @@ pub(super) struct OpenRequests {
     /// When a request last succeeded, in wall-clock milliseconds.
     progress_ms: u64,
     has_applied: bool,
+    numbered: NumberedWrites,
     pub(super) may_have_applied: bool,
     /// The keys that the connection watches.
     pub(super) watched: Watched,
@@ -122,7 +140,7 @@ impl OpenRequests {
         } else {
             Detail::Full
         };
-        let (dispatch, impact) = match query {
+        let (mut dispatch, impact) = match query {
             Query::Read(key, purpose) => {
                 let level =
                     env.level_of(purpose, self.watched.get(&key).is_some_and(|watch| !watch.is_sloppy()));
@@ -153,8 +171,23 @@ impl OpenRequests {
             Query::Count { cell, expiring } => (Dispatch::Count { cell, expiring }, Impact::Read),
             Query::Run(_) => unreachable!("the runner starts procedures"),
         };
-        let query =
-            OpenQuery { caller, dispatch, impact, detail, guarded, piece, doubt: None, since_ms: cx.wall_ms };
+        let is_numbered = match (&mut dispatch, impact) {
+            (Dispatch::Request(request), Impact::Write | Impact::Conditional) => {
+                self.numbered.begin(request, cx)
+            }
+            _ => false,
+        };
+        let query = OpenQuery {
+            is_numbered,
+            caller,
+            dispatch,
+            impact,
+            detail,
+            guarded,
+            piece,
+            doubt: None,
+            since_ms: cx.wall_ms,
+        };
         self.unsent.push_back(self.open.insert(query));
     }
 
@@ -198,7 +231,7 @@ impl OpenRequests {
 
     /// A request that has waited to see whether another one is applied. None was, so the command can be refused as a whole.
     pub(super) fn give_up(&mut self, cx: &RunContext) -> Option<Caller> {
-        if !self.is_stalled() || self.has_applied || cx.is_patient {
+        if !self.is_stalled() || self.has_applied || cx.is_patient || cx.env.is_namespaced() {
             return None;
         }
         let is_repeatable = |id: &usize| matches!(self.open[*id].impact, Impact::Unseen | Impact::Idempotent);
@@ -223,7 +256,11 @@ impl OpenRequests {
             Err(_) => {}
             Ok(_) => self.progress_ms = cx.wall_ms,
         }
-        let OpenQuery { caller, impact, guarded, doubt, .. } = self.open.remove(id);
+        let OpenQuery { caller, impact, guarded, doubt, is_numbered, dispatch, .. } = self.open.remove(id);
+        if let (true, Dispatch::Request(mut request)) = (is_numbered, dispatch) {
+            self.numbered.end(&mut request);
+            ending = ending.map_err(|failure| doubt.clone().unwrap_or(failure));
+        }
         match (&guarded, &mut ending) {
             (Some(_), Ok(Answer::Result(ChangeResult::Conflict))) => {
                 // What is left of the command takes its writes back.
@@ -258,12 +295,33 @@ impl OpenRequests {
     /// Queues a failed request for the next tick, if a second attempt is safe and may help.
     fn retries(&mut self, id: usize, failure: &Failure, cx: &RunContext) -> bool {
         let query = &mut self.open[id];
-        let may_help = match failure {
-            Failure::Rejected(Rejected::Overloaded) => true,
-            Failure::Rejected(Rejected::ReadTimeout { .. }) => self.has_applied,
-            Failure::Unknown { .. } => {
+        let is_namespaced = cx.env.is_namespaced();
+        let may_help = match (failure, &mut query.dispatch) {
+            (Failure::Unknown { .. }, Dispatch::Request(request)) if query.is_numbered => {
+                self.numbered.repeat(request, cx);
+                (query.doubt, self.may_have_applied) = (Some(failure.clone()), true);
+                true
+            }
+            // The last reply takes space, which a delete must not need.
+            (Failure::Rejected(Rejected::DiskFull), Dispatch::Request(request))
+                if query.is_numbered && query.doubt.is_none() =>
+            {
+                self.numbered.end(request);
+                query.is_numbered = false;
+                true
+            }
+            // Software for one Redis takes an error for final, so a failover must not show.
+            _ if is_namespaced
+                && (failure.lacks_majority() || *failure == Failure::Rejected(Rejected::NotReady)) =>
+            {
+                query.doubt.is_some() || cx.wall_ms.abs_diff(query.since_ms) < FAILOVER_MS
+            }
+            (Failure::Rejected(Rejected::Overloaded), _) => true,
+            (Failure::Rejected(Rejected::ReadTimeout { .. }), _) => self.has_applied,
+            (Failure::Unknown { .. }, _) => {
                 query.doubt = Some(failure.clone());
                 matches!(query.impact, Impact::Unseen | Impact::Idempotent)
+                    || is_namespaced && query.impact == Impact::Read
             }
             _ => false,
         };

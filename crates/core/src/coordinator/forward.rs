@@ -131,7 +131,9 @@ impl Coordinator {
         } else if request.op == Op::Get && forward.to.len() == 1 {
             self.watch_forwarded(op, cx);
         }
-        let is_short = request.op.may_overlap() && cx.all_speak(ProtocolLevel::V9);
+        let is_short = request.op.may_overlap()
+            && !super::is_ordered(&request.key, cx)
+            && cx.all_speak(ProtocolLevel::V9);
         let deadline_ms = if is_short { ASKS_SHORT_ANSWER } else { left_ms };
         cx.send(to, Some(slot), deadline_ms, Body::Forward { op, request: Box::new(request) });
     }

@@ -50,6 +50,7 @@ pub(crate) use fast::{ClientRequest, ShortAnswer};
 pub(crate) use forward::Again;
 pub(crate) use operation::Origin;
 pub use paxos::AttachedStats;
+pub(crate) use paxos::is_ordered;
 pub(crate) use paxos::{IntentFinder, PageSweep};
 pub(crate) use queries::count_live;
 

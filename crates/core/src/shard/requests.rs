@@ -2,7 +2,7 @@
 
 use super::Shard;
 use crate::{
-    coordinator::{ClientRequest, Origin},
+    coordinator::{ClientRequest, Origin, is_ordered},
     eviction::Quota,
     hlc::Now,
     ids::MemberNumber,
@@ -34,7 +34,9 @@ impl Shard {
         }
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
-            if !machines.coordinator.try_fast(
+            if is_ordered(&request.key, cx) {
+                machines.coordinator.begin_ordered((Origin::Client(ticket), detail), slot, request, cx);
+            } else if !machines.coordinator.try_fast(
                 ClientRequest { origin: Origin::Client(ticket), slot, request: &request, detail },
                 cx,
             ) {
@@ -57,6 +59,9 @@ impl Shard {
         store: &mut dyn Storage,
         out: &mut Outbox,
     ) -> Option<ReadAnswer> {
+        if crate::key::is_namespaced(key) {
+            return None;
+        }
         let answer =
             self.input(now, store, out, |machines, cx| machines.coordinator.read_from_memory(key, level, cx));
         if answer.is_some() {
@@ -65,7 +70,7 @@ impl Shard {
         answer
     }
 
-    /// The fast path of a read that needs only the value. The inner `None` means that there is none.
+    /// The fast path of a read that needs only the value. The inner `None` means that there is none. Not for keys of namespaces.
     pub fn value_from_memory(
         &mut self,
         slot: Slot,

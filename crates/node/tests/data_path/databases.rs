@@ -264,7 +264,7 @@ fn reserved_and_long_keys(cluster: &Cluster) {
         assert_eq!(text(&first.call(&[b"EVAL", script, b"1", &twin, &twin])), "1 mine");
         assert_eq!(sixth.text(&format!("GET r{number}")), "theirs");
     }
-    let longest = stored(vec![b'k'; KEY_BYTES - key::PREFIX_BYTES]);
+    let longest = stored(vec![b'k'; KEY_BYTES - stored(Vec::new()).len()]);
     for (client, key) in [(&mut first, key::POLICY), (&mut sixth, &longest[..])] {
         assert_eq!(client.call(&[b"GET", key]), Reply::Null);
         assert_eq!(text(&client.call(&[b"SET", key, b"1"])), "OK");

@@ -128,6 +128,8 @@ pub(crate) fn run(
         // No script is to blame, so the pieces get their full time.
         STEP.set(step);
         return Err(ScriptEnd::Exceeds(Exceeded::ScriptMs(TIME_MS)));
+    } else if state.may_share_round() {
+        return Err(ScriptEnd::Exceeds(Exceeded::ScriptMs(TIME_MS)));
     }
     result.unwrap_or_else(|error| Err(ScriptEnd::Error(error)))
 }

@@ -1,8 +1,10 @@
 //! Starts `core` with the first layout, and passes later changes of the cluster to `core`.
 
 use super::{Driver, settings::shard_limits};
+use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
+    change::{Changed, Conditions, Target},
     gossip::ProtocolLevel,
     ids::MemberNumber,
     layout_log::LayoutRecord,
@@ -10,6 +12,17 @@ use clockwise_core::{
     slot::Slot,
 };
 use std::sync::Arc;
+use std::time::Instant;
+
+/// Applies a change. Those of namespaces report their time, so that a busy namespace shares its shard.
+fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed {
+    // A step of the shard reads the clock once, so `wall_ms` identifies the step.
+    clockwise_script::begin_in(conditions.wall_ms);
+    let began = clockwise_core::key::is_namespaced(target.key).then(Instant::now);
+    let changed = clockwise_commands::apply(change, target, conditions, clockwise_script::run);
+    began.into_iter().for_each(|began| target.others.note_time(began.elapsed().as_micros() as u64));
+    changed
+}
 
 impl Driver {
     /// Adopts a durable layout record. With the first record the shard begins to serve. `joins`: this server is a new
@@ -44,11 +57,7 @@ impl Driver {
                     anti_entropy: true,
                     gc: true,
                     rmw: self.shared.settings.rmw,
-                    apply: |change, old, conditions| {
-                        // A step of the shard reads the clock once, so `wall_ms` identifies the step.
-                        clockwise_script::begin_in(conditions.wall_ms);
-                        clockwise_commands::apply(change, old, conditions, clockwise_script::run)
-                    },
+                    apply,
                     bug: bug(),
                 };
                 let mut core = Shard::new(config, record);

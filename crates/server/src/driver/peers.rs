@@ -83,7 +83,7 @@ impl Driver {
         self.metrics.messages_in.one();
         let (most_bytes, now_ms) = (self.shared.client_memory.most / 2, self.reading.now.mono_ms);
         if let Body::Forward { op, request } = &message.body
-            && request.op.is_decided()
+            && (request.op.is_decided() || clockwise_core::key::is_namespaced(&request.key))
             && !self.shared.forwarded.admit((from, message.slot, *op), bytes, most_bytes, now_ms)
         {
             let body =

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use clockwise_commands::{
     Answer, Call, Change, ChangeResult, Command, ConnectionCommand, Dispatch, Ending, Environment, ExecStep,
     Execution, Failure, LaneId, Lanes, PipelineOrder, RunState, RunThread, Runner, Source, Watched,
+    WriteNumber,
 };
 use clockwise_core::request::{Op, Outcome, Request};
 use clockwise_core::slot::Slot;
@@ -85,7 +86,13 @@ impl SimConnection {
     pub fn send(&mut self, line: &str) {
         let args = Args::from_slices(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
         let mut call = Call::parse(&args).expect("clients send valid commands");
-        call.join_steps(&args, self.env.limits());
+        let _is_hidden = call.command.enter(self.env.database);
+        match self.env.database.namespace() {
+            Some(_) => {
+                call.join_namespace(&args, self.env.replicas).expect("clients send no causal commands")
+            }
+            None => call.join_steps(&args, self.env.limits()),
+        }
         if let Command::Eval(eval) = &call.command
             && let Source::Text(text) = &eval.source
         {
@@ -157,7 +164,13 @@ impl SimConnection {
     }
 
     fn environment(&mut self) -> Environment {
-        Environment { seed: self.rng.u64(..), ..self.env }
+        let number =
+            WriteNumber { connection: self.env.seed.into(), command: self.started as u64, request: 0 };
+        Environment {
+            seed: self.rng.u64(..),
+            number: self.env.database.namespace().map(|_| number),
+            ..self.env
+        }
     }
 
     fn place(&mut self, lane: Option<LaneId>) -> ReplyPlace {
@@ -257,9 +270,10 @@ impl SimConnection {
         };
         let uses = self.lanes.use_of(call.lane_access(), key);
         let next_key = self.input.front().and_then(|(next, _)| next.command.key());
-        self.is_gathering = self.watched.is_empty()
-            && call.gathers()
-            && next_key.is_some_and(|next| Slot::of(next) == uses.slot);
+        self.is_gathering = uses.is_ordered()
+            || self.watched.is_empty()
+                && call.gathers()
+                && next_key.is_some_and(|next| Slot::of(next) == uses.slot);
         if self.is_gathering && self.lanes.is_free(&uses) {
             self.lanes.gather(uses);
         }
@@ -267,7 +281,7 @@ impl SimConnection {
             self.lanes.start(uses);
             let place = self.place(Some(uses.lane));
             self.start(call.command, place);
-        } else if self.watched.is_empty() {
+        } else if self.watched.is_empty() || uses.is_ordered() {
             let place = self.place(Some(uses.lane));
             self.lanes.hold(uses, call, place);
         } else {

@@ -2,12 +2,13 @@
 //! releases exchange it, and results are stored with retry tokens. A new command needs no edit here.
 
 use crate::{
-    Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Overflow, PagedChange, Publication, Script,
-    ScriptDenial, SetReply, args::is, limits::CHANGES, reply::ok,
+    Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Listings, Overflow, PagedChange, Publication,
+    Script, ScriptDenial, SetReply, args::is, limits::CHANGES, reply::ok,
 };
 use alloc::{string::ToString, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    key::is_namespaced,
     limits::VALUE_BYTES,
     varint::{Reader, put_bytes, put_u64},
     version::RetryToken,
@@ -31,6 +32,11 @@ const NAMES_SCRIPT_CODE: u8 = 22;
 /// Release 0.3 lacks these two codes, and refuses a change with one of them as an unknown command.
 const OVERWRITE_CODE: u8 = 23;
 const MOVE_CODE: u8 = 24;
+/// Only the changes of namespaces have these two codes: a change with listings, and a script with the source of an earlier one.
+const LISTED_CODE: u8 = 26;
+const SAME_SOURCE_CODE: u8 = 27;
+/// How many sources of one change later scripts can name.
+const SOURCES: usize = 16;
 /// The code of a request of a command on a large collection.
 const PAGED_CODE: u8 = 30;
 /// The code of a result that repeats its change.
@@ -67,7 +73,7 @@ impl Change {
         if matches!(self, Change::IncrBy { by: 1 }) {
             return Bytes::from_static(&[0, 1, 0, 0, 0, 0, 0, 0, 0]);
         }
-        let mut out = Encoder(Vec::with_capacity(HEAD_BYTES + self.value_bytes()));
+        let mut out = Encoder::new(Vec::with_capacity(HEAD_BYTES + self.value_bytes()));
         out.change(self);
         out.0.into()
     }
@@ -104,7 +110,7 @@ impl ChangeResult {
     /// Encodes the result, for other servers and for storing with a retry token.
     pub fn encode(&self) -> Bytes {
         // The most frequent results need no allocation, or only one.
-        let mut out = Encoder(match self {
+        let mut out = Encoder::new(match self {
             ChangeResult::Reply(Reply::Null) => return Bytes::from_static(&[2]),
             ChangeResult::Reply(Reply::Simple(word)) if word == "OK" => return Bytes::from_static(&[3]),
             ChangeResult::Reply(Reply::Integer(_)) => Vec::with_capacity(1 + size_of::<i64>()),
@@ -119,10 +125,10 @@ impl ChangeResult {
     #[inline]
     pub(crate) fn unstored_bytes(&self) -> usize {
         match self {
-            ChangeResult::Published(published) => Encoder(Vec::new()).published(&published.0).0.len(),
+            ChangeResult::Published(published) => Encoder::new(Vec::new()).published(&published.0).0.len(),
             ChangeResult::TooLarge(oversized) => {
                 let change = &oversized.change;
-                1 + Encoder(Vec::new()).varint(change.len() as u64).0.len() + change.len()
+                1 + Encoder::new(Vec::new()).varint(change.len() as u64).0.len() + change.len()
             }
             _ => 0,
         }
@@ -147,9 +153,14 @@ fn read_form(args: &Args) -> Option<&'static [u8]> {
     (*form != [1] || args.len() <= 2).then_some(*form)
 }
 
-struct Encoder(Vec<u8>);
+/// The output, and the sources of the first scripts.
+struct Encoder(Vec<u8>, Vec<Bytes>);
 
 impl Encoder {
+    fn new(out: Vec<u8>) -> Encoder {
+        Encoder(out, Vec::new())
+    }
+
     fn raw(&mut self, bytes: &[u8]) -> &mut Self {
         self.0.extend_from_slice(bytes);
         self
@@ -225,16 +236,10 @@ impl Encoder {
             Change::Persist => self.byte(9),
             Change::Delete => self.byte(11),
             Change::Transaction(changes) => self.byte(12).list(changes.iter(), Self::change),
-            Change::Eval(Script { text, key, keys, has_names, args, reads_only, rights }) => {
-                match rights {
-                    _ if *has_names => self
-                        .byte(NAMES_SCRIPT_CODE)
-                        .option(rights.as_deref(), |out, rights| out.bytes(rights)),
-                    None => self.byte(13),
-                    Some(rights) => self.byte(LIMITED_SCRIPT_CODE).bytes(rights),
-                };
-                self.bytes(text).bytes(key).varint(*keys);
-                self.list(args.iter(), |out, arg| out.bytes(arg)).byte(*reads_only)
+            Change::Eval(script) => self.script(script),
+            Change::Listed { listings, change } => {
+                listings.encode(&mut self.byte(LISTED_CODE).0);
+                self.change(change)
             }
             Change::IfUnchanged { digest } => {
                 self.byte(14).option(*digest, |out, digest| out.raw(&digest.to_le_bytes()))
@@ -264,6 +269,28 @@ impl Encoder {
                 None => self.byte(COMMAND_CODE).list(args.iter(), Self::bytes),
             },
         }
+    }
+
+    fn script(
+        &mut self,
+        Script { text, key, keys, has_names, args, reads_only, rights }: &Script,
+    ) -> &mut Self {
+        let is_same = |source: &Bytes| source.as_ptr_range() == text.as_ptr_range() || source == text;
+        let earlier = self.1.iter().position(is_same).filter(|_| is_namespaced(key));
+        match earlier {
+            Some(at) => _ = self.byte(SAME_SOURCE_CODE).byte(at as u8),
+            None if self.1.len() < SOURCES => self.1.push(text.clone()),
+            None => {}
+        }
+        match rights {
+            _ if *has_names => {
+                self.byte(NAMES_SCRIPT_CODE).option(rights.as_deref(), |out, rights| out.bytes(rights))
+            }
+            None => self.byte(13),
+            Some(rights) => self.byte(LIMITED_SCRIPT_CODE).bytes(rights),
+        };
+        self.bytes(if earlier.is_some() { &[] } else { text }).bytes(key).varint(*keys);
+        self.list(args.iter(), |out, arg| out.bytes(arg)).byte(*reads_only)
     }
 
     fn field_step(&mut self, step: &FieldStep) -> &mut Self {
@@ -317,17 +344,18 @@ enum Within {
     Request,
     Once,
     Transaction,
+    Listed,
     On,
     Denied,
     Published,
 }
 
 /// Every method returns `None` for malformed input, and for input over a limit.
-struct Decoder(Reader);
+struct Decoder(Reader, Vec<Bytes>);
 
 impl Decoder {
     fn all<T>(bytes: &Bytes, get: impl FnOnce(&mut Self) -> Option<T>) -> Option<T> {
-        let mut input = Decoder(Reader::new(bytes.clone()));
+        let mut input = Decoder(Reader::new(bytes.clone()), Vec::new());
         get(&mut input).filter(|_| input.0.remaining() == 0)
     }
 
@@ -403,7 +431,13 @@ impl Decoder {
             12 if matches!(within, Within::Request | Within::Once) => {
                 Change::Transaction(self.list(CHANGES, |input| input.change(Within::Transaction))?)
             }
-            code @ (13 | LIMITED_SCRIPT_CODE | NAMES_SCRIPT_CODE) => Change::Eval(self.script(code)?),
+            code @ (13 | LIMITED_SCRIPT_CODE | NAMES_SCRIPT_CODE | SAME_SOURCE_CODE) => {
+                Change::Eval(self.script(code)?)
+            }
+            LISTED_CODE if matches!(within, Within::Request | Within::Transaction) => Change::Listed {
+                listings: Listings::decode(&mut self.0)?.into(),
+                change: self.change(Within::Listed)?.into(),
+            },
             14 => Change::IfUnchanged { digest: self.option(Self::u128)? },
             15 => Change::BitField(self.list(CHANGES, Self::field_step)?),
             16 if within == Within::Request => Change::Once {
@@ -417,7 +451,7 @@ impl Decoder {
                 to: self.value()?,
                 note: self.option(|input| Some((input.value()?, input.value()?).into()))?,
             },
-            ON_CODE if within == Within::Transaction => {
+            ON_CODE if matches!(within, Within::Transaction | Within::Listed) => {
                 Change::On { key: self.value()?, change: self.change(Within::On)?.into() }
             }
             20 => Change::Put {
@@ -435,12 +469,15 @@ impl Decoder {
     }
 
     fn script(&mut self, code: u8) -> Option<Script> {
+        let (earlier, code) =
+            if code == SAME_SOURCE_CODE { (Some(self.byte()?), self.byte()?) } else { (None, code) };
         let rights = match code {
             LIMITED_SCRIPT_CODE => Some(self.long_bytes()?),
             NAMES_SCRIPT_CODE => self.option(Self::long_bytes)?,
-            _ => None,
+            13 => None,
+            _ => return None,
         };
-        let script = Script {
+        let mut script = Script {
             rights: rights.map(Arc::new),
             has_names: code == NAMES_SCRIPT_CODE,
             text: self.long_bytes()?,
@@ -449,6 +486,11 @@ impl Decoder {
             args: self.list(ARGUMENTS, Self::long_bytes)?.into(),
             reads_only: self.bool()?,
         };
+        match earlier {
+            Some(at) => script.text = self.1.get(usize::from(at))?.clone(),
+            None if self.1.len() < SOURCES => self.1.push(script.text.clone()),
+            None => {}
+        }
         (!script.has_names || script.keys as usize <= script.args.len()).then_some(script)
     }
 

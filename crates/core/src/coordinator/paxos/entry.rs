@@ -14,7 +14,7 @@ use crate::{
     bug::Bug,
     config::Rmw,
     coordinator::{
-        Coordinator,
+        ClientRequest, Coordinator,
         mint::{residue, time_of_write},
         operation::{Minted, Operation, OperationKind, Origin, WriteOp},
     },
@@ -24,11 +24,12 @@ use crate::{
     message::{OpId, Vote},
     pages::swept,
     replica::{Context, Current, Fate, use_of_change},
-    request::{Basis, Level, Op, Outcome, Rejected, Request, RmwAnswer},
+    request::{Basis, Detail, Level, Op, Outcome, Rejected, Request, RmwAnswer},
+    sizes::Sizes,
     slot::Slot,
     storage::{LoadError, SpaceUse},
     task::{Members, Task},
-    version::{self, Intent, MintInput, Payload, Token},
+    version::{self, Entry, Intent, MintInput, Payload, Token},
 };
 use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;
@@ -44,6 +45,33 @@ impl Coordinator {
         BatchProposer { paxos: &mut self.paxos, operations: &mut self.operations }
     }
 
+    /// Starts a client's request for a key of a namespace, which needs a majority of the owners whatever its level is (rule R62).
+    #[inline(never)]
+    pub(crate) fn begin_ordered(
+        &mut self,
+        (origin, detail): (Origin, Detail),
+        slot: Slot,
+        mut request: Request,
+        cx: &mut Context<'_>,
+    ) {
+        let is_causal =
+            matches!(&request.op, Op::Set { basis, .. } | Op::Delete { basis } if *basis != Basis::Plain);
+        if is_causal || cx.config.rmw == Rmw::Available {
+            return self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
+        }
+        request.level = roles::level(request.level, slot, cx);
+        if let (Op::Set { value, .. }, Origin::Client(ticket)) = (&request.op, origin)
+            && value.len() > Sizes::SMALL.string_bytes
+        {
+            request.extend_timeout(ticket);
+        }
+        if request.op.is_write()
+            || !self.try_fast(ClientRequest { origin, slot, request: &request, detail }, cx)
+        {
+            self.begin(origin, request, cx);
+        }
+    }
+
     /// Starts a read-modify-write here, or forwards it to the proposer of its key.
     pub(crate) fn begin_rmw(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
         let first_hand = matches!(origin, Origin::Client(_));
@@ -52,7 +80,7 @@ impl Coordinator {
             return self.forward(origin, slot, request, cx);
         }
         let is_rival = roles::reserved_for(slot, cx).is_some_and(|holder| holder != cx.config.me);
-        if is_rival || !cx.owns(slot) || !roles::may_propose(&request.op, slot, cx) {
+        if is_rival || !cx.owns(slot) || !roles::may_propose(&request, slot, cx) {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::NotReady), cx);
         }
         self.propose_here(origin, slot, request, cx);
@@ -76,6 +104,12 @@ impl Coordinator {
         }
         let level = roles::level(request.level, slot, cx);
         let rmw = match request.op {
+            Op::Set { basis: Basis::Plain, value, expires_ms } => {
+                RmwRequest::Put(Some(Entry::string(value, expires_ms)))
+            }
+            Op::Delete { basis: Basis::Plain } if roles::is_ordered(&request.key, cx) => {
+                RmwRequest::Put(None)
+            }
             Op::Delete { basis: Basis::Plain } => {
                 // A decided delete ranks among plain writes by this time, so no other owner may use it (rule R45).
                 let at = residue(slot, cx).round_up(cx.clock.read(cx.now));

@@ -45,6 +45,7 @@ pub use attach::AttachedStats;
 pub(crate) use batch::{IntentFinder, PageSweep};
 pub(crate) use commit::GroupReply;
 pub(crate) use request::{Results, RmwResult};
+pub(crate) use roles::is_ordered;
 pub(super) use roles::{needs_proposer, proposer, reaches_majority};
 
 use super::{
@@ -301,10 +302,11 @@ impl Proposer<'_> {
         cx: &mut Context<'_>,
     ) {
         self.paxos.arrivals += 1;
-        let joins_slot = self.paxos.batches.has_queue(slot)
-            && request.may_join_batch()
-            && self.paxos.queues.first(&key).is_none()
-            && key != crate::key::POLICY;
+        let joins_slot = request.may_join_batch()
+            && (is_ordered(&key, cx)
+                || self.paxos.batches.has_queue(slot)
+                    && self.paxos.queues.first(&key).is_none()
+                    && key != crate::key::POLICY);
         let phase = if joins_slot { Phase::InSlotQueue { is_proposed: false } } else { Phase::Queued };
         let kind = OperationKind::Rmw(RmwOp::new(request, client_level, self.paxos.arrivals, phase));
         let level = roles::level(client_level, slot, cx);

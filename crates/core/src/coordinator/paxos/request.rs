@@ -30,6 +30,8 @@ pub(super) enum RmwRequest {
     Once(RetryToken, Bytes),
     /// `DEL`, with the time at which it reached the proposer.
     Delete { at: Hlc, strict: bool },
+    /// `SET`, or without a value `DEL`, in a namespace. It is always decided in a batch.
+    Put(Option<Entry>),
     /// Deletes these pages and their header, unless the generation has a root (rule R55).
     Sweep { generation: u64, pages: Arc<[Bytes]> },
 }
@@ -63,6 +65,7 @@ impl RmwRequest {
     /// Whether the request may be decided in a batch.
     pub(super) fn may_join_batch(&self) -> bool {
         matches!(self, RmwRequest::Apply(change) | RmwRequest::Once(_, change) if !change.is_empty())
+            || matches!(self, RmwRequest::Put(_))
     }
 
     /// Whether the request is known to be large before it runs (rule R58).
@@ -79,7 +82,10 @@ impl RmwRequest {
                 Op::Set { basis: Basis::Checked(token), value: bytes, expires_ms }
             }
             RmwRequest::Replace(token, Payload::Delete) => Op::Delete { basis: Basis::Checked(token) },
-            RmwRequest::Delete { .. } => Op::Delete { basis: Basis::Plain },
+            RmwRequest::Put(Some(Entry { bytes, expires_ms, .. })) => {
+                Op::Set { basis: Basis::Plain, value: bytes, expires_ms }
+            }
+            RmwRequest::Delete { .. } | RmwRequest::Put(None) => Op::Delete { basis: Basis::Plain },
             RmwRequest::Sweep { pages, .. } => Op::Sweep { pages: crate::pages::numbers_of(&pages) },
         }
     }
@@ -92,7 +98,7 @@ pub(crate) enum RmwResult {
     Reply(Bytes),
     /// The checked write took effect: through the decided write (`None`), or through this earlier proposal.
     Written(Option<Arc<Write>>),
-    /// The key is deleted. True if it had a value.
+    /// The key is deleted or overwritten. True if it had a value.
     Deleted(bool),
     /// The checked write had no effect, because its token does not cover all values. The client gets the current values.
     Outdated,
@@ -277,7 +283,7 @@ fn apply_each(
                     false => Applied::alone(*op, RmwResult::Outdated, None, retries),
                 });
             }
-            RmwRequest::Sweep { .. } => return None,
+            RmwRequest::Sweep { .. } | RmwRequest::Put(_) => return None,
         };
         let result = apply_alone(change, key, value.as_ref(), cx)?;
         if let RmwRequest::Once(token, _) = request {

@@ -15,8 +15,17 @@ use crate::{
     task::Members,
 };
 
+/// Whether all writes of a key go through the queue of its slot: the key is in a namespace (rule R62).
+#[inline]
+pub(crate) fn is_ordered(key: &[u8], cx: &Context<'_>) -> bool {
+    crate::key::is_namespaced(key) && !cx.config.bug.is(Bug::NamespaceWrittenPlainly)
+}
+
 /// Whether a request goes to the proposer of its key. `DEL` does so at levels of a majority or more (rule R38).
 pub(crate) fn needs_proposer(request: &Request, slot: Slot, cx: &Context<'_>) -> bool {
+    if is_ordered(&request.key, cx) {
+        return request.op.is_write();
+    }
     let Op::Delete { basis: Basis::Plain } = request.op else { return request.op.is_decided() };
     let need = request.level.need;
     cx.config.rmw == Rmw::Linearizable
@@ -38,9 +47,11 @@ pub(super) fn candidates<'a>(slot: Slot, cx: &'a Context<'_>) -> impl Iterator<I
 
 /// Whether this owner's state of a slot lets it propose. A change may turn out to need a batch, and the proposer of a batch must vote.
 #[inline]
-pub(super) fn may_propose(op: &Op, slot: Slot, cx: &Context<'_>) -> bool {
-    let may_be_batch =
-        || cx.config.rmw == Rmw::Linearizable && !matches!(op, Op::Delete { .. } | Op::Set { .. });
+pub(super) fn may_propose(request: &Request, slot: Slot, cx: &Context<'_>) -> bool {
+    let may_be_batch = || {
+        cx.config.rmw == Rmw::Linearizable
+            && (!matches!(request.op, Op::Delete { .. } | Op::Set { .. }) || is_ordered(&request.key, cx))
+    };
     !(cx.withholds(slot) || cx.is_barred(slot) && may_be_batch())
 }
 
@@ -79,13 +90,15 @@ pub(crate) fn proposer(
     }
     let me = cx.config.me;
     let serves = |owner: &MemberNumber| match *owner == me {
-        true => may_propose(&request.op, slot, cx) && cx.config.confirmed,
+        true => may_propose(request, slot, cx) && cx.config.confirmed,
         false => cx.is_live_with_good_clock(*owner),
     };
     // Servers often disagree on who is slow. Without Paxos that would lose updates, and a plain delete would count twice.
     let lags = |owner: MemberNumber| match (cx.config.rmw, &request.op) {
         (Rmw::Available, _) => false,
-        (Rmw::Linearizable, Op::Delete { basis: Basis::Plain }) => cx.liveness.is_stalled(owner, cx.now),
+        (Rmw::Linearizable, Op::Delete { basis: Basis::Plain }) if !is_ordered(&request.key, cx) => {
+            cx.liveness.is_stalled(owner, cx.now)
+        }
         (Rmw::Linearizable, _) => cx.is_slow(owner),
     };
     // An owner that loses the slot sees no further proposals, which it needs to learn an outcome (rule R39).
@@ -109,13 +122,7 @@ pub(crate) fn proposer(
 /// Paxos rounds need a majority of all owners at least, in each layout that is valid. Stand-ins do not vote.
 pub(super) fn level(client_level: Level, slot: Slot, cx: &Context<'_>) -> Level {
     let next = cx.layout_record.next().map_or(0, |next| next.layout.owners(slot).len());
-    let owners = cx.layout.owners(slot).len().max(next);
-    let need = match client_level.need {
-        Need::All | Need::EachQuorum => client_level.need,
-        Need::Count(count) if 2 * usize::from(count) > owners => client_level.need,
-        Need::One | Need::Quorum | Need::LocalQuorum | Need::Count(_) => Need::Quorum,
-    };
-    Level { need, strict: true }
+    client_level.at_least_majority(cx.layout.owners(slot).len().max(next))
 }
 
 /// Fails if too few owners would answer this server at a strict level.

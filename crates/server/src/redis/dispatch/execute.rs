@@ -201,17 +201,20 @@ impl Handler<'_> {
 
     /// Starts a command that has passed all checks, or holds it.
     fn start_in_order(&mut self, call: Call, args: &Args) -> Step {
+        if let Some(key) = call.command.key().filter(|_| call.is_namespaced() && self.may_hold(&call)) {
+            self.gather(self.client.held.lanes.use_of(call.lane_access(), key));
+        }
         let lanes = &self.client.held.lanes;
         if let Some(uses) = lanes.blocked_use(&call) {
             self.client.waited_ms = 0;
-            if call.uses_several_keys() {
+            if call.is_barrier() {
                 self.client.barrier = Some(self.client.replies.next_seq());
             }
             held::start_or_hold(self, call, args, uses);
             return Step::Taken;
         }
-        let barrier = (call.uses_several_keys() && call.command.key().is_some())
-            .then(|| self.client.replies.next_seq());
+        let barrier =
+            (call.is_barrier() && call.command.key().is_some()).then(|| self.client.replies.next_seq());
         let step = self.start(call.command);
         // The command has not ended if it is the only one in progress, because it has waited for all earlier ones.
         if barrier.is_some() && self.client.replies.open() > 0 {
@@ -244,7 +247,7 @@ impl Handler<'_> {
             call.command.key().is_some_and(|key| lanes.commands_on_slot(key) == client.replies.open());
         // The command must not queue for admission: the connection's one place there belongs to its barrier.
         is_only_lane
-            && (call.is_move() || !call.uses_several_keys())
+            && (call.is_move() || !call.is_barrier())
             && lanes.blocked_use(call).is_some()
             && client.blocking_pop().is_none()
             && self.may_hold(call)
@@ -261,7 +264,7 @@ impl Handler<'_> {
         };
         call.command.is_simple()
             && self.client.held.has_room()
-            && self.client.session.watched.is_empty()
+            && (self.client.session.watched.is_empty() || call.is_namespaced())
             && lacking_level(level, &self.driver.shared).is_none()
     }
 

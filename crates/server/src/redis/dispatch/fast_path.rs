@@ -92,6 +92,9 @@ impl Handler<'_> {
         };
         let (allowed, uses) =
             (self.allows_fast_path(demand), self.client.held.lanes.use_of(demand.access, key));
+        if uses.is_ordered() && allowed.is_ok() {
+            return self.begin_or_gather(call, args, uses, input);
+        }
         if allowed.is_err() || !self.client.held.lanes.is_free(&uses) {
             let reason = allowed.err().unwrap_or(SlowReason::Ordering);
             self.driver.metrics.slow_path[reason as usize].add(u64::from(first_try));
@@ -136,7 +139,7 @@ impl Handler<'_> {
                 return Some(call);
             }
             Command::Modify { change: Change::Once { .. }, .. } => return Some(call),
-            _ if call.uses_several_keys() => return Some(call),
+            _ if call.is_barrier() => return Some(call),
             Command::Modify { key, change }
                 if lacking_level(protocol_level(change), &self.driver.shared).is_none() =>
             {
@@ -151,7 +154,7 @@ impl Handler<'_> {
         let uses = self.client.held.lanes.use_of(demand.access, key);
         match self.allows_fast_path(demand) {
             Err(_) => Some(call),
-            Ok(()) if call.gathers() => self.begin_or_gather(call, args, uses, input),
+            Ok(()) if call.gathers() || uses.is_ordered() => self.begin_or_gather(call, args, uses, input),
             Ok(()) => self.begin_or_hold(call, args, uses),
         }
     }
@@ -159,17 +162,29 @@ impl Handler<'_> {
     /// Like [`Self::begin_or_hold`], but a change waits for the commands of its slot at the start of `input`, to share their round.
     #[inline(never)]
     fn begin_or_gather(&mut self, call: Call, args: &Args, uses: LaneUse, input: &[u8]) -> Option<Call> {
-        let is_followed = peek_keys(input).next().is_some_and(|(key, _)| Slot::of(key) == uses.slot);
-        if is_followed && self.client.held.has_room() && self.client.held.lanes.is_free(&uses) {
-            self.client.held.lanes.gather(uses);
-            // The flush starts the round if no later command does.
-            self.mark_dirty();
+        let is_followed = match uses.is_ordered() {
+            true => !input.is_empty(),
+            false => peek_keys(input).next().is_some_and(|(key, _)| Slot::of(key) == uses.slot),
+        };
+        if (is_followed || uses.is_ordered() && call.lane_access() != LaneAccess::Read)
+            && self.client.held.has_room()
+        {
+            self.gather(uses);
         }
         let returned = self.begin_or_hold(call, args, uses);
         if !is_followed {
             self.go_on();
         }
         returned
+    }
+
+    /// Makes an idle lane hold the next command.
+    pub(super) fn gather(&mut self, uses: LaneUse) {
+        if self.client.held.lanes.is_free(&uses) {
+            self.client.held.lanes.gather(uses);
+            // The flush starts the round if no later command does.
+            self.mark_dirty();
+        }
     }
 
     /// Begins a command that the guard has admitted, or holds it. Returns the command if there is no room for that.
@@ -207,6 +222,9 @@ impl Handler<'_> {
 
     #[inline(never)]
     fn answer_get_in(&mut self, database: Database, key: &[u8]) -> Option<()> {
+        if database.namespace().is_some() {
+            return None;
+        }
         self.answer_get(&key::stored(database, Bytes::copy_from_slice(key)))
     }
 

@@ -17,6 +17,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, Command, ConnectionCommand, ExecStep, Flag, Metric, limits::ChangeLimits};
 use clockwise_core::{
     key::{self, Database},
+    shard::Rmw,
     slot::Slot,
 };
 use clockwise_wire::{
@@ -203,7 +204,9 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
     let mut call =
         Call::parse(args).inspect_err(|error| client.audit_failure(&shared.audit, args, error.text()))?;
     client.session.enter_database(shared, &mut call)?;
-    if matches!(call.command, Command::Steps(_)) && shared.allows_batches() {
+    if client.session.database.namespace().is_some() {
+        join_namespace(&mut call, args, handler.driver)?;
+    } else if matches!(call.command, Command::Steps(_)) && shared.allows_batches() {
         call.join_steps(args, ChangeLimits::at(shared.membership().protocol().at_most));
     }
     // Channels are checked apart, so that a user who lacks only channels needs no check for other commands.
@@ -211,6 +214,16 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
         check_rights(handler, args)?;
     }
     Ok(call)
+}
+
+#[inline(never)]
+fn join_namespace(call: &mut Call, args: &Args, driver: &Driver) -> Result<(), WireError> {
+    if driver.shared.settings.rmw == Rmw::Available && !call.command.is_keyless() {
+        return Err(WireError::answer(
+            "ERR a namespace needs the setting rmw = linearizable, because a majority decides each of its writes",
+        ));
+    }
+    call.join_namespace(args, driver.core().map_or(0, |core| core.layout().replicas()))
 }
 
 #[inline(always)]

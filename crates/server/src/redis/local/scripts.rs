@@ -128,6 +128,7 @@ impl<'a> ScriptRunner<'a> {
             Err(ScriptEnd::Error(text)) => Ok(ChangeResult::error(text)),
             Err(ScriptEnd::Fault(fault)) => Ok(ChangeResult::error(fault.text())),
             Err(ScriptEnd::Exceeds(limit)) => Ok(ChangeResult::error(limit.text())),
+            Err(ScriptEnd::NeedsListing(_)) => unreachable!("a script asks for its slot first"),
             Err(ScriptEnd::NeedsKey(key)) => Err(key),
         }
     }

@@ -34,7 +34,7 @@ pub(crate) fn start_or_hold(handler: &mut Handler<'_>, call: Call, args: &Args, 
     }
     // A script or a transaction is larger than its arguments.
     let change_bytes =
-        if let Command::Modify { change, .. } = &call.command { change.value_bytes() } else { 0 };
+        if let Command::Modify { change, .. } = &call.command { change.held_bytes() } else { 0 };
     let bytes = size_of::<(Call, Held)>() + args.frame_bytes().max(change_bytes);
     let checked = client.due.is_none().then(|| (args.clone(), client.session.login.revision()));
     client.held.bytes += bytes;

@@ -121,7 +121,8 @@ impl Handler<'_> {
             "ERR the token is from a clock that is more than a minute ahead: use CW.TOKEN"
         } else {
             // A token covers one request. Inside `Once`, a command keeps the full limits of a change.
-            let change = if matches!(**inner, Change::Command(_)) { change } else { inner };
+            let is_namespaced = self.client.session.database.namespace().is_some();
+            let change = if matches!(**inner, Change::Command(_)) || is_namespaced { change } else { inner };
             return Some(Op::Once { token: *token, change: change.encode() });
         };
         self.reply(|writer| writer.error(refusal));

@@ -5,7 +5,7 @@ use crate::{
     driver::Driver,
     settings::{NonAtomicTransactions, WritesInPieces},
 };
-use clockwise_commands::Environment;
+use clockwise_commands::{Environment, find};
 use clockwise_core::gossip::ProtocolLevel;
 
 /// The settings for a command that starts now.
@@ -28,6 +28,14 @@ pub(crate) fn environment(session: &Session, driver: &Driver) -> Environment {
         has_command_code: allows_batches || protocol.at_least >= ProtocolLevel::V5,
         refuses_non_atomic: settings.non_atomic_transactions == NonAtomicTransactions::Refuse,
         refuses_pieces: settings.writes_in_pieces == WritesInPieces::Refuse,
+        number: session.database.namespace().map(|_| session.writes.next()),
+        has_all_keys: session.database.namespace().is_some() && has_all_keys(session),
         ..Environment::with_defaults(next_seed())
     }
+    .within(session.database)
+}
+
+fn has_all_keys(session: &Session) -> bool {
+    let user = session.login.user();
+    user.may_use_all_keys() && find(b"select").is_some_and(|select| user.check_command(select).is_ok())
 }

@@ -1,6 +1,6 @@
 //! The random choices of commands.
 
-use clockwise_commands::Cursor;
+use clockwise_commands::{Cursor, WriteNumber};
 use clockwise_core::{point::Point, slot::Slot};
 use std::cell::Cell;
 
@@ -21,4 +21,19 @@ pub(crate) fn next_seed() -> u64 {
     thread_local!(static SEED: Cell<u64> = Cell::new(random()));
     SEED.set(SEED.get().wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
     SEED.get()
+}
+
+/// Numbers the commands of a connection in a namespace.
+#[derive(Clone, Debug, Default)]
+pub(super) struct WriteNumbers(Cell<Option<WriteNumber>>);
+
+impl WriteNumbers {
+    pub(super) fn next(&self) -> WriteNumber {
+        let last = self.0.get().unwrap_or_else(|| {
+            let half = || u128::from(std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ()));
+            WriteNumber { connection: half() << 64 | half(), command: 0, request: 0 }
+        });
+        self.0.set(Some(WriteNumber { command: last.command + 1, ..last }));
+        last
+    }
 }

@@ -1,6 +1,6 @@
 //! The settings of a connection.
 
-use super::{login::Login, transaction::Transaction};
+use super::{login::Login, random::WriteNumbers, transaction::Transaction};
 use crate::shared::{Port, RequestDefaults, Shared};
 use bytes::Bytes;
 use clockwise_commands::{SessionChange, Watched};
@@ -37,6 +37,7 @@ pub(crate) struct Session {
     pub(crate) watched: Watched,
     /// Which replies are not sent.
     pub(crate) silence: Silence,
+    pub(super) writes: WriteNumbers,
 }
 
 impl Session {
@@ -64,6 +65,7 @@ impl Session {
             transaction: None,
             watched: Watched::default(),
             silence: Silence::default(),
+            writes: WriteNumbers::default(),
         }
     }
 

@@ -13,7 +13,7 @@ use crate::{
     coordinator::operation::{Operation, Operations, Origin},
     hlc::Hlc,
     ids::{Actor, MemberNumber},
-    limits::{BATCH_QUICK_TRIES, LARGE_TRIES, PAXOS_PATIENCE_MS, SMALL_RUN_LOADS},
+    limits::{BATCH_PAUSE_MS, BATCH_QUICK_TRIES, LARGE_TRIES, PAXOS_PATIENCE_MS, SMALL_RUN_LOADS},
     message::{
         BatchAnswer, BatchRequest, KeysQuestion, KeysReport, OpId, Purpose, StampedRecord, Watermarks,
     },
@@ -247,6 +247,11 @@ impl BatchProposer<'_> {
         (queue.in_progress, queue.most, queue.yields_since_ms) = (Some(Arc::clone(&question)), None, None);
         (queue.singles, queue.ran) = (queue.singles.saturating_sub(1), run.results.len());
         queue.yields_to.clear();
+        let spent_ms = run.spent_us / 1_000;
+        if spent_ms >= BATCH_PAUSE_MS.0 {
+            // The clock was read before the run.
+            queue.from_ms = now_ms + spent_ms + spent_ms.min(BATCH_PAUSE_MS.1);
+        }
         let request = BatchRequest::Ask(Arc::clone(&question));
         self.begin_round(job, RoundPhase::Check { run, question, is_blocked: false, attaches }, request, cx);
     }

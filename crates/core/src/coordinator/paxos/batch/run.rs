@@ -11,8 +11,8 @@ use crate::{
     coordinator::mint::residue,
     hlc::Hlc,
     limits::{
-        BATCH_BYTES, BATCH_KEYS, BATCH_RUN_BYTES, CHANGE_BYTES, LOADED_BYTES, SMALL_BATCH_BYTES,
-        SMALL_BATCH_KEYS, SMALL_RUN_BYTES,
+        BATCH_BYTES, BATCH_KEYS, BATCH_RUN_BYTES, BATCH_RUN_US, CHANGE_BYTES, LOADED_BYTES,
+        SMALL_BATCH_BYTES, SMALL_BATCH_KEYS, SMALL_RUN_BYTES,
     },
     message::OpId,
     pages::{PageId, generation_of, names},
@@ -105,6 +105,8 @@ struct Source<'a, 'b> {
     budget: Budget,
     /// Bytes that were read or answered. They stand for the time that the run has taken.
     work: usize,
+    /// See [`View::note_time`].
+    spent_us: u64,
     /// The present request has exceeded the budget, and gets no further record.
     is_exhausted: bool,
     missing: Option<NotLoaded>,
@@ -137,7 +139,7 @@ struct Keys<'a, 'b> {
 
 impl<'a, 'b> Keys<'a, 'b> {
     fn new(slot: Slot, budget: Budget, cx: &'a mut Context<'b>) -> Keys<'a, 'b> {
-        let source = Source { slot, cx, budget, work: 0, is_exhausted: false, missing: None };
+        let source = Source { slot, cx, budget, work: 0, spent_us: 0, is_exhausted: false, missing: None };
         Keys {
             source,
             used: BTreeMap::new(),
@@ -228,6 +230,11 @@ impl<'a, 'b> Keys<'a, 'b> {
         Err(Unavailable)
     }
 
+    fn put(&mut self, key: &Bytes, value: Option<Entry>) -> Result<RmwResult, Unavailable> {
+        let existed = self.state(key)?.value.is_some();
+        self.write(key, value.map_or(Effect::Delete, Effect::Set)).map(|()| RmwResult::Deleted(existed))
+    }
+
     /// Takes back what the present request has done.
     fn roll_back(&mut self) {
         while let Some((key, before)) = self.undo.as_mut().and_then(Vec::pop) {
@@ -285,6 +292,10 @@ impl View for RefCell<Keys<'_, '_>> {
         let source = &mut self.borrow_mut().source;
         source.is_exhausted |= source.budget.beyond == NotRun::Large;
         if source.is_exhausted { Err(Unavailable) } else { Ok(()) }
+    }
+
+    fn note_time(&self, us: u64) {
+        self.borrow_mut().source.spent_us += us;
     }
 
     fn overwrite(&self, key: &Bytes) {
@@ -361,6 +372,8 @@ pub(super) enum NotRun {
 pub(super) struct Run {
     /// The requests that have run, with their results.
     pub(super) results: Results,
+    /// The time that their changes have reported.
+    pub(super) spent_us: u64,
     keys: BTreeMap<Bytes, KeyState>,
 }
 
@@ -381,6 +394,7 @@ impl Run {
                 _ if request.is_large() && !is_large => break,
                 RmwRequest::Apply(change) => apply(&keys, key, (change, None)),
                 RmwRequest::Once(token, change) => apply(&keys, key, (change, Some(*token))),
+                RmwRequest::Put(value) => keys.borrow_mut().put(key, value.clone()),
                 RmwRequest::Sweep { generation, pages } => {
                     keys.borrow_mut().sweep(*generation, pages).map(|()| RmwResult::Done)
                 }
@@ -390,7 +404,7 @@ impl Run {
             };
             let keys = &mut *keys.borrow_mut();
             bytes += keys.added_bytes();
-            let Source { work, is_exhausted, missing, .. } = keys.source;
+            let Source { work, spent_us, is_exhausted, missing, .. } = keys.source;
             let most = if tried == 0 { budget.written_bytes } else { BATCH_RUN_BYTES };
             let is_exhausted =
                 is_exhausted || work > budget.read_bytes + if is_large { CHANGE_BYTES } else { 0 };
@@ -409,18 +423,18 @@ impl Run {
             }
             keys.undo.get_or_insert_default().clear();
             tried += 1;
-            if work > BATCH_RUN_BYTES || !fits {
+            if work > BATCH_RUN_BYTES || spent_us > BATCH_RUN_US || !fits {
                 break;
             }
         }
-        let Keys { used: mut keys, source: Source { missing, cx, .. }, .. } = keys.into_inner();
+        let Keys { used: mut keys, source: Source { missing, spent_us, cx, .. }, .. } = keys.into_inner();
         if missing.is_some() {
             return Err(NotRun::Loading(tried));
         }
         if keys.len() > 1 && !cx.config.bug.is(Bug::NoSeal) {
             keys.values_mut().for_each(|state| state.is_pinned |= state.needs_seal());
         }
-        let mut run = Run { results, keys };
+        let mut run = Run { results, spent_us, keys };
         if cx.config.bug.is(Bug::ReadKeysFree) && run.writes() {
             run.keys.retain(|_, state| state.is_changed || state.is_pinned);
         }
@@ -431,7 +445,7 @@ impl Run {
     pub(super) fn seal(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Option<Run> {
         let mut keys = Keys::new(slot, Budget::of(false, cx), cx);
         keys.state(key).ok()?.is_pinned = true;
-        Some(Run { results: Results::new(), keys: keys.used })
+        Some(Run { results: Results::new(), spent_us: 0, keys: keys.used })
     }
 
     pub(super) fn key_count(&self) -> usize {

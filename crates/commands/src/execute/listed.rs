@@ -1,0 +1,114 @@
+//! The commands on all keys of a namespace, inside one change. They see a [listing](crate::listing) from shortly before the change,
+//! corrected by the writes of the change itself.
+
+use super::{Abort, executor::Executor};
+use crate::{
+    Command, KeyspaceCommand, Scan,
+    collection::ValueType,
+    limits::LISTING_PAGE_KEYS,
+    listing::{Listing, ListingQuery},
+    reply::{integer, ok},
+};
+use alloc::{boxed::Box, collections::BTreeSet, string::ToString, vec, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::key::{self, Database, StoredKey};
+use clockwise_wire::{glob::Pattern, resp::Reply};
+
+const ANY_NAME: Bytes = Bytes::from_static(b"*");
+
+/// One database as a change sees it.
+pub(super) struct ListedDatabase<'a, 'b> {
+    pub(super) executor: &'a mut Executor<'b>,
+    pub(super) database: Database,
+}
+
+impl ListedDatabase<'_, '_> {
+    pub(super) fn run(mut self, command: KeyspaceCommand) -> Result<Reply, Abort> {
+        let namespace = self.database.namespace();
+        Ok(match command {
+            _ if namespace.is_none() => return Err(Abort::UnknownCommand),
+            KeyspaceCommand::Keys { pattern } => array(self.list(pattern, 0, 0)?.names),
+            KeyspaceCommand::CountKeys => integer(self.list(ANY_NAME, 0, 0)?.names.len()),
+            KeyspaceCommand::RandomKey => self.any_key()?,
+            KeyspaceCommand::Scan(scan) => {
+                let Listing { next, names } = self.scan(scan)?;
+                Reply::Array(vec![Reply::Bulk(next.to_string().into()), array(names)])
+            }
+            KeyspaceCommand::Delete => self.flush().map(|()| ok())?,
+            KeyspaceCommand::DeleteAll => {
+                for database in Database::all() {
+                    self.database = database.within(namespace);
+                    self.flush()?;
+                }
+                ok()
+            }
+            _ => return Err(Abort::UnknownCommand),
+        })
+    }
+
+    /// The keys that the change has created are on the first page.
+    fn list(&mut self, pattern: Bytes, cursor: u64, count: u64) -> Result<Listing, Abort> {
+        let Executor { slot, own, .. } = &mut *self.executor;
+        let query = ListingQuery { database: self.database.within(None), pattern, cursor, count };
+        let listings = slot.listings().clone().unwrap_or_default();
+        let Some(listing) = listings.get(&query) else { return Err(Abort::NeedsListing(Box::new(query))) };
+        let (mut names, mut written) =
+            (listing.names.iter().cloned().collect::<BTreeSet<_>>(), slot.written());
+        // A key that a later page has must not be on this one too.
+        if listing.next == 0 || own.is_created() || !own.exists() {
+            written.insert(slot.anchor().clone(), own.exists());
+        }
+        own.charge(names.len() + written.len());
+        let pattern = Pattern::new(query.pattern);
+        for (key, exists) in written {
+            match StoredKey::parse(&key) {
+                StoredKey::Client(database, name) if database == self.database => {
+                    if !exists {
+                        names.remove(name);
+                    } else if cursor == 0 && pattern.matches(name) {
+                        names.insert(key.slice_ref(name));
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(Listing { next: listing.next, names: names.into_iter().collect() })
+    }
+
+    fn scan(&mut self, Scan { from, pattern, count, value_type }: Scan) -> Result<Listing, Abort> {
+        let Some(from) = from else { return Ok(Listing::default()) };
+        let mut page = self.list(pattern.unwrap_or(ANY_NAME), from.number(), count.max(LISTING_PAGE_KEYS))?;
+        if value_type.is_some() {
+            let keys = self.stored(core::mem::take(&mut page.names));
+            self.executor.slot.load(&keys).map_err(|_| self.executor.fault())?;
+            for key in keys {
+                if self.executor.on(&key, |draft| draft.entry().map(ValueType::of))? == value_type {
+                    page.names.push(key.slice_ref(key::name(&key)));
+                }
+            }
+        }
+        Ok(page)
+    }
+
+    fn any_key(&mut self) -> Result<Reply, Abort> {
+        let mut page = self.list(ANY_NAME, 0, LISTING_PAGE_KEYS)?;
+        while page.names.is_empty() && page.next != 0 {
+            page = self.list(ANY_NAME, page.next, LISTING_PAGE_KEYS)?;
+        }
+        let pick = self.executor.own.random().checked_rem(page.names.len() as u64);
+        Ok(pick.map_or(Reply::Null, |at| Reply::Bulk(page.names.swap_remove(at as usize))))
+    }
+
+    fn flush(&mut self) -> Result<(), Abort> {
+        let names = self.list(ANY_NAME, 0, 0)?.names;
+        self.executor.command(Command::Delete { keys: self.stored(names).into() }).map(drop)
+    }
+
+    fn stored(&self, names: Vec<Bytes>) -> Vec<Bytes> {
+        names.into_iter().map(|name| key::stored(self.database, name)).collect()
+    }
+}
+
+fn array(names: Vec<Bytes>) -> Reply {
+    Reply::Array(names.into_iter().map(Reply::Bulk).collect())
+}

@@ -1,0 +1,104 @@
+//! The names of keys, which the client's server has listed for a script or a transaction in a namespace.
+//!
+//! A proposer cannot list keys in the middle of a change. So the change ends with a [`ListingQuery`], and is sent again with the answer.
+
+use alloc::{collections::BTreeMap, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::{
+    key::Database,
+    varint::{Reader, put_bytes, put_u64},
+};
+
+/// The error of a change that lacks a listing. The encoded query follows.
+const WANTED: &[u8] = b"ERR a listing is needed: ";
+
+/// The keys that a command needs.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ListingQuery {
+    /// Without its namespace, which is that of the change.
+    pub(crate) database: Database,
+    pub(crate) pattern: Bytes,
+    pub(crate) cursor: u64,
+    /// About how many keys to examine. 0: all.
+    pub(crate) count: u64,
+}
+
+impl ListingQuery {
+    pub(crate) fn to_error(&self) -> Bytes {
+        let mut error = WANTED.to_vec();
+        self.encode(&mut error);
+        error.into()
+    }
+
+    pub(crate) fn of_error(error: &Bytes) -> Option<ListingQuery> {
+        ListingQuery::decode(&mut Reader::new(error.slice_ref(error.strip_prefix(WANTED)?)))
+    }
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.push(self.database.number());
+        put_bytes(out, &self.pattern);
+        put_u64(out, self.cursor);
+        put_u64(out, self.count);
+    }
+
+    fn decode(input: &mut Reader) -> Option<ListingQuery> {
+        Some(ListingQuery {
+            database: Database::new(input.u8().ok()?)?,
+            pattern: input.bytes().ok()?,
+            cursor: input.u64().ok()?,
+            count: input.u64().ok()?,
+        })
+    }
+}
+
+/// The answer to a [`ListingQuery`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Listing {
+    /// The cursor of the next page, or 0.
+    pub(crate) next: u64,
+    pub(crate) names: Vec<Bytes>,
+}
+
+/// The listings that a change carries.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Listings {
+    answers: BTreeMap<ListingQuery, Listing>,
+    bytes: usize,
+}
+
+impl Listings {
+    pub(crate) fn get(&self, query: &ListingQuery) -> Option<&Listing> {
+        self.answers.get(query)
+    }
+
+    pub(crate) fn insert(&mut self, query: ListingQuery, listing: Listing) {
+        self.bytes +=
+            40 + query.pattern.len() + listing.names.iter().map(|name| name.len() + 2).sum::<usize>();
+        self.answers.insert(query, listing);
+    }
+
+    /// An upper limit for the length of the encoding.
+    pub(crate) fn encoded_bytes(&self) -> usize {
+        self.bytes + 10
+    }
+
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        put_u64(out, self.answers.len() as u64);
+        for (query, Listing { next, names }) in &self.answers {
+            query.encode(out);
+            put_u64(out, *next);
+            put_u64(out, names.len() as u64);
+            names.iter().for_each(|name| put_bytes(out, name));
+        }
+    }
+
+    pub(crate) fn decode(input: &mut Reader) -> Option<Listings> {
+        let mut listings = Listings::default();
+        for _ in 0..input.u64().ok()? {
+            let (query, next) = (ListingQuery::decode(input)?, input.u64().ok()?);
+            let names = (0..input.u64().ok()?).map(|_| input.bytes().ok()).collect::<Option<_>>()?;
+            listings.insert(query, Listing { next, names });
+        }
+        Some(listings)
+    }
+}

@@ -1,0 +1,53 @@
+//! Numbers the writes of a command in a namespace, so that each can be sent again whatever its outcome was (rule R67).
+
+use super::procedure::RunContext;
+use crate::{WriteNumber, change::numbered::Attempt};
+use bytes::Bytes;
+use clockwise_core::{
+    bug::Bug,
+    request::{Op, Request},
+};
+
+/// The numbered writes of one command.
+#[derive(Debug, Default)]
+pub(super) struct NumberedWrites {
+    count: u32,
+    /// A later number would rule out this write, so further ones get none meanwhile.
+    is_open: bool,
+}
+
+fn change_of(request: &mut Request) -> Option<&mut Bytes> {
+    if let Op::Rmw { change } | Op::Await { change } = &mut request.op { Some(change) } else { None }
+}
+
+impl NumberedWrites {
+    /// Puts a write into its envelope. Returns whether that was possible.
+    pub(super) fn begin(&mut self, request: &mut Request, cx: &RunContext) -> bool {
+        let (Some(first), Some(change), false) = (cx.env.number, change_of(request), self.is_open) else {
+            return false;
+        };
+        if change.len() + Attempt::BYTES > cx.env.limits().sizes.change_bytes {
+            return false;
+        }
+        let number = WriteNumber { request: first.request + self.count, ..first };
+        *change = Attempt { number, sent_ms: cx.wall_ms, is_repeat: false }.wrap(change);
+        (self.count, self.is_open) = (self.count + 1, true);
+        true
+    }
+
+    /// Marks the open write as a repeat.
+    pub(super) fn repeat(&mut self, request: &mut Request, cx: &RunContext) {
+        let change = change_of(request).expect("only changes are numbered");
+        let (mut attempt, inner) = Attempt::open(change).expect("it has its envelope");
+        if cx.env.bug.is(Bug::RepeatRenumbered) {
+            (attempt.number.request, self.count) = (self.count, self.count + 1);
+        }
+        *change = Attempt { is_repeat: true, ..attempt }.wrap(&inner);
+    }
+
+    /// Takes the open write out of its envelope.
+    pub(super) fn end(&mut self, request: &mut Request) {
+        change_of(request).into_iter().for_each(|change| *change = crate::without_envelope(change));
+        self.is_open = false;
+    }
+}
