@@ -150,7 +150,15 @@ impl Clients {
             let client = self.connections.get_mut(connection).expect("it was just listed");
             client.begun_before_stop = client.last_begun();
             client.wake();
-            self.with(driver, connection, |handler| _ = blocking::interrupt(handler, reply.clone()));
+            self.with(driver, connection, |handler| match handler.client.session.database.namespace() {
+                // Software for one Redis connects again after a close, but may exit after an error.
+                Some(_) => {
+                    blocking::abandon(handler);
+                    handler.client.ended = true;
+                    handler.queues.leaving.push(connection);
+                }
+                None => _ = blocking::interrupt(handler, reply.clone()),
+            });
         }
     }
 
