@@ -9,6 +9,9 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
+/// The longest error code that is counted whole.
+const CODE_BYTES: usize = 64;
+
 /// The most error codes that are counted separately. The server uses fewer codes than this.
 const ERROR_CODES: usize = 64;
 
@@ -38,8 +41,9 @@ impl ShardTraffic {
 
     #[cold]
     fn failed(&self, error: &[u8]) {
-        let end = error.iter().position(|byte| !byte.is_ascii_alphanumeric()).unwrap_or(error.len());
-        let code = String::from_utf8_lossy(&error[..end]).into_owned();
+        let end = error.iter().take(CODE_BYTES).take_while(|byte| **byte > b' ').count();
+        // A script chooses its codes, and they must not break the syntax of `INFO`.
+        let code = String::from_utf8_lossy(&error[..end]).replace([':', '#'], "_");
         let mut errors = self.errors.lock();
         if errors.len() < ERROR_CODES || errors.contains_key(&code) {
             *errors.entry(code).or_default() += 1;
@@ -126,6 +130,7 @@ mod tests {
         for reply in [&b"-ERR syntax error\r\n"[..], b"+OK\r\n", b"-ERR x\r\n", b"-TRYAGAIN NOQUORUM\r\n"] {
             metrics.shards[1].traffic.replied(reply);
         }
+        metrics.shards[0].traffic.replied(b"-\xffMY:CODE x\r\n");
         metrics.shards[0].traffic.looked_up(true);
         metrics.measure_rates(1_000);
         metrics.shards[1].commands[clockwise_commands::Metric::Get].done.add(50);
@@ -133,7 +138,7 @@ mod tests {
         let traffic = metrics.traffic();
         assert_eq!(
             traffic.errors.into_iter().collect::<Vec<_>>(),
-            [("ERR".into(), 2), ("TRYAGAIN".into(), 1)]
+            [("ERR".into(), 2), ("TRYAGAIN".into(), 1), ("\u{fffd}MY_CODE".into(), 1)]
         );
         assert_eq!((traffic.hits, traffic.misses, traffic.rates.commands), (1, 0, 100));
     }

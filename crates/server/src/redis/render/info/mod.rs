@@ -145,6 +145,10 @@ fn memory(driver: &Driver) -> Lines {
         ("used_memory_rss_human", human(memory.resident)),
         ("used_memory_peak", memory.peak.to_string()),
         ("used_memory_peak_human", human(memory.peak)),
+        (
+            "used_memory_peak_perc",
+            format!("{:.2}%", 100.0 * memory.resident as f64 / memory.peak.max(1) as f64),
+        ),
         ("total_system_memory", machine.to_string()),
         ("total_system_memory_human", human(machine)),
         ("maxmemory", "0".to_owned()),
