@@ -5,8 +5,19 @@ use bytes::{Bytes, BytesMut};
 use clockwise_wire::resp::{Protocol, Reply, ReplyParser, ReplyWriter};
 
 pub(super) fn resp3_bytes(reply: &Reply) -> Bytes {
+    /// RESP3 has only one null, and the client may speak RESP2.
+    fn write(reply: &Reply, writer: &mut ReplyWriter<'_>) {
+        match reply {
+            Reply::NullArray => writer.encoded(b"*-1\r\n"),
+            Reply::Array(parts) => {
+                writer.array(parts.len());
+                parts.iter().for_each(|part| write(part, writer));
+            }
+            _ => writer.reply(reply),
+        }
+    }
     let mut bytes = Vec::new();
-    ReplyWriter::new(&mut bytes, Protocol::Resp3).reply(reply);
+    write(reply, &mut ReplyWriter::new(&mut bytes, Protocol::Resp3));
     bytes.into()
 }
 
@@ -18,7 +29,7 @@ pub(super) fn parse_pairs(bytes: &Bytes) -> Reply {
 }
 
 pub(super) fn parse_resp3(bytes: &Bytes) -> Option<Reply> {
-    ReplyParser::new().next(&mut BytesMut::from(&bytes[..])).ok().flatten()
+    ReplyParser::with_null_arrays().next(&mut BytesMut::from(&bytes[..])).ok().flatten()
 }
 
 pub(super) fn parse_streams(bytes: &Bytes) -> Reply {

@@ -40,6 +40,7 @@ pub struct ReplyParser {
     elements: usize,
     /// Bytes of the current reply.
     taken: usize,
+    keeps_null_arrays: bool,
 }
 
 /// The next part of the input: a complete reply, or the start of an aggregate with its number of elements.
@@ -56,6 +57,11 @@ impl ReplyParser {
     /// A parser for a new connection.
     pub fn new() -> ReplyParser {
         ReplyParser::default()
+    }
+
+    /// A parser that gives [`Reply::NullArray`] for `*-1`.
+    pub fn with_null_arrays() -> ReplyParser {
+        ReplyParser { keeps_null_arrays: true, ..ReplyParser::default() }
     }
 
     /// Removes the next complete reply from the front of `buf`; `None` if more bytes are needed. After an error the
@@ -108,6 +114,7 @@ impl ReplyParser {
         let kind = buf[0];
         let item = match kind {
             b'$' | b'=' | b'!' => return bytes(kind, buf, end),
+            b'*' if self.keeps_null_arrays && buf[1..end] == *b"-1" => ReplyItem::Whole(Reply::NullArray),
             b'*' | b'%' | b'~' | b'>' | b'|' => aggregate(kind, &buf[1..end])?,
             _ => {
                 buf.advance(1);
