@@ -16,6 +16,7 @@
 //! | [`collection`] | the stored forms of hashes, sets, sorted sets and lists: inline, and in pages |
 //! | [`stream_form`] | a stream as the items of a collection |
 //! | [`rdb`] | the payloads of `DUMP` and `RESTORE` |
+//! | `sketch` | the encodings of a HyperLogLog, and its count |
 //! | `draft`, `stored` | the value of one key while commands work on it, and its collection |
 //! | `items` | what the commands on collections share: lookups, scans, random picks |
 //! | `change` | read-modify-writes and their results, as they travel between servers |
@@ -24,6 +25,7 @@
 //! | `command` | [`CommandSpec`] and its builders, [`Call`], and the forms of parsed commands |
 //! | `strings`, `bits`, `hashes`, `lists`, `sets`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
 //! | `sorted_sets`, `combinations` | the same for one sorted set, and for commands on several sets or sorted sets |
+//! | `geo`, `hyperloglog` | the same for positions in sorted sets, and for sketches in strings |
 //! | `blocking` | pops that try several keys or wait, and the [`WaitList`] of a server |
 //! | `table` | all commands by name, parsing, and the commands about other commands |
 //! | `execute` | applies changes at the proposer, in transactions and in scripts |
@@ -36,6 +38,9 @@
 extern crate alloc;
 #[cfg(test)]
 extern crate std;
+// Only for the methods of `f64`, such as `sin`. Without a name, nothing else of it can be used.
+#[cfg(not(test))]
+extern crate std as _;
 
 mod args;
 mod bits;
@@ -50,7 +55,9 @@ mod exec;
 mod execute;
 mod expiry;
 mod fault;
+mod geo;
 mod hashes;
+mod hyperloglog;
 mod items;
 mod keys;
 mod lanes;
@@ -69,6 +76,7 @@ mod reply;
 mod runner;
 mod server;
 mod sets;
+mod sketch;
 mod slot_draft;
 mod sorted_sets;
 mod steps;

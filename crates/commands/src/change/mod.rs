@@ -46,6 +46,8 @@ pub enum Change {
         /// A number as text, which the parser of the command has checked.
         by: Bytes,
     },
+    /// The last step of `PFMERGE`: adds the elements of this HyperLogLog. It compares nothing, so other writers cannot make it fail.
+    MergeSketch(Bytes),
     /// `APPEND`.
     Append {
         /// The bytes to append.
@@ -265,6 +267,7 @@ impl Change {
     pub fn value_bytes(&self) -> usize {
         match self {
             Change::IncrByFloat { by: bytes }
+            | Change::MergeSketch(bytes)
             | Change::Append { bytes }
             | Change::SetRange { bytes, .. }
             | Change::Error { error: bytes }

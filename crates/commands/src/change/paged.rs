@@ -42,15 +42,17 @@ pub enum PagedChange {
     Search { budget_bytes: u32, args: Args, cursor: SearchCursor },
     /// Like `Fetch`, for a root that a newer sibling hides. Any key of the slot may be that of the request.
     FetchHidden { root: Bytes, wanted: Vec<(u64, u64)> },
+    /// Answers what a command such as `GEOSEARCHSTORE` would store, in the inline form, or null. It writes nothing. From protocol level V10.
+    Select { args: Args },
 }
 
 impl PagedChange {
     /// At least the length of the encoding.
     pub(super) fn encoded_bytes(&self) -> usize {
         32 + match self {
-            PagedChange::Read { args, .. } | PagedChange::Remove { args, .. } => {
-                args.iter().map(|arg| arg.len() + 4).sum()
-            }
+            PagedChange::Read { args, .. }
+            | PagedChange::Remove { args, .. }
+            | PagedChange::Select { args } => args.iter().map(|arg| arg.len() + 4).sum(),
             PagedChange::Search { args, cursor, .. } => {
                 let pairs = 2 + cursor.unsearched.len() + cursor.matches.len();
                 args.iter().map(|arg| arg.len() + 4).sum::<usize>() + 20 * pairs
@@ -95,6 +97,7 @@ impl PagedChange {
                 numbers(out, &[3, kind, ms, index(&CONDITIONS, only_if), index(&REPLIES, reply)]);
                 put_bytes(out, temporary);
             }
+            PagedChange::Select { args } => command(out, 8, 0, args),
             PagedChange::Remove { limit, args } => command(out, 4, u64::from(*limit), args),
             PagedChange::Search { budget_bytes, args, cursor } => {
                 command(out, 5, u64::from(*budget_bytes), args);
@@ -142,6 +145,7 @@ impl PagedChange {
                 reply: variant(input, &REPLIES)?,
                 temporary: bytes(input, STORED_KEY_BYTES)?,
             },
+            8 if number(input)? == 0 => PagedChange::Select { args: command(input)? },
             4 => PagedChange::Remove { limit: input.u32().ok()?, args: command(input)? },
             5 => PagedChange::Search {
                 budget_bytes: input.u32().ok()?,
@@ -200,7 +204,8 @@ mod tests {
         let (temporary, expiry) = ("t".into(), Some(Expiry::AtMs(9)));
         let (unsearched, matches) = (vec![0..1, 5..9], [(6, 2)].into());
         let cursor = SearchCursor { generation: 3, changes: 4, len: 9, unsearched, matches };
-        let all: [(PagedChange, &[u8]); 8] = [
+        let all: [(PagedChange, &[u8]); 9] = [
+            (PagedChange::Select { args: args.clone() }, b"\x08\0\x02\x01a\x02bc"),
             (
                 PagedChange::Fetch {
                     generation: 3,

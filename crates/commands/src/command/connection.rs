@@ -43,6 +43,8 @@ pub enum ConnectionCommand {
     Session(SessionChange),
     /// `WAIT replicas timeout`.
     Wait {
+        /// For `WAITAOF`: whether it asks for the first copy, which Redis calls local.
+        local: Option<bool>,
         /// How many replicas must hold all earlier writes of the connection.
         replicas: u64,
         /// How long to wait for them, in milliseconds; 0 means without limit.

@@ -171,8 +171,9 @@ impl Call {
         match &self.command {
             // `GETEX` without options.
             Command::Get { .. } => Metric::Get,
-            // `SORT` without `STORE`.
+            // `SORT` and `GEORADIUS` without `STORE`.
             Command::Read { .. } if self.spec.metric == Metric::ListWrite => Metric::ListRead,
+            Command::Read { .. } if self.spec.metric == Metric::GeoWrite => Metric::GeoRead,
             // A write with invalid arguments, which reads its key only to choose the error.
             Command::Read { .. } if self.spec.metric.is_write() => Metric::Unparsable,
             command if command.is_local() && self.spec.metric != Metric::Ping => Metric::Connection,

@@ -10,7 +10,7 @@ pub(crate) use clockwise_core::gossip::ProtocolLevel;
 
 use super::{
     Handler, ParseFn, ReadFn, WriteFn,
-    spec::{KeyFlagsFn, KeyIndexFn},
+    spec::{KeyFlagsFn, KeyIndexFn, OptionLevelFn},
 };
 use crate::{Flag, KeyFlag, Tip, args::syntax};
 
@@ -28,6 +28,7 @@ pub(crate) const fn command(name: &'static str, group: Group, flags: &[Flag]) ->
         step: 0,
         counted_keys: None,
         trailing_key: None,
+        store_options: &[],
         own_categories: match group {
             Group::String => &[Category::String],
             Group::Bitmap => &[Category::Bitmap],
@@ -124,6 +125,7 @@ impl CommandSpec {
         key_range(first: i64, last: i64, step: i64) { first, last, step }
         counted_keys(index: usize) { counted_keys: Some(index) }
         trailing_key(function: KeyIndexFn) { trailing_key: Some(function) }
+        store_options(store_options: &'static [&'static str]) { store_options }
         key_flags(key_flags: &'static [KeyFlag]) { key_flags }
         /// The first argument is the key for the result, with these flags. The sources follow.
         destination(destination_flags: &'static [KeyFlag]) { destination_flags }
@@ -135,6 +137,7 @@ impl CommandSpec {
         metric(metric: Metric) { metric }
         /// Replaces the protocol level of the group.
         needs(level: ProtocolLevel) { level: Some(level) }
+        option_level(function: OptionLevelFn) { option_level: Some(function) }
         barrier() { barrier: true }
         not_queued() { queued: false }
         not_redirected() { redirects: false }

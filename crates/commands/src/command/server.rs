@@ -1,6 +1,6 @@
 //! The parsed forms of the commands about a server or the cluster. Their parsers are in `server`, `cw` and `table`.
 
-use crate::command::spec::CommandSpec;
+use crate::command::{attributes::KeyFlag, spec::CommandSpec};
 use alloc::{boxed::Box, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
@@ -126,7 +126,7 @@ pub enum CommandQuery {
     /// `COMMAND GETKEYS command argument …`. It contains the keys, which are the answer.
     GetKeys(Vec<Bytes>),
     /// `COMMAND GETKEYSANDFLAGS command argument …`. It contains the keys and how the command uses them.
-    GetKeysAndFlags(Vec<Bytes>, &'static CommandSpec),
+    GetKeysAndFlags(Vec<(Bytes, &'static [KeyFlag])>),
 }
 
 /// Which names `COMMAND LIST` returns.

@@ -30,6 +30,8 @@ pub struct CommandSpec {
     pub counted_keys: Option<usize>,
     /// Finds a key that an option names, as `STORE` of `SORT` does.
     pub(crate) trailing_key: Option<KeyIndexFn>,
+    /// The options before that key, for clients that find keys by `COMMAND`.
+    pub(crate) store_options: &'static [&'static str],
     /// The ACL categories that do not follow from the flags.
     pub(crate) own_categories: &'static [Category],
     /// Tips for clients that send a command to several servers.
@@ -158,7 +160,7 @@ impl CommandSpec {
     }
 
     /// How the command uses its first key or a later one, whatever its options.
-    pub(crate) fn usual_key_flags(&self, is_first: bool) -> &'static [KeyFlag] {
+    fn usual_key_flags(&self, is_first: bool) -> &'static [KeyFlag] {
         if is_first && !self.destination_flags.is_empty() { self.destination_flags } else { self.key_flags }
     }
 

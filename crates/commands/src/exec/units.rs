@@ -3,6 +3,7 @@
 use crate::{
     Call, Change, Command, ConnectionCommand, Steps,
     command::division::HandOver,
+    keys::sort::SORT,
     procedures::GroupMember,
     runner::{Environment, Guards},
 };
@@ -126,7 +127,7 @@ impl Units {
                 Command::Steps(Steps::Sort(sort)) if sort.names_keys() && !is_one_domain => {
                     units.add_barrier(position, call, keys, env)
                 }
-                Command::Modify { .. } if call.spec.trailing_key.is_some() && !is_one_domain => {
+                Command::Modify { .. } if *call.spec == SORT && !is_one_domain => {
                     units.add_barrier(position, call, keys, env)
                 }
                 Command::Lcs { .. } | Command::Steps(Steps::Restore(_)) => {
@@ -248,8 +249,7 @@ impl Units {
     fn add_barrier(&mut self, position: usize, call: &Call, keys: &[Bytes], env: &Environment) {
         // The watched slot cannot run ahead of a command that sees it.
         let uses_slot = keys.is_empty() || self.uses_watched(keys, env);
-        let may_have_patterns =
-            call.spec.trailing_key.is_some() || matches!(call.command, Command::Steps(Steps::Sort(_)));
+        let may_have_patterns = *call.spec == SORT || matches!(call.command, Command::Steps(Steps::Sort(_)));
         if uses_slot || may_have_patterns {
             match self.watched.as_ref().and_then(|watched| watched.writes) {
                 Some((first, _)) if position < first && !(uses_slot && call.may_write()) => {

@@ -11,6 +11,7 @@ use crate::{
     blocking,
     collection::WRONG_TYPE,
     command::{Handler, division::Division},
+    hyperloglog,
     items::moves::Move,
     keys::expire,
     limits::{ENCODING_BYTES, LCS_CELLS},
@@ -164,6 +165,9 @@ impl<'a> Executor<'a> {
                 }
                 Command::Keyspace(command) => {
                     ListedDatabase { executor: self, database: database_of(key) }.run(command)
+                }
+                Command::Modify { change: Change::Command(_), .. } if *spec == strings::SET => {
+                    self.on(key, |draft| unshared(strings::set_if_equal(args, draft), draft))
                 }
                 // It would come back here without end.
                 Command::Modify { change: Change::Command(inner), .. } if inner.iter().eq(args.iter()) => {
@@ -337,6 +341,7 @@ fn change_value(change: Change, draft: &mut Draft) -> Reply {
         }
         Change::IncrBy { by } => numbers::incr_by(by, draft),
         Change::IncrByFloat { by } => numbers::incr_by_float(&by, draft),
+        Change::MergeSketch(sketch) => hyperloglog::merge(&sketch, draft),
         Change::Append { bytes } => ranges::append(&bytes, draft),
         Change::SetRange { offset, bytes } => ranges::set_range(offset as usize, &bytes, draft),
         Change::SetBit { offset, bit } => bits::set_bit(offset as usize, bit, draft),

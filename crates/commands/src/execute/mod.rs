@@ -226,6 +226,7 @@ impl Change {
             Change::Command(_) => ChangeScope::Write,
             Change::Paged(paged) => match &**paged {
                 PagedChange::Remove { .. } => ChangeScope::Piece,
+                PagedChange::Select { .. } => ChangeScope::Read,
                 // Snapshots of several keys would not be from one moment.
                 PagedChange::Read { args, .. }
                     if !resolve(args).is_ok_and(|spec| spec.has_several_keys()) =>

@@ -2,7 +2,7 @@
 
 use super::{Abort, executor::Executor};
 use crate::{
-    Change, ChangeResult, Draft, Exceeded, Fault, PagedChange, SetReply, SlotDraft,
+    Call, Change, ChangeResult, Command, Draft, Exceeded, Fault, PagedChange, SetReply, SlotDraft, Steps,
     args::is,
     collection::{Root, SearchCursor, SearchStep, WhichTree, page_entry},
     command::Handler,
@@ -56,6 +56,7 @@ pub(super) fn apply(
             }
             reply
         }
+        PagedChange::Select { args } => return select(executor, key, &args),
         PagedChange::Remove { limit, args } => {
             let Ok(Handler::Write(remove)) = resolve(&args).map(|spec| spec.handler) else {
                 return Err(Abort::UnknownCommand);
@@ -92,6 +93,18 @@ pub(super) fn apply(
         }
     };
     Ok(reply.unwrap_or_else(|failure| Reply::from(&failure)).into())
+}
+
+fn select(executor: &mut Executor<'_>, key: &Bytes, args: &Args) -> Result<ChangeResult, Abort> {
+    let Ok(Command::Steps(Steps::Derive(derivation))) = Call::parse(args).map(|call| call.command) else {
+        return Err(Abort::UnknownCommand);
+    };
+    let (_, selection) = derivation.selection_in_pages().ok_or(Abort::UnknownCommand)?;
+    Ok(ChangeResult::from(match executor.on(key, |draft| selection.of(draft))? {
+        Ok(selected) if selected.is_empty() => Reply::Null,
+        Ok(selected) => Reply::Bulk(selected.into_entry(None).bytes),
+        Err(failure) => Reply::from(&failure),
+    }))
 }
 
 fn search_args(change: &Change) -> Option<&Args> {

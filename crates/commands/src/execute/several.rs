@@ -32,6 +32,14 @@ impl Executor<'_> {
         let most_pauses =
             if self.slot.scope == ChangeScope::Write { limits.command_pauses } else { limits.pauses };
         let mut outcome = StepOutcome::Begun;
+        if let Steps::Derive(derivation) = &mut steps
+            && let Some((source, selection)) = derivation.selection_in_pages()
+        {
+            match self.on(source, |draft| selection.of(draft))? {
+                Ok(selected) => derivation.take_selected(selected),
+                Err(failure) => return Ok(Reply::from(&failure)),
+            }
+        }
         loop {
             self.limit_work()?;
             outcome = match steps.next(outcome) {

@@ -2,14 +2,17 @@
 
 use crate::{
     Draft,
-    args::integer_at,
+    args::{integer_at, is},
     collection::{Collection, Entries, Item, ValueType},
     command::{row::*, wrong_arity},
     items::lookup::remove_all,
     reply::{error, integer, ok},
     strings::numbers::{add_decimals, is_decimal, is_infinite},
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use clockwise_wire::{
     decimal,
     error::WireError,
@@ -101,6 +104,41 @@ pub(crate) static HDEL: CommandSpec = row("hdel", &[Fast])
     .docs("2.0.0", "Deletes fields of a hash, and answers how many existed")
     .key_flags(&[Rw, Delete])
     .modify(|args, draft| remove_all(args, draft, ValueType::Hash));
+
+pub(crate) static HGETDEL: CommandSpec = row("hgetdel", &[Fast])
+    .needs(ProtocolLevel::V10)
+    .split(Division::Never)
+    .args(-5, "key FIELDS numfields field [field ...]")
+    .docs("8.0.0", "Answers the values of fields, and deletes the fields")
+    .key_flags(&[Rw, Access, Delete])
+    .modify(get_del);
+
+fn get_del(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
+    if !is(args.get(2).unwrap_or_default(), "fields") {
+        return Err(WireError::answer(
+            "ERR Mandatory argument FIELDS is missing or not at the right position",
+        ));
+    }
+    match integer_at(args, 3) {
+        Ok(count) if count == args.len() as i64 - 4 => {}
+        Ok(1..) => {
+            return Err(WireError::answer(
+                "ERR The `numfields` parameter must match the number of arguments",
+            ));
+        }
+        _ => return Err(WireError::answer("ERR Number of fields must be a positive integer")),
+    }
+    let (mut hash, mut taken) = (draft.entries(ValueType::Hash)?, BTreeSet::new());
+    let found = hash.get_all(args.iter().skip(4))?.into_iter().zip(args.iter().skip(4));
+    // A repeated field is gone at its second turn.
+    let first = found.map(|(item, field)| item.filter(|_| taken.insert(field)));
+    let values = first.map(|item| item.map_or(Reply::Null, |item| hash.bulk(item.value))).collect();
+    if !taken.is_empty() {
+        hash.remove_all(taken.into_iter().collect())?;
+        draft.save(hash)?;
+    }
+    Ok(Reply::Array(values))
+}
 
 pub(crate) static HINCRBY: CommandSpec = row("hincrby", &[DenyOom, Fast])
     .split(Division::Never)

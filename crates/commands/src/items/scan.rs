@@ -2,7 +2,7 @@
 
 use crate::{
     Draft,
-    args::{LimitedArgs, Params, is, loose_u64, syntax},
+    args::{LimitedArgs, Params, has_word, is, loose_u64, syntax},
     collection::{Entries, Item, ValueType},
     reply::bulk,
 };
@@ -28,7 +28,7 @@ pub(crate) fn scan(
     let (mut elements, mut next) = (Vec::new(), 0);
     // Redis reads the options only if the key exists.
     if !collection.is_empty() {
-        let (pattern, count) = parse_options(args)?;
+        let (pattern, count, omits_values) = parse_options(args, kind)?;
         let matches = |item: &Item<'_>| {
             let (matches, steps) =
                 pattern.as_ref().map_or((true, 0), |pattern| pattern.matches_with_steps(item.key));
@@ -38,7 +38,9 @@ pub(crate) fn scan(
         };
         let mut answer = |item: Item<'_>| {
             elements.push(collection.bulk(item.key));
-            elements.extend(second(&collection, item));
+            if !omits_values {
+                elements.extend(second(&collection, item));
+            }
         };
         match &collection {
             Entries::Inline(items) => items.iter().filter(matches).for_each(&mut answer),
@@ -53,8 +55,14 @@ pub(crate) fn scan(
     Ok(Reply::Array(vec![next, Reply::Array(elements)]))
 }
 
-/// Returns the last `MATCH` and the last `COUNT`.
-fn parse_options(args: &Args) -> Result<(Option<Pattern>, usize), WireError> {
+/// Whether an `HSCAN` has the option `NOVALUES`.
+pub(crate) fn omits_values(args: &Args) -> bool {
+    has_word(args, 3, "novalues") && matches!(parse_options(args, ValueType::Hash), Ok((_, _, true)))
+}
+
+/// Returns the last `MATCH`, the last `COUNT`, and whether there is a `NOVALUES`.
+fn parse_options(args: &Args, kind: ValueType) -> Result<(Option<Pattern>, usize, bool), WireError> {
+    let mut omits_values = false;
     let (mut params, mut pattern, mut count) = (Params::from(args, 3), None, DEFAULT_COUNT);
     while let Some(word) = params.next() {
         if is(word, "match") {
@@ -62,9 +70,11 @@ fn parse_options(args: &Args) -> Result<(Option<Pattern>, usize), WireError> {
             params.next();
         } else if is(word, "count") {
             count = usize::try_from(params.integer()?).ok().filter(|count| *count > 0).ok_or_else(syntax)?;
+        } else if is(word, "novalues") && kind == ValueType::Hash {
+            omits_values = true;
         } else {
             return Err(syntax());
         }
     }
-    Ok((pattern.map(Pattern::new), count))
+    Ok((pattern.map(Pattern::new), count, omits_values))
 }

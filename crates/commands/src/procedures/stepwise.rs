@@ -1,7 +1,9 @@
 //! Runs [`Steps`], which know only whole values, on keys of any slots and values of any size.
 
 use crate::{
-    Change, ChangeResult, Step, StepOutcome, Steps, Weakening,
+    Change, ChangeResult, PagedChange, Step, StepOutcome, Steps, Weakening,
+    change::ChangeRefusal,
+    collection::{Collection, ValueType},
     large::{Pieces, ReadWhole, StoreWhole},
     limits::SHARD_VALUE_BYTES,
     runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
@@ -9,7 +11,7 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::request::Rejected;
+use clockwise_core::{change::Entry, request::Rejected};
 use clockwise_wire::resp::{Args, Reply};
 
 /// The longest command that is sent as one read. Every release takes a change of this size.
@@ -57,12 +59,33 @@ impl Stepwise {
         }
     }
 
-    /// The whole command as one change that only reads, so that all its sources are from one moment.
+    /// The whole command as one change that only reads, so that all its sources are from one moment. Or the selection from its source.
     fn as_one_read(&self, cx: &RunContext) -> Option<Next> {
         let Steps::Derive(derivation) = &self.steps else { return None };
-        let (key, args) = derivation.as_read_of_slot()?;
+        let selection = derivation.selection_in_pages().filter(|_| !derivation.reads_destination());
+        let (key, args) =
+            selection.map(|(key, selection)| (key, &selection.args)).or(derivation.as_read_of_slot())?;
+        let change = |args| {
+            if selection.is_some() { PagedChange::Select { args }.into() } else { Change::Command(args) }
+        };
         (cx.env.allows_batches && cx.env.reads_in_changes() && args.frame_bytes() <= ONE_READ_BYTES)
-            .then(|| Next::change(key, Change::Command(args.clone()), Impact::Unseen))
+            .then(|| Next::change(key, change(args.clone()), Impact::Unseen))
+    }
+
+    /// Takes the result of [`PagedChange::Select`]. If the proposer could not select, the steps read the whole source.
+    fn on_selected(&mut self, result: ChangeResult) -> StepOutcome {
+        if result.is_error() && ChangeRefusal::of(&result).is_none() {
+            return StepOutcome::Changed(result);
+        }
+        let selected = match result.into_reply() {
+            Reply::Null => Some(Collection::empty(ValueType::SortedSet)),
+            Reply::Bulk(bytes) => Collection::of(&Entry { bytes, expires_ms: None, typed: true }),
+            _ => None,
+        };
+        if let (Steps::Derive(derivation), Some(selected)) = (&mut self.steps, selected) {
+            derivation.take_selected(selected);
+        }
+        StepOutcome::Begun
     }
 
     fn read(&mut self, key: Bytes) -> Next {
@@ -104,10 +127,11 @@ impl Procedure for Stepwise {
             cx.is_patient = true;
             return Ok(Next::Continue);
         }
-        self.is_key_by_key |= self.is_one_read;
+        self.is_key_by_key |= self.is_one_read && !self.steps.writes();
         let outcome = match (event, self.pieces.take()) {
             (Event::Ready, _) => StepOutcome::Begun,
             (Event::Ended(_, ending), _) if core::mem::take(&mut self.is_one_read) => match ending {
+                Ok(Answer::Result(result)) if self.steps.writes() => self.on_selected(result),
                 Ok(Answer::Result(result)) if !result.is_error() => {
                     return Ok(Next::Done(Answer::Result(result)));
                 }

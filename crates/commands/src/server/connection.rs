@@ -4,7 +4,7 @@
 
 use crate::{
     Command, ConnectionCommand, Flag, Hello, Steps,
-    args::{LimitedArgs, Params, answer, is, syntax},
+    args::{LimitedArgs, Params, answer, count_at, integer_at, is, syntax},
     command::{constant, row::*, wrong_arity},
     reply::simple,
     server::client::check_name,
@@ -174,15 +174,27 @@ pub(crate) static WAIT: CommandSpec = command("wait", Group::Generic, &[NoScript
     .tips(&[AllShards, AggMin])
     .metric(Metric::Wait)
     .barrier()
-    .parse(parse_wait);
+    .parse(|args| wait(args, integer_at(args, 1)?.max(0) as u64, None));
 
-fn parse_wait(args: &Args) -> Result<Command, WireError> {
-    let mut params = Params::from(args, 1);
-    let replicas = params.integer()?.max(0) as u64;
-    match params.integer() {
-        Ok(timeout_ms @ 0..) => {
-            Ok(Command::Connection(ConnectionCommand::Wait { replicas, timeout_ms: timeout_ms as u64 }))
-        }
+pub(crate) static WAITAOF: CommandSpec = command("waitaof", Group::Generic, &[NoScript])
+    .args(4, "numlocal replicas timeout-ms")
+    .docs("7.2.0", "Like WAIT, for copies that are synced to disk")
+    .categories(&[Category::Connection])
+    .tips(&[AllShards, AggMin])
+    .metric(Metric::Wait)
+    .barrier()
+    .parse(|args| match integer_at(args, 1)? {
+        local @ 0..=1 => wait(args, count_at(args, 2)? as u64, Some(local == 1)),
+        _ => Err(WireError::answer("ERR value is out of range, value must between 0 and 1")),
+    });
+
+fn wait(args: &Args, replicas: u64, local: Option<bool>) -> Result<Command, WireError> {
+    match integer_at(args, args.len() - 1) {
+        Ok(timeout_ms @ 0..) => Ok(Command::Connection(ConnectionCommand::Wait {
+            replicas,
+            timeout_ms: timeout_ms as u64,
+            local,
+        })),
         Ok(_) => Err(WireError::answer("ERR timeout is negative")),
         Err(_) => Err(WireError::answer("ERR timeout is not an integer or out of range")),
     }

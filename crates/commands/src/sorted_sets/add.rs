@@ -24,7 +24,11 @@ pub(crate) static ZADD: CommandSpec = writes("zadd", &[DenyOom, Fast])
     .flags_by_key(
         |args, _| if Options::read(args).increments { &[Rw, Access, Update] } else { &[Rw, Update] },
     )
-    .modify(|args, draft| add(Options::read(args), args, draft));
+    .modify(zadd);
+
+pub(crate) fn zadd(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
+    add(Options::read(args), args, draft)
+}
 
 pub(crate) static ZINCRBY: CommandSpec = writes("zincrby", &[DenyOom, Fast])
     .split(Division::Never)

@@ -2,7 +2,7 @@
 
 pub(crate) mod add;
 pub(crate) mod ranges;
-mod span;
+pub(crate) mod span;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -88,6 +88,16 @@ impl<'a> Span<'a> {
     }
 }
 
+/// The ranks of the members with these scores.
+pub(crate) fn ranks_of_scores(set: &Entries, scores: Range<f64>) -> Result<Range<usize>, WireError> {
+    let end = |score, is_included| End { point: Point::Score(score), is_included };
+    Span::Between(Interval { min: end(scores.start, true), max: end(scores.end, false) }).ranks(
+        set,
+        false,
+        Page::ALL,
+    )
+}
+
 /// The members between two scores, or between two members.
 ///
 /// The second form is meant for sets whose scores are all equal. In other inline sets it selects what Redis selects in a

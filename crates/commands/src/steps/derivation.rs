@@ -12,7 +12,8 @@ use super::{
 use crate::{
     Change, ChangeResult, Draft, Keys, Step, StepOutcome,
     collection::{Collection, Root, ValueType, wrong_type},
-    reply::integer,
+    reply::{integer, ok},
+    sketch::{Sketch, SketchUnion},
 };
 use alloc::vec;
 use bytes::Bytes;
@@ -30,6 +31,8 @@ const ATTEMPTS: usize = 32;
 pub(crate) enum Recipe {
     Combine(Formula),
     Select(Selection),
+    /// The union of HyperLogLogs: counted, or merged into the destination, which is also the first source.
+    Sketches,
     /// A command on sorted sets with wrong options. Redis reports a source of the wrong type first.
     Invalid(WireError),
 }
@@ -37,8 +40,18 @@ pub(crate) enum Recipe {
 /// A part of the only source.
 #[derive(Clone, Debug)]
 pub(crate) struct Selection {
-    pub(crate) function: fn(&Args, &Draft) -> Result<Collection, WireError>,
+    pub(crate) function: SelectFn,
     pub(crate) args: Args,
+    /// The function first runs at the proposer of the source, where it reads only the pages that it needs.
+    pub(crate) reads_pages: bool,
+}
+
+pub(crate) type SelectFn = fn(&Args, &Draft) -> Result<Collection, WireError>;
+
+impl Selection {
+    pub(crate) fn of(&self, source: &Draft) -> Result<Collection, WireError> {
+        (self.function)(&self.args, source)
+    }
 }
 
 impl PartialEq for Selection {
@@ -66,6 +79,9 @@ impl Eq for Derivation {}
 struct Attempt {
     order: SourceOrder,
     combination: Combination,
+    sketches: SketchUnion,
+    /// The result of a selection, until it is written.
+    selected: Option<Collection>,
     /// The condition for the write, once the destination has been read as a source.
     guard: Option<Change>,
     /// The number of members that the write stores.
@@ -108,12 +124,30 @@ impl Derivation {
         rest.iter().all(|key| Slot::of(key) == slot).then_some((first, &self.args))
     }
 
+    /// The source and the selection, if that [reads pages](Selection::reads_pages).
+    pub(crate) fn selection_in_pages(&self) -> Option<(&Bytes, &Selection)> {
+        match &self.recipe {
+            Recipe::Select(selection) if selection.reads_pages => Some((&self.sources[0], selection)),
+            _ => None,
+        }
+    }
+
+    /// Makes the next step store the result of that selection, without a comparison.
+    pub(crate) fn take_selected(&mut self, selected: Collection) {
+        self.attempt.selected = Some(selected);
+    }
+
+    /// Whether the source that is read next is also written.
+    pub(crate) fn reads_destination(&self) -> bool {
+        self.current_source() == self.destination.as_ref()
+    }
+
     /// See [`Steps::extent`](super::Steps::extent).
     pub(super) fn extent(&self) -> Extent<'_> {
         match &self.recipe {
             Recipe::Combine(formula) => self.attempt.order.extent(formula.operation, self.sources.len()),
             Recipe::Select(_) => Extent::Whole,
-            Recipe::Invalid(_) => Extent::Root,
+            Recipe::Sketches | Recipe::Invalid(_) => Extent::Root,
         }
     }
 
@@ -126,7 +160,9 @@ impl Derivation {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.sources.len() * size_of::<Bytes>() + self.attempt.combination.memory_bytes()
+        self.sources.len() * size_of::<Bytes>()
+            + self.attempt.combination.memory_bytes()
+            + self.attempt.sketches.memory_bytes()
     }
 
     pub(crate) fn next(&mut self, outcome: StepOutcome) -> Step {
@@ -139,10 +175,8 @@ impl Derivation {
             StepOutcome::Value(value) => {
                 self.guard(value.as_ref());
                 match &self.recipe {
-                    Recipe::Select(Selection { function, args }) => {
-                        let result = function(args, &Draft::new(value, 0))?;
-                        return Ok(self.store(result));
-                    }
+                    Recipe::Select(selection) => self.take_selected(selection.of(&Draft::new(value, 0))?),
+                    Recipe::Sketches => self.add_sketch(&Sketch::of(value.as_ref())?)?,
                     Recipe::Combine(formula) => self.attempt.add(value, formula, self.sources.len())?,
                     Recipe::Invalid(_) => {
                         check_type(value.as_ref(), ValueType::SortedSet)?;
@@ -158,13 +192,23 @@ impl Derivation {
                     ));
                 }
             }
+            StepOutcome::Changed(_) if self.recipe == Recipe::Sketches => return Ok(Step::Reply(ok())),
             StepOutcome::Changed(_) => return Ok(Step::Reply(integer(self.attempt.stored))),
+        }
+        if let Some(selected) = self.attempt.selected.take() {
+            return Ok(self.store(selected));
         }
         let has_all = self.current_source().is_none();
         let progress = match &self.recipe {
             Recipe::Combine(formula) => self.attempt.combination.advance(formula, has_all)?,
             Recipe::Invalid(error) if has_all => return Err(error.clone()),
-            Recipe::Invalid(_) | Recipe::Select(_) => PortionEnd::NeedsSource,
+            Recipe::Sketches if has_all => match self.destination.clone() {
+                Some(key) => {
+                    return Ok(Step::Change(key, Change::MergeSketch(self.attempt.sketches.encode())));
+                }
+                None => PortionEnd::Reply(Reply::Integer(self.attempt.sketches.count())),
+            },
+            Recipe::Invalid(_) | Recipe::Select(_) | Recipe::Sketches => PortionEnd::NeedsSource,
         };
         Ok(match progress {
             PortionEnd::NeedsSource => Step::Read(self.current_source().expect("a source is left").clone()),
@@ -174,9 +218,19 @@ impl Derivation {
         })
     }
 
+    fn add_sketch(&mut self, sketch: &Sketch) -> Result<(), WireError> {
+        match self.reads_destination() {
+            // It is only checked, so that the merge cannot bring back what another client deletes meanwhile.
+            true => drop(sketch.registers()?),
+            false => self.attempt.sketches.add(sketch)?,
+        }
+        self.attempt.order.skip();
+        Ok(())
+    }
+
     /// Notes the value of the source that was read last, if that source is the destination.
     fn guard(&mut self, value: Option<&Entry>) {
-        if self.current_source() == self.destination.as_ref() {
+        if self.reads_destination() {
             self.attempt
                 .guard
                 .get_or_insert_with(|| Change::IfUnchanged { digest: value.map(Entry::digest) });

@@ -38,49 +38,82 @@ pub(crate) fn get(draft: &Draft) -> Reply {
 pub(crate) static SET: CommandSpec = write("set", Group::String, &[DenyOom], Metric::Set)
     .args(
         -3,
-        "key value [NX|XX] [GET] [EX seconds|PX milliseconds|EXAT unix-seconds|PXAT \
+        "key value [NX|XX|IFEQ comparison-value] [GET] [EX seconds|PX milliseconds|EXAT unix-seconds|PXAT \
          unix-milliseconds|KEEPTTL]",
     )
     .docs("1.0.0", "Sets a key to a value, with or without an expiry")
     .key_flags(&[Rw, Access, Update, Variable])
-    .flags_by_key(|args, _| if has_word(args, 3, "get") { &[Rw, Access, Update] } else { &[Ow, Update] })
+    .flags_by_key(|args, _| {
+        if has_word(args, 3, "get") || has_word(args, 3, "ifeq") {
+            &[Rw, Access, Update]
+        } else {
+            &[Ow, Update]
+        }
+    })
+    .option_level(|command| compares(command).then_some(ProtocolLevel::V10))
     .parse(parse_set);
 
 fn parse_set(args: &Args) -> Result<Command, WireError> {
-    let SetOptions { expiry, keeps_expiry, only_if, returns_old } = set_options(args)?;
+    let SetOptions { expiry, keeps_expiry, only_if, returns_old, expected } = set_options(args)?;
     let (key, value) = (args.key(1)?, args.value(2)?);
     if !keeps_expiry && only_if.is_none() && !returns_old {
         return Ok(Command::Set { key, value, expiry });
+    }
+    if expected.is_some() {
+        return Ok(Command::Modify { key, change: Change::Command(args.clone()) });
     }
     let reply = if returns_old { SetReply::Old } else { SetReply::Status };
     Ok(Command::Modify { key, change: Change::Set { value, expiry, keeps_expiry, only_if, reply } })
 }
 
-struct SetOptions {
+/// Whether a `SET` has `IFEQ`. No other travels as its arguments.
+fn compares(command: &Command) -> bool {
+    match command {
+        Command::Modify { change: Change::Once { change, .. }, .. } => matches!(**change, Change::Command(_)),
+        command => matches!(command, Command::Modify { change: Change::Command(_), .. }),
+    }
+}
+
+/// `SET … IFEQ`.
+pub(crate) fn set_if_equal(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
+    let SetOptions { expiry, keeps_expiry, returns_old, expected, .. } = set_options(args)?;
+    if draft.string()?.map(|value| &value[..]) != expected {
+        return Ok(if returns_old { get(draft) } else { Reply::Null });
+    }
+    let kept_ms = draft.expires_ms().filter(|_| keeps_expiry);
+    let entry = Entry::string(args.value(2)?, expiry.map(|expiry| expiry.at_ms(draft.wall_ms())).or(kept_ms));
+    Ok(set(entry, None, if returns_old { SetReply::Old } else { SetReply::Status }, draft))
+}
+
+struct SetOptions<'a> {
+    /// The value after `IFEQ`.
+    expected: Option<&'a [u8]>,
     expiry: Option<Expiry>,
     keeps_expiry: bool,
-    /// `XX`: true; `NX`: false.
+    /// `XX` and `IFEQ`: true; `NX`: false.
     only_if: Option<bool>,
     returns_old: bool,
 }
 
 /// Parses the options in the order of Redis: first all words, then the number of the last expiry. The same kind of
 /// expiry may be given twice, two kinds may not.
-fn set_options(args: &Args) -> Result<SetOptions, WireError> {
-    let (mut clause, mut number) = (None, None);
+fn set_options(args: &Args) -> Result<SetOptions<'_>, WireError> {
+    let (mut clause, mut number, mut expected) = (None, None, None);
     let (mut only_if, mut keeps_expiry, mut returns_old) = (None, false, false);
     let mut params = Params::from(args, 3);
     while let Some(word) = params.next() {
         if let Some(found) = Clause::of(word).filter(|_| !keeps_expiry) {
             (clause, number) = (exclusive_option(clause, found)?, Some(params.value()?));
         } else if let Some((_, exists)) =
-            [("nx", false), ("xx", true)].iter().find(|(name, _)| is(word, name))
+            [("nx", false), ("xx", true)].iter().find(|(name, _)| is(word, name) && expected.is_none())
         {
             only_if = exclusive_option(only_if, *exists)?;
         } else if is(word, "keepttl") && clause.is_none() {
             keeps_expiry = true;
         } else if is(word, "get") {
             returns_old = true;
+        } else if is(word, "ifeq") && only_if.is_none() {
+            (only_if, expected) = (Some(true), Some(params.value()?));
         } else {
             return Err(syntax());
         }
@@ -89,7 +122,7 @@ fn set_options(args: &Args) -> Result<SetOptions, WireError> {
         (Some(clause), Some(number)) => Some(clause.read(number, "set")?),
         _ => None,
     };
-    Ok(SetOptions { expiry, keeps_expiry, only_if, returns_old })
+    Ok(SetOptions { expected, expiry, keeps_expiry, only_if, returns_old })
 }
 
 /// `only_if`: true if the key must exist, false if it must not.

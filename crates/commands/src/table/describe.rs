@@ -43,17 +43,16 @@ pub(crate) static COMMAND: CommandSpec = command("command", Group::Server, &[Loa
             .complexity("O(N) for N arguments")
             .categories(&[Category::Connection])
             .metric(Metric::Info)
-            .parse(|args| Ok(CommandQuery::GetKeys(keys_of(args)?.0).into())),
+            .parse(|args| {
+                Ok(CommandQuery::GetKeys(keys_of(args)?.into_iter().map(|(key, _)| key).collect()).into())
+            }),
         subcommand("command|getkeysandflags", Group::Server, &[Loading, Stale])
             .args(-4, "command [argument [argument ...]]")
             .docs("7.0.0", "Answers the keys of a whole command, and how it uses them")
             .complexity("O(N) for N arguments")
             .categories(&[Category::Connection])
             .metric(Metric::Info)
-            .parse(|args| {
-                let (keys, spec) = keys_of(args)?;
-                Ok(CommandQuery::GetKeysAndFlags(keys, spec).into())
-            }),
+            .parse(|args| Ok(CommandQuery::GetKeysAndFlags(keys_of(args)?).into())),
         subcommand("command|info", Group::Server, &[Loading, Stale])
             .args(-2, "[command [command ...]]")
             .docs("2.8.13", "Answers the rows of some commands")
@@ -91,8 +90,8 @@ fn parse_list(args: &Args) -> Result<Command, WireError> {
     Ok(CommandQuery::List(filter).into())
 }
 
-/// The keys of the command that begins with the third argument, and its row.
-fn keys_of(args: &Args) -> Result<(Vec<Bytes>, &'static CommandSpec), WireError> {
+/// The keys of the command that begins with the third argument, each with its use.
+fn keys_of(args: &Args) -> Result<Vec<(Bytes, &'static [KeyFlag])>, WireError> {
     let spec =
         find(args.get(2).unwrap_or_default()).ok_or(WireError::answer("ERR Invalid command specified"))?;
     let spec = args.get(3).and_then(|word| spec.subcommand(word)).unwrap_or(spec);
@@ -110,7 +109,9 @@ fn keys_of(args: &Args) -> Result<(Vec<Bytes>, &'static CommandSpec), WireError>
     }
     // The keys of `CW.ONCE` are the keys of its inner command.
     let inner = args.get(4).and_then(find).filter(|inner| *spec == CW_ONCE && *inner != spec);
-    Ok((inner.map_or_else(|| spec.keys(args, 2), |inner| inner.keys(args, 4)), spec))
+    let args = args.tail(if inner.is_some() { 4 } else { 2 });
+    let indices = inner.unwrap_or(spec).key_indices(&args, 0);
+    Ok(indices.filter_map(|index| Some((args.bytes(index)?, spec.flags_of_key(&args, index)))).collect())
 }
 
 impl CommandQuery {
@@ -127,12 +128,12 @@ impl CommandQuery {
                 writer.array(keys.len());
                 keys.iter().for_each(|key| writer.bulk(key));
             }
-            CommandQuery::GetKeysAndFlags(keys, spec) => {
+            CommandQuery::GetKeysAndFlags(keys) => {
                 writer.array(keys.len());
-                for (position, key) in keys.iter().enumerate() {
+                for (key, flags) in keys {
                     writer.array(2);
                     writer.bulk(key);
-                    write_key_flags(spec.usual_key_flags(position == 0), writer);
+                    write_key_flags(flags, writer);
                 }
             }
         }
@@ -184,25 +185,50 @@ fn write_key_specs(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
         return writer.set(0);
     }
     let has_destination = !spec.destination_flags.is_empty();
-    writer.set(1 + usize::from(has_destination));
+    writer.set(1 + usize::from(has_destination) + spec.store_options.len());
     if has_destination {
-        write_key_spec(spec.destination_flags, 1, Some((0, 1)), writer);
+        write_key_spec(spec.destination_flags, KeySearch::Index(1), Some((0, 1)), writer);
     }
     if let Some(index) = spec.counted_keys {
-        return write_key_spec(spec.key_flags, index as i64, None, writer);
+        return write_key_spec(spec.key_flags, KeySearch::Index(index as i64), None, writer);
     }
     let first = spec.first + i64::from(has_destination);
     let last = if spec.last < 0 { spec.last } else { spec.last - first };
-    write_key_spec(spec.key_flags, first, Some((last, spec.step)), writer);
+    write_key_spec(spec.key_flags, KeySearch::Index(first), Some((last, spec.step)), writer);
+    for word in spec.store_options {
+        write_key_spec(&[Ow, Update], KeySearch::Keyword(word, spec.arity.abs()), Some((0, 1)), writer);
+    }
+}
+
+/// Where the keys of a key specification begin.
+#[derive(Clone, Copy)]
+enum KeySearch {
+    Index(i64),
+    /// Behind this word, which is searched from this argument on.
+    Keyword(&'static str, i64),
 }
 
 /// `range`: the last key, counted from `begin`, and the step. `None`: argument `begin` is the number of keys.
-fn write_key_spec(flags: &[KeyFlag], begin: i64, range: Option<(i64, i64)>, writer: &mut ReplyWriter<'_>) {
+fn write_key_spec(
+    flags: &[KeyFlag],
+    begin: KeySearch,
+    range: Option<(i64, i64)>,
+    writer: &mut ReplyWriter<'_>,
+) {
     writer.map(3);
     writer.bulk(b"flags");
     write_key_flags(flags, writer);
     writer.bulk(b"begin_search");
-    write_spec("index", &[("index", begin)], writer);
+    match begin {
+        KeySearch::Index(index) => write_spec("index", &[("index", index)], writer),
+        KeySearch::Keyword(word, from) => {
+            for texts in [["type", "keyword", "spec"], ["keyword", word, "startfrom"]] {
+                writer.map(2);
+                texts.iter().for_each(|text| writer.bulk(text.as_bytes()));
+            }
+            writer.integer(from);
+        }
+    }
     writer.bulk(b"find_keys");
     match range {
         Some((last, step)) => {

@@ -128,7 +128,7 @@ fn plain_commands_are_parsed() {
     assert_eq!(parse("PSETEX a 2 b"), parse("SET a b PX 2"));
     assert_eq!(
         parse("WAIT -1 0"),
-        Ok(Command::Connection(ConnectionCommand::Wait { replicas: 0, timeout_ms: 0 }))
+        Ok(Command::Connection(ConnectionCommand::Wait { replicas: 0, timeout_ms: 0, local: None }))
     );
     assert_eq!(
         parse("CLUSTER KEYSLOT foo"),
@@ -282,7 +282,7 @@ fn errors_are_those_of_redis() {
         ("getrange a x 1", integer),
         ("foo a b", "ERR unknown command 'foo', with args beginning with: 'a' 'b' "),
         ("foo", "ERR unknown command 'foo', with args beginning with: "),
-        ("PFADD k v", "ERR unknown command 'PFADD', with args beginning with: 'k' 'v' "),
+        ("TSADD k v", "ERR unknown command 'TSADD', with args beginning with: 'k' 'v' "),
         ("XADD k * f v", "ERR streams are not supported: use a list as a queue, or publish and subscribe"),
         ("client", "ERR wrong number of arguments for 'client' command"),
         ("client foo", "ERR unknown subcommand 'foo'. Try CLIENT HELP."),

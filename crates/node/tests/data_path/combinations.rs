@@ -60,15 +60,19 @@ fn rows_and_keys_are_described_as_by_redis() {
     let names = clients[1].text("COMMAND LIST FILTERBY PATTERN z*");
     // `WITHSCORE` of Redis 7.2 changes the arity of two commands.
     let names = names.split_whitespace().filter(|name| !["zrank", "zrevrank", "zmpop"].contains(name));
-    let of_sets = "sinter sunion sdiff sintercard sinterstore sunionstore sdiffstore".split(' ');
+    let others =
+        "sinter sunion sdiff sintercard sinterstore sunionstore sdiffstore pfadd pfmerge pfdebug pfselftest georadius \
+                   geoadd geodist geohash geopos georadius_ro georadiusbymember_ro geosearch geosearchstore"
+            .split(' ');
     let keys = [
         "GETKEYSANDFLAGS zunionstore to 2 a b WEIGHTS 1 2",
         "GETKEYSANDFLAGS zrangestore to a 0 1",
         "GETKEYS sintercard 2 a b LIMIT 1",
         "GETKEYS zinterstore to 3 a b",
         "GETKEYS zunion 0 a",
+        "GETKEYS georadius a 1 2 3 km STORE to",
     ];
-    for query in names.chain(of_sets).map(|name| format!("INFO {name}")).chain(keys.map(str::to_owned)) {
+    for query in names.chain(others).map(|name| format!("INFO {name}")).chain(keys.map(str::to_owned)) {
         let [ours, theirs] = clients.each_mut().map(|client| client.say(&format!("COMMAND {query}")));
         assert_eq!(ours, theirs, "{query}");
     }

@@ -22,6 +22,7 @@ mod http_users;
 mod items;
 mod keys;
 mod large;
+mod later_commands;
 mod layouts;
 mod leaving;
 mod levels;

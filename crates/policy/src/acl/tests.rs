@@ -184,6 +184,32 @@ fn every_cw_command_is_for_keys_connections_or_administrators() {
 }
 
 #[test]
+fn roles_and_key_rights_cover_geo_and_hyperloglog_commands() {
+    let rules = [
+        Role::Read.rules(&["*"]).join(" "),
+        Role::Write.rules(&["*"]).join(" "),
+        "+@all %R~r %W~w".to_owned(),
+    ];
+    for (line, expected) in [
+        ("pfcount r r", [true, true, true]),
+        ("pfadd w a", [false, true, true]),
+        ("pfmerge r w", [false, true, false]),
+        ("pfdebug todense r", [false, false, false]),
+        ("georadius_ro r 1 2 3 m", [true, true, true]),
+        ("georadius r 1 2 3 m store w", [false, true, true]),
+        ("georadius r 1 2 3 m store w storedist r", [false, true, false]),
+        ("georadiusbymember r store 3 m store r", [false, true, false]),
+        ("geosearchstore w r frommember a byradius 1 m", [false, true, true]),
+        ("geosearchstore w w frommember a byradius 1 m", [false, true, false]),
+        ("hgetdel w fields 1 a", [false, true, false]),
+        ("set w a ifeq b", [false, true, false]),
+    ] {
+        let args = Args::from_slices(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+        assert_eq!(rules.each_ref().map(|rules| user(rules).check(&args).is_ok()), expected, "{line}");
+    }
+}
+
+#[test]
 fn roles_serve_stock_clients_and_only_admin_administers() {
     let of = |role: Role| user(&role.rules(&["cart:*"]).join(" "));
     let connecting = [

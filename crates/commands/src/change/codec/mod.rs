@@ -39,6 +39,8 @@ const SAME_SOURCE_CODE: u8 = 27;
 const SOURCES: usize = 16;
 /// The code of a request of a command on a large collection.
 const PAGED_CODE: u8 = 30;
+/// From protocol level V10.
+const MERGE_SKETCH_CODE: u8 = 34;
 /// The code of a result that repeats its change.
 const TOO_LARGE_CODE: u8 = 13;
 /// The code of the result of a script with messages.
@@ -216,6 +218,7 @@ impl Encoder {
         match change {
             Change::IncrBy { by } => self.byte(0).signed(*by),
             Change::IncrByFloat { by } => self.byte(1).bytes(by),
+            Change::MergeSketch(sketch) => self.byte(MERGE_SKETCH_CODE).bytes(sketch),
             Change::Append { bytes } => self.byte(2).bytes(bytes),
             Change::SetRange { offset, bytes } => self.byte(3).varint(*offset).bytes(bytes),
             Change::SetBit { offset, bit } => self.byte(4).varint(*offset).byte(*bit),
@@ -445,6 +448,7 @@ impl Decoder {
                 change: self.change(Within::Once)?.into(),
             },
             17 => Change::Error { error: self.value()? },
+            MERGE_SKETCH_CODE => Change::MergeSketch(self.value()?),
             PAGED_CODE => PagedChange::decode(&mut self.0)?.into(),
             OVERWRITE_CODE => Change::Overwrite { value: self.option(Self::value)?, expiry: self.expiry()? },
             MOVE_CODE => Change::MoveTo {

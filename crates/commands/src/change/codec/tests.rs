@@ -92,6 +92,7 @@ fn the_bytes_of_changes_are_golden() {
         ),
         (Change::IncrBy { by: -2 }, b"\x00\xfe\xff\xff\xff\xff\xff\xff\xff"),
         (Change::IncrByFloat { by: "1.5".into() }, b"\x01\x031.5"),
+        (Change::MergeSketch("ab".into()), b"\x22\x02ab"),
         (Change::Append { bytes: "ab".into() }, b"\x02\x02ab"),
         (Change::SetRange { offset: 200, bytes: "x".into() }, b"\x03\xc8\x01\x01x"),
         (Change::SetBit { offset: 7, bit: true }, b"\x04\x07\x01"),

@@ -35,7 +35,10 @@ pub fn compare(
     theirs: &[u8],
 ) -> Verdict {
     let has_scores = matches!(unwrapped(words)[0][..], [b'z' | b'Z', ..] | [b'b' | b'B', b'z' | b'Z', ..]);
-    let theirs = &if has_scores { with_short_scores(theirs) } else { theirs.to_vec() }[..];
+    // A script with RESP3 gets coordinates as numbers, and returns them like scores.
+    let has_numbers = unwrapped(words)[0].starts_with(b"geo")
+        && words.iter().any(|word| word.starts_with(b"redis.setresp(3)"));
+    let theirs = &if has_scores || has_numbers { with_short_scores(theirs) } else { theirs.to_vec() }[..];
     if ours == theirs {
         return Verdict::Same;
     }

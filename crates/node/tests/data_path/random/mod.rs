@@ -8,6 +8,7 @@
 //! | `sorted_sets` | commands on sorted sets, and on several sets |
 //! | `pops` | pops that try several keys or wait |
 //! | `large` | commands on collections that are stored in pages |
+//! | `geo_and_hyperloglog` | commands on positions and on HyperLogLogs |
 //! | `compare`, `compare_collections` | which replies count as the same |
 //! | `pair` | both servers, and the search for a short sequence that shows a difference |
 //!
@@ -19,6 +20,7 @@ mod collections;
 mod compare;
 mod compare_collections;
 mod generate;
+mod geo_and_hyperloglog;
 mod large;
 mod pair;
 mod pops;
@@ -29,6 +31,7 @@ use clockwise_commands::all_specs;
 use clockwise_core::shard::Durability;
 use collections::Family;
 use generate::{TABLES, sequence};
+use geo_and_hyperloglog::{HYPERLOGLOGS, POSITIONS, sequence_of};
 use pair::Pair;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -62,7 +65,9 @@ const GROUPS_LEFT_OUT: [(&str, &str); 4] = [
     ("cluster", "the Redis beside this one has no cluster"),
 ];
 /// Single commands that are not made, and why.
-const LEFT_OUT: [(&str, &str); 8] = [
+const LEFT_OUT: [(&str, &str); 10] = [
+    ("pfselftest", "takes seconds in Redis"),
+    ("waitaof", "depends on the number of replicas"),
     ("wait", "depends on the number of replicas"),
     ("function", "has only subcommands"),
     ("function|flush", "there are no functions; `same_as_redis.txt` has it"),
@@ -165,8 +170,32 @@ fn random_commands_on_large_collections_are_answered_as_by_redis() {
 }
 
 #[test]
+#[ignore = "long: needs redis-server"]
+fn random_geo_and_hyperloglog_commands_are_answered_as_by_redis() {
+    let test = "random_geo_and_hyperloglog_commands_are_answered_as_by_redis";
+    let Some(redis) = RedisServer::start(test) else { return };
+    let cluster = Cluster::start_with(&[2], |settings| settings.durability = Durability::Periodic);
+    let mut pair = Pair::connect(cluster.servers[0].settings.listen.plain, redis.address);
+    let (first, mut answered) = (setting("CLOCKWISE_REDIS_SEED", 1), BTreeSet::new());
+    for seed in first..first + setting("CLOCKWISE_REDIS_LARGE_SEEDS", LARGE_SEEDS) {
+        let commands = sequence_of(if seed % 8 < 2 { HYPERLOGLOGS } else { POSITIONS }, seed, LENGTH);
+        let protocol = if seed % 2 == 0 { "2" } else { "3" };
+        if let Some(difference) = pair.run(protocol, &commands, &mut answered) {
+            panic!("seed {seed}, RESP{protocol}:\n{}", pair.shorten(protocol, commands, difference));
+        }
+    }
+    println!("{} replies compared", pair.compared);
+    HYPERLOGLOGS
+        .iter()
+        .chain(POSITIONS)
+        .for_each(|(name, ..)| assert!(answered.contains(*name), "only errors from {name}"));
+}
+
+#[test]
 fn every_command_is_compared_with_redis_or_has_a_reason() {
-    let is_made = |name: &str| made_names().any(|made| made == name);
+    let is_made = |name: &str| {
+        made_names().chain(HYPERLOGLOGS.iter().chain(POSITIONS).map(|row| row.0)).any(|made| made == name)
+    };
     for row in all_specs() {
         let is_left_out = LEFT_OUT.iter().any(|(name, _)| *name == row.name)
             || GROUPS_LEFT_OUT.iter().any(|(group, _)| *group == row.group.name())

@@ -3,6 +3,7 @@
 mod fixtures;
 mod folders;
 mod load;
+mod new_commands;
 mod rolling;
 
 use crate::harness::{finish, skipped};

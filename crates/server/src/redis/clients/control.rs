@@ -117,10 +117,11 @@ impl Clients {
         driver.metrics.traffic.blocked.set(self.queues.waits.len() as u64);
         self.with(driver, connection, |handler| {
             let replicas = handler.client.written.replicas(&handler.driver.shared);
-            handler.finish_with(seq, Counted::Done, |writer| match error {
-                true => writer.error(UNBLOCKED),
-                false => writer.integer(replicas as i64),
-            });
+            let reply = match handler.client.replies.get(seq).map(|pending| &pending.work) {
+                Some(PendingWork::Wait(wait)) if !error => wait.reply(&handler.client.written, replicas),
+                _ => Reply::Error(UNBLOCKED.into()),
+            };
+            handler.finish_with(seq, Counted::Done, |writer| writer.reply(&reply));
         });
         vec![id]
     }

@@ -5,6 +5,8 @@
 //! that many owners have the record that it found, and it repairs owners that are behind. Reads that fail are repeated
 //! until the timeout. For a connection that wrote nothing, the answer is the
 //! number of replicas, as in Redis.
+//!
+//! With `durability = sync`, acknowledgements and strict reads both follow a sync, so `WAITAOF` counts the same copies.
 
 use crate::{
     driver::Driver,
@@ -18,6 +20,7 @@ use clockwise_core::{
     request::{Outcome, Rejected},
     slot::Slot,
 };
+use clockwise_wire::resp::Reply;
 use std::collections::BTreeSet;
 
 /// The writes of a connection that may not have reached all owners yet.
@@ -91,6 +94,8 @@ impl Written {
 /// A `WAIT` that has no answer yet.
 #[derive(Debug)]
 pub(crate) struct PendingWait {
+    /// For `WAITAOF`: whether it waits for the first copy.
+    local: Option<bool>,
     replicas: u64,
     /// In monotonic milliseconds. `None`: wait forever.
     deadline_ms: Option<u64>,
@@ -113,7 +118,7 @@ impl PendingWait {
     fn now(&self, copies: usize, owners: usize, now_ms: u64, stopping: bool) -> WaitStep {
         let known = copies.saturating_sub(1);
         let over = stopping || self.deadline_ms.is_some_and(|deadline_ms| now_ms >= deadline_ms);
-        if known as u64 >= self.replicas || over {
+        if known as u64 >= self.replicas && (copies > 0 || self.local != Some(true)) || over {
             return WaitStep::Answer(known);
         }
         let needed = usize::try_from(self.replicas.saturating_add(1)).unwrap_or(owners).min(owners);
@@ -124,9 +129,18 @@ impl PendingWait {
         WaitStep::Read(needed)
     }
 
-    pub(crate) fn new(replicas: u64, timeout_ms: u64, now_ms: u64) -> PendingWait {
+    pub(crate) fn new(local: Option<bool>, replicas: u64, timeout_ms: u64, now_ms: u64) -> PendingWait {
         let deadline_ms = (timeout_ms > 0).then(|| now_ms.saturating_add(timeout_ms));
-        PendingWait { replicas, deadline_ms, reads: None, alive: None, again_ms: 0 }
+        PendingWait { local, replicas, deadline_ms, reads: None, alive: None, again_ms: 0 }
+    }
+
+    /// The reply for [`WaitStep::Answer`].
+    pub(crate) fn reply(&self, written: &Written, replicas: usize) -> Reply {
+        let replicas = Reply::Integer(replicas as i64);
+        match self.local {
+            Some(_) => Reply::Array(vec![Reply::Integer((written.copies != Some(0)).into()), replicas]),
+            None => replicas,
+        }
     }
 
     /// Decides what to do now. `must_end`: the server stops, or the client has gone.
@@ -200,12 +214,17 @@ mod tests {
     #[test]
     fn a_wait_asks_for_as_many_as_there_are_and_ends_with_its_time() {
         let waiter = |replicas| PendingWait {
+            local: None,
             replicas,
             deadline_ms: Some(100),
             reads: None,
             alive: None,
             again_ms: 0,
         };
+        assert!(matches!(
+            PendingWait { local: Some(true), ..waiter(0) }.now(0, 3, 0, false),
+            WaitStep::Read(1)
+        ));
         assert!(matches!(waiter(1).now(2, 3, 0, false), WaitStep::Answer(1)));
         assert!(matches!(waiter(2).now(2, 3, 0, false), WaitStep::Read(3)));
         assert!(matches!(waiter(9).now(2, 3, 0, false), WaitStep::Read(3)));

@@ -418,7 +418,7 @@ impl Handler<'_> {
             ConnectionCommand::Session(change) => {
                 self.run_local(|client, driver| client::choose_levels(change, &mut client.session, driver))
             }
-            ConnectionCommand::Wait { replicas, timeout_ms } => self.wait(replicas, timeout_ms),
+            ConnectionCommand::Wait { local, replicas, timeout_ms } => self.wait(local, replicas, timeout_ms),
             ConnectionCommand::ReadOnly => self.reply(|writer| writer.ok()),
         }
         Step::Taken

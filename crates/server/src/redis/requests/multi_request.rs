@@ -18,10 +18,11 @@ use clockwise_core::{
     ids::MemberNumber,
     key::Databases,
     request::Rejected,
+    shard::Durability,
     slot::Slot,
     snapshot::{SnapshotQuery, allows_snapshots},
 };
-use clockwise_wire::glob::Pattern;
+use clockwise_wire::{glob::Pattern, resp::Reply};
 use std::{collections::BTreeMap, sync::Arc};
 
 impl Handler<'_> {
@@ -168,9 +169,16 @@ impl Handler<'_> {
         );
     }
 
-    /// Starts a `WAIT`. All commands before it are finished.
-    pub(crate) fn wait(&mut self, replicas: u64, timeout_ms: u64) {
-        let wait = PendingWait::new(replicas, timeout_ms, self.driver.reading.now.mono_ms);
+    /// Starts a `WAIT` or `WAITAOF`. All commands before it are finished.
+    pub(crate) fn wait(&mut self, local: Option<bool>, replicas: u64, timeout_ms: u64) {
+        if local.is_some() && self.driver.shared.settings.durability == Durability::Periodic {
+            // No owner reports its later sync, so no copy is ever known to be on a disk.
+            return self.reply(|writer| match (local, replicas) {
+                (Some(false), 0) => writer.reply(&Reply::Array(vec![Reply::Integer(0); 2])),
+                _ => writer.error("ERR WAITAOF needs the setting durability = sync"),
+            });
+        }
+        let wait = PendingWait::new(local, replicas, timeout_ms, self.driver.reading.now.mono_ms);
         let seq = self.begin_barrier(PendingWork::Wait(Box::new(wait)));
         if !self.poll_wait(seq) {
             self.queues.waits.push((self.connection, seq));
@@ -186,8 +194,8 @@ impl Handler<'_> {
         };
         match wait.poll(&client.written, driver, driver.is_stopping() || client.has_hung_up) {
             WaitStep::Answer(replicas) => {
-                let replicas = i64::try_from(replicas).unwrap_or(i64::MAX);
-                self.finish_with(seq, Counted::Done, |writer| writer.integer(replicas));
+                let reply = wait.reply(&client.written, replicas);
+                self.finish_with(seq, Counted::Done, |writer| writer.reply(&reply));
                 return true;
             }
             WaitStep::Read(copies) => {
