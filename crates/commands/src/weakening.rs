@@ -46,11 +46,11 @@ impl Weakening {
     pub fn remedy(self) -> &'static str {
         match self {
             Weakening::NonAtomicTransaction => {
-                "Give the keys of a transaction one hash tag, as in `{user1}:cart`, and keep it small. A pipeline needs no \
+                "Give the keys of a transaction one hash tag, as in `{user1}:cart`, or use a namespace, and keep it small. A pipeline needs no \
                  MULTI (redis-py: `transaction=False`). `non-atomic-transactions = refuse` refuses such transactions."
             }
             Weakening::WatchAcrossSlots => {
-                "Give the watched keys and the keys of the transaction one hash tag, as in `{user1}:cart`. \
+                "Give the watched keys and the keys of the transaction one hash tag, as in `{user1}:cart`, or use a namespace. \
                  `non-atomic-transactions = refuse` refuses such transactions."
             }
             Weakening::KeyByKey => {

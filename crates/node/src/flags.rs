@@ -52,6 +52,11 @@ pub fn read_secret_file(flag: &str, path: &Path) -> io::Result<String> {
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
+/// Reads the name of a namespace.
+pub fn parse_namespace(name: &str) -> Result<String, String> {
+    clockwise_wire::namespace::check_name(name).map(|()| name.to_owned())
+}
+
 /// User, password and TLS. The variables differ from those of `start`, so that one environment serves both.
 #[derive(Args, Clone)]
 struct LoginFlags {

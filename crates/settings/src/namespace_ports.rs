@@ -47,3 +47,23 @@ fn socket(
         )),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_without_a_login_is_not_opened_by_mistake() {
+        let read = |text: &str, insecure| socket(text, &Settings { insecure, ..Settings::default() }, &[]);
+        assert_eq!(read("app=5001", false), Ok(("app".to_owned(), ([127, 0, 0, 1], 5001).into())));
+        assert!(read("app=0.0.0.0:5001", true).is_ok());
+        for (text, why) in [
+            ("app", "write NAME=PORT"),
+            ("=5001", "is no name"),
+            ("app=7001", "cluster listens on"),
+            ("app=0.0.0.0:5001", "without a login"),
+        ] {
+            assert!(read(text, false).is_err_and(|error| error.contains(why)), "{text}");
+        }
+    }
+}

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 #[serde(default)]
 pub struct WeakeningView {
-    /// `non_atomic_transaction`, `watch_across_slots`, `write_in_pieces` or `key_by_key`.
+    /// `non_atomic_transaction`, `watch_across_slots`, `write_in_pieces`, `key_by_key` or `cross_slot`.
     pub kind: String,
     /// What happened.
     pub message: String,

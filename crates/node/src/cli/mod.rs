@@ -20,6 +20,7 @@ mod keys;
 mod kv;
 mod man_pages;
 mod meet;
+mod namespace;
 mod progress_line;
 mod rejoin;
 mod rejoin_if_empty;
@@ -70,6 +71,8 @@ enum Command {
     Autoscale(autoscale::Autoscale),
     /// Add, remove and show the users of the cluster, and change their passwords
     User(user::UserCommands),
+    /// Add, list, change and remove namespaces: one Redis for each application
+    Namespace(namespace::NamespaceCommands),
     /// Show servers, layout and numbers of a cluster
     Status(status::Status),
     /// Wait until the cluster is healthy, or a server is ready or safe to stop
@@ -125,6 +128,7 @@ pub fn run() -> ExitCode {
         Command::Config(config) => config.run(),
         Command::Autoscale(autoscale) => autoscale.run(),
         Command::User(user) => user.run(),
+        Command::Namespace(namespace) => namespace.run(),
         Command::Status(status) => status.run(),
         Command::Wait(wait) => wait.run(),
         Command::Get(get) => get.run(),

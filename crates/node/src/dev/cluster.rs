@@ -13,7 +13,7 @@ use clockwise_admin::{
     contacts::Contact,
     init::initialise,
     replicas::Replicas,
-    view::Identified,
+    view::{Identified, NamespaceView},
 };
 use std::{
     io,
@@ -93,6 +93,23 @@ impl<'a> DevCluster<'a> {
             }
         }
         if again { self.wait_until_served() } else { Ok(()) }
+    }
+
+    /// Makes the namespace unless it exists, and waits until the servers know it.
+    pub(super) fn make_namespace(&mut self, name: &str) -> CommandResult<()> {
+        let (plan, mut refusal) = (self.plan, None);
+        self.wait(plan.members.len(), "lacks the namespace", |_, server| {
+            let mut client = connect(plan, server)?;
+            let known: Vec<NamespaceView> = client.json(&[b"CW.NAMESPACE", b"LIST"])?;
+            if refusal.is_some() || known.iter().any(|namespace| namespace.name == name) {
+                return Ok(());
+            }
+            let Err(error) = client.call_words(&["CW.NAMESPACE", "ADD", name]) else { return Ok(()) };
+            let is_final = |reply: &&str| reply.starts_with("ERR") && !reply.ends_with("exists already");
+            refusal = error.reply().filter(is_final).map(|reply| format!("--namespace {name}: {reply}"));
+            Err(error.into())
+        })?;
+        refusal.map_or(Ok(()), |why| Err(why.into()))
     }
 
     /// Reports that a server has ended, and how to restart it. If its data is outdated, restarts it immediately on an empty

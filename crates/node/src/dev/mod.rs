@@ -19,7 +19,7 @@ mod watch;
 mod welcome;
 
 use crate::{
-    flags::Password,
+    flags::{Password, parse_namespace},
     out::{self, CommandResult},
 };
 use clap::Args;
@@ -63,6 +63,9 @@ pub struct Dev {
     /// [default: 7001, or that of the folder]
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
+    /// Make this namespace, and serve it without a login 2000 below each cluster port [default: none, or that of the folder]
+    #[arg(long, value_name = "NAME", value_parser = parse_namespace)]
+    namespace: Option<String>,
     /// Acknowledge a write after the sync of its log, or at once and sync from time to time
     #[arg(long, value_name = "WHEN", default_value = "sync", ignore_case = true)]
     durability: DurabilityName,
@@ -100,9 +103,10 @@ impl Dev {
     }
 
     /// Runs the cluster until SIGTERM, SIGINT, or the end of its last server.
-    pub fn run(self) -> CommandResult {
+    pub fn run(mut self) -> CommandResult {
         let began = Instant::now();
         let place = DevFolder::open(&self.data)?;
+        self.namespace = self.namespace.or(place.namespace()?);
         let planned = place.shape(&self.given()).and_then(|shape| {
             let plan = DevPlan::new(&place, shape, &self)?;
             plan.check_ports().map(|()| (shape, plan))
@@ -122,6 +126,10 @@ impl Dev {
         })?;
         let mut cluster = DevCluster::start(&plan, self.verbose, stop)?;
         cluster.become_ready()?;
+        if let Some(name) = self.namespace.as_ref().filter(|_| !cluster.stopping) {
+            cluster.make_namespace(name)?;
+            place.keep_namespace(name)?;
+        }
         if cluster.stopping {
             return Ok(ExitCode::SUCCESS);
         }

@@ -86,6 +86,18 @@ impl DevFolder {
         Ok(())
     }
 
+    /// The namespace that the last `dev` has served.
+    pub(super) fn namespace(&self) -> io::Result<Option<String>> {
+        match fs::read_to_string(self.path.join("namespace")) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            text => Ok(Some(text?.trim().to_owned())),
+        }
+    }
+
+    pub(super) fn keep_namespace(&self, name: &str) -> io::Result<()> {
+        self.replace(&self.path.join("namespace"), name)
+    }
+
     /// The secret that the servers share.
     pub(super) fn secret_file(&self) -> PathBuf {
         self.path.join("cluster-secret")

@@ -38,6 +38,8 @@ pub(super) struct DevPlan {
     pub(super) folder: PathBuf,
     /// Whether the cluster grows and shrinks by itself.
     pub(super) autoscale: bool,
+    /// The namespace that has ports of its own.
+    pub(super) namespace: Option<String>,
 }
 
 impl DevPlan {
@@ -62,8 +64,12 @@ impl DevPlan {
                 // A spare needs seeds to announce itself until it is a member.
                 flags.extend(["--seeds".into(), seeds(&members).into()]);
             }
+            let namespace_socket = dev.namespace.as_ref().map(|_| namespace_socket(&listen)).transpose()?;
+            if let Some((name, socket)) = dev.namespace.as_ref().zip(namespace_socket) {
+                flags.extend(["--namespace-port".into(), format!("{name}={}", socket.port()).into()]);
+            }
             let log = place.path.join(format!("server{number}.log"));
-            let member = ServerSpec { number, listen, folder, log, flags };
+            let member = ServerSpec { number, listen, namespace_socket, folder, log, flags };
             if number > shape.servers { spares.push(member) } else { members.push(member) }
         }
         let (program, folder) = (std::env::current_exe()?, place.path.clone());
@@ -77,6 +83,7 @@ impl DevPlan {
             certificates,
             folder,
             autoscale: dev.autoscale,
+            namespace: dev.namespace.clone(),
         })
     }
 
@@ -108,7 +115,8 @@ impl DevPlan {
     /// Fails, before anything is started, if a port is taken by anything but the server that belongs there.
     pub(super) fn check_ports(&self) -> io::Result<()> {
         for member in self.members.iter().chain(&self.spares) {
-            for (name, address) in member.listen.named() {
+            let of_namespace = member.namespace_socket.map(|socket| ("namespace", socket));
+            for (name, address) in member.listen.named().into_iter().chain(of_namespace) {
                 if let Err(error) = TcpListener::bind(address) {
                     if find(member, &self.credentials()).is_some() {
                         break;
@@ -233,7 +241,7 @@ fn value_of(words: &[OsString], flag: &str) -> Option<PathBuf> {
 }
 
 /// Environment variables that `dev` does not pass on, because they differ between servers or `dev` sets them itself.
-const NOT_PASSED_ON: [&str; 11] = [
+const NOT_PASSED_ON: [&str; 12] = [
     "CLOCKWISE_CONFIG",
     "CLOCKWISE_HOST",
     "CLOCKWISE_ADVERTISE_HOST",
@@ -241,6 +249,7 @@ const NOT_PASSED_ON: [&str; 11] = [
     "CLOCKWISE_LISTEN_CLUSTER",
     "CLOCKWISE_LISTEN_PLAIN",
     "CLOCKWISE_LISTEN_HTTP",
+    "CLOCKWISE_NAMESPACE_PORT",
     "CLOCKWISE_NODE_ID",
     "CLOCKWISE_CLUSTER_SECRET",
     "CLOCKWISE_PASSWORD",
@@ -272,4 +281,11 @@ fn listen(shape: Shape, at: u16) -> Option<Listen> {
         Some(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
     };
     Some(Listen { peer: socket(2_000)?, cluster: socket(0)?, plain: socket(-1_000)?, http: socket(1_000)? })
+}
+
+fn namespace_socket(listen: &Listen) -> io::Result<SocketAddr> {
+    match listen.cluster.port() {
+        port @ 2_001.. => Ok(SocketAddr::new(listen.cluster.ip(), port - 2_000)),
+        port => Err(refused(format!("port {port} leaves no room for --namespace: take one from 3025"))),
+    }
 }

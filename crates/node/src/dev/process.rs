@@ -8,6 +8,7 @@ use std::{
     ffi::OsString,
     fs::{File, OpenOptions},
     io::{self, BufRead, BufReader, Read, Seek, SeekFrom},
+    net::SocketAddr,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
@@ -22,6 +23,8 @@ pub(super) struct ServerSpec {
     pub(super) number: u16,
     /// Its sockets.
     pub(super) listen: Listen,
+    /// Its socket for the namespace of `--namespace`.
+    pub(super) namespace_socket: Option<SocketAddr>,
     /// Its data folder.
     pub(super) folder: PathBuf,
     /// Where its log goes.

@@ -38,6 +38,7 @@ impl DevPlan {
             text.push_str(&format!("  logs: {}/server*.log\n", self.folder.display()));
         }
         text.push_str(&format!("\nConsole: {}/ui\n", self.http_url()));
+        text.extend(self.namespace_urls());
         text.push_str(&self.commands());
         if !default_is_admin {
             text.push_str(
@@ -53,6 +54,19 @@ impl DevPlan {
         }
         text.push_str("\nCtrl-C stops all of them; the data stays.");
         text
+    }
+
+    fn namespace_urls(&self) -> Option<String> {
+        let (name, scheme) =
+            (self.namespace.as_ref()?, if self.certificates.is_some() { "rediss" } else { "redis" });
+        let mut text = format!("\nThe namespace {name}, without a login:\n");
+        text.extend(
+            self.members
+                .iter()
+                .filter_map(|member| member.namespace_socket)
+                .map(|socket| format!("  {scheme}://{socket}\n")),
+        );
+        Some(text)
     }
 
     fn commands(&self) -> String {

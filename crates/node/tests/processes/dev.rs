@@ -330,3 +330,29 @@ fn automatic_scaling_gets_servers_from_dev_and_gives_them_back() {
     assert!(!dev.folder.path().join("data/server4").exists());
     dev.stop();
 }
+
+#[test]
+#[ignore = "long: starts `dev` twice"]
+fn a_namespace_has_its_ports_also_after_a_restart() {
+    // Only below the first group of blocks are the ports of no other block.
+    let mut others = Vec::new();
+    let ports = loop {
+        match Ports::reserve() {
+            ports if ports.base < 13_000 => break ports,
+            ports => others.push(ports),
+        }
+    };
+    let [first, last] = [0, 2].map(|server| SocketAddr::from(([127, 0, 0, 1], ports.base + server - 2_000)));
+    let dev = Dev::start_with(
+        ports,
+        tempfile::tempdir().unwrap(),
+        &["--namespace", "app", "--", PATIENT[0], PATIENT[1]],
+    );
+    assert!(dev.process.out().contains(&format!("redis://{last}")), "{}", dev.process.out());
+    assert_eq!(dev.call(first, &[b"SET", b"k", b"v"]), ok());
+    let (ports, folder) = dev.stop();
+    let dev = Dev::start(ports, folder);
+    assert_eq!(dev.call(last, &[b"GET", b"k"]), Reply::Bulk("v".into()));
+    assert_eq!(dev.call(dev.ports.of(0)[1], &[b"GET", b"k"]), Reply::Null);
+    dev.stop();
+}

@@ -67,6 +67,7 @@ mod slow;
 mod strangers;
 mod supervised;
 mod surroundings;
+mod tenants;
 mod tls;
 mod transfer;
 mod ttl;

@@ -3,6 +3,8 @@
 mod edit;
 mod list;
 mod slots;
+#[cfg(test)]
+mod tests;
 
 pub use edit::NamespaceEdit;
 pub use list::{NamespaceEntry, Namespaces, RemovedNamespace};

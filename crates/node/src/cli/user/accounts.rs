@@ -57,6 +57,17 @@ impl Accounts {
         Ok(self.find(name)?.ok_or_else(|| no_such_user(name))?)
     }
 
+    /// Fails if the name of an administrator is taken by the user of a namespace.
+    pub(super) fn check_no_namespace(&mut self, name: &str) -> CommandResult<()> {
+        match self.find(name)?.as_ref().and_then(|account| account.user.namespace()) {
+            Some(namespace) => Err(format!(
+                "the user {name} is in the namespace {namespace}, and cannot administer the cluster"
+            )
+            .into()),
+            None => Ok(()),
+        }
+    }
+
     /// Whether the connection is logged in as this user.
     pub(super) fn is_logged_in_as(&mut self, name: &str) -> CommandResult<bool> {
         Ok(self.call(&["ACL", "WHOAMI"])?.as_bytes() == Some(name.as_bytes()))

@@ -43,6 +43,7 @@ impl Secure {
         if !default.is_administrator() {
             return print("nothing to do: the user default is no administrator", None, &mut accounts);
         }
+        accounts.check_no_namespace(ADMIN)?;
         let password = match admin {
             None => Some(source.read()?),
             Some(_) if !accounts.is_logged_in_as(DEFAULT)? => None,
@@ -138,6 +139,7 @@ impl ResetAdmin {
             ..Credentials::default()
         };
         let mut accounts = Accounts::new(connect(&report.server.server, &credentials)?);
+        accounts.check_no_namespace(&name)?;
         accounts.set(&name, &administrator_rules(&password))?;
         let text = format!("the user {name} has the role admin, and a new password");
         Report { name: &name, text, password: Some(&password) }.print(&report, &mut accounts)

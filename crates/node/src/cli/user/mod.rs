@@ -5,9 +5,12 @@
 mod accounts;
 mod administrator;
 mod pages;
-mod secret;
+pub(super) mod secret;
 
-use crate::{flags::ReportFlags, out::CommandResult};
+use crate::{
+    flags::{ReportFlags, parse_namespace},
+    out::CommandResult,
+};
 use accounts::{Account, Accounts};
 use administrator::{ResetAdmin, Secure};
 use clap::{
@@ -61,6 +64,9 @@ struct Add {
     /// read, write: keys. monitor: the state of the cluster. backup: that, and reading all keys. admin: everything
     #[arg(long, value_parser = role_parser(), ignore_case = true)]
     role: Role,
+    /// Put the user into this namespace for good. There `admin` may do everything with the namespace's keys and clients
+    #[arg(long, value_name = "NAME", value_parser = parse_namespace)]
+    namespace: Option<String>,
     /// Limit the role `read` or `write` to keys that match, such as 'cart:*'. Repeat the flag for more [default: all keys]
     #[arg(long, value_name = "PATTERN", value_parser = parse_pattern)]
     keys: Vec<String>,
@@ -166,8 +172,8 @@ impl UserCommands {
 
 impl Add {
     fn run(self) -> CommandResult<()> {
-        let Add { role, keys, channels, replace, certificate_only, source, target: Named { name, report } } =
-            self;
+        let Add { role, namespace, keys, channels, replace, certificate_only, source, target } = self;
+        let Named { name, report } = target;
         if !keys.is_empty() && !role.takes_keys() {
             return Err(
                 format!("--keys is for the roles `read` and `write`, not for `{}`", role.name()).into()
@@ -177,7 +183,17 @@ impl Add {
             return Err(format!("--channels is for the role `write`, not for `{}`", role.name()).into());
         }
         let mut accounts = Accounts::new(report.server.connect()?);
-        let exists = accounts.find(&name)?.is_some();
+        let present = accounts.find(&name)?;
+        let exists = present.is_some();
+        let namespace =
+            namespace.as_deref().or(present.as_ref().and_then(|account| account.user.namespace()));
+        if namespace.is_some() && matches!(role, Role::Monitor | Role::Backup) {
+            return Err(format!(
+                "the role `{}` is about the whole cluster, and not for a namespace",
+                role.name()
+            )
+            .into());
+        }
         if exists && !replace {
             return Err(format!(
                 "the user {name} exists: --replace changes role and keys, and `clockwise user password {name}` adds a password"
@@ -185,8 +201,9 @@ impl Add {
             .into());
         }
         let wants_password = !certificate_only && (!exists || source.is_given());
-        let password = wants_password.then(|| source.read()).transpose()?;
+        let password = wants_password.then(|| source.read_for(namespace)).transpose()?;
         let mut rules = role.rules(&keys);
+        rules.extend(namespace.map(|namespace| format!("namespace={namespace}")));
         rules.extend((!channels.is_empty()).then(|| "resetchannels".to_owned()));
         // No pattern may follow `*`.
         let has_all = channels.iter().any(|pattern| pattern == "*");
@@ -201,6 +218,7 @@ impl Add {
         rules.extend(password.iter().map(|password| password.rule()));
         accounts.set(&name, &rules)?;
         let on = if keys.is_empty() { String::new() } else { format!(" on the keys {}", keys.join(" ")) };
+        let on = on + &namespace.map(|name| format!(" in the namespace {name}")).unwrap_or_default();
         let text = format!(
             "the user {name} {} the role {}{on}",
             if exists { "now has" } else { "is added with" },
@@ -237,7 +255,7 @@ impl Rotate {
             )
             .into());
         }
-        let password = source.read()?;
+        let password = source.read_for(user.namespace())?;
         let mut rules = Vec::new();
         if replace {
             rules.push("resetpass".to_owned());

@@ -64,6 +64,7 @@ fn login(Account { user, hashes, .. }: &Account) -> String {
 pub(super) fn json(account: &Account) -> Value {
     json!({
         "user": name(account),
+        "namespace": account.user.namespace(),
         "role": Role::of(&account.user).map(Role::name),
         "keys": keys(account),
         "enabled": account.user.is_enabled(),
@@ -76,7 +77,8 @@ pub(super) fn json(account: &Account) -> Value {
 const HEADS: [&str; 4] = ["user", "role", "keys", "login"];
 
 fn cells(account: &Account) -> [String; 4] {
-    let role = Role::of(&account.user).map_or("(own rules)", Role::name).to_owned();
+    let mut role = Role::of(&account.user).map_or("(own rules)", Role::name).to_owned();
+    role.extend(account.user.namespace().map(|namespace| format!(" in {namespace}")));
     let keys = Some(keys(account).join(" ")).filter(|keys| !keys.is_empty());
     [name(account), role, keys.unwrap_or_else(|| "none".to_owned()), login(account)]
 }

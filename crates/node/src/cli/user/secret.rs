@@ -4,31 +4,40 @@ use crate::{flags::read_secret_file, out::CommandResult};
 use clap::Args;
 use clockwise_admin::{hex::hex, random::os_random};
 use clockwise_policy::PasswordHash;
-use clockwise_wire::limits::CREDENTIAL_BYTES;
+use clockwise_wire::{limits::CREDENTIAL_BYTES, namespace::PASSWORD_PREFIX};
 use std::path::PathBuf;
 
 /// Random bytes of a generated password, as in `ACL GENPASS`.
 const PASSWORD_BYTES: usize = 32;
 
 #[derive(Args)]
-pub(super) struct PasswordSource {
+pub(in crate::cli) struct PasswordSource {
     /// Take the new password from this file [default: a generated one, which is printed once]
     #[arg(long, value_name = "FILE")]
     new_password_file: Option<PathBuf>,
 }
 
-pub(super) struct NewPassword {
-    pub(super) text: String,
+pub(in crate::cli) struct NewPassword {
+    pub(in crate::cli) text: String,
     /// Nobody knows the password yet, so it must be printed.
-    pub(super) is_generated: bool,
+    pub(in crate::cli) is_generated: bool,
 }
 
 impl PasswordSource {
-    pub(super) fn is_given(&self) -> bool {
+    pub(in crate::cli) fn is_given(&self) -> bool {
         self.new_password_file.is_some()
     }
 
-    pub(super) fn read(&self) -> CommandResult<NewPassword> {
+    /// Like [`Self::read`], for a user that may be in a namespace.
+    pub(in crate::cli) fn read_for(&self, namespace: Option<&str>) -> CommandResult<NewPassword> {
+        let mut password = self.read()?;
+        if password.is_generated && namespace.is_some() {
+            password.text.insert_str(0, PASSWORD_PREFIX);
+        }
+        Ok(password)
+    }
+
+    pub(in crate::cli) fn read(&self) -> CommandResult<NewPassword> {
         let Some(path) = &self.new_password_file else {
             let mut bytes = [0; PASSWORD_BYTES];
             os_random(&mut bytes)?;
@@ -49,12 +58,12 @@ impl PasswordSource {
 
 impl NewPassword {
     /// The SHA-256, in hex digits.
-    pub(super) fn hash(&self) -> String {
+    pub(in crate::cli) fn hash(&self) -> String {
         PasswordHash::of(self.text.as_bytes()).to_hex()
     }
 
     /// The rule that adds the password.
-    pub(super) fn rule(&self) -> String {
+    pub(in crate::cli) fn rule(&self) -> String {
         format!("#{}", self.hash())
     }
 }

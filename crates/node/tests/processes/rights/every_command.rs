@@ -24,7 +24,7 @@ fn key_places(spec: &CommandSpec) -> Vec<usize> {
 }
 
 /// The command with as many arguments as it needs. `key` gives the key for an index.
-fn example<'a>(spec: &CommandSpec, key: impl Fn(usize) -> &'a str) -> Vec<String> {
+pub fn example<'a>(spec: &CommandSpec, key: impl Fn(usize) -> &'a str) -> Vec<String> {
     let mut words: Vec<String> = spec.name.split('|').map(str::to_owned).collect();
     if !spec.subcommands.is_empty() {
         words.push("help".to_owned());

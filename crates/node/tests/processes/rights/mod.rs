@@ -2,7 +2,7 @@
 
 mod audit_log;
 mod changed_users;
-mod every_command;
+pub mod every_command;
 
 use crate::harness::{Pipe, TestCluster, eventually};
 use clockwise_wire::resp::Reply;

@@ -1,0 +1,236 @@
+//! `namespace`: adds, lists, changes and removes namespaces, with `CW.NAMESPACE`.
+
+use super::user::secret::{NewPassword, PasswordSource};
+use crate::{
+    flags::{ReportFlags, parse_namespace},
+    out::{self, CommandResult, columns},
+};
+use clap::{ArgGroup, Args, Subcommand};
+use clockwise::{
+    settings::{ByteSize, Eviction},
+    stderr,
+};
+use clockwise_admin::{
+    amounts::size,
+    client::Client,
+    survey::{Survey, ask_first},
+    view::{NamespaceUsage, NamespaceView},
+};
+use serde_json::json;
+use std::{
+    io::{self, IsTerminal},
+    process::ExitCode,
+    thread::sleep,
+    time::{Duration, Instant},
+};
+
+/// An edit of the policy takes up to 15 s.
+const EDIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long an edit is repeated after `TRYAGAIN`, which a new cluster answers for a few seconds.
+const RETRY_FOR: Duration = Duration::from_secs(10);
+
+/// Flags of `namespace`.
+#[derive(Args)]
+#[command(
+    after_help = "Example:\n\n  clockwise namespace add jobs\n  clockwise namespace add cache --max-size 1GiB --eviction all"
+)]
+pub struct NamespaceCommands {
+    #[command(subcommand)]
+    command: NamespaceAction,
+}
+
+#[derive(Subcommand)]
+enum NamespaceAction {
+    /// Create a namespace with a user of the same name, and print its URL
+    Add(NamespaceFlags),
+    /// Show all namespaces with their keys, size, rate and owners
+    List(ReportFlags),
+    /// Change the limit or the password of a namespace
+    #[command(group(ArgGroup::new("change").required(true).multiple(true).args(["max_size", "eviction", "new_password", "new_password_file"])))]
+    Set {
+        /// Replace the passwords of the namespace's own user, and print the new URL
+        #[arg(long)]
+        new_password: bool,
+        #[command(flatten)]
+        flags: NamespaceFlags,
+    },
+    /// Delete a namespace with all its keys and users
+    Remove {
+        /// The namespace
+        #[arg(value_parser = parse_namespace)]
+        name: String,
+        /// Do not ask
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        report: ReportFlags,
+    },
+}
+
+#[derive(Args)]
+struct NamespaceFlags {
+    /// The namespace
+    #[arg(value_parser = parse_namespace)]
+    name: String,
+    /// Most bytes of its keys, such as 1GiB, or `none`. A new namespace has no limit
+    #[arg(long, value_name = "SIZE", value_parser = parse_limit)]
+    max_size: Option<usize>,
+    /// Which keys are deleted at that size: none, which refuses writes; volatile, those that expire first; or all, those
+    /// that were written first
+    #[arg(long, value_name = "POLICY", value_parser = Eviction::parse)]
+    eviction: Option<Eviction>,
+    #[command(flatten)]
+    source: PasswordSource,
+    #[command(flatten)]
+    report: ReportFlags,
+}
+
+/// 0 is no limit.
+fn parse_limit(text: &str) -> Result<usize, String> {
+    if text.eq_ignore_ascii_case("none") { Ok(0) } else { text.parse().map(|ByteSize(bytes)| bytes) }
+}
+
+impl NamespaceCommands {
+    /// Runs the command.
+    pub fn run(self) -> CommandResult {
+        match self.command {
+            NamespaceAction::Add(flags) => warn_of_default(&mut flags.apply(("ADD", "added"), true)?),
+            NamespaceAction::Set { new_password, flags } => {
+                _ = flags.apply(("SET", "changed"), new_password || flags.source.is_given())?
+            }
+            NamespaceAction::List(report) => list(&report)?,
+            NamespaceAction::Remove { name, yes, report } => remove(&name, yes, &report)?,
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+impl NamespaceFlags {
+    /// Sends the subcommand, and prints what is `done`.
+    fn apply(&self, (subcommand, done): (&str, &str), sets_password: bool) -> CommandResult<Client> {
+        let NamespaceFlags { name, max_size, eviction, source, report } = self;
+        let password = sets_password.then(|| source.read_for(Some(name))).transpose()?;
+        let max_bytes = max_size.map(|bytes| bytes.to_string());
+        let mut words = vec!["CW.NAMESPACE", subcommand, name];
+        words.extend(password.iter().flat_map(|password| ["PASSWORD", &password.text]));
+        words.extend(max_bytes.iter().flat_map(|bytes| ["MAXBYTES", bytes]));
+        words.extend(eviction.iter().flat_map(|eviction| ["EVICTION", eviction.text()]));
+        let scheme = if report.server.connector()?.is_some() { "rediss" } else { "redis" };
+        let client = edit(report, &words)?;
+        let text = format!("the namespace {name} is {done}");
+        let Some(NewPassword { text: password, is_generated }) = &password else {
+            return report.print(json!({ "name": name }), || text).map(|()| client);
+        };
+        let generated = is_generated.then_some(password.as_str());
+        let url = format!("{scheme}://{name}:{}@{}", generated.unwrap_or("PASSWORD"), client.address());
+        let note = if *is_generated { ", with a password that is shown only this once" } else { "" };
+        let answer = json!({ "name": name, "user": name, "password": generated, "url": url });
+        report.print(answer, || format!("{text}. Its URL{note}:\n{url}")).map(|()| client)
+    }
+}
+
+fn edit(report: &ReportFlags, words: &[&str]) -> CommandResult<Client> {
+    let (mut client, began) = (report.server.connect()?.wait_up_to(EDIT_TIMEOUT)?, Instant::now());
+    while let Err(error) = client.call_words(words) {
+        match error.reply().unwrap_or_default() {
+            reply if reply.starts_with("TRYAGAIN") && began.elapsed() < RETRY_FOR => {
+                sleep(Duration::from_millis(200))
+            }
+            reply if reply.starts_with("UNKNOWN") => {
+                return Err(format!(
+                    "{reply}. `clockwise namespace list` shows whether the change was made, and `clockwise namespace set NAME \
+                     --new-password` prints a new URL"
+                )
+                .into());
+            }
+            // That reply quotes the password.
+            reply if reply.starts_with("ERR unknown command") => {
+                return Err(format!(
+                    "{} runs a version that has no namespaces: upgrade it first",
+                    client.address()
+                )
+                .into());
+            }
+            _ => return Err(error.into()),
+        }
+    }
+    Ok(client)
+}
+
+/// A password protects nothing while `default` can enter and remove every namespace.
+fn warn_of_default(client: &mut Client) {
+    if client.status().is_ok_and(|status| status.default_user.is_some_and(|user| user.is_admin)) {
+        out::complain(
+            "warning: the user default administers this cluster, so whoever can connect as default can read and remove \
+             this namespace. `clockwise user secure` ends that",
+        );
+    }
+}
+
+/// Each namespace with its use. `None`: no owner has answered.
+fn survey(report: &ReportFlags) -> CommandResult<Vec<(NamespaceView, Option<NamespaceUsage>)>> {
+    let all: Vec<NamespaceView> = report.server.connect()?.json(&[b"CW.NAMESPACE", b"LIST"])?;
+    let credentials = report.server.credentials()?;
+    let survey = Survey::around(ask_first(&report.server.server, &credentials)?.1, &credentials);
+    let mut usages = NamespaceUsage::of_cluster(survey.views().map(|(_, view)| view));
+    let with_usage = |view: NamespaceView| {
+        let is_known = survey.views().any(|(member, _)| view.owners.iter().any(|owner| owner == member));
+        let usage = is_known.then(|| usages.remove(&view.name).unwrap_or_default());
+        (view, usage)
+    };
+    Ok(all.into_iter().map(with_usage).collect())
+}
+
+fn list(report: &ReportFlags) -> CommandResult<()> {
+    let heads = ["namespace", "keys", "size", "limit", "eviction", "commands/s", "owners"];
+    let (mut rows, mut objects) = (vec![heads.map(str::to_owned).to_vec()], Vec::new());
+    for (view, usage) in survey(report)? {
+        let [keys, bytes, rate] =
+            usage.map_or([None; 3], |it| [it.keys, it.bytes, it.commands_per_s].map(Some));
+        let mut object = json!(view);
+        (object["keys"], object["bytes"], object["commands_per_s"]) =
+            (keys.into(), bytes.into(), rate.into());
+        objects.push(object);
+        let number = |number: Option<u64>| number.map_or("?".to_owned(), |it| it.to_string());
+        let (bytes, limit) =
+            (bytes.map_or("?".to_owned(), size), view.max_bytes.map_or("none".to_owned(), size));
+        rows.push(vec![
+            view.name,
+            number(keys),
+            bytes,
+            limit,
+            view.eviction,
+            number(rate),
+            view.owners.join(" "),
+        ]);
+    }
+    report.print(objects.into(), || match rows.len() {
+        1 => "there is no namespace: `clockwise namespace add NAME` makes one".to_owned(),
+        _ => columns(&rows).trim_end().to_owned(),
+    })
+}
+
+fn remove(name: &str, is_confirmed: bool, report: &ReportFlags) -> CommandResult<()> {
+    if !is_confirmed {
+        let found = survey(report)?.into_iter().find(|(view, _)| view.name == name);
+        let (view, usage) =
+            found.ok_or_else(|| format!("there is no namespace {name}: see `clockwise namespace list`"))?;
+        let keys = usage.map_or("all keys".to_owned(), |usage| out::counted(usage.keys, "key"));
+        let loss = format!(
+            "removing {name} deletes {keys} and {} for good",
+            out::counted(view.users.len() as u64, "user")
+        );
+        if !io::stdin().is_terminal() {
+            return Err(format!("{loss}: confirm with --yes").into());
+        }
+        out::complain(&format!("{loss}. Type the name to go on:"));
+        stderr::flush();
+        if io::stdin().lines().next().transpose()?.is_none_or(|typed| typed.trim() != name) {
+            return Err("nothing is removed".into());
+        }
+    }
+    edit(report, &["CW.NAMESPACE", "REMOVE", name])?;
+    report.print(json!({ "name": name }), || {
+        format!("the namespace {name} is removed; the servers delete its keys")
+    })
+}

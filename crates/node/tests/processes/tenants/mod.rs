@@ -1,0 +1,26 @@
+//! Namespaces as operators and applications meet them: commands, logins, ports and isolation.
+
+mod isolation;
+mod logins;
+mod operating;
+
+use crate::harness::{Client, PATIENT, TestCluster};
+use std::net::SocketAddr;
+
+/// Sends each command, and compares the beginning of its reply. The form is `command => beginning; …`.
+#[track_caller]
+fn expect(client: &mut Client, dialogue: &str) {
+    for (command, beginning) in dialogue.split("; ").map(|step| step.split_once(" => ").unwrap()) {
+        let reply = client.text(command);
+        assert!(reply.starts_with(beginning), "{command}: {reply}");
+    }
+}
+
+/// One server with two shards, and its port for the namespace `app`, which does not exist yet.
+fn one_server() -> (TestCluster, SocketAddr) {
+    let mut cluster = TestCluster::planned(1, 2, &PATIENT);
+    let port = cluster.ports.of(1)[0];
+    cluster.start(0, &["--namespace-port", &format!("app={}", port.port())]);
+    cluster.init();
+    (cluster, port)
+}
