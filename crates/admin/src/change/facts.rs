@@ -4,9 +4,9 @@ use crate::{
     client::{Client, connect},
     error::{Error, ErrorKind, Result, err},
     members::{Answers, Members},
-    view::{Capacity, Identified, MetricGroup, StatusView},
+    view::{Capacity, Identified, MetricGroup, NamespaceUsage, StatusView},
 };
-use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord};
+use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord, slot::Slot};
 use std::collections::BTreeMap;
 
 /// The state of the cluster and of the new servers, from which a plan is made.
@@ -16,6 +16,8 @@ pub(super) struct ClusterFacts {
     pub(super) record: LayoutRecord,
     /// Every member.
     pub(super) members: BTreeMap<MemberNumber, MemberFacts>,
+    /// The keys and bytes of the namespaces, by their slots.
+    pub(super) namespaces: BTreeMap<Slot, [u64; 2]>,
     /// The lowest rate limit for copying among the members, in bytes per second.
     pub(super) pace: Option<u64>,
     /// New servers, by their addresses in the request.
@@ -58,7 +60,11 @@ impl ClusterFacts {
             new_free_bytes.extend(free_bytes.map(|bytes| (identified.node.clone(), bytes)));
             new.push((server, identified));
         }
+        let namespaces = NamespaceUsage::of_cluster(views.values().flatten()).into_values();
         Ok(ClusterFacts {
+            namespaces: namespaces
+                .filter_map(|it| Some((Slot::new(it.slot)?, [it.keys, it.bytes])))
+                .collect(),
             record: members.record.clone(),
             members: views.keys().map(|member| (*member, member_facts(*member, &views))).collect(),
             pace: changes.values().flatten().filter_map(|view| view.pace_after_pause).min(),

@@ -1,6 +1,6 @@
 //! Who copies how much from whom in a change.
 
-use super::facts::{ClusterFacts, MemberFacts};
+use super::facts::ClusterFacts;
 use clockwise_core::{ids::MemberNumber, layout_log::LayoutRecord, slot::Slot};
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ pub struct Move {
     pub to: MemberNumber,
     /// Number of slots.
     pub slots: u64,
-    /// Number of keys, estimated from what the source holds.
+    /// Number of keys: those of the namespaces in these slots, and an even share of the source's other keys.
     pub keys: u64,
     /// Number of bytes, estimated in the same way.
     pub bytes: u64,
@@ -23,7 +23,7 @@ pub struct Move {
 pub(super) fn moves(facts: &ClusterFacts, copy: &LayoutRecord) -> Vec<Move> {
     let next = copy.next().expect("the record begins a change");
     let is_up = |number: &&MemberNumber| facts.is_up(**number);
-    let mut slots: BTreeMap<(MemberNumber, MemberNumber), u64> = BTreeMap::new();
+    let mut slots: BTreeMap<(MemberNumber, MemberNumber), Vec<Slot>> = BTreeMap::new();
     for slot in Slot::all() {
         let (before, after) = (copy.layout().owners(slot), next.layout.owners(slot));
         let mut leave = before.iter().filter(|owner| !after.contains(owner)).filter(is_up);
@@ -31,19 +31,35 @@ pub(super) fn moves(facts: &ClusterFacts, copy: &LayoutRecord) -> Vec<Move> {
         for to in after.iter().filter(|owner| !before.contains(owner)) {
             // The source is an owner that loses the slot. If no such owner is up, another owner is the source.
             if let Some(from) = leave.next().or_else(|| others.next()) {
-                *slots.entry((*from, *to)).or_default() += 1;
+                slots.entry((*from, *to)).or_default().push(slot);
             }
         }
     }
     let owned: BTreeMap<MemberNumber, u32> = copy.layout().shares().into_iter().collect();
-    let moved = |((from, to), slots)| {
-        let part = |total: fn(&MemberFacts) -> u64| {
-            let total = facts.members.get(&from).map_or(0, total);
-            let owned = owned.get(&from).map_or(1, |owned| u64::from(*owned).max(1));
-            // The product may overflow 64 bits.
-            u64::try_from(u128::from(total) * u128::from(slots) / u128::from(owned)).unwrap_or(u64::MAX)
-        };
-        Move { from, to, slots, keys: part(|state| state.keys), bytes: part(|state| state.bytes) }
+    let moved = |((from, to), slots): (_, Vec<Slot>)| {
+        let totals = facts.members.get(&from).map_or([0; 2], |state| [state.keys, state.bytes]);
+        let owned = owned.get(&from).map_or(1, |owned| u128::from(*owned).max(1));
+        let [keys, bytes] = [0, 1].map(|measure| {
+            let in_namespaces = |has: &dyn Fn(&Slot) -> bool| -> u128 {
+                facts
+                    .namespaces
+                    .iter()
+                    .filter(|(slot, _)| has(slot))
+                    .map(|(_, size)| u128::from(size[measure]))
+                    .sum()
+            };
+            let (total, held) = (
+                u128::from(totals[measure]),
+                in_namespaces(&|slot| copy.layout().owners(*slot).contains(&from)),
+            );
+            // Tables are compressed, so the namespaces may count more bytes than the source has.
+            let moving = in_namespaces(&|slot| slots.binary_search(slot).is_ok())
+                .saturating_mul(total.min(held))
+                / held.max(1);
+            u64::try_from(moving + total.saturating_sub(held) * slots.len() as u128 / owned)
+                .unwrap_or(u64::MAX)
+        });
+        Move { from, to, slots: slots.len() as u64, keys, bytes }
     };
     slots.into_iter().map(moved).collect()
 }

@@ -45,6 +45,7 @@ fn cluster(count: u32, replicas: u8) -> ClusterFacts {
         record: LayoutRecord::first(Arc::new(Layout::new(spec(count, replicas)).unwrap())),
         members: (1..=count).map(|number| (MemberNumber(number), state.clone())).collect(),
         pace: None,
+        namespaces: BTreeMap::new(),
         new: Vec::new(),
         new_free_bytes: BTreeMap::new(),
     }
@@ -68,6 +69,21 @@ fn names(names: &[&str]) -> Vec<String> {
 
 fn down(facts: &mut ClusterFacts, number: u32) {
     facts.members.get_mut(&MemberNumber(number)).unwrap().up = false;
+}
+
+#[test]
+fn a_namespace_counts_whole_if_its_slot_moves_and_else_not_at_all() {
+    let mut facts = cluster(3, 3);
+    let add = vec![new_server(&mut facts, 8)];
+    let plan = |facts: &ClusterFacts| {
+        planned(facts, ChangeRequest { add: add.clone(), ..ChangeRequest::default() }).unwrap()
+    };
+    let next = Layout::new(plan(&facts).target.spec.clone()).unwrap();
+    for (moves, expected) in [(true, [60_000, 600 << 20]), (false, [0; 2])] {
+        let slot = Slot::all().find(|slot| next.owners(*slot).contains(&MemberNumber(4)) == moves).unwrap();
+        facts.namespaces = BTreeMap::from([(slot, [60_000, 900 << 20])]);
+        assert_eq!(plan(&facts).total()[1..], expected);
+    }
 }
 
 #[test]
