@@ -25,8 +25,8 @@ pub struct NamespaceUsage {
 }
 
 impl NamespaceUsage {
-    /// Adds the part of another server or shard. Each owner has all keys, so the largest copy counts.
-    pub fn add(&mut self, part: &NamespaceUsage) {
+    /// Adds the part of another server. Each owner has all keys, so the largest copy counts.
+    pub(super) fn add(&mut self, part: &NamespaceUsage) {
         (self.keys, self.bytes) = (self.keys.max(part.keys), self.bytes.max(part.bytes));
         self.commands = self.commands.saturating_add(part.commands);
         self.commands_per_s = self.commands_per_s.saturating_add(part.commands_per_s);

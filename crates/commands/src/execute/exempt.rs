@@ -1,19 +1,21 @@
 //! Which changes may go on in a full namespace although they add a little.
 
-use crate::{Change, Flag, table::resolve};
+use crate::{Change, Flag, change::piece::without_envelope, table::resolve};
 use bytes::Bytes;
 
 impl Change {
     /// Whether an encoded change has no command that Redis refuses when its memory is full.
     pub fn is_exempt_from_oom(encoded: &Bytes) -> bool {
-        Change::decode(encoded).is_some_and(|change| is_exempt(&change))
+        Change::decode(&without_envelope(encoded)).is_some_and(|change| is_exempt(&change))
     }
 }
 
 fn is_exempt(change: &Change) -> bool {
     match change {
         Change::Command(args) => resolve(args).is_ok_and(|spec| !spec.has_flag(Flag::DenyOom)),
-        Change::On { change, .. } | Change::Once { change, .. } => is_exempt(change),
+        Change::On { change, .. } | Change::Once { change, .. } | Change::Listed { change, .. } => {
+            is_exempt(change)
+        }
         Change::Transaction(changes) => changes.iter().all(is_exempt),
         Change::Eval(script) => {
             let header =

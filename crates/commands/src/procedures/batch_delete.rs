@@ -9,8 +9,9 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::limits::SMALL_BATCH_KEYS;
 
-/// The most keys in one batch. More would make it a large change, which holds up its shard.
-pub(super) const DELETED_KEYS: usize = SMALL_BATCH_KEYS;
+/// The most keys in one batch. With the last reply of the connection it must stay a small change, or it would hold up its shard.
+pub(super) const DELETED_KEYS: usize = 1_000;
+const _: () = assert!(DELETED_KEYS < SMALL_BATCH_KEYS);
 
 #[derive(Debug)]
 pub(super) struct BatchDelete {

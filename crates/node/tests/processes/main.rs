@@ -45,6 +45,7 @@ mod manual;
 mod membership;
 mod migrating;
 mod moving;
+mod namespace_sizes;
 mod outside;
 mod packages;
 mod passwords;

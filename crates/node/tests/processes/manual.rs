@@ -84,6 +84,8 @@ fn compare_metrics(not_awaited: &[&str]) {
     let pki = Pki::new();
     let mut cluster = pki.cluster(4, &[&FLAGS[..], &PATIENT, &["--tls", "optional"]].concat());
     cluster.wait_until_all_meet();
+    crate::harness::add_namespace(cluster.plain(0), "app").say("SET k v");
+    assert_eq!(cluster.call_when_able(0, &["CW.NAMESPACE", "SET", "app", "MAXBYTES", "10000000"]), ok());
     let mut seen = Names::from_iter(not_awaited.iter().map(|name| (*name).to_owned()));
     watch(&cluster, 4, &manual, &WITH_ONE_DOWN, &mut seen);
     cluster.kill(3);

@@ -190,7 +190,7 @@ impl Driver {
         let mut engine = self.store.engine.stats();
         self.engine_work.live_keys.take_if(|(_, changes)| *changes != engine.applies);
         let count = || (self.store.engine.live_keys(), engine.applies);
-        let (live_keys, _) = *self.engine_work.live_keys.get_or_insert_with(count);
+        let (live_keys, applies) = *self.engine_work.live_keys.get_or_insert_with(count);
         engine.disk_full |= self.shared.log.is_stalled();
         let part = self.shared.cache_parts.report(
             usize::from(self.id),
@@ -208,6 +208,7 @@ impl Driver {
             collect_waits: core.collect_waits(),
             fill_waits: core.rebuilds_wait_for(),
         });
+        self.tend_namespaces(applies);
         // All shards share one disk, so only one logs this.
         match (was_full, self.engine_work.disk_full) {
             (false, true) if self.id == 0 => {

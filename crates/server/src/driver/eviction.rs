@@ -2,6 +2,7 @@
 
 use super::{Driver, Requester};
 use crate::shared::eviction::{EvictionRequest, ShardUsage};
+use clockwise_commands::Dispatch;
 use clockwise_core::{request::Detail, storage::Storage, version::Record};
 use std::sync::atomic::Ordering;
 
@@ -21,6 +22,13 @@ impl Driver {
             EvictionRequest::SlotBytes { of, reply } => drop(reply.send(engine.slot_bytes(of))),
             EvictionRequest::Shrink { of, merges } => engine.shrink(of, merges),
             EvictionRequest::Scan { range, reply } => drop(reply.send(engine.scan(range))),
+            EvictionRequest::Purge { dispatch, reply } => match dispatch {
+                Dispatch::List(list) => self.submit_list(Requester::Purge(reply), list),
+                Dispatch::Request(request) | Dispatch::Unseen(request) => {
+                    _ = self.submit(Detail::Full, Requester::Purge(reply), request)
+                }
+                Dispatch::Count { .. } => unreachable!("a purge lists and deletes"),
+            },
             EvictionRequest::Delete { request, sample, needless, reply } => {
                 let record = engine.get_from_memory(request.slot(), &sample);
                 if record.is_some_and(|record| Record::decode(record).is_ok_and(|it| it.is_tombstone())) {

@@ -13,6 +13,7 @@ mod external;
 mod key_reports;
 mod layout;
 mod local_pages;
+mod namespaces;
 mod pace;
 mod peers;
 mod requests;
@@ -86,6 +87,7 @@ pub(crate) struct Driver {
     entered: Epoch,
     engine_work: EngineWork,
     sampler: Sampler,
+    namespaces: namespaces::ShardNamespaces,
     report_pages: key_reports::ReportPages,
 }
 
@@ -111,6 +113,7 @@ impl Driver {
             engine_work: EngineWork::default(),
             // Any seed will do.
             sampler: shared.hot_keys.sampler(id, getrandom::u64().unwrap_or(1)),
+            namespaces: Default::default(),
             report_pages: Default::default(),
             shared,
         }

@@ -40,6 +40,8 @@ pub(crate) enum Requester {
     Probe(Box<Bytes>),
     /// The eviction thread. Its requests do not count either.
     Eviction(std::sync::mpsc::Sender<Outcome>),
+    /// The purge of a removed namespace.
+    Purge(tokio::sync::oneshot::Sender<Outcome>),
 }
 
 /// A request without an outcome.
@@ -77,7 +79,10 @@ impl Driver {
         };
         // A client's command that has begun may finish during a shutdown: `Handler::submit` decides that.
         let is_too_late = self.stopping
-            && matches!(requester, Requester::External(_) | Requester::Policy | Requester::Eviction(_));
+            && matches!(
+                requester,
+                Requester::External(_) | Requester::Policy | Requester::Eviction(_) | Requester::Purge(_)
+            );
         let mut ticket = self.open_ticket(requester, large_bytes);
         if request.timeout_ms != self.shared.run_time.requests().timeout_ms {
             ticket.0 |= Ticket::FIXED_DEADLINE;
@@ -206,6 +211,7 @@ impl Driver {
                     .blocked
                     .update(&self.shared.mailboxes, |list| list.end_probe(*key, &outcome)),
                 Some(Requester::Policy) => self.shared.policy.send(PolicyEvent::Outcome(Box::new(outcome))),
+                Some(Requester::Purge(reply)) => drop(reply.send(outcome)),
                 Some(Requester::Eviction(reply)) => drop(reply.send(outcome)),
                 None => {}
             }
@@ -229,7 +235,11 @@ impl Driver {
                     self.outgoing[usize::from(from)].answers.push(ShardMessage::FastReply { ticket, outcome })
                 }
                 Some(
-                    Requester::External(_) | Requester::Probe(_) | Requester::Policy | Requester::Eviction(_),
+                    Requester::External(_)
+                    | Requester::Probe(_)
+                    | Requester::Policy
+                    | Requester::Eviction(_)
+                    | Requester::Purge(_),
                 ) => {
                     unreachable!("only clients and shards ask for the short form")
                 }

@@ -12,7 +12,7 @@ use crate::{
         eviction::{EvictionRequest, ShardUsage},
     },
 };
-use clockwise_core::slot::Slot;
+use clockwise_core::{key::namespace_of, slot::Slot};
 use clockwise_store::Disk;
 use std::{
     sync::mpsc::{Receiver, RecvTimeoutError, channel},
@@ -60,6 +60,12 @@ impl<'a> ShardAccess<'a> {
 
     pub(super) fn holds_writes(&self) -> bool {
         self.pace.as_ref().is_some_and(WritePace::is_holding)
+    }
+
+    /// The policy of a key's namespace. One that this server does not know keeps its keys.
+    pub(super) fn eviction_in_namespace(&self, key: &[u8]) -> Eviction {
+        let of = |namespace| Some(self.shared.policy.current().namespaces.find(namespace)?.eviction);
+        namespace_of(key).and_then(of).unwrap_or(Eviction::None)
     }
 
     pub(super) fn wall_ms(&self) -> u64 {

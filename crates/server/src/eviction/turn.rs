@@ -106,6 +106,7 @@ fn count(
             }
             let bytes = record.len();
             if let Ok(record) = Record::decode(record) {
+                census.enter_namespace(shards.eviction_in_namespace(&key));
                 census.add(&key, &record, bytes, now_ms);
             }
         }
@@ -156,6 +157,7 @@ impl Deletes {
             let order = Order { now_ms: shards.wall_ms(), ..order };
             for Scanned { key, record, .. } in page {
                 let Ok(record) = Record::decode(record) else { continue };
+                let order = Order { in_namespace: shards.eviction_in_namespace(&key), ..order };
                 let Some(request) = order.delete(key, &record, cutoff, shards.shared.settings.rmw) else {
                     continue;
                 };

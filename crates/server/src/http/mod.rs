@@ -16,6 +16,7 @@ mod keys;
 mod link_metrics;
 mod listener;
 mod metrics;
+mod namespace_metrics;
 mod plain_text;
 mod readers;
 mod reports;

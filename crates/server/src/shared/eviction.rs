@@ -28,6 +28,8 @@ pub(crate) enum EvictionRequest {
     Shrink { of: Slot, merges: bool },
     /// See [`Engine::scan`](clockwise_store::Engine::scan).
     Scan { range: ScanRange, reply: Sender<Scan> },
+    /// A request of the purge of a namespace.
+    Purge { dispatch: clockwise_commands::Dispatch, reply: tokio::sync::oneshot::Sender<Outcome> },
     /// A delete. It skips admission, where it would wait with the writes that need its space. `needless` is set, and nothing is
     /// sent, if another owner has already deleted the key `sample`.
     Delete { request: Box<Request>, sample: Bytes, needless: Arc<AtomicBool>, reply: Sender<Outcome> },

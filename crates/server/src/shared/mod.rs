@@ -43,6 +43,7 @@ pub(crate) mod namespace_clients;
 mod own_load;
 pub(crate) mod policy;
 pub(crate) mod pubsub;
+pub(crate) mod purge;
 mod resolve;
 pub(crate) mod run_time;
 pub(crate) mod runs;

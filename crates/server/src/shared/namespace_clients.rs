@@ -32,6 +32,11 @@ impl NamespaceClients {
         NamespaceClient(totals)
     }
 
+    /// The commands of each namespace.
+    pub(crate) fn commands(&self) -> Vec<(Namespace, u64)> {
+        self.0.lock().iter().map(|(namespace, totals)| (*namespace, totals.commands.load(Relaxed))).collect()
+    }
+
     pub(super) fn keep_only(&self, namespaces: &Namespaces) {
         self.0.lock().retain(|namespace, _| namespaces.find(*namespace).is_some());
     }

@@ -19,9 +19,22 @@ const RECOVERIES: usize = 64;
 
 /// Runs a command that names its keys, one request after another. Without `shared` and its workers, slow steps run on this thread.
 pub(crate) async fn run_to_end<F: Future<Output = Outcome>>(
-    mut runner: Runner,
+    runner: Runner,
     shared: Option<&Shared>,
     request: impl Fn(Request) -> F,
+) -> Ending {
+    let send = move |dispatch| match dispatch {
+        Dispatch::Request(next) | Dispatch::Unseen(next) => request(next),
+        Dispatch::List(_) | Dispatch::Count { .. } => unreachable!("the command names its keys"),
+    };
+    dispatch_to_end(runner, shared, send).await
+}
+
+/// The same for any command.
+pub(super) async fn dispatch_to_end<F: Future<Output = Outcome>>(
+    mut runner: Runner,
+    shared: Option<&Shared>,
+    send: impl Fn(Dispatch) -> F,
 ) -> Ending {
     loop {
         let mut state =
@@ -35,10 +48,7 @@ pub(crate) async fn run_to_end<F: Future<Output = Outcome>>(
         }
         match (state, runner.take()) {
             (RunState::Ended(ending), _) => return ending,
-            (_, Some((number, Dispatch::Request(next) | Dispatch::Unseen(next)))) => {
-                runner.on_outcome(number, request(next).await)
-            }
-            (_, Some(_)) => unreachable!("the command names its keys"),
+            (_, Some((number, next))) => runner.on_outcome(number, send(next).await),
             (_, None) => {
                 tokio::time::sleep(Duration::from_millis(TICK_MS)).await;
                 runner.wake();

@@ -118,7 +118,7 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         policy: shared.policy.counts(shared.clock.read().now.mono_ms),
         default_user: Some(default_user(shared)),
         last_backup_ms: last_backup::time(&shared.settings.data_dir).map(|time| time.as_millis() as u64),
-        namespaces: shared.admin.namespace_usage.of_server(),
+        namespaces: shared.admin.namespace_usage.of_server(&shared.policy.current().namespaces),
         metrics,
     }
 }

@@ -54,8 +54,12 @@ impl Coordinator {
         mut request: Request,
         cx: &mut Context<'_>,
     ) {
-        let is_causal =
-            matches!(&request.op, Op::Set { basis, .. } | Op::Delete { basis } if *basis != Basis::Plain);
+        // Eviction needs checked deletes (rule R48), which a majority decides too.
+        let is_causal = matches!(
+            &request.op,
+            Op::Set { basis: Basis::Causal(_) | Basis::Checked(_), .. }
+                | Op::Delete { basis: Basis::Causal(_) }
+        );
         if is_causal || cx.config.rmw == Rmw::Available {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
         }

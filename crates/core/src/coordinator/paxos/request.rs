@@ -206,7 +206,7 @@ pub(super) fn apply_alone(
 ) -> Option<Changed> {
     // Only the queue of a slot bounds the memory of large changes, and gives them time.
     let is_large = |bytes: &Bytes| bytes.len() > Sizes::SMALL.change_bytes && cx.conditions().allows_batches;
-    if is_large(change) || cx.quotas().limit_key(key) {
+    if is_large(change) {
         return None;
     }
     let others = NoOtherKeys(Cell::new(false));

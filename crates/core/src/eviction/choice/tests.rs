@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
-    key::{Database, POLICY, stored},
+    key::{Database, Namespace, POLICY, stored},
     version::{DotSet, Kind, Value, Version},
 };
 
@@ -72,6 +72,19 @@ fn keys_of_the_cluster_and_keys_written_during_the_turn_have_no_rank() {
     assert!(has_rank(&stored(Database::new(7).unwrap(), Bytes::from_static(b"policy")), 1));
     assert!(!has_rank(POLICY, 1) && !has_rank(b"k", NOW_MS + 1));
     assert!(has_rank(b"k", NOW_MS + 3_600_000), "the clocks were set back");
+}
+
+#[test]
+fn a_namespace_loses_only_the_keys_that_its_own_policy_gives_up() {
+    let key = stored(Database::ZERO.within(Namespace::new(1, 1)), Bytes::from_static(b"k"));
+    let ranked = |in_namespace| {
+        let order = Order { in_namespace, ..order(Eviction::All) };
+        [None, Some(NOW_MS + 5)].map(|expiry| order.rank(&key, &record(1, &[expiry])).is_some())
+    };
+    assert_eq!(
+        [Eviction::None, Eviction::Volatile, Eviction::All].map(ranked),
+        [[false; 2], [false, true], [true; 2]]
+    );
 }
 
 #[test]

@@ -125,7 +125,7 @@ pub(crate) fn load(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Curr
 
 /// Whether [`Step::SlotLoaded`] will follow, or the end of a search for keys to evict.
 pub(crate) fn is_loading(slot: Slot, cx: &Context<'_>) -> bool {
-    cx.replica.batches.loaded.pending.contains_key(&slot) || cx.quotas().hold_queue(slot, cx.now.mono_ms)
+    cx.replica.batches.loaded.pending.contains_key(&slot) || cx.quotas().hold_queue(slot)
 }
 
 /// Waits for the disk, so that a large change need not run again for each of its records.

@@ -54,15 +54,9 @@ impl Quotas {
         self.limits.contains_key(&slot)
     }
 
-    /// Whether changes of a key need a batch, so that they are checked one after another.
-    #[inline]
-    pub(crate) fn limit_key(&self, key: &[u8]) -> bool {
-        !self.limits.is_empty() && key::is_namespaced(key) && self.limit_slot(Slot::of(key))
-    }
-
     /// Whether the first change in the queue of a slot waits for a search.
-    pub(super) fn hold_queue(&self, slot: Slot, now_ms: u64) -> bool {
-        self.victims.get(&slot).is_some_and(|it| it.is_awaited(now_ms))
+    pub(super) fn hold_queue(&self, slot: Slot) -> bool {
+        self.victims.get(&slot).is_some_and(Victims::is_awaited)
     }
 
     /// The size of a record has changed.

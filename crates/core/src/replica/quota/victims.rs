@@ -31,8 +31,10 @@ const SEARCH_BYTES: usize = 32 << 20;
 const MOST_KEYS: usize = 4 * SEARCH_KEYS;
 /// The next sample is read when fewer keys than this are left.
 const REFILL_KEYS: usize = 128;
-/// How long changes wait for a search that may find nothing, in milliseconds.
-const PATIENCE_MS: u64 = 500;
+/// A search is slow after this time in milliseconds, ...
+const SLOW_MS: u64 = 250;
+/// ... if it has read so many pages. A stall alone must not refuse writes.
+const SLOW_PAGES: usize = 8;
 /// A search that has found nothing is followed by this pause, in milliseconds, ...
 const PAUSE_MS: u64 = 200;
 /// ... plus so many times its own duration.
@@ -85,8 +87,10 @@ struct VictimSearch {
     /// The search has been at the first key.
     has_start: bool,
     began_ms: u64,
-    /// A change waits until this time.
-    awaited_ms: u64,
+    pages: usize,
+    /// Changes do not wait for a slow search that may find nothing.
+    is_worth_waiting: bool,
+    is_awaited: bool,
 }
 
 /// The keys that one namespace may evict, with their sizes. Times are monotonic milliseconds.
@@ -100,10 +104,6 @@ pub(super) struct Victims {
     search: Option<VictimSearch>,
     /// The end of the last search, and of its pause.
     rests_until_ms: u64,
-}
-
-fn patience_ms(quota: &Quota) -> u64 {
-    if quota.eviction == Eviction::All { u64::MAX } else { PATIENCE_MS }
 }
 
 impl Victims {
@@ -133,7 +133,7 @@ impl Victims {
     /// Whether a change should wait for more keys.
     pub(super) fn may_find_more(&self, quota: &Quota, cx: &Context<'_>) -> bool {
         if let Some(search) = &self.search {
-            return cx.now.mono_ms - search.began_ms < patience_ms(quota);
+            return search.is_worth_waiting;
         }
         let has_expiring = || cx.hidden(quota.namespace.into()).tally(quota.namespace).expiring.total() > 0;
         self.rests_until_ms <= cx.now.mono_ms
@@ -142,12 +142,11 @@ impl Victims {
     }
 
     pub(super) fn await_search(&mut self, quota: &Quota, cx: &mut Context<'_>) {
-        let search = self.begin(quota, cx);
-        search.awaited_ms = search.began_ms.saturating_add(patience_ms(quota));
+        self.begin(quota, cx).is_awaited = true;
     }
 
-    pub(super) fn is_awaited(&self, now_ms: u64) -> bool {
-        self.search.as_ref().is_some_and(|search| now_ms < search.awaited_ms)
+    pub(super) fn is_awaited(&self) -> bool {
+        self.search.as_ref().is_some_and(|search| search.is_awaited && search.is_worth_waiting)
     }
 
     pub(super) fn reads(&self, job: JobId) -> bool {
@@ -170,7 +169,9 @@ impl Victims {
             read_bytes: 0,
             has_start: self.position.is_none(),
             began_ms: cx.now.mono_ms,
-            awaited_ms: 0,
+            pages: 0,
+            is_worth_waiting: true,
+            is_awaited: false,
         })
     }
 
@@ -199,7 +200,10 @@ impl Victims {
         } else {
             SEARCH_KEYS
         };
-        let is_long = search.read_bytes >= SEARCH_BYTES || took_ms >= PATIENCE_MS / 2;
+        search.pages += 1;
+        let is_slow = took_ms >= SLOW_MS && search.pages >= SLOW_PAGES;
+        search.is_worth_waiting = !is_slow || quota.eviction == Eviction::All;
+        let is_long = is_slow || search.read_bytes >= SEARCH_BYTES;
         if !(is_whole || found >= most || found > 0 && is_long) {
             self.search = Some(VictimSearch { job: read(self.position.clone(), quota, cx), ..search });
             return;

@@ -10,4 +10,5 @@ mod proposing;
 mod renames;
 mod scene;
 mod settling;
+mod sizes;
 mod slow;

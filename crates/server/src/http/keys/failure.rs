@@ -9,11 +9,13 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use clockwise_commands::ChangeResult;
 use clockwise_core::{
     ids::MemberNumber,
     limits::SIBLINGS,
     request::{Outcome, Rejected},
 };
+use clockwise_wire::resp::Reply;
 
 /// An error response: status, code, and whether the write was applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -117,6 +119,15 @@ impl Failure {
 
     /// The failure in an outcome that is none of the expected answers.
     pub(in crate::http) fn of(outcome: &Outcome) -> Failure {
+        if let Outcome::Changed(changed) = outcome
+            && let Some(ChangeResult::Reply(Reply::Error(text))) = ChangeResult::decode(&changed.reply)
+            && let Some((code, message)) = String::from_utf8_lossy(&text).split_once(' ')
+        {
+            return match code {
+                "OOM" => Failure::rejected(StatusCode::INSUFFICIENT_STORAGE, "namespace_full", message),
+                _ => Failure::bad_request(message),
+            };
+        }
         match *outcome {
             Outcome::Rejected(why) => Failure::of_rejected(why),
             Outcome::Unknown { required, acked } => {

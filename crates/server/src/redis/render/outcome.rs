@@ -106,7 +106,8 @@ pub(crate) fn write_outcome(
             writer.integer(i64::try_from(keys[*database]).unwrap_or(i64::MAX))
         }
         (ReplyKind::Snapshot, Outcome::Changed(answer)) => writer.bulk(&answer.reply),
-        (ReplyKind::Change, Outcome::Changed(changed)) => {
+        // A full namespace refuses a plain `SET` in this way.
+        (ReplyKind::Change | ReplyKind::Done, Outcome::Changed(changed)) => {
             return change_result(&changed.reply, published, writer);
         }
         (ReplyKind::Change, Outcome::Written(_)) => {

@@ -208,6 +208,9 @@ impl<'a, 'b> Keys<'a, 'b> {
         change: &Bytes,
         effects: impl Iterator<Item = (&'e Bytes, &'e Effect)>,
     ) -> Result<Option<Bytes>, Unavailable> {
+        if !self.source.cx.quotas().limit_slot(self.source.slot) {
+            return Ok(None);
+        }
         let (mut demand, mut written) = (Demand::default(), BTreeSet::new());
         for (key, effect) in effects.filter(|(_, effect)| **effect != Effect::None) {
             let Ok(state) = self.state(key) else { continue };
@@ -232,7 +235,11 @@ impl<'a, 'b> Keys<'a, 'b> {
 
     fn put(&mut self, key: &Bytes, value: Option<Entry>) -> Result<RmwResult, Unavailable> {
         let existed = self.state(key)?.value.is_some();
-        self.write(key, value.map_or(Effect::Delete, Effect::Set)).map(|()| RmwResult::Deleted(existed))
+        let effect = value.map_or(Effect::Delete, Effect::Set);
+        if let Some(refusal) = self.make_room(&Bytes::new(), [(key, &effect)].into_iter())? {
+            return Ok(RmwResult::Reply(refusal));
+        }
+        self.write(key, effect).map(|()| RmwResult::Deleted(existed))
     }
 
     /// Takes back what the present request has done.
@@ -337,11 +344,9 @@ fn apply(
     let Changed { effect, others, reply, unstored_bytes } =
         function(change, Target { key, old: old.as_ref(), others: keys }, conditions);
     let keys = &mut *keys.borrow_mut();
-    if keys.source.cx.quotas().limit_slot(keys.source.slot) {
-        let effects = others.iter().map(|(key, effect)| (key, effect)).chain([(key, &effect)]);
-        if let Some(refusal) = keys.make_room(change, effects)? {
-            return Ok(RmwResult::Reply(refusal));
-        }
+    let effects = others.iter().map(|(key, effect)| (key, effect)).chain([(key, &effect)]);
+    if let Some(refusal) = keys.make_room(change, effects)? {
+        return Ok(RmwResult::Reply(refusal));
     }
     let effects = others.into_iter().chain([(key.clone(), effect)]);
     effects.map(|(key, effect)| keys.write(&key, effect)).fold(Ok(()), Result::and)?;

@@ -253,7 +253,7 @@ impl Report {
                 login.keys().filter_errors(&mut metrics.traffic);
             }
             push_section(&mut text, section, driver, (port, login), (&metrics, &since));
-            keys |= section == "keyspace";
+            keys |= section == "keyspace" || section == "memory" && login.tenancy().is_some();
         }
         let needs_keys = keys && driver.shared.topology().is_some();
         Report { text, needs_keys, port }
@@ -271,8 +271,18 @@ impl Report {
         self.with_keyspace(&keys, |database| expiring[database] * u64::from(SLOTS) / counted_slots.max(1))
     }
 
-    /// The whole text for a namespace.
-    pub(crate) fn finish_namespace(self, tally: &KeyTally) -> String {
+    /// The whole text for a namespace, whose size only its owners know.
+    pub(crate) fn finish_namespace(mut self, tally: &KeyTally) -> String {
+        let (bytes, short) = (tally.bytes, human(tally.bytes));
+        // No peak is kept, but clients expect its fields.
+        let used = format!(
+            "# Memory\r\nused_memory:{bytes}\r\nused_memory_human:{short}\r\nused_memory_peak:{bytes}\r\n\
+             used_memory_peak_human:{short}\r\nused_memory_peak_perc:100.00%\r\n"
+        );
+        self.text = self.text.replacen("# Memory\r\n", &used, 1);
+        if !self.text.ends_with("# Keyspace\r\n") {
+            return self.text;
+        }
         self.with_keyspace(&tally.keys, |database| tally.expiring[database])
     }
 

@@ -11,6 +11,7 @@ pub(super) fn section(section: &str, driver: &Driver, login: &Login) -> Option<L
     let (entry, client) = (policy.namespaces.find(tenancy.namespace()?)?, tenancy.client()?);
     let names = |topic| shared.pubsub.count_names(Some(entry.namespace), topic).to_string();
     let ((connections, commands), max_bytes) = (client.totals(), entry.max_bytes.unwrap_or(0));
+    let usage = shared.admin.namespace_usage.of(entry.namespace);
     Some(match section {
         "clients" => vec![
             ("connected_clients", client.connected().to_string()),
@@ -25,6 +26,8 @@ pub(super) fn section(section: &str, driver: &Driver, login: &Login) -> Option<L
         "stats" => vec![
             ("total_connections_received", connections.to_string()),
             ("total_commands_processed", commands.to_string()),
+            ("instantaneous_ops_per_sec", usage.commands_per_s.to_string()),
+            ("evicted_keys", usage.evicted_keys.to_string()),
             ("pubsub_channels", names(Topic::Channel)),
             ("pubsub_patterns", names(Topic::Pattern)),
             ("pubsubshard_channels", names(Topic::ShardChannel)),

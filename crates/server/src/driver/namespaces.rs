@@ -1,0 +1,108 @@
+//! A shard's part in namespaces: it passes their limits to `core`, publishes their use, and starts the purge of removed ones.
+
+use super::Driver;
+use crate::shared::purge::purge;
+use clockwise_commands::{Change, ChangeResult};
+use clockwise_core::{
+    eviction::{Eviction, Quota},
+    key::{Databases, Namespace},
+    storage::Storage,
+};
+use clockwise_policy::NamespaceEntry;
+use std::{mem::replace, sync::Arc};
+use tokio::task::{JoinHandle, spawn_local};
+
+/// The namespaces whose slots belong to this shard.
+#[derive(Default)]
+pub(super) struct ShardNamespaces {
+    live: Vec<Namespace>,
+    removed: Vec<Namespace>,
+    /// The engine's count of changes when the sizes were last published.
+    applies: Option<u64>,
+    /// When the rates were last published, in monotonic milliseconds.
+    rates_ms: u64,
+    purge: Option<JoinHandle<()>>,
+}
+
+fn quota(namespace: Namespace, max_bytes: u64, eviction: Eviction, refusal: String) -> Quota {
+    let refusal = ChangeResult::error(refusal).encode();
+    Quota { namespace, max_bytes, eviction, refusal, is_exempt: Change::is_exempt_from_oom }
+}
+
+fn quota_of(entry: &NamespaceEntry) -> Option<Quota> {
+    let (name, max_bytes) = (&entry.name, entry.max_bytes?);
+    let why = match entry.eviction {
+        Eviction::None => "",
+        Eviction::Volatile => ", and too few keys have an expiry",
+        Eviction::All => ", and eviction cannot make room",
+    };
+    // Some clients compare the first words with those of Redis.
+    let refusal = format!(
+        "OOM command not allowed when used memory > 'maxmemory'. The namespace '{name}' would exceed its {max_bytes} bytes{why}; \
+         nothing was applied. Delete keys, or run: clockwise namespace set {name} --max-size SIZE"
+    );
+    Some(quota(entry.namespace, max_bytes, entry.eviction, refusal))
+}
+
+impl Driver {
+    /// The policy has changed, or `core` has started.
+    pub(super) fn follow_namespaces(&mut self) {
+        let namespaces = &self.shared.policy.current().namespaces;
+        let is_own = |namespace: &Namespace| self.owner_of((*namespace).into()) == self.id;
+        let live: Vec<_> = namespaces.iter().filter(|it| is_own(&it.namespace)).collect();
+        let removed: Vec<_> = namespaces.removed().iter().map(|it| it.namespace).filter(is_own).collect();
+        // A command that was under way must not add keys behind the purge.
+        let closed = removed.iter().map(|it| {
+            quota(*it, 0, Eviction::None, "ERR the namespace was removed; nothing was applied".to_owned())
+        });
+        if let Some(core) = &mut self.core {
+            core.set_quotas(closed.chain(live.iter().filter_map(|it| quota_of(it))).collect());
+        }
+        self.shared.admin.namespace_usage.keep_only(namespaces);
+        let own = &mut self.namespaces;
+        (own.live, own.removed, own.applies) = (live.iter().map(|it| it.namespace).collect(), removed, None);
+    }
+
+    /// Called once a second, with the engine's count of changes.
+    pub(super) fn tend_namespaces(&mut self, applies: u64) {
+        let (board, now_ms) = (&self.shared.admin.namespace_usage, self.reading.now.mono_ms);
+        if self.namespaces.applies.replace(applies) != Some(applies) {
+            for &namespace in &self.namespaces.live {
+                let counts = self.store.hidden(namespace.into());
+                let size = (counts.keys_in(0, Databases::All(Some(namespace))), counts.bytes_of(namespace));
+                board.update(namespace, |usage| (usage.keys, usage.bytes) = size);
+            }
+        }
+        for (namespace, keys) in self.core.iter_mut().flat_map(|core| core.take_evicted()) {
+            board.update(namespace, |usage| usage.evicted_keys += keys);
+        }
+        if self.id == 0 {
+            let passed_ms = (now_ms - replace(&mut self.namespaces.rates_ms, now_ms)).max(1);
+            for (namespace, commands) in self.shared.admin.namespace_clients.commands() {
+                board.update(namespace, |usage| {
+                    usage.commands_per_s =
+                        (commands.saturating_sub(usage.commands) * 1_000 + passed_ms / 2) / passed_ms;
+                    usage.commands = commands;
+                });
+            }
+        }
+        if !self.namespaces.removed.is_empty()
+            && self.namespaces.purge.as_ref().is_none_or(JoinHandle::is_finished)
+        {
+            self.begin_purge();
+        }
+    }
+
+    /// The first live owner of a slot purges it. Two at a time would do no harm.
+    fn begin_purge(&mut self) {
+        let (Some(topology), Some(me)) = (self.shared.topology(), self.me()) else { return };
+        let is_first = |namespace: &Namespace| {
+            topology.layout.owners((*namespace).into()).iter().find(|it| **it == me || topology.is_live(**it))
+                == Some(&me)
+        };
+        let due: Vec<_> = self.namespaces.removed.iter().copied().filter(is_first).collect();
+        if !due.is_empty() && !self.stopping {
+            self.namespaces.purge = Some(spawn_local(purge(Arc::clone(&self.shared), self.id, due)));
+        }
+    }
+}
