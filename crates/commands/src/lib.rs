@@ -23,7 +23,7 @@
 //! | `steps` | commands that need several requests, and `WATCH` |
 //! | `runner` | the [`Runner`] of all commands with several requests: levels, retries, guards and outcomes |
 //! | `command` | [`CommandSpec`] and its builders, [`Call`], and the forms of parsed commands |
-//! | `strings`, `bits`, `hashes`, `lists`, `sets`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
+//! | `strings`, `bits`, `hashes`, `lists`, `sets`, `streams`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
 //! | `sorted_sets`, `combinations` | the same for one sorted set, and for commands on several sets or sorted sets |
 //! | `geo`, `hyperloglog` | the same for positions in sorted sets, and for sketches in strings |
 //! | `blocking` | pops that try several keys or wait, and the [`WaitList`] of a server |
@@ -82,6 +82,7 @@ mod sorted_sets;
 mod steps;
 mod stored;
 pub mod stream_form;
+mod streams;
 mod strings;
 mod table;
 mod weakening;
@@ -135,10 +136,11 @@ pub use slot_draft::SlotDraft;
 pub use steps::{
     BitOperation, SetNew, Step, StepOutcome, Steps,
     derivation::Derivation,
-    pop::{Pop, PopTimeout},
+    pop::Pop,
     rename::Rename,
     restore::Restore,
     sort::{Sort, options::sort_has_key_patterns},
+    timeout::PopTimeout,
     watched::{Observation, Watch, Watched},
 };
 pub use table::{COMMANDS, all_specs, describe::write_help, find, resolve, unsupported};

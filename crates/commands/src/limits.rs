@@ -144,6 +144,10 @@ const _: () = assert!(CHANGE_BYTES > VALUE_BYTES + ENCODING_BYTES * CHANGES);
 
 /// The most keys of one pop. Each step of a blocked client visits the queues of all its keys.
 pub const POP_KEYS: usize = 1_024;
+/// The longest name of a consumer group or a consumer, in bytes.
+pub(crate) const STREAM_NAME_BYTES: usize = 4 * 1024;
+/// A reply that a client continues with its next command, as that of `XREADGROUP`, ends with the entry that reaches this much memory.
+pub(crate) const STREAM_REPLY_BYTES: usize = 16 * 1024 * 1024;
 
 /// The answer to a reader of a whole collection ends with the page that reaches this many bytes.
 pub(crate) const FETCH_BYTES: usize = 2 * 1024 * 1024;

@@ -116,7 +116,7 @@ impl Store {
             Op::Rmw { .. } if self.has_no_majority => {
                 return Outcome::Rejected(Rejected::NoQuorum { required: 2, alive: 1 });
             }
-            Op::Rmw { change } => {
+            Op::Rmw { change } | Op::Await { change } => {
                 Step::Change(key.clone(), Change::decode(&without_envelope(&change)).unwrap())
             }
             Op::Set { value, expires_ms, .. } => {
@@ -138,7 +138,11 @@ impl Store {
     }
 
     /// `meanwhile` is called before each request.
-    fn drive(&mut self, mut runner: Runner, mut meanwhile: impl FnMut(&mut Store, &Step)) -> Ending {
+    pub(crate) fn drive(
+        &mut self,
+        mut runner: Runner,
+        mut meanwhile: impl FnMut(&mut Store, &Step),
+    ) -> Ending {
         loop {
             match runner.advance(self.wall_ms, RunThread::Worker) {
                 RunState::Ended(ending) => {

@@ -108,6 +108,8 @@ metrics! {
     SortedSetWrite "zset.write" Write,
     ListRead "list.read" Read,
     ListWrite "list.write" Write,
+    StreamRead "stream.read" Read,
+    StreamWrite "stream.write" Write,
 }
 
 impl Metric {

@@ -2,9 +2,11 @@
 //!
 //! Each key has a queue for each type. A client joins the queues of its keys one by one: the next after a pop that began after the client
 //! had joined has found nothing. That pop may be another client's, so a new client does not overtake those that wait.
+//!
+//! A reader of streams joins all its queues at once. The consumers of a group share a queue, and each `XREAD` has its own, so all are woken.
 
 use crate::{
-    Change, ChangeResult,
+    Change, ChangeResult, Pop,
     change::ChangeRefusal,
     collection::ValueType,
     runner::{Answer, Ending, Failure, ending_of},
@@ -85,14 +87,43 @@ impl PopFinding {
         }
     }
 
+    /// The same for any pop. A read of streams that has found nothing keeps the ids that its `$` stand for.
+    pub fn of_turn(pop: &mut Pop, ending: &Ending) -> PopFinding {
+        let Some(read) = &mut pop.streams else { return PopFinding::of_ending(ending) };
+        match (ending, PopFinding::of_ending(ending)) {
+            (Ok(Answer::Result(ChangeResult::Reply(Reply::Array(ids)))), _) => {
+                read.resolve(0..read.sources.len(), ids);
+                read.is_waiting = true;
+                PopFinding::Nothing
+            }
+            (_, PopFinding::OtherType) if read.is_waiting && read.group.is_none() => PopFinding::Nothing,
+            // The next consumer gets its turn after `NOGROUP` too.
+            (Ok(_), _) => PopFinding::Elements,
+            // A later turn would take `$` for a later id, and miss the entries between.
+            _ if read.lacks_ids() => PopFinding::Failed,
+            (Err(failure), _) if failure.lacks_majority() => PopFinding::Refused,
+            (_, finding) => finding,
+        }
+    }
+
     /// Whether the outcome is the client's reply.
     pub fn is_final(self) -> bool {
         matches!(self, PopFinding::Elements | PopFinding::Failed)
     }
 }
 
-/// A key, and the number of a type.
-type QueueId = (Bytes, u8);
+/// What the clients of a queue wait for. If one of them finds nothing, there is nothing for the others.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Interest {
+    /// Elements of the type with this number.
+    Elements(u8),
+    /// Entries that this consumer group has not got.
+    Group(Bytes),
+    /// Entries after the id of one reader.
+    Reader(WaiterId),
+}
+
+type QueueId = (Bytes, Interest);
 
 /// The position of an event among all events of the list.
 type Moment = u64;
@@ -111,6 +142,10 @@ struct Waiter<A> {
     is_expired: bool,
     /// The client has been busy ever since a pop that found nothing. It keeps no places, so that it cannot hold up a queue for long.
     has_missed: bool,
+    /// A reader of streams in its first turn, which checks all its keys.
+    is_new_reader: bool,
+    /// The key whose turn goes first. A reader takes its streams in rotation, because writes may wake one without end and bring no entry.
+    first_key: usize,
 }
 
 impl<A> Waiter<A> {
@@ -200,9 +235,43 @@ impl<A: Copy> WaitList<A> {
         deadline_ms: Option<u64>,
         now_ms: u64,
     ) -> WaiterId {
+        let id = self.insert(address, keys, |_| Interest::Elements(kind as u8), deadline_ms);
+        self.join_next(id, now_ms);
+        id
+    }
+
+    /// The same for any pop, also a read of streams.
+    pub fn add_pop(&mut self, address: A, pop: &Pop, deadline_ms: Option<u64>, now_ms: u64) -> WaiterId {
+        let Some(read) = &pop.streams else {
+            return self.add(address, (pop.kind(), pop.keys()), deadline_ms, now_ms);
+        };
+        let interest = |id| read.group.clone().map_or(Interest::Reader(id), Interest::Group);
+        let id = self.insert(address, pop.keys(), interest, deadline_ms);
+        for (key, queue_id) in self.waiters[&id].queues.clone().iter().enumerate() {
+            let queue = self.queues.entry(queue_id.clone()).or_default();
+            queue.members += 1;
+            if queue.members == 1 {
+                // A proposer notes only the key of a request, so each further key needs a turn.
+                queue.woken = (key > 0).then_some(self.moment);
+                self.schedule_probe(queue_id, now_ms + PROBE_MS);
+            }
+        }
+        let waiter = self.waiters.get_mut(&id).expect(WAITS);
+        (waiter.checked, waiter.is_new_reader) = (waiter.queues.len(), true);
+        self.begin_turn(id, 0, true);
+        id
+    }
+
+    fn insert(
+        &mut self,
+        address: A,
+        keys: &[Bytes],
+        interest: impl Fn(WaiterId) -> Interest,
+        deadline_ms: Option<u64>,
+    ) -> WaiterId {
         let id = WaiterId(self.next_moment());
         // Copied: a queue outlives its first member, and a slice would keep that whole command in memory.
-        let queues = keys.iter().map(|key| (Bytes::copy_from_slice(key), kind as u8)).collect();
+        let queues = keys.iter().map(|key| (Bytes::copy_from_slice(key), interest(id))).collect();
         let waiter = Waiter {
             address,
             queues,
@@ -212,10 +281,11 @@ impl<A: Copy> WaitList<A> {
             deadline_ms,
             is_expired: false,
             has_missed: false,
+            is_new_reader: false,
+            first_key: 0,
         };
         self.waiters.insert(id, waiter);
         self.deadlines.extend(deadline_ms.map(|deadline_ms| (deadline_ms, id)));
-        self.join_next(id, now_ms);
         id
     }
 
@@ -234,7 +304,11 @@ impl<A: Copy> WaitList<A> {
         let Some(Turn { key, began, .. }) = self.take_turn(id) else { return };
         let waiter = self.waiters.get_mut(&id).expect(WAITS);
         waiter.has_missed = true;
+        if core::mem::take(&mut waiter.is_new_reader) && !finding.is_final() {
+            self.notices.push((waiter.address, Notice::Blocked));
+        }
         let (queue_id, was_unchecked) = (waiter.queues[key].clone(), key == waiter.checked);
+        waiter.first_key = if matches!(queue_id.1, Interest::Elements(_)) { 0 } else { key + 1 };
         let queue = self.queues.get_mut(&queue_id).expect(JOINED);
         queue.refusals = if finding == PopFinding::Refused { queue.refusals + 1 } else { 0 };
         if finding == PopFinding::Elements {
@@ -263,9 +337,10 @@ impl<A: Copy> WaitList<A> {
 
     /// A key has a new value.
     pub fn wake(&mut self, key: &Bytes) {
-        for kind in [ValueType::List, ValueType::SortedSet] {
-            self.wake_queue(&(key.clone(), kind as u8));
-        }
+        let from_key =
+            self.queues.range((key.clone(), Interest::Elements(0))..).map(|(queue_id, _)| queue_id);
+        let woken: Vec<QueueId> = from_key.take_while(|(own, _)| own == key).cloned().collect();
+        woken.iter().for_each(|queue_id| self.wake_queue(queue_id));
     }
 
     /// The operation that asks for the type of a key, and for a wake-up.
@@ -279,7 +354,7 @@ impl<A: Copy> WaitList<A> {
             && let Some(ChangeResult::Reply(Reply::Simple(name))) = ChangeResult::decode(&changed.reply)
             && let Some(kind) = ValueType::from_name(&name)
         {
-            self.wake_queue(&(key, kind as u8));
+            self.wake_queue(&(key, Interest::Elements(kind as u8)));
         }
     }
 
@@ -305,7 +380,11 @@ impl<A: Copy> WaitList<A> {
         let due = self.probes.iter().take_while(|(at_ms, _)| *at_ms <= now_ms).take(most as usize);
         let due: Vec<QueueId> = due.map(|(_, queue_id)| queue_id.clone()).collect();
         due.iter().for_each(|queue_id| self.schedule_probe(queue_id, now_ms + PROBE_MS));
-        due.into_iter().map(|(key, _)| key).collect()
+        // The type says nothing about a stream. A reader's turn serves as the probe, because it writes only if there are entries.
+        let (pops, reads): (Vec<_>, Vec<_>) =
+            due.into_iter().partition(|(_, it)| matches!(it, Interest::Elements(_)));
+        reads.iter().for_each(|queue_id| self.wake_queue(queue_id));
+        pops.into_iter().map(|(key, _)| key).collect()
     }
 
     /// What the server must do, in order.
@@ -375,7 +454,8 @@ impl<A: Copy> WaitList<A> {
             return self.leave(id, Some(Notice::TimedOut));
         }
         waiter.asked = moment;
-        let joined = waiter.joined().to_vec();
+        let mut joined = waiter.joined().to_vec();
+        joined.rotate_left(waiter.first_key);
         for queue_id in &joined {
             self.queues.get_mut(queue_id).expect(JOINED).idle.insert(id);
         }

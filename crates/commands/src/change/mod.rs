@@ -124,6 +124,9 @@ pub enum Change {
     On { key: Bytes, change: Box<Change> },
     /// A script, or the first part of a transaction, with the listings for the whole change.
     Listed { listings: Arc<Listings>, change: Box<Change> },
+    /// An `XREAD` or `XREADGROUP` that only looks. It fails as the command would. Otherwise it answers for each stream the id after which
+    /// the command would read, and then 1 if any entry follows.
+    PeekStreams(Args),
     /// One request of a command on a large collection.
     Paged(Box<PagedChange>),
     /// A plain `SET`, or without a value a plain `DEL`, beside other commands. Like a plain write, it wins over earlier plain writes that
@@ -276,6 +279,7 @@ impl Change {
             Change::Transaction(changes) => changes.iter().map(Change::value_bytes).sum(),
             Change::Once { change, .. } => change.value_bytes(),
             Change::Listed { listings, change } => listings.encoded_bytes() + change.value_bytes(),
+            Change::PeekStreams(args) => args.frame_bytes(),
             Change::Paged(paged) => paged.encoded_bytes(),
             Change::Overwrite { value, .. } => value.as_ref().map_or(0, Bytes::len),
             Change::MoveTo { to, note } => {

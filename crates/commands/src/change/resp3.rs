@@ -13,6 +13,10 @@ pub(super) fn resp3_bytes(reply: &Reply) -> Bytes {
                 writer.array(parts.len());
                 parts.iter().for_each(|part| write(part, writer));
             }
+            Reply::Streams(streams) => {
+                writer.map(streams.len());
+                streams.iter().flat_map(|(key, entries)| [key, entries]).for_each(|part| write(part, writer));
+            }
             _ => writer.reply(reply),
         }
     }
@@ -34,19 +38,7 @@ pub(super) fn parse_resp3(bytes: &Bytes) -> Option<Reply> {
 
 pub(super) fn parse_streams(bytes: &Bytes) -> Reply {
     match parse_pairs(bytes) {
-        Reply::Pairs(mut streams) => {
-            streams.iter_mut().for_each(|(_, entries)| restore_null_arrays(entries));
-            Reply::Streams(streams)
-        }
+        Reply::Pairs(streams) => Reply::Streams(streams),
         malformed => malformed,
-    }
-}
-
-/// The fields of a deleted entry are a null array, which RESP3 does not tell from other nulls.
-fn restore_null_arrays(reply: &mut Reply) {
-    match reply {
-        Reply::Null => *reply = Reply::NullArray,
-        Reply::Array(parts) => parts.iter_mut().for_each(restore_null_arrays),
-        _ => {}
     }
 }

@@ -176,6 +176,19 @@ impl Collection {
         Items { kind: self.kind, rest: &self.bytes[self.start..] }
     }
 
+    /// Where each item begins, for [`Collection::item_at`].
+    pub(crate) fn offsets(&self) -> Vec<u32> {
+        let (mut items, mut offsets) = (self.iter(), Vec::with_capacity(self.len));
+        while let (left, Some(_)) = (items.rest.len(), items.next()) {
+            offsets.push((self.bytes.len() - left) as u32);
+        }
+        offsets
+    }
+
+    pub(crate) fn item_at(&self, offset: u32) -> Option<Item<'_>> {
+        Items { kind: self.kind, rest: self.bytes.get(offset as usize..)? }.next()
+    }
+
     /// The first item with this key, and its rank.
     #[inline]
     pub fn find(&self, key: &[u8]) -> Option<(usize, Item<'_>)> {

@@ -1,7 +1,7 @@
 //! A collection in pages while one command reads and changes it; see `docs/internals/pages.md`.
 
 use super::{
-    Collection, Item, Root, ValueType,
+    Collection, Item, Root, STREAM_HEAD_KEY, ValueType,
     edit::{self, Edit, Put, Tally},
     node::{Inner, Order, Probe, page_entry},
     packed::check_items,
@@ -110,6 +110,8 @@ impl<'a> Tree<'a> {
     /// Ends the change if the command may not find, pick or change so many items one by one.
     pub(crate) fn limit_named(&self, count: usize) -> Result<(), WireError> {
         let most = match self.draft.scope {
+            // The items that a command on a stream names are mostly neighbours.
+            _ if self.root.kind() == ValueType::Stream => self.limits().named_items,
             ChangeScope::Piece if self.root.pages > SCATTERED_PIECE_PAGES => SCATTERED_PIECE_ITEMS,
             ChangeScope::Write if self.root.pages / self.tops.len() > SCATTERED_PAGES => {
                 self.limits().scattered_items
@@ -136,7 +138,8 @@ impl<'a> Tree<'a> {
         &self,
         keys: impl Iterator<Item = &'k [u8]>,
     ) -> Result<Vec<Option<Item<'_>>>, WireError> {
-        let place = |(at, key)| (Probe::of(Order::Name, &Item::member(key)), at);
+        let order = Order::all(self.root.kind())[self.by_name()];
+        let place = |(at, key)| (Probe::of(order, &Item::member(key)), at);
         let mut places: Vec<_> = keys.take(self.limits().named_items + 1).enumerate().map(place).collect();
         self.limit_named(places.len())?;
         places.sort_unstable();
@@ -145,7 +148,7 @@ impl<'a> Tree<'a> {
         Ok(found)
     }
 
-    /// The number of members of a sorted set before a place, and with `includes_equal` also at it.
+    /// The number of items of a sorted set or stream before a place, and with `includes_equal` also at it.
     pub(crate) fn seek(&self, probe: &Probe<'_>, includes_equal: bool) -> Result<usize, WireError> {
         let most = if includes_equal { Ordering::Equal } else { Ordering::Less };
         self.pager(0).seek(&self.tops[0], probe, most)
@@ -188,14 +191,26 @@ impl<'a> Tree<'a> {
         Ok(leaves)
     }
 
-    /// A copy of the items with these ranks, in the order of the ranks.
-    pub(crate) fn slice(&self, ranks: Range<usize>) -> Result<Collection, WireError> {
+    /// Like [`Tree::leaves`], within the limits of a slice.
+    fn limited_leaves(&self, ranks: Range<usize>) -> Result<Vec<(usize, &Collection)>, WireError> {
         self.limit_slice(ranks.len())?;
         if ranks.len() == self.root.len {
             self.draft.limit(self.root.item_bytes, self.limits().slice_bytes, Exceeded::ItemBytes)?;
         }
         let most_bytes = self.limits().slice_bytes.max(self.draft.limits().sizes.value_bytes);
-        let leaves = self.leaves_of(0, ranks.clone(), most_bytes)?;
+        self.leaves_of(0, ranks, most_bytes)
+    }
+
+    /// The items with these ranks.
+    pub(crate) fn items(&self, ranks: Range<usize>) -> Result<impl Iterator<Item = Item<'_>>, WireError> {
+        let leaves = self.limited_leaves(ranks.clone())?;
+        let skipped = leaves.first().map_or(0, |(first, _)| ranks.start - first);
+        Ok(leaves.into_iter().flat_map(|(_, leaf)| leaf).skip(skipped).take(ranks.len()))
+    }
+
+    /// A copy of the items with these ranks, in the order of the ranks.
+    pub(crate) fn slice(&self, ranks: Range<usize>) -> Result<Collection, WireError> {
+        let leaves = self.limited_leaves(ranks.clone())?;
         let parts =
             leaves.iter().map(|(first, leaf)| (*leaf, ranks.start.saturating_sub(*first)..ranks.end - first));
         Ok(Collection::join(self.root.kind(), parts))
@@ -255,6 +270,9 @@ impl<'a> Tree<'a> {
             self.root.item_bytes = self.root.item_bytes.saturating_add_signed(growth);
             self.root.len = self.tops[0].len();
         }
+        if self.root.kind() == ValueType::Stream {
+            self.root.stream_entries = self.seek(&Probe::member(STREAM_HEAD_KEY), false)?;
+        }
         let unwritten = self.draft.trees().growth + growth;
         self.draft.trees().growth = unwritten;
         self.draft.limit_written(unwritten.max(0).unsigned_abs())
@@ -280,6 +298,17 @@ impl<'a> Tree<'a> {
             self.put_into(0, by_score)?;
         }
         self.put_into(self.by_name(), puts(Order::Name).collect())
+    }
+
+    /// Writes items of a stream by their keys. `None` removes an item.
+    pub(crate) fn put_keys<'k>(
+        &mut self,
+        puts: impl ExactSizeIterator<Item = (&'k [u8], Option<Item<'k>>)>,
+    ) -> Result<(), WireError> {
+        self.limit_named(puts.len())?;
+        let puts: Vec<Put<'_>> = puts.map(|(key, item)| (Probe::member(key), item)).collect();
+        puts.iter().try_for_each(|(_, item)| check_items(item.as_slice()))?;
+        self.put_into(0, puts)
     }
 
     /// Removes the items with these keys, if they exist.

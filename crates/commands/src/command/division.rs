@@ -19,6 +19,8 @@ pub(crate) enum Division {
     Ranks,
     /// A removal that is repeated until nothing is left of its span.
     Span,
+    /// It is repeated while it answers an array, which says that it has only removed some items.
+    Repeat,
     /// It searches a list in steps.
     Search(ListSearch),
     /// A read of the items that follow its key.

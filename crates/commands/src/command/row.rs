@@ -27,6 +27,7 @@ pub(crate) const fn command(name: &'static str, group: Group, flags: &[Flag]) ->
         last: 0,
         step: 0,
         counted_keys: None,
+        has_keys_after_streams: false,
         trailing_key: None,
         store_options: &[],
         own_categories: match group {
@@ -126,6 +127,7 @@ impl CommandSpec {
         counted_keys(index: usize) { counted_keys: Some(index) }
         trailing_key(function: KeyIndexFn) { trailing_key: Some(function) }
         store_options(store_options: &'static [&'static str]) { store_options }
+        keys_after_streams() { has_keys_after_streams: true, first: 0, last: 0, step: 0 }
         key_flags(key_flags: &'static [KeyFlag]) { key_flags }
         /// The first argument is the key for the result, with these flags. The sources follow.
         destination(destination_flags: &'static [KeyFlag]) { destination_flags }

@@ -1,7 +1,10 @@
 //! The description of a command. Parsing, `COMMAND`, metrics and the order in pipelines all follow from it.
 
 use super::division::{Division, HandOver};
-use crate::{Category, Command, Draft, Flag, Group, KeyFlag, Metric, Tip, items::moves::MoveKind};
+use crate::{
+    Category, Command, Draft, Flag, Group, KeyFlag, Metric, Tip, items::moves::MoveKind,
+    steps::stream_read::stream_keys,
+};
 use alloc::{format, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::gossip::ProtocolLevel;
@@ -28,6 +31,8 @@ pub struct CommandSpec {
     pub step: i64,
     /// The index of the argument with the number of keys that follow.
     pub counted_keys: Option<usize>,
+    /// The keys are the first half of the arguments after `STREAMS`.
+    pub(crate) has_keys_after_streams: bool,
     /// Finds a key that an option names, as `STORE` of `SORT` does.
     pub(crate) trailing_key: Option<KeyIndexFn>,
     /// The options before that key, for clients that find keys by `COMMAND`.
@@ -132,7 +137,7 @@ impl CommandSpec {
 
     /// Whether the command may have keys.
     pub(crate) fn has_keys(&self) -> bool {
-        self.first > 0 || self.counted_keys.is_some()
+        self.first > 0 || self.has_keys_after_streams || self.counted_keys.is_some()
     }
 
     /// Whether the command may use more than one key.
@@ -141,6 +146,7 @@ impl CommandSpec {
         self.first != self.last
             || self.counted_keys.is_some()
             || self.trailing_key.is_some()
+            || self.has_keys_after_streams
             || self.has_two_databases
     }
 
@@ -182,6 +188,7 @@ impl CommandSpec {
             .into_iter()
             .chain(indices.filter(move |_| has_keys).map(move |index| at + index as usize))
             .chain(trailing)
+            .chain(if self.has_keys_after_streams { stream_keys(args, at) } else { 0..0 })
     }
 }
 

@@ -68,7 +68,7 @@ fn total(store: &Store) -> i64 {
 
 #[test]
 fn every_write_of_a_collection_says_how_it_is_divided() {
-    let groups = [Group::Hash, Group::Set, Group::SortedSet, Group::List];
+    let groups = [Group::Hash, Group::Set, Group::SortedSet, Group::List, Group::Stream];
     for spec in all_specs().filter(|spec| groups.contains(&spec.group) && spec.has_flag(Write)) {
         assert!(spec.division.is_some(), "{} needs `.split(…)`", spec.name);
     }

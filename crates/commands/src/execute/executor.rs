@@ -4,6 +4,7 @@ use super::{
     Abort, RunScript, ScriptEnd, ScriptState, is_too_new,
     key_uses::{database_of, named_keys},
     listed::ListedDatabase,
+    stream_reads,
 };
 use crate::{
     Change, ChangeResult, Command, Draft, Exceeded, Fault, Script, SlotDraft, Steps,
@@ -128,6 +129,7 @@ impl<'a> Executor<'a> {
             }
             Change::Transaction(changes) => self.transaction(key, changes),
             Change::Paged(paged) => super::paged::apply(self, key, *paged),
+            Change::PeekStreams(args) => stream_reads::peek(&args, key, self).map(ChangeResult::from),
             Change::Eval(script) => self.script(&script),
             Change::IfUnchanged { .. } => Ok(ChangeResult::Conflict),
             Change::MoveTo { to, note } => self.move_to(key, &to, note).map(|moved| integer(moved).into()),
@@ -160,8 +162,11 @@ impl<'a> Executor<'a> {
             Handler::Parse(parse) => match parse(args).map_err(|_| Abort::UnknownCommand)? {
                 Command::Get { .. } => self.on(key, |draft| strings::get(draft)),
                 Command::Read { read, .. } => self.on(key, |draft| unshared(Ok(read.reply(draft)), draft)),
-                Command::Steps(Steps::Pop(pop)) if pop.keys.len() == 1 => {
-                    self.on(key, |draft| unshared(blocking::apply(&pop, draft), draft))
+                Command::Steps(Steps::Pop(pop)) if pop.keys.len() == 1 || pop.streams.is_some() => {
+                    match &pop.streams {
+                        Some(read) => stream_reads::apply(read, key, self),
+                        None => self.on(key, |draft| unshared(blocking::apply(&pop, draft), draft)),
+                    }
                 }
                 Command::Keyspace(command) => {
                     ListedDatabase { executor: self, database: database_of(key) }.run(command)
@@ -360,6 +365,7 @@ fn change_value(change: Change, draft: &mut Draft) -> Reply {
         Change::Command(_)
         | Change::On { .. }
         | Change::Listed { .. }
+        | Change::PeekStreams(_)
         | Change::Paged(_)
         | Change::MoveTo { .. }
         | Change::Overwrite { .. }

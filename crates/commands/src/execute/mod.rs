@@ -9,6 +9,7 @@ mod paged;
 mod piece;
 mod script;
 mod several;
+mod stream_reads;
 
 #[cfg(test)]
 mod slot_tests;

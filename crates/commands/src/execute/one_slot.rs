@@ -42,7 +42,9 @@ impl Call {
     /// Makes a command that writes in steps one change, if all its keys are in one slot. Its keys must be stored keys.
     pub fn join_steps(&mut self, args: &Args, limits: &ChangeLimits) {
         let writes = match &self.command {
-            Command::Steps(Steps::Pop(pop)) => pop.timeout == PopTimeout::NoWait && pop.keys.len() > 1,
+            Command::Steps(Steps::Pop(pop)) => {
+                pop.timeout == PopTimeout::NoWait && pop.keys.len() > 1 && pop.writes()
+            }
             Command::Steps(steps) => steps.writes() && !matches!(steps, Steps::Restore(_)),
             _ => false,
         };

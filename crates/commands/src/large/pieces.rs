@@ -70,6 +70,8 @@ enum Rest {
     Ranks { start: i64, stop: i64 },
     /// `ZREMRANGEBYSCORE` and `ZREMRANGEBYLEX`, which every piece repeats.
     Span,
+    /// See [`Division::Repeat`].
+    Repeat,
 }
 
 /// One command with its progress.
@@ -114,12 +116,13 @@ impl Pieces {
             Division::Trim => Rest::Trim { start: number(2)?, stop: number(3)? },
             Division::Ranks => Rest::Ranks { start: number(2)?, stop: number(3)? },
             Division::Span => Rest::Span,
+            Division::Repeat => Rest::Repeat,
             _ => return None,
         };
         let size = PieceSize::below(match rest {
             Rest::Items { first, width, .. } => (args.len() - first) / width,
             Rest::Pop { count, .. } | Rest::Occurrences { count, .. } => count,
-            Rest::Trim { .. } | Rest::Ranks { .. } | Rest::Span => usize::MAX,
+            Rest::Trim { .. } | Rest::Ranks { .. } | Rest::Span | Rest::Repeat => usize::MAX,
         });
         Some(Pieces {
             key: key.clone(),
@@ -171,7 +174,7 @@ impl Pieces {
             Rest::Trim { start, stop } | Rest::Ranks { start, stop } => {
                 limited(with_numbers(args, 2, &[start, stop]))
             }
-            Rest::Span => limited(args.clone()),
+            Rest::Span | Rest::Repeat => limited(args.clone()),
         }
     }
 
@@ -227,6 +230,7 @@ impl Pieces {
                 (was_last || is_used_up).then_some(total)
             }
             Rest::Span => was_last.then_some(total),
+            Rest::Repeat => reply.as_elements().is_none().then_some(reply),
         }
     }
 }

@@ -3,6 +3,7 @@
 mod costs;
 mod forms;
 mod model;
+mod streams;
 mod transfer;
 
 use crate::{

@@ -16,6 +16,7 @@ mod set_new;
 mod single;
 mod slot_keys;
 mod stepwise;
+mod stream_turn;
 mod validation;
 mod watch;
 
@@ -133,7 +134,12 @@ impl Runner {
 
     /// The turn of a blocking pop at the key with this index.
     pub fn of_turn(pop: &Pop, key: usize, env: Environment) -> Runner {
-        Runner::new(Box::new(pop::PopTurn { pop: pop.of_key(key) }), env)
+        match &pop.streams {
+            Some(read) => {
+                Runner::new(Box::new(stream_turn::StreamTurn::new(pop, read, Some(key), &env)), env)
+            }
+            None => Runner::new(Box::new(pop::PopTurn { pop: pop.of_key(key) }), env),
+        }
     }
 
     /// Puts back what a turn has taken for a client that has gone. `None`: the result has removed no element.

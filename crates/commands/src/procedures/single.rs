@@ -7,6 +7,7 @@ use super::{
     rename::Renaming,
     set_new::SetAllNew,
     stepwise::Stepwise,
+    stream_turn::StreamTurn,
     watch::WatchKeys,
 };
 use crate::{
@@ -45,6 +46,9 @@ pub(crate) fn procedure_of(command: Command, env: &Environment) -> Option<Box<dy
                 true => Box::new(Renaming::new(rename)),
                 false => Box::new(Stepwise::new(Steps::Rename(rename))),
             }
+        }
+        Command::Steps(Steps::Pop(pop)) if pop.streams.is_some() => {
+            Box::new(StreamTurn::new(&pop, pop.streams.as_ref()?, None, env))
         }
         Command::Steps(steps) => Box::new(Stepwise::new(steps)),
         _ => return None,

@@ -13,6 +13,8 @@ mod stream_read;
 mod stream_write;
 
 #[cfg(test)]
+mod stream_tests;
+#[cfg(test)]
 mod tests;
 
 pub use items::{ItemBuffer, ItemsError};
@@ -38,10 +40,12 @@ const LIST: u8 = 1;
 const SET: u8 = 2;
 const HASH: u8 = 4;
 const SORTED_SET: u8 = 5;
-/// The type bytes of a stream from Redis 5, 7.0 and 7.2 on.
+/// The type bytes of a stream from Redis 5, 7.0, 7.2, 8.6 and 8.8 on.
 const STREAM: u8 = 15;
 const STREAM_2: u8 = 19;
 const STREAM_3: u8 = 21;
+const STREAM_4: u8 = 26;
+const STREAM_5: u8 = 27;
 /// The length of the longest text that is dumped as an integer.
 const INTEGER_BYTES: usize = 11;
 /// Bytes of the version and the checksum after the value.
@@ -60,7 +64,7 @@ pub enum PayloadError {
     TooLarge,
     /// The value, or a string of the collection, has more than [`STRING_BYTES`].
     StringTooLong,
-    /// The value is a stream in an encoding that came after Redis 7.2.
+    /// The value is a stream with idempotent producers or released entries of Redis 8.
     Stream,
     /// The value has the type of a module.
     Module,
@@ -99,7 +103,7 @@ impl fmt::Display for PayloadError {
             PayloadError::TooLarge => write!(f, "the collection is too large (at most {WHOLE_BYTES} bytes)"),
             PayloadError::StringTooLong => write!(f, "value is too long (at most {STRING_BYTES} bytes)"),
             PayloadError::Stream => {
-                f.write_str("the value is a stream in a newer encoding than that of Redis 7.2")
+                f.write_str("the value is a stream that uses IDMP or XNACK of Redis 8, which Clockwise lacks")
             }
             PayloadError::Module => {
                 f.write_str("the value has the type of a module, and Clockwise has no modules")
@@ -125,7 +129,7 @@ pub(crate) fn is_string(payload: &[u8]) -> bool {
 }
 
 fn is_stream(type_byte: u8) -> bool {
-    matches!(type_byte, STREAM | STREAM_2 | STREAM_3)
+    matches!(type_byte, STREAM | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5)
 }
 
 /// Like [`decode`], but stops with [`PayloadError::TooLarge`] when a collection exceeds `most_bytes`.

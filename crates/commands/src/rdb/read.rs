@@ -2,7 +2,7 @@
 
 use super::{
     ItemBuffer,
-    PayloadError::{self, FieldExpiry, Malformed, Module, Stream, UnknownType},
+    PayloadError::{self, FieldExpiry, Malformed, Module, UnknownType},
     input::{Element, Input},
     packed::Packing::{self, Intset, Listpack, Ziplist},
     stream_read::StreamDecoder,
@@ -89,7 +89,6 @@ fn meaning(type_byte: u8) -> Result<(ValueType, Encoding), PayloadError> {
         20 => (Set, Encoding::Packed(Listpack)),
         25 => (Hash, Encoding::ListpackWithExpiries),
         6 | 7 => return Err(Module),
-        26 | 27 => return Err(Stream),
         22..=24 => return Err(FieldExpiry),
         other => return Err(UnknownType(other)),
     })

@@ -2,7 +2,7 @@
 
 use super::{
     PayloadError::{self, Malformed, TooLarge},
-    STREAM, STREAM_3,
+    STREAM, STREAM_3, STREAM_4, STREAM_5,
     input::{Element, Input},
     packed::Packing::Listpack,
 };
@@ -26,6 +26,11 @@ const NAMED_BYTES: usize = 64;
 
 fn require(holds: bool) -> Result<(), PayloadError> {
     if holds { Ok(()) } else { Err(Malformed) }
+}
+
+/// Reads the length of a list that only a feature of Redis 8 fills.
+fn require_unused(input: &mut Input<'_>) -> Result<(), PayloadError> {
+    if input.length()? == 0 { Ok(()) } else { Err(PayloadError::Stream) }
 }
 
 /// The unread elements of a node.
@@ -123,6 +128,12 @@ impl StreamDecoder {
             self.consumers(&mut group, &mut input)?;
             require(state.groups.insert(name, group).is_none())?;
         }
+        if self.type_byte >= STREAM_4 {
+            // Two settings, the idempotent producers, and two statistics.
+            input.length().and(input.length())?;
+            require_unused(&mut input)?;
+            input.length().and(input.length())?;
+        }
         input.end()?;
         Ok(self.builder.finish(&state)?)
     }
@@ -136,13 +147,17 @@ impl StreamDecoder {
         }
         for _ in 0..input.length()? {
             let (name, seen_ms) = (self.name(input)?, time(input)?.unwrap_or(0));
-            let active_ms = if self.type_byte == STREAM_3 { time(input)? } else { Some(seen_ms) };
+            let active_ms = if self.type_byte >= STREAM_3 { time(input)? } else { Some(seen_ms) };
             for _ in 0..input.length()? {
                 let id = raw_id(input.array()?);
                 let (delivered_ms, deliveries) = unowned.remove(&id).ok_or(Malformed)?;
                 group.pending.insert(id, PendingEntry { consumer: name.clone(), delivered_ms, deliveries });
             }
             require(group.consumers.insert(name, ConsumerTimes { seen_ms, active_ms }).is_none())?;
+        }
+        if self.type_byte >= STREAM_5 {
+            // The entries that `XNACK` has released.
+            require_unused(input)?;
         }
         require(unowned.is_empty())
     }

@@ -80,6 +80,8 @@ pub(crate) enum Query {
     Read(Bytes, ReadFor),
     /// A plain write, or the pop of a client that may wait.
     Write(Bytes, Op),
+    /// A change that only reads, of a client that may wait.
+    Await(Bytes, Change),
     Change(Bytes, Change, Impact),
     /// The runner sets level and timeout.
     List(ListRequest, ReadFor),

@@ -150,6 +150,10 @@ impl OpenRequests {
                 assert!(!cx.guards.cover(&key, env.allows_batches), "a plain write cannot carry guards");
                 (Dispatch::Request(request(key, op, env.write)), Impact::Write)
             }
+            Query::Await(key, change) => (
+                Dispatch::Unseen(request(key, Op::Await { change: change.encode() }, Level::MAJORITY)),
+                Impact::Read,
+            ),
             Query::Change(key, change, Impact::Unseen) => (
                 Dispatch::Unseen(request(key, Op::Rmw { change: change.encode() }, Level::MAJORITY)),
                 Impact::Unseen,

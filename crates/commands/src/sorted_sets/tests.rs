@@ -23,7 +23,9 @@ pub(crate) fn text(reply: &Reply) -> String {
             String::from_utf8_lossy(bytes).into()
         }
         Reply::Array(parts) | Reply::Set(parts) => join(parts.iter().map(text).collect()),
-        Reply::Pairs(pairs) => join(pairs.iter().map(|(a, b)| format!("{}={}", text(a), text(b))).collect()),
+        Reply::Pairs(pairs) | Reply::Streams(pairs) => {
+            join(pairs.iter().map(|(a, b)| format!("{}={}", text(a), text(b))).collect())
+        }
         other => format!("{other:?}"),
     }
 }

@@ -10,6 +10,8 @@ pub(crate) mod rename;
 pub(crate) mod restore;
 pub(crate) mod sort;
 mod sources;
+pub(crate) mod stream_read;
+pub(crate) mod timeout;
 pub(crate) mod watched;
 
 pub(crate) use sources::Extent;
@@ -60,7 +62,7 @@ pub enum Steps {
     SetNew(SetNew),
     /// `SORT` with patterns or `STORE`.
     Sort(Box<sort::Sort>),
-    /// `LMPOP`, `ZMPOP` and the blocking pops. The server runs a pop that may wait in another way.
+    /// `LMPOP`, `ZMPOP`, the blocking pops, `XREAD` and `XREADGROUP`. The server runs a pop that may wait in another way.
     Pop(Box<pop::Pop>),
     /// `RESTORE` with a long payload.
     Restore(restore::Restore),
@@ -115,6 +117,7 @@ impl Steps {
         match self {
             Steps::Derive(derivation) => derivation.writes(),
             Steps::Sort(sort) => sort.stores(),
+            Steps::Pop(pop) => pop.writes(),
             Steps::Watch { .. } => false,
             _ => true,
         }

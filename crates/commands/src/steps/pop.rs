@@ -1,10 +1,15 @@
 //! Pops from the first of several keys that has elements: `LMPOP`, `ZMPOP`, and the blocking commands.
 //!
 //! Each key gets a change of its own, which is the same command with that key alone. The family `blocking` applies it.
+//! A [read of streams](StreamRead) waits in the same way, but answers all its keys.
 
-use super::{Step, StepOutcome};
+use super::{
+    Step, StepOutcome,
+    stream_read::{StreamRead, stream_keys},
+    timeout::PopTimeout,
+};
 use crate::{Change, ChangeResult, Keys, collection::ValueType, limits::PIECE_ITEMS};
-use alloc::{collections::BTreeSet, string::ToString, vec, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeSet, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_wire::resp::{Args, Reply};
 use core::ops::Range;
@@ -33,17 +38,6 @@ pub(crate) enum Take {
     Rotate(Side),
 }
 
-/// How long a pop waits for elements.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PopTimeout {
-    /// The pop tries each key once.
-    NoWait,
-    /// This many milliseconds.
-    AfterMs(u64),
-    /// Without a limit.
-    Never,
-}
-
 /// A pop with its progress.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pop {
@@ -60,6 +54,8 @@ pub struct Pop {
     pub timeout: PopTimeout,
     /// How many keys a pop that does not wait has tried.
     tried: usize,
+    /// For `XREAD` and `XREADGROUP`, which have no use for `side` and `take`.
+    pub(crate) streams: Option<Box<StreamRead>>,
 }
 
 impl Pop {
@@ -78,7 +74,17 @@ impl Pop {
             .filter_map(|index| args.bytes(index))
             .filter(|key| seen.insert(key.clone()))
             .collect();
-        Pop { args, key_args, keys: names.clone(), names, side, take, timeout, tried: 0 }
+        Pop { args, key_args, keys: names.clone(), names, side, take, timeout, tried: 0, streams: None }
+    }
+
+    pub(crate) fn of_streams(args: &Args, read: StreamRead) -> Pop {
+        let pop = Pop::new(args, stream_keys(args, 0), Side::Left, Take::One, read.timeout);
+        Pop { streams: Some(read.into()), ..pop }
+    }
+
+    /// False for `XREAD`.
+    pub fn writes(&self) -> bool {
+        self.streams.as_ref().is_none_or(|read| read.group.is_some())
     }
 
     /// The command as the client has sent it.
@@ -94,6 +100,7 @@ impl Pop {
     /// The type that the keys must have.
     pub fn kind(&self) -> ValueType {
         match self.side {
+            _ if self.streams.is_some() => ValueType::Stream,
             Side::Left | Side::Right => ValueType::List,
             Side::Lowest | Side::Highest => ValueType::SortedSet,
         }
@@ -105,8 +112,11 @@ impl Pop {
             + self.keys.iter().map(|key| key.len() + 2 * size_of::<Bytes>()).sum::<usize>()
     }
 
-    /// The change that pops from one of the [keys](Pop::keys).
+    /// The change that pops from one of the [keys](Pop::keys), or reads all streams.
     pub fn change(&self, key: usize) -> Change {
+        if self.streams.is_some() {
+            return Change::Command(self.args.clone());
+        }
         let mut args: Vec<&[u8]> = self.args.iter().take(self.key_args.start).collect();
         if let (Take::Many(_), Some(count)) = (self.take, args.last_mut()) {
             *count = b"1";
@@ -119,7 +129,7 @@ impl Pop {
     /// The same pop with only one of its keys.
     pub(crate) fn of_key(&self, key: usize) -> Pop {
         let (names, keys) = (Keys::from(&self.names[key..=key]), Keys::from(&self.keys[key..=key]));
-        Pop { args: self.args.clone(), key_args: self.key_args.clone(), names, keys, ..*self }
+        Pop { args: self.args.clone(), key_args: self.key_args.clone(), names, keys, streams: None, ..*self }
     }
 
     /// Asks for fewer elements, after a change that was too large. Returns whether that is possible.
@@ -158,7 +168,7 @@ impl Pop {
     pub(super) fn next(&mut self, answer: StepOutcome) -> Step {
         if let StepOutcome::Changed(result) = answer {
             self.tried += 1;
-            if !result.is_null() || self.tried == self.keys.len() {
+            if !result.is_null() || self.tried == self.keys.len() || self.streams.is_some() {
                 return Step::Reply(result.into_reply());
             }
         }

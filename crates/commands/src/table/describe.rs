@@ -107,8 +107,12 @@ fn keys_of(args: &Args) -> Result<Vec<(Bytes, &'static [KeyFlag])>, WireError> {
     {
         return Err(WireError::answer("ERR Invalid arguments specified for command"));
     }
+    if spec.has_keys_after_streams && spec.key_indices(args, 2).next().is_none() {
+        return Err(WireError::answer("ERR Invalid arguments specified for command"));
+    }
     // The keys of `CW.ONCE` are the keys of its inner command.
     let inner = args.get(4).and_then(find).filter(|inner| *spec == CW_ONCE && *inner != spec);
+    let inner = inner.map(|inner| args.get(5).and_then(|word| inner.subcommand(word)).unwrap_or(inner));
     let args = args.tail(if inner.is_some() { 4 } else { 2 });
     let indices = inner.unwrap_or(spec).key_indices(&args, 0);
     Ok(indices.filter_map(|index| Some((args.bytes(index)?, spec.flags_of_key(&args, index)))).collect())
@@ -187,16 +191,20 @@ fn write_key_specs(spec: &CommandSpec, writer: &mut ReplyWriter<'_>) {
     let has_destination = !spec.destination_flags.is_empty();
     writer.set(1 + usize::from(has_destination) + spec.store_options.len());
     if has_destination {
-        write_key_spec(spec.destination_flags, KeySearch::Index(1), Some((0, 1)), writer);
+        write_key_spec(spec.destination_flags, KeySearch::Index(1), Some((0, 1, 0)), writer);
+    }
+    if spec.has_keys_after_streams {
+        let begin = KeySearch::Keyword("STREAMS", spec.arity.abs() - 3);
+        return write_key_spec(spec.key_flags, begin, Some((-1, 1, 2)), writer);
     }
     if let Some(index) = spec.counted_keys {
         return write_key_spec(spec.key_flags, KeySearch::Index(index as i64), None, writer);
     }
     let first = spec.first + i64::from(has_destination);
     let last = if spec.last < 0 { spec.last } else { spec.last - first };
-    write_key_spec(spec.key_flags, KeySearch::Index(first), Some((last, spec.step)), writer);
+    write_key_spec(spec.key_flags, KeySearch::Index(first), Some((last, spec.step, 0)), writer);
     for word in spec.store_options {
-        write_key_spec(&[Ow, Update], KeySearch::Keyword(word, spec.arity.abs()), Some((0, 1)), writer);
+        write_key_spec(&[Ow, Update], KeySearch::Keyword(word, spec.arity.abs()), Some((0, 1, 0)), writer);
     }
 }
 
@@ -208,11 +216,12 @@ enum KeySearch {
     Keyword(&'static str, i64),
 }
 
-/// `range`: the last key, counted from `begin`, and the step. `None`: argument `begin` is the number of keys.
+/// `range`: the last key, counted from `begin`, the step, and 2 if only half of these arguments are keys.
+/// `None`: argument `begin` is the number of keys.
 fn write_key_spec(
     flags: &[KeyFlag],
     begin: KeySearch,
-    range: Option<(i64, i64)>,
+    range: Option<(i64, i64, i64)>,
     writer: &mut ReplyWriter<'_>,
 ) {
     writer.map(3);
@@ -231,8 +240,8 @@ fn write_key_spec(
     }
     writer.bulk(b"find_keys");
     match range {
-        Some((last, step)) => {
-            write_spec("range", &[("lastkey", last), ("keystep", step), ("limit", 0)], writer)
+        Some((last, step, limit)) => {
+            write_spec("range", &[("lastkey", last), ("keystep", step), ("limit", limit)], writer)
         }
         None => write_spec("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)], writer),
     }

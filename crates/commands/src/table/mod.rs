@@ -24,7 +24,7 @@ use crate::{
     limits::ENCODING_BYTES,
     lists,
     server::{self, client, connection, diagnostics, pubsub, scripts},
-    sets, sorted_sets,
+    sets, sorted_sets, streams,
     strings::{self, lcs, numbers, ranges},
 };
 use alloc::format;
@@ -242,6 +242,21 @@ pub static COMMANDS: &[&CommandSpec] = &[
     &connection::WAIT,
     &connection::WAITAOF,
     &connection::WATCH,
+    &streams::pending::XACK,
+    &streams::writes::XADD,
+    &streams::claims::XAUTOCLAIM,
+    &streams::claims::XCLAIM,
+    &streams::writes::XDEL,
+    &streams::group_admin::XGROUP,
+    &streams::info::XINFO,
+    &streams::reads::XLEN,
+    &streams::pending::XPENDING,
+    &streams::reads::XRANGE,
+    &streams::reads::XREAD,
+    &streams::reads::XREADGROUP,
+    &streams::reads::XREVRANGE,
+    &streams::writes::XSETID,
+    &streams::writes::XTRIM,
     &sorted_sets::add::ZADD,
     &sorted_sets::ZCARD,
     &sorted_sets::ranges::ZCOUNT,
@@ -392,20 +407,12 @@ pub(crate) fn list_search_of(args: &Args) -> Option<ListSearch> {
     if let Division::Search(search) = division_of(args)? { Some(search) } else { None }
 }
 
-const STREAM_COMMANDS: &str = "xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending xrange xread xreadgroup \
-                               xrevrange xsetid xtrim";
-
 /// The error for a command of Redis that is missing on purpose, with the reason.
 #[cold]
 pub fn unsupported(name: &[u8]) -> Option<&'static str> {
-    if is(name, "swapdb") {
-        return Some(
-            "ERR SWAPDB is not supported: the database is part of every stored key. MOVE moves single keys",
-        );
-    }
-    let is_stream_command = STREAM_COMMANDS.split(' ').any(|command| is(name, command));
-    is_stream_command
-        .then_some("ERR streams are not supported: use a list as a queue, or publish and subscribe")
+    is(name, "swapdb").then_some(
+        "ERR SWAPDB is not supported: the database is part of every stored key. MOVE moves single keys",
+    )
 }
 
 #[cold]

@@ -167,7 +167,7 @@ fn scans_are_parsed() {
         }
     );
     assert_eq!(scan("scan 0 type ZSET").value_type, Some(crate::collection::ValueType::SortedSet));
-    assert!(scan("scan 0 type stream").from.is_none() && scan("scan -1").from.is_none());
+    assert!(scan("scan 0 type module").from.is_none() && scan("scan -1").from.is_none());
 }
 
 #[test]

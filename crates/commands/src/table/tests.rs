@@ -283,7 +283,7 @@ fn errors_are_those_of_redis() {
         ("foo a b", "ERR unknown command 'foo', with args beginning with: 'a' 'b' "),
         ("foo", "ERR unknown command 'foo', with args beginning with: "),
         ("TSADD k v", "ERR unknown command 'TSADD', with args beginning with: 'k' 'v' "),
-        ("XADD k * f v", "ERR streams are not supported: use a list as a queue, or publish and subscribe"),
+        ("XADD k 0 f v", "ERR The ID specified in XADD must be greater than 0-0"),
         ("client", "ERR wrong number of arguments for 'client' command"),
         ("client foo", "ERR unknown subcommand 'foo'. Try CLIENT HELP."),
         (

@@ -37,6 +37,8 @@ const LISTED_CODE: u8 = 26;
 const SAME_SOURCE_CODE: u8 = 27;
 /// How many sources of one change later scripts can name.
 const SOURCES: usize = 16;
+/// The code of [`Change::PeekStreams`].
+const PEEK_CODE: u8 = 29;
 /// The code of a request of a command on a large collection.
 const PAGED_CODE: u8 = 30;
 /// From protocol level V10.
@@ -263,6 +265,7 @@ impl Encoder {
                 .byte(MOVE_CODE)
                 .bytes(to)
                 .option(note.as_deref(), |out, (key, value)| out.bytes(key).bytes(value)),
+            Change::PeekStreams(args) => self.byte(PEEK_CODE).list(args.iter(), Self::bytes),
             Change::On { key, change } => self.byte(ON_CODE).bytes(key).change(change),
             Change::Command(args) => match read_form(args) {
                 Some(form) => {
@@ -464,12 +467,15 @@ impl Decoder {
                 only_if: self.option(Self::bool)?,
                 reply: self.variant(&SET_REPLIES)?,
             },
-            COMMAND_CODE => {
-                let args = self.list(ARGUMENTS, Self::long_bytes)?;
-                Change::Command(Args::from_slices(&args.iter().map(|arg| &arg[..]).collect::<Vec<_>>()))
-            }
+            COMMAND_CODE => Change::Command(self.args()?),
+            PEEK_CODE => Change::PeekStreams(self.args()?),
             _ => return None,
         })
+    }
+
+    fn args(&mut self) -> Option<Args> {
+        let args = self.list(ARGUMENTS, Self::long_bytes)?;
+        Some(Args::from_slices(&args.iter().map(|arg| &arg[..]).collect::<Vec<_>>()))
     }
 
     fn script(&mut self, code: u8) -> Option<Script> {

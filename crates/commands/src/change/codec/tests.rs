@@ -16,6 +16,7 @@ fn overwrites_and_moves_keep_their_bytes() {
             &b"\x17\x01\x01v\x01\x00\x05"[..],
         ),
         (Change::Overwrite { value: None, expiry: None }, b"\x17\x00\x00"),
+        (Change::PeekStreams(Args::from_slices(&[b"xread"])), b"\x1d\x01\x05xread"),
         (Change::MoveTo { to: "t".into(), note }, b"\x18\x01t\x01\x01k\x01v"),
     ] {
         assert_eq!(change.encode(), bytes);

@@ -110,8 +110,9 @@ impl Sort {
     fn load(&mut self, entry: Option<&Entry>) -> Result<(), WireError> {
         self.phase = Phase::Weights;
         let Some(entry) = entry else { return Ok(()) };
-        let source =
-            Collection::of(entry).filter(|found| found.kind() != ValueType::Hash).ok_or_else(wrong_type)?;
+        let source = Collection::of(entry)
+            .filter(|found| !matches!(found.kind(), ValueType::Hash | ValueType::Stream))
+            .ok_or_else(wrong_type)?;
         let options = &mut self.options;
         let key_gets = options.gets.iter().filter(|get| get.names_keys()).count();
         let weight_reads = if options.by.names_keys() { source.len() } else { 0 };

@@ -1,4 +1,4 @@
-//! Blocking pops. The server's [`WaitList`] says when a client pops, and this module sends the pop and the reply.
+//! Blocking pops and reads of streams. The server's [`WaitList`] says when a client pops, and this module sends the pop and the reply.
 //!
 //! A pop that is under way is never given up. Whatever ends the wait meanwhile takes effect only if the pop gets nothing, and elements
 //! for a client that has gone are pushed back.
@@ -38,7 +38,7 @@ pub(crate) fn begin(handler: &mut Handler<'_>, pop: Pop) {
     if handler.client.has_hung_up {
         return handler.disconnect();
     }
-    if handler.refuses_level(handler.client.session.write) {
+    if pop.writes() && handler.refuses_level(handler.client.session.write) {
         return;
     }
     if handler.driver.is_stopping() || handler.driver.core().is_none() {
@@ -48,8 +48,7 @@ pub(crate) fn begin(handler: &mut Handler<'_>, pop: Pop) {
     let deadline_ms =
         if let PopTimeout::AfterMs(timeout_ms) = pop.timeout { now_ms.checked_add(timeout_ms) } else { None };
     let address = PopAddress { shard: handler.driver.id, connection: handler.connection, seq };
-    let waiter =
-        update(handler.driver, |list| list.add(address, (pop.kind(), pop.keys()), deadline_ms, now_ms));
+    let waiter = update(handler.driver, |list| list.add_pop(address, &pop, deadline_ms, now_ms));
     let revision = handler.client.session.login.revision();
     let pending = PendingPop { pop, waiter, revision, state: PopState::Waiting, is_blocked: false };
     handler.begin_barrier(PendingWork::Pop(Box::new(pending)));
@@ -87,7 +86,7 @@ fn take_turn(handler: &mut Handler<'_>, seq: Seq, key: usize) {
     if let Err(text) = allowed {
         return answer(handler, seq, &Reply::Error(text.into()));
     }
-    if handler.driver.shared.admin.pause.holds(true, reading.now.mono_ms) {
+    if handler.driver.shared.admin.pause.holds(pending.pop.writes(), reading.now.mono_ms) {
         return update(handler.driver, |list| {
             list.end_turn(pending.waiter, PopFinding::Refused, reading.now.mono_ms)
         });
@@ -104,16 +103,19 @@ fn take_turn(handler: &mut Handler<'_>, seq: Seq, key: usize) {
 }
 
 fn run(client: &mut Connection, seq: Seq, runner: Runner, state: PopState) {
-    pop_at(client, seq).expect("the caller has found the pop").state = state;
-    client.runs.start(seq, PendingRun::new(runner, true));
+    let pending = pop_at(client, seq).expect("the caller has found the pop");
+    pending.state = state;
+    let run = PendingRun::new(runner, pending.pop.writes());
+    client.runs.start(seq, run);
 }
 
 /// The runner of the pop at `seq` has ended. Returns the result if it is the reply.
 pub(super) fn on_ending(handler: &mut Handler<'_>, seq: Seq, ending: Ending) -> Option<CommandResult> {
-    let (finding, result) = (PopFinding::of_ending(&ending), ending.and_then(Answer::into_result));
     let gone = (handler.client.broken || handler.client.ended)
         .then(|| environment(&handler.client.session, handler.driver));
     let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
+    let (finding, result) =
+        (PopFinding::of_turn(&mut pending.pop, &ending), ending.and_then(Answer::into_result));
     let PopState::Popping { key, ending } = std::mem::replace(&mut pending.state, PopState::Waiting) else {
         pushed_back(handler, seq, result.err(), finding);
         return None;
