@@ -11,23 +11,23 @@ fn blocked_clients(server: &RunningServer) -> usize {
     info.lines().find_map(|line| line.strip_prefix("blocked_clients:")).unwrap().parse().unwrap()
 }
 
-fn wait_until_blocked(server: &RunningServer, clients: usize) {
+pub fn wait_until_blocked(server: &RunningServer, clients: usize) {
     wait_until(&format!("{clients} clients are blocked"), || blocked_clients(server) == clients);
 }
 
 /// Sends lines, of which one blocks, and waits until it does.
-fn block_with(server: &RunningServer, mut client: Client, lines: &[&str]) -> Client {
+pub fn block_with(server: &RunningServer, mut client: Client, lines: &[&str]) -> Client {
     let before = blocked_clients(server);
     client.send(&lines.iter().map(|line| (*line).to_owned()).collect::<Vec<_>>());
     wait_until_blocked(server, before + 1);
     client
 }
 
-fn block(server: &RunningServer, line: &str) -> Client {
+pub fn block(server: &RunningServer, line: &str) -> Client {
     block_with(server, server.plain_client(), &[line])
 }
 
-fn reply(client: &mut Client) -> String {
+pub fn reply(client: &mut Client) -> String {
     text(&client.reply())
 }
 

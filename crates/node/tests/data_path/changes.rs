@@ -87,11 +87,11 @@ fn a_transaction_on_several_keys_answers_in_one_list() {
     let cluster = Cluster::start([1, 2, 1]);
     let mut client = cluster.servers[1].plain_client();
     assert_eq!(client.text("MULTI"), "OK");
-    for line in ["SET a 1", "SET b 2", "MGET a b", "INCR a", "XADD a * f x", "DBSIZE", "PING"] {
+    for line in ["SET a 1", "SET b 2", "MGET a b", "INCR a", "SWAPDB 0 1", "DBSIZE", "PING"] {
         let queued = client.text(line);
-        assert!(queued == "QUEUED" || line.starts_with("XADD") && queued.starts_with("ERR"), "{queued}");
+        assert!(queued == "QUEUED" || line.starts_with("SWAPDB") && queued.starts_with("ERR"), "{queued}");
     }
-    assert!(client.text("EXEC").starts_with("EXECABORT"), "there are no streams");
+    assert!(client.text("EXEC").starts_with("EXECABORT"), "there is no SWAPDB");
     assert_eq!(client.text("MULTI"), "OK");
     let lines = ["SET a 1", "SET b 2", "MGET a b", "INCR a", "INCR b", "GET a", "SET a x", "INCR a", "PING"];
     lines.iter().for_each(|line| assert_eq!(client.text(line), "QUEUED"));

@@ -131,9 +131,8 @@ fn a_move_between_two_slots_is_refused_with_its_transaction() {
             "RPOPLPUSH {q}a {q}a => 3",
             "LRANGE {q}a 0 -1 => 3 1 2",
             "SMEMBERS {q}s => m",
-            "XADD events * f v => ERR streams are not supported…",
-            "xgroup CREATE events g $ => ERR streams are not supported…",
-            "EVAL return(redis.call('xlen',KEYS[1])) 1 events => ERR streams are not supported…",
+            "SWAPDB 0 1 => ERR SWAPDB is not supported…",
+            "EVAL return(redis.call('swapdb',0,1)) 1 events => ERR SWAPDB is not supported…",
         ],
     );
 }

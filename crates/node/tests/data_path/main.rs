@@ -35,5 +35,6 @@ mod pubsub;
 mod random;
 mod scan_types;
 mod slow_syncs;
+mod streams;
 mod users;
 mod watching;

@@ -69,6 +69,8 @@ fn moves(source: &mut Pipe, target: &mut Pipe, address: SocketAddr) {
         assert!(matches!(call(target, &["TTL", kind]), Reply::Integer(800..=1_000)), "{kind}");
     }
     call(source, &["XADD", "stream", "*", "f", "v"]);
+    assert_eq!(migrate(source, address, &auth, &["stream"]), ok());
+    assert_eq!(call(target, &["XLEN", "stream"]), Reply::Integer(1));
     // The first payload is long, and the second one is short until it is decompressed.
     for (key, element) in [("noise", &noise[..500_000]), ("pattern", &compressible[..500_000])] {
         call(source, &[&["RPUSH", key][..], &[element; 6]].concat());
@@ -78,9 +80,7 @@ fn moves(source: &mut Pipe, target: &mut Pipe, address: SocketAddr) {
     }
     call(source, &["RPUSH", "large", &compressible.repeat(9), "a"]);
     call(source, &["SET", "long", &compressible.repeat(10)]);
-    for (key, why) in
-        [("stream", "is a stream"), ("large", "value is too long"), ("long", "value is too long")]
-    {
+    for (key, why) in [("large", "value is too long"), ("long", "value is too long")] {
         let reply = migrate(source, address, &auth, &[key]);
         assert!(is_error(&reply, why), "{reply:?}");
         assert_eq!(call(source, &["EXISTS", key]), Reply::Integer(1), "Redis keeps what was refused");

@@ -122,6 +122,12 @@ fn strings_of(reply: &Reply) -> Result<Vec<String>, String> {
         Reply::Array(parts) | Reply::Set(parts) => {
             parts.iter().map(strings_of).collect::<Result<Vec<_>, _>>()?.concat()
         }
+        Reply::Streams(streams) => streams
+            .iter()
+            .flat_map(|(key, entries)| [key, entries])
+            .map(strings_of)
+            .collect::<Result<Vec<_>, _>>()?
+            .concat(),
         Reply::Null | Reply::NullArray => Vec::new(),
         other => unreachable!("no command of a client answers {other:?}"),
     })

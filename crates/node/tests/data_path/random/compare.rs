@@ -8,6 +8,7 @@ use super::{
     compare_collections::{self, is_permutation},
     pair::length,
     sorted_sets::with_short_scores,
+    streams,
 };
 use clockwise_wire::resp::{Reply, ReplyParser};
 
@@ -54,6 +55,9 @@ pub fn compare(
     let Some((ours, theirs)) = parse(ours).zip(parse(theirs)).filter(|(ours, theirs)| ours != theirs) else {
         return Verdict::Different;
     };
+    if streams::are_alike(words, &ours, &theirs) {
+        return Verdict::Same;
+    }
     let context = before.filter(|(before, _)| with_context(words.clone())[0] == **before);
     let (inner, context) = (unwrapped(words), context.and_then(|(_, reply)| parse(reply)));
     // A script returns a map in the order of a Lua table.

@@ -6,6 +6,7 @@
 //! | `arguments` | their arguments |
 //! | `collections` | commands on hashes, lists and sets, and arguments for all collections |
 //! | `sorted_sets` | commands on sorted sets, and on several sets |
+//! | `streams` | commands on streams |
 //! | `pops` | pops that try several keys or wait |
 //! | `large` | commands on collections that are stored in pages |
 //! | `geo_and_hyperloglog` | commands on positions and on HyperLogLogs |
@@ -25,8 +26,9 @@ mod large;
 mod pair;
 mod pops;
 mod sorted_sets;
+mod streams;
 
-use crate::harness::{Cluster, RedisServer};
+use crate::harness::{Client, Cluster, RedisServer};
 use clockwise_commands::all_specs;
 use clockwise_core::shard::Durability;
 use collections::Family;
@@ -135,6 +137,36 @@ fn random_commands_are_answered_as_by_redis() {
 
 #[test]
 #[ignore = "long: needs redis-server"]
+fn random_commands_on_streams_are_answered_as_by_redis() {
+    let Some(redis) = RedisServer::start("random_commands_on_streams_are_answered_as_by_redis") else {
+        return;
+    };
+    let cluster = crate::streams::start(&[2]);
+    let addresses = [cluster.servers[0].settings.listen.plain, redis.address];
+    let (mut pair, mut clients) = (Pair::connect(addresses[0], addresses[1]), addresses.map(Client::connect));
+    let is_old = clients[1].text("INFO server").contains("redis_version:7.0");
+    let (first, mut answered, mut differences) =
+        (setting("CLOCKWISE_REDIS_SEED", 1), BTreeSet::new(), BTreeMap::new());
+    for seed in first..first + setting("CLOCKWISE_REDIS_LARGE_SEEDS", LARGE_SEEDS) {
+        let commands = streams::stream_sequence(seed, 3 * LENGTH, is_old);
+        let protocol = if seed % 2 == 0 { "2" } else { "3" };
+        let Some(difference) = pair.run(protocol, &commands, &mut answered) else {
+            streams::exchange_dumps(&mut clients, is_old);
+            continue;
+        };
+        differences.entry(difference.name.clone()).or_insert_with(|| {
+            format!("seed {seed}, RESP{protocol}:\n{}\n", pair.shorten(protocol, commands, difference))
+        });
+    }
+    println!("{} replies compared", pair.compared);
+    assert!(differences.is_empty(), "{}", String::from_iter(differences.into_values()));
+    streams::STREAMS
+        .iter()
+        .for_each(|(name, ..)| assert!(answered.contains(*name), "only errors from {name}"));
+}
+
+#[test]
+#[ignore = "long: needs redis-server"]
 fn random_commands_on_large_collections_are_answered_as_by_redis() {
     let test = "random_commands_on_large_collections_are_answered_as_by_redis";
     let Some(redis) = RedisServer::start(test) else { return };
@@ -200,6 +232,7 @@ fn every_command_is_compared_with_redis_or_has_a_reason() {
         let is_left_out = LEFT_OUT.iter().any(|(name, _)| *name == row.name)
             || GROUPS_LEFT_OUT.iter().any(|(group, _)| *group == row.group.name())
             || row.name.starts_with("cw.")
+|| streams::STREAMS.iter().any(|(name, ..)| *name == row.name || name.split('|').next() == Some(row.name))
             // The Redis beside this one has version 7.
             || row.since.split('.').next().is_some_and(|major| major.parse::<u32>().unwrap() > 7);
         assert!(is_made(row.name) || is_left_out, "{} is neither made nor left out", row.name);

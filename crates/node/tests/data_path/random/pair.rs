@@ -241,7 +241,9 @@ fn deletes_absent(commands: &[Words], replies: &[(Vec<u8>, Vec<u8>)]) -> bool {
 fn name(words: &Words) -> String {
     let word = |at: usize| words.get(at).map(|word| String::from_utf8_lossy(word).to_ascii_lowercase());
     match (word(0), word(1)) {
-        (Some(first), Some(second)) if first == "object" || first == "script" => format!("{first}|{second}"),
+        (Some(first), Some(second)) if ["object", "script", "xgroup", "xinfo"].contains(&first.as_str()) => {
+            format!("{first}|{second}")
+        }
         (first, _) => first.unwrap_or_default(),
     }
 }

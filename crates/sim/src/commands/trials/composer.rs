@@ -64,6 +64,7 @@ pub fn read_of(key: &str) -> String {
         () if key.contains(":list") => format!("LRANGE {key} 0 -1"),
         () if key.contains(":set") => format!("SMEMBERS {key}"),
         () if key.contains(":hash") => format!("HVALS {key}"),
+        () if key.contains(":stream") => format!("XRANGE {key} - +"),
         () => format!("GET {key}"),
     }
 }

@@ -7,6 +7,7 @@ mod hand_over;
 mod order;
 mod renames;
 mod replies;
+mod streams;
 mod transactions;
 
 pub(super) use composer::{Composer, read_of, trial_of};
@@ -16,7 +17,7 @@ use crate::{apps::history::Health, profile::Profile};
 use fastrand::Rng;
 
 /// All kinds of trials.
-const TRIALS: [&Trial; 12] = [
+const TRIALS: [&Trial; 13] = [
     &drain::DRAIN,
     &transactions::WATCH,
     &transactions::ATOMIC_SLOT,
@@ -29,6 +30,7 @@ const TRIALS: [&Trial; 12] = [
     &hand_over::LOCK,
     &order::ORDER,
     &order::QUEUES,
+    &streams::STREAMS,
 ];
 
 /// A kind of trial.

@@ -8,8 +8,15 @@ use std::collections::BTreeMap;
 
 /// Parts of the errors that other clients can cause. The last two follow `UNKNOWN`: for a watched transaction in pieces, and for a
 /// `RENAMENX` whose keys were both created meanwhile.
-const OF_RACES: [&str; 5] =
-    [ABORTED, "between two pieces", "ERR no such key", "has written a watched key", ":rename-conflict:"];
+const OF_RACES: [&str; 7] = [
+    ABORTED,
+    "NOGROUP",
+    "BUSYGROUP",
+    "between two pieces",
+    "ERR no such key",
+    "has written a watched key",
+    ":rename-conflict:",
+];
 /// The codes of the refusals that faults can cause. None of these runs damages data.
 const OF_FAULTS: [&str; 5] = ["TRYAGAIN", "READTIMEOUT", "OVERLOADED", "CLUSTERDOWN", "DISKFULL"];
 
