@@ -77,3 +77,10 @@ fn rows_and_keys_are_described_as_by_redis() {
         assert_eq!(ours, theirs, "{query}");
     }
 }
+
+#[test]
+fn an_administrators_write_runs_once_in_a_transaction_across_slots() {
+    let cluster = Cluster::start_with(&[1], |_| {});
+    let commands = "MULTI; DEL b; PFADD a x; PFDEBUG TODENSE a; EXEC";
+    assert_eq!(crate::harness::run(&mut cluster.servers[0].plain_client(), commands), "0 1 1");
+}

@@ -160,7 +160,9 @@ pub(crate) fn run_commands(
             },
         };
         // A client can delay its transaction for any time, so `EXEC` does not vouch for the right to administer.
-        let checked = next.take().filter(|call| !call.spec.has_flag(Flag::Admin));
+        // But a wave may already have applied a write such as `PFDEBUG`, which must not be parsed and run again.
+        let checked =
+            next.take().filter(|call| !call.spec.has_flag(Flag::Admin) || call.spec.has_flag(Flag::Write));
         let call = match checked.map_or_else(|| check_and_parse(handler, &args), Ok) {
             Ok(call) => call,
             Err(None) => return WaitingCommand::step(handler, None, args),
