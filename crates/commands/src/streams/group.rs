@@ -203,24 +203,34 @@ impl ReadCounter {
         Ok(ReadCounter { head: stream.head, first: stream.first_entry()?.map(|it| it.id), len: stream.len })
     }
 
-    /// `counted`, unless an entry from `id` on may have been deleted.
-    fn up_to(&self, id: StreamId, counted: Option<u64>) -> Option<u64> {
-        let has_gaps = self.first.is_some_and(|first| first.max(id) <= self.head.max_deleted_id);
-        counted.filter(|_| !has_gaps).or_else(|| self.head.added_up_to(id, self.first, self.len))
+    /// The group's own count, unless an entry from its position on may have been deleted.
+    fn counted(&self, position: GroupPosition) -> Option<u64> {
+        let has_gaps =
+            self.first.is_some_and(|first| first.max(position.last_id) <= self.head.max_deleted_id);
+        position.entries_read.filter(|_| !has_gaps)
     }
 
     /// The position after the next entry.
     pub(super) fn advance(&self, position: GroupPosition, id: StreamId) -> GroupPosition {
+        // A trim may have removed entries that the group has not counted.
+        let counted = self
+            .counted(position)
+            .filter(|_| Some(position.last_id) >= self.first)
+            .map(|read| read.saturating_add(1));
         GroupPosition {
             last_id: id,
-            entries_read: self.up_to(id, position.entries_read.map(|read| read.saturating_add(1))),
+            entries_read: counted.or_else(|| self.head.added_up_to(id, self.first, self.len)),
         }
     }
 
     /// How many entries the group has yet to read, if that is known.
     pub(super) fn lag(&self, position: GroupPosition) -> Option<i64> {
-        let read =
-            self.up_to(position.last_id, position.entries_read.filter(|_| self.head.entries_added > 0))?;
+        if self.first.is_none_or(|first| position.last_id.max(self.head.max_deleted_id) < first) {
+            return Some(self.len as i64);
+        }
+        let read = self
+            .counted(position)
+            .or_else(|| self.head.added_up_to(position.last_id, self.first, self.len))?;
         Some(self.head.entries_added.wrapping_sub(read).cast_signed())
     }
 }

@@ -111,6 +111,25 @@ fn approximate_trims_remove_whole_steps_within_their_limit() {
 }
 
 #[test]
+fn the_lag_of_a_group_leaves_out_trimmed_entries_and_is_unknown_before_a_gap() {
+    let mut store = store_with(&stream(900, 10, 1));
+    for (line, wanted) in [
+        ("XREADGROUP GROUP g c COUNT 5 STREAMS k >", "15 885"),
+        ("XTRIM k MAXLEN 100", "15 100"),
+        ("XREADGROUP GROUP g c COUNT 2 STREAMS k >", "802 98"),
+        ("XDEL k 803", "802 nil"),
+        ("XREADGROUP GROUP g c COUNT 1 STREAMS k >", "nil nil"),
+        ("XREADGROUP GROUP g c STREAMS k >", "900 0"),
+        ("XADD k MAXLEN 0 * f v", "900 0"),
+    ] {
+        store.run(line);
+        let groups = store.run("XINFO GROUPS k");
+        let Some([Reply::Map(fields)]) = groups.as_elements() else { panic!("{groups:?}") };
+        assert_eq!([4, 5].map(|at| words(&fields[at].1)).join(" "), wanted, "{line}");
+    }
+}
+
+#[test]
 fn removals_in_pieces_end_as_in_one_change_and_keep_the_stream_valid() {
     for line in
         ["XTRIM k MAXLEN 50", "XADD k MINID 900 5000 f v", "XGROUP DELCONSUMER k g c", "XGROUP DESTROY k g"]

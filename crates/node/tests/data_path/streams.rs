@@ -91,15 +91,15 @@ fn commands_on_any_key_and_rights_know_streams() {
     let mut client = cluster.servers[0].plain_client();
     for entries in [0, 30] {
         expect(&mut client, &["SELECT 0 => OK", "XGROUP CREATE k g 0 MKSTREAM => OK", "EXPIRE k 1000 => 1"]);
-        (0..entries).for_each(|_| drop(client.say(&format!("XADD k * f {}", "v".repeat(999)))));
-        for line in ["XADD k MAXLEN 29 * f v", "XREADGROUP GROUP g c COUNT 2 STREAMS k >"] {
-            let once =
-                format!("CW.ONCE {} {}", client.text("CW.TOKEN"), line.replace("29", &entries.to_string()));
-            let first = client.text(&once);
-            assert!(!first.starts_with("ERR") && client.text(&once) == first, "{first}");
-        }
+        (0..entries).for_each(|_| drop(client.say(&format!("XADD k * f {}", "v".repeat(99)))));
+        let once = format!("CW.ONCE {} XADD k MAXLEN {entries} * f v", client.text("CW.TOKEN"));
+        let id = client.text(&once);
+        assert!(id.starts_with(char::is_numeric) && client.text(&once) == id, "{id}");
+        let once = format!("CW.ONCE {} XREADGROUP GROUP g c COUNT 1 STREAMS k >", client.text("CW.TOKEN"));
+        (0..2).for_each(|_| drop(client.say(&once)));
+        expect(&mut client, &[&format!("XPENDING k g => {} …", entries.min(1))]);
         let info = client.text("XINFO STREAM k FULL");
-        assert!(client.text("MEMORY USAGE k").parse::<usize>().unwrap() > 900 * entries);
+        assert!(client.text("MEMORY USAGE k").parse::<usize>().unwrap() > 90 * entries);
         expect(
             &mut client,
             &["TYPE k => stream", "OBJECT ENCODING k => stream", "SCAN 0 TYPE stream COUNT 1000 => 0 k"],

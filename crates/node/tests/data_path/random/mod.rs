@@ -144,14 +144,13 @@ fn random_commands_on_streams_are_answered_as_by_redis() {
     let cluster = crate::streams::start(&[2]);
     let addresses = [cluster.servers[0].settings.listen.plain, redis.address];
     let (mut pair, mut clients) = (Pair::connect(addresses[0], addresses[1]), addresses.map(Client::connect));
-    let is_old = clients[1].text("INFO server").contains("redis_version:7.0");
     let (first, mut answered, mut differences) =
         (setting("CLOCKWISE_REDIS_SEED", 1), BTreeSet::new(), BTreeMap::new());
     for seed in first..first + setting("CLOCKWISE_REDIS_LARGE_SEEDS", LARGE_SEEDS) {
-        let commands = streams::stream_sequence(seed, 3 * LENGTH, is_old);
+        let commands = streams::stream_sequence(seed, 3 * LENGTH);
         let protocol = if seed % 2 == 0 { "2" } else { "3" };
         let Some(difference) = pair.run(protocol, &commands, &mut answered) else {
-            streams::exchange_dumps(&mut clients, is_old);
+            streams::exchange_dumps(&mut clients);
             continue;
         };
         differences.entry(difference.name.clone()).or_insert_with(|| {

@@ -4,6 +4,7 @@ use super::arguments::Words;
 use crate::harness::Client;
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;
+use std::{process::Command, sync::LazyLock};
 
 /// The name as in `COMMAND`, how often a command is chosen, and its arguments. Words with `%` are [filled](StreamWords::fill), a word with `?`
 /// may be left out, `|` separates alternatives, and `,` joins words.
@@ -13,7 +14,7 @@ pub const STREAMS: &[(&str, u32, &str)] = &[
     ("xadd", 1, "%key MAXLEN,-1|LIMIT,1|MAXLEN,1,LIMIT,1|MAXLEN,1,MINID,1|0-0|1-x %new f ?v"),
     ("xtrim", 2, "%key MAXLEN,%length|MINID,=,%id|minid,%bound|MAXLEN,~,0|MAXLEN,x|LIMIT,0"),
     ("xdel", 4, "%key %id ?%id ?%bound"),
-    ("xsetid", 1, "%key %id|%id|%next ?ENTRIESADDED,%length ?MAXDELETEDID,%id"),
+    ("xsetid", 1, "%key %last ?ENTRIESADDED,%length ?MAXDELETEDID,%id"),
     ("xlen", 2, "%key"),
     ("xrange", 4, "%key -|%bound +|%bound ?COUNT,%count"),
     ("xrevrange", 3, "%key +|%bound -|%bound ?count,%count"),
@@ -47,6 +48,12 @@ const SCRIPT: &str = "return redis.pcall(unpack(ARGV))";
 /// How far apart the times of both servers may be, in milliseconds.
 const TOLERANCE_MS: u64 = 100_000;
 
+/// The other server is Redis 7.0. It creates a consumer only when that gets an entry, and miscounts a group's lag after trims and deletes.
+static IS_OLD: LazyLock<bool> = LazyLock::new(|| {
+    String::from_utf8_lossy(&Command::new("redis-server").arg("--version").output().unwrap().stdout)
+        .contains("v=7.0.")
+});
+
 struct StreamWords {
     random: Rng,
     /// The first part of the newest id.
@@ -67,12 +74,16 @@ impl StreamWords {
             "%other" => self.names[1].into(),
             "%group" => self.names[2].into(),
             "%consumer" => self.names[3].into(),
-            "%next" => (self.ms + 1).to_string(),
+            // Redis 7.0 lets the last id fall below a deleted one.
+            "%last" if *IS_OLD || self.random.u8(..3) == 0 => {
+                self.ms += 1;
+                self.ms.to_string()
+            }
             "%new" => {
                 self.ms += self.random.u64(..2);
                 format!("{}-*", self.ms)
             }
-            "%id" => format!("{}{}", self.random.u64(240..=self.ms), self.one_of("|-0|-1|-2")),
+            "%id" | "%last" => format!("{}{}", self.random.u64(240..=self.ms), self.one_of("|-0|-1|-2")),
             "%bound" if self.random.u8(..8) == 0 => {
                 self.one_of("-|+|(-|(0-0|1-|x|18446744073709551616").into()
             }
@@ -97,8 +108,7 @@ impl StreamWords {
     }
 }
 
-/// `is_old`: the other server is Redis 7.0, which creates a consumer only when it gets an entry.
-pub fn stream_sequence(seed: u64, length: usize, is_old: bool) -> Vec<Words> {
+pub fn stream_sequence(seed: u64, length: usize) -> Vec<Words> {
     let value_bytes = [4, 300, 2_500][seed as usize % 3];
     let mut with = StreamWords { random: Rng::with_seed(seed), ms: 240, value_bytes, names: [""; 4] };
     let first = ["SET {s}text x", "XGROUP CREATE {s}a g 0 MKSTREAM", "XGROUP CREATE far g 0 MKSTREAM"];
@@ -111,7 +121,7 @@ pub fn stream_sequence(seed: u64, length: usize, is_old: bool) -> Vec<Words> {
             let keys = if with.random.u8(..4) == 0 { "{s}b|{s}b|far|far|{s}text" } else { "{s}a" };
             with.names = [keys, "{s}b|far", "g|g|g|h", "ann|bob|STREAMS"].map(|all| with.one_of(all));
             let (name, _, template) = rows[with.random.usize(..rows.len())];
-            if is_old && matches!(*name, "xreadgroup" | "xclaim" | "xautoclaim") {
+            if *IS_OLD && matches!(*name, "xreadgroup" | "xclaim" | "xautoclaim") {
                 commands.extend(
                     ["%key", "%other"]
                         .map(|key| with.line(&format!("XGROUP CREATECONSUMER {key} %group %consumer"))),
@@ -131,7 +141,7 @@ pub fn stream_sequence(seed: u64, length: usize, is_old: bool) -> Vec<Words> {
 }
 
 /// After a sequence: each server restores a stream of the other, and must describe it as the other does.
-pub fn exchange_dumps([ours, theirs]: &mut [Client; 2], is_old: bool) {
+pub fn exchange_dumps([ours, theirs]: &mut [Client; 2]) {
     assert_eq!(theirs.text("CONFIG SET sanitize-dump-payload yes"), "OK");
     let copy = |from: &mut Client, key: &str, to: &mut Client| {
         let payload = from.say(&format!("DUMP {key}"));
@@ -145,7 +155,7 @@ pub fn exchange_dumps([ours, theirs]: &mut [Client; 2], is_old: bool) {
     let [original, restored] = copy(theirs, "{s}a", ours);
     assert!(is_same_info(&restored, &original), "{restored:?}\n{original:?}");
     // Redis 7.0 takes no consumer with two times.
-    let [original, restored] = copy(ours, if is_old { "copy" } else { "{s}a" }, theirs);
+    let [original, restored] = copy(ours, if *IS_OLD { "copy" } else { "{s}a" }, theirs);
     assert!(is_same_info(&original, &restored), "{restored:?}\n{original:?}");
 }
 
@@ -192,6 +202,7 @@ fn is_same_info(ours: &Reply, theirs: &Reply) -> bool {
     };
     let is_same = |at: usize| {
         is_same_info(ours[at], theirs[at])
+            || at > 0 && matches!(ours[at - 1].as_bytes(), Some(b"lag" | b"entries-read")) && *IS_OLD
             || at > 0 && may_differ(ours[at - 1]) && is_close(ours[at], theirs[at])
     };
     ours.len() == theirs.len() && (0..ours.len()).all(is_same)
