@@ -31,7 +31,7 @@ use clockwise_wire::peer::{Handshake, Hello, LinkPurpose, MAC_BYTES};
 use fastrand::Rng;
 
 /// How many kinds of bodies there are.
-pub const KINDS: u8 = 44;
+pub const KINDS: u8 = 46;
 
 /// A message of this kind, below [`KINDS`].
 pub fn message(rng: &mut Rng, kind: u8) -> Message {
@@ -124,7 +124,7 @@ fn body(rng: &mut Rng, kind: u8) -> Body {
             Body::SharedWrite { op, pass_to, write: write(rng).into() }
         }
         25 => Body::PassedWrite { op, coordinator: member(rng), write: write(rng).into() },
-        26..=43 => later_body(rng, op, kind),
+        26..=45 => later_body(rng, op, kind),
         _ => Body::Gossip(gossip::gossip(rng)),
     }
 }
@@ -140,15 +140,15 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
         42 => Body::PubSub(bytes(rng, 200)),
         41 => Body::AttachedAck { op, number: number(rng) },
         38 => Body::DatabasesAck { op, keys: DatabaseCounts::new(&[number(rng), 0, number(rng)]) },
-        39 => Body::ListDatabase {
+        39 | 45 => Body::ListDatabase {
             op,
             from: point(rng),
             wanted: number(rng) as u32,
             ranges: ranges(rng),
-            scope: list_scope(rng),
+            scope: if kind == 45 { list_scope(rng) } else { Database::new(rng.u8(..20)).into() },
         },
         26 => Body::List { op, from: point(rng), wanted: number(rng) as u32, ranges: ranges(rng) },
-        27 => Body::ListAck { op, list: rng.bool().then(|| key_list(rng)) },
+        27 | 44 => Body::ListAck { op, list: rng.bool().then(|| key_list(rng, kind == 44)) },
         28 => {
             let watermarks = Watermarks { fence: hlc(rng), watermark: hlc(rng) };
             Body::Prepare { op, number: number(rng), watermarks, key: key(rng) }
@@ -406,10 +406,11 @@ fn list_scope(rng: &mut Rng) -> ListScope {
     ListScope { databases: one.unwrap_or(Databases::All(namespace)), kind }
 }
 
-fn key_list(rng: &mut Rng) -> KeyList {
-    let tally = KeyTally { bytes: number(rng), digest: Some(rng.u128(..)), ..KeyTally::default() };
+fn key_list(rng: &mut Rng, counts: bool) -> KeyList {
+    let tally =
+        counts.then(|| KeyTally { bytes: number(rng), digest: Some(rng.u128(..)), ..KeyTally::default() });
     KeyList {
-        tally: rng.bool().then(|| tally.into()),
+        tally: tally.filter(|_| rng.bool()).map(Box::new),
         keys: (0..rng.usize(..5)).map(|_| (key(rng), rng.u64(..))).collect(),
         upto: rng.bool().then(|| point(rng)),
         lacking: (0..rng.usize(..3)).map(|_| slot(rng)).collect(),
