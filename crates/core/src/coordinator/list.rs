@@ -28,6 +28,10 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+/// A page of a namespace has at most so many keys, unless more are wanted. Owners read a small slot whole for each page, so shorter
+/// pages would cost much.
+const NAMESPACE_PAGE_KEYS: usize = 512;
+
 /// The operation that builds one page of keys.
 #[derive(Debug)]
 pub(crate) struct ListOp {
@@ -337,8 +341,12 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
         }
     }
     let (mut keys, mut marked, mut disputed) = (Vec::new(), Vec::new(), Vec::new());
+    let most = match list.request.scope.databases.namespace() {
+        Some(_) => list.request.wanted.clamp(NAMESPACE_PAGE_KEYS, LIST_KEYS),
+        None => LIST_KEYS,
+    };
     for ((point, key), holders) in found {
-        if keys.len() + marked.len() >= LIST_KEYS || disputed.len() >= LIST_READS {
+        if keys.len() + marked.len() >= most || disputed.len() >= LIST_READS {
             upto = Some(point);
             break;
         }

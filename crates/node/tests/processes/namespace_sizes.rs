@@ -66,6 +66,14 @@ impl Hosting {
     }
 }
 
+fn restart(cluster: &mut TestCluster, servers: &[usize]) {
+    for &server in servers {
+        cluster.start(server, &[]);
+        cluster.wait_until_it_answers(server);
+    }
+    cluster.wait_until_all_meet();
+}
+
 /// Sets keys in one pipeline. `rest`: value and options. Returns how many were not refused for lack of space.
 fn fill(client: &mut Client, keys: Range<usize>, rest: &str) -> usize {
     client.send(&keys.clone().map(|key| format!("SET k{key:05} {rest}")).collect::<Vec<_>>());
@@ -105,10 +113,19 @@ fn counts_listings_and_flushes_keep_to_their_keyspace_and_need_a_majority() {
         assert_eq!(app.text(&format!("MSET a{round} v b{round} v")), "OK");
         assert_eq!(readers[round % 4].text("DBSIZE"), (2 * round).to_string());
     }
+    fill(&mut app, 0..600, "v");
+    let first = app.text("SCAN 0");
+    let cursor = first.split(' ').next().unwrap();
+    let rest = app.text(&format!("SCAN {cursor} COUNT 1000"));
+    assert!(cursor != "0" && rest.starts_with("0 "));
+    assert_eq!(
+        [&first, &rest].iter().flat_map(|it| it.split(' ').skip(1)).collect::<BTreeSet<_>>().len(),
+        640
+    );
     owners[1..].iter().for_each(|owner| cluster.kill(*owner));
     for command in ["DBSIZE", "SCAN 0", "RANDOMKEY", "FLUSHALL"] {
         let reply = readers[owners[0]].text(command);
-        assert!(reply.starts_with("NOQUORUM"), "{command}: {reply}");
+        assert!(reply.starts_with("TRYAGAIN "), "{command}: {reply}");
     }
 }
 
@@ -136,8 +153,7 @@ fn a_full_namespace_refuses_new_data_and_can_be_drained() {
     assert_eq!(hosting.used_bytes(), 1_007_000);
 
     hosting.cluster.kill(hosting.owners[0]);
-    hosting.cluster.start(hosting.owners[0], &[]);
-    hosting.cluster.wait_until_all_meet();
+    restart(&mut hosting.cluster, &[hosting.owners[0]]);
     wait_until("each owner has the size", || {
         hosting.total("clockwise_namespace_used_bytes") == 3 * 1_007_000
     });
@@ -181,8 +197,7 @@ fn a_removed_namespace_is_purged_despite_crashes_and_a_busy_client() {
     hosting.app.send(&(0..500).map(|key| format!("SET late{key} v")).collect::<Vec<_>>());
     hosting.cluster.call_when_able(hosting.outsider, &["CW.NAMESPACE", "REMOVE", "app"]);
     hosting.cluster.kill(hosting.owners[1]);
-    hosting.owners[..2].iter().for_each(|owner| hosting.cluster.start(*owner, &[]));
-    hosting.cluster.wait_until_all_meet();
+    restart(&mut hosting.cluster, &hosting.owners[..2]);
     let mut again = add_namespace(hosting.cluster.plain(0), "app");
     assert_eq!(run(&mut again, "SET k v; DBSIZE"), "1");
     eventually("the policy forgets it", LIMIT, || {
@@ -211,8 +226,7 @@ fn a_large_namespace_is_counted_under_writes_and_is_scanned_evicted_and_flushed(
     // The restart moves the keys into tables.
     for &owner in &hosting.owners {
         hosting.cluster.stop(owner);
-        hosting.cluster.start(owner, &[]);
-        hosting.cluster.wait_until_all_meet();
+        restart(&mut hosting.cluster, &[owner]);
     }
     let (mut seen, mut cursor) = (BTreeSet::new(), String::new());
     while cursor != "0" {
