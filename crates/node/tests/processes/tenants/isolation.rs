@@ -137,8 +137,13 @@ fn no_command_of_the_table_shows_or_changes_another_keyspace() {
         if !spec.works_in_namespaces() && spec.name != "cw.prove" {
             expect(&mut Client::connect(port), &format!("{line} => NOPERM"));
         }
+        // Two keys without a common hash tag.
+        if line.matches(&key).count() > 1 {
+            commands.push(line.replacen(&key, "other", 1));
+        }
         commands.push(line);
     }
+    let mut failures = Vec::new();
     for line in commands {
         let mut user = namespace_client(cluster.cluster(0), "app");
         let in_script = user.say(&format!("EVAL return(redis.call(unpack(ARGV))) 0 {line}"));
@@ -150,7 +155,12 @@ fn no_command_of_the_table_shows_or_changes_another_keyspace() {
             cluster.folder.path().to_str().unwrap(),
             &cluster.peer(0).to_string(),
         ];
-        assert!(!secrets.iter().any(|secret| replies.contains(secret)), "{line}: {replies}");
+        failures.extend(
+            secrets
+                .iter()
+                .filter(|secret| replies.contains(**secret))
+                .map(|secret| format!("{line}: {secret}")),
+        );
     }
 
     assert_eq!(neighbours.each_mut().map(Neighbour::state), before);
@@ -159,4 +169,5 @@ fn no_command_of_the_table_shows_or_changes_another_keyspace() {
         expect(client, "RPUSH queue last => 1");
         assert_eq!(text(&blocked.reply()), "queue last");
     }
+    assert!(failures.is_empty(), "{failures:#?}");
 }
