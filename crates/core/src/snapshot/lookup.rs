@@ -2,7 +2,7 @@
 
 use super::query::{Position, SnapshotQuestion, VERSION};
 use crate::{
-    key::{self, Database, POLICY, StoredKey},
+    key::{self, Database, Namespace, POLICY, StoredKey},
     limits::SNAPSHOT_PAGE_BYTES,
     pages::generation_of,
     replica::batch::Unsettled,
@@ -123,7 +123,7 @@ impl PinnedState {
         }
     }
 
-    /// Merges the databases of a slot by name. False: the answer is full.
+    /// Merges the databases of a slot, also those of a namespace, by name. False: the answer is full.
     fn list(&self, slot: Slot, after: Option<&Position>, rows: &mut RowWriter) -> Result<bool, LoadError> {
         let name = after.map_or(&[][..], |after| &after.name);
         let open = |from: &[u8], hidden| KeyRange::new(self.records.scan(slot, from), hidden);
@@ -136,19 +136,18 @@ impl PinnedState {
             ranges[0].end = Some(first_hidden);
             ranges.push(open(&behind_hidden, None)?);
         }
-        let mut database = Some(Database::ZERO);
-        while let Some(current) = database {
-            let range = open(&key::hidden(current, name), Some(current))?;
-            database = match range
-                .next
-                .as_ref()
-                .filter(|(key, _)| key::is_hidden(key))
-                .map(|(key, _)| StoredKey::parse(key))
-            {
-                Some(StoredKey::Client(found, _)) => Database::new(found.number().max(current.number() + 1)),
-                _ => None,
-            };
-            ranges.push(range);
+        // Between the databases of the sharded keyspace and those of namespaces lie the pages.
+        for first in [None, Namespace::new(1, slot.number())] {
+            let mut database = Some(Database::ZERO.within(first));
+            while let Some(current) = database {
+                let range = open(&key::hidden(current, name), Some(current))?;
+                let found = range.next.as_ref().filter(|(key, _)| key::is_hidden(key));
+                database = found
+                    .and_then(|(key, _)| StoredKey::parse(key).database())
+                    .filter(|found| found.namespace().is_some() == first.is_some())
+                    .and_then(|found| Some(found.max(successor(current)?)));
+                ranges.push(range);
+            }
         }
         loop {
             let heads = ranges.iter().enumerate().filter_map(|(at, range)| Some((range.head()?, at)));
@@ -160,6 +159,15 @@ impl PinnedState {
             }
         }
     }
+}
+
+/// The next database. The last one of a namespace is followed by the first of the next id, because a removed namespace may have left keys.
+fn successor(database: Database) -> Option<Database> {
+    if let Some(next) = Database::new(database.number() + 1) {
+        return Some(next.within(database.namespace()));
+    }
+    let namespace = database.namespace()?;
+    Some(Database::ZERO.within(Namespace::new(namespace.id().checked_add(1)?, namespace.slot_number())))
 }
 
 /// Stored keys that are in the order of their names: plain ones, or the hidden ones of one database.
