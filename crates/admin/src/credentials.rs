@@ -14,6 +14,8 @@ pub struct Credentials {
     pub secrets: Vec<Vec<u8>>,
     /// `None` is plain text.
     pub tls: Option<Connector>,
+    /// The namespace that an administrator enters. A namespace's own user or port needs none.
+    pub namespace: Option<String>,
     /// The database to select.
     pub database: u8,
     /// What to try if the server has no TLS, or does not accept the secret.

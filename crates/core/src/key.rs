@@ -243,7 +243,7 @@ pub fn stored(database: Database, key: Bytes) -> Bytes {
 }
 
 /// The lowest hidden key, and the lowest key behind all hidden ones.
-pub(crate) fn hidden_range() -> ([u8; 8], [u8; 8]) {
+pub fn hidden_range() -> ([u8; 8], [u8; 8]) {
     (MAGIC, (u64::from_be_bytes(MAGIC) + 1).to_be_bytes())
 }
 

@@ -142,6 +142,8 @@ pub struct ServerFlags {
     pub server: String,
     /// The database that the URL names. Only commands on keys select it.
     pub database: Option<u8>,
+    /// See [`KeyspaceFlags`].
+    namespace: Option<String>,
     login: LoginFlags,
 }
 
@@ -175,6 +177,7 @@ impl FromArgMatches for ServerFlags {
         Ok(ServerFlags {
             server: all.servers.join(","),
             database: all.database,
+            namespace: None,
             login: login.overruled_by(&all),
         })
     }
@@ -187,7 +190,7 @@ impl FromArgMatches for ServerFlags {
 impl ServerFlags {
     /// How to connect and log in. Reads the files that the flags name.
     pub fn credentials(&self) -> CommandResult<Credentials> {
-        self.login.read()
+        Ok(Credentials { namespace: self.namespace.clone(), ..self.login.read()? })
     }
 
     /// Only the TLS of [`credentials`](ServerFlags::credentials), for a login without a user.
@@ -217,6 +220,23 @@ impl ServerFlags {
     }
 }
 
+/// The server and the keyspace of a command on keys.
+#[derive(Args)]
+pub struct KeyspaceFlags {
+    /// Work in this namespace, as an administrator. The URL or port of a namespace needs no flag
+    #[arg(long, value_name = "NAME")]
+    namespace: Option<String>,
+    #[command(flatten)]
+    server: ServerFlags,
+}
+
+impl KeyspaceFlags {
+    /// The flags of the server, whose connections enter the namespace.
+    pub fn server(&self) -> ServerFlags {
+        ServerFlags { namespace: self.namespace.clone(), ..self.server.clone() }
+    }
+}
+
 /// The server and the database of a command on a key.
 #[derive(Args)]
 pub struct DatabaseFlags {
@@ -224,14 +244,15 @@ pub struct DatabaseFlags {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(..Database::COUNT as i64))]
     db: Option<u8>,
     #[command(flatten)]
-    server: ServerFlags,
+    keyspace: KeyspaceFlags,
 }
 
 impl DatabaseFlags {
     /// Like [`ServerFlags::connect`], and selects the database.
     pub fn connect_to_database(&self) -> CommandResult<Client> {
-        let database = self.db.or(self.server.database).unwrap_or(0);
-        Ok(connect(&self.server.server, &Credentials { database, ..self.server.credentials()? })?)
+        let server = self.keyspace.server();
+        let database = self.db.or(server.database).unwrap_or(0);
+        Ok(connect(&server.server, &Credentials { database, ..server.credentials()? })?)
     }
 }
 

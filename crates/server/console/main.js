@@ -7,6 +7,7 @@ import { route } from "./lib/route.js";
 import { accessPage, mayOpenAccess } from "./pages/access.js";
 import { keysPage } from "./pages/keys.js";
 import { loginPage } from "./pages/login.js";
+import { namespacesPage } from "./pages/namespaces.js";
 import { overviewPage } from "./pages/overview.js";
 import { ringPage } from "./pages/ring.js";
 import { dropScan } from "./pages/scan.js";
@@ -37,6 +38,14 @@ const PAGES = [
     view: keysPage,
     role: "read",
     may: (me) => me.may.keys,
+  },
+  {
+    id: "namespaces",
+    title: "Namespaces",
+    question: "Which application uses how much?",
+    view: namespacesPage,
+    role: "admin",
+    may: (me) => me.may.namespaces,
   },
   { id: "access", title: "Access", question: "Who may, and who did?", view: accessPage, role: "admin", may: mayOpenAccess },
 ];

@@ -81,11 +81,11 @@ pub(crate) fn collection_of(version: &Version) -> Option<Collection> {
 /// The type and length of a collection whose items are not shown.
 pub(crate) fn summary_of(version: &Version) -> Option<CollectionSummary> {
     if let Some(root) = root_of(version) {
-        return Some(CollectionSummary::new(root.kind(), root.len(), root.item_bytes()));
+        return Some(CollectionSummary::new(root.kind(), root.shown_len(), root.item_bytes()));
     }
     let whole = version.typed.then(|| Collection::of(&version.entry()?))??;
     let (len, bytes) = (whole.len(), whole.item_bytes());
-    (!is_shown(len, bytes)).then(|| CollectionSummary::new(whole.kind(), len, bytes))
+    (!is_shown(len, bytes)).then(|| CollectionSummary::new(whole.kind(), whole.shown_len(), bytes))
 }
 
 fn root_of(version: &Version) -> Option<Root> {

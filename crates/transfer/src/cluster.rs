@@ -2,7 +2,12 @@
 //!
 //! Every server serves every key. So the routing map only saves a hop, and one reachable server is enough.
 
-use crate::{Error, ErrorKind, Key, Result, entry::now_ms, slot_map::SlotMap};
+use crate::{
+    Error, ErrorKind, Key, Result,
+    entry::{Namespace, now_ms},
+    namespaces,
+    slot_map::SlotMap,
+};
 use clockwise_admin::{
     Credentials,
     client::{Client, connect},
@@ -37,6 +42,10 @@ pub struct Cluster {
     credentials: Credentials,
     /// Empty if the user may not ask for it.
     id: String,
+    /// The namespace of all connections: that of `credentials.namespace`, or else that of the user or port.
+    namespace: Option<Namespace>,
+    /// The name of that namespace.
+    namespace_name: Option<String>,
     patience: Duration,
     known: Arc<Mutex<KnownServers>>,
 }
@@ -52,8 +61,11 @@ struct KnownServers {
 impl Cluster {
     /// Connects to one of `servers`, which are separated by commas, and learns the addresses of the others.
     pub fn connect(servers: &str, credentials: &Credentials) -> Result<Cluster> {
-        let mut client = connect(servers, credentials)?;
-        let id = match info_field(&mut client, "cluster_id") {
+        let (chosen, credentials) =
+            (&credentials.namespace, Credentials { namespace: None, ..credentials.clone() });
+        let mut client = connect(servers, &credentials)?;
+        let own = client.namespace()?;
+        let id = match client.info_field("cluster_id") {
             Ok(Some(id)) if id.is_empty() => {
                 let message = format!("{} belongs to no cluster yet: see `clockwise init`", client.address());
                 return Err(Error { kind: ErrorKind::NotFound, message });
@@ -64,11 +76,67 @@ impl Cluster {
         };
         let mut given: Vec<String> = servers.split(',').map(str::to_owned).collect();
         given.sort_by_key(|server| server != client.address());
-        let (credentials, known) = (credentials.clone(), Arc::default());
-        let cluster = Cluster { given, credentials, id, patience: PATIENCE, known };
+        // A namespace's user learns neither id nor slot. For the order of keys it only matters that all have the same.
+        let (namespace, known) = (own.as_ref().and(Namespace::new(1, 0)), Arc::default());
+        let cluster = Cluster {
+            given,
+            credentials,
+            id,
+            namespace,
+            namespace_name: own.clone(),
+            patience: PATIENCE,
+            known,
+        };
         cluster.fetch_map(&mut client);
         cluster.probe();
-        Ok(cluster)
+        match chosen {
+            Some(name) if *chosen != own => {
+                let found = namespaces::find(&mut client, name)?;
+                Ok(cluster.within(name, found.place))
+            }
+            _ => Ok(cluster),
+        }
+    }
+
+    /// The same servers, with all connections in a namespace.
+    pub(crate) fn within(&self, name: &str, namespace: Namespace) -> Cluster {
+        let credentials = Credentials { namespace: Some(name.to_owned()), ..self.credentials.clone() };
+        Cluster {
+            credentials,
+            namespace: Some(namespace),
+            namespace_name: Some(name.to_owned()),
+            ..self.clone()
+        }
+    }
+
+    /// The reverse of [`Cluster::within`]. The connections of a namespace's user or port stay where they are.
+    pub(crate) fn outside(&self) -> Cluster {
+        if self.is_confined() {
+            return self.clone();
+        }
+        let credentials = Credentials { namespace: None, ..self.credentials.clone() };
+        Cluster { credentials, namespace: None, namespace_name: None, ..self.clone() }
+    }
+
+    /// `None`: the sharded keyspace.
+    pub(crate) fn namespace(&self) -> Option<Namespace> {
+        self.namespace
+    }
+
+    /// Whether the user or the port belongs to a namespace.
+    pub(crate) fn is_confined(&self) -> bool {
+        self.namespace.is_some() && self.credentials.namespace.is_none()
+    }
+
+    /// The names of the namespaces beside the sharded keyspace. Empty within a namespace, and if the user may not list them.
+    pub fn other_namespaces(&self) -> Result<Vec<String>> {
+        if self.namespace.is_some() {
+            return Ok(Vec::new());
+        }
+        match namespaces::list(&mut self.client()?) {
+            Err(error) if error.reply().is_some() => Ok(Vec::new()),
+            listed => Ok(listed?.into_iter().map(|it| it.name).collect()),
+        }
     }
 
     /// Sets how long failures are retried without any success.
@@ -109,14 +177,14 @@ impl Cluster {
     /// Fetches the routing map again, if a server answers.
     pub(crate) fn refresh(&self) {
         // A connection that has asked for the map may get `MOVED`, so this one is not used for keys.
-        if let Ok(mut client) = self.client() {
-            self.fetch_map(&mut client);
+        if let Ok(mut client) = self.outside().client() {
+            self.outside().fetch_map(&mut client);
         }
     }
 
     fn fetch_map(&self, client: &mut Client) {
         // Without an id, an address in the map could lead to another cluster unnoticed.
-        if self.id.is_empty() {
+        if self.id.is_empty() || self.is_confined() {
             return;
         }
         let map = match SlotMap::fetch(client) {
@@ -135,7 +203,7 @@ impl Cluster {
 
     /// The plain port has no routing map, but tells the address of its server's cluster port.
     fn map_of_cluster_port(&self, plain: &mut Client) -> Option<SlotMap> {
-        let address = info_field(plain, "cluster_address").ok()??;
+        let address = plain.info_field("cluster_address").ok()??;
         if self.lock().avoided_until.get(&address).is_some_and(|until| *until > Instant::now()) {
             return None;
         }
@@ -216,8 +284,13 @@ impl Cluster {
         let mut client =
             Client::open(address, &Credentials { database, ..self.credentials.clone() }, CONNECT)?;
         // Behind a tunnel, an address such as 127.0.0.1:7002 in the map may be a server of another cluster.
-        if !self.id.is_empty() && info_field(&mut client, "cluster_id")?.as_ref() != Some(&self.id) {
+        if !self.id.is_empty() && client.info_field("cluster_id")?.as_ref() != Some(&self.id) {
             let message = format!("{address} does not belong to cluster {}", self.id);
+            return Err(Error { kind: ErrorKind::WrongServer, message });
+        }
+        // The given ports may be bound to different namespaces.
+        if self.given.len() > 1 && !self.id.is_empty() && client.namespace()? != self.namespace_name {
+            let message = format!("{address} serves another keyspace than {}", self.given[0]);
             return Err(Error { kind: ErrorKind::WrongServer, message });
         }
         client.wait_up_to(ANSWER)
@@ -231,11 +304,4 @@ impl Cluster {
 /// Longest wait for the reply to a command that reads or writes this many bytes.
 pub(crate) fn answer_time(bytes: usize) -> Duration {
     ANSWER + Duration::from_secs((bytes / BYTES_PER_S) as u64)
-}
-
-/// A field of `INFO clockwise`. Redis and older versions lack it.
-fn info_field(client: &mut Client, name: &str) -> Result<Option<String>> {
-    let info = client.call(&[b"INFO", b"clockwise"])?;
-    let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
-    Ok(info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::to_owned))
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use clockwise_commands::{
     collection::{Collection, ValueType},
     rdb,
+    stream_form::StreamState,
 };
 use clockwise_core::{
     limits::{CELLS, RECORD_BYTES, SIBLINGS, SLOTS, VALUE_BYTES},
@@ -16,7 +17,10 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-pub use clockwise_core::{key::Database, version::Kind};
+pub use clockwise_core::{
+    key::{Database, Namespace},
+    version::Kind,
+};
 
 /// Slots in each cell.
 pub(crate) const CELL_SLOTS: u16 = SLOTS / CELLS;
@@ -36,8 +40,24 @@ pub struct Key {
 impl Key {
     /// The key with this name, as clients write it.
     pub fn new(database: Database, name: Bytes) -> Key {
-        let slot = Slot::of_client(&name);
+        let fixed = database.namespace().and_then(|it| Slot::new(it.slot_number()));
+        let slot = fixed.unwrap_or_else(|| Slot::of_client(&name));
         Key { rank: slot.cell() * CELL_SLOTS + slot.number() / CELLS, name, database }
+    }
+
+    /// The key of the same name and database number in a namespace, or in the sharded keyspace.
+    #[must_use]
+    pub fn within(self, namespace: Option<Namespace>) -> Key {
+        if self.namespace() == namespace {
+            self
+        } else {
+            Key::new(self.database.within(namespace), self.name)
+        }
+    }
+
+    /// `None`: the sharded keyspace.
+    pub fn namespace(&self) -> Option<Namespace> {
+        self.database.namespace()
     }
 
     /// The name, as clients write it.
@@ -61,12 +81,17 @@ impl Key {
     }
 }
 
+/// The [rank](Key::rank) of all keys of a namespace.
+pub(crate) fn rank_of(namespace: Namespace) -> u16 {
+    Key::new(Database::ZERO.within(Some(namespace)), Bytes::new()).rank
+}
+
 /// Shows the start of the name in quotes, with escapes, and the database unless it is 0.
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (shown, rest) = self.name.split_at(self.name.len().min(SHOWN_BYTES));
         write!(f, "{}{}", Quoted(shown), if rest.is_empty() { "" } else { "..." })?;
-        if self.database == Database::ZERO { Ok(()) } else { write!(f, " of database {}", self.database) }
+        if self.database.number() == 0 { Ok(()) } else { write!(f, " of database {}", self.database) }
     }
 }
 
@@ -88,9 +113,9 @@ impl fmt::Display for Quoted<'_> {
 pub enum Value {
     /// A string of bytes.
     String(Bytes),
-    /// A hash, set, sorted set or list. Its sibling is never causal.
+    /// A hash, set, sorted set, list or stream. Its sibling is never causal.
     Collection(Collection),
-    /// A large collection. Unless it is a list, its items may be in any order.
+    /// A large collection. Unless it is a list or a stream, its items may be in any order.
     Spooled(SpooledCollection),
 }
 
@@ -108,14 +133,32 @@ impl Value {
     /// Whether the content is the same. The order of a hash's fields depends on how a cluster stores the hash.
     pub(crate) fn equals(&self, other: &Value) -> crate::Result<bool> {
         let is_alike = self.is_collection() && (self.kind(), self.items()) == (other.kind(), other.items());
-        Ok(self == other || is_alike && self.fingerprint()? == other.fingerprint()?)
+        Ok(self == other
+            || is_alike
+                && self.fingerprint()? == other.fingerprint()?
+                && self.stream_state()? == other.stream_state()?)
+    }
+
+    /// All of a stream but its entries. `None` for other types.
+    pub(crate) fn stream_state(&self) -> crate::Result<Option<StreamState>> {
+        if self.kind() != ValueType::Stream {
+            return Ok(None);
+        }
+        let behind_entries =
+            self.blocks().skip_while(|block| block.as_ref().is_ok_and(|it| it.shown_len() == it.len()));
+        let state = StreamState::of(behind_entries.collect::<crate::Result<Vec<_>>>()?.iter().flatten());
+        let damaged =
+            || crate::Error { kind: crate::ErrorKind::Invalid, message: "a stream is damaged".to_owned() };
+        state.map(Some).ok_or_else(damaged)
     }
 
     /// A hash of the items. Only that of a list depends on their order.
     fn fingerprint(&self) -> crate::Result<u64> {
         let mut sum = 0_u64;
         for block in self.blocks() {
-            for item in &block? {
+            // Equal groups of a stream may have different items.
+            let block = block?;
+            for item in block.iter().take(block.shown_len()) {
                 let before = if self.kind() == ValueType::List { sum } else { 0 };
                 let words = [before, name_hash(item.key), name_hash(item.value)].map(u64::to_le_bytes);
                 sum = sum.wrapping_add(name_hash(words.as_flattened()));
@@ -203,8 +246,11 @@ impl Entry {
 
     /// How many of the oldest siblings must go so that the others can be written. Replicas that have taken writes apart from each
     /// other can hold more together than a write may leave. They can also hold a collection beside older siblings, which the
-    /// write of a collection replaces.
+    /// write of a collection replaces. A namespace has no siblings.
     pub fn excess_siblings(&self) -> usize {
+        if self.key.namespace().is_some() {
+            return self.siblings.len().saturating_sub(1);
+        }
         let mut bytes = self.key.name.len();
         let fits = |sibling: &&Sibling| {
             // The record of a larger collection has only its root.

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`entry`] | a key with its values, and the order of keys |
 //! | [`cluster`], `slot_map`, `pipelines` | the servers to talk to, and the connections to them |
+//! | `namespaces` | finding and creating namespaces |
 //! | `retry`, `error` | which failures are retried, and shared errors |
 //! | [`reader`], [`writer`], `large` | reading and writing the entries of a cluster |
 //! | [`spooled`], `parts` | large collections in temporary files; joining and dividing them |
@@ -20,6 +21,7 @@ pub mod entry;
 mod error;
 mod large;
 pub mod lines;
+mod namespaces;
 pub mod pace;
 mod parts;
 mod pipelines;

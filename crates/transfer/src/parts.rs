@@ -66,14 +66,11 @@ impl PartJoiner {
 /// Checks that no field or member of joined parts is there twice. A collection in memory gets the order of its type.
 pub(crate) fn distinct(value: Value) -> Result<Value> {
     match value {
-        Value::Collection(all) if all.kind() != ValueType::List => {
-            Collection::from_unordered(all.kind(), all.iter().collect())
-                .map(Value::Collection)
-                .map_err(|_| duplicate())
-        }
-        Value::Spooled(all) if all.kind() != ValueType::List => {
-            sorted(&all, ItemOrder::Name).map(Value::Spooled)
-        }
+        _ if matches!(value.kind(), ValueType::List | ValueType::Stream) => Ok(value),
+        Value::Collection(all) => Collection::from_unordered(all.kind(), all.iter().collect())
+            .map(Value::Collection)
+            .map_err(|_| duplicate()),
+        Value::Spooled(all) => sorted(&all, ItemOrder::Name).map(Value::Spooled),
         other => Ok(other),
     }
 }

@@ -60,6 +60,15 @@ pub struct Written {
     pub trimmed: u64,
 }
 
+impl std::ops::AddAssign for Written {
+    fn add_assign(&mut self, more: Written) {
+        self.keys += more.keys;
+        self.bytes += more.bytes;
+        self.expired += more.expired;
+        self.trimmed += more.trimmed;
+    }
+}
+
 /// What an entry waits for.
 #[derive(Clone, Copy, Debug)]
 enum Awaited {
@@ -115,6 +124,11 @@ impl Writer {
 
     /// Queues an entry, and blocks while the queue is full. An error may be that of an earlier entry, and ends the writer.
     pub fn write(&mut self, mut entry: Entry) -> Result<()> {
+        assert!(
+            entry.key.namespace().is_none() || self.cluster.namespace().is_some(),
+            "a key stays in a namespace"
+        );
+        entry.key = entry.key.within(self.cluster.namespace());
         let has_expired = |at_ms: u64| at_ms <= now_ms().saturating_add_signed(self.clock_offset_ms);
         entry.siblings.retain(|sibling| !sibling.expires_ms.is_some_and(has_expired));
         if entry.siblings.is_empty() {
@@ -124,6 +138,7 @@ impl Writer {
         if let excess @ 1.. = entry.excess_siblings() {
             let (key, all) = (&entry.key, entry.siblings.len());
             let cause = match entry.siblings[excess].value {
+                _ if key.namespace().is_some() => "siblings, which a namespace cannot have",
                 Value::Collection(_) | Value::Spooled(_) => "siblings that are older than its collection",
                 Value::String(_) => "too many siblings",
             };
@@ -132,6 +147,9 @@ impl Writer {
                 .warn(format!("key {key} has {cause}: the oldest {excess} of {all} were left out"));
             entry.siblings.drain(..excess);
             self.written.trimmed += 1;
+        }
+        if entry.key.namespace().is_some() {
+            entry.siblings[0].kind = Kind::Register;
         }
         self.options.pace.take(entry.bytes());
         self.backlog.push_back(entry);

@@ -16,6 +16,9 @@ pub(super) fn open(address: &str, credentials: &Credentials, timeout: Duration) 
     let attempt = |tls: Option<&Connector>| {
         let mut client = Client::dial(address, tls, timeout)?;
         log_in(&mut client, credentials)?;
+        if let Some(name) = &credentials.namespace {
+            enter(&mut client, name)?;
+        }
         if credentials.database != 0 {
             client.call_words(&["SELECT", &credentials.database.to_string()])?;
         }
@@ -35,6 +38,14 @@ pub(super) fn open(address: &str, credentials: &Credentials, timeout: Duration) 
             attempt(None).map_err(|plain| if plain.reply().is_some() { plain } else { error })
         }
         result => result,
+    }
+}
+
+/// A namespace's own user may not choose one, but may name the one that it is in.
+fn enter(client: &mut Client, name: &str) -> Result<()> {
+    match client.call_words(&["CW.NAMESPACE", "USE", name]) {
+        Err(error) if error.reply().is_some() && client.namespace()?.as_deref() == Some(name) => Ok(()),
+        answer => answer.map(drop),
     }
 }
 

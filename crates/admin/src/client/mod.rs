@@ -75,6 +75,21 @@ impl Client {
         self.json(&[b"CW.IDENTIFY"])
     }
 
+    /// A field of `INFO clockwise`. Redis and older versions lack it.
+    pub fn info_field(&mut self, name: &str) -> Result<Option<String>> {
+        let info = self.call(&[b"INFO", b"clockwise"])?;
+        let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
+        Ok(info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::to_owned))
+    }
+
+    /// The namespace that the connection is in. `None` also if the user may not run `INFO`.
+    pub fn namespace(&mut self) -> Result<Option<String>> {
+        match self.info_field("namespace") {
+            Err(error) if error.reply().is_some_and(|reply| reply.starts_with("NOPERM")) => Ok(None),
+            name => name,
+        }
+    }
+
     /// Sends `CW.STATUS`.
     pub fn status(&mut self) -> Result<StatusView> {
         self.json(&[b"CW.STATUS"])

@@ -1,4 +1,4 @@
-//! The content of a hash, set, sorted set or list as JSON, in the shape of an export line.
+//! The content of a hash, set, sorted set, list or stream as JSON, in the shape of an export line.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Serialize, Serializer, ser::SerializeMap};
@@ -13,13 +13,20 @@ pub enum Element<'a> {
     Member(&'a [u8]),
     /// A member of a sorted set, and its score.
     Scored(&'a [u8], f64),
+    /// The two numbers of the id of a stream's entry, one of its fields, and the value.
+    EntryField((u64, u64), &'a [u8], &'a [u8]),
 }
 
 impl<'a> Element<'a> {
+    /// The id, for a field of a stream's entry.
+    pub fn entry_id(self) -> Option<(u64, u64)> {
+        if let Element::EntryField(id, ..) = self { Some(id) } else { None }
+    }
+
     /// The field or member, and the value of a field.
     pub fn strings(self) -> (&'a [u8], &'a [u8]) {
         match self {
-            Element::Field(name, value) => (name, value),
+            Element::Field(name, value) | Element::EntryField(_, name, value) => (name, value),
             Element::Member(member) | Element::Scored(member, _) => (member, &[]),
         }
     }
@@ -65,6 +72,7 @@ struct Content<'v, I> {
 enum ArrayItem<'a> {
     Member(Cow<'a, str>),
     Scored { member: Cow<'a, str>, score: Score },
+    Entry { id: String, fields: Vec<Cow<'a, str>> },
 }
 
 struct Score(f64);
@@ -75,16 +83,27 @@ impl<'a, I: Iterator<Item = Element<'a>> + Clone> Serialize for Content<'_, I> {
             true => String::from_utf8_lossy(bytes),
             false => Cow::Owned(STANDARD.encode(bytes)),
         };
-        let elements = self.view.elements.clone();
+        let mut elements = self.view.elements.clone().peekable();
         if self.view.type_name == "hash" {
             let fields = elements.map(Element::strings);
             return serializer.collect_map(fields.map(|(name, value)| (string(name), string(value))));
         }
-        serializer.collect_seq(elements.map(|element| match element {
-            Element::Scored(member, score) => {
-                ArrayItem::Scored { member: string(member), score: Score(score) }
-            }
-            other => ArrayItem::Member(string(other.strings().0)),
+        serializer.collect_seq(std::iter::from_fn(|| {
+            Some(match elements.next()? {
+                Element::EntryField(id, name, value) => {
+                    let mut fields = vec![string(name), string(value)];
+                    while let Some((name, value)) =
+                        elements.next_if(|it| it.entry_id() == Some(id)).map(Element::strings)
+                    {
+                        fields.extend([string(name), string(value)]);
+                    }
+                    ArrayItem::Entry { id: format!("{}-{}", id.0, id.1), fields }
+                }
+                Element::Scored(member, score) => {
+                    ArrayItem::Scored { member: string(member), score: Score(score) }
+                }
+                other => ArrayItem::Member(string(other.strings().0)),
+            })
         }))
     }
 }

@@ -2,7 +2,11 @@
 
 use alloc::{format, string::String};
 use bytes::Bytes;
-use clockwise_core::{key::Database, limits::KEY_BYTES, slot::Slot};
+use clockwise_core::{
+    key::{Database, Namespace},
+    limits::KEY_BYTES,
+    slot::Slot,
+};
 use clockwise_wire::decimal;
 
 /// The keys that a report lists.
@@ -75,6 +79,8 @@ pub struct KeyQuery {
     pub pattern: Option<Bytes>,
     /// `None`: all databases that the user may select.
     pub database: Option<Database>,
+    /// `None`: the sharded keyspace. It is no option: the server takes it from the login.
+    pub namespace: Option<Namespace>,
     /// The most keys in the answer.
     pub limit: usize,
     /// Where a report that reads the data begins.
@@ -92,7 +98,7 @@ impl KeyQuery {
     pub fn new(report: KeyReport) -> KeyQuery {
         let limit = if report == KeyReport::Search { 100 } else { 20 };
         let from = KeyCursor::first(Slot::FIRST);
-        KeyQuery { report, pattern: None, database: None, limit, from, budget_ms: 1_000 }
+        KeyQuery { report, pattern: None, database: None, namespace: None, limit, from, budget_ms: 1_000 }
     }
 
     /// Sets one of the report's [options](KeyReport::options). The error says what was expected.

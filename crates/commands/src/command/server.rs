@@ -228,7 +228,10 @@ pub enum AdminCommand {
         release: bool,
     },
     /// `CW.BACKUP POLICY`: the users, with the hashes of their passwords, and the settings.
-    BackupPolicy,
+    BackupPolicy {
+        /// The client backs up namespaces too.
+        with_namespaces: bool,
+    },
     /// `CW.BACKUP DONE`: a backup of the cluster is complete.
     BackupDone,
     /// `CW.MEET address …`.

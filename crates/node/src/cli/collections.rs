@@ -6,8 +6,8 @@ use clockwise_wire::resp::Reply;
 use serde_json::Value;
 
 /// Each type, with the noun for its elements.
-const TYPES: [(&str, &str); 4] =
-    [("hash", "field"), ("set", "member"), ("zset", "member"), ("list", "element")];
+const TYPES: [(&str, &str); 5] =
+    [("hash", "field"), ("set", "member"), ("zset", "member"), ("list", "element"), ("stream", "entry")];
 /// A longer first column is not aligned, so that one long field does not pad all other rows.
 const COLUMN_CHARS: usize = 40;
 
@@ -40,12 +40,17 @@ impl<'a> ReadCollection<'a> {
         };
         let field =
             |(name, value): &'a (Reply, Reply)| Some(Element::Field(name.as_bytes()?, value.as_bytes()?));
-        let elements: Option<Vec<_>> = match version.field(b"value")? {
+        let value = version.field(b"value")?;
+        let elements: Option<Vec<_>> = match value {
+            Reply::Array(entries) if type_name == "stream" => {
+                entries.iter().map(entry_fields).collect::<Option<Vec<_>>>().map(|all| all.concat())
+            }
             Reply::Map(fields) => fields.iter().map(field).collect(),
             items => items.as_elements()?.iter().map(element).collect(),
         };
         let elements = elements?;
-        Some(ReadCollection { type_name, noun, length: elements.len() as u64, elements, note: None })
+        let length = value.as_elements().map_or(elements.len(), <[_]>::len) as u64;
+        Some(ReadCollection { type_name, noun, length, elements, note: None })
     }
 
     /// An object with `type`, and `value` or `value_base64`.
@@ -59,13 +64,19 @@ impl<'a> ReadCollection<'a> {
 
     /// Such as `hash, 2 fields`.
     pub(super) fn summary(&self) -> String {
-        format!("{}, {}", self.type_name, out::counted(self.length, self.noun))
+        match self.length {
+            length @ (0 | 2..) if self.type_name == "stream" => format!("stream, {length} entries"),
+            length => format!("{}, {}", self.type_name, out::counted(length, self.noun)),
+        }
     }
 
     /// One indented line for each element: field and value, score and member, index and element, or the member.
     pub(super) fn lines(&self) -> String {
         let row = |(index, element): (usize, &Element<'_>)| match *element {
             Element::Field(name, value) => (out::quoted(name), out::quoted(value)),
+            Element::EntryField((ms, sequence), name, value) => {
+                (format!("{ms}-{sequence}"), format!("{}  {}", out::quoted(name), out::quoted(value)))
+            }
             Element::Scored(member, score) => (score_text(score), out::quoted(member)),
             Element::Member(element) if self.type_name == "list" => (index.to_string(), out::quoted(element)),
             Element::Member(member) => (out::quoted(member), String::new()),
@@ -79,6 +90,17 @@ impl<'a> ReadCollection<'a> {
         };
         rows.iter().map(line).collect()
     }
+}
+
+/// The fields of an entry as `XRANGE` answers it.
+fn entry_fields(entry: &Reply) -> Option<Vec<Element<'_>>> {
+    let [id, strings] = entry.as_elements()? else { return None };
+    let (ms, sequence) = str::from_utf8(id.as_bytes()?).ok()?.split_once('-')?;
+    let (id, (pairs, _)) = ((ms.parse().ok()?, sequence.parse().ok()?), strings.as_elements()?.as_chunks());
+    pairs
+        .iter()
+        .map(|[name, value]| Some(Element::EntryField(id, name.as_bytes()?, value.as_bytes()?)))
+        .collect()
 }
 
 /// With an exponent only where the digits would be too many.

@@ -2,7 +2,7 @@
 
 use super::{progress_line::ProgressLine, transfer_flags::TransferFlags};
 use crate::{
-    flags::ServerFlags,
+    flags::KeyspaceFlags,
     out::{self, CommandResult},
 };
 use bytes::Bytes;
@@ -46,7 +46,7 @@ pub struct Export {
     #[command(flatten)]
     transfer: TransferFlags,
     #[command(flatten)]
-    server: ServerFlags,
+    keyspace: KeyspaceFlags,
 }
 
 /// Keys, and the bytes of their names and values.
@@ -60,15 +60,22 @@ impl Export {
         if file.is_some_and(|file| file.to_string_lossy().contains("://")) {
             return Err("`export` writes a local file. Name the cluster with --server, or see `clockwise backup --to`".into());
         }
-        let cluster = self.transfer.cluster(&self.server)?;
+        let cluster = self.transfer.cluster(&self.keyspace.server())?;
+        let left_out = cluster.other_namespaces()?;
         // The line would be mixed into the keys.
         let is_hidden = file.is_none() && io::stdout().is_terminal();
         let line = if is_hidden { ProgressLine::start(false) } else { self.transfer.show_progress() };
         let pattern = self.pattern.clone().map(|pattern| Bytes::from(pattern.into_vec()));
         let progress = line.progress();
+        if !left_out.is_empty() {
+            progress.warn(format!(
+                "these namespaces are left out: {}. Export each with --namespace",
+                left_out.join(", ")
+            ));
+        }
         progress.begin("exporting");
         let reader = Reader::new(&cluster, ReadOptions { pattern, pace: self.transfer.pace(), progress });
-        let reader = reader.only(self.db.or(self.server.database).and_then(Database::new));
+        let reader = reader.only(self.db.or(self.keyspace.server().database).and_then(Database::new));
         let (keys, bytes) = match file {
             Some(file) => {
                 to_file(&reader, file).map_err(|error| named(error, &file.display().to_string()))?

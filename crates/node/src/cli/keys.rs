@@ -1,7 +1,7 @@
 //! `keys`: the hottest keys, the largest keys, and keys with siblings.
 
 use crate::{
-    flags::ServerFlags,
+    flags::KeyspaceFlags,
     out::{self, CommandResult},
 };
 use clap::{ArgGroup, Args, value_parser};
@@ -58,13 +58,13 @@ pub struct Keys {
     #[arg(long)]
     json: bool,
     #[command(flatten)]
-    server: ServerFlags,
+    keyspace: KeyspaceFlags,
 }
 
 impl Keys {
     /// Sends `CW.KEYS`, and prints the keys.
     pub fn run(self) -> CommandResult {
-        let mut client = self.server.connect()?.wait_up_to(ANSWER_TIMEOUT)?;
+        let mut client = self.keyspace.server().connect()?.wait_up_to(ANSWER_TIMEOUT)?;
         if self.hot {
             let hot: HotKeysView = self.ask(&mut client, &[])?;
             hot.unanswered
@@ -92,7 +92,7 @@ impl Keys {
             () => b"SIBLINGS",
         };
         let (limit, database) =
-            (self.limit.to_string(), self.db.or(self.server.database).map(|it| it.to_string()));
+            (self.limit.to_string(), self.db.or(self.keyspace.server().database).map(|it| it.to_string()));
         let mut words = vec![b"CW.KEYS", report, b"LIMIT", limit.as_bytes()];
         words.extend(self.pattern.iter().flat_map(|pattern| [b"MATCH", pattern.as_encoded_bytes()]));
         words.extend(database.iter().flat_map(|database| [b"DB", database.as_bytes()]));

@@ -113,8 +113,12 @@ impl Get {
         let mut command = vec!["CW.GET".to_owned(), self.key];
         self.request.options("R", self.r, &mut command);
         let reply = match client.call_words(&command) {
-            // `CW.GET` comes first, because older servers and some users have only that command.
-            Err(error) if error.reply().is_some_and(|reply| reply.starts_with("WRONGTYPE")) => {
+            // `CW.GET` comes first, because older servers and some users have only that command. A namespace refuses it.
+            Err(error)
+                if error
+                    .reply()
+                    .is_some_and(|reply| reply.starts_with("WRONGTYPE") || reply.contains("namespace")) =>
+            {
                 command[0] = "CW.READ".to_owned();
                 client.call_words(&command)?
             }

@@ -80,6 +80,7 @@ enum Command {
     /// Read the values of a key, with their context
     Get(kv::Get),
     /// Write a value
+    #[command(visible_alias = "set")]
     Put(kv::Put),
     /// Delete a key
     Del(kv::Del),

@@ -6,7 +6,7 @@ import { Failure, get } from "../lib/http.js";
 import { reload, source } from "../lib/live.js";
 import { linkWith } from "../lib/route.js";
 import { decode, fromBase64, keyText, valueText } from "../lib/text.js";
-import { card, empty, facts, message, notice, table, when } from "../parts/blocks.js";
+import { card, empty, facts, message, name, notice, table, when } from "../parts/blocks.js";
 import { collectionView, typeName } from "../parts/collection.js";
 import { command, commands, connection, shellLine } from "../parts/command.js";
 import { icon } from "../parts/icons.js";
@@ -14,22 +14,22 @@ import { badge } from "../parts/state.js";
 
 /** @import { KeyCopy, KeyDetail, StringPreview } from "../api" */
 
-/** @param {string} base64 the name, from the URL @param {string} db */
-export function keyDetails(base64, db) {
-  const id = `key ${db} ${base64}`;
+/** @param {string} base64 the name, from the URL @param {string} db @param {string} [namespace] */
+export function keyDetails(base64, db, namespace) {
+  const id = `key ${db} ${base64} ${namespace ?? ""}`;
   const load = async () => {
     if (!/^([A-Za-z\d+/]{4})*([A-Za-z\d+/]{2}==|[A-Za-z\d+/]{3}=)?$/.test(base64))
       throw new Failure(400, "the link names no key");
-    return get("keys/key", { key: fromBase64(base64), db });
+    return get("keys/key", { key: fromBase64(base64), db, namespace });
   };
   const back = h("a.back", { href: linkWith({ key: null, in: null }) }, icon("back"), "Back to the list");
   // Not on a timer: a read repairs the copies, and would hide what the user came to see.
   const again = h("button", { type: "button", onclick: () => reload(id) }, "Read again");
-  return [h("div.toolbar", back, again), when(source(id, load, false), view)];
+  return [h("div.toolbar", back, again), when(source(id, load, false), (key) => view(key, namespace))];
 }
 
-/** @param {KeyDetail} key */
-function view(key) {
+/** @param {KeyDetail} key @param {string} [namespace] */
+function view(key, namespace) {
   const { values, owners } = key;
   return [
     card(
@@ -37,6 +37,7 @@ function view(key) {
       values.length > 1 && badge("warn", `${values.length} siblings`),
       h("p.key-title", h("bdi.name", keyText(key.base64))),
       facts([
+        ["Keyspace", namespace ? name(namespace) : "Sharded"],
         ["Database", key.db],
         ["Slot", key.slot],
         ["Size", bytes(values.reduce((sum, value) => sum + value.bytes, 0))],
@@ -50,7 +51,7 @@ function view(key) {
             "div.values",
             values.map((value) => valueView(value, values.length > 1)),
           ),
-      actions(key),
+      actions(key, namespace),
     ),
     owners && card("Copies", "What each owner held before this read", copies(owners)),
   ];
@@ -96,13 +97,13 @@ function copies(owners) {
   ]);
 }
 
-/** @param {KeyDetail} key */
-function actions({ base64, db, context, values }) {
+/** @param {KeyDetail} key @param {string} [namespace] */
+function actions({ base64, db, context, values }, namespace) {
   const name = decode(fromBase64(base64));
   // `clockwise` takes only names in UTF-8, and no argument of a program can hold a zero byte.
   if (name === null || name.includes("\0")) return null;
-  const line = (/** @type {string[]} */ ...words) =>
-    shellLine(["clockwise", ...words, ...(db ? [`--db=${db}`] : []), ...connection(), "--", name]);
+  const place = [...(namespace ? [`--namespace=${namespace}`] : []), ...(db ? [`--db=${db}`] : [])];
+  const line = (/** @type {string[]} */ ...words) => shellLine(["clockwise", ...words, ...place, ...connection(), "--", name]);
   return commands(
     values.some(({ cut }) => cut) && command("Show all of it", line("get")),
     command("Show its copies", line("explain")),

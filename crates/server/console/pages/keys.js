@@ -4,7 +4,7 @@ import { h } from "../lib/dom.js";
 import { about, bytes, count, counted, duration, percent } from "../lib/format.js";
 import { live } from "../lib/live.js";
 import { linkTo, linkWith, route, submitted } from "../lib/route.js";
-import { keyText } from "../lib/text.js";
+import { keyText, visible } from "../lib/text.js";
 import { card, empty, failed, message, meter, notice, select, table, tabs, when } from "../parts/blocks.js";
 import { typeName } from "../parts/collection.js";
 import { action, commands } from "../parts/command.js";
@@ -12,7 +12,7 @@ import { badge } from "../parts/state.js";
 import { keyDetails } from "./key.js";
 import { dropScan, LIMIT, scan, stopScan } from "./scan.js";
 
-/** @import { ListedKey, Routes } from "../api" */
+/** @import { ListedKey, Routes, WhoAmI } from "../api" */
 /** @import { Filter, Scan } from "./scan.js" */
 
 const DATABASES = 16;
@@ -25,26 +25,27 @@ const LISTS = /** @type {const} */ ([
   { id: "search", title: "Search", heading: "Keys that match" },
 ]);
 
-export function keysPage() {
-  const { list, match, db, key, in: database } = route().parameters;
+/** @param {WhoAmI} me */
+export function keysPage(me) {
+  const { list, match, db, namespace, key, in: database } = route().parameters;
   // A scan runs only while its progress and its button Stop are shown.
   if (database !== undefined) {
     stopScan();
-    return keyDetails(key ?? "", database);
+    return keyDetails(key ?? "", database, namespace);
   }
   const { id, heading } = LISTS.find(({ id }) => id === list) ?? LISTS[0];
-  const filter = { match, db };
+  const filter = { match, db, namespace };
   const links = LISTS.map((tab) => ({
     title: tab.title,
     href: linkTo("keys", { list: tab.id, ...filter }),
     current: tab.id === id,
   }));
-  const flags = [...(match ? [`--match=${match}`] : []), ...(db ? [`--db=${db}`] : [])];
+  const flags = Object.entries(filter).flatMap(([flag, value]) => (value ? `--${flag}=${value}` : []));
   const footer = id !== "search" && commands(action("The same in a terminal", "keys", `--${id}`, ...flags));
   if (id === "hot") dropScan();
   const running = id !== "hot" && scan(id, filter);
   return [
-    h("div.toolbar", tabs("Lists of keys", links), filterForm(filter)),
+    h("div.toolbar", tabs("Lists of keys", links), filterForm(filter, me)),
     running
       ? card(heading, scanButton(running), scanned(running), footer)
       : card(
@@ -56,8 +57,11 @@ export function keysPage() {
   ];
 }
 
-/** @param {Filter} filter */
-function filterForm({ match, db }) {
+/** @param {Filter} filter @param {WhoAmI} me */
+function filterForm({ match, db, namespace }, me) {
+  const names = (me.may.namespaces && live("namespaces").data?.namespaces.map(({ name }) => name)) || [];
+  // The namespace of the link is there before the list has arrived.
+  const namespaces = [...new Set(["", namespace ?? "", ...names])].map((name) => [name, visible(name) || "None (sharded)"]);
   const onsubmit = (/** @type {SubmitEvent} */ event) => {
     location.hash = linkWith(submitted(event));
   };
@@ -67,6 +71,7 @@ function filterForm({ match, db }) {
     "form",
     { role: "search", onsubmit },
     h("label.field.grows", h("span", "Pattern"), pattern),
+    namespaces.length > 1 && select("Namespace", namespaces, { name: "namespace", value: namespace ?? "" }),
     select("Database", databases, { name: "db", value: db ?? "" }),
     h("button", "Apply"),
   );

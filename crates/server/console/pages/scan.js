@@ -1,11 +1,11 @@
 // A scan of all keys, step by step. It reads the servers' data, so it runs once and never on a timer.
 
 import { redraw } from "../lib/dom.js";
-import { Failure, get } from "../lib/http.js";
+import { Failure, get, queryText } from "../lib/http.js";
 
 /** @import { ListedKey } from "../api" */
 /** @typedef {"largest" | "siblings" | "search"} Kind */
-/** @typedef {{ match?: string, db?: string }} Filter */
+/** @typedef {{ match?: string, db?: string, namespace?: string }} Filter */
 
 /** The keys of a ranking, and those that a search adds before it waits for the user. */
 export const LIMIT = 50;
@@ -98,7 +98,7 @@ let last = null;
 
 /** The scan for a list. It begins when the list is opened. @param {Kind} kind @param {Filter} filter */
 export function scan(kind, filter) {
-  if (last?.kind !== kind || last.filter.match !== filter.match || last.filter.db !== filter.db) {
+  if (last?.kind !== kind || queryText(last.filter) !== queryText(filter)) {
     dropScan();
     last = new Scan(kind, filter);
   }

@@ -40,6 +40,7 @@ const FILES: &[(&str, &str)] = files![
     "pages/key.js",
     "pages/keys.js",
     "pages/login.js",
+    "pages/namespaces.js",
     "pages/overview.js",
     "pages/ring.js",
     "pages/scan.js",

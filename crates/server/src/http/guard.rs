@@ -10,6 +10,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts},
     response::{IntoResponse, Response},
 };
+use clockwise_core::key::Namespace;
 use clockwise_policy::User;
 use clockwise_wire::resp::Args;
 use serde::Serialize;
@@ -45,12 +46,17 @@ impl IntoResponse for Refusal {
 pub(super) struct Viewer<'a> {
     service: &'a dyn KeyService,
     state: &'a ConnectionState,
-    user: Arc<User>,
+    login: Login,
 }
 
 impl<'a> Viewer<'a> {
-    /// Logs in as a request for a key does, checks `Host`, and counts the connection as a client.
+    /// Logs in as a request for a key does, checks `Host`, and counts the connection as a client. Refuses the user of a namespace.
     pub(super) async fn of(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Refusal> {
+        Viewer::of_keys(served, head).await?.outside_namespaces()
+    }
+
+    /// Like [`Viewer::of`] for any user. The route must show only keys of [`Viewer::namespace`].
+    pub(super) async fn of_keys(served: &'a dyn Served, head: &'a Parts) -> Result<Viewer<'a>, Refusal> {
         let (service, state) = (served.keys().map_err(Failure::not_ready)?, connection(head));
         Viewer::admit(service, head, Login::of(service, head, state).await?)
     }
@@ -63,11 +69,27 @@ impl<'a> Viewer<'a> {
             service,
             head,
             Login::under(service.known_policy(), service, head, connection(head)).await?,
-        )
+        )?
+        .outside_namespaces()
+    }
+
+    /// Such a user may run `CLIENT LIST` or `SLOWLOG`, but a route would show all clients.
+    fn outside_namespaces(self) -> Result<Viewer<'a>, Refusal> {
+        let why = "the user of a namespace may use only /v1/kv and /v1/keys";
+        if self.user().namespace().is_none() {
+            Ok(self)
+        } else {
+            Err(Failure::forbidden(why.to_owned()).into())
+        }
+    }
+
+    /// See [`Login::namespace`].
+    pub(super) fn namespace(&self, chosen: Option<&[u8]>) -> Result<Option<Namespace>, Refusal> {
+        Ok(self.login.namespace(self.service, chosen)?)
     }
 
     fn admit(service: &'a dyn KeyService, head: &'a Parts, login: Login) -> Result<Viewer<'a>, Refusal> {
-        let viewer = Viewer { service, state: connection(head), user: login.into_user() };
+        let viewer = Viewer { service, state: connection(head), login };
         // Not "without `Authorization`": a user without a password accepts any.
         if viewer.needs_no_password() {
             check_host(service, &head.headers)?;
@@ -82,7 +104,7 @@ impl<'a> Viewer<'a> {
     }
 
     pub(super) fn user(&self) -> &Arc<User> {
-        &self.user
+        self.login.user()
     }
 
     pub(super) fn service(&self) -> &'a dyn KeyService {
@@ -91,20 +113,20 @@ impl<'a> Viewer<'a> {
 
     /// Whether anybody at the viewer's address could log in as this user.
     pub(super) fn needs_no_password(&self) -> bool {
-        keys::needs_no_password(self.service, &self.user, self.state.remote)
+        keys::needs_no_password(self.service, self.user(), self.state.remote)
     }
 
     /// Whether the user may run the command with these words.
     pub(super) fn may(&self, words: &[&[u8]]) -> bool {
-        self.user.check(&Args::from_slices(words)).is_ok()
+        self.user().check(&Args::from_slices(words)).is_ok()
     }
 
     /// Refuses and audits the request unless the user may run the command with these words.
     pub(super) fn require(&self, words: &[&[u8]]) -> Result<(), Refusal> {
-        self.user.check(&Args::from_slices(words)).map_err(|denial| {
+        self.user().check(&Args::from_slices(words)).map_err(|denial| {
             let command = String::from_utf8_lossy(words.first().copied().unwrap_or_default());
-            self.service().audit_refusal(&self.user, self.state.remote, &command, &denial);
-            Failure::forbidden(denial.explanation(self.user.name())).into()
+            self.service().audit_refusal(self.user(), self.state.remote, &command, &denial);
+            Failure::forbidden(denial.explanation(self.user().name())).into()
         })
     }
 

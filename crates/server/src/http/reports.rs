@@ -27,6 +27,7 @@ type Answer = Result<Response, Refusal>;
 const STATUS: &[&[u8]] = &[b"cw.status"];
 const CHANGE: &[&[u8]] = &[b"cw.change", b"status"];
 const USERS: &[&[u8]] = &[b"acl", b"list"];
+const NAMESPACES: &[&[u8]] = &[b"cw.namespace", b"list"];
 const POLICY: &[&[u8]] = &[b"cw.policy"];
 
 pub(super) fn routes() -> Router<Arc<dyn Served>> {
@@ -38,6 +39,7 @@ pub(super) fn routes() -> Router<Arc<dyn Served>> {
         .route("/v1/events", get(|served, head| surveyed(served, head, STATUS, report::events)))
         .route("/v1/change", get(|served, head| surveyed(served, head, CHANGE, report::change)))
         .route("/v1/ring", get(ring))
+        .route("/v1/namespaces", get(namespaces))
         .route("/v1/users", get(|served, head| of_policy(served, head, USERS, Reports::users)))
         .route("/v1/policy", get(|served, head| of_policy(served, head, POLICY, Reports::policy)))
         .route("/v1/clients", get(|served, head| listed(served, head, Listing::Clients)))
@@ -65,6 +67,7 @@ async fn who_am_i(State(served): Backend, head: Parts) -> Answer {
         "may": {
             "cluster": viewer.may(STATUS),
             "change": viewer.may(CHANGE),
+            "namespaces": viewer.may(NAMESPACES),
             "users": viewer.may(USERS),
             "policy": viewer.may(POLICY),
             "clients": viewer.may(Listing::Clients.command()),
@@ -107,6 +110,15 @@ async fn ring(State(served): Backend, head: Parts) -> Answer {
     let known = known.transpose()?;
     let snapshot = reports(&*served)?.snapshot().await.ok_or_else(stopping)?;
     answer(&viewer, move || report::ring(&snapshot, known)).await
+}
+
+async fn namespaces(State(served): Backend, head: Parts) -> Answer {
+    let viewer = Viewer::of(&*served, &head).await?;
+    viewer.require(NAMESPACES)?;
+    guard::parameters(&head.uri, &[])?;
+    let reports = Arc::clone(reports(&*served)?);
+    let snapshot = reports.snapshot().await.ok_or_else(stopping)?;
+    answer(&viewer, move || reports.namespaces(&snapshot)).await
 }
 
 async fn of_policy(

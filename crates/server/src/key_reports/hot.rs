@@ -39,7 +39,7 @@ fn rank(counts: SampleCounts, index: u64) -> Rank {
 }
 
 pub(super) fn local(shared: &Shared, limit: usize, filter: &KeyFilter) -> LocalSamples {
-    let (keys, all) = shared.hot_keys.samples(shared.clock.read().now.mono_ms);
+    let (keys, all) = shared.hot_keys.samples(shared.clock.read().now.mono_ms, filter.namespace);
     let mut ranking = Ranking::new(limit);
     for (index, (key, counts)) in (0..).zip(keys) {
         if let Some((database, name)) = filter.client_key(&key).filter(|(_, name)| filter.allows(name)) {
@@ -73,7 +73,7 @@ pub(super) fn report(
         let samples = counts.reads + counts.writes;
         if samples >= LEAST_SAMPLES {
             ranking.offer(rank(counts, index), name.len(), || HotKeyView {
-                key: placed(&members.layout, database, &name),
+                key: placed(&members.layout, database.within(query.namespace), &name),
                 requests_per_second: per_second(samples),
                 reads_per_second: per_second(counts.reads),
                 writes_per_second: per_second(counts.writes),

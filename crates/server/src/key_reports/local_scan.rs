@@ -16,6 +16,7 @@ use bytes::Bytes;
 use clockwise_admin::view::FoundKeyView;
 use clockwise_commands::{KeyReport, collection::ValueType};
 use clockwise_core::{
+    key::{self, Database, StoredKey},
     layout::Layout,
     slot::Slot,
     storage::{Page, PageEnd},
@@ -108,7 +109,8 @@ impl LocalScan<'_> {
                 match state {
                     CopyState::Lacking => self.found.lacking.insert(slot.number()),
                     CopyState::MayHaveKeys => with_keys.insert(slot),
-                    CopyState::Empty => false,
+                    // For all databases together, that state is about the sharded keyspace.
+                    CopyState::Empty => self.filter.namespace.is_some() && with_keys.insert(slot),
                 };
             }
         }
@@ -121,6 +123,17 @@ impl LocalScan<'_> {
         page
     }
 
+    /// Behind which key the next page begins. Other keyspaces of the slot are skipped, because they may be far larger.
+    fn continuation(&self, last: &Bytes) -> Option<Bytes> {
+        match StoredKey::parse(last) {
+            StoredKey::Client(database, _) if database.namespace() == self.filter.namespace => {
+                Some(last.clone())
+            }
+            _ if self.filter.namespace.is_some() => None,
+            _ => Some(last.clone().max([&key::hidden_range().0[..], &[u8::MAX]].concat().into())),
+        }
+    }
+
     fn read(&mut self, mut slots: BTreeSet<Slot>) -> Result<(), &'static str> {
         // Each page with its slot, and whether it is the first of that slot.
         let mut pages = VecDeque::new();
@@ -131,13 +144,19 @@ impl LocalScan<'_> {
                 && let Some(slot) = slots.pop_first()
                 && cut.is_none_or(|cut| u64::from(slot.number()) <= cut.0)
             {
-                pages.push_back((slot, true, self.request_page(slot, None)));
+                pages.push_back((
+                    slot,
+                    true,
+                    self.request_page(slot, self.filter.namespace.map(before_keys_of)),
+                ));
             }
             let Some((slot, is_first, page)) = pages.pop_front() else { return Ok(()) };
             match self.receive(&page)?.filter(|page| page.result.is_ok()) {
                 Some(page) => {
-                    if let (Ok(PageEnd::More), Some((last, _))) = (page.result, page.records.last()) {
-                        pages.push_back((slot, false, self.request_page(slot, Some(last.clone()))));
+                    if let (Ok(PageEnd::More), Some((last, _))) = (page.result, page.records.last())
+                        && let Some(after) = self.continuation(last)
+                    {
+                        pages.push_back((slot, false, self.request_page(slot, Some(after))));
                     }
                     let wall_ms = self.shared.clock.read().now.wall_ms;
                     page.records
@@ -183,6 +202,11 @@ impl LocalScan<'_> {
         };
         self.ranking.offer(rank, name.len(), entry);
     }
+}
+
+/// The common prefix of a namespace's stored keys.
+fn before_keys_of(namespace: key::Namespace) -> Bytes {
+    key::stored(Database::ZERO.within(Some(namespace)), Bytes::new()).slice(..key::PREFIX_BYTES - 1)
 }
 
 // An error text above contains this number.

@@ -16,7 +16,11 @@ use crate::shared::Shared;
 use bytes::Bytes;
 use clockwise_admin::view::{KeyName, PlacedKey};
 use clockwise_commands::{KeyQuery, KeyReport};
-use clockwise_core::{key::Database, layout::Layout, slot::Slot};
+use clockwise_core::{
+    key::{self, Database},
+    layout::Layout,
+    slot::Slot,
+};
 use clockwise_policy::User;
 use members::MemberClients;
 use question::Question;
@@ -121,7 +125,7 @@ fn json(value: &impl Serialize) -> String {
 
 /// A key of a client with its slot and owners.
 pub(crate) fn placed(layout: &Layout, database: Database, name: &[u8]) -> PlacedKey {
-    let slot = Slot::of_client(name);
+    let slot = Slot::of(&key::stored(database, Bytes::copy_from_slice(name)));
     let owners = layout.owners(slot).iter().map(ToString::to_string).collect();
     PlacedKey { name: KeyName::new(database.number(), name), slot: slot.number(), owners }
 }

@@ -3,15 +3,14 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_commands::{KeyQuery, KeyReport};
 use clockwise_core::{
-    key::{Database, StoredKey},
+    key::{Database, Namespace, StoredKey},
     limits::KEY_BYTES,
 };
 use clockwise_policy::{KeyAccess, User};
-use clockwise_wire::glob::Pattern;
+use clockwise_wire::{glob::Pattern, resp::Args};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-const VERSION: u32 = 1;
 /// The most slots in one question. A shard looks up the state of all its slots in one step.
 pub(super) const QUESTION_SLOTS: usize = 2_048;
 /// The highest `limit`: members are asked for more hot keys than the report has.
@@ -25,6 +24,9 @@ pub(super) struct Question {
     /// The node id of the member that is meant.
     pub(super) node: String,
     report: String,
+    /// The id and the slot of a namespace. `None`: the sharded keyspace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    namespace: Option<(u32, u16)>,
     /// The databases whose keys count.
     databases: Vec<u8>,
     /// A glob, in base64.
@@ -41,10 +43,12 @@ pub(super) struct Question {
 impl Question {
     /// The question for no member in particular, and without slots.
     pub(super) fn new(query: &KeyQuery, user: &User) -> Question {
-        let is_asked = |database: &Database| query.database.is_none_or(|asked| asked == *database);
+        let is_asked =
+            |database: &Database| query.database.is_none_or(|asked| asked.number() == database.number());
         let databases = Database::all().filter(is_asked).filter(|database| may_select(user, *database));
         Question {
-            version: VERSION,
+            version: version_for(query.namespace),
+            namespace: query.namespace.map(|it| (it.id(), it.slot_number())),
             node: String::new(),
             report: query.report.name().to_owned(),
             databases: databases.map(Database::number).collect(),
@@ -62,15 +66,24 @@ impl Question {
 
     /// The keys that the question is about and that `caller` may read. `None`: the question is invalid.
     pub(super) fn filter(&self, caller: Option<Arc<User>>) -> Option<KeyFilter> {
-        if self.version != VERSION || self.limit > QUESTION_KEYS || self.slots.len() > QUESTION_SLOTS {
+        let may_enter =
+            |caller: &Arc<User>| caller.check(&Args::from_slices(&[b"cw.namespace", b"use", b""])).is_ok();
+        let namespace = match self.namespace {
+            Some((id, slot)) => Some(Namespace::new(id, slot).filter(|_| caller.iter().all(may_enter))?),
+            None => None,
+        };
+        if self.version != version_for(namespace)
+            || self.limit > QUESTION_KEYS
+            || self.slots.len() > QUESTION_SLOTS
+        {
             return None;
         }
         let is_read = |database: &Database| {
             self.databases.contains(&database.number())
                 && caller.as_ref().is_none_or(|caller| may_select(caller, *database))
         };
-        let databases = Database::all().filter(is_read).collect();
-        let mut filter = KeyFilter { databases, pattern: None, users: Vec::from_iter(caller) };
+        let databases = Database::all().filter(is_read).map(|it| it.within(namespace)).collect();
+        let mut filter = KeyFilter { namespace, databases, pattern: None, users: Vec::from_iter(caller) };
         if let Some(pattern) = &self.pattern {
             let pattern = STANDARD.decode(pattern).ok().filter(|pattern| pattern.len() <= KEY_BYTES)?;
             filter.pattern = Some(Pattern::new(pattern.into()));
@@ -82,12 +95,18 @@ impl Question {
     }
 }
 
+/// A member that does not know namespaces would ignore the field, and answer for the sharded keyspace.
+fn version_for(namespace: Option<Namespace>) -> u32 {
+    if namespace.is_some() { 2 } else { 1 }
+}
+
 fn may_select(user: &User, database: Database) -> bool {
     user.check_database(database.to_string().as_bytes()).is_ok()
 }
 
 /// The keys that may appear in an answer.
 pub(super) struct KeyFilter {
+    pub(super) namespace: Option<Namespace>,
     databases: Vec<Database>,
     pattern: Option<Pattern>,
     /// Each of these users must have the right to read the key.

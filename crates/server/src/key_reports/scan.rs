@@ -41,9 +41,13 @@ pub(super) fn report(query: &KeyQuery, question: Question, members: MemberClient
     let ranking = Ranking::new(query.limit);
     let mut scan = ClusterScan { question, members, ranking, examined: 0, matched: 0, missing: Vec::new() };
     let (mut next, mut slots) = (query.from.slot.number(), FIRST_SLOTS);
+    let only = query.namespace.map(|it| it.slot_number());
+    if only.is_some() {
+        slots = SLOTS.into();
+    }
     let cursor = loop {
         let (began, end) = (Instant::now(), SLOTS.min(next + slots as u16));
-        if !scan.round((next..end).filter_map(Slot::new)) {
+        if !scan.round((next..end).filter(|slot| only.is_none_or(|it| it == *slot)).filter_map(Slot::new)) {
             // The next request asks these members again, so nothing of theirs is missing.
             scan.members.forget_busy();
             let is_first = next == query.from.slot.number();

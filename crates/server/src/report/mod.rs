@@ -27,7 +27,10 @@ pub(crate) use servers::servers;
 pub(crate) use surveyor::Snapshot;
 
 use crate::{limits::LISTINGS, shared::Shared, status};
-use clockwise_admin::error::Result;
+use clockwise_admin::{
+    error::Result,
+    view::{NamespaceUsage, NamespaceView},
+};
 use clockwise_policy::{Role, User};
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
@@ -86,6 +89,25 @@ impl Reports {
             })
         };
         json!({ "users": self.shared.policy.current().users.iter().map(show).collect::<Vec<_>>() })
+    }
+
+    /// All namespaces, with the usage that the members have reported.
+    pub(crate) fn namespaces(&self, snapshot: &Snapshot) -> Value {
+        let mut usage = NamespaceUsage::of_cluster(snapshot.survey.views().map(|(_, view)| view));
+        let show = |view: NamespaceView| {
+            let usage = usage.remove(&view.name).unwrap_or_default();
+            json!({
+                "name": view.name,
+                "slot": view.slot,
+                "owners": view.owners,
+                "max_bytes": view.max_bytes,
+                "eviction": view.eviction,
+                "keys": usage.keys,
+                "bytes": usage.bytes,
+                "commands_per_second": usage.commands_per_s,
+            })
+        };
+        json!({ "namespaces": status::namespaces(&self.shared).into_iter().map(show).collect::<Vec<_>>() })
     }
 
     /// The answer of `CW.POLICY`.

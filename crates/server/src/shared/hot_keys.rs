@@ -7,6 +7,7 @@
 //! eight entries instead of all. A key with more than an eighth of its set's samples is certainly in the table.
 
 use crate::sync::Mutex;
+use clockwise_core::key::{self, Namespace};
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -81,6 +82,8 @@ struct Period {
     /// The monotonic time, divided by [`PERIOD_MS`].
     number: u64,
     samples: u64,
+    /// Those of the samples that are of namespaces.
+    of_namespaces: BTreeMap<Option<Namespace>, u64>,
     sets: Vec<[Entry; WAYS]>,
 }
 
@@ -100,7 +103,12 @@ impl Periods {
         let number = now_ms / PERIOD_MS;
         if self.0.back().is_none_or(|last| last.number < number) {
             self.forget_old(now_ms);
-            self.0.push_back(Period { number, samples: 0, sets: vec![Default::default(); SETS] });
+            self.0.push_back(Period {
+                number,
+                samples: 0,
+                of_namespaces: BTreeMap::new(),
+                sets: vec![Default::default(); SETS],
+            });
         }
         self.0.back_mut().expect("a period was added if there was none")
     }
@@ -119,6 +127,9 @@ impl Period {
 
     fn add(&mut self, key: &[u8], is_write: bool) {
         self.samples += 1;
+        if key::is_namespaced(key) {
+            *self.of_namespaces.entry(key::namespace_of(key)).or_default() += 1;
+        }
         let hash = hash_of(key);
         let set = &mut self.sets[(hash >> (u64::BITS - SETS.ilog2())) as usize];
         let entry = match set.iter().position(|entry| entry.hash == hash && entry.key.as_deref() == Some(key))
@@ -168,14 +179,22 @@ impl HotKeys {
         sampler
     }
 
-    /// The samples of each stored key in the tables, and the samples of all keys.
-    pub(crate) fn samples(&self, now_ms: u64) -> (BTreeMap<Arc<[u8]>, SampleCounts>, f64) {
+    /// The samples of each stored key in the tables, and the samples of all keys of one keyspace.
+    pub(crate) fn samples(
+        &self,
+        now_ms: u64,
+        namespace: Option<Namespace>,
+    ) -> (BTreeMap<Arc<[u8]>, SampleCounts>, f64) {
         let (mut keys, mut all) = (BTreeMap::<_, SampleCounts>::new(), 0.0);
         for table in &self.0 {
             let periods = table.lock().clone();
             for period in periods.0 {
                 let weight = period.weight(now_ms);
-                all += weight * period.samples as f64;
+                let samples = match namespace {
+                    Some(_) => period.of_namespaces.get(&namespace).copied().unwrap_or(0),
+                    None => period.samples - period.of_namespaces.values().sum::<u64>(),
+                };
+                all += weight * samples as f64;
                 for entry in period.sets.into_iter().flatten().filter(|_| weight > 0.0) {
                     let Some(key) = entry.key else { continue };
                     let counts = keys.entry(key).or_default();
@@ -216,7 +235,7 @@ mod tests {
             3 => ("hot".to_owned(), true),
             _ => (format!("user:{number}"), false),
         });
-        let (mut keys, all) = hot.samples(23_000);
+        let (mut keys, all) = hot.samples(23_000, None);
         assert_near(all, 1_000_000.0);
         assert!(keys.len() <= 3 * SETS * WAYS);
         let counts = keys.remove(&b"hot"[..]).unwrap();
@@ -232,7 +251,7 @@ mod tests {
             load(&mut hot.sampler(0, keys), 0, 990_000, |number| {
                 (u64::from(number % keys == 0).to_string(), false)
             });
-            assert_near(hot.samples(9_900).0[&b"1"[..]].reads, 990_000.0 / keys as f64);
+            assert_near(hot.samples(9_900, None).0[&b"1"[..]].reads, 990_000.0 / keys as f64);
         }
     }
 
@@ -253,10 +272,10 @@ mod tests {
         let hot = HotKeys::new(1);
         let mut sampler = hot.sampler(0, 1);
         load(&mut sampler, 0, 500_000, |_| ("hot".to_owned(), false));
-        let reads = |now_ms| hot.samples(now_ms).0[&b"hot"[..]].reads;
+        let reads = |now_ms| hot.samples(now_ms, None).0[&b"hot"[..]].reads;
         assert_eq!(reads(12_500), reads(10_000) / 2.0);
-        let name = hot.samples(5_000).0.into_keys().next().unwrap();
-        assert_eq!(hot.samples(15_000), (BTreeMap::new(), 0.0));
+        let name = hot.samples(5_000, None).0.into_keys().next().unwrap();
+        assert_eq!(hot.samples(15_000, None), (BTreeMap::new(), 0.0));
         sampler.forget_old(15_000);
         assert!(Arc::strong_count(&name) == 1 && !sampler.has_samples);
     }

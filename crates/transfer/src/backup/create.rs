@@ -15,6 +15,7 @@ use super::{
 use crate::{
     Cluster, Digest, Entry, Key, Pace, Progress, Reader,
     entry::now_ms,
+    namespaces::NamespaceDefinition,
     parts::take_leading_parts,
     reader::{self, EntrySource, ReadOptions},
 };
@@ -49,7 +50,7 @@ pub struct Created {
 pub(super) trait Origin {
     fn id(&self) -> &str;
     fn policy(&self) -> Result<Vec<u8>>;
-    fn entries(&self) -> Box<dyn EntrySource>;
+    fn entries(&self, namespaces: &[NamespaceDefinition]) -> Box<dyn EntrySource>;
 }
 
 struct RunningCluster<'a>(&'a Cluster, Reader, &'a Progress);
@@ -63,13 +64,20 @@ impl Origin for RunningCluster<'_> {
         users::read(self.0, self.2)
     }
 
-    fn entries(&self) -> Box<dyn EntrySource> {
-        self.1.source(reader::ALL)
+    fn entries(&self, namespaces: &[NamespaceDefinition]) -> Box<dyn EntrySource> {
+        self.1.clone().with_namespaces(namespaces.iter().map(|it| it.place)).source(reader::ALL)
     }
 }
 
 /// Backs up a cluster. A backup that fails removes its objects, if the storage still answers.
 pub fn back_up(cluster: &Cluster, location: &Location, options: &BackupOptions) -> Result<Created> {
+    if cluster.is_confined() {
+        return Err(
+            "a backup is of the whole cluster, and this login is of a namespace: use `clockwise export`"
+                .to_owned()
+                .into(),
+        );
+    }
     if cluster.id().is_empty() {
         return Err("NOPERM the user may not run INFO, which names the cluster: use the role `backup`"
             .to_owned()
@@ -151,6 +159,8 @@ fn write_objects(
 ) -> Result<Manifest> {
     let (storage, id) = (&*location.storage, summary.id.clone());
     let objects = Objects { storage, id: &id, key: location.key.as_ref() };
+    let namespaces = users::namespaces_in(policy)?;
+    summary.namespaces = namespaces.len().try_into().ok();
     // Written before the catalog is read: unlike the marker it stays, so no listing of `prune` can miss this backup.
     let policy = objects.write(POLICY, policy, 0)?;
     let chain = choose_chain(location, &mut summary, options.full)?;
@@ -159,7 +169,8 @@ fn write_objects(
     options.progress.begin(if chain.is_empty() { "reading" } else { "comparing" });
     let earlier = (!chain.is_empty()).then(|| Merge::new(location, &chain, Part::Index)).transpose()?;
     let mut run = Run { earlier: EarlierKeys::new(earlier, lease), data, index, summary, last: None };
-    run.store_changes(origin.entries())?;
+    run.store_changes(origin.entries(&namespaces))?;
+    warn_of_changes(&namespaces, &users::namespaces_in(&origin.policy()?)?, &options.progress);
     let (data, index) = (run.data.finish()?, run.index.finish()?);
     let mut warnings = options.progress.warnings();
     // The manifest is not encrypted, and other warnings name keys.
@@ -176,6 +187,19 @@ fn write_objects(
     }
     run.earlier.renew_lease()?;
     Ok(manifest)
+}
+
+/// Warns of namespaces that were added or removed during the backup.
+fn warn_of_changes(before: &[NamespaceDefinition], after: &[NamespaceDefinition], progress: &Progress) {
+    let lacks =
+        |all: &[NamespaceDefinition], one: &NamespaceDefinition| all.iter().all(|it| it.place != one.place);
+    for added in after.iter().filter(|it| lacks(before, it)) {
+        progress.warn(format!("namespace {} was added during the backup, and is not in it", added.name));
+    }
+    if before.iter().any(|it| lacks(after, it)) {
+        // Without the name, because the manifest keeps this warning.
+        progress.warn("a namespace was removed during the backup, so its keys may be missing".to_owned());
+    }
 }
 
 /// Returns the manifests to build on, and notes the backup's place in `summary`.

@@ -12,12 +12,14 @@ use clockwise_admin::{
 };
 use ring::hmac;
 use serde::{Deserialize, Serialize};
+use std::num::NonZeroUsize;
 
 pub(super) const MANIFEST: &str = "manifest";
 /// The object with the users and settings.
 pub(super) const POLICY: &str = "policy";
 const FORMAT: &str = "clockwise-backup ";
-const VERSION: &str = "1";
+/// Only a backup with namespaces has the second version, so that a release without them restores all others.
+const VERSIONS: [&str; 2] = ["1", "2"];
 /// Enough for two million objects.
 const MANIFEST_BYTES: u64 = 256 * 1024 * 1024;
 /// The most backups in a chain.
@@ -44,6 +46,9 @@ pub struct Summary {
     pub changed_keys: u64,
     /// The keys that it notes as deleted.
     pub deleted_keys: u64,
+    /// The number of namespaces, if the cluster had any. Their names are in the policy, which may be encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespaces: Option<NonZeroUsize>,
     /// The public name of the key that encrypts it.
     pub key_id: Option<String>,
     /// Why it may lack acknowledged writes.
@@ -98,7 +103,7 @@ pub(super) struct StoredManifest {
 impl Manifest {
     pub(super) fn encode(&self, key: Option<&BackupKey>) -> Vec<u8> {
         let json = serde_json::to_string(self).expect("a manifest has no map");
-        let text = format!("{FORMAT}{VERSION}\n{json}\n");
+        let text = format!("{FORMAT}{}\n{json}\n", VERSIONS[usize::from(self.summary.namespaces.is_some())]);
         let checksum = sha256(text.as_bytes());
         let mac = key
             .map(|key| format!(" {}", hex(hmac::sign(&key.for_manifests(), checksum.as_bytes()).as_ref())));
@@ -160,7 +165,7 @@ impl StoredManifest {
         let (checksum, mac) = last.split_once(' ').unwrap_or((last, ""));
         let lines = text.strip_prefix(FORMAT).and_then(|rest| rest.split_once('\n'));
         let (version, json) = lines.filter(|_| sha256(text.as_bytes()) == checksum).ok_or_else(changed)?;
-        if version != VERSION {
+        if !VERSIONS.contains(&version) {
             return Err(BackupError::TooNew(objects.place(MANIFEST)));
         }
         let is_valid = |Manifest { summary, .. }: &Manifest| {

@@ -8,17 +8,21 @@
 //! | `record`, `object`, `manifest`, `key` | the bytes, and their encryption |
 //! | `stream` | records in objects of bounded size, and the merge of a chain's streams |
 //! | `catalog` | what a location holds |
+//! | `destinations` | the keyspace into which each keyspace of a backup is restored |
+//! | `present` | the check that a restore overwrites nothing |
 //! | `claim` | the marker of a running backup |
 //! | `create`, `restore`, `verify`, `prune`, `users` | the operations |
 
 mod catalog;
 mod claim;
 mod create;
+mod destinations;
 mod earlier;
 mod error;
 mod key;
 mod manifest;
 mod object;
+mod present;
 mod prune;
 mod record;
 mod restore;

@@ -2,21 +2,23 @@
 
 use super::{
     catalog::{Catalog, Choice},
+    destinations::{Destinations, SavedKeyspace},
     error::{BackupError, Result},
     manifest::{MANIFEST, Manifest, POLICY, Summary},
     object::Location,
+    present::PresentEntries,
     record::Content,
     stream::{Merge, Part},
-    users::Policy,
+    users::{Policy, namespaces_in},
     verify::check_objects,
 };
 use crate::{
-    Cluster, Digest, Entry, Pace, Progress, Reader, Writer,
-    reader::{self, ReadOptions, Stream},
+    Cluster, Entry, Pace, Progress, Writer,
     writer::{WriteOptions, Written},
 };
 use bytes::Bytes;
 use clockwise_wire::glob::Pattern;
+use std::collections::BTreeSet;
 
 /// What to restore, and how.
 #[derive(Clone, Debug, Default)]
@@ -25,6 +27,10 @@ pub struct RestoreOptions {
     pub choice: Choice,
     /// Only keys that match this glob.
     pub pattern: Option<Bytes>,
+    /// Only this namespace, and of the users only its own.
+    pub namespace: Option<String>,
+    /// Another name for that namespace.
+    pub new_name: Option<String>,
     /// Also writes into a cluster that has other keys or values.
     pub merge: bool,
     /// Also restores the users and the settings.
@@ -42,6 +48,8 @@ pub struct Restored {
     pub summary: Summary,
     /// The keys.
     pub written: Written,
+    /// The names of the namespaces in the cluster.
+    pub namespaces: Vec<String>,
     /// The number of users.
     pub users: usize,
     /// The number of settings.
@@ -55,31 +63,32 @@ pub fn restore(
     options: &RestoreOptions,
     announce: impl FnOnce(&Summary),
 ) -> Result<Restored> {
-    let RestoreOptions { progress, pace, .. } = options;
+    let progress = &options.progress;
+    // The users would leave the namespace that is copied, if the cluster has it.
+    if options.with_users && options.new_name.is_some() {
+        return Err("users keep their namespace, so --with-users cannot go with --as".to_owned().into());
+    }
     let backup = Restorable::open(location, &options.choice)?;
     let summary = &backup.last().summary;
     announce(summary);
-    let policy = options.with_users.then(|| backup.policy()).transpose()?;
-    let present: Stream<_> = match options.merge {
-        true => Box::new(std::iter::empty()),
-        false => Reader::new(cluster, ReadOptions::default()).entries(reader::ALL),
-    };
-    backup.check(present, progress)?;
+    let (json, only) = (backup.policy()?, options.namespace.as_deref());
+    let policy = options.with_users.then(|| Policy::decode(&json)).transpose()?;
+    let names = only.map(|name| (name, options.new_name.as_deref().unwrap_or(name)));
+    let mut destinations = Destinations::new(cluster, namespaces_in(&json)?, names)?;
+    let compared = destinations.keyspaces().filter(|_| !options.merge);
+    backup.check(compared.collect(), |keyspace| destinations.present(keyspace), progress)?;
 
     progress.begin("writing");
-    let mut writer = Writer::new(cluster, WriteOptions { pace: pace.clone(), progress: progress.clone() })?;
-    let pattern = options.pattern.clone().map(Pattern::new);
+    destinations.create()?;
     // Without the id, a repeat could choose a newer backup, even one of the half-filled cluster.
     let repeat = |error| format!("{error}. The restore is incomplete: run it again with --id {}", summary.id);
-    let is_wanted = |entry: &Entry| pattern.as_ref().is_none_or(|pattern| pattern.matches(entry.key.name()));
-    backup
-        .each(progress, |entry| if is_wanted(&entry) { Ok(writer.write(entry)?) } else { Ok(()) })
-        .map_err(repeat)?;
-    let written = writer.finish().map_err(|error| repeat(error.into()))?;
-    let applied = policy.map(|policy| policy.apply(cluster)).transpose();
+    let written = backup.write(&destinations, options).map_err(repeat)?;
+    let applied = destinations
+        .set_limits(options.merge, progress)
+        .and_then(|()| policy.map(|policy| policy.apply(cluster, only)).transpose());
     let (users, settings) =
         applied.map_err(|why| format!("the keys are restored, but {why}"))?.unwrap_or_default();
-    Ok(Restored { summary: summary.clone(), written, users, settings })
+    Ok(Restored { summary: summary.clone(), written, namespaces: destinations.names(), users, settings })
 }
 
 /// A backup with the manifests of its chain.
@@ -106,8 +115,8 @@ impl<'a> Restorable<'a> {
         self.chain.last().expect("a chain ends with the chosen backup")
     }
 
-    fn policy(&self) -> Result<Policy> {
-        Policy::decode(&self.last().objects(self.location).read(POLICY, &self.last().policy)?)
+    fn policy(&self) -> Result<Vec<u8>> {
+        self.last().objects(self.location).read(POLICY, &self.last().policy)
     }
 
     /// Visits the entries in the order of their keys.
@@ -127,38 +136,65 @@ impl<'a> Restorable<'a> {
         }
     }
 
-    /// Checks all objects, and that the cluster holds nothing that the backup lacks. So an interrupted restore passes, and
-    /// needs no state. `present` are the cluster's entries.
-    pub(super) fn check(&self, mut present: Stream<(Entry, Digest)>, progress: &Progress) -> Result<()> {
-        let occupied = || {
-            let why = "the cluster has keys or values that are not from this backup. To continue an interrupted restore, \
-                       name its backup with --id. With --merge, the keys of the backup replace those of the same name, and the others stay";
-            Err(why.to_owned().into())
-        };
-        progress.begin("checking");
-        let mut next = present.next().transpose()?;
+    /// Visits the entries with the state of their keyspace, or with `None` if that is not `wanted`. Each wanted keyspace is opened and
+    /// closed once. A slot has at most one namespace, so only one is open at a time.
+    fn each_by_keyspace<T>(
+        &self,
+        mut wanted: BTreeSet<SavedKeyspace>,
+        progress: &Progress,
+        open: impl Fn(SavedKeyspace) -> Result<T>,
+        mut visit: impl FnMut(Option<&mut T>, Entry) -> Result<()>,
+        mut close: impl FnMut(T) -> Result<()>,
+    ) -> Result<()> {
+        let mut unseen: BTreeSet<_> = namespaces_in(&self.policy()?)?.iter().map(|it| it.place).collect();
+        let (mut sharded, mut current, mut state) = (wanted.take(&None).map(&open).transpose()?, None, None);
         self.each(progress, |entry| {
-            progress.add(1, entry.bytes() as u64);
-            let Some((found, _)) = next.take_if(|(found, _)| found.key <= entry.key) else { return Ok(()) };
-            for sibling in &found.siblings {
-                let alike = entry
-                    .siblings
-                    .iter()
-                    .filter(|it| found.key == entry.key && it.expires_ms == sibling.expires_ms);
-                if !alike
-                    .map(|it| it.value.equals(&sibling.value))
-                    .collect::<crate::Result<Vec<_>>>()?
-                    .contains(&true)
-                {
-                    return occupied();
+            let Some(namespace) = entry.key.namespace() else { return visit(sharded.as_mut(), entry) };
+            if current.replace(namespace) != Some(namespace) {
+                if !unseen.remove(&namespace) {
+                    return Err(self
+                        .last()
+                        .objects(self.location)
+                        .damaged(POLICY, "lacks the namespace of a key"));
                 }
+                state.take().map(&mut close).transpose()?;
+                state = wanted.take(&current).map(&open).transpose()?;
             }
-            next = present.next().transpose()?;
-            Ok(())
+            visit(state.as_mut(), entry)
         })?;
-        if next.is_some() {
-            return occupied();
-        }
+        state.into_iter().chain(sharded).try_for_each(&mut close)?;
+        wanted.into_iter().try_for_each(|empty| close(open(empty)?))
+    }
+
+    fn write(&self, destinations: &Destinations<'_>, options: &RestoreOptions) -> Result<Written> {
+        let (pattern, mut written) = (options.pattern.clone().map(Pattern::new), Written::default());
+        let writing = WriteOptions { pace: options.pace.clone(), progress: options.progress.clone() };
+        let open = |keyspace| {
+            let cluster = destinations.cluster_of(keyspace).expect("the namespaces were created");
+            Ok(Writer::new(&cluster, writing.clone())?)
+        };
+        let write = |writer: Option<&mut Writer>, entry: Entry| {
+            let is_wanted = pattern.as_ref().is_none_or(|pattern| pattern.matches(entry.key.name()));
+            Ok(writer.filter(|_| is_wanted).map_or(Ok(()), |writer| writer.write(entry))?)
+        };
+        let finish = |writer: Writer| Ok(writer.finish().map(|more| written += more)?);
+        self.each_by_keyspace(destinations.keyspaces().collect(), &options.progress, open, write, finish)?;
+        Ok(written)
+    }
+
+    /// Checks all objects, and that the destinations of the `compared` keyspaces hold nothing that the backup lacks.
+    pub(super) fn check(
+        &self,
+        compared: BTreeSet<SavedKeyspace>,
+        present: impl Fn(SavedKeyspace) -> Result<PresentEntries>,
+        progress: &Progress,
+    ) -> Result<()> {
+        progress.begin("checking");
+        let compare = |present: Option<&mut PresentEntries>, entry: Entry| {
+            progress.add(1, entry.bytes() as u64);
+            present.map_or(Ok(()), |present| present.compare(entry))
+        };
+        self.each_by_keyspace(compared, progress, present, compare, PresentEntries::finish)?;
         for manifest in &self.chain {
             if let Some(damage) =
                 check_objects(self.location, manifest, &[Part::Index], &mut |_, _| ())?.pop()

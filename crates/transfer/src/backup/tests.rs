@@ -81,7 +81,7 @@ impl Origin for Model {
         Ok(br#"{"users":{"default":"on nopass ~* +@all"},"settings":{}}"#.to_vec())
     }
 
-    fn entries(&self) -> Box<dyn EntrySource> {
+    fn entries(&self, _: &[crate::namespaces::NamespaceDefinition]) -> Box<dyn EntrySource> {
         self.meanwhile.iter().for_each(|act| act());
         Box::new(ModelSource(self.entries.clone(), self.vanishing.clone()))
     }
@@ -107,7 +107,7 @@ fn at(folder: &Path, secret: Option<&str>) -> Location {
 
 fn restored(location: &Location, choice: &Choice) -> Result<Vec<Entry>> {
     let (backup, mut entries) = (Restorable::open(location, choice)?, Vec::new());
-    backup.check(stream([].into_iter()), &Progress::default())?;
+    backup.check([].into(), |_| unreachable!("nothing is compared"), &Progress::default())?;
     backup.each(&Progress::default(), |entry| {
         entries.push(entry);
         Ok(())
@@ -267,7 +267,9 @@ fn only_a_cluster_with_a_part_of_the_backup_is_not_refused() {
     model.back_up(&location, false, 1).unwrap();
     let backup = Restorable::open(&location, &Choice::default()).unwrap();
     let passes = |cluster: &Model| {
-        backup.check(stream(cluster.entries.values().cloned()), &Progress::default()).is_ok()
+        let present =
+            |_| present::PresentEntries::new(stream(cluster.entries.values().cloned()), String::new());
+        backup.check([None].into(), present, &Progress::default()).is_ok()
     };
     assert!(passes(&Model::new("b", 17)) && passes(&model));
     for number in 0..200 {
@@ -476,7 +478,7 @@ fn records_have_their_golden_bytes() {
     }
     let causal_hash = unhex(&of_hash.replace("000000000111", "000000010111")).unwrap();
     assert_eq!(record::decode(&mut causal_hash.into()), Err(BadRecord::Malformed));
-    let of_another_type = unhex("03010000006b020100000000020100000061").unwrap();
+    let of_another_type = unhex("03010000006b020100000000030100000061").unwrap();
     assert_eq!(record::decode(&mut of_another_type.into()), Err(BadRecord::Unknown));
 }
 
@@ -505,7 +507,7 @@ fn the_golden_chain_is_restored_and_a_later_version_is_named() {
     let written = Manifest::open(&location, last).unwrap().encode(location.key.as_ref());
     assert_eq!(written, fs::read(folder.path().join(last).join(MANIFEST)).unwrap());
 
-    let later = "clockwise-backup 2\nanything\n";
+    let later = "clockwise-backup 3\nanything\n";
     location
         .storage
         .put(last, MANIFEST, format!("{later}{}\n", object::sha256(later.as_bytes())).as_bytes())
@@ -543,4 +545,34 @@ fn leading_items_keep_their_bytes() {
     record::encode(&mut out, &record.0, &record.1);
     assert_eq!(hex(&out), "00010000006b0311000000040101660276770a003b7fedadeecb9d24");
     assert_eq!(record::decode(&mut out.into()), Ok(record));
+}
+
+#[test]
+fn a_key_of_a_namespace_keeps_its_bytes_and_needs_its_definition() {
+    let (key, mut bytes) = (key(1).within(crate::entry::Namespace::new(7, 0x0102)), Vec::new());
+    record::encode(&mut bytes, &key, &Content::Deleted);
+    assert_eq!(bytes, b"\x81\x07\0\0\0\x02\x01\x06\0\0\0cart:0\0");
+    assert_eq!(record::decode(&mut bytes.into()), Ok((key.clone(), Content::Deleted)));
+
+    let (folder, mut cluster) = (tempdir().unwrap(), Model::new("a", 0));
+    cluster.entries.insert(key.clone(), (Entry::plain(key, "v".into(), None), Digest([0; 16])));
+    let location = at(folder.path(), None);
+    cluster.back_up(&location, true, now_ms()).unwrap();
+    assert!(restored(&location, &Choice::default()).unwrap_err().to_string().contains("lacks the namespace"));
+}
+
+#[test]
+fn a_stream_keeps_its_bytes() {
+    let empty = clockwise_commands::stream_form::StreamBuilder::new(100).finish(&Default::default()).unwrap();
+    let (key, items) = (Key::new(Database::ZERO, "k".into()), b"\x0b\0\0\0\x05\x01\x01\x01\x06\0\0\0\0\0\0");
+    let whole =
+        Content::Siblings(Entry::single(key.clone(), Value::Collection(empty.clone()), None).siblings);
+    for (content, head) in [(whole, &b"\x02\x01\0\0\0\0\x02"[..]), (Content::LeadingItems(empty), b"\x04")] {
+        let mut bytes = Vec::new();
+        record::encode(&mut bytes, &key, &content);
+        assert_eq!(bytes, [b"\0\x01\0\0\0k", head, items].concat());
+        assert_eq!(record::decode(&mut bytes.clone().into()), Ok((key.clone(), content)));
+        *bytes.iter_mut().nth_back(6).unwrap() += 1;
+        assert_eq!(record::decode(&mut bytes.into()), Err(BadRecord::Malformed));
+    }
 }

@@ -3,14 +3,12 @@
 use super::error::{BackupError, Result};
 use crate::{
     Cluster, Progress,
+    namespaces::{EDIT_TIMEOUT, NamespaceDefinition},
     retry::{Retry, Setback},
 };
 use clockwise_policy::{DEFAULT_USER, Users};
 use serde::Deserialize;
-use std::{collections::BTreeMap, time::Duration};
-
-/// An edit of the policy takes up to 15 s.
-const EDIT_TIMEOUT: Duration = Duration::from_secs(30);
+use std::collections::BTreeMap;
 
 /// Asks a server for the content of the object `policy`.
 pub(super) fn read(cluster: &Cluster, progress: &Progress) -> Result<Vec<u8>> {
@@ -18,8 +16,13 @@ pub(super) fn read(cluster: &Cluster, progress: &Progress) -> Result<Vec<u8>> {
     loop {
         let answer = cluster.client().map_err(Setback::from).and_then(|mut client| {
             let address = client.address().to_owned();
-            let reply =
-                client.call(&[b"CW.BACKUP", b"POLICY"]).map_err(|error| Setback::at(&address, error))?;
+            let reply = match client.call(&[b"CW.BACKUP", b"POLICY", b"NAMESPACES"]) {
+                Err(error) if error.reply() == Some("ERR syntax error") => {
+                    client.call(&[b"CW.BACKUP", b"POLICY"])
+                }
+                reply => reply,
+            };
+            let reply = reply.map_err(|error| Setback::at(&address, error))?;
             Ok((address, reply))
         });
         match answer {
@@ -38,6 +41,17 @@ pub(super) fn read(cluster: &Cluster, progress: &Progress) -> Result<Vec<u8>> {
     }
 }
 
+/// The namespaces in the object `policy`. Its users may be of a later release.
+pub(super) fn namespaces_in(policy: &[u8]) -> Result<Vec<NamespaceDefinition>> {
+    #[derive(Deserialize)]
+    struct OnlyNamespaces {
+        #[serde(default)]
+        namespaces: Vec<NamespaceDefinition>,
+    }
+    let parsed = serde_json::from_slice(policy).map(|it: OnlyNamespaces| it.namespaces);
+    parsed.map_err(|_| BackupError::TooNew("a namespace in the backup".to_owned()))
+}
+
 #[derive(Deserialize)]
 pub(super) struct Policy {
     users: Users,
@@ -51,7 +65,9 @@ impl Policy {
     }
 
     /// Sets the settings and the users one by one; those that only the cluster has stay. Returns the numbers of users and settings.
-    pub(super) fn apply(&self, cluster: &Cluster) -> Result<(usize, usize)> {
+    /// With `only`, sets nothing but the users of that namespace.
+    pub(super) fn apply(mut self, cluster: &Cluster, only: Option<&str>) -> Result<(usize, usize)> {
+        self.settings.retain(|_, _| only.is_none());
         let mut client = cluster.client()?.wait_up_to(EDIT_TIMEOUT)?;
         if !self.settings.is_empty() {
             let words = self.settings.iter().flat_map(|(name, value)| [name.as_str(), value]);
@@ -59,7 +75,8 @@ impl Policy {
             set.map_err(|error| format!("the settings and users are not: {error}"))?;
         }
         let own = client.call(&[b"ACL", b"WHOAMI"])?;
-        let mut users: Vec<_> = self.users.iter().collect();
+        let mut users: Vec<_> =
+            self.users.iter().filter(|user| only.is_none() || user.namespace() == only).collect();
         // The cluster keeps an administrator at each step, and this connection keeps its rights until the last step.
         users.sort_by_key(|user| {
             (

@@ -1,6 +1,10 @@
 //! Parses one line, and checks it against the limits of a cluster.
 
-use super::{BASE64, PartNumber, TargetDatabase, VERSION, cause, collection::parse_collection};
+use super::{
+    BASE64, PartNumber, TargetDatabase, VERSION, cause,
+    collection::parse_collection,
+    stream::{StreamFields, StreamParser},
+};
 use crate::{
     Entry, Key, Kind, Sibling, Value,
     entry::{Database, Quoted},
@@ -33,6 +37,7 @@ struct LineFields {
     type_name: Option<String>,
     value: Option<UnparsedJson>,
     value_base64: Option<UnparsedJson>,
+    stream: Option<StreamFields>,
     kind: Option<String>,
     expires_at_ms: Option<Number>,
     siblings: Option<SiblingList>,
@@ -113,7 +118,7 @@ pub(super) fn parse_entry(line: &str, target: &mut TargetDatabase) -> Result<(En
         [Some(Some(part)), Some(Some(parts))] if (1..=parts).contains(&part) => PartNumber { part, parts },
         _ => return Err("`part` must be a number from 1 to `parts`".to_owned()),
     };
-    let siblings = match fields.siblings.take() {
+    let siblings: Vec<Sibling> = match fields.siblings.take() {
         None => vec![parse_sibling(fields)?],
         Some(_) if fields != LineFields::default() => {
             return Err(
@@ -122,12 +127,15 @@ pub(super) fn parse_entry(line: &str, target: &mut TargetDatabase) -> Result<(En
         }
         Some(SiblingList(siblings)) => siblings.into_iter().map(parse_sibling).collect::<Result<_, _>>()?,
     };
+    if number.parts > 1 && siblings.iter().any(|it| it.value.kind() == ValueType::Stream) {
+        return Err("a stream has no parts: write it as one line".to_owned());
+    }
     Ok((Entry { key: Key::new(database, name), siblings }, number))
 }
 
 fn parse_sibling(mut fields: LineFields) -> Result<Sibling, String> {
     let value_type = parse_type(fields.type_name.take())?;
-    let value = parse_value(value_type, fields.value.take(), fields.value_base64.take())?;
+    let value = parse_value(value_type, &mut fields)?;
     let kind = match fields.kind.take().as_deref() {
         None | Some("register") => Kind::Register,
         Some("causal") if value.is_collection() => return Err("only a string can be causal".to_owned()),
@@ -141,17 +149,21 @@ fn parse_sibling(mut fields: LineFields) -> Result<Sibling, String> {
     Ok(Sibling { value, kind, expires_ms })
 }
 
-fn parse_value(
-    value_type: ValueType,
-    text: Option<UnparsedJson>,
-    base64: Option<UnparsedJson>,
-) -> Result<Value, String> {
-    let (UnparsedJson(json), is_base64) = either("value", text, base64)?;
+fn parse_value(value_type: ValueType, fields: &mut LineFields) -> Result<Value, String> {
+    let (UnparsedJson(json), is_base64) = either("value", fields.value.take(), fields.value_base64.take())?;
+    if value_type == ValueType::Stream {
+        let mut parser = StreamParser::new();
+        parser.push_json(json.get(), is_base64)?;
+        return parser.finish(fields.stream.take().unwrap_or_default(), is_base64);
+    }
+    if fields.stream.is_some() {
+        return Err("only the type stream has the field `stream`".to_owned());
+    }
     if value_type != ValueType::String {
         return parse_collection(value_type, json.get(), is_base64).map(Value::Collection);
     }
     if json.get().starts_with(['{', '[']) {
-        return Err("the value is no string: give its `type` as hash, set, zset or list".to_owned());
+        return Err("the value is no string: give its `type` as hash, set, zset, list or stream".to_owned());
     }
     let string =
         serde_json::from_str(json.get()).map_err(|error| format!("in the value: {}", cause(&error)))?;
@@ -190,7 +202,7 @@ fn parse_type(name: Option<String>) -> Result<ValueType, String> {
     ValueType::from_name(name.as_bytes()).ok_or_else(|| {
         let start: String = name.chars().take(20).collect();
         format!(
-            "the type is {}, but this version stores only string, hash, set, zset and list",
+            "the type is {}, but this version stores only string, hash, set, zset, list and stream",
             Quoted(start.as_bytes())
         )
     })

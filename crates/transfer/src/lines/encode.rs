@@ -1,6 +1,6 @@
 //! Writes an entry as one line, or as several if no reader takes its collection in one.
 
-use super::{PartNumber, VERSION};
+use super::{PartNumber, VERSION, stream::write_stream};
 use crate::{
     Entry, Kind, Sibling, Value,
     parts::{first_collection, take_leading_parts},
@@ -22,7 +22,8 @@ pub fn write_entry(out: &mut impl Write, entry: &Entry) -> io::Result<()> {
     {
         *set = sorted(set, ItemOrder::Member).map_err(io::Error::other)?;
     }
-    if entry.bytes() > WHOLE_BYTES {
+    let is_stream = first_collection(&mut entry.siblings).is_some_and(|it| it.kind() == ValueType::Stream);
+    if entry.bytes() > WHOLE_BYTES && !is_stream {
         write_parts(out, entry, UNDIVIDED_BYTES)
     } else {
         write_line(out, &entry, None)
@@ -77,6 +78,9 @@ fn write_sibling(out: &mut impl Write, sibling: &Sibling) -> io::Result<()> {
 
 /// Writes `"value":…`, or `"value_base64":…` with all strings in base64 if one of them is no text.
 fn write_collection(out: &mut impl Write, collection: &Value) -> io::Result<()> {
+    if let Some(state) = collection.stream_state().map_err(io::Error::other)? {
+        return write_stream(out, collection, &state);
+    }
     let kind = collection.kind();
     let is_hash = kind == ValueType::Hash;
     let blocks = || collection.blocks().map(|block| block.map_err(io::Error::other));

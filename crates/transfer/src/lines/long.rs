@@ -1,11 +1,12 @@
 //! Moves the leading items of large collections out of a line while the line is being read. What stays is a short line of the same form.
 
-use super::collection::parse_collection;
+use super::{collection::parse_collection, stream::StreamParser};
 use crate::{
     Sibling,
     parts::{PartJoiner, distinct},
     spooled::Spool,
 };
+use clockwise_commands::collection::ValueType;
 
 /// A line stays whole up to this length, ...
 const WHOLE_LINE_BYTES: usize = 4 * 1024 * 1024;
@@ -94,15 +95,22 @@ impl MovedItems {
         let values =
             siblings.iter_mut().map(|sibling| &mut sibling.value).filter(|value| value.is_collection());
         for (number, value) in values.enumerate() {
-            let (kind, mut parts) = (value.kind(), PartJoiner::default());
+            let (kind, mut parts, mut stream) = (value.kind(), PartJoiner::default(), None);
             let named = |error: crate::Error| format!("in the {}: {error}", kind.name());
             for (block, list) in self.pieces.iter().enumerate().filter(|(_, list)| list.number == number) {
                 let json = self.spool.get(block).map_err(named)?;
                 let json =
                     str::from_utf8(&json).map_err(|_| "an item is not UTF-8: save the file as UTF-8")?;
-                parts.push(parse_collection(kind, json, list.is_base64)?);
+                match kind {
+                    ValueType::Stream => {
+                        stream.get_or_insert_with(StreamParser::new).push_json(json, list.is_base64)?
+                    }
+                    _ => parts.push(parse_collection(kind, json, list.is_base64)?),
+                }
             }
-            if !parts.is_empty() {
+            if let Some(stream) = stream {
+                *value = stream.prepend_to(value)?;
+            } else if !parts.is_empty() {
                 parts.push_all(value).map_err(named)?;
                 *value = distinct(parts.finish().expect("the parts have one type")).map_err(named)?;
             }

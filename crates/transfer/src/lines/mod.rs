@@ -8,6 +8,7 @@ mod decode;
 mod encode;
 mod long;
 mod split;
+mod stream;
 mod utf16;
 
 #[cfg(test)]

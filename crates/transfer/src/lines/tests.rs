@@ -132,7 +132,7 @@ fn a_bad_line_is_named_with_its_cause() {
         (r#"{"key":"a","value":"1","expires_at_ms":-1}"#, "leave it out"),
         (r#"{"key":"a","value":"1","expires_at_ms":0}"#, "leave it out"),
         (r#"{"v":2,"key":"a","other":1}"#, "reads version 1"),
-        (r#"{"key":"a","type":"stream","value":{"f":"1"}}"#, "the type is \"stream\""),
+        (r#"{"key":"a","type":"graph","value":{"f":"1"}}"#, "the type is \"graph\""),
         (r#"{"key":"a","siblings":[]}"#, "1 to 1024"),
         (r#"{"key":"a","value":"1","siblings":[{"value":"2"}]}"#, "into each sibling"),
         (r#"{"key":"a","siblings":[{"key":"b","value":"2"}]}"#, "a sibling has only"),
@@ -275,5 +275,49 @@ fn a_long_line_is_read_in_pieces() {
         assert!(written(&entry).trim_end() == format!(r#"{start}{{"type":"set","value":[{items}]}}]}}"#));
         let twice = read(&format!(r#"{{"key":"k","type":"set","value":["a",{items},"a"]}}"#));
         assert_eq!(twice.unwrap_err().message, "line 1: in the set: a field or member is there twice");
+    }
+}
+
+const STREAM: &str = r#"{"v":1,"db":0,"key":"events","type":"stream","value":[{"id":"1-1","fields":["f","v"]},{"id":"2-0","fields":["f","1","f","2"]}],"stream":{"last_id":"3-0","max_deleted_id":"3-0","entries_added":3,"groups":[{"name":"mail","last_id":"1-1","entries_read":1,"consumers":[{"name":"ada","seen_ms":7,"active_ms":6}],"pending":[{"id":"1-1","consumer":"ada","delivered_ms":6,"deliveries":1}]}]}}"#;
+
+fn rewritten(line: &[u8]) -> crate::Result<String> {
+    let mut out = Vec::new();
+    for entry in LineReader::new(line, TargetDatabase::AsNamed) {
+        write_entry(&mut out, &entry?).unwrap();
+    }
+    Ok(String::from_utf8(out).unwrap().trim_end().to_owned())
+}
+
+#[test]
+fn a_stream_keeps_its_line_and_a_wrong_one_is_explained() {
+    assert_eq!(rewritten(STREAM.as_bytes()).unwrap(), STREAM);
+    let short =
+        rewritten(br#"{"key":"a","type":"stream","value":[{"id":"5","fields":["\u0000",""]}]}"#).unwrap();
+    assert!(
+        short
+            .contains(r#"["AA==",""]}],"stream":{"last_id":"5-0","max_deleted_id":"0-0","entries_added":1,"#),
+        "{short}"
+    );
+    assert_eq!(rewritten(short.as_bytes()).unwrap(), short);
+    for (good, bad, why) in [
+        ("2-0", "1-1", "must rise"),
+        ("2-0", "4-0", "must cover"),
+        ("2-0", "*", "must look like"),
+        (r#","v"]"#, "]", "a value for each"),
+        ("ada", "bob", "must name a consumer"),
+        (r#"groups":["#, r#"groups":[{"name":"mail","last_id":"0"},"#, "twice"),
+        ("pending", "pendings", "unknown field"),
+        ("stream", "list", "only the type stream"),
+        (r#""db":0"#, r#""part":1,"parts":2"#, "no parts"),
+    ] {
+        let error = rewritten(STREAM.replacen(good, bad, 1).as_bytes()).unwrap_err();
+        assert!(error.message.contains(why), "{bad}: {error}");
+    }
+    for (at, byte) in (0..STREAM.len()).flat_map(|at| b"09-\"]".map(|byte| (at, byte))) {
+        let mut changed = STREAM.as_bytes().to_vec();
+        changed[at] = byte;
+        if let Ok(line) = rewritten(&changed) {
+            assert_eq!(rewritten(line.as_bytes()).unwrap(), line);
+        }
     }
 }

@@ -11,7 +11,8 @@ use super::{
 };
 use crate::{
     Cluster, Key, Result,
-    entry::{CELL_SLOTS, Database},
+    entry::{CELL_SLOTS, Namespace, rank_of},
+    error::within,
     retry::{Retry, Setback},
 };
 use clockwise_core::{
@@ -20,7 +21,11 @@ use clockwise_core::{
     snapshot::{Position, SnapshotReader},
 };
 use clockwise_wire::glob::Pattern;
-use std::{collections::VecDeque, ops::Range, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    ops::Range,
+    time::Duration,
+};
 
 /// How long the members get at first to pin a snapshot. Writes wait for that long only if a member does not answer.
 const FIRST_WAIT_MS: u64 = SNAPSHOT_WAIT_MS / 16;
@@ -29,10 +34,26 @@ const ATTEMPTS: usize = 3;
 /// The manifest keeps the warnings that end like this.
 const CONSEQUENCE: &str = "so what moved between the keys of a slot may be there twice or may be missing";
 
+/// The databases whose keys are read. A snapshot lists those of all keyspaces.
+#[derive(Clone, Debug)]
+pub(super) struct WantedDatabases {
+    /// `None` is the sharded keyspace.
+    pub(super) keyspaces: BTreeSet<Option<Namespace>>,
+    /// `None`: all numbers.
+    pub(super) number: Option<u8>,
+}
+
+impl WantedDatabases {
+    fn has(&self, key: &Key) -> bool {
+        self.keyspaces.contains(&key.namespace())
+            && self.number.is_none_or(|it| it == key.database().number())
+    }
+}
+
 pub(super) struct CellScan {
     cluster: Cluster,
     options: ReadOptions,
-    database: Option<Database>,
+    wanted: WantedDatabases,
     all: Range<u16>,
     /// The first rank that is not read completely, and the last key that was read of it.
     next_rank: u16,
@@ -50,7 +71,7 @@ impl CellScan {
     pub(super) fn new(
         cluster: Cluster,
         options: ReadOptions,
-        database: Option<Database>,
+        wanted: WantedDatabases,
         all: Range<u16>,
     ) -> CellScan {
         let (after, snapshot, by_key, ready, has_begun) = Default::default();
@@ -58,7 +79,7 @@ impl CellScan {
         CellScan {
             cluster,
             options,
-            database,
+            wanted,
             all,
             next_rank,
             after,
@@ -77,7 +98,8 @@ impl CellScan {
 
     fn take_snapshot(&mut self) -> Result<(WindowReader, String), Setback> {
         let cell = Slot::new(self.next_rank / CELL_SLOTS).expect("a cell has the number of its first slot");
-        let take = |wait_ms| SnapshotSession::take(&self.cluster, &self.options.progress, cell, wait_ms);
+        let take =
+            |wait_ms| SnapshotSession::take(&self.cluster.outside(), &self.options.progress, cell, wait_ms);
         let mut taken = take(self.wait_ms)?;
         for attempt in 1..ATTEMPTS {
             if taken.1.lacks_member {
@@ -104,10 +126,8 @@ impl CellScan {
         let torn_slot = self.after.as_ref().filter(|_| self.snapshot.is_none()).map(Key::slot);
         let (mut snapshot, server) = self.snapshot.take().map_or_else(|| self.take_snapshot(), Ok)?;
         let pattern = self.options.pattern.clone().map(Pattern::new);
-        let is_wanted = |key: &Key| {
-            self.database.is_none_or(|it| it == key.database())
-                && pattern.as_ref().is_none_or(|it| it.matches(key.name()))
-        };
+        let is_wanted =
+            |key: &Key| self.wanted.has(key) && pattern.as_ref().is_none_or(|it| it.matches(key.name()));
         let window =
             snapshot.next_window(is_wanted, baseline).map_err(|error| Setback::at(&server, error))?;
         if let Some(slot) = torn_slot {
@@ -129,7 +149,12 @@ impl CellScan {
 
     /// Prepares another attempt, or goes on without a snapshot.
     fn recover(&mut self, setback: Setback, baseline: &dyn Baseline) -> Result<()> {
+        let cause = setback.error.clone();
         let (why, end) = match setback.error.reply().filter(|_| !setback.may_pass()) {
+            Some(reply) if reply.starts_with("NOPERM") && reply.contains("namespaces") => (
+                "the cluster has namespaces, which are left out, and with them CW.SNAPSHOT needs the role `backup`",
+                self.all.end,
+            ),
             Some(reply) if reply.starts_with("NOPERM") => {
                 ("this user may not run CW.SNAPSHOT, which reads all keys", self.all.end)
             }
@@ -150,21 +175,34 @@ impl CellScan {
                 ("no quorum has kept a snapshot", end)
             }
         };
-        self.options.progress.warn(format!("slots are not of one moment: {why}, {CONSEQUENCE}"));
-        let (database, after) = (self.database, self.after.take());
-        let is_other =
-            move |key: &Key| database.is_some_and(|it| it != key.database()) || Some(key) <= after.as_ref();
+        // A listing has the keys of only one keyspace.
+        let mut others =
+            self.wanted.keyspaces.iter().flatten().filter(|it| Some(**it) != self.cluster.namespace());
+        if others.any(|it| (self.next_rank..end).contains(&rank_of(*it))) {
+            return Err(within("namespaces can be read only from a snapshot", cause));
+        }
+        self.read_by_key(why, end, baseline);
+        Ok(())
+    }
+
+    fn read_by_key(&mut self, why: &str, end: u16, baseline: &dyn Baseline) {
+        self.options.progress.warn(match self.cluster.namespace() {
+            Some(_) => format!("the namespace is not of one moment: {why}, so what moved between its keys may be there twice or may be missing"),
+            None => format!("slots are not of one moment: {why}, {CONSEQUENCE}"),
+});
+        let (wanted, after) = (self.wanted.clone(), self.after.take());
+        let is_other = move |key: &Key| !wanted.has(key) || Some(key) <= after.as_ref();
         let keys =
             Listing::new(&self.cluster, &self.options, std::mem::replace(&mut self.next_rank, end)..end);
         let keys = Box::new(keys.filter(move |key| !key.as_ref().is_ok_and(&is_other)));
         self.by_key = Some(KeyByKey::new(self.cluster.clone(), self.options.clone(), keys, baseline));
-        Ok(())
     }
 }
 
 impl EntrySource for CellScan {
     fn next_entry(&mut self, baseline: &mut dyn Baseline) -> Result<Option<ReadEntry>> {
-        if !std::mem::replace(&mut self.has_begun, true) {
+        // A namespace has no stand-ins.
+        if !std::mem::replace(&mut self.has_begun, true) && self.cluster.namespace().is_none() {
             hints::await_delivery(&self.cluster, &self.options.progress);
         }
         while self.ready.is_empty() {
@@ -173,6 +211,12 @@ impl EntrySource for CellScan {
                 self.by_key.take_if(|_| self.ready.is_empty());
             } else if self.next_rank >= self.all.end {
                 break;
+            } else if self.cluster.is_confined() {
+                self.read_by_key(
+                    "only an administrator can take a snapshot, with --namespace",
+                    self.all.end,
+                    baseline,
+                );
             } else {
                 match self.read_window(baseline) {
                     Ok(()) => {

@@ -5,8 +5,8 @@
 
 use super::ReadOptions;
 use crate::{
-    Cluster, Key, Result,
-    entry::Database,
+    Cluster, Error, ErrorKind, Key, Result,
+    entry::{Database, Namespace},
     error::{strange_reply, within},
     retry::{Retry, Setback},
 };
@@ -31,12 +31,12 @@ struct ListedPage {
 }
 
 impl ListedPage {
-    fn parse(reply: &Reply) -> Option<ListedPage> {
+    fn parse(reply: &Reply, namespace: Option<Namespace>) -> Option<ListedPage> {
         let [cursor, keys] = reply.as_elements()? else { return None };
         let key = |pair: &[Reply]| match pair {
             // A copy, so that a held key does not keep the connection's buffer.
             [Reply::Integer(database), Reply::Bulk(name)] => {
-                Some(Key::new(Database::new(*database)?, Bytes::copy_from_slice(name)))
+                Some(Key::new(Database::new(*database)?.within(namespace), Bytes::copy_from_slice(name)))
             }
             _ => None,
         };
@@ -51,6 +51,8 @@ struct Sorter {
     /// The next page to ask for. `None`: all are here.
     cursor: Option<u64>,
     end_rank: u16,
+    /// All keys have one rank, and cursors say nothing about it.
+    is_namespace: bool,
     held: BTreeSet<Key>,
     held_bytes: usize,
     most_bytes: usize,
@@ -67,6 +69,7 @@ impl Sorter {
         Sorter {
             cursor: (!ranks.is_empty()).then_some(u64::from(ranks.start) << RANK_SHIFT),
             end_rank: ranks.end,
+            is_namespace: false,
             held: BTreeSet::new(),
             held_bytes: 0,
             most_bytes,
@@ -90,7 +93,8 @@ impl Sorter {
                 self.held_bytes -= self.dropped_from.as_ref().map_or(0, memory_bytes);
             }
         }
-        self.listed_below = page.next.map_or(u64::MAX, |cursor| cursor >> RANK_SHIFT);
+        self.listed_below =
+            page.next.map_or(u64::MAX, |cursor| if self.is_namespace { 0 } else { cursor >> RANK_SHIFT });
         self.cursor = page.next.filter(|_| self.listed_below < u64::from(self.end_rank));
     }
 
@@ -101,7 +105,7 @@ impl Sorter {
             return self.held.pop_first().inspect(|key| self.held_bytes -= memory_bytes(key));
         }
         if let Some(dropped) = self.dropped_from.take_if(|key| is_listed(key)) {
-            self.listed_below = u64::from(dropped.rank());
+            self.listed_below = if self.is_namespace { 0 } else { u64::from(dropped.rank()) };
             self.cursor = Some(self.listed_below << RANK_SHIFT);
             self.resumed_at = Some(dropped);
         }
@@ -129,21 +133,31 @@ impl Listing {
             pattern: options.pattern.clone(),
             client: None,
             retry: Retry::new(cluster, &options.progress),
-            sorter: Sorter::new(ranks, SORT_BYTES),
+            sorter: match cluster.namespace() {
+                Some(_) => Sorter { is_namespace: true, ..Sorter::new(super::ALL, SORT_BYTES) },
+                None => Sorter::new(ranks, SORT_BYTES),
+            },
         }
     }
 
     fn ask(&mut self, cursor: u64) -> Result<ListedPage, Setback> {
         let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
-        let cursor = cursor.to_string();
+        let (first_rank, cursor) = (cursor >> RANK_SHIFT, cursor.to_string());
         let mut command = vec![&b"CW.LIST"[..], cursor.as_bytes(), b"COUNT", COUNT];
         command.extend(self.pattern.iter().flat_map(|pattern| [&b"MATCH"[..], pattern]));
         let page = client
             .call(&command)
             .and_then(|reply| {
-                ListedPage::parse(&reply).ok_or_else(|| strange_reply(client.address(), "CW.LIST"))
+                ListedPage::parse(&reply, self.cluster.namespace())
+                    .ok_or_else(|| strange_reply(client.address(), "CW.LIST"))
             })
             .map_err(|error| Setback::at(client.address(), within("keys could not be listed", error)))?;
+        // The sorter could lose keys that come in another order than that of their slots.
+        if !self.sorter.is_namespace && page.keys.iter().any(|key| u64::from(key.rank()) < first_rank) {
+            let message =
+                "keys come out of order. In a namespace, the user needs the right to INFO".to_owned();
+            return Err(Error { kind: ErrorKind::Invalid, message }.into());
+        }
         self.client = Some(client);
         Ok(page)
     }

@@ -20,9 +20,12 @@ pub(crate) use baseline::{Baseline, EntrySource};
 
 #[cfg(doc)]
 use crate::Key;
-use crate::{Cluster, Digest, Entry, Pace, Progress, Result, entry::Database};
+use crate::{
+    Cluster, Digest, Entry, Pace, Progress, Result,
+    entry::{Database, Namespace, rank_of},
+};
 use bytes::Bytes;
-use listing::Listing;
+use cells::WantedDatabases;
 use std::ops::Range;
 
 /// The [ranks](Key::rank) of all keys.
@@ -47,18 +50,20 @@ pub struct ReadOptions {
 pub struct Reader {
     cluster: Cluster,
     options: ReadOptions,
-    database: Option<Database>,
+    wanted: WantedDatabases,
 }
 
 impl Reader {
-    /// A reader. Nothing is sent yet.
+    /// A reader of the keyspace that the connections of `cluster` are in. Nothing is sent yet.
     pub fn new(cluster: &Cluster, options: ReadOptions) -> Reader {
-        Reader { cluster: cluster.clone(), options, database: None }
+        let wanted = WantedDatabases { keyspaces: [cluster.namespace()].into(), number: None };
+        Reader { cluster: cluster.clone(), options, wanted }
     }
 
     /// Limits [`entries`](Reader::entries) to one database. `None` is all databases.
-    pub fn only(self, database: Option<Database>) -> Reader {
-        Reader { database, ..self }
+    pub fn only(mut self, database: Option<Database>) -> Reader {
+        self.wanted.number = database.map(Database::number);
+        self
     }
 
     /// The entries whose keys have these ranks, in order.
@@ -69,12 +74,17 @@ impl Reader {
         }))
     }
 
-    /// Whether any selected key exists that the user may read.
-    pub fn has_keys(&self) -> Result<bool> {
-        Ok(Listing::new(&self.cluster, &self.options, ALL).next().transpose()?.is_some())
+    /// Also reads these namespaces, each amid the keys of its slot.
+    pub(crate) fn with_namespaces(mut self, namespaces: impl Iterator<Item = Namespace>) -> Reader {
+        self.wanted.keyspaces.extend(namespaces.map(Some));
+        self
     }
 
     pub(crate) fn source(&self, ranks: Range<u16>) -> Box<dyn EntrySource> {
-        Box::new(cells::CellScan::new(self.cluster.clone(), self.options.clone(), self.database, ranks))
+        let ranks = match self.cluster.namespace().map(rank_of) {
+            Some(rank) => rank..rank + u16::from(ranks.contains(&rank)),
+            None => ranks,
+        };
+        Box::new(cells::CellScan::new(self.cluster.clone(), self.options.clone(), self.wanted.clone(), ranks))
     }
 }

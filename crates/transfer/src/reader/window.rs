@@ -143,7 +143,9 @@ impl WindowReader {
     fn sibling(&mut self, key: &Key, version: &Version, baseline: &mut dyn Baseline) -> Result<Sibling> {
         let entry = version.entry().expect("a sibling has not expired");
         let value = match Root::of(&entry) {
-            Some(root) => self.read_pages(Slot::of_client(key.name()), &root, baseline)?,
+            Some(root) => {
+                self.read_pages(Slot::new(key.slot()).expect("a key has a slot"), &root, baseline)?
+            }
             None if entry.typed => Collection::of(&entry).map(Value::Collection),
             None => Some(Value::String(entry.bytes)),
         };

@@ -87,8 +87,11 @@ fn page(Created { summary, stored_bytes, .. }: &Created, location: &str) -> Stri
         true => String::new(),
         false => format!(", {} changed, {} deleted", summary.changed_keys, summary.deleted_keys),
     };
+    let namespaces = summary
+        .namespaces
+        .map_or(String::new(), |count| format!("; {}", out::counted(count.get() as u64, "namespace")));
     format!(
-        "Backup {} ({}) is in {location}: {} keys{changes}; {} stored in {}{}",
+        "Backup {} ({}) is in {location}: {} keys{changes}{namespaces}; {} stored in {}{}",
         summary.id,
         pages::kind(summary),
         summary.keys,

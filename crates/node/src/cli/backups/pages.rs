@@ -26,6 +26,7 @@ pub(super) fn summary_json(summary: &Summary) -> Value {
         "builds_on": summary.builds_on,
         "encrypted": summary.key_id.is_some(),
         "keys": summary.keys,
+        "namespaces": summary.namespaces.map_or(0, usize::from),
         "changed_keys": summary.changed_keys,
         "deleted_keys": summary.deleted_keys,
         "warnings": summary.warnings,

@@ -33,6 +33,12 @@ pub struct RestoreFrom {
     /// Only keys that match this pattern, such as 'cart:*'
     #[arg(long = "match", value_name = "PATTERN")]
     pattern: Option<OsString>,
+    /// Only this namespace [default: the sharded keyspace and all namespaces]
+    #[arg(long, value_name = "NAME")]
+    namespace: Option<String>,
+    /// Restore that namespace under this name
+    #[arg(long = "as", value_name = "NAME", requires = "namespace")]
+    new_name: Option<String>,
     /// Also into a cluster that has keys. Those of the backup replace keys of the same name, and the others stay
     #[arg(long)]
     merge: bool,
@@ -52,8 +58,20 @@ pub struct RestoreFrom {
 
 impl RestoreFrom {
     /// The ids of the flags that `restore COPY` refuses.
-    pub const FLAGS: [&str; 10] =
-        ["from", "at", "id", "cluster", "pattern", "merge", "with_users", "key_file", "pace", "json"];
+    pub const FLAGS: [&str; 12] = [
+        "from",
+        "at",
+        "id",
+        "cluster",
+        "pattern",
+        "namespace",
+        "new_name",
+        "merge",
+        "with_users",
+        "key_file",
+        "pace",
+        "json",
+    ];
 
     /// Checks the backup, and writes it.
     pub fn run(self) -> CommandResult {
@@ -63,12 +81,14 @@ impl RestoreFrom {
         let options = RestoreOptions {
             choice: Choice { id: self.id, cluster: self.cluster, at_ms: self.at },
             pattern: self.pattern.map(|pattern| pattern.into_encoded_bytes().into()),
+            namespace: self.namespace,
+            new_name: self.new_name,
             merge: self.merge,
             with_users: self.with_users,
             pace: self.transfer.pace(),
             progress: line.progress(),
         };
-        let Restored { summary, written, users, settings } =
+        let Restored { summary, written, namespaces, users, settings } =
             backup::restore(&location, &cluster, &options, |chosen| line.suspend(|| announce(chosen)))?;
         drop(line);
         let code = exit_code(&written);
@@ -80,6 +100,7 @@ impl RestoreFrom {
                 "expired": written.expired,
                 "trimmed": written.trimmed,
                 "warnings": options.progress.warnings(),
+                "namespaces": namespaces,
                 "users": users,
                 "settings": settings,
             });
@@ -92,6 +113,10 @@ impl RestoreFrom {
         }
         if written.trimmed > 0 {
             text += &format!("; {} lost siblings", written.trimmed);
+        }
+        if !namespaces.is_empty() {
+            let users = if self.with_users { "" } else { ", without their users" };
+            text += &format!("; namespaces{users}: {}", namespaces.join(", "));
         }
         if self.with_users {
             text += &format!("; {users} users and {settings} settings");

@@ -63,12 +63,13 @@ fn open(path: Option<&Path>) -> CommandResult<(File, String)> {
 pub(super) fn import(flags: &Import) -> CommandResult {
     let began = Instant::now();
     let (file, name) = open(flags.file.as_deref())?;
-    let cluster = flags.transfer.cluster(&flags.server)?;
-    let database = match (flags.db.and_then(Database::new), flags.server.database.and_then(Database::new)) {
-        (Some(to), _) => TargetDatabase::Moved { from: None, to },
-        (None, Some(only)) => TargetDatabase::Only(only),
-        (None, None) => TargetDatabase::AsNamed,
-    };
+    let cluster = flags.transfer.cluster(&flags.keyspace.server())?;
+    let database =
+        match (flags.db.and_then(Database::new), flags.keyspace.server().database.and_then(Database::new)) {
+            (Some(to), _) => TargetDatabase::Moved { from: None, to },
+            (None, Some(only)) => TargetDatabase::Only(only),
+            (None, None) => TargetDatabase::AsNamed,
+        };
     let line = flags.transfer.show_progress();
     let progress = line.progress();
     let metadata = file.metadata()?;

@@ -5,7 +5,7 @@ mod redis;
 
 use super::transfer_flags::TransferFlags;
 use crate::{
-    flags::ServerFlags,
+    flags::KeyspaceFlags,
     out::{self, CommandResult},
 };
 use bytes::Bytes;
@@ -38,7 +38,7 @@ pub struct Import {
     #[command(flatten)]
     transfer: TransferFlags,
     #[command(flatten)]
-    server: ServerFlags,
+    keyspace: KeyspaceFlags,
     #[command(flatten)]
     source: redis::SourceFlags,
 }

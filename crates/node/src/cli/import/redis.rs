@@ -103,12 +103,17 @@ impl SkipReport {
 
 pub(super) fn import(flags: &Import, url: &str) -> CommandResult {
     let (began, url) = (Instant::now(), parse_url(url)?);
-    if flags.server.database.is_some_and(|database| Some(database) != url.database && database != 0) {
+    if flags
+        .keyspace
+        .server()
+        .database
+        .is_some_and(|database| Some(database) != url.database && database != 0)
+    {
         return Err("keys keep their database in a copy: leave the database out of --server".into());
     }
     let selection = SourceSelection { database: url.database.map(u32::from), pattern: flags.pattern() };
     let source = RedisSource::connect(&url.servers[0], flags.source.credentials(&url)?, selection)?;
-    let cluster = flags.transfer.cluster(&flags.server)?;
+    let cluster = flags.transfer.cluster(&flags.keyspace.server())?;
     let line = flags.transfer.show_progress();
     let progress = line.progress();
     progress.begin("copying");

@@ -40,10 +40,12 @@ fn route_of(report: KeyReport) -> MethodRouter<Arc<dyn Served>> {
 }
 
 async fn serve(served: &dyn Served, head: &Parts, report: KeyReport) -> Result<Response, Refusal> {
-    let viewer = Viewer::of(served, head).await?;
+    let viewer = Viewer::of_keys(served, head).await?;
     viewer.require(&[b"cw.keys", report.name().as_bytes()])?;
     let mut query = KeyQuery::new(report);
-    for (name, value) in guard::parameters(&head.uri, report.options())? {
+    let mut parameters = guard::parameters(&head.uri, &[report.options(), &["namespace"]].concat())?;
+    query.namespace = viewer.namespace(parameters.remove("namespace").as_deref())?;
+    for (name, value) in parameters {
         query.set(name, &value).map_err(|why| Failure::bad_request(format!("`{name}`: {why}")))?;
     }
     require_database(&viewer, query.database.unwrap_or_default())?;
@@ -62,8 +64,8 @@ fn reports(served: &dyn Served) -> Result<KeyReports, Failure> {
 
 /// Every user begins in database 0. Any other database needs the right to select it.
 fn require_database(viewer: &Viewer<'_>, database: Database) -> Result<(), Refusal> {
-    match database {
-        Database::ZERO => Ok(()),
+    match database.number() {
+        0 => Ok(()),
         _ => viewer.require(&[b"select", database.to_string().as_bytes()]),
     }
 }

@@ -95,8 +95,8 @@ struct Target {
 }
 
 impl Target {
-    fn of(head: &Parts) -> Result<Target, Refusal> {
-        let mut parameters = guard::parameters(&head.uri, &["key", "db", "value_bytes"])?;
+    fn of(head: &Parts, viewer: &Viewer<'_>) -> Result<Target, Refusal> {
+        let mut parameters = guard::parameters(&head.uri, &["key", "db", "value_bytes", "namespace"])?;
         let name = parameters.remove("key").ok_or_else(|| Failure::bad_request("`key` is missing"))?;
         if name.len() > KEY_BYTES {
             return Err(Failure::bad_request(format!("`key`: expected at most {KEY_BYTES} bytes")).into());
@@ -107,14 +107,15 @@ impl Target {
             number.filter(|number| *number <= most).ok_or_else(wrong)
         };
         let database = Database::new(number("db", 0, Database::COUNT as u64 - 1)?).unwrap_or_default();
+        let database = database.within(viewer.namespace(parameters.get("namespace").map(Vec::as_slice))?);
         let value_bytes = number("value_bytes", VALUE_BYTES, MOST_VALUE_BYTES)? as usize;
         Ok(Target { database, name: name.into(), value_bytes })
     }
 }
 
 pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<Response, Refusal> {
-    let viewer = Viewer::of(&*served, &head).await?;
-    let (keys, target) = (viewer.service(), Target::of(&head)?);
+    let viewer = Viewer::of_keys(&*served, &head).await?;
+    let (keys, target) = (viewer.service(), Target::of(&head, &viewer)?);
     require_database(&viewer, target.database)?;
     viewer.require(&[b"cw.get", &target.name])?;
     let may_explain = viewer.may(&[b"cw.explain", &target.name]);
@@ -145,7 +146,11 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
     };
     let (clock_threshold, wall_ms) = (keys.settings().clock_threshold, keys.wall_ms());
     let versions = version_view::Viewer { layout: Some(&layout), clock_threshold, wall_ms };
-    let sealed = record.token().seal(&layout.spec().token_key, &key).ok().filter(|_| read_error.is_none());
+    let sealed = record
+        .token()
+        .seal(&layout.spec().token_key, &key)
+        .ok()
+        .filter(|_| read_error.is_none() && !key::is_namespaced(&key));
     if version_view::has_collection(&record, wall_ms) {
         viewer.require(&[b"cw.read", &target.name])?;
     }

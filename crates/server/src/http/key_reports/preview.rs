@@ -49,8 +49,11 @@ impl<'a> Preview<'a> {
         for whole in collection_view::elements(collection) {
             let Some(room) = left.checked_sub(ELEMENT_BYTES).filter(|_| !element_cut) else { break };
             let element = match whole {
-                Element::Field(name, _) if name.len() > room => break,
+                Element::Field(name, _) | Element::EntryField(_, name, _) if name.len() > room => break,
                 Element::Field(name, value) => Element::Field(name, beginning(value, room - name.len()).1),
+                Element::EntryField(id, name, value) => {
+                    Element::EntryField(id, name, beginning(value, room - name.len()).1)
+                }
                 Element::Member(member) => Element::Member(beginning(member, room).1),
                 Element::Scored(member, score) => Element::Scored(beginning(member, room).1, score),
             };
@@ -60,7 +63,12 @@ impl<'a> Preview<'a> {
             (left, element_cut) = (room - size(element), size(element) < size(whole));
             shown.push(element);
         }
-        let (length, cut) = (collection.len(), element_cut || shown.len() < collection.len());
+        let next = collection_view::elements(collection).nth(shown.len());
+        element_cut |= shown
+            .last()
+            .and_then(|last| last.entry_id())
+            .is_some_and(|id| next.and_then(Element::entry_id) == Some(id));
+        let (length, cut) = (collection.shown_len(), element_cut || next.is_some());
         let content = CollectionView { type_name: collection.kind().name(), elements: shown.into_iter() };
         Preview::Collection { content, length, cut, element_cut }
     }

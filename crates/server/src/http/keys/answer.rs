@@ -145,9 +145,9 @@ pub(super) fn written(keys: &dyn KeyService, key: &[u8], written: &WriteAnswer, 
     with_headers(response, context.as_deref(), &written.receipt)
 }
 
-/// The context as text. `None` if it is too long.
+/// The context as text. `None` if it is too long, and in a namespace.
 fn seal(keys: &dyn KeyService, token: &Token, key: &[u8]) -> Option<String> {
-    let layout = keys.layout()?;
+    let layout = keys.layout().filter(|_| !clockwise_core::key::is_namespaced(key))?;
     token.seal(&layout.spec().token_key, key).ok().map(|sealed| context::to_text(&sealed))
 }
 

@@ -56,6 +56,12 @@ impl Failure {
         Failure::rejected(StatusCode::BAD_REQUEST, "bad_context", message)
     }
 
+    /// Not 404, which says that a key has no value.
+    pub(super) fn no_namespace() -> Failure {
+        let message = "there is no such namespace: see `clockwise namespace list`";
+        Failure::rejected(StatusCode::BAD_REQUEST, "no_such_namespace", message)
+    }
+
     pub(super) fn old_member(member: MemberNumber) -> Failure {
         let message =
             format!("{member} runs a version that does not know levels by data centre: upgrade it first");

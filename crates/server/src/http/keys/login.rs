@@ -6,6 +6,7 @@ use super::{CONTEXT, Failure, Form, KeyService, Target, Verb};
 use crate::http::{LoginRefusal, connection::ConnectionState, tls::CertificateName, web_pages};
 use axum::http::{HeaderMap, header, request::Parts};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use clockwise_core::key::Namespace;
 use clockwise_policy::{ClusterPolicy, DEFAULT_USER, Denial, User};
 use clockwise_wire::resp::Args;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -82,14 +83,27 @@ impl Login {
                 })?
             }
         };
-        if user.namespace().is_some() {
-            return Err(Failure::forbidden("the users of a namespace cannot use HTTP".to_owned()));
-        }
         Ok(Login { user, address, policy })
     }
 
-    pub(in crate::http) fn into_user(self) -> Arc<User> {
-        self.user
+    pub(in crate::http) fn user(&self) -> &Arc<User> {
+        &self.user
+    }
+
+    /// The namespace of a request: the user's own, or the one that an administrator has `chosen`. `None`: the sharded keyspace.
+    pub(in crate::http) fn namespace(
+        &self,
+        keys: &dyn KeyService,
+        chosen: Option<&[u8]>,
+    ) -> Result<Option<Namespace>, Failure> {
+        let own = self.user.namespace().map(str::as_bytes);
+        let Some(name) = chosen.or(own) else { return Ok(None) };
+        if Some(name) != own {
+            let args = Args::from_slices(&[b"cw.namespace", b"use", name]);
+            self.user.check(&args).map_err(|denial| self.refusal(keys, "cw.namespace", &denial))?;
+        }
+        let entry = str::from_utf8(name).ok().and_then(|name| self.policy.namespaces.get(name));
+        entry.map(|entry| Some(entry.namespace)).ok_or_else(Failure::no_namespace)
     }
 
     /// Refuses a stranger's web page unless it knows a password. Other programs may use any name for the server.

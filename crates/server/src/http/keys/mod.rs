@@ -42,7 +42,8 @@ use axum::{
 use bytes::Bytes;
 use clockwise_core::{
     key,
-    request::{Basis, Op, Outcome, Request as KeyRequest},
+    request::{Basis, Level, Op, Outcome, Request as KeyRequest},
+    slot::Slot,
     version::Token,
 };
 use clockwise_wire::context;
@@ -102,12 +103,16 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
     let target = target::read(&head.uri, verb)?;
     login.check(keys, verb, &target, &head.headers)?;
     let Target { options, expiry, .. } = target;
-    let key = key::stored(target.database, target.key.clone());
+    let namespace = login.namespace(keys, target.namespace.as_deref())?;
+    let key = key::stored(target.database.within(namespace), target.key.clone());
     if key::is_hidden(&key) {
         keys.allows_hidden_keys().map_err(Failure::no_hidden_keys)?;
     }
     let defaults = keys.request_defaults();
     let level = options.level(if verb == Verb::Get { defaults.read } else { defaults.write });
+    if namespace.is_some() {
+        refuse_weak_level(keys, &key, options.level(Level::MAJORITY))?;
+    }
     if let Some(member) = keys.lacks_level(level) {
         return Err(Failure::old_member(member));
     }
@@ -122,7 +127,11 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
             guard = Some(memory);
             // The client decides when the value arrives, and may have lost its rights by then.
             if login.is_outdated(keys) {
-                Login::of(keys, head, state).await?.check(keys, verb, &target, &head.headers)?;
+                let login = Login::of(keys, head, state).await?;
+                login.check(keys, verb, &target, &head.headers)?;
+                if login.namespace(keys, target.namespace.as_deref())? != namespace {
+                    return Err(Failure::no_namespace());
+                }
             }
             Op::Set { basis, value, expires_ms: expiry.map(|expiry| expiry.at_ms(keys.wall_ms())) }
         }
@@ -149,10 +158,22 @@ async fn answer(served: &dyn Served, head: &Parts, input: &mut RequestBody) -> R
     }
 }
 
+/// A client that names a weak level expects an answer without a majority, which a namespace does not give.
+fn refuse_weak_level(keys: &dyn KeyService, key: &[u8], named: Level) -> Result<(), Failure> {
+    let owners = keys.layout().map_or(0, |layout| layout.owners(Slot::of(key)).len());
+    let why = "every request in a namespace needs a majority of its owners: leave the level out";
+    if named.at_least_majority(owners) == named { Ok(()) } else { Err(Failure::bad_request(why)) }
+}
+
 /// A write with a context is causal, one without is plain.
 fn basis(keys: &dyn KeyService, key: &[u8], headers: &HeaderMap) -> Result<Basis, Failure> {
     let mut given = headers.get_all(CONTEXT).iter();
     let Some(text) = given.next() else { return Ok(Basis::Plain) };
+    if key::is_namespaced(key) {
+        return Err(Failure::bad_context(
+            "a namespace has one order of writes, and so no siblings and no contexts",
+        ));
+    }
     if given.next().is_some() {
         return Err(Failure::bad_context("there are two contexts: send the last one that you got"));
     }

@@ -22,6 +22,8 @@ pub(super) struct Target {
     /// The key as the client names it.
     pub(super) key: Bytes,
     pub(super) database: Database,
+    /// The name of the namespace that the request chooses.
+    pub(super) namespace: Option<Vec<u8>>,
     pub(super) options: RequestOptions,
     pub(super) expiry: Option<Expiry>,
 }
@@ -30,9 +32,9 @@ impl Verb {
     /// The query parameters that the method accepts.
     fn parameters(self) -> &'static [&'static str] {
         match self {
-            Verb::Get => &["r", "level", "timeout_ms", "db"],
-            Verb::Put => &["w", "level", "timeout_ms", "ttl_ms", "db"],
-            Verb::Delete => &["w", "level", "timeout_ms", "db"],
+            Verb::Get => &["r", "level", "timeout_ms", "db", "namespace"],
+            Verb::Put => &["w", "level", "timeout_ms", "ttl_ms", "db", "namespace"],
+            Verb::Delete => &["w", "level", "timeout_ms", "db", "namespace"],
         }
     }
 }
@@ -54,6 +56,7 @@ pub(super) fn read(uri: &Uri, verb: Verb) -> Result<Target, Failure> {
     let mut target = Target {
         key: key.into(),
         database: Database::ZERO,
+        namespace: None,
         options: RequestOptions::default(),
         expiry: None,
     };
@@ -86,6 +89,7 @@ impl Target {
                 let database = decimal::parse_u64(value).and_then(Database::new);
                 self.database = database.ok_or("expected the number of a database, 0 to 15")?;
             }
+            "namespace" => self.namespace = Some(value.to_vec()),
             "ttl_ms" => {
                 self.expiry =
                     Some(Expiry::after_ms(value).ok_or("expected a number of milliseconds, at least 1")?);

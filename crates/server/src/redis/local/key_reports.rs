@@ -20,7 +20,8 @@ use std::sync::Arc;
 type Done = Box<dyn FnOnce(Result<String, String>) + Send>;
 
 /// `CW.KEYS HOT`, `LARGEST`, `SIBLINGS` and `SEARCH`.
-pub(crate) fn report(query: KeyQuery, client: &Connection, driver: &Driver) -> LocalReply {
+pub(crate) fn report(mut query: KeyQuery, client: &Connection, driver: &Driver) -> LocalReply {
+    query.namespace = client.session.database.namespace();
     let user = client.session.login.user();
     if let Some(Err(denial)) = query.database.map(|it| user.check_database(it.to_string().as_bytes())) {
         let text = denial.error(user.name());

@@ -113,6 +113,16 @@ impl Handler<'_> {
         if !allows_snapshots(protocol) {
             return self.reply(|writer| writer.error("ERR a member may run a version that has no snapshots"));
         }
+        // A snapshot has all keyspaces of its slots, and a page does not say whose it is.
+        let namespaces = &self.driver.shared.policy.current().namespaces;
+        let backup = clockwise_wire::resp::Args::from_slices(&[b"cw.backup"]);
+        if !(namespaces.is_empty() && namespaces.removed().is_empty())
+            && self.client.session.login.user().check(&backup).is_err()
+        {
+            return self.reply(|writer| {
+                writer.error("NOPERM a snapshot includes the namespaces, so it needs the right to CW.BACKUP")
+            });
+        }
         let seq = self.begin_barrier(PendingWork::One(ReplyKind::Snapshot));
         self.driver.submit_snapshot(self.requester(seq, 0), query);
     }
