@@ -32,7 +32,7 @@ fn names(folder: &Path) -> Vec<String> {
 }
 
 /// Restores the copies in a folder. Returns a cluster whose servers are not started, and which of them have a folder.
-fn restore(copies: &Path, more: &[&str]) -> Result<(TestCluster, Vec<usize>), Finished> {
+pub fn restore(copies: &Path, more: &[&str]) -> Result<(TestCluster, Vec<usize>), Finished> {
     let members = names(copies);
     let restored = TestCluster::planned(members.len(), 1, &FLAGS);
     let data = restored.folder.path().join("restored");

@@ -3,7 +3,7 @@
 mod browser;
 mod files;
 
-use super::harness::{Pipe, TestCluster, eventually, finish, lock_interfaces, ok};
+use super::harness::{Pipe, TestCluster, add_namespace, eventually, finish, lock_interfaces, ok};
 use browser::Browser;
 use clockwise_wire::resp::Reply;
 use serde_json::{Value, json};
@@ -47,6 +47,10 @@ fn the_console_shows_a_cluster_through_a_failure_and_a_join() {
     with_hot_key(&mut client, || browser.step("hotKey"));
     browser.step("phone");
     browser.step("keys");
+    let mut tenant = add_namespace(cluster.plain(0), "app");
+    assert_eq!(tenant.text(&format!("XADD {MARKUP} 1-1 {MARKUP} {MARKUP}")), "1-1");
+    assert_eq!(tenant.say(&format!("XGROUP CREATE {MARKUP} {MARKUP} 0")), ok());
+    browser.step("namespaces");
     browser.step("keyboard");
     browser.step("endlessScan");
     browser.step("outdated");

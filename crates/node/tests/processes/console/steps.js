@@ -119,6 +119,21 @@ async function keys(tab) {
   await tab.sees("main", "The link names no key");
 }
 
+/** @param {Tab} tab */
+async function namespaces(tab) {
+  const { markup } = tab.facts;
+  await tab.open("namespaces");
+  await tab.sees("Namespaces", /app 1 \d+ B None none \S+ s\d, s\d, s\d/);
+  await tab.shoot("namespaces");
+  await tab.page.click("tbody a");
+  await tab.sees("Keys that match", `${markup} Stream`, "1 key found");
+  await tab.shoot("namespace keys");
+  await tab.page.click("tbody a");
+  await tab.sees("Key", "Keyspace app", `1-1 ${markup} ${markup}`, "1 entry");
+  await tab.shoot("stream");
+  assert.match(await tab.runCommand("Show its copies"), /stream/);
+}
+
 /** A scan that would never end gives its warnings, and stops when its list is left. @param {Tab} tab */
 async function endlessScan(tab) {
   const { page } = tab;
@@ -179,7 +194,7 @@ async function phone(tab) {
   const lists = ["users", "clients", "settings", "slowlog", "policy"].map((list) => `access?list=${list}`);
   const keys = ["keys?list=largest", keyPlace("long".repeat(200)), keyPlace(`conflict:${tab.facts.markup}`)];
   await tab.resize("phone");
-  for (const [at, place] of ["overview", "servers?server=s1", "ring", ...keys, ...lists].entries()) {
+  for (const [at, place] of ["overview", "servers?server=s1", "ring", "namespaces", ...keys, ...lists].entries()) {
     await tab.open(place);
     await tab.has(".loading, .card > .meter", 0);
     // Cards clip what is too wide, so the page's width alone would not tell.
@@ -332,6 +347,7 @@ module.exports = {
   allWell,
   hotKey,
   keys,
+  namespaces,
   endlessScan,
   outdated,
   phone,

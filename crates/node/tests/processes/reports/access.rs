@@ -6,12 +6,13 @@ use clockwise_policy::Role;
 use serde_json::{Value, json};
 
 /// Each route with its flag in `/v1/whoami`.
-const ROUTES: [(&str, &str); 10] = [
+const ROUTES: [(&str, &str); 11] = [
     ("cluster", "cluster"),
     ("servers", "cluster"),
     ("ring", "cluster"),
     ("events", "cluster"),
     ("change", "change"),
+    ("namespaces", "namespaces"),
     ("users", "users"),
     ("policy", "policy"),
     ("clients", "clients"),

@@ -21,8 +21,9 @@ def filter_failure(
         # These are refusals too. And the limits are in bytes, while a schema counts characters.
         return not isinstance(failure, (AcceptedNegativeData, RejectedPositiveData))
     if isinstance(failure, RejectedPositiveData):
-        # Only a server can make a context, and the highest level depends on the cluster.
-        return '"bad_context"' not in response.text and "keys have 3 replicas" not in response.text
+        # Only a server can make a context, and the highest level and the namespaces depend on the cluster.
+        causes = ('"bad_context"', '"no_such_namespace"', "keys have 3 replicas")
+        return not any(cause in response.text for cause in causes)
     if isinstance(failure, ServerError):
         # A deadline of a few milliseconds may pass.
         return not (response.status_code in (503, 504) and "timeout_ms" in (case.query or {}))

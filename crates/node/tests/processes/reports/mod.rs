@@ -4,6 +4,7 @@
 mod access;
 mod collections;
 mod description;
+mod namespaces;
 mod schema;
 mod states;
 mod weakenings;

@@ -201,7 +201,6 @@ fn collections_come_from_a_redis_and_go_back_unchanged() {
     };
     let reads = fill(redis);
     say(redis, &format!("HSET long a {}", "x".repeat(9 << 20)));
-    say(redis, "XADD stream * f v");
     say(redis, "HSET fields f v");
     // From Redis 7.4 and Valkey 9.
     let fields_expire = redis.call(&[b"HEXPIRE", b"fields", b"9000", b"FIELDS", b"1", b"f"]).unwrap();
@@ -221,7 +220,7 @@ fn collections_come_from_a_redis_and_go_back_unchanged() {
         let skipped: String =
             skipped.map(|it| format!("{} {}\n", it["key"], it["reason"]).replace('"', "")).collect();
         let last = if fields_expire { "fields field_expiry" } else { "" };
-        assert_same_lines(&skipped, &format!("long value_too_long\nstream type\n{last}"));
+        assert_same_lines(&skipped, &format!("long value_too_long\n{last}"));
         assert_eq!(result["keys"], reads.len() + usize::from(!fields_expire));
     }
     assert_eq!(say(&mut pipe, "PEXPIRETIME hash:5"), Reply::Integer(LATER_MS as i64));

@@ -33,7 +33,7 @@ fn fill(redis: &mut Pipe) -> String {
     set_numbered(redis, &numbers);
     let large = "x".repeat(8 << 20);
     let commands = format!(
-        "SET large {large};SET empty ;SET longer x{large};SET {} v;XADD stream * f v;XADD \x1b[2J\nset * f v;\
+        "SET large {large};SET empty ;SET longer x{large};SET {} v;SET \x1b[2J\nset x{large};\
          SELECT 15;SET last 1;SELECT 16;SET beyond 1;SELECT 0",
         "k".repeat(4_097)
     );
@@ -91,18 +91,18 @@ fn a_redis_is_copied_and_each_key_that_is_left_is_named() {
     let named = |key: &Value| {
         format!("{} {:.6} {}\n", key["db"], key["key"].as_str().unwrap_or("base64"), key["reason"])
     };
-    let left = "0 longer \"value_too_long\"\n0 kkkkkk \"key_too_long\"\n0 stream \"type\"\n\
-                0 base64 \"type\"\n16 beyond \"database\"";
+    let left = "0 longer \"value_too_long\"\n0 kkkkkk \"key_too_long\"\n\
+                0 base64 \"value_too_long\"\n16 beyond \"database\"";
     assert_same_lines(
         &result["skipped_keys"].as_array().unwrap().iter().map(named).collect::<String>(),
         left,
     );
-    assert_eq!([&result["keys"], &result["skipped"]], [2_503, 5]);
+    assert_eq!([&result["keys"], &result["skipped"]], [2_503, 4]);
     assert_same_lines(&succeed(server, &["export"]), &expected);
     let url = format!("redis://copier:sesame@{address}");
     let done = run(server, &["import", "--from", &url, "--match", "*set"]);
     assert!(
-        done.out.starts_with("Skipped key \"\\u{1b}[2J\\nset\" of database 0: its type is stream"),
+        done.out.starts_with("Skipped key \"\\u{1b}[2J\\nset\" of database 0: its value has"),
         "{done:?}"
     );
     assert!(succeed(server, &["import", "--from", &format!("{url}/15")]).starts_with("Imported 1 key "));

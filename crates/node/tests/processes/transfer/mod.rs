@@ -7,6 +7,8 @@ mod from_redis;
 mod large;
 mod measured;
 mod moments;
+mod namespaces;
+mod streams;
 
 use crate::harness::{Finished, Pipe, TestCluster, clockwise, eventually, finish};
 use clockwise_wire::resp::Reply;
