@@ -121,6 +121,9 @@ impl RestoreFrom {
         if self.with_users {
             text += &format!("; {users} users and {settings} settings");
         }
+        if !namespaces.is_empty() && !self.with_users {
+            text += "\nFor a new namespace, `clockwise namespace set NAME --new-password` makes a login";
+        }
         out::done(text).map(|_| code)
     }
 }
