@@ -66,7 +66,7 @@ pub fn restore(
     let progress = &options.progress;
     // The users would leave the namespace that is copied, if the cluster has it.
     if options.with_users && options.new_name.is_some() {
-        return Err("users keep their namespace, so --with-users cannot go with --as".to_owned().into());
+        return Err("users keep their namespace, so --with-users cannot go with --into".to_owned().into());
     }
     let backup = Restorable::open(location, &options.choice)?;
     let summary = &backup.last().summary;

@@ -37,7 +37,7 @@ pub struct RestoreFrom {
     #[arg(long, value_name = "NAME")]
     namespace: Option<String>,
     /// Restore that namespace under this name
-    #[arg(long = "as", value_name = "NAME", requires = "namespace")]
+    #[arg(long = "into", value_name = "NAME", requires = "namespace")]
     new_name: Option<String>,
     /// Also into a cluster that has keys. Those of the backup replace keys of the same name, and the others stay
     #[arg(long)]

@@ -85,8 +85,8 @@ fn assert_one_moment(export: &str, acknowledged: usize) {
 }
 
 /// An export that stands still in the first window, because its output is not read. The function reads the rest.
-fn stalled_export(server: SocketAddr) -> impl FnOnce() -> Finished {
-    let mut child = spawn(server, &["export"]);
+pub(super) fn stalled(server: SocketAddr, export: &[&str]) -> impl FnOnce() -> Finished + use<> {
+    let mut child = spawn(server, export);
     let (mut output, mut out) = (BufReader::new(child.stdout.take().unwrap()), String::new());
     output.read_line(&mut out).unwrap();
     move || {
@@ -118,7 +118,7 @@ fn a_busy_slot_is_of_one_moment_in_backups_and_while_an_owner_fails() {
     let owns = |server: &usize| source.call(*server, &["DBSIZE"]) != Reply::Integer(0);
     let (owner, before) = ((0..5).find(owns).unwrap(), rounds.load(Relaxed));
     let (given, other) = (source.cluster(owner), source.plain((owner + 1) % 5));
-    let rest = during_work(other, &rounds, || stalled_export(given));
+    let rest = during_work(other, &rounds, || stalled(given, &["export"]));
     source.kill(owner);
     during_work(other, &rounds, || ());
     let done = rest();
@@ -130,7 +130,7 @@ fn a_busy_slot_is_of_one_moment_in_backups_and_while_an_owner_fails() {
 #[ignore = "long: restarts a server"]
 fn a_slot_that_is_not_of_one_moment_gives_a_warning() {
     let mut cluster = filled(1);
-    let rest = stalled_export(cluster.cluster(0));
+    let rest = stalled(cluster.cluster(0), &["export"]);
     cluster.stop(0);
     cluster.start(0, &[]);
     let done = rest();

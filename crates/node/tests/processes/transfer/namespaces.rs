@@ -64,10 +64,13 @@ fn a_backup_restores_all_namespaces_or_one_under_another_name() {
         assert_eq!(done.code, Some(0), "{done:?}");
     };
     assert_refused(restore(&["--namespace", "gone"]), "it has app, cache, empty");
-    assert_refused(restore(&["--namespace", "app", "--as", "own"]), "namespace own has keys");
-    assert_refused(restore(&["--namespace", "empty", "--as", "own"]), "namespace own has keys");
-    assert_refused(restore(&["--namespace", "app", "--as", "copy", "--with-users"]), "keep their namespace");
-    restored(&["--namespace", "app", "--as", "copy"]);
+    assert_refused(restore(&["--namespace", "app", "--into", "own"]), "namespace own has keys");
+    assert_refused(restore(&["--namespace", "empty", "--into", "own"]), "namespace own has keys");
+    assert_refused(
+        restore(&["--namespace", "app", "--into", "copy", "--with-users"]),
+        "keep their namespace",
+    );
+    restored(&["--namespace", "app", "--into", "copy"]);
     restored(&["--namespace", "cache", "--with-users"]);
     assert_eq!(export(&target, "copy"), export(&source, "app"));
     assert_eq!(succeed(target.cluster(0), &["export"]), "");
@@ -189,4 +192,26 @@ fn the_tool_from_release_0_3_refuses_namespaces_and_streams() {
     assert_refused(old(&back_up), "would lack the namespaces");
     succeed(server, &[&back_up[..], &["--full"]].concat());
     assert_refused(old(&restore), "later release");
+}
+
+#[test]
+#[ignore = "long: writes more keys than one answer lists"]
+fn a_namespace_is_read_in_several_pages_and_at_one_moment() {
+    let cluster = filled(1);
+    let line = |at: usize| {
+        plain_line(&format!("job{}", at / 2), &"x".repeat(400)).replace(":0,", [":0,", ":9,"][at % 2])
+    };
+    let (server, more) = (cluster.cluster(0), String::from_iter((0..6_000).map(line)));
+    let lines = export(&cluster, "app") + &more;
+    succeed(server, &["import", &save(&cluster, "jobs.jsonl", more), "--namespace", "app"]);
+    assert_same_lines(
+        &succeed(server, &["export", "--user", "app", "--password", &namespace_password("app")]),
+        &lines,
+    );
+    assert!(succeed(server, &["keys", "--largest", "--namespace", "app"]).ends_with("keys read: 6003\n"));
+    assert!(succeed(server, &["keys", "--largest"]).ends_with("keys read: 3\n"));
+
+    let rest = super::moments::stalled(server, &["export", "--namespace", "app"]);
+    assert_eq!(namespace_client(cluster.plain(0), "app").text("RENAME k a"), "OK");
+    assert_same_lines(&rest().out, &lines);
 }

@@ -45,7 +45,7 @@ fn assert_copies_are_equal(cluster: &TestCluster, expected: &[String]) {
     succeed(server, &["backup", "--to", &location]);
     // The second restore compares what the first has written.
     (0..2).for_each(|_| {
-        drop(succeed(server, &["restore", "--from", &location, "--namespace", "app", "--as", "copy"]))
+        drop(succeed(server, &["restore", "--from", &location, "--namespace", "app", "--into", "copy"]))
     });
     succeed(server, &["import", &save(cluster, "streams.jsonl", &lines)]);
     assert!(seen(&mut copy) == expected && seen(&mut connect(cluster.plain(0))) == expected);
