@@ -35,8 +35,22 @@ fn id_and_slot<'de, D: Deserializer<'de>>(input: D) -> Result<Namespace, D::Erro
     Namespace::new(id, slot).ok_or_else(|| de::Error::custom("no namespace has this id and slot"))
 }
 
+/// The namespaces in the policy of a backup. Its users may be of a later release.
+#[derive(Deserialize)]
+pub(crate) struct OnlyNamespaces {
+    #[serde(default)]
+    pub(crate) namespaces: Vec<NamespaceDefinition>,
+}
+
+/// The role `backup` learns the namespaces only with the policy.
 pub(crate) fn list(client: &mut Client) -> Result<Vec<NamespaceDefinition>> {
-    client.json(&[b"CW.NAMESPACE", b"LIST"])
+    match client.json(&[b"CW.NAMESPACE", b"LIST"]) {
+        Err(error) if error.reply().is_some_and(|reply| reply.starts_with("NOPERM")) => {
+            let policy = client.json(&[b"CW.BACKUP", b"POLICY", b"NAMESPACES"]);
+            policy.map(|it: OnlyNamespaces| it.namespaces).map_err(|_| error)
+        }
+        listed => listed,
+    }
 }
 
 pub(crate) fn find(client: &mut Client, name: &str) -> Result<NamespaceDefinition> {

@@ -3,7 +3,7 @@
 use super::error::{BackupError, Result};
 use crate::{
     Cluster, Progress,
-    namespaces::{EDIT_TIMEOUT, NamespaceDefinition},
+    namespaces::{EDIT_TIMEOUT, NamespaceDefinition, OnlyNamespaces},
     retry::{Retry, Setback},
 };
 use clockwise_policy::{DEFAULT_USER, Users};
@@ -41,13 +41,8 @@ pub(super) fn read(cluster: &Cluster, progress: &Progress) -> Result<Vec<u8>> {
     }
 }
 
-/// The namespaces in the object `policy`. Its users may be of a later release.
+/// The namespaces in the object `policy`.
 pub(super) fn namespaces_in(policy: &[u8]) -> Result<Vec<NamespaceDefinition>> {
-    #[derive(Deserialize)]
-    struct OnlyNamespaces {
-        #[serde(default)]
-        namespaces: Vec<NamespaceDefinition>,
-    }
     let parsed = serde_json::from_slice(policy).map(|it: OnlyNamespaces| it.namespaces);
     parsed.map_err(|_| BackupError::TooNew("a namespace in the backup".to_owned()))
 }

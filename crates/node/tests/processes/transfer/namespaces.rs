@@ -140,6 +140,9 @@ fn data_commands_reach_a_namespace_by_flag_and_by_url() {
     say(&mut connect(cluster.plain(0)), "ACL SETUSER reader on >pw ~* +@all -@admin");
     let read = run(cluster.cluster(0), &["export", "--user", "reader", "--password", "pw"]);
     assert!(read.out == sharded.out && read.err.contains("namespaces, which are left out"), "{read:?}");
+    say(&mut connect(cluster.plain(0)), "ACL SETUSER reader +cw.backup");
+    let read = run(cluster.cluster(0), &["export", "--user", "reader", "--password", "pw"]);
+    assert!(read.err.contains("left out: app, cache, empty") && !read.err.contains("moment"), "{read:?}");
 }
 
 #[test]
