@@ -23,6 +23,8 @@ pub enum Scenario {
     Changes,
     /// Large values, MGET, transactions, a script, a queue and a sorted set, against Redis with two replicas
     Applications,
+    /// BullMQ in a namespace, against Redis with two replicas. Needs node, and BullMQ in NODE_PATH
+    Bullmq,
     /// Quorum SET against Redis' SET closed by WAIT 1
     Set,
     /// GET at R=1 and at a quorum against GET on one Redis
@@ -149,7 +151,7 @@ pub struct Options {
     /// Requests per second in `slow-server`
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(100..=1_000_000))]
     pub rate: u32,
-    /// Only these parts [default: all but applications, tables, cassandra, large, scaling and slow-server]
+    /// Only these parts [default: all but applications, bullmq, tables, cassandra, large, scaling and slow-server]
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     pub scenario: Vec<Scenario>,
     /// The clockwise binary [default: ../../target/dist/clockwise, built first]
@@ -246,6 +248,7 @@ impl Options {
         match scenario {
             _ if !self.scenario.is_empty() => self.scenario.contains(&scenario),
             Scenario::Applications
+            | Scenario::Bullmq
             | Scenario::Tables
             | Scenario::Cassandra
             | Scenario::Large

@@ -4,6 +4,7 @@
 //! them.
 
 mod applications;
+mod bullmq;
 mod changes;
 mod comparison;
 mod filled;
@@ -105,11 +106,12 @@ impl Bench {
     /// Runs the scenarios that the options include, and stops all systems. One that fails does not end the others.
     pub fn run_scenarios(&mut self) {
         type Function = fn(&mut Bench) -> Result<()>;
-        let all: [(&[Scenario], Function); 13] = [
+        let all: [(&[Scenario], Function); 14] = [
             (&[Scenario::Set, Scenario::Get, Scenario::Tail], speed::speed),
             (&[Scenario::Pairs], |bench| compare(bench, pairs::rows(&bench.options))),
             (&[Scenario::Changes], |bench| compare(bench, changes::rows(&bench.options))),
             (&[Scenario::Applications], |bench| compare(bench, applications::rows())),
+            (&[Scenario::Bullmq], bullmq::bullmq),
             (&[Scenario::Sync], sync::sync),
             (&[Scenario::Idle], idle::idle),
             (&[Scenario::Tools], tools::tools),

@@ -36,6 +36,8 @@ use std::{
 
 /// Number of Clockwise servers, which is also the number of replicas of each key.
 pub const SERVERS: u16 = 3;
+/// The distance from a cluster port of `clockwise dev --namespace` to the port of the namespace.
+pub const NAMESPACE_PORT_OFFSET: i16 = -2_000;
 /// A file in the folder of a system that says that all keys were written.
 const LOADED_MARK: &str = "loaded";
 /// The distance from a port of Redis to its port for TLS.
@@ -91,6 +93,8 @@ pub enum Setup {
     ClockwisePlain,
     /// The same of another build.
     BaselinePlain,
+    /// Three Clockwise servers with `sync`, and ports for a namespace.
+    ClockwiseNamespace,
     /// Three Clockwise servers with encrypted links, and `periodic`.
     Encrypted,
     /// The same, with TLS for the clients too.
@@ -125,6 +129,7 @@ impl Setup {
             Setup::Baseline(Durability::Sync) => "baseline sync",
             Setup::ClockwisePlain => "clockwise plain",
             Setup::BaselinePlain => "baseline plain",
+            Setup::ClockwiseNamespace => "clockwise namespace",
             Setup::Encrypted => "clockwise links",
             Setup::ClockwiseTls => "clockwise tls",
             Setup::RedisReplicatedTls => "redis 1+2 tls",
@@ -155,6 +160,7 @@ impl Setup {
             Setup::Clockwise(_)
                 | Setup::ClockwisePlain
                 | Setup::BaselinePlain
+                | Setup::ClockwiseNamespace
                 | Setup::Baseline(_)
                 | Setup::Encrypted
                 | Setup::ClockwiseTls
@@ -164,9 +170,11 @@ impl Setup {
     /// The server program, if this machine has it.
     pub fn program(self, programs: &Programs) -> Option<&Path> {
         match self {
-            Setup::Clockwise(_) | Setup::Encrypted | Setup::ClockwiseTls | Setup::ClockwisePlain => {
-                programs.clockwise.as_deref()
-            }
+            Setup::Clockwise(_)
+            | Setup::Encrypted
+            | Setup::ClockwiseTls
+            | Setup::ClockwisePlain
+            | Setup::ClockwiseNamespace => programs.clockwise.as_deref(),
             Setup::Baseline(_) | Setup::BaselinePlain => programs.baseline.as_deref(),
             Setup::RedisReplicated(_)
             | Setup::RedisAlone
@@ -272,10 +280,13 @@ impl System {
             | Setup::Encrypted
             | Setup::ClockwiseTls
             | Setup::ClockwisePlain
+            | Setup::ClockwiseNamespace
             | Setup::BaselinePlain => {
                 // A kept folder starts only on its own ports, so these must not depend on what else runs.
                 let wanted = options.port + PORTS_OF_A_SIZE * self.data.size as u16;
-                let first = free_ports(wanted, SERVERS, &PORT_OFFSETS)?;
+                let mut offsets = PORT_OFFSETS.to_vec();
+                offsets.extend((self.setup == Setup::ClockwiseNamespace).then_some(NAMESPACE_PORT_OFFSET));
+                let first = free_ports(wanted, SERVERS, &offsets)?;
                 self.ports = (first..first + SERVERS).collect();
                 return self.start_clockwise(programs);
             }
@@ -292,12 +303,16 @@ impl System {
             self.setup,
             Setup::Clockwise(Durability::Sync)
                 | Setup::Baseline(Durability::Sync)
+                | Setup::ClockwiseNamespace
                 | Setup::ClockwisePlain
                 | Setup::BaselinePlain
         );
         let (count, certificate) = (SERVERS.to_string(), self.certificate_flags());
         let mut arguments =
             vec!["--servers", &count, "--durability", if is_sync { "sync" } else { "periodic" }];
+        if self.setup == Setup::ClockwiseNamespace {
+            arguments.extend(["--namespace", "bench"]);
+        }
         arguments.extend(programs.clockwise_arguments.iter().map(String::as_str));
         if matches!(self.setup, Setup::Encrypted | Setup::ClockwiseTls) {
             arguments.extend((!arguments.contains(&"--")).then_some("--"));
@@ -311,6 +326,10 @@ impl System {
         self.ports.iter().try_for_each(|&port| {
             self.servers.wait_until_ready(port, |client| {
                 ensure!(!client.must(&["INFO", "clockwise"])?.contains("ready:0"), "the server says so");
+                if self.setup == Setup::ClockwiseNamespace {
+                    Client::connect(port.saturating_add_signed(NAMESPACE_PORT_OFFSET), REPLY_TIMEOUT)?
+                        .must(&["SET", "bench:ready", "1"])?;
+                }
                 Ok(())
             })
         })
