@@ -20,6 +20,7 @@
 //! | `event` | virtual time and the queue of events |
 //! | `client`, [`workload`] | the state of a client, and what it does next |
 //! | [`history`], [`checkers`] | what clients saw, and checks of what they were promised |
+//! | `serial_order` | the search behind the checks of strict serializability |
 //! | `trace`, [`random`] | make runs reproducible |
 //!
 //! Modules that are hidden from the documentation are public only for the scenarios in `tests`.
@@ -45,6 +46,7 @@ pub mod network;
 pub mod profile;
 pub mod random;
 pub mod run;
+mod serial_order;
 #[doc(hidden)]
 pub mod server;
 #[doc(hidden)]

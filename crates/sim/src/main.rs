@@ -21,7 +21,8 @@ usage: cargo run --release -p clockwise-sim --example sim --
                  batches-healthy, batches-three, batches-five, batches-layout, batches-deletes, batches-storm or
                  batches-members;
                  commands-healthy, commands-three, commands-five, commands-slow or commands-members;
-                 `apps`, `batches` and `commands` run the profiles that begin so in turn (default: each in turn)
+                 namespaces-healthy, namespaces-three, namespaces-five or namespaces-members;
+                 `apps`, `batches`, `commands` and `namespaces` run the profiles that begin so in turn (default: each in turn)
   --bug NAME     switch on a known bug; `all` runs the same seeds with each of them
   --operations N more client operations in each seed than the thousand that it has by itself
   --trace        print what happens
@@ -75,9 +76,9 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments, String> {
             "--profile" | "--mix" => {
                 let name = value()?;
                 arguments.profiles = match name.as_str() {
-                    "apps" => Profile::ALL.into_iter().filter(|profile| profile.has_apps()).collect(),
-                    "batches" => Profile::ALL.into_iter().filter(|profile| profile.has_batches()).collect(),
-                    "commands" => Profile::ALL.into_iter().filter(|profile| profile.has_commands()).collect(),
+                    "apps" | "batches" | "commands" | "namespaces" => {
+                        Profile::ALL.into_iter().filter(|profile| profile.name().starts_with(&name)).collect()
+                    }
                     _ => vec![Profile::parse(&name).ok_or(format!("there is no profile {name}"))?],
                 };
             }

@@ -96,11 +96,19 @@ pub enum Profile {
     CommandsSlow,
     /// Redis commands while servers join and leave: no outcome may be unknown.
     CommandsMembers,
+    /// Redis commands on any keys of two namespaces and of the sharded keyspace, and no fault.
+    NamespacesHealthy,
+    /// Namespaces on three servers, under faults of servers, links and clocks.
+    NamespacesThree,
+    /// Like `NamespacesThree`, with more servers than replicas, and layout changes.
+    NamespacesFive,
+    /// Namespaces while servers join, leave and are replaced, under faults.
+    NamespacesMembers,
 }
 
 /// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
 /// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 34] = [
+pub const TESTED: [(Profile, u64); 38] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -135,6 +143,10 @@ pub const TESTED: [(Profile, u64); 34] = [
     (Profile::CommandsFive, 80),
     (Profile::CommandsSlow, 20),
     (Profile::CommandsMembers, 10),
+    (Profile::NamespacesHealthy, 12),
+    (Profile::NamespacesThree, 32),
+    (Profile::NamespacesFive, 24),
+    (Profile::NamespacesMembers, 8),
 ];
 
 impl Profile {
@@ -144,42 +156,14 @@ impl Profile {
     }
 
     /// All profiles.
-    pub const ALL: [Profile; 34] = [
-        Profile::Calm,
-        Profile::Network,
-        Profile::Crash,
-        Profile::Clock,
-        Profile::Layout,
-        Profile::Members,
-        Profile::DataCentres,
-        Profile::Everything,
-        Profile::StandIn,
-        Profile::Decide,
-        Profile::Long,
-        Profile::Deletes,
-        Profile::Rot,
-        Profile::Storm,
-        Profile::Upgrade,
-        Profile::Eviction,
-        Profile::AppsThree,
-        Profile::AppsFive,
-        Profile::AppsStrict,
-        Profile::AppsHealthy,
-        Profile::AppsRestarts,
-        Profile::AppsUpgrade,
-        Profile::BatchesHealthy,
-        Profile::BatchesThree,
-        Profile::BatchesFive,
-        Profile::BatchesLayout,
-        Profile::BatchesDeletes,
-        Profile::BatchesStorm,
-        Profile::BatchesMembers,
-        Profile::CommandsHealthy,
-        Profile::CommandsThree,
-        Profile::CommandsFive,
-        Profile::CommandsSlow,
-        Profile::CommandsMembers,
-    ];
+    pub const ALL: [Profile; TESTED.len()] = {
+        let (mut all, mut at) = ([Profile::Calm; TESTED.len()], 0);
+        while at < all.len() {
+            all[at] = TESTED[at].0;
+            at += 1;
+        }
+        all
+    };
 
     /// Whether its clients are applications.
     pub fn has_apps(self) -> bool {
@@ -193,7 +177,12 @@ impl Profile {
 
     /// Whether its clients send Redis commands.
     pub fn has_commands(self) -> bool {
-        self.name().starts_with("commands-")
+        self.name().starts_with("commands-") || self.has_namespaces()
+    }
+
+    /// Whether its clients send their commands to namespaces.
+    pub fn has_namespaces(self) -> bool {
+        self.name().starts_with("namespaces-")
     }
 
     /// Its name on the command line.
@@ -233,6 +222,10 @@ impl Profile {
             Profile::CommandsFive => "commands-five",
             Profile::CommandsSlow => "commands-slow",
             Profile::CommandsMembers => "commands-members",
+            Profile::NamespacesHealthy => "namespaces-healthy",
+            Profile::NamespacesThree => "namespaces-three",
+            Profile::NamespacesFive => "namespaces-five",
+            Profile::NamespacesMembers => "namespaces-members",
         }
     }
 
@@ -398,7 +391,7 @@ impl RunPlan {
             // Each clock is at most this far off, so two clocks are at most 500 ms apart.
             skew_us: if chance(&mut rng, 700) || profile == Profile::Clock { 250_000 } else { 1_000 },
             beyond_per_mille: match profile {
-                Profile::Clock => 300,
+                Profile::Clock | Profile::NamespacesThree | Profile::NamespacesFive => 300,
                 Profile::Storm => 50,
                 _ => 0,
             },

@@ -9,6 +9,7 @@ mod final_checks;
 mod joining;
 mod layout_log;
 mod links;
+mod namespaces;
 mod reach;
 mod renames;
 mod retry;

@@ -35,7 +35,10 @@ fn run_seeds(profile: Profile, seeds: RangeInclusive<u64>) -> Vec<RunReport> {
         };
         assert!(operations >= least, "seed {seed}: {operations} operations");
         let least = match profile {
-            Profile::AppsHealthy | Profile::BatchesHealthy | Profile::CommandsHealthy => 0,
+            Profile::AppsHealthy
+            | Profile::BatchesHealthy
+            | Profile::CommandsHealthy
+            | Profile::NamespacesHealthy => 0,
             Profile::AppsRestarts => 3,
             _ => FAULTS,
         };
@@ -84,6 +87,10 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
     if profile.has_commands() {
         assert!(sum(|it| it.outcomes[0]) > 2 * sum(|it| it.outcomes[2]), "most outcomes are known");
     }
+    if profile.has_namespaces() {
+        assert!(3 * sum(|it| it.outcomes[0]) > operations, "many operations are done");
+        assert!(epochs > 0 || profile != Profile::NamespacesMembers, "the layout changes");
+    }
     if profile.has_batches() {
         assert!(2 * sum(|it| it.outcomes[0]) > operations, "most operations are done");
         assert!(sum(|it| it.repeats) > 0 || profile == Profile::BatchesHealthy, "clients send batches again");
@@ -125,7 +132,16 @@ fn calm() {
 #[test]
 #[ignore = "long: all seeds of the profiles"]
 fn commands() {
-    Profile::ALL.into_iter().filter(|profile| profile.has_commands()).for_each(pass);
+    Profile::ALL
+        .into_iter()
+        .filter(|profile| profile.has_commands() && !profile.has_namespaces())
+        .for_each(pass);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profiles"]
+fn namespaces() {
+    Profile::ALL.into_iter().filter(|profile| profile.has_namespaces()).for_each(pass);
 }
 
 #[test]

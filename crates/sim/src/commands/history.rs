@@ -87,6 +87,11 @@ impl SentCommand {
         self.ending() == Ending::Done
     }
 
+    /// Whether it was refused for its size.
+    pub fn is_too_large(&self) -> bool {
+        self.reply.as_ref().is_err_and(|error| error.contains("TOOLARGE"))
+    }
+
     /// The strings and numbers in the reply. None for an error.
     pub fn found(&self) -> &[String] {
         self.reply.as_deref().unwrap_or_default()

@@ -24,13 +24,18 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::Environment;
-use clockwise_core::{request::Level, slot::Slot};
+use clockwise_core::{
+    key::{Database, Namespace},
+    limits::SLOTS,
+    request::Level,
+    slot::Slot,
+};
 use clockwise_wire::resp::Reply;
 use connection::RequestId;
 use fastrand::Rng;
 use history::{CLOSED, SentCommand, TrialHistory};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use trials::{Composer, Trial};
+use trials::{Composer, ISOLATED, SERIALIZABLE, Trial};
 
 /// The ticket whose timeout is the tick of all connections.
 const TICK: u64 = FIRST_TICKET;
@@ -40,7 +45,7 @@ const TICK_US: u64 = 10_000;
 #[derive(PartialEq, Eq, Debug)]
 enum Errand {
     Visit { client: usize, trial: usize, visit: usize },
-    LastRead { client: usize, key: String },
+    LastRead { client: usize, trial: usize, key: String },
     Recovery { intent: Bytes },
 }
 
@@ -63,6 +68,8 @@ pub struct CommandClients {
     rng: Rng,
     composer: Composer,
     trials: Vec<(&'static Trial, TrialHistory)>,
+    /// Trials lie in these keyspaces in turn, and those of one turn have the same key names. `None` is the sharded keyspace.
+    keyspaces: Vec<Option<Namespace>>,
     /// The trials that get visits.
     current: Vec<usize>,
     servers: Vec<ServerView>,
@@ -76,7 +83,8 @@ pub struct CommandClients {
     is_ticking: bool,
     /// Of the commands that the run has yet to count.
     endings: VecDeque<Ending>,
-    unread: Option<Vec<String>>,
+    /// Keys with their trials.
+    unread: Option<Vec<(usize, String)>>,
 }
 
 impl CommandClients {
@@ -85,10 +93,11 @@ impl CommandClients {
         let mut rng = stream(plan.seed, "command clients", 0);
         // With few trials at a time, clients meet on the same keys more often.
         let current: Vec<usize> = (0..rng.usize(1..=3)).collect();
-        CommandClients {
+        let mut clients = CommandClients {
+            keyspaces: vec![None],
             plan: plan.clone(),
             health: match plan.profile {
-                Profile::CommandsHealthy => Health::Healthy,
+                Profile::CommandsHealthy | Profile::NamespacesHealthy => Health::Healthy,
                 Profile::CommandsMembers => Health::Restarts,
                 _ => Health::Faults,
             },
@@ -107,13 +116,31 @@ impl CommandClients {
             is_ticking: false,
             endings: VecDeque::new(),
             unread: None,
+        };
+        if plan.profile.has_namespaces() {
+            let slot = clients.rng.u16(..SLOTS / 2);
+            let other = clients.rng.u16(slot + 1..SLOTS);
+            clients.keyspaces.extend([Namespace::new(1, slot), Namespace::new(2, other)]);
+            clients.trials.clear();
+            clients.begin_trials_in_all_keyspaces();
         }
+        clients
+    }
+
+    fn begin_trials_in_all_keyspaces(&mut self) {
+        // Most clients meet in one namespace.
+        self.current = [0, 1, 1, 1, 1, 2].map(|at| self.trials.len() + at).to_vec();
+        self.trials
+            .extend([&ISOLATED, &SERIALIZABLE, &SERIALIZABLE].map(|kind| (kind, TrialHistory::default())));
     }
 
     fn next_visit(&mut self, client: usize) -> Errand {
         let at = self.rng.usize(..self.current.len());
         let (kind, history) = &self.trials[self.current[at]];
-        if history.visits.len() >= kind.visits {
+        let is_over = history.visits.len() >= kind.visits;
+        if is_over && self.plan.profile.has_namespaces() {
+            self.begin_trials_in_all_keyspaces();
+        } else if is_over {
             self.current[at] = self.trials.len();
             self.trials.push((kind, TrialHistory::default()));
         }
@@ -124,6 +151,9 @@ impl CommandClients {
 
     fn connect(&mut self, server: usize, errand: Errand, queue: &mut Queue) {
         let mut env = Environment { bug: self.plan.bug, ..Environment::with_defaults(self.rng.u64(..)) };
+        if let Errand::Visit { trial, .. } | Errand::LastRead { trial, .. } = errand {
+            env = env.within(Database::ZERO.within(self.keyspaces[trial % self.keyspaces.len()]));
+        }
         let has_stand_ins = self.servers.len() > env.replicas && self.health != Health::Healthy;
         match errand {
             Errand::Visit { trial, .. } if has_stand_ins && self.trials[trial].0.needs_owners => {
@@ -184,7 +214,7 @@ impl CommandClients {
         match open.errand {
             Errand::Visit { trial, visit, .. } => {
                 let (kind, history) = &self.trials[trial];
-                self.composer.pipeline(kind, (trial, visit), &history.visits[visit])
+                self.composer.pipeline(kind, (trial / self.keyspaces.len(), visit), &history.visits[visit])
             }
             Errand::LastRead { ref key, .. } if open.lines.is_empty() => vec![trials::read_of(key)],
             _ => Vec::new(),
@@ -201,10 +231,12 @@ impl CommandClients {
                 self.endings.extend(commands.iter().map(SentCommand::ending));
                 self.trials[*trial].1.visits[*visit].extend(commands);
             }
-            Errand::LastRead { key, .. } if commands[0].is_done() => {
-                self.trials[trials::trial_of(key)].1.last.extend(commands)
+            Errand::LastRead { trial, .. } if commands[0].is_done() => {
+                self.trials[*trial].1.last.extend(commands)
             }
-            Errand::LastRead { key, .. } => self.unread.get_or_insert_default().push(key.clone()),
+            Errand::LastRead { trial, key, .. } => {
+                self.unread.get_or_insert_default().push((*trial, key.clone()))
+            }
             Errand::Recovery { .. } => {}
         }
     }
@@ -229,7 +261,10 @@ impl CommandClients {
 
 impl Users for CommandClients {
     fn contended(&self) -> Vec<Slot> {
-        self.composer.slots()
+        if !self.plan.profile.has_namespaces() {
+            return self.composer.slots();
+        }
+        self.keyspaces.iter().flatten().copied().map(Slot::of_namespace).collect()
     }
 
     fn see_servers(
@@ -243,7 +278,13 @@ impl Users for CommandClients {
     }
 
     fn see_keys(&mut self, keys: BTreeSet<Bytes>) {
-        self.unread = Some(keys.iter().map(|key| String::from_utf8_lossy(key).into_owned()).collect());
+        self.unread = Some(if self.plan.profile.has_namespaces() {
+            let keys_of = |trial| trials::untagged_keys(trial / self.keyspaces.len()).map(|key| (trial, key));
+            (0..self.trials.len()).flat_map(keys_of).collect()
+        } else {
+            let keys = keys.iter().map(|key| String::from_utf8_lossy(key).into_owned());
+            keys.map(|key| (trials::trial_of(&key), key)).collect()
+        });
     }
 
     fn wake(&mut self, client: usize, queue: &mut Queue) {
@@ -259,7 +300,7 @@ impl Users for CommandClients {
         }
         let errand = match self.unread.as_mut().map(Vec::pop) {
             None => self.next_visit(client),
-            Some(Some(key)) => Errand::LastRead { client, key },
+            Some(Some((trial, key))) => Errand::LastRead { client, trial, key },
             Some(None) => return,
         };
         self.connect(server, errand, queue);

@@ -24,6 +24,7 @@ pub fn plan(base: RunPlan) -> RunPlan {
         Profile::AppsHealthy
         | Profile::BatchesHealthy
         | Profile::CommandsHealthy
+        | Profile::NamespacesHealthy
         | Profile::CommandsMembers => Health::Healthy,
         Profile::AppsRestarts => Health::Restarts,
         _ => Health::Faults,

@@ -11,12 +11,15 @@ use clockwise_core::{hints::HintBudget, limits::OPERATIONS, shard::Capacity};
 pub fn plan(base: RunPlan) -> RunPlan {
     let mut rng = stream(base.seed, "commands", 0);
     let (servers, spares) = match base.profile {
-        Profile::CommandsThree => (3, 0),
-        Profile::CommandsFive => (5, 0),
-        Profile::CommandsMembers => (5, 2),
+        Profile::CommandsThree | Profile::NamespacesThree => (3, 0),
+        Profile::CommandsFive | Profile::NamespacesFive => (5, 0),
+        Profile::CommandsMembers | Profile::NamespacesMembers => (5, 2),
         _ => (base.shards.len(), 0),
     };
-    let has_failures = matches!(base.profile, Profile::CommandsThree | Profile::CommandsFive);
+    let has_failures = matches!(
+        base.profile,
+        Profile::CommandsThree | Profile::CommandsFive | Profile::NamespacesThree | Profile::NamespacesFive
+    );
     // A full table refuses requests in the middle of a command.
     let operations = if has_failures && chance(&mut rng, 300) { rng.usize(4..=8) } else { OPERATIONS };
     RunPlan {
@@ -29,7 +32,7 @@ pub fn plan(base: RunPlan) -> RunPlan {
             false => Style { straggle_per_mille: 0, budget: 512, answer_budget: OPERATIONS, ..base.style },
         },
         clients: rng.usize(4..=10),
-        think_us: if base.profile == Profile::CommandsHealthy {
+        think_us: if matches!(base.profile, Profile::CommandsHealthy | Profile::NamespacesHealthy) {
             base.think_us / 4
         } else {
             2 * base.think_us

@@ -141,18 +141,23 @@ impl Profile {
                 (FaultKind::Drift, 1),
                 (FaultKind::Operators, 12),
             ],
-            Profile::Layout | Profile::Members | Profile::BatchesMembers => LAYOUT,
+            Profile::Layout | Profile::Members | Profile::BatchesMembers | Profile::NamespacesMembers => {
+                LAYOUT
+            }
             Profile::DataCentres => DATA_CENTRES,
             Profile::AppsThree | Profile::BatchesThree => &APPS[..APPS.len() - OF_MORE_SERVERS],
             Profile::AppsFive | Profile::AppsStrict | Profile::BatchesFive => APPS,
             Profile::BatchesLayout => LAYOUT_AND_LOST_DISK,
-            Profile::AppsHealthy | Profile::BatchesHealthy | Profile::CommandsHealthy => &[],
-            Profile::CommandsThree | Profile::CommandsFive => COMMANDS,
+            Profile::AppsHealthy
+            | Profile::BatchesHealthy
+            | Profile::CommandsHealthy
+            | Profile::NamespacesHealthy => &[],
+            Profile::CommandsThree | Profile::CommandsFive | Profile::NamespacesThree => COMMANDS,
             Profile::CommandsSlow => APPS_LINKS_STAY,
             Profile::CommandsMembers => &[(FaultKind::Operators, 1)],
             Profile::AppsRestarts => &[(FaultKind::Orderly, 1)],
             Profile::Upgrade | Profile::AppsUpgrade => &APPS[..APPS.len() - OF_MORE_SERVERS],
-            Profile::Eviction => APPS,
+            Profile::Eviction | Profile::NamespacesFive => APPS,
             Profile::Long => LONG,
             Profile::Storm | Profile::BatchesStorm => STORM,
             Profile::Rot => ROT,

@@ -5,7 +5,7 @@ use crate::{
     client::ClientAnswer,
     event::Event,
     server::{MemberState, ProcessState},
-    world::{World, renames::await_renames, sweep::await_sweep},
+    world::{World, namespaces::forbidden_siblings, renames::await_renames, sweep::await_sweep},
 };
 use clockwise_core::limits::AWAIT_MS;
 
@@ -87,6 +87,13 @@ impl World {
         while !has_read_all(self) && self.queue.now_us() < until_us && self.step() {}
         if !has_read_all(self) && self.broken.is_none() {
             self.broken = Some("some keys cannot be read long after healing".to_owned());
+        }
+        if self.plan.profile.has_namespaces() {
+            for slot in self.slots_in_use() {
+                let found =
+                    self.servers.iter_mut().find_map(|it| forbidden_siblings(it, slot, self.queue.now_us()));
+                self.broken = self.broken.take().or(found);
+            }
         }
         if self.plan.batches.is_some() {
             await_sweep(self);

@@ -5,7 +5,7 @@ use crate::{
     network::{Frame, Sent},
     random::span,
     server::{ProcessState, ShardInput},
-    world::{LoggedVerdict, World},
+    world::{LoggedVerdict, World, namespaces::forbidden_hint},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -48,6 +48,7 @@ impl World {
             if let Body::Forward { request, .. } = &message.body {
                 self.note_forwarded(server, request);
             }
+            self.broken = self.broken.take().or_else(|| forbidden_hint(&message.body));
             let frame = Frame {
                 // A message that is too large for a frame never arrives.
                 bytes: crate::frame::pack(message, self.cluster_tag).unwrap_or_default(),

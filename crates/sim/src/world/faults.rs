@@ -77,7 +77,11 @@ impl World {
     pub fn strike_change(&mut self, server: usize) {
         if matches!(
             self.plan.profile,
-            Profile::Layout | Profile::Members | Profile::BatchesLayout | Profile::BatchesMembers
+            Profile::Layout
+                | Profile::Members
+                | Profile::BatchesLayout
+                | Profile::BatchesMembers
+                | Profile::NamespacesMembers
         ) && chance(&mut self.fault_rng, CHANGE_STRIKES_PER_MILLE)
         {
             let kind = IN_CHANGES[self.fault_rng.usize(0..IN_CHANGES.len())];

@@ -16,6 +16,7 @@ mod hints;
 mod levels;
 mod membership;
 mod names;
+mod namespaces;
 mod power;
 mod proofs;
 mod queues;

@@ -17,10 +17,12 @@ pub struct Composer {
 }
 
 impl Composer {
+    /// A composer that has made no value yet.
     pub fn new(mut rng: Rng) -> Composer {
         Composer { tags: std::array::from_fn(|_| rng.u32(..)), rng, trial: 0, visit: 0, values: 0 }
     }
 
+    /// The slots of its hash tags.
     pub fn slots(&self) -> Vec<Slot> {
         (0..TAGS).map(|tag| Slot::of(self.key(tag, "").as_bytes())).collect()
     }

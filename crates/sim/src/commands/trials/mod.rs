@@ -1,5 +1,6 @@
 //! A *trial* is a few keys that clients use in one way, with the rule that must hold for them. A *visit* is one connection to a trial.
 
+mod any_keys;
 mod composer;
 mod derived;
 mod drain;
@@ -7,10 +8,13 @@ mod hand_over;
 mod order;
 mod renames;
 mod replies;
+mod serializable;
 mod streams;
 mod transactions;
 
-pub(super) use composer::{Composer, read_of, trial_of};
+pub use any_keys::{ISOLATED, SERIALIZABLE, untagged_keys};
+pub use composer::Composer;
+pub(super) use composer::{read_of, trial_of};
 
 use super::history::{SentCommand, TrialHistory};
 use crate::{apps::history::Health, profile::Profile};
@@ -39,7 +43,7 @@ pub struct Trial {
     /// The name of its checker.
     pub name: &'static str,
     /// After so many visits, a trial with new keys takes its place.
-    pub(super) visits: usize,
+    pub visits: usize,
     /// The rule depends on plain reads or writes, so connections use strict levels where stand-ins may answer.
     pub(super) needs_owners: bool,
     /// The next pipeline of a visit that has sent these commands. An empty one ends the visit.
@@ -69,7 +73,7 @@ impl Trial {
         let findings = [
             (self.name, (self.check)(history)),
             ("not-applied", replies::applied_refusal(history)),
-            ("errors", replies::needless_error(history, health)),
+            ("errors", replies::needless_error(history, health, self.name == SERIALIZABLE.name)),
         ];
         findings.into_iter().filter_map(|(checker, what)| Some((checker, what?)))
     }
@@ -77,7 +81,7 @@ impl Trial {
 
 impl Composer {
     /// The next pipeline of a visit that has sent these commands.
-    pub(super) fn pipeline(
+    pub fn pipeline(
         &mut self,
         kind: &Trial,
         (trial, visit): (usize, usize),

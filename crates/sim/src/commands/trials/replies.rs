@@ -31,11 +31,12 @@ pub fn applied_refusal(history: &TrialHistory) -> Option<String> {
     })
 }
 
-/// Finds an error that neither other clients nor the faults of the run explain.
-pub fn needless_error(history: &TrialHistory, health: Health) -> Option<String> {
+/// Finds an error that neither other clients nor the faults of the run explain. A namespace also refuses what is too large.
+pub fn needless_error(history: &TrialHistory, health: Health, is_namespace: bool) -> Option<String> {
     let is_explained = |command: &SentCommand, error: &String| {
         let is_refusal = OF_FAULTS.iter().any(|code| error.starts_with(code));
         OF_RACES.iter().any(|part| error.contains(part))
+            || is_namespace && command.is_too_large()
             || match health {
                 // The small memtables fill, and no admission control holds a write back. `RENAME` waits by itself.
                 Health::Healthy => error.starts_with("OVERLOADED") && !command.is("RENAME"),

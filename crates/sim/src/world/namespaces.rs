@@ -1,0 +1,23 @@
+//! Checks what no client can see: the keys of namespaces have neither siblings nor hints.
+
+use crate::server::{ProcessState, SimServer};
+use clockwise_core::{key::is_namespaced, message::Body, slot::Slot, version::Record};
+
+/// Describes a message that gives a key of a namespace to a stand-in.
+pub fn forbidden_hint(body: &Body) -> Option<String> {
+    let Body::Hint { write, .. } = body else { return None };
+    is_namespaced(&write.key).then(|| format!("a stand-in gets a write of a namespace: {body:?}"))
+}
+
+/// Describes a key of a namespace that has several versions on this server, or one that no majority has decided.
+pub fn forbidden_siblings(server: &mut SimServer, slot: Slot, at_us: u64) -> Option<String> {
+    if server.state != ProcessState::Running || !server.owns(slot) {
+        return None;
+    }
+    let records = server.records_of(slot, at_us).expect("no disk is damaged");
+    records.into_iter().filter(|(key, _)| is_namespaced(key)).find_map(|(key, record)| {
+        let record = Record::decode(record).expect("no disk is damaged");
+        (record.versions.len() > 1 || record.versions.iter().any(|it| !it.dot.actor.decides()))
+            .then(|| format!("{key:?} has siblings or a plain write: {record:?}"))
+    })
+}
