@@ -2,8 +2,9 @@
 //! do, under faults and layout changes, and a linearizability checker that others wrote judges what they saw.
 //!
 //! It uses the proxy and the faults of `chaos`. `CLOCKWISE_OUTSIDE_SECONDS` and `CLOCKWISE_OUTSIDE_SEED` set the length
-//! and the seed of a run. Nothing here expires, and clocks and disks are sound: `chaos` covers these.
+//! and the seed of a run. Nothing here expires, disks are sound, and only `any_keys` has wrong clocks: `chaos` covers these.
 
+mod any_keys;
 mod clients;
 mod connection;
 mod control;
@@ -16,6 +17,7 @@ mod record;
 mod run;
 mod schedule;
 mod stand_ins;
+mod stream_ids;
 mod world;
 
 use crate::chaos::{

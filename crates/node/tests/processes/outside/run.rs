@@ -12,8 +12,9 @@ use super::{
     world::World,
 };
 use crate::{
-    chaos::{Between, FRONT, Faults, Proxy, sum},
-    harness::{TestCluster, eventually},
+    chaos::{Between, FRONT, FaultKind, Faults, Proxy, sum},
+    clocks::Clocks,
+    harness::{TestCluster, eventually, skipped},
 };
 use clockwise_admin::client::Client;
 use clockwise_sim::random::stream;
@@ -108,11 +109,20 @@ pub fn start(plan: Plan) -> Faults {
     let flags = [&flags[..], &Faults::flags(), plan.flags].concat();
     let mut cluster = TestCluster::planned(plan.servers + 1, SHARDS, &flags);
     let proxy = Proxy::start(&cluster, plan.seed).expect("the proxy can listen");
+    let clocks = plan
+        .menu
+        .required
+        .contains(&FaultKind::Skew)
+        .then(|| Clocks::new(cluster.folder.path(), plan.servers + 1));
+    let clocks = clocks.and_then(|clocks| clocks.map_err(|why| skipped("wrong clocks", &why)).ok());
+    if let Some(clocks) = &clocks {
+        cluster.environment = (0..=plan.servers).map(|server| clocks.environment(server)).collect();
+    }
     cluster.servers.pop();
     (0..plan.servers).for_each(|server| cluster.start(server, &[]));
     cluster.init();
     cluster.servers.push(None);
-    Faults::new(cluster, Between::Proxy(proxy), BTreeMap::new(), None, stream(plan.seed, "faults", 0))
+    Faults::new(cluster, Between::Proxy(proxy), BTreeMap::new(), clocks, stream(plan.seed, "faults", 0))
 }
 
 /// Waits until every write that stand-ins took has reached the owners.
