@@ -33,12 +33,12 @@ const PAST_THE_LEASE: Duration = Duration::from_secs(14);
 /// An application: its name, its first words if it is installed, and its modes.
 type Program = (&'static str, Option<Vec<OsString>>, &'static [&'static str]);
 
-fn script(interpreter: Option<OsString>, file: &str) -> Option<Vec<OsString>> {
+pub fn script(interpreter: Option<OsString>, file: &str) -> Option<Vec<OsString>> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/applications");
     Some(vec![interpreter?, folder.join(file).into()])
 }
 
-fn python(test: &str) -> Option<OsString> {
+pub fn python(test: &str) -> Option<OsString> {
     redis_py(test).map(|python| python.get_program().to_owned())
 }
 
