@@ -69,6 +69,7 @@ pub fn profile_against(bug: Bug) -> Profile {
         }
         Bug::GuardDropped | Bug::PartRefused => Profile::CommandsThree,
         Bug::SourceReadSloppily => Profile::CommandsFive,
+        _ if OF_NAMESPACES.contains(&bug) => Profile::NamespacesThree,
         _ if Bug::OF_BATCHES.contains(&bug) => Profile::BatchesThree,
         _ if Bug::OF_DEFAULTS.contains(&bug) => Profile::AppsFive,
         _ => Profile::Layout,
@@ -113,6 +114,10 @@ pub const OF_COMMANDS: [Bug; 7] = [
     Bug::SourceReadSloppily,
     Bug::PartRefused,
 ];
+
+/// The bugs in the order of a namespace.
+pub const OF_NAMESPACES: [Bug; 3] =
+    [Bug::NamespaceWrittenPlainly, Bug::NamespaceReadsOverlap, Bug::RepeatRenumbered];
 
 /// The effort to catch a bug once.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
     Profile, RunOptions, RunReport,
-    catch::{BY_SCENARIO, Catch, OF_COMMANDS, catch_often, median, profile_against},
+    catch::{BY_SCENARIO, Catch, OF_COMMANDS, OF_NAMESPACES, catch_often, median, profile_against},
     run,
 };
 use std::{process::ExitCode, time::Instant};
@@ -115,6 +115,7 @@ fn bugs(name: &str) -> Option<Vec<Bug>> {
         .chain(Bug::OF_ATTACHING)
         .chain(Bug::OF_BATCHES)
         .chain(OF_COMMANDS)
+        .chain(OF_NAMESPACES)
         .chain(Bug::OF_COMMITS)
         .chain(Bug::OF_DEFAULTS);
     all.into_iter().find(|bug| format!("{bug:?}").eq_ignore_ascii_case(name)).map(|bug| vec![bug])

@@ -4,7 +4,7 @@
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
     Profile, RunOptions,
-    catch::{BY_SCENARIO, OF_COMMANDS, catch, median, profile_against},
+    catch::{BY_SCENARIO, OF_COMMANDS, OF_NAMESPACES, catch, median, profile_against},
     run,
 };
 use std::{io::Write, sync::Mutex};
@@ -281,6 +281,23 @@ fn the_checkers_of_commands_find_bugs() {
             report.violations.iter().any(|violation| violation.checker == checker)
         };
         assert!((1..=profile.tested()).any(finds), "{bug:?}: no seed of {} finds it", profile.name());
+    }
+}
+
+#[test]
+#[ignore = "long: runs seeds until one finds each bug"]
+fn the_checkers_of_namespaces_find_bugs() {
+    let of_order = OF_NAMESPACES.map(|bug| (bug, profile_against(bug), "no order fits"));
+    let of_storage = [
+        (Bug::NamespaceWrittenPlainly, Profile::NamespacesHealthy, "a plain write"),
+        (Bug::NamespaceWrittenPlainly, Profile::NamespacesFive, "a stand-in gets"),
+    ];
+    for (bug, profile, finding) in of_order.into_iter().chain(of_storage) {
+        let finds = |seed| {
+            let report = run(RunOptions { profile, seed, bug, operations: 0, trace: false });
+            report.violations.iter().any(|violation| violation.what.contains(finding))
+        };
+        assert!((1..=profile.tested()).any(finds), "{bug:?}: no seed of {} says `{finding}`", profile.name());
     }
 }
 
