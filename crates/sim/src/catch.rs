@@ -116,8 +116,7 @@ pub const OF_COMMANDS: [Bug; 7] = [
 ];
 
 /// The bugs in the order of a namespace.
-pub const OF_NAMESPACES: [Bug; 3] =
-    [Bug::NamespaceWrittenPlainly, Bug::NamespaceReadsOverlap, Bug::RepeatRenumbered];
+pub const OF_NAMESPACES: [Bug; 2] = [Bug::NamespaceReadsOverlap, Bug::RepeatRenumbered];
 
 /// The effort to catch a bug once.
 #[derive(Clone, Debug)]

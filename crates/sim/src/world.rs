@@ -9,7 +9,7 @@ mod final_checks;
 mod joining;
 mod layout_log;
 mod links;
-mod namespaces;
+pub mod namespaces;
 mod reach;
 mod renames;
 mod retry;

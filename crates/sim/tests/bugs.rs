@@ -287,17 +287,13 @@ fn the_checkers_of_commands_find_bugs() {
 #[test]
 #[ignore = "long: runs seeds until one finds each bug"]
 fn the_checkers_of_namespaces_find_bugs() {
-    let of_order = OF_NAMESPACES.map(|bug| (bug, profile_against(bug), "no order fits"));
-    let of_storage = [
-        (Bug::NamespaceWrittenPlainly, Profile::NamespacesHealthy, "a plain write"),
-        (Bug::NamespaceWrittenPlainly, Profile::NamespacesFive, "a stand-in gets"),
-    ];
-    for (bug, profile, finding) in of_order.into_iter().chain(of_storage) {
+    for bug in OF_NAMESPACES {
+        let profile = profile_against(bug);
         let finds = |seed| {
             let report = run(RunOptions { profile, seed, bug, operations: 0, trace: false });
-            report.violations.iter().any(|violation| violation.what.contains(finding))
+            report.violations.iter().any(|violation| violation.what.starts_with("no order fits"))
         };
-        assert!((1..=profile.tested()).any(finds), "{bug:?}: no seed of {} says `{finding}`", profile.name());
+        assert!((1..=profile.tested()).any(finds), "{bug:?}: no seed of {} finds it", profile.name());
     }
 }
 

@@ -20,7 +20,8 @@ mod users;
 
 pub use program::WORKS;
 pub use protocol::apply;
-pub(crate) use users::{Ending, FIRST_TICKET, ServerView, TRIES, Users, send_try, token_name};
+pub use users::Ending;
+pub(crate) use users::{FIRST_TICKET, ServerView, TRIES, Users, send_try, token_name};
 
 use crate::{
     checkers::Violation,

@@ -1,12 +1,14 @@
-//! Checks what no client can see: the keys of namespaces have neither siblings nor hints.
+//! Checks what no client can see: the keys of namespaces have no siblings, and no stand-in counts for them.
 
 use crate::server::{ProcessState, SimServer};
 use clockwise_core::{key::is_namespaced, message::Body, slot::Slot, version::Record};
 
-/// Describes a message that gives a key of a namespace to a stand-in.
+/// Describes a message that gives a key of a namespace to a stand-in. Allowed is only a decided write that enough owners have:
+/// its hint lets the absent owner catch up.
 pub fn forbidden_hint(body: &Body) -> Option<String> {
-    let Body::Hint { write, .. } = body else { return None };
-    is_namespaced(&write.key).then(|| format!("a stand-in gets a write of a namespace: {body:?}"))
+    let Body::Hint { op, write, .. } = body else { return None };
+    (is_namespaced(&write.key) && (op.is_some() || !write.dot.actor.decides()))
+        .then(|| format!("a stand-in gets a write of a namespace: {body:?}"))
 }
 
 /// Describes a key of a namespace that has several versions on this server, or one that no majority has decided.

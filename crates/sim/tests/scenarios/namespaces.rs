@@ -1,12 +1,41 @@
-//! The checker of namespaces, on histories that are written out.
+//! Plain writes that reach `core` with a key of a namespace, and the checker of namespaces on histories that are written out.
 
+use super::*;
+use clockwise_core::{
+    key::{self, Database, Namespace},
+    slot::Slot,
+};
 use clockwise_sim::{
     apps::history::Health,
     commands::{
         history::{SentCommand, TrialHistory},
         trials::SERIALIZABLE,
     },
+    world::namespaces::forbidden_siblings,
 };
+
+/// A Redis connection turns `SET` into a change, so no seed sends such a request.
+#[test]
+fn a_plain_write_is_decided_and_goes_to_no_stand_in() {
+    let key = key::stored(Database::ZERO.within(Namespace::new(1, 7)), "cart".into());
+    let slot = Slot::of(&key);
+    for (bug, is_wrong) in [(Bug::None, false), (Bug::NamespaceWrittenPlainly, true)] {
+        let mut lab = Lab::new(5, bug);
+        lab.world.history.keys[lab.key].name = key.clone();
+        lab.wait_ms(3_500);
+        let owners: Vec<usize> = (1..=5).filter(|server| lab.world.servers[server - 1].owns(slot)).collect();
+        lab.set(owners[0], QUORUM);
+        lab.wait_ms(100);
+        let found = forbidden_siblings(&mut lab.world.servers[owners[0] - 1], slot, lab.world.queue.now_us());
+        assert_eq!(found.is_some(), is_wrong, "{found:?}");
+
+        owners[1..].iter().for_each(|owner| lab.stop(*owner, Stop::Kill));
+        lab.wait_ms(3_500);
+        let answer = lab.ask(owners[0], plain(), QUORUM, None);
+        assert_eq!(lab.world.broken.is_some_and(|why| why.starts_with("a stand-in gets")), is_wrong);
+        assert!(is_wrong || matches!(answer, Some(ClientAnswer::Rejected { .. })), "{answer:?}");
+    }
+}
 
 /// `;` divides times, `|` concurrent connections, and `,` commands. `=` precedes a reply, and `+` a command of a transaction.
 fn passes(text: &str) -> bool {
