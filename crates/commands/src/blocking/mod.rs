@@ -12,7 +12,6 @@ use crate::{
     args::{LimitedArgs, answer, is, syntax},
     collection::Score,
     command::row::*,
-    items::moves::require_same_slot,
     limits::POP_KEYS,
     lists::{self, End},
     sorted_sets,
@@ -154,7 +153,6 @@ fn parse_one(args: &Args, side: Side) -> Result<Command, WireError> {
 
 fn parse_move(args: &Args, from: Side, to: Side) -> Result<Command, WireError> {
     let timeout = timeout_at(args, args.len() - 1)?;
-    require_same_slot(args)?;
     pop_command(args, 1..2, from, Take::Rotate(to), timeout)
 }
 

@@ -124,6 +124,11 @@ impl ScriptState {
         self.is_in_transaction && self.database.namespace().is_some()
     }
 
+    /// The database of the next command.
+    pub fn database(&self) -> Database {
+        self.database
+    }
+
     /// Whether the script may use several keys.
     pub fn allows_batches(&self) -> bool {
         self.conditions.allows_batches

@@ -3,14 +3,14 @@
 
 use crate::{Fault, args::is};
 use bytes::Bytes;
-use clockwise_core::slot::Slot;
+use clockwise_core::{key::Database, slot::Slot};
 use clockwise_wire::{error::WireError, resp::Args};
 
 /// Checks that source and destination, the first two arguments, are in one slot. The error also aborts a transaction,
 /// whose other commands would rely on the move.
-pub(crate) fn require_same_slot(args: &Args) -> Result<(), WireError> {
+pub(crate) fn require_same_slot(args: &Args, database: Database) -> Result<(), WireError> {
     let [source, destination] = [1, 2].map(|index| args.get(index).unwrap_or_default());
-    if source == destination || Slot::of(source) == Slot::of(destination) {
+    if database.namespace().is_some() || source == destination || Slot::of(source) == Slot::of(destination) {
         return crate::args::LimitedArgs::key(args, 2).map(drop);
     }
     Err(WireError::Refuse(Fault::OtherSlot.text().into()))

@@ -6,7 +6,7 @@ use crate::{
     args::{count_at, integer_at, is, syntax},
     collection::{Item, SearchStep, Sought, ValueType},
     command::{row::*, wrong_arity},
-    items::{lookup::rank_range, moves::require_same_slot},
+    items::lookup::rank_range,
     reply::{error, integer, ok},
 };
 use alloc::vec;
@@ -106,7 +106,6 @@ pub(crate) static LMOVE: CommandSpec = move_row("lmove")
     .docs("6.2.0", "Moves an element from a list to a list, and answers it; both keys must be in one slot")
     .modify(|args, draft| {
         let (from, to) = (End::at(args, 3)?, End::at(args, 4)?);
-        require_same_slot(args)?;
         rotate(draft, from, to)
     });
 
@@ -116,7 +115,7 @@ pub(crate) static RPOPLPUSH: CommandSpec = move_row("rpoplpush")
     .moves(MoveKind::TailToHead)
     .args(3, "source destination")
     .docs("1.2.0", "Moves the last element of a list to the head of a list, and answers it; both keys must be in one slot")
-    .modify(|args, draft| require_same_slot(args).and_then(|()| rotate(draft, End::Right, End::Left)));
+    .modify(|_, draft| rotate(draft, End::Right, End::Left));
 
 pub(crate) static LSET: CommandSpec = row("lset", &[DenyOom])
     .split(Division::Never)

@@ -127,7 +127,7 @@ impl OneChange {
         if let Some(pieces) = Pieces::of(key, &args) {
             return Ok(Next::run(pieces));
         }
-        let mut command = Call::parse(&args)?.command;
+        let mut command = Call::parse_in(&args, database_of(key))?.command;
         // The cluster has accepted the same keys in the change.
         let _is_hidden = command.enter(database_of(key));
         match &mut command {

@@ -7,7 +7,6 @@ use crate::{
     command::row::*,
     items::{
         lookup::remove_all,
-        moves::require_same_slot,
         random::{pick_distinct, random_below, random_items},
         scan::scan,
     },
@@ -138,7 +137,7 @@ pub(crate) static SMOVE: CommandSpec = write_row("smove", &[Fast])
     .key_range(1, 2, 1)
     .key_flags(&[Rw, Access, Delete])
     .flags_by_key(|_, index| if index == 1 { &[Rw, Access, Delete] } else { &[Rw, Insert] })
-    .modify(|args, draft| require_same_slot(args).and_then(|()| has_member(args, 3, draft)));
+    .modify(|args, draft| has_member(args, 3, draft));
 
 pub(crate) static SISMEMBER: CommandSpec = read_row("sismember", &[Fast])
     .args(3, "key member")

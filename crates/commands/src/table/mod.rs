@@ -20,6 +20,7 @@ use crate::{
     command::division::{Division, ListSearch},
     cw::{self, admin},
     geo, hashes, hyperloglog,
+    items::moves::require_same_slot,
     keys::{self, dump, expire, keyspace},
     limits::ENCODING_BYTES,
     lists,
@@ -28,6 +29,7 @@ use crate::{
     strings::{self, lcs, numbers, ranges},
 };
 use alloc::format;
+use clockwise_core::key::Database;
 use clockwise_wire::{
     error::{Text, WireError, echo},
     limits::{CHANGE_BYTES, ECHOED_BYTES},
@@ -338,9 +340,15 @@ pub(crate) fn find_full(name: &[u8]) -> Option<&'static CommandSpec> {
 }
 
 impl Call {
-    /// Parses a command. An error is the reply to it, and the connection stays open.
+    /// Parses a command of the sharded keyspace. An error is the reply to it, and the connection stays open.
     #[inline]
     pub fn parse(args: &Args) -> Result<Call, WireError> {
+        Call::parse_in(args, Database::ZERO)
+    }
+
+    /// The same for the keyspace of `database`. The keys keep their names until [`Command::enter`].
+    #[inline]
+    pub fn parse_in(args: &Args, database: Database) -> Result<Call, WireError> {
         // The most frequent commands need no search in the table.
         if let Some(&[a, b, c]) = args.get(0) {
             match (&[a | 0x20, b | 0x20, c | 0x20], args.len()) {
@@ -357,14 +365,14 @@ impl Call {
                 _ => {}
             }
         }
-        Call::parse_any(args)
+        Call::parse_any(args, database)
     }
 
-    pub(crate) fn parse_any(args: &Args) -> Result<Call, WireError> {
+    pub(crate) fn parse_any(args: &Args, database: Database) -> Result<Call, WireError> {
         let spec = resolve(args)?;
         let command = match spec.handler {
             _ if args.len() > 1 && !spec.subcommands.is_empty() => Command::Server(ServerCommand::Help(spec)),
-            _ if core::ptr::eq(spec, &once::CW_ONCE) => return once::parse_once(args),
+            _ if core::ptr::eq(spec, &once::CW_ONCE) => return once::parse_once(args, database),
             Handler::Parse(parse) => parse(args)?,
             Handler::Read(function) => {
                 function(args, &Draft::default())?;
@@ -380,6 +388,9 @@ impl Call {
                 Command::Modify { key, change }
             }
         };
+        if spec.moves.is_some() {
+            require_same_slot(args, database)?;
+        }
         Ok(Call { spec, command })
     }
 }

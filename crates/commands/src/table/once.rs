@@ -6,7 +6,7 @@ use crate::{
     args::{is, unhex},
     command::row::*,
 };
-use clockwise_core::version::RetryToken;
+use clockwise_core::{key::Database, version::RetryToken};
 use clockwise_wire::{decimal, error::WireError, resp::Args};
 
 pub(crate) static CW_ONCE: CommandSpec = write("cw.once", Group::String, &[DenyOom], Metric::Set)
@@ -22,7 +22,7 @@ pub(crate) static CW_TOKEN: CommandSpec = command("cw.token", Group::Connection,
     .parse(|_| Ok(Command::Server(ServerCommand::NewToken)));
 
 /// Parses the inner command, and attaches the retry token to it.
-pub(super) fn parse_once(args: &Args) -> Result<Call, WireError> {
+pub(super) fn parse_once(args: &Args, database: Database) -> Result<Call, WireError> {
     let token = parse_token(args.get(1).unwrap_or_default()).ok_or(WireError::answer(
         "ERR invalid token: expected a UUID of version 7, such as CW.TOKEN answers, or UUID:number",
     ))?;
@@ -31,7 +31,7 @@ pub(super) fn parse_once(args: &Args) -> Result<Call, WireError> {
     if args.get(2).is_some_and(|name| is(name, CW_ONCE.name)) {
         return Err(refusal);
     }
-    let Call { spec, command } = Call::parse(&args.tail(2))?;
+    let Call { spec, command } = Call::parse_in(&args.tail(2), database)?;
     let command = match command {
         Command::Eval(eval) if !eval.reads_only => Command::Eval(Eval { once: Some(token), ..eval }),
         command => {

@@ -100,7 +100,7 @@ fn common_commands_are_parsed_as_by_the_table() {
     for line in ["GET a", "set a b", "DeL a", "get", "get a b", "set a", "del", "sEt a b EX 1", "foo a"] {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let args = Args::from_slices(&words);
-        assert_eq!(Call::parse(&args), Call::parse_any(&args), "{line}");
+        assert_eq!(Call::parse(&args), Call::parse_any(&args, Default::default()), "{line}");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Scripts, transactions and moves on several keys of a slot, and the transactions that are not atomic.
 
-use crate::harness::{Cluster, run, text, wait_until};
+use crate::harness::{Cluster, add_namespace, run, text, wait_until};
 use clockwise::settings::NonAtomicTransactions;
 use clockwise_admin::view::MetricGroup;
 use clockwise_core::config::Durability;
@@ -14,6 +14,32 @@ fn start(setting: NonAtomicTransactions) -> Cluster {
 
 fn non_atomic(cluster: &Cluster) -> u64 {
     cluster.servers[0].handle().metrics().total(MetricGroup::Own, "non_atomic_transactions")
+}
+
+#[test]
+fn moves_need_a_hash_tag_only_in_the_sharded_keyspace() {
+    let cluster = start(NonAtomicTransactions::Refuse);
+    let mut sharded = cluster.servers[0].plain_client();
+    let mut tenant = add_namespace(sharded.stream.peer_addr().unwrap(), "shop");
+    assert_eq!(run(&mut tenant, "SADD s x; RPUSH a 8 7 6 5 4 3 2"), "7");
+    let once = format!("CW.ONCE {} RPOPLPUSH a b", tenant.text("CW.TOKEN"));
+    let moves = [
+        "SMOVE s t x",
+        "LMOVE a b RIGHT LEFT",
+        "RPOPLPUSH a b",
+        "BLMOVE a b RIGHT LEFT 0",
+        "BRPOPLPUSH a b 0",
+        "EVAL return(redis.call('rpoplpush',KEYS[1],'b')) 1 a",
+        &once,
+    ];
+    for (reply, line) in (1..).zip(moves) {
+        assert!(sharded.text(line).starts_with("CROSSSLOT"), "{line}");
+        assert_eq!(tenant.text(line), reply.to_string(), "{line}");
+    }
+    assert_eq!(
+        run(&mut tenant, "MULTI; BRPOPLPUSH a b 0; LRANGE b 0 -1; SMEMBERS t; EXEC"),
+        "8 8 7 6 5 4 3 2 x"
+    );
 }
 
 #[test]

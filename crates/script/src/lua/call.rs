@@ -177,7 +177,7 @@ impl Running {
         if self.reads_only && spec.has_flag(Flag::Write) {
             return refuse(READS_ONLY);
         }
-        let call = Call::parse(arguments).map_err(|error| match error.text() {
+        let call = Call::parse_in(arguments, self.keys.database()).map_err(|error| match error.text() {
             text if text == Fault::OtherSlot.text() => Refusal::OtherSlot,
             text => Refusal::Error(text.to_owned().into()),
         })?;

@@ -203,8 +203,8 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
         handler.pubsub(|it| it.check_command(args))?;
     }
     let (client, shared) = (&*handler.client, &handler.driver.shared);
-    let mut call =
-        Call::parse(args).inspect_err(|error| client.audit_failure(&shared.audit, args, error.text()))?;
+    let mut call = Call::parse_in(args, client.session.database)
+        .inspect_err(|error| client.audit_failure(&shared.audit, args, error.text()))?;
     client.session.enter_database(shared, &mut call)?;
     if client.session.database.namespace().is_some() {
         join_namespace(&mut call, args, handler.driver)?;
