@@ -137,7 +137,7 @@ fn judge(output: &str, jobs: usize, allowed: &Allowance) -> Result<String, Strin
     );
     let is_allowed =
         lost <= allowed.lost && doubled.max(kept) <= allowed.doubled && restarts <= allowed.restarts;
-    if added == jobs && is_allowed { Ok(figures) } else { Err(figures) }
+    if added == jobs && failed <= WORKERS && is_allowed { Ok(figures) } else { Err(figures) }
 }
 
 #[test]
