@@ -46,6 +46,7 @@ mod membership;
 mod migrating;
 mod moving;
 mod namespace_sizes;
+mod namespace_order;
 mod outside;
 mod packages;
 mod passwords;
