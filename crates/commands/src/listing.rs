@@ -53,7 +53,7 @@ impl ListingQuery {
 
 /// The answer to a [`ListingQuery`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Listing {
+pub(crate) struct ListedNames {
     /// The cursor of the next page, or 0.
     pub(crate) next: u64,
     pub(crate) names: Vec<Bytes>,
@@ -62,16 +62,16 @@ pub(crate) struct Listing {
 /// The listings that a change carries.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Listings {
-    answers: BTreeMap<ListingQuery, Listing>,
+    answers: BTreeMap<ListingQuery, ListedNames>,
     bytes: usize,
 }
 
 impl Listings {
-    pub(crate) fn get(&self, query: &ListingQuery) -> Option<&Listing> {
+    pub(crate) fn get(&self, query: &ListingQuery) -> Option<&ListedNames> {
         self.answers.get(query)
     }
 
-    pub(crate) fn insert(&mut self, query: ListingQuery, listing: Listing) {
+    pub(crate) fn insert(&mut self, query: ListingQuery, listing: ListedNames) {
         self.bytes +=
             40 + query.pattern.len() + listing.names.iter().map(|name| name.len() + 2).sum::<usize>();
         self.answers.insert(query, listing);
@@ -84,7 +84,7 @@ impl Listings {
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_u64(out, self.answers.len() as u64);
-        for (query, Listing { next, names }) in &self.answers {
+        for (query, ListedNames { next, names }) in &self.answers {
             query.encode(out);
             put_u64(out, *next);
             put_u64(out, names.len() as u64);
@@ -97,7 +97,7 @@ impl Listings {
         for _ in 0..input.u64().ok()? {
             let (query, next) = (ListingQuery::decode(input)?, input.u64().ok()?);
             let names = (0..input.u64().ok()?).map(|_| input.bytes().ok()).collect::<Option<_>>()?;
-            listings.insert(query, Listing { next, names });
+            listings.insert(query, ListedNames { next, names });
         }
         Some(listings)
     }

@@ -6,7 +6,7 @@ use crate::{
     Command, KeyspaceCommand, Scan,
     collection::ValueType,
     limits::LISTING_PAGE_KEYS,
-    listing::{Listing, ListingQuery},
+    listing::{ListedNames, ListingQuery},
     reply::{integer, ok},
 };
 use alloc::{boxed::Box, collections::BTreeSet, string::ToString, vec, vec::Vec};
@@ -31,7 +31,7 @@ impl ListedDatabase<'_, '_> {
             KeyspaceCommand::CountKeys => integer(self.list(ANY_NAME, 0, 0)?.names.len()),
             KeyspaceCommand::RandomKey => self.any_key()?,
             KeyspaceCommand::Scan(scan) => {
-                let Listing { next, names } = self.scan(scan)?;
+                let ListedNames { next, names } = self.scan(scan)?;
                 Reply::Array(vec![Reply::Bulk(next.to_string().into()), array(names)])
             }
             KeyspaceCommand::Delete => self.flush().map(|()| ok())?,
@@ -47,7 +47,7 @@ impl ListedDatabase<'_, '_> {
     }
 
     /// The keys that the change has created are on the first page.
-    fn list(&mut self, pattern: Bytes, cursor: u64, count: u64) -> Result<Listing, Abort> {
+    fn list(&mut self, pattern: Bytes, cursor: u64, count: u64) -> Result<ListedNames, Abort> {
         let Executor { slot, own, .. } = &mut *self.executor;
         let query = ListingQuery { database: self.database.within(None), pattern, cursor, count };
         let listings = slot.listings().clone().unwrap_or_default();
@@ -72,11 +72,11 @@ impl ListedDatabase<'_, '_> {
                 _ => {}
             }
         }
-        Ok(Listing { next: listing.next, names: names.into_iter().collect() })
+        Ok(ListedNames { next: listing.next, names: names.into_iter().collect() })
     }
 
-    fn scan(&mut self, Scan { from, pattern, count, value_type }: Scan) -> Result<Listing, Abort> {
-        let Some(from) = from else { return Ok(Listing::default()) };
+    fn scan(&mut self, Scan { from, pattern, count, value_type }: Scan) -> Result<ListedNames, Abort> {
+        let Some(from) = from else { return Ok(ListedNames::default()) };
         let mut page = self.list(pattern.unwrap_or(ANY_NAME), from.number(), count.max(LISTING_PAGE_KEYS))?;
         if value_type.is_some() {
             let keys = self.stored(core::mem::take(&mut page.names));

@@ -8,7 +8,7 @@ use crate::{
     Change, ChangeResult, Cursor, Exceeded,
     execute::database_of,
     limits::{ENCODING_BYTES, LISTING_RUNS},
-    listing::{Listing, ListingQuery, Listings},
+    listing::{ListedNames, ListingQuery, Listings},
     runner::{Answer, Event, Failure, Impact, Next, Procedure, RunContext},
 };
 use alloc::{boxed::Box, format, string::ToString, sync::Arc, vec};
@@ -76,14 +76,14 @@ impl ListedChange {
 }
 
 /// Reads the reply of `KEYS` or `SCAN`.
-fn listing_of(reply: Reply) -> Option<Listing> {
+fn listing_of(reply: Reply) -> Option<ListedNames> {
     let Reply::Array(parts) = &reply else { return None };
     let (next, names) = match &parts[..] {
         [Reply::Bulk(cursor), Reply::Array(names)] => (decimal::parse_u64(cursor)?, names),
         _ => (0, parts),
     };
     let name = |name: &Reply| if let Reply::Bulk(name) = name { Some(name.clone()) } else { None };
-    Some(Listing { next, names: names.iter().map(name).collect::<Option<_>>()? })
+    Some(ListedNames { next, names: names.iter().map(name).collect::<Option<_>>()? })
 }
 
 impl Procedure for ListedChange {

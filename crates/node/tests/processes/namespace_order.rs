@@ -131,7 +131,7 @@ fn clients_of_other_servers_get_no_error_in_a_failover() {
     let mut cluster = TestCluster::ready(4, &[]);
     add_namespace(cluster.plain(0), "app");
     for (round, (signal, victim)) in
-        ["KILL", "STOP", "TERM"].into_iter().flat_map(|it| (0..4).map(move |at| (it, at))).enumerate()
+        ["-KILL", "-STOP", "-TERM"].into_iter().flat_map(|it| (0..4).map(move |at| (it, at))).enumerate()
     {
         let is_done = &AtomicBool::new(false);
         thread::scope(|scope| {
@@ -142,8 +142,8 @@ fn clients_of_other_servers_get_no_error_in_a_failover() {
             thread::sleep(Duration::from_millis(500));
             cluster.process(victim).signal(signal);
             thread::sleep(Duration::from_secs(3));
-            if signal == "STOP" {
-                cluster.process(victim).signal("CONT");
+            if signal == "-STOP" {
+                cluster.process(victim).signal("-CONT");
             } else {
                 cluster.wait(victim, Duration::from_secs(30));
                 cluster.start(victim, &[]);
