@@ -80,7 +80,7 @@ fn a_rolling_upgrade_from_release_to_main_loses_nothing_under_load() {
 
 #[test]
 #[ignore = "long: needs the binary of release 0.3"]
-fn long_values_are_refused_until_no_server_can_go_back() {
+fn long_values_are_refused_until_the_upgrade_from_release_0_3_is_final() {
     let Some(released) = release_binary("0.3", "long values during an upgrade") else { return };
     let mut cluster = TestCluster::planned(3, 1, &["--timeout-ms", "15000"]);
     (0..2).for_each(|server| cluster.start(server, &[]));
