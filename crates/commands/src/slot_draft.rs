@@ -200,10 +200,10 @@ impl<'a> SlotDraft<'a> {
         RefMut::map(self.contents(), |contents| &mut contents.listings)
     }
 
-    /// The stored keys that the change has written so far, and whether each exists.
+    /// The stored keys that the change has written or found absent so far, and whether each exists.
     pub(crate) fn written(&self) -> BTreeMap<Bytes, bool> {
         let all = self.contents();
-        let own = all.used.iter().filter(|(_, used)| used.is_written);
+        let own = all.used.iter().filter(|(_, used)| used.is_written || used.entry.is_none());
         let mut written = all.written_before.clone();
         written.extend(own.map(|(key, used)| (key.clone(), used.entry.is_some())));
         written

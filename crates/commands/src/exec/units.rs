@@ -121,8 +121,11 @@ impl Units {
                 // The connection's levels apply to the commands after them.
                 Command::Connection(ConnectionCommand::Session(_)) => units.stage = position + 1,
                 command if command.is_keyless() => {}
-                // A change does not know the age of a value, so that read follows the transaction.
-                _ if call.spec.reads_age && env.is_namespaced() => {}
+                // A change does not know the age of a value, and answers 0.
+                _ if call.spec.reads_age && env.is_namespaced() => {
+                    let member = GroupMember::new(call, keys[0].clone(), Change::Command(args.clone()));
+                    units.add_member((position, None), member, env)
+                }
                 // A pattern may name any key.
                 Command::Steps(Steps::Sort(sort)) if sort.names_keys() && !is_one_domain => {
                     units.add_barrier(position, call, keys, env)

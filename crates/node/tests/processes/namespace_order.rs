@@ -72,6 +72,7 @@ fn transactions_list_keys(client: &mut Client) {
     assert_eq!(run(client, "MULTI; SET d 1; EVAL return(redis.call('keys','[cd]')) 0; EXEC"), "OK c d");
     assert_eq!(run(client, "MULTI; SET e 1; FLUSHALL; SET f 1; RANDOMKEY; EXEC"), "OK OK OK f");
     assert_eq!(run(client, "MULTI; KEYS *; EXEC"), "f");
+    assert_eq!(run(client, "MULTI; OBJECT IDLETIME f; DEL f; EXEC"), "0 1");
 }
 
 fn scripts_list_keys(client: &mut Client) {
@@ -109,6 +110,16 @@ fn what_exceeds_a_batch_is_refused_whole() {
         assert!(reply.starts_with("TOOLARGE"), "{reply:.100}");
     }
     assert_eq!(client.text("DBSIZE"), "0");
+}
+
+#[test]
+#[ignore = "long: pauses a server"]
+fn wait_counts_the_copies_of_a_round_that_begins_with_a_read() {
+    let cluster = TestCluster::ready(3, &[]);
+    let client = &mut add_namespace(cluster.plain(0), "app");
+    cluster.process(2).signal("-STOP");
+    assert_eq!(run(client, "GET a; SET b 1; WAIT 2 100"), "1");
+    cluster.process(2).signal("-CONT");
 }
 
 /// Counts at one server until `is_done`, and demands each number exactly once.

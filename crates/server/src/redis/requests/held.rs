@@ -6,6 +6,7 @@
 use super::handler::{Counted, Handler};
 use crate::{
     driver::ReplySize,
+    limits::{CONNECTION_REPLY_BYTES, FIRST_READS},
     redis::{
         connection::{Held, Pending, PendingRun, PendingWork, access},
         render::ReplyKind,
@@ -13,7 +14,7 @@ use crate::{
     },
     shared::Seq,
 };
-use clockwise_commands::{Call, Command, LaneUse, Runner};
+use clockwise_commands::{Call, Command, Flag, LaneUse, Runner};
 use clockwise_core::{request::Request, slot::Slot};
 use clockwise_wire::resp::Args;
 
@@ -29,7 +30,11 @@ pub(crate) fn start_or_hold(handler: &mut Handler<'_>, call: Call, args: &Args, 
         return start(handler, seq, uses.slot, call);
     }
     if !call.has_small_reply() {
-        let bytes = client.estimate(ReplySize::Foreign, handler.queues.large_reply);
+        let mut bytes = client.estimate(ReplySize::Foreign, handler.queues.large_reply);
+        // The estimate of a new connection has seen no reply yet.
+        if uses.is_ordered() && seq < FIRST_READS as Seq && call.spec.has_flag(Flag::ReadOnly) {
+            bytes = bytes.max(CONNECTION_REPLY_BYTES / FIRST_READS);
+        }
         client.replies.charge(seq, bytes);
     }
     // A script or a transaction is larger than its arguments.

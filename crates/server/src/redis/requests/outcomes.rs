@@ -29,7 +29,8 @@ impl Handler<'_> {
         let wall_ms = self.driver.reading.now.wall_ms;
         // A prefetched page may arrive after its command has ended.
         let Some(pending) = self.client.replies.get(seq) else { return };
-        if pending.metric.is_write() {
+        // A round may begin with a read.
+        if pending.metric.is_write() || matches!(pending.work, PendingWork::Round(_)) {
             self.client.written.answered(&outcome);
         }
         if let Outcome::Read(read) = &outcome
