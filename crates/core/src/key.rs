@@ -266,6 +266,11 @@ pub fn temporary(slot_number: u16, id: u128) -> Bytes {
     [&slot_prefix(TEMPORARY, slot_number)[..], &id.to_be_bytes()].concat().into()
 }
 
+/// Whether a stored key is [temporary].
+pub(crate) fn is_temporary(key: &[u8]) -> bool {
+    is_hidden(key) && key.get(MAGIC.len()) == Some(&TEMPORARY)
+}
+
 /// A temporary key of a `RENAME` across slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RenameKey {

@@ -127,6 +127,8 @@ pub enum Change {
     /// An `XREAD` or `XREADGROUP` that only looks. It fails as the command would. Otherwise it answers for each stream the id after which
     /// the command would read, and then 1 if any entry follows.
     PeekStreams(Args),
+    /// A push that takes a pop back, which a full namespace must not refuse.
+    PushBack(Box<Change>),
     /// One request of a command on a large collection.
     Paged(Box<PagedChange>),
     /// A plain `SET`, or without a value a plain `DEL`, beside other commands. Like a plain write, it wins over earlier plain writes that
@@ -277,7 +279,7 @@ impl Change {
             | Change::Put { value: bytes, .. }
             | Change::Set { value: bytes, .. } => bytes.len(),
             Change::Transaction(changes) => changes.iter().map(Change::value_bytes).sum(),
-            Change::Once { change, .. } => change.value_bytes(),
+            Change::Once { change, .. } | Change::PushBack(change) => change.value_bytes(),
             Change::Listed { listings, change } => listings.encoded_bytes() + change.value_bytes(),
             Change::PeekStreams(args) => args.frame_bytes(),
             Change::Paged(paged) => paged.encoded_bytes(),

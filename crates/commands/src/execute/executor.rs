@@ -122,7 +122,7 @@ impl<'a> Executor<'a> {
                 })
             }
             Change::On { key, change } => self.change(&key, *change),
-            Change::Once { change, .. } => self.change(key, *change),
+            Change::Once { change, .. } | Change::PushBack(change) => self.change(key, *change),
             Change::Listed { listings, change } => {
                 *self.slot.listings() = Some(listings);
                 self.change(key, *change)
@@ -365,6 +365,7 @@ fn change_value(change: Change, draft: &mut Draft) -> Reply {
         Change::Command(_)
         | Change::On { .. }
         | Change::Listed { .. }
+        | Change::PushBack(_)
         | Change::PeekStreams(_)
         | Change::Paged(_)
         | Change::MoveTo { .. }

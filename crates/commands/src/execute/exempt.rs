@@ -23,7 +23,24 @@ fn is_exempt(change: &Change) -> bool {
             header
                 .is_some_and(|line| line.split(|byte| b" =,".contains(byte)).any(|flag| flag == b"allow-oom"))
         }
-        Change::IfUnchanged { .. } | Change::Expire { .. } | Change::Persist | Change::Delete => true,
+        Change::IfUnchanged { .. }
+        | Change::Expire { .. }
+        | Change::Persist
+        | Change::Delete
+        | Change::PushBack(_) => true,
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clockwise_wire::resp::Args;
+
+    #[test]
+    fn only_a_push_that_takes_a_pop_back_is_exempt() {
+        let push = Change::Command(Args::from_slices(&[b"lpush", b"q", b"job"]));
+        assert!(!Change::is_exempt_from_oom(&push.encode()));
+        assert!(Change::is_exempt_from_oom(&Change::PushBack(push.into()).encode()));
     }
 }

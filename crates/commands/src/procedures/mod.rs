@@ -144,9 +144,10 @@ impl Runner {
 
     /// Puts back what a turn has taken for a client that has gone. `None`: the result has removed no element.
     pub fn of_push_back(pop: &Pop, key: usize, result: ChangeResult, env: Environment) -> Option<Runner> {
+        let change = pop.push_back(result.into_reply())?;
         let push = pop::PushBack {
             key: pop.keys[key].clone(),
-            change: pop.push_back(result.into_reply())?,
+            change: if env.is_namespaced() { Change::PushBack(change.into()) } else { change },
             since_ms: None,
         };
         Some(Runner::new(Box::new(push), Environment { deadline_ms: None, ..env }))

@@ -35,14 +35,14 @@ impl NumberedWrites {
         true
     }
 
-    /// Marks the open write as a repeat.
-    pub(super) fn repeat(&mut self, request: &mut Request, cx: &RunContext) {
+    /// Marks the open write as a repeat, perhaps with another change.
+    pub(super) fn repeat(&mut self, request: &mut Request, instead: Option<Bytes>, cx: &RunContext) {
         let change = change_of(request).expect("only changes are numbered");
         let (mut attempt, inner) = Attempt::open(change).expect("it has its envelope");
         if cx.env.bug.is(Bug::RepeatRenumbered) {
             (attempt.number.request, self.count) = (self.count, self.count + 1);
         }
-        *change = Attempt { is_repeat: true, ..attempt }.wrap(&inner);
+        *change = Attempt { is_repeat: true, ..attempt }.wrap(&instead.unwrap_or(inner));
     }
 
     /// Takes the open write out of its envelope.

@@ -89,7 +89,12 @@ impl OpenQuery {
                 (Outcome::Changed(changed), is_repeat) => match Attempt::result_of_repeat(&changed.reply) {
                     Some(result) => changed.reply = result,
                     // The caller reports the doubt instead of any failure.
-                    None if is_repeat => return Err(Failure::mismatch()),
+                    None if is_repeat => {
+                        return Err(match ChangeResult::decode(&changed.reply) {
+                            Some(ChangeResult::Reply(Reply::Error(error))) => Failure::Refused(error),
+                            _ => Failure::Skipped,
+                        });
+                    }
                     None => {}
                 },
                 (Outcome::Rejected(why), true) => return Err(Failure::Rejected(*why)),
@@ -302,8 +307,15 @@ impl OpenRequests {
         let is_namespaced = cx.env.is_namespaced();
         let may_help = match (failure, &mut query.dispatch) {
             (Failure::Unknown { .. }, Dispatch::Request(request)) if query.is_numbered => {
-                self.numbered.repeat(request, cx);
+                self.numbered.repeat(request, None, cx);
                 (query.doubt, self.may_have_applied) = (Some(failure.clone()), true);
+                true
+            }
+            // A full namespace has refused the repeat with its last reply. The refusal is certain once it is stored.
+            (Failure::Refused(error), Dispatch::Request(request))
+                if query.is_numbered && query.doubt.is_some() =>
+            {
+                self.numbered.repeat(request, Some(Change::Error { error: error.clone() }.encode()), cx);
                 true
             }
             // The last reply takes space, which a delete must not need.

@@ -35,6 +35,8 @@ const MOVE_CODE: u8 = 24;
 /// Only the changes of namespaces have these two codes: a change with listings, and a script with the source of an earlier one.
 const LISTED_CODE: u8 = 26;
 const SAME_SOURCE_CODE: u8 = 27;
+/// Only in namespaces too.
+const PUSH_BACK_CODE: u8 = 32;
 /// How many sources of one change later scripts can name.
 const SOURCES: usize = 16;
 /// The code of [`Change::PeekStreams`].
@@ -241,6 +243,7 @@ impl Encoder {
             Change::Persist => self.byte(9),
             Change::Delete => self.byte(11),
             Change::Transaction(changes) => self.byte(12).list(changes.iter(), Self::change),
+            Change::PushBack(change) => self.byte(PUSH_BACK_CODE).change(change),
             Change::Eval(script) => self.script(script),
             Change::Listed { listings, change } => {
                 listings.encode(&mut self.byte(LISTED_CODE).0);
@@ -450,6 +453,7 @@ impl Decoder {
                 token: RetryToken { name: self.u128()?, number: self.0.u64().ok()? },
                 change: self.change(Within::Once)?.into(),
             },
+            PUSH_BACK_CODE if within == Within::Request => Change::PushBack(self.change(Within::On)?.into()),
             17 => Change::Error { error: self.value()? },
             MERGE_SKETCH_CODE => Change::MergeSketch(self.value()?),
             PAGED_CODE => PagedChange::decode(&mut self.0)?.into(),

@@ -13,6 +13,7 @@ use crate::{
     change::Entry,
     eviction::Quota,
     key::{self, Namespace},
+    pages::generation_of,
     slot::Slot,
     storage::Page,
     task::Step,
@@ -117,6 +118,12 @@ impl Demand {
         old: Option<&Entry>,
         new: Option<&Entry>,
     ) {
+        // A collection that arrives in parts has a temporary root. Its pages take space before any key counts them.
+        if let Some(root) = new.filter(|new| key::is_temporary(key) && generation_of(new).is_some()) {
+            let staged_bytes = items_and_bytes(&root.bytes).map_or(0, |(_, bytes)| bytes.min(1 << 44)) as i64;
+            self.added_bytes += staged_bytes;
+            self.own_bytes += staged_bytes;
+        }
         if !key::is_namespaced(key) || old.or(new).is_none() {
             return;
         }
