@@ -18,7 +18,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::limits::UNPAGED_BYTES;
-use clockwise_commands::{LOAD_LOST, limits::UNDIVIDED_BYTES, rdb};
+use clockwise_commands::{LOAD_LOST, collection::ValueType, limits::UNDIVIDED_BYTES, rdb};
 use clockwise_wire::resp::Reply;
 use std::{
     collections::{HashSet, VecDeque},
@@ -56,7 +56,7 @@ pub struct Written {
     pub bytes: u64,
     /// Keys that were left out because all their values had expired.
     pub expired: u64,
-    /// Keys that were written without their [oldest siblings](Entry::excess_siblings). A warning names each.
+    /// Keys that were written without their [oldest siblings](Entry::excess_siblings), or are damaged streams. A warning names each.
     pub trimmed: u64,
 }
 
@@ -102,9 +102,33 @@ pub struct Writer {
     written: Written,
 }
 
+/// Whether the namespace of the connections has a size limit with eviction, as far as the user may know.
+fn evicts(cluster: &Cluster) -> bool {
+    let info = cluster.client().and_then(|mut client| client.call(&[b"INFO", b"memory"]));
+    info.is_ok_and(|info| {
+        let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
+        !info.lines().any(|line| matches!(line, "maxmemory:0" | "maxmemory_policy:noeviction"))
+    })
+}
+
+fn is_damaged_stream(sibling: &Sibling) -> bool {
+    let Value::Collection(all) = &sibling.value else { return false };
+    all.kind() == ValueType::Stream
+        && matches!(
+            rdb::decode(&rdb::encode_collection(all)),
+            Err(rdb::PayloadError::Checksum | rdb::PayloadError::Malformed)
+        )
+}
+
 impl Writer {
     /// A writer.
     pub fn new(cluster: &Cluster, options: WriteOptions) -> Result<Writer> {
+        if cluster.namespace().is_some() && evicts(cluster) {
+            options.progress.warn(
+                "the namespace evicts keys at its size limit, so it may not keep all that is written"
+                    .to_owned(),
+            );
+        }
         Ok(Writer {
             cluster: cluster.clone(),
             pipelines: Pipelines::new(cluster),
@@ -133,6 +157,12 @@ impl Writer {
         entry.siblings.retain(|sibling| !sibling.expires_ms.is_some_and(has_expired));
         if entry.siblings.is_empty() {
             self.written.expired += 1;
+            return Ok(());
+        }
+        // `CW.LOAD` can store such a stream. Its refusal must not end the restore of all other keys.
+        if entry.siblings.iter().any(is_damaged_stream) {
+            self.options.progress.warn(format!("key {} is a damaged stream, and was left out", entry.key));
+            self.written.trimmed += 1;
             return Ok(());
         }
         if let excess @ 1.. = entry.excess_siblings() {
