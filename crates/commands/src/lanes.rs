@@ -8,7 +8,7 @@
 use crate::{
     Call, Change, Command,
     command::division::Division,
-    limits::{ROUND_COMMAND_ARGUMENTS, ROUND_COMMANDS},
+    limits::{ROUND_COMMAND_ARGUMENTS, ROUND_COMMANDS, SCRIPT_COMMANDS},
     runner::Environment,
 };
 use alloc::{
@@ -291,7 +291,7 @@ fn ordered_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment) -
     let joins = |(_, call, _): &&(LaneUse, Call, T)| {
         commands += match &call.command {
             Command::Modify { change: Change::Transaction(changes), .. } => changes.len(),
-            Command::Modify { change: Change::Eval(_), .. } => 1,
+            Command::Modify { change: Change::Eval(_), .. } => SCRIPT_COMMANDS,
             _ if call.may_share_round() && (call.may_write() || env.reads_in_changes()) => 1,
             _ => return false,
         };

@@ -236,3 +236,5 @@ pub(crate) const LISTING_RUNS: u32 = 256;
 pub(crate) const CACHED_SOURCE_BYTES: usize = 64 * 1024;
 /// A command of a namespace waits so long for a majority before it is refused, in milliseconds.
 pub(crate) const FAILOVER_MS: u64 = 2_000;
+/// In a round, a script counts as so many commands. Short rounds let the client work while the next scripts run.
+pub(crate) const SCRIPT_COMMANDS: usize = 40;

@@ -84,3 +84,5 @@ pub(crate) const ABANDONED_WORKERS: usize = 2;
 
 /// How long after its start a script on a worker still gets keys, in milliseconds of wall time.
 pub(crate) const WORKER_LOOKUP_MS: u64 = 2 * (TIME_MS + COMMAND_TIME_MS);
+/// Lua values from at most so many bytes are made without a check of the memory limit.
+pub(crate) const UNPROTECTED_BYTES: usize = 2 * KIB;

@@ -31,7 +31,7 @@ pub const BATCH_RUN_BYTES: usize = 4 * 1024 * 1024;
 /// The same for the time that the changes of a namespace have taken, in microseconds (rule R63).
 pub const BATCH_RUN_US: u64 = 5_000;
 /// After a run of at least the first time, its slot pauses for as long as the run took, up to the second time. In milliseconds.
-pub const BATCH_PAUSE_MS: (u64, u64) = (25, 100);
+pub const BATCH_PAUSE_MS: (u64, u64) = (50, 100);
 /// After this time without enough answers, the proposer of a batch repeats the request of a round, in milliseconds. The time doubles with
 /// each of the first three repetitions or failures.
 pub const BATCH_ROUND_MS: u64 = 400;

@@ -7,7 +7,7 @@
 
 use crate::limits::{
     ANSWER_VALUES, COMMAND_TIME_MS, INLINE_OBJECT_BYTES, MEMORY_BYTES, SAMPLE_EVERY, STRING_BYTES, TIME_MS,
-    UNWATCHED_BYTES,
+    UNPROTECTED_BYTES, UNWATCHED_BYTES,
 };
 use mlua::{Error, HookTriggers, Lua, Result, VmState};
 use rustix::time::{ClockId, clock_gettime};
@@ -201,6 +201,17 @@ impl Budget {
         self.outside_bytes.set(before);
         result
     }
+}
+
+/// Runs `convert`, which makes Lua values from so many bytes and runs no code of the script. With a limit on memory, `mlua` protects each
+/// allocation with two new closures. A small conversion far from the limit can do without.
+pub(super) fn converting<T>(lua: &Lua, bytes: usize, convert: impl FnOnce() -> Result<T>) -> Result<T> {
+    if bytes > UNPROTECTED_BYTES || lua.used_memory() > MEMORY_BYTES / 4 {
+        return convert();
+    }
+    let limit = lua.set_memory_limit(0)?;
+    let result = convert();
+    lua.set_memory_limit(limit).and(result)
 }
 
 /// The CPU time of this thread. Unlike wall time, it does not charge a script for the load of other programs.

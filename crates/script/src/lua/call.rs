@@ -2,7 +2,7 @@
 
 use super::{
     State,
-    budget::Excess,
+    budget::{Excess, converting},
     convert::{largest_object_bytes, to_lua},
     native::raised,
     number,
@@ -74,7 +74,11 @@ pub(super) fn invoke(lua: &Lua, state: &State, words: MultiValue, raises: bool) 
         Reply::Error(text) if raises => Err(raised(&String::from_utf8_lossy(&text))),
         reply => {
             let used_before = lua.used_memory();
-            let value = state.budget.as_command(|| to_lua(lua, &state.budget, &reply, running.resp3));
+            let convert = || to_lua(lua, &state.budget, &reply, running.resp3);
+            let value = match reply {
+                Reply::Integer(_) | Reply::Null => convert(),
+                _ => state.budget.as_command(|| converting(lua, flat_bytes(&reply), convert)),
+            };
             // Many short strings must not count as one long one, which would make the rest of the script slow.
             // With RESP3, a reply may become a hash table, which counts in full.
             if !running.resp3 {
@@ -82,6 +86,21 @@ pub(super) fn invoke(lua: &Lua, state: &State, words: MultiValue, raises: bool) 
             }
             value
         }
+    }
+}
+
+/// The number of values and bytes in a reply of strings, integers, arrays and maps. Any other reply counts as huge.
+fn flat_bytes(reply: &Reply) -> usize {
+    match reply {
+        Reply::Integer(_) | Reply::Null => 1,
+        Reply::Bulk(text) | Reply::Simple(text) | Reply::Double(text) => 1 + text.len(),
+        Reply::Array(items) => items.iter().map(flat_bytes).fold(1, usize::saturating_add),
+        Reply::Map(pairs) => pairs
+            .iter()
+            .flat_map(|(field, value)| [field, value])
+            .map(flat_bytes)
+            .fold(1, usize::saturating_add),
+        _ => usize::MAX,
     }
 }
 

@@ -61,7 +61,7 @@ use mlua::{
 use random::Random;
 use std::{
     cell::{Cell, RefCell},
-    collections::HashMap,
+    collections::BTreeMap,
     rc::Rc,
     time::Duration,
 };
@@ -235,8 +235,8 @@ pub(crate) struct Interpreter {
     state: Rc<State>,
     /// Compiles source text. Returns a function of `KEYS` and `ARGV`, or nothing and the error.
     compile: RegistryKey,
-    /// Compiled scripts by source.
-    compiled: HashMap<Bytes, Compiled>,
+    /// Compiled scripts by source. To compare a long source is faster than to hash it.
+    compiled: BTreeMap<Bytes, Compiled>,
     /// The compiled functions, in a Lua table. Rust handles are scarce: each argument of `redis.call` needs one of 8,000.
     functions: RegistryKey,
     /// The total length of the sources in `compiled`, in bytes.
@@ -261,7 +261,7 @@ impl Interpreter {
         Ok(Interpreter {
             state,
             compile: lua.create_registry_value(compile)?,
-            compiled: HashMap::new(),
+            compiled: BTreeMap::new(),
             functions: lua.create_registry_value(lua.create_table()?)?,
             compiled_bytes: 0,
             user: None,
@@ -406,7 +406,10 @@ impl Interpreter {
             }
             Result::Ok(list)
         };
-        let list = |texts: &[Bytes]| self.state.budget.as_command(|| list(texts));
+        let list = |texts: &[Bytes]| {
+            let bytes = texts.iter().map(|text| 1 + text.len()).sum();
+            self.state.budget.as_command(|| budget::converting(&self.lua, bytes, || list(texts)))
+        };
         let keys = if script.has_names {
             list(script.names())?
         } else {

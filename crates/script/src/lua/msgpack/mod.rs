@@ -34,7 +34,7 @@ fn pack(lua: &Lua, state: &Rc<State>, values: MultiValue) -> Result<LuaString> {
 
 fn unpack(lua: &Lua, state: &Rc<State>, args: MultiValue) -> Result<MultiValue> {
     let input = Arguments::new(lua, "unpack", args).text()?;
-    values(lua, state, &input, 0, 0)
+    super::budget::converting(lua, input.len(), || values(lua, state, &input, 0, 0))
 }
 
 fn unpack_one(lua: &Lua, state: &Rc<State>, args: MultiValue) -> Result<MultiValue> {
