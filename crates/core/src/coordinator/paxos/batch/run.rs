@@ -345,6 +345,9 @@ fn apply(
         function(change, Target { key, old: old.as_ref(), others: keys }, conditions);
     let keys = &mut *keys.borrow_mut();
     let effects = others.iter().map(|(key, effect)| (key, effect)).chain([(key, &effect)]);
+    // The sharded keyspace has temporary keys in the same slot.
+    let effects =
+        effects.filter(|(other, _)| crate::key::is_namespaced(key) || !crate::key::is_temporary(other));
     if let Some(refusal) = keys.make_room(change, effects)? {
         return Ok(RmwResult::Reply(refusal));
     }
