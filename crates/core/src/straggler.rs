@@ -74,6 +74,8 @@ impl Stragglers {
 pub(crate) struct StragglerDetector {
     /// The open window, and the two before it.
     windows: [Waits; 3],
+    /// The longest run of a namespace in the open window, and in the one before it.
+    runs_ms: [u64; 2],
     opened_ms: u64,
     /// When the next tick is due. `None`: the shard may rest.
     tick_due_ms: Option<u64>,
@@ -100,6 +102,11 @@ impl StragglerDetector {
             let longest_ms = &mut self.windows[0].disk_ms;
             *longest_ms = Some(longest_ms.unwrap_or(0).max(now_ms.saturating_sub(since_ms)));
         }
+    }
+
+    /// Notes how long the changes of a namespace have computed. Their work would move with the proposer, and make the next owner a straggler.
+    pub(crate) fn note_run(&mut self, ms: u64) {
+        self.runs_ms[0] = self.runs_ms[0].max(ms);
     }
 
     /// Notes a tick. Returns whether the open window is due to close.
@@ -143,7 +150,8 @@ impl StragglerDetector {
         others.sort_unstable();
         // One peer alone may be unusually fast.
         let peers_ms = *others.get(others.len() / 2).filter(|_| others.len() >= self.asked.len().min(2))?;
-        let is_bad = own_ms >= peers_ms.saturating_mul(FACTOR).saturating_add(MARGIN_MS);
+        let is_bad =
+            own_ms >= peers_ms.saturating_mul(FACTOR).saturating_add(MARGIN_MS + FACTOR * self.runs_ms[1]);
         is_bad.then_some(Event::Straggling { resource, own_ms, peers_ms })
     }
 
@@ -155,6 +163,7 @@ impl StragglerDetector {
         let network_ms = trips.get(trips.len().saturating_sub(1) / 2).copied();
         let closed = Waits { network_ms, ..self.windows[0] };
         (self.windows, self.opened_ms) = ([Waits::default(), closed, self.windows[1]], now_ms);
+        self.runs_ms = [0, self.runs_ms[0]];
         let may_be_bad = RESOURCES.into_iter().any(|resource| wait_ms(&closed, resource) >= Some(MARGIN_MS));
         let asked = peers.iter().take(if may_be_bad { COMPARED_PEERS } else { 0 });
         self.asked = asked.map(|(peer, _)| (*peer, Waits::default())).collect();
@@ -205,6 +214,16 @@ mod tests {
         assert!(!straggles([Some(1), Some(21), Some(200)]));
         assert!(!straggles([None, None, Some(1)]));
         assert!(!straggles([Some(u64::MAX); 3]));
+    }
+
+    #[test]
+    fn the_runs_of_a_busy_namespace_make_no_straggler() {
+        let mut shard = Observed::default();
+        for _ in 0..20 {
+            shard.detector.note_run(20);
+            assert_eq!(shard.pass(1, 30, FAST), None);
+        }
+        assert!(shard.pass(20, 30, FAST).is_some());
     }
 
     #[test]

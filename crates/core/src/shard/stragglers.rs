@@ -39,6 +39,7 @@ impl Shard {
     ) {
         let (now_ms, is_serving) = (now.mono_ms, self.is_serving(now));
         let detector = &mut self.machines.detector;
+        detector.note_run(self.machines.coordinator.batches().take_longest_run_ms());
         detector.note_disk_wait(self.env.replica.awaits_log_since_ms(), now_ms);
         detector.note_disk_wait(self.env.replica.awaits_record_since_ms(), now_ms);
         if !detector.tick(is_serving, now_ms) || self.env.protocol.at_least < ProtocolLevel::V9 {

@@ -61,6 +61,8 @@ pub(super) struct Batches {
     /// Slots whose usual proposer has refused its vote. It may be unable to propose too, so this server sweeps them.
     refused_by_proposer: BTreeSet<Slot>,
     large: large::LargeTurns,
+    /// The longest time that a run has reported since the last tick, in milliseconds.
+    longest_run_ms: u64,
     /// How many batches this server has decided as their proposer.
     pub(super) decided: u64,
 }

@@ -113,6 +113,11 @@ impl BatchProposer<'_> {
         self.paxos.batches.queues.entry(slot).or_default()
     }
 
+    /// The longest run of a namespace since the last call, in milliseconds.
+    pub(crate) fn take_longest_run_ms(&mut self) -> u64 {
+        core::mem::take(&mut self.paxos.batches.longest_run_ms)
+    }
+
     /// The first requests of a slot get a batch each.
     pub(super) fn run_one_by_one(&mut self, slot: Slot, requests: usize) {
         self.queue(slot).singles = requests;
@@ -252,6 +257,7 @@ impl BatchProposer<'_> {
             // The clock was read before the run.
             queue.from_ms = now_ms + spent_ms + spent_ms.min(BATCH_PAUSE_MS.1);
         }
+        self.paxos.batches.longest_run_ms = self.paxos.batches.longest_run_ms.max(spent_ms);
         let request = BatchRequest::Ask(Arc::clone(&question));
         self.begin_round(job, RoundPhase::Check { run, question, is_blocked: false, attaches }, request, cx);
     }
