@@ -29,7 +29,7 @@ pub const LARGE_PATIENCE_MS: u64 = 2_000;
 /// No further change joins a batch whose changes have written, or read and answered, so many bytes. It bounds the time of one step.
 pub const BATCH_RUN_BYTES: usize = 4 * 1024 * 1024;
 /// The same for the time that the changes of a namespace have taken, in microseconds (rule R63).
-pub const BATCH_RUN_US: u64 = 5_000;
+pub const BATCH_RUN_US: u64 = 10_000;
 /// After a run of at least the first time, its slot pauses for as long as the run took, up to the second time. In milliseconds.
 pub const BATCH_PAUSE_MS: (u64, u64) = (50, 100);
 /// After this time without enough answers, the proposer of a batch repeats the request of a round, in milliseconds. The time doubles with

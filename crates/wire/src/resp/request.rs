@@ -50,7 +50,7 @@ impl Args {
 
     /// Copies arguments that did not come from a socket into one buffer.
     pub fn from_slices(arguments: &[&[u8]]) -> Args {
-        let mut frame = BytesMut::new();
+        let mut frame = BytesMut::with_capacity(arguments.iter().map(|argument| argument.len()).sum());
         let mut spans = Spans::new();
         for argument in arguments {
             let start = frame.len() as u32;
