@@ -194,7 +194,8 @@ fn roles_and_key_rights_cover_geo_and_hyperloglog_commands() {
         ("pfcount r r", [true, true, true]),
         ("pfadd w a", [false, true, true]),
         ("pfmerge r w", [false, true, false]),
-        ("pfdebug todense r", [false, false, false]),
+        // As in Redis, a change of the encoding needs only the right to read.
+        ("pfdebug todense r", [false, false, true]),
         ("georadius_ro r 1 2 3 m", [true, true, true]),
         ("georadius r 1 2 3 m store w", [false, true, true]),
         ("georadius r 1 2 3 m store w storedist r", [false, true, false]),
