@@ -168,14 +168,16 @@ fn refuses_every_key(target: &Target, key: &str) {
 
 fn keeps_reading_and_writing_apart(target: &Target, key: &str) {
     let (mut reader, mut writer) = (target.log_in("reader"), target.log_in("writer"));
-    // `BITFIELD` without a step and `SORT` without `STORE` only read.
-    let writes = |spec: &&CommandSpec| {
-        spec.has_flag(Flag::Write) && spec.first > 0 && !["bitfield", "sort"].contains(&spec.name)
-    };
+    // `BITFIELD` without a step and `SORT` or `GEORADIUS` without `STORE` only read. `PFDEBUG` changes only an encoding.
+    let reads = ["bitfield", "sort", "georadius", "georadiusbymember", "pfdebug"];
+    let writes =
+        |spec: &&CommandSpec| spec.has_flag(Flag::Write) && spec.first > 0 && !reads.contains(&spec.name);
     for spec in all_specs().filter(writes) {
         assert_eq!(reader.call_words(&example(spec, |_| key)), NO_KEY, "{}", spec.name);
     }
     reader.expect(&format!("BITFIELD {key} SET u8 0 1"), NO_KEY);
+    reader.expect(&format!("GEORADIUS {key} 1 1 1 m STORE {key}"), NO_KEY);
+    reader.expect(&format!("GEORADIUSBYMEMBER {key} a 1 m STORE {key}"), NO_KEY);
     reader.expect(&format!("GET {key}"), MARK);
     assert_eq!(reader.call_words(&["EVAL", CALL, "1", key, "del", key]), NO_KEY);
     assert!(reader.call_words(&["EVAL_RO", CALL, "1", key, "get", key]).starts_with(MARK));
