@@ -24,7 +24,7 @@ def run(
     errors: tuple[type[Exception], ...] = (),
 ) -> None:
     """`worker` gives Python's arguments for a worker at a URL. `add` may fail with `errors`, and with those of redis-py."""
-    jobs, urls = int(sys.argv[1]), sys.argv[2:]
+    jobs, urls, parent = int(sys.argv[1]), sys.argv[2:], os.getppid()
 
     def start(url: str) -> subprocess.Popen[bytes]:
         words = ["setpriv", "--pdeathsig", "KILL", sys.executable, *worker(url)]
@@ -32,6 +32,8 @@ def run(
 
     def wait_for_backlog(most: int) -> None:
         while True:
+            if os.getppid() != parent:
+                sys.exit("the test has ended")
             for url, process in workers.items():
                 # As a service manager would.
                 if process.poll() is not None:
