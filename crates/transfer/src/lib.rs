@@ -10,7 +10,7 @@
 //! | [`reader`], [`writer`], `large` | reading and writing the entries of a cluster |
 //! | [`spooled`], `parts` | large collections in temporary files; joining and dividing them |
 //! | [`lines`] | entries as JSON lines |
-//! | [`redis`] | copying a running Redis |
+//! | [`redis`], [`skipped`] | copying a running Redis; keys that are left out |
 //! | [`progress`], [`pace`] | how far a transfer is, and how fast it may go |
 //! | [`backup`], [`storage`], [`utc`] | backups of a cluster; folders and S3; times as text |
 #![forbid(unsafe_code)]
@@ -29,6 +29,7 @@ pub mod progress;
 pub mod reader;
 pub mod redis;
 mod retry;
+pub mod skipped;
 mod slot_map;
 pub mod spooled;
 pub mod storage;

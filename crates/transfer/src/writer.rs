@@ -86,7 +86,7 @@ pub struct Writer {
     pipelines: Pipelines,
     /// The last `CW.LOAD` of the staged collection, until it is acknowledged. No other entry is sent meanwhile.
     last_part: Option<Vec<Bytes>>,
-    /// Entries to be sent, in order.
+    /// Entries to be sent, in order. An entry without siblings is a deletion.
     backlog: VecDeque<Entry>,
     /// For each connection, its entries without an acknowledgement.
     sent: Vec<VecDeque<(Entry, Awaited)>>,
@@ -186,6 +186,17 @@ impl Writer {
         self.run(self.received_at.elapsed() > SETTLE)
     }
 
+    /// Queues the deletion of a key, in order with the entries.
+    pub fn delete(&mut self, key: Key) -> Result<()> {
+        self.backlog.push_back(Entry { key: key.within(self.cluster.namespace()), siblings: Vec::new() });
+        self.run(self.received_at.elapsed() > SETTLE)
+    }
+
+    /// Waits until the cluster has acknowledged all that is queued.
+    pub fn flush(&mut self) -> Result<()> {
+        self.run(true)
+    }
+
     /// Waits until the cluster has acknowledged all entries.
     pub fn finish(mut self) -> Result<Written> {
         self.run(true).map(|()| self.written)
@@ -224,7 +235,10 @@ impl Writer {
             let index = self.pipelines.choose(&entry.key, entry.key.database())?;
             let pipeline = &mut self.pipelines.open[index];
             large_bytes.map(|bytes| pipeline.allow_time_for(bytes)).transpose()?;
-            let awaited = if let Some(sibling) = plain_value(entry) {
+            let awaited = if entry.siblings.is_empty() {
+                pipeline.push(&[b"DEL", entry.key.name()])?;
+                Awaited::Writes(1)
+            } else if let Some(sibling) = plain_value(entry) {
                 push_plain(pipeline, &entry.key, sibling, self.last_part.as_deref())?;
                 Awaited::Writes(1)
             } else {
@@ -292,15 +306,17 @@ impl Writer {
             sent.push_back((entry, Awaited::Writes(count)));
             return Ok(());
         }
-        if plain_value(&entry).is_none() {
+        if plain_value(&entry).is_none() && !entry.siblings.is_empty() {
             self.in_two_steps.remove(&entry.key);
         }
         self.last_part = None;
         self.sent_weight -= weight(&entry);
         self.window = (self.window + 1).min(WINDOW);
-        self.written.keys += 1;
-        self.written.bytes += entry.bytes() as u64;
-        self.options.progress.add(1, entry.bytes() as u64);
+        if !entry.siblings.is_empty() {
+            self.written.keys += 1;
+            self.written.bytes += entry.bytes() as u64;
+            self.options.progress.add(1, entry.bytes() as u64);
+        }
         self.retry.succeeded();
         Ok(())
     }
@@ -355,6 +371,7 @@ fn weight(entry: &Entry) -> usize {
     let commands = match plain_value(entry) {
         Some(only) if only.value.is_collection() => COLLECTION_WEIGHT,
         Some(_) => 1,
+        None if entry.siblings.is_empty() => COLLECTION_WEIGHT,
         None => CAUSAL_WEIGHT * entry.siblings.len(),
     };
     commands + entry.bytes() / WEIGHT_BYTES

@@ -5,115 +5,14 @@
 mod scan;
 mod server;
 
-use crate::{Entry, Error, ErrorKind, Progress, Result, Writer, entry::Quoted, lines::write_bytes};
+use crate::{Entry, Error, ErrorKind, Progress, Result, Writer, skipped::SkippedKey};
 use bytes::Bytes;
 use clockwise_admin::Credentials;
-use clockwise_commands::{
-    limits::{ITEM_BYTES, WHOLE_BYTES},
-    rdb::PayloadError,
-};
-use clockwise_core::limits::{KEY_BYTES, STRING_BYTES};
 use server::{RedisServer, Topology};
-use std::{fmt, io, sync::mpsc, thread};
+use std::{io, sync::mpsc, thread};
 
 /// Batches that wait for the writer, besides the one that the reading thread holds. A batch may end with a large collection.
 const QUEUED_BATCHES: usize = 0;
-
-/// Why a key of the source cannot be copied.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum SkipReason {
-    /// The value has this type, which Clockwise lacks.
-    Type(String),
-    /// The name has too many bytes.
-    KeyTooLong,
-    /// The value has this many bytes.
-    ValueTooLong(u64),
-    /// The collection has too many bytes for an encoding that is read in one piece.
-    CollectionTooLarge {
-        /// Its type.
-        type_name: &'static str,
-        /// The number of its fields, members or elements.
-        items: u64,
-    },
-    /// A field, value, member or element of the collection has too many bytes.
-    ItemTooLong,
-    /// The hash has fields that expire.
-    FieldExpiry,
-    /// The answer to `DUMP` cannot be read.
-    Encoding(PayloadError),
-    /// Clockwise has no database with this number.
-    Database,
-    /// The user of the source may not read the key.
-    NoPermission,
-}
-
-impl SkipReason {
-    /// A word for programs.
-    pub fn code(&self) -> &'static str {
-        match self {
-            SkipReason::Type(_) => "type",
-            SkipReason::KeyTooLong => "key_too_long",
-            SkipReason::ValueTooLong(_) | SkipReason::ItemTooLong | SkipReason::CollectionTooLarge { .. } => {
-                "value_too_long"
-            }
-            SkipReason::FieldExpiry => "field_expiry",
-            SkipReason::Encoding(_) => "encoding",
-            SkipReason::Database => "database",
-            SkipReason::NoPermission => "no_permission",
-        }
-    }
-}
-
-impl fmt::Display for SkipReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            SkipReason::Type(name) => {
-                write!(f, "its type is {}, which Clockwise does not have", name.escape_debug())
-            }
-            SkipReason::KeyTooLong => write!(f, "its name has more than {KEY_BYTES} bytes"),
-            SkipReason::ValueTooLong(bytes) => {
-                write!(f, "its value has {bytes} bytes, and the limit is {STRING_BYTES}")
-            }
-            SkipReason::CollectionTooLarge { type_name, items } => {
-                write!(f, "its {type_name} of length {items} exceeds the limit of {WHOLE_BYTES} bytes")
-            }
-            SkipReason::ItemTooLong => write!(f, "one of its items has more than {ITEM_BYTES} bytes"),
-            SkipReason::FieldExpiry => {
-                f.write_str("it has fields that expire, and in Clockwise only whole keys do")
-            }
-            SkipReason::Encoding(error) => write!(f, "its DUMP cannot be read: {error}"),
-            SkipReason::Database => f.write_str("databases are numbered from 0 to 15"),
-            SkipReason::NoPermission => f.write_str("the user of the source may not read it"),
-        }
-    }
-}
-
-/// A key that is not copied.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SkippedKey {
-    /// Its database in the source.
-    pub database: u32,
-    /// Its name.
-    pub name: Bytes,
-    /// Why.
-    pub reason: SkipReason,
-}
-
-impl SkippedKey {
-    /// Writes a JSON object, with the name as in an export.
-    pub fn write_json(&self, out: &mut impl io::Write) -> io::Result<()> {
-        write!(out, "{{\"db\":{},", self.database)?;
-        write_bytes(out, "key", &self.name)?;
-        let message = serde_json::Value::from(self.reason.to_string());
-        write!(out, ",\"reason\":\"{}\",\"message\":{message}}}", self.reason.code())
-    }
-}
-
-impl fmt::Display for SkippedKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "key {} of database {}: {}", Quoted(&self.name), self.database, self.reason)
-    }
-}
 
 /// What the reading thread has found.
 #[derive(Default)]

@@ -2,12 +2,13 @@
 //!
 //! Redis buffers the replies of a whole pipeline. The sizes keep each pipeline of `GET`s and `DUMP`s small. A `DUMP` is decoded while it arrives.
 
-use super::{SkipReason, SkippedKey, SourceBatch, server::RedisServer};
+use super::{SourceBatch, server::RedisServer};
 use crate::{
     Entry, Key, Result, Value,
     entry::{Database, now_ms},
     error::{strange_reply, within},
     parts::{PartJoiner, distinct},
+    skipped::{SkipReason, SkippedKey},
 };
 use bytes::Bytes;
 use clockwise_commands::{

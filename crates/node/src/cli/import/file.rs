@@ -7,9 +7,8 @@ use crate::{
 };
 use clockwise_core::key::Database;
 use clockwise_transfer::{
-    Progress, Writer,
+    Progress,
     lines::{LineReader, TargetDatabase},
-    writer::WriteOptions,
 };
 use clockwise_wire::glob::Pattern;
 use std::{
@@ -87,8 +86,7 @@ pub(super) fn import(flags: &Import) -> CommandResult {
         (&file).seek(SeekFrom::Start(start))?;
     }
     progress.begin("importing");
-    let mut writer =
-        Writer::new(&cluster, WriteOptions { pace: flags.transfer.pace(), progress: progress.clone() })?;
+    let mut writer = flags.writer(&cluster, &progress)?;
     let pattern = flags.pattern().map(Pattern::new);
     for entry in entries() {
         match entry {

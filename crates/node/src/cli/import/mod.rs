@@ -2,6 +2,8 @@
 
 mod file;
 mod redis;
+mod skipped;
+mod source;
 
 use super::transfer_flags::TransferFlags;
 use crate::{
@@ -12,7 +14,10 @@ use bytes::Bytes;
 use clap::Args;
 use clockwise_admin::amounts::{size, span};
 use clockwise_core::key::Database;
-use clockwise_transfer::{Progress, writer::Written};
+use clockwise_transfer::{
+    Cluster, Progress, Writer,
+    writer::{WriteOptions, Written},
+};
 use serde_json::{Value, json};
 use std::{ffi::OsString, os::unix::ffi::OsStringExt, path::PathBuf, time::Instant};
 
@@ -32,6 +37,9 @@ pub struct Import {
     #[arg(long, value_name = "N", conflicts_with = "from")]
     #[arg(value_parser = clap::value_parser!(u8).range(..Database::COUNT as i64))]
     db: Option<u8>,
+    /// Change nothing, and say what would be left out or would not work
+    #[arg(long)]
+    check: bool,
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -40,7 +48,7 @@ pub struct Import {
     #[command(flatten)]
     keyspace: KeyspaceFlags,
     #[command(flatten)]
-    source: redis::SourceFlags,
+    source: source::SourceFlags,
 }
 
 impl Import {
@@ -50,6 +58,10 @@ impl Import {
             Some(url) => redis::import(&self, url),
             None => file::import(&self),
         }
+    }
+
+    fn writer(&self, cluster: &Cluster, progress: &Progress) -> CommandResult<Writer> {
+        Ok(Writer::new(cluster, WriteOptions { pace: self.transfer.pace(), progress: progress.clone() })?)
     }
 
     fn pattern(&self) -> Option<Bytes> {
