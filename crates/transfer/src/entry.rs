@@ -153,7 +153,7 @@ impl Value {
     }
 
     /// A hash of the items. Only that of a list depends on their order.
-    fn fingerprint(&self) -> crate::Result<u64> {
+    pub(crate) fn fingerprint(&self) -> crate::Result<u64> {
         let mut sum = 0_u64;
         for block in self.blocks() {
             // Equal groups of a stream may have different items.

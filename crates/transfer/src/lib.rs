@@ -11,6 +11,7 @@
 //! | [`spooled`], `parts` | large collections in temporary files; joining and dividing them |
 //! | [`lines`] | entries as JSON lines |
 //! | [`redis`], [`skipped`] | copying a running Redis; keys that are left out |
+//! | [`follow`] | keeping a cluster equal to a Redis, and comparing both |
 //! | [`progress`], [`pace`] | how far a transfer is, and how fast it may go |
 //! | [`backup`], [`storage`], [`utc`] | backups of a cluster; folders and S3; times as text |
 #![forbid(unsafe_code)]
@@ -19,6 +20,7 @@ pub mod backup;
 pub mod cluster;
 pub mod entry;
 mod error;
+pub mod follow;
 mod large;
 pub mod lines;
 mod namespaces;

@@ -72,11 +72,17 @@ impl Pipeline {
 
     /// Discards the replies to all commands that were sent, unless the connection breaks.
     pub(crate) fn drain(&mut self) {
-        while self.unanswered > self.unsent_commands {
+        while self.has_unanswered() {
             if self.receive().is_err_and(|setback| setback.error.reply().is_none()) {
+                self.unanswered += 1;
                 return;
             }
         }
+    }
+
+    /// Whether a command that was sent has no reply.
+    pub(crate) fn has_unanswered(&self) -> bool {
+        self.unanswered > self.unsent_commands
     }
 }
 

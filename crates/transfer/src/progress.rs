@@ -1,6 +1,9 @@
 //! How far a transfer is, and its warnings. The transfer counts, and another thread shows the counts.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Instant,
+};
 
 /// Most warnings that are kept. Further ones are only counted.
 const WARNINGS: usize = 1_000;
@@ -26,6 +29,8 @@ pub struct ProgressView {
     pub share: Option<(u64, u64)>,
     /// The failure that is being retried, if any.
     pub obstacle: Option<String>,
+    /// While a source is followed: the cluster has all its writes before this moment.
+    pub current_at: Option<Instant>,
 }
 
 impl Progress {
@@ -44,6 +49,14 @@ impl Progress {
     /// Notes that `done` of `whole` is done.
     pub fn set_share(&self, done: u64, whole: u64) {
         self.lock().share = Some((done.min(whole), whole));
+    }
+
+    /// Notes the state of a follower whose first copy is complete.
+    pub(crate) fn set_following(&self, current_at: Instant, is_scanning: bool) {
+        let mut view = self.lock();
+        view.stage = if is_scanning { "scanning" } else { "following" };
+        view.share = view.share.filter(|_| is_scanning);
+        view.current_at = Some(current_at);
     }
 
     /// Notes the failure that is being retried, or with `None` that the transfer goes on.

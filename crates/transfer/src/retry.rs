@@ -57,23 +57,18 @@ impl From<Error> for Setback {
     }
 }
 
-/// The failures of one stream of requests since its last success.
+/// Growing pauses between attempts, up to a limit on the time since the last success.
 #[derive(Debug)]
-pub(crate) struct Retry {
-    cluster: Cluster,
+pub(crate) struct Backoff {
+    patience: Duration,
     progress: Progress,
     failing_since: Option<Instant>,
     pause: Duration,
 }
 
-impl Retry {
-    pub(crate) fn new(cluster: &Cluster, progress: &Progress) -> Retry {
-        Retry {
-            cluster: cluster.clone(),
-            progress: progress.clone(),
-            failing_since: None,
-            pause: FIRST_PAUSE,
-        }
+impl Backoff {
+    pub(crate) fn new(patience: Duration, progress: &Progress) -> Backoff {
+        Backoff { patience, progress: progress.clone(), failing_since: None, pause: FIRST_PAUSE }
     }
 
     pub(crate) fn succeeded(&mut self) {
@@ -83,9 +78,38 @@ impl Retry {
         }
     }
 
+    /// Pauses before the next attempt, or returns the error if there is none.
+    pub(crate) fn failed(&mut self, error: Error) -> Result<()> {
+        let waited = self.failing_since.get_or_insert_with(Instant::now).elapsed();
+        if waited >= self.patience {
+            return Err(within(format_args!("gave up after {}", span(waited.as_millis() as u64)), error));
+        }
+        self.progress.set_obstacle(Some(error.message));
+        thread::sleep(self.pause);
+        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        Ok(())
+    }
+}
+
+/// The failures of one stream of requests to a cluster since its last success.
+#[derive(Debug)]
+pub(crate) struct Retry {
+    cluster: Cluster,
+    backoff: Backoff,
+}
+
+impl Retry {
+    pub(crate) fn new(cluster: &Cluster, progress: &Progress) -> Retry {
+        Retry { cluster: cluster.clone(), backoff: Backoff::new(cluster.patience(), progress) }
+    }
+
+    pub(crate) fn succeeded(&mut self) {
+        self.backoff.succeeded();
+    }
+
     /// This time went into requests that have succeeded, so it is no part of a failure.
     pub(crate) fn discount(&mut self, time: Duration) {
-        self.failing_since = self.failing_since.map(|since| since + time);
+        self.backoff.failing_since = self.backoff.failing_since.map(|since| since + time);
     }
 
     /// Prepares the next attempt, or returns the error if there is none.
@@ -100,13 +124,7 @@ impl Retry {
             Some(server) if !reply.starts_with("OVERLOADED") => self.cluster.avoid(&server, AVOID_FAILED),
             _ => {}
         }
-        let waited = self.failing_since.get_or_insert_with(Instant::now).elapsed();
-        if waited >= self.cluster.patience() {
-            return Err(within(format_args!("gave up after {}", span(waited.as_millis() as u64)), error));
-        }
-        self.progress.set_obstacle(Some(error.message));
-        thread::sleep(self.pause);
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        self.backoff.failed(error)?;
         self.cluster.refresh();
         Ok(())
     }

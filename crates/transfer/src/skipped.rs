@@ -27,6 +27,8 @@ pub enum SkipReason {
     },
     /// A field, value, member or element of the collection has too many bytes.
     ItemTooLong,
+    /// The value needs `DUMP`, and the source gives none that can be read.
+    NoDump,
     /// The hash has fields that expire.
     FieldExpiry,
     /// The answer to `DUMP` cannot be read.
@@ -47,7 +49,7 @@ impl SkipReason {
                 "value_too_long"
             }
             SkipReason::FieldExpiry => "field_expiry",
-            SkipReason::Encoding(_) => "encoding",
+            SkipReason::Encoding(_) | SkipReason::NoDump => "encoding",
             SkipReason::Database => "database",
             SkipReason::NoPermission => "no_permission",
         }
@@ -72,6 +74,7 @@ impl fmt::Display for SkipReason {
                 f.write_str("it has fields that expire, and in Clockwise only whole keys do")
             }
             SkipReason::Encoding(error) => write!(f, "its DUMP cannot be read: {error}"),
+            SkipReason::NoDump => f.write_str("it needs DUMP, and the source gives none that can be read"),
             SkipReason::Database => f.write_str("databases are numbered from 0 to 15"),
             SkipReason::NoPermission => f.write_str("the user of the source may not read it"),
         }

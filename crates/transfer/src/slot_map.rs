@@ -6,7 +6,7 @@ use clockwise_core::limits::SLOTS;
 use clockwise_wire::resp::Reply;
 
 /// The masters of the slots. The default has none.
-#[derive(Default, PartialEq, Eq, Debug)]
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct SlotMap {
     /// The addresses of the masters, sorted.
     servers: Vec<String>,

@@ -98,6 +98,8 @@ pub struct Writer {
     /// When replies were last taken.
     received_at: Instant,
     retry: Retry,
+    /// Set by a follower. Collects each server whose connection was given up, with the keys of its unanswered writes.
+    pub(crate) abandoned: Option<Vec<(String, Vec<Key>)>>,
     clock_offset_ms: i64,
     written: Written,
 }
@@ -140,6 +142,7 @@ impl Writer {
             in_two_steps: HashSet::new(),
             received_at: Instant::now(),
             retry: Retry::new(cluster, &options.progress),
+            abandoned: None,
             clock_offset_ms: cluster.clock_offset_ms(),
             written: Written::default(),
             options,
@@ -157,7 +160,8 @@ impl Writer {
         entry.siblings.retain(|sibling| !sibling.expires_ms.is_some_and(has_expired));
         if entry.siblings.is_empty() {
             self.written.expired += 1;
-            return Ok(());
+            // A follower may have written the key with a later expiry.
+            return if self.abandoned.is_some() { self.delete(entry.key) } else { Ok(()) };
         }
         // `CW.LOAD` can store such a stream. Its refusal must not end the restore of all other keys.
         if entry.siblings.iter().any(is_damaged_stream) {
@@ -187,13 +191,13 @@ impl Writer {
     }
 
     /// Queues the deletion of a key, in order with the entries.
-    pub fn delete(&mut self, key: Key) -> Result<()> {
+    pub(crate) fn delete(&mut self, key: Key) -> Result<()> {
         self.backlog.push_back(Entry { key: key.within(self.cluster.namespace()), siblings: Vec::new() });
         self.run(self.received_at.elapsed() > SETTLE)
     }
 
     /// Waits until the cluster has acknowledged all that is queued.
-    pub fn flush(&mut self) -> Result<()> {
+    pub(crate) fn flush(&mut self) -> Result<()> {
         self.run(true)
     }
 
@@ -331,6 +335,15 @@ impl Writer {
             self.pipelines.open.iter_mut().filter(|pipeline| setback.may_pass() && !is_broken(pipeline))
         {
             pipeline.drain();
+        }
+        for (pipeline, sent) in
+            self.pipelines.open.iter().zip(&self.sent).filter(|(it, _)| is_broken(it) || it.has_unanswered())
+        {
+            let writes =
+                (pipeline.address().to_owned(), sent.iter().map(|(entry, _)| entry.key.clone()).collect());
+            if let Some(abandoned) = &mut self.abandoned {
+                abandoned.push(writes);
+            }
         }
         self.pipelines.open.clear();
         for (entry, _) in self.sent.drain(..).flatten().rev() {

@@ -4,6 +4,7 @@ use crate::out;
 use clockwise_admin::amounts::{size, span};
 use clockwise_transfer::{Progress, progress::ProgressView};
 use std::{
+    collections::HashSet,
     io::{self, IsTerminal, Write},
     sync::{
         Arc, Mutex, PoisonError,
@@ -17,6 +18,7 @@ const TICK: Duration = Duration::from_millis(200);
 /// Without a terminal: the time until the first line, and between later ones.
 const FIRST_LINE: Duration = Duration::from_secs(1);
 const NEXT_LINE: Duration = Duration::from_secs(10);
+const NEXT_LAG_LINE: Duration = Duration::from_secs(1);
 /// The line stays below the width of a usual terminal, because a wrapped line cannot be rewritten.
 const COLUMNS: usize = 79;
 /// Returns to the start of the line, and clears it.
@@ -27,6 +29,8 @@ pub struct ProgressLine {
     progress: Progress,
     /// Whether a line is on the terminal.
     is_drawn: Arc<Mutex<bool>>,
+    /// The warnings that are printed already.
+    printed: Mutex<HashSet<String>>,
     /// Dropping the sender ends the thread.
     thread: Option<(mpsc::Sender<()>, JoinHandle<()>)>,
 }
@@ -39,12 +43,20 @@ impl ProgressLine {
         let shared = (progress.clone(), Arc::clone(&is_drawn));
         let spawn = || thread::Builder::new().spawn(move || show(&shared.0, &shared.1, &stopped)).ok();
         let thread = is_shown.then(spawn).flatten().map(|thread| (stop, thread));
-        ProgressLine { progress, is_drawn, thread }
+        ProgressLine { progress, is_drawn, printed: Mutex::default(), thread }
     }
 
     /// The counts that the line shows.
     pub fn progress(&self) -> Progress {
         self.progress.clone()
+    }
+
+    /// Prints the warnings that are new.
+    pub fn print_warnings(&self) {
+        let mut printed = self.printed.lock().unwrap_or_else(PoisonError::into_inner);
+        for warning in self.progress.warnings().into_iter().filter(|it| printed.insert(it.clone())) {
+            self.suspend(|| out::complain(&warning));
+        }
     }
 
     /// Clears the line while `print` writes something else to the terminal.
@@ -63,7 +75,8 @@ impl Drop for ProgressLine {
             drop(stop);
             let _ = thread.join();
         }
-        self.suspend(|| self.progress.warnings().iter().for_each(|warning| out::complain(warning)));
+        self.suspend(|| ());
+        self.print_warnings();
     }
 }
 
@@ -73,6 +86,9 @@ fn show(progress: &Progress, is_drawn: &Mutex<bool>, stopped: &mpsc::Receiver<()
     while stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
         let (view, now) = (progress.view(), Instant::now());
         if view.stage != stage.0 {
+            if view.current_at.is_some() {
+                due = now;
+            }
             stage = (view.stage, now.checked_sub(TICK).unwrap_or(now));
         }
         if view.stage.is_empty() {
@@ -87,7 +103,7 @@ fn show(progress: &Progress, is_drawn: &Mutex<bool>, stopped: &mpsc::Receiver<()
             *is_drawn = true;
         } else if now >= due {
             write(&format!("{}\n", line(&view, now - stage.1, COLUMNS)));
-            due = now + NEXT_LINE;
+            due = now + if view.current_at.is_some() { NEXT_LAG_LINE } else { NEXT_LINE };
         }
     }
 }
@@ -103,11 +119,16 @@ fn line(view: &ProgressView, elapsed: Duration, columns: usize) -> String {
     let share =
         view.share.filter(|(_, whole)| *whole > 0).map(|(done, whole)| (u128::from(done), u128::from(whole)));
     let mut text = format!("{}: ", view.stage);
+    if let Some(current_at) = view.current_at {
+        text += &format!("lag {:.1}s, ", current_at.elapsed().as_secs_f32());
+    }
     if let Some((done, whole)) = share {
         text += &format!("{}%, ", done * 100 / whole);
     }
     if let Some(obstacle) = &view.obstacle {
         text += &format!("waiting: {obstacle}");
+    } else if view.current_at.is_some() {
+        text += &format!("{} keys written", view.keys);
     } else {
         let rate = u128::from(view.keys) * 1_000 / elapsed_ms;
         text += &format!("{} keys, {}, {rate} keys/s", view.keys, size(view.bytes));

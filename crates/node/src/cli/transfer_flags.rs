@@ -21,7 +21,7 @@ pub struct TransferFlags {
     /// Most bytes of keys and values a second, such as 20MiB [default: no limit]
     #[arg(long, value_name = "SIZE")]
     pace: Option<ByteSize>,
-    /// How long to retry while the cluster fails and no key gets through
+    /// How long to retry while a server fails and no key gets through
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_ms)]
     retry_for: u64,
     /// Show no progress
@@ -33,7 +33,12 @@ impl TransferFlags {
     /// Connects to the cluster.
     pub fn cluster(&self, server: &ServerFlags) -> CommandResult<Cluster> {
         let cluster = Cluster::connect(&server.server, &server.credentials()?)?;
-        Ok(cluster.with_patience(Duration::from_millis(self.retry_for)))
+        Ok(cluster.with_patience(self.patience()))
+    }
+
+    /// How long failures are retried.
+    pub fn patience(&self) -> Duration {
+        Duration::from_millis(self.retry_for)
     }
 
     /// The limit of the speed.

@@ -25,9 +25,9 @@ const SORT_BYTES: usize = 32 * 1024 * 1024;
 const KEY_OVERHEAD_BYTES: usize = 96;
 
 /// One reply. `next` is `None` at the end of the cluster.
-struct ListedPage {
-    keys: Vec<Key>,
-    next: Option<u64>,
+pub(super) struct ListedPage {
+    pub(super) keys: Vec<Key>,
+    pub(super) next: Option<u64>,
 }
 
 impl ListedPage {
@@ -140,6 +140,19 @@ impl Listing {
         }
     }
 
+    /// The page at a cursor, with retries.
+    pub(super) fn page(&mut self, cursor: u64) -> Result<ListedPage> {
+        loop {
+            match self.ask(cursor) {
+                Ok(page) => {
+                    self.retry.succeeded();
+                    return Ok(page);
+                }
+                Err(setback) => self.retry.failed(setback)?,
+            }
+        }
+    }
+
     fn ask(&mut self, cursor: u64) -> Result<ListedPage, Setback> {
         let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
         let (first_rank, cursor) = (cursor >> RANK_SHIFT, cursor.to_string());
@@ -178,16 +191,11 @@ impl Iterator for Listing {
             if let Some(key) = self.sorter.pop() {
                 return Some(Ok(key));
             }
-            match self.ask(self.sorter.cursor?) {
-                Ok(page) => {
-                    self.retry.succeeded();
-                    self.sorter.add(page);
-                }
-                Err(setback) => {
-                    if let Err(error) = self.retry.failed(setback) {
-                        self.sorter = Sorter::new(0..0, 0);
-                        return Some(Err(error));
-                    }
+            match self.page(self.sorter.cursor?) {
+                Ok(page) => self.sorter.add(page),
+                Err(error) => {
+                    self.sorter = Sorter::new(0..0, 0);
+                    return Some(Err(error));
                 }
             }
         }

@@ -18,10 +18,8 @@ mod window;
 
 pub(crate) use baseline::{Baseline, EntrySource};
 
-#[cfg(doc)]
-use crate::Key;
 use crate::{
-    Cluster, Digest, Entry, Pace, Progress, Result,
+    Cluster, Digest, Entry, Key, Pace, Progress, Result,
     entry::{Database, Namespace, rank_of},
 };
 use bytes::Bytes;
@@ -72,6 +70,23 @@ impl Reader {
         Box::new(std::iter::from_fn(move || {
             source.as_mut()?.next_entry(&mut ()).inspect_err(|_| source = None).transpose()
         }))
+    }
+
+    /// The keys of all databases in no order, some at a time.
+    pub(crate) fn key_pages(&self) -> Stream<Vec<Key>> {
+        let (mut listing, mut cursor) = (listing::Listing::new(&self.cluster, &self.options, ALL), Some(0));
+        Box::new(std::iter::from_fn(move || {
+            Some(listing.page(cursor.take()?).map(|page| {
+                cursor = page.next;
+                page.keys
+            }))
+        }))
+    }
+
+    /// The entries of the keys that exist, in the given order. Each is read at strict quorum.
+    pub(crate) fn entries_of(&self, keys: Vec<Key>) -> Stream<Entry> {
+        let dumps = dumps::Dumps::new(&self.cluster, &self.options, keys.into_iter().map(Ok), true);
+        Box::new(dumps.map(|dumped| dumped.map(|it| it.entry)))
     }
 
     /// Also reads these namespaces, each amid the keys of its slot.

@@ -2,23 +2,50 @@
 //!
 //! A thread reads the source while the caller's thread writes. The copy is no snapshot: each key is as it was when it was read.
 
-mod scan;
+pub(crate) mod changes;
+mod feed;
+mod plain;
 mod server;
+pub(crate) mod session;
+mod values;
 
-use crate::{Entry, Error, ErrorKind, Progress, Result, Writer, skipped::SkippedKey};
+use crate::{
+    Entry, Error, ErrorKind, Key, Progress, Result, Writer, cluster::PATIENCE, entry::Database,
+    skipped::SkippedKey,
+};
 use bytes::Bytes;
 use clockwise_admin::Credentials;
 use server::{RedisServer, Topology};
-use std::{io, sync::mpsc, thread};
+use std::{io, sync::mpsc, thread, time::Duration};
 
 /// Batches that wait for the writer, besides the one that the reading thread holds. A batch may end with a large collection.
 const QUEUED_BATCHES: usize = 0;
 
-/// What the reading thread has found.
+/// Keys that were read from the source.
 #[derive(Default)]
-struct SourceBatch {
-    entries: Vec<Entry>,
-    skipped: Vec<SkippedKey>,
+pub(crate) struct SourceBatch {
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) skipped: Vec<SkippedKey>,
+    pub(crate) absent: Vec<Key>,
+}
+
+/// A key as the source has it. Clockwise may be unable to store its name or database.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct SourceKey {
+    pub(crate) database: u32,
+    pub(crate) name: Bytes,
+}
+
+impl SourceKey {
+    pub(crate) fn of(key: &Key) -> SourceKey {
+        SourceKey { database: key.database().number().into(), name: key.name().clone() }
+    }
+
+    pub(crate) fn storable(&self) -> Option<Key> {
+        let database =
+            Database::new(self.database).filter(|_| self.name.len() <= clockwise_core::limits::KEY_BYTES)?;
+        Some(Key::new(database, self.name.clone()))
+    }
 }
 
 /// Which keys are copied.
@@ -31,14 +58,19 @@ pub struct SourceSelection {
 }
 
 /// A Redis whose masters have all accepted the login.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct RedisSource {
     address: String,
     credentials: Credentials,
     topology: Topology,
     /// Each master with its databases and their numbers of keys.
     masters: Vec<(String, Vec<(u32, u64)>)>,
-    selection: SourceSelection,
+    /// For each master, what tells its process from others.
+    run_ids: Vec<Option<String>>,
+    pub(crate) selection: SourceSelection,
+    /// The database that gets the keys of the selected one.
+    pub(crate) moved_to: Option<Database>,
+    patience: Duration,
 }
 
 impl RedisSource {
@@ -49,14 +81,47 @@ impl RedisSource {
         selection: SourceSelection,
     ) -> Result<RedisSource> {
         let topology = RedisServer::open(address, &credentials)?.topology()?;
-        let mut masters = Vec::new();
+        let (mut masters, mut run_ids) = (Vec::new(), Vec::new());
         for master in topology.masters() {
-            let mut databases = RedisServer::open(master, &credentials)?.databases()?;
-            databases.retain(|(number, _)| selection.database.is_none_or(|selected| selected == *number));
-            masters.push((master.clone(), databases));
+            let mut server = RedisServer::open(master, &credentials)?;
+            masters.push((master.clone(), server.databases(selection.database)?));
+            run_ids.push(server.field("run_id").map(str::to_owned));
         }
-        let source = RedisSource { address: address.to_owned(), credentials, topology, masters, selection };
+        let source = RedisSource {
+            address: address.to_owned(),
+            credentials,
+            topology,
+            masters,
+            run_ids,
+            selection,
+            moved_to: None,
+            patience: PATIENCE,
+        };
         source.check_slots().map(|()| source)
+    }
+
+    /// Sets how long a broken connection is retried.
+    pub fn with_patience(self, patience: Duration) -> RedisSource {
+        RedisSource { patience, ..self }
+    }
+
+    /// Puts the keys of the selected database into another one.
+    pub fn moved_to(self, database: Option<Database>) -> RedisSource {
+        RedisSource { moved_to: database, ..self }
+    }
+
+    /// The number of keys in the selected databases, as far as the source tells it.
+    pub(crate) fn keys(&self) -> u64 {
+        self.masters
+            .iter()
+            .flat_map(|(_, databases)| databases)
+            .map(|(_, keys)| *keys)
+            .fold(0, u64::saturating_add)
+    }
+
+    /// The key that a key of the source becomes.
+    pub(crate) fn target_of(&self, key: Key) -> Key {
+        self.moved_to.map(|database| Key::new(database, key.name().clone())).unwrap_or(key)
     }
 
     /// Passes all keys that Clockwise can store to `writer`, and the others to `skip`.
@@ -78,9 +143,11 @@ impl RedisSource {
             };
             thread::Builder::new().spawn_scoped(scope, read).map_err(local)?;
             for batch in batches {
-                let SourceBatch { entries, skipped } = batch?;
+                let SourceBatch { entries, skipped, .. } = batch?;
                 skipped.into_iter().try_for_each(&mut skip).map_err(local)?;
-                entries.into_iter().try_for_each(|entry| writer.write(entry))?;
+                entries
+                    .into_iter()
+                    .try_for_each(|entry| writer.write(Entry { key: self.target_of(entry.key), ..entry }))?;
             }
             Ok(())
         })
@@ -88,27 +155,15 @@ impl RedisSource {
 
     /// Reads all databases of all masters. Ends early if `deliver` returns false.
     fn read(&self, progress: &Progress, deliver: &mut impl FnMut(SourceBatch) -> bool) -> Result<()> {
-        let counts = self.masters.iter().flat_map(|(_, databases)| databases).map(|(_, keys)| *keys);
-        // A pattern hides how many keys the source has examined.
-        let whole = self.selection.pattern.is_none().then(|| counts.fold(0, u64::saturating_add));
-        let mut done = 0;
-        for (master, databases) in &self.masters {
-            let mut server = RedisServer::open(master, &self.credentials)?;
-            for (database, _) in databases {
-                let mut scan =
-                    scan::DatabaseScan::new(&mut server, *database, self.selection.pattern.clone())?;
-                while let Some(batch) = scan.next_batch()? {
-                    done += (batch.entries.len() + batch.skipped.len()) as u64;
-                    if !deliver(batch) {
-                        return Ok(());
-                    }
-                    if let Some(whole) = whole {
-                        progress.set_share(done, whole);
-                    }
+        let mut session = session::SourceSession::new(self, progress);
+        while session.ask_next_page()? {
+            while let Some(batch) = session.next_batch()? {
+                if !deliver(batch) {
+                    return Ok(());
                 }
             }
         }
-        self.check_slots()
+        Ok(())
     }
 
     /// Fails if slots of a cluster are moving or have moved: a key that has gone to a master which was read before is missing.

@@ -12,7 +12,7 @@ const ANSWER: Duration = Duration::from_secs(60);
 const DATABASES: usize = 65_536;
 
 /// The servers that have the keys.
-#[derive(PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Topology {
     Single(String),
     Cluster(SlotMap),
@@ -32,7 +32,9 @@ pub(super) struct RedisServer {
     pub(super) client: Client,
     /// Whether the server knows `PEXPIRETIME`, as Redis does from version 7.
     pub(super) tells_expiry_time: bool,
+    /// Empty if the source lacks `INFO`.
     info: String,
+    database: u32,
 }
 
 impl RedisServer {
@@ -53,18 +55,44 @@ impl RedisServer {
                 _ => explained(error),
             })?;
         }
-        let info = client.call(&[b"INFO"]).map_err(explained)?;
-        let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default()).into_owned();
         // `COMMAND INFO` would need another right. In a cluster, a known command may get `MOVED` here.
         let tells_expiry_time = match client.call(&[b"PEXPIRETIME", b""]) {
             Ok(_) => true,
             Err(error) => error.reply().ok_or_else(|| explained(error.clone()))?.starts_with("MOVED"),
         };
-        let server = RedisServer { client, tells_expiry_time, info };
-        server.obstacle().map_or(Ok(server), |why| Err(unfit(address, why)))
+        let mut server = RedisServer { client, tells_expiry_time, info: String::new(), database: 0 };
+        server.refresh().map(|()| server)
     }
 
-    fn field(&self, name: &str) -> Option<&str> {
+    /// Reads `INFO` again, and fails if the server is unfit as a source.
+    pub(super) fn refresh(&mut self) -> Result<()> {
+        self.info = self.optional_text(&[b"INFO"])?;
+        self.obstacle().map_or(Ok(()), |why| Err(unfit(self.client.address(), why)))
+    }
+
+    /// `None`: the source lacks the command, or forbids it.
+    pub(super) fn call_optional(&mut self, command: &[&[u8]]) -> Result<Option<Reply>> {
+        match self.call(command) {
+            Err(error) if error.reply().is_some_and(lacks_command) => Ok(None),
+            reply => reply.map(Some),
+        }
+    }
+
+    /// The text that an optional command answers, or an empty one.
+    pub(super) fn optional_text(&mut self, command: &[&[u8]]) -> Result<String> {
+        let reply = self.call_optional(command)?;
+        Ok(String::from_utf8_lossy(reply.as_ref().and_then(Reply::as_bytes).unwrap_or_default()).into_owned())
+    }
+
+    pub(super) fn select(&mut self, database: u32) -> Result<()> {
+        if database != self.database {
+            self.call(&[b"SELECT", database.to_string().as_bytes()])?;
+            self.database = database;
+        }
+        Ok(())
+    }
+
+    pub(super) fn field(&self, name: &str) -> Option<&str> {
         self.info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
     }
 
@@ -82,14 +110,17 @@ impl RedisServer {
             () if has("master_link_status", "down") && !has("cluster_enabled", "1") => Some(
                 "is a replica without a link to its master, so its data may be incomplete: name the master",
             ),
-            () if !self.info.contains("# Keyspace") => Some("does not list its databases in INFO"),
             () => None,
         }
     }
 
     pub(super) fn topology(&mut self) -> Result<Topology> {
         let address = self.client.address().to_owned();
-        if self.field("cluster_enabled") != Some("1") {
+        let is_cluster = match self.info.is_empty() {
+            true => self.call_optional(&[b"CLUSTER", b"SLOTS"])?.is_some(),
+            false => self.field("cluster_enabled") == Some("1"),
+        };
+        if !is_cluster {
             return Ok(Topology::Single(address));
         }
         let map = SlotMap::fetch(&mut self.client).map_err(|error| explain(&address, error))?;
@@ -107,17 +138,57 @@ impl RedisServer {
         Ok(String::from_utf8_lossy(nodes.as_bytes().unwrap_or_default()).contains("->-"))
     }
 
-    /// The databases that had keys when the connection was opened, each with their number.
-    pub(super) fn databases(&self) -> Result<Vec<(u32, u64)>> {
-        let parse = |line: &str| {
-            let (number, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
-            Some((number.parse().ok()?, rest.split(',').next()?.parse().ok()?))
+    /// The databases that may have keys, each with their number as far as the source tells it.
+    pub(super) fn databases(&mut self, only: Option<u32>) -> Result<Vec<(u32, u64)>> {
+        let listed = self.listed_databases();
+        let keys = |number| listed.iter().flatten().find(|it| it.0 == number).map_or(0, |it| it.1);
+        if let Some(number) = only {
+            // A cluster refuses to select another database than 0, which has no keys then.
+            let is_missing = number != 0 && keys(number) == 0 && self.field("cluster_enabled") == Some("1");
+            return Ok(Vec::from_iter((!is_missing).then(|| (number, keys(number)))));
+        }
+        let databases = match listed {
+            Some(listed) if listed.is_empty() => vec![(0, 0)],
+            Some(listed) => listed,
+            None => self.probe_databases()?,
         };
-        let databases: Vec<_> = self.info.lines().filter_map(parse).take(DATABASES + 1).collect();
         if databases.len() > DATABASES {
             return Err(unfit(self.client.address(), &format!("has more than {DATABASES} databases")));
         }
         Ok(databases)
+    }
+
+    /// `None`: `INFO` does not list the databases in the form of Redis.
+    fn listed_databases(&self) -> Option<Vec<(u32, u64)>> {
+        let parse = |line: &str| {
+            let (number, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
+            Some((number.parse().ok()?, rest.split(',').next()?.parse().ok()?))
+        };
+        let lines = self.info.split_once("# Keyspace")?.1.lines().skip(1);
+        lines.take_while(|line| !line.is_empty()).take(DATABASES + 1).map(parse).collect()
+    }
+
+    /// Selects one database after the other until the source has no more.
+    fn probe_databases(&mut self) -> Result<Vec<(u32, u64)>> {
+        let mut databases = Vec::new();
+        for number in 0..=DATABASES as u32 {
+            match self.select(number) {
+                Err(error) if error.reply().is_some_and(|reply| reply.starts_with("ERR")) => {
+                    return Ok(databases);
+                }
+                Err(error) if error.reply().is_some_and(lacks_command) => break,
+                selected => selected?,
+            }
+            // Some servers answer `DBSIZE` from old statistics, so only a scan shows that a database is empty.
+            let page = self.call(&[b"SCAN", b"0"])?;
+            if page != Reply::Array(vec![Reply::Bulk("0".into()), Reply::Array(Vec::new())]) {
+                databases.push((number, 0));
+            }
+        }
+        Err(unfit(
+            self.client.address(),
+            "does not list its databases in INFO: name one in the URL, such as /0",
+        ))
     }
 
     pub(super) fn send(&mut self, commands: &[u8]) -> Result<()> {
@@ -129,11 +200,19 @@ impl RedisServer {
     }
 
     pub(super) fn explain(&self, error: Error) -> Error {
-        explain(self.client.address(), error)
+        let mut error = explain(self.client.address(), error);
+        // The source has answered on this connection.
+        error.message = error.message.replace(". If it needs TLS, write rediss://", "");
+        error
     }
 }
 
-fn unfit(address: &str, why: &str) -> Error {
+/// Whether an error reply says that a command is unknown, switched off or forbidden.
+pub(super) fn lacks_command(reply: &str) -> bool {
+    reply.starts_with("NOPERM") || reply.starts_with("ERR") && !reply.starts_with("ERR max number of clients")
+}
+
+pub(super) fn unfit(address: &str, why: &str) -> Error {
     Error { kind: ErrorKind::Invalid, message: format!("the source {address} {why}") }
 }
 

@@ -1,9 +1,11 @@
 //! `clockwise import`: writes keys from JSON lines or from a Redis into a cluster.
 
 mod file;
+mod follow;
 mod redis;
 mod skipped;
 mod source;
+mod verify;
 
 use super::transfer_flags::TransferFlags;
 use crate::{
@@ -34,12 +36,21 @@ pub struct Import {
     #[arg(long = "match", value_name = "PATTERN")]
     pattern: Option<OsString>,
     /// Put all keys into this database. The lines must be of one database [default: the one that each line names]
-    #[arg(long, value_name = "N", conflicts_with = "from")]
+    #[arg(long, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u8).range(..Database::COUNT as i64))]
     db: Option<u8>,
     /// Change nothing, and say what would be left out or would not work
     #[arg(long)]
     check: bool,
+    /// After the copy, keep up with the source until Ctrl-C, which first copies the last writes
+    #[arg(long, requires = "from", conflicts_with_all = ["check", "file"])]
+    follow: bool,
+    /// Delete the keys that the source lacks, within --match and the database of --from
+    #[arg(long, requires = "from", conflicts_with_all = ["check", "file"])]
+    delete_extra: bool,
+    /// Change nothing, compare the source with the cluster, and name the keys that differ
+    #[arg(long, requires = "from", conflicts_with_all = ["check", "file", "follow", "delete_extra"])]
+    verify: bool,
     /// Print the result as JSON
     #[arg(long)]
     json: bool,

@@ -1,8 +1,11 @@
-//! Reads one database of the source: `SCAN`, then the size of each value, then values and expiries.
+//! Reads named keys of one database of the source: the size of each value, then values and expiries.
 //!
 //! Redis buffers the replies of a whole pipeline. The sizes keep each pipeline of `GET`s and `DUMP`s small. A `DUMP` is decoded while it arrives.
 
-use super::{SourceBatch, server::RedisServer};
+use super::{
+    SourceBatch, plain,
+    server::{RedisServer, lacks_command},
+};
 use crate::{
     Entry, Key, Result, Value,
     entry::{Database, now_ms},
@@ -13,20 +16,20 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::{
     collection::{Collection, ValueType},
+    limits::WHOLE_BYTES,
     rdb::{PayloadCutter, PayloadError},
 };
 use clockwise_core::limits::{KEY_BYTES, STRING_BYTES};
 use clockwise_wire::resp::{Reply, encode_command};
 use std::collections::VecDeque;
 
-/// Keys that one `SCAN` examines. Redis takes about a millisecond for them.
-const COUNT: &[u8] = b"1000";
 /// Most bytes of the values of one batch, besides its last value.
 const BATCH_BYTES: u64 = 2 * 1024 * 1024;
 /// The source adds up the memory of this many items. That of a longer collection is estimated from them.
 const SAMPLES: &[u8] = b"100000";
 
 /// A key whose value has not been read.
+#[derive(Clone)]
 struct Measured {
     key: Key,
     kind: ValueType,
@@ -64,64 +67,64 @@ enum KeyAnswer {
     Reply(Reply),
     WrongType,
     NoPermission,
+    /// The source lacks `DUMP`, or forbids it.
+    NoDump,
 }
 
-pub(super) struct DatabaseScan<'a> {
+/// Keys of one database of one master that are still to be read.
+#[derive(Clone, Default)]
+pub(crate) struct PendingKeys {
+    pub(super) master: usize,
+    pub(super) database: u32,
+    pub(super) names: Vec<Bytes>,
+    measured: VecDeque<Measured>,
+}
+
+impl PendingKeys {
+    pub(super) fn new(master: usize, database: u32, names: Vec<Bytes>) -> PendingKeys {
+        PendingKeys { master, database, names, measured: VecDeque::new() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.names.is_empty() && self.measured.is_empty()
+    }
+
+    /// Reads some of the keys. After an error all of them are still pending.
+    pub(super) fn next_batch(&mut self, server: &mut RedisServer) -> Result<SourceBatch> {
+        let (database, unread) = (self.database, self.measured.clone());
+        let mut read =
+            BatchRead { server, database, unread, retyped: Vec::new(), batch: SourceBatch::default() };
+        let keys = read.storable(&self.names);
+        read.measure(keys)?;
+        read.read_values()?;
+        self.names = read.retyped.iter().map(|key| key.name().clone()).collect();
+        self.measured = read.unread;
+        Ok(read.batch)
+    }
+}
+
+/// One attempt to read a batch.
+struct BatchRead<'a> {
     server: &'a mut RedisServer,
     database: u32,
-    pattern: Option<Bytes>,
-    /// `None` after the last page.
-    cursor: Option<Bytes>,
-    /// Keys of the last page that are not read yet.
     unread: VecDeque<Measured>,
-    /// Keys of the last page that got another type between two commands. They are measured again.
+    /// Keys that got another type between two commands. They are measured again.
     retyped: Vec<Key>,
     batch: SourceBatch,
 }
 
-impl<'a> DatabaseScan<'a> {
-    /// Selects the database. Scans of one connection must go from lower to higher numbers.
-    pub(super) fn new(server: &'a mut RedisServer, database: u32, pattern: Option<Bytes>) -> Result<Self> {
-        if database != 0 {
-            server.call(&[b"SELECT", database.to_string().as_bytes()])?;
-        }
-        let (cursor, unread, retyped) = (Some(Bytes::from_static(b"0")), VecDeque::new(), Vec::new());
-        Ok(DatabaseScan { server, database, pattern, cursor, unread, retyped, batch: SourceBatch::default() })
-    }
-
-    /// The next keys, which may be none. `None` at the end of the database.
-    pub(super) fn next_batch(&mut self) -> Result<Option<SourceBatch>> {
-        if self.unread.is_empty() {
-            let mut keys = std::mem::take(&mut self.retyped);
-            if keys.is_empty() {
-                let Some(cursor) = self.cursor.take() else { return Ok(None) };
-                keys = self.list(&cursor)?;
-            }
-            self.measure(keys)?;
-        }
-        self.read_values()?;
-        Ok(Some(std::mem::take(&mut self.batch)))
-    }
-
-    /// The keys of the next page whose names and database Clockwise can store.
-    fn list(&mut self, cursor: &[u8]) -> Result<Vec<Key>> {
-        let mut command = vec![&b"SCAN"[..], cursor, b"COUNT", COUNT];
-        command.extend(self.pattern.iter().flat_map(|pattern| [&b"MATCH"[..], pattern]));
-        let reply = self.server.call(&command)?;
-        let Some([Reply::Bulk(next), Reply::Array(names)]) = reply.as_elements() else {
-            return Err(self.strange("SCAN"));
-        };
-        self.cursor = Some(next.clone()).filter(|next| &next[..] != b"0");
+impl BatchRead<'_> {
+    /// The keys whose names and database Clockwise can store. Skips the others.
+    fn storable(&mut self, names: &[Bytes]) -> Vec<Key> {
         let mut keys = Vec::with_capacity(names.len());
         for name in names {
-            let Reply::Bulk(name) = name else { return Err(self.strange("SCAN")) };
             match Database::new(self.database) {
                 None => self.skip(name, SkipReason::Database),
                 Some(_) if name.len() > KEY_BYTES => self.skip(name, SkipReason::KeyTooLong),
                 Some(database) => keys.push(Key::new(database, name.clone())),
             }
         }
-        Ok(keys)
+        keys
     }
 
     /// Adds the keys whose values may fit to `unread`. Most keys are strings, and take one command.
@@ -141,7 +144,7 @@ impl<'a> DatabaseScan<'a> {
                         bytes: length as u64,
                     });
                 }
-                KeyAnswer::Reply(_) => return Err(self.strange("STRLEN")),
+                KeyAnswer::Reply(_) | KeyAnswer::NoDump => return Err(self.strange("STRLEN")),
                 KeyAnswer::WrongType => others.push(key),
                 KeyAnswer::NoPermission => self.skip(key.name(), SkipReason::NoPermission),
             }
@@ -160,13 +163,13 @@ impl<'a> DatabaseScan<'a> {
                 KeyAnswer::Reply(reply) => {
                     String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned()
                 }
-                KeyAnswer::WrongType | KeyAnswer::NoPermission => "unknown".to_owned(),
+                _ => "unknown".to_owned(),
             };
             match ValueType::from_name(name.as_bytes()) {
                 Some(ValueType::String) => self.retyped.push(key),
                 Some(kind) => collections.push((key, kind)),
                 // The key was deleted since it was read.
-                None if name == "none" => {}
+                None if name == "none" => self.batch.absent.push(key),
                 None => self.skip(key.name(), SkipReason::Type(name)),
             }
         }
@@ -188,7 +191,7 @@ impl<'a> DatabaseScan<'a> {
                 KeyAnswer::Reply(Reply::Integer(items @ 0..)) => {
                     counted.push(Measured { key, kind, items: items as u64, bytes: BATCH_BYTES });
                 }
-                KeyAnswer::Reply(_) => return Err(self.strange(command(&kind))),
+                KeyAnswer::Reply(_) | KeyAnswer::NoDump => return Err(self.strange(command(&kind))),
                 KeyAnswer::WrongType => self.retyped.push(key),
                 KeyAnswer::NoPermission => self.skip(key.name(), SkipReason::NoPermission),
             }
@@ -226,6 +229,7 @@ impl<'a> DatabaseScan<'a> {
         self.ask(
             keys.iter().flat_map(|it| [it.command(), expiry].map(|name| [name.as_bytes(), it.key.name()])),
         )?;
+        let mut undumped = Vec::new();
         for measured in keys {
             let named = |error| within(format_args!("key {} could not be read", measured.key), error);
             match (self.value(&measured).map_err(named)?, self.answer()?) {
@@ -234,17 +238,39 @@ impl<'a> DatabaseScan<'a> {
                     self.skip(measured.key.name(), SkipReason::NoPermission);
                 }
                 // The key was deleted or has expired since it was listed.
-                (Err(KeyAnswer::Reply(Reply::Null)), _) | (_, KeyAnswer::Reply(Reply::Integer(-2))) => {}
+                (Err(KeyAnswer::Reply(Reply::Null)), _) | (_, KeyAnswer::Reply(Reply::Integer(-2))) => {
+                    self.batch.absent.push(measured.key)
+                }
                 (Ok(read), KeyAnswer::Reply(Reply::Integer(expiry @ -1..))) => {
                     let base_ms = if is_absolute { 0 } else { asked_ms };
                     let expires_ms = u64::try_from(expiry).ok().map(|ms| (base_ms + ms).min(i64::MAX as u64));
                     match read {
                         Ok(value) => self.batch.entries.push(Entry::single(measured.key, value, expires_ms)),
+                        Err(SkipReason::NoDump | SkipReason::Encoding(_))
+                            if measured.kind != ValueType::Stream =>
+                        {
+                            undumped.push((measured, expires_ms))
+                        }
                         Err(reason) => self.skip(measured.key.name(), reason),
                     }
                 }
                 _ => return Err(self.strange(measured.command())),
             }
+        }
+        undumped.into_iter().try_for_each(|(measured, expires_ms)| self.read_plainly(measured, expires_ms))
+    }
+
+    fn read_plainly(&mut self, measured: Measured, expires_ms: Option<u64>) -> Result<()> {
+        if measured.items > plain::ITEMS || measured.bytes > WHOLE_BYTES as u64 {
+            self.skip(measured.key.name(), SkipReason::NoDump);
+            return Ok(());
+        }
+        match plain::read(self.server, measured.key.name(), measured.kind)? {
+            Some(Ok(all)) => {
+                self.batch.entries.push(Entry::single(measured.key, Value::Collection(all), expires_ms))
+            }
+            Some(Err(error)) => self.skip(measured.key.name(), measured.skip_reason(error)),
+            None => self.retyped.push(measured.key),
         }
         Ok(())
     }
@@ -261,6 +287,7 @@ impl<'a> DatabaseScan<'a> {
                 Ok(Err(SkipReason::ValueTooLong(read.len() as u64)))
             }
             KeyAnswer::Reply(Reply::Bulk(read)) => Ok(Ok(Value::String(read))),
+            KeyAnswer::NoDump => Ok(Err(SkipReason::NoDump)),
             other => Err(other),
         })
     }
@@ -297,6 +324,12 @@ impl<'a> DatabaseScan<'a> {
             // The lack of a right to the command is an error of the whole copy.
             Some(reply) if reply.starts_with("NOPERM") && reply.contains("to access") => {
                 Ok(KeyAnswer::NoPermission)
+            }
+            Some(reply)
+                if lacks_command(reply)
+                    && reply.split("with args").take(1).any(|head| head.to_lowercase().contains("dump")) =>
+            {
+                Ok(KeyAnswer::NoDump)
             }
             _ => Err(self.server.explain(error)),
         })

@@ -1,0 +1,263 @@
+//! Decides which keys are read and written, and how current the cluster is. All I/O is behind [`Sides`].
+
+use super::{
+    ledger::{CopyLedger, IN_DOUBT, SKIPPED},
+    streams::KnownStreams,
+    throttle::KeyThrottle,
+};
+use crate::{
+    Entry, Error, ErrorKind, Key, Result,
+    redis::{
+        SourceBatch, SourceKey,
+        changes::{SourceChanges, Untold},
+    },
+    skipped::{SkipReason, SkippedKey},
+};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
+
+/// A round scans for at least this time, or for as long as its changed keys took.
+const SCAN_SLICE: Duration = Duration::from_millis(500);
+/// The pause between two reads of the streams, or two scans.
+const REREAD_PAUSE: Duration = Duration::from_millis(500);
+
+/// Why a round has ended early.
+#[derive(Debug)]
+pub(super) enum RoundError {
+    /// The next round may follow a new connection to the source.
+    Source(Error),
+    Final(Error),
+}
+
+impl From<Error> for RoundError {
+    fn from(error: Error) -> RoundError {
+        RoundError::Final(error)
+    }
+}
+
+/// The source and the cluster. All keys are named as in the source.
+pub(super) trait Sides {
+    fn now(&self) -> Instant;
+    fn changes(&mut self) -> Result<SourceChanges>;
+    /// Begins the listings of both sides.
+    fn begin_scan(&mut self);
+    /// Asks for the next keys of the source's listing. False: it has ended.
+    fn ask_next_page(&mut self) -> Result<bool>;
+    fn ask(&mut self, keys: Vec<SourceKey>);
+    /// Reads some of the keys that were asked for. `None`: all are read.
+    fn next_batch(&mut self) -> Result<Option<SourceBatch>>;
+    /// The next keys of the cluster's listing.
+    fn list_cluster(&mut self) -> Result<Option<Vec<SourceKey>>>;
+    fn write(&mut self, entry: Entry) -> Result<()>;
+    fn delete(&mut self, key: Key) -> Result<()>;
+    /// Waits for the cluster's acknowledgements.
+    fn flush(&mut self) -> Result<()>;
+    /// Keys on which an abandoned write may have overtaken a later one.
+    fn take_doubtful(&mut self) -> Vec<SourceKey>;
+    fn report(&mut self, skipped: SkippedKey) -> Result<()>;
+}
+
+/// A scan of the source, and then of the cluster for keys that the source lacks.
+#[derive(Clone, Copy)]
+struct FullScan {
+    is_at_cluster: bool,
+    extra_keys: u64,
+}
+
+pub(super) struct Follower {
+    deletes_extra: bool,
+    ledger: CopyLedger,
+    streams: KnownStreams,
+    throttle: KeyThrottle,
+    scan: Option<FullScan>,
+    /// Keys that must be read again, and the moment before which their writes are covered.
+    untold: Option<(Untold, Instant)>,
+    next_reread: Instant,
+    /// The last [`SourceChanges::complete_at`].
+    heard_at: Instant,
+    /// Keys in doubt. They are kept until a round has written them.
+    doubtful: Vec<SourceKey>,
+    /// The cluster has all writes before this moment. `None` until the first scan has ended.
+    pub(super) current_at: Option<Instant>,
+    pub(super) written_keys: u64,
+    pub(super) deleted_keys: u64,
+    /// Keys of the cluster that the source lacked in the last scan, and that stay.
+    pub(super) extra_keys: u64,
+}
+
+impl Follower {
+    pub(super) fn new(
+        deletes_extra: bool,
+        ledger: CopyLedger,
+        streams: KnownStreams,
+        now: Instant,
+    ) -> Follower {
+        Follower {
+            deletes_extra,
+            ledger,
+            streams,
+            throttle: KeyThrottle::default(),
+            scan: None,
+            untold: Some((Untold::Keys, now)),
+            next_reread: now,
+            heard_at: now,
+            doubtful: Vec::new(),
+            current_at: None,
+            written_keys: 0,
+            deleted_keys: 0,
+            extra_keys: 0,
+        }
+    }
+
+    pub(super) fn is_scanning(&self) -> bool {
+        self.scan.is_some()
+    }
+
+    /// Copies the keys that have changed, and goes on with the scan. `is_urgent`: nothing is held back.
+    pub(super) fn round(&mut self, sides: &mut impl Sides, is_urgent: bool) -> Result<(), RoundError> {
+        self.try_round(sides, is_urgent).inspect_err(|_| {
+            // Changes are lost, and the cursor may be of another process.
+            (self.scan, self.next_reread) = (None, sides.now());
+            self.untold = Some((Untold::Keys, self.heard_at));
+        })
+    }
+
+    fn try_round(&mut self, sides: &mut impl Sides, is_urgent: bool) -> Result<(), RoundError> {
+        let began = sides.now();
+        let SourceChanges { keys, untold, complete_at } = sides.changes().map_err(RoundError::Source)?;
+        let since = std::mem::replace(&mut self.heard_at, complete_at);
+        if let Some(untold) = untold {
+            self.untold =
+                Some(self.untold.map_or((untold, since), |(earlier, first)| (untold.max(earlier), first)));
+        }
+        let mut due =
+            BTreeSet::from_iter(keys.into_iter().filter(|key| !self.throttle.holds(key, since, began)));
+        let reread = self.untold.take_if(|_| self.scan.is_none() && (is_urgent || began >= self.next_reread));
+        match reread {
+            Some((untold, _)) if untold == Untold::Keys || self.streams.has_overflowed => {
+                sides.begin_scan();
+                self.ledger.begin_scan();
+                self.scan = Some(FullScan { is_at_cluster: false, extra_keys: 0 });
+            }
+            Some((untold, since)) => due.extend(
+                self.streams.affected_by(untold).filter(|key| !self.throttle.holds(key, since, began)),
+            ),
+            None => {}
+        }
+        self.throttle.release(began, is_urgent, &mut due);
+        self.doubtful.extend(sides.take_doubtful());
+        for key in &self.doubtful {
+            self.ledger.insert(key, IN_DOUBT);
+            due.insert(key.clone());
+        }
+        sides.ask(due.into_iter().collect());
+        self.copy_asked(sides, self.ledger.has_overflowed && self.deletes_extra)?;
+        self.doubtful.clear();
+        let (rereads, until) =
+            (reread.is_some() || self.is_scanning(), sides.now() + SCAN_SLICE.max(sides.now() - began));
+        while let Some(scan) = self.scan
+            && sides.now() < until
+        {
+            self.scan = self.scan_page(sides, scan)?;
+        }
+        sides.flush()?;
+        if rereads {
+            self.next_reread = sides.now() + REREAD_PAUSE;
+        }
+        if self.scan.is_none() {
+            let waiting = self.untold.map(|(_, since)| since).into_iter().chain(self.throttle.since());
+            self.current_at = self.current_at.max(waiting.chain([complete_at]).min());
+        }
+        Ok(())
+    }
+
+    /// `None`: the scan has ended.
+    fn scan_page(
+        &mut self,
+        sides: &mut impl Sides,
+        mut scan: FullScan,
+    ) -> Result<Option<FullScan>, RoundError> {
+        if !scan.is_at_cluster {
+            scan.is_at_cluster = !sides.ask_next_page().map_err(RoundError::Source)?;
+            self.copy_asked(sides, false)?;
+            return Ok(Some(scan));
+        }
+        // The listing must show the writes and deletes so far.
+        sides.flush()?;
+        let Some(mut keys) = sides.list_cluster()? else {
+            self.ledger.end_scan();
+            self.extra_keys = scan.extra_keys;
+            return Ok(None);
+        };
+        if self.deletes_extra && self.written_keys == 0 && self.ledger.is_empty() && !keys.is_empty() {
+            let message = "the source has no keys, so --delete-extra would delete all keys of the cluster: check --from".to_owned();
+            return Err(Error { kind: ErrorKind::DataLoss, message }.into());
+        }
+        keys.retain(|key| !self.ledger.is_seen(key));
+        sides.ask(keys);
+        scan.extra_keys += self.copy_asked(sides, self.deletes_extra)?;
+        Ok(Some(scan))
+    }
+
+    /// Gives the keys that were asked for their state in the source. Returns how many absent ones were left alone because they were never copied.
+    fn copy_asked(&mut self, sides: &mut impl Sides, deletes_unknown: bool) -> Result<u64, RoundError> {
+        let mut unknown = 0;
+        while let Some(SourceBatch { entries, skipped, absent }) =
+            sides.next_batch().map_err(RoundError::Source)?
+        {
+            entries.into_iter().try_for_each(|entry| self.copy(sides, entry))?;
+            skipped.into_iter().try_for_each(|key| self.skip(sides, key))?;
+            for key in absent {
+                let named = SourceKey::of(&key);
+                self.streams.note(&named, None);
+                if self.ledger.remove(&named).is_some_and(|it| it != SKIPPED) || deletes_unknown {
+                    self.deleted_keys += 1;
+                    sides.delete(key)?;
+                } else {
+                    unknown += 1;
+                }
+            }
+            if self.ledger.has_overflowed && !self.deletes_extra {
+                return Err(too_many_keys().into());
+            }
+        }
+        Ok(unknown)
+    }
+
+    fn copy(&mut self, sides: &mut impl Sides, entry: Entry) -> Result<()> {
+        let (key, fingerprint) = (SourceKey::of(&entry.key), self.ledger.fingerprint(&entry)?);
+        self.streams
+            .note(&key, entry.siblings[0].value.stream_state()?.map(|state| !state.groups.is_empty()));
+        let bytes = entry.bytes();
+        if self.ledger.insert(&key, fingerprint) != Some(fingerprint) {
+            self.written_keys += 1;
+            sides.write(entry)?;
+        }
+        self.throttle.note_read(&key, bytes, sides.now());
+        Ok(())
+    }
+
+    /// Names a key once. An earlier copy would pass for its value, so that copy is deleted.
+    fn skip(&mut self, sides: &mut impl Sides, skipped: SkippedKey) -> Result<()> {
+        let key = SourceKey { database: skipped.database, name: skipped.name.clone() };
+        let earlier = self.ledger.insert(&key, SKIPPED);
+        if earlier == Some(SKIPPED) {
+            return Ok(());
+        }
+        if let Some(key) = key
+            .storable()
+            .filter(|_| earlier.is_some() || self.deletes_extra && skipped.reason != SkipReason::NoPermission)
+        {
+            sides.delete(key)?;
+        }
+        sides.report(skipped)
+    }
+}
+
+pub(super) fn too_many_keys() -> Error {
+    let message =
+        "the source has too many keys to remember which ones were copied: add --delete-extra".to_owned();
+    Error { kind: ErrorKind::Invalid, message }
+}

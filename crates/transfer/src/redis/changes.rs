@@ -1,0 +1,209 @@
+//! What has changed in the source, from the feeds of all masters and from their counts of the commands that no feed tells.
+
+use super::{
+    RedisSource, SourceKey,
+    feed::{ChangeFeed, notification_channels},
+    server::{RedisServer, Topology, resharding, unfit},
+    session::SourceSession,
+};
+use crate::{Error, ErrorKind, Progress, Result};
+use std::time::{Duration, Instant};
+
+/// Commands that change keys without naming them in a feed: any key, any stream, or streams with groups.
+/// Before Redis 7, all subcommands have one count.
+const UNTOLD: [&[&str]; 3] = [
+    &["flushall", "flushdb", "swapdb"],
+    &["xgroup", "xgroup|create", "xsetid", "xcfgset"],
+    &[
+        "xreadgroup",
+        "xack",
+        "xackdel",
+        "xdelex",
+        "xnack",
+        "xclaim",
+        "xautoclaim",
+        "xgroup|setid",
+        "xgroup|destroy",
+        "xgroup|createconsumer",
+        "xgroup|delconsumer",
+    ],
+];
+/// After this time without a master, the follower asks for the topology again.
+const MASTER_PATIENCE: Duration = Duration::from_millis(500);
+
+/// The keys that may have changed without being named. Each includes the earlier ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Untold {
+    StreamsWithGroups,
+    Streams,
+    Keys,
+}
+
+/// The changes since the last question.
+pub(crate) struct SourceChanges {
+    pub(crate) keys: Vec<SourceKey>,
+    pub(crate) untold: Option<Untold>,
+    /// These and the earlier answers cover all writes before this moment.
+    pub(crate) complete_at: Instant,
+}
+
+/// A source, and what is known of its changes.
+pub(crate) struct WatchedSource {
+    pub(crate) session: SourceSession,
+    /// One for each master. `None`: a master tells no changes.
+    feeds: Option<Vec<ChangeFeed>>,
+    /// For each master, its calls of the commands in [`UNTOLD`].
+    calls: Vec<Option<[u64; 3]>>,
+    progress: Progress,
+}
+
+impl WatchedSource {
+    /// A source that is only scanned.
+    pub(crate) fn unwatched(source: &RedisSource, progress: &Progress) -> WatchedSource {
+        WatchedSource {
+            session: SourceSession::new(source, progress),
+            feeds: None,
+            calls: Vec::new(),
+            progress: progress.clone(),
+        }
+    }
+
+    pub(crate) fn start(source: &RedisSource, progress: &Progress) -> Result<WatchedSource> {
+        let (mut feeds, mut calls) = (Vec::new(), Vec::new());
+        for (address, _) in &source.masters {
+            let mut server = RedisServer::open(address, &source.credentials)?;
+            require_master(&server)?;
+            let counts = count_calls(&mut server)?;
+            feeds.push(ChangeFeed::start(server, counts.is_some(), source.selection.pattern.clone())?);
+            calls.push(counts);
+        }
+        let unwatched = WatchedSource::unwatched(&source.clone().with_patience(MASTER_PATIENCE), progress);
+        Ok(WatchedSource { feeds: feeds.into_iter().collect(), calls, ..unwatched })
+    }
+
+    pub(crate) fn has_feeds(&self) -> bool {
+        self.feeds.is_some()
+    }
+
+    /// What the operator should know about the way in which changes are found.
+    pub(crate) fn shortcoming(&self) -> Option<&'static str> {
+        match self.feeds {
+            None => Some(
+                "the source does not tell which keys change, so it is scanned again and again, and the lag is up to two scans. \
+                Allow CLIENT ID, CLIENT TRACKING and SUBSCRIBE, or set notify-keyspace-events to EA",
+            ),
+            Some(_) if self.calls.contains(&None) => {
+                Some("the source has no INFO commandstats, so a SWAPDB would not be followed")
+            }
+            Some(_) => None,
+        }
+    }
+
+    /// Finds the masters again, through any server that is known.
+    pub(crate) fn reconnect(&mut self) -> Result<()> {
+        let old = &self.session.source;
+        let connect =
+            |address: &str| RedisSource::connect(address, old.credentials.clone(), old.selection.clone());
+        let mut others = old.topology.masters().iter().filter(|it| **it != old.address);
+        let new =
+            connect(&old.address).or_else(|error| others.find_map(|it| connect(it).ok()).ok_or(error))?;
+        let replaced = |these: &RedisSource, others: &RedisSource| -> u64 {
+            let masters =
+                these.masters.iter().zip(&these.run_ids).filter(|(_, id)| !others.run_ids.contains(id));
+            masters.flat_map(|((_, databases), _)| databases).map(|(_, keys)| keys).sum()
+        };
+        let (before, after) = (replaced(old, &new), replaced(&new, old));
+        if after * 2 < before && new.masters.len() >= old.masters.len() {
+            let message = format!(
+                "the source has restarted with {after} keys instead of {before}. The cluster keeps its copy; to follow the loss, start again with --delete-extra"
+            );
+            return Err(Error { kind: ErrorKind::DataLoss, message });
+        }
+        let had = self.shortcoming();
+        *self = WatchedSource::start(&new, &self.progress)?;
+        self.shortcoming().filter(|it| Some(*it) != had).inspect(|it| self.progress.warn((*it).to_owned()));
+        Ok(())
+    }
+
+    /// After an error, changes are lost.
+    pub(crate) fn changes(&mut self) -> Result<SourceChanges> {
+        let mut changes = SourceChanges {
+            keys: Vec::new(),
+            untold: self.feeds.is_none().then_some(Untold::Keys),
+            complete_at: Instant::now(),
+        };
+        for master in 0..self.calls.len() {
+            let heard = self.feeds.as_ref().map(|feeds| feeds[master].take()).transpose()?;
+            // After the feed, so that the databases include those of all names.
+            changes.untold = changes.untold.max(self.inspect(master)?);
+            let Some(heard) = heard else { continue };
+            changes.complete_at = changes.complete_at.min(heard.complete_at);
+            if heard.has_gap {
+                changes.untold = Some(Untold::Keys);
+                continue;
+            }
+            for (database, _) in self.session.source.masters[master].1.clone() {
+                let keys = heard.names.iter().map(|name| SourceKey { database, name: name.clone() });
+                let (storable, others): (Vec<_>, _) = keys.partition(|key| key.storable().is_some());
+                // A read would name the others as skipped without a look at them.
+                changes.keys.extend(storable.into_iter().chain(self.session.partition_existing(others)?.0));
+            }
+        }
+        Ok(changes)
+    }
+
+    /// Checks that a master still is what it was, and updates its databases.
+    fn inspect(&mut self, master: usize) -> Result<Option<Untold>> {
+        let (source, channels) =
+            (&self.session.source, self.feeds.as_ref().and_then(|feeds| feeds[master].channels));
+        let (only, topology) = (source.selection.database, (master == 0).then(|| source.topology.clone()));
+        let (calls, databases) = self.session.at(master, |server| {
+            // Before the databases, because a `SWAPDB` can fill one.
+            let calls = count_calls(server)?;
+            server.refresh().and_then(|()| require_master(server))?;
+            if let Some(known @ Topology::Cluster(_)) = &topology
+                && server.topology()? != *known
+            {
+                return Err(resharding(server.client.address()));
+            }
+            if channels.is_some() && (calls.is_none() || notification_channels(server)? != channels) {
+                return Err(unfit(server.client.address(), "has changed its notifications"));
+            }
+            Ok((calls, server.databases(only)?))
+        })?;
+        // A database that has become empty stays, because the last deletes there may still be unread.
+        let known = &mut self.session.source.masters[master].1;
+        let emptied =
+            known.iter().filter(|old| databases.iter().all(|new| new.0 != old.0)).map(|old| (old.0, 0));
+        *known = emptied.chain(databases.iter().copied()).collect();
+        let Some((before, now)) = std::mem::replace(&mut self.calls[master], calls).zip(calls) else {
+            return Ok(Some(Untold::Streams));
+        };
+        Ok((0..UNTOLD.len())
+            .find(|at| before[*at] != now[*at])
+            .map(|at| [Untold::Keys, Untold::Streams, Untold::StreamsWithGroups][at]))
+    }
+}
+
+/// The lag of a replica would be missing from the lag that is shown.
+fn require_master(server: &RedisServer) -> Result<()> {
+    match server.field("role") {
+        Some("slave" | "replica") => {
+            Err(unfit(server.client.address(), "is a replica: --follow needs the master"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// `None`: the server does not count commands.
+fn count_calls(server: &mut RedisServer) -> Result<Option<[u64; 3]>> {
+    let text = server.optional_text(&[b"INFO", b"commandstats"])?;
+    let counts = Vec::from_iter(text.lines().filter_map(|line| {
+        let (name, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
+        Some((name, rest.split(',').next()?.parse::<u64>().ok()?))
+    }));
+    let sum = |names: &[&str]| {
+        counts.iter().filter(|it| names.contains(&it.0)).map(|it| it.1).fold(0, u64::wrapping_add)
+    };
+    Ok((!counts.is_empty()).then(|| UNTOLD.map(sum)))
+}

@@ -1,0 +1,206 @@
+//! Connections to all masters of the source. A broken connection is opened again, and a scan goes on from its cursor.
+
+use super::{
+    RedisSource, SourceBatch, SourceKey,
+    server::{RedisServer, Topology},
+    values::PendingKeys,
+};
+use crate::{
+    Error, ErrorKind, Key, Progress, Result,
+    entry::Database,
+    error::strange_reply,
+    retry::{Backoff, Setback},
+};
+use bytes::Bytes;
+use clockwise_wire::resp::{Reply, encode_command};
+use std::collections::{BTreeMap, VecDeque};
+
+/// Keys of one `SCAN`, and of one pipeline. Redis takes about a millisecond for them.
+const PAGE_KEYS: usize = 1_000;
+
+pub(crate) struct SourceSession {
+    pub(super) source: RedisSource,
+    servers: Vec<Option<RedisServer>>,
+    progress: Progress,
+    /// The masters and databases that the scan has not finished, each with its cursor.
+    unscanned: VecDeque<(usize, u32, Bytes)>,
+    listed_keys: u64,
+    asked: VecDeque<PendingKeys>,
+    /// Keys that were asked for in databases without keys.
+    lacking: Vec<Key>,
+}
+
+impl SourceSession {
+    pub(crate) fn new(source: &RedisSource, progress: &Progress) -> SourceSession {
+        let mut session = SourceSession {
+            servers: source.masters.iter().map(|_| None).collect(),
+            source: source.clone(),
+            progress: progress.clone(),
+            unscanned: VecDeque::new(),
+            listed_keys: 0,
+            asked: VecDeque::new(),
+            lacking: Vec::new(),
+        };
+        session.begin_scan();
+        session
+    }
+
+    pub(crate) fn begin_scan(&mut self) {
+        let masters = self.source.masters.iter().enumerate();
+        self.unscanned = masters
+            .flat_map(|(at, (_, all))| all.iter().map(move |it| (at, it.0, Bytes::from_static(b"0"))))
+            .collect();
+        self.listed_keys = 0;
+    }
+
+    /// Lists the next keys, and asks for their values. False: the scan has ended.
+    pub(crate) fn ask_next_page(&mut self) -> Result<bool> {
+        let Some((master, database, cursor)) = self.unscanned.pop_front() else {
+            return self.source.check_slots().map(|()| false);
+        };
+        let (pattern, count) = (self.source.selection.pattern.clone(), PAGE_KEYS.to_string());
+        let mut command = vec![&b"SCAN"[..], &cursor, b"COUNT", count.as_bytes()];
+        command.extend(pattern.iter().flat_map(|pattern| [&b"MATCH"[..], pattern]));
+        let reply = self.at(master, |server| server.select(database).and_then(|()| server.call(&command)))?;
+        let strange = || strange_reply(&self.source.masters[master].0, "SCAN");
+        let Some([Reply::Bulk(next), Reply::Array(names)]) = reply.as_elements() else {
+            return Err(strange());
+        };
+        let names: Option<Vec<_>> =
+            names.iter().map(|name| name.as_bytes().map(Bytes::copy_from_slice)).collect();
+        let names = names.ok_or_else(strange)?;
+        if next != "0" {
+            self.unscanned.push_front((master, database, next.clone()));
+        }
+        // A pattern hides how many keys the source has examined.
+        if pattern.is_none() {
+            self.progress.set_share(self.listed_keys, self.source.keys());
+        }
+        self.listed_keys += names.len() as u64;
+        self.asked.push_back(PendingKeys::new(master, database, names));
+        Ok(true)
+    }
+
+    /// Asks for the values of keys, which need not exist.
+    pub(crate) fn ask(&mut self, keys: Vec<SourceKey>) {
+        let (lacking, keys): (Vec<_>, _) = keys.into_iter().partition(|key| !self.may_have(key));
+        self.lacking.extend(lacking.iter().filter_map(SourceKey::storable));
+        self.asked.extend(self.by_master(keys));
+    }
+
+    /// Some of the values that were asked for. `None`: all have been returned.
+    pub(crate) fn next_batch(&mut self) -> Result<Option<SourceBatch>> {
+        if !self.lacking.is_empty() {
+            return Ok(Some(SourceBatch {
+                absent: std::mem::take(&mut self.lacking),
+                ..SourceBatch::default()
+            }));
+        }
+        let Some(mut keys) = self.asked.pop_front() else { return Ok(None) };
+        let batch = self
+            .at(keys.master, |server| server.select(keys.database).and_then(|()| keys.next_batch(server)))?;
+        if !keys.is_empty() {
+            self.asked.push_front(keys);
+        }
+        Ok(Some(batch))
+    }
+
+    /// The keys that exist, and the others. A key that the user may not read counts as existing.
+    pub(crate) fn partition_existing(
+        &mut self,
+        keys: Vec<SourceKey>,
+    ) -> Result<(Vec<SourceKey>, Vec<SourceKey>)> {
+        let (mut absent, keys): (Vec<_>, _) = keys.into_iter().partition(|key| !self.may_have(key));
+        let mut existing = Vec::new();
+        for PendingKeys { master, database, names, .. } in self.by_master(keys) {
+            let mut pipeline = Vec::new();
+            names.iter().for_each(|name| encode_command(&mut pipeline, &[&b"EXISTS"[..], name]));
+            let answers: Vec<bool> = self.at(master, |server| {
+                server.select(database).and_then(|()| server.send(&pipeline))?;
+                let exists = |_| match server.client.receive() {
+                    Err(error)
+                        if error
+                            .reply()
+                            .is_some_and(|it| it.starts_with("NOPERM") && it.contains("to access")) =>
+                    {
+                        Ok(true)
+                    }
+                    reply => {
+                        reply.map(|count| count != Reply::Integer(0)).map_err(|error| server.explain(error))
+                    }
+                };
+                names.iter().map(exists).collect()
+            })?;
+            for (name, exists) in names.into_iter().zip(answers) {
+                if exists { &mut existing } else { &mut absent }.push(SourceKey { database, name });
+            }
+        }
+        Ok((existing, absent))
+    }
+
+    /// Whether all masters tell expiries to the millisecond.
+    pub(crate) fn has_exact_expiries(&self) -> bool {
+        self.servers.iter().flatten().all(|server| server.tells_expiry_time)
+    }
+
+    /// A database without keys may not exist, so it is never selected.
+    fn may_have(&self, key: &SourceKey) -> bool {
+        self.source.masters[self.master_of(key)].1.iter().any(|(number, _)| *number == key.database)
+    }
+
+    fn master_of(&self, key: &SourceKey) -> usize {
+        match &self.source.topology {
+            Topology::Single(_) => 0,
+            Topology::Cluster(map) => map.server_of(&Key::new(Database::ZERO, key.name.clone())),
+        }
+    }
+
+    fn by_master(&self, keys: Vec<SourceKey>) -> Vec<PendingKeys> {
+        let mut groups = BTreeMap::<_, Vec<Bytes>>::new();
+        for key in keys {
+            groups.entry((self.master_of(&key), key.database)).or_default().push(key.name);
+        }
+        groups
+            .iter()
+            .flat_map(|(at, names)| {
+                names.chunks(PAGE_KEYS).map(|page| PendingKeys::new(at.0, at.1, page.to_vec()))
+            })
+            .collect()
+    }
+
+    /// Runs `read` at a master, and again on a new connection after a failure that may pass.
+    pub(super) fn at<T>(
+        &mut self,
+        master: usize,
+        mut read: impl FnMut(&mut RedisServer) -> Result<T>,
+    ) -> Result<T> {
+        let (mut backoff, mut is_retry) = (Backoff::new(self.source.patience, &self.progress), false);
+        loop {
+            let server = self.servers[master].take().map_or_else(|| self.open(master, is_retry), Ok);
+            match server.and_then(|mut server| Ok((read(&mut server)?, server))).map_err(Setback::from) {
+                Ok((result, server)) => {
+                    self.servers[master] = Some(server);
+                    backoff.succeeded();
+                    return Ok(result);
+                }
+                Err(setback) if setback.may_pass() => backoff.failed(setback.error)?,
+                Err(setback) => return Err(setback.error),
+            }
+            is_retry = true;
+        }
+    }
+
+    /// A cursor is valid only in the process that has made it.
+    fn open(&self, master: usize, is_retry: bool) -> Result<RedisServer> {
+        let address = &self.source.masters[master].0;
+        let server = RedisServer::open(address, &self.source.credentials)?;
+        if server.field("run_id") != self.source.run_ids[master].as_deref() {
+            let message = format!("the source {address} has restarted or failed over: repeat the command");
+            return Err(Error { kind: ErrorKind::Conflict, message });
+        }
+        if is_retry && server.field("run_id").is_none() {
+            self.progress.warn(format!("the connection to the source {address} broke. If it has restarted, keys may be missing: use --verify"));
+        }
+        Ok(server)
+    }
+}
