@@ -20,12 +20,12 @@ const LIMIT: Duration = Duration::from_secs(30);
 type Copied = BTreeMap<String, String>;
 
 /// A command of the page, and the lines shown below it.
-struct Example<'a> {
-    command: &'a str,
-    shown: Vec<&'a str>,
+pub struct Example<'a> {
+    pub command: &'a str,
+    pub shown: Vec<&'a str>,
 }
 
-fn examples(page: &str) -> Vec<Example<'_>> {
+pub fn examples(page: &str) -> Vec<Example<'_>> {
     let blocks = page.split("```console").skip(1).map(|rest| rest.split_once("\n```").unwrap().0);
     let texts = blocks.flat_map(|block| block.split("\n$ ").skip(1));
     texts
@@ -56,7 +56,7 @@ fn line_matches(shown: &[&str], printed: &[&str], copied: &mut Copied) -> bool {
 }
 
 /// Whether the output has all shown lines. Their order does not count, because that of siblings is not fixed.
-fn shows(shown: &[&str], output: &str, copied: &mut Copied) -> bool {
+pub fn shows(shown: &[&str], output: &str, copied: &mut Copied) -> bool {
     fn words(line: &str) -> Vec<&str> {
         line.split_whitespace().collect()
     }

@@ -3,12 +3,15 @@
 mod collections;
 mod failures;
 mod files;
+mod following;
 mod from_redis;
 mod large;
 mod measured;
 mod moments;
+mod moving;
 mod namespaces;
 mod streams;
+mod workload;
 
 use crate::harness::{Finished, Pipe, TestCluster, clockwise, eventually, finish};
 use clockwise_wire::resp::Reply;
