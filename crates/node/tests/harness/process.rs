@@ -28,7 +28,8 @@ fn binary() -> OsString {
 
 fn clean(mut command: Command) -> Command {
     let settings = |name: &str| name.starts_with("CLOCKWISE_") && name != "CLOCKWISE_CANARY";
-    for (name, _) in std::env::vars().filter(|(name, _)| settings(name)) {
+    // The variables of AWS may name real storage or an agent for credentials.
+    for (name, _) in std::env::vars().filter(|(name, _)| settings(name) || name.starts_with("AWS_")) {
         command.env_remove(name);
     }
     command

@@ -1,7 +1,7 @@
 //! Flags that the commands on backups share: storage, key and retention.
 
 use crate::out::CommandResult;
-use clap::Args;
+use clap::{Args, builder::BoolishValueParser};
 use clockwise_transfer::{
     backup::{BackupKey, Location, Retention},
     storage::{self, S3Options, Storage},
@@ -20,6 +20,12 @@ pub struct StorageFlags {
     /// Certificates of the CAs to trust for S3, as PEM [default: those of the system]
     #[arg(long, value_name = "FILE", env = "CLOCKWISE_S3_CA_FILE")]
     s3_ca_file: Option<PathBuf>,
+    /// Put the bucket into the host name of --s3-endpoint instead of the path
+    #[arg(long, env = "CLOCKWISE_S3_VIRTUAL_HOST", value_parser = BoolishValueParser::new())]
+    s3_virtual_host: bool,
+    /// Without other credentials, ask the metadata service of EC2, or the one in AWS_EC2_METADATA_SERVICE_ENDPOINT
+    #[arg(long)]
+    s3_instance_role: bool,
 }
 
 impl StorageFlags {
@@ -27,7 +33,8 @@ impl StorageFlags {
     pub fn open(&self, location: &str) -> Result<Box<dyn Storage>, String> {
         let (endpoint, region, ca_file) =
             (self.s3_endpoint.clone(), self.s3_region.clone(), self.s3_ca_file.clone());
-        storage::open(location, &S3Options { endpoint, region, ca_file })
+        let (virtual_host, instance_role) = (self.s3_virtual_host, self.s3_instance_role);
+        storage::open(location, &S3Options { endpoint, region, ca_file, virtual_host, instance_role })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Requests to one endpoint with `ureq`: its configuration, retries, and errors in the terms of S3. Requests are retried, so
 //! they must be idempotent.
 
+use super::{no_proxy, xml};
 use clockwise_tls::{
     client::{explain, trusted_certificates},
     provider,
@@ -15,7 +16,7 @@ use std::{
     time::Duration,
 };
 use ureq::{
-    Agent, Error, Proxy,
+    Agent, Error, Proxy, ProxyProtocol,
     http::{self, Uri},
     tls::{Certificate, RootCerts, TlsConfig},
 };
@@ -27,14 +28,19 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSES_MS: [u64; 8] = [0, 200, 400, 800, 1_600, 3_200, 8_000, 16_000];
 /// The attempts for an endpoint that has never answered, which is most likely a wrong one.
 const FIRST_ATTEMPTS: usize = 4;
+/// An upload of this size may not fit into the buffers of a socket.
+const LARGE_BYTES: usize = 16 * 1024;
 /// How much of the body of an error is read.
 const ERROR_BYTES: u64 = 64 * 1024;
 
 /// `http[s]://host[:port][/path]`.
 #[derive(Clone, Debug)]
 pub(super) struct Endpoint {
-    is_tls: bool,
+    pub(super) is_tls: bool,
     is_loopback: bool,
+    /// In lower case, without brackets.
+    pub(super) host: String,
+    port: u16,
     /// Host and port, as in the header `Host`.
     pub(super) authority: String,
     /// Empty, or a path without a slash at its end.
@@ -60,6 +66,8 @@ impl Endpoint {
             is_tls,
             is_loopback: name.rsplit('.').next() == Some("localhost")
                 || name.parse::<IpAddr>().is_ok_and(|address| address.to_canonical().is_loopback()),
+            host: name,
+            port: port.unwrap_or(usual_port),
             authority: if port == Some(usual_port) { host.to_owned() } else { given },
             path: uri.path().trim_end_matches('/').to_owned(),
         })
@@ -98,7 +106,22 @@ pub(super) struct HttpClient {
 
 impl HttpClient {
     pub(super) fn new(endpoint: Endpoint, ca_file: Option<&Path>) -> Result<HttpClient, String> {
-        let proxy = Proxy::try_from_env().filter(|_| !endpoint.is_loopback);
+        let exceptions = std::env::var("NO_PROXY").or_else(|_| std::env::var("no_proxy")).unwrap_or_default();
+        let is_direct = endpoint.is_loopback || no_proxy::covers(&exceptions, &endpoint.host, endpoint.port);
+        let proxy = Proxy::try_from_env().filter(|proxy| {
+            matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https)
+                && !is_direct
+                && !endpoint.to_string().parse().is_ok_and(|uri| proxy.is_no_proxy(&uri))
+        });
+        HttpClient::with_proxy(endpoint, ca_file, proxy)
+    }
+
+    /// A client that ignores the variables about proxies.
+    pub(super) fn with_proxy(
+        endpoint: Endpoint,
+        ca_file: Option<&Path>,
+        proxy: Option<Proxy>,
+    ) -> Result<HttpClient, String> {
         let trusted = match endpoint.is_tls {
             true => trusted_certificates(ca_file).map_err(in_terms_of_s3)?,
             false => Vec::new(),
@@ -124,11 +147,13 @@ impl HttpClient {
         request: &Request<'_>,
         headers: &dyn Fn() -> Result<Headers, String>,
     ) -> Result<Response, String> {
-        let attempts = if self.has_answered.get() { PAUSES_MS.len() + 1 } else { FIRST_ATTEMPTS };
-        let mut pauses_ms = PAUSES_MS[..attempts - 1].iter();
+        let (mut pauses_ms, mut asks_first) = (PAUSES_MS.iter().zip(1..), false);
         loop {
-            let result = self.attempt(request, &headers()?);
+            let mut headers = headers()?;
+            headers.extend(asks_first.then(|| ("expect", "100-continue".to_owned())));
+            let result = self.attempt(request, &headers);
             let is_final = match &result {
+                Ok(Response { status: 417, .. }) => !asks_first,
                 Ok(response) => !is_temporary(response),
                 Err(Error::Io(error)) => error.kind() == ErrorKind::InvalidData,
                 Err(error) => matches!(
@@ -140,11 +165,24 @@ impl HttpClient {
                         | Error::Tls(_)
                 ),
             };
-            match pauses_ms.next() {
-                Some(pause_ms) if !is_final => sleep(Duration::from_millis(*pause_ms)),
-                _ => return result.map_err(|error| format!("{}: {}", self.endpoint, cause(error))),
+            // A server that refuses an upload early breaks the connection, and its reason is lost. Only the next attempt asks
+            // first, because that costs a round trip, or a second if the server ignores the question.
+            asks_first = result.is_err() && request.body.len() >= LARGE_BYTES;
+            match pauses_ms
+                .next()
+                .filter(|(_, attempts)| self.has_answered.get() || *attempts < FIRST_ATTEMPTS)
+            {
+                Some((pause_ms, _)) if !is_final => sleep(Duration::from_millis(*pause_ms)),
+                _ => return result.map_err(|error| self.failure(error)),
             }
         }
+    }
+
+    /// Names the proxy, without its password.
+    fn failure(&self, error: Error) -> String {
+        let proxy =
+            self.agent.config().proxy().map(|it| format!(" through the proxy {}:{}", it.host(), it.port()));
+        format!("{}{}: {}", self.endpoint, proxy.unwrap_or_default(), cause(error))
     }
 
     fn attempt(&self, request: &Request<'_>, headers: &Headers) -> Result<Response, Error> {
@@ -199,9 +237,11 @@ fn in_terms_of_s3(why: String) -> String {
 }
 
 fn is_temporary(response: &Response) -> bool {
-    // S3 answers an upload that has stalled with status 400.
+    // S3 answers an upload that has stalled with status 400. So does STS when it is busy, or cannot reach the token's issuer.
+    const CODES: [&str; 4] =
+        ["RequestTimeout", "Throttling", "InvalidIdentityToken", "IDPCommunicationError"];
     matches!(response.status, 408 | 429 | 500 | 502..=504)
-        || response.status == 400 && String::from_utf8_lossy(&response.body).contains(">RequestTimeout<")
+        || response.status == 400 && CODES.contains(&xml::refusal(400, &response.body).0.as_str())
 }
 
 #[cfg(test)]

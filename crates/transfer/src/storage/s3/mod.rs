@@ -2,6 +2,9 @@
 
 mod credentials;
 mod http;
+mod no_proxy;
+mod profile;
+mod route;
 mod sign;
 mod xml;
 
@@ -10,10 +13,16 @@ mod tests;
 
 use super::{Listed, Storage};
 use crate::{entry::now_ms, utc};
-use credentials::{KeySource, Variables};
-use http::{Endpoint, HttpClient, Request, Response};
+use credentials::KeySource;
+use http::{HttpClient, Request, Response};
+use profile::{Profile, Variables};
+use route::{BucketRoute, DEFAULT_REGION, aws_domain, is_name, locate};
 use sign::encode;
-use std::{fmt, path::PathBuf};
+use std::{
+    cell::{Cell, RefCell},
+    fmt,
+    path::PathBuf,
+};
 
 /// The longest page of a listing. A page has at most 1,000 objects.
 const PAGE_BYTES: u64 = 8 * 1024 * 1024;
@@ -27,12 +36,18 @@ pub struct S3Options {
     pub region: Option<String>,
     /// Certificates of the CAs to trust instead of those of the system.
     pub ca_file: Option<PathBuf>,
+    /// The endpoint wants the bucket in the host name.
+    pub virtual_host: bool,
+    /// Without other credentials, ask the metadata service of EC2.
+    pub instance_role: bool,
 }
 
 pub(super) struct Bucket {
-    client: HttpClient,
+    route: RefCell<BucketRoute>,
+    /// The default region, until the first answer. The region of a profile need not be that of the bucket.
+    fallback: Cell<Option<BucketRoute>>,
     keys: KeySource,
-    region: String,
+    sends_checksums: Cell<bool>,
     name: String,
     /// The path of the bucket at the endpoint: empty if the host names the bucket.
     path: String,
@@ -52,43 +67,71 @@ impl Bucket {
         let given = |flag: &Option<String>, names: [&str; 2]| {
             flag.clone().filter(|text| !text.is_empty()).or_else(|| names.into_iter().find_map(variable))
         };
-        let is_name = |text: &str| {
-            !text.is_empty()
-                && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
-        };
         let (name, prefix) = location.split_once('/').unwrap_or((location, ""));
         let parts = || prefix.split('/').filter(|part| !part.is_empty());
         if !is_name(name) || parts().chain([name]).any(|part| matches!(part, "." | "..")) {
             return Err("expected s3://BUCKET/PREFIX. The host goes into --s3-endpoint, and credentials into AWS_* variables".into());
         }
-        let region = given(&options.region, ["AWS_REGION", "AWS_DEFAULT_REGION"])
-            .unwrap_or_else(|| "us-east-1".into());
-        if !is_name(&region) {
-            return Err("--s3-region is no name of a region, such as eu-central-1".to_owned());
-        }
-        let domain = format!("{region}.amazonaws.com{}", if region.starts_with("cn-") { ".cn" } else { "" });
-        let (url, path) = match given(&options.endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]) {
-            Some(url) => (url, format!("/{name}")),
-            // The certificate of AWS does not cover a host whose bucket has a dot.
-            None if name.contains('.') => (format!("https://s3.{domain}"), format!("/{name}")),
-            None => (format!("https://{name}.s3.{domain}"), String::new()),
-        };
-        let endpoint = Endpoint::parse(&url).ok_or("--s3-endpoint is no URL like https://HOST:PORT")?;
         let ca_file = options.ca_file.clone().or_else(|| variable("AWS_CA_BUNDLE").map(PathBuf::from));
+        let (ca_file, profile) = (ca_file.as_deref(), Profile::read(variable));
+        let given_region = given(&options.region, ["AWS_REGION", "AWS_DEFAULT_REGION"]);
+        let region = given_region.as_deref().unwrap_or(DEFAULT_REGION);
+        let keys =
+            KeySource::of_variables(variable, format!("https://sts.{}", aws_domain(region)?), ca_file)?;
+        // The default profile may describe other storage than the one for which the variables have a key.
+        let uses_profile = keys.is_none() || variable("AWS_PROFILE").is_some();
+        let configured = |name: &str| profile.word(name).filter(|_| uses_profile);
+        let url = given(&options.endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"])
+            .or_else(|| ["s3.endpoint_url", "endpoint_url"].into_iter().find_map(configured));
+        let route = |region: &str| -> Result<BucketRoute, String> {
+            let endpoint = locate(name, url.as_deref(), region, options.virtual_host)?;
+            Ok(BucketRoute { client: HttpClient::new(endpoint, ca_file)?, region: region.to_owned() })
+        };
+        let (route, fallback) = match configured("region")
+            .filter(|own| given_region.is_none() && own != region && is_name(own))
+        {
+            Some(own) => (route(&own)?, Some(route(region)?)),
+            None => (route(region)?, None),
+        };
+        let checksums = variable("AWS_REQUEST_CHECKSUM_CALCULATION")
+            .or_else(|| configured("request_checksum_calculation"));
         Ok(Bucket {
-            keys: KeySource::find(variable, format!("https://sts.{domain}"), ca_file.as_deref())?,
-            path: format!("{}{path}", endpoint.path),
-            client: HttpClient::new(endpoint, ca_file.as_deref())?,
-            region,
+            keys: keys.map_or_else(
+                || KeySource::of_machine(variable, &profile, options.instance_role, ca_file),
+                Ok,
+            )?,
+            path: route.client.endpoint.path.clone(),
+            route: route.into(),
+            fallback: fallback.into(),
+            sends_checksums: checksums.is_none_or(|when| !when.eq_ignore_ascii_case("when_required")).into(),
             name: name.to_owned(),
             prefix: parts().map(|part| format!("{part}/")).collect(),
         })
     }
 
     fn send(&self, request: &Request<'_>) -> Result<Response, String> {
-        let host = &self.client.endpoint.authority;
-        self.client
-            .send(request, &|| Ok(sign::headers(request, host, &self.region, &self.keys.key()?, now_ms())))
+        let mut response = self.send_to(&self.route.borrow(), request)?;
+        let is_refused = |response: &Response| matches!(response.status, 301 | 307 | 400 | 403);
+        if let Some(fallback) = self.fallback.take().filter(|_| is_refused(&response))
+            && let Some(second) = self.send_to(&fallback, request).ok().filter(|second| !is_refused(second))
+        {
+            self.route.replace(fallback);
+            response = second;
+        }
+        // A bucket with Object Lock requires a checksum, and names the oldest kind.
+        let wants_checksum = response.status == 400
+            && xml::refusal(400, &response.body).1.to_ascii_lowercase().contains("content-md5");
+        if wants_checksum && !self.sends_checksums.replace(true) {
+            return self.send_to(&self.route.borrow(), request);
+        }
+        Ok(response)
+    }
+
+    fn send_to(&self, route: &BucketRoute, request: &Request<'_>) -> Result<Response, String> {
+        let (host, checksum) = (&route.client.endpoint.authority, self.sends_checksums.get());
+        route.client.send(request, &|| {
+            Ok(sign::headers(request, host, &route.region, &self.keys.key()?, now_ms(), checksum))
+        })
     }
 
     /// A request about one object. `None`: there is no such object.
@@ -122,14 +165,24 @@ impl Bucket {
             ("AuthorizationHeaderMalformed", _) | (_, 301 | 307) => {
                 format!(
                     "The bucket may be in another region than {}: see --s3-region and --s3-endpoint",
-                    self.region
+                    self.route.borrow().region
                 )
+            }
+            (_, 400 | 501)
+                if self.sends_checksums.get() && shown.to_ascii_lowercase().contains("checksum") =>
+            {
+                "If the storage knows no checksums, set AWS_REQUEST_CHECKSUM_CALCULATION=when_required"
+                    .to_owned()
+            }
+            _ if code.contains("Quota") => return shown,
+            ("SecondLevelDomainForbidden" | "PathStyleDomainForbidden" | "VirtualHostDomainRequired", _) => {
+                "Add --s3-virtual-host".to_owned()
             }
             ("AccessDenied", _) => {
                 "The credentials need the rights to put, get, list and delete objects there".to_owned()
             }
             (_, 401 | 403) => "Check the credentials".to_owned(),
-            ("", 400..500) => "This may be no S3 server: see --s3-endpoint".to_owned(),
+            ("", 400..=499) => "This may be no S3 server: see --s3-endpoint".to_owned(),
             _ => return shown,
         };
         format!("{shown}. {advice}")

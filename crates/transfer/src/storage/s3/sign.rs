@@ -18,6 +18,17 @@ pub(super) struct AccessKey {
     pub(super) session_token: Option<String>,
 }
 
+impl AccessKey {
+    /// Id and token go into headers.
+    pub(super) fn checked(self) -> Result<AccessKey, String> {
+        let is_plain = |text: &String| text.bytes().all(|byte| byte.is_ascii_graphic());
+        if self.session_token.iter().chain([&self.id]).all(is_plain) {
+            return Ok(self);
+        }
+        Err("the access key id or the session token for S3 has a space or a special character".to_owned())
+    }
+}
+
 pub(super) fn encode(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
@@ -33,11 +44,13 @@ pub(super) fn headers(
     region: &str,
     key: &AccessKey,
     now_ms: u64,
+    with_checksum: bool,
 ) -> Headers {
     let hash = digest::digest(&digest::SHA256, request.body);
     let (time, payload) = (utc::format_compact(now_ms), hex(hash.as_ref()));
     // The names must be in order. A bucket with Object Lock refuses an upload without a checksum.
-    let checksum = (request.method == "PUT").then(|| ("x-amz-checksum-sha256", STANDARD.encode(hash)));
+    let checksum =
+        (with_checksum && request.method == "PUT").then(|| ("x-amz-checksum-sha256", STANDARD.encode(hash)));
     let mut headers = Vec::from_iter(checksum);
     headers.extend([("x-amz-content-sha256", payload.clone()), ("x-amz-date", time.clone())]);
     headers.extend(key.session_token.clone().map(|token| ("x-amz-security-token", token)));
