@@ -23,6 +23,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// The server of a command that names none.
+pub const DEFAULT_SERVER: &str = "127.0.0.1:7001";
 /// Largest password file, in bytes. A larger file is certainly not a password.
 const PASSWORD_FILE_BYTES: u64 = 64 * 1024;
 
@@ -129,7 +131,7 @@ struct RawServerFlags {
     /// Cluster or plain port of any server, also as redis[s]://USER:PASSWORD@HOST:PORT. Of several, separated by commas,
     /// one that answers is used
     #[arg(long, value_name = "HOST:PORT", env = "CLOCKWISE_SERVER", hide_env_values = true)]
-    #[arg(default_value = "127.0.0.1:7001", value_parser = ServerList::parse)]
+    #[arg(default_value = DEFAULT_SERVER, value_parser = ServerList::parse)]
     server: Vec<ServerList>,
     #[command(flatten)]
     login: LoginFlags,

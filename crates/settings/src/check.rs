@@ -73,7 +73,7 @@ pub(super) fn check(mut settings: Settings) -> Result<Checked, SettingsError> {
     Ok(Checked { settings, log, warnings })
 }
 
-fn listen(settings: &Settings) -> Result<Listen, SettingsError> {
+pub(super) fn listen(settings: &Settings) -> Result<Listen, SettingsError> {
     let (host, base) = (settings.host, settings.port);
     let derived = |name: &str, own: Option<SocketAddr>, offset: i32| match own {
         Some(address) => Ok(address),

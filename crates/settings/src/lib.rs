@@ -37,7 +37,7 @@ pub use clockwise_core::eviction::Eviction;
 pub use duration::parse_ms;
 pub use error::SettingsError;
 pub use filter::parse_filter;
-pub use load::{Flags, load};
+pub use load::{Flags, listen_of_environment, load};
 pub use machine::{memory_bytes as machine_memory_bytes, millicores as machine_millicores};
 pub use run_time::standard_name;
 pub use size::ByteSize;

@@ -62,6 +62,18 @@ pub fn load(flags: Flags, file: Option<&Path>) -> Result<Checked, SettingsError>
     })
 }
 
+/// Where a server listens that is started without flags in this environment. Reads no secrets or certificates.
+pub fn listen_of_environment() -> Result<crate::Listen, SettingsError> {
+    let mut settings = match std::env::var_os("CLOCKWISE_CONFIG") {
+        Some(path) => read(Path::new(&path))?.0,
+        None => Settings::default(),
+    };
+    let variables = Flags::augment_args(Command::new("start")).try_get_matches_from(["start"]);
+    let updated = variables.and_then(|variables| settings.update_from_arg_matches(&variables));
+    updated.map_err(|error| SettingsError(error.to_string()))?;
+    crate::check::listen(&settings)
+}
+
 /// An error message begins with the flag of its setting. If the value came from a variable or the file, names that source instead.
 fn as_given(why: &str, flags: &ArgMatches, file: Option<(&Path, &FileKeys)>) -> Option<String> {
     let why = why.strip_prefix("--")?;

@@ -11,11 +11,13 @@ use clockwise_admin::{
     change::{ChangeRequest, follow, plan, propose},
     contacts::Contact,
     error::{ErrorKind, Result},
+    findings::{incomplete_slots, not_ready},
     grow::{GrowStep, check_covered, next_step},
     hex::hex,
     init::{FirstLayout, initialise, too_few_servers, wait_until_serving},
     names::{alike, listed},
     replicas::{Replicas, in_brackets},
+    survey::{Survey, ask_first},
 };
 use std::{
     thread::sleep,
@@ -45,6 +47,9 @@ pub struct Init {
     /// within the timeout
     #[arg(long, conflicts_with = "grow")]
     check: bool,
+    /// With --check: also fail if a member is down, not ready or rebuilding until the timeout
+    #[arg(long, requires = "check", conflicts_with = "grow")]
+    all_up: bool,
 }
 
 impl Init {
@@ -143,7 +148,16 @@ impl Init {
         let ((servers, credentials), began) = (self.servers.read()?, Instant::now());
         loop {
             match check_covered(&servers, &credentials) {
-                Ok(members) => return out::done(format!("all {members} members are among the servers")),
+                Ok(members) => match self.all_up.then(|| member_away(&servers, &credentials)).flatten() {
+                    None => return out::done(format!("all {members} members are among the servers")),
+                    Some(why) if began.elapsed() >= self.servers.timeout() => {
+                        return Err(format!(
+                            "not all members are up, so a restart may cost the quorum: {why}"
+                        )
+                        .into());
+                    }
+                    Some(_) => sleep(RETRY),
+                },
                 Err(error) if !matches!(error.kind, ErrorKind::Unavailable | ErrorKind::NotFound) => {
                     return Err(error.into());
                 }
@@ -154,6 +168,24 @@ impl Init {
             }
         }
     }
+}
+
+/// A member that does not count for quorums, with the reason.
+fn member_away(servers: &[String], credentials: &Credentials) -> Option<String> {
+    let survey = match ask_first(&servers.join(","), credentials) {
+        Ok((_, first)) => Survey::around(first, credentials),
+        Err(error) => return Some(error.message),
+    };
+    survey.servers.iter().filter(|server| !server.joins).find_map(|server| {
+        let why = match &server.answer {
+            Err(error) => error.message.clone(),
+            Ok(reply) if incomplete_slots(&reply.view, survey.changes()) > 0 => {
+                "it rebuilds slots".to_owned()
+            }
+            Ok(reply) => not_ready(&reply.view)?,
+        };
+        Some(format!("{}: {why}", server.member.member))
+    })
 }
 
 /// Whether an error may end without the operator.

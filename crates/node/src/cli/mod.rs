@@ -34,6 +34,7 @@ mod transfer_flags;
 mod usage;
 mod user;
 mod wait;
+mod wait_local;
 
 use crate::{dev, out};
 use clap::{Arg, CommandFactory, FromArgMatches, Parser, Subcommand};

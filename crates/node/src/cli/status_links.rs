@@ -4,14 +4,34 @@ use clockwise_admin::{survey::Survey, view::EncryptionView};
 
 /// All lines, each with a line break in front. A cluster on loopback that needs no encryption gets none.
 pub(super) fn remarks(survey: &Survey) -> String {
-    let members: Vec<&str> = survey.servers.iter().map(|server| server.member.member.as_str()).collect();
-    let views: Vec<_> =
-        survey.views().filter_map(|(name, view)| Some((name, view.encryption.as_ref()?))).collect();
+    let views = views(survey);
     let problems = views.iter().flat_map(|(name, view)| {
         view.secret_problems.iter().map(move |why| format!("{name}: SECRET FILE IGNORED, {why}"))
     });
-    let lines = encryption(&views).into_iter().chain(rotation(&views, &members)).chain(problems);
+    let lines = encryption(&views).into_iter().chain(rotation(&views, survey)).chain(problems);
     lines.map(|line| format!("\n{line}")).collect()
+}
+
+/// Why the extra secret cannot replace the main one yet.
+pub(super) fn extra_secret_missing(survey: &Survey) -> Option<String> {
+    match views(survey).into_iter().find(|(_, view)| view.has_extra_secret) {
+        Some((name, view)) => unproven(survey, name, view),
+        None => Some("no server has an extra secret".to_owned()),
+    }
+}
+
+fn views(survey: &Survey) -> Vec<(&str, &EncryptionView)> {
+    survey.views().filter_map(|(name, view)| Some((name, view.encryption.as_ref()?))).collect()
+}
+
+/// Names the members that have not proven the extra secret of the server `name`.
+fn unproven(survey: &Survey, name: &str, view: &EncryptionView) -> Option<String> {
+    let members = survey.servers.iter().map(|server| server.member.member.as_str());
+    let lacking =
+        Vec::from_iter(members.filter(|member| *member != name && !view.shares_extra_secret(member)));
+    (!lacking.is_empty()).then(|| {
+        format!("not all servers have the extra secret of {name}: no proof from {}", lacking.join(", "))
+    })
 }
 
 fn encryption(views: &[(&str, &EncryptionView)]) -> Vec<String> {
@@ -37,20 +57,15 @@ fn encryption(views: &[(&str, &EncryptionView)]) -> Vec<String> {
     lines
 }
 
-fn rotation(views: &[(&str, &EncryptionView)], members: &[&str]) -> Option<String> {
+fn rotation(views: &[(&str, &EncryptionView)], survey: &Survey) -> Option<String> {
     let Some((name, view)) = views.iter().find(|(_, view)| view.has_extra_secret) else {
         return views.iter().find_map(|(name, view)| {
             let other = view.links.iter().find(|links| links.has_other_secret)?;
             Some(format!("{} has a cluster secret that {name} lacks", other.member))
         });
     };
-    let lacks = |member: &&str| member != name && !view.shares_extra_secret(member);
-    let lacking: Vec<&str> = members.iter().copied().filter(lacks).collect();
-    if !lacking.is_empty() {
-        return Some(format!(
-            "not all servers have the extra secret of {name}: no proof from {}",
-            lacking.join(", ")
-        ));
+    if let Some(why) = unproven(survey, name, view) {
+        return Some(why);
     }
     let with_extra: Vec<&str> =
         views.iter().filter(|(_, view)| view.has_extra_secret).map(|(name, _)| *name).collect();

@@ -1,11 +1,12 @@
 //! `wait`: polls until a server or its cluster is in a state. It changes nothing.
 
+use super::{status_links, wait_local};
 use crate::{
-    flags::ServerFlags,
+    flags::{DEFAULT_SERVER, ServerFlags},
     out::{self, CommandResult},
 };
 use clap::{Args, ValueEnum};
-use clockwise::settings::parse_ms;
+use clockwise::settings::{listen_of_environment, parse_ms};
 use clockwise_admin::{
     Credentials,
     error::ErrorKind,
@@ -13,6 +14,7 @@ use clockwise_admin::{
     survey::{Survey, ask_first},
 };
 use std::{
+    net::SocketAddr,
     process::ExitCode,
     sync::mpsc,
     thread,
@@ -37,6 +39,13 @@ pub struct Wait {
     /// Longest wait, in milliseconds or with a unit, such as 30s
     #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "5m", value_parser = parse_ms)]
     timeout_ms: u64,
+    /// Pause this long first, so that load balancers can drop a server before it stops. The timeout begins afterwards
+    #[arg(long, visible_alias = "at-least", value_name = "TIME", default_value = "0", value_parser = parse_ms)]
+    at_least_ms: u64,
+    /// With `--for ready`: ask the HTTP port that the variables of `start` give, without TLS or a login. If it does not
+    /// answer, ask --server
+    #[arg(long)]
+    local: bool,
     #[command(flatten)]
     server: ServerFlags,
 }
@@ -53,6 +62,8 @@ enum Goal {
     Stable,
     /// Requests would succeed without the server of --server
     SafeToStop,
+    /// All servers have the same extra cluster secret
+    ExtraSecret,
 }
 
 /// The result of one poll.
@@ -65,7 +76,7 @@ enum Probe {
 impl Wait {
     /// Returns when the state is reached or the time is up.
     pub fn run(self) -> CommandResult {
-        let Wait { state, timeout_ms, server } = self;
+        let Wait { state, timeout_ms, at_least_ms, local, mut server } = self;
         let name = state.to_possible_value().expect("no state is hidden").get_name().to_owned();
         if timeout_ms == 0 {
             return Err("--timeout-ms must be at least 1".into());
@@ -73,12 +84,23 @@ impl Wait {
         if matches!(state, Goal::Ready | Goal::Quorum | Goal::SafeToStop) {
             server.one()?;
         }
+        if local && state != Goal::Ready {
+            return Err("--local needs --for ready".into());
+        }
+        let listen = local.then(listen_of_environment).transpose()?;
+        if let Some(listen) = listen.as_ref().filter(|_| server.server == DEFAULT_SERVER) {
+            server.server = wait_local::reachable(listen.cluster).to_string();
+        }
+        let http = listen.map(|listen| wait_local::reachable(listen.http));
+        // The pause comes first, because a state that was reached before it may be over afterwards.
+        thread::sleep(Duration::from_millis(at_least_ms));
         let credentials = server.credentials()?;
         let (began, limit) = (Instant::now(), Duration::from_millis(timeout_ms));
         // Poll in another thread, so that a frozen server cannot delay this thread beyond the timeout.
         let (sender, probes) = mpsc::sync_channel(0);
         thread::Builder::new().name("ask".to_owned()).spawn(move || {
-            while sender.send(probe(state, &server, &credentials)).is_ok() {
+            let ask = || http.and_then(probe_http).unwrap_or_else(|| probe(state, &server, &credentials));
+            while sender.send(ask()).is_ok() {
                 thread::sleep(POLL);
             }
         })?;
@@ -97,6 +119,11 @@ impl Wait {
     }
 }
 
+/// `None` without an answer: a flag of the server may have moved the port.
+fn probe_http(http: SocketAddr) -> Option<Probe> {
+    Some(wait_local::not_ready(http).ok()?.map_or(Probe::Reached, Probe::NotYet))
+}
+
 fn probe(state: Goal, server: &ServerFlags, credentials: &Credentials) -> Probe {
     let first = match ask_first(&server.server, credentials) {
         Ok((_, first)) => first,
@@ -110,6 +137,7 @@ fn probe(state: Goal, server: &ServerFlags, credentials: &Credentials) -> Probe 
         Goal::Healthy => unhealthy(&Survey::around(first, credentials)),
         Goal::Stable => unstable(&Survey::around(first, credentials)),
         Goal::SafeToStop => unsafe_to_stop(&Survey::around(first, credentials)),
+        Goal::ExtraSecret => status_links::extra_secret_missing(&Survey::around(first, credentials)),
     };
     why.map_or(Probe::Reached, Probe::NotYet)
 }

@@ -2,10 +2,11 @@
 //! `/health/ready?complete` and the login by cluster secret.
 
 use super::harness::{
-    Finished, TestCluster, eventually, finish,
+    Finished, TestCluster, clockwise, eventually, finish,
     http::{Http, Response},
     ok, socket,
 };
+use crate::tls::Pki;
 use clockwise_admin::{client::Client, hex::hex};
 use clockwise_core::{
     ids::{Epoch, MemberNumber, NodeId},
@@ -13,7 +14,10 @@ use clockwise_core::{
     version::{DigestKey, TokenKey},
 };
 use clockwise_wire::resp::Reply;
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
 
 const LIMIT: Duration = Duration::from_secs(90);
 const FLAGS: [&str; 3] = ["--rejoin-if-empty", "--disk-reserve", "16MiB"];
@@ -176,4 +180,43 @@ fn an_empty_server_rejoins_and_is_complete_only_with_all_its_slots() {
     assert_eq!(cluster.metric(3, "clockwise_incomplete_slots"), 0.0);
     assert_eq!(cluster.call_when_able(3, &["GET", "key"]), Reply::Bulk("value".into()));
     cluster.stop(3);
+}
+
+#[test]
+#[ignore = "long: runs servers for some seconds"]
+fn a_rollout_pauses_before_a_stop_and_does_not_begin_while_a_member_is_down() {
+    let mut cluster = TestCluster::servers(3, &FLAGS);
+    cluster.init();
+    let all_up = |timeout| ["--check", "--all-up", "--timeout-ms", timeout];
+    assert_ends(&init(&cluster, &[0, 1, 2], &all_up("60s")), 0, "all 3 members");
+    let (first, began) = (cluster.cluster(0).to_string(), Instant::now());
+    assert_ends(&finish(["wait", "--for", "ready", "--at-least", "2s", "--server", &first]), 0, "ready");
+    assert!(began.elapsed() >= Duration::from_secs(2));
+    cluster.kill(0);
+    assert_ends(&init(&cluster, &[0, 1, 2], &all_up("100")), 1, "may cost the quorum: s1: ");
+    assert_ends(&init(&cluster, &[0, 1, 2], &["--check"]), 0, "all 3 members");
+}
+
+#[test]
+#[ignore = "long: runs servers for some seconds"]
+fn the_health_check_of_the_image_needs_only_the_variables_of_the_server() {
+    let check = |timeout: &str, variables: &[(&str, &str)]| {
+        let words = ["wait", "--for", "ready", "--local", "--timeout", timeout];
+        clockwise().args(words).envs(variables.iter().copied()).output().unwrap().status.code()
+    };
+    let pki = Pki::new();
+    let locked = pki.cluster(1, &[]);
+    let (port, config) = (locked.cluster(0).port().to_string(), locked.folder.path().join("check.toml"));
+    assert_eq!(check("60s", &[("CLOCKWISE_PORT", &port), ("CLOCKWISE_HOST", "0.0.0.0")]), Some(0));
+    fs::write(&config, format!("port = {port}\n")).unwrap();
+    assert_eq!(check("60s", &[("CLOCKWISE_CONFIG", config.to_str().unwrap())]), Some(0));
+
+    let plain = TestCluster::servers(1, &FLAGS);
+    plain.wait_until_it_answers(0);
+    let port = plain.cluster(0).port();
+    assert_eq!(check("500", &[("CLOCKWISE_PORT", &port.to_string())]), Some(3), "not ready before init");
+    assert_ends(&init(&plain, &[0], &["--replicas", "1"]), 0, "made of 1");
+    // The next ports are reserved and unused, as if a flag had moved the server.
+    let (unused, server) = ((port + 1).to_string(), plain.cluster(0).to_string());
+    assert_eq!(check("60s", &[("CLOCKWISE_PORT", &unused), ("CLOCKWISE_SERVER", &server)]), Some(0));
 }

@@ -37,6 +37,20 @@ fn wait_for_line(cluster: &TestCluster, line: &str) {
     eventually(line, LIMIT, || page(cluster, 0).contains(line));
 }
 
+/// The exit code of `wait --for extra-secret`.
+fn wait_for_extra_secret(cluster: &TestCluster, timeout: &str) -> Option<i32> {
+    finish([
+        "wait",
+        "--for",
+        "extra-secret",
+        "--timeout",
+        timeout,
+        "--server",
+        &cluster.cluster(0).to_string(),
+    ])
+    .code
+}
+
 #[test]
 #[ignore = "long: runs servers for ten seconds or more"]
 fn a_rotation_under_load_fails_no_request_and_closes_no_link() {
@@ -55,6 +69,7 @@ fn a_rotation_under_load_fails_no_request_and_closes_no_link() {
     let printed = finish(["secret", "new"]).out;
     assert!(secret.len() == 65 && printed.len() == 65 && printed != secret);
 
+    assert_eq!(wait_for_extra_secret(&cluster, "500"), Some(3));
     for (server, text) in [&secret[..], &secret, "another secret by mistake", "short"].into_iter().enumerate()
     {
         fs::write(&files(&cluster, server)[1], text).unwrap();
@@ -63,10 +78,12 @@ fn a_rotation_under_load_fails_no_request_and_closes_no_link() {
     wait_for_line(&cluster, "not all servers have the extra secret of s1: no proof from s3, s4");
     wait_for_line(&cluster, "s4: SECRET FILE IGNORED, --cluster-secret-extra-file");
     assert_eq!(cluster.metric(0, "clockwise_members_without_extra_secret"), 2.0);
+    assert_eq!(wait_for_extra_secret(&cluster, "500"), Some(3));
     for server in [2, 3] {
         fs::write(&files(&cluster, server)[1], &secret).unwrap();
         cluster.process(server).signal("-HUP");
     }
+    assert_eq!(wait_for_extra_secret(&cluster, "60s"), Some(0));
     wait_for_line(
         &cluster,
         "all servers have the extra secret: move it over the main file on s1, s2, s3, s4",
