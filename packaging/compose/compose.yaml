@@ -20,7 +20,7 @@ x-server: &server
 x-settings: &settings
   CLOCKWISE_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
   CLOCKWISE_PASSWORD_FILE: /run/secrets/password
-  # For the health check and `docker compose exec`. This login does not depend on the cluster's users.
+  # For `docker compose exec`. This login does not depend on the cluster's users.
   CLOCKWISE_LOGIN_SECRET_FILE: /run/secrets/cluster-secret
 
 services:
@@ -41,6 +41,7 @@ services:
     ports: ["127.0.0.1:6003:6001", "127.0.0.1:8003:8001"]
 
   # Creates the cluster, or adds the servers that are no members yet. Runs at every `up`, and then exits.
+  # `up --wait` takes that for a failure: run `up -d`, and then `up --wait s1 s2 s3`.
   init:
     <<: *container
     command: [init, --grow, --timeout-ms, 5m, --server, "s1:7001,s2:7001,s3:7001"]

@@ -176,3 +176,11 @@ tests:
       - expr: count(ALERTS{alertname="ClockwiseAuditLogLosesLines", alertstate="firing"})
         eval_time: 2m
         exp_samples: [{ value: 1 }]
+  - interval: 1m
+    input_series:
+      - { series: 'clockwise_password_file_changed{job="clockwise", instance="a"}', values: "0 1x15" }
+    alert_rule_test: [{ alertname: ClockwisePasswordFileChanged, eval_time: 15m }]
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="ClockwisePasswordFileChanged", alertstate="firing"})
+        eval_time: 16m
+        exp_samples: [{ value: 1 }]

@@ -3,7 +3,7 @@
 image:
   # No image is published: build one from packaging/container, and push it to a registry of yours.
   repository: localhost/clockwise
-  # Default: the chart's appVersion.
+  # Default: the chart's appVersion, which is also the oldest that works. On the command line, use --set-string.
   tag: ""
   pullPolicy: IfNotPresent
   # Names of secrets.
@@ -11,7 +11,7 @@ image:
 
 # Number of pods. New pods become members. Remove a member before you lower the number.
 servers: 3
-# Copies of every key in a new cluster. Keep it equal to the cluster's number: below 3, pods stop without waiting.
+# Copies of every key in a new cluster. Keep it equal to the cluster's number: below 3, `safeStopSeconds` is ignored.
 copies: 3
 
 # An existing secret with the keys `cluster-secret` and `password`, and `cluster-secret-extra` during a rotation.
@@ -70,7 +70,9 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
 
-# How long a pod that is deleted waits until the others can do without it. 0: not at all.
+# How long a pod that is deleted keeps accepting connections, while services and load balancers drop it.
+drainSeconds: 10
+# How long it then waits until the others can do without it. 0: not at all.
 safeStopSeconds: 120
 
 # Lets a drain take one server at a time.
@@ -80,6 +82,11 @@ disruptionBudget:
 # Refuses an upgrade or a rollback that would leave a member without a pod.
 guard:
   enabled: true
+  # An upgrade is also refused while a member is down. Allow that only for the upgrade that repairs the member.
+  allowMembersDown: false
+
+# Any new number runs the job `init` again. For tools that render the chart and keep finished jobs.
+initRun: 0
 
 jobResources:
   requests: { cpu: 50m, memory: 64Mi }
@@ -102,16 +109,28 @@ backup:
     region: ""
     # An existing secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
     existingSecret: ""
-  # An existing service account, for a web identity instead of `s3.existingSecret`.
+    # An existing secret with the `ca.crt` of the storage.
+    caSecret: ""
+    # Further flags, such as --s3-virtual-host or --s3-instance-role.
+    flags: []
+  # An existing service account, for a web identity or an EKS Pod Identity instead of `s3.existingSecret`.
   serviceAccountName: ""
   # An existing secret whose key `key` encrypts the backups.
   keySecret: ""
   # A user with the role `backup`, and an existing secret with that user's `password`. Default: the user `default`.
   user: ""
   passwordSecret: ""
+  # Large collections pass through the node's disk. A backup that warns that it reads key by key needs five times the largest
+  # one in memory instead.
   resources:
     requests: { cpu: 200m, memory: 256Mi }
-    limits: { memory: 512Mi }
+    limits: { memory: 2Gi }
+
+# A job that restores from the place of `backup`. Only for `helm template`: see the manual.
+restore:
+  enabled: false
+  # Flags of `clockwise restore`, such as --merge.
+  flags: []
 
 # Both need the Prometheus Operator. `labels` are those by which your Prometheus selects.
 serviceMonitor:

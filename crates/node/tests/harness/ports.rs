@@ -42,6 +42,17 @@ impl Ports {
         panic!("no free ports");
     }
 
+    /// A block for `dev --namespace`, which also listens 2000 below. Only below the first group are there no other blocks.
+    pub fn reserve_with_namespace() -> Ports {
+        let mut others = Vec::new();
+        loop {
+            match Ports::reserve() {
+                ports if ports.base < GROUPS[1] => return ports,
+                ports => others.push(ports),
+            }
+        }
+    }
+
     /// Cluster, plain, HTTP and peer port of a server, from 0.
     pub fn of(&self, server: usize) -> [SocketAddr; 4] {
         let port = self.base + u16::try_from(server).unwrap();

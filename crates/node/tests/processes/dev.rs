@@ -334,14 +334,7 @@ fn automatic_scaling_gets_servers_from_dev_and_gives_them_back() {
 #[test]
 #[ignore = "long: starts `dev` twice"]
 fn a_namespace_has_its_ports_also_after_a_restart() {
-    // Only below the first group of blocks are the ports of no other block.
-    let mut others = Vec::new();
-    let ports = loop {
-        match Ports::reserve() {
-            ports if ports.base < 13_000 => break ports,
-            ports => others.push(ports),
-        }
-    };
+    let ports = Ports::reserve_with_namespace();
     let [first, last] = [0, 2].map(|server| SocketAddr::from(([127, 0, 0, 1], ports.base + server - 2_000)));
     let dev = Dev::start_with(
         ports,

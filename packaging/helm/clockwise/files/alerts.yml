@@ -1,11 +1,11 @@
 # Alert rules for Prometheus. Give each cluster a scrape job of its own, with `clockwise` in its name.
-# docs/operate/monitoring.md explains each alert.
+# docs/operate/monitoring.md explains each alert. Every alert keeps the label `namespace`, by which Kubernetes setups route.
 groups:
   - name: clockwise
     rules:
       - alert: ClockwiseNoQuorum
         # A new server that waits to be added has no layout, and says nothing about the cluster.
-        expr: max by (job) (clockwise_slots_without_quorum{job=~".*clockwise.*"} and clockwise_epoch{job=~".*clockwise.*"} > 0) > 0
+        expr: max by (namespace, job) (clockwise_slots_without_quorum{job=~".*clockwise.*"} and clockwise_epoch{job=~".*clockwise.*"} > 0) > 0
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -13,7 +13,7 @@ groups:
           description: "Start the servers that `clockwise status` names. See docs/operate/monitoring.md#alerts."
       - alert: ClockwiseWritesFail
         expr: >-
-          max by (job) (clockwise_slots_without_write_quorum{job=~".*clockwise.*"}
+          max by (namespace, job) (clockwise_slots_without_write_quorum{job=~".*clockwise.*"}
           - clockwise_slots_without_quorum{job=~".*clockwise.*"}) > 0
         for: 30s
         labels: { severity: critical }
@@ -27,14 +27,14 @@ groups:
           summary: "A shard of {{ $labels.instance }} does not run"
           description: "Keep the server's log, and restart the server. See docs/operate/monitoring.md#alerts."
       - alert: ClockwiseAllServersDown
-        expr: max by (job) (up{job=~".*clockwise.*"}) == 0 or absent(up{job=~".*clockwise.*"})
+        expr: max by (namespace, job) (up{job=~".*clockwise.*"}) == 0 or absent(up{job=~".*clockwise.*"})
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "No server of {{ or $labels.job \"Clockwise\" }} answers"
           description: "Start the servers. If they run, check the address and the TLS of the scrape job. See docs/operate/monitoring.md#alerts."
       - alert: ClockwiseServerDown
-        expr: up{job=~".*clockwise.*"} == 0 or max by (job, member) (clockwise_member_state{job=~".*clockwise.*", state="down"}) > 0
+        expr: up{job=~".*clockwise.*"} == 0 or max by (namespace, job, member) (clockwise_member_state{job=~".*clockwise.*", state="down"}) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -98,7 +98,7 @@ groups:
           summary: "{{ $labels.instance }} has no room for more hints"
           description: "Start or replace the server that is down, or raise the setting hints. See docs/operate/monitoring.md#alerts."
       - alert: ClockwiseReplicationLags
-        expr: max by (job) (clockwise_oldest_unreplicated_seconds{job=~".*clockwise.*"}) > 3600
+        expr: max by (namespace, job) (clockwise_oldest_unreplicated_seconds{job=~".*clockwise.*"}) > 3600
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -112,14 +112,14 @@ groups:
           summary: "The clock of {{ $labels.instance }} differs from the other clocks"
           description: "Run a time service on every machine. See docs/operate/monitoring.md#alerts."
       - alert: ClockwiseChangeHangs
-        expr: max by (job) (clockwise_change_stage_seconds{job=~".*clockwise.*"}) > 6 * 3600
+        expr: max by (namespace, job) (clockwise_change_stage_seconds{job=~".*clockwise.*"}) > 6 * 3600
         labels: { severity: warning }
         annotations:
           summary: "A change of {{ $labels.job }} has been in one stage for {{ $value | humanizeDuration }}"
           description: "`clockwise cluster status` says why the change waits. See docs/operate/monitoring.md#alerts."
       - alert: ClockwiseBackupIsOld
         # A server that was down during the backup has an older time.
-        expr: time() - max by (job) (clockwise_last_backup_timestamp_seconds{job=~".*clockwise.*"}) > 26 * 3600
+        expr: time() - max by (namespace, job) (clockwise_last_backup_timestamp_seconds{job=~".*clockwise.*"}) > 26 * 3600
         for: 1h
         labels: { severity: warning }
         annotations:
@@ -141,6 +141,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use a file with a cluster secret"
           description: "Repair the file before the server restarts. The log names the file. See docs/operate/monitoring.md#alerts."
+      - alert: ClockwisePasswordFileChanged
+        expr: clockwise_password_file_changed{job=~".*clockwise.*"} > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} will take another password at its next restart"
+          description: "Restart the servers one at a time, or put the old password back. See docs/operate/monitoring.md#alerts."
       - alert: ClockwiseAuditLogLosesLines
         expr: sum without (event) (increase(clockwise_audit_lost_lines_total{job=~".*clockwise.*"}[15m])) > 0
         labels: { severity: warning }

@@ -1,16 +1,23 @@
-{{- if .Values.guard.enabled -}}
-# Fails, and so stops the upgrade, if a member of the cluster would have no pod.
+{{- if .Values.guard.enabled }}
+{{- range $component, $hook := dict "guard" "pre-upgrade" "guard-back" "pre-rollback" }}
+{{- /* A rollback takes no values, and must be able to undo an upgrade that has broken a pod. */}}
+{{- $flags := ternary (list) (list "--all-up") (or $.Values.guard.allowMembersDown (eq $hook "pre-rollback")) }}
+---
+# Fails, and so stops Helm, if a member of the cluster would have no pod. With --all-up also if a member is down.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ include "clockwise.name" . }}-guard
-  {{- include "clockwise.metadata" (list . "guard") | nindent 2 }}
+  name: {{ include "clockwise.name" $ }}-{{ $component }}
+  {{- include "clockwise.metadata" (list $ $component) | nindent 2 }}
   annotations:
-    helm.sh/hook: pre-upgrade,pre-rollback
-    # A failed job stays, because its log says which members to remove.
+    helm.sh/hook: {{ $hook }}
+    # A failed job stays, because its log names the members.
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0
+  # Ends a pod that waits for an image or a secret. Helm waits as long by default.
+  activeDeadlineSeconds: 300
   template:
-    {{- include "clockwise.initPod" (list . "guard" "--check" "--timeout-ms" "20s") | nindent 4 }}
+    {{- include "clockwise.initPod" (concat (list $ $component "--check" "--timeout-ms" "20s") $flags) | nindent 4 }}
+{{- end }}
 {{- end }}

@@ -4,8 +4,8 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # The pod of a job cannot be changed, so each revision has a job of its own. Tools that only render the chart have no
-  # revisions: there the pod's contents change the name.
-  name: {{ include "clockwise.name" . }}-init-{{ printf "%d %s" .Release.Revision $pod | sha256sum | trunc 8 }}
+  # revisions: there the pod's contents and `initRun` change the name.
+  name: {{ include "clockwise.name" . }}-init-{{ printf "%d %d %s" .Release.Revision (int .Values.initRun) $pod | sha256sum | trunc 8 }}
   {{- include "clockwise.metadata" (list . "init") | nindent 2 }}
 spec:
   backoffLimit: 20

@@ -45,5 +45,7 @@ metadata:
 spec:
   {{- /* Each release alerts only for its own servers. */}}
   {{- $own := printf "job=%q" (include "clockwise.job" .) }}
-  {{- .Files.Get "files/alerts.yml" | replace `job=~".*clockwise.*"` $own | fromYaml | toYaml | nindent 2 }}
+  {{- /* Without any series, the labels of an alert come from its selector. */}}
+  {{- $absent := printf "absent(up{namespace=%q, " .Release.Namespace }}
+  {{- .Files.Get "files/alerts.yml" | replace `job=~".*clockwise.*"` $own | replace "absent(up{" $absent | fromYaml | toYaml | nindent 2 }}
 {{- end }}

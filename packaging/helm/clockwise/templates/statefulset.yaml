@@ -3,6 +3,8 @@
 {{- $tls := .Values.tls -}}
 {{- /* With fewer than three copies no server is ever safe to stop. */ -}}
 {{- $wait := ternary (int .Values.safeStopSeconds) 0 (ge (min .Values.servers .Values.copies) 3) -}}
+{{- /* `--reuse-values` keeps the defaults of an older chart, which lack this value. */ -}}
+{{- $drain := ternary (int .Values.drainSeconds) 10 (hasKey .Values "drainSeconds") -}}
 {{- if and (not $tls.existingSecret) (ne $tls.authClients "no") -}}
 {{- fail "tls.authClients needs a certificate for the servers: set tls.existingSecret" -}}
 {{- end -}}
@@ -17,7 +19,7 @@ spec:
   # No server is ready before `init`, and `init` needs all of them.
   podManagementPolicy: Parallel
   updateStrategy: { type: RollingUpdate }
-  # Time for the other servers to learn that a server is back.
+  # Time for the other servers to learn that a server is back. Older Kubernetes ignores it here, and has only `drainSeconds`.
   minReadySeconds: 10
   selector:
     matchLabels:
@@ -30,7 +32,7 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}
-      terminationGracePeriodSeconds: {{ add (int .Values.safeStopSeconds) 30 }}
+      terminationGracePeriodSeconds: {{ add $drain (int .Values.safeStopSeconds) 30 }}
       {{- $pods := dict "matchLabels" (include "clockwise.selector" $server | fromYaml) }}
       {{- $onOneNode := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $pods }}
       affinity:
@@ -93,11 +95,15 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
-          {{- if $wait }}
+          {{- if or $wait $drain }}
           lifecycle:
             preStop:
               exec:
-                command: [clockwise, wait, --for, safe-to-stop, --timeout, {{ $wait }}s]
+                {{- if $wait }}
+                command: [clockwise, wait, --at-least, {{ $drain }}s, --for, safe-to-stop, --timeout, {{ $wait }}s]
+                {{- else }}
+                command: [clockwise, wait, --at-least, {{ $drain }}s, --for, ready, --timeout, 1s]
+                {{- end }}
           {{- end }}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}

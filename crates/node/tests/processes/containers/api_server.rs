@@ -118,8 +118,10 @@ fn an_api_server_accepts_the_chart_and_its_upgrades() {
     output(api.kubectl(&["create", "--validate=false", "--filename=-"], &objects));
     output(api.kubectl(&["wait", "--for=condition=Established", "--timeout=2m", "crd", "--all"], ""));
 
+    let mut with_restore = all_options();
+    with_restore["restore"] = json!({ "enabled": true });
     let [default, all] =
-        [json!({}), all_options()].map(|values| output(helm(api.home(), &["template", RELEASE], &values)));
+        [json!({}), with_restore].map(|values| output(helm(api.home(), &["template", RELEASE], &values)));
     output(api.validate(&default));
     retry("the new kinds are served", || {
         Some(api.validate(&all)).filter(|done| done.code != Some(0)).map_or(Ok(()), |done| Err(done.err))

@@ -1,6 +1,6 @@
 //! Renders the Helm chart, and checks what needs no cluster.
 
-use super::{has_tools, output, packaged, run, text, tool};
+use super::{has_tools, output, packaged, run, text, texts, tool};
 use crate::harness::Finished;
 use serde_json::{Value, json};
 use std::{fs, path::Path};
@@ -27,7 +27,10 @@ pub fn all_options() -> Value {
         "backup": {
             "enabled": true, "to": "s3://bucket/shop", "pace": "20MiB", "keySecret": "key", "serviceAccountName": "backup",
             "user": "nightly", "passwordSecret": "nightly",
-            "s3": { "endpoint": "https://s3.example", "region": "here", "existingSecret": "s3" },
+            "s3": {
+                "endpoint": "https://s3.example", "region": "here", "existingSecret": "s3", "caSecret": "s3-ca",
+                "flags": ["--s3-virtual-host"],
+            },
         },
         "serviceMonitor": { "enabled": true, "labels": { "release": "prometheus" } },
         "prometheusRule": { "enabled": true, "labels": { "release": "prometheus" } },
@@ -122,6 +125,46 @@ fn the_chart_passes_lint_and_refuses_bad_values() {
     for rule in rules["groups"][0]["rules"].as_array().unwrap() {
         assert!(text(&rule["expr"]).contains(&job) && !text(&rule["expr"]).contains("job=~"), "{rule}");
     }
+    assert!(rules.to_string().contains(r#"absent(up{namespace=\"data\", job="#), "{rules}");
     fs::write(home.join("rules.json"), rules.to_string()).unwrap();
     output(run(tool("promtool", home).args(["check", "rules"]).arg(home.join("rules.json")), ""));
+}
+
+#[test]
+#[ignore = "long: needs helm and kubectl"]
+fn the_values_reach_the_hooks_and_jobs() {
+    if !has_tools("the hooks of the chart", &["helm", "kubectl"]) {
+        return;
+    }
+    let home = tempfile::tempdir().unwrap();
+    let mut values = all_options();
+    values["restore"] = json!({ "enabled": true, "flags": ["--merge"] });
+    // A null removes the default, as `--reuse-values` does after an older chart.
+    let repair =
+        json!({ "copies": 1, "drainSeconds": null, "restore": null, "guard": { "allowMembersDown": true } });
+    let [default, again, repair, all] = [json!({}), json!({ "initRun": 1 }), repair, values.clone()]
+        .map(|values| Manifests::render(home.path(), &values));
+    let pod = |owner: &Value| owner["spec"]["template"]["spec"].clone();
+    for (chart, rest) in [(&default, "safe-to-stop --timeout 120s"), (&repair, "ready --timeout 1s")] {
+        let server = pod(chart.get("StatefulSet", "server"));
+        let hook = texts(&server["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]);
+        assert_eq!(hook.join(" "), format!("clockwise wait --at-least 10s --for {rest}"));
+        assert_eq!(server["terminationGracePeriodSeconds"], 160);
+    }
+    let args = |job: &Value| texts(&pod(job)["containers"][0]["args"]).join(" ");
+    let guards = [default.get("Job", "guard"), default.get("Job", "guard-back"), repair.get("Job", "guard")];
+    assert_eq!(guards.map(|job| args(job).contains("--all-up")), [true, false, false]);
+    assert!(guards.iter().all(|job| job["spec"]["activeDeadlineSeconds"] == 300));
+    assert_ne!(default.get("Job", "init")["metadata"]["name"], again.get("Job", "init")["metadata"]["name"]);
+
+    let jobs = [&all.get("CronJob", "backup")["spec"]["jobTemplate"], all.get("Job", "restore")];
+    assert_eq!(
+        jobs.map(args),
+        ["backup --s3-virtual-host", "restore --from s3://bucket/shop --merge --s3-virtual-host"]
+    );
+    let have = |text: &str| jobs.map(|job| job.to_string().contains(text));
+    assert_eq!(["\"s3-ca\"", "\"/etc/clockwise/s3\"", "/etc/clockwise/s3/ca.crt"].map(have), [[true; 2]; 3]);
+    assert_eq!(["nightly", "cluster-secret"].map(have), [[true, false], [false, true]]);
+    let refused = helm(home.path(), &["template", "--is-upgrade", RELEASE], &values);
+    assert!(refused.err.contains("would restore again"), "{refused:?}");
 }

@@ -96,6 +96,15 @@ impl Image {
 }
 
 #[test]
+fn the_image_and_the_chart_have_the_version_of_the_program() {
+    let (version, read) = (env!("CARGO_PKG_VERSION"), |path| fs::read_to_string(packaged(path)).unwrap());
+    assert!(read("container/Containerfile").contains(&format!("image.version=\"{version}\"")));
+    assert!(
+        read("helm/clockwise/Chart.yaml").contains(&format!("\nversion: {version}\nappVersion: {version}\n"))
+    );
+}
+
+#[test]
 #[ignore = "long: needs root, buildah and bubblewrap"]
 fn the_image_runs_as_process_1_without_root() {
     let Some(runtime) = Runtime::new("the image", 1, &[]) else { return };

@@ -30,6 +30,11 @@ fn every_alert_has_a_remedy_and_a_test() {
 }
 
 #[test]
+fn every_alert_keeps_the_label_by_which_it_is_routed() {
+    assert_eq!(words_after(&read("alerts.yml"), " by ("), BTreeSet::from(["namespace"]));
+}
+
+#[test]
 #[ignore = "long: needs promtool"]
 fn the_alert_rules_pass_their_tests() {
     let home = tempfile::tempdir().unwrap();

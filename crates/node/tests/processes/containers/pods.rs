@@ -226,6 +226,8 @@ fn a_locked_chart_grows_rejoins_backs_up_and_keeps_its_members() {
         json!({
             "servers": servers,
             "settings": { "shards": 1 },
+            "drainSeconds": 1,
+            "restore": { "enabled": true },
             "tls": { "existingSecret": "tls", "authClients": "yes", "clientSecret": "client" },
             "backup": { "enabled": true, "existingClaim": "backups", "keySecret": "key", "user": "nightly", "passwordSecret": "nightly" },
         })
@@ -239,6 +241,9 @@ fn a_locked_chart_grows_rejoins_backs_up_and_keeps_its_members() {
             .unwrap();
     release.secrets.insert(("nightly", "password"), text(&added["password"]).to_owned());
     release.back_up();
+    release.exec(&["del", "key-0"]);
+    output(release.job("restore"));
+    release.client(0, true).assert_keys("GET KEY");
 
     let grown = Manifests::render(release.runtime.folder.path(), &values(4));
     let before = std::mem::replace(&mut release.manifests, grown);

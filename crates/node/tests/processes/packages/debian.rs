@@ -92,6 +92,11 @@ fn install(root: &Root) {
         root.shell("cd /etc/clockwise; stat -c '%U:%G %a' password cluster-secret /var/lib/clockwise /var/backups/clockwise"),
         "root:root 600\nroot:clockwise 640\nclockwise:clockwise 700\nclockwise-backup:clockwise-backup 700\n"
     );
+    // needrestart evaluates its files as Perl, and matches the names of units.
+    let spared = r#"perl -e 'do "/etc/needrestart/conf.d/clockwise.conf"; %rules = %{$nrconf{override_rc}};
+        for $unit (@ARGV) { print "$unit=$rules{$_} " for grep { $unit =~ $_ } keys %rules }' clockwise.service cron.service"#;
+    assert_eq!(root.shell(spared), "clockwise.service=0 ");
+    assert!(root.shell("clockwise --version").starts_with(concat!("clockwise ", env!("CARGO_PKG_VERSION"))));
     let mut enable = Command::new("systemctl");
     run(enable.arg("--root").arg(root.path("/")).args([
         "enable",

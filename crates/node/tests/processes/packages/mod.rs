@@ -6,11 +6,12 @@ mod root;
 mod unit;
 
 use super::harness::{
-    Pipe, Ports, Process, eventually, http::get, in_repository, ok, skipped, static_program,
+    Pipe, Ports, Process, clockwise, eventually, http::get, in_repository, ok, skipped, static_program,
 };
 use clockwise_wire::resp::Reply;
 use std::{
     env, fs,
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::LazyLock,
@@ -60,10 +61,11 @@ fn run(command: &mut Command) -> String {
     text
 }
 
-/// What a new user does first: `dev`, `SET`, `GET` and the console. `clockwise` runs in a folder that it may write.
+/// What a new user does first: `dev`, a namespace, `SET`, `GET` and the console. `clockwise` runs in a folder that it may write.
 fn try_dev(clockwise: &mut Command, log: &Path) {
-    let ports = Ports::reserve();
-    let mut dev = Process::start(clockwise.args(["dev", "--port", &ports.base.to_string()]), log);
+    let ports = Ports::reserve_with_namespace();
+    let words = ["dev", "--namespace", "app", "--port", &ports.base.to_string()];
+    let mut dev = Process::start(clockwise.args(words), log);
     eventually("dev says that it is ready", LIMIT, || {
         assert!(dev.is_running(), "{}{}", dev.out(), dev.err());
         dev.out().contains("Ctrl-C stops")
@@ -72,12 +74,40 @@ fn try_dev(clockwise: &mut Command, log: &Path) {
         |server: usize, words: &[&[u8]]| Pipe::connect(ports.of(server)[1]).unwrap().call(words).unwrap();
     eventually("SET", LIMIT, || call(0, &[b"SET", b"greeting", b"hello"]) == ok());
     eventually("GET", LIMIT, || call(1, &[b"GET", b"greeting"]) == Reply::Bulk("hello".into()));
+    let in_namespace = |server: u16, words: &[&[u8]]| {
+        Pipe::connect(SocketAddr::from(([127, 0, 0, 1], ports.base - 2_000 + server)))
+            .unwrap()
+            .call(words)
+            .unwrap()
+    };
+    eventually("SET in the namespace", LIMIT, || in_namespace(0, &[b"SET", b"greeting", b"own"]) == ok());
+    eventually("GET in the namespace", LIMIT, || {
+        in_namespace(1, &[b"GET", b"greeting"]) == Reply::Bulk("own".into())
+    });
+    eventually("the other key is kept", LIMIT, || {
+        call(1, &[b"GET", b"greeting"]) == Reply::Bulk("hello".into())
+    });
     let http = ports.of(0)[2];
     assert!(dev.out().contains(&format!("http://{http}/ui")), "{}", dev.out());
     let page = get(http, "/ui", &[]);
     assert!(page.status == 200 && page.body.contains("<title>"), "{page:?}");
+    let files = Vec::from_iter(page.body.split('"').filter(|word| word.starts_with("ui/")));
+    assert!(files.contains(&"ui/main.js"), "{files:?}");
+    for path in files.into_iter().chain(["v1/cluster"]) {
+        assert_eq!(get(http, &format!("/{path}"), &[]).status, 200, "{path}");
+    }
+    eventually("the console has the namespace", LIMIT, || {
+        get(http, "/v1/namespaces", &[]).body.contains("\"app\"")
+    });
     dev.signal("-TERM");
     assert!(dev.wait(LIMIT).success(), "{}", dev.err());
+}
+
+#[test]
+#[ignore = "long: runs servers for some seconds"]
+fn the_program_works_outside_the_checkout_without_variables() {
+    let folder = tempfile::tempdir().unwrap();
+    try_dev(clockwise().current_dir(&folder).env_clear(), &folder.path().join("dev.log"));
 }
 
 #[test]
