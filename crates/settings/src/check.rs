@@ -60,6 +60,7 @@ pub(super) fn check(mut settings: Settings) -> Result<Checked, SettingsError> {
     s.password = secret("password", &s.password, s.password_file.as_deref(), CREDENTIAL_BYTES)?;
     s.memory_bytes = s.memory.map_or(s.memory_bytes, |size| size.0);
     (s.dc, s.rack) = (normalised_name(&s.dc), normalised_name(&s.rack));
+    s.http_allowed_hosts = allowed_hosts(&s.http_allowed_hosts)?;
     bounds(s)?;
     run_time_bounds(&own)?;
     let scales = own.autoscale_max.is_some() || s.autoscale_command.is_some();
@@ -98,6 +99,19 @@ pub(super) fn listen(settings: &Settings) -> Result<Listen, SettingsError> {
         }
     }
     Ok(listen)
+}
+
+fn allowed_hosts(given: &[String]) -> Result<Vec<String>, SettingsError> {
+    let names = given.iter().map(|name| name.trim()).filter(|name| !name.is_empty());
+    let checked = |name: &str| {
+        let is_name = name.starts_with(|c: char| c != '.')
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+        // A URL may hold a password, so the value is not quoted.
+        let why =
+            "--http-allowed-hosts: write host names such as db.example.org, without scheme, port or wildcard";
+        if is_name { Ok(name.to_owned()) } else { refuse(why) }
+    };
+    names.map(checked).collect()
 }
 
 fn secret(

@@ -219,6 +219,10 @@ settings! {
         /// Bind to addresses beyond loopback even without secret and password
         #[arg(action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
         insecure: bool = false => bool, "BOOL", "CLOCKWISE_INSECURE";
+        /// Further names under which HTTP is served without a password, separated by commas. With this setting /v1/kv
+        /// refuses other names for all clients, not only for browsers
+        #[arg(value_delimiter = ',')]
+        http_allowed_hosts: Vec<String> = Vec::new() => Vec<String>, "NAME", "CLOCKWISE_HTTP_ALLOWED_HOSTS";
         /// Refuse to start unless the data folder is that of this node (40 hex digits)
         node_id: Option<NodeId> = None => NodeId, "ID", "CLOCKWISE_NODE_ID";
         /// Memory that all client connections may hold together, such as 1GiB: replies that they have not read, and commands

@@ -297,3 +297,10 @@ fn every_setting_is_documented() {
     let missing: Vec<&str> = names.filter(|name| !page.contains(&format!("`{name}`"))).collect();
     assert!(missing.is_empty(), "docs/reference/settings.md lacks {missing:?}");
 }
+
+#[test]
+fn an_allowed_host_that_could_never_match_is_refused() {
+    for name in ["*", ".example.org", "http://db", "db:8001"] {
+        assert!(refusal(&["--http-allowed-hosts", name], None).contains("write host names"), "{name}");
+    }
+}

@@ -149,7 +149,7 @@ pub(super) fn refuse_host(served: &dyn Served, headers: &HeaderMap) -> Option<Re
 }
 
 fn check_host(service: &dyn KeyService, headers: &HeaderMap) -> Result<(), Refusal> {
-    let refusal = web_pages::foreign_host(headers, &service.settings().advertise.http);
+    let refusal = web_pages::foreign_host(headers, service.settings());
     refusal.map_or(Ok(()), |why| Err(Failure::host_not_allowed(why).into()))
 }
 

@@ -3,17 +3,20 @@
 //! A page can send requests to this server's address. It can also point its own name at this server (DNS rebinding), and then
 //! read the answers and use any method. So without a password only names are served that no stranger controls.
 
+use crate::settings::Settings;
 use axum::http::{HeaderMap, header};
 use std::net::IpAddr;
 
-/// Why the name in `Host` is refused. `advertised` is the server's own HTTP address.
-pub(super) fn foreign_host(headers: &HeaderMap, advertised: &str) -> Option<String> {
+/// Why the name in `Host` is refused.
+pub(super) fn foreign_host(headers: &HeaderMap, settings: &Settings) -> Option<String> {
     // Browsers always send the header.
     let mut hosts = headers.get_all(header::HOST).iter().map(|host| String::from_utf8_lossy(host.as_bytes()));
-    let host = hosts.find(|host| !is_own_name(host, advertised))?;
+    let chosen = || settings.http_allowed_hosts.iter().chain([&settings.advertise.http]);
+    let host = hosts.find(|host| !chosen().any(|name| is_own_name(host, name)))?;
     Some(format!(
         "without a password this server does not answer under the name `{}`, because a web page could read it that way \
-         (DNS rebinding). Use localhost, an IP address or the name of --advertise-host, or give the user `default` a password",
+         (DNS rebinding). Use localhost, an IP address or the name of --advertise-host, add the name to \
+         --http-allowed-hosts, or give the user `default` a password",
         host_name(&host)
     ))
 }
@@ -53,9 +56,9 @@ fn is_loopback(name: &str) -> bool {
 }
 
 /// Whether `host` is an IP address, a name that resolvers keep on the machine, or the name that the operator has chosen.
-fn is_own_name(host: &str, advertised: &str) -> bool {
+fn is_own_name(host: &str, chosen: &str) -> bool {
     let name = host_name(host);
-    is_loopback(&name) || name.parse::<IpAddr>().is_ok() || name == host_name(advertised)
+    is_loopback(&name) || name.parse::<IpAddr>().is_ok() || name == host_name(chosen)
 }
 
 /// `HOST[:PORT]` without the port, brackets and a final dot, in lower case.

@@ -60,3 +60,23 @@ fn a_redis_port_runs_no_part_of_a_request_of_a_browser() {
         }
     }
 }
+
+#[test]
+#[ignore = "long: starts its own servers for a special case"]
+fn a_list_of_names_holds_for_every_client_without_a_password() {
+    let cluster =
+        TestCluster::ready(1, &[&FLAGS[..], &["--http-allowed-hosts", "a.example, DB.example"]].concat());
+    assert_eq!(cluster.call_when_able(0, &["SET", "k", "private"]), ok());
+    let user = add_user(&cluster, "shop", &["~*", "+@all"]);
+    for request in ["GET /v1/kv/k", "GET /v1/keys/key?key=k"] {
+        for (headers, status) in [
+            (&["Host: db.example:8001", BROWSER][..], 200),
+            (&["Host: localhost"], 200),
+            (&[FOREIGN, &user], 200),
+            (&[FOREIGN], 403),
+            (&["Host: db.example", "Origin: http://page.example"], 403),
+        ] {
+            assert_eq!(send(cluster.http(0), request, headers).status, status, "{request} {headers:?}");
+        }
+    }
+}

@@ -106,13 +106,16 @@ impl Login {
         entry.map(|entry| Some(entry.namespace)).ok_or_else(Failure::no_namespace)
     }
 
-    /// Refuses a stranger's web page unless it knows a password. Other programs may use any name for the server.
+    /// Refuses a stranger's web page unless it knows a password. Other programs may use any name for the server,
+    /// unless the operator has listed the names.
     pub(super) fn check_browser(&self, keys: &dyn KeyService, headers: &HeaderMap) -> Result<(), Failure> {
-        if !web_pages::is_from_browser(headers) || !needs_no_password(keys, &self.user, self.address) {
+        let is_checked =
+            !keys.settings().http_allowed_hosts.is_empty() || web_pages::is_from_browser(headers);
+        if !is_checked || !needs_no_password(keys, &self.user, self.address) {
             return Ok(());
         }
-        let refusal = web_pages::foreign_host(headers, &keys.settings().advertise.http)
-            .or_else(|| web_pages::foreign_page(headers));
+        let refusal =
+            web_pages::foreign_host(headers, keys.settings()).or_else(|| web_pages::foreign_page(headers));
         refusal.map_or(Ok(()), |why| Err(Failure::host_not_allowed(why)))
     }
 
