@@ -43,7 +43,8 @@ pub enum CertificateField {
     Uri,
 }
 
-/// The settings of TLS with their defaults, and the contents of the files at the start. The contents have passed the checks.
+/// The settings of TLS with their defaults, and the contents of the files at the start. The contents have passed all checks
+/// except [`TlsSettings::check_dates`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TlsSettings {
     /// Whether clients must use TLS.
@@ -58,8 +59,18 @@ pub struct TlsSettings {
     pub key: PemFile,
     /// `None` if the server asks clients for no certificate.
     pub authorities: Option<PemFile>,
-    /// When the certificate was found valid, in seconds since 1970.
-    pub checked_s: i64,
+}
+
+impl TlsSettings {
+    /// Refuses a certificate that is not valid now. That is no [`SettingsError`]: a time service or a renewal mends it
+    /// without an operator.
+    pub fn check_dates(&self) -> Result<(), String> {
+        CertifiedPair::new(&self.certificate, &self.key, now_s()).map(drop).map_err(unusable)
+    }
+}
+
+fn unusable(why: String) -> String {
+    format!("the certificate for TLS cannot be used: {why}")
 }
 
 /// Reads and checks the files. `None` without a certificate.
@@ -76,9 +87,7 @@ pub(super) fn client_tls(s: &Settings) -> Result<Option<TlsSettings>, SettingsEr
         (None, Some(_)) => return refuse("--tls-key-file needs --tls-cert-file"),
         (None, None) => return refuse_without_certificate(s).map(|()| None),
     };
-    let checked_s = now_s();
-    CertifiedPair::new(&certificate, &key, checked_s)
-        .map_err(|why| SettingsError(format!("the certificate for TLS cannot be used: {why}")))?;
+    CertifiedPair::with_any_dates(&certificate, &key).map_err(|why| SettingsError(unusable(why)))?;
     let authorities = s.tls_ca_cert_file.as_deref().map(|path| read("ca-cert", path)).transpose()?;
     if let Some(file) = &authorities {
         file.authorities().map_err(|why| SettingsError(format!("--tls-ca-cert-file {why}")))?;
@@ -101,7 +110,6 @@ pub(super) fn client_tls(s: &Settings) -> Result<Option<TlsSettings>, SettingsEr
         certificate,
         key,
         authorities: authorities.filter(|_| auth_clients != AuthClients::No),
-        checked_s,
     }))
 }
 

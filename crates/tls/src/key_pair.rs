@@ -4,7 +4,7 @@ use crate::{CertificateFacts, PemFile, provider};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use std::{path::Path, sync::Arc};
 
-/// A certificate that is valid, its chain, and its key.
+/// A certificate, its chain, and its key.
 #[derive(Clone, Debug)]
 pub struct CertifiedPair {
     key: Arc<CertifiedKey>,
@@ -19,6 +19,15 @@ impl CertifiedPair {
 
     /// Checks that the key belongs to a certificate of the chain, and that this certificate is valid at `now_s`.
     pub fn new(certificates: &PemFile, key: &PemFile, now_s: i64) -> Result<CertifiedPair, String> {
+        let pair = CertifiedPair::with_any_dates(certificates, key)?;
+        pair.facts
+            .check_validity(now_s)
+            .map_err(|why| certificates.error(format_args!("holds a certificate that {why}")))?;
+        Ok(pair)
+    }
+
+    /// Like [`CertifiedPair::new`], but the certificate may have expired or not be valid yet.
+    pub fn with_any_dates(certificates: &PemFile, key: &PemFile) -> Result<CertifiedPair, String> {
         let mut chain = certificates.certificates()?;
         let signer = provider().key_provider.load_private_key(key.private_key()?).map_err(|_| {
             key.error("holds a key that cannot be used: it must be RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519")
@@ -31,9 +40,6 @@ impl CertifiedPair {
             key.error(format_args!("is not the key of the certificate in {}", certificates.path().display()))
         })?;
         let facts = all.swap_remove(own);
-        facts
-            .check_validity(now_s)
-            .map_err(|why| certificates.error(format_args!("holds a certificate that {why}")))?;
         // TLS wants the own certificate first, and some tools write the authority first.
         chain[..=own].rotate_right(1);
         Ok(CertifiedPair { key: Arc::new(CertifiedKey::new(chain, signer)), facts })

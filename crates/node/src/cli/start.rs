@@ -11,7 +11,7 @@ use clockwise::{
     logging,
     server::{Exit, Listeners, Server, ServerHandle, StartError, check_files},
     service_manager::ServiceManager,
-    settings::{ByteSize, Flags, Settings, SettingsError, durability_text, load},
+    settings::{ByteSize, Flags, Settings, SettingsError, TlsSettings, durability_text, load},
     signals::{self, Hangup},
     stderr,
 };
@@ -74,6 +74,7 @@ impl Start {
 
     fn serve(self, heaps: Option<&'static str>, manager: &mut ServiceManager) -> CommandResult<Exit> {
         let checked = load(self.flags, self.config.as_deref())?;
+        checked.settings.client_tls.iter().try_for_each(TlsSettings::check_dates)?;
         logging::start(&checked.log)?;
         if let Some(why) = heaps {
             tracing::warn!("{why}");

@@ -121,9 +121,9 @@ fn read_again(file: &PemFile) -> Result<PemFile, String> {
 impl ClientTls {
     /// The state at the start. `None` without a certificate.
     pub(crate) fn new(settings: &Settings, secrets: Option<Arc<ClusterSecrets>>) -> Option<Arc<ClientTls>> {
-        let TlsSettings { mode, auth_clients, user_field, certificate, key, authorities, checked_s } =
+        let TlsSettings { mode, auth_clients, user_field, certificate, key, authorities } =
             settings.client_tls.clone()?;
-        let loaded = CertifiedPair::new(&certificate, &key, checked_s)
+        let loaded = CertifiedPair::with_any_dates(&certificate, &key)
             .and_then(|pair| {
                 Loaded::new(Contents { certificate, key, pair, authorities }, auth_clients, secrets.clone())
             })

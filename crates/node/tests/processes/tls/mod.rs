@@ -3,6 +3,7 @@
 mod bad_input;
 mod client;
 mod client_certificates;
+mod dates;
 mod renewal;
 mod reports;
 mod tools;
