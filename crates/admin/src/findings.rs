@@ -6,6 +6,9 @@ use crate::{
     view::{MetricGroup, StatusView},
 };
 
+/// A certificate that expires within this many days gets a warning, as in the shipped alerts.
+const EXPIRY_WARNING_DAYS: i64 = 7;
+
 /// The health of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Grade {
@@ -226,6 +229,23 @@ fn flaws(view: &StatusView, joins: bool, changes: bool) -> Vec<(Cause, String)> 
         flaws.push((Cause::Hints, format!("holds {} bytes of writes for {}", hints.bytes, hints.member)));
     }
     flaws
+}
+
+/// What will cause trouble later. It does not lower the grade: the remedy may be a rolling restart, which waits for `healthy`.
+pub fn warnings(survey: &Survey, now_s: i64) -> Vec<String> {
+    let soon = now_s..now_s + EXPIRY_WARNING_DAYS * 86_400;
+    let mut all = Vec::new();
+    for (name, view) in survey.views() {
+        if view.password_file_changed {
+            all.push(format!(
+                "{name}: its password file has changed, but it keeps the old password until it restarts"
+            ));
+        }
+        if let Some(tls) = view.tls.as_ref().filter(|tls| soon.contains(&tls.expires_s)) {
+            all.push(format!("{name}: its TLS certificate expires at {}: renew it", tls.expires));
+        }
+    }
+    all
 }
 
 /// Why the cluster is not healthy.

@@ -137,6 +137,12 @@ fn secret(
     Ok(Some(found))
 }
 
+/// Reads the password while the server runs. `None` if a start would not accept the file, or if it is a pipe, whose
+/// second read may never end.
+pub fn read_password(file: &Path) -> Option<String> {
+    secret("password", &None, Some(file).filter(|file| file.is_file()), CREDENTIAL_BYTES).ok()?
+}
+
 /// Reads a cluster secret while the server runs. The error does not name the file.
 pub fn read_cluster_secret(file: &Path) -> Result<Vec<u8>, String> {
     // Reading a pipe may never end.

@@ -31,8 +31,8 @@ mod words;
 #[cfg(test)]
 mod tests;
 
-pub use check::read_cluster_secret;
 pub use check::{Checked, LogSettings};
+pub use check::{read_cluster_secret, read_password};
 pub use clockwise_core::eviction::Eviction;
 pub use duration::parse_ms;
 pub use error::SettingsError;

@@ -16,6 +16,8 @@ pub struct EncryptionView {
     pub links: Vec<LinksView>,
     /// The server has an extra secret.
     pub has_extra_secret: bool,
+    /// The server does not read its main secret again: it has none, or got it as text or through a pipe.
+    pub lacks_secret_file: bool,
     /// Why files with secrets are ignored.
     pub secret_problems: Vec<String>,
 }

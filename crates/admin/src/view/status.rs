@@ -58,6 +58,9 @@ pub struct StatusView {
     /// The rights of the user `default`; `null` for an older server.
     #[serde(default)]
     pub default_user: Option<DefaultUserView>,
+    /// The password file holds another password than the one that the server has started with.
+    #[serde(default)]
+    pub password_file_changed: bool,
     /// When the server was last told of a good backup, in milliseconds since 1970; `null` if never.
     #[serde(default)]
     pub last_backup_ms: Option<u64>,

@@ -7,7 +7,7 @@ use crate::{
 use clap::Args;
 use clockwise_admin::{
     amounts::span,
-    findings::{Findings, Grade, incomplete_slots},
+    findings::{Findings, Grade, incomplete_slots, warnings},
     names::find_member,
     replicas::shown,
     survey::{StatusReply, Survey, Surveyed, ask_first},
@@ -42,6 +42,7 @@ impl Status {
         } else if self.check {
             out::line(findings.grade().name())?;
             findings.reasons().try_for_each(out::line)?;
+            warnings(&survey, now_s()).iter().try_for_each(|why| out::line(format!("warning: {why}")))?;
         } else {
             out::print(&page(&address, &survey))?;
         }
@@ -67,6 +68,7 @@ fn as_json(server: &str, survey: &Survey, findings: &Findings) -> Value {
         "joining": all(true),
         "health": findings.grade().name(),
         "problems": findings.reasons().collect::<Vec<_>>(),
+        "warnings": warnings(survey, now_s()),
         "fault_tolerance": survey.tolerance(),
         "weakenings": survey.weakenings(),
     })
@@ -108,6 +110,7 @@ fn page(server: &str, survey: &Survey) -> String {
             text.push_str(&format!("\n{}: {why}", server.member.member));
         }
     }
+    text.extend(warnings(survey, now_s()).iter().map(|why| format!("\nwarning: {why}")));
     text.extend(survey.weakenings().iter().map(weakening));
     text.push_str(&last_backup(survey));
     text.push_str(default_user(survey));

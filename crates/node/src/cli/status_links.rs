@@ -67,10 +67,35 @@ fn rotation(views: &[(&str, &EncryptionView)], survey: &Survey) -> Option<String
     if let Some(why) = unproven(survey, name, view) {
         return Some(why);
     }
-    let with_extra: Vec<&str> =
-        views.iter().filter(|(_, view)| view.has_extra_secret).map(|(name, _)| *name).collect();
-    Some(format!(
-        "all servers have the extra secret: move it over the main file on {}",
-        with_extra.join(", ")
-    ))
+    let step = |(lacks_file, advice): (bool, &str)| {
+        let concerned =
+            views.iter().filter(|(_, it)| it.has_extra_secret && it.lacks_secret_file == lacks_file);
+        let names: Vec<&str> = concerned.map(|(name, _)| *name).collect();
+        (!names.is_empty()).then(|| format!("{advice} on {}", names.join(", ")))
+    };
+    let steps = [
+        (false, "move it over the main file"),
+        (true, "leave its file in place, and restart with a copy of it as --cluster-secret-file"),
+    ];
+    let steps: Vec<String> = steps.into_iter().filter_map(step).collect();
+    Some(format!("all servers have the extra secret: {}", steps.join("; ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_server_without_a_main_file_must_keep_its_extra_file() {
+        let view = |lacks_secret_file| EncryptionView {
+            has_extra_secret: true,
+            lacks_secret_file,
+            ..EncryptionView::default()
+        };
+        let advice = rotation(&[("s1", &view(true)), ("s2", &view(false))], &["s1"]).unwrap();
+        assert!(
+            advice.contains("main file on s2; ") && advice.ends_with("--cluster-secret-file on s1"),
+            "{advice}"
+        );
+    }
 }

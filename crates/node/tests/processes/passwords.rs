@@ -1,8 +1,9 @@
 //! An application gets a new password while it runs.
 
-use crate::harness::{Pipe, TestCluster, eventually, ok};
+use crate::harness::{Pipe, TestCluster, eventually, finish, ok};
 use clockwise_wire::resp::Reply;
 use std::{
+    fs,
     net::SocketAddr,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
     thread,
@@ -91,4 +92,26 @@ fn a_password_is_replaced_under_load_without_a_failed_request() {
     for log in (0..SERVERS).map(|server| cluster.log(server)) {
         assert!(!log.contains(old) && !log.contains(new), "{log}");
     }
+}
+
+#[test]
+#[ignore = "long: starts its own servers for a special case"]
+fn a_changed_password_file_is_reported_and_does_not_stop_a_rolling_restart() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, PASSWORDS[0]).unwrap();
+    let cluster = TestCluster::servers(1, &["--password-file", file.path().to_str().unwrap()]);
+    let server = cluster.cluster(0).to_string();
+    let run = |words: &[&str]| finish([words, &["--server", &server, "--password", PASSWORDS[0]]].concat());
+    eventually("a cluster is made", PATIENCE, || run(&["init", "--replicas", "1"]).code == Some(0));
+    for (password, changed, logged) in
+        [(1, true, "password file has changed"), (0, false, "password in use again")]
+    {
+        fs::write(&file, format!("{}\r\n", PASSWORDS[password])).unwrap();
+        cluster.process(0).signal("HUP");
+        eventually(logged, PATIENCE, || cluster.log(0).contains(logged));
+        assert_eq!(run(&["wait", "--timeout", "30s"]).code, Some(0));
+        assert_eq!(run(&["status", "--check"]).out.contains("warning: s1: its password file"), changed);
+        assert_eq!(cluster.metric(0, "clockwise_password_file_changed") > 0.0, changed);
+    }
+    assert!(!cluster.log(0).contains(PASSWORDS[1]));
 }

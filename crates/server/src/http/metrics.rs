@@ -63,7 +63,7 @@ fn sample<const LABELS: usize>(labels: [(&'static str, &str); LABELS], value: u6
     Sample::new(labels, SampleValue::Gauge(value as f64))
 }
 
-fn policy(status: &StatusView) -> [Family; 4] {
+fn policy(status: &StatusView) -> [Family; 5] {
     let counts = status.policy;
     let edits =
         [("done", counts.edits_done), ("rejected", counts.edits_rejected), ("unknown", counts.edits_unknown)];
@@ -86,6 +86,11 @@ fn policy(status: &StatusView) -> [Family; 4] {
             counts.stalls,
         ),
         Family::new("policy_edits", "Changes of users and settings through this server, by outcome", edits),
+        gauge(
+            "password_file_changed",
+            "1 if a restart would change the password of this server",
+            status.password_file_changed.into(),
+        ),
     ]
 }
 

@@ -1,4 +1,4 @@
-//! The thread that reads the files of certificates and cluster secrets again: every few seconds, and when it is woken.
+//! The thread that reads the files of certificates, cluster secrets and the password again: every few seconds, and when it is woken.
 
 use crate::{limits::RELOAD_FILES_MS, shared::Shared};
 use std::{
@@ -17,6 +17,7 @@ pub(super) fn start_reload_thread(shared: &Arc<Shared>) -> io::Result<Thread> {
             let Some(shared) = shared.upgrade().filter(|shared| !shared.lifecycle.stopping()) else { return };
             let _guard = shared.panic_guard("the reload thread");
             shared.secrets.reload();
+            shared.logins.password_file.compare(&shared.settings);
             if let Some(tls) = &shared.tls {
                 tls.reload();
             }

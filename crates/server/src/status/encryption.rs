@@ -13,11 +13,13 @@ pub(super) fn encryption(shared: &Shared) -> EncryptionView {
         has_extra_secret: links.iter().all(|link| link.has_extra_secret),
         has_other_secret: links.iter().any(|link| link.has_other_secret),
     });
+    let file = shared.settings.cluster_secret_file.as_ref();
     EncryptionView {
         wanted: shared.encryption.is_wanted(),
         required: shared.encryption.is_required(),
         links: members.collect(),
         has_extra_secret: shared.secrets.current().extra.is_some(),
+        lacks_secret_file: file.is_none_or(|file| file.metadata().is_ok_and(|it| !it.is_file())),
         secret_problems: shared.secrets.problems(),
     }
 }

@@ -117,6 +117,7 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         policy_version: shared.policy.current().version.number,
         policy: shared.policy.counts(shared.clock.read().now.mono_ms),
         default_user: Some(default_user(shared)),
+        password_file_changed: shared.logins.password_file.has_changed(),
         last_backup_ms: last_backup::time(&shared.settings.data_dir).map(|time| time.as_millis() as u64),
         namespaces: shared.admin.namespace_usage.of_server(&shared.policy.current().namespaces),
         metrics,

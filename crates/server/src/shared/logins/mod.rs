@@ -1,10 +1,11 @@
 //! Decides which user a client is, for Redis and HTTP alike: by password, by certificate, or without either.
 
+mod password_file;
 mod throttle;
 
 pub(crate) use throttle::LoginTurn;
 
-use self::throttle::LoginThrottle;
+use self::{password_file::PasswordFile, throttle::LoginThrottle};
 use super::{
     Shared,
     audit::{Actor, AuditEvent},
@@ -31,6 +32,7 @@ pub(crate) struct Logins {
     /// `--insecure` must not be opened to the network by one command.
     is_protected: bool,
     pub(crate) throttle: LoginThrottle,
+    pub(crate) password_file: PasswordFile,
 }
 
 /// Why a login with a password has failed.
@@ -46,7 +48,12 @@ impl Logins {
     pub(super) fn new(settings: &Settings) -> Logins {
         let startup = settings.password.as_ref().map(|password| PasswordHash::of(password.as_bytes()));
         let is_protected = startup.is_some() && !settings.insecure;
-        Logins { startup, is_protected, throttle: LoginThrottle::default() }
+        Logins {
+            startup,
+            is_protected,
+            throttle: LoginThrottle::default(),
+            password_file: PasswordFile::default(),
+        }
     }
 
     /// The hash of the start-up password.
