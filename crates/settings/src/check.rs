@@ -25,6 +25,9 @@ const MEMORY_BYTES_MIN: usize = 10 << 20;
 /// Lowest limit for copying between data centres, in bytes a second: a single answer may take 256 KiB.
 const DC_COPY_LIMIT_MIN: u64 = 64 << 10;
 
+/// Least size of a cache, in bytes. A mistaken unit must not evict all keys.
+const EVICT_ABOVE_MIN: ByteSize = ByteSize(16 << 20);
+
 /// How logs are written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogSettings {
@@ -257,6 +260,9 @@ pub(super) fn run_time_bounds(values: &RunTimeValues) -> Result<(), SettingsErro
         values.dc_copy_limit.is_none_or(|bytes| bytes >= DC_COPY_LIMIT_MIN),
         format!("--dc-copy-limit: at least {}", ByteSize(DC_COPY_LIMIT_MIN as usize)),
     )?;
+    if let Some(bytes) = values.evict_above_bytes {
+        at_least("evict-above", ByteSize(bytes as usize), EVICT_ABOVE_MIN)?;
+    }
     within("timeout-ms", values.timeout_ms, 1..=MAX_TIMEOUT_MS)?;
     at_least("max-connections", values.max_connections, 1)?;
     at_least("slowlog-log-slower-than", values.slowlog_log_slower_than, -1)?;

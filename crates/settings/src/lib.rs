@@ -40,7 +40,7 @@ pub use filter::parse_filter;
 pub use load::{Flags, listen_of_environment, load};
 pub use machine::{memory_bytes as machine_memory_bytes, millicores as machine_millicores};
 pub use run_time::standard_name;
-pub use size::ByteSize;
+pub use size::{ByteSize, DiskReserve};
 pub use text::read_text;
 pub use tls::{AuthClients, CertificateField, TlsMode, TlsSettings};
 pub use words::need_text;
@@ -332,12 +332,15 @@ settings! {
         }
 
         heading("Storage") {
-            /// Free disk space below which writes are refused; reads go on [default: 5 % of the disk, or 1GiB if that
-            /// is more, but at most a tenth]
-            "disk-reserve" disk_reserve_bytes as "disk_reserve": Option<u64> = None => OrAuto<Size<u64>>, "SIZE", "CLOCKWISE_DISK_RESERVE";
+            /// Free disk space below which writes are refused, such as 10GiB or 20%; reads go on [default: 5 % of the disk,
+            /// or 1GiB if that is more, but at most a tenth]
+            "disk-reserve" disk_reserve: Option<DiskReserve> = None => OrAuto<DiskReserve>, "SIZE", "CLOCKWISE_DISK_RESERVE";
             /// Which keys are deleted when disk space is short, for caches: none; volatile, those that expire first; or all, those
             /// that were written first [default: none]
             "eviction" eviction: Eviction = Eviction::None => Eviction, "POLICY", "CLOCKWISE_EVICTION";
+            /// Size of a cache: with --eviction, keys are also deleted when the data of this server takes more disk space than
+            /// this, such as 2GiB [default: none]
+            "evict-above" evict_above_bytes as "evict_above": Option<u64> = None => OrNone<Size<u64>>, "SIZE", "CLOCKWISE_EVICT_ABOVE";
             /// Disk space for writes that are held for one server that is down, such as 1GiB; four times as much for all [default: 1GiB]
             "hints" hint_bytes as "hints": u64 = 1 << 30 => Size<u64>, "SIZE", "CLOCKWISE_HINTS";
             /// Compression of new tables: none, lz4, zstd, or zstd:LEVEL with a level from 1 to 19 [default: lz4]
@@ -445,9 +448,11 @@ impl Settings {
             serial_full_merges: values.eviction != Eviction::None,
             ..Options::with_memory(self.memory_bytes)
         };
-        match values.disk_reserve_bytes {
-            // A reserve that the operator has set does not depend on the size of the disk.
-            Some(reserve_bytes) => {
+        match values.disk_reserve {
+            Some(DiskReserve::Percent(reserve_percent)) => {
+                Options { reserve_bytes: 0, reserve_percent, ..options }
+            }
+            Some(DiskReserve::Bytes(reserve_bytes)) => {
                 Options { reserve_bytes, reserve_percent: 0, reserve_bytes_percent: 100, ..options }
             }
             None => options,

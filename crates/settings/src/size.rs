@@ -73,3 +73,34 @@ impl<'de> Deserialize<'de> for ByteSize {
         deserializer.deserialize_any(Visitor)
     }
 }
+
+/// The largest reserve that the storage engine takes, in percent.
+const RESERVE_PERCENT_MAX: u64 = 90;
+
+/// The disk space that a server leaves free.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DiskReserve {
+    /// A size.
+    Bytes(u64),
+    /// A share of the disk.
+    Percent(u64),
+}
+
+impl DiskReserve {
+    pub(super) fn parse(text: &str) -> Result<DiskReserve, String> {
+        let Some(number) = text.strip_suffix('%') else {
+            return text.parse().map(|ByteSize(bytes)| DiskReserve::Bytes(bytes as u64));
+        };
+        match number.trim().parse() {
+            Ok(percent @ ..=RESERVE_PERCENT_MAX) => Ok(DiskReserve::Percent(percent)),
+            _ => Err(format!("`{text}`: write a whole number from 0% to {RESERVE_PERCENT_MAX}%, or a size")),
+        }
+    }
+
+    pub(super) fn text_with(self, size_text: fn(&u64) -> String) -> String {
+        match self {
+            DiskReserve::Bytes(bytes) => size_text(&bytes),
+            DiskReserve::Percent(percent) => format!("{percent}%"),
+        }
+    }
+}

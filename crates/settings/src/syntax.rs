@@ -2,8 +2,8 @@
 //! have quotes.
 
 use super::{
-    AuthClients, ByteSize, CertificateField, DurabilityName, Eviction, LogFormat, PeerEncryption, TlsMode,
-    parse_compression, parse_level, parse_ms,
+    AuthClients, ByteSize, CertificateField, DiskReserve, DurabilityName, Eviction, LogFormat,
+    PeerEncryption, TlsMode, parse_compression, parse_level, parse_ms,
     run_time::Value,
     words::{NonAtomicTransactions, RmwName, WritesInPieces},
 };
@@ -75,7 +75,7 @@ syntaxes! {
     OrNone<u16> => Option<u16>: <Self as Value>::parse, scalar(Self::parse);
     OrNone<u32> => Option<u32>: <Self as Value>::parse, scalar(Self::parse);
     OrNone<Size<u64>> => Option<u64>: <Self as Value>::parse, scalar(Self::parse);
-    OrAuto<Size<u64>> => Option<u64>: <Self as Value>::parse, scalar(Self::parse);
+    OrAuto<DiskReserve> => Option<DiskReserve>: <Self as Value>::parse, scalar(Self::parse);
     Millis => u64: parse_ms, scalar(parse_ms);
     Percent => u32: parse_percent, scalar(parse_percent);
     ByteSize => ByteSize: value_parser!(ByteSize), ByteSize::deserialize;

@@ -1,6 +1,8 @@
 //! Precedence of the sources, and the messages of refused settings.
 
-use super::{ByteSize, Flags, LogFormat, compression_text, load, parse_compression, parse_level};
+use super::{
+    ByteSize, DiskReserve, Flags, LogFormat, compression_text, load, parse_compression, parse_level,
+};
 use clap::{CommandFactory, Parser};
 use clockwise_core::{
     request::{Level, Need},
@@ -39,7 +41,7 @@ fn defaults_are_on_loopback() {
     assert_eq!(settings.listen.peer.port(), 9001);
     assert_eq!(settings.advertise.cluster, "127.0.0.1:7001");
     assert_eq!((settings.durability, settings.rmw), (Durability::Sync, Rmw::Linearizable));
-    assert_eq!(settings.own.over_defaults().disk_reserve_bytes, None);
+    assert_eq!(settings.own.over_defaults().disk_reserve, None);
 }
 
 #[test]
@@ -50,7 +52,7 @@ fn flags_win_over_the_file() {
     let settings = load(flags(&["--port", "7200"]), Some(config.path())).unwrap().settings;
     assert_eq!(settings.listen.cluster.port(), 7200);
     assert_eq!(settings.memory_bytes, 64 << 20);
-    assert_eq!(settings.own.over_defaults().disk_reserve_bytes, Some(2 << 30));
+    assert_eq!(settings.own.over_defaults().disk_reserve, Some(DiskReserve::Bytes(2 << 30)));
     assert_eq!(settings.durability, Durability::Periodic);
     assert_eq!(settings.own.over_defaults().read_level, Level { need: Need::Count(2), strict: true });
 }
@@ -303,4 +305,13 @@ fn an_allowed_host_that_could_never_match_is_refused() {
     for name in ["*", ".example.org", "http://db", "db:8001"] {
         assert!(refusal(&["--http-allowed-hosts", name], None).contains("write host names"), "{name}");
     }
+}
+
+#[test]
+fn a_reserve_may_be_a_share_and_a_cache_has_a_least_size() {
+    let settings = load(flags(&[]), Some(file("disk_reserve = '50 %'").path())).unwrap().settings;
+    let options = settings.store_options(&settings.own.over_defaults());
+    assert_eq!((options.reserve_bytes, options.reserve_percent), (0, 50));
+    assert!(refusal(&[], Some(file("disk_reserve = '91%'").path())).contains("0% to 90%"));
+    assert!(refusal(&["--evict-above", "0"], None).contains("at least 16MiB"));
 }

@@ -355,3 +355,23 @@ fn maxmemory_policy_is_the_setting_eviction() {
         assert_eq!((change(name), shown()), ("OK".to_owned(), format!("maxmemory-policy {redis}")));
     }
 }
+
+#[test]
+#[ignore = "long: fills a cache three times"]
+fn a_cache_on_a_large_disk_keeps_to_its_size() {
+    let cluster = TestCluster::ready(3, &FLAGS[4..]);
+    cluster.wait_until_all_meet();
+    let set = ["CONFIG", "SET", "eviction", "all", "evict-above", "16MiB"];
+    assert_eq!(cluster.call_when_able(0, &set), ok());
+    let cache = Cache { disks: Vec::new(), cluster };
+    let (mut pipe, capacity) = (cache.pipe(0), (16 << 20) / VALUE_BYTES);
+    assert_eq!(set_all(&mut pipe, 0..capacity / 2, |_| None).1, None);
+    assert_eq!(cache.evicted(0..3), 0);
+    assert_eq!(set_all(&mut pipe, capacity / 2..3 * capacity, |_| None).1, None);
+    eventually("the keys fit", LIMIT, || existing(&mut pipe, 0..3 * capacity).len() <= capacity);
+    let kept = existing(&mut pipe, 0..3 * capacity);
+    eprintln!("{} of {capacity} values stay, the oldest is {}", kept.len(), kept[0]);
+    assert!(kept.len() >= capacity / 3 && kept[0] >= capacity / 2);
+    assert!(kept.ends_with(&Vec::from_iter(3 * capacity - PIPELINE..3 * capacity)));
+    cache.wait_until_healthy();
+}

@@ -20,7 +20,7 @@ mod turn;
 
 use crate::{
     folder::kept::BACKUP,
-    settings::Eviction,
+    settings::{DiskReserve, Eviction},
     shared::{ShardMessage, Shared},
 };
 use clockwise_core::{
@@ -72,10 +72,10 @@ pub(crate) fn start_eviction_thread(shared: &Arc<Shared>, disk: Arc<dyn Disk>) -
     })
 }
 
-/// The settings on which eviction depends.
-fn inputs(shared: &Shared) -> (Eviction, Option<u64>) {
+/// The settings after whose change eviction begins anew.
+fn inputs(shared: &Shared) -> (Eviction, Option<DiskReserve>) {
     let values = &shared.run_time.current().values;
-    (values.eviction, values.disk_reserve_bytes)
+    (values.eviction, values.disk_reserve)
 }
 
 /// What follows a step.

@@ -15,6 +15,8 @@ const SMALL_CELL_PART: u64 = 4;
 pub(super) struct DiskUse {
     pub(super) free: u64,
     pub(super) reserve: u64,
+    /// The setting `evict-above`. It covers the keys in tables and memtables.
+    pub(super) limit: Option<u64>,
     pub(super) log: u64,
     pub(super) memtables: u64,
     pub(super) hints: u64,
@@ -38,6 +40,10 @@ impl DiskUse {
         self.cells.iter().map(|cell| cell.table_bytes).sum()
     }
 
+    fn keys(&self) -> u64 {
+        self.tables().saturating_sub(self.hints)
+    }
+
     /// The files of the server.
     pub(super) fn own(&self) -> u64 {
         self.tables() + self.log
@@ -55,23 +61,28 @@ impl DiskUse {
 
     /// The space that eviction keeps for the writes that arrive during a turn.
     pub(super) fn margin(&self) -> u64 {
-        self.reserve.clamp(self.room() / MARGIN_PARTS.0, self.room() / MARGIN_PARTS.1)
+        let of_disk = self.reserve.clamp(self.room() / MARGIN_PARTS.0, self.room() / MARGIN_PARTS.1);
+        self.limit.map_or(of_disk, |limit| of_disk.min(limit / MARGIN_PARTS.1))
     }
 
-    /// How much can be written before a flush and a merge would reach the reserve.
+    /// How much can be written before a flush and a merge would reach the reserve, or the keys would be one margin above their limit.
     pub(super) fn slack(&self) -> u64 {
         let largest = self.cells.iter().map(|cell| cell.merge_bytes).max().unwrap_or(0);
-        self.free.saturating_sub(self.reserve.saturating_add(self.unflushed() + largest))
+        let of_disk = self.free.saturating_sub(self.reserve.saturating_add(self.unflushed() + largest));
+        let most = self.limit.unwrap_or(u64::MAX).saturating_add(self.margin());
+        of_disk.min(most.saturating_sub(self.keys() + self.unflushed()))
     }
 
     /// Whether eviction should begin now if writes are fast. The second margin lets them go on at their rate during a turn.
     pub(super) fn is_short_for_fast_writes(&self) -> bool {
-        self.slack() <= 2 * self.margin() && self.tables().saturating_sub(self.hints) >= self.room() / 2
+        self.slack() <= 2 * self.margin() && self.keys() >= self.room() / 2
     }
 
     /// `most_own`: the highest [`DiskUse::own`] under the present settings. With it, a foreign file that grows slowly is noticed too.
     pub(super) fn remedy(&self, most_own: u64) -> Remedy {
-        let has_keys = self.tables().saturating_sub(self.hints) >= self.room() / LEAST_DATA_PART;
+        // Memtables may shrink much in a flush, so only tables show that the limit is near.
+        let is_at_limit = self.limit.is_some_and(|limit| self.keys() + self.margin() / 2 >= limit);
+        let has_keys = is_at_limit || self.keys() >= self.room() / LEAST_DATA_PART;
         match () {
             () if self.slack() > self.margin() => Remedy::Nothing,
             () if self.room() < most_own.max(self.own()) / 2 => Remedy::Blocked(Blocked::OtherFiles),
@@ -128,6 +139,17 @@ mod tests {
             Remedy::Evict,
             "there is always a margin"
         );
+    }
+
+    #[test]
+    fn a_limit_acts_on_an_empty_disk_and_does_not_hide_a_full_one() {
+        let limited = |cell_bytes| DiskUse { limit: Some(100), ..disk(cell_bytes, 0) };
+        assert_eq!(limited(6).remedy(0), Remedy::Nothing);
+        assert_eq!(limited(7).remedy(0), Remedy::Evict);
+        assert_eq!(limited(40).remedy(826), Remedy::Evict, "the limit was lowered");
+        assert_eq!(DiskUse { hints: 50, ..limited(7) }.remedy(0), Remedy::Nothing);
+        assert_eq!(DiskUse { log: 90, memtables: 90, ..limited(2) }.remedy(0), Remedy::Flush);
+        assert_eq!(DiskUse { limit: Some(u64::MAX), ..disk(52, 0) }.remedy(0), Remedy::Evict);
     }
 
     #[test]

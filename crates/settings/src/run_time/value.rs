@@ -1,7 +1,7 @@
 //! The values of run-time settings as text, read with the parsers of the flags.
 
 use crate::{
-    ByteSize, Eviction, compression_text, need_text, parse_compression, parse_level, parse_ms,
+    ByteSize, DiskReserve, Eviction, compression_text, need_text, parse_compression, parse_level, parse_ms,
     syntax::{Millis, Name, OrAuto, OrNone, Percent, Size, parse_number, parse_percent, parse_size},
 };
 use clockwise_core::request::Level;
@@ -52,6 +52,8 @@ values! {
     Percent => u32: parse_percent, u32::to_string;
     Name => String: |text: &str| Ok(text.to_owned()), String::clone;
     Size<u64> => u64: parse_size, |bytes: &u64| ByteSize(*bytes as usize).to_string(), u64::to_string;
+    DiskReserve => DiskReserve: DiskReserve::parse, |it: &DiskReserve| it.text_with(Size::<u64>::text),
+        |it: &DiskReserve| it.text_with(u64::to_string);
     Level => Level: parse_level, |level| level_text(level, ":strict"), |level| level_text(level, " strict");
     Compression => Compression: parse_compression, |kind: &Compression| compression_text(*kind);
     Eviction => Eviction: Eviction::parse, |it: &Eviction| it.text().to_owned(), |it: &Eviction| it.redis_text().to_owned();

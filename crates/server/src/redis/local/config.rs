@@ -68,11 +68,15 @@ pub(super) fn run(command: ConfigCommand, login: &Login, shared: &Arc<Shared>) -
     }
 }
 
-/// Refuses to switch eviction on while a member cannot evict.
+/// Refuses values about disk space that a member would skip.
 fn require_versions(shared: &Shared, edit: Edit) -> Result<Edit, String> {
     if edit.texts.get("eviction").and_then(Option::as_deref).is_some_and(|text| text != Eviction::None.text())
     {
         shared.membership().require(ProtocolLevel::V8, "has no eviction")?;
+    }
+    let new = |name: &str| edit.texts.get(name).and_then(Option::as_deref);
+    if new("evict-above").is_some() || new("disk-reserve").is_some_and(|text| text.ends_with('%')) {
+        shared.membership().require(ProtocolLevel::V10, "has no evict-above and no reserve in percent")?;
     }
     Ok(edit)
 }
