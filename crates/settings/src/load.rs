@@ -4,6 +4,7 @@ use super::{
     Settings,
     check::{Checked, check},
     error::SettingsError,
+    from_redis::{redis_advice, redis_conf_error},
     read_text,
 };
 use clap::{ArgMatches, Args, Command, FromArgMatches, parser::ValueSource};
@@ -98,7 +99,8 @@ fn read(path: &Path) -> Result<(Settings, FileKeys), SettingsError> {
         let is_setting = |key: &str| {
             known.get_arguments().filter_map(|it| it.get_long()).any(|it| it.replace('-', "_") == key)
         };
-        SettingsError(format!("{}: {}", path.display(), file_error(&error, &text, is_setting)))
+        let why = redis_conf_error(&text).unwrap_or_else(|| file_error(&error, &text, is_setting));
+        SettingsError(format!("{}: {why}", path.display()))
     };
     Ok((toml::from_str(&text).map_err(refused)?, toml::from_str(&text).map_err(refused)?))
 }
@@ -124,7 +126,10 @@ fn file_error(error: &toml::de::Error, file: &str, is_setting: impl Fn(&str) -> 
         true => format!("`{key}` must be a string: put it in single quotes, or use `{key}_file`"),
         // The message may quote the value.
         false if line.contains('@') && is_setting(key) => format!("`{key}` has a wrong value"),
-        false => error.message().to_owned(),
+        false => match redis_advice(key) {
+            Some(advice) => format!("unknown field `{key}`, a setting of Redis: {advice}"),
+            None => error.message().to_owned(),
+        },
     };
     let (number, column) = (before.matches('\n').count() + 1, before[begins..].chars().count() + 1);
     format!("TOML parse error at line {number}, column {column}: {why}")

@@ -1,6 +1,7 @@
 //! Rewrites usage errors. The errors of clap echo what was typed, which may be a secret.
 
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
+use clockwise::settings::redis_advice;
 use clockwise_admin::address::without_password;
 
 /// Flags whose values are secrets.
@@ -21,6 +22,9 @@ pub(super) fn explained(error: Error, words: &[String]) -> Error {
     };
     let Some(typed) = typed else { return error };
     let unknown = error.kind() == ErrorKind::UnknownArgument;
+    let is_server_flag = unknown
+        && typed.starts_with("--")
+        && words.get(1).is_some_and(|command| command == "start" || command == "dev");
     let text = if unknown && TLS.iter().any(|flag| typed.starts_with(flag)) {
         format!(
             "there is no {typed} here. For TLS, `start` takes --tls-cert-file and --tls-key-file, `dev` takes --tls, and the other \
@@ -28,6 +32,8 @@ pub(super) fn explained(error: Error, words: &[String]) -> Error {
         )
     } else if let Some(flag) = secret_with(typed, words).filter(|_| unknown) {
         format!("unexpected argument after {flag}: write {flag}='TEXT' with the quotes, or use {flag}-file\n")
+    } else if let Some(advice) = redis_advice(typed).filter(|_| is_server_flag) {
+        format!("unexpected argument '{typed}', a setting of Redis: {advice}\n")
     } else if without_password(typed) != typed {
         let text = error.render().to_string().replace(typed, &without_password(typed));
         text.trim_start_matches("error: ").to_owned()

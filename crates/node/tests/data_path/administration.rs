@@ -60,7 +60,7 @@ fn slow_commands_are_logged_and_statistics_begin_again() {
     let mut client = cluster.servers[0].client();
     assert_eq!(client.text("CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 3"), "OK");
     assert_eq!(client.text("CONFIG GET slowlog-max-len"), "slowlog-max-len 3");
-    assert!(client.text("CONFIG SET databases 4").contains("only read when the server starts"));
+    assert!(client.text("CONFIG SET databases 4").contains("fixed at 16"));
     for number in 0..5 {
         assert_eq!(client.text(&format!("SET key:{number} x")), "OK");
     }

@@ -107,7 +107,7 @@ fn a_changed_password_file_is_reported_and_does_not_stop_a_rolling_restart() {
         [(1, true, "password file has changed"), (0, false, "password in use again")]
     {
         fs::write(&file, format!("{}\r\n", PASSWORDS[password])).unwrap();
-        cluster.process(0).signal("HUP");
+        cluster.process(0).signal("-HUP");
         eventually(logged, PATIENCE, || cluster.log(0).contains(logged));
         assert_eq!(run(&["wait", "--timeout", "30s"]).code, Some(0));
         assert_eq!(run(&["status", "--check"]).out.contains("warning: s1: its password file"), changed);

@@ -271,3 +271,28 @@ fn limits_for_hints_and_for_other_data_centres_change() {
     change(&cluster, "unset dc-copy-limit");
     eventually("all hints arrive", Duration::from_secs(20), || sum(&cluster, "clockwise_hints{") == 0.0);
 }
+
+#[test]
+fn settings_of_redis_get_advice_in_flags_and_files() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (text, what) in [
+        (
+            "# 1k => 1000 bytes\nbind 127.0.0.1\nrequirepass hunter2=\n\nmaxmemory 2gb\n",
+            "looks like a redis.conf",
+        ),
+        ("maxmemory = '2gb'", "a setting of Redis"),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        let done = finish(["start", "--config", file.path().to_str().unwrap()]);
+        assert!(
+            done.code == Some(1) && done.err.contains(what) && done.err.contains("evict-above"),
+            "{done:?}"
+        );
+        assert!(!done.err.contains("hunter2"));
+    }
+    let done = finish(["start", "--maxmemory", "2gb"]);
+    assert!(
+        done.code == Some(2) && done.err.contains("evict-above") && !done.err.contains("--memory"),
+        "{done:?}"
+    );
+}

@@ -1,7 +1,7 @@
 //! Finds a run-time setting by any of its names, and explains names that are none.
 
 use super::Row;
-use crate::{RUN_TIME_ROWS, Settings};
+use crate::{RUN_TIME_ROWS, Settings, redis_advice};
 use clap::{Arg, Args, Command};
 
 /// Why a setting that is no run-time setting cannot be changed.
@@ -66,9 +66,10 @@ pub fn unknown_name(name: &str) -> String {
         return format!("{}: {START_ONLY}", normalised(name));
     }
     let quoted: String = name.chars().take(NAME_CHARS).flat_map(char::escape_debug).collect();
-    match suggestion(name) {
-        Some(row) => format!("`{quoted}` is no setting. Did you mean {}?", row.name),
-        None => {
+    match (suggestion(name), redis_advice(name)) {
+        (Some(row), _) => format!("`{quoted}` is no setting. Did you mean {}?", row.name),
+        (None, Some(advice)) => format!("`{quoted}` is no setting here: {advice}"),
+        (None, None) => {
             let names: Vec<&str> = RUN_TIME_ROWS.iter().map(|row| row.name).collect();
             format!("`{quoted}` is no setting. These can be set for the cluster: {}", names.join(", "))
         }

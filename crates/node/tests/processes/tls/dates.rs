@@ -33,6 +33,6 @@ fn the_check_warns_of_a_near_expiry_until_the_renewal() {
     wait_until("the cluster is healthy", || check().code == Some(0));
     assert!(check().out.starts_with("healthy\nwarning: s1: its TLS certificate expires"), "{:?}", check());
     pki.issue("server", &server_request());
-    cluster.process(0).signal("HUP");
+    cluster.process(0).signal("-HUP");
     wait_until("the warning has ended", || check().out == "healthy\n");
 }

@@ -7,7 +7,7 @@ use super::{reply::LocalReply, users};
 use crate::{
     redis::session::Login,
     settings::{
-        Eviction, RUN_TIME_ROWS, Settings, durability_text, rmw_text,
+        Eviction, RUN_TIME_ROWS, Settings, durability_text, redis_advice, rmw_text,
         run_time::{
             Edit, Effective, Row, START_ONLY, SettingRefusal, find_row, redis_name, suggestion, unknown_name,
         },
@@ -224,7 +224,7 @@ fn redis_edit(
             Some(row) if is_settled(row, effective, &value) => {}
             Some(row) => edit.set(row, &value).map_err(refused)?,
             None if present.is_some_and(|(_, present)| value.eq_ignore_ascii_case(present)) => {}
-            None => return Err(failed(&known, START_ONLY)),
+            None => return Err(failed(&known, redis_advice(&known).unwrap_or(START_ONLY))),
         }
         seen.push(known);
     }
@@ -244,7 +244,7 @@ fn unknown_option(name: &str) -> String {
     let advice = match suggestion(name) {
         _ if crate::settings::run_time::is_start_only(name) => format!(": {START_ONLY}"),
         Some(row) => format!(". Did you mean '{}'?", redis_name(row)),
-        None => String::new(),
+        None => redis_advice(name).map(|advice| format!(": {advice}")).unwrap_or_default(),
     };
     format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'{advice}")
 }
@@ -330,6 +330,14 @@ mod tests {
     }
 
     #[test]
+    fn a_restart_is_advised_only_for_settings_that_exist() {
+        for (name, _) in fixed(&Settings::default()) {
+            let error = set(&[(name, "other")]).unwrap_err();
+            assert_eq!(error.contains(START_ONLY), crate::settings::run_time::is_start_only(name), "{error}");
+        }
+    }
+
+    #[test]
     fn only_run_time_settings_can_be_changed() {
         let pairs = [("SLOWLOG-max-len", "5"), ("save", ""), ("appendonly", "YES"), ("maxclients", "7")];
         assert_eq!(set(&pairs).unwrap(), ["max-connections", "slowlog-max-len"]);
@@ -337,7 +345,7 @@ mod tests {
             (&[("nosuch", "1")], "Unknown option"),
             (&[("maxclient", "1")], "Did you mean 'maxclients'?"),
             (&[("cw-seeds", "a")], "only read when the server starts"),
-            (&[("slowlog-max-len", "7"), ("databases", "3")], "only read when the server starts"),
+            (&[("slowlog-max-len", "7"), ("databases", "3")], "fixed at 16"),
             (&[("slowlog-max-len", "7"), ("slowlog-max-len", "8")], "duplicate parameter"),
             (&[("slowlog-log-slower-than", "-5")], "between -1 and"),
             (&[("slowlog-max-len", "many")], "between 0 and"),
