@@ -1,5 +1,8 @@
 //! What to use in place of the settings of Redis.
 
+/// The most lines of a file that get advice.
+const ADVISED_LINES: usize = 50;
+
 /// Names in Redis, and the advice for them.
 const ADVICE: &[(&str, &str)] = &[
     (
@@ -53,17 +56,17 @@ pub fn redis_advice(name: &str) -> Option<&'static str> {
 /// The error for a file in the syntax of `redis.conf`. It quotes only known names, because the rest may be secret.
 pub(super) fn redis_conf_error(text: &str) -> Option<String> {
     let mut lines = Vec::new();
-    for line in text.lines().map(str::trim).filter(|line| !line.starts_with('#')) {
+    for (number, line) in (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.starts_with('#')) {
         let (name, value) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
         if name.contains('=') || value.trim_start().starts_with('=') {
             return None;
         }
         let port = (name == "port")
             .then_some("--port is for cluster clients, and --listen-plain for standalone clients");
-        lines.extend(redis_advice(name).or(port).map(|advice| format!("\n  {name}: {advice}")));
+        lines
+            .extend(redis_advice(name).or(port).map(|advice| format!("\n  line {number}, {name}: {advice}")));
     }
-    lines.sort();
-    lines.dedup();
+    lines.truncate(ADVISED_LINES);
     (!lines.is_empty()).then(|| {
         format!(
             "this looks like a redis.conf. Clockwise reads TOML, such as `max_connections = 500`, with the settings of \
