@@ -1,7 +1,7 @@
 //! Decides which keys are read and written, and how current the cluster is. All I/O is behind [`Sides`].
 
 use super::{
-    ledger::{CopyLedger, IN_DOUBT, SKIPPED},
+    ledger::{CopyLedger, IN_DOUBT, SKIPPED, UNREADABLE},
     streams::KnownStreams,
     throttle::KeyThrottle,
 };
@@ -22,6 +22,8 @@ use std::{
 const SCAN_SLICE: Duration = Duration::from_millis(500);
 /// The pause between two reads of the streams, or two scans.
 const REREAD_PAUSE: Duration = Duration::from_millis(500);
+/// A skipped key may have cost a large `DUMP`, so it is throttled like a key of this size.
+const SKIPPED_BYTES: usize = 2 << 20;
 
 /// Why a round has ended early.
 #[derive(Debug)]
@@ -239,20 +241,22 @@ impl Follower {
         Ok(())
     }
 
-    /// Names a key once. An earlier copy would pass for its value, so that copy is deleted.
+    /// Names a key once. An earlier copy would pass for its value, so that copy is deleted, unless only a right is missing.
     fn skip(&mut self, sides: &mut impl Sides, skipped: SkippedKey) -> Result<()> {
         let key = SourceKey { database: skipped.database, name: skipped.name.clone() };
+        self.throttle.note_read(&key, SKIPPED_BYTES, sides.now());
         let earlier = self.ledger.insert(&key, SKIPPED);
-        if earlier == Some(SKIPPED) {
-            return Ok(());
-        }
-        if let Some(key) = key
-            .storable()
-            .filter(|_| earlier.is_some() || self.deletes_extra && skipped.reason != SkipReason::NoPermission)
+        let was_copied = earlier.is_some_and(|it| it != SKIPPED);
+        if was_copied && skipped.reason == SkipReason::NoPermission {
+            self.ledger.insert(&key, UNREADABLE);
+        } else if let Some(key) = key.storable()
+            && (was_copied
+                || earlier.is_none() && self.deletes_extra && skipped.reason != SkipReason::NoPermission)
         {
+            self.deleted_keys += u64::from(was_copied);
             sides.delete(key)?;
         }
-        sides.report(skipped)
+        if matches!(earlier, Some(SKIPPED | UNREADABLE)) { Ok(()) } else { sides.report(skipped) }
     }
 }
 

@@ -13,6 +13,8 @@ const SEEN: u64 = 1;
 pub(super) const SKIPPED: u64 = 2;
 /// Instead of a fingerprint: the key was written, but its value in the cluster is not known.
 pub(super) const IN_DOUBT: u64 = 4;
+/// Instead of a fingerprint: the key was written, and later named as one that the user may not read.
+pub(super) const UNREADABLE: u64 = 6;
 
 pub(super) struct CopyLedger {
     /// By a hash of the key. A fingerprint covers the key too, so a collision hides no write.

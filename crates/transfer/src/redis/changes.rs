@@ -28,6 +28,8 @@ const UNTOLD: [&[&str]; 3] = [
         "xgroup|delconsumer",
     ],
 ];
+/// Some versions before Redis 6.2 do not tell of these either.
+const UNTOLD_BEFORE_6_2: [&str; 4] = ["persist", "move", "restore", "migrate"];
 /// After this time without a master, the follower asks for the topology again.
 const MASTER_PATIENCE: Duration = Duration::from_millis(500);
 
@@ -77,7 +79,9 @@ impl WatchedSource {
             feeds.push(ChangeFeed::start(server, counts.is_some(), source.selection.pattern.clone())?);
             calls.push(counts);
         }
-        let unwatched = WatchedSource::unwatched(&source.clone().with_patience(MASTER_PATIENCE), progress);
+        let mut unwatched =
+            WatchedSource::unwatched(&source.clone().with_patience(MASTER_PATIENCE), progress);
+        unwatched.session.is_watched = true;
         Ok(WatchedSource { feeds: feeds.into_iter().collect(), calls, ..unwatched })
     }
 
@@ -108,14 +112,17 @@ impl WatchedSource {
         let new =
             connect(&old.address).or_else(|error| others.find_map(|it| connect(it).ok()).ok_or(error))?;
         let replaced = |these: &RedisSource, others: &RedisSource| -> u64 {
-            let masters =
-                these.masters.iter().zip(&these.run_ids).filter(|(_, id)| !others.run_ids.contains(id));
+            let masters = these
+                .masters
+                .iter()
+                .zip(&these.run_ids)
+                .filter(|(_, id)| id.is_none() || !others.run_ids.contains(id));
             masters.flat_map(|((_, databases), _)| databases).map(|(_, keys)| keys).sum()
         };
         let (before, after) = (replaced(old, &new), replaced(&new, old));
         if after * 2 < before && new.masters.len() >= old.masters.len() {
             let message = format!(
-                "the source has restarted with {after} keys instead of {before}. The cluster keeps its copy; to follow the loss, start again with --delete-extra"
+                "the source has restarted with {after} keys instead of {before}. The cluster keeps its copy, which export --to can write back"
             );
             return Err(Error { kind: ErrorKind::DataLoss, message });
         }
@@ -205,5 +212,11 @@ fn count_calls(server: &mut RedisServer) -> Result<Option<[u64; 3]>> {
     let sum = |names: &[&str]| {
         counts.iter().filter(|it| names.contains(&it.0)).map(|it| it.1).fold(0, u64::wrapping_add)
     };
-    Ok((!counts.is_empty()).then(|| UNTOLD.map(sum)))
+    let mut sums = UNTOLD.map(sum);
+    let version =
+        server.field("redis_version").unwrap_or_default().split('.').map(|it| it.parse().unwrap_or(0_u32));
+    if version.lt([6, 2]) {
+        sums[0] = sums[0].wrapping_add(sum(&UNTOLD_BEFORE_6_2));
+    }
+    Ok((!counts.is_empty()).then_some(sums))
 }

@@ -63,6 +63,9 @@ impl ChangeFeed {
         counts_commands: bool,
         pattern: Option<Bytes>,
     ) -> Result<Option<ChangeFeed>> {
+        if server.call_optional(&[b"PING"])?.is_none() {
+            return Ok(None);
+        }
         let mut channels = None;
         if !start_tracking(&mut server)? {
             channels = notification_channels(&mut server)?.filter(|_| counts_commands);

@@ -117,7 +117,11 @@ impl RedisServer {
     pub(super) fn topology(&mut self) -> Result<Topology> {
         let address = self.client.address().to_owned();
         let is_cluster = match self.info.is_empty() {
-            true => self.call_optional(&[b"CLUSTER", b"SLOTS"])?.is_some(),
+            // No rule can forbid `HELLO`, and a server without it has no rules.
+            true => match self.call_optional(&[b"HELLO", b"2"])? {
+                Some(Reply::Array(fields)) => fields.iter().any(|it| it.as_bytes() == Some(b"cluster")),
+                _ => self.call_optional(&[b"CLUSTER", b"SLOTS"])?.is_some(),
+            },
             false => self.field("cluster_enabled") == Some("1"),
         };
         if !is_cluster {
@@ -143,6 +147,9 @@ impl RedisServer {
         let listed = self.listed_databases();
         let keys = |number| listed.iter().flatten().find(|it| it.0 == number).map_or(0, |it| it.1);
         if let Some(number) = only {
+            if listed.is_none() {
+                return Ok(vec![(number, self.count_keys(number)?)]);
+            }
             // A cluster refuses to select another database than 0, which has no keys then.
             let is_missing = number != 0 && keys(number) == 0 && self.field("cluster_enabled") == Some("1");
             return Ok(Vec::from_iter((!is_missing).then(|| (number, keys(number)))));
@@ -165,7 +172,20 @@ impl RedisServer {
             Some((number.parse().ok()?, rest.split(',').next()?.parse().ok()?))
         };
         let lines = self.info.split_once("# Keyspace")?.1.lines().skip(1);
-        lines.take_while(|line| !line.is_empty()).take(DATABASES + 1).map(parse).collect()
+        let lines = lines.take_while(|line| !line.is_empty());
+        let listed: Option<Vec<_>> =
+            lines.clone().filter(|line| line.starts_with("db")).take(DATABASES + 1).map(parse).collect();
+        listed.filter(|listed| !listed.is_empty() || lines.count() == 0)
+    }
+
+    /// 0 if the source does not tell.
+    fn count_keys(&mut self, database: u32) -> Result<u64> {
+        self.select(database)?;
+        Ok(if let Some(Reply::Integer(keys @ 0..)) = self.call_optional(&[b"DBSIZE"])? {
+            keys as u64
+        } else {
+            0
+        })
     }
 
     /// Selects one database after the other until the source has no more.
@@ -182,7 +202,7 @@ impl RedisServer {
             // Some servers answer `DBSIZE` from old statistics, so only a scan shows that a database is empty.
             let page = self.call(&[b"SCAN", b"0"])?;
             if page != Reply::Array(vec![Reply::Bulk("0".into()), Reply::Array(Vec::new())]) {
-                databases.push((number, 0));
+                databases.push((number, self.count_keys(number)?));
             }
         }
         Err(unfit(

@@ -25,6 +25,8 @@ pub(crate) struct SourceSession {
     /// The masters and databases that the scan has not finished, each with its cursor.
     unscanned: VecDeque<(usize, u32, Bytes)>,
     listed_keys: u64,
+    /// The connections must reach the same processes as the feeds of changes.
+    pub(super) is_watched: bool,
     asked: VecDeque<PendingKeys>,
     /// Keys that were asked for in databases without keys.
     lacking: Vec<Key>,
@@ -38,6 +40,7 @@ impl SourceSession {
             progress: progress.clone(),
             unscanned: VecDeque::new(),
             listed_keys: 0,
+            is_watched: false,
             asked: VecDeque::new(),
             lacking: Vec::new(),
         };
@@ -191,14 +194,20 @@ impl SourceSession {
     }
 
     /// A cursor is valid only in the process that has made it.
-    fn open(&self, master: usize, is_retry: bool) -> Result<RedisServer> {
+    fn open(&mut self, master: usize, is_retry: bool) -> Result<RedisServer> {
         let address = &self.source.masters[master].0;
         let server = RedisServer::open(address, &self.source.credentials)?;
-        if server.field("run_id") != self.source.run_ids[master].as_deref() {
+        let run_id = server.field("run_id");
+        // Behind a load balancer, the first connection of a scan may reach any replica.
+        if !is_retry && !self.is_watched {
+            self.source.run_ids[master] = run_id.map(str::to_owned);
+        }
+        if run_id != self.source.run_ids[master].as_deref() || is_retry && self.is_watched && run_id.is_none()
+        {
             let message = format!("the source {address} has restarted or failed over: repeat the command");
             return Err(Error { kind: ErrorKind::Conflict, message });
         }
-        if is_retry && server.field("run_id").is_none() {
+        if is_retry && run_id.is_none() {
             self.progress.warn(format!("the connection to the source {address} broke. If it has restarted, keys may be missing: use --verify"));
         }
         Ok(server)

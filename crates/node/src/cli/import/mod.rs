@@ -45,7 +45,7 @@ pub struct Import {
     /// After the copy, keep up with the source until Ctrl-C, which first copies the last writes
     #[arg(long, requires = "from", conflicts_with_all = ["check", "file"])]
     follow: bool,
-    /// Delete the keys that the source lacks, within --match and the database of --from
+    /// Delete the keys that the source lacks: within --match, and in all databases unless --from names one
     #[arg(long, requires = "from", conflicts_with_all = ["check", "file"])]
     delete_extra: bool,
     /// Change nothing, compare the source with the cluster, and name the keys that differ

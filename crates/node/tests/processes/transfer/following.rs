@@ -104,18 +104,20 @@ fn differences_are_named_and_only_a_flag_deletes_extra_keys() {
 #[test]
 #[ignore = "long: needs redis-server"]
 fn the_copy_outlives_a_source_that_restarts_empty() {
-    let (ports, cluster) = (Ports::reserve(), TestCluster::ready(1, &FLAGS));
-    let Some(mut redis) = start_redis(&ports, 0, "") else { return };
-    fill(&mut redis.pipe, 50);
-    let mut follower = following(&cluster, &format!("redis://{}", redis.address), &[]);
-    drop(redis);
-    let _empty = start_redis(&ports, 0, "");
-    assert!(
-        follower.wait(HANG_GUARD).code() == Some(1) && follower.err().contains("0 keys instead of 50"),
-        "{}",
-        follower.err()
-    );
-    assert_eq!(succeed(cluster.cluster(0), &["export"]).lines().count(), 50);
+    for flags in ["", "--rename-command INFO secret"] {
+        let (ports, cluster) = (Ports::reserve(), TestCluster::ready(1, &FLAGS));
+        let Some(mut redis) = start_redis(&ports, 0, flags) else { return };
+        fill(&mut redis.pipe, 50);
+        let mut follower = following(&cluster, &format!("redis://{}", redis.address), &[]);
+        drop(redis);
+        let _empty = start_redis(&ports, 0, flags);
+        assert!(
+            follower.wait(HANG_GUARD).code() == Some(1) && follower.err().contains("0 keys instead of 50"),
+            "{}",
+            follower.err()
+        );
+        assert_eq!(succeed(cluster.cluster(0), &["export"]).lines().count(), 50);
+    }
 }
 
 #[test]
@@ -165,6 +167,10 @@ fn a_redis_cluster_is_followed_while_a_slot_moves() {
         });
         String::from_utf8_lossy(say(&mut redis.pipe, "CLUSTER MYID").as_bytes().unwrap()).into_owned()
     });
+    say(&mut low.pipe, "ACL SETUSER blind on >sesame ~* +@read +select");
+    let refused =
+        run(cluster.cluster(0), &["import", "--from", &format!("redis://blind:sesame@{}", low.address)]);
+    assert!(refused.code == Some(1) && refused.err.contains("cluster|slots"), "{refused:?}");
     let url = format!("redis://{}", low.address);
     let follower = following(&cluster, &url, &[]);
     say(&mut low.pipe, "SET bar 1");
@@ -210,4 +216,16 @@ fn a_source_without_dump_and_info_is_copied_although_it_drops_connections() {
     );
     say(&mut redis.pipe, "DEL 7");
     assert_equal(&mut redis.pipe, &mut copy);
+}
+
+#[test]
+#[ignore = "long: needs redis-server"]
+fn a_lost_right_deletes_no_copy() {
+    let (ports, cluster) = (Ports::reserve(), TestCluster::ready(1, &FLAGS));
+    let Some(mut redis) = start_redis(&ports, 0, "") else { return };
+    say_all(&mut redis.pipe, "SET a 1;ACL SETUSER mover on >sesame ~* &* +@all -ping");
+    let follower = following(&cluster, &format!("redis://mover:sesame@{}", redis.address), &[]);
+    say(&mut redis.pipe, "ACL SETUSER mover resetkeys");
+    assert_eq!(follower.terminate(), Some(3));
+    assert_eq!(succeed(cluster.cluster(0), &["export"]), super::plain_line("a", "1"));
 }
