@@ -64,9 +64,10 @@ fn rotation(views: &[(&str, &EncryptionView)], survey: &Survey) -> Option<String
             Some(format!("{} has a cluster secret that {name} lacks", other.member))
         });
     };
-    if let Some(why) = unproven(survey, name, view) {
-        return Some(why);
-    }
+    Some(unproven(survey, name, view).unwrap_or_else(|| next_step(views)))
+}
+
+fn next_step(views: &[(&str, &EncryptionView)]) -> String {
     let step = |(lacks_file, advice): (bool, &str)| {
         let concerned =
             views.iter().filter(|(_, it)| it.has_extra_secret && it.lacks_secret_file == lacks_file);
@@ -78,7 +79,7 @@ fn rotation(views: &[(&str, &EncryptionView)], survey: &Survey) -> Option<String
         (true, "leave its file in place, and restart with a copy of it as --cluster-secret-file"),
     ];
     let steps: Vec<String> = steps.into_iter().filter_map(step).collect();
-    Some(format!("all servers have the extra secret: {}", steps.join("; ")))
+    format!("all servers have the extra secret: {}", steps.join("; "))
 }
 
 #[cfg(test)]
@@ -92,7 +93,7 @@ mod tests {
             lacks_secret_file,
             ..EncryptionView::default()
         };
-        let advice = rotation(&[("s1", &view(true)), ("s2", &view(false))], &["s1"]).unwrap();
+        let advice = next_step(&[("s1", &view(true)), ("s2", &view(false))]);
         assert!(
             advice.contains("main file on s2; ") && advice.ends_with("--cluster-secret-file on s1"),
             "{advice}"
