@@ -4,8 +4,10 @@ pub(super) fn crc64(bytes: &[u8]) -> u64 {
     extend(0, bytes)
 }
 
+/// The checksum after further bytes.
+///
 /// Takes eight bytes in each step. Byte by byte, the longest payload would hold up a shard for over 5 ms.
-pub(super) fn extend(crc: u64, bytes: &[u8]) -> u64 {
+pub fn extend(crc: u64, bytes: &[u8]) -> u64 {
     let (words, rest) = bytes.as_chunks::<8>();
     let crc = words.iter().fold(crc, |crc: u64, word| {
         let mixed = (crc ^ u64::from_le_bytes(*word)).to_be_bytes();

@@ -5,6 +5,9 @@ use alloc::{borrow::Cow, vec::Vec};
 use clockwise_core::limits::VALUE_BYTES;
 use clockwise_wire::decimal;
 
+/// Begins a name and a value that are not part of the data.
+const AUXILIARY_FIELD: u8 = 0xfa;
+
 /// A string as it is encoded.
 pub(super) enum Element<'a> {
     Text(Cow<'a, [u8]>),
@@ -40,6 +43,27 @@ impl<'a> Input<'a> {
     /// Fails if any byte is unread.
     pub(super) fn end(self) -> Result<(), PayloadError> {
         if self.0.is_empty() { Ok(()) } else { Err(Malformed) }
+    }
+
+    /// Fails if more than auxiliary fields are unread. KeyDB appends one to each value.
+    pub(super) fn end_of_value(mut self) -> Result<(), PayloadError> {
+        while self.0.first() == Some(&AUXILIARY_FIELD) {
+            self.byte()?;
+            self.skip_string()?;
+            self.skip_string()?;
+        }
+        self.end()
+    }
+
+    /// Passes a string without decompressing it.
+    pub(super) fn skip_string(&mut self) -> Result<(), PayloadError> {
+        let length = match self.byte()? {
+            integer @ 0xc0..=0xc2 => 1 << (integer - 0xc0),
+            // The lengths of the compressed and of the plain string.
+            0xc3 => (self.length()?, self.length()?).0,
+            first => self.length_after(first)?,
+        };
+        self.take(length).map(drop)
     }
 
     pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], PayloadError> {

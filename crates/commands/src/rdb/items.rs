@@ -58,6 +58,10 @@ impl ItemBuffer {
         self.kind
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.strings == 0
+    }
+
     pub(super) fn most_bytes(&self) -> usize {
         self.most_bytes
     }

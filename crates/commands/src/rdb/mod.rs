@@ -3,6 +3,7 @@
 //! Values are written in the plain encodings, which every Redis and Valkey reads. All encodings of the six types are read.
 //! The version of a payload is ignored: a type byte has never changed its meaning.
 
+mod bare;
 mod crc64;
 mod input;
 mod items;
@@ -17,6 +18,8 @@ mod stream_tests;
 #[cfg(test)]
 mod tests;
 
+pub use bare::{BareDecoder, template_number};
+pub use crc64::extend as extend_checksum;
 pub use items::{ItemBuffer, ItemsError};
 pub use parts::PayloadCutter;
 pub(crate) use stream_write::encode_stream;

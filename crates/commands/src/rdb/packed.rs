@@ -1,4 +1,4 @@
-//! The encodings that hold many elements in one string: listpack (from Redis 7), ziplist (before) and intset.
+//! The encodings that hold many elements in one string: listpack (from Redis 7), ziplist (before), zipmap (before 2.6) and intset.
 
 use super::{
     PayloadError::{self, Malformed},
@@ -15,6 +15,7 @@ const UNCOUNTED: u16 = u16::MAX;
 pub(super) enum Packing {
     Listpack,
     Ziplist,
+    Zipmap,
     Intset,
 }
 
@@ -26,6 +27,9 @@ impl Packing {
         mut visit: impl FnMut(Element<'a>) -> Result<(), PayloadError>,
     ) -> Result<(), PayloadError> {
         let mut input = Input::new(bytes);
+        if self == Packing::Zipmap {
+            return each_of_zipmap(input, visit);
+        }
         // The width of the integers, or the size of the whole string.
         let size = u32::from_le_bytes(input.array()?) as usize;
         if self == Packing::Intset {
@@ -50,6 +54,28 @@ impl Packing {
         let fits_header = size == bytes.len() && (count == UNCOUNTED || usize::from(count) == found);
         if fits_header { input.end() } else { Err(Malformed) }
     }
+}
+
+fn each_of_zipmap<'a>(
+    mut input: Input<'a>,
+    mut visit: impl FnMut(Element<'a>) -> Result<(), PayloadError>,
+) -> Result<(), PayloadError> {
+    /// Stands for a count or a length that one byte cannot hold.
+    const LARGE: u8 = 254;
+    let (pairs, mut found) = (input.byte()?, 0_usize);
+    loop {
+        let length = match input.byte()? {
+            END => break,
+            LARGE => u32::from_le_bytes(input.array()?) as usize,
+            short => short.into(),
+        };
+        // A value may have unused bytes behind it.
+        let unused = if found % 2 == 1 { input.byte()? } else { 0 };
+        visit(input.text(length)?)?;
+        input.take(unused.into())?;
+        found += 1;
+    }
+    if pairs >= LARGE || 2 * usize::from(pairs) == found { input.end() } else { Err(Malformed) }
 }
 
 fn listpack_element<'a>(first: u8, input: &mut Input<'a>) -> Result<Element<'a>, PayloadError> {

@@ -97,13 +97,7 @@ fn skip_element(type_byte: u8, input: &mut Input<'_>) -> Result<(), PayloadError
         input.length()?;
     }
     for _ in 0..1 + usize::from(type_byte == HASH || is_stream(type_byte)) {
-        let length = match input.byte()? {
-            integer @ 0xc0..=0xc2 => 1 << (integer - 0xc0),
-            // The lengths of the compressed and of the plain string.
-            0xc3 => (input.length()?, input.length()?).0,
-            first => input.length_after(first)?,
-        };
-        input.take(length)?;
+        input.skip_string()?;
     }
     input.take(if type_byte == SORTED_SET { size_of::<f64>() } else { 0 }).map(drop)
 }

@@ -2,12 +2,14 @@
 
 use super::{
     ItemBuffer,
-    PayloadError::{self, FieldExpiry, Malformed, Module, UnknownType},
+    PayloadError::{self, FieldExpiry, Malformed, Module, TooLarge, UnknownType},
     input::{Element, Input},
-    packed::Packing::{self, Intset, Listpack, Ziplist},
+    packed::Packing::{self, Intset, Listpack, Ziplist, Zipmap},
+    put_string,
     stream_read::StreamDecoder,
 };
 use crate::collection::ValueType::{self, Hash, List, Set, SortedSet};
+use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::change::Entry;
 use clockwise_wire::limits::PAYLOAD_BYTES;
@@ -31,20 +33,29 @@ enum Encoding {
     Quicklist2,
     /// A time, then a listpack with an expiry after each value. Redis keeps this encoding when the last expiry is removed.
     ListpackWithExpiries,
+    /// All fields, then all values: in a listpack behind the number of the template, or each as a string.
+    Template { is_packed: bool },
 }
 
 /// Reads the type byte and the value, which must be all of `bytes`. A collection may have `most_bytes`.
 pub(super) fn value(bytes: &[u8], most_bytes: usize) -> Result<Entry, PayloadError> {
     let mut input = Input::new(bytes);
-    let type_byte = input.byte()?;
+    value_of_type(input.byte()?, input, most_bytes)?.ok_or(Malformed)
+}
+
+/// Reads what follows a type byte. `None`: a collection without items.
+pub(super) fn value_of_type(
+    type_byte: u8,
+    mut input: Input<'_>,
+    most_bytes: usize,
+) -> Result<Option<Entry>, PayloadError> {
     if type_byte == super::STRING {
         let bytes = Bytes::copy_from_slice(&input.string()?.into_bytes());
-        return input.end().map(|()| Entry { bytes, expires_ms: None, typed: false });
+        return input.end_of_value().map(|()| Some(Entry { bytes, expires_ms: None, typed: false }));
     }
     if super::is_stream(type_byte) {
-        return Ok(StreamDecoder::new(type_byte, most_bytes)
-            .finish(input.length()?, input)?
-            .into_entry(None));
+        let stream = StreamDecoder::new(type_byte, most_bytes).finish(input.length()?, input)?;
+        return Ok(Some(stream.into_entry(None)));
     }
     let (kind, encoding) = meaning(type_byte)?;
     let mut items = ItemBuffer::up_to(kind, most_bytes);
@@ -60,9 +71,10 @@ pub(super) fn value(bytes: &[u8], most_bytes: usize) -> Result<Entry, PayloadErr
             _ => Err(Malformed),
         })?,
         Encoding::ListpackWithExpiries => without_expiries(&mut input, &mut items)?,
+        Encoding::Template { is_packed } => with_template(&mut input, is_packed, &mut items)?,
     }
-    input.end()?;
-    Ok(items.finish()?.into_entry(None))
+    input.end_of_value()?;
+    Ok(if items.is_empty() { None } else { Some(items.finish()?.into_entry(None)) })
 }
 
 /// Fails unless the type byte is that of a collection that can be read.
@@ -78,6 +90,7 @@ fn meaning(type_byte: u8) -> Result<(ValueType, Encoding), PayloadError> {
         3 => (SortedSet, Encoding::TextScores),
         super::HASH => (Hash, Encoding::Plain),
         super::SORTED_SET => (SortedSet, Encoding::Plain),
+        9 => (Hash, Encoding::Packed(Zipmap)),
         10 => (List, Encoding::Packed(Ziplist)),
         11 => (Set, Encoding::Packed(Intset)),
         12 => (SortedSet, Encoding::Packed(Ziplist)),
@@ -88,6 +101,7 @@ fn meaning(type_byte: u8) -> Result<(ValueType, Encoding), PayloadError> {
         18 => (List, Encoding::Quicklist2),
         20 => (Set, Encoding::Packed(Listpack)),
         25 => (Hash, Encoding::ListpackWithExpiries),
+        29 | 31 => (Hash, Encoding::Template { is_packed: type_byte == 29 }),
         6 | 7 => return Err(Module),
         22..=24 => return Err(FieldExpiry),
         other => return Err(UnknownType(other)),
@@ -133,6 +147,36 @@ fn without_expiries(input: &mut Input<'_>, items: &mut ItemBuffer) -> Result<(),
         }
     })?;
     if count.is_multiple_of(3) { Ok(()) } else { Err(Malformed) }
+}
+
+fn with_template(input: &mut Input<'_>, is_packed: bool, items: &mut ItemBuffer) -> Result<(), PayloadError> {
+    let mut names = Vec::new();
+    let mut add_name = |name: Element<'_>| {
+        put_string(&mut names, &name.into_bytes());
+        if names.len() > items.most_bytes() { Err(TooLarge) } else { Ok(()) }
+    };
+    match input.length()? {
+        0 => Listpack.each(&input.packed(packed_bytes(items))?, add_name)?,
+        1 => (0..input.length()?).try_for_each(|_| add_name(input.string()?))?,
+        _ => return Err(Malformed),
+    }
+    let mut names = Input::new(&names);
+    if is_packed {
+        let mut is_first = true;
+        Listpack.each(&input.packed(packed_bytes(items))?, |value| {
+            match (core::mem::take(&mut is_first), value) {
+                (true, Element::Integer(_)) => Ok(()),
+                (true, Element::Text(_)) => Err(Malformed),
+                (false, value) => push(names.string()?, items).and_then(|()| push(value, items)),
+            }
+        })?;
+    } else {
+        while names.left() > 0 {
+            push(names.string()?, items)?;
+            push(input.string()?, items)?;
+        }
+    }
+    names.end()
 }
 
 /// Adds a string, or a score where one is due.

@@ -134,7 +134,7 @@ impl StreamDecoder {
             require_unused(&mut input)?;
             input.length().and(input.length())?;
         }
-        input.end()?;
+        input.end_of_value()?;
         Ok(self.builder.finish(&state)?)
     }
 

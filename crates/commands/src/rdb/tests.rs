@@ -88,6 +88,31 @@ fn encodings_from_before_redis_4_are_read() {
 }
 
 #[test]
+fn zipmaps_and_hashes_with_templates_are_read() {
+    let expected = Collection::pack(ValueType::Hash, [Item { key: b"f", value: b"7" }]).unwrap();
+    for value in [
+        &b"\x09\x09\x01\x01f\x01\x027..\xff"[..],
+        b"\x09\x0b\xfe\x01f\xfe\x01\0\0\0\x007\xff",
+        b"\x1d\0\x0a\x0a\0\0\0\x01\0\x81f\x02\xff\x0b\x0b\0\0\0\x02\0\x03\x01\x07\x01\xff",
+        b"\x1f\x01\x01\x01f\xc0\x07",
+    ] {
+        assert_eq!(collection_in(&signed(value.into())).as_ref(), Ok(&expected), "{value:x?}");
+    }
+    let lacks_a_value = b"\x1d\x01\x02\x01f\x01g\x0b\x0b\0\0\0\x02\0\x03\x01\x07\x01\xff";
+    assert_eq!(collection_in(&signed(lacks_a_value.into())), Err(Malformed));
+}
+
+#[test]
+fn auxiliary_fields_may_follow_a_value() {
+    for payload in golden().map(|(.., payload)| payload).chain([encode_string(b"a")]) {
+        let followed =
+            |more: &[u8]| decode(&signed([&payload[..payload.len() - FOOTER_BYTES], more].concat()));
+        assert_eq!(followed(b"\xfa\x0bmvcc-tstamp\xc0\x01"), decode(&payload));
+        assert!(followed(b"\xfa\x0bmvcc-tstamp").is_err());
+    }
+}
+
+#[test]
 fn collections_have_their_golden_bytes() {
     let score = Score::new(1.5);
     let cases: [(_, _, &[u8]); 4] = [
