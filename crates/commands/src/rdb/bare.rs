@@ -42,7 +42,11 @@ impl BareDecoder {
     /// What follows the nodes of a stream, or all of another value.
     pub fn rest(&mut self, bytes: &[u8]) -> Result<Option<Entry>, PayloadError> {
         match self.stream.take() {
-            Some(stream) => Ok(Some(stream.finish(0, Input::new(bytes))?.into_entry(None))),
+            Some(mut stream) => {
+                // Redis has saved trimmed streams with a wrong length, and 7.0 and Valkey load them.
+                stream.checks_length = false;
+                Ok(Some(stream.finish(0, Input::new(bytes))?.into_entry(None)))
+            }
             None => read::value_of_type(self.type_byte, Input::new(bytes), self.most_bytes),
         }
     }

@@ -62,11 +62,19 @@ pub(super) struct StreamDecoder {
     pub(super) builder: StreamBuilder,
     most_bytes: usize,
     name_bytes: usize,
+    /// Whether the stated length must be the number of entries.
+    pub(super) checks_length: bool,
 }
 
 impl StreamDecoder {
     pub(super) fn new(type_byte: u8, most_bytes: usize) -> StreamDecoder {
-        StreamDecoder { type_byte, builder: StreamBuilder::new(most_bytes), most_bytes, name_bytes: 0 }
+        StreamDecoder {
+            type_byte,
+            builder: StreamBuilder::new(most_bytes),
+            most_bytes,
+            name_bytes: 0,
+            checks_length: true,
+        }
     }
 
     pub(super) fn nodes(&mut self, count: usize, input: &mut Input<'_>) -> Result<(), PayloadError> {
@@ -112,8 +120,9 @@ impl StreamDecoder {
     pub(super) fn finish(mut self, nodes: usize, mut input: Input<'_>) -> Result<Collection, PayloadError> {
         self.nodes(nodes, &mut input)?;
         let (mut state, len) = (StreamState::default(), self.builder.entries);
-        require(input.length()? == len)?;
-        (state.head.last_id, state.head.entries_added) = (id(&mut input)?, len as u64);
+        let stated = input.length()?;
+        require(stated == len || !self.checks_length && i64::try_from(stated).is_ok())?;
+        (state.head.last_id, state.head.entries_added) = (id(&mut input)?, len.max(stated) as u64);
         if self.type_byte != STREAM {
             let _first_id = id(&mut input)?;
             (state.head.max_deleted_id, state.head.entries_added) = (id(&mut input)?, input.length()? as u64);
