@@ -8,6 +8,7 @@ use crate::{
 use clap::{Args, ValueEnum};
 use clockwise::settings::parse_ms;
 use clockwise_admin::client::{Client, to_json};
+use clockwise_core::limits::STRING_BYTES;
 use clockwise_wire::resp::Reply;
 use serde_json::Value;
 use std::{
@@ -153,7 +154,10 @@ impl Put {
             Some(value) => value.into_bytes(),
             None => {
                 let mut value = Vec::new();
-                io::stdin().lock().read_to_end(&mut value)?;
+                io::stdin().lock().take(STRING_BYTES as u64 + 1).read_to_end(&mut value)?;
+                if value.len() > STRING_BYTES {
+                    return Err(format!("the value is too long (at most {STRING_BYTES} bytes)").into());
+                }
                 value
             }
         };

@@ -96,10 +96,25 @@ struct LineHead {
     type_name: Option<String>,
 }
 
+pub(super) const JSON_ARRAY: &str =
+    "this is a JSON array, but each line must be one object: convert the file with `jq -c '.[]'`";
+
+/// Fails if this start of a line is an array, or an object that nothing can make right.
+pub(super) fn check_start(start: &str) -> Result<(), String> {
+    match serde_json::from_str::<LineFields>(start) {
+        _ if start.starts_with('[') => Err(JSON_ARRAY.to_owned()),
+        // An error at the last byte may come from the cut.
+        Err(error) if start.starts_with('{') && !error.is_eof() && error.column() < start.len() => {
+            Err(explain(start, &error))
+        }
+        _ => Ok(()),
+    }
+}
+
 pub(super) fn parse_entry(line: &str, target: &mut TargetDatabase) -> Result<(Entry, PartNumber), String> {
     if !line.starts_with('{') {
         return Err(if line.starts_with('[') {
-            "this is a JSON array, but each line must be one object: convert the file with `jq -c '.[]'`"
+            JSON_ARRAY
         } else {
             r#"this is not a JSON object, such as {"key":"a","value":"1"}"#
         }

@@ -7,11 +7,14 @@ use crate::{
     spooled::Spool,
 };
 use clockwise_commands::collection::ValueType;
+use clockwise_core::limits::{STRING_BYTES, VALUE_BYTES};
 
 /// A line stays whole up to this length, ...
 const WHOLE_LINE_BYTES: usize = 4 * 1024 * 1024;
 /// ... and items leave a longer one in pieces of this length.
 const PIECE_BYTES: usize = 512 * 1024;
+/// The longest item as base64.
+const STRING_CHARACTERS: isize = VALUE_BYTES.div_ceil(3) as isize * 4;
 
 /// The array or object of a collection in a line.
 #[derive(Clone, Copy)]
@@ -30,6 +33,8 @@ pub(super) struct MovedItems {
     scanned: usize,
     depth: usize,
     is_in_string: bool,
+    /// The length of the present string so far. An escape counts as one.
+    characters: isize,
     collections: usize,
     open: Option<ItemList>,
     /// The collection of each block in `spool`.
@@ -38,19 +43,26 @@ pub(super) struct MovedItems {
 }
 
 impl MovedItems {
-    /// To be called when the line has grown.
-    pub(super) fn shorten(&mut self, line: &mut Vec<u8>) {
+    /// To be called when the line has grown. Fails as soon as a string is too long for any value.
+    pub(super) fn shorten(&mut self, line: &mut Vec<u8>) -> Result<(), String> {
         if self.scanned == 0 && line.len() <= WHOLE_LINE_BYTES {
-            return;
+            return Ok(());
         }
         while let Some(&byte) = line.get(self.scanned) {
             self.scanned += 1;
             match byte {
-                b'"' => self.is_in_string = !self.is_in_string,
-                b'\\' => self.scanned += 1,
+                b'"' => (self.is_in_string, self.characters) = (!self.is_in_string, 0),
+                b'\\' => {
+                    // The four digits behind a `u` are counted next.
+                    self.characters +=
+                        if line.get(self.scanned).is_none_or(|next| *next == b'u') { -3 } else { 1 };
+                    self.scanned += 1;
+                }
                 _ if self.is_in_string => {
                     let rest = &line[self.scanned..];
-                    self.scanned += memchr::memchr2(b'"', b'\\', rest).unwrap_or(rest.len());
+                    let plain = memchr::memchr2(b'"', b'\\', rest).unwrap_or(rest.len());
+                    self.scanned += plain;
+                    self.characters += 1 + plain as isize;
                 }
                 b'[' | b'{' => self.enter(&line[..self.scanned - 1]),
                 b']' | b'}' => {
@@ -60,7 +72,11 @@ impl MovedItems {
                 b',' => self.cut(line),
                 _ => {}
             }
+            if self.characters > STRING_CHARACTERS {
+                return Err(format!("a string is too long: the limit is {STRING_BYTES} bytes"));
+            }
         }
+        Ok(())
     }
 
     fn enter(&mut self, before: &[u8]) {

@@ -1,6 +1,10 @@
 //! Splits a text file into lines, as editors and shells of any system save it.
 
-use super::{long::MovedItems, utf16::Utf8Reader};
+use super::{
+    decode::{JSON_ARRAY, check_start},
+    long::MovedItems,
+    utf16::Utf8Reader,
+};
 use clockwise_commands::limits::WHOLE_BYTES;
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -9,13 +13,13 @@ pub(super) const LINE_BYTES: usize = if cfg!(test) { 32 * 1024 * 1024 } else { 5
 /// Longest line that does not begin like an object. It ends the reading of a wrong file early.
 const STRANGE_LINE_BYTES: usize = 32 * 1024 * 1024;
 const BUFFER_BYTES: usize = 64 * 1024;
-/// The first bytes of compressed files, with the program that unpacks them.
-const PACKED: [(&[u8], &str); 4] = [
-    (b"\x1f\x8b", "zcat"),
-    (b"\x28\xb5\x2f\xfd", "zstdcat"),
-    (b"\xfd7zXZ", "xzcat"),
-    (b"PK\x03\x04", "unzip -p"),
-];
+/// A line that grows beyond this length is parsed as far as it goes, to find a wrong one before it fills the memory.
+const PREVIEW_BYTES: usize = 16 * 1024 * 1024;
+
+/// Files that were joined have byte-order marks in the middle, and DOS ends a file with Ctrl-Z.
+fn is_blank(c: char) -> bool {
+    c.is_whitespace() || matches!(c, '\u{feff}' | '\u{1a}')
+}
 
 /// Returns the lines that are not blank. A line ends with LF, CRLF or CR.
 pub(super) struct LineSplitter<R> {
@@ -63,16 +67,11 @@ impl<R: Read> LineSplitter<R> {
     }
 
     fn text(&self) -> Result<&str, String> {
-        // Files that were joined have byte-order marks in the middle, and DOS ends a file with Ctrl-Z.
-        let is_blank = |c: char| c.is_whitespace() || matches!(c, '\u{feff}' | '\u{1a}');
         std::str::from_utf8(&self.line).map(|text| text.trim_matches(is_blank)).map_err(|error| {
-            match PACKED.iter().find(|(start, _)| self.number == 1 && self.line.starts_with(start)) {
-                Some((_, program)) => format!("the file is compressed: use `{program} FILE | clockwise import -`"),
-                None => format!(
+format!(
                     "byte {} is not UTF-8: save the file as UTF-8, and give other bytes as `value_base64` or `key_base64`",
                     error.valid_up_to() + 1
-                ),
-            }
+)
         })
     }
 
@@ -82,6 +81,7 @@ impl<R: Read> LineSplitter<R> {
         self.take_moved();
         self.line.shrink_to(STRANGE_LINE_BYTES);
         self.number += 1;
+        let mut preview_bytes = PREVIEW_BYTES;
         loop {
             let buffer = match self.input.fill_buf() {
                 Ok([]) => return Ok(!self.line.is_empty()),
@@ -100,8 +100,19 @@ impl<R: Read> LineSplitter<R> {
             if self.line.len() + part.len() > most {
                 return Err(format!("the line is longer than {most} bytes"));
             }
+            if self.line.is_empty() && part.starts_with(b"[") {
+                return Err(JSON_ARRAY.to_owned());
+            }
+            self.line
+                .try_reserve(part.len())
+                .map_err(|_| "the line is too long for the memory of this process")?;
             self.line.extend_from_slice(part);
-            self.moved.shorten(&mut self.line);
+            self.moved.shorten(&mut self.line)?;
+            if self.line.len() > preview_bytes {
+                preview_bytes *= 4;
+                let valid = self.line.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+                check_start(valid.trim_start_matches(is_blank))?;
+            }
             self.follows_return = end.is_some_and(|end| buffer[end] == b'\r');
             let taken = part.len() + usize::from(end.is_some());
             self.input.consume(taken);

@@ -192,12 +192,31 @@ fn a_bad_collection_is_named_with_its_cause() {
 }
 
 #[test]
+fn a_wrong_line_is_refused_before_its_end() {
+    let long = format!("\"{}\",", "x".repeat(1 << 20)).repeat(18);
+    for (start, cause) in [
+        ("[", "JSON array"),
+        (&format!("\u{feff} [{long}"), "JSON array"),
+        (r#"{"key":"a","value":""#, "the limit is 8388608"),
+        (&format!(r#"{{"rows":[{long}"#), "unknown field `rows`"),
+    ] {
+        let message = read(start.as_bytes().chain(std::io::repeat(b'x'))).unwrap_err().message;
+        assert!(message.contains(cause), "{cause}: {message}");
+    }
+}
+
+#[test]
+fn an_escape_counts_as_one_byte_of_a_string() {
+    let line = format!(r#"{{"key":"","value":"{}{}"}}"#, "x".repeat(7 << 20), r"\u0000".repeat(1 << 20));
+    assert_eq!(read(line.as_bytes()).unwrap()[0].bytes(), 8 << 20);
+}
+
+#[test]
 fn other_encodings_and_endless_lines_are_named() {
     let cut = utf16("\u{feff}\n{\"key\":\"🦀", u16::to_le_bytes);
     for (file, cause) in [
         (&b"\n{\"key\":\"Z\xfcrich\",\"value\":\"\"}"[..], "line 2: byte 10 is not UTF-8"),
         (&cut[..cut.len() - 2], "line 2: byte 9 is not UTF-8"),
-        (b"\x1f\x8b\x08\x00", "line 1: the file is compressed"),
     ] {
         let message = read(file).unwrap_err().message;
         assert!(message.starts_with(cause), "{message}");
