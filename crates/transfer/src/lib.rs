@@ -9,7 +9,7 @@
 //! | `retry`, `error` | which failures are retried, and shared errors |
 //! | [`reader`], [`writer`], `large` | reading and writing the entries of a cluster |
 //! | [`spooled`], `parts` | large collections in temporary files; joining and dividing them |
-//! | [`lines`] | entries as JSON lines |
+//! | [`lines`], [`rdb`], [`import_file`] | entries as JSON lines; the snapshots of Redis; telling such files apart |
 //! | [`redis`], [`skipped`] | copying a running Redis; keys that are left out |
 //! | [`follow`] | keeping a cluster equal to a Redis, and comparing both |
 //! | [`progress`], [`pace`] | how far a transfer is, and how fast it may go |
@@ -21,6 +21,7 @@ pub mod cluster;
 pub mod entry;
 mod error;
 pub mod follow;
+pub mod import_file;
 mod large;
 pub mod lines;
 mod namespaces;
@@ -28,6 +29,7 @@ pub mod pace;
 mod parts;
 mod pipelines;
 pub mod progress;
+pub mod rdb;
 pub mod reader;
 pub mod redis;
 mod retry;

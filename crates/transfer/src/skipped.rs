@@ -25,13 +25,15 @@ pub enum SkipReason {
         /// The number of its fields, members or elements.
         items: u64,
     },
+    /// A listpack in a file, or the groups of a stream there, have more than this many bytes.
+    PieceTooLarge(usize),
     /// A field, value, member or element of the collection has too many bytes.
     ItemTooLong,
     /// The value needs `DUMP`, and the source gives none that can be read.
     NoDump,
     /// The hash has fields that expire.
     FieldExpiry,
-    /// The answer to `DUMP` cannot be read.
+    /// The value in a file, or the answer to `DUMP`, cannot be read.
     Encoding(PayloadError),
     /// Clockwise has no database with this number.
     Database,
@@ -45,9 +47,10 @@ impl SkipReason {
         match self {
             SkipReason::Type(_) => "type",
             SkipReason::KeyTooLong => "key_too_long",
-            SkipReason::ValueTooLong(_) | SkipReason::ItemTooLong | SkipReason::CollectionTooLarge { .. } => {
-                "value_too_long"
-            }
+            SkipReason::ValueTooLong(_)
+            | SkipReason::PieceTooLarge(_)
+            | SkipReason::ItemTooLong
+            | SkipReason::CollectionTooLarge { .. } => "value_too_long",
             SkipReason::FieldExpiry => "field_expiry",
             SkipReason::Encoding(_) | SkipReason::NoDump => "encoding",
             SkipReason::Database => "database",
@@ -69,10 +72,14 @@ impl fmt::Display for SkipReason {
             SkipReason::CollectionTooLarge { type_name, items } => {
                 write!(f, "its {type_name} of length {items} exceeds the limit of {WHOLE_BYTES} bytes")
             }
+            SkipReason::PieceTooLarge(bytes) => {
+                write!(f, "one of its items or listpacks, or its consumer groups, exceed {bytes} bytes")
+            }
             SkipReason::ItemTooLong => write!(f, "one of its items has more than {ITEM_BYTES} bytes"),
             SkipReason::FieldExpiry => {
                 f.write_str("it has fields that expire, and in Clockwise only whole keys do")
             }
+            SkipReason::Encoding(error @ PayloadError::Stream) => write!(f, "{error}"),
             SkipReason::Encoding(error) => write!(f, "its DUMP cannot be read: {error}"),
             SkipReason::NoDump => f.write_str("it needs DUMP, and the source gives none that can be read"),
             SkipReason::Database => f.write_str("databases are numbered from 0 to 15"),

@@ -1,23 +1,27 @@
-//! Imports JSON lines. A file is checked completely before a key is written; a pipe can be read only once.
+//! Imports JSON lines or an RDB file. A file is checked completely before a key is written; a pipe can be read only once.
 
-use super::{Import, summary};
+use super::{Import, skipped::SkipReport, summary};
 use crate::{
-    cli::transfer_flags::exit_code,
+    cli::transfer_flags::{INCOMPLETE, exit_code},
     out::{self, CommandResult},
 };
+use clockwise_admin::amounts::size;
 use clockwise_core::key::Database;
 use clockwise_transfer::{
-    Progress,
-    lines::{LineReader, TargetDatabase},
+    Entry, Progress, Writer, entry::now_ms, import_file, lines::TargetDatabase, rdb::FileRecord,
+    writer::Written,
 };
-use clockwise_wire::glob::Pattern;
 use std::{
     fs::File,
     io::{self, IsTerminal, Read, Seek, SeekFrom},
     os::fd::AsFd,
     path::Path,
+    process::ExitCode,
     time::Instant,
 };
+
+/// Most texts in the JSON field `left_out`. Further ones are only counted.
+const LISTED_OMISSIONS: usize = 10_000;
 
 /// A file that reports how much of it has been read.
 struct MeasuredFile<'a> {
@@ -43,7 +47,10 @@ impl Read for MeasuredFile<'_> {
 fn open(path: Option<&Path>) -> CommandResult<(File, String)> {
     let Some(path) = path.filter(|path| *path != Path::new("-")) else {
         if path.is_none() && io::stdin().is_terminal() {
-            return Err("name a file with JSON lines, pipe them in, or give --from redis://HOST:PORT".into());
+            return Err(
+                "name an RDB file or one with JSON lines, pipe it in, or give --from redis://HOST:PORT"
+                    .into(),
+            );
         }
         return Ok((io::stdin().as_fd().try_clone_to_owned()?.into(), "standard input".to_owned()));
     };
@@ -59,50 +66,144 @@ fn open(path: Option<&Path>) -> CommandResult<(File, String)> {
     Ok((file, name))
 }
 
+/// Names all that is not imported: keys, and the rest of an RDB file.
+struct FileReport {
+    keys: SkipReport,
+    omissions: usize,
+    listed: Vec<String>,
+}
+
+impl FileReport {
+    fn omit(&mut self, what: String) -> io::Result<()> {
+        self.omissions += 1;
+        if !self.keys.json {
+            return out::line(format!("Left out {what}"));
+        }
+        if self.listed.len() < LISTED_OMISSIONS {
+            self.listed.push(what);
+        }
+        Ok(())
+    }
+
+    fn is_empty(&self) -> bool {
+        self.keys.count == 0 && self.omissions == 0
+    }
+
+    fn print(mut self, mut json: serde_json::Value, mut text: String) -> io::Result<()> {
+        if self.keys.json {
+            if let more @ 1.. = self.omissions - self.listed.len() {
+                self.listed.push(format!("and {more} more"));
+            }
+            json["left_out"] = self.listed.into();
+            return self.keys.close_json(json);
+        }
+        if self.keys.count > 0 {
+            text += &format!(" Skipped {}, named above.", out::counted(self.keys.count, "key"));
+        }
+        if self.omissions > 0 {
+            text += &format!(
+                " Left out {} of the file, named above.",
+                out::counted(self.omissions as u64, "other part")
+            );
+        }
+        out::line(text)
+    }
+}
+
+fn target(flags: &Import) -> TargetDatabase {
+    match (flags.db.and_then(Database::new), flags.keyspace.server().database.and_then(Database::new)) {
+        (Some(to), _) => TargetDatabase::Moved { from: None, to },
+        (None, Some(only)) => TargetDatabase::Only(only),
+        (None, None) => TargetDatabase::AsNamed,
+    }
+}
+
+/// Counts an entry as a writer would.
+fn count(mut entry: Entry, counts: &mut Written, progress: &Progress) {
+    entry.siblings.retain(|sibling| sibling.expires_ms.is_none_or(|at_ms| at_ms > now_ms()));
+    if entry.siblings.is_empty() {
+        counts.expired += 1;
+        return;
+    }
+    if let excess @ 1.. = entry.excess_siblings() {
+        progress.warn(format!("the oldest {excess} siblings of key {} would be left out", entry.key));
+        counts.trimmed += 1;
+    }
+    counts.keys += 1;
+    counts.bytes += entry.bytes() as u64;
+    progress.add(1, entry.bytes() as u64);
+}
+
 pub(super) fn import(flags: &Import) -> CommandResult {
     let began = Instant::now();
     let (file, name) = open(flags.file.as_deref())?;
-    let cluster = flags.transfer.cluster(&flags.keyspace.server())?;
-    let database =
-        match (flags.db.and_then(Database::new), flags.keyspace.server().database.and_then(Database::new)) {
-            (Some(to), _) => TargetDatabase::Moved { from: None, to },
-            (None, Some(only)) => TargetDatabase::Only(only),
-            (None, None) => TargetDatabase::AsNamed,
-        };
+    let cluster = (!flags.check).then(|| flags.transfer.cluster(&flags.keyspace.server())).transpose()?;
     let line = flags.transfer.show_progress();
     let progress = line.progress();
-    let metadata = file.metadata()?;
-    let length = metadata.is_file().then_some(metadata.len());
-    let entries = || {
-        LineReader::new(MeasuredFile { file: &file, progress: &progress, read_bytes: 0, length }, database)
+    let length = Some(file.metadata()?).filter(|it| it.is_file()).map(|it| it.len());
+    if length == Some(0) && name.contains(".rdb") {
+        progress.warn(format!("{name} has no bytes, so it is not a complete RDB file"));
+    }
+    let records = || {
+        let input = MeasuredFile { file: &file, progress: &progress, read_bytes: 0, length };
+        import_file::records(input, target(flags), flags.pattern())
+            .map_err(|error| format!("{name}: {error}"))
     };
-    if length.is_some() {
-        progress.begin("checking");
+    progress.begin("checking");
+    if length.is_some() && !flags.check {
         let start = (&file).stream_position()?;
-        for entry in entries() {
-            let entry = entry.map_err(|error| format!("{name}, {error}. Nothing was imported"))?;
-            progress.add(1, entry.bytes() as u64);
+        for record in records()? {
+            let record = record.map_err(|error| format!("{name}, {error}. Nothing was imported"))?;
+            if let FileRecord::Entry(entry) = record {
+                progress.add(1, entry.bytes() as u64);
+            }
         }
         (&file).seek(SeekFrom::Start(start))?;
     }
-    progress.begin("importing");
-    let mut writer = flags.writer(&cluster, &progress)?;
-    let pattern = flags.pattern().map(Pattern::new);
-    for entry in entries() {
-        match entry {
-            Ok(entry) if pattern.as_ref().is_none_or(|it| it.matches(entry.key.name())) => {
-                writer.write(entry)?
-            }
-            Ok(_) => {}
-            Err(error) => {
-                let keys = out::counted(writer.finish()?.keys, "key");
-                return Err(format!("{name}, {error}. The lines before it were imported: {keys}").into());
-            }
+    progress.begin(if flags.check { "checking" } else { "importing" });
+    let mut writer = cluster.map(|cluster| flags.writer(&cluster, &progress)).transpose()?;
+    let keys = SkipReport { json: flags.json, count: 0 };
+    let (mut report, mut counts) =
+        (FileReport { keys, omissions: 0, listed: Vec::new() }, Written::default());
+    let read = records()?.try_for_each(|record| -> CommandResult<()> {
+        match record {
+            Ok(FileRecord::Entry(entry)) => match &mut writer {
+                Some(writer) => writer.write(entry)?,
+                None => count(entry, &mut counts, &progress),
+            },
+            Ok(FileRecord::Skipped(key)) => line.suspend(|| report.keys.add(&key))?,
+            Ok(FileRecord::Omission(what)) => line.suspend(|| report.omit(what))?,
+            Ok(FileRecord::Warning(warning)) => progress.warn(warning),
+            Err(error) => return Err(stop(writer.take(), format!("{name}, {error}"))?.into()),
         }
-    }
-    let written = writer.finish()?;
+        Ok(())
+    });
+    let written = read.and_then(|()| Ok(writer.map_or(Ok(counts), Writer::finish)?));
     drop(line);
+    if let Err(error) = &written
+        && flags.json
+        && report.keys.count > 0
+    {
+        report.keys.close_json(serde_json::json!({ "error": error.to_string() }))?;
+    }
+    let written = written?;
+    let code = if report.is_empty() { exit_code(&written) } else { ExitCode::from(INCOMPLETE) };
     let (json, text) = summary(written, &progress, began);
-    out::line(if flags.json { json.to_string() } else { text })?;
-    Ok(exit_code(&written))
+    report.print(json, if flags.check { checked(&written) } else { text })?;
+    Ok(code)
+}
+
+/// Completes the writes before a fault in the input, and adds them to its message.
+fn stop(writer: Option<Writer>, message: String) -> CommandResult<String> {
+    let Some(writer) = writer else { return Ok(message) };
+    Ok(format!("{message}. What came before it was imported: {}", out::counted(writer.finish()?.keys, "key")))
+}
+
+fn checked(counts: &Written) -> String {
+    let (keys, bytes) = (out::counted(counts.keys, "key"), size(counts.bytes));
+    let expired = match counts.expired {
+        0 => String::new(),
+        count => format!(", and leave out {} that had expired", out::counted(count, "key")),
+    };
+    format!("Nothing was written. An import would write {keys} ({bytes}){expired}.")
 }

@@ -29,7 +29,7 @@ use std::{ffi::OsString, os::unix::ffi::OsStringExt, path::PathBuf, time::Instan
     after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 done, except for the keys that are named."
 )]
 pub struct Import {
-    /// File with JSON lines, as `export` writes them; - is standard input [default: standard input]
+    /// RDB file, or JSON lines as `export` writes them, also gzipped; - is standard input [default: standard input]
     #[arg(conflicts_with = "from")]
     file: Option<PathBuf>,
     /// Only keys that match this glob, such as 'cart:*'

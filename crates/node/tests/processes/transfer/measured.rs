@@ -13,7 +13,7 @@ use std::{fs, thread, time::Instant};
 const MEMORY_MIB: u64 = 96;
 
 /// The peak memory of a process that runs.
-fn peak_kib_of(pid: u32) -> Option<u64> {
+pub(super) fn peak_kib_of(pid: u32) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse().ok())
 }

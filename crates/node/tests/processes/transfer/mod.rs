@@ -10,6 +10,7 @@ mod measured;
 mod moments;
 mod moving;
 mod namespaces;
+mod rdb_files;
 mod streams;
 mod workload;
 

@@ -1,0 +1,103 @@
+//! Recognises the input of an import by its first bytes, and unpacks gzip.
+
+use crate::{
+    Error, ErrorKind, Result,
+    lines::{LineReader, TargetDatabase},
+    rdb::{self, FileRecord, RdbReader},
+};
+use bytes::Bytes;
+use clockwise_wire::glob::Pattern;
+use flate2::bufread::MultiGzDecoder;
+use std::io::{self, BufReader, Cursor, Read, Take};
+
+const GZIP: &[u8] = b"\x1f\x8b";
+/// The first bytes of compressed files, with the program that unpacks them.
+const PACKED: [(&[u8], &str); 7] = [
+    (GZIP, "zcat"),
+    (b"\x28\xb5\x2f\xfd", "zstdcat"),
+    (b"\xfd7zXZ", "xzcat"),
+    (b"BZh", "bzcat"),
+    (b"\x04\x22\x4d\x18", "lz4cat"),
+    (b"7z\xbc\xaf", "7z e -so"),
+    (b"PK\x03\x04", "unzip -p"),
+];
+/// The bytes that tell all formats apart. In a tar archive they end with [`TAR`].
+const HEAD_BYTES: u64 = 262;
+const TAR: &[u8] = b"\0ustar";
+
+/// Unpacks gzip, and says where that fails.
+struct GzipReader<R>(MultiGzDecoder<Take<BufReader<R>>>);
+
+impl<R: Read> Read for GzipReader<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer).map_err(|error| {
+            let position = u64::MAX - self.0.get_ref().limit();
+            let fault = match error.kind() {
+                _ if error.raw_os_error().is_some() => return error,
+                io::ErrorKind::UnexpectedEof => "is cut off at",
+                _ => "is damaged before",
+            };
+            io::Error::other(format!("the gzip file {fault} its byte {position}"))
+        })
+    }
+}
+
+/// The records of JSON lines or of an RDB file, without the keys that do not match `pattern`. Stop at the first error.
+pub fn records<'a>(
+    input: impl Read + 'a,
+    target: TargetDatabase,
+    pattern: Option<Bytes>,
+) -> Result<Box<dyn Iterator<Item = Result<FileRecord>> + 'a>> {
+    read(Box::new(input), target, pattern.map(Pattern::new))
+}
+
+/// Not generic, so that the readers are compiled with this crate's optimisation and not with the caller's.
+fn read<'a>(
+    mut input: Box<dyn Read + 'a>,
+    target: TargetDatabase,
+    pattern: Option<Pattern>,
+) -> Result<Box<dyn Iterator<Item = Result<FileRecord>> + 'a>> {
+    let invalid = |message| Error { kind: ErrorKind::Invalid, message };
+    let mut head = read_head(&mut input).map_err(|error| invalid(error.to_string()))?;
+    if head.starts_with(GZIP) {
+        let packed = BufReader::new(Cursor::new(head).chain(input)).take(u64::MAX);
+        input = Box::new(GzipReader(MultiGzDecoder::new(packed)));
+        head = read_head(&mut input).map_err(|error| invalid(error.to_string()))?;
+    }
+    let is_rdb = rdb::begins_file(&head);
+    if let Some(advice) = other_format(&head).filter(|_| !is_rdb) {
+        return Err(invalid(advice));
+    }
+    let input = Cursor::new(head).chain(input);
+    if is_rdb {
+        return Ok(Box::new(RdbReader::new(Box::new(input), target, pattern)));
+    }
+    let selected = LineReader::new(input, target).filter(move |line| match (line, &pattern) {
+        (Ok(entry), Some(pattern)) => pattern.matches(entry.key.name()),
+        _ => true,
+    });
+    Ok(Box::new(selected.map(|line| line.map(FileRecord::Entry))))
+}
+
+fn read_head(input: &mut dyn Read) -> io::Result<Vec<u8>> {
+    let mut head = Vec::new();
+    input.take(1).read_to_end(&mut head)?;
+    // A line from a slow pipe must not wait for the next one.
+    if !matches!(head[..], [] | [b'{']) {
+        input.take(HEAD_BYTES - 1).read_to_end(&mut head)?;
+    }
+    Ok(head)
+}
+
+/// What to do with a file of a known format that is not read.
+fn other_format(head: &[u8]) -> Option<String> {
+    if let Some((_, program)) = PACKED.iter().find(|(start, _)| head.starts_with(start)) {
+        return Some(format!("the file is compressed: use `{program} FILE | clockwise import -`"));
+    }
+    if head.ends_with(TAR) {
+        return Some("this is a tar archive: use `tar -xOf FILE MEMBER | clockwise import -`".to_owned());
+    }
+    let is_manifest = head.starts_with(b"file ") && memchr::memmem::find(head, b" seq ").is_some();
+    (is_manifest || rdb::begins_commands(head))
+        .then(|| format!("this is an append-only file (AOF) of Redis, or its manifest: {}", rdb::AOF_ADVICE))
+}
