@@ -1,6 +1,10 @@
 //! TLS for the blocking client of the command line and of automatic scaling.
 
-use crate::{CertifiedPair, PemFile, provider, secret_key};
+use crate::{
+    CertifiedPair, PemFile,
+    foreign::{CertificateCheck, ForeignTrust, ForeignVerifier, TlsAdvice, server_name},
+    provider, secret_key,
+};
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, ClientConnection, DigitallySignedStruct, Error,
     RootCertStore, SignatureScheme, StreamOwned,
@@ -27,6 +31,7 @@ pub struct Connector {
     verifier: Arc<Verifier>,
     identity: Option<Arc<SingleCertAndKey>>,
     only_tls13: bool,
+    foreign: Option<Arc<ForeignTrust>>,
 }
 
 // The key stays out of messages.
@@ -44,19 +49,37 @@ impl Connector {
         roots.add_parsable_certificates(trusted.iter().cloned());
         let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
         let chains = chains.map_err(|_| NO_ROOTS)?;
+        Connector::with(Verifier::Trusting { chains, trusted }, identity)
+    }
+
+    /// Like [`new`](Connector::new), for a Redis.
+    pub fn foreign(
+        ca: Option<&Path>,
+        identity: Option<(&Path, &Path)>,
+        trust: ForeignTrust,
+    ) -> Result<Connector, String> {
+        if trust.sni.as_deref().is_some_and(|name| server_name(name).is_err()) {
+            return Err(format!("{}-sni takes a host name, without a port or a wildcard", trust.flag));
+        }
+        let connector = match trust.check {
+            CertificateCheck::Full | CertificateCheck::Authority => Connector::new(ca, identity)?,
+            CertificateCheck::Pinned(_) | CertificateCheck::Skipped => {
+                Connector::with(Verifier::Any, identity)?
+            }
+        };
+        Ok(Connector { foreign: Some(Arc::new(trust)), ..connector })
+    }
+
+    fn with(verifier: Verifier, identity: Option<(&Path, &Path)>) -> Result<Connector, String> {
         let pair = identity.map(|(certificate, key)| CertifiedPair::read(certificate, key)).transpose();
         let identity = pair.map_err(|why| format!("--cert and --key: {why}"))?.map(|pair| pair.resolver());
-        Ok(Connector {
-            verifier: Arc::new(Verifier::Trusting { chains, trusted }),
-            identity,
-            only_tls13: false,
-        })
+        Ok(Connector { verifier: Arc::new(verifier), identity, only_tls13: false, foreign: None })
     }
 
     /// Accepts any certificate. Only for a caller that checks the server in another way: by a proof of the cluster secret
     /// that covers the [`channel_binding`].
     pub fn unverified() -> Connector {
-        Connector { verifier: Arc::new(Verifier::Any), identity: None, only_tls13: true }
+        Connector { verifier: Arc::new(Verifier::Any), identity: None, only_tls13: true, foreign: None }
     }
 
     /// The connector for a login by this cluster secret. Without a certificate of its own it shows the one that follows from
@@ -64,20 +87,32 @@ impl Connector {
     pub fn for_secret(&self, secret: &[u8]) -> Connector {
         let identity =
             self.identity.clone().unwrap_or_else(|| Arc::new(secret_key::certified(secret).into()));
-        Connector { verifier: self.verifier.clone(), identity: Some(identity), only_tls13: true }
+        Connector { identity: Some(identity), only_tls13: true, ..self.clone() }
+    }
+
+    /// The name to ask `host` for, and the check of its certificate.
+    fn verifier_for(&self, host: &str) -> io::Result<(ServerName<'static>, Arc<dyn ServerCertVerifier>)> {
+        let standard = self.verifier.clone();
+        let Some(trust) = self.foreign.clone() else { return Ok((server_name(host)?, standard)) };
+        let authorities = match &*standard {
+            Verifier::Trusting { trusted, .. } => trusted.clone(),
+            Verifier::Any => Vec::new(),
+        };
+        Ok((
+            trust.name_for(host)?,
+            Arc::new(ForeignVerifier { trust, dialed: host.to_owned(), standard, authorities }),
+        ))
     }
 
     /// Does the handshake with `host`, a name or an IP address. Each read takes up to the timeout of the socket.
     pub fn connect(&self, host: &str, mut socket: TcpStream) -> io::Result<Stream> {
-        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(|_| {
-            io::Error::new(io::ErrorKind::InvalidInput, "no certificate can be valid for this host name")
-        })?;
+        let (name, verifier) = self.verifier_for(host)?;
         let versions = if self.only_tls13 { &[&rustls::version::TLS13] } else { rustls::DEFAULT_VERSIONS };
         let builder = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(versions)
             .expect("ring supports TLS 1.2 and 1.3")
             .dangerous()
-            .with_custom_certificate_verifier(self.verifier.clone());
+            .with_custom_certificate_verifier(verifier);
         let mut config = match self.identity.clone() {
             Some(identity) => builder.with_client_cert_resolver(identity),
             None => builder.with_no_client_auth(),
@@ -85,7 +120,10 @@ impl Connector {
         config.resumption = Resumption::disabled();
         let mut connection = ClientConnection::new(Arc::new(config), name).map_err(io::Error::other)?;
         while connection.is_handshaking() {
-            connection.complete_io(&mut socket)?;
+            connection.complete_io(&mut socket).map_err(|error| match &self.foreign {
+                Some(trust) => trust.reword(error),
+                None => error,
+            })?;
         }
         Ok(StreamOwned::new(connection, socket))
     }
@@ -113,6 +151,7 @@ pub fn explain(error: &io::Error) -> Option<String> {
     use AlertDescription as Alert;
     Some(match error.get_ref()?.downcast_ref::<Error>()? {
         Error::InvalidCertificate(why) => explain_certificate(why),
+        Error::Other(other) if other.0.is::<TlsAdvice>() => other.0.to_string(),
         Error::InvalidMessage(_) => {
             "this port does not speak TLS: connect without rediss://, --tls, --cacert and --cert, or start the server with \
              --tls-cert-file"

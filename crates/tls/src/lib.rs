@@ -9,12 +9,14 @@
 //! | [`peer`] | the configuration of links between servers |
 //! | [`server`] | the configuration of the ports for clients |
 //! | [`client`] | TLS for the command line, and its errors in words |
+//! | [`foreign`] | trust in the certificate of a Redis |
 //! | [`secret_key`] | the client certificate that follows from the cluster secret |
 #![forbid(unsafe_code)]
 
 mod authority;
 pub mod client;
 mod facts;
+pub mod foreign;
 mod key_pair;
 pub mod peer;
 mod pem;
