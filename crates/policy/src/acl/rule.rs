@@ -160,7 +160,7 @@ fn parse_key_permission(text: &[u8]) -> Result<Rule, &'static str> {
     Ok(Rule::Keys(parse_pattern(&text[tilde + 1..])?, access))
 }
 
-/// Refuses a name that neither Clockwise nor Redis 7 knows.
+/// Refuses a name that neither Clockwise nor Redis knows.
 fn check_target(rule: &CommandRule) -> Result<(), &'static str> {
     let is_command = |name: &[u8]| catalog::number(name).is_some() || redis_commands::has(name);
     let target = &rule.target[..];
@@ -173,7 +173,7 @@ fn check_target(rule: &CommandRule) -> Result<(), &'static str> {
     let has_subcommands = find(command).is_some_and(|spec| !spec.subcommands.is_empty())
         || redis_commands::has_subcommands(command);
     match () {
-        () if !is_command(command) => Err(UNKNOWN),
+        () if !is_command(command) || command.starts_with(b"@") => Err(UNKNOWN),
         () if command.contains(&b'|') => Err("Allowing first-arg of a subcommand is not supported"),
         () if argument.is_empty() || has_space(argument) => Err(SYNTAX),
         () if has_subcommands => Err(UNKNOWN),
