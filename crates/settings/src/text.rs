@@ -8,10 +8,11 @@ pub fn read_text(path: &Path, most_bytes: u64) -> Result<String, String> {
     if length > most_bytes {
         return Err(format!("it has {length} bytes, and {most_bytes} are the most"));
     }
-    decode(std::fs::read(path).map_err(|error| error.to_string())?)
+    decode_text(std::fs::read(path).map_err(|error| error.to_string())?)
 }
 
-fn decode(bytes: Vec<u8>) -> Result<String, String> {
+/// Like [`read_text`], for the bytes of a file.
+pub fn decode_text(bytes: Vec<u8>) -> Result<String, String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> =
             bytes[2..].chunks(2).map(|pair| unit([pair[0], *pair.get(1).unwrap_or(&0)])).collect();
@@ -37,7 +38,7 @@ fn decode(bytes: Vec<u8>) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::decode;
+    use super::decode_text;
 
     #[test]
     fn byte_order_marks_decide_and_nothing_is_guessed() {
@@ -46,10 +47,10 @@ mod tests {
         let big: Vec<u8> = [0xfe, 0xff].into_iter().chain(units().flat_map(u16::to_be_bytes)).collect();
         let marked = "\u{feff}rack = \"é\"".as_bytes().to_vec();
         for bytes in [little, big, marked] {
-            assert_eq!(decode(bytes).as_deref(), Ok("rack = \"é\""));
+            assert_eq!(decode_text(bytes).as_deref(), Ok("rack = \"é\""));
         }
-        let latin = decode(b"port = 1\nrack = \"\xe9\"".to_vec()).unwrap_err();
+        let latin = decode_text(b"port = 1\nrack = \"\xe9\"".to_vec()).unwrap_err();
         assert!(latin.contains("line 2") && latin.contains("UTF-8"), "{latin}");
-        assert!(decode(units().flat_map(u16::to_le_bytes).collect()).unwrap_err().contains("UTF-16"));
+        assert!(decode_text(units().flat_map(u16::to_le_bytes).collect()).unwrap_err().contains("UTF-16"));
     }
 }

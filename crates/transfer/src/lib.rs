@@ -13,9 +13,11 @@
 //! | [`redis`], [`skipped`] | copying a running Redis; keys that are left out |
 //! | [`follow`] | keeping a cluster equal to a Redis, and comparing both |
 //! | [`progress`], [`pace`] | how far a transfer is, and how fast it may go |
+//! | [`to_redis`], [`acl_file`] | writing entries to a Redis; reading the users of one |
 //! | [`backup`], [`storage`], [`utc`] | backups of a cluster; folders and S3; times as text |
 #![forbid(unsafe_code)]
 
+pub mod acl_file;
 pub mod backup;
 pub mod cluster;
 pub mod entry;
@@ -37,6 +39,7 @@ pub mod skipped;
 mod slot_map;
 pub mod spooled;
 pub mod storage;
+pub mod to_redis;
 pub mod utc;
 pub mod writer;
 

@@ -14,6 +14,10 @@ use std::{fmt, io};
 pub enum SkipReason {
     /// The value has this type, which Clockwise lacks.
     Type(String),
+    /// The key has this many siblings, and a Redis takes one value.
+    Siblings(usize),
+    /// The Redis that is written gave this error.
+    Refused(String),
     /// The name has too many bytes.
     KeyTooLong,
     /// The value has this many bytes.
@@ -46,6 +50,8 @@ impl SkipReason {
     pub fn code(&self) -> &'static str {
         match self {
             SkipReason::Type(_) => "type",
+            SkipReason::Siblings(_) => "siblings",
+            SkipReason::Refused(_) => "refused",
             SkipReason::KeyTooLong => "key_too_long",
             SkipReason::ValueTooLong(_)
             | SkipReason::PieceTooLarge(_)
@@ -65,6 +71,8 @@ impl fmt::Display for SkipReason {
             SkipReason::Type(name) => {
                 write!(f, "its type is {}, which Clockwise does not have", name.escape_debug())
             }
+            SkipReason::Siblings(count) => write!(f, "only the newest of its {count} siblings is written"),
+            SkipReason::Refused(reply) => write!(f, "the target refuses it: {reply}"),
             SkipReason::KeyTooLong => write!(f, "its name has more than {KEY_BYTES} bytes"),
             SkipReason::ValueTooLong(bytes) => {
                 write!(f, "its value has {bytes} bytes, and the limit is {STRING_BYTES}")

@@ -22,6 +22,7 @@ mod man_pages;
 mod meet;
 mod namespace;
 mod progress_line;
+mod redis_login;
 mod rejoin;
 mod rejoin_if_empty;
 mod restore;

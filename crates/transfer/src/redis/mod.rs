@@ -3,6 +3,7 @@
 //! A thread reads the source while the caller's thread writes. The copy is no snapshot: each key is as it was when it was read.
 
 pub(crate) mod changes;
+pub mod check;
 mod feed;
 mod plain;
 mod server;

@@ -1,9 +1,10 @@
 //! `clockwise import`: writes keys from JSON lines or from a Redis into a cluster.
 
+mod check;
 mod file;
 mod follow;
 mod redis;
-mod skipped;
+pub(super) mod skipped;
 mod source;
 mod verify;
 
@@ -66,6 +67,7 @@ impl Import {
     /// Imports, and prints the result.
     pub fn run(self) -> CommandResult {
         match &self.source.from {
+            Some(url) if self.check => check::check(&self, url),
             Some(url) => redis::import(&self, url),
             None => file::import(&self),
         }

@@ -41,6 +41,8 @@ pub(super) fn import(flags: &Import, url: &str) -> CommandResult {
 fn copy(flags: &Import, source: &RedisSource, cluster: &Cluster, began: Instant) -> CommandResult {
     let line = flags.transfer.show_progress();
     let progress = line.progress();
+    source.warn_of_leftovers(&progress);
+    line.print_warnings();
     progress.begin("copying");
     let mut writer = flags.writer(cluster, &progress)?;
     let mut report = SkipReport { json: flags.json, count: 0 };
@@ -62,13 +64,7 @@ fn copy(flags: &Import, source: &RedisSource, cluster: &Cluster, began: Instant)
         })
     };
     drop(line);
-    if let Err(error) = &written
-        && flags.json
-        && report.count > 0
-    {
-        report.close_json(serde_json::json!({ "error": error.message }))?;
-    }
-    let Mirrored { written, deleted, extra } = written?;
+    let Mirrored { written, deleted, extra } = report.unless_failed(written)?;
     let (mut json, mut text) = summary(written, &progress, began);
     if flags.follow || flags.delete_extra {
         (json["deleted"], json["extra"]) = (deleted.into(), extra.into());

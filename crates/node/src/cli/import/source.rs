@@ -1,14 +1,13 @@
 //! The flags that name a Redis and the login there.
 
-use crate::{flags::read_secret_file, out::CommandResult};
+use crate::{
+    cli::redis_login::{RedisLogin, TlsVerify, parse_redis_url},
+    out::CommandResult,
+};
 use clap::Args;
 use clockwise_admin::{Credentials, address::ServerList};
-use clockwise_tls::client::Connector;
+use clockwise_tls::foreign::Fingerprint;
 use std::path::PathBuf;
-
-const REDIS_PORT: u16 = 6379;
-/// The variable for the password of the source. It has no flag, because others on a machine can see flags.
-const PASSWORD_VARIABLE: &str = "CLOCKWISE_FROM_PASSWORD";
 
 /// The Redis to copy, and how to log in there.
 #[derive(Args)]
@@ -32,35 +31,38 @@ pub(super) struct SourceFlags {
     /// Private key of --from-cert, as PEM [default: the file of --from-cert]
     #[arg(long, value_name = "FILE", requires = "from_cert")]
     from_key: Option<PathBuf>,
+    /// Name to ask the source for in TLS, and to accept in its certificate [default: the host of --from]
+    #[arg(long, value_name = "NAME", requires = "from")]
+    from_sni: Option<String>,
+    /// What to check in the certificate of the source: CA and name, only the CA, or nothing [default: full]
+    #[arg(long, value_name = "WHAT", requires = "from")]
+    from_tls_verify: Option<TlsVerify>,
+    /// Trust only the certificate with this SHA-256, instead of a CA. Repeat the flag for more
+    #[arg(long, value_name = "HEX", requires = "from", conflicts_with_all = ["from_cacert", "from_tls_verify"])]
+    from_fingerprint: Vec<Fingerprint>,
 }
 
 impl SourceFlags {
     /// The login for the source. That of the cluster is never sent there.
     pub(super) fn credentials(&self, url: &ServerList) -> CommandResult<Credentials> {
-        let password = match &self.from_password_file {
-            Some(file) => Some(read_secret_file("--from-password-file", file)?),
-            None => url.password.clone().or_else(|| std::env::var(PASSWORD_VARIABLE).ok()),
+        let login = RedisLogin {
+            flag: "--from",
+            password_variable: "CLOCKWISE_FROM_PASSWORD",
+            user: self.from_user.as_deref(),
+            password_file: self.from_password_file.as_deref(),
+            cacert: self.from_cacert.as_deref(),
+            cert: self.from_cert.as_deref(),
+            key: self.from_key.as_deref(),
+            sni: self.from_sni.as_deref(),
+            tls_verify: self.from_tls_verify,
+            fingerprints: &self.from_fingerprint,
         };
-        let (user, password) =
-            (self.from_user.clone().or(url.user.clone()), password.filter(|it| !it.is_empty()));
-        if user.is_some() && password.is_none() {
-            return Err("a user of the source needs a password: give --from-password-file FILE".into());
-        }
-        let identity = self.from_cert.as_deref().map(|cert| (cert, self.from_key.as_deref().unwrap_or(cert)));
-        let has_tls = url.tls == Some(true) || self.from_cacert.is_some() || identity.is_some();
-        let tls = has_tls.then(|| Connector::new(self.from_cacert.as_deref(), identity)).transpose()?;
-        Ok(Credentials { user, password, tls, ..Credentials::default() })
+        login.credentials(url)
     }
 }
 
-/// Parses the URL of one server, whose port may be left out. The error does not show the URL.
-pub(super) fn parse_url(url: &str) -> Result<ServerList, &'static str> {
-    let host_start = url.rfind('@').map(|at| at + 1).or(url.find("://").map(|at| at + 3)).unwrap_or(0);
-    let (head, path) = url.split_at(url[host_start..].find('/').map_or(url.len(), |at| host_start + at));
-    let parsed = ServerList::parse(url).or_else(|_| ServerList::parse(&format!("{head}:{REDIS_PORT}{path}")));
-    parsed.ok().filter(|list| list.servers.len() == 1).ok_or(
-        "--from takes one server as redis[s]://HOST:PORT, optionally with USER:PASSWORD@ before the host and a database from /0 to /15",
-    )
+pub(super) fn parse_url(url: &str) -> Result<ServerList, String> {
+    parse_redis_url("--from", url)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 
 mod accounts;
 mod administrator;
+mod import;
 mod pages;
 pub(super) mod secret;
 
@@ -36,6 +37,8 @@ pub struct UserCommands {
 enum UserCommand {
     /// Create a user with a role, and print a generated password
     Add(Add),
+    /// Create the users of a Redis from its ACL file, its redis.conf or the output of ACL LIST
+    Import(import::ImportUsers),
     /// Remove a user, and close that user's connections
     Remove(Named),
     /// Show all users
@@ -153,6 +156,7 @@ impl UserCommands {
     pub fn run(self) -> CommandResult {
         match self.command {
             UserCommand::Add(add) => add.run()?,
+            UserCommand::Import(import) => return import.run(),
             UserCommand::Remove(Named { name, report }) => remove(&name, &report)?,
             UserCommand::List(report) => {
                 let all = Accounts::new(report.server.connect()?).list()?;

@@ -8,6 +8,7 @@ use crate::{
     flags::ReportFlags,
     out::{self, CommandResult, columns},
 };
+use clockwise_admin::error::Error;
 use clockwise_policy::Role;
 use serde_json::{Value, json};
 
@@ -29,17 +30,20 @@ impl Report<'_> {
             Some(password) => format!("{}\npassword, shown only this once: {password}", self.text),
             None => self.text,
         })?;
-        match lacking {
-            Ok(members) if members.is_empty() => {}
-            Ok(members) => out::complain(&format!(
-                "warning: the change has not reached {}, where the old users count until it does: see `clockwise status`",
-                members.join(", ")
-            )),
-            Err(why) => {
-                out::complain(&format!("warning: it is not known which servers have the change: {why}"))
-            }
-        }
+        warn_of_lacking(lacking);
         Ok(())
+    }
+}
+
+/// Names the servers that lack the newest change.
+pub(super) fn warn_of_lacking(lacking: Result<Vec<String>, Error>) {
+    match lacking {
+        Ok(members) if members.is_empty() => {}
+        Ok(members) => out::complain(&format!(
+            "warning: the change has not reached {}, where the old users count until it does: see `clockwise status`",
+            members.join(", ")
+        )),
+        Err(why) => out::complain(&format!("warning: it is not known which servers have the change: {why}")),
     }
 }
 

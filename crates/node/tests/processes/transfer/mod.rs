@@ -1,5 +1,7 @@
 //! `clockwise export` and `import`, and the reader and writer below them.
 
+mod acl_files;
+mod checking;
 mod collections;
 mod failures;
 mod files;
@@ -12,6 +14,7 @@ mod moving;
 mod namespaces;
 mod rdb_files;
 mod streams;
+mod to_redis;
 mod workload;
 
 use crate::harness::{Finished, Pipe, TestCluster, clockwise, eventually, finish};

@@ -1,4 +1,7 @@
-//! `clockwise export`: writes the keys of a cluster as JSON lines.
+//! `clockwise export`: writes the keys of a cluster as JSON lines, or to a Redis.
+
+mod redis;
+mod target;
 
 use super::{progress_line::ProgressLine, transfer_flags::TransferFlags};
 use crate::{
@@ -11,11 +14,11 @@ use clockwise::stderr;
 use clockwise_admin::amounts::{size, span};
 use clockwise_core::key::Database;
 use clockwise_transfer::{
-    Reader,
+    Cluster, Progress, Reader,
     lines::write_entry,
     reader::{ALL, ReadOptions},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     error::Error,
     ffi::OsString,
@@ -31,8 +34,12 @@ const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The flags of `export`.
 #[derive(Args)]
+#[command(
+    after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage, 3 done with --to, except for what is named."
+)]
 pub struct Export {
-    /// File to write. It appears only when it is complete [default: standard output]
+    /// File to write, as JSON lines. It appears only when it is complete [default: standard output]
+    #[arg(conflicts_with = "to")]
     file: Option<PathBuf>,
     /// Only keys that match this glob, such as 'cart:*'
     #[arg(long = "match", value_name = "PATTERN")]
@@ -40,13 +47,15 @@ pub struct Export {
     /// Only this database [default: the one in the URL of --server, else all]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(..Database::COUNT as i64))]
     db: Option<u8>,
-    /// Print the summary as JSON. Without a file it goes to standard error
+    /// Print the summary as JSON. Without a file or --to it goes to standard error
     #[arg(long)]
     json: bool,
     #[command(flatten)]
     transfer: TransferFlags,
     #[command(flatten)]
     keyspace: KeyspaceFlags,
+    #[command(flatten)]
+    target: target::TargetFlags,
 }
 
 /// Keys, and the bytes of their names and values.
@@ -55,28 +64,27 @@ type Exported = (u64, u64);
 impl Export {
     /// Reads the cluster, and prints a summary.
     pub fn run(self) -> CommandResult {
+        if let Some(url) = &self.target.to {
+            return redis::export(&self, url);
+        }
         let began = Instant::now();
         let file = self.file.as_deref().filter(|file| *file != Path::new("-"));
         if file.is_some_and(|file| file.to_string_lossy().contains("://")) {
-            return Err("`export` writes a local file. Name the cluster with --server, or see `clockwise backup --to`".into());
+            return Err("`export` writes a local file. Name the cluster with --server and a Redis with --to, or see `clockwise backup --to`".into());
         }
         let cluster = self.transfer.cluster(&self.keyspace.server())?;
-        let left_out = cluster.other_namespaces()?;
         // The line would be mixed into the keys.
         let is_hidden = file.is_none() && io::stdout().is_terminal();
         let line = if is_hidden { ProgressLine::start(false) } else { self.transfer.show_progress() };
-        let pattern = self.pattern.clone().map(|pattern| Bytes::from(pattern.into_vec()));
         let progress = line.progress();
-        if !left_out.is_empty() {
+        if let Some(file) = file.filter(|file| is_named_like_a_redis_file(file)) {
             progress.warn(format!(
-                "these namespaces are left out: {}. Export each with --namespace",
-                left_out.join(", ")
+                "{} gets JSON lines, which Redis cannot load. To fill a Redis, use `export --to redis://HOST:PORT`",
+                file.display()
             ));
         }
-        progress.begin("exporting");
-        let reader = Reader::new(&cluster, ReadOptions { pattern, pace: self.transfer.pace(), progress });
-        let reader = reader.only(self.db.or(self.keyspace.server().database).and_then(Database::new));
-        let (keys, bytes) = match file {
+        let reader = self.reader(&cluster, line.progress())?;
+        let exported = match file {
             Some(file) => {
                 to_file(&reader, file).map_err(|error| named(error, &file.display().to_string()))?
             }
@@ -86,22 +94,47 @@ impl Export {
                 written => written.map_err(|error| named(error, "standard output"))?,
             },
         };
-        let warnings = line.progress().warnings();
         drop(line);
-        let elapsed_ms = began.elapsed().as_millis() as u64;
-        let summary = match self.json {
-            true => json!({ "keys": keys, "bytes": bytes, "elapsed_ms": elapsed_ms, "warnings": warnings })
-                .to_string(),
-            false => {
-                format!("Exported {} ({}) in {}.", out::counted(keys, "key"), size(bytes), span(elapsed_ms))
-            }
-        };
+        let (json, text) = summary(exported, &progress, began);
+        let summary = if self.json { json.to_string() } else { text };
         if file.is_some_and(|file| !is_stream(file)) {
             return out::done(summary);
         }
         stderr::write_line(&summary);
         Ok(ExitCode::SUCCESS)
     }
+
+    fn database(&self) -> Option<Database> {
+        self.db.or(self.keyspace.server().database).and_then(Database::new)
+    }
+
+    fn reader(&self, cluster: &Cluster, progress: Progress) -> CommandResult<Reader> {
+        let left_out = cluster.other_namespaces()?;
+        if !left_out.is_empty() {
+            progress.warn(format!(
+                "these namespaces are left out: {}. Export each with --namespace",
+                left_out.join(", ")
+            ));
+        }
+        progress.begin("exporting");
+        let pattern = self.pattern.clone().map(|pattern| Bytes::from(pattern.into_vec()));
+        Ok(Reader::new(cluster, ReadOptions { pattern, pace: self.transfer.pace(), progress })
+            .only(self.database()))
+    }
+}
+
+/// The result of an export as JSON, and as a sentence.
+fn summary((keys, bytes): Exported, progress: &Progress, began: Instant) -> (Value, String) {
+    let elapsed_ms = began.elapsed().as_millis() as u64;
+    (
+        json!({ "keys": keys, "bytes": bytes, "elapsed_ms": elapsed_ms, "warnings": progress.warnings() }),
+        format!("Exported {} ({}) in {}.", out::counted(keys, "key"), size(bytes), span(elapsed_ms)),
+    )
+}
+
+fn is_named_like_a_redis_file(file: &Path) -> bool {
+    let name = file.to_string_lossy().to_lowercase();
+    [".rdb", ".aof"].iter().any(|end| name.trim_end_matches(".gz").ends_with(end))
 }
 
 fn is_broken_pipe(error: &(dyn Error + 'static)) -> bool {

@@ -1,0 +1,208 @@
+//! Sends keys in one pipeline for each master, and repeats those without a reply.
+
+use super::{
+    commands::{CommandBuffer, RedisVersion},
+    staged::StagedWrite,
+    target::{RedisTarget, TargetRoute},
+};
+use crate::{
+    Cluster, Entry, Error, ErrorKind, Key, Progress, Result, Sibling,
+    entry::Database,
+    error::within,
+    retry::Setback,
+    skipped::{SkipReason, SkippedKey},
+};
+use clockwise_admin::amounts::span;
+use std::{
+    collections::BTreeMap,
+    io, thread,
+    time::{Duration, Instant},
+};
+
+/// A batch ends when its commands have this size.
+const BATCH_BYTES: usize = 512 * 1024;
+/// The largest collection that is written in one transaction.
+const TRANSACTION_BYTES: usize = 1024 * 1024;
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// Replies of Redis while a slot moves or a master changes, besides those that Clockwise has too.
+const PASSING: [&str; 4] = ["ASK ", "MASTERDOWN", "NOREPLICAS", "READONLY"];
+
+/// What a [`RedisWriter`] has written.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct SentToRedis {
+    /// Keys that the target has acknowledged.
+    pub keys: u64,
+    /// Bytes of their names and values.
+    pub bytes: u64,
+    /// The target may have lost some of them. A warning says why.
+    pub may_lack_keys: bool,
+}
+
+/// A key on its way.
+struct OutgoingKey {
+    /// As the target names it.
+    key: Key,
+    source_database: u8,
+    siblings: usize,
+    bytes: usize,
+}
+
+/// Writes entries to a Redis.
+pub struct RedisWriter<'a> {
+    target: RedisTarget,
+    version: RedisVersion,
+    database: Option<Database>,
+    patience: Duration,
+    progress: Progress,
+    skip: &'a mut dyn FnMut(SkippedKey) -> io::Result<()>,
+    batch: Vec<(OutgoingKey, CommandBuffer)>,
+    batch_bytes: usize,
+    failing_since: Option<Instant>,
+    sent: SentToRedis,
+}
+
+impl<'a> RedisWriter<'a> {
+    /// A writer that retries as long as `source` does. All keys go to `database`, if there is one. `skip` gets the keys that are
+    /// not written whole.
+    pub fn new(
+        target: RedisTarget,
+        database: Option<Database>,
+        source: &Cluster,
+        progress: Progress,
+        skip: &'a mut dyn FnMut(SkippedKey) -> io::Result<()>,
+    ) -> Self {
+        let (version, patience, sent) = (target.version(), source.patience(), SentToRedis::default());
+        RedisWriter {
+            target,
+            version,
+            database,
+            patience,
+            progress,
+            skip,
+            batch: Vec::new(),
+            batch_bytes: 0,
+            failing_since: None,
+            sent,
+        }
+    }
+
+    /// Replaces the key with its newest value, now or with the next batch.
+    pub fn write(&mut self, Entry { key, siblings }: Entry) -> Result<()> {
+        let Some(newest) = siblings.last() else { return Ok(()) };
+        let outgoing = OutgoingKey {
+            key: Key::new(self.database.unwrap_or(key.database()).within(None), key.name().clone()),
+            source_database: key.database().number(),
+            siblings: siblings.len(),
+            bytes: key.name().len() + newest.value.bytes(),
+        };
+        if newest.value.is_collection() && outgoing.bytes > TRANSACTION_BYTES {
+            return self.write_large(&outgoing, newest);
+        }
+        let commands = CommandBuffer::replacing(key.name(), &newest.value, newest.expires_ms, self.version)
+            .map_err(|error| within(format_args!("key {key}"), error))?;
+        self.batch_bytes += commands.bytes.len();
+        self.batch.push((outgoing, commands));
+        if self.batch_bytes < BATCH_BYTES { Ok(()) } else { self.flush() }
+    }
+
+    /// Writes the last batch.
+    pub fn finish(mut self) -> Result<SentToRedis> {
+        self.flush()?;
+        for loss in self.target.losses() {
+            self.sent.may_lack_keys = true;
+            self.progress.warn(loss);
+        }
+        Ok(self.sent)
+    }
+
+    fn write_large(&mut self, outgoing: &OutgoingKey, newest: &Sibling) -> Result<()> {
+        let mut staged = StagedWrite::new(&outgoing.key, newest);
+        loop {
+            let outcome = staged.attempt(&mut self.target);
+            // If this fails, the next attempt or the expiry deletes the temporary key.
+            let _ = staged.clean_up(&mut self.target);
+            match self.settle(outgoing, outcome)? {
+                Some(obstacle) => self.pause(obstacle)?,
+                None => return Ok(()),
+            }
+        }
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        while let Some(obstacle) = self.send_batch()? {
+            self.pause(obstacle)?;
+        }
+        self.batch_bytes = 0;
+        Ok(())
+    }
+
+    /// Leaves the keys that need another attempt in the batch, and returns the first reason.
+    fn send_batch(&mut self) -> Result<Option<Error>> {
+        let mut pipelines = BTreeMap::<TargetRoute, Vec<u8>>::new();
+        for (outgoing, commands) in &self.batch {
+            pipelines.entry(self.target.route(&outgoing.key)).or_default().extend_from_slice(&commands.bytes);
+        }
+        let sent: BTreeMap<_, _> =
+            pipelines.into_iter().map(|(route, bytes)| (route, self.target.send(route, &bytes))).collect();
+        let mut obstacle = None;
+        for (outgoing, commands) in std::mem::take(&mut self.batch) {
+            let route = self.target.route(&outgoing.key);
+            let outcome = sent[&route].clone().and_then(|()| self.target.receive(route, commands.count));
+            if let Some(error) = self.settle(&outgoing, outcome.map(drop))? {
+                obstacle.get_or_insert(error);
+                self.batch.push((outgoing, commands));
+            }
+        }
+        Ok(obstacle)
+    }
+
+    /// Counts or names a key, or returns why it needs another attempt. Fails if the target would refuse other keys too.
+    fn settle(&mut self, outgoing: &OutgoingKey, outcome: Result<()>) -> Result<Option<Error>> {
+        let reason = match outcome {
+            Ok(()) => {
+                self.sent.keys += 1;
+                self.sent.bytes += outgoing.bytes as u64;
+                (outgoing.siblings > 1).then_some(SkipReason::Siblings(outgoing.siblings))
+            }
+            Err(error) if may_pass(&error) => return Ok(Some(error)),
+            Err(error) => match error.reply().filter(|reply| is_about_the_key(reply)) {
+                Some(reply) => Some(SkipReason::Refused(reply.to_owned())),
+                None => return Err(within(format_args!("key {}", outgoing.key), self.target.explain(error))),
+            },
+        };
+        if self.failing_since.take().is_some() {
+            self.progress.set_obstacle(None);
+        }
+        if let Some(reason) = reason {
+            let (database, name) = (outgoing.source_database.into(), outgoing.key.name().clone());
+            (self.skip)(SkippedKey { database, name, reason })
+                .map_err(|error| Error { kind: ErrorKind::Local, message: error.to_string() })?;
+        }
+        Ok(None)
+    }
+
+    fn pause(&mut self, obstacle: Error) -> Result<()> {
+        let obstacle = self.target.explain(obstacle);
+        let waited = self.failing_since.get_or_insert_with(Instant::now).elapsed();
+        if waited >= self.patience {
+            return Err(within(format_args!("gave up after {}", span(waited.as_millis() as u64)), obstacle));
+        }
+        self.progress.set_obstacle(Some(obstacle.message));
+        thread::sleep(waited.clamp(FIRST_PAUSE, LONGEST_PAUSE));
+        self.target.reset();
+        Ok(())
+    }
+}
+
+fn may_pass(error: &Error) -> bool {
+    let reply = error.reply().unwrap_or_default();
+    // An `EXEC` that is refused itself gives the reason after its own code.
+    let reply = reply.strip_prefix("EXECABORT Transaction discarded because of: ").unwrap_or(reply);
+    PASSING.iter().any(|code| reply.starts_with(code)) || Setback::from(error.clone()).may_pass()
+}
+
+fn is_about_the_key(reply: &str) -> bool {
+    reply.starts_with("ERR") && !reply.starts_with("ERR unknown command")
+        || reply.starts_with("NOPERM") && reply.contains("to access")
+}
