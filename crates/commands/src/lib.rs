@@ -121,7 +121,7 @@ pub use expiry::Expiry;
 pub use fault::{Exceeded, Fault};
 pub use lanes::{LaneAccess, LaneId, LaneRound, LaneUse, Lanes};
 pub use large::{ReadProgress, WholeRead};
-pub use listing::{ListingQuery, Listings};
+pub use listing::{FlushScope, ListingQuery, Listings};
 pub use metric::{Access, Metric};
 pub use procedures::{KeyFilter, KeySelection, Permits, ScanGoal, WholeReply};
 pub use runner::{

@@ -2,7 +2,10 @@
 //!
 //! A proposer cannot list keys in the middle of a change. So the change ends with a [`ListingQuery`], and is sent again with the answer.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use bytes::Bytes;
 use clockwise_core::{
     key::Database,
@@ -11,6 +14,15 @@ use clockwise_core::{
 
 /// The error of a change that lacks a listing. The encoded query follows.
 const WANTED: &[u8] = b"ERR a listing is needed: ";
+
+/// What a flush deletes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum FlushScope {
+    /// `FLUSHDB` of the database with this number.
+    Database(u8),
+    /// `FLUSHALL`.
+    All,
+}
 
 /// The keys that a command needs.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -21,6 +33,8 @@ pub struct ListingQuery {
     pub(crate) cursor: u64,
     /// About how many keys to examine. 0: all.
     pub(crate) count: u64,
+    /// The flush that needs the keys. This is how the client's server, which logs flushes, learns of one in a script.
+    pub(crate) flush: Option<FlushScope>,
 }
 
 impl ListingQuery {
@@ -35,15 +49,22 @@ impl ListingQuery {
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
-        out.push(self.database.number());
+        let purpose = match self.flush {
+            None => 0,
+            Some(FlushScope::Database(_)) => 1,
+            Some(FlushScope::All) => 2,
+        };
+        out.push(purpose << 6 | self.database.number());
         put_bytes(out, &self.pattern);
         put_u64(out, self.cursor);
         put_u64(out, self.count);
     }
 
     fn decode(input: &mut Reader) -> Option<ListingQuery> {
+        let (purpose, number) = input.u8().ok().map(|byte| (usize::from(byte >> 6), byte & 0x3f))?;
         Some(ListingQuery {
-            database: Database::new(input.u8().ok()?)?,
+            flush: *[None, Some(FlushScope::Database(number)), Some(FlushScope::All)].get(purpose)?,
+            database: Database::new(number)?,
             pattern: input.bytes().ok()?,
             cursor: input.u64().ok()?,
             count: input.u64().ok()?,
@@ -69,6 +90,11 @@ pub struct Listings {
 impl Listings {
     pub(crate) fn get(&self, query: &ListingQuery) -> Option<&ListedNames> {
         self.answers.get(query)
+    }
+
+    /// The flushes that have asked for listings.
+    pub(crate) fn flushes(&self) -> BTreeSet<FlushScope> {
+        self.answers.keys().filter_map(|query| query.flush).collect()
     }
 
     pub(crate) fn insert(&mut self, query: ListingQuery, listing: ListedNames) {

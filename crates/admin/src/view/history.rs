@@ -1,7 +1,7 @@
 //! The answer to `CW.STATUS HISTORY`: what a server remembers of the time since its start.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fmt};
 
 /// The recent traffic and events of one server.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
@@ -11,6 +11,48 @@ pub struct HistoryView {
     pub samples: Vec<SampleView>,
     /// The events, in no particular order.
     pub events: Vec<EventView>,
+    /// The latest flushes of this server's clients, oldest first. They survive a restart.
+    pub flushes: Vec<FlushView>,
+}
+
+/// A `FLUSHALL` or `FLUSHDB`.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(default)]
+pub struct FlushView {
+    /// When, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// `None`: the sharded keyspace.
+    pub namespace: Option<String>,
+    /// `None`: all databases.
+    pub database: Option<u8>,
+    /// `None` for a user who may not list clients.
+    pub client: Option<FlushClient>,
+}
+
+/// The sender of a flush. The texts are printable ASCII.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[serde(default)]
+pub struct FlushClient {
+    /// Its user.
+    pub user: String,
+    /// The address of its connection.
+    pub address: String,
+    /// From `CLIENT SETNAME`, or empty.
+    pub name: String,
+}
+
+/// Shows all but the time.
+impl fmt::Display for FlushView {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.database {
+            Some(database) => write!(f, "FLUSHDB of database {database}")?,
+            None => f.write_str("FLUSHALL")?,
+        }
+        self.namespace.iter().try_for_each(|name| write!(f, " in namespace {}", name.escape_debug()))?;
+        let Some(FlushClient { user, address, name }) = &self.client else { return Ok(()) };
+        write!(f, " by user {user} from {address}")?;
+        if name.is_empty() { Ok(()) } else { write!(f, " ({name})") }
+    }
 }
 
 /// What a server has done in one interval.
@@ -72,7 +114,7 @@ pub struct EventView {
     pub member: Option<String>,
     /// The epoch with which a change has begun or ended.
     pub epoch: Option<u64>,
-    /// What the change does, such as `add s4`.
+    /// What the change does, such as `add s4`, or why keys are evicted.
     pub summary: Option<String>,
 }
 
@@ -92,6 +134,14 @@ pub enum EventKind {
     ChangeDone,
     /// A change was given up.
     ChangeAborted,
+    /// A client has flushed. Servers report these as [`FlushView`]s.
+    Flush,
+    /// The server's disk has become full.
+    DiskFull,
+    /// That disk has room again.
+    DiskFreed,
+    /// The server has begun to evict keys.
+    Eviction,
     /// An event of a newer version.
     #[serde(other)]
     Unknown,

@@ -21,7 +21,7 @@ mod weakening;
 pub use change::{AGAIN_SOON, ChangeView, PartView, WorkView};
 pub use collection::{CollectionView, Element, is_text};
 pub use encryption::{EncryptionView, LinksView};
-pub use history::{Durations, EventKind, EventView, HistoryView, SampleView};
+pub use history::{Durations, EventKind, EventView, FlushClient, FlushView, HistoryView, SampleView};
 pub(crate) use identity::Mismatch;
 pub use identity::{Capacity, Identified, ServerAddresses};
 pub use keys::{FoundKeyView, FoundKeysView, HotKeyView, HotKeysView, KeyName, PlacedKey, Unanswered};

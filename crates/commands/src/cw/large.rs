@@ -2,13 +2,13 @@
 //! collection may have any size.
 
 use crate::{
-    Change, Draft, Fault, PagedChange, SlotDraft,
-    args::{LimitedArgs, integer_at, syntax},
+    Change, Command, Draft, Fault, PagedChange, SlotDraft,
+    args::{LimitedArgs, integer_at, is, syntax},
     change::WANTED_PAGES,
     collection::{BulkLoad, Collection, Root, ValueType, WhichTree, changed_pages, read_page},
     command::row::*,
     limits::{CHANGED_PAGE_BYTES, FETCH_BYTES, LOAD_EXPIRY_MS, LOAD_PART_BYTES},
-    reply::{error, ok},
+    reply::{BUSY, error, ok},
     stored::{free_generation, write_header},
     stream_form::items::is_well_formed,
 };
@@ -16,6 +16,7 @@ use alloc::{collections::BTreeMap, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     change::Entry,
+    gossip::ProtocolLevel,
     key,
     limits::VALUE_BYTES,
     pages::{generation_of, name_hash},
@@ -39,7 +40,11 @@ pub(crate) static CW_FETCH: CommandSpec = readonly("cw.fetch", Group::Generic, &
 
 pub(crate) static CW_LOAD: CommandSpec = write("cw.load", Group::Generic, &[DenyOom, NoScript], Metric::Set)
     .split(Division::ByClient)
-    .args(7, "key id length offset expiry items")
+    .args(-7, "key id length offset expiry items [NX]")
+    .option_level(|command| {
+        matches!(command, Command::Modify { change: Change::Command(args), .. } if args.len() > 7)
+            .then_some(ProtocolLevel::V10)
+    })
     .docs("0.1.0", "Stores a part of a large collection; the last part replaces the key")
     .complexity("O(N) for N bytes")
     .key_flags(&[Ow, Update])
@@ -164,6 +169,12 @@ fn load(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
         return Err(WireError::answer("ERR length, offset or expiry is out of range"));
     }
     let (len, offset, items) = (len as usize, offset as usize, args.limited(6, "value", VALUE_BYTES)?);
+    match args.get(7) {
+        Some(option) if args.len() > 8 || !is(option, "nx") => return Err(syntax()),
+        // Earlier parts expire with their temporary key.
+        Some(_) if draft.exists() => return Ok(error(BUSY)),
+        _ => {}
+    }
     let Some((slot, key)) = draft.place() else { return Ok(error(Fault::NoBatches.text())) };
     // The key is a part of the name, so that the right to write one key gives no access to the load of another.
     let temporary = key::temporary(slot.slot().number(), u128::from(name_hash(key)) << 64 | u128::from(id));

@@ -6,7 +6,7 @@ use crate::{
     Command, KeyspaceCommand, Scan,
     collection::ValueType,
     limits::LISTING_PAGE_KEYS,
-    listing::{ListedNames, ListingQuery},
+    listing::{FlushScope, ListedNames, ListingQuery},
     reply::{integer, ok},
 };
 use alloc::{boxed::Box, collections::BTreeSet, string::ToString, vec, vec::Vec};
@@ -34,11 +34,13 @@ impl ListedDatabase<'_, '_> {
                 let ListedNames { next, names } = self.scan(scan)?;
                 Reply::Array(vec![Reply::Bulk(next.to_string().into()), array(names)])
             }
-            KeyspaceCommand::Delete => self.flush().map(|()| ok())?,
+            KeyspaceCommand::Delete => {
+                self.flush(FlushScope::Database(self.database.number())).map(|()| ok())?
+            }
             KeyspaceCommand::DeleteAll => {
                 for database in Database::all() {
                     self.database = database.within(namespace);
-                    self.flush()?;
+                    self.flush(FlushScope::All)?;
                 }
                 ok()
             }
@@ -46,10 +48,19 @@ impl ListedDatabase<'_, '_> {
         })
     }
 
-    /// The keys that the change has created are on the first page.
     fn list(&mut self, pattern: Bytes, cursor: u64, count: u64) -> Result<ListedNames, Abort> {
+        self.answer(ListingQuery {
+            database: self.database.within(None),
+            pattern,
+            cursor,
+            count,
+            flush: None,
+        })
+    }
+
+    /// The keys that the change has created are on the first page.
+    fn answer(&mut self, query: ListingQuery) -> Result<ListedNames, Abort> {
         let Executor { slot, own, .. } = &mut *self.executor;
-        let query = ListingQuery { database: self.database.within(None), pattern, cursor, count };
         let listings = slot.listings().clone().unwrap_or_default();
         let Some(listing) = listings.get(&query) else { return Err(Abort::NeedsListing(Box::new(query))) };
         let (mut names, mut written) =
@@ -65,7 +76,7 @@ impl ListedDatabase<'_, '_> {
                 StoredKey::Client(database, name) if database == self.database => {
                     if !exists {
                         names.remove(name);
-                    } else if cursor == 0 && pattern.matches(name) {
+                    } else if query.cursor == 0 && pattern.matches(name) {
                         names.insert(key.slice_ref(name));
                     }
                 }
@@ -99,8 +110,10 @@ impl ListedDatabase<'_, '_> {
         Ok(pick.map_or(Reply::Null, |at| Reply::Bulk(page.names.swap_remove(at as usize))))
     }
 
-    fn flush(&mut self) -> Result<(), Abort> {
-        let names = self.list(ANY_NAME, 0, 0)?.names;
+    fn flush(&mut self, scope: FlushScope) -> Result<(), Abort> {
+        let (database, flush) = (self.database.within(None), Some(scope));
+        let names =
+            self.answer(ListingQuery { database, pattern: ANY_NAME, cursor: 0, count: 0, flush })?.names;
         self.executor.command(Command::Delete { keys: self.stored(names).into() }).map(drop)
     }
 

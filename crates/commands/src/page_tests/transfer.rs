@@ -112,3 +112,18 @@ fn a_client_fetches_a_changing_collection_as_it_is_at_the_last_request() {
     assert!(shelf.items() == Some(value));
     assert_eq!(shelf.run("CW.FETCH k 8 0 1 1"), Reply::Null, "only pages of the key's own root are answered");
 }
+
+#[test]
+fn a_load_with_nx_yields_to_a_write_before_its_last_part() {
+    let (all, mut shelf) = (collection(ValueType::List, 1_500, 1_000), Shelf::default());
+    let mut commands = load_commands(&KEY, 1, &all, None);
+    assert_refused(&mut shelf, &[&commands[0][..], &["XX".into()]].concat(), "syntax");
+    commands.iter_mut().for_each(|command| command.push("NX".into()));
+    let (last, others) = commands.split_last().unwrap();
+    others.iter().for_each(|command| assert_eq!(send(&mut shelf, command), ok()));
+    shelf.run("RPUSH k new");
+    assert_refused(&mut shelf, last, "BUSYKEY");
+    shelf.run("LPOP k");
+    assert_eq!(send(&mut shelf, last), ok());
+    assert!(shelf.items() == Some(all));
+}

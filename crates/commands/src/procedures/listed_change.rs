@@ -106,7 +106,14 @@ impl Procedure for ListedChange {
                     None => Err(Failure::Refused(oversized.error)),
                 }
             }
-            (Event::Ended(_, ending), None) => ending.map(Next::Done),
+            (Event::Ended(_, ending), None) => {
+                // After a failure the change may have been applied.
+                if !matches!(&ending, Ok(Answer::Result(it)) if it.is_error() || *it == ChangeResult::Conflict)
+                {
+                    cx.flushes.extend(self.listings.flushes());
+                }
+                ending.map(Next::Done)
+            }
         }
     }
 

@@ -21,7 +21,7 @@ pub(crate) use requests::ending_of;
 pub use requests::{Arrival, Dispatch};
 
 use crate::{
-    Watched, Weakening,
+    FlushScope, Watched, Weakening,
     limits::{RUN_WINDOW, SHARD_VALUE_BYTES},
 };
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
@@ -93,6 +93,7 @@ impl Runner {
             work_bytes: 0,
             is_patient: false,
             weakenings: Vec::new(),
+            flushes: Vec::new(),
         };
         let mut runner = Runner {
             cx,
@@ -215,6 +216,11 @@ impl Runner {
     /// The guarantees of Redis that the command did not get.
     pub fn weakenings(&self) -> &[Weakening] {
         &self.cx.weakenings
+    }
+
+    /// The flushes within the command's scripts and transactions.
+    pub fn flushes(&self) -> &[FlushScope] {
+        &self.cx.flushes
     }
 
     fn push_frame(&mut self, procedure: Box<dyn Procedure>, caller: Option<Caller>) {

@@ -6,7 +6,7 @@ use super::{
     guards::Guards,
     read_sets::ReadSets,
 };
-use crate::{Change, ChangeResult, Watched, Weakening};
+use crate::{Change, ChangeResult, FlushScope, Watched, Weakening};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
@@ -195,6 +195,7 @@ pub(crate) struct RunContext {
     /// Overload only slows the command down.
     pub(crate) is_patient: bool,
     pub(super) weakenings: Vec<Weakening>,
+    pub(crate) flushes: Vec<FlushScope>,
 }
 
 impl RunContext {

@@ -58,6 +58,10 @@ impl Full {
                 !is_full(&self.cluster, server) && self.cluster.call(server, &["SET", "probe", "v"]) == ok()
             });
         }
+        eventually("the events show the full disk and its end", RECOVERY, || {
+            let events = crate::harness::http::get(self.cluster.http(0), "/v1/events", &[]).body;
+            events.contains("disk_full") && events.contains("disk_freed")
+        });
     }
 }
 

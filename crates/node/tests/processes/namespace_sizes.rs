@@ -172,6 +172,11 @@ fn a_cache_evicts_its_own_keys_in_the_order_of_its_policy() {
     wait_until("the evictions are counted", || {
         hosting.total("clockwise_namespace_evicted_keys_total") == 197
     });
+    wait_until("the eviction is an event", || {
+        crate::harness::http::get(hosting.cluster.http(0), "/v1/events", &[])
+            .body
+            .contains("a namespace is at its size limit")
+    });
 
     hosting.limit(MAX_BYTES, "volatile");
     run(&mut hosting.app, "EXPIRE k00200 2000; EXPIRE k00201 1000");

@@ -97,6 +97,7 @@ impl Control {
             Control::Addresses(known) => Some(Control::Addresses(known.clone())),
             Control::CopyLimit => Some(Control::CopyLimit),
             Control::ScalePause => Some(Control::ScalePause),
+            Control::Flushes => Some(Control::Flushes),
             Control::Encrypted => Some(Control::Encrypted),
             Control::Policy => Some(Control::Policy),
             Control::RaiseFormat(to) => Some(Control::RaiseFormat(*to)),
@@ -167,6 +168,7 @@ impl ControlThread {
                 let paused = self.shared.scaling.is_paused();
                 ("keep the pause of scaling", self.folder.save_scaling_paused(paused))
             }
+            Control::Flushes => ("note a flush", self.store_flushes()),
             Control::Policy => ("store the users and settings", self.store_policy()),
             Control::Backup { release, to } => {
                 return self.backups.on_request(&self.shared, &self.folder, release, to);
@@ -323,6 +325,10 @@ impl ControlThread {
         );
         self.shared.upgrade.note_raised(to);
         Ok(())
+    }
+
+    fn store_flushes(&self) -> io::Result<()> {
+        self.folder.save_flushes(&self.shared.history.flushes.take_record())
     }
 
     fn store_policy(&self) -> io::Result<()> {

@@ -2,6 +2,7 @@
 
 use super::Driver;
 use crate::shared::purge::purge;
+use crate::shared::space_events::EvictionCause;
 use clockwise_commands::{Change, ChangeResult};
 use clockwise_core::{
     eviction::{Eviction, Quota},
@@ -75,6 +76,13 @@ impl Driver {
         }
         for (namespace, keys) in self.core.iter_mut().flat_map(|core| core.take_evicted()) {
             board.update(namespace, |usage| usage.evicted_keys += keys);
+            if keys > 0 {
+                self.shared
+                    .history
+                    .space
+                    .lock()
+                    .note_eviction(EvictionCause::Namespace, self.reading.now.wall_ms);
+            }
         }
         if self.id == 0 {
             let passed_ms = (now_ms - replace(&mut self.namespaces.rates_ms, now_ms)).max(1);

@@ -61,6 +61,7 @@ const WITNESS: &str = "witness";
 const ADDRESSES: &str = "addresses";
 /// The record with the rate limit for copying slots.
 const COPY_LIMIT: &str = "copy-limit";
+const FLUSHES: &str = "flushes";
 const SCALE_PAUSED: &str = "scale-paused";
 /// The record that marks an outdated folder, on which no server may start again.
 const OUTLIVED: &str = "outlived";
@@ -278,6 +279,16 @@ impl Folder {
     /// Whether the server refuses links in plain text. A damaged record counts too.
     pub(crate) fn is_encrypted(&self) -> bool {
         !matches!(meta::load(&*self.disk, ENCRYPTED), Ok(None))
+    }
+
+    /// Stores the latest flushes. They get none of the spare room, which a full disk needs for restarts.
+    pub(crate) fn save_flushes(&self, record: &[u8]) -> io::Result<()> {
+        meta::save(&*self.disk, FLUSHES, record)
+    }
+
+    /// The record of the latest flushes. Empty if it is missing or damaged.
+    pub(crate) fn flushes(&self) -> bytes::Bytes {
+        meta::load(&*self.disk, FLUSHES).ok().flatten().unwrap_or_default()
     }
 
     /// Stores whether automatic scaling is paused.

@@ -34,9 +34,9 @@ pub(super) fn routes() -> Router<Arc<dyn Served>> {
     Router::new()
         .route("/v1/openapi.json", get(openapi))
         .route("/v1/whoami", get(who_am_i))
-        .route("/v1/cluster", get(cluster))
+        .route("/v1/cluster", get(|served, head| naming_clients(served, head, report::cluster)))
         .route("/v1/servers", get(|served, head| surveyed(served, head, STATUS, report::servers)))
-        .route("/v1/events", get(|served, head| surveyed(served, head, STATUS, report::events)))
+        .route("/v1/events", get(|served, head| naming_clients(served, head, report::events)))
         .route("/v1/change", get(|served, head| surveyed(served, head, CHANGE, report::change)))
         .route("/v1/ring", get(ring))
         .route("/v1/namespaces", get(namespaces))
@@ -91,13 +91,14 @@ async fn surveyed(
     answer(&viewer, move || show(&snapshot)).await
 }
 
-async fn cluster(State(served): Backend, head: Parts) -> Answer {
+/// A report that names clients only to a user who may list them.
+async fn naming_clients(State(served): Backend, head: Parts, show: fn(&Snapshot, bool) -> Value) -> Answer {
     let viewer = Viewer::of_status(&*served, &head).await?;
     viewer.require(STATUS)?;
     guard::parameters(&head.uri, &[])?;
     let may_list_clients = viewer.may(Listing::Clients.command());
     let snapshot = reports(&*served)?.snapshot().await.ok_or_else(stopping)?;
-    answer(&viewer, move || report::cluster(&snapshot, may_list_clients)).await
+    answer(&viewer, move || show(&snapshot, may_list_clients)).await
 }
 
 async fn ring(State(served): Backend, head: Parts) -> Answer {

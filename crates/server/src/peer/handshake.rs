@@ -13,7 +13,9 @@
 
 use super::{channel::Channel, pairs::Pairing, refusal::Refusal, signing::Signing};
 use crate::{
-    shared::{Judged, SECRETS_DIFFER, Shared, link_claims::LinkClaim, secrets::Authentication},
+    shared::{
+        CLUSTERS_DIFFER, Judged, SECRETS_DIFFER, Shared, link_claims::LinkClaim, secrets::Authentication,
+    },
     transport::Transport,
 };
 use bytes::{Bytes, BytesMut};
@@ -347,7 +349,7 @@ fn check(shared: &Shared, record: &LayoutRecord, theirs: &Hello) -> Result<Membe
         );
     }
     if theirs.cluster != record.layout().spec().cluster {
-        return refuse("the clusters differ".to_owned());
+        return refuse(CLUSTERS_DIFFER.to_owned());
     }
     let Some(member) = record.by_node(theirs.node) else {
         return refuse(format!("node {} is not a member of layout {}", theirs.node, record.epoch().0));

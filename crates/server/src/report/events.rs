@@ -2,9 +2,9 @@
 
 use super::Snapshot;
 use crate::limits::HISTORY_EVENTS;
-use clockwise_admin::view::{EventKind, EventView};
+use clockwise_admin::view::{EventKind, EventView, FlushView};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 /// Verdicts of different servers on a member are one event if they are at most this far apart, in milliseconds.
 const SAME_VERDICT_MS: u64 = 30_000;
@@ -15,7 +15,7 @@ pub(super) struct SeenEvent<'a> {
     by: Vec<&'a str>,
 }
 
-pub(crate) fn events(snapshot: &Snapshot) -> Value {
+pub(crate) fn events(snapshot: &Snapshot, may_list_clients: bool) -> Value {
     let show = |SeenEvent { event, mut by }: SeenEvent<'_>| {
         by.sort_by_key(|name| (name.len(), *name));
         json!({
@@ -27,8 +27,27 @@ pub(crate) fn events(snapshot: &Snapshot) -> Value {
             "seen_by": by,
         })
     };
-    let events: Vec<Value> = merged(snapshot).into_iter().rev().take(2 * HISTORY_EVENTS).map(show).collect();
-    json!({ "now_ms": snapshot.now_ms, "events": events })
+    // Each list has its own limit, so that frequent flushes do not displace an outage.
+    let lists = [merged(snapshot), flushes(snapshot, may_list_clients)];
+    let mut events =
+        Vec::from_iter(lists.into_iter().flat_map(|list| list.into_iter().rev().take(2 * HISTORY_EVENTS)));
+    events.sort_by_key(|seen| Reverse(seen.event.time_ms));
+    json!({ "now_ms": snapshot.now_ms, "events": Vec::from_iter(events.into_iter().map(show)) })
+}
+
+/// The flushes at all servers, oldest first.
+fn flushes(snapshot: &Snapshot, may_list_clients: bool) -> Vec<SeenEvent<'_>> {
+    let mut all = Vec::new();
+    for (name, answer) in &snapshot.answers {
+        for flush in answer.history.flushes.iter().cloned() {
+            let flush = FlushView { client: flush.client.filter(|_| may_list_clients), ..flush };
+            let (time_ms, member, summary) = (flush.time_ms, Some(name.clone()), Some(flush.to_string()));
+            let event = EventView { time_ms, kind: EventKind::Flush, member, epoch: None, summary };
+            all.push(SeenEvent { event, by: vec![name] });
+        }
+    }
+    all.sort_by_key(|seen| seen.event.time_ms);
+    all
 }
 
 /// The events of all servers, oldest first.
@@ -44,7 +63,10 @@ fn merge<'a>(servers: impl Iterator<Item = (&'a str, &'a [EventView])>) -> Vec<S
     let mut latest: BTreeMap<(Option<&str>, Option<u64>), usize> = BTreeMap::new();
     let mut merged: Vec<SeenEvent<'a>> = Vec::new();
     for (name, event) in all {
-        if event.kind == EventKind::Started {
+        if matches!(
+            event.kind,
+            EventKind::Started | EventKind::DiskFull | EventKind::DiskFreed | EventKind::Eviction
+        ) {
             let event = EventView { member: Some(name.to_owned()), ..event.clone() };
             merged.push(SeenEvent { event, by: vec![name] });
             continue;
@@ -75,6 +97,10 @@ fn message(event: &EventView) -> String {
         EventKind::ChangeBegan => format!("a change has begun: {summary}"),
         EventKind::ChangeDone => format!("a change is done: {summary}"),
         EventKind::ChangeAborted => format!("a change was given up: {summary}"),
+        EventKind::Flush => format!("{member} got {summary}"),
+        EventKind::DiskFull => format!("the disk of {member} is full"),
+        EventKind::DiskFreed => format!("the disk of {member} has room again"),
+        EventKind::Eviction => format!("{member} has begun to evict keys, because {summary}"),
         EventKind::Unknown => String::new(),
     }
 }

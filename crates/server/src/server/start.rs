@@ -111,6 +111,7 @@ impl Server {
             shared.audit.file.open(path).map_err(StartError::Machine)?;
         }
         shared.copy_limit.restore(&folder.copy_limit());
+        shared.history.flushes.restore(&folder.flushes());
         shared.scaling.pause(folder.scaling_is_paused());
         shared.encryption.start(folder.is_encrypted(), folder.record.is_some());
         shared.settle_encryption();

@@ -234,6 +234,8 @@ impl PeerEntry {
 
 /// Why a peer with another secret is refused.
 pub(crate) const SECRETS_DIFFER: &str = "the cluster secrets differ";
+/// Why a server of another cluster is refused.
+pub(crate) const CLUSTERS_DIFFER: &str = "the clusters differ";
 
 #[cfg(test)]
 mod tests;

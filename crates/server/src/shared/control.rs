@@ -60,6 +60,8 @@ pub(crate) enum Control {
     CopyLimit,
     /// Store whether automatic scaling is paused.
     ScalePause,
+    /// Store the latest flushes.
+    Flushes,
     /// Store the copy of the policy.
     Policy,
     /// Raise the format of the folder, so that older programs refuse it.

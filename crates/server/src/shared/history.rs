@@ -1,7 +1,7 @@
-//! What a server remembers of the time since its start: its traffic, members that went down and came up, and changes of
-//! the layout. All of it is bounded, and none of it survives a restart.
+//! What a server remembers of the time since its start: its traffic, members that went down and came up, changes of
+//! the layout, lack of space, and flushes. All of it is bounded, and only the flushes survive a restart.
 
-use super::metrics::Metrics;
+use super::{flushes::FlushLog, metrics::Metrics, space_events::SpaceEvents};
 use crate::{
     limits::{HISTORY_EVENTS, HISTORY_SAMPLES, HISTORY_STEP_MS},
     sync::Mutex,
@@ -22,6 +22,8 @@ pub(crate) struct History {
     verdicts: Mutex<VecDeque<EventView>>,
     /// Apart from the verdicts, so that a member that flaps does not displace the changes.
     changes: Mutex<VecDeque<EventView>>,
+    pub(crate) space: Mutex<SpaceEvents>,
+    pub(crate) flushes: FlushLog,
 }
 
 #[derive(Debug, Default)]
@@ -48,11 +50,14 @@ impl History {
             samples: Mutex::default(),
             verdicts: Mutex::default(),
             changes: Mutex::default(),
+            space: Mutex::default(),
+            flushes: FlushLog::default(),
         }
     }
 
-    /// Closes the present interval if its time is up. Shard 0 calls this with a tick that it has anyway.
+    /// Looks at the disk, and closes the present interval if its time is up. Shard 0 calls this with a tick that it has anyway.
     pub(crate) fn sample(&self, metrics: &Metrics, now: Now) {
+        self.space.lock().note_disk(metrics.disk_full(), metrics.evicted_keys(), now.wall_ms);
         let interval = |now: &Now| now.wall_ms - now.wall_ms % HISTORY_STEP_MS;
         let Samples { open, closed } = &mut *self.samples.lock();
         if open.as_ref().is_some_and(|(began, _)| interval(began) == interval(&now)) {
@@ -99,7 +104,12 @@ impl History {
             vec![EventView { time_ms: self.started_ms, kind, member: None, epoch: None, summary: None }];
         events.extend(self.verdicts.lock().iter().cloned());
         events.extend(self.changes.lock().iter().cloned());
-        HistoryView { samples: self.samples.lock().closed.iter().cloned().collect(), events }
+        events.extend(self.space.lock().events.iter().cloned());
+        HistoryView {
+            samples: self.samples.lock().closed.iter().cloned().collect(),
+            events,
+            flushes: self.flushes.view(),
+        }
     }
 }
 

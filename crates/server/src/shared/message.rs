@@ -3,7 +3,7 @@
 use super::{control::InstallError, crossing::Crossing, pubsub::MessageBatch};
 use crate::transport::Detached;
 use bytes::{Bytes, BytesMut};
-use clockwise_commands::{ClientFilter, ClientKill, Ending, Runner, Weakening};
+use clockwise_commands::{ClientFilter, ClientKill, Ending, FlushScope, Runner, Weakening};
 use clockwise_core::{
     gossip::Verdict,
     hlc::Hlc,
@@ -156,6 +156,7 @@ pub(crate) struct RunEnd {
     /// A large reply, which takes the place of `ending`. It is rendered where the runner has ended.
     pub(crate) rendered: Option<Vec<u8>>,
     pub(crate) weakenings: Vec<Weakening>,
+    pub(crate) flushes: Vec<FlushScope>,
 }
 
 /// Messages to the log thread.

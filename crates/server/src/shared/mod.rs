@@ -20,6 +20,7 @@ mod crowding;
 pub(crate) mod encryption;
 pub(crate) mod eviction;
 mod files;
+mod flushes;
 mod forwarded;
 pub(crate) mod health;
 mod history;
@@ -51,6 +52,7 @@ pub(crate) mod scaling;
 mod scripts;
 pub(crate) mod secrets;
 mod slow_log;
+pub(crate) mod space_events;
 mod topology;
 mod upgrade;
 pub(crate) mod usage;
@@ -59,7 +61,7 @@ mod workers;
 
 pub(crate) use addresses::look_up_own_name;
 
-pub(crate) use book::{DialTarget, Refusals, SECRETS_DIFFER};
+pub(crate) use book::{CLUSTERS_DIFFER, DialTarget, Refusals, SECRETS_DIFFER};
 pub(crate) use client_memory::{ClientMemory, SetAside};
 pub use client_tls::ClientTls;
 pub(crate) use client_tls::{PlainClient, unless_displaced};

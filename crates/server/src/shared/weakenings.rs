@@ -4,7 +4,7 @@
 
 use super::{clock::Clock, metrics::ShardMetrics};
 use crate::sync::Mutex;
-use clockwise_admin::view::{WeakenedClient, WeakeningView};
+use clockwise_admin::view::{FlushClient, WeakenedClient, WeakeningView};
 use clockwise_commands::Weakening;
 use std::{
     collections::VecDeque,
@@ -49,6 +49,12 @@ impl ClientDescription {
             && self.name == other.name
             && self.library == other.library
             && self.user == other.user
+    }
+}
+
+impl From<ClientDescription> for FlushClient {
+    fn from(ClientDescription { address, name, user, .. }: ClientDescription) -> FlushClient {
+        FlushClient { user, address: address.to_string(), name }
     }
 }
 

@@ -3,13 +3,14 @@
 use super::owners::{Obstacle, Owners, QuorumFor};
 use crate::{
     limits::{DRAIN_MS, LAYOUT_LAG_MS, MEET_MS, SETTLE_MS, SHARD_HUNG_MS, SHARD_STALL_MS},
-    shared::{SECRETS_DIFFER, Shared, condition::Condition},
+    shared::{CLUSTERS_DIFFER, SECRETS_DIFFER, Shared, condition::Condition},
 };
 use clockwise_admin::view::HealthView;
 use clockwise_core::{hlc::Hlc, ids::MemberNumber, limits::SLOTS, request::Need, timekeeper::Standing};
 
 /// The most members that one reason names.
 const NAMED: usize = 5;
+const RESTORED_APART: &str = "If their copies were restored one by one, the layout changed between the copies: restore all with one `clockwise restore`";
 const UNCONFIRMED: &str = "too few of the other servers have confirmed this process yet";
 
 /// Whether the process works; else it needs a restart.
@@ -57,7 +58,8 @@ fn ready_but_for_policy(shared: &Shared) -> Result<(), String> {
     }
     clock_ready(shared)?;
     check_self(shared)?;
-    secret_mismatch(shared).map_or(Ok(()), Err)?;
+    cut_off_by(SECRETS_DIFFER, shared).map_or(Ok(()), Err)?;
+    cut_off_by(CLUSTERS_DIFFER, shared).map_or(Ok(()), |why| Err(format!("{why}. {RESTORED_APART}")))?;
     let Some(since_ms) = shared.identity.confirmed_ms() else {
         return Err(UNCONFIRMED.to_owned());
     };
@@ -211,11 +213,11 @@ fn shards_run(shared: &Shared, limit_ms: u64) -> Result<(), String> {
     }
 }
 
-/// Why a server has no quorum although others run: its cluster secret differs. Its clients should use the other servers.
-fn secret_mismatch(shared: &Shared) -> Option<String> {
+/// Why a server has no quorum although others run: they give this `refusal`. Its clients should use the other servers.
+fn cut_off_by(refusal: &str, shared: &Shared) -> Option<String> {
     let silent = shared.health.peers().into_iter().filter(|peer| !peer.answers);
     let mut troubles = silent.filter_map(|peer| shared.book.trouble(peer.member));
-    troubles.any(|why| why.contains(SECRETS_DIFFER)).then(|| quorum(shared).err()).flatten()
+    troubles.any(|why| why.contains(refusal)).then(|| quorum(shared).err()).flatten()
 }
 
 fn no_layout(shared: &Shared) -> String {

@@ -6,7 +6,7 @@ mod others;
 mod s3;
 mod whole;
 
-use super::harness::{Finished, HANG_GUARD, PATIENT, TestCluster, Writers, finish, ok};
+use super::harness::{Finished, HANG_GUARD, PATIENT, TestCluster, Writers, finish, http, ok, wait_until};
 use clockwise_wire::resp::Reply;
 use std::{fs, path::Path};
 
@@ -104,4 +104,27 @@ fn a_restored_backup_has_every_write_from_before_the_backup() {
     cluster.start(2, &[]);
     assert!(!cluster.wait(2, HANG_GUARD).success());
     assert!(cluster.log(2).contains("is a backup, not a data folder"), "{}", cluster.log(2));
+}
+
+#[test]
+#[ignore = "long: starts its own servers for a special case"]
+fn servers_that_were_restored_into_different_clusters_are_not_ready_and_name_the_remedy() {
+    let mut cluster = TestCluster::ready(2, &FLAGS);
+    let data = cluster.folder.path().join("restored");
+    (0..2).for_each(|server| cluster.stop(server));
+    // Another name gives another cluster id, as another layout does.
+    for (server, name) in ["s1", "s2"].into_iter().enumerate() {
+        let done = finish(["restore", text(&cluster.data(server)), "--as", name, "--data", text(&data)]);
+        assert_eq!(done.code, Some(0), "{done:?}");
+        fs::remove_dir_all(cluster.data(server)).unwrap();
+        fs::rename(data.join(name), cluster.data(server)).unwrap();
+        cluster.start(server, &[]);
+    }
+    for server in 0..2 {
+        cluster.wait_until_it_answers(server);
+        wait_until("the server names the remedy", || {
+            let answer = http::get(cluster.http(server), "/health/ready", &[]);
+            answer.status == 503 && answer.body.contains("restore all with one")
+        });
+    }
 }

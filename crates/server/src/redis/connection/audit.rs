@@ -1,4 +1,4 @@
-//! What Redis connections report to the audit trail: administration commands with their replies, and refusals in scripts.
+//! What Redis connections report to the audit trail: administration commands with their replies, refusals in scripts, and flushes.
 
 use super::{
     audited::{AuditedCommand, failure},
@@ -6,9 +6,13 @@ use super::{
 };
 use crate::{
     driver::Driver,
-    shared::audit::{Actor, Audit, AuditContext, AuditEvent, text},
+    shared::{
+        ClientDescription, Control,
+        audit::{Actor, Audit, AuditContext, AuditEvent, text},
+    },
 };
-use clockwise_commands::{ChangeResult, CommandSpec, Flag, resolve};
+use clockwise_admin::view::FlushView;
+use clockwise_commands::{ChangeResult, CommandSpec, Flag, FlushScope, resolve};
 use clockwise_core::request::Outcome;
 use clockwise_policy::Rules;
 use clockwise_wire::resp::Args;
@@ -66,6 +70,21 @@ impl Connection {
         if let Some(command) = spec.and_then(|spec| self.audited_command(spec, args)) {
             command.end(audit, failure(error.as_bytes()));
         }
+    }
+
+    /// Puts a flush into the server's log and events, also if there is no audit log.
+    #[cold]
+    pub(crate) fn record_flush(&self, driver: &Driver, scope: FlushScope) {
+        let (session, shared) = (&self.session, &driver.shared);
+        let client =
+            ClientDescription::new(self.remote, &session.name, &session.library, session.login.name());
+        let flush = FlushView {
+            time_ms: driver.reading.now.wall_ms,
+            namespace: session.login.namespace().map(str::to_owned),
+            database: if let FlushScope::Database(number) = scope { Some(number) } else { None },
+            client: Some(client.into()),
+        };
+        shared.history.flushes.record(flush, || shared.control.send(Control::Flushes));
     }
 
     /// Like [`Self::audit_scripts`], for an encoded result. Only that of a limited user is decoded.

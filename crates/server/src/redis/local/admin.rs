@@ -10,16 +10,24 @@ use clockwise_commands::{AdminCommand, LayoutCommand, ScaleCommand};
 use clockwise_core::key::Database;
 
 pub(crate) fn run(command: AdminCommand, login: &Login, shared: &Shared) -> LocalReply {
+    let hides_clients =
+        || login.user().check(&clockwise_wire::resp::Args::from_slices(&[b"client", b"list"])).is_err();
     match command {
         AdminCommand::Status => {
             let mut status = crate::status::status(shared);
             login.keys().filter_errors(&mut status.metrics.traffic);
-            if login.user().check(&clockwise_wire::resp::Args::from_slices(&[b"client", b"list"])).is_err() {
+            if hides_clients() {
                 status.weakenings.iter_mut().for_each(|weakening| weakening.hide_clients());
             }
             LocalReply::json(&status)
         }
-        AdminCommand::History => LocalReply::json(&shared.history.view()),
+        AdminCommand::History => {
+            let mut history = shared.history.view();
+            if hides_clients() {
+                history.flushes.iter_mut().for_each(|flush| flush.client = None);
+            }
+            LocalReply::json(&history)
+        }
         AdminCommand::Identify => LocalReply::json(&crate::status::identify(shared)),
         AdminCommand::Policy => LocalReply::json(&crate::status::policy(shared)),
         AdminCommand::Install { layout } => install(layout),

@@ -12,7 +12,7 @@ use crate::{
     shared::{CountTargets, Port, Seq},
 };
 use bytes::Bytes;
-use clockwise_commands::{Command, Cursor, KeySelection, Runner, Scan, ScanGoal, Steps};
+use clockwise_commands::{Command, Cursor, FlushScope, KeySelection, Runner, Scan, ScanGoal, Steps};
 use clockwise_core::{
     gossip::ProtocolLevel,
     ids::MemberNumber,
@@ -158,6 +158,13 @@ impl Handler<'_> {
             && (self.client.session.database.namespace().is_some()
                 || self.driver.shared.allows_hidden_keys().is_ok());
         let database = self.client.session.database;
+        match goal {
+            ScanGoal::Delete => {
+                self.client.record_flush(self.driver, FlushScope::Database(database.number()))
+            }
+            ScanGoal::DeleteAll => self.client.record_flush(self.driver, FlushScope::All),
+            _ => {}
+        }
         let databases = if is_all { Databases::All(database.namespace()) } else { Databases::One(database) };
         let (session, permits) = (&self.client.session, &self.driver.shared.admin.look_ahead);
         let selection = KeySelection {

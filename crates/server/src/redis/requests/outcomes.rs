@@ -127,7 +127,8 @@ impl Handler<'_> {
         }
     }
 
-    fn end_run(&mut self, seq: Seq, RunEnd { ending, rendered, weakenings }: RunEnd) {
+    fn end_run(&mut self, seq: Seq, RunEnd { ending, rendered, weakenings, flushes }: RunEnd) {
+        flushes.into_iter().for_each(|scope| self.client.record_flush(self.driver, scope));
         let run = self.client.runs.open.remove(&seq).expect("the caller has driven it");
         self.driver.shared.client_memory.gathered(self.client.id);
         let pending = self.client.replies.get_mut(seq).expect("a runner keeps the place of its command");
