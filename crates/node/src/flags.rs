@@ -4,7 +4,7 @@
 
 use crate::out::{self, CommandResult};
 use clap::{ArgMatches, Args, Command, FromArgMatches, builder::BoolishValueParser, parser::ValueSource};
-use clockwise::settings::{parse_ms, read_text};
+use clockwise::settings::{outer_space_warning, parse_ms, read_text};
 use clockwise_admin::{
     Credentials,
     address::ServerList,
@@ -51,7 +51,13 @@ impl Password {
 pub fn read_secret_file(flag: &str, path: &Path) -> io::Result<String> {
     let text = read_text(path, PASSWORD_FILE_BYTES)
         .map_err(|why| io::Error::other(format!("{flag} {}: {why}", path.display())))?;
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+    let secret = text.trim_end_matches(['\r', '\n']);
+    if let Some(warning) = outer_space_warning(&format!("the text in {flag}"), secret) {
+        // Some commands read the file for each connection.
+        static WARNED: std::sync::Once = std::sync::Once::new();
+        WARNED.call_once(|| crate::out::complain(&format!("warning: {warning}")));
+    }
+    Ok(secret.to_owned())
 }
 
 /// Reads the name of a namespace.

@@ -6,7 +6,7 @@ use super::{
     autoscale::policy,
     error::{SettingsError, refuse},
     filter::parse_filter,
-    machine, read_text,
+    machine, outer_space_warning, read_text,
 };
 use crate::limits::{CLIENT_MEMORY_LEAST_BYTES, DELAY_MS, SLOW_COMMANDS};
 use clap::Args;
@@ -168,6 +168,12 @@ fn warnings(settings: &Settings) -> Vec<String> {
         ("password-file", &settings.password_file),
         ("tls-key-file", &settings.tls_key_file),
     ];
+    let spaced = files.into_iter().filter(|(name, _)| *name != "tls-key-file").filter_map(|(name, file)| {
+        // A pipe can be read only once.
+        let text =
+            read_text(file.as_ref().filter(|file| file.is_file())?, SECRET_BYTES_MAX as u64 + 2).ok()?;
+        outer_space_warning(&format!("the text in --{name}"), text.trim_end_matches(['\r', '\n']))
+    });
     let open = files.into_iter().filter_map(|(name, file)| {
         let mode = std::fs::metadata(file.as_ref()?).ok()?.permissions().mode();
         let file = file.as_ref()?.display();
@@ -185,7 +191,7 @@ fn warnings(settings: &Settings) -> Vec<String> {
     });
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let provider = super::autoscale::provider_warning(settings);
-    open.chain(memory).chain(provider).chain(misspelt(names)).collect()
+    open.chain(spaced).chain(memory).chain(provider).chain(misspelt(names)).collect()
 }
 
 /// Environment variables that look like settings but are not.

@@ -43,7 +43,7 @@ pub use load::{Flags, listen_of_environment, load};
 pub use machine::{memory_bytes as machine_memory_bytes, millicores as machine_millicores};
 pub use run_time::standard_name;
 pub use size::{ByteSize, DiskReserve};
-pub use text::{decode_text, read_text};
+pub use text::{decode_text, outer_space_warning, read_text};
 pub use tls::{AuthClients, CertificateField, TlsMode, TlsSettings};
 pub use words::need_text;
 pub use words::{

@@ -11,6 +11,12 @@ pub fn read_text(path: &Path, most_bytes: u64) -> Result<String, String> {
     decode_text(std::fs::read(path).map_err(|error| error.to_string())?)
 }
 
+/// The warning for a password or secret that has white space at an end. `source` names it.
+pub fn outer_space_warning(source: &str, secret: &str) -> Option<String> {
+    (secret.trim() != secret)
+        .then(|| format!("{source} begins or ends with white space, which counts as a part of it"))
+}
+
 /// Like [`read_text`], for the bytes of a file.
 pub fn decode_text(bytes: Vec<u8>) -> Result<String, String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {

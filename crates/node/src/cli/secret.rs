@@ -1,4 +1,4 @@
-//! `secret new`: makes a cluster secret.
+//! `secret new`: makes a cluster secret or a backup key.
 
 use crate::out::{self, CommandResult};
 use clap::{Args, Subcommand};
@@ -22,7 +22,7 @@ pub struct Secret {
 
 #[derive(Subcommand)]
 enum SecretCommand {
-    /// Make a random cluster secret
+    /// Make a random cluster secret or backup key
     New {
         /// New file for the secret, which only its owner can read [default: standard output]
         file: Option<PathBuf>,
@@ -37,11 +37,12 @@ impl Secret {
         getrandom::fill(&mut random).map_err(|error| format!("the machine has no random bytes: {error}"))?;
         let Some(file) = file else { return out::done(hex(&random)) };
         match create(&file, &hex(&random)) {
-            Ok(()) => out::done(format!("{} has a new secret: copy it to every server", file.display())),
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                Err(format!("{} exists, and may be the secret of a cluster: name a new file", file.display())
-                    .into())
-            }
+            Ok(()) => out::done(format!("{} has a new secret", file.display())),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(format!(
+                "{} exists, and may be the secret of a cluster or the key of backups: name a new file",
+                file.display()
+            )
+            .into()),
             Err(error) => Err(format!("{}: {error}", file.display()).into()),
         }
     }
