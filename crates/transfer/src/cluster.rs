@@ -158,6 +158,15 @@ impl Cluster {
         self.open_any(None, |address| self.open(address, 0))
     }
 
+    /// Asks each server that is not avoided, and returns the answers by address. A server may have two addresses.
+    pub(crate) fn ask_each<T>(&self, ask: impl Fn(&mut Client) -> Result<T>) -> HashMap<String, T> {
+        let answer = |address: &str| ask(&mut self.open(address, 0).ok()?).ok();
+        self.preferred(None)
+            .into_iter()
+            .filter_map(|address| answer(&address).map(|it| (address, it)))
+            .collect()
+    }
+
     /// How far the cluster's clock is ahead of this machine's, in milliseconds. 0 if the user may not run `TIME`.
     pub(crate) fn clock_offset_ms(&self) -> i64 {
         let reply = self.client().and_then(|mut client| client.call(&[b"TIME"]));

@@ -64,12 +64,20 @@ impl<'a> LargeTransfer<'a> {
     }
 
     /// Stores all parts but the last, which no client sees. Returns the command that completes the collection and replaces the key.
-    pub(crate) fn stage(&mut self, value: &Value, expires_ms: Option<u64>) -> Result<Vec<Bytes>> {
+    /// With `only_missing`, each part is refused with `BUSYKEY` if the key exists.
+    pub(crate) fn stage(
+        &mut self,
+        value: &Value,
+        expires_ms: Option<u64>,
+        only_missing: bool,
+    ) -> Result<Vec<Bytes>> {
         let mut id = [0; size_of::<u64>()];
         os_random(&mut id)?;
         let (name, id, mut last) = (self.key.name(), u64::from_le_bytes(id), None);
-        let mut send =
-            |next: Vec<Bytes>| last.replace(next).map_or(Ok(()), |command| self.call(&command).map(drop));
+        let mut send = |mut next: Vec<Bytes>| {
+            next.extend(only_missing.then(|| "NX".into()));
+            last.replace(next).map_or(Ok(()), |command| self.call(&command).map(drop))
+        };
         match value {
             Value::String(_) => {}
             Value::Collection(all) => {

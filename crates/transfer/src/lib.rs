@@ -8,6 +8,7 @@
 //! | `namespaces` | finding and creating namespaces |
 //! | `retry`, `error` | which failures are retried, and shared errors |
 //! | [`reader`], [`writer`], `large` | reading and writing the entries of a cluster |
+//! | `later_siblings`, `evictions` | adding siblings to a key that was missing; noticing that the target evicts |
 //! | [`spooled`], `parts` | large collections in temporary files; joining and dividing them |
 //! | [`lines`], [`rdb`], [`import_file`] | entries as JSON lines; the snapshots of Redis; telling such files apart |
 //! | [`redis`], [`skipped`] | copying a running Redis; keys that are left out |
@@ -22,9 +23,11 @@ pub mod backup;
 pub mod cluster;
 pub mod entry;
 mod error;
+mod evictions;
 pub mod follow;
 pub mod import_file;
 mod large;
+mod later_siblings;
 pub mod lines;
 mod namespaces;
 pub mod pace;

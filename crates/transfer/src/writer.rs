@@ -7,12 +7,17 @@
 //! [`UNDIVIDED_BYTES`] it is staged in parts, and the last `CW.LOAD` takes the place of `RESTORE`.
 //!
 //! After a failure, the failed entry and all later ones of its connection are written again. So the last entry of a key wins.
+//!
+//! A writer of [only missing keys](Writer::only_missing) uses the conditional forms of these commands. It repeats no entry that has a good
+//! reply, because a client may have consumed the key since.
 
 use crate::{
     Cluster, Entry, Error, Key, Kind, Pace, Progress, Result, Sibling, Value,
     entry::now_ms,
     error::within,
+    evictions::EvictionWatch,
     large::LargeTransfer,
+    later_siblings::{Added, LaterSiblings, STRICT_QUORUM},
     pipelines::{Pipeline, Pipelines},
     retry::{Retry, Setback},
 };
@@ -36,7 +41,6 @@ const COLLECTION_WEIGHT: usize = 8;
 const WEIGHT_BYTES: usize = 4 * 1024;
 /// If entries come too slowly to fill the window, they are sent and acknowledged this often.
 const SETTLE: Duration = Duration::from_millis(500);
-const STRICT_QUORUM: [&[u8]; 3] = [b"W", b"QUORUM", b"STRICT"];
 
 /// How a writer writes.
 #[derive(Clone, Default, Debug)]
@@ -56,8 +60,12 @@ pub struct Written {
     pub bytes: u64,
     /// Keys that were left out because all their values had expired.
     pub expired: u64,
-    /// Keys that were written without their [oldest siblings](Entry::excess_siblings), or are damaged streams. A warning names each.
+    /// Keys that were written without their [oldest siblings](Entry::excess_siblings). A warning names each.
     pub trimmed: u64,
+    /// Damaged streams that were left out. A warning names each.
+    pub damaged: u64,
+    /// Keys that were left out because they [exist](Writer::only_missing).
+    pub kept: u64,
 }
 
 impl std::ops::AddAssign for Written {
@@ -66,6 +74,8 @@ impl std::ops::AddAssign for Written {
         self.bytes += more.bytes;
         self.expired += more.expired;
         self.trimmed += more.trimmed;
+        self.damaged += more.damaged;
+        self.kept += more.kept;
     }
 }
 
@@ -76,6 +86,8 @@ enum Awaited {
     Context,
     /// The replies to this many writes.
     Writes(usize),
+    /// The reply to a write that is refused if the key exists.
+    Creation,
 }
 
 /// Writes entries. Each replaces what its key holds, so a transfer can be repeated.
@@ -102,15 +114,10 @@ pub struct Writer {
     pub(crate) abandoned: Option<Vec<(String, Vec<Key>)>>,
     clock_offset_ms: i64,
     written: Written,
-}
-
-/// Whether the namespace of the connections has a size limit with eviction, as far as the user may know.
-fn evicts(cluster: &Cluster) -> bool {
-    let info = cluster.client().and_then(|mut client| client.call(&[b"INFO", b"memory"]));
-    info.is_ok_and(|info| {
-        let info = String::from_utf8_lossy(info.as_bytes().unwrap_or_default());
-        !info.lines().any(|line| matches!(line, "maxmemory:0" | "maxmemory_policy:noeviction"))
-    })
+    only_missing: bool,
+    /// Conditional writes with an unknown outcome. The second attempt may find the key of the first.
+    in_doubt: u64,
+    evictions: EvictionWatch,
 }
 
 fn is_damaged_stream(sibling: &Sibling) -> bool {
@@ -125,12 +132,6 @@ fn is_damaged_stream(sibling: &Sibling) -> bool {
 impl Writer {
     /// A writer.
     pub fn new(cluster: &Cluster, options: WriteOptions) -> Result<Writer> {
-        if cluster.namespace().is_some() && evicts(cluster) {
-            options.progress.warn(
-                "the namespace evicts keys at its size limit, so it may not keep all that is written"
-                    .to_owned(),
-            );
-        }
         Ok(Writer {
             cluster: cluster.clone(),
             pipelines: Pipelines::new(cluster),
@@ -145,8 +146,17 @@ impl Writer {
             abandoned: None,
             clock_offset_ms: cluster.clock_offset_ms(),
             written: Written::default(),
+            only_missing: false,
+            in_doubt: 0,
+            evictions: EvictionWatch::begin(cluster, &options.progress),
             options,
         })
+    }
+
+    /// Whether keys that exist stay as they are, also those that clients create meanwhile.
+    #[must_use]
+    pub fn only_missing(self, only_missing: bool) -> Writer {
+        Writer { only_missing, ..self }
     }
 
     /// Queues an entry, and blocks while the queue is full. An error may be that of an earlier entry, and ends the writer.
@@ -166,7 +176,7 @@ impl Writer {
         // `CW.LOAD` can store such a stream. Its refusal must not end the restore of all other keys.
         if entry.siblings.iter().any(is_damaged_stream) {
             self.options.progress.warn(format!("key {} is a damaged stream, and was left out", entry.key));
-            self.written.trimmed += 1;
+            self.written.damaged += 1;
             return Ok(());
         }
         if let excess @ 1.. = entry.excess_siblings() {
@@ -182,12 +192,46 @@ impl Writer {
             entry.siblings.drain(..excess);
             self.written.trimmed += 1;
         }
-        if entry.key.namespace().is_some() {
+        if entry.key.namespace().is_some() || self.only_missing {
             entry.siblings[0].kind = Kind::Register;
         }
         self.options.pace.take(entry.bytes());
+        if self.only_missing && entry.siblings.len() > 1 {
+            return self.create_with_siblings(entry);
+        }
         self.backlog.push_back(entry);
         self.run(self.received_at.elapsed() > SETTLE)
+    }
+
+    fn create_with_siblings(&mut self, Entry { key, siblings }: Entry) -> Result<()> {
+        let failed = |error| within(format_args!("the siblings of key {key} could not be written"), error);
+        self.flush()?;
+        let (before, mut added) = (self.written, Added::Overtaken);
+        if !self.later_siblings(&key).key_exists().map_err(failed)? {
+            self.backlog.push_back(Entry { key: key.clone(), siblings: siblings[..1].to_vec() });
+            self.flush()?;
+            let is_created = self.written.keys > before.keys;
+            added =
+                self.later_siblings(&key).add(&siblings[0], &siblings[1..], is_created).map_err(failed)?;
+        }
+        self.retry.succeeded();
+        if let Added::Mixed = added {
+            self.options.progress.warn(format!(
+                "key {key} was written meanwhile, and may have an old sibling beside that value"
+            ));
+        }
+        self.written = before;
+        self.written += match added {
+            Added::All => {
+                Written { keys: 1, bytes: Entry { key, siblings }.bytes() as u64, ..Written::default() }
+            }
+            Added::Overtaken | Added::Mixed => Written { kept: 1, ..Written::default() },
+        };
+        Ok(())
+    }
+
+    fn later_siblings<'a>(&'a mut self, key: &'a Key) -> LaterSiblings<'a> {
+        LaterSiblings { key, pipelines: &mut self.pipelines, retry: &mut self.retry }
     }
 
     /// Queues the deletion of a key, in order with the entries.
@@ -203,7 +247,12 @@ impl Writer {
 
     /// Waits until the cluster has acknowledged all entries.
     pub fn finish(mut self) -> Result<Written> {
-        self.run(true).map(|()| self.written)
+        self.flush()?;
+        if let keys @ 1.. = self.in_doubt.min(self.written.kept) {
+            self.options.progress.warn(format!("replies were lost, so up to {keys} of the keys that count as kept were written by this command"));
+        }
+        self.evictions.end(&self.cluster, &self.options.progress);
+        Ok(self.written)
     }
 
     /// Sends the backlog, with retries. `to_end`: also waits for all acknowledgements.
@@ -233,7 +282,15 @@ impl Writer {
             }
             if large_bytes.is_some() && self.last_part.is_none() {
                 let began = Instant::now();
-                self.last_part = self.stage(entry)?;
+                self.last_part = match self.stage(entry) {
+                    Err(error) if is_busy(&error) => {
+                        self.backlog.pop_front();
+                        self.written.kept += 1;
+                        self.retry.succeeded();
+                        continue;
+                    }
+                    staged => staged?,
+                };
                 self.retry.discount(began.elapsed());
             }
             let index = self.pipelines.choose(&entry.key, entry.key.database())?;
@@ -243,8 +300,8 @@ impl Writer {
                 pipeline.push(&[b"DEL", entry.key.name()])?;
                 Awaited::Writes(1)
             } else if let Some(sibling) = plain_value(entry) {
-                push_plain(pipeline, &entry.key, sibling, self.last_part.as_deref())?;
-                Awaited::Writes(1)
+                push_plain(pipeline, &entry.key, sibling, self.last_part.as_deref(), self.only_missing)?;
+                if self.only_missing { Awaited::Creation } else { Awaited::Writes(1) }
             } else {
                 pipeline.push(&[b"CW.DUMP", entry.key.name(), b"CONTEXT"])?;
                 self.in_two_steps.insert(entry.key.clone());
@@ -269,9 +326,14 @@ impl Writer {
         else {
             return Ok(None);
         };
-        let staged =
-            LargeTransfer::new(&self.cluster, &self.options.progress, key).stage(collection, *expires_ms);
-        staged.map(Some).map_err(|error| within(format_args!("key {key} could not be written"), error))
+        let staged = LargeTransfer::new(&self.cluster, &self.options.progress, key).stage(
+            collection,
+            *expires_ms,
+            self.only_missing,
+        );
+        staged
+            .map(Some)
+            .map_err(|error| within(format_args!("key {key} could not be written"), with_advice(error)))
     }
 
     /// Takes replies from the connections with the most entries, until no more than this weight is unacknowledged.
@@ -292,7 +354,14 @@ impl Writer {
     fn receive(&mut self, index: usize) -> Result<(), Setback> {
         let (pipeline, sent) = (&mut self.pipelines.open[index], &mut self.sent[index]);
         let (entry, awaited) = sent.front().expect("the caller has counted the entries");
+        let mut is_kept = false;
         let next = match *awaited {
+            Awaited::Creation => {
+                let reply = pipeline.receive();
+                is_kept =
+                    reply.as_ref().map_or_else(|setback| is_busy(&setback.error), |it| *it == Reply::Null);
+                if is_kept { Ok(None) } else { reply.map(|_| None) }
+            }
             Awaited::Context => pipeline
                 .receive()
                 .and_then(|context| push_siblings(pipeline, entry, &context, self.last_part.as_deref()))
@@ -304,7 +373,15 @@ impl Writer {
         let next = next.map_err(|Setback { server, error }| Setback {
             server,
             error: within(format_args!("key {} could not be written", entry.key), with_advice(error)),
-        })?;
+        });
+        if let Some(refusal) =
+            next.as_ref().err().and_then(|it| it.error.reply()).filter(|_| self.only_missing)
+        {
+            // The next reply is that of the next entry, and `take_back` reads on.
+            self.in_doubt += u64::from(refusal.starts_with("UNKNOWN"));
+            self.backlog.push_front(sent.pop_front().expect("the entry was just seen").0);
+        }
+        let next = next?;
         let (entry, _) = sent.pop_front().expect("the entry was just seen");
         if let Some(count) = next {
             sent.push_back((entry, Awaited::Writes(count)));
@@ -316,7 +393,9 @@ impl Writer {
         self.last_part = None;
         self.sent_weight -= weight(&entry);
         self.window = (self.window + 1).min(WINDOW);
-        if !entry.siblings.is_empty() {
+        if is_kept {
+            self.written.kept += 1;
+        } else if !entry.siblings.is_empty() {
             self.written.keys += 1;
             self.written.bytes += entry.bytes() as u64;
             self.options.progress.add(1, entry.bytes() as u64);
@@ -331,10 +410,19 @@ impl Writer {
         let is_broken = |pipeline: &Pipeline| {
             setback.error.reply().is_none() && setback.server.as_deref() == Some(pipeline.address())
         };
-        for pipeline in
-            self.pipelines.open.iter_mut().filter(|pipeline| setback.may_pass() && !is_broken(pipeline))
-        {
-            pipeline.drain();
+        for index in 0..self.pipelines.open.len() {
+            if !setback.may_pass() || is_broken(&self.pipelines.open[index]) {
+                continue;
+            }
+            if !self.only_missing {
+                self.pipelines.open[index].drain();
+                continue;
+            }
+            while self.sent.get(index).is_some_and(|sent| !sent.is_empty()) {
+                if self.receive(index).is_err_and(|setback| setback.error.reply().is_none()) {
+                    break;
+                }
+            }
         }
         for (pipeline, sent) in
             self.pipelines.open.iter().zip(&self.sent).filter(|(it, _)| is_broken(it) || it.has_unanswered())
@@ -347,6 +435,7 @@ impl Writer {
         }
         self.pipelines.open.clear();
         for (entry, _) in self.sent.drain(..).flatten().rev() {
+            self.in_doubt += u64::from(self.only_missing);
             self.backlog.push_front(entry);
         }
         self.last_part.take_if(|_| setback.error.reply() == Some(LOAD_LOST));
@@ -355,10 +444,16 @@ impl Writer {
     }
 }
 
-/// Adds what to do to the refusal of a server from before collections.
+fn is_busy(error: &Error) -> bool {
+    error.reply().is_some_and(|reply| reply.starts_with("BUSYKEY"))
+}
+
+/// Adds what to do to the refusal of an older server.
 fn with_advice(mut error: Error) -> Error {
     if error.reply().is_some_and(|reply| reply.starts_with("ERR only strings can be restored")) {
         error.message += ". For hashes, sets, sorted sets and lists, upgrade all servers";
+    } else if error.reply().is_some_and(|reply| reply.starts_with("ERR wrong number of arguments")) {
+        error.message += ". For --only-missing with a collection of this size, upgrade all servers";
     }
     error
 }
@@ -413,7 +508,7 @@ fn push_siblings(
         (None, _) => pipeline.push(&[b"DEL", name]).map(|()| true)?,
     };
     match oldest.kind {
-        Kind::Register => push_plain(pipeline, key, oldest, last_part)?,
+        Kind::Register => push_plain(pipeline, key, oldest, last_part, false)?,
         Kind::Causal => {
             push_write(pipeline, b"CW.SET", key, oldest, replacing.as_deref().unwrap_or(&STRICT_QUORUM))?
         }
@@ -427,14 +522,18 @@ fn push_plain(
     key: &Key,
     sibling: &Sibling,
     last_part: Option<&[Bytes]>,
+    only_missing: bool,
 ) -> Result<(), Setback> {
-    match last_part {
-        Some(command) => pipeline.push_owned(command),
-        None => push_write(pipeline, b"SET", key, sibling, &[]),
+    match (last_part, sibling.value.is_collection(), only_missing) {
+        (Some(command), ..) => pipeline.push_owned(command),
+        (None, false, false) => push_write(pipeline, b"SET", key, sibling, &[]),
+        (None, false, true) => push_write(pipeline, b"SET", key, sibling, &[b"NX"]),
+        (None, true, false) => push_write(pipeline, b"RESTORE", key, sibling, &[b"REPLACE"]),
+        (None, true, true) => push_write(pipeline, b"RESTORE", key, sibling, &[]),
     }
 }
 
-/// Queues the write of a sibling. `command` and `options` are those for a string.
+/// Queues the write of a sibling.
 fn push_write(
     pipeline: &mut Pipeline,
     command: &[u8],
@@ -448,14 +547,8 @@ fn push_write(
         Value::Spooled(_) => unreachable!("a collection of this size is staged"),
         Value::Collection(collection) => {
             let (at_ms, payload) = (expiry.as_deref().unwrap_or("0"), rdb::encode_collection(collection));
-            return pipeline.push(&[
-                b"RESTORE",
-                key.name(),
-                at_ms.as_bytes(),
-                &payload,
-                b"REPLACE",
-                b"ABSTTL",
-            ]);
+            return pipeline
+                .push(&[&[command, key.name(), at_ms.as_bytes(), &payload, b"ABSTTL"], options].concat());
         }
     };
     let mut arguments = vec![command, key.name(), value];

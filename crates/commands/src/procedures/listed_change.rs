@@ -107,9 +107,8 @@ impl Procedure for ListedChange {
                 }
             }
             (Event::Ended(_, ending), None) => {
-                // After a failure the change may have been applied.
-                if !matches!(&ending, Ok(Answer::Result(it)) if it.is_error() || *it == ChangeResult::Conflict)
-                {
+                // Errors count too: a script that fails keeps its writes, and an outcome may be unknown.
+                if !matches!(&ending, Ok(Answer::Result(ChangeResult::Conflict))) {
                     cx.flushes.extend(self.listings.flushes());
                 }
                 ending.map(Next::Done)

@@ -62,7 +62,8 @@ fn is_content(file: &str) -> bool {
 
 /// Whether a backup has an object of this name.
 pub(super) fn is_own(file: &str) -> bool {
-    is_content(file) || [MANIFEST, RUNNING, PRUNED].contains(&file)
+    let renewal = file.strip_prefix(RUNNING).and_then(|rest| rest.strip_prefix('-')?.parse::<u64>().ok());
+    is_content(file) || renewal.is_some() || [MANIFEST, RUNNING, PRUNED].contains(&file)
 }
 
 /// Whether a backup can be used, as far as a listing shows.

@@ -30,6 +30,10 @@ impl Claim {
             .map(|bytes| serde_json::from_slice(&bytes).unwrap_or_default()))
     }
 
+    fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("a claim has no map")
+    }
+
     pub(super) fn covers(&self, cluster: &str, chain: &str) -> bool {
         self.cluster.as_deref().is_none_or(|own| own == cluster)
             && self.chain.as_deref().is_none_or(|own| own == chain)
@@ -43,13 +47,17 @@ pub(super) struct Lease<'a> {
     claim: Claim,
     /// By the wall clock, which also counts the time while the machine sleeps.
     renewed_ms: u64,
+    /// A write-once bucket lets no marker be replaced. Then the first one goes on claiming every chain, and this many numbered ones
+    /// show that the backup is alive.
+    numbered: u64,
 }
 
 impl<'a> Lease<'a> {
     pub(super) fn take(storage: &'a dyn Storage, id: &'a str, cluster: &str) -> Result<Lease<'a>> {
         let claim = Claim { cluster: Some(cluster.to_owned()), chain: None };
-        let mut lease = Lease { storage, id, claim, renewed_ms: now_ms() };
-        lease.renew().map(|()| lease)
+        let lease = Lease { storage, id, claim, renewed_ms: now_ms(), numbered: 0 };
+        storage.put_new(id, RUNNING, &lease.claim.encode())?;
+        Ok(lease)
     }
 
     pub(super) fn narrow_to(&mut self, chain: &str) -> Result<()> {
@@ -70,11 +78,12 @@ impl<'a> Lease<'a> {
                 .into());
         }
         self.renewed_ms = now_ms;
-        Ok(self.storage.put(
-            self.id,
-            RUNNING,
-            &serde_json::to_vec(&self.claim).expect("a claim has no map"),
-        )?)
+        let claim = self.claim.encode();
+        if self.numbered > 0 || self.storage.put(self.id, RUNNING, &claim).is_err() {
+            self.numbered += 1;
+            self.storage.put_new(self.id, &format!("{RUNNING}-{}", self.numbered), &claim)?;
+        }
+        Ok(())
     }
 
     /// A marker that stays beside a manifest has no meaning.

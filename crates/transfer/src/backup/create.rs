@@ -5,7 +5,8 @@ use super::{
     claim::Lease,
     earlier::EarlierKeys,
     error::{BackupError, Result},
-    manifest::{CHAIN, MANIFEST, Manifest, POLICY, Summary, new_id},
+    flushes,
+    manifest::{CHAIN, MANIFEST, Manifest, NotedFlush, POLICY, Summary, new_id},
     object::{Location, Objects},
     prune::remove,
     record::Content,
@@ -51,6 +52,7 @@ pub(super) trait Origin {
     fn id(&self) -> &str;
     fn policy(&self) -> Result<Vec<u8>>;
     fn entries(&self, namespaces: &[NamespaceDefinition]) -> Box<dyn EntrySource>;
+    fn flushes(&self, namespaces: &[NamespaceDefinition]) -> Vec<NotedFlush>;
 }
 
 struct RunningCluster<'a>(&'a Cluster, Reader, &'a Progress);
@@ -66,6 +68,10 @@ impl Origin for RunningCluster<'_> {
 
     fn entries(&self, namespaces: &[NamespaceDefinition]) -> Box<dyn EntrySource> {
         self.1.clone().with_namespaces(namespaces.iter().map(|it| it.place)).source(reader::ALL)
+    }
+
+    fn flushes(&self, namespaces: &[NamespaceDefinition]) -> Vec<NotedFlush> {
+        flushes::ask(self.0, namespaces)
     }
 }
 
@@ -140,7 +146,11 @@ fn attempt(
         })?;
     // Nothing is removed if this fails: the manifest may be there all the same, and another backup may build on it.
     let bytes = manifest.encode(location.key.as_ref());
-    storage.put(&id, MANIFEST, &bytes)?;
+    storage.put_new(&id, MANIFEST, &bytes)?;
+    // A listing has shown the other objects. S3 can answer 200 with an error in the body.
+    if !storage.has(&id, MANIFEST, &bytes)? {
+        return Err(format!("{storage} has acknowledged {id}/{MANIFEST}, but has not stored it").into());
+    }
     lease.release();
     Ok(Created {
         stored_bytes: manifest.totals().1 + bytes.len() as u64,
@@ -172,6 +182,7 @@ fn write_objects(
     run.store_changes(origin.entries(&namespaces))?;
     warn_of_changes(&namespaces, &users::namespaces_in(&origin.policy()?)?, &options.progress);
     let (data, index) = (run.data.finish()?, run.index.finish()?);
+    run.summary.flushes = origin.flushes(&namespaces);
     let mut warnings = options.progress.warnings();
     // The manifest is not encrypted, and other warnings name keys.
     warnings.retain(|warning| warning.ends_with("may be missing"));

@@ -7,6 +7,7 @@ use crate::{
     namespaces::{self, EDIT_TIMEOUT, NamespaceDefinition},
     reader::{self, ReadOptions},
 };
+use bytes::Bytes;
 use std::collections::BTreeMap;
 
 /// A keyspace as the backup has it. `None` is the sharded one.
@@ -89,13 +90,18 @@ impl<'a> Destinations<'a> {
         self.namespaces[&namespace].found.as_ref().map(|found| self.cluster.within(&found.name, found.place))
     }
 
-    /// Begins to read what the destination of a keyspace holds.
-    pub(super) fn present(&self, keyspace: SavedKeyspace) -> Result<PresentEntries> {
-        let entries =
-            self.cluster_of(keyspace).map(|it| Reader::new(&it, ReadOptions::default()).entries(reader::ALL));
+    /// Begins to read what the destination of a keyspace holds. A merge looks only at the keys that match `pattern`.
+    pub(super) fn present(
+        &self,
+        keyspace: SavedKeyspace,
+        merges: bool,
+        pattern: Option<Bytes>,
+    ) -> PresentEntries {
+        let reading = ReadOptions { pattern: pattern.filter(|_| merges), ..ReadOptions::default() };
+        let entries = self.cluster_of(keyspace).map(|it| Reader::new(&it, reading).entries(reader::ALL));
         let title = keyspace
             .map_or("the cluster".to_owned(), |it| format!("namespace {}", self.namespaces[&it].wanted.name));
-        PresentEntries::new(Box::new(entries.into_iter().flatten()), title)
+        PresentEntries::new(Box::new(entries.into_iter().flatten()), title, merges)
     }
 
     /// Adds the namespaces that the cluster lacks. They get their limits last, so that no key is evicted or refused meanwhile.

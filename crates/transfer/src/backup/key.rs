@@ -8,7 +8,11 @@ use std::{fs::File, io::Read, ops::RangeInclusive, path::Path};
 const SECRET_BYTES: RangeInclusive<usize> = 32..=4_096;
 
 /// Encrypts objects and authenticates manifests.
-pub struct BackupKey(hkdf::Prk);
+pub struct BackupKey {
+    secret: hkdf::Prk,
+    /// For a file in UTF-16: the key of its bytes, with which release 0.3 has encrypted.
+    undecoded: Option<Box<BackupKey>>,
+}
 
 impl BackupKey {
     /// Reads a key file.
@@ -22,6 +26,19 @@ impl BackupKey {
 
     /// In a text, a byte-order mark and white space at the ends do not count.
     pub(super) fn new(file: &[u8]) -> Result<BackupKey, String> {
+        let undecoded = BackupKey::of_bytes(file);
+        match ascii_of_utf16(file).and_then(|text| BackupKey::of_bytes(&text).ok()) {
+            Some(key) => Ok(BackupKey { undecoded: undecoded.ok().map(Box::new), ..key }),
+            None => undecoded,
+        }
+    }
+
+    /// The reading of the key file that has this [id](Self::id).
+    pub(super) fn with_id(&self, id: &str) -> Option<&BackupKey> {
+        [self].into_iter().chain(self.undecoded.as_deref()).find(|key| key.id() == id)
+    }
+
+    pub(super) fn of_bytes(file: &[u8]) -> Result<BackupKey, String> {
         let secret = str::from_utf8(file)
             .map_or(file, |text| text.trim_start_matches('\u{feff}').trim_ascii().as_bytes());
         if !SECRET_BYTES.contains(&secret.len()) {
@@ -30,11 +47,14 @@ impl BackupKey {
                 "a key has {least} to {most} random characters: make one with `clockwise secret new FILE`"
             ));
         }
-        Ok(BackupKey(hkdf::Salt::new(hkdf::HKDF_SHA256, b"clockwise backup 1").extract(secret)))
+        Ok(BackupKey {
+            secret: hkdf::Salt::new(hkdf::HKDF_SHA256, b"clockwise backup 1").extract(secret),
+            undecoded: None,
+        })
     }
 
     fn derive<'a, L: hkdf::KeyType>(&'a self, info: &'a [&'a [u8]], length: L) -> hkdf::Okm<'a, L> {
-        self.0.expand(info, length).expect("HKDF can derive 32 bytes")
+        self.secret.expand(info, length).expect("HKDF can derive 32 bytes")
     }
 
     /// The key of one object. `salt` is random, so the key encrypts only one message.
@@ -53,4 +73,14 @@ impl BackupKey {
         self.derive(&[b"id"], hkdf::HKDF_SHA256).fill(&mut id).expect("the length is that of SHA-256");
         hex(&id[..8])
     }
+}
+
+/// Only ASCII counts, because random bytes may begin like a byte-order mark, and are mostly valid UTF-16.
+fn ascii_of_utf16(file: &[u8]) -> Option<Vec<u8>> {
+    let (mark, text) = file.split_first_chunk::<2>()?;
+    let character = |unit: &[u8]| match (mark, unit) {
+        ([0xff, 0xfe], &[byte @ ..0x80, 0]) | ([0xfe, 0xff], &[0, byte @ ..0x80]) => Some(byte),
+        _ => None,
+    };
+    text.chunks(2).map(character).collect()
 }

@@ -54,6 +54,20 @@ pub struct Summary {
     /// Why it may lack acknowledged writes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The latest flushes that the servers knew when it ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub flushes: Vec<NotedFlush>,
+}
+
+/// A flush. It has no names, because a manifest is not encrypted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct NotedFlush {
+    /// When, by the clock of the machine that has asked the servers.
+    pub time_ms: u64,
+    /// The slot of the namespace. `None`: the sharded keyspace.
+    pub slot: Option<u16>,
+    /// `None`: all databases.
+    pub database: Option<u8>,
 }
 
 impl Summary {
@@ -72,10 +86,11 @@ impl Summary {
         let id = &self.id;
         match (&self.key_id, key) {
             (None, _) => Ok(None),
-            (Some(wanted), Some(key)) if *wanted == key.id() => Ok(Some(key)),
-            (Some(_), Some(_)) => Err(BackupError::Key(format!(
-                "wrong key: backup {id} is encrypted with another key than that of --key-file"
-            ))),
+            (Some(wanted), Some(key)) => key.with_id(wanted).map(Some).ok_or_else(|| {
+                BackupError::Key(format!(
+                    "wrong key: backup {id} is encrypted with another key than that of --key-file"
+                ))
+            }),
             (Some(_), None) => {
                 Err(BackupError::Key(format!("missing key: backup {id} is encrypted, and needs --key-file")))
             }
@@ -141,7 +156,11 @@ impl Manifest {
     }
 
     pub(super) fn objects<'a>(&'a self, location: &'a Location) -> Objects<'a> {
-        let key = location.key.as_ref().filter(|_| self.summary.key_id.is_some());
+        let key = location
+            .key
+            .as_ref()
+            .zip(self.summary.key_id.as_ref())
+            .map(|(key, id)| key.with_id(id).unwrap_or(key));
         Objects { storage: &*location.storage, id: &self.summary.id, key }
     }
 

@@ -9,7 +9,8 @@
 //! | `stream` | records in objects of bounded size, and the merge of a chain's streams |
 //! | `catalog` | what a location holds |
 //! | `destinations` | the keyspace into which each keyspace of a backup is restored |
-//! | `present` | the check that a restore overwrites nothing |
+//! | `present` | what a restore would overwrite |
+//! | `flushes` | which backup is the last before a flush |
 //! | `claim` | the marker of a running backup |
 //! | `create`, `restore`, `verify`, `prune`, `users` | the operations |
 
@@ -19,6 +20,7 @@ mod create;
 mod destinations;
 mod earlier;
 mod error;
+mod flushes;
 mod key;
 mod manifest;
 mod object;
@@ -36,8 +38,9 @@ mod tests;
 pub use catalog::{BackupState, Catalog, Choice, Listing};
 pub use create::{BackupOptions, Created, back_up, report};
 pub use error::BackupError;
+pub use flushes::LastBefore;
 pub use key::BackupKey;
-pub use manifest::Summary;
+pub use manifest::{NotedFlush, Summary};
 pub use object::Location;
 pub use prune::{PruneOptions, Pruned, Retention, prune};
 pub use restore::{RestoreOptions, Restored, restore};

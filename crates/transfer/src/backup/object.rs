@@ -71,7 +71,7 @@ impl Objects<'_> {
             let tag = key.seal_in_place_separate_tag(only_nonce(), Aad::from(&head[..HEADER_BYTES]), body);
             object.extend_from_slice(tag.expect("an object is far below the limit of GCM").as_ref());
         }
-        self.storage.put(self.id, file, &object)?;
+        self.storage.put_new(self.id, file, &object)?;
         Ok(ObjectFacts { bytes: object.len() as u64, records, sha256: sha256(&object) })
     }
 

@@ -9,10 +9,14 @@ use super::{
 use crate::{Progress, entry::now_ms, storage::Storage, utc::DAY_MS};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Which backups of a cluster are kept, besides the newest and, unless both numbers are 0, those of the 24 hours before it.
-/// Days and weeks without a backup do not count.
+/// Which backups of a cluster are kept, besides the newest and, unless all numbers are 0, those of the 24 hours before it.
+/// Hours, days and weeks without a backup do not count.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Retention {
+    /// This many of the newest backups.
+    pub last: u32,
+    /// The last backup of each of this many hours.
+    pub hourly: u32,
     /// The last backup of each of this many days, in UTC.
     pub daily: u32,
     /// The last backup of each of this many weeks, from Monday to Sunday.
@@ -58,7 +62,7 @@ pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
         }
     }
     let (claims, mut doomed) = unfinished(storage, &catalog)?;
-    let mut warnings = Vec::new();
+    let (mut warnings, abandoned) = (Vec::new(), doomed.len());
     if let Some(retention) = options.retention {
         for cluster in catalog.clusters(options.cluster.as_deref()) {
             let backups = catalog.of_cluster(cluster);
@@ -82,6 +86,8 @@ pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
         }
         doomed.extend(retention.expired_without_manifest(&catalog, &doomed));
     }
+    // Last, because a write-once bucket may still lock them, and the first failure ends the pruning.
+    doomed.rotate_left(abandoned);
     for (done, id) in (0..).zip(doomed.iter().filter(|_| !options.dry_run)) {
         options.progress.set_share(done, doomed.len() as u64);
         remove(storage, id)?;
@@ -143,16 +149,19 @@ impl Retention {
         kept.extend(flawless.map(|(it, _)| it.full()));
         // Otherwise the first backup after a mistake would replace all earlier ones of its day.
         if let Some((newest, _)) = backups.first()
-            && (self.daily > 0 || self.weekly > 0)
+            && [self.last, self.hourly, self.daily, self.weekly] != [0; 4]
         {
             let recent = backups.iter().filter(|(it, _)| it.started_ms.abs_diff(newest.started_ms) < DAY_MS);
             kept.extend(recent.map(|(it, _)| it.full()));
         }
+        let complete = backups.iter().filter(|(_, is_complete)| *is_complete);
+        kept.extend(complete.take(self.last as usize).map(|(it, _)| it.full()));
         // The first day of 1970 was a Thursday.
-        for (count, days, shift) in [(self.daily, 1, 0), (self.weekly, 7, 3)] {
+        for (count, hours, shift) in [(self.hourly, 1, 0), (self.daily, 24, 0), (self.weekly, 7 * 24, 3 * 24)]
+        {
             let mut periods = BTreeSet::new();
             for (summary, is_complete) in backups {
-                let period = (summary.started_ms / DAY_MS + shift) / days;
+                let period = (summary.started_ms / (DAY_MS / 24) + shift) / hours;
                 let is_within = periods.len() < count as usize || periods.contains(&period);
                 // An incomplete backup uses up no period, and stays because its missing objects may be copied back.
                 if is_within && (!is_complete || periods.insert(period)) {
@@ -170,7 +179,7 @@ impl Retention {
         };
         let Some(oldest) = staying().flat_map(Summary::chain).min() else { return Vec::new() };
         let newest_ms = staying().map(|it| it.started_ms).max().unwrap_or(0);
-        let days = u64::from(self.daily).max(u64::from(self.weekly) * 7);
+        let days = u64::from(self.daily.max(self.hourly.div_ceil(24))).max(u64::from(self.weekly) * 7);
         let end = id_time(newest_ms.saturating_sub(days * DAY_MS)).min(oldest.clone());
         let lost =
             catalog.backups.iter().filter(|it| it.summary.is_none() && it.state != BackupState::Unfinished);
@@ -187,8 +196,12 @@ pub(super) fn remove(storage: &dyn Storage, id: &str) -> Result<()> {
     if files.iter().any(|file| file == MANIFEST) && storage.put(id, PRUNED, b"pruned\n").is_ok() {
         files.push(PRUNED.to_owned());
     }
-    files.sort_by_key(|file| (file != MANIFEST, file == RUNNING || file == PRUNED));
-    Ok(files.iter().try_for_each(|file| storage.delete(id, file))?)
+    files.sort_by_key(|file| (file != MANIFEST, file.starts_with(RUNNING) || file == PRUNED));
+    // A write-once bucket locks the new marker. A later pruning removes it.
+    let delete = |file: &String| {
+        storage.delete(id, file).or_else(|why| if file == PRUNED { Ok(()) } else { Err(why) })
+    };
+    Ok(files.iter().try_for_each(delete)?)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use super::{
     catalog::{Catalog, Choice},
     destinations::{Destinations, SavedKeyspace},
     error::{BackupError, Result},
+    flushes::{self, LastBefore},
     manifest::{MANIFEST, Manifest, POLICY, Summary},
     object::Location,
     present::PresentEntries,
@@ -33,6 +34,8 @@ pub struct RestoreOptions {
     pub new_name: Option<String>,
     /// Also writes into a cluster that has other keys or values.
     pub merge: bool,
+    /// Writes only the keys that the cluster lacks.
+    pub only_missing: bool,
     /// Also restores the users and the settings.
     pub with_users: bool,
     /// Limits the writing.
@@ -54,6 +57,12 @@ pub struct Restored {
     pub users: usize,
     /// The number of settings.
     pub settings: usize,
+    /// The numbers of users and settings that were not asked for.
+    pub left_out: (usize, usize),
+    /// The keys that had other values before the writing began. `None`: they could not be read.
+    pub overwritten: Option<u64>,
+    /// The last backups before losses of keys.
+    pub last_before: Vec<LastBefore>,
 }
 
 /// Restores a backup. Nothing is written unless all its objects are good. `announce` gets the backup as soon as it is chosen.
@@ -61,7 +70,7 @@ pub fn restore(
     location: &Location,
     cluster: &Cluster,
     options: &RestoreOptions,
-    announce: impl FnOnce(&Summary),
+    announce: impl FnOnce(&Summary, &[LastBefore]),
 ) -> Result<Restored> {
     let progress = &options.progress;
     // The users would leave the namespace that is copied, if the cluster has it.
@@ -70,13 +79,17 @@ pub fn restore(
     }
     let backup = Restorable::open(location, &options.choice)?;
     let summary = &backup.last().summary;
-    announce(summary);
     let (json, only) = (backup.policy()?, options.namespace.as_deref());
+    let saved = namespaces_in(&json)?;
+    let asked = if cluster.id() == summary.cluster { flushes::ask(cluster, &saved) } else { Vec::new() };
+    let last_before = flushes::last_before_losses(&backup.catalog, summary, asked, &saved, only);
+    announce(summary, &last_before);
     let policy = options.with_users.then(|| Policy::decode(&json)).transpose()?;
     let names = only.map(|name| (name, options.new_name.as_deref().unwrap_or(name)));
-    let mut destinations = Destinations::new(cluster, namespaces_in(&json)?, names)?;
-    let compared = destinations.keyspaces().filter(|_| !options.merge);
-    backup.check(compared.collect(), |keyspace| destinations.present(keyspace), progress)?;
+    let mut destinations = Destinations::new(cluster, saved, names)?;
+    let compared = destinations.keyspaces().filter(|_| !options.only_missing);
+    let present = |keyspace| Ok(destinations.present(keyspace, options.merge, options.pattern.clone()));
+    let overwritten = backup.check(compared.collect(), present, progress)?;
 
     progress.begin("writing");
     destinations.create()?;
@@ -84,24 +97,36 @@ pub fn restore(
     let repeat = |error| format!("{error}. The restore is incomplete: run it again with --id {}", summary.id);
     let written = backup.write(&destinations, options).map_err(repeat)?;
     let applied = destinations
-        .set_limits(options.merge, progress)
+        .set_limits(options.merge || options.only_missing, progress)
         .and_then(|()| policy.map(|policy| policy.apply(cluster, only)).transpose());
     let (users, settings) =
         applied.map_err(|why| format!("the keys are restored, but {why}"))?.unwrap_or_default();
-    Ok(Restored { summary: summary.clone(), written, namespaces: destinations.names(), users, settings })
+    let unasked = Policy::decode(&json).ok().filter(|_| !options.with_users && options.new_name.is_none());
+    let left_out = unasked.map(|policy| policy.counts(only)).unwrap_or_default();
+    Ok(Restored {
+        summary: summary.clone(),
+        written,
+        namespaces: destinations.names(),
+        users,
+        settings,
+        left_out,
+        overwritten,
+        last_before,
+    })
 }
 
 /// A backup with the manifests of its chain.
 pub(super) struct Restorable<'a> {
     location: &'a Location,
     chain: Vec<Manifest>,
+    catalog: Catalog,
 }
 
 impl<'a> Restorable<'a> {
     pub(super) fn open(location: &'a Location, choice: &Choice) -> Result<Restorable<'a>> {
         let catalog = Catalog::read(&*location.storage)?;
-        let id = catalog.choose(choice)?;
-        let backup = Restorable { location, chain: Manifest::open_chain(location, id)? };
+        let id = catalog.choose(choice)?.to_owned();
+        let backup = Restorable { location, chain: Manifest::open_chain(location, &id)?, catalog };
         // Whoever can write to the storage could have put this backup there.
         if location.key.is_some() && backup.last().summary.key_id.is_none() {
             return Err(BackupError::Key(format!(
@@ -171,7 +196,7 @@ impl<'a> Restorable<'a> {
         let writing = WriteOptions { pace: options.pace.clone(), progress: options.progress.clone() };
         let open = |keyspace| {
             let cluster = destinations.cluster_of(keyspace).expect("the namespaces were created");
-            Ok(Writer::new(&cluster, writing.clone())?)
+            Ok(Writer::new(&cluster, writing.clone())?.only_missing(options.only_missing))
         };
         let write = |writer: Option<&mut Writer>, entry: Entry| {
             let is_wanted = pattern.as_ref().is_none_or(|pattern| pattern.matches(entry.key.name()));
@@ -182,19 +207,21 @@ impl<'a> Restorable<'a> {
         Ok(written)
     }
 
-    /// Checks all objects, and that the destinations of the `compared` keyspaces hold nothing that the backup lacks.
+    /// Checks all objects, and compares the `compared` keyspaces with their destinations. Returns the sum of [`PresentEntries::finish`].
     pub(super) fn check(
         &self,
         compared: BTreeSet<SavedKeyspace>,
         present: impl Fn(SavedKeyspace) -> Result<PresentEntries>,
         progress: &Progress,
-    ) -> Result<()> {
+    ) -> Result<Option<u64>> {
         progress.begin("checking");
+        let mut overwritten = Vec::new();
+        let finish = |present: PresentEntries| present.finish().map(|keys| overwritten.push(keys));
         let compare = |present: Option<&mut PresentEntries>, entry: Entry| {
             progress.add(1, entry.bytes() as u64);
             present.map_or(Ok(()), |present| present.compare(entry))
         };
-        self.each_by_keyspace(compared, progress, present, compare, PresentEntries::finish)?;
+        self.each_by_keyspace(compared, progress, present, compare, finish)?;
         for manifest in &self.chain {
             if let Some(damage) =
                 check_objects(self.location, manifest, &[Part::Index], &mut |_, _| ())?.pop()
@@ -202,6 +229,6 @@ impl<'a> Restorable<'a> {
                 return Err(damage);
             }
         }
-        Ok(())
+        Ok(overwritten.into_iter().sum())
     }
 }

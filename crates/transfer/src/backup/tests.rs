@@ -1,6 +1,8 @@
 //! Chains in a folder, made from a model of a cluster. Objects are small here, so that each stream has several.
 #![allow(clippy::unwrap_used, reason = "all of this is test code")]
 
+mod mistakes;
+
 use super::{
     claim::Lease,
     create::{Origin, create},
@@ -81,6 +83,10 @@ impl Origin for Model {
         Ok(br#"{"users":{"default":"on nopass ~* +@all"},"settings":{}}"#.to_vec())
     }
 
+    fn flushes(&self, _: &[crate::namespaces::NamespaceDefinition]) -> Vec<NotedFlush> {
+        Vec::new()
+    }
+
     fn entries(&self, _: &[crate::namespaces::NamespaceDefinition]) -> Box<dyn EntrySource> {
         self.meanwhile.iter().for_each(|act| act());
         Box::new(ModelSource(self.entries.clone(), self.vanishing.clone()))
@@ -125,7 +131,10 @@ fn problems(location: &Location) -> String {
 }
 
 fn pruned(location: &Location, daily: u32, weekly: u32) -> Vec<String> {
-    let options = PruneOptions { retention: Some(Retention { daily, weekly }), ..PruneOptions::default() };
+    let options = PruneOptions {
+        retention: Some(Retention { daily, weekly, ..Retention::default() }),
+        ..PruneOptions::default()
+    };
     prune(&*location.storage, &options).unwrap().removed
 }
 
@@ -267,8 +276,9 @@ fn only_a_cluster_with_a_part_of_the_backup_is_not_refused() {
     model.back_up(&location, false, 1).unwrap();
     let backup = Restorable::open(&location, &Choice::default()).unwrap();
     let passes = |cluster: &Model| {
-        let present =
-            |_| present::PresentEntries::new(stream(cluster.entries.values().cloned()), String::new());
+        let present = |_| {
+            Ok(present::PresentEntries::new(stream(cluster.entries.values().cloned()), String::new(), false))
+        };
         backup.check([None].into(), present, &Progress::default()).is_ok()
     };
     assert!(passes(&Model::new("b", 17)) && passes(&model));
@@ -336,8 +346,10 @@ fn pruning_keeps_the_backups_before_a_loss_of_keys_until_that_is_accepted() {
         let folder = tempdir().unwrap();
         let (location, whole) = (at(folder.path(), None), Model::new("a", 20));
         let good = whole.back_up(&location, true, DAY_MS).unwrap().summary.id;
-        let options =
-            PruneOptions { retention: Some(Retention { daily, weekly: 0 }), ..PruneOptions::default() };
+        let options = PruneOptions {
+            retention: Some(Retention { daily, ..Retention::default() }),
+            ..PruneOptions::default()
+        };
         for day in 2..8 {
             Model::new("a", keys_left).back_up(&location, true, day * DAY_MS).unwrap();
             let Pruned { kept, warnings, .. } = prune(&*location.storage, &options).unwrap();

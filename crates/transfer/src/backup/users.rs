@@ -59,6 +59,15 @@ impl Policy {
         serde_json::from_slice(json).map_err(|_| BackupError::TooNew("a user in the backup".to_owned()))
     }
 
+    /// The numbers of users and settings that [`Policy::apply`] would set, without `default`, which every cluster has.
+    pub(super) fn counts(&self, only: Option<&str>) -> (usize, usize) {
+        let users = self.users.iter().filter(|user| only.is_none() || user.namespace() == only);
+        (
+            users.filter(|user| user.name() != DEFAULT_USER).count(),
+            if only.is_none() { self.settings.len() } else { 0 },
+        )
+    }
+
     /// Sets the settings and the users one by one; those that only the cluster has stay. Returns the numbers of users and settings.
     /// With `only`, sets nothing but the users of that namespace.
     pub(super) fn apply(mut self, cluster: &Cluster, only: Option<&str>) -> Result<(usize, usize)> {

@@ -35,6 +35,16 @@ pub trait Storage: fmt::Display {
 
     /// Removes an object, if it is there.
     fn delete(&self, group: &str, file: &str) -> Result<(), String>;
+
+    /// Writes an object that does not exist yet.
+    fn put_new(&self, group: &str, file: &str, bytes: &[u8]) -> Result<(), String> {
+        self.put(group, file, bytes)
+    }
+
+    /// Whether an object has exactly this content.
+    fn has(&self, group: &str, file: &str, bytes: &[u8]) -> Result<bool, String> {
+        Ok(self.get(group, file, bytes.len() as u64)?.as_deref() == Some(bytes))
+    }
 }
 
 /// Opens a folder, or `s3://bucket/prefix`. Nothing is read or written yet, except files with credentials and certificates.

@@ -37,7 +37,8 @@ pub struct BackupTo {
 
 impl BackupTo {
     /// The ids of the flags that `backup DIR` refuses.
-    pub const FLAGS: [&str; 7] = ["to", "full", "keep_daily", "keep_weekly", "key_file", "pace", "json"];
+    pub const FLAGS: [&str; 9] =
+        ["to", "full", "keep_last", "keep_hourly", "keep_daily", "keep_weekly", "key_file", "pace", "json"];
 
     /// Makes the backup.
     pub fn run(self, server: &ServerFlags) -> CommandResult {

@@ -59,6 +59,12 @@ impl LocationFlags {
 /// Which backups to keep.
 #[derive(Args)]
 pub struct RetentionFlags {
+    /// Prune, and keep the last N backups
+    #[arg(long, value_name = "N", env = "CLOCKWISE_BACKUP_KEEP_LAST")]
+    keep_last: Option<u32>,
+    /// Prune, and keep the last backup of each of the last N hours that have one
+    #[arg(long, value_name = "N", env = "CLOCKWISE_BACKUP_KEEP_HOURLY")]
+    keep_hourly: Option<u32>,
     /// Prune, and keep the last backup of each of the last N days that have one
     #[arg(long, value_name = "N", env = "CLOCKWISE_BACKUP_KEEP_DAILY")]
     keep_daily: Option<u32>,
@@ -70,8 +76,8 @@ pub struct RetentionFlags {
 impl RetentionFlags {
     /// `None` without the flags.
     pub fn retention(&self) -> Option<Retention> {
-        let retention =
-            Retention { daily: self.keep_daily.unwrap_or(0), weekly: self.keep_weekly.unwrap_or(0) };
-        self.keep_daily.or(self.keep_weekly).map(|_| retention)
+        let given = [self.keep_last, self.keep_hourly, self.keep_daily, self.keep_weekly];
+        let [last, hourly, daily, weekly] = given.map(Option::unwrap_or_default);
+        given.iter().any(Option::is_some).then_some(Retention { last, hourly, daily, weekly })
     }
 }

@@ -9,7 +9,7 @@ use crate::{
 use clap::Args;
 use clockwise_admin::amounts::size;
 use clockwise_transfer::{
-    backup::{self, Choice, RestoreOptions, Restored, Summary},
+    backup::{self, Choice, LastBefore, RestoreOptions, Restored, Summary},
     utc,
 };
 use serde_json::json;
@@ -42,6 +42,9 @@ pub struct RestoreFrom {
     /// Also into a cluster that has keys. Those of the backup replace keys of the same name, and the others stay
     #[arg(long)]
     merge: bool,
+    /// Write only keys that do not exist, as after an accidental flush. The others keep their values, also while clients write
+    #[arg(long, conflicts_with = "merge")]
+    only_missing: bool,
     /// Also restore the users, with their passwords, and the settings of the cluster
     #[arg(long)]
     with_users: bool,
@@ -58,7 +61,7 @@ pub struct RestoreFrom {
 
 impl RestoreFrom {
     /// The ids of the flags that `restore COPY` refuses.
-    pub const FLAGS: [&str; 12] = [
+    pub const FLAGS: [&str; 13] = [
         "from",
         "at",
         "id",
@@ -67,6 +70,7 @@ impl RestoreFrom {
         "namespace",
         "new_name",
         "merge",
+        "only_missing",
         "with_users",
         "key_file",
         "pace",
@@ -84,21 +88,28 @@ impl RestoreFrom {
             namespace: self.namespace,
             new_name: self.new_name,
             merge: self.merge,
+            only_missing: self.only_missing,
             with_users: self.with_users,
             pace: self.transfer.pace(),
             progress: line.progress(),
         };
-        let Restored { summary, written, namespaces, users, settings } =
-            backup::restore(&location, &cluster, &options, |chosen| line.suspend(|| announce(chosen)))?;
+        let restored = backup::restore(&location, &cluster, &options, |chosen, others| {
+            line.suspend(|| announce(chosen, others))
+        })?;
         drop(line);
-        let code = exit_code(&written);
+        let Restored { summary, written, namespaces, users, settings, .. } = &restored;
+        let code = exit_code(written);
         if self.json {
             let json = json!({
-                "backup": pages::summary_json(&summary),
+                "backup": pages::summary_json(summary),
                 "keys": written.keys,
                 "bytes": written.bytes,
                 "expired": written.expired,
                 "trimmed": written.trimmed,
+                "damaged": written.damaged,
+                "kept": written.kept,
+                "overwritten": restored.overwritten,
+                "last_before": restored.last_before,
                 "warnings": options.progress.warnings(),
                 "namespaces": namespaces,
                 "users": users,
@@ -106,34 +117,64 @@ impl RestoreFrom {
             });
             return out::done(format!("{json:#}")).map(|_| code);
         }
-        let mut text =
-            format!("Restored {} keys ({}) from backup {}", written.keys, size(written.bytes), summary.id);
-        if written.expired > 0 {
-            text += &format!("; {} had expired", written.expired);
-        }
-        if written.trimmed > 0 {
-            text += &format!("; {} lost siblings", written.trimmed);
-        }
-        if !namespaces.is_empty() {
-            let users = if self.with_users { "" } else { ", without their users" };
-            text += &format!("; namespaces{users}: {}", namespaces.join(", "));
-        }
-        if self.with_users {
-            text += &format!("; {users} users and {settings} settings");
-        }
-        if !namespaces.is_empty() && !self.with_users {
-            text += "\nFor a new namespace, `clockwise namespace set NAME --new-password` makes a login";
-        }
-        out::done(text).map(|_| code)
+        out::done(page(&restored, &options)).map(|_| code)
     }
 }
 
+fn page(restored: &Restored, options: &RestoreOptions) -> String {
+    let Restored { summary, written, namespaces, users, settings, .. } = restored;
+    let mut text =
+        format!("Restored {} keys ({}) from backup {}", written.keys, size(written.bytes), summary.id);
+    if written.expired > 0 {
+        text += &format!("; {} had expired", written.expired);
+    }
+    if written.trimmed > 0 {
+        text += &format!("; {} lost siblings", written.trimmed);
+    }
+    if written.damaged > 0 {
+        text += &format!("; left out {}", out::counted(written.damaged, "damaged stream"));
+    }
+    if options.only_missing {
+        text += &format!("; kept {} that existed", out::counted(written.kept, "key"));
+    }
+    if options.merge {
+        let keys =
+            restored.overwritten.map_or("an unknown number of keys".to_owned(), |it| out::counted(it, "key"));
+        text += &format!("; overwrote {keys} that had other values");
+    }
+    if !namespaces.is_empty() {
+        let users = if options.with_users { "" } else { ", without their users" };
+        text += &format!("; namespaces{users}: {}", namespaces.join(", "));
+    }
+    if options.with_users {
+        text += &format!("; {users} users and {settings} settings");
+    }
+    if !namespaces.is_empty() && !options.with_users {
+        text += "\nFor a new namespace, `clockwise namespace set NAME --new-password` makes a login";
+    }
+    if restored.left_out != (0, 0) {
+        let (users, settings) = restored.left_out;
+        let (users, settings) =
+            (out::counted(users as u64, "user"), out::counted(settings as u64, "setting"));
+        text += &format!("\nThe backup also has {users} and {settings}, which --with-users restores");
+    }
+    text
+}
+
 /// Names the backup before anything is written, because a run that is killed prints no error.
-fn announce(summary: &Summary) {
+fn announce(summary: &Summary, last_before: &[LastBefore]) {
     let Summary { id, keys, started_ms, .. } = summary;
     let began = utc::format(*started_ms);
     out::complain(&format!(
         "restoring backup {id} of {began}, with {keys} keys. After an interruption, repeat with --id {id}"
     ));
     pages::warnings(summary).for_each(|warning| out::complain(&warning));
+    for LastBefore { loss, id, keys } in last_before {
+        out::complain(&match *id == summary.id {
+            true => format!("this is the last backup before {loss}"),
+            false => format!(
+                "the last backup before {loss} has {keys} keys. To get them back, restore with --only-missing --id {id}"
+            ),
+        });
+    }
 }

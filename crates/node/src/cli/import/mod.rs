@@ -52,6 +52,9 @@ pub struct Import {
     /// Change nothing, compare the source with the cluster, and name the keys that differ
     #[arg(long, requires = "from", conflicts_with_all = ["check", "file", "follow", "delete_extra"])]
     verify: bool,
+    /// Write only keys that do not exist. The others keep their values, also while clients write
+    #[arg(long, conflicts_with_all = ["follow", "verify", "delete_extra"])]
+    only_missing: bool,
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -74,7 +77,8 @@ impl Import {
     }
 
     fn writer(&self, cluster: &Cluster, progress: &Progress) -> CommandResult<Writer> {
-        Ok(Writer::new(cluster, WriteOptions { pace: self.transfer.pace(), progress: progress.clone() })?)
+        Ok(Writer::new(cluster, WriteOptions { pace: self.transfer.pace(), progress: progress.clone() })?
+            .only_missing(self.only_missing))
     }
 
     fn pattern(&self) -> Option<Bytes> {
@@ -84,7 +88,7 @@ impl Import {
 
 /// The result of an import as JSON, and as a sentence.
 fn summary(
-    Written { keys, bytes, expired, trimmed }: Written,
+    Written { keys, bytes, expired, trimmed, damaged, kept }: Written,
     progress: &Progress,
     began: Instant,
 ) -> (Value, String) {
@@ -97,11 +101,19 @@ fn summary(
     if trimmed > 0 {
         text += &format!(" Left out siblings of {}.", out::counted(trimmed, "key"));
     }
+    if damaged > 0 {
+        text += &format!(" Left out {}.", out::counted(damaged, "damaged stream"));
+    }
+    if kept > 0 {
+        text += &format!(" Kept {} that existed.", out::counted(kept, "key"));
+    }
     let json = json!({
         "keys": keys,
         "bytes": bytes,
         "expired": expired,
         "trimmed": trimmed,
+        "damaged": damaged,
+        "kept": kept,
         "elapsed_ms": elapsed_ms,
         "warnings": progress.warnings(),
     });

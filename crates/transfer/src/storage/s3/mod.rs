@@ -236,6 +236,17 @@ impl Storage for Bucket {
         self.call("PUT", [group, file], bytes, 0).map(drop)
     }
 
+    /// A write-once bucket refuses the retry of a request whose answer was lost.
+    fn put_new(&self, group: &str, file: &str, bytes: &[u8]) -> Result<(), String> {
+        self.put(group, file, bytes).or_else(|why| {
+            if why.contains("status 4") && self.has(group, file, bytes) == Ok(true) {
+                Ok(())
+            } else {
+                Err(why)
+            }
+        })
+    }
+
     fn get(&self, group: &str, file: &str, most_bytes: u64) -> Result<Option<Vec<u8>>, String> {
         self.call("GET", [group, file], &[], most_bytes)
     }

@@ -278,3 +278,11 @@ fn the_instance_role_needs_its_flag() {
             && requests[3].contains("Credential=role-id/")
     );
 }
+
+#[test]
+fn a_refused_retry_is_a_success_if_the_first_attempt_has_stored_the_object() {
+    let (url, _) = serve(&[(503, ""), (403, ""), (200, "body"), (403, ""), (200, "else")]);
+    let bucket = open("b", &url, &KEYS).unwrap();
+    assert_eq!(bucket.put_new("1", "x", b"body"), Ok(()));
+    assert!(bucket.put_new("1", "x", b"body").is_err());
+}
