@@ -238,7 +238,7 @@ pub(crate) const SECRETS_DIFFER: &str = "the cluster secrets differ";
 pub(crate) const CLUSTERS_DIFFER: &str = "the clusters differ";
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 /// Why connections on the peer port were refused. Each reason is logged once per address, up to a limit.
 #[derive(Debug, Default)]

@@ -87,6 +87,8 @@ impl History {
     pub(crate) fn note_record(&self, before: &LayoutRecord, record: &LayoutRecord, time_ms: u64) {
         let (old, new) = (before.layout(), record.layout());
         let (kind, target) = match (before.next(), record.next()) {
+            // A record comes twice if a peer sends it just before this server's own ballot decides it.
+            _ if record.epoch() == before.epoch() => return,
             (None, Some(next)) => (EventKind::ChangeBegan, &next.layout),
             (Some(next), None) if new.has_contents_of(old.spec()) => (EventKind::ChangeAborted, &next.layout),
             (_, None) => (EventKind::ChangeDone, new),
@@ -186,6 +188,19 @@ mod tests {
         let samples = history.view().samples;
         assert!(samples.is_sorted_by(|earlier, later| earlier.time_ms < later.time_ms));
         assert_eq!(samples.last().unwrap().time_ms, 900_000);
+    }
+
+    #[test]
+    fn a_record_that_comes_twice_is_one_event() {
+        let (history, first) = (History::new(0), crate::shared::book::tests::layout());
+        let copy = first.begin(first.layout().spec().without(&[MemberNumber(3)]), Vec::new()).unwrap();
+        let joint = copy.advance().unwrap();
+        let done = joint.advance().unwrap();
+        for pair in [&first, &copy, &copy, &joint, &done, &done].windows(2) {
+            history.note_record(pair[0], pair[1], 1);
+        }
+        let kinds: Vec<_> = history.view().events.iter().map(|event| event.kind).collect();
+        assert_eq!(kinds, [EventKind::Started, EventKind::ChangeBegan, EventKind::ChangeDone]);
     }
 
     #[test]
