@@ -18,6 +18,8 @@ use std::{
 
 /// The exit code of a read that found nothing.
 const NO_VALUE: u8 = 4;
+/// Where to find the items that the server has not sent.
+const ELSEWHERE: &str = "`clockwise export --match KEY` for all items, or the console for pages of them";
 
 /// Whether only owners count towards the level.
 #[derive(ValueEnum, Clone, Copy)]
@@ -264,7 +266,8 @@ fn listing(answer: &Value, collections: &[Option<ReadCollection<'_>>]) -> String
     for (value, collection) in values.iter().zip(collections) {
         let part = |name: &'static str| (name, value.get(name).and_then(plain));
         let first = collection.as_ref().map_or_else(|| part("value"), |it| ("type", Some(it.summary())));
-        let parts = [first, part("note"), part("clock"), part("time"), part("ttl_ms")];
+        let see = ("see", part("note").1.map(|_| ELSEWHERE.to_owned()));
+        let parts = [first, part("note"), see, part("clock"), part("time"), part("ttl_ms")];
         let rows = parts.into_iter().filter_map(|(name, part)| Some(vec![name.to_owned(), part?]));
         text.push_str(&out::columns(&rows.collect::<Vec<_>>()));
         text.extend(collection.as_ref().map(ReadCollection::lines));

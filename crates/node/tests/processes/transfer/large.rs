@@ -155,7 +155,8 @@ fn a_paged_collection_is_shown_whole_or_by_its_length() {
         assert!(large["type"] == "list" && large["length"] == ITEMS && large["value"].is_null(), "{large}");
         assert!(large["note"].as_str().unwrap().contains("LRANGE"), "{large}");
     }
-    assert!(succeed(cluster.cluster(0), &["get", "large"]).contains("list, 3000 elements"));
+    let listing = succeed(cluster.cluster(0), &["get", "large"]);
+    assert!(listing.contains("list, 3000 elements") && listing.contains("export --match"), "{listing}");
     let raw = run(cluster.cluster(0), &["get", "large", "--raw"]);
     assert!(raw.code == Some(1) && raw.out.is_empty() && raw.err.contains("LRANGE"), "{raw:?}");
 
