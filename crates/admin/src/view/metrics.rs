@@ -138,6 +138,12 @@ pub struct MetricsSnapshot {
     /// Statistics about clients.
     #[serde(skip_deserializing)]
     pub traffic: Traffic,
+    /// Keys that were read and existed; `None` for an older server, like the next two.
+    pub hits: Option<u64>,
+    /// Keys that were read and did not exist.
+    pub misses: Option<u64>,
+    /// The resident memory of the process, if the system reports it.
+    pub resident_bytes: Option<u64>,
     /// Refusals, failed logins, and lost lines of the audit log.
     pub audit: AuditCounts,
     /// What recovery found when the server started.

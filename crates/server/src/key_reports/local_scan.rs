@@ -2,6 +2,7 @@
 
 use super::{
     placed,
+    prefixes::{Grouping, KeySum, PrefixSums, PrefixTally},
     question::{self, KeyFilter, Question},
     ranking::{Rank, Ranking},
 };
@@ -48,6 +49,8 @@ pub(super) struct LocalKeys {
     pub(super) matched: u64,
     /// The slots of which the member has no complete copy.
     pub(super) lacking: BTreeSet<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) sums: Option<PrefixSums>,
 }
 
 struct LocalScan<'a> {
@@ -59,6 +62,8 @@ struct LocalScan<'a> {
     until: Instant,
     ranking: Ranking<FoundKeyView>,
     found: LocalKeys,
+    grouping: Option<&'a Grouping>,
+    tally: PrefixTally,
 }
 
 pub(super) fn run(
@@ -71,11 +76,12 @@ pub(super) fn run(
     let slots: Option<BTreeSet<Slot>> = question.slots.iter().map(|number| Slot::new(*number)).collect();
     let (until, ranking) = (Instant::now() + SCAN_TIMEOUT, Ranking::new(question.limit));
     let (from, found) = (question.from, LocalKeys::default());
-    let mut scan = LocalScan { shared, layout, report, from, filter, until, ranking, found };
+    let (grouping, tally) = (question.grouping.as_ref(), PrefixTally::default());
+    let mut scan = LocalScan { shared, layout, report, from, filter, until, ranking, found, grouping, tally };
     let slots = scan.slots_with_keys(slots.ok_or(question::INVALID)?)?;
     scan.read(slots)?;
-    let cut = scan.ranking.cut();
-    Ok(LocalKeys { keys: scan.ranking.into_entries().collect(), cut, ..scan.found })
+    let (cut, sums) = (scan.ranking.cut(), grouping.map(|_| scan.tally.into_sums()));
+    Ok(LocalKeys { keys: scan.ranking.into_entries().collect(), cut, sums, ..scan.found })
 }
 
 impl LocalScan<'_> {
@@ -181,11 +187,20 @@ impl LocalScan<'_> {
         self.found.examined += 1;
         let live = || record.versions.iter().filter(|version| !version.expired(wall_ms));
         let values = live().count() as u32;
-        if self.report == KeyReport::Siblings && values < 2 || !self.filter.allows(name) {
+        if self.report == KeyReport::Siblings && values < 2
+            || self.grouping.is_some_and(|it| !name.starts_with(&it.prefix))
+            || !self.filter.allows(name)
+        {
             return;
         }
         self.found.matched += 1;
         let bytes = live().map(value_bytes).sum::<u64>();
+        if let Some(group) = self.grouping.map(|it| it.group_of(name)) {
+            self.tally.count(group, KeySum { keys: 1, bytes, expiring: newest.expires_ms.is_some().into() });
+            if group.is_some() {
+                return;
+            }
+        }
         let rank = match self.report {
             KeyReport::Largest => (!bytes, place.1),
             KeyReport::Siblings => (!(u64::from(values) << 48 | bytes), place.1),

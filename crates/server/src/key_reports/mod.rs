@@ -8,9 +8,12 @@
 mod hot;
 mod local_scan;
 mod members;
+mod prefixes;
 mod question;
 mod ranking;
 mod scan;
+
+pub(crate) use prefixes::Grouping;
 
 use crate::shared::Shared;
 use bytes::Bytes;
@@ -51,15 +54,18 @@ impl KeyReports {
         self.0.report_permits.take().ok_or(ReportRefusal::Busy)
     }
 
-    /// Begins a report about the keys that `user` may read. `done` gets its JSON, on the report's thread.
+    /// Begins a report about the keys that `user` may read. `done` gets its JSON, on the report's thread. With a `grouping`,
+    /// a scan lists only the keys that are in no group.
     pub(crate) fn begin(
         &self,
         query: KeyQuery,
+        grouping: Option<Grouping>,
         user: Arc<User>,
         done: impl FnOnce(String) + Send + 'static,
     ) -> Result<(), ReportRefusal> {
         let make = move |shared: &Shared, layout: Arc<Layout>| {
-            let (question, members) = (Question::new(&query, &user), MemberClients::new(shared, layout));
+            let (question, members) =
+                (Question::new(&query, grouping, &user), MemberClients::new(shared, layout));
             match query.report {
                 KeyReport::Hot => json(&hot::report(&query, question, members)),
                 _ => json(&scan::report(&query, question, members)),

@@ -1,5 +1,6 @@
 //! What a server asks the members for a report, and the filter that a member makes of it. `docs/internals/formats/key-reports.md` has the format.
 
+use super::prefixes::Grouping;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_commands::{KeyQuery, KeyReport};
 use clockwise_core::{
@@ -31,6 +32,8 @@ pub(super) struct Question {
     databases: Vec<u8>,
     /// A glob, in base64.
     pattern: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) grouping: Option<Grouping>,
     /// The user's rights as a line of `ACL LIST` without passwords, in base64. `None`: the user may read all keys.
     rights: Option<String>,
     pub(super) limit: usize,
@@ -42,12 +45,13 @@ pub(super) struct Question {
 
 impl Question {
     /// The question for no member in particular, and without slots.
-    pub(super) fn new(query: &KeyQuery, user: &User) -> Question {
+    pub(super) fn new(query: &KeyQuery, grouping: Option<Grouping>, user: &User) -> Question {
         let is_asked =
             |database: &Database| query.database.is_none_or(|asked| asked.number() == database.number());
         let databases = Database::all().filter(is_asked).filter(|database| may_select(user, *database));
         Question {
-            version: version_for(query.namespace),
+            version: version_for(query.namespace, grouping.as_ref()),
+            grouping,
             namespace: query.namespace.map(|it| (it.id(), it.slot_number())),
             node: String::new(),
             report: query.report.name().to_owned(),
@@ -72,7 +76,8 @@ impl Question {
             Some((id, slot)) => Some(Namespace::new(id, slot).filter(|_| caller.iter().all(may_enter))?),
             None => None,
         };
-        if self.version != version_for(namespace)
+        if self.version != version_for(namespace, self.grouping.as_ref())
+            || !self.grouping.iter().all(Grouping::is_valid)
             || self.limit > QUESTION_KEYS
             || self.slots.len() > QUESTION_SLOTS
         {
@@ -95,9 +100,13 @@ impl Question {
     }
 }
 
-/// A member that does not know namespaces would ignore the field, and answer for the sharded keyspace.
-fn version_for(namespace: Option<Namespace>) -> u32 {
-    if namespace.is_some() { 2 } else { 1 }
+/// A member that does not know namespaces or groupings would ignore the field, and answer another question.
+fn version_for(namespace: Option<Namespace>, grouping: Option<&Grouping>) -> u32 {
+    match (namespace, grouping) {
+        (None, None) => 1,
+        (Some(_), None) => 2,
+        (_, Some(_)) => 3,
+    }
 }
 
 fn may_select(user: &User, database: Database) -> bool {

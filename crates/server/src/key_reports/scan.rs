@@ -7,6 +7,7 @@
 use super::{
     local_scan::{LocalKeys, SCAN_TIMEOUT},
     members::MemberClients,
+    prefixes::{GroupedKeys, PrefixTally},
     question::{QUESTION_SLOTS, Question},
     ranking::Ranking,
 };
@@ -29,17 +30,19 @@ struct ClusterScan<'a> {
     question: Question,
     members: MemberClients<'a>,
     ranking: Ranking<FoundKeyView>,
+    tally: PrefixTally,
     examined: u64,
     matched: u64,
     /// The slots that no owner could read.
     missing: Vec<Slot>,
 }
 
-pub(super) fn report(query: &KeyQuery, question: Question, members: MemberClients<'_>) -> FoundKeysView {
+pub(super) fn report(query: &KeyQuery, question: Question, members: MemberClients<'_>) -> GroupedKeys {
     let (until, is_search) =
         (Instant::now() + Duration::from_millis(query.budget_ms), query.report == KeyReport::Search);
-    let ranking = Ranking::new(query.limit);
-    let mut scan = ClusterScan { question, members, ranking, examined: 0, matched: 0, missing: Vec::new() };
+    let (ranking, tally) = (Ranking::new(query.limit), PrefixTally::default());
+    let mut scan =
+        ClusterScan { question, members, ranking, tally, examined: 0, matched: 0, missing: Vec::new() };
     let (mut next, mut slots) = (query.from.slot.number(), FIRST_SLOTS);
     let only = query.namespace.map(|it| it.slot_number());
     if only.is_some() {
@@ -64,7 +67,7 @@ pub(super) fn report(query: &KeyQuery, question: Question, members: MemberClient
     };
     let end = cursor.map_or(SLOTS, |cursor| cursor.slot.number());
     let keys: Vec<FoundKeyView> = scan.ranking.into_entries().map(|(_, key)| key).collect();
-    FoundKeysView {
+    let found = FoundKeysView {
         cursor: cursor.map(KeyCursor::text),
         progress: f64::from(end) / f64::from(SLOTS),
         examined: scan.examined,
@@ -72,7 +75,8 @@ pub(super) fn report(query: &KeyQuery, question: Question, members: MemberClient
         missing_slots: scan.missing.iter().filter(|slot| slot.number() < end).count() as u32,
         unanswered: scan.members.unanswered(),
         keys,
-    }
+    };
+    GroupedKeys { found, sums: scan.question.grouping.map(|_| scan.tally.into_sums()) }
 }
 
 /// The number of slots for the next round, if a round of `slots` has taken this long.
@@ -132,6 +136,9 @@ impl ClusterScan<'_> {
     fn merge(&mut self, answer: LocalKeys) {
         self.examined = self.examined.saturating_add(answer.examined);
         self.matched = self.matched.saturating_add(answer.matched);
+        if let Some(sums) = answer.sums {
+            self.tally.merge(sums);
+        }
         if let Some(cut) = answer.cut {
             self.ranking.cut_at(cut);
         }

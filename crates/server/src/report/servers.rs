@@ -26,6 +26,7 @@ pub(crate) fn servers(snapshot: &Snapshot) -> Value {
             "error": server.answer.as_ref().err().map(ToString::to_string),
             "age_ms": last.map(|last| u64::try_from(last.at.elapsed().as_millis()).unwrap_or(u64::MAX)),
             "address": member.addresses.cluster,
+            "plain_address": member.addresses.plain,
             "http_address": member.addresses.http,
             "dc": member.dc,
             "rack": member.rack,
@@ -70,6 +71,12 @@ pub(super) fn certificate_expiry_ms(view: &StatusView) -> Option<i64> {
     view.tls.as_ref().map(|tls| tls.expires_s.saturating_mul(1_000))
 }
 
+/// For lack of disk space, and for the limits of namespaces.
+fn evicted_keys(view: &StatusView) -> u64 {
+    let for_limits = view.namespaces.iter().map(|usage| usage.evicted_keys);
+    for_limits.fold(view.metrics.total(MetricGroup::Own, "evicted_keys"), u64::saturating_add)
+}
+
 fn numbers(answer: &MemberAnswer, changes: bool) -> Value {
     let (view, recent) = (&answer.status, Throughput::recent(&answer.history.samples));
     let disk = view.identity.capacity.filter(|capacity| capacity.disk_bytes > 0);
@@ -87,6 +94,11 @@ fn numbers(answer: &MemberAnswer, changes: bool) -> Value {
         "disk_free_bytes": disk.map(|disk| disk.disk_free_bytes),
         "disk_full": view.metrics.disk_full(),
         "cpu_permille": load.map(|load| load.cpu_permille),
+        "resident_bytes": view.metrics.resident_bytes,
+        "machine_memory_bytes": view.identity.capacity.map(|it| it.memory_bytes).filter(|bytes| *bytes > 0),
+        "hits": view.metrics.hits,
+        "misses": view.metrics.misses,
+        "evicted_keys": evicted_keys(view),
         "clients": view.metrics.clients,
         "requests": rounded(recent.reads + recent.writes),
         "errors": rounded(recent.errors),

@@ -71,6 +71,8 @@ pub(crate) fn snapshot(shared: &Shared) -> MetricsSnapshot {
         clients: shared.clients.open() as u64,
         owned_slots: shared.topology().map_or(0, |topology| u64::from(topology.map.owned_slots)),
         audit: shared.audit.counts(),
+        hits: Some(counted.traffic.hits),
+        misses: Some(counted.traffic.misses),
         ..counted
     }
 }
@@ -120,7 +122,10 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         password_file_changed: shared.logins.password_file.has_changed(),
         last_backup_ms: last_backup::time(&shared.settings.data_dir).map(|time| time.as_millis() as u64),
         namespaces: shared.admin.namespace_usage.of_server(&shared.policy.current().namespaces),
-        metrics,
+        metrics: MetricsSnapshot {
+            resident_bytes: Some(crate::process::memory().resident).filter(|bytes| *bytes > 0),
+            ..metrics
+        },
     }
 }
 

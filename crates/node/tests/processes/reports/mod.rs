@@ -2,6 +2,7 @@
 //! compared with that description.
 
 mod access;
+mod browsing;
 mod collections;
 mod description;
 mod namespaces;

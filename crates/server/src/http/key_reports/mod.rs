@@ -1,6 +1,9 @@
-//! `/v1/keys/…`: hot keys, largest keys, keys with siblings, a search, and one key in detail. `docs/operate/keys.md` is the manual.
+//! `/v1/keys/…`: hot keys, largest keys, keys with siblings, a search, prefixes, and one key in detail. `docs/operate/keys.md` is the manual.
 
+mod elements;
+mod named_key;
 mod one_key;
+mod page;
 mod preview;
 
 use super::{
@@ -8,7 +11,7 @@ use super::{
     guard::{self, Refusal, Viewer},
     keys::Failure,
 };
-use crate::key_reports::ReportRefusal;
+use crate::key_reports::{Grouping, ReportRefusal};
 use axum::{
     Router,
     extract::State,
@@ -19,9 +22,10 @@ use axum::{
 use clockwise_commands::{KeyQuery, KeyReport};
 use clockwise_core::{
     key::Database,
+    limits::KEY_BYTES,
     request::{Outcome, Rejected},
 };
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 use tokio::sync::oneshot;
 
 pub(super) fn routes() -> Router<Arc<dyn Served>> {
@@ -31,6 +35,8 @@ pub(super) fn routes() -> Router<Arc<dyn Served>> {
         .route("/v1/keys/siblings", route_of(KeyReport::Siblings))
         .route("/v1/keys/search", route_of(KeyReport::Search))
         .route("/v1/keys/key", get(one_key::serve))
+        .route("/v1/keys/prefixes", get(prefixes))
+        .route("/v1/keys/elements", get(elements::serve))
 }
 
 fn route_of(report: KeyReport) -> MethodRouter<Arc<dyn Served>> {
@@ -42,17 +48,46 @@ fn route_of(report: KeyReport) -> MethodRouter<Arc<dyn Served>> {
 async fn serve(served: &dyn Served, head: &Parts, report: KeyReport) -> Result<Response, Refusal> {
     let viewer = Viewer::of_keys(served, head).await?;
     viewer.require(&[b"cw.keys", report.name().as_bytes()])?;
-    let mut query = KeyQuery::new(report);
-    let mut parameters = guard::parameters(&head.uri, &[report.options(), &["namespace"]].concat())?;
+    let parameters = guard::parameters(&head.uri, &[report.options(), &["namespace"]].concat())?;
+    answer(served, &viewer, KeyQuery::new(report), parameters, None).await
+}
+
+/// The largest keys directly below a prefix, and sums of the others.
+async fn prefixes(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<Response, Refusal> {
+    let (viewer, report) = (Viewer::of_keys(&*served, &head).await?, KeyReport::Largest);
+    viewer.require(&[b"cw.keys", report.name().as_bytes()])?;
+    let known = [report.options(), &["namespace", "prefix", "delimiter"]].concat();
+    let mut parameters = guard::parameters(&head.uri, &known)?;
+    let delimiter = match parameters.remove("delimiter").as_deref() {
+        None => b':',
+        Some(&[byte @ b' '..=b'~']) => byte,
+        Some(_) => {
+            return Err(Failure::bad_request("`delimiter`: expected one printable ASCII character").into());
+        }
+    };
+    let grouping = Grouping { prefix: parameters.remove("prefix").unwrap_or_default(), delimiter };
+    if !grouping.is_valid() {
+        return Err(Failure::bad_request(format!("`prefix`: expected at most {KEY_BYTES} bytes")).into());
+    }
+    answer(&*served, &viewer, KeyQuery::new(report), parameters, Some(grouping)).await
+}
+
+async fn answer(
+    served: &dyn Served,
+    viewer: &Viewer<'_>,
+    mut query: KeyQuery,
+    mut parameters: BTreeMap<&'static str, Vec<u8>>,
+    grouping: Option<Grouping>,
+) -> Result<Response, Refusal> {
     query.namespace = viewer.namespace(parameters.remove("namespace").as_deref())?;
     for (name, value) in parameters {
         query.set(name, &value).map_err(|why| Failure::bad_request(format!("`{name}`: {why}")))?;
     }
-    require_database(&viewer, query.database.unwrap_or_default())?;
+    require_database(viewer, query.database.unwrap_or_default())?;
     let (done, json) = oneshot::channel();
     // The client may have gone.
     let done = move |json: String| drop(done.send(json));
-    reports(served)?.begin(query, Arc::clone(viewer.user()), done).map_err(failure_of)?;
+    reports(served)?.begin(query, grouping, Arc::clone(viewer.user()), done).map_err(failure_of)?;
     let json = json.await.map_err(|_| failure_of(ReportRefusal::NotReady))?;
     let bytes = json.len();
     viewer.counted(guard::json_text(json), bytes).await

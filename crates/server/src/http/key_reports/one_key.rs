@@ -1,27 +1,30 @@
 //! `/v1/keys/key`: the values of one key side by side, and what each owner holds.
 
-use super::{failure_of, preview::Preview, reports, require_database};
+use super::{
+    failure_of,
+    named_key::{NamedKey, number},
+    preview::Preview,
+    reports,
+};
 use crate::{
     http::{
-        KeyService, Served,
+        Served,
         guard::{self, Refusal, Viewer},
         keys::{Failure, complete},
     },
     version_view::{self, VersionView},
 };
 use axum::{extract::State, http::request::Parts, response::Response};
-use bytes::Bytes;
 use clockwise_admin::view::KeyName;
 use clockwise_commands::collection::{Collection, ValueType};
 use clockwise_core::{
-    key::{self, Database},
+    key,
     layout::Layout,
-    limits::KEY_BYTES,
-    request::{Holding, Op, Outcome, Request},
+    request::{Holding, Op, Outcome},
     slot::Slot,
     version::{Record, Version},
 };
-use clockwise_wire::{context, decimal};
+use clockwise_wire::context;
 use serde::Serialize;
 use std::sync::Arc;
 
@@ -87,54 +90,24 @@ struct OwnerDetail {
     disk_reads: u16,
 }
 
-/// The parameters of a request.
-struct Target {
-    database: Database,
-    name: Bytes,
-    value_bytes: usize,
-}
-
-impl Target {
-    fn of(head: &Parts, viewer: &Viewer<'_>) -> Result<Target, Refusal> {
-        let mut parameters = guard::parameters(&head.uri, &["key", "db", "value_bytes", "namespace"])?;
-        let name = parameters.remove("key").ok_or_else(|| Failure::bad_request("`key` is missing"))?;
-        if name.len() > KEY_BYTES {
-            return Err(Failure::bad_request(format!("`key`: expected at most {KEY_BYTES} bytes")).into());
-        }
-        let number = |option: &str, default: u64, most: u64| {
-            let number = parameters.get(option).map_or(Some(default), |text| decimal::parse_u64(text));
-            let wrong = || Failure::bad_request(format!("`{option}`: expected a number from 0 to {most}"));
-            number.filter(|number| *number <= most).ok_or_else(wrong)
-        };
-        let database = Database::new(number("db", 0, Database::COUNT as u64 - 1)?).unwrap_or_default();
-        let database = database.within(viewer.namespace(parameters.get("namespace").map(Vec::as_slice))?);
-        let value_bytes = number("value_bytes", VALUE_BYTES, MOST_VALUE_BYTES)? as usize;
-        Ok(Target { database, name: name.into(), value_bytes })
-    }
-}
-
 pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) -> Result<Response, Refusal> {
     let viewer = Viewer::of_keys(&*served, &head).await?;
-    let (keys, target) = (viewer.service(), Target::of(&head, &viewer)?);
-    require_database(&viewer, target.database)?;
-    viewer.require(&[b"cw.get", &target.name])?;
-    let may_explain = viewer.may(&[b"cw.explain", &target.name]);
-    let key = key::stored(target.database, target.name.clone());
-    if key::is_hidden(&key) {
-        keys.allows_hidden_keys().map_err(Failure::no_hidden_keys)?;
-    }
+    let parameters = guard::parameters(&head.uri, &["key", "db", "value_bytes", "namespace"])?;
+    let value_bytes = number(&parameters, "value_bytes", VALUE_BYTES, 0..=MOST_VALUE_BYTES)? as usize;
+    let (keys, target) = (viewer.service(), NamedKey::of(&parameters, &viewer, b"cw.get")?);
+    let (key, may_explain) = (target.stored.clone(), viewer.may(&[b"cw.explain", &target.name]));
     let layout = keys.layout().ok_or_else(|| Failure::not_ready("this server is in no cluster yet"))?;
     // The records of all owners are in memory until the answer is built.
     let _permit = reports(&*served)?.permit().map_err(failure_of)?;
     // The owners are asked first, because the read repairs their differences.
     let holdings = match may_explain {
         false => None,
-        true => match keys.request(request(keys, &key, Op::Explain), None, None).await {
+        true => match keys.request(target.request(&viewer, Op::Explain), None, None).await {
             Outcome::Explained(explanation) => Some(explanation.holdings),
             other => return Err(Failure::of(&other).into()),
         },
     };
-    let get = request(keys, &key, Op::Get);
+    let get = target.request(&viewer, Op::Get);
     let (record, read_error) = match (keys.request(get.clone(), None, None).await, &holdings) {
         (Outcome::Read(mut read), _) => {
             // The copies of the owners are worth showing also if the pages cannot be read.
@@ -157,7 +130,7 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
     let live =
         versions.live(&record).into_iter().map(|version| (version, version_view::collection_of(version)));
     let live: Vec<_> = live.collect();
-    let values = values(&record, &live, target.value_bytes, &versions);
+    let values = values(&record, &live, value_bytes, &versions);
     let owner = |holding| owner(holding, &key, &layout, &versions);
     let detail = KeyDetail {
         name: KeyName::new(target.database.number(), &target.name),
@@ -172,11 +145,6 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
     let json = serde_json::to_string(&detail).expect("strings and numbers are JSON");
     let bytes = json.len();
     viewer.counted(guard::json_text(json), bytes).await
-}
-
-fn request(keys: &dyn KeyService, key: &Bytes, op: Op) -> Request {
-    let defaults = keys.request_defaults();
-    Request { key: key.clone(), op, level: defaults.read, timeout_ms: defaults.timeout_ms }
 }
 
 fn joined(holdings: &[Holding]) -> Record {

@@ -75,7 +75,7 @@ impl<'a> Preview<'a> {
 }
 
 /// At most `limit` bytes of a value, also as text if they are UTF-8. Text is not cut inside a character.
-fn beginning(value: &[u8], limit: usize) -> (Option<&str>, &[u8]) {
+pub(super) fn beginning(value: &[u8], limit: usize) -> (Option<&str>, &[u8]) {
     let mut bytes = &value[..limit.min(value.len())];
     if let Err(error) = std::str::from_utf8(bytes)
         && error.error_len().is_none()

@@ -108,6 +108,14 @@ impl Failure {
         Failure::rejected(StatusCode::SERVICE_UNAVAILABLE, "not_ready", why)
     }
 
+    /// The failure of a runner that only reads.
+    pub(in crate::http) fn of_read(failure: &clockwise_commands::Failure) -> Failure {
+        match failure {
+            clockwise_commands::Failure::Rejected(why) => Failure::of(&Outcome::Rejected(*why)),
+            _ => Failure::not_ready(failure.text().split_once(' ').map_or("", |(_code, why)| why)),
+        }
+    }
+
     pub(in crate::http) fn too_many_clients() -> Failure {
         let message = "too many clients are connected (--max-connections, or open files)";
         Failure::rejected(StatusCode::SERVICE_UNAVAILABLE, "too_many_clients", message)

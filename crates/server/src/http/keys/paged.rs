@@ -6,7 +6,7 @@ use crate::{
     version_view::{put_whole, shown_root},
 };
 use clockwise_commands::{Answer, Environment, Runner};
-use clockwise_core::request::{Outcome, ReadAnswer, Request};
+use clockwise_core::request::{ReadAnswer, Request};
 
 /// How often a key is read again because its collection was replaced, or has outgrown what is shown.
 const REREADS: usize = 4;
@@ -35,14 +35,7 @@ pub(in crate::http) async fn complete(
             }
             Ok(Answer::Record(again)) => read.record = again,
             Ok(_) => break,
-            Err(clockwise_commands::Failure::Rejected(why)) => {
-                return Err(Failure::of(&Outcome::Rejected(why)));
-            }
-            Err(failure) => {
-                return Err(Failure::not_ready(
-                    failure.text().split_once(' ').map_or("", |(_code, why)| why),
-                ));
-            }
+            Err(failure) => return Err(Failure::of_read(&failure)),
         }
     }
     Err(Failure::not_ready("other clients replace the collection faster than it can be read"))

@@ -29,7 +29,7 @@ pub(crate) fn report(mut query: KeyQuery, client: &Connection, driver: &Driver) 
         access::record(client, &driver.shared, (select, &denial), AuditContext::TopLevel, now_ms);
         return LocalReply::error(text);
     }
-    begin(user, |reports, user, done| reports.begin(query, user, |json| done(Ok(json))))
+    begin(user, |reports, user, done| reports.begin(query, None, user, |json| done(Ok(json))))
 }
 
 /// `CW.KEYS LOCAL`.
