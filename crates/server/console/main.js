@@ -34,7 +34,7 @@ const PAGES = [
   {
     id: "keys",
     title: "Keys",
-    question: "Which key hurts, and which keys have conflicts?",
+    question: "What is stored, and which keys are hot, large or in conflict?",
     view: keysPage,
     role: "read",
     may: (me) => me.may.keys,
@@ -47,7 +47,14 @@ const PAGES = [
     role: "admin",
     may: (me) => me.may.namespaces,
   },
-  { id: "access", title: "Access", question: "Who may, and who did?", view: accessPage, role: "admin", may: mayOpenAccess },
+  {
+    id: "access",
+    title: "Admin",
+    question: "Who may do what, what is set, and what was slow?",
+    view: accessPage,
+    role: "admin",
+    may: mayOpenAccess,
+  },
 ];
 
 function view() {

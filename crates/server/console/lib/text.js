@@ -3,6 +3,11 @@
 /** Characters that cannot be seen, or that change the direction of the text around them. */
 const HIDDEN = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
+/** @param {string} text */
+export function isBase64(text) {
+  return /^([A-Za-z\d+/]{4})*([A-Za-z\d+/]{2}==|[A-Za-z\d+/]{3}=)?$/.test(text);
+}
+
 /** @param {string} base64 */
 export function fromBase64(base64) {
   return Uint8Array.from(atob(base64), (character) => character.charCodeAt(0));
@@ -39,10 +44,10 @@ export function keyText(base64) {
   return visible(decode(bytes) ?? escaped(bytes)) || '""';
 }
 
-/** A value. One that is cut may end inside a character. @param {string} base64 @param {boolean} isCut */
+/** A value, for `visible`. One that is cut may end inside a character. @param {string} base64 @param {boolean} isCut */
 export function valueText(base64, isCut) {
   const bytes = fromBase64(base64);
-  return visible(decode(bytes, isCut) ?? escaped(bytes), "\n\t");
+  return decode(bytes, isCut) ?? escaped(bytes);
 }
 
 /** One word for bash or zsh that stands for exactly this text. @param {string} text */

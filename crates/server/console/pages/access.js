@@ -1,4 +1,4 @@
-// Access: who may, and who did?
+// Admin: users, clients, settings and the slow log.
 
 import { h } from "../lib/dom.js";
 import { count, counted, duration, latency, time } from "../lib/format.js";

@@ -5,22 +5,26 @@ import { bytes, count, counted, duration, time } from "../lib/format.js";
 import { Failure, get } from "../lib/http.js";
 import { reload, source } from "../lib/live.js";
 import { linkWith } from "../lib/route.js";
-import { decode, fromBase64, keyText, valueText } from "../lib/text.js";
+import { decode, fromBase64, isBase64, keyText, valueText } from "../lib/text.js";
 import { card, empty, facts, message, name, notice, table, when } from "../parts/blocks.js";
 import { collectionView, typeName } from "../parts/collection.js";
 import { command, commands, connection, shellLine } from "../parts/command.js";
 import { icon } from "../parts/icons.js";
+import { formatChoice, formatted } from "../parts/json.js";
 import { badge } from "../parts/state.js";
+import { pagedView } from "./elements.js";
 
 /** @import { KeyCopy, KeyDetail, StringPreview } from "../api" */
+
+const VALUE_BYTES = 65536;
+const PAGE = 50;
 
 /** @param {string} base64 the name, from the URL @param {string} db @param {string} [namespace] */
 export function keyDetails(base64, db, namespace) {
   const id = `key ${db} ${base64} ${namespace ?? ""}`;
   const load = async () => {
-    if (!/^([A-Za-z\d+/]{4})*([A-Za-z\d+/]{2}==|[A-Za-z\d+/]{3}=)?$/.test(base64))
-      throw new Failure(400, "the link names no key");
-    return get("keys/key", { key: fromBase64(base64), db, namespace });
+    if (!isBase64(base64)) throw new Failure(400, "the link names no key");
+    return get("keys/key", { key: fromBase64(base64), db, namespace, value_bytes: VALUE_BYTES });
   };
   const back = h("a.back", { href: linkWith({ key: null, in: null }) }, icon("back"), "Back to the list");
   // Not on a timer: a read repairs the copies, and would hide what the user came to see.
@@ -49,7 +53,7 @@ function view(key, namespace) {
         ? empty("search", "No value", key.tombstone ? "The key was deleted." : "The key was never written, or has expired.")
         : h(
             "div.values",
-            values.map((value) => valueView(value, values.length > 1)),
+            values.map((value) => valueView(value, key, namespace)),
           ),
       actions(key, namespace),
     ),
@@ -57,27 +61,36 @@ function view(key, namespace) {
   ];
 }
 
-/** @param {KeyDetail["values"][number]} value @param {boolean} hasSiblings */
-function valueView(value, hasSiblings) {
+/** @param {KeyDetail["values"][number]} value @param {KeyDetail} key @param {string} [namespace] */
+function valueView(value, { values, base64, db }, namespace) {
+  const hasSiblings = values.length > 1;
+  const title = hasSiblings ? `Sibling ${values.indexOf(value) + 1}` : "Value";
   const mark = value.type === "string" ? "GET returns this" : "Commands use this";
   return h(
     "article",
     { key: value.dot },
-    h("header", h("code", value.dot), hasSiblings && value.returned_by_get && badge("plain", mark)),
-    value.type === "string" ? stringView(value) : collectionView(value),
+    h("header", h("h3", title), hasSiblings && value.returned_by_get && badge("plain", mark)),
+    value.type === "string"
+      ? stringView(value)
+      : value.returned_by_get && (value.cut || value.length > PAGE || value.type === "stream")
+        ? pagedView(value, { key: fromBase64(base64), db, namespace })
+        : collectionView(value),
     facts([
       ["Type", typeName(value.type)],
       ["Written", time(Number.parseInt(value.time, 10))],
       ["Size", bytes(value.bytes)],
       ["Expires in", value.ttl_ms === null ? "Never" : duration(value.ttl_ms)],
+      ["Version", h("code", value.dot)],
     ]),
   );
 }
 
 /** @param {StringPreview} value */
 function stringView(value) {
+  const text = valueText(value.base64, value.cut);
   return [
-    h("pre", { tabindex: 0 }, valueText(value.base64, value.cut)),
+    formatChoice([text]),
+    h("pre", { tabindex: 0 }, formatted(text)),
     value.cut && h("small", `The first ${count(fromBase64(value.base64).length)} of ${counted(value.bytes, "byte")}`),
   ];
 }
@@ -104,8 +117,13 @@ function actions({ base64, db, context, values }, namespace) {
   if (name === null || name.includes("\0")) return null;
   const place = [...(namespace ? [`--namespace=${namespace}`] : []), ...(db ? [`--db=${db}`] : [])];
   const line = (/** @type {string[]} */ ...words) => shellLine(["clockwise", ...words, ...place, ...connection(), "--", name]);
+  // `get` prints no elements of a large collection.
+  const pattern = `--match=${name.replace(/[*?[\]\\]/g, "\\$&")}`;
+  const whole = values.some((it) => it.type !== "string" && it.cut)
+    ? shellLine(["clockwise", "export", pattern, ...new Set([...place, `--db=${db}`]), ...connection()])
+    : line("get");
   return commands(
-    values.some(({ cut }) => cut) && command("Show all of it", line("get")),
+    values.some((it) => it.cut || (it.type !== "string" && it.length > PAGE)) && command("Show all of it", whole),
     command("Show its copies", line("explain")),
     values.length > 1 &&
       context &&

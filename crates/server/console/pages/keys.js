@@ -10,6 +10,7 @@ import { typeName } from "../parts/collection.js";
 import { action, commands } from "../parts/command.js";
 import { badge } from "../parts/state.js";
 import { keyDetails } from "./key.js";
+import { prefixesView } from "./prefixes.js";
 import { dropScan, LIMIT, scan, stopScan } from "./scan.js";
 
 /** @import { ListedKey, Routes, WhoAmI } from "../api" */
@@ -20,6 +21,7 @@ const DATABASES = 16;
 const FEW_SAMPLES = 10;
 const LISTS = /** @type {const} */ ([
   { id: "hot", title: "Hot", heading: "Hot keys" },
+  { id: "prefixes", title: "Prefixes", heading: "Keys by prefix" },
   { id: "largest", title: "Largest", heading: "Largest keys" },
   { id: "siblings", title: "Siblings", heading: "Keys with siblings" },
   { id: "search", title: "Search", heading: "Keys that match" },
@@ -27,7 +29,7 @@ const LISTS = /** @type {const} */ ([
 
 /** @param {WhoAmI} me */
 export function keysPage(me) {
-  const { list, match, db, namespace, key, in: database } = route().parameters;
+  const { list, match, db, namespace, prefix, delimiter, key, in: database } = route().parameters;
   // A scan runs only while its progress and its button Stop are shown.
   if (database !== undefined) {
     stopScan();
@@ -41,11 +43,12 @@ export function keysPage(me) {
     current: tab.id === id,
   }));
   const flags = Object.entries(filter).flatMap(([flag, value]) => (value ? `--${flag}=${value}` : []));
-  const footer = id !== "search" && commands(action("The same in a terminal", "keys", `--${id}`, ...flags));
+  const grouping = id === "prefixes" && { prefix, delimiter: delimiter || ":" };
+  const footer = id !== "search" && !grouping && commands(action("The same in a terminal", "keys", `--${id}`, ...flags));
   if (id === "hot") dropScan();
-  const running = id !== "hot" && scan(id, filter);
+  const running = id !== "hot" && scan(id, { ...filter, ...grouping });
   return [
-    h("div.toolbar", tabs("Lists of keys", links), filterForm(filter, me)),
+    h("div.toolbar", tabs("Lists of keys", links), filterForm({ ...filter, ...grouping }, me)),
     running
       ? card(heading, scanButton(running), scanned(running), footer)
       : card(
@@ -58,7 +61,7 @@ export function keysPage(me) {
 }
 
 /** @param {Filter} filter @param {WhoAmI} me */
-function filterForm({ match, db, namespace }, me) {
+function filterForm({ match, db, namespace, delimiter }, me) {
   const names = (me.may.namespaces && live("namespaces").data?.namespaces.map(({ name }) => name)) || [];
   // The namespace of the link is there before the list has arrived.
   const namespaces = [...new Set(["", namespace ?? "", ...names])].map((name) => [name, visible(name) || "None (sharded)"]);
@@ -71,6 +74,8 @@ function filterForm({ match, db, namespace }, me) {
     "form",
     { role: "search", onsubmit },
     h("label.field.grows", h("span", "Pattern"), pattern),
+    delimiter &&
+      h("label.field", h("span", "Split at"), h("input", { name: "delimiter", value: delimiter, maxlength: 1, size: 1 })),
     namespaces.length > 1 && select("Namespace", namespaces, { name: "namespace", value: namespace ?? "" }),
     select("Database", databases, { name: "db", value: db ?? "" }),
     h("button", "Apply"),
@@ -127,8 +132,10 @@ function scanButton(scan) {
 }
 
 /** @param {Scan} scan */
-function scanned({ kind, keys, matched, missingSlots, warnings, running, progress, failure }) {
-  const largest = Math.max(1, ...keys.map((key) => key.bytes));
+function scanned(scan) {
+  const { kind, keys, matched, missingSlots, warnings, running, progress, failure } = scan;
+  const wider = /[^*]$/.test(scan.filter.match ?? "") && `${scan.filter.match}*`;
+  const largest = Math.max(1, scan.totalBytes, ...keys.map((key) => key.bytes));
   const isComplete = progress === 1 && missingSlots === 0;
   const nothing =
     kind === "siblings" && isComplete
@@ -137,6 +144,11 @@ function scanned({ kind, keys, matched, missingSlots, warnings, running, progres
           "search",
           running ? "Scanning" : "No keys found",
           isComplete ? "No key that you may read matches." : "Not all slots have been read.",
+          wider && [
+            " A pattern must match the whole name: try ",
+            h("a", { href: linkWith({ match: wider }) }, visible(wider)),
+            ".",
+          ],
         );
   return [
     running && meter(progress),
@@ -146,13 +158,14 @@ function scanned({ kind, keys, matched, missingSlots, warnings, running, progres
     kind === "siblings" &&
       matched > 0 &&
       notice("warn", `${counted(matched, "key has", "keys have")} concurrent values. Open one to compare them.`),
+    kind === "prefixes" && prefixesView(scan),
     keys.length === 0
-      ? !failure && nothing
+      ? !failure && matched === 0 && nothing
       : table(keys, keyId, [
           ["Key", keyLink, "wide"],
           ["Type", ({ type }) => typeName(type)],
           ["Size", (key) => h("span.gauge", bytes(key.bytes), meter(key.bytes / largest)), "number"],
-          ["Values", ({ values }) => (values > 1 ? badge("warn", `${count(values)} siblings`) : values), "number"],
+          ["Siblings", ({ values }) => (values > 1 ? badge("warn", `${count(values)} siblings`) : "–"), "number"],
           ["Expires in", ({ ttl_ms }) => duration(ttl_ms), "number"],
           ["Owners", ({ owners }) => owners.join(", ")],
         ]),

@@ -1,9 +1,10 @@
 // Overview: is the cluster well, and may I stop a server?
 
 import { h } from "../lib/dom.js";
-import { about, bytes, count, counted, duration, latency, time } from "../lib/format.js";
+import { about, bytes, count, counted, duration, latency, sentence, time } from "../lib/format.js";
 import { isOutdated, live } from "../lib/live.js";
 import { linkTo } from "../lib/route.js";
+import { visible } from "../lib/text.js";
 import { card, message, name, notice, table, when } from "../parts/blocks.js";
 import { chart } from "../parts/chart.js";
 import { action, command, commands, connection, shellLine } from "../parts/command.js";
@@ -21,7 +22,17 @@ const SHOWN_EVENTS = 8;
 const CERTIFICATE_WARNING_MS = 14 * 86400000;
 
 /** @type {Record<string, Tone>} */
-const EVENT_TONES = { down: "bad", up: "good", change_began: "busy", change_done: "good", change_aborted: "warn" };
+const EVENT_TONES = {
+  down: "bad",
+  up: "good",
+  change_began: "busy",
+  change_done: "good",
+  change_aborted: "warn",
+  flush: "warn",
+  disk_full: "bad",
+  disk_freed: "good",
+  eviction: "warn",
+};
 
 /** @param {WhoAmI} me */
 export function overviewPage(me) {
@@ -152,8 +163,14 @@ function weakening({ message: text, remedy, count: times, clients }) {
 /** @param {Events} events */
 function events({ events }) {
   if (events.length === 0) return notice("plain", "Nothing has happened since the servers started.");
+  // Not as a `message`: the name of a client may have backticks.
   const lines = events.map(({ time_ms, kind, message: text }) =>
-    h("li", { key: `${time_ms} ${text}` }, marked(EVENT_TONES[kind] ?? "plain", message(text)), h("time", time(time_ms))),
+    h(
+      "li",
+      { key: `${time_ms} ${text}` },
+      marked(EVENT_TONES[kind] ?? "plain", visible(sentence(text))),
+      h("time", time(time_ms)),
+    ),
   );
   const more = lines.slice(SHOWN_EVENTS);
   return [

@@ -2,15 +2,18 @@
 
 import { redraw } from "../lib/dom.js";
 import { Failure, get, queryText } from "../lib/http.js";
+import { fromBase64, isBase64 } from "../lib/text.js";
 
-/** @import { ListedKey } from "../api" */
-/** @typedef {"largest" | "siblings" | "search"} Kind */
-/** @typedef {{ match?: string, db?: string, namespace?: string }} Filter */
+/** @import { FoundKeys, ListedKey, Prefix, Prefixes } from "../api" */
+/** @typedef {"largest" | "siblings" | "search" | "prefixes"} Kind */
+/** @typedef {{ match?: string, db?: string, namespace?: string, prefix?: string, delimiter?: string }} Filter */
 
 /** The keys of a ranking, and those that a search adds before it waits for the user. */
 export const LIMIT = 50;
-/** A search keeps the last this many keys. */
+/** A search keeps the last this many keys, and a scan as many prefixes. */
 const MOST_FOUND = 1000;
+/** A scan of prefixes waits for the user after it has examined this many keys. */
+const MOST_EXAMINED = 100000;
 const MOST_WARNINGS = 20;
 /** The wait after a page that has read nothing, because an owner was busy. */
 const BUSY_PAUSE_MS = 200;
@@ -24,6 +27,10 @@ export class Scan {
   failure = null;
   /** Why members were skipped. @type {string[]} */
   warnings = [];
+  /** @type {Prefix[]} */
+  prefixes = [];
+  totalBytes = 0;
+  exact = true;
   progress = 0;
   examined = 0;
   matched = 0;
@@ -42,18 +49,22 @@ export class Scan {
   async run() {
     const run = ++this.#runs;
     const enough = this.kind === "search" ? this.matched + LIMIT : Infinity;
+    const most = this.kind === "prefixes" ? this.examined + MOST_EXAMINED : Infinity;
     this.running = true;
     this.failure = null;
     redraw();
     try {
+      const { prefix = "" } = this.filter;
+      if (!isBase64(prefix)) throw new Failure(400, "the link names no prefix");
+      const query = { ...this.filter, prefix: prefix && fromBase64(prefix), limit: LIMIT };
       do {
-        const page = await get(`keys/${this.kind}`, { ...this.filter, limit: LIMIT, cursor: this.cursor });
+        const page = await get(`keys/${this.kind}`, { ...query, cursor: this.cursor });
         if (page.cursor !== null && page.cursor === this.cursor) {
           await new Promise((resolve) => setTimeout(resolve, BUSY_PAUSE_MS));
         }
         if (run !== this.#runs) return;
         this.#add(page);
-      } while (this.cursor !== null && this.matched < enough);
+      } while (this.cursor !== null && this.matched < enough && this.examined < most);
     } catch (error) {
       if (run !== this.#runs) return;
       this.failure = Failure.from(error);
@@ -61,8 +72,21 @@ export class Scan {
     this.stop();
   }
 
-  /** @param {import("../api").FoundKeys} page */
+  /** @param {Prefixes} page */
+  #addPrefixes(page) {
+    const all = new Map(this.prefixes.map((it) => [it.base64, it]));
+    for (const it of page.prefixes) {
+      for (const field of /** @type {const} */ (["keys", "bytes", "expiring"])) it[field] += all.get(it.base64)?.[field] ?? 0;
+      all.set(it.base64, it);
+    }
+    this.prefixes = [...all.values()].sort((a, b) => b.bytes - a.bytes).slice(0, MOST_FOUND);
+    this.exact &&= page.exact && all.size <= MOST_FOUND;
+    this.totalBytes += page.total.bytes;
+  }
+
+  /** @param {FoundKeys | Prefixes} page */
   #add(page) {
+    if ("prefixes" in page) this.#addPrefixes(page);
     const keys = [...this.keys, ...page.keys];
     const siblings = (/** @type {ListedKey} */ key) => (this.kind === "siblings" ? key.values : 0);
     this.keys =

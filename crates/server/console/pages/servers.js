@@ -43,6 +43,7 @@ export function serversPage() {
         lines.length > 0 ? lines : notice("good", "No server stands out."),
         list(servers, chosen),
       ),
+      card("Memory and cache", "Counted since each server's start", cache(servers)),
       servers.length > 1 && card("Links", "Round trips in milliseconds, from row to column", matrix(servers)),
     ];
   });
@@ -97,10 +98,35 @@ function clockCell({ clock: { state, off_ms } }) {
   return state === "apart" ? marked("warn", "Apart") : capitalised(state);
 }
 
+/** @param {(numbers: Numbers, server: Server) => Child} cell @returns {(server: Server) => Child} */
+function number(cell) {
+  return (server) => (server.numbers ? cell(server.numbers, server) : "–");
+}
+
+/** @param {Server[]} servers */
+function cache(servers) {
+  const hitRate = number(({ hits, misses }) => {
+    const share = Number(hits) / (Number(hits) + Number(misses));
+    return hits || misses ? h("span.gauge", percent(share), meter(share)) : "–";
+  });
+  return table(
+    servers,
+    ({ name }) => name,
+    [
+      ["Server", ({ name }) => serverLink(name)],
+      ["Memory used", number((it) => bytes(it.resident_bytes)), "number"],
+      ["Machine has", number((it) => bytes(it.machine_memory_bytes)), "number"],
+      ["Hit rate", hitRate, "number"],
+      ["Hits", number((it) => about(it.hits)), "number"],
+      ["Misses", number((it) => about(it.misses)), "number"],
+      ["Evicted keys", number((it) => count(it.evicted_keys)), "number"],
+    ],
+    { rowClass: ({ answers }) => !answers && "outdated" },
+  );
+}
+
 /** @param {Server[]} servers @param {Server} [chosen] */
 function list(servers, chosen) {
-  /** @param {(numbers: Numbers, server: Server) => Child} cell @returns {(server: Server) => Child} */
-  const number = (cell) => (server) => (server.numbers ? cell(server.numbers, server) : "–");
   const timing = (/** @type {"p99_us" | "sync_p99_us"} */ field) =>
     number((numbers, server) =>
       isSlow(server, servers, field) ? marked("warn", latency(numbers[field])) : latency(numbers[field]),
@@ -151,6 +177,7 @@ function details(server) {
     ],
     facts([
       ["Cluster port", name(server.address)],
+      ["Plain port", name(server.plain_address)],
       ["HTTP port", name(server.http_address)],
       ["Data centre", name(server.dc)],
       ["Rack", name(server.rack)],

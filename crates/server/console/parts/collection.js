@@ -2,8 +2,9 @@
 
 import { h } from "../lib/dom.js";
 import { count, counted } from "../lib/format.js";
-import { keyText, valueText, visible } from "../lib/text.js";
+import { valueText, visible } from "../lib/text.js";
 import { table } from "./blocks.js";
+import { formatChoice, formatted } from "./json.js";
 
 /** @import { CollectionPreview } from "../api" */
 
@@ -16,60 +17,57 @@ export function typeName(type) {
   return TYPE_NAMES[type] ?? type;
 }
 
-/**
- * An entry of a stream takes a row for each field.
- * @param {string} key @param {string | { member: string, score: number | string } | { id: string, fields: string[] }} element
- * @returns {{ key: string, text: string, score?: string, id?: string, field?: string }[]}
- */
-function rowsOf(key, element) {
-  if (typeof element === "string") return [{ key, text: element }];
-  if ("member" in element) return [{ key, text: element.member, score: `${element.score}` }];
-  const { id, fields } = element;
-  return fields.flatMap((field, at) => (at % 2 === 0 ? { key: `${key} ${at}`, id, field, text: fields[at + 1] } : []));
+/** @param {CollectionPreview["type"]} type @param {number} length */
+export function lengthText(type, length) {
+  return counted(length, NOUNS[type], type === "stream" ? "entries" : undefined);
 }
 
-/** The server sends only the first elements of a large collection. @param {CollectionPreview} collection */
-export function collectionView(collection) {
-  const { type, value, value_base64, length, element_cut } = collection;
-  const shown = (/** @type {string} */ text) => h("bdi.name", text || '""');
-  const name = (/** @type {string} */ text) => shown(value ? visible(text) : keyText(text));
-  const content = (/** @type {string} */ text) => shown(value ? visible(text, "\n\t") : valueText(text, false));
-  const elements = Object.entries(value ?? value_base64 ?? []);
-  const rows = elements.flatMap(([key, element]) => rowsOf(key, element));
-  /** @type {Record<typeof type, Parameters<typeof table<(typeof rows)[number]>>[2]>} */
+/**
+ * An entry of a stream takes a row for each field. Another `key` scrolls to the top.
+ * @param {CollectionPreview["type"]} type @param {{ position: string | null, strings: string[] }[]} elements
+ */
+export function elementTable(type, elements, key = 0) {
+  const rows = elements.flatMap(({ position, strings }, row) =>
+    strings.flatMap((field, at) =>
+      at % 2 ? [] : { key: `${row} ${at}`, position: at === 0 && position, field, text: strings[at + 1] ?? field },
+    ),
+  );
+  /** @typedef {(typeof rows)[number]} Row */
+  const position = (/** @type {Row} */ row) => row.position;
+  const field = (/** @type {Row} */ row) => h("bdi.name", visible(row.field) || '""');
+  const content = (/** @type {Row} */ row) => h("bdi.name", formatted(row.text) || '""');
+  /** @type {Record<typeof type, Parameters<typeof table<Row>>[2]>} */
   const columns = {
     hash: [
-      ["Field", ({ key }) => name(key)],
-      ["Value", ({ text }) => content(text), "wide"],
+      ["Field", field],
+      ["Value", content, "wide"],
     ],
-    set: [["Member", ({ text }) => content(text), "wide"]],
+    set: [["Member", content, "wide"]],
     zset: [
-      ["Member", ({ text }) => content(text), "wide"],
-      ["Score", ({ score }) => score, "number"],
+      ["Member", content, "wide"],
+      ["Score", position, "number"],
     ],
     stream: [
-      ["Id", ({ id }) => id],
-      ["Field", ({ field }) => name(field ?? "")],
-      ["Value", ({ text }) => content(text), "wide"],
+      ["Id", position],
+      ["Field", field],
+      ["Value", content, "wide"],
     ],
     list: [
-      ["Index", ({ key }) => key],
-      ["Element", ({ text }) => content(text), "wide"],
+      ["Index", position],
+      ["Element", content, "wide"],
     ],
   };
-  const all = counted(length, NOUNS[type], type === "stream" ? "entries" : undefined);
-  if (length === 0) return [h("small", all)];
-  if (rows.length === 0) return [h("small", `${all}, not shown here. Read them with a Redis client.`)];
-  return [
-    h(
-      "div.elements",
-      { tabindex: 0 },
-      table(rows, ({ key }) => key, columns[type], { narrow: true }),
-    ),
-    h(
-      "small",
-      elements.length < length ? `The first ${count(elements.length)} of ${all}` : all,
-      element_cut && "; one lacks its end",
-    ),
-  ];
+  const all = table(rows, (row) => row.key, columns[type], { narrow: true });
+  return rows.length > 0 && [formatChoice(rows.map(({ text }) => text)), h(`div.elements.${type}`, { key, tabindex: 0 }, all)];
+}
+
+/** The first elements, which come with the key. @param {CollectionPreview} collection */
+export function collectionView({ type, value, value_base64, length, element_cut }) {
+  const elements = Object.entries(value ?? value_base64 ?? []).map(([key, it]) => {
+    const strings = type === "hash" ? [key, it] : (it.fields ?? [it.member ?? it]);
+    const text = (/** @type {string} */ string) => (value ? string : valueText(string, false));
+    return { position: `${it.id ?? it.score ?? key}`, strings: strings.map(text) };
+  });
+  const part = elements.length < length && `The first ${count(elements.length)} of `;
+  return [elementTable(type, elements), h("small", part, lengthText(type, length), element_cut && "; one lacks its end")];
 }

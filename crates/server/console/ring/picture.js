@@ -62,7 +62,7 @@ export function picture(ring, change, chosen) {
   const label = `Ring of ${counted(members.length, "server")}${away.join("")}. ${count(slots.whole)} of ${count(slots.total)} slots are whole.`;
   return h(
     "svg.ring",
-    { viewBox: "-300 -300 600 600", role: "img", "aria-label": label, class: members.length > COLOURS && "many" },
+    { viewBox: "-300 -300 600 600", role: "group", "aria-label": label, class: members.length > COLOURS && "many" },
     h(
       "defs",
       h(

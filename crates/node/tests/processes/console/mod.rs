@@ -77,6 +77,40 @@ fn the_console_shows_a_cluster_through_a_failure_and_a_join() {
     browser.finish();
 }
 
+#[test]
+#[ignore = "long: needs Chromium and playwright-core"]
+fn the_console_shows_prefixes_pages_and_json() {
+    let _interfaces = lock_interfaces();
+    let cluster = TestCluster::ready(1, &["--durability", "periodic", "--timeout-ms", "10000"]);
+    let facts = json!({ "url": format!("http://{}", cluster.http(0)), "markup": MARKUP });
+    let test = "the_console_shows_prefixes_pages_and_json";
+    let Some(mut browser) = Browser::start(test, cluster.folder.path(), &facts) else { return };
+    let mut tenant = add_namespace(cluster.plain(0), "app");
+    let call = |words: &[&str]| assert!(!matches!(cluster.call_when_able(0, words), Reply::Error(_)));
+    (0..20).for_each(|at| call(&["SET", &format!("user:{at}:name"), "Grace"]));
+    (0..10).for_each(|at| call(&["SETEX", &format!("user:{at}:session"), "9999", "token"]));
+    call(&["SET", &format!("{MARKUP}:{MARKUP}:k"), "v"]);
+    assert_eq!(cluster.pipe(0).call(&[b"SET", b"\xff:k", b"v"]).unwrap(), ok());
+    let note = json!(format!("{MARKUP}, {{a:  [\\"));
+    call(&[
+        "SET",
+        "order",
+        &format!("{{\"id\":12345678901234567890,\"id\":1.10,\r\n\"1\":[1e999,{{ }}],\"note\":{note}}}"),
+    ]);
+    call(&["GET", "order"]);
+    call(&["GET", "missing"]);
+    let items: Vec<_> = (0..600).map(|at| format!("{at}{MARKUP}{}", "x".repeat(2_000))).collect();
+    call(&Vec::from_iter(["RPUSH", "queue:[1]*"].into_iter().chain(items.iter().map(String::as_str))));
+    for at in 1..=60 {
+        call(&["HSET", "profile:1", &format!("{at}{MARKUP}"), MARKUP]);
+        tenant.say(&format!(r#"XADD jobs/mail 1-{at} {MARKUP} {MARKUP} job {{"n":{at}}}"#));
+    }
+    assert_eq!(tenant.say(&format!("XGROUP CREATE jobs/mail {MARKUP} 0")), ok());
+    tenant.say(&format!("XREADGROUP GROUP {MARKUP} worker COUNT 2 STREAMS jobs/mail >"));
+    ["prefixes", "pages", "json", "cache"].into_iter().for_each(|step| browser.step(step));
+    browser.finish();
+}
+
 fn status(cluster: &TestCluster, server: usize) -> Value {
     let Reply::Bulk(text) = cluster.call(server, &["CW.STATUS"]) else { panic!("the status is a string") };
     serde_json::from_slice(&text).unwrap()

@@ -111,7 +111,7 @@ async function keys(tab) {
   await tab.open(keyPlace("zset"));
   await tab.sees("Key", "Sorted set", "\\x00 inf", "1 member");
   await tab.open(keyPlace("list"));
-  await tab.sees("Key", "The first 204 of 1,000 elements");
+  await tab.sees("Key", "1–50 of 1,000 elements");
   assert.match(await tab.runCommand("Show all of it"), /999 +item/);
   await tab.open(keyPlace("missing"));
   await tab.sees("Key", "No value");
@@ -132,6 +132,91 @@ async function namespaces(tab) {
   await tab.sees("Key", "Keyspace app", `1-1 ${markup} ${markup}`, "1 entry");
   await tab.shoot("stream");
   assert.match(await tab.runCommand("Show its copies"), /stream/);
+}
+
+/** @param {Tab} tab */
+async function prefixes(tab) {
+  const { page } = tab;
+  const { markup } = tab.facts;
+  await tab.load(`${tab.facts.url}/ui#/keys?list=prefixes`);
+  await tab.sees("Keys by prefix", "Scan again", "user: 30 33% 150 B", `${markup}: 1`, "\\xff: 1", "order String");
+  await tab.fits("prefixes");
+  await page.getByRole("link", { name: `${markup}:` }).click();
+  await page.getByRole("link", { name: `${markup}:${markup}:` }).click();
+  await tab.sees("Keys by prefix", "Scan again", `${markup}:${markup}:k String`, "1 key, 1 B");
+  await tab.fits("prefix");
+  await page.click("text=All keys");
+  await page.getByRole("link", { name: "\\xff:" }).click();
+  await tab.sees("Keys by prefix", "\\xff:k String");
+  await tab.open("keys?list=prefixes&namespace=app&delimiter=/");
+  await tab.sees("Keys by prefix", "jobs/ 1", "1 key,");
+  await tab.open("keys?list=search&match=user");
+  await page.getByRole("link", { name: "user*" }).click();
+  await tab.sees("Keys that match", "30 keys found");
+
+  // A large cluster: the scan waits for the user, and says what its numbers lack.
+  const sum = { keys: 5, bytes: 5, expiring: 0 };
+  const part = { keys: [], cursor: "0", progress: 0.25, examined: 60000, matched: 9, missing_slots: 0, warnings: [] };
+  const json = { ...part, prefixes: [{ base64: btoa("a:"), ...sum }], total: sum, exact: false };
+  await page.route(/v1\/keys\/prefixes/, (route) => route.fulfill({ json }));
+  await tab.open("keys?list=prefixes");
+  await tab.sees("Keys by prefix", "120,000 keys examined", "Go on", "only 25% of the slots", "a: ≥ 10", "8 more keys");
+  await page.unrouteAll({ behavior: "ignoreErrors" });
+}
+
+/** @param {Tab} tab */
+async function pages(tab) {
+  const { markup } = tab.facts;
+  const press = (/** @type {string} */ name) => tab.page.getByRole("button", { name }).click();
+  await tab.open(keyPlace("queue:[1]*"));
+  await tab.sees("Key", /1–\d+ of 600 elements/, `0 0${markup}`);
+  assert.match(await tab.runCommand("Show all of it"), /"599</);
+  await tab.open(keyPlace("profile:1"));
+  await tab.sees("Key", "1–50 of 60 fields", `0${markup} ${markup}`);
+  await press("Next");
+  await tab.sees("Key", "51–60 of 60 fields");
+  await tab.fits("hash pages");
+  await tab.open(`${keyPlace("jobs/mail")}&namespace=app`);
+  await tab.sees("Key", "1–50 of 60 entries", `1-1 ${markup} ${markup} job { "n": 1 }`, `${markup} 1 2 58 1-2`);
+  await tab.fits("stream pages");
+  await press("Next");
+  await tab.sees("Key", "51–60 of 60 entries", /Value 1-51 /);
+  await tab.sees("[aria-disabled]", "Next");
+  await press("Previous");
+  await tab.sees("Key", "1–50 of 60 entries");
+}
+
+/** @param {Tab} tab */
+async function json(tab) {
+  const note = JSON.stringify(`${tab.facts.markup}, {a:  [\\`);
+  await tab.open(keyPlace("order"));
+  await tab.sees("pre", "injected");
+  assert.equal(
+    await tab.page.textContent("pre"),
+    `{\n  "id": 12345678901234567890,\n  "id": 1.10,\n  "1": [\n    1e999,\n    {}\n  ],\n  "note": ${note}\n}`,
+  );
+  await tab.fits("json");
+  await tab.page.getByRole("link", { name: "Raw" }).click();
+  await tab.sees(".format [aria-current]", "Raw");
+  assert.equal(await tab.page.textContent("pre"), `{"id":12345678901234567890,"id":1.10,\\x0d\n"1":[1e999,{ }],"note":${note}}`);
+}
+
+/** @param {Tab} tab */
+async function cache(tab) {
+  await tab.open("servers?server=s1");
+  await tab.sees("Server s1", /Plain port 127\S+/);
+  await tab.sees("Memory and cache", /s1 \S+ MiB \S+ .iB \d+% [1-9]\d* [1-9]\d* 0/);
+  await tab.fits("cache");
+  const flush = `s1 got FLUSHALL from the user ${tab.facts.markup} at 127.0.0.1:50000 (\`job\`)`;
+  const messages = { flush, disk_freed: "the disk has room", eviction: "s1 evicts keys", disk_full: "the disk is full" };
+  const events = Object.entries(messages).map(([kind, message]) => ({ kind, message, time_ms: 1e12 }));
+  await tab.page.route(/v1\/events/, (route) => route.fulfill({ json: { events } }));
+  await tab.open("overview");
+  await tab.sees("Recent events", flush, /2001, \d\d:\d\d:40/);
+  await tab.has(".events .plain", 0);
+  await tab.fits("events");
+  await tab.has(".ring a", 1);
+  await tab.has("[role=img] a", 0);
 }
 
 /** A scan that would never end gives its warnings, and stops when its list is left. @param {Tab} tab */
@@ -197,13 +282,8 @@ async function phone(tab) {
   for (const [at, place] of ["overview", "servers?server=s1", "ring", "namespaces", ...keys, ...lists].entries()) {
     await tab.open(place);
     await tab.has(".loading, .card > .meter", 0);
-    // Cards clip what is too wide, so the page's width alone would not tell.
-    const tooWide = await tab.page.evaluate(() => {
-      const boxes = [...document.querySelectorAll("html, .card, .tabs, .scroll:has(.stacks)")];
-      return boxes.filter((box) => box.scrollWidth > box.clientWidth + 1).map((box) => box.ariaLabel ?? box.className);
-    });
     await tab.shoot(`phone ${at} ${place.slice(0, 20)}`);
-    assert.deepEqual(tooWide, [], place);
+    assert.deepEqual(await tab.tooWide(), [], place);
   }
   await tab.resize("desktop");
 }
@@ -348,6 +428,10 @@ module.exports = {
   hotKey,
   keys,
   namespaces,
+  prefixes,
+  pages,
+  json,
+  cache,
   endlessScan,
   outdated,
   phone,

@@ -134,7 +134,11 @@ class Tab {
     const script = `clockwise() { "$0" "$@"; }; ${line.replace(/ < FILE$/, "")}`;
     let output = "";
     await this.until(`the success of ${line}`, async () => {
-      const { status, stdout, stderr } = spawnSync("bash", ["-c", script, this.facts.program], { encoding: "utf8", input });
+      const { status, stdout, stderr } = spawnSync("bash", ["-c", script, this.facts.program], {
+        encoding: "utf8",
+        input,
+        maxBuffer: 2 ** 24,
+      });
       if (status !== 0) console.error(stderr);
       output = stdout;
       return status === 0;
@@ -146,6 +150,26 @@ class Tab {
   async shoot(name) {
     const folder = process.env.CLOCKWISE_CONSOLE_SHOTS;
     if (folder) await this.page.screenshot({ path: path.join(folder, `${name.replace(/\W+/g, "-")}.png`), fullPage: true });
+  }
+
+  /** Cards clip what is too wide, so the page's width alone would not tell. */
+  tooWide() {
+    return this.page.evaluate(() => {
+      const boxes = [...document.querySelectorAll("html, .card, .tabs, .scroll:has(.stacks), .elements .scroll")];
+      return boxes.filter((box) => box.scrollWidth > box.clientWidth + 1).map((box) => box.ariaLabel ?? box.className);
+    });
+  }
+
+  /** Checks that the present page fits a phone, and takes screenshots in both themes. @param {string} name */
+  async fits(name) {
+    await this.shoot(name);
+    await this.page.emulateMedia({ colorScheme: "dark" });
+    await this.shoot(`${name} dark`);
+    await this.page.emulateMedia({ colorScheme: "light" });
+    await this.resize("phone");
+    await this.shoot(`${name} phone`);
+    assert.deepEqual(await this.tooWide(), [], name);
+    await this.resize("desktop");
   }
 }
 
