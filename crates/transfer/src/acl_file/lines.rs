@@ -35,11 +35,15 @@ impl AclFile {
         let mut names = lines.iter().filter_map(|(_, line)| line.split_whitespace().next());
         let is_config = names.any(|name| SETTINGS.split(' ').any(|it| it.eq_ignore_ascii_case(name)));
         let (mut file, mut users, mut password, mut channels) = (AclFile::default(), Vec::new(), None, None);
+        let has_acl_file = lines.iter().any(|(_, line)| line.to_lowercase().starts_with("aclfile"));
         for (number, line) in lines {
             let words = split_line(line, is_config).map_err(|why| format!("line {number}: {why}"))?;
             let Some((first, rest)) = words.split_first() else { continue };
             match (&first.to_lowercase()[..], rest) {
                 ("user", [name, rules @ ..]) => users.push((number, name.clone(), rules.to_vec())),
+                ("requirepass", _) if has_acl_file => {
+                    file.left_out.push((number, "the aclfile takes its place"))
+                }
                 ("requirepass", [word]) => {
                     password = (!word.is_empty()).then(|| (number, format!(">{word}")))
                 }

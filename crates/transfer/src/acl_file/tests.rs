@@ -21,6 +21,7 @@ fn all_forms_give_the_same_user() {
         assert_eq!(only(text), expected, "{text}");
     }
     assert_eq!(only("requirepass \"x\""), only("user default on >x ~* &* +@all"));
+    assert!(AclFile::parse("requirepass old\naclfile a.acl").unwrap().users.is_empty());
     assert_eq!(AclFile::parse("aclfile a.acl\nrename-command KEYS \"\"").unwrap().left_out.len(), 2);
 }
 

@@ -91,6 +91,8 @@ pub(crate) struct RdbReader<'a> {
     section: FileSection,
     version: u16,
     is_valkey: bool,
+    /// For each slot, whether its keys are an unfinished copy from another master.
+    is_importing: Vec<bool>,
     templates: HashTemplates,
     pattern: Option<Pattern>,
     target: TargetDatabase,
@@ -111,6 +113,7 @@ impl<'a> RdbReader<'a> {
             section: FileSection::Header,
             version: 0,
             is_valkey: false,
+            is_importing: vec![false; usize::from(clockwise_core::limits::SLOTS)],
             templates: HashTemplates::default(),
             pattern,
             target,
@@ -156,9 +159,7 @@ impl<'a> RdbReader<'a> {
                         return omit(format!("the expiry of the member {}", shown(&value)));
                     }
                     b"aof-base" if value == "1" => {
-                        let warning =
-                            format!("this is the base of an AOF. For the writes after it, {AOF_ADVICE}");
-                        return Ok(Some(FileRecord::Warning(warning)));
+                        return omit(format!("all writes after this base of an AOF: {AOF_ADVICE}"));
                     }
                     _ => {}
                 }
@@ -181,11 +182,14 @@ impl<'a> RdbReader<'a> {
             }
             VALKEY_SLOT_IMPORT if self.is_valkey => {
                 let name = input.string()?.unwrap_or_default();
-                input.pass_counted(|range| range.pass_numbers(2))?;
-                return omit(format!(
-                    "the unfinished slot migration {}: its slots may be incomplete here",
-                    shown(&name)
-                ));
+                for _ in 0..input.number()? {
+                    let slots = input.number()? as usize..=input.number()? as usize;
+                    self.is_importing
+                        .get_mut(slots)
+                        .ok_or_else(|| damaged("a migration has impossible slots"))?
+                        .fill(true);
+                }
+                return omit(format!("the unfinished slot migration {}", shown(&name)));
             }
             KEY_METADATA => {
                 input.pass_counted(|class| class.pass(4).and_then(|()| pass_module_data(class)))?;
@@ -224,6 +228,14 @@ impl<'a> RdbReader<'a> {
         let named = || format!("key {} of database {database}", shown(&name));
         let reason = match (place, value) {
             _ if !is_selected => return Ok(None),
+            _ if self.is_valkey
+                && self.is_importing[usize::from(Key::new(Database::ZERO, name.clone()).slot())] =>
+            {
+                return Ok(Some(FileRecord::Omission(format!(
+                    "{}: another master still owns its slot",
+                    named()
+                ))));
+            }
             (None, _) => SkipReason::Database,
             _ if name.len() > KEY_BYTES => SkipReason::KeyTooLong,
             (_, Err(reason)) => reason,

@@ -141,9 +141,6 @@ pub(super) fn import(flags: &Import) -> CommandResult {
     let line = flags.transfer.show_progress();
     let progress = line.progress();
     let length = Some(file.metadata()?).filter(|it| it.is_file()).map(|it| it.len());
-    if length == Some(0) && name.contains(".rdb") {
-        progress.warn(format!("{name} has no bytes, so it is not a complete RDB file"));
-    }
     let records = || {
         let input = MeasuredFile { file: &file, progress: &progress, read_bytes: 0, length };
         import_file::records(input, target(flags), flags.pattern())
@@ -179,6 +176,12 @@ pub(super) fn import(flags: &Import) -> CommandResult {
         Ok(())
     });
     let written = read.and_then(|()| Ok(writer.map_or(Ok(counts), Writer::finish)?));
+    if report.is_empty()
+        && flags.pattern.is_none()
+        && written.as_ref().is_ok_and(|it| *it == Written::default())
+    {
+        progress.warn(format!("{name} has no keys: check that the command that made it has succeeded"));
+    }
     drop(line);
     if let Err(error) = &written
         && flags.json

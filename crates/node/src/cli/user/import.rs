@@ -123,6 +123,13 @@ impl ImportUsers {
             if let Some((line, _)) = file.users.iter().find(|(_, user)| user.name == *name) {
                 return Err(format!("line {line} has the user {name}: give --default-as another name").into());
             }
+            let is_open = |user: &RedisUser| {
+                user.name == "default"
+                    && user.rules.iter().flatten().any(|rule| rule.eq_ignore_ascii_case("nopass"))
+            };
+            if let Some((line, _)) = file.users.iter().find(|(_, user)| is_open(user)) {
+                return Err(format!("line {line}: `default` has no password, so anybody could log in as {name}. Leave out --default-as").into());
+            }
             file.users
                 .iter_mut()
                 .filter(|(_, user)| user.name == "default")

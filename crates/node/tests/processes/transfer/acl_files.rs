@@ -31,6 +31,7 @@ fn users_are_imported_and_the_administrator_stays() {
     assert_eq!((done.code, json(&done.out)["left_out"].as_array().unwrap().len()), (Some(3), 3), "{done:?}");
     assert!(ask("shop two", "SET cart:1 v").starts_with("NOPERM"));
 
+    assert_eq!(import(&["--default-as", "app"], "user default on nopass ~* &* +@all").code, Some(1));
     let done = import(&["--namespace", "jobs", "--default-as", "app"], "requirepass four");
     assert_eq!(done.code, Some(0), "{done:?}");
     assert_eq!([ask("four", "SET k inside"), tenant.text("GET k")], ["OK", "inside"]);

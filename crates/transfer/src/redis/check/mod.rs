@@ -63,10 +63,11 @@ impl RedisSource {
     /// Warns of what a copy of the keys leaves behind, as far as the source tells.
     pub fn warn_of_leftovers(&self, progress: &Progress) {
         match self.findings() {
-            Ok(SourceFindings { problems, notes, .. }) => {
+            Ok(SourceFindings { problems, notes, unchecked, .. }) => {
                 let problems = problems.into_iter().filter(|it| it.topic != "rights");
                 let users = notes.into_iter().filter(|it| it.topic == "users");
-                problems.chain(users).for_each(|it| progress.warn(it.message));
+                let unchecked = unchecked.into_iter().filter(|it| matches!(it.topic, "users" | "functions"));
+                problems.chain(users).chain(unchecked).for_each(|it| progress.warn(it.message));
             }
             Err(error) => progress.warn(format!("functions, users and commands were not checked: {error}")),
         }

@@ -78,8 +78,8 @@ impl Bucket {
         let region = given_region.as_deref().unwrap_or(DEFAULT_REGION);
         let keys =
             KeySource::of_variables(variable, format!("https://sts.{}", aws_domain(region)?), ca_file)?;
-        // The default profile may describe other storage than the one for which the variables have a key.
-        let uses_profile = keys.is_none() || variable("AWS_PROFILE").is_some();
+        // A profile may describe other storage than the one for which the variables have a key.
+        let uses_profile = keys.is_none();
         let configured = |name: &str| profile.word(name).filter(|_| uses_profile);
         let url = given(&options.endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"])
             .or_else(|| ["s3.endpoint_url", "endpoint_url"].into_iter().find_map(configured));

@@ -69,6 +69,10 @@ fn every_opcode_is_read_or_named() {
     assert_eq!(described(&file), expected);
     assert_eq!(described(&[gzip(&file[..3]), gzip(&file[3..])].concat()), expected);
     assert!(
+        described(&file_of("VALKEY080", &[b"\xf3\x01j\x01\x00\x7f\xff\x00\x01k\x01v"]))[1]
+            .contains("another master")
+    );
+    assert!(
         described(&file_of("VALKEY080", &[b"\xf3\x01j\x01\x00\x05"]))[0].contains("slot migration \"j\"")
     );
 }
