@@ -1,7 +1,7 @@
 //! Adds the further siblings to a missing key, after its oldest sibling was written conditionally.
 //!
 //! No command writes several siblings. Each is a `CW.SET` without a context, which replaces nothing. But it would hide the value of a
-//! `SET` that came between, so the key is read after each step, and the added siblings are then deleted again.
+//! write that came between, so the key is read after each step, and the added siblings are then deleted again.
 
 use crate::{
     Key, Result, Sibling, Value,
@@ -33,7 +33,9 @@ pub(crate) enum Added {
     All,
     /// A client has replaced or deleted the key, and that holds.
     Overtaken,
-    /// The same, but a sibling may have stayed, because the reply with its context was lost.
+    /// A client's causal write came between. It holds, and the later siblings are left out.
+    Cut,
+    /// A client's write came between, and a sibling may have stayed, because the reply with its context was lost.
     Mixed,
 }
 
@@ -53,8 +55,17 @@ impl LaterSiblings<'_> {
             return Ok(Added::Overtaken);
         }
         let mut contexts = Vec::new();
-        while !found.is_empty() && found.iter().all(|it| it.is_causal || *it == oldest) {
-            let Some(sibling) = later.get(contexts.len()) else { return Ok(Added::All) };
+        loop {
+            let is_own = |it: &FoundValue| {
+                *it == oldest || later[..contexts.len()].iter().any(|own| *it == found_as(own, true))
+            };
+            let is_undisturbed = !found.is_empty() && found.iter().all(is_own);
+            let sibling = match later.get(contexts.len()) {
+                Some(sibling) if is_undisturbed => sibling,
+                // A write after the last sibling is not hidden.
+                None if is_undisturbed || !found.last().is_some_and(is_own) => return Ok(Added::All),
+                _ => break,
+            };
             let wanted = found_as(sibling, true);
             let copies = |found: &[FoundValue]| found.iter().filter(|it| **it == wanted).count();
             let before = copies(&found);
@@ -70,7 +81,13 @@ impl LaterSiblings<'_> {
                 &[&[&b"CW.DEL"[..], self.key.name(), b"CONTEXT", context][..], &STRICT_QUORUM].concat(),
             )?;
         }
-        Ok(if contexts.contains(&None) { Added::Mixed } else { Added::Overtaken })
+        Ok(if contexts.contains(&None) {
+            Added::Mixed
+        } else if found.iter().any(|it| !it.is_causal && *it != oldest) || found.is_empty() {
+            Added::Overtaken
+        } else {
+            Added::Cut
+        })
     }
 
     /// Returns the context of the new sibling. `None`: the attempt has failed, and may have been applied.

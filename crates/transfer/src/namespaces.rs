@@ -22,7 +22,7 @@ pub(crate) struct NamespaceDefinition {
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 pub(crate) struct SavedLimits {
     pub(crate) max_bytes: Option<u64>,
-    eviction: String,
+    pub(crate) eviction: String,
 }
 
 fn id_and_slot<'de, D: Deserializer<'de>>(input: D) -> Result<Namespace, D::Error> {

@@ -19,6 +19,7 @@ use crate::{
     large::LargeTransfer,
     later_siblings::{Added, LaterSiblings, STRICT_QUORUM},
     pipelines::{Pipeline, Pipelines},
+    reader::hints::await_delivery,
     retry::{Retry, Setback},
 };
 use bytes::Bytes;
@@ -156,6 +157,10 @@ impl Writer {
     /// Whether keys that exist stay as they are, also those that clients create meanwhile.
     #[must_use]
     pub fn only_missing(self, only_missing: bool) -> Writer {
+        // A conditional write asks only owners. Namespaces have no stand-ins.
+        if only_missing && self.cluster.namespace().is_none() {
+            await_delivery(&self.cluster, &self.options.progress);
+        }
         Writer { only_missing, ..self }
     }
 
@@ -224,6 +229,12 @@ impl Writer {
         self.written += match added {
             Added::All => {
                 Written { keys: 1, bytes: Entry { key, siblings }.bytes() as u64, ..Written::default() }
+            }
+            Added::Cut => {
+                self.options
+                    .progress
+                    .warn(format!("key {key} was written meanwhile, so only its oldest sibling was added"));
+                Written { kept: 1, trimmed: 1, ..Written::default() }
             }
             Added::Overtaken | Added::Mixed => Written { kept: 1, ..Written::default() },
         };

@@ -222,6 +222,11 @@ fn choose_chain(location: &Location, summary: &mut Summary, full: bool) -> Resul
     // A key file that was forgotten or mixed up must not begin a chain unnoticed.
     let advised = |error| BackupError::Key(format!("{error}. To change or drop the key, add --full"));
     newest.key(location.key.as_ref()).map_err(advised)?;
+    if newest.key_id.is_some() && newest.key_id != summary.key_id {
+        return Err(advised(BackupError::Key(
+            "wrong key: --key-file has become UTF-16, so save it as UTF-8".to_owned(),
+        )));
+    }
     if !is_complete {
         return Err(BackupError::Damaged(format!("the chain of backup {} lacks objects", newest.id)));
     }

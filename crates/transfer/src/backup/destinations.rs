@@ -124,9 +124,11 @@ impl<'a> Destinations<'a> {
                 namespaces::set_limits(&mut self.cluster.client()?.wait_up_to(EDIT_TIMEOUT)?, wanted)
                     .map_err(|error| format!("the limit of namespace {} is not: {error}", wanted.name))?;
             } else {
+                let (name, eviction) = (&wanted.name, &wanted.limits.eviction);
+                let size = wanted.limits.max_bytes.map_or("none".to_owned(), |bytes| bytes.to_string());
                 progress.warn(format!(
-                    "namespace {} keeps its limit, which is not that of the backup",
-                    wanted.name
+                    "namespace {name} does not have the limit of the backup: \
+                     `clockwise namespace set {name} --max-size {size} --eviction {eviction}` sets it"
                 ));
             }
         }

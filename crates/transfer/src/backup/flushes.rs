@@ -60,14 +60,17 @@ pub(super) fn last_before_losses(
     let all = backups.iter().flat_map(|(it, _)| &it.flushes).copied().chain(asked);
     // A later flush must not hide the one that has emptied the chosen backup.
     let (earlier, later): (Vec<_>, Vec<_>) = all.partition(|it| it.time_ms <= chosen.finished_ms);
-    let flushes = latest(earlier.into_iter()).chain(latest(later.into_iter()));
+    // The backup between two flushes lacks what the first has deleted, so earlier flushes of a scope follow.
+    let repeated = BTreeSet::from_iter(earlier.iter().copied()).into_iter().rev();
+    let flushes = latest(earlier.into_iter()).chain(latest(later.into_iter())).chain(repeated);
     let flushed = flushes.filter_map(|NotedFlush { time_ms, slot, database }| {
         let namespace = match slot {
             Some(slot) => Some(namespaces.iter().find(|it| it.place.slot_number() == slot)?.name.clone()),
             None => None,
         };
         let is_restored = only.is_none() || only == namespace.as_deref();
-        let backup = complete().find(|it| is_restored && it.finished_ms < time_ms)?;
+        let backup =
+            complete().find(|it| is_restored && it.finished_ms < time_ms).filter(|it| it.keys > 0)?;
         let flush = FlushView { time_ms, namespace, database, client: None };
         Some((backup, format!("{flush} at {}", utc::format(time_ms))))
     });

@@ -10,8 +10,8 @@ const SECRET_BYTES: RangeInclusive<usize> = 32..=4_096;
 /// Encrypts objects and authenticates manifests.
 pub struct BackupKey {
     secret: hkdf::Prk,
-    /// For a file in UTF-16: the key of its bytes, with which release 0.3 has encrypted.
-    undecoded: Option<Box<BackupKey>>,
+    /// For a file in UTF-16: the key of its text. It only reads, because release 0.3 encrypts with the bytes.
+    decoded: Option<Box<BackupKey>>,
 }
 
 impl BackupKey {
@@ -26,16 +26,13 @@ impl BackupKey {
 
     /// In a text, a byte-order mark and white space at the ends do not count.
     pub(super) fn new(file: &[u8]) -> Result<BackupKey, String> {
-        let undecoded = BackupKey::of_bytes(file);
-        match ascii_of_utf16(file).and_then(|text| BackupKey::of_bytes(&text).ok()) {
-            Some(key) => Ok(BackupKey { undecoded: undecoded.ok().map(Box::new), ..key }),
-            None => undecoded,
-        }
+        let decoded = ascii_of_utf16(file).and_then(|text| BackupKey::of_bytes(&text).ok()).map(Box::new);
+        Ok(BackupKey { decoded, ..BackupKey::of_bytes(file)? })
     }
 
     /// The reading of the key file that has this [id](Self::id).
     pub(super) fn with_id(&self, id: &str) -> Option<&BackupKey> {
-        [self].into_iter().chain(self.undecoded.as_deref()).find(|key| key.id() == id)
+        [self].into_iter().chain(self.decoded.as_deref()).find(|key| key.id() == id)
     }
 
     pub(super) fn of_bytes(file: &[u8]) -> Result<BackupKey, String> {
@@ -49,7 +46,7 @@ impl BackupKey {
         }
         Ok(BackupKey {
             secret: hkdf::Salt::new(hkdf::HKDF_SHA256, b"clockwise backup 1").extract(secret),
-            undecoded: None,
+            decoded: None,
         })
     }
 

@@ -62,7 +62,7 @@ pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
         }
     }
     let (claims, mut doomed) = unfinished(storage, &catalog)?;
-    let (mut warnings, abandoned) = (Vec::new(), doomed.len());
+    let mut warnings = Vec::new();
     if let Some(retention) = options.retention {
         for cluster in catalog.clusters(options.cluster.as_deref()) {
             let backups = catalog.of_cluster(cluster);
@@ -86,11 +86,8 @@ pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
         }
         doomed.extend(retention.expired_without_manifest(&catalog, &doomed));
     }
-    // Last, because a write-once bucket may still lock them, and the first failure ends the pruning.
-    doomed.rotate_left(abandoned);
-    for (done, id) in (0..).zip(doomed.iter().filter(|_| !options.dry_run)) {
-        options.progress.set_share(done, doomed.len() as u64);
-        remove(storage, id)?;
+    if !options.dry_run {
+        remove_all(storage, &catalog, &doomed, &options.progress)?;
     }
     let (gone, kept): (Vec<_>, Vec<_>) = catalog.backups.iter().partition(|it| doomed.contains(&it.id));
     Ok(Pruned {
@@ -98,6 +95,33 @@ pub fn prune(storage: &dyn Storage, options: &PruneOptions) -> Result<Pruned> {
         freed_bytes: gone.iter().map(|it| it.stored_bytes).sum(),
         kept: kept.iter().filter(|it| it.state == BackupState::Complete).count() as u64,
         warnings,
+    })
+}
+
+/// After a failure the rest of that chain stays, and the other chains go: a write-once bucket locks only the newer ones.
+fn remove_all(
+    storage: &dyn Storage,
+    catalog: &Catalog,
+    doomed: &[String],
+    progress: &Progress,
+) -> Result<()> {
+    let summaries = catalog.backups.iter().flat_map(|it| &it.summary);
+    let (chains, mut failed) =
+        (BTreeMap::from_iter(summaries.map(|it| (&it.id, it.full()))), BTreeMap::new());
+    for (done, id) in (0..).zip(doomed) {
+        progress.set_share(done, doomed.len() as u64);
+        let chain = chains.get(id).copied().unwrap_or(id);
+        if !failed.contains_key(chain)
+            && let Err(error) = remove(storage, id)
+        {
+            // A storage that is down would take its retries for every chain.
+            Files::list(storage, Some(id))?;
+            failed.insert(chain, error);
+        }
+    }
+    let count = failed.len();
+    failed.into_values().next().map_or(Ok(()), |error| {
+        Err(format!("{count} of the old chains could not be removed: {error}").into())
     })
 }
 

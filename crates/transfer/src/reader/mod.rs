@@ -11,7 +11,7 @@ mod baseline;
 mod by_key;
 mod cells;
 mod dumps;
-mod hints;
+pub(crate) mod hints;
 mod listing;
 mod relay;
 mod window;

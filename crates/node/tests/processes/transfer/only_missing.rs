@@ -67,8 +67,10 @@ fn import(cluster: &TestCluster, lines: &str, planned: Interferences) -> Value {
             thread::spawn(move || relay(stream.unwrap(), server, &planned));
         }
     });
-    let result = succeed(address, &["import", &save(cluster, "lines", lines), "--only-missing", "--json"]);
+    let Finished { code, out: result, err } =
+        run(address, &["import", &save(cluster, "lines", lines), "--only-missing", "--json"]);
     assert_eq!(left.lock().unwrap().first().map(|it| it.0), None, "{result}");
+    assert_eq!(code, Some(if result.contains("only its oldest sibling") { 3 } else { 0 }), "{err}");
     json(&result)
 }
 
@@ -143,9 +145,10 @@ fn siblings_arrive_once_and_yield_to_a_set_between_them() {
         (vec![("SET k", Before("CW.SET k new"))], "new"),
         (vec![("CW.SET k b", Before("SET k new"))], "new"),
         (vec![("CW.SET k c", Before("SET k new"))], "new"),
-        (vec![("CW.SET k c", Before("CW.SET k new"))], "a b new c"),
+        (vec![("CW.SET k c", Before("CW.SET k new"))], "a new"),
+        (vec![("CW.SET k c", After("CW.SET k new"))], "a b c new"),
     ] {
-        let is_written = expected.ends_with('c');
+        let is_written = expected.contains('c');
         assert_counts(&import(&cluster, &lines, planned), is_written.into(), (!is_written).into());
         let dump = cluster.call(0, &["CW.DUMP", "k"]);
         let values = dump.as_elements().unwrap()[2].as_elements().unwrap().iter();

@@ -76,7 +76,7 @@ fn pruning_counts_backups_and_hours() {
 }
 
 #[test]
-fn a_key_in_utf16_is_the_same_key_and_still_opens_what_its_bytes_have_encrypted() {
+fn a_key_in_utf16_reads_as_its_text_and_writes_as_its_bytes() {
     let (folder, model) = (tempdir().unwrap(), Model::new("a", 5));
     let with =
         |key: Result<BackupKey, String>| Location { key: Some(key.unwrap()), ..at(folder.path(), None) };
@@ -84,11 +84,12 @@ fn a_key_in_utf16_is_the_same_key_and_still_opens_what_its_bytes_have_encrypted(
         let file = Vec::from_iter(format!("\u{feff}{SECRET}\r\n").encode_utf16().flat_map(unit));
         let (utf8, utf16) = (at(folder.path(), Some(SECRET)), with(BackupKey::new(&file)));
         for (writer, reader) in
-            [(&utf8, &utf16), (&utf16, &utf8), (&with(BackupKey::of_bytes(&file)), &utf16)]
+            [(&utf16, &with(BackupKey::of_bytes(&file))), (&utf16, &utf16), (&utf8, &utf16)]
         {
             model.back_up(writer, true, 1).unwrap();
             assert_eq!(newest(reader).unwrap(), model.state());
         }
+        assert!(model.back_up(&utf16, false, 1).unwrap_err().to_string().contains("save it as UTF-8"));
     }
 }
 
@@ -101,4 +102,35 @@ fn without_a_noted_flush_the_number_of_keys_shows_the_loss() {
     let named =
         |chosen| flushes::last_before_losses(&catalog, chosen, Vec::new(), &[], None).pop().map(|it| it.keys);
     assert_eq!(all.each_ref().map(named), [None, None, Some(8), Some(8)]);
+}
+
+#[test]
+fn a_locked_chain_does_not_keep_older_ones() {
+    let (folder, model) = (tempdir().unwrap(), Model::new("a", 5));
+    let (free, locking) = (at(folder.path(), None), write_once(folder.path(), ""));
+    let made = [(&free, true), (&free, true), (&locking, false), (&locking, true)];
+    let ids = made.map(|(location, full)| model.back_up(location, full, 1).unwrap().summary.id);
+    let options = PruneOptions { retention: Some(Retention::default()), ..PruneOptions::default() };
+    assert!(prune(&*locking.storage, &options).unwrap_err().to_string().starts_with("1 of the old chains"));
+    assert_eq!(ids.map(|id| folder.path().join(id).join(MANIFEST).exists()), [false, true, true, true]);
+}
+
+#[test]
+fn a_second_flush_does_not_hide_the_backup_before_the_first() {
+    for (between, expected) in [(0, &[9][..]), (2, &[2, 9])] {
+        let folder = tempdir().unwrap();
+        let location = at(folder.path(), None);
+        for (at, keys) in [(1, 9), (2, between), (3, 0)] {
+            Model::new("a", keys).back_up(&location, false, at).unwrap();
+        }
+        let mut catalog = Catalog::read(&*location.storage).unwrap();
+        for summary in catalog.backups.iter_mut().flat_map(|it| &mut it.summary) {
+            summary.finished_ms = summary.started_ms * 10;
+            summary.flushes =
+                vec![NotedFlush { time_ms: summary.finished_ms - 5, slot: None, database: None }];
+        }
+        let chosen = catalog.backups[2].summary.as_ref().unwrap();
+        let named = flushes::last_before_losses(&catalog, chosen, Vec::new(), &[], None);
+        assert_eq!(Vec::from_iter(named.iter().map(|it| it.keys)), expected);
+    }
 }
