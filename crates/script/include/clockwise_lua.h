@@ -1,5 +1,5 @@
 /*
- * Lua includes this file as LUA_USER_H: see .cargo/config.toml.
+ * Lua includes this file as LUA_USER_H: see build.rs.
  *
  * Lua 5.1 hashes only 32 bytes of a string. Jobs of equal length that differ only in an id then collide, and a script
  * that reads N of them takes N * N steps. Redis hashes all bytes. So does this build, up to 128 KiB.

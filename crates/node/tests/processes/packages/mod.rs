@@ -87,6 +87,9 @@ fn try_dev(clockwise: &mut Command, log: &Path) {
     eventually("the other key is kept", LIMIT, || {
         call(1, &[b"GET", b"greeting"]) == Reply::Bulk("hello".into())
     });
+    // This runs out of time in a Lua that was built without `clockwise_lua.h`.
+    let similar = b"local t, pad = {}, ('x'):rep(400) for id = 10000, 29999 do t[#t + 1] = pad .. id .. '}' end return #t";
+    assert_eq!(call(0, &[b"EVAL", similar, b"0"]), Reply::Integer(20_000));
     let http = ports.of(0)[2];
     assert!(dev.out().contains(&format!("http://{http}/ui")), "{}", dev.out());
     let page = get(http, "/ui", &[]);
