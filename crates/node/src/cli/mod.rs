@@ -96,7 +96,7 @@ enum Command {
     Rejoin(rejoin::Rejoin),
     /// Tell the servers of a cluster where the others are, after all have moved
     Meet(meet::Meet),
-    /// Make a cluster secret
+    /// Make a cluster secret or a backup key
     Secret(secret::Secret),
     /// Back up a cluster to a folder or to S3
     Backup(Box<backup::Backup>),
@@ -104,7 +104,7 @@ enum Command {
     Backups(backups::Backups),
     /// Restore a backup into a running cluster, or copies into new data folders
     Restore(Box<restore::Restore>),
-    /// Write the keys of a cluster as JSON lines
+    /// Write the keys of a cluster as JSON lines, or into a Redis
     Export(export::Export),
     /// Write keys from JSON lines, an RDB file or a running Redis into a cluster
     Import(import::Import),

@@ -11,10 +11,10 @@ use std::path::PathBuf;
 /// How to reach S3.
 #[derive(Args)]
 pub struct StorageFlags {
-    /// URL of S3-compatible storage, with http or https [default: AWS_ENDPOINT_URL, else that of AWS]
+    /// URL of S3-compatible storage, with http or https [default: AWS_ENDPOINT_URL, else that of the profile or of AWS]
     #[arg(long, value_name = "URL", env = "CLOCKWISE_S3_ENDPOINT", hide_env_values = true)]
     s3_endpoint: Option<String>,
-    /// Region of the bucket [default: AWS_REGION, else us-east-1]
+    /// Region of the bucket [default: AWS_REGION, else that of the profile, else us-east-1]
     #[arg(long, value_name = "NAME", env = "CLOCKWISE_S3_REGION")]
     s3_region: Option<String>,
     /// Certificates of the CAs to trust for S3, as PEM [default: those of the system]

@@ -2,7 +2,7 @@
 
 use super::{Import, follow, skipped::SkipReport, source::parse_url, summary, verify};
 use crate::{
-    cli::transfer_flags::INCOMPLETE,
+    cli::transfer_flags::{INCOMPLETE, exit_code},
     out::{self, CommandResult},
 };
 use clockwise_core::key::Database;
@@ -53,7 +53,7 @@ fn copy(flags: &Import, source: &RedisSource, cluster: &Cluster, began: Instant)
             .and_then(|mirror| follow::run(mirror, flags.follow, &line))
     } else {
         // The user need not have the right to list keys.
-        if has_keys(source, cluster) == Ok(true) {
+        if !flags.only_missing && has_keys(source, cluster) == Ok(true) {
             progress.warn("the cluster has keys already. Keys that the source lacks stay, unless you give --delete-extra".to_owned());
             line.print_warnings();
         }
@@ -77,5 +77,5 @@ fn copy(flags: &Import, source: &RedisSource, cluster: &Cluster, began: Instant)
             out::line(format!("{text} Skipped {}, named above.", out::counted(count, "key")))?
         }
     }
-    Ok(if report.count == 0 { ExitCode::SUCCESS } else { ExitCode::from(INCOMPLETE) })
+    Ok(if report.count == 0 { exit_code(&written) } else { ExitCode::from(INCOMPLETE) })
 }
