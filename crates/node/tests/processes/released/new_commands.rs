@@ -51,7 +51,7 @@ fn lines(tag: &str) -> impl Iterator<Item = String> {
 
 #[test]
 #[ignore = "long: needs the binary of release 0.3"]
-fn new_commands_are_refused_until_all_servers_have_them() {
+fn new_commands_are_refused_during_an_upgrade_from_release_0_3() {
     let Some(released) = release_binary("0.3", "new commands during an upgrade") else { return };
     for spec in
         all_specs().filter(|spec| matches!(spec.group, Group::Geo | Group::HyperLogLog | Group::Stream))

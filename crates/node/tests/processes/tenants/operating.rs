@@ -58,8 +58,8 @@ fn the_command_line_adds_lists_changes_and_removes() {
 
 #[test]
 #[ignore = "long: needs the binary of a release"]
-fn namespaces_are_refused_until_the_last_server_is_upgraded() {
-    let Some(old) = release_binary("0.3", "namespaces_are_refused_until_the_last_server_is_upgraded") else {
+fn namespaces_are_refused_during_an_upgrade_from_release_0_3() {
+    let Some(old) = release_binary("0.3", "namespaces_are_refused_during_an_upgrade_from_release_0_3") else {
         return;
     };
     let mut cluster = TestCluster::planned(3, 1, &PATIENT);
