@@ -116,10 +116,14 @@ fn what_exceeds_a_batch_is_refused_whole() {
 #[ignore = "long: pauses a server"]
 fn wait_counts_the_copies_of_a_round_that_begins_with_a_read() {
     let cluster = TestCluster::ready(3, &[]);
-    let client = &mut add_namespace(cluster.plain(0), "app");
-    cluster.process(2).signal("-STOP");
-    assert_eq!(run(client, "GET a; SET b 1; WAIT 2 100"), "1");
-    cluster.process(2).signal("-CONT");
+    // One of the paused servers is the proposer.
+    for paused in 0..3 {
+        let client = &mut add_namespace(cluster.plain((paused + 1) % 3), "app");
+        cluster.process(paused).signal("-STOP");
+        assert_eq!(run(client, "GET a; SET b 1; WAIT 2 1000"), "1");
+        cluster.process(paused).signal("-CONT");
+        cluster.wait_until_all_meet();
+    }
 }
 
 /// Counts at one server until `is_done`, and demands each number exactly once.

@@ -126,7 +126,10 @@ impl PendingWait {
         if self.reads.is_some() || now_ms < self.again_ms || needed <= copies {
             return WaitStep::Nothing;
         }
-        WaitStep::Read(needed)
+        // An attempt without an answer counts no copies, even if its retry has succeeded. A read from more owners than a majority
+        // may wait for the same silent owner until the timeout, and then count none either.
+        let majority = owners / 2 + 1;
+        WaitStep::Read(if copies < majority { needed.min(majority) } else { needed })
     }
 
     pub(crate) fn new(local: Option<bool>, replicas: u64, timeout_ms: u64, now_ms: u64) -> PendingWait {
@@ -227,6 +230,7 @@ mod tests {
         ));
         assert!(matches!(waiter(1).now(2, 3, 0, false), WaitStep::Answer(1)));
         assert!(matches!(waiter(2).now(2, 3, 0, false), WaitStep::Read(3)));
+        assert!(matches!(waiter(2).now(0, 3, 0, false), WaitStep::Read(2)));
         assert!(matches!(waiter(9).now(2, 3, 0, false), WaitStep::Read(3)));
         assert!(matches!(waiter(9).now(3, 3, 99, false), WaitStep::Nothing));
         assert!(matches!(waiter(9).now(3, 3, 100, false), WaitStep::Answer(2)));
