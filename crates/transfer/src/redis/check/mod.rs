@@ -67,7 +67,13 @@ impl RedisSource {
                 let problems = problems.into_iter().filter(|it| it.topic != "rights");
                 let users = notes.into_iter().filter(|it| it.topic == "users");
                 let unchecked = unchecked.into_iter().filter(|it| matches!(it.topic, "users" | "functions"));
-                problems.chain(users).chain(unchecked).for_each(|it| progress.warn(it.message));
+                problems.chain(users).for_each(|it| progress.warn(it.message));
+                unchecked.for_each(|it| {
+                    progress.warn(format!(
+                        "{} are not copied, and the source may have some: {}",
+                        it.topic, it.message
+                    ))
+                });
             }
             Err(error) => progress.warn(format!("functions, users and commands were not checked: {error}")),
         }
