@@ -292,6 +292,8 @@ fn ordered_commands<T>(held: &VecDeque<(LaneUse, Call, T)>, env: &Environment) -
         commands += match &call.command {
             Command::Modify { change: Change::Transaction(changes), .. } => changes.len(),
             Command::Modify { change: Change::Eval(_), .. } => SCRIPT_COMMANDS,
+            // An import is mostly `RESTORE`s. A round takes about 1 MiB of them.
+            Command::Modify { change: Change::Put { value, .. }, .. } => 1 + value.len() / 1024,
             _ if call.may_share_round() && (call.may_write() || env.reads_in_changes()) => 1,
             _ => return false,
         };

@@ -40,11 +40,12 @@ impl Client {
 
     /// Sends all lines in one write.
     pub fn send(&mut self, lines: &[String]) {
+        self.send_all(lines.iter().map(|line| line.split(' ').map(str::as_bytes).collect()));
+    }
+
+    pub fn send_all<'a>(&mut self, commands: impl Iterator<Item = Vec<&'a [u8]>>) {
         let mut bytes = Vec::new();
-        for line in lines {
-            let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-            encode_command(&mut bytes, &words);
-        }
+        commands.for_each(|words| encode_command(&mut bytes, &words));
         self.stream.write_all(&bytes).unwrap();
     }
 

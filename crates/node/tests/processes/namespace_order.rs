@@ -22,9 +22,13 @@ fn pipeline(client: &mut Client, commands: &str) -> Vec<String> {
 fn a_namespace_behaves_like_one_server() {
     let cluster = TestCluster::ready(4, &[]);
     let client = &mut add_namespace(cluster.plain(0), "app");
-    for part in
-        [pipelines_keep_their_order, weaker_commands_are_refused, transactions_list_keys, scripts_list_keys]
-    {
+    for part in [
+        pipelines_keep_their_order,
+        restores_share_rounds,
+        weaker_commands_are_refused,
+        transactions_list_keys,
+        scripts_list_keys,
+    ] {
         assert_eq!(client.text("FLUSHALL"), "OK");
         part(client);
     }
@@ -50,6 +54,22 @@ fn pipelines_keep_their_order(client: &mut Client) {
     let replies =
         pipeline(client, &format!("INCR n; {endless}; EVAL return(redis.call('incr',KEYS[1])) 1 n"));
     assert!(replies[0] == "41" && replies[1].contains("took longer") && replies[2] == "42", "{replies:?}");
+}
+
+fn restores_share_rounds(client: &mut Client) {
+    client.say("RPUSH list a b");
+    let payload = client.say("DUMP list");
+    let names = Vec::from_iter((0..200).chain([0]).map(|at| format!("copy{at}")));
+    client.send_all(
+        names.iter().map(|name| vec![b"RESTORE", name.as_bytes(), b"999999", payload.as_bytes().unwrap()]),
+    );
+    let replies = Vec::from_iter(names.iter().map(|_| text(&client.reply())));
+    assert!(replies[..200].iter().all(|it| it == "OK") && replies[200].starts_with("BUSYKEY"), "{replies:?}");
+    // All commands of one change have the same time.
+    let mut times = Vec::from_iter(names.iter().map(|name| client.text(&format!("PEXPIRETIME {name}"))));
+    times.dedup();
+    assert!(times.len() <= 10, "{times:?}");
+    assert_eq!(client.text("LRANGE copy199 0 -1"), "a b");
 }
 
 fn weaker_commands_are_refused(client: &mut Client) {
