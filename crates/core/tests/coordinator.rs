@@ -52,6 +52,8 @@ mod lists;
 mod not_owner;
 #[path = "coordinator/open_proposals.rs"]
 mod open_proposals;
+#[path = "coordinator/origins.rs"]
+mod origins;
 #[path = "coordinator/overtaken.rs"]
 mod overtaken;
 #[path = "coordinator/paxos.rs"]

@@ -38,8 +38,8 @@ pub(crate) struct VersionView<'a> {
 }
 
 impl Viewer<'_> {
-    /// The fields of a version.
-    pub(crate) fn show<'a>(&self, version: &'a Version) -> VersionView<'a> {
+    /// The fields of a version of a record.
+    pub(crate) fn show<'a>(&self, record: &Record, version: &'a Version) -> VersionView<'a> {
         let retired = |actor: Actor| self.layout.is_some_and(|layout| layout.member(actor.member).is_none());
         let clock = print_clock(version, self.clock_threshold, &retired);
         VersionView {
@@ -49,7 +49,7 @@ impl Viewer<'_> {
             kind: kind_name(version.kind),
             clock: clock.text(),
             clock_is_cut: clock.cut > 0,
-            time: version.time.to_string(),
+            time: record.origin(version).time.to_string(),
             ttl_ms: rest_ms(version, self.wall_ms),
         }
     }

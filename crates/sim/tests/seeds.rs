@@ -117,6 +117,12 @@ fn the_first_seeds_of_the_profiles_with_applications() {
     }
 }
 
+/// In this seed a recovery decides a plain value again, while a causal write replaces that value (rule R68).
+#[test]
+fn a_replaced_value_does_not_return_by_a_recovery() {
+    run_seeds(Profile::Network, 1_798_550_359_333..=1_798_550_359_333);
+}
+
 #[test]
 fn there_are_1000_seeds() {
     assert!(TESTED.iter().map(|(_, seeds)| seeds).sum::<u64>() >= 1_000);

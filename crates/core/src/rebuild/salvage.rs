@@ -66,7 +66,7 @@ impl Salvage {
         let mut bytes = 0;
         while self.batch.len() < DELIVERED_WRITES && bytes < DELIVERY_BYTES {
             let Some(write) = self.queue.pop_front() else { break };
-            bytes += write.key.len() + write.value_bytes();
+            bytes += write.key.len() + write.value_bytes() + write.retry_bytes();
             self.batch.push(write);
         }
         self.offers.clear();
@@ -122,7 +122,7 @@ impl Rebuilds {
                 lost += 1;
                 continue;
             };
-            let writes = record.versions.iter().map(|version| Write::again(key, version, epoch));
+            let writes = record.versions.iter().map(|version| Write::again(key, &record, version, epoch));
             for write in writes {
                 match write {
                     Some(write) => salvage.queue.push_back(write),

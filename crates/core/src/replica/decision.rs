@@ -328,10 +328,7 @@ pub(crate) fn give_decided(to: MemberNumber, slot: Slot, key: Bytes, current: Cu
 
 /// The last decided write of a record, as it was proposed. `None`: it was a delete, or its version is gone.
 fn last_decided_write(key: &Bytes, record: &Record, cx: &Context<'_>) -> Option<Write> {
-    let dot = record.last_decided()?;
-    let write = Write::again(key, record.version(dot)?, cx.layout.epoch())?;
-    let retries = record.retries.clone().filter(|(by, _)| *by == dot).map(|(_, retries)| retries);
-    Some(Write { lo: (write.ctx.top(dot.actor) + 1).min(dot.counter), retries, ..write })
+    Write::again(key, record, record.version(record.last_decided()?)?, cx.layout.epoch())
 }
 
 /// Whether a stored record holds nothing but this write.

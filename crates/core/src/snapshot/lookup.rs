@@ -61,7 +61,8 @@ impl RowWriter {
         if stored.len() <= LISTED_BYTES {
             return Ok(self.push(key, 0, &stored));
         }
-        let mut record = Record { retries: None, ..Record::decode(stored).map_err(|_| LoadError::Damaged)? };
+        let mut record = Record::decode(stored).map_err(|_| LoadError::Damaged)?;
+        record.drop_retry_tokens();
         let (mut omitted_bytes, mut head) = (0, Vec::new());
         for version in &mut record.versions {
             if version.entry().as_ref().and_then(generation_of).is_none()

@@ -140,6 +140,12 @@ impl DotSet {
         rest
     }
 
+    /// This set without the dots of decided writes.
+    pub(super) fn without_decided(mut self) -> DotSet {
+        self.0.retain(|range| !range.actor.decides());
+        self
+    }
+
     /// Appends a range that comes after all others and touches none. Otherwise returns false and changes nothing.
     pub(super) fn try_push(&mut self, range: DotRange) -> bool {
         let fits = self.0.last().is_none_or(|last| {

@@ -122,7 +122,9 @@ fn too_many_siblings(record: &Record, write: &Write) -> bool {
     }
     let mark = record.mark.max(write.mark());
     let stays = |it: &&super::Version| {
-        !write.ctx.contains(it.dot) && (it.kind == Kind::Causal || mark == Some(it.rank()))
+        !write.ctx.contains(it.dot)
+            && !record.repeats(it, write.cmark)
+            && (it.kind == Kind::Causal || mark == Some(it.rank()))
     };
     let after = record.versions.iter().filter(stays).count() + 1;
     after > SIBLINGS && after > record.versions.len()

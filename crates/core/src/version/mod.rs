@@ -14,6 +14,7 @@
 //! | `header` | the fast path: plain writes that replace a whole record |
 //! | `retries` | retry tokens, which make read-modify-writes idempotent |
 //! | `revision` | whether a key was written between two reads |
+//! | `origin` | the identity of a value that is decided again |
 //! | `token` | a context, as clients have it |
 //! | `mint` | creating a write at its coordinator |
 //! | `slot_meta` | what a replica remembers of a slot beside its records |
@@ -35,6 +36,7 @@ mod dots;
 mod entry;
 mod header;
 mod mint;
+mod origin;
 mod record;
 mod retries;
 mod revision;
@@ -50,6 +52,7 @@ pub use dots::{COUNTER_MAX, DotRange, DotSet};
 pub use entry::Entry;
 pub(crate) use header::RecordHeader;
 pub use mint::{Intent, MintError, MintInput, amnesia, mint};
+pub use origin::Origin;
 pub use record::{Kind, Mark, Record, Value, Version};
 pub use retries::{Retries, Retry, RetryOutcome, RetryStatus, RetryToken};
 pub use revision::{Repeated, Revision};

@@ -124,21 +124,26 @@ impl Record {
         self.seen.last_decided()
     }
 
-    /// The version that `GET` returns: the one with the highest (time, dot) that has not expired.
+    /// The version that `GET` returns: the one with the latest origin that has not expired.
     pub fn plain(&self, wall_ms: u64) -> Option<&Version> {
-        self.versions.iter().filter(|v| !v.expired(wall_ms)).max_by_key(|v| (v.time, v.dot))
+        self.versions
+            .iter()
+            .filter(|v| !v.expired(wall_ms))
+            .max_by(|a, b| self.origin(a).cmp(&self.origin(b)))
     }
 
     /// The versions that have not expired, the oldest first.
     pub fn siblings(&self, wall_ms: u64) -> Vec<&Version> {
         let mut live: Vec<&Version> =
             self.versions.iter().filter(|version| !version.expired(wall_ms)).collect();
-        live.sort_unstable_by_key(|version| (version.time, version.dot));
+        live.sort_unstable_by_key(|version| self.origin(version));
         live
     }
 
     /// Joins another record of the same key into this one (rule R1).
     pub fn join(&mut self, other: &Record) {
+        let may_repeat = self.retries.is_some() || other.retries.is_some();
+        let replaced = may_repeat.then(|| [self.replaced_mark(), other.replaced_mark()]);
         self.versions.retain_mut(|mine| match other.version(mine.dot) {
             Some(theirs) => {
                 if matches!(theirs.value, Value::Freed) {
@@ -159,6 +164,9 @@ impl Record {
         self.hi = self.hi.max(other.hi);
         self.join_retries(other.retries.as_ref());
         self.keep_winners();
+        if let Some(replaced) = replaced {
+            self.drop_replaced_repeat(replaced);
+        }
     }
 
     /// Keeps the retry tokens of the higher ballot, which include the tokens of the lower ballot.
@@ -167,6 +175,11 @@ impl Record {
         if by(other) > by(self.retries.as_ref()) {
             self.retries = other.cloned();
         }
+    }
+
+    /// The retry tokens, if the write with this dot has brought them.
+    pub(super) fn retries_of(&self, dot: Dot) -> Option<Arc<Retries>> {
+        self.retries.as_ref().filter(|(by, _)| *by == dot).map(|(_, retries)| Arc::clone(retries))
     }
 
     /// Whether `other` includes everything in this record.
@@ -184,6 +197,8 @@ impl Record {
     /// Joins a write into this record. The result is the same as that of joining [`Write::delta`], but no second record
     /// is built.
     pub fn join_write(&mut self, write: &Write) {
+        let may_repeat = self.retries.is_some() || write.retries.is_some();
+        let replaced = may_repeat.then(|| [self.replaced_mark(), write.replaced_mark()]);
         let fresh = if self.seen.contains(write.dot) { None } else { write.version() };
         let has_value = write.has_value();
         self.versions.retain(|mine| if mine.dot == write.dot { has_value } else { !write.covers(mine.dot) });
@@ -199,6 +214,9 @@ impl Record {
             self.versions.insert(at, version);
         }
         self.keep_winners();
+        if let Some(replaced) = replaced {
+            self.drop_replaced_repeat(replaced);
+        }
     }
 
     /// The version with this dot.

@@ -4,8 +4,8 @@
 //! the record has that revision until anything else is written. A collected record has the revision of an empty one: callers must read
 //! often enough to see a tombstone before GC removes it.
 
-use super::{Mark, Record};
-use crate::{hlc::Hlc, sip::Sip};
+use super::{Kind, Mark, Origin, Record};
+use crate::{gossip::ProtocolLevel, hlc::Hlc, sip::Sip};
 
 /// A key's position in its history of writes. Every write that changes what `GET` returns raises one of the two fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -30,12 +30,23 @@ pub struct Repeated {
     pub revision: Revision,
     /// A digest of the dots of that record, without those of decided writes. It reveals later causal writes, which do not change the mark.
     pub undecided: u64,
+    /// The write that has set the plain value. `None`: there is no such value, or the cluster is below [`ProtocolLevel::V10`].
+    pub origin: Option<Origin>,
 }
 
 impl Repeated {
-    /// For a write that repeats the value of this record.
-    pub fn of(record: &Record) -> Repeated {
-        Repeated { revision: record.revision(), undecided: undecided(record) }
+    /// For a write that repeats the value of this record, in a cluster at this level.
+    pub fn of(record: &Record, level: ProtocolLevel) -> Repeated {
+        // A record with an origin shows that the cluster has reached V10, even if this server has not heard so yet.
+        let may_name = level >= ProtocolLevel::V10 || record.repeat().is_some();
+        let plain = record.versions.iter().find(|version| may_name && version.kind == Kind::Register);
+        let origin = plain.map(|version| record.origin(version));
+        Repeated { revision: record.revision(), undecided: undecided(record), origin }
+    }
+
+    /// Whether the write knew all causal and plain writes of this record.
+    pub fn knows(&self, record: &Record) -> bool {
+        self.undecided == undecided(record)
     }
 }
 
@@ -44,7 +55,7 @@ impl Record {
     pub fn revision(&self) -> Revision {
         let last = self.retries.as_ref().filter(|(by, _)| self.mark.is_some_and(|(_, dot)| dot == *by));
         match last.and_then(|(_, retries)| retries.repeated) {
-            Some(repeated) if repeated.undecided == undecided(self) => repeated.revision,
+            Some(repeated) if repeated.knows(self) => repeated.revision,
             _ => Revision { hi: self.hi, mark: self.mark },
         }
     }

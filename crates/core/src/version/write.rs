@@ -100,12 +100,22 @@ impl Write {
         }
     }
 
+    /// [`Record::replaced_mark`] of [`Write::delta`].
+    pub(super) fn replaced_mark(&self) -> Mark {
+        self.mark().filter(|(_, dot)| *dot != self.dot || !self.has_value())
+    }
+
     /// Length of its value; 0 for a delete.
     pub(crate) fn value_bytes(&self) -> usize {
         match &self.payload {
             Payload::Value { bytes, .. } => bytes.len(),
             Payload::Delete => 0,
         }
+    }
+
+    /// At least as many bytes as its retry tokens take.
+    pub(crate) fn retry_bytes(&self) -> usize {
+        self.retries.as_ref().map_or(0, |retries| retries.encoded_bytes())
     }
 
     /// Whether it writes a value.
@@ -139,16 +149,18 @@ impl Write {
             return 0;
         }
         let mut lost = 0;
-        let retries =
-            |dot: Dot| record.retries.clone().filter(|(by, _)| *by == dot).map(|(_, retries)| retries);
         for version in record.versions.iter().filter(|version| version.time > after) {
-            match Write::again(key, version, epoch) {
-                Some(write) => out.push(Write { retries: retries(version.dot), ..write }),
+            match Write::again(key, record, version, epoch) {
+                Some(write) => out.push(write),
                 None => lost += 1,
             }
         }
-        let gone =
+        let mut gone =
             record.versions.iter().fold(record.seen.clone(), |gone, version| gone.without(version.dot));
+        // Only the repeat itself may remove the earlier versions of its value. A delete that arrived first would remove the repeat too (rule R68).
+        if let Some(repeat) = record.repeat() {
+            gone = gone.without(repeat.origin.dot).without_decided();
+        }
         let live_mark = record.mark.is_some_and(|(_, dot)| record.version(dot).is_some());
         let mut last: Option<Dot> = None;
         for range in gone.ranges().iter().rev() {
@@ -167,7 +179,7 @@ impl Write {
                 kind: Kind::Causal,
                 payload: Payload::Delete,
                 epoch,
-                retries: retries(dot),
+                retries: record.retries_of(dot),
             });
         }
         lost
@@ -184,12 +196,12 @@ impl Write {
         let mut seen = version.ctx.clone();
         seen.add_range(actor, lo, counter);
         let is_all = version.kind == Kind::Register && seen == record.seen && record.retries.is_none();
-        Some(Write { lo, ..Write::again(&key, version, epoch).filter(|_| is_all)? })
+        Some(Write { lo, ..Write::again(&key, &record, version, epoch).filter(|_| is_all)? })
     }
 
-    /// The write that created this version of a key. Unlike the original, it has the given epoch, which no replica checks, and claims no
-    /// counters below its own. `None`: the value was freed, or it is not known which plain writes the writer had seen.
-    pub fn again(key: &Bytes, version: &Version, epoch: Epoch) -> Option<Write> {
+    /// The write that created a version of a record. Unlike the original, it has the given epoch, which no replica checks, and claims
+    /// counters below its own only if it was decided. `None`: the value was freed, or it is not known which plain writes the writer had seen.
+    pub fn again(key: &Bytes, record: &Record, version: &Version, epoch: Epoch) -> Option<Write> {
         let payload = version.entry()?.into();
         let cmark = match version.kind {
             // The writer's mark is not needed: the write's own time and dot are above it.
@@ -198,17 +210,18 @@ impl Write {
             Kind::Causal if version.ctx.is_empty() => None,
             Kind::Register | Kind::Causal => version.cmark?,
         };
+        let Dot { actor, counter } = version.dot;
         Some(Write {
             key: key.clone(),
             dot: version.dot,
-            lo: version.dot.counter,
+            lo: if actor.decides() { (version.ctx.top(actor) + 1).min(counter) } else { counter },
             ctx: version.ctx.clone(),
             cmark,
             time: version.time,
             kind: version.kind,
             payload,
             epoch,
-            retries: None,
+            retries: record.retries_of(version.dot),
         })
     }
 }

@@ -8,8 +8,8 @@ use clockwise_core::{
     limits::{STORED_KEY_BYTES, VALUE_BYTES},
     varint::{Malformed, Reader},
     version::{
-        DotSet, Kind, Mark, Payload, Record, Repeated, Retries, Retry, RetryOutcome, RetryToken, Revision,
-        SlotMeta, Token, Value, Version, Write,
+        DotSet, Kind, Mark, Origin, Payload, Record, Repeated, Retries, Retry, RetryOutcome, RetryToken,
+        Revision, SlotMeta, Token, Value, Version, Write,
     },
 };
 use std::{sync::Arc, vec::Vec};
@@ -53,7 +53,8 @@ fn some_retries(rng: &mut fastrand::Rng) -> Arc<Retries> {
     let mut retries = Retries { floor: rng.u128(..9), by_use: rng.bool(), ..Retries::default() };
     if retries.by_use && rng.bool() {
         let revision = Revision { hi: Hlc(rng.u64(..)), mark: some_mark(rng) };
-        retries.repeated = Some(Repeated { revision, undecided: rng.u64(..) });
+        let origin = some_mark(rng).map(|(time, dot)| Origin { time, dot });
+        retries.repeated = Some(Repeated { revision, undecided: rng.u64(..), origin });
     }
     for _ in 0..rng.usize(..4) {
         let name = retries.list.last().map_or(retries.floor, |last| last.name) + rng.u128(1..1 << 90);

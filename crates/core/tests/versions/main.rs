@@ -9,6 +9,7 @@ mod forgetting;
 mod golden;
 mod histories;
 mod minting;
+mod origins;
 mod scenes;
 mod tokens;
 mod traces;

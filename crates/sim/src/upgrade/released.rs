@@ -83,6 +83,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
 
 fn level_of_write(write: &Write) -> ProtocolLevel {
     match (&write.payload, &write.retries) {
+        (_, Some(retries)) if retries.repeated.is_some_and(|it| it.origin.is_some()) => ProtocolLevel::V10,
         (Payload::Value { typed: true, .. }, _) => V8,
         (_, Some(retries)) if retries.by_use => V5,
         (_, Some(_)) => V2,

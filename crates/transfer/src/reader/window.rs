@@ -185,7 +185,7 @@ impl WindowReader {
 /// Copies name and values, so that one wanted key does not keep a whole answer in memory.
 fn detached(mut key: ListedKey) -> ListedKey {
     key.key = Key::new(key.key.database(), Bytes::copy_from_slice(key.key.name()));
-    key.listed.record.retries = None;
+    key.listed.record.drop_retry_tokens();
     for version in &mut key.listed.record.versions {
         if let clockwise_core::version::Value::Bytes(bytes) = &mut version.value {
             *bytes = Bytes::copy_from_slice(bytes);

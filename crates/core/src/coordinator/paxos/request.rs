@@ -178,7 +178,7 @@ impl Applied {
 /// Whether a client with this token has seen every live value.
 fn has_seen_all(token: &Token, record: &Record, cx: &Context<'_>) -> bool {
     let mut there = record.versions.iter().filter(|version| !version.expired(cx.now.wall_ms));
-    there.all(|version| token.seen.contains(version.dot)) || cx.config.bug.is(Bug::TokenNotCompared)
+    there.all(|version| record.is_covered_by(version, token)) || cx.config.bug.is(Bug::TokenNotCompared)
 }
 
 /// A view without keys, which notes whether it was asked for one.
@@ -232,7 +232,8 @@ pub(super) fn repeat(results: Results, base: &Record, cx: &Context<'_>) -> Appli
 
 fn mark_repeat(mut applied: Applied, base: &Record, cx: &Context<'_>) -> Applied {
     // Clients that watch the key must not mistake a write that repeats the value for a modification.
-    let repeated = (applied.payload.is_none() && cx.all_speak(ProtocolLevel::V5)).then(|| Repeated::of(base));
+    let repeated = applied.payload.is_none().then(|| Repeated::of(base, cx.protocol.at_most));
+    let repeated = repeated.filter(|it| it.origin.is_some() || cx.all_speak(ProtocolLevel::V5));
     if repeated != applied.retries.as_ref().and_then(|retries| retries.repeated) {
         let retries = Arc::make_mut(applied.retries.get_or_insert_default());
         (retries.by_use, retries.repeated) = (true, repeated);

@@ -1,11 +1,14 @@
 //! The retry tokens in a record or a write: `floor · number of names · name …`, or in the second
 //! form `floor · 129 · number of names · name … · repeated`.
 
-use super::{get_bytes, get_mark, get_time, minimal_u64, put_mark, put_time};
+use super::{
+    get_bytes, get_dot, get_mark, get_time, get_time_below, minimal_u64, put_dot, put_mark, put_time,
+    put_time_below,
+};
 use crate::{
     limits::{RETRIES, RETRY_ANSWER_BYTES},
     varint::{Malformed, Reader, put_bytes, put_u64},
-    version::{Repeated, Retries, Retry, RetryOutcome, RetryToken, Revision},
+    version::{Origin, Repeated, Retries, Retry, RetryOutcome, RetryToken, Revision},
 };
 use alloc::vec::Vec;
 
@@ -14,14 +17,18 @@ const DONE: u8 = 1;
 const UNCLEAR: u8 = 2;
 const NEW: u8 = 1 << 2;
 
+const NOT_REPEATED: u8 = 0;
+const REPEATED: u8 = 1;
+const REPEATED_WITH_ORIGIN: u8 = 2;
+
 /// Marks the second form. It takes the position of the first form's number of names.
 const SECOND_FORM: u64 = 129;
 const _: () = assert!(SECOND_FORM > RETRIES as u64);
 
 impl Retries {
     /// An estimate of the encoded size, in bytes.
-    pub(super) fn encoded_bytes(&self) -> usize {
-        80 + self.list.len() * (32 + RETRY_ANSWER_BYTES)
+    pub(in crate::version) fn encoded_bytes(&self) -> usize {
+        112 + self.list.len() * (32 + RETRY_ANSWER_BYTES)
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -82,22 +89,30 @@ impl Retries {
 }
 
 fn put_repeated(out: &mut Vec<u8>, repeated: Option<Repeated>) {
-    out.push(u8::from(repeated.is_some()));
-    if let Some(Repeated { revision, undecided }) = repeated {
-        put_time(out, revision.hi);
-        put_mark(out, revision.mark, revision.hi);
-        out.extend_from_slice(&undecided.to_le_bytes());
+    let Some(Repeated { revision, undecided, origin }) = repeated else { return out.push(NOT_REPEATED) };
+    out.push(if origin.is_some() { REPEATED_WITH_ORIGIN } else { REPEATED });
+    put_time(out, revision.hi);
+    put_mark(out, revision.mark, revision.hi);
+    out.extend_from_slice(&undecided.to_le_bytes());
+    if let Some(Origin { time, dot }) = origin {
+        put_dot(out, dot);
+        put_time_below(out, revision.hi, time);
     }
 }
 
 fn get_repeated(reader: &mut Reader) -> Result<Option<Repeated>, Malformed> {
-    match reader.u8()? {
-        0 => Ok(None),
-        1 => {
-            let hi = get_time(reader)?;
-            let revision = Revision { hi, mark: get_mark(reader, hi)? };
-            Ok(Some(Repeated { revision, undecided: reader.array().map(u64::from_le_bytes)? }))
-        }
-        _ => Err(Malformed),
-    }
+    let has_origin = match reader.u8()? {
+        NOT_REPEATED => return Ok(None),
+        REPEATED => false,
+        REPEATED_WITH_ORIGIN => true,
+        _ => return Err(Malformed),
+    };
+    let hi = get_time(reader)?;
+    let revision = Revision { hi, mark: get_mark(reader, hi)? };
+    let undecided = reader.array().map(u64::from_le_bytes)?;
+    let origin = match has_origin {
+        true => Some(Origin { dot: get_dot(reader)?, time: get_time_below(reader, hi)? }),
+        false => None,
+    };
+    Ok(Some(Repeated { revision, undecided, origin }))
 }

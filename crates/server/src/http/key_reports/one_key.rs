@@ -166,16 +166,18 @@ fn values<'a>(
         preview: match (collection, version_view::summary_of(version)) {
             (Some(collection), _) => Preview::of_collection(collection, limit),
             (None, Some(summary)) => Preview::of_summary(&summary),
-            (None, None) => Preview::of_string(viewer.show(version).string.unwrap_or_default(), limit),
+            (None, None) => {
+                Preview::of_string(viewer.show(record, version).string.unwrap_or_default(), limit)
+            }
         },
         returned_by_get: Some(version.dot) == returned,
-        version: version_detail(version, viewer),
+        version: version_detail(record, version, viewer),
     };
     live.iter().map(detail).collect()
 }
 
-fn version_detail(version: &Version, viewer: &version_view::Viewer<'_>) -> VersionDetail {
-    let VersionView { bytes, dot, kind, clock, time, ttl_ms, .. } = viewer.show(version);
+fn version_detail(record: &Record, version: &Version, viewer: &version_view::Viewer<'_>) -> VersionDetail {
+    let VersionView { bytes, dot, kind, clock, time, ttl_ms, .. } = viewer.show(record, version);
     let expired = version.expired(viewer.wall_ms);
     VersionDetail { bytes, expired, dot, kind, clock, time, ttl_ms }
 }
@@ -183,10 +185,10 @@ fn version_detail(version: &Version, viewer: &version_view::Viewer<'_>) -> Versi
 fn owner(holding: &Holding, key: &[u8], layout: &Layout, viewer: &version_view::Viewer<'_>) -> OwnerDetail {
     let (record, probe) = (holding.record.as_ref(), holding.probe);
     let digest = record.map(|record| layout.spec().digest_key.digest(Slot::of(key), key, record));
-    let versions = record.iter().flat_map(|record| &record.versions);
-    let held = |version| HeldVersion {
+    let versions = record.into_iter().flat_map(|record| record.versions.iter().map(move |it| (record, it)));
+    let held = |(record, version)| HeldVersion {
         r#type: version_view::type_of(version).map(ValueType::name),
-        version: version_detail(version, viewer),
+        version: version_detail(record, version, viewer),
     };
     OwnerDetail {
         member: holding.member.to_string(),

@@ -8,7 +8,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use clockwise_commands::collection::{Collection, ValueType};
 use clockwise_core::{
     request::{Ack, ReadAnswer, Receipt},
-    version::Version,
+    version::{Record, Version},
 };
 use serde::{Serialize, Serializer};
 
@@ -80,7 +80,7 @@ impl<'a> KeyView<'a> {
     ) -> KeyView<'a> {
         KeyView {
             context,
-            values: live.iter().map(|version| ValueView::of(version, viewer)).collect(),
+            values: live.iter().map(|version| ValueView::of(&read.record, version, viewer)).collect(),
             tombstone: live.is_empty() && !read.record.is_empty(),
             receipt: ReceiptView::of(&read.receipt),
         }
@@ -100,8 +100,8 @@ impl ReceiptView {
 }
 
 impl<'a> ValueView<'a> {
-    fn of(version: &'a Version, viewer: &Viewer<'_>) -> ValueView<'a> {
-        let shown = viewer.show(version);
+    fn of(record: &Record, version: &'a Version, viewer: &Viewer<'_>) -> ValueView<'a> {
+        let shown = viewer.show(record, version);
         let bytes = shown.string.unwrap_or_default();
         let string = || Content::String {
             r#type: ValueType::String.name(),

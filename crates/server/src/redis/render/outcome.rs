@@ -36,8 +36,8 @@ impl RenderContext<'_> {
         Viewer { layout: self.layout, clock_threshold: self.clock_threshold, wall_ms }
     }
 
-    fn show<'a>(&self, version: &'a Version) -> VersionView<'a> {
-        let shown = self.viewer().show(version);
+    fn show<'a>(&self, record: &Record, version: &'a Version) -> VersionView<'a> {
+        let shown = self.viewer().show(record, version);
         if shown.clock_is_cut {
             self.metrics.clock_cuts.one();
         }
@@ -131,7 +131,7 @@ pub(crate) fn write_outcome(
         }
         (ReplyKind::Versions { key, any_type }, Outcome::Read(read)) => {
             writer.map(4);
-            versions((key, read), *any_type, cx.viewer(), &|version| cx.show(version), writer);
+            versions((key, read), *any_type, cx.viewer(), &|version| cx.show(&read.record, version), writer);
         }
         (ReplyKind::Context(key), Outcome::Written(written)) => {
             writer.map(2);
@@ -147,7 +147,7 @@ pub(crate) fn write_outcome(
             writer.map(5);
             field("written", writer);
             writer.boolean(false);
-            versions((key, read), false, cx.viewer(), &|version| cx.show(version), writer);
+            versions((key, read), false, cx.viewer(), &|version| cx.show(&read.record, version), writer);
         }
         (ReplyKind::Dump(key, detail), Outcome::Read(read)) => {
             dump::write((key, &read.record), *detail, cx.layout, wall_ms, writer);
@@ -315,10 +315,11 @@ fn explain_one(
     let digest = holding.record.as_ref().and_then(digest).map(|digest| format!("{digest:032x}"));
     writer.optional(digest.as_deref().map(str::as_bytes));
     field("versions", writer);
-    let versions = holding.record.as_ref().map_or(&[][..], |record| &record.versions);
-    writer.array(versions.len());
-    for version in versions {
-        let shown = cx.show(version);
+    let empty = Record::default();
+    let record = holding.record.as_ref().unwrap_or(&empty);
+    writer.array(record.versions.len());
+    for version in &record.versions {
+        let shown = cx.show(record, version);
         writer.map(8);
         field("bytes", writer);
         number(shown.bytes as u64, writer);

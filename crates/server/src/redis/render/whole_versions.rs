@@ -27,7 +27,7 @@ impl WholeReply for WholeVersions {
         put_whole(&mut read.record, wall_ms, value);
         let writer = &mut ReplyWriter::new(&mut bytes, protocol);
         writer.map(4);
-        versions((&self.key, &read), true, viewer, &|version| viewer.show(version), writer);
+        versions((&self.key, &read), true, viewer, &|version| viewer.show(&read.record, version), writer);
         let parsed = ReplyParser::new().next(&mut BytesMut::from(Bytes::from(bytes)));
         parsed
             .ok()

@@ -55,7 +55,7 @@ impl KeyState {
         let is_plain = record.mark.is_some_and(|(_, dot)| !dot.actor.decides());
         let has_causal = record.versions.iter().any(|version| version.kind == Kind::Causal);
         let repeated = record.retries.as_ref().and_then(|(_, retries)| retries.repeated);
-        is_plain || has_causal && repeated.is_none_or(|it| it.undecided != Repeated::of(record).undecided)
+        is_plain || has_causal && repeated.is_none_or(|it| !it.knows(record))
     }
 
     /// About how many bytes the key adds to the batch.
@@ -498,7 +498,8 @@ impl Run {
                 false => (record.seen_without_causal(), register(record, cx)),
             };
             // Clients that watch the key must not mistake a seal for a modification.
-            let (mut retries, repeated) = (retries.clone(), (!is_changed).then(|| Repeated::of(record)));
+            let (mut retries, repeated) =
+                (retries.clone(), (!is_changed).then(|| Repeated::of(record, cx.protocol.at_most)));
             if repeated != retries.as_ref().and_then(|retries| retries.repeated) {
                 let retries = Arc::make_mut(retries.get_or_insert_default());
                 (retries.by_use, retries.repeated) = (true, repeated);

@@ -1,0 +1,82 @@
+//! A plain value keeps its identity when Paxos decides it again (rule R68).
+//!
+//! A seal or a recovery writes the same value under a new dot. Such a *repeat* names its origin, the write that had set the value. A
+//! context that covers the origin or one of its repeats covers all of them.
+
+use super::{Mark, Record, Retries, Token, Version};
+use crate::{hlc::Hlc, ids::Dot};
+use alloc::sync::Arc;
+
+/// The write that has set the value of a version. Origins are ordered as `GET` orders siblings.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Origin {
+    /// The time of the write.
+    pub time: Hlc,
+    /// The dot of the write.
+    pub dot: Dot,
+}
+
+/// A version that repeats the value of an earlier one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Repeat {
+    pub(super) dot: Dot,
+    pub(super) origin: Origin,
+    /// The time by which the origin and all its repeats rank among plain writes.
+    rank: Hlc,
+}
+
+impl Repeat {
+    /// Whether the mark is that of the origin, or of a repeat up to this one. Decided writes form a chain, so each one in between is a repeat.
+    fn is_named_by(&self, mark: Mark) -> bool {
+        mark.is_some_and(|(time, dot)| {
+            let is_between = dot.actor.decides() && (self.origin.dot..=self.dot).contains(&dot);
+            time == self.rank && (dot == self.origin.dot || is_between)
+        })
+    }
+}
+
+impl Record {
+    /// The origin of one of this record's versions: the version's own write, unless it is a repeat.
+    pub fn origin(&self, version: &Version) -> Origin {
+        let repeat = self.repeat().filter(|repeat| repeat.dot == version.dot);
+        repeat.map_or(Origin { time: version.time, dot: version.dot }, |repeat| repeat.origin)
+    }
+
+    /// Whether a client with this context has seen the value of one of this record's versions.
+    pub fn is_covered_by(&self, version: &Version, context: &Token) -> bool {
+        context.seen.contains(version.dot) || self.repeats(version, context.mark)
+    }
+
+    /// Drops the retry tokens from a copy that is only joined and read. The origin, which is stored with them, stays.
+    pub fn drop_retry_tokens(&mut self) {
+        let is_repeat = self.repeat().is_some();
+        self.retries = self.retries.take().filter(|_| is_repeat).map(|(by, retries)| {
+            (by, Arc::new(Retries { by_use: true, repeated: retries.repeated, ..Retries::default() }))
+        });
+    }
+
+    /// Whether a version of this record repeats the value that the key had at this mark.
+    pub(super) fn repeats(&self, version: &Version, mark: Mark) -> bool {
+        self.repeat().is_some_and(|repeat| repeat.dot == version.dot && repeat.is_named_by(mark))
+    }
+
+    /// The plain version, if it is a repeat that names its origin.
+    pub(super) fn repeat(&self) -> Option<Repeat> {
+        let (dot, retries) = self.retries.as_ref()?;
+        let origin = retries.repeated?.origin?;
+        Some(Repeat { dot: *dot, origin, rank: self.version(*dot)?.rank().0 })
+    }
+
+    /// The mark, if it has no version: it is a delete, or a causal write has replaced its value.
+    pub(super) fn replaced_mark(&self) -> Mark {
+        self.mark.filter(|(_, dot)| self.version(*dot).is_none())
+    }
+
+    /// Ends a join of two records with these [replaced marks](Record::replaced_mark): drops the repeat of a value that was replaced.
+    pub(super) fn drop_replaced_repeat(&mut self, replaced: [Mark; 2]) {
+        if let Some(repeat) = self.repeat().filter(|it| replaced.into_iter().any(|mark| it.is_named_by(mark)))
+        {
+            self.versions.retain(|version| version.dot != repeat.dot);
+        }
+    }
+}
