@@ -293,7 +293,7 @@ settings! {
         /// commands one after another, and `refuse` answers an error [default: allow]
         #[arg(ignore_case = true)]
         non_atomic_transactions: NonAtomicTransactions = NonAtomicTransactions::Allow => NonAtomicTransactions, "WHAT", "CLOCKWISE_NON_ATOMIC_TRANSACTIONS";
-        /// What happens to a write that is too large to be atomic, such as SADD of many thousand members: `allow` runs it in
+        /// What happens to a write that is too large to be atomic, such as SADD of a million members: `allow` runs it in
         /// pieces, and `refuse` answers an error [default: allow]
         #[arg(ignore_case = true)]
         writes_in_pieces: WritesInPieces = WritesInPieces::Allow => WritesInPieces, "WHAT", "CLOCKWISE_WRITES_IN_PIECES";
