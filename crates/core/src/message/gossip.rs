@@ -144,6 +144,12 @@ impl ClusterProtocol {
     pub const fn exactly(level: ProtocolLevel) -> ClusterProtocol {
         ClusterProtocol { at_least: level, at_most: level }
     }
+
+    /// What is known if one member has this level.
+    #[must_use]
+    pub fn limited_to(self, level: ProtocolLevel) -> ClusterProtocol {
+        ClusterProtocol { at_least: self.at_least.min(level), at_most: self.at_most.min(level) }
+    }
 }
 
 impl Default for ClusterProtocol {

@@ -61,6 +61,7 @@ impl Driver {
                     bug: bug(),
                 };
                 let mut core = Shard::new(config, record);
+                core.set_protocol(self.shared.protocol());
                 core.on_clocks(self.shared.clock.judgement());
                 if start.fresh {
                     core.begin_as_new_actor();
@@ -107,7 +108,7 @@ impl Driver {
 
     /// Passes the protocol levels of the members to `core`.
     pub(crate) fn follow_protocol(&mut self) {
-        let protocol = self.shared.membership().protocol();
+        let protocol = self.shared.protocol();
 
         if let Some(core) = &mut self.core {
             core.set_protocol(protocol);

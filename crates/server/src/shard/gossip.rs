@@ -204,7 +204,7 @@ impl GossipHost {
         if let Some(gossip) = &self.gossip {
             driver.shared.set_membership(MembershipView::of(gossip, driver.reading.now.mono_ms));
         }
-        let protocol = driver.shared.membership().protocol();
+        let protocol = driver.shared.protocol();
         driver.core_mut().expect("checked above").set_protocol(protocol);
         self.knows_versions = protocol.at_least >= ProtocolLevel::V5 || protocol.at_most < ProtocolLevel::V5;
         if self.knows_versions && self.gossip.is_some() {

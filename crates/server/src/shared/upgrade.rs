@@ -4,7 +4,7 @@ use super::{Control, MembershipView, Shared};
 use crate::sync::Mutex;
 use clockwise_core::{
     bug::Bug,
-    gossip::ProtocolLevel,
+    gossip::{ClusterProtocol, ProtocolLevel},
     sizes::Sizes,
     upgrade::{FormatVersion, Upgrade},
 };
@@ -82,9 +82,14 @@ impl Shared {
             && self.membership().protocol().at_most >= ProtocolLevel::V8
     }
 
-    /// Whether the [large sizes](clockwise_core::sizes) apply. Before gossip has begun, the folder's format decides.
+    /// The protocol level of the cluster. Before gossip has begun, the folder's format limits what may be stored.
+    pub(crate) fn protocol(&self) -> ClusterProtocol {
+        self.membership().protocol().limited_to(self.upgrade.own_level())
+    }
+
+    /// Whether the [large sizes](clockwise_core::sizes) apply.
     pub(crate) fn has_large_sizes(&self) -> bool {
-        self.membership().protocol().at_most.min(self.upgrade.own_level()) >= ProtocolLevel::V10
+        self.protocol().at_most >= ProtocolLevel::V10
     }
 
     /// The error for a value or a change that needs the large sizes, while the cluster lacks them.

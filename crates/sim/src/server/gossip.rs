@@ -30,7 +30,7 @@ impl SimServer {
         let Some(process) = &mut self.process else { return };
         process.gossip.set_protocol(own);
         for unit in &mut process.units {
-            unit.shard.set_protocol(members);
+            unit.shard.set_protocol(members.limited_to(own));
             unit.shard.set_routing_map(self.map.clone().filter(|_| members.at_most >= ProtocolLevel::V5));
         }
     }
