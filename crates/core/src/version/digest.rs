@@ -4,13 +4,16 @@
 //! So the digest stays the same when the bytes of an expired value are freed. It does not detect damaged bytes: block checksums and the
 //! scrub do.
 
-use super::{DotSet, Mark, Record};
+use super::{COUNTER_MAX, DotSet, Mark, Record};
 use crate::{
     ids::{Actor, Dot},
     limits::{DOT_RANGES, STORED_KEY_BYTES},
     sip::Sip,
     slot::Slot,
 };
+
+/// Set in the counter of a repeat whose version is gone (rule R68). No counter has this bit.
+const DROPPED_REPEAT: u64 = COUNTER_MAX + 1;
 
 /// The cluster's key for digests (in the layout).
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,7 +36,15 @@ impl DigestKey {
     /// 128 bits of keyed SipHash-1-3 over (slot, key, seen, mark, writer of the retries). 0 for the empty record, so that "no record" is equal
     /// on all servers.
     pub fn digest(&self, slot: Slot, key: &[u8], record: &Record) -> u128 {
-        self.digest_of(slot, key, &record.seen, record.mark, record.retries.as_ref().map(|(by, _)| *by))
+        let by = record.retries.as_ref().map(|(by, _)| *by);
+        let flag = if record.has_dropped_repeat() { DROPPED_REPEAT } else { 0 };
+        self.digest_of(
+            slot,
+            key,
+            &record.seen,
+            record.mark,
+            by.map(|by| Dot { counter: by.counter | flag, ..by }),
+        )
     }
 
     /// Like [`DigestKey::digest`], from the parts of a record. `by`: the write that carried the retry tokens.

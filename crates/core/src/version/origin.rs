@@ -3,8 +3,8 @@
 //! A seal or a recovery writes the same value under a new dot. Such a *repeat* names its origin, the write that had set the value. A
 //! context that covers the origin or one of its repeats covers all of them.
 
-use super::{Mark, Record, Retries, Token, Version};
-use crate::{hlc::Hlc, ids::Dot};
+use super::{Mark, Record, Repeated, Retries, Token, Version, Write};
+use crate::{gossip::ProtocolLevel, hlc::Hlc, ids::Dot};
 use alloc::sync::Arc;
 
 /// The write that has set the value of a version. Origins are ordered as `GET` orders siblings.
@@ -27,11 +27,23 @@ pub(super) struct Repeat {
 
 impl Repeat {
     /// Whether the mark is that of the origin, or of a repeat up to this one. Decided writes form a chain, so each one in between is a repeat.
-    fn is_named_by(&self, mark: Mark) -> bool {
+    pub(super) fn is_named_by(&self, mark: Mark) -> bool {
         mark.is_some_and(|(time, dot)| {
             let is_between = dot.actor.decides() && (self.origin.dot..=self.dot).contains(&dot);
             time == self.rank && (dot == self.origin.dot || is_between)
         })
+    }
+}
+
+impl Write {
+    /// The retry tokens for a copy of this decided write under a new dot, which name the origin. `None`: the copy needs no other tokens.
+    pub(crate) fn retries_of_repeat(&self, level: ProtocolLevel) -> Option<Arc<Retries>> {
+        let repeated = Some(Repeated::of(&self.delta(), level)).filter(|it| it.origin.is_some())?;
+        let retries = self.retries.as_deref().cloned().unwrap_or_default();
+        retries
+            .repeated
+            .is_none()
+            .then(|| Arc::new(Retries { by_use: true, repeated: Some(repeated), ..retries }))
     }
 }
 
@@ -65,6 +77,16 @@ impl Record {
         let (dot, retries) = self.retries.as_ref()?;
         let origin = retries.repeated?.origin?;
         Some(Repeat { dot: *dot, origin, rank: self.version(*dot)?.rank().0 })
+    }
+
+    /// Whether the mark is a repeat whose version is gone. That does not always follow from the dots and the mark: a plain write with the
+    /// origin's time, or a trimmed context, can hide a replaced mark. So replicas compare it too.
+    #[inline]
+    pub(super) fn has_dropped_repeat(&self) -> bool {
+        self.retries.as_ref().is_some_and(|(by, retries)| {
+            retries.repeated.is_some_and(|it| it.origin.is_some())
+                && self.replaced_mark().is_some_and(|(_, dot)| dot == *by)
+        })
     }
 
     /// The mark, if it has no version: it is a delete, or a causal write has replaced its value.

@@ -3,7 +3,7 @@
 //!
 //! If one record has a version and the other record has seen only its dot, the version was replaced or deleted, so the join drops it. Times
 //! are compared only for the mark: the only plain version that stays is the mark. The order, grouping and repetition of joins make no
-//! difference, so a record depends only on which writes it includes.
+//! difference, so a record depends only on which writes it includes. The module `origin` adds the rule for a value that is decided again.
 
 use super::{COUNTER_MAX, DotRange, DotSet, Entry, Retries, Token, Write};
 use crate::{hlc::Hlc, ids::Dot};
@@ -185,7 +185,9 @@ impl Record {
     /// Whether `other` includes everything in this record.
     pub(crate) fn is_known_to(&self, other: &Record) -> bool {
         let by = |record: &Record| record.retries.as_ref().map(|(by, _)| *by);
-        self.seen.is_subset(&other.seen) && self.mark <= other.mark && by(self) <= by(other)
+        let drops_repeat =
+            self.has_dropped_repeat() && other.repeat().is_some_and(|it| it.is_named_by(self.mark));
+        self.seen.is_subset(&other.seen) && self.mark <= other.mark && by(self) <= by(other) && !drops_repeat
     }
 
     /// Whether a decided write has retry tokens that this record lacks. That is possible even if

@@ -6,7 +6,8 @@ use clockwise_core::{
     gossip::ProtocolLevel,
     hlc::Hlc,
     ids::{Actor, Dot, Epoch},
-    version::{Kind, Payload, Record, Repeated, Retries, Token, Version, Write},
+    slot::Slot,
+    version::{DigestKey, Kind, Payload, Record, Repeated, Retries, Token, Version, Write},
 };
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -136,4 +137,19 @@ fn a_copy_without_retry_tokens_keeps_the_origin() {
     server.receive_write(&decided(&server.record, 20, None));
     server.record.drop_retry_tokens();
     assert_eq!(server.record.origin(register(&server.record).unwrap()).dot, first.dot);
+}
+
+/// Two stand-ins can give the same time to their writes (rule R45).
+#[test]
+fn replicas_notice_if_only_one_has_dropped_a_repeat() {
+    let mut first = Server::new(1);
+    let (origin, rival) = (first.set(b'a', 10), Server::new(2).set(b'b', 10));
+    let repeat = decided(&first.record, 20, None);
+    let delete = first.remove(&origin.reply(), 30);
+    let [a, b] = [[&repeat, &rival], [&rival, &repeat]]
+        .map(|[next, last]| joined(&[&delete.delta(), &next.delta(), &last.delta()]));
+    let digest = |record| DigestKey([0; 16]).digest(Slot::FIRST, b"key", record);
+    assert_eq!((&a.seen, a.mark, values(&a), values(&b)), (&b.seen, b.mark, vec![], vec![b'a']));
+    assert_ne!(digest(&a), digest(&b));
+    assert_eq!(joined(&[&b, &a]), a);
 }

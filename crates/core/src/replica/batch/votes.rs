@@ -224,7 +224,9 @@ pub(super) fn vote<'k>(
 /// What the disk space for a batch is used for.
 pub(crate) fn space_use(batch: &Batch) -> SpaceUse {
     let is_data = |write: &Arc<crate::version::Write>| {
-        write.has_value() && write.retries.as_ref().is_none_or(|retries| retries.repeated.is_none())
+        let repeated = write.retries.as_ref().and_then(|retries| retries.repeated);
+        // A batch that is proposed again repeats its own values, which the disk may lack.
+        write.has_value() && repeated.is_none_or(|it| it.origin.is_some_and(|it| it.dot >= batch.origin.dot))
     };
     match batch.writes.iter().any(is_data) {
         // GC waits until the batch is settled.

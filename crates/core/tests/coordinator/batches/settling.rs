@@ -1,7 +1,13 @@
 //! When an owner may drop a batch, and when it may propose one again (rules R52 and R53).
 
 use super::scene::{A, ALL, B, BatchScene, C, D, E, Step};
-use clockwise_core::{bug::Bug, shard::Capacity, slot::Slot};
+use clockwise_core::{
+    bug::Bug,
+    gossip::ProtocolLevel,
+    request::{Basis, Level, Op},
+    shard::Capacity,
+    slot::Slot,
+};
 
 /// B and C decide a batch. A `GET` begins, and A answers it from its old record. Then A and B enter the batch and drop it, and `meanwhile`
 /// happens. Only then does the `GET` reach C, which has never had the commit.
@@ -145,4 +151,26 @@ fn an_owner_that_may_have_lost_proposals_settles_its_batch_without_its_own_vote(
     scene.pass(10_000, &[A, C], &[]);
     assert!(scene.holds(C), "A and C are no majority");
     assert_eq!(scene.end(), "1,1");
+}
+
+/// Rule R68. Below V10 the fault shows.
+#[test]
+fn a_context_still_covers_a_value_that_a_batch_has_sealed_or_proposed_again() {
+    let left = |protocol| {
+        let mut scene = BatchScene::new(3, Bug::None);
+        scene.cluster.speak(protocol);
+        scene.write(&ALL, "{k}x", Some("9"));
+        let read = |scene: &mut BatchScene, key| scene.cluster.get(B, key, Level::MAJORITY).record.token();
+        let x = read(&mut scene, "{k}x");
+        scene.begin(A, "1xY");
+        scene.pass(100, &ALL, &[Step::Release]);
+        let y = read(&mut scene, "{k}y");
+        assert_eq!(scene.end(), "9,1");
+        assert!(read(&mut scene, "{k}y").mark > y.mark, "the batch has a new number");
+        for (key, context) in [("{k}x", x), ("{k}y", y)] {
+            scene.request(&ALL, key, Op::Delete { basis: Basis::Causal(context) });
+        }
+        scene.end()
+    };
+    assert_eq!([ProtocolLevel::V10, ProtocolLevel::V9].map(left), [",", "9,1"]);
 }

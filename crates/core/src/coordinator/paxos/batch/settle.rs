@@ -12,6 +12,7 @@ use crate::{
     bug::Bug,
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
+    key::StoredKey,
     limits::BATCH_SETTLE_TRIES,
     message::{
         Batch, BatchAnswer, BatchFate, BatchRequest, KeysQuestion, KeysReport, Purpose, StampedRecord,
@@ -271,7 +272,11 @@ fn renumbered(batch: &Batch, number: u64, (earliest, watermark): (Hlc, Hlc), cx:
     let dot = Dot { actor: Actor::decider(epoch), counter: number };
     let again = |write: &Arc<Write>| {
         let lo = (write.ctx.top(dot.actor) + 1).min(number);
-        Arc::new(Write { dot, lo, time, epoch, ..Write::clone(write) })
+        // Clients may have read the value under its first dot (rule R68). They have no contexts for pages, nor in a namespace.
+        let has_contexts = StoredKey::parse(&write.key).database().is_some_and(|it| it.namespace().is_none());
+        let retries = has_contexts.then(|| write.retries_of_repeat(cx.protocol.at_most)).flatten();
+        let retries = retries.or_else(|| write.retries.clone());
+        Arc::new(Write { dot, lo, time, epoch, retries, ..Write::clone(write) })
     };
     let (origin, reads) = (batch.origin, batch.reads.clone());
     Batch { origin, watermark, reads, writes: batch.writes.iter().map(again).collect() }
