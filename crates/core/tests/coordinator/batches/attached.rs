@@ -1,7 +1,15 @@
 //! Batches that are attached to their prepare (rule R57).
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
-use clockwise_core::{bug::Bug, message::Body, shard::Capacity};
+use clockwise_core::{
+    bug::Bug,
+    hlc::Hlc,
+    ids::MemberNumber,
+    message::{Body, RoundStep, Watermarks},
+    request::Outcome,
+    shard::Capacity,
+    slot::Slot,
+};
 
 fn scene(bug: Bug) -> BatchScene {
     BatchScene::with(Capacity::default(), bug)
@@ -95,4 +103,45 @@ fn no_batch_is_attached_right_after_an_owner_has_restarted() {
             .is_empty()
     );
     assert_eq!(scene.reply(ticket, &ALL), ",");
+}
+
+const FENCE: Hlc = Hlc(1);
+
+/// A step of a GC round overtakes the messages that are under way.
+fn raise_watermarks(scene: &mut BatchScene, at: u32, watermark: Hlc) {
+    let mut message = scene.cluster.queue[0].2.clone();
+    let watermarks = Watermarks { fence: FENCE, watermark };
+    message.body = Body::Rounds(vec![(Slot::of(b"k"), RoundStep::Fact { watermarks })]);
+    scene.cluster.queue.push_front((MemberNumber(at % 3 + 1), MemberNumber(at), message));
+    scene.cluster.deliver();
+}
+
+/// The end of a GC round reaches one owner before the batch, so only the other one accepts. A learns the new watermark from the answer,
+/// and cannot vote for its own batch any more.
+#[test]
+fn a_gc_round_that_ends_beside_a_batch_does_not_block_the_slot() {
+    for (ahead, holder) in [(B, C), (C, B)] {
+        for reached in [&ALL[..], &[A, holder], &[A, ahead]] {
+            let mut scene = scene(Bug::None);
+            let first = scene.begin(A, "1XY");
+            for owner in ALL {
+                raise_watermarks(&mut scene, owner, Hlc::ZERO);
+            }
+            raise_watermarks(&mut scene, ahead, FENCE);
+            scene.cluster.queue.make_contiguous().sort_by_key(|sent| sent.1.0 == holder);
+            scene.talk(&ALL, &[]);
+            assert_eq!([A, ahead, holder].map(|server| scene.holds(server)), [false, false, true]);
+
+            let second = scene.begin(A, "2XY");
+            scene.pass(200, reached, &[]);
+            let is_prompt = scene.cluster.replies.contains_key(&second);
+            scene.pass(6_000, reached, &[]);
+            let outcomes = [first, second].map(|ticket| &scene.cluster.replies[&ticket]);
+            assert!(
+                is_prompt && outcomes.iter().all(|it| matches!(it, Outcome::Changed(_))),
+                "s{holder} holds, {reached:?} talk: {outcomes:?}"
+            );
+            assert_eq!(scene.end(), "12,12");
+        }
+    }
 }

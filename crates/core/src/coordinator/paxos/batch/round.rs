@@ -70,7 +70,7 @@ pub(super) struct Clients {
     pub(super) results: Results,
     /// The owners of the slot in each layout since the proposal. A majority of any of them may have committed the batch.
     pub(super) owners: Vec<Members>,
-    /// The batch was attached, and no other owner is known to have accepted it.
+    /// The batch was attached or GC has advanced since its check, and no owner is known to hold it.
     pub(super) is_unchecked: bool,
 }
 

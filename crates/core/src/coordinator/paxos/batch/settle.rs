@@ -166,18 +166,22 @@ impl BatchProposer<'_> {
             subject.keys().into_iter().for_each(|key| cx.queue_step(Step::Recover(slot, key)));
             return self.end_job(job, cx);
         };
-        let is_accepted = reports.iter().filter_map(|report| report.held).any(|it| it.origin == own.origin);
-        job.clients.iter_mut().for_each(|clients| clients.is_unchecked &= !is_accepted);
+        let holds = |report: &KeysReport| report.held.is_some_and(|it| it.origin == own.origin);
+        // Only an owner that holds the batch has kept GC from removing what the batch did not know.
+        let is_held_here = subject.is_held(slot, cx);
+        let safe = reports.iter().filter(|report| is_held_here || holds(report));
+        let watermark = safe.map(|report| report.stamp.watermark).fold(batch.watermark, Hlc::max);
+        if let Some(clients) = &mut job.clients {
+            // Owners refuse a batch below their watermark, however often it is proposed.
+            let is_outdated = reports.iter().any(|report| report.stamp.watermark > watermark);
+            clients.is_unchecked = (clients.is_unchecked || is_outdated) && !reports.iter().any(holds);
+        }
         if job.is_unchecked() && !bug.is(Bug::UncheckedBatchAdopted) {
             return self.rule_out(job, batch, cx);
         }
         let Some(clock) = cx.clock.mint(cx.now) else { return self.settle_later(job, subject, cx) };
         let fence =
             reports.iter().map(|report| report.stamp.fence).fold(cx.slot_meta(slot).time_floor, Hlc::max);
-        // Only an owner that holds the batch has kept GC from removing what the batch did not know.
-        let watermarks =
-            reports.iter().map(|report| report.stamp.watermark).filter(|_| subject.is_held(slot, cx));
-        let watermark = watermarks.fold(batch.watermark, Hlc::max);
         let batch =
             Arc::new(renumbered(batch, next_number(ballot), (clock.max(fence.next()), watermark), cx));
         self.begin_round(job, RoundPhase::Accept(Arc::clone(&batch)), BatchRequest::Accept(batch), cx);
