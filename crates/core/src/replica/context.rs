@@ -147,6 +147,11 @@ impl Context<'_> {
         self.protocol.at_least >= level
     }
 
+    /// Whether a repeat may name its origin (rule R68). A member that is down does not prevent that.
+    pub(crate) fn names_origins(&self) -> bool {
+        self.protocol.at_most >= ProtocolLevel::V10
+    }
+
     /// The size limits that all members accept.
     pub(crate) fn sizes(&self) -> crate::sizes::Sizes {
         crate::sizes::Sizes::at(self.protocol.at_most)

@@ -4,7 +4,7 @@
 //! context that covers the origin or one of its repeats covers all of them.
 
 use super::{Mark, Record, Repeated, Retries, Token, Version, Write};
-use crate::{gossip::ProtocolLevel, hlc::Hlc, ids::Dot};
+use crate::{hlc::Hlc, ids::Dot};
 use alloc::sync::Arc;
 
 /// The write that has set the value of a version. Origins are ordered as `GET` orders siblings.
@@ -37,8 +37,8 @@ impl Repeat {
 
 impl Write {
     /// The retry tokens for a copy of this decided write under a new dot, which name the origin. `None`: the copy needs no other tokens.
-    pub(crate) fn retries_of_repeat(&self, level: ProtocolLevel) -> Option<Arc<Retries>> {
-        let repeated = Some(Repeated::of(&self.delta(), level)).filter(|it| it.origin.is_some())?;
+    pub(crate) fn retries_of_repeat(&self) -> Option<Arc<Retries>> {
+        let repeated = Some(Repeated::of(&self.delta(), true)).filter(|it| it.origin.is_some())?;
         let retries = self.retries.as_deref().cloned().unwrap_or_default();
         retries
             .repeated

@@ -5,7 +5,7 @@
 //! often enough to see a tombstone before GC removes it.
 
 use super::{Kind, Mark, Origin, Record};
-use crate::{gossip::ProtocolLevel, hlc::Hlc, sip::Sip};
+use crate::{hlc::Hlc, sip::Sip};
 
 /// A key's position in its history of writes. Every write that changes what `GET` returns raises one of the two fields.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -30,15 +30,15 @@ pub struct Repeated {
     pub revision: Revision,
     /// A digest of the dots of that record, without those of decided writes. It reveals later causal writes, which do not change the mark.
     pub undecided: u64,
-    /// The write that has set the plain value. `None`: there is no such value, or the cluster is below [`ProtocolLevel::V10`].
+    /// The write that has set the plain value. `None`: there is no such value, or the cluster is below protocol level V10.
     pub origin: Option<Origin>,
 }
 
 impl Repeated {
-    /// For a write that repeats the value of this record, in a cluster at this level.
-    pub fn of(record: &Record, level: ProtocolLevel) -> Repeated {
+    /// For a write that repeats the value of this record. `names_origins`: all members can read an origin.
+    pub fn of(record: &Record, names_origins: bool) -> Repeated {
         // A record with an origin shows that the cluster has reached V10, even if this server has not heard so yet.
-        let may_name = level >= ProtocolLevel::V10 || record.repeat().is_some();
+        let may_name = names_origins || record.repeat().is_some();
         let plain = record.versions.iter().find(|version| may_name && version.kind == Kind::Register);
         let origin = plain.map(|version| record.origin(version));
         Repeated { revision: record.revision(), undecided: undecided(record), origin }

@@ -4,7 +4,6 @@ use super::Server;
 use bytes::Bytes;
 use clockwise_core::varint::Reader;
 use clockwise_core::{
-    gossip::ProtocolLevel,
     ids::{Actor, Dot, Epoch},
     slot::Slot,
     version::{
@@ -127,7 +126,7 @@ fn retries_in_the_second_form() {
     let record = "020907060504030201020401f9ffffff3f011f0001feffffff1f2001011bfeffffff1f2000e807010201010142feffffff1f20";
     assert_eq!(of_record(&write.delta()), format!("{record}{names}"));
     assert_eq!(
-        Repeated::of(&before.record, ProtocolLevel::V5).undecided,
+        Repeated::of(&before.record, false).undecided,
         5_078_832_384_509_297_035,
         "it is stored, so it never changes"
     );
@@ -136,7 +135,7 @@ fn retries_in_the_second_form() {
 #[test]
 fn a_repeat_with_its_origin() {
     let (before, write) = plain();
-    let repeated = Some(Repeated { undecided: 7, ..Repeated::of(&before.record, ProtocolLevel::V10) });
+    let repeated = Some(Repeated { undecided: 7, ..Repeated::of(&before.record, true) });
     let retries = Some(Arc::new(Retries { by_use: true, repeated, ..Retries::default() }));
     let encoded = of_write(&Write { retries, ..write });
     assert!(encoded.ends_with("810100020907060504030201010401000700000000000000040100"), "{encoded}");

@@ -232,7 +232,7 @@ pub(super) fn repeat(results: Results, base: &Record, cx: &Context<'_>) -> Appli
 
 fn mark_repeat(mut applied: Applied, base: &Record, cx: &Context<'_>) -> Applied {
     // Clients that watch the key must not mistake a write that repeats the value for a modification.
-    let repeated = applied.payload.is_none().then(|| Repeated::of(base, cx.protocol.at_most));
+    let repeated = applied.payload.is_none().then(|| Repeated::of(base, cx.names_origins()));
     let repeated = repeated.filter(|it| it.origin.is_some() || cx.all_speak(ProtocolLevel::V5));
     if repeated != applied.retries.as_ref().and_then(|retries| retries.repeated) {
         let retries = Arc::make_mut(applied.retries.get_or_insert_default());

@@ -499,7 +499,7 @@ impl Run {
             };
             // Clients that watch the key must not mistake a seal for a modification.
             let (mut retries, repeated) =
-                (retries.clone(), (!is_changed).then(|| Repeated::of(record, cx.protocol.at_most)));
+                (retries.clone(), (!is_changed).then(|| Repeated::of(record, cx.names_origins())));
             if repeated != retries.as_ref().and_then(|retries| retries.repeated) {
                 let retries = Arc::make_mut(retries.get_or_insert_default());
                 (retries.by_use, retries.repeated) = (true, repeated);

@@ -278,7 +278,7 @@ fn renumbered(batch: &Batch, number: u64, (earliest, watermark): (Hlc, Hlc), cx:
         let lo = (write.ctx.top(dot.actor) + 1).min(number);
         // Clients may have read the value under its first dot (rule R68). They have no contexts for pages, nor in a namespace.
         let has_contexts = StoredKey::parse(&write.key).database().is_some_and(|it| it.namespace().is_none());
-        let retries = has_contexts.then(|| write.retries_of_repeat(cx.protocol.at_most)).flatten();
+        let retries = (has_contexts && cx.names_origins()).then(|| write.retries_of_repeat()).flatten();
         let retries = retries.or_else(|| write.retries.clone());
         Arc::new(Write { dot, lo, time, epoch, retries, ..Write::clone(write) })
     };
