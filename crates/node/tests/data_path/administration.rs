@@ -20,8 +20,8 @@ fn connections_act_on_others() {
     assert_eq!(clients[0].text(&format!("CLIENT KILL ID {}", ids[0])), "0", "SKIPME is the default");
     assert_eq!(clients[3].text(&format!("CLIENT KILL ID {} SKIPME no", ids[3])), "1");
     assert!(clients[3].try_reply().is_none(), "after its reply");
-    // A pause for writes holds them back until it ends.
-    let mut other = server.client();
+    // A pause for writes holds them back until it ends. On the cluster port, a new routing map would count as the reason instead.
+    let mut other = server.plain_client();
     assert_eq!(other.text("SET a 1"), "OK");
     assert_eq!(clients[0].text("CLIENT PAUSE 60000 WRITE"), "OK");
     assert_eq!(other.text("GET a"), "1");
