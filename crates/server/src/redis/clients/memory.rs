@@ -76,15 +76,14 @@ impl Clients {
                 return;
             }
             let client = self.connections.get(connection).expect("it was just listed");
+            excess = excess.saturating_sub(client.charged);
             // Closing would free nothing before the write has ended, and would hide its outcome.
             if client.runs.has_write()
                 && client.output.waiting() < CONNECTION_REPLY_BYTES
                 && !is_stalled(client)
             {
-                excess = excess.saturating_sub(client.charged);
                 continue;
             }
-            excess = excess.saturating_sub(bytes);
             self.end_for_memory(driver, connection);
         }
     }

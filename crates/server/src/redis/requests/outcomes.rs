@@ -173,6 +173,7 @@ impl Handler<'_> {
             }
         }
         self.client.record_weakenings(&self.driver.shared, &weakenings, name);
+        self.account();
     }
 
     fn result_of(&mut self, answer: Answer) -> CommandResult {

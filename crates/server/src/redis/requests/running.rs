@@ -21,7 +21,10 @@ pub(super) fn drive(handler: &mut Handler<'_>, seq: Seq) -> Option<RunEnd> {
     let mut run = handler.client.runs.open.remove(&seq)?;
     let end = run.runner.take().and_then(|runner| RunHost { handler, seq, run: &mut run }.drive(runner));
     handler.client.runs.open.insert(seq, run);
-    handler.account();
+    // The values of an ended run stay counted until they are rendered. Otherwise other shards would take their memory for free.
+    if end.is_none() {
+        handler.account();
+    }
     end
 }
 
