@@ -237,6 +237,11 @@ pub(crate) struct WriteOp {
 }
 
 impl WriteOp {
+    /// Whether a round is in flight. If not, the write is not created yet, or waits between its two rounds.
+    pub(super) fn is_offered(&self) -> bool {
+        self.minted.is_some() && !(self.acks.is_empty() && self.outstanding.is_empty())
+    }
+
     /// A write that is not created yet.
     pub(super) fn new(basis: Basis, payload: Payload) -> WriteOp {
         WriteOp {

@@ -114,9 +114,7 @@ impl Coordinator {
             }
             // The write is not created yet, or its second round is being prepared. It will be created under the new
             // layout.
-            OperationKind::Write(write)
-                if write.minted.is_none() || write.acks.is_empty() && write.outstanding.is_empty() =>
-            {
+            OperationKind::Write(write) if !write.is_offered() => {
                 operation.required = required;
             }
             OperationKind::Write(write) if cx.config.bug.is(Bug::WriteCreatedAgain) => {
@@ -243,8 +241,9 @@ impl Coordinator {
             self.bypass_slow_relays(op, cx);
             let operation = self.operations.in_flight(op);
             match &mut operation.kind {
+                // Between two rounds, a hint would carry the first round, and its acknowledgement would count for the second.
                 OperationKind::Write(write)
-                    if !operation.level.strict && write.minted.is_some() && !write.hedged =>
+                    if !operation.level.strict && write.is_offered() && !write.hedged =>
                 {
                     write.hedged = true;
                     let may_await_marks = !write.uncompared.is_empty() && !write.second_round;

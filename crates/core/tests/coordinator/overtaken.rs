@@ -9,6 +9,7 @@ use clockwise_core::{
     bug::Bug,
     gossip::{ClusterProtocol, ProtocolLevel},
     ids::MemberNumber,
+    limits::HEDGE_MS,
     outbox::Event,
     request::{Basis, Detail, Level, Need, Op, Outcome, Ticket},
 };
@@ -122,8 +123,12 @@ fn a_write_that_replaced_another_is_not_looked_for_among_other_keys() {
 }
 
 /// Requests on one key through all servers at once, over links of very different speeds. Nothing fails. Returns their tickets, and the
-/// numbers of the requests that were done before the last one began.
-fn race(cluster: &mut Cluster, seed: u64, request: impl Fn(usize, u8) -> Op) -> (Vec<Ticket>, Vec<usize>) {
+/// numbers of the requests that were done before the last one began. All servers stall for `stall_ms` after every twelfth request.
+fn race(
+    cluster: &mut Cluster,
+    (seed, stall_ms): (u64, u64),
+    request: impl Fn(usize, u8) -> Op,
+) -> (Vec<Ticket>, Vec<usize>) {
     const REQUESTS: usize = 40;
     let (mut rng, servers) = (fastrand::Rng::with_seed(seed), cluster.servers.len() as u32);
     let detail = if seed.is_multiple_of(2) { Detail::ValueOnly } else { Detail::Full };
@@ -136,6 +141,10 @@ fn race(cluster: &mut Cluster, seed: u64, request: impl Fn(usize, u8) -> Op) -> 
             cluster.mono_ms += rng.u64(..3);
             let op = request(tickets.len(), rng.u8(..));
             tickets.push(cluster.begin_for(detail, from, "k", op, Level::DEFAULT));
+            if stall_ms > 0 && tickets.len() % 12 == 0 {
+                cluster.mono_ms += stall_ms;
+                cluster.tick();
+            }
         } else if from == to && rng.u8(..8) == 0 {
             cluster.with(from, |shard, now, store, out| shard.on_tick(now, store, out));
         } else if rng.u8(..8) < speeds[from as usize][to as usize]
@@ -162,7 +171,7 @@ fn set_to(number: usize) -> Op {
 fn sets_of_a_hot_key_through_all_servers_are_all_done() {
     for seed in 0..100 {
         let mut cluster = Cluster::new(if seed < 80 { 3 } else { 5 }, 3, Bug::None);
-        let (tickets, done_before_last) = race(&mut cluster, seed, |number, _| set_to(number));
+        let (tickets, done_before_last) = race(&mut cluster, (seed, 0), |number, _| set_to(number));
         for ticket in &tickets {
             assert!(is_done(&cluster, *ticket), "seed {seed}: {:?}", cluster.replies.get(ticket));
         }
@@ -172,10 +181,21 @@ fn sets_of_a_hot_key_through_all_servers_are_all_done() {
 }
 
 #[test]
+fn sets_of_a_hot_key_that_turn_to_stand_ins_are_all_done() {
+    for seed in 0..220 {
+        let mut cluster = Cluster::new(4 + seed as u32 / 2 % 2, 3, Bug::None);
+        let (tickets, _) = race(&mut cluster, (seed, HEDGE_MS), |number, _| set_to(number));
+        for ticket in &tickets {
+            assert!(is_done(&cluster, *ticket), "seed {seed}: {:?}", cluster.replies.get(ticket));
+        }
+    }
+}
+
+#[test]
 fn sets_changes_and_deletes_of_a_hot_key_are_all_done() {
     for seed in 0..40 {
         let mut cluster = Cluster::new(3, 3, Bug::None);
-        let (tickets, _) = race(&mut cluster, seed, |number, kind| match kind {
+        let (tickets, _) = race(&mut cluster, (seed, 0), |number, kind| match kind {
             0..60 => Op::Rmw { change: "+1".into() },
             60..120 => Op::Delete { basis: Basis::Plain },
             _ => set_to(number),
