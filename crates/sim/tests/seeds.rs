@@ -123,6 +123,12 @@ fn a_replaced_value_does_not_return_by_a_recovery() {
     run_seeds(Profile::Network, 1_798_550_359_333..=1_798_550_359_333);
 }
 
+/// In this seed a list of three items is large enough for pages.
+#[test]
+fn applications_read_a_list_in_pages() {
+    run_seeds(Profile::AppsHealthy, 5_000_279..=5_000_279);
+}
+
 #[test]
 fn there_are_1000_seeds() {
     assert!(TESTED.iter().map(|(_, seeds)| seeds).sum::<u64>() >= 1_000);

@@ -164,6 +164,21 @@ impl Applications {
         self.send(Try { call: number, again, count: 1, is_over: false }, server, request, late_us, queue);
     }
 
+    /// Continues a read that has found a collection in pages: the proposer reads the root and the pages together.
+    fn read_pages(&mut self, number: u64, form: Form, queue: &mut Queue) {
+        let call = &mut self.calls[number as usize];
+        // The rejection of a second try leaves the reply as it is.
+        call.reply = Reply::Rejected;
+        let request = Request {
+            key: self.keys.all[call.key].name.clone(),
+            op: protocol::op(&Command::Look, form, number, 0, None),
+            level: Level { need: Need::Quorum, strict: call.strict },
+            timeout_ms: DEFAULT_TIMEOUT_MS,
+        };
+        let server = self.clients[call.client].home;
+        self.send(Try { call: number, again: None, count: 2, is_over: false }, server, request, 0, queue);
+    }
+
     fn send(&mut self, attempt: Try, server: usize, request: Request, late_us: u64, queue: &mut Queue) {
         let (operation, client) =
             (FIRST_TICKET + self.tries.len() as u64, self.calls[attempt.call as usize].client);
@@ -232,6 +247,10 @@ impl Users for Applications {
         let call = &mut self.calls[number as usize];
         let form = Form::of(call.key, self.keys.all[call.key].used_as);
         let (reply, by_stand_in) = match answer {
+            Some(ClientAnswer::Outcome { outcome, wall_ms }) if protocol::needs_pages(&outcome, wall_ms) => {
+                self.read_pages(number, form, queue);
+                return Ok(None);
+            }
             Some(ClientAnswer::Outcome { outcome, wall_ms }) => {
                 protocol::reply(&call.command, form, &outcome, wall_ms)?
             }

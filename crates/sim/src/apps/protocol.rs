@@ -9,6 +9,7 @@ use bytes::Bytes;
 use clockwise_commands::{Change, ChangeResult, SetReply, no_scripts};
 use clockwise_core::{
     change::{Changed, Conditions, Entry, Target},
+    pages::generation_of,
     request::{Basis, Op, Outcome, Receipt},
     version::{RetryToken, Version},
 };
@@ -68,6 +69,12 @@ fn since(watched: &Value) -> Change {
     }
 }
 
+/// Whether a read has found only the root of a collection in pages. The items take a second request.
+pub fn needs_pages(outcome: &Outcome, wall_ms: u64) -> bool {
+    let Outcome::Read(read) = outcome else { return false };
+    read.record.plain(wall_ms).and_then(Version::entry).is_some_and(|entry| generation_of(&entry).is_some())
+}
+
 /// The reply to a command, and whether a stand-in is in its receipt. An error if the outcome does not fit the command.
 pub fn reply(
     command: &Command,
@@ -83,6 +90,9 @@ pub fn reply(
             let entry = read.record.plain(wall_ms).map(Version::entry);
             let value = entry.map_or(Some(Value::Absent), |entry| Some(value_in(&Form::text_of(&entry?))));
             value.map(|value| (Reply::Value(value), by_stand_in(&read.receipt)))
+        }
+        (Command::Get, Outcome::Changed(_)) if form == Form::List => {
+            return reply(&Command::Look, form, outcome, wall_ms);
         }
         (Command::Del, Outcome::Written(it)) => Some((Reply::Flag(it.existed), by_stand_in(&it.receipt))),
         (Command::Set, Outcome::Written(it)) => Some((Reply::Done, by_stand_in(&it.receipt))),
