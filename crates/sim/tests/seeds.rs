@@ -129,6 +129,14 @@ fn applications_read_a_list_in_pages() {
     run_seeds(Profile::AppsHealthy, 5_000_279..=5_000_279);
 }
 
+/// In this seed the retries of different keys can push each other out of a small table of promises (rule R30).
+#[test]
+fn retries_do_not_end_in_congestion_collapse() {
+    let seed = 1_798_594_832_575;
+    let [done, rejected, _] = run_seeds(Profile::AppsHealthy, seed..=seed)[0].outcomes;
+    assert!(done > 20 * rejected, "{done} done, {rejected} rejected");
+}
+
 #[test]
 fn there_are_1000_seeds() {
     assert!(TESTED.iter().map(|(_, seeds)| seeds).sum::<u64>() >= 1_000);

@@ -27,6 +27,14 @@ use crate::{
 };
 use alloc::{boxed::Box, vec::Vec};
 
+/// The longest back-off, in steps of [`PAXOS_BACKOFF_MS`], while `rivals` other requests of the shard wait to retry.
+///
+/// Each retry takes an entry in the owners' tables of promises. Retries that turn a table over within one round preempt each other whatever
+/// their keys are, which ends in congestion collapse. So the retries of one step may use only a small part of a table.
+fn backoff_window(rivals: usize, promises: usize) -> usize {
+    (32 * rivals / promises).clamp(4, 64)
+}
+
 impl RmwOp {
     /// Whether a proposal with the effect of the group may be stored at some owner.
     pub(super) fn is_in_doubt(&self, cx: &Context<'_>) -> bool {
@@ -154,7 +162,10 @@ impl Proposer<'_> {
         }
         let seed = u64::from(cx.config.me.0) << 48 ^ cx.now.mono_ms << 8 ^ u64::from(rmw.failures);
         rmw.phase = Phase::Backoff;
-        rmw.retry_ms = Some(cx.now.mono_ms + PAXOS_BACKOFF_MS * (1 + Random::new(seed).below(4) as u64));
+        // A request in doubt goes first: at its deadline it would end as unknown, while any other is only rejected.
+        let rivals = if rmw.preempted == 0 || rmw.is_in_doubt(cx) { 0 } else { self.paxos.timers.len() };
+        let steps = 1 + Random::new(seed).below(backoff_window(rivals, cx.config.capacity.promises));
+        rmw.retry_ms = Some(cx.now.mono_ms + PAXOS_BACKOFF_MS * steps as u64);
         self.paxos.timers.push(op);
     }
 
