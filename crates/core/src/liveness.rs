@@ -32,6 +32,8 @@ struct Peer {
     /// to compare its clock.
     pinged_ms: Option<u64>,
     live: bool,
+    /// While the peer is live: since when it has been so over this link.
+    live_since_ms: u64,
     /// When the oldest ping without an answer was sent.
     asked_ms: Option<u64>,
     /// When the last answer to a ping came.
@@ -234,6 +236,12 @@ impl Liveness {
         self.peers.contains_key(&peer)
     }
 
+    /// Whether some peer has become live within the last `ms` milliseconds.
+    #[cold]
+    pub(crate) fn has_new_peer(&self, ms: u64, now: Now) -> bool {
+        self.peers.values().any(|peer| peer.live && now.mono_ms < peer.live_since_ms + ms)
+    }
+
     /// Whether the link to a peer is up, so that a message can be sent.
     pub(crate) fn is_up(&self, peer: MemberNumber) -> bool {
         self.peers.get(&peer).is_some_and(|peer| peer.up)
@@ -260,6 +268,7 @@ impl Liveness {
                 late_until_ms,
                 restarted_until_ms,
                 heard_ms: now.mono_ms,
+                live_since_ms: now.mono_ms,
                 ..Peer::default()
             };
         }
@@ -338,7 +347,7 @@ impl Liveness {
             && !peer.stopping
             && now.mono_ms.saturating_sub(peer.heard_ms) < peer.patience_ms(peer.heard_ms);
         if live != peer.live {
-            peer.live = live;
+            (peer.live, peer.live_since_ms) = (live, now.mono_ms);
             events.push(if live { Event::PeerAlive(number) } else { Event::PeerSuspected(number) });
         }
     }

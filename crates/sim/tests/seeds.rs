@@ -137,6 +137,14 @@ fn retries_do_not_end_in_congestion_collapse() {
     assert!(done > 20 * rejected, "{done} done, {rejected} rejected");
 }
 
+/// In these seeds an upgraded server gets a `DEL` before gossip has told that its peers run release 0.1.
+#[test]
+fn a_peer_of_unknown_level_gets_no_prepare() {
+    for seed in [1_798_594_832_722, 1_798_600_000_076] {
+        run_seeds(Profile::Upgrade, seed..=seed);
+    }
+}
+
 #[test]
 fn there_are_1000_seeds() {
     assert!(TESTED.iter().map(|(_, seeds)| seeds).sum::<u64>() >= 1_000);

@@ -145,6 +145,11 @@ impl ClusterProtocol {
         ClusterProtocol { at_least: level, at_most: level }
     }
 
+    /// Whether it is open if a member runs release 0.1. A server announces more than V5 only after all members have left that release.
+    pub(crate) fn may_be_v1(self) -> bool {
+        self.at_least == ProtocolLevel::V1 && (ProtocolLevel::V2..=ProtocolLevel::V5).contains(&self.at_most)
+    }
+
     /// What is known if one member has this level.
     #[must_use]
     pub fn limited_to(self, level: ProtocolLevel) -> ClusterProtocol {

@@ -6,6 +6,7 @@ mod order;
 mod outcomes;
 mod plain;
 mod stand_ins;
+mod upgrades;
 
 use super::{
     cluster::{Cluster, kinds::*, level},
