@@ -145,6 +145,12 @@ fn a_peer_of_unknown_level_gets_no_prepare() {
     }
 }
 
+/// In this seed a new layout interrupts a seal, so the proposer settles the seal and the batch below it together (rule R53).
+#[test]
+fn a_proposer_does_not_preempt_its_own_seal() {
+    run_seeds(Profile::CommandsMembers, 1_798_620_000_483..=1_798_620_000_483);
+}
+
 #[test]
 fn there_are_1000_seeds() {
     assert!(TESTED.iter().map(|(_, seeds)| seeds).sum::<u64>() >= 1_000);

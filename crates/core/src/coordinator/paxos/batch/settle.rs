@@ -30,6 +30,19 @@ use crate::{
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 
+impl Round {
+    /// Whether the round is to decide a later proposal of the slot.
+    fn settles_above(&self, slot: Slot, dot: Dot) -> bool {
+        let own = match &self.phase {
+            _ if self.job.slot != slot => return false,
+            RoundPhase::Accept(batch) => batch.writes[0].dot,
+            RoundPhase::Backoff(subject) | RoundPhase::Settle { subject, .. } => subject.name().dot,
+            _ => return false,
+        };
+        own > dot
+    }
+}
+
 impl BatchProposer<'_> {
     /// Settles a proposal that this owner has held for too long, unless this server is working on it.
     pub(super) fn settle_held(&mut self, slot: Slot, subject: Unsettled, cx: &mut Context<'_>) {
@@ -66,6 +79,10 @@ impl BatchProposer<'_> {
         if !self.has_clients(&job) && job.failures > tries {
             return self.end_job(job, cx);
         }
+        self.back_off(job, subject, cx);
+    }
+
+    fn back_off(&mut self, job: Job, subject: Unsettled, cx: &mut Context<'_>) {
         let round = Round { votes: Votes::pause(job.failures, cx), job, phase: RoundPhase::Backoff(subject) };
         self.paxos.batches.rounds.insert(cx.next_request_id(), round);
     }
@@ -76,6 +93,12 @@ impl BatchProposer<'_> {
         let Some(subject) = held.or(self.has_clients(&job).then_some(subject)) else {
             return self.end_job(job, cx);
         };
+        // The outcome may depend on the decision of a later proposal, such as a seal. A new ballot would preempt that decision.
+        // A job without clients has a bounded number of tries.
+        let mut rounds = self.paxos.batches.rounds.values().filter(|round| !self.has_clients(&round.job));
+        if self.has_clients(&job) && rounds.any(|round| round.settles_above(job.slot, subject.name().dot)) {
+            return self.back_off(job, subject, cx);
+        }
         let above = job.preempted.max(subject.name().dot.counter).saturating_add(lead(job.failures));
         let ballot = self.paxos.next_ballot(above, cx);
         let request = question(job.slot, Purpose::Settle { ballot }, subject.keys(), cx);
