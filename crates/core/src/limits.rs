@@ -334,7 +334,7 @@ pub const INTENTS_PER_TICK: usize = 16;
 pub const ATTACHING_OWNERS: usize = 3;
 /// How often a read-modify-write is recomputed because others have written the key meanwhile.
 pub const RMW_TRIES: u8 = 8;
-/// Back-off of duelling proposers, in milliseconds: one retries after this time, others after up to four times as long.
+/// One step of a proposer's back-off, in milliseconds. A back-off has one to four steps, or more under congestion (rule R30).
 pub const PAXOS_BACKOFF_MS: u64 = 10;
 /// After one acceptor has refused a Paxos round, the others are awaited for this long, in
 /// milliseconds. The time doubles with each of the first three failed rounds.
