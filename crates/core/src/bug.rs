@@ -274,6 +274,8 @@ pub enum Bug {
     FormatRaisedEarly,
     /// A server sends new kinds of messages whatever the levels of the members are.
     OlderMembersIgnored,
+    /// A member that gossip has not heard counts as release 0.1, whatever the folder proves.
+    UnheardMemberIsOldest,
     /// Eviction deletes a key whatever value it has by then.
     EvictionUnchecked,
     /// Eviction deletes its whole share of a cell, although replaced records free a part of that.

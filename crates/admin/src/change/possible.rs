@@ -37,9 +37,9 @@ pub(super) fn check_versions(facts: &ClusterFacts, next: &LayoutSpec) -> Result<
 fn check_new_servers(facts: &ClusterFacts) -> Result<()> {
     let members = facts.members.values().filter_map(|state| state.identity.as_ref());
     let Some(lowest) = members.map(|identified| identified.folder_format).min() else { return Ok(()) };
-    // A new folder has the newest of these formats that its program knows.
-    for (format, lack) in [(1, "databases and users"), (3, "collections")] {
-        let old = facts.new.iter().filter(|(_, identified)| identified.folder_format < format);
+    // A release before 0.5 does not say what it reads, but its new folder has the newest of these formats that it knows.
+    for (format, lack) in [(1, "databases and users"), (3, "collections"), (6, "protocol of release 0.5")] {
+        let old = facts.new.iter().filter(|(_, it)| it.folder_format.max(it.newest_folder_format) < format);
         let old: Vec<String> = old.map(|(server, _)| server.clone()).collect();
         if lowest >= format && !old.is_empty() {
             return Err(err!(

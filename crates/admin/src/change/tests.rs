@@ -456,6 +456,9 @@ fn a_server_of_an_older_version_joins_only_its_like() {
     assert!(joining(0, 0).is_ok() && joining(2, 2).is_ok() && joining(3, 2).is_ok());
     assert!(joining(0, 2).unwrap_err().contains("has no databases and users"));
     assert!(joining(2, 3).unwrap_err().contains("has no collections"));
+    assert!(joining(3, 5).is_ok() && joining(3, 6).unwrap_err().contains("release 0.5"));
+    facts.new[0].1.newest_folder_format = 6;
+    assert!(planned(&facts, ChangeRequest { add, ..ChangeRequest::default() }).is_ok());
 }
 
 #[test]

@@ -36,9 +36,14 @@ pub fn initialise(contacts: &mut [Contact], replicas: &Replicas) -> Result<First
         contacts.iter().map(|contact| (contact.server.clone(), contact.identified.clone())).collect();
     let first = plan(&servers, replicas, &mut os_random)?;
     let layout = hex(&first.layout.encode());
+    // With the format that all read, the cluster has its level from the start. Releases before 0.5 take no such argument.
+    let format = servers.iter().map(|(_, identified)| identified.newest_folder_format).min();
+    let names_all = servers.len() == first.layout.spec().members.len();
+    let format = format.filter(|format| names_all && *format > 0).map(|format| format.to_string());
+    let install: Vec<&str> = ["CW.INSTALL", &layout].into_iter().chain(format.as_deref()).collect();
     for at in &first.missing {
         let Contact { server, client, .. } = &mut contacts[*at];
-        client.call_words(&["CW.INSTALL", &layout]).map_err(|error| naming(server, error))?;
+        client.call_words(&install).map_err(|error| naming(server, error))?;
     }
     // The addresses in the layout may be outdated, or the servers may not reach each other there.
     introduce(contacts).map_err(|(server, error)| naming(&server, error))?;

@@ -45,6 +45,9 @@ pub struct Identified {
     /// 0 for an older server, which knows only format 1.
     #[serde(default)]
     pub folder_format: u8,
+    /// The newest format of data folders that it reads; 0 for a release before 0.5.
+    #[serde(default)]
+    pub newest_folder_format: u8,
     /// The installed layout record in hex digits, including any change that is under way.
     #[serde(default)]
     pub record: Option<String>,

@@ -213,8 +213,10 @@ pub enum AdminCommand {
     Identify,
     /// `CW.POLICY`.
     Policy,
-    /// `CW.INSTALL layout`.
+    /// `CW.INSTALL layout [format]`.
     Install {
+        /// The newest format of data folders that all members read; 0 if it is not given.
+        format: u8,
         /// The encoded layout, decoded from its hex digits.
         layout: Bytes,
     },

@@ -190,6 +190,10 @@ impl Gossip {
         self.load[REPORT] = report.encode();
     }
 
+    pub(crate) fn me(&self) -> MemberNumber {
+        self.config.me
+    }
+
     /// Sets the level that this server announces, which is [`ProtocolLevel::CURRENT`] by default. A new level goes out with the
     /// next heartbeat.
     pub fn set_protocol(&mut self, level: ProtocolLevel) {

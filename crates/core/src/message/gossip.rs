@@ -103,6 +103,10 @@ pub enum ProtocolLevel {
     V9,
     /// [Larger values, changes and batches](crate::sizes). The folder has format 5, which older programs refuse. Release 0.4.
     V10,
+    /// The program knows V11. Release 0.5 announces this level while release 0.4 may still open its folder.
+    V11Ready,
+    /// The messages and changes of release 0.5. The folder has format 6, which older programs refuse.
+    V11,
 }
 
 impl ProtocolLevel {
@@ -111,6 +115,8 @@ impl ProtocolLevel {
 
     /// The gossip bits that each level adds, newest first. Older servers test single bits, so all of them are sent.
     const LEVELS: &[(ProtocolLevel, u64)] = &[
+        (ProtocolLevel::V11, 1 << 20),
+        (ProtocolLevel::V11Ready, 1 << 19),
         (ProtocolLevel::V10, 1 << 18),
         (ProtocolLevel::V9, 1 << 17),
         (ProtocolLevel::V8, 1 << 16),
@@ -130,7 +136,8 @@ impl ProtocolLevel {
     }
 }
 
-/// The lowest [`ProtocolLevel`] among the members. The bounds differ while gossip has not heard from some member.
+/// The lowest [`ProtocolLevel`] among the members. The bounds differ while gossip has not heard from some member, unless the
+/// folder [proves its level](crate::upgrade::Upgrade::effective).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClusterProtocol {
     /// Every member is known to have this level. Optional messages are used up to it.
@@ -298,13 +305,13 @@ impl GossipMessage {
 
 #[cfg(test)]
 mod tests {
-    use super::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready, V9, V10};
+    use super::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready, V9, V10, V11, V11Ready};
 
     #[test]
     fn levels_keep_their_released_bits_and_partial_bits_count_as_the_level_below() {
         assert_eq!(
-            [V1, V2, V5, V8Ready, V8, V9, V10].map(ProtocolLevel::bits),
-            [0, 927, 8095, 65439, 130_975, 262_047, 524_191]
+            [V1, V2, V5, V8Ready, V8, V9, V10, V11Ready, V11].map(ProtocolLevel::bits),
+            [0, 927, 8095, 65439, 130_975, 262_047, 524_191, 1_048_479, 2_097_055]
         );
         assert_eq!([0, 415, 927, 1024, 3999, 32671].map(ProtocolLevel::from_bits), [V1, V1, V2, V1, V2, V5]);
         assert_eq!(ProtocolLevel::from_bits(u64::MAX), ProtocolLevel::CURRENT);

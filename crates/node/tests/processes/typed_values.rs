@@ -136,9 +136,9 @@ fn collections_wait_until_every_member_has_been_seen_upgraded() {
     eventually("collections work", Duration::from_secs(30), || {
         cluster.call(0, &["HSET", "k", "f", "v"]) == Reply::Integer(1)
     });
-    assert!(
-        (0..3).all(|server| fs::read(cluster.data(server).join("format")).unwrap().ends_with(b"clockwise 5"))
-    );
+    eventually("the newest format", Duration::from_secs(30), || {
+        (0..3).all(|server| fs::read(cluster.data(server).join("format")).unwrap().ends_with(b"clockwise 6"))
+    });
 
     // A restart while a member is down takes nothing away.
     cluster.stop(2);

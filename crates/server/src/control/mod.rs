@@ -127,7 +127,7 @@ impl ControlThread {
         let retry = step.retry();
         let (action, result) = match step {
             Control::Layout { layout, asker } => {
-                let result = self.install(layout, matches!(asker, InstallRequester::Client { .. }));
+                let result = self.install(layout, &asker);
                 let io = match &result {
                     Err(InstallError::Io(kind, error)) => Err(io::Error::new(*kind, error.clone())),
                     _ => Ok(()),
@@ -229,7 +229,7 @@ impl ControlThread {
         match (asker, result) {
             // The requesting thread may have timed out.
             (InstallRequester::Thread(reply), result) => drop(reply.try_send(result)),
-            (InstallRequester::Client { shard, connection, seq }, result) => {
+            (InstallRequester::Client { shard, connection, seq, .. }, result) => {
                 self.shared.mailboxes[usize::from(shard)].post(ShardMessage::Installed {
                     connection,
                     seq,
@@ -241,7 +241,12 @@ impl ControlThread {
 
     /// Installs the first layout of a new server. Installing the same layout again succeeds. Later layouts are decided by
     /// the members of the cluster.
-    fn install(&mut self, bytes: Bytes, from_client: bool) -> Result<(), InstallError> {
+    fn install(&mut self, bytes: Bytes, asker: &InstallRequester) -> Result<(), InstallError> {
+        let (from_client, all_are_new) = match asker {
+            InstallRequester::Client { format, .. } => (true, *format >= FormatVersion::NEWEST as u8),
+            // The members run in this process, so none of them has an older release.
+            _ => (false, true),
+        };
         let layout = Arc::new(Layout::decode(bytes).map_err(InstallError::Malformed)?);
         if layout.by_node(self.shared.node).is_none() {
             return Err(InstallError::NotAMember);
@@ -263,9 +268,8 @@ impl ControlThread {
         }
         let record = Arc::new(LayoutRecord::first(Arc::clone(&layout)));
         let io = |error: io::Error| InstallError::Io(error.kind(), error.to_string());
-        if !from_client {
-            // The members run in this process, so none of them has an older release.
-            self.folder.raise_format(FormatVersion::V5).map_err(io)?;
+        if all_are_new {
+            self.folder.raise_format(FormatVersion::NEWEST).map_err(io)?;
         }
         self.folder.save_first(&record).map_err(io)?;
         self.shared.upgrade.note_raised(self.folder.format);

@@ -16,17 +16,19 @@ pub(super) struct Format {
     pub(super) is_backup: bool,
 }
 
-const TEXTS: [(&[u8], Format); 10] = [
+const TEXTS: [(&[u8], Format); 12] = [
     (b"clockwise 1", Format { version: FormatVersion::V1, is_backup: false }),
     (b"clockwise 2", Format { version: FormatVersion::V2, is_backup: false }),
     (b"clockwise 3", Format { version: FormatVersion::V3, is_backup: false }),
     (b"clockwise 4", Format { version: FormatVersion::V4, is_backup: false }),
     (b"clockwise 5", Format { version: FormatVersion::V5, is_backup: false }),
+    (b"clockwise 6", Format { version: FormatVersion::V6, is_backup: false }),
     (b"clockwise backup 1", Format { version: FormatVersion::V1, is_backup: true }),
     (b"clockwise backup 2", Format { version: FormatVersion::V2, is_backup: true }),
     (b"clockwise backup 3", Format { version: FormatVersion::V3, is_backup: true }),
     (b"clockwise backup 4", Format { version: FormatVersion::V4, is_backup: true }),
     (b"clockwise backup 5", Format { version: FormatVersion::V5, is_backup: true }),
+    (b"clockwise backup 6", Format { version: FormatVersion::V6, is_backup: true }),
 ];
 
 impl Format {

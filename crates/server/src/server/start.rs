@@ -107,6 +107,8 @@ impl Server {
         let addresses = std::mem::take(&mut folder.addresses);
         let shared = Arc::new(Shared::new(settings, node, start, process, witness, addresses, control));
         shared.upgrade.start(folder.format);
+        // Until gossip begins, the members have the level that the folder proves.
+        shared.set_membership(Default::default());
         if let Some(path) = &shared.settings.audit_log {
             shared.audit.file.open(path).map_err(StartError::Machine)?;
         }

@@ -6,7 +6,7 @@ use crate::{
     shared::{MapUpdater, MembershipView, OwnLoad, ShardMessage, Shared, health::Peer},
 };
 use clockwise_core::{
-    gossip::{Gossip, GossipConfig, GossipOut, Membership, ProtocolLevel, Verdict},
+    gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
     ids::{Epoch, MemberNumber},
     layout_log::LayoutRecord,
     slot::Slot,
@@ -195,8 +195,8 @@ impl GossipHost {
         driver.shared.set_membership(MembershipView::of(gossip, driver.reading.now.mono_ms));
     }
 
-    /// After a start, tells `core` as soon as gossip knows that no member runs an older release. Until then `core` follows the rules
-    /// of older releases, under which a busy key can forget a retry token within a second.
+    /// After a start, tells `core` as soon as gossip knows the levels of the members. Until then `core` works at the level that
+    /// the folder proves.
     pub(super) fn learn_versions(&mut self, driver: &mut Driver) {
         if self.knows_versions || driver.core().is_none() {
             return;
@@ -204,9 +204,9 @@ impl GossipHost {
         if let Some(gossip) = &self.gossip {
             driver.shared.set_membership(MembershipView::of(gossip, driver.reading.now.mono_ms));
         }
+        self.knows_versions = driver.shared.membership().heard().is_conclusive();
         let protocol = driver.shared.protocol();
         driver.core_mut().expect("checked above").set_protocol(protocol);
-        self.knows_versions = protocol.at_least >= ProtocolLevel::V5 || protocol.at_most < ProtocolLevel::V5;
         if self.knows_versions && self.gossip.is_some() {
             driver.shared.mailboxes.broadcast(|| ShardMessage::VersionsKnown);
         }

@@ -27,8 +27,8 @@ const WAITING: usize = 256;
 pub(crate) enum InstallRequester {
     /// A thread that waits.
     Thread(SyncSender<Result<(), InstallError>>),
-    /// A client, by its connection and the place of the reply.
-    Client { shard: u16, connection: ConnectionId, seq: Seq },
+    /// A client, by its connection and the place of the reply. `format` is the newest folder format that all members read.
+    Client { shard: u16, connection: ConnectionId, seq: Seq, format: u8 },
 }
 
 /// A durable step.

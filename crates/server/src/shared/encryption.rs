@@ -94,7 +94,7 @@ impl Shared {
         if !encryption.is_wanted() || encryption.is_recorded.load(Relaxed) {
             return;
         }
-        if encryption.is_required() || self.membership().protocol().at_least >= ProtocolLevel::V8Ready {
+        if encryption.is_required() || self.membership().heard().lowest.at_least >= ProtocolLevel::V8Ready {
             encryption.is_required.store(true, Relaxed);
             encryption.is_recorded.store(self.control.send(Control::Encrypted), Relaxed);
         }

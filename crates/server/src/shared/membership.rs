@@ -6,7 +6,7 @@ use clockwise_core::{
     gossip::{ClusterProtocol, Gossip, MemberState, MemberView, ProtocolLevel},
     ids::MemberNumber,
     scale::ScaleReport,
-    upgrade::member_levels,
+    upgrade::HeardLevels,
 };
 use std::fmt::Display;
 
@@ -22,7 +22,7 @@ pub(crate) struct MembershipView {
     /// The protocol level of each member, this server included. `None`: gossip has not heard from it since the start.
     levels: Vec<(MemberNumber, Option<ProtocolLevel>)>,
     protocol: ClusterProtocol,
-    highest: Option<ProtocolLevel>,
+    heard: HeardLevels,
     stalls: u64,
 }
 
@@ -31,10 +31,10 @@ impl MembershipView {
         let members = gossip.views(now_ms).map(|view| (view.member, view.state, gossip_view(view))).collect();
         let level = |member| gossip.contents(member).map(|contents| contents.protocol());
         let levels: Vec<_> = gossip.reports().map(|(member, _)| (member, level(member))).collect();
-        let (protocol, highest) = member_levels(gossip);
+        let heard = HeardLevels::of(gossip);
         let contents = gossip.reports().filter_map(|(member, _)| Some((member, gossip.contents(member)?)));
         let reports = contents.map(|(member, contents)| (member, contents.report())).collect();
-        MembershipView { members, reports, levels, protocol, highest: Some(highest), stalls: gossip.stalls() }
+        MembershipView { members, reports, levels, protocol: heard.lowest, heard, stalls: gossip.stalls() }
     }
 
     /// What a member, or this server, reports for automatic scaling. Empty if it has not been heard.
@@ -52,9 +52,9 @@ impl MembershipView {
         self.protocol = protocol;
     }
 
-    /// The highest protocol level that a member is known to have.
-    pub(crate) fn highest_level(&self) -> ProtocolLevel {
-        self.highest.unwrap_or(ProtocolLevel::V1)
+    /// What gossip alone says of the levels, without what the folder proves.
+    pub(crate) fn heard(&self) -> HeardLevels {
+        self.heard
     }
 
     /// The protocol level of a member. `None`: gossip has not heard from it since the start.
@@ -79,7 +79,7 @@ impl MembershipView {
             Some(member)
                 if matches!(
                     self.protocol.at_most,
-                    ProtocolLevel::V5 | ProtocolLevel::V8Ready | ProtocolLevel::V9
+                    ProtocolLevel::V5 | ProtocolLevel::V8Ready | ProtocolLevel::V9 | ProtocolLevel::V11Ready
                 ) =>
             {
                 Err(format!(

@@ -60,13 +60,13 @@ impl Shared {
     /// Takes the next step of the upgrade if the levels of the members allow it, and gives the view the effective level.
     pub(super) fn follow_upgrade(&self, view: &mut MembershipView) {
         let upgrade = &self.upgrade;
-        if let Some(next) = upgrade.update(|state| state.follow(view.protocol(), view.highest_level()))
+        if let Some(next) = upgrade.update(|state| state.follow(view.heard()))
             && upgrade.requested.load(Relaxed) < next as u8
             && self.control.send(Control::RaiseFormat(next))
         {
             upgrade.requested.store(next as u8, Relaxed);
         }
-        view.set_protocol(upgrade.state.lock().effective(view.protocol()));
+        view.set_protocol(upgrade.state.lock().effective(view.heard()));
     }
 
     /// Whether other databases than 0, and the policy, may be used. The error is the reply to a client.

@@ -45,6 +45,7 @@ pub(crate) fn identify(shared: &Shared) -> Identified {
         layout: layout.as_ref().map(|layout| hex(&layout.encode())),
         layout_format: Layout::NEWEST_FORMAT,
         folder_format: shared.upgrade.format(),
+        newest_folder_format: crate::folder::FormatVersion::NEWEST as u8,
         record: shared.record().map(|record| hex(&record.encode())),
         joins: shared.joins(),
         missed_member: shared

@@ -14,7 +14,7 @@ use clockwise_core::{
     bug::Bug,
     gossip::{ClusterProtocol, ProtocolLevel},
     message::Body,
-    upgrade::{FormatVersion, Upgrade, member_levels},
+    upgrade::{FormatVersion, HeardLevels, Upgrade},
 };
 use fastrand::Rng;
 
@@ -102,9 +102,9 @@ impl RollingUpgrade {
         let is_unsure =
             own.protocol.at_least < ProtocolLevel::V5 && own.protocol.at_most >= ProtocolLevel::V5;
         if is_unsure || own.follows_at_us <= at_us {
-            let (lowest, highest) = member_levels(&process.gossip);
-            own.raising = own.upgrade.as_mut().and_then(|upgrade| upgrade.follow(lowest, highest));
-            own.protocol = own.upgrade.as_ref().map_or(lowest, |upgrade| upgrade.effective(lowest));
+            let heard = HeardLevels::of(&process.gossip);
+            own.raising = own.upgrade.as_mut().and_then(|upgrade| upgrade.follow(heard));
+            own.protocol = own.upgrade.as_ref().map_or(heard.lowest, |upgrade| upgrade.effective(heard));
             own.follows_at_us = at_us + self.rng.u64(..FOLLOW_US);
         }
         if at_us > self.installed_us + FINISH_US && !own.is_done && old.is_none() {

@@ -95,8 +95,10 @@ fn the_data_folder_of_0_2_opens_without_loss() {
     let long = "v".repeat(2 << 20);
     assert_eq!(cluster.call_when_able(0, &["SET", "hash:long", &long]), Reply::Simple("OK".into()));
     assert_eq!(cluster.call(0, &["DEL", "hash:long"]), Reply::Integer(1));
+    crate::harness::eventually("the newest format", std::time::Duration::from_secs(30), || {
+        fs::read(cluster.data(0).join("format")).unwrap().ends_with(b"clockwise 6")
+    });
     cluster.stop(0);
-    assert!(fs::read(cluster.data(0).join("format")).unwrap().ends_with(b"clockwise 5"));
     assert_undamaged(&cluster.data(0));
     cluster.start(0, &[]);
     cluster.wait_until_ready();

@@ -75,7 +75,7 @@ fn a_rolling_upgrade_from_release_to_main_loses_nothing_under_load() {
     }
     cluster.start_with(Command::new(&released), 0, &[]);
     assert!(!cluster.wait(0, Duration::from_secs(30)).success());
-    assert!(cluster.log(0).contains("`clockwise 5`"), "the last release names the format that it refuses");
+    assert!(cluster.log(0).contains("`clockwise 6`"), "the last release names the format that it refuses");
 }
 
 #[test]
