@@ -20,6 +20,8 @@ x-server: &server
 x-settings: &settings
   CLOCKWISE_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
   CLOCKWISE_PASSWORD_FILE: /run/secrets/password
+  # For clients in the same network. The port is not published, because the host cannot resolve the names in its answers.
+  CLOCKWISE_SENTINEL_PORT: "26379"
   # For `docker compose exec`. This login does not depend on the cluster's users.
   CLOCKWISE_LOGIN_SECRET_FILE: /run/secrets/cluster-secret
 

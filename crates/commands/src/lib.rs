@@ -131,6 +131,7 @@ pub use runner::{
 pub use server::{
     connection::{HelloReply, REDIS_VERSION},
     scripts::NO_SCRIPT,
+    sentinel::{SENTINEL, SentinelQuery, SentinelTopic},
 };
 pub use slot_draft::SlotDraft;
 pub use steps::{

@@ -21,6 +21,7 @@
 //! | `control` | the thread that writes the folder's records: layouts, incarnations, clock reservations |
 //! | `policy_thread` | the thread that decides and spreads the users and settings of the cluster |
 //! | `driver` | `core` and the storage engine of one shard, and admission of requests |
+//! | `sentinel` | which server the clients of a keyspace should use, and whether this one is cut off |
 //! | `peer`, `redis`, [`http`] | links between servers, and the two client protocols |
 //! | `shard` | one thread that owns cells, client connections and links |
 //! | [`server`] | start and stop of all threads, and the handle on a running server |
@@ -46,6 +47,7 @@ mod process;
 mod redis;
 mod report;
 mod sched_policy;
+mod sentinel;
 pub mod server;
 pub mod service_manager;
 mod shard;

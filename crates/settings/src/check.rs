@@ -74,6 +74,8 @@ pub(super) fn check(mut settings: Settings) -> Result<Checked, SettingsError> {
     super::tls::check_scaling(s, scales)?;
     safety(s)?;
     s.namespace_sockets = super::namespace_ports::sockets(s)?;
+    s.sentinel_socket = super::sentinel::socket(s)?;
+    s.sentinel_aliases = super::sentinel::aliases(&s.sentinel_alias)?;
     Ok(Checked { settings, log, warnings })
 }
 
@@ -191,7 +193,12 @@ fn warnings(settings: &Settings) -> Vec<String> {
     });
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     let provider = super::autoscale::provider_warning(settings);
-    open.chain(spaced).chain(memory).chain(provider).chain(misspelt(names)).collect()
+    open.chain(spaced)
+        .chain(memory)
+        .chain(provider)
+        .chain(super::sentinel::warning(settings))
+        .chain(misspelt(names))
+        .collect()
 }
 
 /// Environment variables that look like settings but are not.

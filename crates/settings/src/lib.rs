@@ -23,6 +23,7 @@ mod login;
 mod machine;
 mod namespace_ports;
 pub mod run_time;
+mod sentinel;
 mod size;
 mod syntax;
 mod text;
@@ -64,6 +65,7 @@ use clockwise_store::{Compression, Options};
 use run_time::{Row, Value};
 use serde::Deserialize;
 use std::{
+    collections::BTreeMap,
     fmt,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
@@ -202,6 +204,22 @@ settings! {
         seeds: Vec<String> = Vec::new() => Vec<String>, "HOST[:PORT]", "CLOCKWISE_SEEDS";
     }
 
+    heading("Failover of clients") {
+        /// Port on which this server answers as a Redis Sentinel, usually 26379. The name of a master is a namespace, or
+        /// `default` for the sharded keyspace
+        sentinel_port: Option<String> = None => Name, "[IP:]PORT", "CLOCKWISE_SENTINEL_PORT";
+        /// A further name of a master, such as mymaster=jobs. Separate several by commas
+        #[arg(value_delimiter = ',')]
+        sentinel_alias: Vec<String> = Vec::new() => Vec<String>, "ALIAS=NAME", "CLOCKWISE_SENTINEL_ALIAS";
+        /// Whether the Sentinel port demands the login of some user [default: false]
+        #[arg(action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+        sentinel_login: bool = false => bool, "BOOL", "CLOCKWISE_SENTINEL_LOGIN";
+        /// Whether a server that reaches no majority closes the connections of applications, so that they go to another
+        /// server [default: true with --sentinel-port, else false]
+        #[arg(action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
+        close_when_cut_off: Option<bool> = None => bool, "BOOL", "CLOCKWISE_CLOSE_WHEN_CUT_OFF";
+    }
+
     heading("Safety") {
         /// Secret that all servers of the cluster share. Others on this machine can see flags: prefer a file
         #[arg(long = "cluster-secret", hide_env_values = true)]
@@ -234,7 +252,7 @@ settings! {
     }
 
     heading("TLS for clients") {
-        /// PEM file with the server's certificate and its chain. The cluster, plain and HTTP ports then speak TLS. The files
+        /// PEM file with the server's certificate and its chain. All ports for clients then speak TLS. The files
         /// are read again every 10 seconds and on SIGHUP
         tls_cert_file: Option<PathBuf> = None => PathBuf, "FILE", "CLOCKWISE_TLS_CERT_FILE";
         /// PEM file with the private key of the certificate, without a passphrase
@@ -414,6 +432,12 @@ settings! {
         /// The sockets of `namespace_port`, each with the name of its namespace.
         #[arg(skip)]
         namespace_sockets: Vec<(String, SocketAddr)> = Vec::new();
+        /// The socket of `sentinel_port`.
+        #[arg(skip)]
+        sentinel_socket: Option<SocketAddr> = None;
+        /// The name for which each `sentinel_alias` stands.
+        #[arg(skip)]
+        sentinel_aliases: BTreeMap<String, String> = BTreeMap::new();
         /// Where others reach the server: from `listen` and `advertise_host`.
         #[arg(skip)]
         advertise: Addresses = Listen::default().addresses();
@@ -430,6 +454,11 @@ settings! {
 }
 
 impl Settings {
+    /// `close_when_cut_off` or its default.
+    pub fn closes_when_cut_off(&self) -> bool {
+        self.close_when_cut_off.unwrap_or(self.sentinel_socket.is_some())
+    }
+
     /// How many shards the server runs.
     pub fn shard_count(&self) -> usize {
         self.shards.clamp(1, crate::limits::SHARDS)

@@ -6,13 +6,16 @@ use alloc::{format, string::String};
 /// The longest name.
 const NAME_BYTES: usize = 64;
 
+/// The name of the sharded keyspace on the Sentinel port. No namespace can have it.
+pub const SHARDED_NAME: &str = "default";
+
 /// Begins a generated password. A `default` without a password does not accept such a one, so an application whose
 /// namespace was removed gets an error instead of the sharded keyspace.
 pub const PASSWORD_PREFIX: &str = "cwns_";
 
 /// Refuses a name that would need escaping in a URL, a flag or a label. The error has no code.
 pub fn check_name(name: &str) -> Result<(), String> {
-    if name == "default" {
+    if name == SHARDED_NAME {
         return Err("a namespace cannot be named 'default', because its first user gets its name".into());
     }
     let is_valid = name.len() <= NAME_BYTES

@@ -44,6 +44,11 @@ tls:
   # An existing secret with the `tls.crt` and `tls.key` that the backup and Prometheus show.
   clientSecret: ""
 
+# Port 26379, at which Sentinel clients ask for a working server. Turn it on in a new installation.
+# The default is off, so that an upgrade opens no port. `settings` takes `sentinel-alias` and `sentinel-login`.
+sentinel:
+  enabled: false
+
 service:
   type: ClusterIP
   annotations: {}

@@ -12,6 +12,7 @@ mod metrics;
 mod namespace;
 mod policy;
 mod scale;
+mod sentinel;
 mod settings;
 mod status;
 mod tls;
@@ -32,6 +33,7 @@ pub use metrics::{
 pub use namespace::NamespaceView;
 pub use policy::{PolicyChangeView, PolicyCounts, PolicyMemberView, PolicyView};
 pub use scale::{ScaleEvent, ScaleLoad, ScaleView};
+pub use sentinel::SentinelView;
 pub use settings::{SettingSource, SettingView};
 pub use status::{
     ClockView, DefaultUserView, GossipView, HealthView, HintsView, LoadView, MemberView, StatusView, WaitView,

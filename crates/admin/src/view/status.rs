@@ -70,6 +70,9 @@ pub struct StatusView {
     /// Its part of the use of namespaces. Those of which it has seen neither keys nor commands are left out.
     #[serde(default)]
     pub namespaces: Vec<NamespaceUsage>,
+    /// `null` without a Sentinel port.
+    #[serde(default)]
+    pub sentinel: Option<super::SentinelView>,
     /// All metrics.
     pub metrics: MetricsSnapshot,
 }
@@ -260,6 +263,8 @@ impl StatusView {
 pub struct HealthView {
     /// Why `/health/ready` fails.
     pub not_ready: Option<String>,
+    /// Why `/health/serving` fails.
+    pub not_serving: Option<String>,
     /// Why `/health/quorum` fails.
     pub no_quorum: Option<String>,
     /// Why not every slot has a quorum of owners that also take writes.

@@ -81,8 +81,8 @@ pub(crate) static HELLO: CommandSpec = command("hello", Group::Connection, BEFOR
 pub struct HelloReply {
     /// The connection's number.
     pub id: u64,
-    /// Whether this is a cluster port instead of a plain one.
-    pub cluster: bool,
+    /// `cluster`, `standalone` or `sentinel`, by the port.
+    pub mode: &'static str,
 }
 
 fn parse_hello(args: &Args) -> Result<Command, WireError> {
@@ -129,9 +129,9 @@ impl HelloReply {
         writer.bulk(b"id");
         writer.integer(self.id.min(i64::MAX as u64) as i64);
         writer.bulk(b"mode");
-        writer.bulk(if self.cluster { b"cluster" } else { b"standalone" });
+        writer.bulk(self.mode.as_bytes());
         writer.bulk(b"role");
-        writer.bulk(b"master");
+        writer.bulk(if self.mode == "sentinel" { b"sentinel" } else { b"master" });
         writer.bulk(b"modules");
         writer.array(0);
     }

@@ -9,6 +9,7 @@ pub(crate) mod connection;
 pub(crate) mod diagnostics;
 pub(crate) mod pubsub;
 pub(crate) mod scripts;
+pub(crate) mod sentinel;
 
 use crate::{
     ClusterCommand, Command, ConfigCommand, ServerCommand,

@@ -61,9 +61,47 @@ impl RoutingMap {
         RoutingMap { rows, owned_slots }
     }
 
+    /// This map with other masters for single slots, which are in ascending order. It may have more than [`MAP_ROWS`] rows.
+    #[must_use]
+    pub fn with_masters(&self, masters: &[(Slot, MemberNumber)]) -> RoutingMap {
+        let (mut rows, mut masters) = (Vec::new(), masters.iter().peekable());
+        for row in &self.rows {
+            let mut rest = Some(row.first);
+            while let Some(&(slot, master)) = masters.next_if(|(slot, _)| *slot <= row.last) {
+                let before =
+                    rest.filter(|first| *first < slot).zip(Slot::new(slot.number().saturating_sub(1)));
+                rows.extend(before.map(|(first, last)| MapRow { first, last, ..*row }));
+                rows.push(MapRow { first: slot, last: slot, master });
+                rest = Slot::new(slot.number() + 1).filter(|next| *next <= row.last);
+            }
+            rows.extend(rest.map(|first| MapRow { first, ..*row }));
+        }
+        RoutingMap { rows, owned_slots: self.owned_slots }
+    }
+
     /// The row of a slot.
     pub fn row(&self, slot: Slot) -> &MapRow {
         let at = self.rows.partition_point(|row| row.last < slot);
         &self.rows[at]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_masters_change_only_their_slots() {
+        let slot = |number| Slot::new(number).unwrap();
+        let row = |(first, last, master)| MapRow {
+            first: slot(first),
+            last: slot(last),
+            master: MemberNumber(master),
+        };
+        let map = RoutingMap { rows: [(0, 9, 1), (10, 16_383, 2)].map(row).into(), owned_slots: 0 };
+        let changed = map.with_masters(&[0, 9, 10, 20].map(|number| (slot(number), MemberNumber(3))));
+        let expected =
+            [(0, 0, 3), (1, 8, 1), (9, 9, 3), (10, 10, 3), (11, 19, 2), (20, 20, 3), (21, 16_383, 2)];
+        assert_eq!(changed.rows, expected.map(row));
     }
 }

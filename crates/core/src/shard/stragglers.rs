@@ -24,6 +24,11 @@ impl Shard {
         }
     }
 
+    /// Whether messages pass in both directions between this server and a member, which may be this server.
+    pub fn reaches(&self, member: MemberNumber, now: Now) -> bool {
+        self.is_live(member) && !self.env.liveness.is_deaf(member, now)
+    }
+
     /// This shard has got no input for so long, because it was in a long step or did not run.
     pub fn on_stall(&mut self, stalled_ms: u64, now: Now) {
         self.env.liveness.discount_stall(stalled_ms, now);

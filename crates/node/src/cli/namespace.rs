@@ -14,7 +14,7 @@ use clockwise_admin::{
     amounts::size,
     client::Client,
     survey::{Survey, ask_first},
-    view::{NamespaceUsage, NamespaceView},
+    view::{NamespaceUsage, NamespaceView, SentinelView},
 };
 use serde_json::json;
 use std::{
@@ -116,7 +116,7 @@ impl NamespaceFlags {
         words.extend(max_bytes.iter().flat_map(|bytes| ["MAXBYTES", bytes]));
         words.extend(eviction.iter().flat_map(|eviction| ["EVICTION", eviction.text()]));
         let scheme = if report.server.connector()?.is_some() { "rediss" } else { "redis" };
-        let client = edit(report, &words)?;
+        let mut client = edit(report, &words)?;
         let text = format!("the namespace {name} is {done}");
         let Some(NewPassword { text: password, is_generated }) = &password else {
             return report.print(json!({ "name": name }), || text).map(|()| client);
@@ -124,9 +124,29 @@ impl NamespaceFlags {
         let generated = is_generated.then_some(password.as_str());
         let url = format!("{scheme}://{name}:{}@{}", generated.unwrap_or("PASSWORD"), client.address());
         let note = if *is_generated { ", with a password that is shown only this once" } else { "" };
-        let answer = json!({ "name": name, "user": name, "password": generated, "url": url });
-        report.print(answer, || format!("{text}. Its URL{note}:\n{url}")).map(|()| client)
+        let mut answer = json!({ "name": name, "user": name, "password": generated, "url": url });
+        // An error must not keep the password from being shown.
+        let Some(sentinel) = client.status().ok().and_then(|status| status.sentinel) else {
+            return report.print(answer, || format!("{text}. Its URL{note}:\n{url}")).map(|()| client);
+        };
+        answer["sentinel"] = json!(sentinel);
+        answer["sentinel"]["master_name"] = json!(name);
+        let recipe = sentinel_recipe(name, &sentinel, scheme == "rediss");
+        // Scripts take the URL from the last line.
+        report.print(answer, || format!("{text}. {recipe}\nIts URL{note}:\n{url}")).map(|()| client)
     }
+}
+
+fn sentinel_recipe(name: &str, sentinel: &SentinelView, has_tls: bool) -> String {
+    format!(
+        "For failover, give a Sentinel client:\
+         \n  Sentinels:   {} ({}{})\
+         \n  master name: {name}\
+         \n  user:        {name}, with the password of the URL",
+        sentinel.addresses.join(","),
+        if has_tls { "TLS, " } else { "" },
+        if sentinel.needs_login { "with the same login" } else { "no login" },
+    )
 }
 
 fn edit(report: &ReportFlags, words: &[&str]) -> CommandResult<Client> {

@@ -111,7 +111,8 @@ impl Dev {
             let plan = DevPlan::new(&place, shape, &self)?;
             plan.check_ports().map(|()| (shape, plan))
         });
-        let (shape, plan) = planned.inspect_err(|_| place.undo())?;
+        let (shape, mut plan) = planned.inspect_err(|_| place.undo())?;
+        plan.claim_sentinel_ports().iter().for_each(|warning| crate::out::complain(warning));
         place.keep(shape, plan.password())?;
         if let Some(certificates) = &plan.certificates {
             certificates.keep(&place)?;

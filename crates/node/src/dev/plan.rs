@@ -68,8 +68,11 @@ impl DevPlan {
             if let Some((name, socket)) = dev.namespace.as_ref().zip(namespace_socket) {
                 flags.extend(["--namespace-port".into(), format!("{name}={}", socket.port()).into()]);
             }
+            let sentinel_socket =
+                listen.cluster.port().checked_sub(3_000).filter(|port| *port > 0 && dev.namespace.is_some());
+            let sentinel_socket = sentinel_socket.map(|port| SocketAddr::new(listen.cluster.ip(), port));
             let log = place.path.join(format!("server{number}.log"));
-            let member = ServerSpec { number, listen, namespace_socket, folder, log, flags };
+            let member = ServerSpec { number, listen, namespace_socket, sentinel_socket, folder, log, flags };
             if number > shape.servers { spares.push(member) } else { members.push(member) }
         }
         let (program, folder) = (std::env::current_exe()?, place.path.clone());
@@ -110,6 +113,26 @@ impl DevPlan {
     pub(super) fn to_start(&self) -> impl Iterator<Item = &ServerSpec> {
         let in_use = |member: &&ServerSpec| member.folder.exists() && !folder::has_left(&member.folder);
         self.members.iter().chain(self.spares.iter().filter(in_use))
+    }
+
+    /// Gives the servers their Sentinel ports. A server whose port is taken goes without one, and gets a warning in the result.
+    pub(super) fn claim_sentinel_ports(&mut self) -> Vec<String> {
+        let (credentials, mut warnings) = (self.credentials(), Vec::new());
+        for member in self.members.iter_mut().chain(&mut self.spares) {
+            let Some(socket) = member.sentinel_socket.take() else { continue };
+            match TcpListener::bind(socket) {
+                _ if has_flag(&member.flags, "--sentinel-port") => {}
+                Err(error) if find(member, &credentials).is_none() => warnings.push(format!(
+                    "warning: server {} has no Sentinel port, because {socket} cannot be used: {error}",
+                    member.number
+                )),
+                _ => {
+                    member.flags.extend(["--sentinel-port".into(), socket.port().to_string().into()]);
+                    member.sentinel_socket = Some(socket);
+                }
+            }
+        }
+        warnings
     }
 
     /// Fails, before anything is started, if a port is taken by anything but the server that belongs there.
@@ -241,7 +264,7 @@ fn value_of(words: &[OsString], flag: &str) -> Option<PathBuf> {
 }
 
 /// Environment variables that `dev` does not pass on, because they differ between servers or `dev` sets them itself.
-const NOT_PASSED_ON: [&str; 12] = [
+const NOT_PASSED_ON: [&str; 13] = [
     "CLOCKWISE_CONFIG",
     "CLOCKWISE_HOST",
     "CLOCKWISE_ADVERTISE_HOST",
@@ -250,6 +273,7 @@ const NOT_PASSED_ON: [&str; 12] = [
     "CLOCKWISE_LISTEN_PLAIN",
     "CLOCKWISE_LISTEN_HTTP",
     "CLOCKWISE_NAMESPACE_PORT",
+    "CLOCKWISE_SENTINEL_PORT",
     "CLOCKWISE_NODE_ID",
     "CLOCKWISE_CLUSTER_SECRET",
     "CLOCKWISE_PASSWORD",

@@ -25,6 +25,8 @@ pub(super) struct ServerSpec {
     pub(super) listen: Listen,
     /// Its socket for the namespace of `--namespace`.
     pub(super) namespace_socket: Option<SocketAddr>,
+    /// Its Sentinel port, with `--namespace`.
+    pub(super) sentinel_socket: Option<SocketAddr>,
     /// Its data folder.
     pub(super) folder: PathBuf,
     /// Where its log goes.

@@ -66,6 +66,14 @@ impl DevPlan {
                 .filter_map(|member| member.namespace_socket)
                 .map(|socket| format!("  {scheme}://{socket}\n")),
         );
+        let sentinels: Vec<_> =
+            self.members.iter().filter_map(|it| Some(it.sentinel_socket?.to_string())).collect();
+        if !sentinels.is_empty() {
+            text.push_str(&format!(
+                "With failover: the master name {name} at the Sentinels {}\n",
+                sentinels.join(",")
+            ));
+        }
         Some(text)
     }
 

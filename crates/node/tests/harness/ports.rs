@@ -42,7 +42,7 @@ impl Ports {
         panic!("no free ports");
     }
 
-    /// A block for `dev --namespace`, which also listens 2000 below. Only below the first group are there no other blocks.
+    /// A block for `dev --namespace`, which also listens 2000 and 3000 below. Only below the first group are there no other blocks.
     pub fn reserve_with_namespace() -> Ports {
         let mut others = Vec::new();
         loop {

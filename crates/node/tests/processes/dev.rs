@@ -343,8 +343,15 @@ fn a_namespace_has_its_ports_also_after_a_restart() {
     );
     assert!(dev.process.out().contains(&format!("redis://{last}")), "{}", dev.process.out());
     assert_eq!(dev.call(first, &[b"SET", b"k", b"v"]), ok());
+    let sentinel = SocketAddr::new(last.ip(), last.port() - 1_000);
+    assert!(dev.process.out().contains(&sentinel.to_string()), "{}", dev.process.out());
+    crate::harness::wait_until("the Sentinel names a master", || {
+        dev.call(sentinel, &[b"SENTINEL", b"get-master-addr-by-name", b"app"]) != Reply::Null
+    });
     let (ports, folder) = dev.stop();
+    let _taken = std::net::TcpListener::bind(sentinel).unwrap();
     let dev = Dev::start(ports, folder);
+    assert!(dev.process.err().contains("server 3 has no Sentinel port"), "{}", dev.process.err());
     assert_eq!(dev.call(last, &[b"GET", b"k"]), Reply::Bulk("v".into()));
     assert_eq!(dev.call(dev.ports.of(0)[1], &[b"GET", b"k"]), Reply::Null);
     dev.stop();

@@ -64,6 +64,7 @@ mod rights;
 mod scanning;
 mod scripts;
 mod secured;
+mod sentinel;
 mod settings;
 mod slow;
 mod strangers;

@@ -93,15 +93,17 @@ impl Driver {
         }
     }
 
-    /// Passes a new routing map to `core`. The map's masters are the Paxos proposers of their slots.
+    /// Passes a new routing map to `core`. The map's masters are the Paxos proposers of their slots, except where the
+    /// Sentinels have led the clients of a namespace to another owner.
     pub(super) fn choose_proposers(&mut self) {
-        let number = self.shared.map_number();
+        let number = self.shared.map_number() + self.shared.sentinel.proposer_changes();
         if let Some(core) = self.core.as_mut().filter(|_| self.proposers_map != Some(number)) {
             let topology = self
                 .shared
                 .topology()
                 .filter(|_| self.shared.membership().protocol().at_most >= ProtocolLevel::V5);
-            core.set_routing_map(topology.map(|topology| Arc::clone(&topology.map)));
+            let masters = self.shared.sentinel.proposers();
+            core.set_routing_map(topology.map(|topology| Arc::new(topology.map.with_masters(&masters))));
             self.proposers_map = Some(number);
         }
     }

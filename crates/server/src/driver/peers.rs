@@ -193,6 +193,13 @@ impl Driver {
         self.core.iter().flat_map(|core| core.linked()).filter(may_know).collect()
     }
 
+    /// The linked peers that are known to have publish and subscribe.
+    pub(crate) fn pubsub_peers(&self) -> Vec<MemberNumber> {
+        let (membership, mut peers) = (self.shared.membership(), self.linked_peers());
+        peers.retain(|peer| membership.level(*peer).is_some());
+        peers
+    }
+
     /// The peers that answer.
     pub(crate) fn live_peers(&self) -> Vec<MemberNumber> {
         self.core.iter().flat_map(|core| core.linked().filter(|peer| core.is_live(*peer))).collect()

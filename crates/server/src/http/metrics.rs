@@ -253,6 +253,7 @@ fn health(status: &StatusView, change: &ChangeView) -> Vec<Family> {
     let awaited = if health.change_stage_ms.is_some() { change.waits_for.len() as u64 } else { 0 };
     let mut families = Vec::from(singles! {
         gauge "ready" health.not_ready.is_none(), "1 while this server can take requests";
+        gauge "serving" health.not_serving.is_none(), "1 while this server is ready and not cut off from the others";
         gauge "safe_to_stop" health.not_safe_to_stop.is_none(), "1 while requests would succeed without this server";
         gauge "slots_without_quorum" health.slots_without_quorum, "Slots that may have no quorum of owners that can serve";
         gauge "slots_without_write_quorum" health.slots_without_write_quorum,

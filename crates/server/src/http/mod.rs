@@ -53,6 +53,8 @@ pub enum Check {
     Live,
     /// This server can take requests. Other servers that are down do not matter.
     Ready,
+    /// Like `Ready`, and this server is not cut off from the others.
+    Serving,
     /// Like `Ready`, and this server has all its slots: a rolling restart may go on.
     Complete,
     /// Every slot has a quorum of owners that can serve: this checks the whole cluster.

@@ -17,6 +17,7 @@ pub(super) fn router(served: Backend) -> Router {
     Router::new()
         .route("/health/live", get(live))
         .route("/health/ready", get(ready))
+        .route("/health/serving", get(serving))
         .route("/health/quorum", get(quorum))
         .route("/health/safe-to-stop", get(safe_to_stop))
         .route("/metrics", get(metrics))
@@ -70,6 +71,10 @@ async fn ready(State(served): State<Backend>, uri: Uri) -> Response {
         "not_ready",
         if served.disk_full() { full } else { r#"{"status":"ready"}"# },
     )
+}
+
+async fn serving(State(served): State<Backend>) -> Response {
+    verdict(served.check(Check::Serving), "not_serving", r#"{"status":"serving"}"#)
 }
 
 async fn quorum(State(served): State<Backend>) -> Response {

@@ -35,6 +35,7 @@ impl Served for OnceLock<ServerHandle> {
         match check {
             Check::Live => health::live(shared),
             Check::Ready => health::ready(shared),
+            Check::Serving => health::serving(shared),
             Check::Complete => health::complete(shared),
             Check::Quorum => health::quorum(shared),
             Check::WriteQuorum => health::write_quorum(shared),

@@ -270,6 +270,7 @@ impl Listeners {
             peer: at("peer", listen.peer)?,
             cluster: at("cluster", listen.cluster)?,
             plain: at("plain", listen.plain)?,
+            sentinel: settings.sentinel_socket.map(|address| at("sentinel", address)).transpose()?,
             namespaces: namespace_sockets
                 .iter()
                 .map(|(_, address)| at("namespace", *address))

@@ -14,6 +14,7 @@ pub struct Listeners {
     pub(crate) peer: TcpListener,
     pub(crate) cluster: TcpListener,
     pub(crate) plain: TcpListener,
+    pub(crate) sentinel: Option<TcpListener>,
     pub(crate) namespaces: Vec<TcpListener>,
 }
 
@@ -35,6 +36,7 @@ impl Listeners {
         }
         let mut for_clients = vec![(self.cluster, Port::Cluster), (self.plain, Port::Plain)];
         for_clients.extend(self.namespaces.into_iter().zip((0..).map(Port::Namespace)));
+        for_clients.extend(self.sentinel.map(|listener| (listener, Port::Sentinel)));
         if let Some(tls) = shared.tls.clone() {
             spawn_local(redis::accept_with_tls(Arc::clone(&shared), tls, for_clients));
             return;

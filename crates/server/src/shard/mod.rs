@@ -21,6 +21,7 @@ use crate::{
     peer::{Links, LinksRef},
     redis::{Clients, ClientsRef, pubsub_loop, watch_loop},
     sched_policy::ThreadPolicy,
+    sentinel::MasterMonitor,
     shared::{ConnectionId, Shared},
     transport::Ring,
 };
@@ -52,6 +53,7 @@ struct ShardThread {
     io: RefCell<SocketIo>,
     ticker: RefCell<Ticker>,
     gossip: RefCell<GossipHost>,
+    masters: RefCell<MasterMonitor>,
 }
 
 /// What the thread needs to read and write its sockets in batches.
@@ -71,6 +73,7 @@ struct EventLoop<'a> {
     io: RefMut<'a, SocketIo>,
     ticker: RefMut<'a, Ticker>,
     gossip: RefMut<'a, GossipHost>,
+    masters: &'a RefCell<MasterMonitor>,
 }
 
 impl ShardThread {
@@ -89,6 +92,7 @@ impl ShardThread {
             io: RefCell::new(io),
             ticker: RefCell::new(ticker),
             gossip: RefCell::new(GossipHost::new(shared)),
+            masters: RefCell::new(MasterMonitor::new(shared)),
         }
     }
 
@@ -100,6 +104,7 @@ impl ShardThread {
             io: self.io.borrow_mut(),
             ticker: self.ticker.borrow_mut(),
             gossip: self.gossip.borrow_mut(),
+            masters: &self.masters,
         }
     }
 }

@@ -143,10 +143,9 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Client(socket, port) => redis::welcome(&shard.clients, socket, port),
         ShardMessage::Link(handover) => peer::take_over(&shard.links, *handover),
         ShardMessage::PeerShards => peer::follow(&shard.links),
-        ShardMessage::Stop => {
-            driver().stop();
-            clients().stop(&mut driver());
-        }
+        ShardMessage::Announcement => review_masters(shard),
+        ShardMessage::CutOff { is_new } => clients().on_cut_off(&mut driver(), is_new),
+        ShardMessage::Stop => on_stop(shard),
     }
     if changes_links {
         peer::follow(&shard.links);
@@ -227,7 +226,20 @@ fn with_core(shard: &ShardThread, step: impl FnOnce(&mut Shard)) {
     }
 }
 
+fn review_masters(shard: &ShardThread) {
+    shard.masters.borrow_mut().run(&mut shard.driver.borrow_mut(), true);
+}
+
+fn on_stop(shard: &ShardThread) {
+    // The successor is named first, so that the clients that are sent away find it.
+    review_masters(shard);
+    let mut driver = shard.driver.borrow_mut();
+    driver.stop();
+    shard.clients.borrow_mut().stop(&mut driver);
+}
+
 fn on_policy_changed(shard: &ShardThread) {
+    review_masters(shard);
     follow_settings(shard);
     let (mut driver, mut clients) = (shard.driver.borrow_mut(), shard.clients.borrow_mut());
     clients.follow_policy(&mut driver);

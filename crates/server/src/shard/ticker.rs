@@ -97,6 +97,7 @@ impl EventLoop<'_> {
         self.admit_waiters(true);
         self.gossip.update_routing_map(&self.driver);
         self.publish();
+        self.masters.borrow_mut().run(&mut self.driver, false);
         let rests = self.rests();
         self.ticker.next(rests);
     }

@@ -124,6 +124,10 @@ pub(crate) enum ShardMessage {
     Delivered(Arc<MessageBatch>),
     /// A question or an answer of `PUBSUB` from another server, with the slot of its message.
     PubSubQuery(MemberNumber, Slot, Bytes),
+    /// The announcement of another Sentinel waits for shard 0.
+    Announcement,
+    /// The server is cut off from some keyspaces. `is_new`: from one of them since just now.
+    CutOff { is_new: bool },
     /// An incarnation is durable.
     Incarnation(u32),
     /// The shard may create writes.
@@ -182,6 +186,19 @@ pub(crate) enum Port {
     Plain,
     /// For one namespace, with its index in `namespace_sockets` of the settings.
     Namespace(u16),
+    /// For clients that ask where to connect. It serves no keys.
+    Sentinel,
+}
+
+impl Port {
+    /// The mode that `HELLO` and `INFO` report.
+    pub(crate) fn mode(self) -> &'static str {
+        match self {
+            Port::Cluster => "cluster",
+            Port::Plain | Port::Namespace(_) => "standalone",
+            Port::Sentinel => "sentinel",
+        }
+    }
 }
 
 /// For a count of live keys: the members to ask, each with ranges of slots.

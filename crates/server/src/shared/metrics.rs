@@ -158,6 +158,8 @@ pub(crate) struct ShardMetrics {
     pub(crate) writes: Histogram,
     pub(crate) clients: Counter,
     pub(crate) slow_clients: Counter,
+    pub(crate) cut_off_clients: Counter,
+    pub(crate) sentinel_switches: Counter,
     /// Connections that wait in a blocking pop.
     pub(crate) blocked_pops: Counter,
     /// Pops of clients that had gone, by whether their elements were pushed back.

@@ -51,6 +51,7 @@ pub(crate) mod runs;
 pub(crate) mod scaling;
 mod scripts;
 pub(crate) mod secrets;
+pub(crate) mod sentinel;
 mod slow_log;
 pub(crate) mod space_events;
 mod topology;
@@ -160,6 +161,7 @@ pub(crate) struct Shared {
     pub(crate) audit: audit::Audit,
     pub(crate) policy: policy::PolicyCopy,
     pub(crate) pubsub: pubsub::PubSub,
+    pub(crate) sentinel: sentinel::SentinelBoard,
     topology: Published<Option<Arc<Topology>>>,
     maps: AtomicU64,
     membership: Published<Arc<MembershipView>>,
@@ -246,6 +248,7 @@ impl Shared {
             logins: logins::Logins::new(&settings),
             audit: audit::Audit::default(),
             pubsub: pubsub::PubSub::default(),
+            sentinel: Default::default(),
             topology: Published::default(),
             maps: AtomicU64::new(0),
             membership: Published::default(),

@@ -34,6 +34,8 @@ pub(crate) const ANSWER: u8 = 2;
 const NAMESPACE: u8 = 3;
 /// The source of a script follows.
 pub(crate) const SCRIPT: u8 = 4;
+/// What a Sentinel tells the others.
+pub(crate) const ANNOUNCEMENT: u8 = 5;
 
 /// A message between servers for the keyspace to which it belongs.
 pub(crate) fn with_namespace(namespace: Option<Namespace>, message: &[u8]) -> Vec<u8> {
@@ -60,6 +62,11 @@ pub(crate) fn on_peer_message(
     match split_namespace(&bytes) {
         Some((namespace, batch @ [BATCH, ..])) => return post_foreign(shared, namespace, from, cell, batch),
         Some((namespace, [SCRIPT, text @ ..])) => shared.admin.scripts.on_shared(namespace, text),
+        Some((None, [ANNOUNCEMENT, ..])) => {
+            if shared.settings.sentinel_socket.is_some() && shared.sentinel.receive(from, &bytes) {
+                shared.mailboxes[0].post(ShardMessage::Announcement);
+            }
+        }
         Some(_) => shared.mailboxes[usize::from(shard)].post(ShardMessage::PubSubQuery(from, cell, bytes)),
         None => return false,
     }
@@ -208,6 +215,12 @@ pub(crate) fn post_own(shared: &Shared, bytes: Bytes, publishers: Publishers) {
     let (namespace, batch) = split_namespace(&bytes).expect("this shard has encoded the batch");
     let (_, messages) = decode(bytes.slice_ref(batch)).expect("this shard has encoded the batch");
     post(shared, namespace, messages, length, Some(publishers));
+}
+
+/// Passes messages of the server itself to its own subscribers.
+pub(crate) fn post_events(shared: &Shared, namespace: Option<Namespace>, messages: Vec<Publication>) {
+    let bytes = messages.iter().map(Publication::encoded_bytes).sum();
+    post(shared, namespace, messages, bytes, None);
 }
 
 /// Passes a batch of another server to the shards with subscribers. `cell` stands for the shard that has sent it. False: the

@@ -6,7 +6,13 @@ use crate::{
     shared::{CLUSTERS_DIFFER, SECRETS_DIFFER, Shared, condition::Condition},
 };
 use clockwise_admin::view::HealthView;
-use clockwise_core::{hlc::Hlc, ids::MemberNumber, limits::SLOTS, request::Need, timekeeper::Standing};
+use clockwise_core::{
+    hlc::Hlc,
+    ids::MemberNumber,
+    limits::{LONG_STEP_MS, SLOTS},
+    request::Need,
+    timekeeper::Standing,
+};
 
 /// The most members that one reason names.
 const NAMED: usize = 5;
@@ -25,6 +31,25 @@ pub(crate) fn live(shared: &Shared) -> Result<(), String> {
 pub(crate) fn ready(shared: &Shared) -> Result<(), String> {
     ready_but_for_policy(shared)?;
     awaited_policy(shared).map_or(Ok(()), Err)
+}
+
+/// Whether a load balancer should send clients here: the server is ready and not cut off. Single slots do not count, because one
+/// without a quorum would take all servers out of service.
+pub(crate) fn serving(shared: &Shared) -> Result<(), String> {
+    ready(shared)?;
+    if !shared.sentinel.cut_off.get().contains(&None) {
+        return Ok(());
+    }
+    let silent = shared.health.peers().into_iter().filter(|peer| !peer.answers).map(|peer| peer.member);
+    let why = unreached(shared, silent).unwrap_or_else(|| "too few of the other servers answer".to_owned());
+    Err(format!("this server is cut off: {why}"))
+}
+
+/// Whether Sentinels may name this server. Unlike readiness, this outlasts the long steps of a busy server.
+pub(crate) fn takes_clients(shared: &Shared) -> bool {
+    !shared.lifecycle.stopping()
+        && (shared.lifecycle.was_ready() || !is_loading(shared))
+        && shards_run(shared, LONG_STEP_MS + SHARD_STALL_MS).is_ok()
 }
 
 /// Whether this server is ready and has all its slots. Readiness also decides who gets requests, so the slots do not count if no
@@ -147,6 +172,7 @@ pub(crate) fn view(shared: &Shared) -> HealthView {
     let changes = shared.record().is_some_and(|record| record.next().is_some());
     HealthView {
         not_ready: ready(shared).err(),
+        not_serving: serving(shared).err(),
         not_safe_to_stop: safe_to_stop(shared).err(),
         slots_without_quorum: reads.as_ref().map_or(0, |shortfall| shortfall.slots),
         slots_without_write_quorum: writes.as_ref().map_or(0, |shortfall| shortfall.slots),

@@ -16,8 +16,8 @@ use capacity::capacity;
 use clockwise_admin::{
     hex::hex,
     view::{
-        DefaultUserView, HintsView, Identified, LoadView, MemberView, MetricsSnapshot, StatusView, WaitView,
-        WeakeningView,
+        DefaultUserView, HintsView, Identified, LoadView, MemberView, MetricsSnapshot, SentinelView,
+        StatusView, WaitView, WeakeningView,
     },
 };
 use clockwise_core::{
@@ -123,6 +123,17 @@ pub(crate) fn status(shared: &Shared) -> StatusView {
         password_file_changed: shared.logins.password_file.has_changed(),
         last_backup_ms: last_backup::time(&shared.settings.data_dir).map(|time| time.as_millis() as u64),
         namespaces: shared.admin.namespace_usage.of_server(&shared.policy.current().namespaces),
+        sentinel: shared.settings.sentinel_socket.map(|_| SentinelView {
+            addresses: shared
+                .sentinel
+                .directory
+                .get()
+                .sentinels
+                .iter()
+                .map(|(at, _)| at.to_string())
+                .collect(),
+            needs_login: shared.settings.sentinel_login,
+        }),
         metrics: MetricsSnapshot {
             resident_bytes: Some(crate::process::memory().resident).filter(|bytes| *bytes > 0),
             ..metrics

@@ -113,6 +113,8 @@ impl Eq for Args {}
 #[derive(Debug)]
 pub struct RequestParser {
     authenticated: bool,
+    /// The most arguments before authentication.
+    stranger_arguments: usize,
     /// Bytes of the buffer that belong to the current command and are parsed.
     at: usize,
     /// Missing arguments of the current command; 0 between commands.
@@ -139,6 +141,7 @@ impl RequestParser {
     pub fn new(authenticated: bool) -> RequestParser {
         RequestParser {
             authenticated,
+            stranger_arguments: UNAUTHENTICATED_ARGUMENTS,
             at: 0,
             missing: 0,
             spans: Spans::new(),
@@ -151,6 +154,11 @@ impl RequestParser {
     pub fn within_memory(self, client_memory_bytes: usize) -> RequestParser {
         let payload_bytes = client_memory_bytes.saturating_add(client_memory_bytes / 32).min(PAYLOAD_BYTES);
         RequestParser { payload_bytes, ..self }
+    }
+
+    /// Allows this many arguments before authentication. The limit on their bytes stays.
+    pub fn allow_stranger_arguments(&mut self, count: usize) {
+        self.stranger_arguments = count;
     }
 
     /// Sets whether the connection is authenticated, which allows large commands.
@@ -182,7 +190,7 @@ impl RequestParser {
                 // A command without arguments is skipped.
                 Some(..=0) => buf.advance(next),
                 Some(count) if count > ARGUMENTS as i64 => return Err(invalid_count()),
-                Some(count) if count > UNAUTHENTICATED_ARGUMENTS as i64 && !self.authenticated => {
+                Some(count) if !self.authenticated && count > self.stranger_arguments as i64 => {
                     return Err(WireError::close("ERR Protocol error: unauthenticated multibulk length"));
                 }
                 Some(count) => (self.missing, self.at) = (count as usize, next),

@@ -15,6 +15,9 @@ spec:
     - { name: cluster, port: 7001, targetPort: cluster }
     - { name: http, port: 8001, targetPort: http }
     - { name: peer, port: 9001, targetPort: peer }
+    {{- if (.Values.sentinel).enabled }}
+    - { name: sentinel, port: 26379, targetPort: sentinel }
+    {{- end }}
 ---
 # Leads clients to the servers that are ready.
 apiVersion: v1
@@ -34,3 +37,6 @@ spec:
     - { name: plain, port: 6001, targetPort: plain }
     - { name: cluster, port: 7001, targetPort: cluster }
     - { name: http, port: 8001, targetPort: http }
+    {{- if (.Values.sentinel).enabled }}
+    - { name: sentinel, port: 26379, targetPort: sentinel }
+    {{- end }}

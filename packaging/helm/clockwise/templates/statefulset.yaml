@@ -74,6 +74,9 @@ spec:
             - { name: CLOCKWISE_TLS_AUTH_CLIENTS, value: {{ quote $tls.authClients }} }
             {{- end }}
             {{- end }}
+            {{- if (.Values.sentinel).enabled }}
+            - { name: CLOCKWISE_SENTINEL_PORT, value: "26379" }
+            {{- end }}
             {{- range $flag, $value := .Values.settings }}
             - name: CLOCKWISE_{{ $flag | upper | replace "-" "_" }}
               {{- /* `quote` alone would write large numbers with an exponent. */}}
@@ -84,6 +87,9 @@ spec:
             - { name: cluster, containerPort: 7001 }
             - { name: http, containerPort: 8001 }
             - { name: peer, containerPort: 9001 }
+            {{- if (.Values.sentinel).enabled }}
+            - { name: sentinel, containerPort: 26379 }
+            {{- end }}
           # This check also passes while the server reads its data, so no startup probe is needed.
           livenessProbe:
             httpGet: { path: /health/live, port: http }

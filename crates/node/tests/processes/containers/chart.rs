@@ -18,6 +18,7 @@ pub fn all_options() -> Value {
         "storage": { "size": "1Ti", "className": "fast" },
         "tls": { "existingSecret": "tls", "authClients": "yes", "clientSecret": "client" },
         "service": { "type": "LoadBalancer", "annotations": { "a": "b" } },
+        "sentinel": { "enabled": true },
         "spreadOverNodes": "preferred",
         "nodeSelector": { "disk": "ssd" },
         "tolerations": [{ "key": "database", "operator": "Exists" }],
@@ -81,6 +82,13 @@ fn the_chart_passes_lint_and_refuses_bad_values() {
     let folder = tempfile::tempdir().unwrap();
     let home = folder.path();
     let all = Manifests::render(home, &all_options());
+    // With `--reuse-values`, an upgrade from an older chart lacks the value.
+    let older = [json!({}), json!({ "sentinel": null })].map(|values| Manifests::render(home, &values));
+    for (kind, component) in [("StatefulSet", "server"), ("Service", "server"), ("Service", "clients")] {
+        let has_sentinel =
+            |manifests: &Manifests| manifests.get(kind, component).to_string().contains("26379");
+        assert!(has_sentinel(&all) && !older.iter().any(has_sentinel), "{kind}");
+    }
     for values in [json!({}), all_options()] {
         output(helm(home, &["lint", "--strict"], &values));
     }

@@ -6,6 +6,7 @@ mod client_certificates;
 mod dates;
 mod renewal;
 mod reports;
+mod sentinel;
 mod tools;
 mod traffic;
 

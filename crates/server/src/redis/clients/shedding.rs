@@ -1,11 +1,11 @@
-//! Closes connections when the server is full.
+//! Closes connections when the server is full or cut off.
 
 use super::table::Clients;
 use crate::{
     driver::Driver,
     limits::UNAUTHENTICATED_KEEP_MS,
-    redis::connection::{Connection, TOO_MANY},
-    shared::clock::wall_ms,
+    redis::connection::{ClosedKeyspaces, Connection, TOO_MANY},
+    shared::{Port, clock::wall_ms},
 };
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -13,6 +13,21 @@ use std::sync::atomic::Ordering::Relaxed;
 const KEEP_MS: u64 = 5_000;
 
 impl Clients {
+    /// Sends clients to other servers. Subscribers of the Sentinel port would miss a switch, and are closed once.
+    pub(crate) fn on_cut_off(&mut self, driver: &mut Driver, is_new: bool) {
+        let Some(closed) = ClosedKeyspaces::now(&driver.shared) else { return };
+        let leaves = |client: &Connection| {
+            !client.broken
+                && (closed.include(client)
+                    || is_new && client.port == Port::Sentinel && client.is_subscribed())
+        };
+        let leaving: Vec<_> =
+            self.iter().filter(|(_, client)| leaves(client)).map(|(connection, _)| connection).collect();
+        for connection in leaving {
+            self.with(driver, connection, |handler| handler.send_away());
+        }
+    }
+
     /// Called once a second. If clients were refused since the last call, ends the connections of this shard that have
     /// not authenticated for a while.
     pub(super) fn evict_unauthenticated(&mut self, driver: &mut Driver) {

@@ -8,7 +8,7 @@ use crate::{
         connection::{Connection, Queues, ReadBatcher},
         requests::{Handler, blocking},
     },
-    shared::{ConnectionId, RequestDefaults},
+    shared::{ConnectionId, Port, RequestDefaults},
     transport::{Output, WriteResult},
 };
 use clockwise_commands::{Failure, Metric};
@@ -148,6 +148,10 @@ impl Clients {
         let reply = Reply::Error(Failure::Rejected(Rejected::NotReady).text().into());
         for connection in self.connections.keys() {
             let client = self.connections.get_mut(connection).expect("it was just listed");
+            // It has yet to hear of the successor.
+            if client.port == Port::Sentinel {
+                continue;
+            }
             client.begun_before_stop = client.last_begun();
             client.wake();
             self.with(driver, connection, |handler| match handler.client.session.database.namespace() {

@@ -4,6 +4,7 @@ pub(super) mod access;
 mod audit;
 mod audited;
 mod cork;
+mod cut_off;
 mod held;
 mod listing;
 mod output;
@@ -19,6 +20,7 @@ mod state;
 mod wait;
 
 pub(super) use access::Clearance;
+pub(super) use cut_off::ClosedKeyspaces;
 pub(super) use held::Held;
 pub(super) use output::render_replies;
 pub(super) use pending::{ClientList, Pending, PendingWork, Ready, Rendered, outcome_bytes};

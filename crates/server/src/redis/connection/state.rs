@@ -32,7 +32,10 @@ use crate::{
         routing::{ClientMap, RoutedClient},
         session::{DueTransaction, Session, Tenancy},
     },
-    shared::{ClientDescription, ClientMemory, Port, Seq, Shared, logins::LoginTurn, map_fetches::Program},
+    shared::{
+        ClientDescription, ClientMemory, Port, Seq, Shared, logins::LoginTurn, map_fetches::Program,
+        sentinel::event_namespace,
+    },
     transport::{Output, Transport},
 };
 use clockwise_commands::{Call, Weakening};
@@ -169,7 +172,11 @@ impl Connection {
     /// Moves the connection into the namespace of its login. Call this after every change of the login.
     pub(crate) fn follow_namespace(&mut self, shared: &Shared) {
         let tenancy = self.session.login.tenancy();
-        self.session.database = self.session.database.within(tenancy.and_then(Tenancy::namespace));
+        let namespace = match self.accepted_on {
+            Port::Sentinel => event_namespace(),
+            _ => tenancy.and_then(Tenancy::namespace),
+        };
+        self.session.database = self.session.database.within(namespace);
         let port = if tenancy.is_some() { Port::Plain } else { self.accepted_on };
         if std::mem::replace(&mut self.port, port) != port {
             self.map = (port == Port::Cluster).then(|| ClientMap::new(shared.map_number()));

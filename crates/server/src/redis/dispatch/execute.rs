@@ -14,6 +14,7 @@ use crate::{
         requests::{Handler, blocking, held},
         session::{lacking_level, lacking_sizes, protocol_level, random_cursor},
     },
+    shared::Port,
 };
 use clockwise_commands::{
     Call, ClusterCommand, Command, ConnectionCommand, Cursor, Expiry, Flag, KeyspaceCommand, Metric,
@@ -143,7 +144,7 @@ impl Handler<'_> {
         {
             return Step::Wait(call);
         }
-        if !self.client.session.login.is_authenticated() && !call.needs_no_authentication() {
+        if !self.client.session.login.is_admitted() && !call.needs_no_authentication() {
             self.reply(|writer| writer.error(NOT_AUTHENTICATED));
             return Step::Taken;
         }
@@ -370,7 +371,8 @@ impl Handler<'_> {
     pub(crate) fn is_paused(&mut self, command: &Command) -> bool {
         let is_write = self.metric.is_write() || command.publishes();
         let holds = !matches!(command, Command::Connection(ConnectionCommand::Client(_)))
-            && self.driver.shared.admin.pause.holds(is_write, self.driver.reading.now.mono_ms);
+            && self.driver.shared.admin.pause.holds(is_write, self.driver.reading.now.mono_ms)
+            && self.client.port != Port::Sentinel;
         if holds {
             self.queues.paused.push(self.connection);
         }
@@ -405,10 +407,15 @@ impl Handler<'_> {
                 self.reply(|writer| writer.ok());
             }
             ConnectionCommand::Hello(hello) => {
-                self.run_local(|client, driver| client::hello(hello, client, driver))
+                self.run_local(|client, driver| client::hello(hello, client, driver));
+                self.leave_if_cut_off();
             }
-            ConnectionCommand::Auth { user, password } => self
-                .run_local(|client, driver| authentication::auth(user.as_deref(), &password, client, driver)),
+            ConnectionCommand::Auth { user, password } => {
+                self.run_local(|client, driver| {
+                    authentication::auth(user.as_deref(), &password, client, driver)
+                });
+                self.leave_if_cut_off();
+            }
             ConnectionCommand::Prove(proof) => {
                 self.run_local(|client, driver| prove::run(proof.as_deref(), client, driver))
             }

@@ -4,5 +4,6 @@ mod execute;
 mod fast_path;
 mod keyless;
 mod pipeline;
+mod sentinel;
 
 pub(super) use pipeline::{NextStep, Turn, prefetch_keys, run_commands};

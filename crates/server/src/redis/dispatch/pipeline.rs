@@ -1,6 +1,6 @@
 //! Parses the input of a connection and executes its commands, until one must wait or it is the turn of other connections.
 
-use super::execute::Step;
+use super::{execute::Step, sentinel};
 use crate::{
     driver::Driver,
     limits::{
@@ -12,9 +12,12 @@ use crate::{
         requests::Handler,
         session::environment,
     },
+    shared::Port,
 };
 use bytes::{Buf, Bytes, BytesMut};
-use clockwise_commands::{Call, Command, ConnectionCommand, ExecStep, Flag, Metric, limits::ChangeLimits};
+use clockwise_commands::{
+    Call, Command, ConnectionCommand, ExecStep, Flag, Metric, limits::ChangeLimits, resolve,
+};
 use clockwise_core::{
     key::{self, Database},
     shard::Rmw,
@@ -196,6 +199,9 @@ pub(crate) fn run_commands(
 #[inline(always)]
 fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Option<WireError>> {
     if !handler.client.session.login.is_unrestricted() {
+        if handler.client.port == Port::Sentinel {
+            return parse_for_sentinel(handler, args);
+        }
         check_rights(handler, args)?;
     }
     // As in Redis, a transaction that subscribes runs to its end.
@@ -216,6 +222,20 @@ fn check_and_parse(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Optio
         check_rights(handler, args)?;
     }
     Ok(call)
+}
+
+#[cold]
+fn parse_for_sentinel(handler: &mut Handler<'_>, args: &Args) -> Result<Call, Option<WireError>> {
+    // A login must wait for the current policy.
+    if resolve(args).is_ok_and(|spec| spec.has_flag(Flag::NoAuth)) {
+        check_rights(handler, args)?;
+    }
+    handler.pubsub(|it| it.check_command(args))?;
+    // The reply is made here, and must not grow old or take memory while the client reads nothing.
+    if !may_reply(handler) {
+        return Err(None);
+    }
+    Ok(sentinel::parse(args, handler.client, &handler.driver.shared)?)
 }
 
 #[inline(never)]

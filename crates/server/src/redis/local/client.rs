@@ -7,7 +7,7 @@ use crate::{
         connection::Connection,
         session::{Session, Silence},
     },
-    shared::{Port, Purpose},
+    shared::Purpose,
 };
 use clockwise_commands::{ClientCommand, Hello, HelloReply, ReplyMode, SessionChange};
 use clockwise_core::request::{Level, Rejected};
@@ -19,7 +19,7 @@ pub(crate) fn hello(hello: Hello, client: &mut Connection, driver: &Driver) -> L
         return LocalReply::error(text);
     }
     let session = &mut client.session;
-    if !session.login.is_authenticated() {
+    if !session.login.is_admitted() {
         return LocalReply::error(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO \
                  <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP \
@@ -30,7 +30,7 @@ pub(crate) fn hello(hello: Hello, client: &mut Connection, driver: &Driver) -> L
     if let Some(name) = hello.name {
         session.name = name.to_vec();
     }
-    let reply = HelloReply { id: client.id, cluster: client.port == Port::Cluster };
+    let reply = HelloReply { id: client.id, mode: client.port.mode() };
     LocalReply::with(move |writer| reply.write(writer))
 }
 

@@ -124,8 +124,8 @@ impl PubSubClient<'_> {
         let (user, subscriptions) = (login.user(), &subscriber.subscriptions);
         let keeps_rights = Arc::ptr_eq(user, &subscriber.user)
             || user.has_channels_of(&subscriber.user)
-            || subscriptions.all(|topic, name| user.may_use_channel(topic, name));
-        if subscriptions.is_empty() || keeps_rights && login.is_authenticated() {
+            || subscriptions.all(|topic, name| login.may_subscribe(topic, name));
+        if subscriptions.is_empty() || keeps_rights && login.is_admitted() {
             subscriber.user = Arc::clone(user);
         } else {
             self.close("its user has lost the right to a channel");

@@ -100,7 +100,7 @@ impl PubSubClient<'_> {
     /// Subscribes to one name. False: the command ends here, perhaps with an error in `reply`.
     fn subscribe_name(&mut self, topic: Topic, name: &[u8], reply: &mut ReplyWriter<'_>) -> bool {
         // The rights may have changed since the command was checked.
-        if !self.session.login.user().may_use_channel(topic, name) {
+        if !self.session.login.may_subscribe(topic, name) {
             self.close("its user has lost the right to a channel");
             return false;
         }

@@ -4,7 +4,7 @@ use crate::{
     driver::{Admission, Driver, ReplySize, RequestPart, Requester, WriteIntent},
     limits::CONNECTION_REPLY_BYTES,
     redis::{
-        connection::{Connection, Pending, PendingWork, Queues, Ready, render_replies},
+        connection::{ClosedKeyspaces, Connection, Pending, PendingWork, Queues, Ready, render_replies},
         pubsub::{PubSubClient, SocketEffects},
         session::{check_level, lacking_level},
     },
@@ -195,6 +195,20 @@ impl Handler<'_> {
             // Replies may have waited for space in the output, and further commands may have waited for those replies.
             self.mark_dirty();
         }
+    }
+
+    /// Closes the connection if the server is cut off from its keyspace.
+    pub(crate) fn leave_if_cut_off(&mut self) {
+        if ClosedKeyspaces::now(&self.driver.shared).is_some_and(|closed| closed.include(self.client)) {
+            self.send_away();
+        }
+    }
+
+    /// Closes without an error: software for one Redis connects again after a close, but may exit after an error.
+    pub(crate) fn send_away(&mut self) {
+        self.driver.metrics.cut_off_clients.one();
+        self.client.held.kill();
+        self.disconnect();
     }
 
     /// Closes a connection with an error in place of its next reply. Replies that are not rendered yet are dropped. If

@@ -27,6 +27,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+/// The most arguments on the Sentinel port before a login. Libraries subscribe to a dozen events with one command.
+const SENTINEL_ARGUMENTS: usize = 64;
 const NO_TLS: &str = "ERR this port does not speak TLS: the server has no --tls-cert-file";
 
 /// Whether a client has begun a TLS handshake in place of a command. The parser would wait for the end of the line.
@@ -92,6 +94,7 @@ impl ConnectionTask {
     }
 
     async fn serve(self, mut input: ClientInput, _plain_client: Option<PlainClient>) {
+        self.with(|handler| handler.leave_if_cut_off());
         self.execute_all(&mut input).await;
         self.with(blocking::abandon);
         self.with(|handler| handler.pubsub(|it| it.leave()));
@@ -122,6 +125,9 @@ impl ConnectionTask {
         let mut is_authenticated = self.with(|handler| handler.client.session.login.is_authenticated());
         let client_memory_bytes = self.shard.driver.borrow().shared.client_memory.most;
         let mut parser = RequestParser::new(is_authenticated).within_memory(client_memory_bytes);
+        if self.with(|handler| handler.client.port == Port::Sentinel) {
+            parser.allow_stranger_arguments(SENTINEL_ARGUMENTS);
+        }
         let (mut held, mut owed) = (None, Duration::ZERO);
         let (mut unauthenticated_commands, mut read_bytes, mut prefetched) = (0, 0, 0);
         loop {

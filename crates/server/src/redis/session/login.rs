@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_admin::view::Traffic;
-use clockwise_commands::{KeyFilter, find};
+use clockwise_commands::{KeyFilter, Topic, find};
 use clockwise_core::key::Database;
 use clockwise_policy::{ClusterPolicy, KeyAccess, User};
 use clockwise_wire::resp::Args;
@@ -66,6 +66,10 @@ pub(crate) struct Login {
     proof: Proof,
     /// `None`: the sharded keyspace.
     tenancy: Option<Box<Tenancy>>,
+    /// At the Sentinel port a login gives neither keys nor a namespace, and the user's rules do not matter.
+    is_at_sentinel: bool,
+    /// The port answers without a login, within the limits for strangers.
+    admits_strangers: bool,
     address: IpAddr,
     /// The name in the client's certificate, while an outdated policy lacks such a user.
     certificate_name: Option<Box<str>>,
@@ -100,6 +104,8 @@ impl Login {
             user,
             proof: if is_open { Proof::Implicit } else { Proof::None },
             tenancy: None,
+            is_at_sentinel: port == Port::Sentinel,
+            admits_strangers: port == Port::Sentinel && !shared.settings.sentinel_login,
             address,
             certificate_name: None,
             seen,
@@ -114,6 +120,9 @@ impl Login {
             script_rights: None,
         };
         login.derive(is_open);
+        if login.is_at_sentinel && !login.admits_strangers {
+            login.require_credentials();
+        }
         if let Port::Namespace(index) = port {
             let (name, _) = &shared.settings.namespace_sockets[usize::from(index)];
             login.tenancy = Some(Box::new(Tenancy::new(name, Entrance::Port, &policy, shared)));
@@ -182,7 +191,7 @@ impl Login {
     /// Makes the connection a user whose password or certificate was checked just now.
     pub(crate) fn log_in(&mut self, user: Arc<User>, policy: &ClusterPolicy, shared: &Shared) {
         assert!(self.may_become(&user), "the caller has checked the namespace");
-        if !self.is_confined() {
+        if !self.is_confined() && !self.is_at_sentinel {
             self.tenancy =
                 user.namespace().map(|name| Box::new(Tenancy::new(name, Entrance::Login, policy, shared)));
         }
@@ -275,8 +284,11 @@ impl Login {
     }
 
     fn derive(&mut self, is_authenticated: bool) {
-        let (user, is_ready) =
-            (&self.user, is_authenticated && !self.awaits_policy() && self.namespace_error().is_none());
+        let user = &self.user;
+        let is_ready = is_authenticated
+            && !self.is_at_sentinel
+            && !self.awaits_policy()
+            && self.namespace_error().is_none();
         let may = |name: &[u8]| is_ready && find(name).is_some_and(|spec| user.check_command(spec).is_ok());
         (self.may_get, self.may_set) = (may(b"get"), may(b"set"));
         self.is_authenticated = is_authenticated;
@@ -306,6 +318,16 @@ impl Login {
     #[inline]
     pub(crate) fn is_authenticated(&self) -> bool {
         self.is_authenticated
+    }
+
+    /// Whether the connection may send the commands of its port.
+    #[inline]
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.is_authenticated || self.admits_strangers
+    }
+
+    pub(crate) fn may_subscribe(&self, topic: Topic, name: &[u8]) -> bool {
+        self.is_at_sentinel || self.user.may_use_channel(topic, name)
     }
 
     /// Whether no command needs a check, except for its channels.

@@ -89,10 +89,8 @@ fn push_section(
 
 fn server(driver: &Driver, port: Port) -> Lines {
     let settings = &driver.shared.settings;
-    let (mode, port) = match port {
-        Port::Cluster => ("cluster", settings.listen.cluster.port()),
-        Port::Plain | Port::Namespace(_) => ("standalone", settings.listen.plain.port()),
-    };
+    let socket = if port == Port::Cluster { settings.listen.cluster } else { settings.listen.plain };
+    let (mode, port) = (port.mode(), socket.port());
     let uptime_s = driver.reading.now.mono_ms / 1000;
     vec![
         ("redis_version", REDIS_VERSION.to_owned()),

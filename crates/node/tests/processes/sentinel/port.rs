@@ -1,0 +1,84 @@
+//! The commands, logins and limits of the Sentinel port.
+
+use super::{agreed, app_port, named, sentinel_port, sentinels, words};
+use crate::harness::{Client, add_namespace, finish, wait_until};
+use std::io::Write;
+
+/// Sends each command, and looks for a part of its reply. The form is `command => part; …`.
+#[track_caller]
+fn expect(client: &mut Client, dialogue: &str) {
+    for (command, part) in dialogue.split("; ").map(|step| step.split_once(" => ").unwrap()) {
+        let reply = words(&client.say(command));
+        assert!(reply.contains(part), "{command}: {reply}");
+    }
+}
+
+#[test]
+fn the_port_names_masters_and_serves_nothing_else() {
+    let cluster = sentinels(1, &[]);
+    let (port, mut app) = (sentinel_port(&cluster, 0), add_namespace(cluster.plain(0), "app"));
+    agreed(&cluster, &[0]);
+    let added = finish(["namespace", "add", "jobs", "--server", &cluster.cluster(0).to_string()]).out;
+    assert!(added.contains(&format!("{port} (no login)")) && added.contains("master name: jobs"), "{added}");
+    wait_until("the new namespace is named", || named(&cluster, 0, "jobs") == Some(cluster.plain(0)));
+    assert_eq!(
+        ["mymaster", "default", "other"].map(|name| named(&cluster, 0, name)),
+        [Some(app_port(&cluster, 0)), Some(cluster.plain(0)), None]
+    );
+    let mut client = Client::connect(port);
+    for login in ["PING => PONG", "AUTH app cwns_app => OK", "RESET => RESET"] {
+        expect(&mut client, login);
+        for command in
+            ["GET k", "SET k v", "PUBLISH +switch-master x", "MULTI", "CLIENT LIST", "CW.STATUS", "CW.PROVE"]
+        {
+            expect(&mut client, &format!("{command} => on the Sentinel port"));
+        }
+    }
+    expect(
+        &mut client,
+        "ROLE => sentinel app default jobs mymaster; INFO => redis_mode:sentinel; SENTINEL masters => name jobs ip 127.0.0.1; \
+         SENTINEL => wrong number; SENTINEL master => wrong number; SENTINEL master x => No such master; SENTINEL x => unknown subcommand; \
+         SENTINEL failover app => changes nothing; SENTINEL ckquorum app => OK 1; HELLO 3 => mode=sentinel; PSUBSCRIBE * => psubscribe",
+    );
+    expect(&mut app, "PUBLISH +switch-master x => 0");
+    expect(
+        &mut Client::connect(cluster.plain(0)),
+        "PUBLISH +switch-master x => 0; SENTINEL masters => unknown command",
+    );
+    expect(&mut client, "SENTINEL master app => flags=master");
+}
+
+#[test]
+fn strangers_get_answers_within_small_limits() {
+    let cluster = sentinels(1, &[]);
+    expect(&mut Client::connect(cluster.plain(0)), "ACL SETUSER default >secret resetchannels => OK");
+    let connect = || Client::connect(sentinel_port(&cluster, 0));
+    for input in ["*65\r\n", "*1\r\n$100000\r\n", "*1\r\n:1\r\n", "*x\r\n"] {
+        let mut client = connect();
+        client.stream.write_all(input.as_bytes()).unwrap();
+        assert!(words(&client.reply()).starts_with("ERR Protocol error"), "{input}");
+        assert_eq!(client.try_reply(), None);
+    }
+    let mut client = connect();
+    expect(
+        &mut client,
+        "HELLO 2 => sentinel; CLIENT SETINFO lib-name x => OK; ROLE => sentinel; SUBSCRIBE a b c d e f g h i j k l m => a 1",
+    );
+    assert_eq!((0..12).map(|_| words(&client.reply())).collect::<Vec<_>>()[11], "subscribe m 13");
+    expect(&mut client, "PING => pong; SENTINEL masters => Can't execute");
+    assert!((0..100).any(|at| words(&client.say(&format!("SUBSCRIBE {at:01000}"))).contains("too many subscriptions")));
+}
+
+#[test]
+fn a_login_can_be_demanded_and_a_failed_one_is_logged() {
+    let cluster = sentinels(1, &["--sentinel-login", "true"]);
+    add_namespace(cluster.plain(0), "app");
+    let mut client = Client::connect(sentinel_port(&cluster, 0));
+    expect(
+        &mut client,
+        "SENTINEL masters => NOAUTH; INFO => NOAUTH; SUBSCRIBE a => NOAUTH; HELLO 3 => NOAUTH; AUTH app wrong => WRONGPASS; \
+         AUTH cwns_app => OK; ROLE => sentinel; RESET => RESET; ROLE => NOAUTH; HELLO 3 AUTH app cwns_app => mode=sentinel",
+    );
+    expect(&mut Client::connect(cluster.plain(0)), "ACL LOG => username app; CW.NAMESPACE REMOVE app => OK");
+    assert_eq!(client.try_reply(), None, "its user is gone");
+}

@@ -1,0 +1,45 @@
+//! Which connections a server closes while it is cut off. Those of operators stay: they are needed most at that time.
+
+use super::state::Connection;
+use crate::{
+    redis::session::Session,
+    shared::{Port, Shared},
+};
+use clockwise_commands::{Flag, Group, find};
+use clockwise_core::{key::Namespace, request::Need};
+use std::{collections::BTreeSet, sync::Arc};
+
+/// The keyspaces whose clients should go to another server.
+pub(crate) struct ClosedKeyspaces(Arc<BTreeSet<Option<Namespace>>>);
+
+impl ClosedKeyspaces {
+    /// `None` if the server closes no connections.
+    pub(crate) fn now(shared: &Shared) -> Option<ClosedKeyspaces> {
+        shared.settings.closes_when_cut_off().then(|| ClosedKeyspaces(shared.sentinel.cut_off.get()))
+    }
+
+    pub(crate) fn include(&self, client: &Connection) -> bool {
+        let session = &client.session;
+        match session.database.namespace() {
+            keyspace if !self.0.contains(&keyspace) => false,
+            Some(_) => session.login.is_confined(),
+            None => client.port == Port::Plain && uses_data(client) && !works_in_minority(session),
+        }
+    }
+}
+
+fn uses_data(client: &Connection) -> bool {
+    client.is_subscribed()
+        || find(client.last_command.as_bytes()).is_some_and(|spec| {
+            spec.has_flag(Flag::Write)
+                || spec.has_flag(Flag::ReadOnly)
+                || matches!(spec.group, Group::Scripting | Group::Transactions | Group::PubSub)
+        })
+}
+
+/// Whether the levels were chosen so that the client can go on during a partition.
+fn works_in_minority(session: &Session) -> bool {
+    [session.read, session.write]
+        .iter()
+        .all(|level| matches!(level.need, Need::One | Need::Count(1) | Need::LocalQuorum))
+}

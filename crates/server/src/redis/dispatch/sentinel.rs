@@ -1,0 +1,55 @@
+//! Checks and parses the commands of the Sentinel port. No other command gets past this module, whatever the user may do elsewhere.
+
+use crate::{
+    redis::{connection::Connection, render::SentinelReplies},
+    shared::Shared,
+};
+use clockwise_commands::{Call, Command, PubSubCommand, SENTINEL, SentinelQuery, resolve};
+use clockwise_core::key::Database;
+use clockwise_wire::{
+    error::{NOT_AUTHENTICATED, WireError},
+    resp::Args,
+};
+
+/// The commands that work as on the other ports.
+const COMMON: &str = "auth client|getname client|id client|info client|setinfo client|setname echo hello ping psubscribe punsubscribe \
+                      quit reset subscribe unsubscribe";
+/// The most memory for the subscriptions of one connection, which may be a stranger's.
+const SUBSCRIPTIONS_BYTES: usize = 64 * 1024;
+
+pub(super) fn parse(args: &Args, client: &Connection, shared: &Shared) -> Result<Call, WireError> {
+    let is_sentinel = args.get(0).is_some_and(|name| name.eq_ignore_ascii_case(b"sentinel"));
+    let spec = if is_sentinel { &SENTINEL } else { resolve(args)? };
+    let (replies, subscriber) = (SentinelReplies::new(shared), client.subscriber.as_ref());
+    let reply = match spec.name {
+        name if COMMON.split(' ').any(|common| common == name) => {
+            let call = Call::parse_in(args, Database::ZERO)?;
+            let is_full = subscriber.is_some_and(|it| it.memory_bytes() > SUBSCRIPTIONS_BYTES);
+            return match call.command {
+                Command::PubSub(PubSubCommand::Subscribe(..)) if is_full => {
+                    Err(WireError::answer("ERR too many subscriptions for a connection to the Sentinel port"))
+                }
+                _ => Ok(call),
+            };
+        }
+        _ if !client.session.login.is_admitted() => return Err(WireError::answer(NOT_AUTHENTICATED)),
+        _ if subscriber.is_some_and(|it| it.is_restricted(client.session.protocol)) => {
+            return Err(WireError::answer("ERR Can't execute 'sentinel': a subscriber needs RESP3 for that"));
+        }
+        "sentinel" => {
+            let query = SentinelQuery::parse(args)?;
+            shared.sentinel.note_use();
+            replies.answer(query)
+        }
+        "role" => replies.role(),
+        "info" => replies.info(&args.iter().skip(1).collect::<Vec<_>>()),
+        name => {
+            let text = format!(
+                "ERR unknown command '{name}' on the Sentinel port: SENTINEL GET-MASTER-ADDR-BY-NAME names the port for data"
+            );
+            return Err(WireError::Answer(text.into()));
+        }
+    };
+    // The row of `INFO` would make the reply wait as a barrier.
+    Ok(Call { spec: &SENTINEL, command: Command::Reply(reply) })
+}

@@ -1,0 +1,214 @@
+//! Chooses the master of each keyspace, and keeps it while it works (rule R85). No I/O.
+
+use super::{
+    announcement::{Announcement, ITEMS, Nomination, Nominations},
+    reach::Majority,
+};
+use clockwise_core::ids::MemberNumber;
+use std::collections::BTreeMap;
+
+/// How long a master that still answers may seem unfit, in milliseconds. Its next announcement may be on the way. Also the least
+/// time between two switches by one server, so that servers that disagree do not flood each other.
+const DOUBT_MS: u64 = 500;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Fitness {
+    Works,
+    /// This server does not reach it, but a majority does.
+    WorksForOthers,
+    Doubtful,
+    Failed,
+}
+
+/// What this server knows about the possible masters of one keyspace.
+pub(super) struct Nominees<'a> {
+    pub(super) own: &'a Announcement,
+    /// Of all Sentinels, with this server.
+    pub(super) announcements: &'a BTreeMap<MemberNumber, Announcement>,
+    pub(super) majority: &'a Majority<'a>,
+    /// The master of the slot in the routing map.
+    pub(super) usual: Option<MemberNumber>,
+    /// Only a server with a port for this namespace will do.
+    pub(super) needed_port: Option<&'a str>,
+}
+
+impl Nominees<'_> {
+    fn fitness(&self, member: MemberNumber) -> Fitness {
+        let reaches = |from: &Announcement, to| !from.unreached.contains(&to);
+        if !reaches(self.own, member) {
+            let vouches = |other| {
+                reaches(self.own, other)
+                    && self.announcements.get(&other).is_some_and(|it| reaches(it, member))
+            };
+            let is_reached = self.majority.is_met(|other| other == member || vouches(other))
+                && self.majority.members.iter().any(|other| vouches(*other));
+            return if is_reached { Fitness::WorksForOthers } else { Fitness::Failed };
+        }
+        match self.announcements.get(&member) {
+            Some(it) if !it.takes_clients => Fitness::Failed,
+            Some(it) if self.needed_port.is_some_and(|name| !it.namespace_ports.contains_key(name)) => {
+                Fitness::Failed
+            }
+            Some(it) if self.majority.is_met(|other| reaches(it, other)) => Fitness::Works,
+            _ => Fitness::Doubtful,
+        }
+    }
+
+    /// Owners come first. Any other server can forward requests to them.
+    fn best(&self, first: Option<MemberNumber>) -> Option<MemberNumber> {
+        let mut all = first.iter().chain(self.majority.members).chain(self.announcements.keys()).copied();
+        all.find(|member| self.fitness(*member) == Fitness::Works)
+    }
+}
+
+/// The nomination of one keyspace. Times are monotonic milliseconds.
+struct Tenure {
+    nomination: Nomination,
+    doubted_ms: Option<u64>,
+    next_switch_ms: u64,
+}
+
+/// The masters that this server knows, by the ids of [`Nominations`].
+#[derive(Default)]
+pub(super) struct MasterChoices(BTreeMap<u32, Tenure>);
+
+impl MasterChoices {
+    /// Takes a nomination unless a greater one is known.
+    pub(super) fn adopt(&mut self, id: u32, nomination: Nomination) {
+        let has_room = self.0.len() < ITEMS;
+        match self.0.get_mut(&id) {
+            Some(known) if known.nomination < nomination => {
+                (known.nomination, known.doubted_ms) = (nomination, None)
+            }
+            None if has_room => {
+                _ = self.0.insert(id, Tenure { nomination, doubted_ms: None, next_switch_ms: 0 })
+            }
+            _ => {}
+        }
+    }
+
+    /// The master of a keyspace of which this server reaches a majority. `is_used`: clients rely on the answer.
+    pub(super) fn choose(
+        &mut self,
+        id: u32,
+        nominees: &Nominees<'_>,
+        is_used: bool,
+        now_ms: u64,
+    ) -> Option<Nomination> {
+        let Some(tenure) = self.0.get_mut(&id) else {
+            let first = Nomination { term: is_used.into(), member: nominees.best(nominees.usual)? };
+            if is_used {
+                self.adopt(id, first);
+            }
+            return Some(first);
+        };
+        let Nomination { term, member } = tenure.nomination;
+        // Not the usual one: routing maps differ just after a failure, and all servers should pick the same successor.
+        let successor = || nominees.best(None);
+        let owns = |member| nominees.majority.members.contains(&member);
+        let fitness = match nominees.fitness(member) {
+            Fitness::Works if !owns(member) && successor().is_some_and(owns) => Fitness::Doubtful,
+            fitness => fitness,
+        };
+        tenure.doubted_ms = (fitness == Fitness::Doubtful).then(|| tenure.doubted_ms.unwrap_or(now_ms));
+        if fitness == Fitness::Failed
+            || tenure.doubted_ms.is_some_and(|since_ms| now_ms >= since_ms + DOUBT_MS)
+        {
+            let member = successor().filter(|_| now_ms >= tenure.next_switch_ms)?;
+            let nomination = Nomination { term: term.saturating_add(1), member };
+            *tenure = Tenure { nomination, doubted_ms: None, next_switch_ms: now_ms + DOUBT_MS };
+        }
+        Some(tenure.nomination)
+    }
+
+    pub(super) fn nominations(&self) -> Nominations {
+        self.0.iter().map(|(id, tenure)| (*id, tenure.nomination)).collect()
+    }
+
+    pub(super) fn retain(&mut self, exists: impl Fn(u32) -> bool) {
+        self.0.retain(|id, _| exists(*id));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Sentinels of which the first three own the keyspace. The second is its usual proposer.
+    struct Sentinels {
+        choices: Vec<MasterChoices>,
+        now_ms: u64,
+    }
+
+    impl Sentinels {
+        fn new(count: usize) -> Sentinels {
+            let mut new =
+                Sentinels { choices: (0..count).map(|_| MasterChoices::default()).collect(), now_ms: 0 };
+            assert_eq!(new.run(1, |_, _| false), vec![Some((1, 1)); count]);
+            new
+        }
+
+        /// Rounds of 100 ms in which some links are broken. Returns the member and the term that each server names.
+        fn run(&mut self, rounds: usize, is_broken: impl Fn(u32, u32) -> bool) -> Vec<Option<(u32, u64)>> {
+            let all = (0..self.choices.len() as u32).map(MemberNumber);
+            let announce = |MemberNumber(a)| Announcement {
+                takes_clients: true,
+                unreached: all.clone().filter(|b| a != b.0 && is_broken(a.min(b.0), a.max(b.0))).collect(),
+                ..Announcement::default()
+            };
+            let announcements: &BTreeMap<_, _> = &all.clone().map(|it| (it, announce(it))).collect();
+            let majority = &Majority { members: &[0, 1, 2].map(MemberNumber), needed: 2, joint: None };
+            let mut named = Vec::new();
+            for _ in 0..rounds {
+                self.now_ms += 100;
+                named.clear();
+                let sent: Vec<_> = self.choices.iter().map(MasterChoices::nominations).collect();
+                for (choices, own) in self.choices.iter_mut().zip(announcements.values()) {
+                    let reaches = |member| !own.unreached.contains(&member);
+                    for (id, it) in all.clone().filter(|it| reaches(*it)).flat_map(|it| &sent[it.0 as usize])
+                    {
+                        choices.adopt(*id, *it);
+                    }
+                    let nominees = Nominees {
+                        own,
+                        announcements,
+                        majority,
+                        usual: Some(MemberNumber(1)),
+                        needed_port: None,
+                    };
+                    let chosen =
+                        majority.is_met(reaches).then(|| choices.choose(7, &nominees, true, self.now_ms));
+                    named.push(chosen.flatten().map(|it| (it.member.0, it.term)));
+                }
+            }
+            named
+        }
+    }
+
+    #[test]
+    fn the_successor_stays_when_the_old_master_returns() {
+        let mut sentinels = Sentinels::new(3);
+        assert_eq!(sentinels.run(1, |a, b| a == 1 || b == 1), [Some((0, 2)), None, Some((0, 2))]);
+        assert_eq!(sentinels.run(20, |_, _| false), [Some((0, 2)); 3]);
+    }
+
+    #[test]
+    fn one_broken_link_or_the_loss_of_another_server_causes_no_switch() {
+        let mut sentinels = Sentinels::new(5);
+        for link in (0..5).flat_map(|b| (0..b).map(move |a| (a, b))) {
+            assert_eq!(sentinels.run(20, |a, b| (a, b) == link), [Some((1, 1)); 5], "{link:?}");
+        }
+        assert_eq!(sentinels.run(20, |a, _| a == 0)[1..], [Some((1, 1)); 4]);
+    }
+
+    #[test]
+    fn any_set_of_broken_links_among_five_servers_ends_in_one_lasting_master() {
+        for links in 0..1 << 10 {
+            let (mut sentinels, is_broken) =
+                (Sentinels::new(5), |a, b| links >> (b * (b - 1) / 2 + a) & 1 == 1);
+            let named = sentinels.run(25, is_broken);
+            assert_eq!(sentinels.run(12, is_broken), named, "{links:b}");
+            assert_eq!(named.iter().flatten().min(), named.iter().flatten().max(), "{links:b}");
+        }
+    }
+}

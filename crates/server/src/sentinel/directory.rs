@@ -1,0 +1,60 @@
+//! Publishes the answers of the Sentinel port, and tells its subscribers what has changed.
+
+use crate::{
+    driver::Driver,
+    shared::{
+        pubsub,
+        sentinel::{Endpoint, MasterDirectory, event_namespace},
+    },
+};
+use clockwise_commands::Publication;
+use std::{collections::BTreeMap, sync::Arc};
+
+/// The master that was last named under each name. It outlasts a time without a master, so that subscribers learn of a switch then.
+#[derive(Default)]
+pub(super) struct DirectoryPublisher(BTreeMap<Arc<str>, Endpoint>);
+
+impl DirectoryPublisher {
+    pub(super) fn publish(&mut self, mut directory: MasterDirectory, driver: &Driver) {
+        let shared = &driver.shared;
+        let aliases = shared.settings.sentinel_aliases.iter();
+        let aliases: Vec<_> = aliases
+            .map(|(alias, name)| {
+                (alias.as_str().into(), directory.masters.get(name.as_str()).cloned().flatten())
+            })
+            .collect();
+        directory.masters.extend(aliases);
+        self.0.retain(|name, _| directory.masters.contains_key(name));
+        let before = shared.sentinel.directory.get();
+        let is_new =
+            |it: &&Endpoint| it.node != shared.node && before.sentinels.iter().all(|(known, _)| known != *it);
+        let joined: Vec<_> = directory.sentinels.iter().map(|(it, _)| it).filter(is_new).collect();
+        let mut events = Vec::new();
+        let mut event = |channel: &'static str, text: String| {
+            events.push(Publication { is_sharded: false, channel: channel.into(), message: text.into() });
+        };
+        let words = |endpoint: &Endpoint| format!("{} {}", endpoint.host, endpoint.port);
+        for (name, new) in
+            directory.masters.iter().filter_map(|(name, it)| Some((name, &it.as_ref()?.endpoint)))
+        {
+            if let Some(old) = self.0.insert(Arc::clone(name), new.clone()).filter(|old| old != new) {
+                tracing::info!(%name, %old, %new, "the Sentinel names another master");
+                driver.metrics.sentinel_switches.one();
+                event("+switch-master", format!("{name} {} {}", words(&old), words(new)));
+                // node-redis does not subscribe to the first event.
+                event("+sdown", format!("slave {old} {} @ {name} {}", words(&old), words(new)));
+            }
+            for other in &joined {
+                event(
+                    "+sentinel",
+                    format!("sentinel {} {} @ {name} {}", other.node, words(other), words(new)),
+                );
+            }
+        }
+        // First the answers, because a subscriber asks as soon as it gets an event.
+        shared.sentinel.directory.set(Arc::new(directory));
+        if !events.is_empty() {
+            pubsub::post_events(shared, event_namespace(), events);
+        }
+    }
+}
