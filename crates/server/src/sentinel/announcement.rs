@@ -65,6 +65,10 @@ impl Announcement {
         })
     }
 
+    pub(super) fn reaches(&self, member: MemberNumber) -> bool {
+        !self.unreached.contains(&member)
+    }
+
     pub(super) fn encode(&self, nominations: &Nominations) -> Bytes {
         let out = &mut HEAD.to_vec();
         put_u64(out, self.process.into());

@@ -14,8 +14,8 @@ const DOUBT_MS: u64 = 500;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fitness {
     Works,
-    /// This server does not reach it, but a majority does.
-    WorksForOthers,
+    /// This server does not reach it, but another one does, and can replace it if necessary.
+    LeftToOthers,
     Doubtful,
     Failed,
 }
@@ -33,23 +33,27 @@ pub(super) struct Nominees<'a> {
 }
 
 impl Nominees<'_> {
+    /// The servers that this one reaches, and that reach `member`.
+    fn witnesses(&self, member: MemberNumber) -> impl Iterator<Item = &Announcement> {
+        let reached = self.announcements.iter().filter(|(other, _)| self.own.reaches(**other));
+        reached.map(|(_, it)| it).filter(move |it| it.reaches(member))
+    }
+
     fn fitness(&self, member: MemberNumber) -> Fitness {
-        let reaches = |from: &Announcement, to| !from.unreached.contains(&to);
-        if !reaches(self.own, member) {
-            let vouches = |other| {
-                reaches(self.own, other)
-                    && self.announcements.get(&other).is_some_and(|it| reaches(it, member))
+        let has_majority = |it: &Announcement| self.majority.is_met(|other| it.reaches(other));
+        if !self.own.reaches(member) {
+            return if self.witnesses(member).any(has_majority) {
+                Fitness::LeftToOthers
+            } else {
+                Fitness::Failed
             };
-            let is_reached = self.majority.is_met(|other| other == member || vouches(other))
-                && self.majority.members.iter().any(|other| vouches(*other));
-            return if is_reached { Fitness::WorksForOthers } else { Fitness::Failed };
         }
         match self.announcements.get(&member) {
             Some(it) if !it.takes_clients => Fitness::Failed,
             Some(it) if self.needed_port.is_some_and(|name| !it.namespace_ports.contains_key(name)) => {
                 Fitness::Failed
             }
-            Some(it) if self.majority.is_met(|other| reaches(it, other)) => Fitness::Works,
+            Some(it) if has_majority(it) => Fitness::Works,
             _ => Fitness::Doubtful,
         }
     }
@@ -114,7 +118,11 @@ impl MasterChoices {
         if fitness == Fitness::Failed
             || tenure.doubted_ms.is_some_and(|since_ms| now_ms >= since_ms + DOUBT_MS)
         {
-            let member = successor().filter(|_| now_ms >= tenure.next_switch_ms)?;
+            // Two servers that own nothing and do not reach each other would take turns for ever.
+            let needs_owner =
+                !owns(member) && !nominees.own.reaches(member) && nominees.witnesses(member).next().is_some();
+            let member = successor()
+                .filter(|next| now_ms >= tenure.next_switch_ms && (owns(*next) || !needs_owner))?;
             let nomination = Nomination { term: term.saturating_add(1), member };
             *tenure = Tenure { nomination, doubted_ms: None, next_switch_ms: now_ms + DOUBT_MS };
         }
@@ -164,7 +172,7 @@ mod tests {
                 named.clear();
                 let sent: Vec<_> = self.choices.iter().map(MasterChoices::nominations).collect();
                 for (choices, own) in self.choices.iter_mut().zip(announcements.values()) {
-                    let reaches = |member| !own.unreached.contains(&member);
+                    let reaches = |member| own.reaches(member);
                     for (id, it) in all.clone().filter(|it| reaches(*it)).flat_map(|it| &sent[it.0 as usize])
                     {
                         choices.adopt(*id, *it);
