@@ -1,4 +1,4 @@
-//! `HSCAN`, `SSCAN` and `ZSCAN`. One call answers all items of an inline collection, as Redis does for small ones.
+//! `HSCAN`, `SSCAN` and `ZSCAN`. One call answers all items of a short collection, as Redis does.
 
 use crate::{
     Draft,
@@ -44,6 +44,9 @@ pub(crate) fn scan(
         };
         match &collection {
             Entries::Inline(items) => items.iter().filter(matches).for_each(&mut answer),
+            Entries::Paged(tree) if cursor == 0 && tree.root().is_short() => {
+                tree.items(0..collection.len())?.filter(matches).for_each(&mut answer)
+            }
             Entries::Paged(tree) => {
                 let items;
                 (items, next) = tree.scan(cursor, count)?;
