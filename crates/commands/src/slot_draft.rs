@@ -83,7 +83,7 @@ pub(crate) struct UsedKeys {
     read_bytes: usize,
     /// ... and the most that one [`SlotDraft::load`] has. These are usually the same values.
     loaded_bytes: usize,
-    overwritten: Vec<Bytes>,
+    overwritten: Vec<(Bytes, Option<Entry>)>,
     trees: KeptTrees,
     /// The change has found a header for each generation from its time up to this one.
     next_generation: u64,
@@ -342,8 +342,8 @@ impl<'a> SlotDraft<'a> {
     }
 
     /// Notes a key for [`View::overwrite`], which must not hear of a change that is aborted later.
-    pub(crate) fn overwrite(&self, key: &Bytes) {
-        self.contents().overwritten.push(key.clone());
+    pub(crate) fn overwrite(&self, key: &Bytes, value: Option<Entry>) {
+        self.contents().overwritten.push((key.clone(), value));
     }
 
     fn check(&self, key: &[u8]) -> Result<(), WireError> {
@@ -378,7 +378,7 @@ impl<'a> SlotDraft<'a> {
     pub fn effects(self) -> Vec<(Bytes, Effect)> {
         let Some(contents) = self.contents.into_inner() else { return Vec::new() };
         assert!(contents.trees.unwritten.is_empty(), "a root is never stored without its pages");
-        contents.overwritten.iter().for_each(|key| self.view.overwrite(key));
+        contents.overwritten.into_iter().for_each(|(key, value)| self.view.overwrite(&key, value));
         let written = contents.used.into_iter().filter(|(_, used)| used.is_written);
         written.map(|(key, used)| (key, used.entry.map_or(Effect::Delete, Effect::Set))).collect()
     }

@@ -86,8 +86,8 @@ pub trait View {
     fn note_time(&self, _us: u64) {}
 
     /// The change stands for a plain write of this key, which may be that of the request. The key gets a write even if its value stays, and
-    /// the write ranks among plain writes by its time (rule R38).
-    fn overwrite(&self, key: &Bytes) {
+    /// the write ranks among plain writes by its time (rule R38). A later command may have replaced `value` since.
+    fn overwrite(&self, key: &Bytes, _value: Option<Entry>) {
         let _needs_batch = self.get(key);
     }
 }

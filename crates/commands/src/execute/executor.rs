@@ -134,7 +134,8 @@ impl<'a> Executor<'a> {
             Change::IfUnchanged { .. } => Ok(ChangeResult::Conflict),
             Change::MoveTo { to, note } => self.move_to(key, &to, note).map(|moved| integer(moved).into()),
             Change::Overwrite { value, expiry } => {
-                self.slot.overwrite(key);
+                let expires_ms = expiry.map(|expiry| expiry.at_ms(self.own.wall_ms()));
+self.slot.overwrite(key, value.clone().map(|value| Entry::string(value, expires_ms)));
                 self.change(key, value.map_or(Change::Delete, |value| Change::set(value, expiry)))
             }
             change => self.on(key, |draft| change_value(change, draft).into()),

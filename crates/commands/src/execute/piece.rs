@@ -19,7 +19,7 @@ struct RecordingView<'a> {
     view: &'a dyn View,
     found: RefCell<BTreeMap<Bytes, Option<Entry>>>,
     /// Passed on only if the piece is applied.
-    overwritten: RefCell<Vec<Bytes>>,
+    overwritten: RefCell<Vec<(Bytes, Option<Entry>)>>,
 }
 
 impl View for RecordingView<'_> {
@@ -39,8 +39,8 @@ impl View for RecordingView<'_> {
         self.view.begin_long_run()
     }
 
-    fn overwrite(&self, key: &Bytes) {
-        self.overwritten.borrow_mut().push(key.clone());
+    fn overwrite(&self, key: &Bytes, value: Option<Entry>) {
+        self.overwritten.borrow_mut().push((key.clone(), value));
     }
 }
 
@@ -91,7 +91,7 @@ pub(super) fn apply(
     if changed.reply.len() + envelope_bytes(report.len()) > most_bytes {
         return refuse(ChangeResult::too_large(change, Exceeded::ReplyBytes(most_bytes).text()));
     }
-    view.overwritten.into_inner().iter().for_each(|key| target.others.overwrite(key));
+    view.overwritten.into_inner().into_iter().for_each(|(key, value)| target.others.overwrite(&key, value));
     Changed { reply: wrap(&report, &changed.reply), unstored_bytes: 0, ..changed }
 }
 

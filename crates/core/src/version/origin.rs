@@ -54,6 +54,12 @@ impl Record {
         repeat.map_or(Origin { time: version.time, dot: version.dot }, |repeat| repeat.origin)
     }
 
+    /// Whether an unconditional write has set the value of a version, perhaps in a batch. Only such a value ranks at the time of its origin:
+    /// a read-modify-write ranks with the earlier write that it has read (rule R77).
+    pub(crate) fn is_set_blindly(&self, version: &Version) -> bool {
+        self.origin(version).time == version.rank().0
+    }
+
     /// Whether a client with this context has seen the value of one of this record's versions.
     pub fn is_covered_by(&self, version: &Version, context: &Token) -> bool {
         context.seen.contains(version.dot) || self.repeats(version, context.mark)

@@ -4,10 +4,10 @@
 //! without a prepare (rule R35). The owners check such a proposal like any other. If another server has got promises meanwhile, or an owner
 //! has a plain write that this server lacks, the proposal is refused.
 //!
-//! *Deletes*: at a sloppy level, a value that Paxos has not decided is deleted by a plain write (rule R38).
+//! *Deletes*: at a sloppy level, a value that no read-modify-write has made is deleted by a plain write (rules R38 and R77).
 
 use super::{
-    Base, Phase, Proposer, attach::may_attach, next_number, request::RmwRequest, roles::is_replaced,
+    Base, Phase, Proposer, attach::may_attach, next_number, request::RmwRequest, roles::{is_replaced, reaches_majority},
 };
 use crate::{
     bug::Bug,
@@ -19,7 +19,7 @@ use crate::{
     slot::Slot,
     storage::LoadError,
     task::Task,
-    version::Record,
+request::Level, version::{Record, Write},
 };
 use alloc::sync::Arc;
 use bytes::Bytes;
@@ -137,7 +137,14 @@ impl Proposer<'_> {
 
 /// Whether a key has a value that no read-modify-write has written, and that no open proposal may replace.
 fn is_plain_value(key: &Bytes, record: &Record, cx: &Context<'_>) -> bool {
-    let mut live = record.versions.iter().filter(|version| !version.expired(cx.now.wall_ms)).peekable();
-    let is_plain = live.peek().is_some() && live.all(|version| !version.dot.actor.decides());
-    is_plain && cx.open_proposal(key).is_none() || cx.config.bug.is(Bug::DecidedValueDeletedPlainly)
+    // While a majority answers, the value of an overwrite gets a decided delete, whose count is exact.
+    let lacks_majority = || reaches_majority(Slot::of(key), Level::MAJORITY, cx).is_err();
+    let is_plain = |record: &Record| {
+        let mut live = record.versions.iter().filter(|version| !version.expired(cx.now.wall_ms)).peekable();
+        live.peek().is_some()
+            && live.all(|it| !record.origin(it).dot.actor.decides() || record.is_set_blindly(it) && lacks_majority())
+    };
+    // The seal of a read stays open if the majority is lost just then.
+    let is_harmless = |proposal: &Write| lacks_majority() && is_plain(&proposal.delta());
+    is_plain(record) && cx.open_proposal(key).is_none_or(is_harmless) || cx.config.bug.is(Bug::DecidedValueDeletedPlainly)
 }

@@ -45,6 +45,8 @@ struct KeyState {
     is_pinned: bool,
     /// See [`View::overwrite`].
     is_overwritten: bool,
+    /// What the last overwrite has stored.
+    plain_value: Option<Entry>,
     retries: Option<Arc<Retries>>,
 }
 
@@ -186,6 +188,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             is_changed: false,
             is_pinned: false,
             is_overwritten: false,
+plain_value: None,
             retries,
         }))
     }
@@ -305,10 +308,11 @@ impl View for RefCell<Keys<'_, '_>> {
         self.borrow_mut().source.spent_us += us;
     }
 
-    fn overwrite(&self, key: &Bytes) {
+    fn overwrite(&self, key: &Bytes, value: Option<Entry>) {
         if let Ok(state) = self.borrow_mut().state_to_change(key) {
             state.is_changed = true;
             state.is_overwritten = true;
+state.plain_value = value;
         }
     }
 
@@ -479,16 +483,19 @@ impl Run {
         cx: &mut Context<'_>,
     ) -> (Vec<Bytes>, Vec<Arc<Write>>) {
         let overwritten = self.keys.iter().find(|(_, state)| state.is_overwritten);
-        let rank = overwritten.map_or(Hlc::ZERO, |(key, _)| {
-            // No other owner may use this time for a plain write (rule R45).
-            let rank = residue(Slot::of(key), cx).round_up(earliest);
-            cx.clock.observe(rank, cx.now);
-            rank
-        });
-        let earliest = earliest.max(rank.next());
+        // No other owner may use the rank of an overwrite for a plain write (rule R45).
+        let mut reserve = |time| {
+            let time = residue(Slot::of(overwritten?.0), cx).round_up(time);
+            cx.clock.observe(time, cx.now);
+            Some(time)
+        };
+        let rank = reserve(earliest).unwrap_or(Hlc::ZERO);
+        let earliest = earliest.max(rank.max(watermark).next());
         let time = self.records().map(|(_, record)| record.hi.next()).fold(earliest, Hlc::max);
+        let time = reserve(time).unwrap_or(time);
         let (mut reads, mut writes) = (Vec::new(), Vec::new());
-        for (key, KeyState { record, value, is_changed, is_pinned, is_overwritten, retries }) in &self.keys {
+        for (key, state) in &self.keys {
+let KeyState { record, value, is_changed, is_pinned, is_overwritten, retries, .. } = state;
             if !is_changed && !is_pinned {
                 reads.push(key.clone());
                 continue;
@@ -506,7 +513,12 @@ impl Run {
             }
             let deletes_from = if *is_overwritten { rank } else { Hlc::ZERO };
             let draft = Draft { key: key.clone(), number, ctx, payload, retries, deletes_from };
-            writes.push(Arc::new(draft.over((&record.seen, record.mark, record.hi), watermark, time, cx)));
+let mut write = draft.over((&record.seen, record.mark, record.hi), watermark, time, cx);
+if value.is_some() && *value == state.plain_value {
+// This tells `DEL` that no read-modify-write has made the value (rule R77).
+write.cmark = write.cmark.map(|(_, source)| (time, source));
+}
+writes.push(Arc::new(write));
         }
         (reads, writes)
     }
