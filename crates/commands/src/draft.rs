@@ -183,6 +183,11 @@ impl<'a> Draft<'a> {
         existed
     }
 
+    /// Deletes the key. That counts as a write even if the key is absent.
+    pub(crate) fn erase(&mut self) {
+        (self.entry, self.changed) = (None, true);
+    }
+
     /// Edits the value in place, so that many edits of a long value copy it only once. The value is first padded with zeros
     /// to `least_bytes`. `edit` writes about `written_bytes`, and returns the reply and whether it changed anything.
     pub(crate) fn edit(
@@ -217,8 +222,8 @@ impl<'a> Draft<'a> {
         match self.entry {
             _ if !self.changed => Effect::None,
             Some(entry) => Effect::Set(entry),
-            None if self.existed => Effect::Delete,
-            None => Effect::None,
+            // Also if the commands have created the key: clients that watch it must notice.
+            None => Effect::Delete,
         }
     }
 }

@@ -14,7 +14,7 @@ use alloc::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Conditions, Effect, Entry, Unavailable, View},
+    change::{Conditions, Effect, Entry, KeyHistory, Unavailable, View},
     slot::Slot,
 };
 use clockwise_wire::error::WireError;
@@ -323,6 +323,11 @@ impl<'a> SlotDraft<'a> {
         let entry = View::peek(self, key).map_err(|Unavailable| self.fail(Fault::Unavailable))?;
         self.count_read(|all| all.peeked_bytes += entry.as_ref().map_or(0, |entry| entry.bytes.len()))?;
         Ok(entry)
+    }
+
+    /// See [`View::history`].
+    pub(crate) fn history(&self, key: &Bytes) -> Result<KeyHistory, Fault> {
+        self.view.history(key).or(Err(Fault::Unavailable))
     }
 
     fn count_read(&self, count: impl FnOnce(&mut UsedKeys)) -> Result<(), WireError> {

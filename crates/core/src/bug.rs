@@ -266,6 +266,8 @@ pub enum Bug {
     NamespaceReadsOverlap,
     /// A write of a namespace whose outcome is unknown is sent again under a new number.
     RepeatRenumbered,
+    /// The change of a transaction compares only the values of its watched keys.
+    WatchComparesValues,
     /// What is written from a read is read at the connection's level.
     SourceReadSloppily,
     /// A command that has applied a write answers the refusal of a later request.

@@ -7,7 +7,7 @@
 
 pub use crate::version::Entry;
 
-use crate::gossip::ProtocolLevel;
+use crate::{gossip::ProtocolLevel, hlc::Hlc, tree::is_collectable, version::{Record, Revision}};
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
@@ -66,6 +66,28 @@ impl Changed {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Unavailable;
 
+/// What a proposer knows of the writes of a key (rule R75).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum KeyHistory {
+    /// The key has this revision.
+    At(Revision),
+    /// No write has left a trace. Tombstones up to this GC watermark may be gone.
+    BlankSince(Hlc),
+    /// An earlier request of the same proposal writes the key.
+    JustWritten,
+}
+
+impl KeyHistory {
+    /// The history in a record. As for a read, a record that may be collected is gone already.
+    pub(crate) fn of(record: &Record, watermark: Hlc) -> KeyHistory {
+        let revision = record.revision();
+        match revision == Revision::default() || is_collectable(record, watermark) {
+            true => KeyHistory::BlankSince(watermark),
+            false => KeyHistory::At(revision),
+        }
+    }
+}
+
 /// The values of the other keys in the slot of a request. `None`: the key does not exist, or has expired.
 pub trait View {
     /// Reads a key, and makes it a part of the batch: a majority of the owners confirms the value.
@@ -75,6 +97,11 @@ pub trait View {
     /// that its parent names.
     fn peek(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
         self.get(key)
+    }
+
+    /// Like [`View::get`], for the writes that a key had before this change. The key may be that of the request.
+    fn history(&self, _key: &Bytes) -> Result<KeyHistory, Unavailable> {
+        Err(Unavailable)
     }
 
     /// The change is about to do long work. It may go on only as a large change, which gets more time (rule R58).

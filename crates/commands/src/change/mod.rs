@@ -11,11 +11,13 @@ mod publication;
 mod refusal;
 mod resp3;
 mod verbatim;
+mod watched_state;
 
 pub use paged::PagedChange;
 pub(crate) use paged::WANTED_PAGES;
 pub use publication::Publication;
 pub(crate) use refusal::ChangeRefusal;
+pub use watched_state::WatchedState;
 
 use crate::{
     expiry::Expiry,
@@ -109,6 +111,8 @@ pub enum Change {
         /// The digest of the watched value; `None`: the key did not exist.
         digest: Option<u128>,
     },
+    /// The same after any write, even of the same value. From protocol level V11.
+    IfUnwritten(Box<WatchedState>),
     /// `BITFIELD`.
     BitField(Vec<FieldStep>),
     /// `CW.ONCE`: the proposer keeps the change from taking effect twice.
@@ -282,6 +286,7 @@ impl Change {
             Change::Once { change, .. } | Change::PushBack(change) => change.value_bytes(),
             Change::Listed { listings, change } => listings.encoded_bytes() + change.value_bytes(),
             Change::PeekStreams(args) => args.frame_bytes(),
+Change::IfUnwritten(_) => WatchedState::BYTES,
             Change::Paged(paged) => paged.encoded_bytes(),
             Change::Overwrite { value, .. } => value.as_ref().map_or(0, Bytes::len),
             Change::MoveTo { to, note } => {
@@ -326,6 +331,11 @@ impl Change {
             Change::On { key, change } => (Some(key), change),
             change => (None, change),
         }
+    }
+
+    /// Whether this part of a transaction is a condition, which has no result.
+    pub fn is_condition(&self) -> bool {
+        matches!(self.target().1, Change::IfUnchanged { .. } | Change::IfUnwritten(_))
     }
 
     /// Whether the change may use other keys than that of its request. `by_row`: the answer for [`Change::Command`].

@@ -41,7 +41,7 @@ pub(super) struct WaveUnit {
 /// Answers the results of all units, or fails with [`Failure::Conflict`] if a watched key was written.
 #[derive(Debug, Default)]
 pub(super) struct Waves {
-    /// The keys to read again. That finds every write that the client can have seen, also of the same value.
+    /// The keys to read again. That finds every write that the client can have seen, also in slots without guards.
     watched: Vec<(Bytes, Watch)>,
     /// For each of these reads that has started, when it did.
     asked_ms: Vec<u64>,
@@ -102,7 +102,7 @@ impl Waves {
             // Other slots are going to be written, so the transaction cannot be refused as a whole.
             cx.is_patient = true;
         } else if at == 0 {
-            cx.guards = take(&mut self.guards);
+            cx.guards = take(&mut self.guards).compared_at(self.asked_ms.first().copied().unwrap_or(cx.wall_ms));
         }
         let follows_failure = match unit.wave.0 {
             WaveKind::HandOver(_) => !self.failed.is_empty(),

@@ -131,7 +131,7 @@ impl<'a> Executor<'a> {
             Change::Paged(paged) => super::paged::apply(self, key, *paged),
             Change::PeekStreams(args) => stream_reads::peek(&args, key, self).map(ChangeResult::from),
             Change::Eval(script) => self.script(&script),
-            Change::IfUnchanged { .. } => Ok(ChangeResult::Conflict),
+            Change::IfUnchanged { .. } | Change::IfUnwritten(_) => Ok(ChangeResult::Conflict),
             Change::MoveTo { to, note } => self.move_to(key, &to, note).map(|moved| integer(moved).into()),
             Change::Overwrite { value, expiry } => {
                 let expires_ms = expiry.map(|expiry| expiry.at_ms(self.own.wall_ms()));
@@ -272,15 +272,14 @@ self.slot.overwrite(key, value.clone().map(|value| Entry::string(value, expires_
         }
         self.slot.load(&others).map_err(|_| self.fault())?;
         for change in &changes {
-            if let (other, Change::IfUnchanged { digest }) = change.target()
-                && self.on(other.unwrap_or(key), |draft| draft.entry().map(Entry::digest))? != *digest
-            {
+            let (other, change) = change.target();
+if self.conflicts(other.unwrap_or(key), change)?            {
                 return Ok(ChangeResult::Conflict);
             }
         }
         let (mut results, mut result_bytes) = (Vec::with_capacity(changes.len()), 0);
         for change in changes {
-            if matches!(change.target().1, Change::IfUnchanged { .. }) {
+            if change.is_condition() {
                 continue;
             }
             let result = self.change(key, change)?;
@@ -304,6 +303,16 @@ self.slot.overwrite(key, value.clone().map(|value| Entry::string(value, expires_
         Ok(ChangeResult::Transaction(results))
     }
 
+    /// Whether a part of a transaction is a comparison that fails.
+    fn conflicts(&mut self, key: &Bytes, change: &Change) -> Result<bool, Abort> {
+        let mut digest = || self.on(key, |draft| draft.entry().map(Entry::digest));
+        Ok(match change {
+            Change::IfUnchanged { digest: expected } => digest()? != *expected,
+            Change::IfUnwritten(state) => digest()? != state.digest || !state.is_latest(self.slot.history(key).map_err(Abort::Fault)?),
+            _ => false,
+        })
+    }
+
     /// Runs a script on a copy of the state, and keeps the copy unless the script is cut off.
     fn script(&mut self, script: &Script) -> Result<ChangeResult, Abort> {
         let run = self.run.ok_or(Abort::UnknownCommand)?;
@@ -320,7 +329,7 @@ self.slot.overwrite(key, value.clone().map(|value| Entry::string(value, expires_
                 match state.finish(self.slot).map_err(|_| self.fault())? {
                     Effect::None => {}
                     Effect::Set(entry) => self.own.replace(entry),
-                    Effect::Delete => _ = self.own.delete(),
+                    Effect::Delete => self.own.erase(),
                 }
                 self.write_trees().map(|()| result)
             }
@@ -374,6 +383,7 @@ fn change_value(change: Change, draft: &mut Draft) -> Reply {
         | Change::Once { .. }
         | Change::Transaction(_)
         | Change::Eval(_)
+| Change::IfUnwritten(_)
         | Change::IfUnchanged { .. } => unreachable!("`Executor::change` applies these"),
     }
 }

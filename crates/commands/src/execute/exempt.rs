@@ -23,7 +23,7 @@ fn is_exempt(change: &Change) -> bool {
             header
                 .is_some_and(|line| line.split(|byte| b" =,".contains(byte)).any(|flag| flag == b"allow-oom"))
         }
-        Change::IfUnchanged { .. }
+        Change::IfUnchanged { .. } | Change::IfUnwritten(_)
         | Change::Expire { .. }
         | Change::Persist
         | Change::Delete

@@ -23,7 +23,7 @@ pub(crate) fn named_keys(key: &Bytes, change: &Change, visit: &mut dyn FnMut(&By
         Change::On { key, change } => named_keys(key, change, visit),
         Change::Once { change, .. } | Change::Listed { change, .. } => named_keys(key, change, visit),
         Change::Error { .. } => {}
-        Change::IfUnchanged { .. } => visit(key, plain(false, false)),
+        Change::IfUnchanged { .. } | Change::IfUnwritten(_) => visit(key, plain(false, false)),
         Change::Eval(script) => {
             let uses =
                 KeyUse { reads: true, writes: !script.reads_only, has_unnamed_keys: true, is_script: true };

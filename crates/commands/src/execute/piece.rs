@@ -8,7 +8,7 @@ use crate::{
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Changed, Conditions, Effect, Entry, Target, Unavailable, View},
+    change::{Changed, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
     key::StoredKey,
     pages::name_hash,
 };
@@ -34,6 +34,10 @@ impl View for RecordingView<'_> {
     fn peek(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
         self.view.peek(key)
     }
+
+    fn history(&self, key: &Bytes) -> Result<KeyHistory, Unavailable> {
+self.view.history(key)
+}
 
     fn begin_long_run(&self) -> Result<(), Unavailable> {
         self.view.begin_long_run()

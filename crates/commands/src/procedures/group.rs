@@ -107,7 +107,7 @@ pub(crate) fn fitting<'a>(
     limits: &ChangeLimits,
 ) -> usize {
     let mut keys: BTreeSet<&Bytes> = guards.0.iter().map(|guard| &guard.key).collect();
-    let mut bytes: usize = keys.iter().map(|key| key.len() + ENCODING_BYTES).sum();
+    let mut bytes: usize = guards.0.iter().map(|guard| guard.bytes() + ENCODING_BYTES).sum();
     let (mut scans, mut anchor) = (0, None);
     let fits = |member: &&'a GroupMember| {
         let is_named = *anchor.get_or_insert(&member.key) != &member.key;

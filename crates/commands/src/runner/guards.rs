@@ -2,7 +2,7 @@
 //!
 //! The runner attaches them, so a transaction stays guarded however it is divided.
 
-use crate::{Change, change::NamedKeys};
+use crate::{Change, Watch, WatchedState, change::NamedKeys};
 use alloc::{collections::BTreeSet, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{key, slot::Slot};
@@ -10,9 +10,25 @@ use clockwise_core::{key, slot::Slot};
 #[derive(Clone, Debug)]
 pub(crate) struct Guard {
     pub(crate) key: Bytes,
-    pub(crate) digest: Option<u128>,
+    pub(crate) state: WatchedState,
+    /// The proposer can compare revisions. Otherwise it compares only values.
+    pub(crate) has_revision: bool,
     /// If the transaction may write the key: tells which keys a change writes. Other keys are compared only up to the first write.
     pub(crate) written_by: Option<NamedKeys>,
+}
+
+impl Guard {
+    fn comparison(&self) -> Change {
+        match self.has_revision {
+            true => Change::IfUnwritten(self.state.into()),
+            false => Change::IfUnchanged { digest: self.state.digest },
+        }
+    }
+
+    /// About how many bytes the guard adds to a change, beside the encoding of any part.
+    pub(crate) fn bytes(&self) -> usize {
+        self.key.len() + if self.has_revision { WatchedState::BYTES } else { 0 }
+    }
 }
 
 /// Guards of keys in one slot.
@@ -34,8 +50,14 @@ impl Guards {
     /// The change of `key` behind the comparisons, as one transaction.
     pub(super) fn attach(&self, key: &Bytes, change: Change) -> Change {
         let changes = if let Change::Transaction(changes) = change { changes } else { vec![change] };
-        let compare = |guard: &Guard| Change::IfUnchanged { digest: guard.digest }.on(&guard.key, key);
+        let compare = |guard: &Guard| guard.comparison().on(&guard.key, key);
         Change::Transaction(self.0.iter().map(compare).chain(changes).collect())
+    }
+
+    /// All keys were compared by requests that began at this wall-clock time or later.
+    pub(crate) fn compared_at(mut self, wall_ms: u64) -> Guards {
+        self.0.iter_mut().for_each(|guard| guard.state.traced_until_ms = Watch::traced_until_ms(wall_ms));
+        self
     }
 
     /// The guards that are left once this write of `key` has taken effect.

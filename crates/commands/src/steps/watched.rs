@@ -4,6 +4,7 @@
 //! lose all traces, when GC removes its tombstone. So an absent key counts as unchanged only if GC cannot have removed such
 //! a tombstone since the last read. This module does no reads itself.
 
+use crate::WatchedState;
 use alloc::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use clockwise_core::{
@@ -115,9 +116,15 @@ impl Watch {
         }
     }
 
-    /// The digest of the watched value; `None`: the key did not exist.
-    pub fn digest(&self) -> Option<u128> {
-        self.last.digest
+    /// What the proposer compares.
+    pub(crate) fn state(&self) -> WatchedState {
+        let Observation { digest, revision, asked_ms, .. } = self.last;
+        WatchedState { digest, revision, traced_until_ms: Watch::traced_until_ms(asked_ms) }
+    }
+
+    /// The end of the first batch of tombstones that may contain a write made after `wall_ms`.
+    pub(crate) fn traced_until_ms(wall_ms: u64) -> u64 {
+        kept_until(wall_ms.saturating_sub(CLOCK_SKEW_MS)).wall_ms()
     }
 
     /// Whether the read of `WATCH` was answered by less than a majority of the owners.
@@ -161,18 +168,13 @@ impl Watch {
 
     /// [`Watch::due_ms`] for a read that begins at `wall_ms`. Tombstones are removed in batches, so the result rarely changes.
     pub fn next_due_ms(wall_ms: u64) -> u64 {
-        batch_end_ms(wall_ms) + CLOCK_SKEW_MS
+        Watch::traced_until_ms(wall_ms) + CLOCK_SKEW_MS
     }
-}
-
-/// The end of the first batch of tombstones that may contain a write made after `wall_ms`.
-fn batch_end_ms(wall_ms: u64) -> u64 {
-    kept_until(wall_ms.saturating_sub(CLOCK_SKEW_MS)).wall_ms()
 }
 
 /// The time until which GC keeps a record of every write made after `wall_ms`.
 fn writes_kept_until_ms(wall_ms: u64) -> u64 {
-    batch_end_ms(wall_ms) + ROUND_MARGIN_MS
+    Watch::traced_until_ms(wall_ms) + ROUND_MARGIN_MS
 }
 
 #[cfg(test)]

@@ -546,7 +546,7 @@ pub(super) fn take(members: &mut Members, member: MemberNumber) -> bool {
 fn drop_collectable(read: &mut ReadOp) {
     let watermarks = read.answers.iter().filter_map(|answer| Some(answer.stamp?.watermark));
     let Some(collect) = watermarks.max().filter(|collect| *collect > Hlc::ZERO) else { return };
-    let goes = |record: &Record| tree::collectable_from(record).is_some_and(|from| from <= collect);
+    let goes = |record: &Record| tree::is_collectable(record, collect);
     let own_goes = read.own.as_ref().is_some_and(goes);
     for answer in read.answers.iter_mut().filter(|answer| answer.stamp.is_some()) {
         match &mut answer.record {

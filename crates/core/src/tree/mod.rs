@@ -35,6 +35,7 @@ mod sums;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use name::is_collectable;
 pub use name::{Item, collectable_from, die, kept_until, key_hash};
 pub(crate) use proof::SumProof;
 pub use ranges::RangeSums;

@@ -82,6 +82,11 @@ pub fn collectable_from(record: &Record) -> Option<Hlc> {
     end(bucket(die(record)?, record.hi.wall_ms()))
 }
 
+/// Whether an owner with this GC watermark may have collected the record.
+pub(crate) fn is_collectable(record: &Record, watermark: Hlc) -> bool {
+    collectable_from(record).is_some_and(|from| from <= watermark)
+}
+
 /// The lowest GC watermark at which a record written at or after this time can be collected.
 pub fn kept_until(written_ms: u64) -> Hlc {
     end(bucket(written_ms, written_ms)).expect("it is a bucket")

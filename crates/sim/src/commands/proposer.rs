@@ -27,7 +27,7 @@ pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Chan
 fn is_too_large(change: &Change) -> bool {
     match change.target().1 {
         Change::Transaction(changes) => {
-            let commands = changes.iter().filter(|it| !matches!(it.target().1, Change::IfUnchanged { .. }));
+            let commands = changes.iter().filter(|it| !it.is_condition());
             commands.count() > COMMANDS || changes.iter().any(is_too_large)
         }
         Change::Command(args) => match &args.get(0).unwrap_or_default().to_ascii_uppercase()[..] {

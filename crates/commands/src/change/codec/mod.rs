@@ -3,7 +3,7 @@
 
 use crate::{
     Change, ChangeResult, ExpireIf, Expiry, FieldOp, FieldStep, Listings, Overflow, PagedChange, Publication,
-    Script, ScriptDenial, SetReply, args::is, limits::CHANGES, reply::ok,
+    Script, ScriptDenial, SetReply, WatchedState, args::is, limits::CHANGES, reply::ok,
 };
 use alloc::{string::ToString, sync::Arc, vec::Vec};
 use bytes::Bytes;
@@ -45,6 +45,8 @@ const PEEK_CODE: u8 = 29;
 const PAGED_CODE: u8 = 30;
 /// From protocol level V10.
 const MERGE_SKETCH_CODE: u8 = 34;
+/// From protocol level V11.
+const UNWRITTEN_CODE: u8 = 40;
 /// The code of a result that repeats its change.
 const TOO_LARGE_CODE: u8 = 13;
 /// The code of the result of a script with messages.
@@ -252,6 +254,10 @@ impl Encoder {
             Change::IfUnchanged { digest } => {
                 self.byte(14).option(*digest, |out, digest| out.raw(&digest.to_le_bytes()))
             }
+Change::IfUnwritten(state) => {
+state.encode(&mut self.byte(UNWRITTEN_CODE).0);
+self
+}
             Change::BitField(steps) => self.byte(15).list(steps.iter(), Self::field_step),
             Change::Once { token, change } => {
                 self.byte(16).raw(&token.name.to_le_bytes()).varint(token.number).change(change)
@@ -448,6 +454,7 @@ impl Decoder {
                 change: self.change(Within::Listed)?.into(),
             },
             14 => Change::IfUnchanged { digest: self.option(Self::u128)? },
+UNWRITTEN_CODE => Change::IfUnwritten(WatchedState::decode(&mut self.0)?.into()),
             15 => Change::BitField(self.list(CHANGES, Self::field_step)?),
             16 if within == Within::Request => Change::Once {
                 token: RetryToken { name: self.u128()?, number: self.0.u64().ok()? },

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     bug::Bug,
-    change::{Changed, Effect, Entry},
+    slot::Slot, change::{KeyHistory, Changed, Effect, Entry},
     coordinator::{operation::OperationKind, remaining_ms},
     hlc::Hlc,
     ids::{Actor, MemberNumber},
@@ -224,7 +224,11 @@ fn apply_to_stored(
                 expires_ms,
                 typed,
             });
-            let Some(Changed { effect, reply, .. }) = apply_alone(change, key, old.as_ref(), cx) else {
+            let history = || {
+let watermark = cx.watermarks(Slot::of(key)).watermark;
+Record::decode(stored.clone()).map_or(KeyHistory::JustWritten, |it| KeyHistory::of(&it, watermark))
+};
+let Some(Changed { effect, reply, .. }) = apply_alone(change, key, old.as_ref(), &history, cx) else {
                 return Some(Err(NeedsBatch));
             };
             let payload = match effect {

@@ -2,7 +2,7 @@
 
 use crate::{
     bug::Bug,
-    change::{Changed, Effect, Entry, Target, Unavailable, View},
+    change::{Changed, Effect, Entry, KeyHistory, Target, Unavailable, View},
     gossip::ProtocolLevel,
     hlc::Hlc,
     limits::RETRY_MS,
@@ -181,17 +181,25 @@ fn has_seen_all(token: &Token, record: &Record, cx: &Context<'_>) -> bool {
     there.all(|version| record.is_covered_by(version, token)) || cx.config.bug.is(Bug::TokenNotCompared)
 }
 
-/// A view without keys, which notes whether it was asked for one.
-struct NoOtherKeys(Cell<bool>);
+/// A view with only the key of the request, which notes whether it was asked for more.
+struct NoOtherKeys<'a> {
+    key: &'a Bytes,
+    history: &'a dyn Fn() -> KeyHistory,
+    needs_batch: Cell<bool>,
+}
 
-impl View for NoOtherKeys {
+impl View for NoOtherKeys<'_> {
+    fn history(&self, key: &Bytes) -> Result<KeyHistory, Unavailable> {
+        if key == self.key { Ok((self.history)()) } else { self.get(key).and(Err(Unavailable)) }
+    }
+
     fn begin_long_run(&self) -> Result<(), Unavailable> {
-        self.0.set(true);
+        self.needs_batch.set(true);
         Err(Unavailable)
     }
 
     fn get(&self, _: &Bytes) -> Result<Option<Entry>, Unavailable> {
-        self.0.set(true);
+        self.needs_batch.set(true);
         Err(Unavailable)
     }
 }
@@ -202,6 +210,7 @@ pub(super) fn apply_alone(
     change: &Bytes,
     key: &Bytes,
     old: Option<&Entry>,
+history: &dyn Fn() -> KeyHistory,
     cx: &Context<'_>,
 ) -> Option<Changed> {
     // Only the queue of a slot bounds the memory of large changes, and gives them time.
@@ -209,9 +218,9 @@ pub(super) fn apply_alone(
     if is_large(change) {
         return None;
     }
-    let others = NoOtherKeys(Cell::new(false));
+    let others = NoOtherKeys { key, history, needs_batch: Cell::new(false) };
     let changed = (cx.config.apply)(change, Target { key, old, others: &others }, cx.conditions());
-    (!others.0.get() && changed.others.is_empty() && !is_large(&changed.reply)).then_some(changed)
+    (!others.needs_batch.get() && changed.others.is_empty() && !is_large(&changed.reply)).then_some(changed)
 }
 
 /// Applies requests in order to the record of a key, which was read under this GC watermark. `None`: one of them needs a batch.
@@ -286,7 +295,8 @@ fn apply_each(
             }
             RmwRequest::Sweep { .. } | RmwRequest::Put(_) => return None,
         };
-        let result = apply_alone(change, key, value.as_ref(), cx)?;
+        let history = || if changed { KeyHistory::JustWritten } else { KeyHistory::of(base, watermark) };
+let result = apply_alone(change, key, value.as_ref(), &history, cx)?;
         if let RmwRequest::Once(token, _) = request {
             let retries = Arc::make_mut(retries.get_or_insert_default());
             let floor = retries.floor;

@@ -7,9 +7,10 @@ use super::super::{
 };
 use crate::{
     bug::Bug,
-    change::{Changed, Effect, Entry, Target, Unavailable, View},
+    change::{Changed, Effect, Entry, KeyHistory, Target, Unavailable, View},
     coordinator::mint::residue,
     hlc::Hlc,
+key::StoredKey,
     limits::{
         BATCH_BYTES, BATCH_KEYS, BATCH_RUN_BYTES, BATCH_RUN_US, CHANGE_BYTES, LOADED_BYTES,
         SMALL_BATCH_BYTES, SMALL_BATCH_KEYS, SMALL_RUN_BYTES,
@@ -200,7 +201,8 @@ plain_value: None,
             Effect::Delete => None,
         };
         let state = self.state_to_change(key)?;
-        state.is_changed |= state.value.is_some() || value.is_some();
+// A key that a change has created and deleted gets a tombstone, for clients that watch it.
+state.is_changed |= state.value.is_some() || value.is_some() || StoredKey::parse(key) != StoredKey::Internal;
         state.value = value;
         Ok(())
     }
@@ -238,7 +240,7 @@ plain_value: None,
 
     fn put(&mut self, key: &Bytes, value: Option<Entry>) -> Result<RmwResult, Unavailable> {
         let existed = self.state(key)?.value.is_some();
-        let effect = value.map_or(Effect::Delete, Effect::Set);
+        let effect = value.map_or(if existed { Effect::Delete } else { Effect::None }, Effect::Set);
         if let Some(refusal) = self.make_room(&Bytes::new(), [(key, &effect)].into_iter())? {
             return Ok(RmwResult::Reply(refusal));
         }
@@ -296,6 +298,13 @@ plain_value: None,
 impl View for RefCell<Keys<'_, '_>> {
     fn get(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
         Ok(self.borrow_mut().state(key)?.value.clone())
+    }
+
+    fn history(&self, key: &Bytes) -> Result<KeyHistory, Unavailable> {
+        let keys = &mut *self.borrow_mut();
+        let watermark = keys.source.cx.watermarks(keys.source.slot).watermark;
+        let state = keys.state(key)?;
+        Ok(if state.is_changed { KeyHistory::JustWritten } else { KeyHistory::of(&state.record, watermark) })
     }
 
     fn begin_long_run(&self) -> Result<(), Unavailable> {
