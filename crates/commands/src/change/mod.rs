@@ -113,6 +113,8 @@ pub enum Change {
     },
     /// The same after any write, even of the same value. From protocol level V11.
     IfUnwritten(Box<WatchedState>),
+    /// First in a transaction: aborts it if the results have more bytes than this. From protocol level V11.
+    IfResultsFit { bytes: u32 },
     /// `BITFIELD`.
     BitField(Vec<FieldStep>),
     /// `CW.ONCE`: the proposer keeps the change from taking effect twice.
@@ -308,6 +310,7 @@ Change::IfUnwritten(_) => WatchedState::BYTES,
             | Change::Persist
             | Change::Delete
             | Change::IfUnchanged { .. }
+| Change::IfResultsFit { .. }
             | Change::BitField(_) => 0,
         }
     }
@@ -335,7 +338,7 @@ Change::IfUnwritten(_) => WatchedState::BYTES,
 
     /// Whether this part of a transaction is a condition, which has no result.
     pub fn is_condition(&self) -> bool {
-        matches!(self.target().1, Change::IfUnchanged { .. } | Change::IfUnwritten(_))
+        matches!(self.target().1, Change::IfUnchanged { .. } | Change::IfUnwritten(_) | Change::IfResultsFit { .. })
     }
 
     /// Whether the change may use other keys than that of its request. `by_row`: the answer for [`Change::Command`].

@@ -15,7 +15,7 @@ const NUMBERED_CODE: u8 = 28;
 /// The result of a repeat that no further repeat can make certain.
 const LOST: &[u8] = &[NUMBERED_CODE];
 /// A longer result is not stored.
-const STORED_REPLY_BYTES: usize = 1024 * 1024;
+pub(crate) const STORED_REPLY_BYTES: usize = 1024 * 1024;
 /// How long a write can be repeated, in milliseconds, ...
 const KEPT_MS: u64 = 120_000;
 /// ... and how long a repeat keeps the earlier attempts from taking effect. A paused server may still have one.

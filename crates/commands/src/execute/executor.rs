@@ -131,7 +131,7 @@ impl<'a> Executor<'a> {
             Change::Paged(paged) => super::paged::apply(self, key, *paged),
             Change::PeekStreams(args) => stream_reads::peek(&args, key, self).map(ChangeResult::from),
             Change::Eval(script) => self.script(&script),
-            Change::IfUnchanged { .. } | Change::IfUnwritten(_) => Ok(ChangeResult::Conflict),
+            Change::IfUnchanged { .. } | Change::IfUnwritten(_) | Change::IfResultsFit { .. } => Ok(ChangeResult::Conflict),
             Change::MoveTo { to, note } => self.move_to(key, &to, note).map(|moved| integer(moved).into()),
             Change::Overwrite { value, expiry } => {
                 let expires_ms = expiry.map(|expiry| expiry.at_ms(self.own.wall_ms()));
@@ -277,6 +277,7 @@ if self.conflicts(other.unwrap_or(key), change)?            {
                 return Ok(ChangeResult::Conflict);
             }
         }
+let fitting_bytes = if let Some(Change::IfResultsFit { bytes }) = changes.first() { *bytes as usize } else { usize::MAX };
         let (mut results, mut result_bytes) = (Vec::with_capacity(changes.len()), 0);
         for change in changes {
             if change.is_condition() {
@@ -288,6 +289,9 @@ if self.conflicts(other.unwrap_or(key), change)?            {
                 return if results.is_empty() { Ok(result) } else { Err(Abort::Fault(Fault::TooLarge)) };
             }
             result_bytes += ENCODING_BYTES + result.value_bytes();
+if result_bytes > fitting_bytes {
+return Err(Abort::ResultsFit(results.len()));
+}
             self.limit_work()?;
             let most_bytes = self.slot.limits().sizes.change_bytes;
             if result_bytes > most_bytes {
@@ -384,6 +388,7 @@ fn change_value(change: Change, draft: &mut Draft) -> Reply {
         | Change::Transaction(_)
         | Change::Eval(_)
 | Change::IfUnwritten(_)
+| Change::IfResultsFit { .. }
         | Change::IfUnchanged { .. } => unreachable!("`Executor::change` applies these"),
     }
 }

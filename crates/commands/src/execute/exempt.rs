@@ -25,7 +25,7 @@ fn is_exempt(change: &Change) -> bool {
         }
         Change::IfUnchanged { .. } | Change::IfUnwritten(_)
         | Change::Expire { .. }
-        | Change::Persist
+        | Change::Persist | Change::IfResultsFit { .. }
         | Change::Delete
         | Change::PushBack(_) => true,
         _ => false,

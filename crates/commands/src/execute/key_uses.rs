@@ -22,7 +22,7 @@ pub(crate) fn named_keys(key: &Bytes, change: &Change, visit: &mut dyn FnMut(&By
         Change::Transaction(changes) => changes.iter().for_each(|change| named_keys(key, change, visit)),
         Change::On { key, change } => named_keys(key, change, visit),
         Change::Once { change, .. } | Change::Listed { change, .. } => named_keys(key, change, visit),
-        Change::Error { .. } => {}
+        Change::Error { .. } | Change::IfResultsFit { .. } => {}
         Change::IfUnchanged { .. } | Change::IfUnwritten(_) => visit(key, plain(false, false)),
         Change::Eval(script) => {
             let uses =

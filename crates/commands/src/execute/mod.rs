@@ -92,6 +92,8 @@ enum Abort {
     TooLarge(Exceeded),
     /// One command answers more than a result may hold.
     ReplyTooLarge,
+    /// Only so many results meet [`Change::IfResultsFit`].
+    ResultsFit(usize),
     /// The change writes a collection, which some member would take for damage, or publishes.
     OlderMember,
     /// The same when all members are upgraded. The client's server may have heard before the proposer that all have raised their format.
@@ -119,6 +121,7 @@ impl Abort {
         let text = match self {
             Abort::UnknownCommand => ChangeRefusal::UnknownCommand.text().into(),
             Abort::NeedsListing(_) => "ERR a script with CW.ONCE cannot list keys; nothing was applied".into(),
+Abort::ResultsFit(count) => return crate::reply::integer(count).into(),
             Abort::LoadLost => LOAD_LOST.into(),
             Abort::Fault(fault) => fault.text().into(),
             Abort::OtherKey => Fault::NoBatches.text().into(),

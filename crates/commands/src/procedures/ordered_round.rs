@@ -1,6 +1,7 @@
 //! The pipelined commands, scripts and transactions of a namespace as one change (rule R62).
 //!
 //! If that change exceeds a limit or lacks a listing, each command runs by itself, and gets the reply that it would get without its neighbours.
+//! A round that writes is divided until its results fit into a last reply (rule R78).
 
 use super::{
     group::{GroupMember, fitting},
@@ -8,10 +9,12 @@ use super::{
 };
 use crate::{
     Change, ChangeResult,
+change::numbered::STORED_REPLY_BYTES,
     runner::{Answer, CommandResult, Ending, Event, Failure, Impact, Next, Procedure, Query, RunContext},
 };
 use alloc::{collections::VecDeque, vec::Vec};
-use clockwise_core::request::Rejected;
+use clockwise_core::{gossip::ProtocolLevel, request::Rejected};
+use clockwise_wire::resp::Reply;
 use core::{mem::take, slice};
 
 /// Answers the result of each command.
@@ -22,6 +25,8 @@ pub(super) struct OrderedRound {
     sent: usize,
     /// So many commands run by themselves.
     apart: usize,
+    /// The most commands of the next change, if it writes.
+    most: usize,
     results: Vec<CommandResult>,
     bytes: usize,
 }
@@ -37,15 +42,17 @@ fn parts(member: &GroupMember) -> &[Change] {
 impl OrderedRound {
     pub(super) fn new(members: Vec<GroupMember>) -> OrderedRound {
         let bytes = members.iter().map(|member| member.change.held_bytes() + size_of_val(member)).sum();
-        OrderedRound { rest: members.into(), sent: 0, apart: 0, results: Vec::new(), bytes }
+        OrderedRound { rest: members.into(), sent: 0, apart: 0, most: usize::MAX, results: Vec::new(), bytes }
     }
 
     fn send(&mut self, cx: &RunContext) -> Next {
         let Some(first) = self.rest.front() else {
             return Next::Done(Answer::Results(take(&mut self.results)));
         };
-        self.sent =
-            if self.apart > 0 { 1 } else { fitting(self.rest.iter(), &cx.guards, cx.env.limits()).max(1) };
+        let reads = || self.rest.iter().take_while(|member| !member.writes).count();
+        let most = if self.apart > 0 { 1 } else { self.most.max(reads()) };
+        self.sent = fitting(self.rest.iter().take(most), &cx.guards, cx.env.limits()).max(1);
+        self.most = self.most.max(2 * self.sent);
         self.apart = self.apart.saturating_sub(1);
         let members = self.rest.range(..self.sent);
         let impact = if members.clone().any(|member| member.writes) { Impact::Write } else { Impact::Unseen };
@@ -64,7 +71,8 @@ impl OrderedRound {
             let targets = parts(member).iter().map(Change::target);
             targets.map(|(key, change)| change.clone().on(key.unwrap_or(&member.key), &first.key))
         });
-        Next::change(&first.key, Change::Transaction(changes.collect()), impact)
+let condition = (impact == Impact::Write && cx.env.level >= ProtocolLevel::V11).then_some(Change::IfResultsFit { bytes: STORED_REPLY_BYTES as u32 });
+Next::change(&first.key, Change::Transaction(condition.into_iter().chain(changes).collect()), impact)
     }
 
     fn on_ending(&mut self, ending: Ending) {
@@ -81,6 +89,13 @@ impl OrderedRound {
                         _ => results.next().expect("they were counted"),
                     }));
                 }
+            }
+            Ok(ChangeResult::Reply(Reply::Integer(mut room))) => {
+                let fits = |member: &&GroupMember| {
+                    room = room.saturating_sub(parts(member).len() as i64);
+                    room >= 0
+                };
+                self.most = self.rest.range(..self.sent - 1).take_while(fits).count();
             }
             // Reads and deletes need no space, and damage may concern one key only.
             Ok(_)

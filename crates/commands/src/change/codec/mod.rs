@@ -47,6 +47,7 @@ const PAGED_CODE: u8 = 30;
 const MERGE_SKETCH_CODE: u8 = 34;
 /// From protocol level V11.
 const UNWRITTEN_CODE: u8 = 40;
+const RESULTS_FIT_CODE: u8 = 41;
 /// The code of a result that repeats its change.
 const TOO_LARGE_CODE: u8 = 13;
 /// The code of the result of a script with messages.
@@ -258,6 +259,7 @@ Change::IfUnwritten(state) => {
 state.encode(&mut self.byte(UNWRITTEN_CODE).0);
 self
 }
+Change::IfResultsFit { bytes } => self.byte(RESULTS_FIT_CODE).varint(*bytes),
             Change::BitField(steps) => self.byte(15).list(steps.iter(), Self::field_step),
             Change::Once { token, change } => {
                 self.byte(16).raw(&token.name.to_le_bytes()).varint(token.number).change(change)
@@ -455,6 +457,7 @@ impl Decoder {
             },
             14 => Change::IfUnchanged { digest: self.option(Self::u128)? },
 UNWRITTEN_CODE => Change::IfUnwritten(WatchedState::decode(&mut self.0)?.into()),
+RESULTS_FIT_CODE => Change::IfResultsFit { bytes: self.0.u32().ok()? },
             15 => Change::BitField(self.list(CHANGES, Self::field_step)?),
             16 if within == Within::Request => Change::Once {
                 token: RetryToken { name: self.u128()?, number: self.0.u64().ok()? },
