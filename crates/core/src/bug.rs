@@ -268,6 +268,8 @@ pub enum Bug {
     RepeatRenumbered,
     /// The change of a transaction compares only the values of its watched keys.
     WatchComparesValues,
+    /// Each server hides the expired values of a namespace by its own clock.
+    ExpiryUndecided,
     /// What is written from a read is read at the connection's level.
     SourceReadSloppily,
     /// A command that has applied a write answers the refusal of a later request.

@@ -73,6 +73,7 @@ pub mod copies;
 pub mod counts;
 mod drain;
 pub mod eviction;
+mod expiry;
 mod fetch;
 pub mod gc;
 pub mod gossip;

@@ -193,6 +193,9 @@ impl Lister {
     }
 }
 
+/// Listed in place of the digest for a key of a namespace whose expiry is due, but not decided (rule R76).
+pub(crate) const OVERDUE_DIGEST: u64 = 1;
+
 const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES };
 
 /// Fewest records of a page by hash. Smaller pages would save little, and cost more round trips.
@@ -280,7 +283,9 @@ impl Listing {
                     let Some(newest) = record.plain(cx.now.wall_ms) else {
                         if self.question.scope.kind == ListKind::Stored && !record.versions.is_empty() {
                             self.add(point, key, 0);
-                        }
+                        } else if cx.is_overdue(page.slot, key, &record) {
+self.add(point, key, OVERDUE_DIGEST);
+}
                         continue;
                     };
                     let mark = if newest.typed { TYPED_MARK } else { 0 };

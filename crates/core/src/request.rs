@@ -258,6 +258,8 @@ pub struct KeyPage {
     pub keys: Vec<Bytes>,
     /// So many keys at the front are known to be strings. The others may have any type.
     pub strings: usize,
+    /// Keys of a namespace that some clock takes for expired. The shard has them decided before it answers, so callers find none (rule R76).
+    pub overdue: Vec<Bytes>,
     /// Where the next page begins; `None` at the end of the cell.
     pub next: Option<Point>,
     /// For [`ListKind::Tally`]: the answers of as many owners as the level needs.

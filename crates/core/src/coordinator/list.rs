@@ -16,7 +16,7 @@ use crate::{
     ids::MemberNumber,
     key::Database,
     limits::{LIST_KEYS, LIST_READS},
-    lister::{TYPED_MARK, following},
+    lister::{OVERDUE_DIGEST, TYPED_MARK, following},
     message::{Body, KeyList, OpId, ProtocolLevel},
     point::Point,
     replica::Context,
@@ -163,14 +163,14 @@ impl ListOp {
                 ListStep::Finish(Outcome::Rejected(Rejected::NoQuorum { required, alive }))
             }
             Sources::Known(gap) => {
-                let Compared { keys, strings, disputed, upto } = compare(self, level, gap, cx);
+                let Compared { keys, strings, overdue, disputed, upto } = compare(self, level, gap, cx);
                 let behind = || self.slots.last().and_then(|slot| following(*slot)).map(Point::first);
                 let tallies = self
                     .lists
                     .iter_mut()
                     .filter_map(|(member, list)| Some((*member, *list.tally.take()?)))
                     .collect();
-                self.page = KeyPage { keys, strings, next: upto.or_else(behind), tallies };
+                self.page = KeyPage { keys, strings, overdue, next: upto.or_else(behind), tallies };
                 (self.lists, self.reading, self.disputed) = (Vec::new(), disputed.len(), disputed);
                 let read = |key: &Bytes| Request {
                     key: key.clone(),
@@ -198,7 +198,9 @@ impl ListOp {
                         keys.swap(*strings, last);
                         *strings += 1;
                     }
-                }
+                } else if !read.record.versions.is_empty() && cx.decides_expiry(&self.disputed[usize::from(number)]) {
+self.page.overdue.push(core::mem::take(&mut self.disputed[usize::from(number)]));
+}
             }
             Outcome::Rejected(why) => return Some(Outcome::Rejected(*why)),
             _ => return Some(Outcome::Rejected(Rejected::Overloaded)),
@@ -326,6 +328,8 @@ struct Compared {
     keys: Vec<Bytes>,
     /// As in [`KeyPage`].
     strings: usize,
+    /// As in [`KeyPage`].
+overdue: Vec<Bytes>,
     /// Keys that must be read.
     disputed: Vec<Bytes>,
     /// The result is complete before this point. `None`: it is complete for all slots of the page.
@@ -350,16 +354,18 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
         }
     }
     let (mut keys, mut marked, mut disputed) = (Vec::new(), Vec::new(), Vec::new());
+let mut overdue = Vec::new();
     let most = match list.request.scope.databases.namespace() {
         Some(_) => list.request.wanted.clamp(NAMESPACE_PAGE_KEYS, LIST_KEYS),
         None => LIST_KEYS,
     };
     for ((point, key), holders) in found {
-        if keys.len() + marked.len() >= most || disputed.len() >= LIST_READS {
+        if keys.len() + marked.len() + overdue.len() >= most || disputed.len() >= LIST_READS {
             upto = Some(point);
             break;
         }
         match agreed_digest(point.slot, &holders, level, cx) {
+Some(OVERDUE_DIGEST) if crate::key::is_namespaced(key) => overdue.push(key.clone()),
             Some(digest) if digest & TYPED_MARK == TYPED_MARK => marked.push(key.clone()),
             Some(_) => keys.push(key.clone()),
             None if list.request.scope.kind == ListKind::Stored => marked.push(key.clone()),
@@ -368,7 +374,7 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
     }
     let strings = keys.len();
     keys.append(&mut marked);
-    Compared { keys, strings, disputed, upto }
+    Compared { keys, strings, overdue, disputed, upto }
 }
 
 /// The digest of a key's record, if enough owners have the same one.

@@ -159,6 +159,18 @@ impl Context<'_> {
         self.protocol.at_most >= ProtocolLevel::V10
     }
 
+    /// Whether a key expires only by a decision of its proposer (rule R76).
+    pub(crate) fn decides_expiry(&self, key: &[u8]) -> bool {
+        crate::key::is_namespaced(key) && self.protocol.at_most >= ProtocolLevel::V11 && !self.config.bug.is(crate::bug::Bug::ExpiryUndecided)
+    }
+
+    /// Whether such a decision is due for a stored record.
+    pub(crate) fn is_overdue(&self, slot: Slot, key: &[u8], record: &crate::version::Record) -> bool {
+        record.versions.iter().any(|version| version.expired(self.now.wall_ms))
+            && self.decides_expiry(key)
+            && !crate::tree::is_collectable(record, self.watermarks(slot).watermark)
+    }
+
     /// The size limits that all members accept.
     pub(crate) fn sizes(&self) -> crate::sizes::Sizes {
         crate::sizes::Sizes::at(self.protocol.at_most)

@@ -1,10 +1,10 @@
 //! Routes the requests of clients to the coordinator.
 
-use super::Shard;
+use super::{Machines, Shard};
 use crate::{
     coordinator::{ClientRequest, Origin, is_ordered},
     eviction::Quota,
-    hlc::Now,
+expiry::ExpiryStep, replica::Context,    hlc::Now,
     ids::MemberNumber,
     key::Namespace,
     outbox::Outbox,
@@ -15,6 +15,24 @@ use crate::{
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
+
+impl Machines {
+    /// Passes the replies from this index on through the gate for expired values (rule R76).
+    #[inline(never)]
+    pub(super) fn decide_expiries(&mut self, mut at: usize, cx: &mut Context<'_>) {
+        while at < cx.out.replies.len() {
+            let ExpiryStep::Ask(slot, requests) = self.expiries.on_reply(at, cx) else {
+                at += 1;
+                continue;
+            };
+            let origin = Origin::Client(cx.out.replies.remove(at).0);
+            for request in requests {
+                self.coordinator.begin_ordered((origin, Detail::Full), slot, request, cx);
+            }
+            self.settle(cx);
+        }
+    }
+}
 
 impl Shard {
     /// A client's request for a key of this shard. The ticket comes back exactly once: in `out.replies`, or with
@@ -35,6 +53,10 @@ impl Shard {
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
             if is_ordered(&request.key, cx) {
+if request.op == Op::Get && cx.decides_expiry(&request.key) {
+let read = Some((request.key.clone(), request.level));
+machines.expiries.begin(ticket, slot, read, request.timeout_ms, cx);
+}
                 machines.coordinator.begin_ordered((Origin::Client(ticket), detail), slot, request, cx);
             } else if !machines.coordinator.try_fast(
                 ClientRequest { origin: Origin::Client(ticket), slot, request: &request, detail },
@@ -122,6 +144,11 @@ impl Shard {
         out: &mut Outbox,
     ) {
         self.asked_ms = Some(now.mono_ms);
-        self.input(now, store, out, |machines, cx| machines.coordinator.begin_list(ticket, request, cx));
+        self.input(now, store, out, |machines, cx| {
+if request.scope.databases.namespace().is_some() {
+machines.expiries.begin(ticket, request.from.slot, None, request.timeout_ms, cx);
+}
+machines.coordinator.begin_list(ticket, request, cx)
+});
     }
 }

@@ -52,6 +52,8 @@ pub struct Version {
     pub value: Value,
     /// As in [`Entry`]. The bit stays when the value is freed.
     pub typed: bool,
+    /// Only in the answer to a read of a namespace, and never encoded: the read has found the value alive, so no clock may hide it (rule R76).
+    pub is_found_alive: bool,
 }
 
 impl Version {
@@ -64,7 +66,7 @@ impl Version {
 
     /// Whether the version has expired at `wall_ms`.
     pub fn expired(&self, wall_ms: u64) -> bool {
-        self.expires_ms.is_some_and(|at| at <= wall_ms) || self.value == Value::Freed
+        self.expires_ms.is_some_and(|at| at <= wall_ms && !self.is_found_alive) || self.value == Value::Freed
     }
 
     /// What the digest in a backup is made of. A dot names one write of a key, and so its value. The times tell the writes of

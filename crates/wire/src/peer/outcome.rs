@@ -62,7 +62,7 @@ impl Field for KeyPage {
 
     fn get(reader: &mut Reader) -> Result<KeyPage, Malformed> {
         let keys = List::<Key, LISTED_KEYS>::get(reader)?;
-        Ok(KeyPage { keys, strings: 0, tallies: Vec::new(), next: Option::<Point>::get(reader)? })
+        Ok(KeyPage { keys, next: Option::<Point>::get(reader)?, ..KeyPage::default() })
     }
 }
 

@@ -32,6 +32,8 @@ pub(super) enum RmwRequest {
     Delete { at: Hlc, strict: bool },
     /// `SET`, or without a value `DEL`, in a namespace. It is always decided in a batch.
     Put(Option<Entry>),
+    /// In a namespace: deletes the key if it has expired, and tells whether it exists (rule R76). It travels as an empty change.
+    Expire,
     /// Deletes these pages and their header, unless the generation has a root (rule R55).
     Sweep { generation: u64, pages: Arc<[Bytes]> },
 }
@@ -65,7 +67,7 @@ impl RmwRequest {
     /// Whether the request may be decided in a batch.
     pub(super) fn may_join_batch(&self) -> bool {
         matches!(self, RmwRequest::Apply(change) | RmwRequest::Once(_, change) if !change.is_empty())
-            || matches!(self, RmwRequest::Put(_))
+            || matches!(self, RmwRequest::Put(_) | RmwRequest::Expire)
     }
 
     /// Whether the request is known to be large before it runs (rule R58).
@@ -77,6 +79,7 @@ impl RmwRequest {
     pub(super) fn into_op(self) -> Op {
         match self {
             RmwRequest::Apply(change) => Op::Rmw { change },
+RmwRequest::Expire => Op::Rmw { change: Bytes::new() },
             RmwRequest::Once(token, change) => Op::Once { token, change },
             RmwRequest::Replace(token, Payload::Value { bytes, expires_ms, .. }) => {
                 Op::Set { basis: Basis::Checked(token), value: bytes, expires_ms }
@@ -293,7 +296,7 @@ fn apply_each(
                     false => Applied::alone(*op, RmwResult::Outdated, None, retries),
                 });
             }
-            RmwRequest::Sweep { .. } | RmwRequest::Put(_) => return None,
+            RmwRequest::Sweep { .. } | RmwRequest::Put(_) | RmwRequest::Expire => return None,
         };
         let history = || if changed { KeyHistory::JustWritten } else { KeyHistory::of(base, watermark) };
 let result = apply_alone(change, key, value.as_ref(), &history, cx)?;

@@ -9,6 +9,7 @@ use crate::{
     bug::Bug,
     change::{Changed, Effect, Entry, KeyHistory, Target, Unavailable, View},
     coordinator::mint::residue,
+expiry::verdict,
     hlc::Hlc,
 key::StoredKey,
     limits::{
@@ -44,6 +45,8 @@ struct KeyState {
     is_changed: bool,
     /// The key gets a write even if its value stays.
     is_pinned: bool,
+    /// The write of a pinned key is the tombstone that decides its expiry (rule R76).
+is_overdue: bool,
     /// See [`View::overwrite`].
     is_overwritten: bool,
     /// What the last overwrite has stored.
@@ -64,7 +67,7 @@ impl KeyState {
     /// About how many bytes the key adds to the batch.
     fn bytes(&self, key: &[u8]) -> usize {
         let value = match () {
-            () if self.is_changed => self.value.as_ref().map_or(0, |entry| entry.bytes.len()),
+            () if self.is_changed || self.is_overdue => self.value.as_ref().map_or(0, |entry| entry.bytes.len()),
             () if self.is_pinned || self.needs_seal() => {
                 let plain = self.record.versions.iter().find(|version| version.kind == Kind::Register);
                 plain.and_then(Version::entry).map_or(0, |entry| entry.bytes.len())
@@ -182,12 +185,13 @@ impl<'a, 'b> Keys<'a, 'b> {
         }
         let value = record.plain(wall_ms).and_then(Version::entry);
         let retries = record.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
+let is_overdue = value.is_none() && source.cx.is_overdue(source.slot, key, &record);
         undo.iter_mut().for_each(|undo| undo.push((key.clone(), None)));
         Ok(vacant.insert(KeyState {
             record,
             value,
             is_changed: false,
-            is_pinned: false,
+            is_pinned: is_overdue, is_overdue,
             is_overwritten: false,
 plain_value: None,
             retries,
@@ -240,7 +244,12 @@ state.is_changed |= state.value.is_some() || value.is_some() || StoredKey::parse
 
     fn put(&mut self, key: &Bytes, value: Option<Entry>) -> Result<RmwResult, Unavailable> {
         let existed = self.state(key)?.value.is_some();
-        let effect = value.map_or(if existed { Effect::Delete } else { Effect::None }, Effect::Set);
+        let wall_ms = self.source.cx.now.wall_ms;
+let effect = match value {
+Some(entry) if entry.expires_ms.is_none_or(|at_ms| at_ms > wall_ms) => Effect::Set(entry),
+None if !existed => Effect::None,
+_ => Effect::Delete,
+};
         if let Some(refusal) = self.make_room(&Bytes::new(), [(key, &effect)].into_iter())? {
             return Ok(RmwResult::Reply(refusal));
         }
@@ -416,6 +425,7 @@ impl Run {
                 RmwRequest::Apply(change) => apply(&keys, key, (change, None)),
                 RmwRequest::Once(token, change) => apply(&keys, key, (change, Some(*token))),
                 RmwRequest::Put(value) => keys.borrow_mut().put(key, value.clone()),
+RmwRequest::Expire => keys.borrow_mut().state(key).map(|it| RmwResult::Reply(verdict(key, it.value.is_some()))),
                 RmwRequest::Sweep { generation, pages } => {
                     keys.borrow_mut().sweep(*generation, pages).map(|()| RmwResult::Done)
                 }
@@ -509,7 +519,7 @@ let KeyState { record, value, is_changed, is_pinned, is_overwritten, retries, ..
                 reads.push(key.clone());
                 continue;
             }
-            let (ctx, payload) = match is_changed {
+            let (ctx, payload) = match *is_changed || state.is_overdue {
                 true => (record.seen.clone(), value.clone().map_or(Payload::Delete, Payload::from)),
                 false => (record.seen_without_causal(), register(record, cx)),
             };
