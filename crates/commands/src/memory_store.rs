@@ -95,7 +95,7 @@ impl Store {
 
     fn record(&self, key: &[u8]) -> Record {
         let version = self.live(key).map(|Entry { bytes, expires_ms, typed }| Version {
-is_found_alive: false,
+            is_found_alive: false,
             dot: Dot { actor: Actor::decider(Epoch(1)), counter: 1 },
             ctx: Default::default(),
             cmark: None,

@@ -7,7 +7,12 @@
 
 pub use crate::version::Entry;
 
-use crate::{gossip::ProtocolLevel, hlc::Hlc, tree::is_collectable, version::{Record, Revision}};
+use crate::{
+    gossip::ProtocolLevel,
+    hlc::Hlc,
+    tree::is_collectable,
+    version::{Record, Revision},
+};
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 

@@ -3,7 +3,8 @@
 //! The further requests carry the ticket of the client's request, so they are forwarded like any other.
 
 use crate::{
-hlc::Now, replica::Context,
+    hlc::Now,
+    replica::Context,
     request::{Level, Op, Outcome, Rejected, Request, Ticket},
     slot::Slot,
 };
@@ -64,7 +65,14 @@ impl ExpiryGate {
     }
 
     /// A client's read begins, or with `None` a listing.
-    pub(crate) fn begin(&mut self, ticket: Ticket, slot: Slot, read: Option<(Bytes, Level)>, timeout_ms: u64, cx: &Context<'_>) {
+    pub(crate) fn begin(
+        &mut self,
+        ticket: Ticket,
+        slot: Slot,
+        read: Option<(Bytes, Level)>,
+        timeout_ms: u64,
+        cx: &Context<'_>,
+    ) {
         let deadline_ms = cx.now.mono_ms.saturating_add(timeout_ms);
         self.open.insert(ticket, OpenRead { slot, read, timeout_ms, deadline_ms, held: None });
     }
@@ -87,7 +95,11 @@ impl ExpiryGate {
 impl OpenRead {
     fn on_found(&mut self, outcome: &mut Outcome, now: Now) -> ExpiryStep {
         let overdue = match (&mut *outcome, &self.read) {
-            (Outcome::Read(found), Some((key, _))) if found.record.versions.iter().any(|it| it.expired(now.wall_ms)) => vec![key.clone()],
+            (Outcome::Read(found), Some((key, _)))
+                if found.record.versions.iter().any(|it| it.expired(now.wall_ms)) =>
+            {
+                vec![key.clone()]
+            }
             (Outcome::Read(found), _) => {
                 // The reply is written later, when the time may have come.
                 found.record.versions.iter_mut().for_each(|version| version.is_found_alive = true);
@@ -96,7 +108,8 @@ impl OpenRead {
             (Outcome::Listed(page), _) if !page.overdue.is_empty() => core::mem::take(&mut page.overdue),
             _ => return ExpiryStep::Answer,
         };
-        let held = HeldAnswer { outcome: outcome.clone(), overdue, in_flight: 0, alive: Vec::new(), failure: None };
+        let held =
+            HeldAnswer { outcome: outcome.clone(), overdue, in_flight: 0, alive: Vec::new(), failure: None };
         self.decide(Box::new(held), now)
     }
 
@@ -105,7 +118,8 @@ impl OpenRead {
     }
 
     fn decide(&mut self, mut held: Box<HeldAnswer>, now: Now) -> ExpiryStep {
-        let request = |key: &Bytes| self.request(key.clone(), Op::Rmw { change: Bytes::new() }, Level::MAJORITY, now);
+        let request =
+            |key: &Bytes| self.request(key.clone(), Op::Rmw { change: Bytes::new() }, Level::MAJORITY, now);
         let requests: Vec<_> = held.overdue.iter().rev().take(DECIDED_KEYS).map(request).collect();
         (held.in_flight, held.failure, held.alive) = (requests.len(), None, Vec::new());
         self.held = Some(held);
@@ -114,11 +128,15 @@ impl OpenRead {
 
     fn on_verdict(&mut self, mut held: Box<HeldAnswer>, outcome: &mut Outcome, now: Now) -> ExpiryStep {
         match *outcome {
-            Outcome::Changed(ref verdict) if !verdict.reply.is_empty() => held.alive.push(verdict.reply.clone()),
+            Outcome::Changed(ref verdict) if !verdict.reply.is_empty() => {
+                held.alive.push(verdict.reply.clone())
+            }
             // Reads must go on when the disk has no room even for a tombstone.
             Outcome::Changed(_) | Outcome::Rejected(Rejected::DiskFull) => {}
             Outcome::Rejected(reason) => held.failure = Some(reason),
-            Outcome::Unknown { required, acked } => held.failure = Some(Rejected::ReadTimeout { required, acked }),
+            Outcome::Unknown { required, acked } => {
+                held.failure = Some(Rejected::ReadTimeout { required, acked })
+            }
             _ => held.failure = Some(Rejected::BadRequest),
         }
         held.in_flight -= 1;
@@ -128,7 +146,9 @@ impl OpenRead {
         }
         match (held.failure, &mut held.outcome) {
             // The proposer has failed. The next one can decide the same again.
-            (Some(Rejected::ReadTimeout { .. }), _) if now.mono_ms < self.deadline_ms => return self.decide(held, now),
+            (Some(Rejected::ReadTimeout { .. }), _) if now.mono_ms < self.deadline_ms => {
+                return self.decide(held, now);
+            }
             (Some(reason), answer) => *answer = Outcome::Rejected(reason),
             (None, Outcome::Listed(page)) => {
                 page.keys.append(&mut held.alive);

@@ -43,6 +43,7 @@
 //! | [`identity`], `incarnations` | what must be on disk before a server creates writes; incarnations of all servers |
 //! | [`witness`] | detects data folders that are copies or outdated |
 //! | [`message`] | messages between servers |
+//! | `expiry` | reads of namespaces that wait until an expiry is decided |
 //! | `lister`, [`point`] | lists the keys of slots; the order in which keys are listed |
 //! | [`request`], [`outbox`] | requests and replies of clients; all effects of a shard |
 //! | [`storage`] | what core needs from a storage engine |

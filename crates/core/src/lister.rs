@@ -284,8 +284,8 @@ impl Listing {
                         if self.question.scope.kind == ListKind::Stored && !record.versions.is_empty() {
                             self.add(point, key, 0);
                         } else if cx.is_overdue(page.slot, key, &record) {
-self.add(point, key, OVERDUE_DIGEST);
-}
+                            self.add(point, key, OVERDUE_DIGEST);
+                        }
                         continue;
                     };
                     let mark = if newest.typed { TYPED_MARK } else { 0 };

@@ -288,7 +288,7 @@ impl Change {
             Change::Once { change, .. } | Change::PushBack(change) => change.value_bytes(),
             Change::Listed { listings, change } => listings.encoded_bytes() + change.value_bytes(),
             Change::PeekStreams(args) => args.frame_bytes(),
-Change::IfUnwritten(_) => WatchedState::BYTES,
+            Change::IfUnwritten(_) => WatchedState::BYTES,
             Change::Paged(paged) => paged.encoded_bytes(),
             Change::Overwrite { value, .. } => value.as_ref().map_or(0, Bytes::len),
             Change::MoveTo { to, note } => {
@@ -310,7 +310,7 @@ Change::IfUnwritten(_) => WatchedState::BYTES,
             | Change::Persist
             | Change::Delete
             | Change::IfUnchanged { .. }
-| Change::IfResultsFit { .. }
+            | Change::IfResultsFit { .. }
             | Change::BitField(_) => 0,
         }
     }
@@ -338,7 +338,10 @@ Change::IfUnwritten(_) => WatchedState::BYTES,
 
     /// Whether this part of a transaction is a condition, which has no result.
     pub fn is_condition(&self) -> bool {
-        matches!(self.target().1, Change::IfUnchanged { .. } | Change::IfUnwritten(_) | Change::IfResultsFit { .. })
+        matches!(
+            self.target().1,
+            Change::IfUnchanged { .. } | Change::IfUnwritten(_) | Change::IfResultsFit { .. }
+        )
     }
 
     /// Whether the change may use other keys than that of its request. `by_row`: the answer for [`Change::Command`].

@@ -68,7 +68,8 @@ mod tests {
     fn the_bytes_are_golden() {
         let dot = Dot { actor: Actor { member: MemberNumber(6), incarnation: 7 }, counter: 8 };
         let revision = Revision { hi: Hlc(4), mark: Some((Hlc(5), dot)) };
-        let change = Change::IfUnwritten(WatchedState { digest: Some(2), revision, traced_until_ms: 3 }.into());
+        let change =
+            Change::IfUnwritten(WatchedState { digest: Some(2), revision, traced_until_ms: 3 }.into());
         let bytes = change.encode();
         assert_eq!(bytes, [&[40, 1, 2][..], &[0; 15], &[3, 4, 1, 5, 6, 7, 8]].concat());
         assert_eq!(Change::decode(&bytes), Some(change));

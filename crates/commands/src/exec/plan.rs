@@ -21,7 +21,7 @@ use alloc::{
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-gossip::ProtocolLevel,
+    gossip::ProtocolLevel,
     key::{self, Database},
     slot::Slot,
 };
@@ -148,7 +148,8 @@ fn guards_of(calls: &[Call], keys: &[Vec<Bytes>], watched: &Watched, env: &Envir
             written.extend(call.may_write().then_some(key));
         }
     }
-let has_revision = env.level >= ProtocolLevel::V11 && env.allows_batches && !env.bug.is(Bug::WatchComparesValues);
+    let has_revision =
+        env.level >= ProtocolLevel::V11 && env.allows_batches && !env.bug.is(Bug::WatchComparesValues);
     let mut guards: BTreeMap<Domain, Vec<Guard>> = BTreeMap::new();
     for (key, watch) in watched.iter() {
         let domain = Domain::of(key, env);
@@ -156,7 +157,8 @@ let has_revision = env.level >= ProtocolLevel::V11 && env.allows_batches && !env
             let is_written = *writes_any || written.contains(key);
             guards.entry(domain).or_default().push(Guard {
                 key: key.clone(),
-                state: watch.state(), has_revision,
+                state: watch.state(),
+                has_revision,
                 written_by: is_written.then_some(named_keys),
             });
         }

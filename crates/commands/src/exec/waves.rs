@@ -102,7 +102,8 @@ impl Waves {
             // Other slots are going to be written, so the transaction cannot be refused as a whole.
             cx.is_patient = true;
         } else if at == 0 {
-            cx.guards = take(&mut self.guards).compared_at(self.asked_ms.first().copied().unwrap_or(cx.wall_ms));
+            cx.guards =
+                take(&mut self.guards).compared_at(self.asked_ms.first().copied().unwrap_or(cx.wall_ms));
         }
         let follows_failure = match unit.wave.0 {
             WaveKind::HandOver(_) => !self.failed.is_empty(),

@@ -131,11 +131,13 @@ impl<'a> Executor<'a> {
             Change::Paged(paged) => super::paged::apply(self, key, *paged),
             Change::PeekStreams(args) => stream_reads::peek(&args, key, self).map(ChangeResult::from),
             Change::Eval(script) => self.script(&script),
-            Change::IfUnchanged { .. } | Change::IfUnwritten(_) | Change::IfResultsFit { .. } => Ok(ChangeResult::Conflict),
+            Change::IfUnchanged { .. } | Change::IfUnwritten(_) | Change::IfResultsFit { .. } => {
+                Ok(ChangeResult::Conflict)
+            }
             Change::MoveTo { to, note } => self.move_to(key, &to, note).map(|moved| integer(moved).into()),
             Change::Overwrite { value, expiry } => {
                 let expires_ms = expiry.map(|expiry| expiry.at_ms(self.own.wall_ms()));
-self.slot.overwrite(key, value.clone().map(|value| Entry::string(value, expires_ms)));
+                self.slot.overwrite(key, value.clone().map(|value| Entry::string(value, expires_ms)));
                 self.change(key, value.map_or(Change::Delete, |value| Change::set(value, expiry)))
             }
             change => self.on(key, |draft| change_value(change, draft).into()),
@@ -273,11 +275,15 @@ self.slot.overwrite(key, value.clone().map(|value| Entry::string(value, expires_
         self.slot.load(&others).map_err(|_| self.fault())?;
         for change in &changes {
             let (other, change) = change.target();
-if self.conflicts(other.unwrap_or(key), change)?            {
+            if self.conflicts(other.unwrap_or(key), change)? {
                 return Ok(ChangeResult::Conflict);
             }
         }
-let fitting_bytes = if let Some(Change::IfResultsFit { bytes }) = changes.first() { *bytes as usize } else { usize::MAX };
+        let fitting_bytes = if let Some(Change::IfResultsFit { bytes }) = changes.first() {
+            *bytes as usize
+        } else {
+            usize::MAX
+        };
         let (mut results, mut result_bytes) = (Vec::with_capacity(changes.len()), 0);
         for change in changes {
             if change.is_condition() {
@@ -289,9 +295,9 @@ let fitting_bytes = if let Some(Change::IfResultsFit { bytes }) = changes.first(
                 return if results.is_empty() { Ok(result) } else { Err(Abort::Fault(Fault::TooLarge)) };
             }
             result_bytes += ENCODING_BYTES + result.value_bytes();
-if result_bytes > fitting_bytes {
-return Err(Abort::ResultsFit(results.len()));
-}
+            if result_bytes > fitting_bytes {
+                return Err(Abort::ResultsFit(results.len()));
+            }
             self.limit_work()?;
             let most_bytes = self.slot.limits().sizes.change_bytes;
             if result_bytes > most_bytes {
@@ -312,7 +318,9 @@ return Err(Abort::ResultsFit(results.len()));
         let mut digest = || self.on(key, |draft| draft.entry().map(Entry::digest));
         Ok(match change {
             Change::IfUnchanged { digest: expected } => digest()? != *expected,
-            Change::IfUnwritten(state) => digest()? != state.digest || !state.is_latest(self.slot.history(key).map_err(Abort::Fault)?),
+            Change::IfUnwritten(state) => {
+                digest()? != state.digest || !state.is_latest(self.slot.history(key).map_err(Abort::Fault)?)
+            }
             _ => false,
         })
     }
@@ -387,8 +395,8 @@ fn change_value(change: Change, draft: &mut Draft) -> Reply {
         | Change::Once { .. }
         | Change::Transaction(_)
         | Change::Eval(_)
-| Change::IfUnwritten(_)
-| Change::IfResultsFit { .. }
+        | Change::IfUnwritten(_)
+        | Change::IfResultsFit { .. }
         | Change::IfUnchanged { .. } => unreachable!("`Executor::change` applies these"),
     }
 }

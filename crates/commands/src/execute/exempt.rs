@@ -23,9 +23,11 @@ fn is_exempt(change: &Change) -> bool {
             header
                 .is_some_and(|line| line.split(|byte| b" =,".contains(byte)).any(|flag| flag == b"allow-oom"))
         }
-        Change::IfUnchanged { .. } | Change::IfUnwritten(_)
+        Change::IfUnchanged { .. }
+        | Change::IfUnwritten(_)
         | Change::Expire { .. }
-        | Change::Persist | Change::IfResultsFit { .. }
+        | Change::Persist
+        | Change::IfResultsFit { .. }
         | Change::Delete
         | Change::PushBack(_) => true,
         _ => false,

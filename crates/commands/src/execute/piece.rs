@@ -36,8 +36,8 @@ impl View for RecordingView<'_> {
     }
 
     fn history(&self, key: &Bytes) -> Result<KeyHistory, Unavailable> {
-self.view.history(key)
-}
+        self.view.history(key)
+    }
 
     fn begin_long_run(&self) -> Result<(), Unavailable> {
         self.view.begin_long_run()

@@ -324,7 +324,9 @@ fn an_adopted_root_gets_a_header_with_its_new_key() {
 
 #[test]
 fn the_first_call_of_a_scan_answers_a_short_collection_whole() {
-    for (add, scan, width) in [("sadd k @", "sscan", 1), ("zadd k 1 @", "zscan", 2), ("hset k @ 1", "hscan", 2)] {
+    for (add, scan, width) in
+        [("sadd k @", "sscan", 1), ("zadd k 1 @", "zscan", 2), ("hset k @ 1", "hscan", 2)]
+    {
         for (len, bytes) in [(128, 300), (20, 40_000)] {
             let mut shelf = Shelf::default();
             (0..len).for_each(|number| drop(shelf.run(&add.replace('@', &format!("{number:0bytes$}")))));

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     Change, ChangeResult,
-change::numbered::STORED_REPLY_BYTES,
+    change::numbered::STORED_REPLY_BYTES,
     runner::{Answer, CommandResult, Ending, Event, Failure, Impact, Next, Procedure, Query, RunContext},
 };
 use alloc::{collections::VecDeque, vec::Vec};
@@ -71,8 +71,9 @@ impl OrderedRound {
             let targets = parts(member).iter().map(Change::target);
             targets.map(|(key, change)| change.clone().on(key.unwrap_or(&member.key), &first.key))
         });
-let condition = (impact == Impact::Write && cx.env.level >= ProtocolLevel::V11).then_some(Change::IfResultsFit { bytes: STORED_REPLY_BYTES as u32 });
-Next::change(&first.key, Change::Transaction(condition.into_iter().chain(changes).collect()), impact)
+        let condition = (impact == Impact::Write && cx.env.level >= ProtocolLevel::V11)
+            .then_some(Change::IfResultsFit { bytes: STORED_REPLY_BYTES as u32 });
+        Next::change(&first.key, Change::Transaction(condition.into_iter().chain(changes).collect()), impact)
     }
 
     fn on_ending(&mut self, ending: Ending) {

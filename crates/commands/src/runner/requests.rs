@@ -165,8 +165,10 @@ impl OpenRequests {
             ),
             Query::Change(key, mut change, impact) => {
                 if cx.guards.cover(&key, env.allows_batches) {
-                    guarded =
-                        Some((cx.guards.after(&key, &change).compared_at(cx.wall_ms), !matches!(change, Change::Transaction(_))));
+                    guarded = Some((
+                        cx.guards.after(&key, &change).compared_at(cx.wall_ms),
+                        !matches!(change, Change::Transaction(_)),
+                    ));
                     change = cx.guards.attach(&key, change);
                 }
                 let (change, reads) = cx.read_sets.encode(&key, &change, env);

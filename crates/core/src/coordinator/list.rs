@@ -198,9 +198,11 @@ impl ListOp {
                         keys.swap(*strings, last);
                         *strings += 1;
                     }
-                } else if !read.record.versions.is_empty() && cx.decides_expiry(&self.disputed[usize::from(number)]) {
-self.page.overdue.push(core::mem::take(&mut self.disputed[usize::from(number)]));
-}
+                } else if !read.record.versions.is_empty()
+                    && cx.decides_expiry(&self.disputed[usize::from(number)])
+                {
+                    self.page.overdue.push(core::mem::take(&mut self.disputed[usize::from(number)]));
+                }
             }
             Outcome::Rejected(why) => return Some(Outcome::Rejected(*why)),
             _ => return Some(Outcome::Rejected(Rejected::Overloaded)),
@@ -329,7 +331,7 @@ struct Compared {
     /// As in [`KeyPage`].
     strings: usize,
     /// As in [`KeyPage`].
-overdue: Vec<Bytes>,
+    overdue: Vec<Bytes>,
     /// Keys that must be read.
     disputed: Vec<Bytes>,
     /// The result is complete before this point. `None`: it is complete for all slots of the page.
@@ -354,7 +356,7 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
         }
     }
     let (mut keys, mut marked, mut disputed) = (Vec::new(), Vec::new(), Vec::new());
-let mut overdue = Vec::new();
+    let mut overdue = Vec::new();
     let most = match list.request.scope.databases.namespace() {
         Some(_) => list.request.wanted.clamp(NAMESPACE_PAGE_KEYS, LIST_KEYS),
         None => LIST_KEYS,
@@ -365,7 +367,7 @@ let mut overdue = Vec::new();
             break;
         }
         match agreed_digest(point.slot, &holders, level, cx) {
-Some(OVERDUE_DIGEST) if crate::key::is_namespaced(key) => overdue.push(key.clone()),
+            Some(OVERDUE_DIGEST) if crate::key::is_namespaced(key) => overdue.push(key.clone()),
             Some(digest) if digest & TYPED_MARK == TYPED_MARK => marked.push(key.clone()),
             Some(_) => keys.push(key.clone()),
             None if list.request.scope.kind == ListKind::Stored => marked.push(key.clone()),

@@ -89,7 +89,7 @@ struct Machines {
     sweep: PageSweep,
     renames: IntentFinder,
     lister: Lister,
-expiries: crate::expiry::ExpiryGate,
+    expiries: crate::expiry::ExpiryGate,
     snapshots: crate::snapshot::SnapshotService,
     layouts: Layouts,
     catch_up: CatchUp,
@@ -115,7 +115,7 @@ impl Shard {
             sweep: PageSweep::default(),
             renames: IntentFinder::default(),
             lister: Lister::default(),
-expiries: Default::default(),
+            expiries: Default::default(),
             snapshots: Default::default(),
             layouts: Layouts::default(),
             catch_up: CatchUp::default(),
@@ -136,14 +136,14 @@ expiries: Default::default(),
     ) -> R {
         let load = Load { busy: self.machines.coordinator.is_busy(), serving: self.is_serving(now) };
         let cx = &mut self.env.context(now, load, store, out);
-let replied = cx.out.replies.len();
+        let replied = cx.out.replies.len();
         let result = handle(&mut self.machines, cx);
         if !cx.steps.is_empty() {
             self.machines.settle(cx);
         }
-if !self.machines.expiries.is_idle() {
-self.machines.decide_expiries(replied, cx);
-}
+        if !self.machines.expiries.is_idle() {
+            self.machines.decide_expiries(replied, cx);
+        }
         result
     }
 

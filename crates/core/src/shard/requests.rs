@@ -4,10 +4,12 @@ use super::{Machines, Shard};
 use crate::{
     coordinator::{ClientRequest, Origin, is_ordered},
     eviction::Quota,
-expiry::ExpiryStep, replica::Context,    hlc::Now,
+    expiry::ExpiryStep,
+    hlc::Now,
     ids::MemberNumber,
     key::Namespace,
     outbox::Outbox,
+    replica::Context,
     request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
     sizes::Sizes,
     slot::Slot,
@@ -53,10 +55,10 @@ impl Shard {
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
             if is_ordered(&request.key, cx) {
-if request.op == Op::Get && cx.decides_expiry(&request.key) {
-let read = Some((request.key.clone(), request.level));
-machines.expiries.begin(ticket, slot, read, request.timeout_ms, cx);
-}
+                if request.op == Op::Get && cx.decides_expiry(&request.key) {
+                    let read = Some((request.key.clone(), request.level));
+                    machines.expiries.begin(ticket, slot, read, request.timeout_ms, cx);
+                }
                 machines.coordinator.begin_ordered((Origin::Client(ticket), detail), slot, request, cx);
             } else if !machines.coordinator.try_fast(
                 ClientRequest { origin: Origin::Client(ticket), slot, request: &request, detail },
@@ -145,10 +147,10 @@ machines.expiries.begin(ticket, slot, read, request.timeout_ms, cx);
     ) {
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
-if request.scope.databases.namespace().is_some() {
-machines.expiries.begin(ticket, request.from.slot, None, request.timeout_ms, cx);
-}
-machines.coordinator.begin_list(ticket, request, cx)
-});
+            if request.scope.databases.namespace().is_some() {
+                machines.expiries.begin(ticket, request.from.slot, None, request.timeout_ms, cx);
+            }
+            machines.coordinator.begin_list(ticket, request, cx)
+        });
     }
 }

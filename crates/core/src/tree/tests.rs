@@ -27,7 +27,7 @@ fn record(counter: u64, at_s: u64, kind: u8, expires_s: u64) -> Record {
     let mut seen = DotSet::default();
     seen.add_range(actor, 1, counter);
     let version = Version {
-is_found_alive: false,
+        is_found_alive: false,
         typed: false,
         dot,
         ctx: seen.without(dot),

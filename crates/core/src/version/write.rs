@@ -127,7 +127,7 @@ impl Write {
     pub(super) fn version(&self) -> Option<Version> {
         let Payload::Value { bytes, expires_ms, typed } = &self.payload else { return None };
         Some(Version {
-is_found_alive: false,
+            is_found_alive: false,
             dot: self.dot,
             ctx: self.ctx.clone(),
             time: self.time,

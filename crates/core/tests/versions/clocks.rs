@@ -11,7 +11,7 @@ use std::vec::Vec;
 
 fn version(own: (u32, u64), ctx: &[(u32, u64, u64)]) -> Version {
     Version {
-is_found_alive: false,
+        is_found_alive: false,
         typed: false,
         dot: dot(own.0, own.1),
         ctx: dots(ctx),

@@ -72,7 +72,7 @@ fn some_version(rng: &mut fastrand::Rng, seen: &DotSet) -> Version {
     let dot = some_dot(rng);
     let kind = if rng.bool() { Kind::Causal } else { Kind::Register };
     Version {
-is_found_alive: false,
+        is_found_alive: false,
         typed: rng.bool(),
         dot,
         ctx: if rng.bool() { seen.without(dot) } else { some_set(rng) },
@@ -181,7 +181,7 @@ fn only_version() -> Record {
     let seen = dots(&[(1, 1, 9), (2, 1, 5), (3, 1, 7)]);
     let dot = Dot { actor: actor(2), counter: 5 };
     let version = Version {
-is_found_alive: false,
+        is_found_alive: false,
         typed: false,
         dot,
         ctx: seen.without(dot),

@@ -20,6 +20,7 @@ mod namespaces;
 mod power;
 mod proofs;
 mod queues;
+mod races;
 mod rebuild;
 mod rounds;
 mod slow;
@@ -239,7 +240,7 @@ fn plain() -> Op {
 /// The vector clock of a version as clients see it.
 fn clock(seen: &Seen, threshold: usize) -> PrintedClock {
     let version = Version {
-is_found_alive: false,
+        is_found_alive: false,
         typed: false,
         dot: seen.dot,
         ctx: seen.ctx.clone(),

@@ -255,11 +255,11 @@ impl Encoder {
             Change::IfUnchanged { digest } => {
                 self.byte(14).option(*digest, |out, digest| out.raw(&digest.to_le_bytes()))
             }
-Change::IfUnwritten(state) => {
-state.encode(&mut self.byte(UNWRITTEN_CODE).0);
-self
-}
-Change::IfResultsFit { bytes } => self.byte(RESULTS_FIT_CODE).varint(*bytes),
+            Change::IfUnwritten(state) => {
+                state.encode(&mut self.byte(UNWRITTEN_CODE).0);
+                self
+            }
+            Change::IfResultsFit { bytes } => self.byte(RESULTS_FIT_CODE).varint(*bytes),
             Change::BitField(steps) => self.byte(15).list(steps.iter(), Self::field_step),
             Change::Once { token, change } => {
                 self.byte(16).raw(&token.name.to_le_bytes()).varint(token.number).change(change)
@@ -456,8 +456,8 @@ impl Decoder {
                 change: self.change(Within::Listed)?.into(),
             },
             14 => Change::IfUnchanged { digest: self.option(Self::u128)? },
-UNWRITTEN_CODE => Change::IfUnwritten(WatchedState::decode(&mut self.0)?.into()),
-RESULTS_FIT_CODE => Change::IfResultsFit { bytes: self.0.u32().ok()? },
+            UNWRITTEN_CODE => Change::IfUnwritten(WatchedState::decode(&mut self.0)?.into()),
+            RESULTS_FIT_CODE => Change::IfResultsFit { bytes: self.0.u32().ok()? },
             15 => Change::BitField(self.list(CHANGES, Self::field_step)?),
             16 if within == Within::Request => Change::Once {
                 token: RetryToken { name: self.u128()?, number: self.0.u64().ok()? },

@@ -127,7 +127,7 @@ fn the_bytes_of_changes_are_golden() {
             b"\x10\x03\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x04\x06",
         ),
         (Change::Error { error: "ERR".into() }, b"\x11\x03ERR"),
-(Change::IfResultsFit { bytes: 2 }, b"\x29\x02"),
+        (Change::IfResultsFit { bytes: 2 }, b"\x29\x02"),
         (Change::IfUnchanged { digest: Some(2) }, b"\x0e\x01\x02\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"),
     ];
     assert_golden(changes);

@@ -120,7 +120,11 @@ impl Coordinator {
                 cx.clock.observe(at, cx.now);
                 RmwRequest::Delete { at, strict: request.level.strict }
             }
-Op::Rmw { change } if change.is_empty() && origin != Origin::NoClient && roles::is_ordered(&request.key, cx) => RmwRequest::Expire,
+            Op::Rmw { change }
+                if change.is_empty() && origin != Origin::NoClient && roles::is_ordered(&request.key, cx) =>
+            {
+                RmwRequest::Expire
+            }
             Op::Sweep { pages } => {
                 let Some(pages) =
                     swept(slot, &request.key, &pages).filter(|_| cx.conditions().allows_batches)

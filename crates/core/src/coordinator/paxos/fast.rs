@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     bug::Bug,
-    slot::Slot, change::{KeyHistory, Changed, Effect, Entry},
+    change::{Changed, Effect, Entry, KeyHistory},
     coordinator::{operation::OperationKind, remaining_ms},
     hlc::Hlc,
     ids::{Actor, MemberNumber},
@@ -20,6 +20,7 @@ use crate::{
     prefetch::prefetch,
     replica::{Context, RecordUse, Replaced, decision},
     request::{Reply, WriteAnswer, narrow},
+    slot::Slot,
     task::{Members, Proposal},
     version::{Payload, Record, RecordHeader, ValueView, Write},
 };
@@ -225,10 +226,12 @@ fn apply_to_stored(
                 typed,
             });
             let history = || {
-let watermark = cx.watermarks(Slot::of(key)).watermark;
-Record::decode(stored.clone()).map_or(KeyHistory::JustWritten, |it| KeyHistory::of(&it, watermark))
-};
-let Some(Changed { effect, reply, .. }) = apply_alone(change, key, old.as_ref(), &history, cx) else {
+                let watermark = cx.watermarks(Slot::of(key)).watermark;
+                Record::decode(stored.clone())
+                    .map_or(KeyHistory::JustWritten, |it| KeyHistory::of(&it, watermark))
+            };
+            let Some(Changed { effect, reply, .. }) = apply_alone(change, key, old.as_ref(), &history, cx)
+            else {
                 return Some(Err(NeedsBatch));
             };
             let payload = match effect {

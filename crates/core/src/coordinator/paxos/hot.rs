@@ -7,7 +7,11 @@
 //! *Deletes*: at a sloppy level, a value that no read-modify-write has made is deleted by a plain write (rules R38 and R77).
 
 use super::{
-    Base, Phase, Proposer, attach::may_attach, next_number, request::RmwRequest, roles::{is_replaced, reaches_majority},
+    Base, Phase, Proposer,
+    attach::may_attach,
+    next_number,
+    request::RmwRequest,
+    roles::{is_replaced, reaches_majority},
 };
 use crate::{
     bug::Bug,
@@ -16,10 +20,11 @@ use crate::{
     limits::{PREPARED_MS, RMW_TRIES},
     message::OpId,
     replica::{Context, Current, PROPOSALS_PER_PROMISE},
+    request::Level,
     slot::Slot,
     storage::LoadError,
     task::Task,
-request::Level, version::{Record, Write},
+    version::{Record, Write},
 };
 use alloc::sync::Arc;
 use bytes::Bytes;
@@ -142,9 +147,12 @@ fn is_plain_value(key: &Bytes, record: &Record, cx: &Context<'_>) -> bool {
     let is_plain = |record: &Record| {
         let mut live = record.versions.iter().filter(|version| !version.expired(cx.now.wall_ms)).peekable();
         live.peek().is_some()
-            && live.all(|it| !record.origin(it).dot.actor.decides() || record.is_set_blindly(it) && lacks_majority())
+            && live.all(|it| {
+                !record.origin(it).dot.actor.decides() || record.is_set_blindly(it) && lacks_majority()
+            })
     };
     // The seal of a read stays open if the majority is lost just then.
     let is_harmless = |proposal: &Write| lacks_majority() && is_plain(&proposal.delta());
-    is_plain(record) && cx.open_proposal(key).is_none_or(is_harmless) || cx.config.bug.is(Bug::DecidedValueDeletedPlainly)
+    is_plain(record) && cx.open_proposal(key).is_none_or(is_harmless)
+        || cx.config.bug.is(Bug::DecidedValueDeletedPlainly)
 }

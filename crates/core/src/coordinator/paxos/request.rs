@@ -79,7 +79,7 @@ impl RmwRequest {
     pub(super) fn into_op(self) -> Op {
         match self {
             RmwRequest::Apply(change) => Op::Rmw { change },
-RmwRequest::Expire => Op::Rmw { change: Bytes::new() },
+            RmwRequest::Expire => Op::Rmw { change: Bytes::new() },
             RmwRequest::Once(token, change) => Op::Once { token, change },
             RmwRequest::Replace(token, Payload::Value { bytes, expires_ms, .. }) => {
                 Op::Set { basis: Basis::Checked(token), value: bytes, expires_ms }
@@ -213,7 +213,7 @@ pub(super) fn apply_alone(
     change: &Bytes,
     key: &Bytes,
     old: Option<&Entry>,
-history: &dyn Fn() -> KeyHistory,
+    history: &dyn Fn() -> KeyHistory,
     cx: &Context<'_>,
 ) -> Option<Changed> {
     // Only the queue of a slot bounds the memory of large changes, and gives them time.
@@ -299,7 +299,7 @@ fn apply_each(
             RmwRequest::Sweep { .. } | RmwRequest::Put(_) | RmwRequest::Expire => return None,
         };
         let history = || if changed { KeyHistory::JustWritten } else { KeyHistory::of(base, watermark) };
-let result = apply_alone(change, key, value.as_ref(), &history, cx)?;
+        let result = apply_alone(change, key, value.as_ref(), &history, cx)?;
         if let RmwRequest::Once(token, _) = request {
             let retries = Arc::make_mut(retries.get_or_insert_default());
             let floor = retries.floor;

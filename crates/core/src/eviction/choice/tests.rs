@@ -23,7 +23,7 @@ fn record(written_ms: u64, expiries: &[Option<u64>]) -> Record {
     record.seen.add_range(actor, 1, 9);
     for (counter, &expires_ms) in (1..).zip(expiries) {
         record.versions.push(Version {
-is_found_alive: false,
+            is_found_alive: false,
             dot: Dot { actor, counter },
             ctx: DotSet::default(),
             time: hi,

@@ -235,7 +235,17 @@ fn get_version(reader: &mut Reader, seen: &DotSet, hi: Hlc, only: bool) -> Resul
     let ctx = if rest_of_seen { seen.without(dot) } else { DotSet::decode(reader)? };
     let cmark = if flags & MARKED != 0 { Some(get_mark(reader, hi)?) } else { None };
     let value = if flags & FREED != 0 { Value::Freed } else { Value::Bytes(get_bytes(reader, usize::MAX)?) };
-    let version = Version { dot, ctx, time, expires_ms, kind, cmark, value, typed: flags & TYPED != 0, is_found_alive: false };
+    let version = Version {
+        dot,
+        ctx,
+        time,
+        expires_ms,
+        kind,
+        cmark,
+        value,
+        typed: flags & TYPED != 0,
+        is_found_alive: false,
+    };
     if !rest_of_seen && only && is_rest_of_seen(&version, seen) {
         return Err(Malformed);
     }

@@ -4,6 +4,7 @@
 //! [`Bug::OF_BATCHES`]: clockwise_core::bug::Bug::OF_BATCHES
 
 mod attached;
+mod expiry;
 mod garbage;
 mod large;
 mod proposing;

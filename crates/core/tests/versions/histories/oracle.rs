@@ -74,7 +74,7 @@ impl World {
         let Payload::Value { bytes, expires_ms, typed: false } = &write.payload else { return None };
         let is_freed = freed >> index & 1 == 1;
         Some(Version {
-is_found_alive: false,
+            is_found_alive: false,
             typed: false,
             dot: write.dot,
             ctx: write.ctx.clone(),

@@ -230,7 +230,7 @@ fn found(values: &[&'static [u8]]) -> Outcome {
         let dot = Dot { actor, counter: 1 };
         record.seen.add(dot);
         record.versions.push(Version {
-is_found_alive: false,
+            is_found_alive: false,
             typed: false,
             dot,
             ctx: DotSet::EMPTY,

@@ -9,9 +9,9 @@ use crate::{
     bug::Bug,
     change::{Changed, Effect, Entry, KeyHistory, Target, Unavailable, View},
     coordinator::mint::residue,
-expiry::verdict,
+    expiry::verdict,
     hlc::Hlc,
-key::StoredKey,
+    key::StoredKey,
     limits::{
         BATCH_BYTES, BATCH_KEYS, BATCH_RUN_BYTES, BATCH_RUN_US, CHANGE_BYTES, LOADED_BYTES,
         SMALL_BATCH_BYTES, SMALL_BATCH_KEYS, SMALL_RUN_BYTES,
@@ -46,7 +46,7 @@ struct KeyState {
     /// The key gets a write even if its value stays.
     is_pinned: bool,
     /// The write of a pinned key is the tombstone that decides its expiry (rule R76).
-is_overdue: bool,
+    is_overdue: bool,
     /// See [`View::overwrite`].
     is_overwritten: bool,
     /// What the last overwrite has stored.
@@ -67,7 +67,9 @@ impl KeyState {
     /// About how many bytes the key adds to the batch.
     fn bytes(&self, key: &[u8]) -> usize {
         let value = match () {
-            () if self.is_changed || self.is_overdue => self.value.as_ref().map_or(0, |entry| entry.bytes.len()),
+            () if self.is_changed || self.is_overdue => {
+                self.value.as_ref().map_or(0, |entry| entry.bytes.len())
+            }
             () if self.is_pinned || self.needs_seal() => {
                 let plain = self.record.versions.iter().find(|version| version.kind == Kind::Register);
                 plain.and_then(Version::entry).map_or(0, |entry| entry.bytes.len())
@@ -185,15 +187,16 @@ impl<'a, 'b> Keys<'a, 'b> {
         }
         let value = record.plain(wall_ms).and_then(Version::entry);
         let retries = record.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
-let is_overdue = value.is_none() && source.cx.is_overdue(source.slot, key, &record);
+        let is_overdue = value.is_none() && source.cx.is_overdue(source.slot, key, &record);
         undo.iter_mut().for_each(|undo| undo.push((key.clone(), None)));
         Ok(vacant.insert(KeyState {
             record,
             value,
             is_changed: false,
-            is_pinned: is_overdue, is_overdue,
+            is_pinned: is_overdue,
+            is_overdue,
             is_overwritten: false,
-plain_value: None,
+            plain_value: None,
             retries,
         }))
     }
@@ -205,8 +208,9 @@ plain_value: None,
             Effect::Delete => None,
         };
         let state = self.state_to_change(key)?;
-// A key that a change has created and deleted gets a tombstone, for clients that watch it.
-state.is_changed |= state.value.is_some() || value.is_some() || StoredKey::parse(key) != StoredKey::Internal;
+        // A key that a change has created and deleted gets a tombstone, for clients that watch it.
+        state.is_changed |=
+            state.value.is_some() || value.is_some() || StoredKey::parse(key) != StoredKey::Internal;
         state.value = value;
         Ok(())
     }
@@ -245,11 +249,11 @@ state.is_changed |= state.value.is_some() || value.is_some() || StoredKey::parse
     fn put(&mut self, key: &Bytes, value: Option<Entry>) -> Result<RmwResult, Unavailable> {
         let existed = self.state(key)?.value.is_some();
         let wall_ms = self.source.cx.now.wall_ms;
-let effect = match value {
-Some(entry) if entry.expires_ms.is_none_or(|at_ms| at_ms > wall_ms) => Effect::Set(entry),
-None if !existed => Effect::None,
-_ => Effect::Delete,
-};
+        let effect = match value {
+            Some(entry) if entry.expires_ms.is_none_or(|at_ms| at_ms > wall_ms) => Effect::Set(entry),
+            None if !existed => Effect::None,
+            _ => Effect::Delete,
+        };
         if let Some(refusal) = self.make_room(&Bytes::new(), [(key, &effect)].into_iter())? {
             return Ok(RmwResult::Reply(refusal));
         }
@@ -330,7 +334,7 @@ impl View for RefCell<Keys<'_, '_>> {
         if let Ok(state) = self.borrow_mut().state_to_change(key) {
             state.is_changed = true;
             state.is_overwritten = true;
-state.plain_value = value;
+            state.plain_value = value;
         }
     }
 
@@ -425,7 +429,9 @@ impl Run {
                 RmwRequest::Apply(change) => apply(&keys, key, (change, None)),
                 RmwRequest::Once(token, change) => apply(&keys, key, (change, Some(*token))),
                 RmwRequest::Put(value) => keys.borrow_mut().put(key, value.clone()),
-RmwRequest::Expire => keys.borrow_mut().state(key).map(|it| RmwResult::Reply(verdict(key, it.value.is_some()))),
+                RmwRequest::Expire => {
+                    keys.borrow_mut().state(key).map(|it| RmwResult::Reply(verdict(key, it.value.is_some())))
+                }
                 RmwRequest::Sweep { generation, pages } => {
                     keys.borrow_mut().sweep(*generation, pages).map(|()| RmwResult::Done)
                 }
@@ -514,7 +520,7 @@ RmwRequest::Expire => keys.borrow_mut().state(key).map(|it| RmwResult::Reply(ver
         let time = reserve(time).unwrap_or(time);
         let (mut reads, mut writes) = (Vec::new(), Vec::new());
         for (key, state) in &self.keys {
-let KeyState { record, value, is_changed, is_pinned, is_overwritten, retries, .. } = state;
+            let KeyState { record, value, is_changed, is_pinned, is_overwritten, retries, .. } = state;
             if !is_changed && !is_pinned {
                 reads.push(key.clone());
                 continue;
@@ -532,12 +538,12 @@ let KeyState { record, value, is_changed, is_pinned, is_overwritten, retries, ..
             }
             let deletes_from = if *is_overwritten { rank } else { Hlc::ZERO };
             let draft = Draft { key: key.clone(), number, ctx, payload, retries, deletes_from };
-let mut write = draft.over((&record.seen, record.mark, record.hi), watermark, time, cx);
-if value.is_some() && *value == state.plain_value {
-// This tells `DEL` that no read-modify-write has made the value (rule R77).
-write.cmark = write.cmark.map(|(_, source)| (time, source));
-}
-writes.push(Arc::new(write));
+            let mut write = draft.over((&record.seen, record.mark, record.hi), watermark, time, cx);
+            if value.is_some() && *value == state.plain_value {
+                // This tells `DEL` that no read-modify-write has made the value (rule R77).
+                write.cmark = write.cmark.map(|(_, source)| (time, source));
+            }
+            writes.push(Arc::new(write));
         }
         (reads, writes)
     }
