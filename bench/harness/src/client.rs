@@ -3,7 +3,7 @@
 use crate::replies::{Found, first_reply};
 use anyhow::{Context, Result, bail, ensure};
 use std::{
-    io::{Read, Write},
+    io::{BufRead, BufReader, Read, Write},
     net::{Ipv4Addr, SocketAddr, TcpStream},
     time::Duration,
 };
@@ -25,7 +25,11 @@ pub struct Client(TcpStream);
 impl Client {
     /// Connects to a port on loopback. The timeout holds for this call, and for each later read and write.
     pub fn connect(port: u16, timeout: Duration) -> Result<Client> {
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        Client::connect_to((Ipv4Addr::LOCALHOST, port).into(), timeout)
+    }
+
+    /// The same for an address in a network namespace.
+    pub fn connect_to(address: SocketAddr, timeout: Duration) -> Result<Client> {
         let stream = TcpStream::connect_timeout(&address, timeout).context("cannot connect")?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(timeout))?;
@@ -33,11 +37,31 @@ impl Client {
         Ok(Client(stream))
     }
 
-    /// Sends a command and returns its reply.
-    pub fn call(&mut self, command: &[&str]) -> Result<Reply> {
+    fn send(&mut self, command: &[&str]) -> Result<()> {
         let words: String = command.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
         let request = format!("*{}\r\n{words}", command.len());
-        self.0.write_all(request.as_bytes()).context("the connection is closed")?;
+        self.0.write_all(request.as_bytes()).context("the connection is closed")
+    }
+
+    /// Sends a command whose reply must be an array of values without line breaks. After an error the connection is unusable.
+    pub fn list(&mut self, command: &[&str]) -> Result<Vec<String>> {
+        self.send(command)?;
+        let mut lines = BufReader::new(&self.0).lines();
+        let mut line = || lines.next().context("the connection is closed")?.context("no answer in time");
+        let header = line()?;
+        let count = header.strip_prefix('*').and_then(|count| count.parse::<usize>().ok());
+        let count = count.with_context(|| format!("{command:?} was answered by {header}"))?;
+        let value = |_| {
+            let (length, value) = (line()?, line()?);
+            ensure!(length == format!("${}", value.len()), "an unexpected element: {length}");
+            Ok(value)
+        };
+        (0..count).map(value).collect()
+    }
+
+    /// Sends a command and returns its reply.
+    pub fn call(&mut self, command: &[&str]) -> Result<Reply> {
+        self.send(command)?;
         let (mut received, mut chunk) = (Vec::new(), [0; 4096]);
         loop {
             let count = self.0.read(&mut chunk).context("no answer in time")?;
