@@ -19,12 +19,28 @@ async function waitForBacklog(queue, most) {
   while ((await count()) > most) await pause(20);
 }
 
+/** @param {string} target A URL, or Sentinel addresses. */
+function connectionTo(target) {
+  const { MASTER_NAME: name, SHOP_PASSWORD: password } = process.env;
+  if (!name || !password) return { url: target };
+  const urls = target.split(",").map((address) => new URL(`redis://${address}`));
+  const sentinels = urls.map((url) => ({ host: url.hostname, port: Number(url.port) }));
+  // As in docs/develop/clients.md:
+  const connection = {
+    sentinels, name, username: name, password,
+    connectTimeout: 1000, sentinelCommandTimeout: 1000, socketTimeout: 15000,
+  };
+
+  return connection;
+}
+
 async function main() {
   const jobs = Number(process.argv[2]);
-  const options = process.argv.slice(3).map((url) => ({ connection: { url } }));
+  const options = process.argv.slice(3).map((target) => ({ connection: connectionTo(target) }));
   const queues = options.map((each) => new Queue("notes", each).on("error", report));
   const events = new QueueEvents("notes", options[0]).on("error", report);
   for (const each of options) new Worker("notes", async (job) => console.log(`ran ${job.data}`), each).on("error", report);
+  events.on("stalled", ({ jobId }) => console.log(`stalled ${jobId}`));
   await events.waitUntilReady();
   console.log("ready");
   for (let number = 1, added = 0; added < jobs; number++) {

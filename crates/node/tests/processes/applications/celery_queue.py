@@ -2,15 +2,41 @@
 
 import base64
 import json
+import os
 import sys
 
 from celery import Celery
 from kombu.exceptions import OperationalError
-from redis import Redis
+from redis import Redis, Sentinel
 
 from job_queue import run, say
 
-app = Celery("shop")
+name, password = os.environ.get("MASTER_NAME"), os.environ.get("SHOP_PASSWORD")
+
+
+def connect(target: str) -> Celery:
+    """`target` is a URL, or Sentinel addresses."""
+    if not name:
+        return Celery("shop", broker=target)
+    app, sentinels = Celery("shop"), target.split(",")
+    # As in docs/develop/clients.md:
+    app.conf.broker_url = ";".join(f"sentinel://{name}:{password}@{address}" for address in sentinels)
+    app.conf.broker_transport_options = dict(
+        master_name=name, socket_connect_timeout=1, socket_timeout=5,
+        sentinel_kwargs=dict(socket_connect_timeout=1, socket_timeout=1),
+    )
+
+    return app
+
+
+def observer(target: str) -> Redis:
+    if not name:
+        return Redis.from_url(target)
+    sentinels = [address.split(":") for address in target.split(",")]
+    return Sentinel(sentinels).master_for(name, username=name, password=password)
+
+
+app = connect(os.environ.get("WORKER_TARGET") or sys.argv[-1])
 
 
 @app.task(name="note")
@@ -19,13 +45,12 @@ def note(number: int) -> None:
 
 
 def worker(url: str) -> list[str]:
-    name = f"worker{sys.argv.index(url)}"
-    return ["-m", "celery", "--quiet", "--app=celery_queue", f"--broker={url}", "worker", "--concurrency=2", f"--hostname={name}"]
+    return ["-m", "celery", "--quiet", "--app=celery_queue", "worker", "--concurrency=2", f"--hostname=worker{sys.argv.index(url)}"]
 
 
 if __name__ == "__main__":
-    producers = {url: Celery("shop", broker=url) for url in sys.argv[2:]}
-    client = Redis.from_url(sys.argv[-1])
+    producers = {url: connect(url) for url in sys.argv[2:]}
+    client = observer(sys.argv[-1])
     run(worker, lambda url, number: producers[url].send_task("note", [number]), lambda: client.llen("celery"), (OperationalError,))
     # A worker that stops puts its jobs back. Other unacknowledged jobs go to another worker after an hour.
     returned = [json.loads(message) for message in client.lrange("celery", 0, -1)]

@@ -43,7 +43,7 @@ pub fn python(test: &str) -> Option<OsString> {
 }
 
 /// The numbers of the steps that have succeeded.
-fn worked(process: &Process) -> Vec<usize> {
+pub fn worked(process: &Process) -> Vec<usize> {
     process.out().lines().filter_map(|line| line.strip_prefix("worked ")?.parse().ok()).collect()
 }
 

@@ -111,13 +111,21 @@ fn timed_java_and_go_pause_briefly_and_list_all_keys_after_a_failure() {
 fn the_manual_has_the_settings_of_the_applications() {
     let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let clients = ("clients", include_str!("../../../../../docs/develop/clients.md"));
+    let others = ("other-clients", include_str!("../../../../../docs/develop/other-clients.md"));
     let applications = ("applications", include_str!("../../../../../docs/develop/applications.md"));
     for ((page, manual), source) in [
-        (clients, include_str!("java/JedisApplication.java")),
-        (clients, include_str!("java/LettuceApplication.java")),
-        (clients, include_str!("go/main.go")),
-        (clients, include_str!("redis_py.py")),
-        (clients, include_str!("ioredis.js")),
+        (clients, include_str!("sentinel_redis_py.py")),
+        (clients, include_str!("sentinel_ioredis.js")),
+        (clients, include_str!("sentinel_node_redis.js")),
+        (clients, include_str!("go/sentinel.go")),
+        (clients, include_str!("java/SentinelClients.java")),
+        (clients, include_str!("bullmq_queue.js")),
+        (clients, include_str!("celery_queue.py")),
+        (others, include_str!("java/JedisApplication.java")),
+        (others, include_str!("java/LettuceApplication.java")),
+        (others, include_str!("go/main.go")),
+        (others, include_str!("redis_py.py")),
+        (others, include_str!("ioredis.js")),
         (applications, include_str!("java/SpringSessions.java")),
         (applications, include_str!("java/RedissonLocks.java")),
         (applications, include_str!("celery_jobs.py")),

@@ -6,7 +6,7 @@ const { Redis, Cluster } = require("ioredis");
 const { addresses, assert, mode, name, run, writeAndCount } = require("./scenario");
 
 const { CA_FILE: caFile, SHOP_PASSWORD: password } = process.env;
-// As in docs/develop/clients.md:
+// As in docs/develop/other-clients.md:
 const secured = () => ({ tls: { ca: fs.readFileSync(caFile) }, username: "shop", password });
 
 const redisOptions = caFile ? secured() : {};

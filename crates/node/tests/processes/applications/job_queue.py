@@ -23,12 +23,13 @@ def run(
     waiting: Callable[[], int],
     errors: tuple[type[Exception], ...] = (),
 ) -> None:
-    """`worker` gives Python's arguments for a worker at a URL. `add` may fail with `errors`, and with those of redis-py."""
+    """`worker` gives Python's arguments for a worker at a URL, which is also in its variable `WORKER_TARGET`. `add` may fail with
+    `errors`, and with those of redis-py."""
     jobs, urls, parent = int(sys.argv[1]), sys.argv[2:], os.getppid()
 
     def start(url: str) -> subprocess.Popen[bytes]:
         words = ["setpriv", "--pdeathsig", "KILL", sys.executable, *worker(url)]
-        return subprocess.Popen(words, cwd=os.path.dirname(__file__))
+        return subprocess.Popen(words, cwd=os.path.dirname(__file__), env={**os.environ, "WORKER_TARGET": url})
 
     def wait_for_backlog(most: int) -> None:
         while True:

@@ -1,7 +1,8 @@
 //! BullMQ, RQ and Celery with default settings in a namespace, while its proposer is killed and started again.
 //!
 //! A script gets the number of jobs and two URLs, and runs a producer and a worker at each. It ends when the queue is empty. It prints
-//! `added`, `failed` (to add), `ran` or `kept` (for a later worker) with the number of a job, and `restarted` if a worker has exited.
+//! `added`, `failed` (to add), `ran`, `stalled` or `kept` (for a later worker) with the number of a job, and `restarted` if a worker has
+//! exited. With the variable `MASTER_NAME`, a list of Sentinel addresses takes the place of each URL.
 
 use super::{
     Application,
@@ -23,15 +24,15 @@ use std::{
 };
 
 const NAMESPACE: &str = "shop";
-const WORKERS: usize = 2;
+pub const WORKERS: usize = 2;
 /// The longest time in which no job runs. BullMQ needs up to 90 s to find a stalled job.
-const STANDSTILL: Duration = Duration::from_secs(180);
+pub const STANDSTILL: Duration = Duration::from_secs(180);
 
 /// What breaking each connection once can do with Redis too.
-struct Allowance {
-    lost: usize,
-    doubled: usize,
-    restarts: usize,
+pub struct Allowance {
+    pub lost: usize,
+    pub doubled: usize,
+    pub restarts: usize,
 }
 
 #[test]
@@ -108,7 +109,7 @@ fn proposer(cluster: &TestCluster) -> usize {
 }
 
 /// Waits until so many jobs have run. False if the script ends before.
-fn runs_until(process: &mut Process, jobs: usize) -> bool {
+pub fn runs_until(process: &mut Process, jobs: usize) -> bool {
     let (mut before, mut since) = (0, Instant::now());
     while process.is_running() {
         let ran = process.out().matches("ran ").count();
@@ -125,7 +126,7 @@ fn runs_until(process: &mut Process, jobs: usize) -> bool {
 }
 
 /// Both results have the figures.
-fn judge(output: &str, jobs: usize, allowed: &Allowance) -> Result<String, String> {
+pub fn judge(output: &str, jobs: usize, allowed: &Allowance) -> Result<String, String> {
     let [added, failed, ran, kept, restarted] = ["added ", "failed ", "ran ", "kept ", "restarted "]
         .map(|word| output.lines().filter_map(|line| line.strip_prefix(word)).collect::<Vec<_>>());
     let distinct: BTreeSet<_> = ran.iter().chain(&kept).collect();

@@ -7,6 +7,7 @@ mod job_queues;
 mod names;
 mod redis_rs;
 mod secured;
+mod sentinel;
 
 use super::{
     harness::{Process, TestCluster, eventually, skipped},

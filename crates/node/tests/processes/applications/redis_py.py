@@ -7,7 +7,7 @@ from scenario import ADDRESSES, CA_FILE, CLUSTER_OPTIONS, MODE, NAME, PASSWORD, 
 
 options = {}
 if CA_FILE:
-    # As in docs/develop/clients.md:
+    # As in docs/develop/other-clients.md:
     options = dict(ssl=True, ssl_ca_certs=CA_FILE, username="shop", password=PASSWORD)
 
 if MODE == "plain":

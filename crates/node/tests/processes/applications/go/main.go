@@ -1,6 +1,6 @@
 // go-redis. The arguments are "plain" or "cluster", and the addresses that it knows. With the variable CA_FILE it connects with
 // TLS, as the user "shop" with the password in SHOP_PASSWORD. With "collections" before these arguments it does what
-// collections.go says, else it writes strings.
+// collections.go says, with "sentinel" what sentinel.go says, else it writes strings.
 //
 // It repeats what an application does while the test kills and freezes servers. After the input line "list" it checks that all
 // confirmed writes are there, and after any other line it ends.
@@ -38,7 +38,7 @@ type application struct {
 }
 
 func connect(mode string, seeds []string) redis.UniversalClient {
-	// As in docs/develop/clients.md:
+	// As in docs/develop/other-clients.md:
 	options := &redis.UniversalOptions{
 		Addrs:       seeds,
 		DialTimeout: 500 * time.Millisecond,
@@ -51,7 +51,7 @@ func connect(mode string, seeds []string) redis.UniversalClient {
 	if mode == "plain" {
 		return redis.NewClient(options.Simple())
 	}
-	// As in docs/develop/clients.md:
+	// As in docs/develop/other-clients.md:
 	cluster := options.Cluster()
 	cluster.MaxRedirects = 2
 	cluster.ClusterStateReloadInterval = 500 * time.Millisecond
@@ -65,7 +65,7 @@ func secure(options *redis.UniversalOptions, caFile, password string) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// As in docs/develop/clients.md:
+	// As in docs/develop/other-clients.md:
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	options.TLSConfig = &tls.Config{RootCAs: roots}
@@ -82,6 +82,10 @@ func main() {
 		}
 	}()
 	ctx, mode := context.Background(), os.Args[1]
+	if mode == "sentinel" {
+		run(ctx, newPusher(os.Args[2], os.Getenv("SHOP_PASSWORD"), os.Args[3:]), lines, 30*time.Millisecond)
+		return
+	}
 	if mode == "collections" {
 		run(ctx, newCollections(ctx, os.Args[2], os.Args[3:]), lines, 100*time.Millisecond)
 		return

@@ -33,13 +33,13 @@ final class JedisApplication extends Scenario {
   }
 
   private static UnifiedJedis connect(String mode, Set<HostAndPort> seeds) {
-    // As in docs/develop/clients.md:
+    // As in docs/develop/other-clients.md:
     DefaultJedisClientConfig.Builder config = DefaultJedisClientConfig.builder().timeoutMillis(500);
 
     String trustStore = System.getenv("TRUST_STORE");
     if (trustStore != null) {
       String password = System.getenv("SHOP_PASSWORD");
-      // As in docs/develop/clients.md:
+      // As in docs/develop/other-clients.md:
       SslOptions tls = SslOptions.builder().truststore(new File(trustStore), "changeit".toCharArray()).build();
       config.sslOptions(tls).user("shop").password(password);
     }
@@ -47,7 +47,7 @@ final class JedisApplication extends Scenario {
     if (mode.equals("plain")) {
       return RedisClient.builder().hostAndPort(seeds.iterator().next()).clientConfig(config.build()).build();
     }
-    // As in docs/develop/clients.md:
+    // As in docs/develop/other-clients.md:
     RedisClusterClient client = RedisClusterClient.builder()
         .nodes(seeds)
         .clientConfig(config.build())

@@ -26,7 +26,7 @@ final class LettuceApplication extends Scenario {
 
   public static void main(String[] addresses) throws IOException, InterruptedException {
     List<RedisURI> seeds = Arrays.stream(addresses).map(address -> RedisURI.create("redis://" + address)).toList();
-    // As in docs/develop/clients.md:
+    // As in docs/develop/other-clients.md:
     Duration timeout = Duration.ofMillis(500);
     seeds.forEach(seed -> seed.setTimeout(timeout));
     ClientResources resources = ClientResources.builder().reconnectDelay(Delay.constant(timeout)).build();
