@@ -270,6 +270,12 @@ pub enum Bug {
     WatchComparesValues,
     /// Each server hides the expired values of a namespace by its own clock.
     ExpiryUndecided,
+    /// A request of a namespace waits for a silent proposer until its deadline.
+    FailoverAtDeadline,
+    /// The two ends of a broken link both propose.
+    BrokenLinkIgnored,
+    /// A write of a namespace is repeated although its client has gone.
+    RepeatedWithoutClient,
     /// What is written from a read is read at the connection's level.
     SourceReadSloppily,
     /// A command that has applied a write answers the refusal of a later request.

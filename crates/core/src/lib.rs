@@ -36,6 +36,7 @@
 //! | [`gossip`] | heartbeats, and the verdict which members are down |
 //! | [`upgrade`] | when a server raises the format of its folder, and which protocol level it announces |
 //! | `liveness` | which peers answer pings |
+//! | `connectivity` | which links between running servers are broken |
 //! | `straggler` | whether work waits much longer here than at the peers |
 //! | [`scale`] | automatic scaling: when the cluster grows or shrinks |
 //! | [`timekeeper`] | which time a server uses, and whose clock is wrong |
@@ -69,6 +70,7 @@ mod catch_up;
 pub mod change;
 mod clock;
 pub mod config;
+mod connectivity;
 mod coordinator;
 pub mod copies;
 pub mod counts;

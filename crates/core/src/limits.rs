@@ -1,6 +1,7 @@
 //! All limits and timeouts of this crate, with the relations that must hold between them.
 
 mod batch;
+mod failover;
 
 pub use batch::{
     BATCH_BYTES, BATCH_COMMIT_TRIES, BATCH_INBOX_BYTES, BATCH_KEY_BYTES, BATCH_KEY_MS, BATCH_KEYS,
@@ -9,6 +10,10 @@ pub use batch::{
     LARGE_KEYS_PER_MS, LARGE_PATIENCE_MS, LARGE_TRIES, LARGE_WAIT_MS, LOADED_BYTES, LOADED_MS,
     RELEASED_BATCHES, REMEMBERED_BATCHES, REPORTED_RECORDS, RESERVATION_MS, SMALL_BATCH_BYTES,
     SMALL_BATCH_KEYS, SMALL_RUN_BYTES, SMALL_RUN_LOADS,
+};
+pub use failover::{
+    BROKEN_LINK_MS, EARLY_PING_MS, LATE_ANSWER_BYTES, LATENESS_MEMORY_MS, LOG_STALL_MS,
+    ORDERED_BROKEN_LINK_MS, ORPHAN_TURN_MS, UNRESPONSIVE_MS,
 };
 
 /// Partitions of the key space, as in Redis Cluster.

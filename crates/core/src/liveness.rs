@@ -7,13 +7,17 @@
 //! A peer that answers pings [`SLOW_MS`] later than it has before is *slow*, unless all peers are: then this server is more
 //! likely the cause. Another server is preferred to a slow one where there is a choice, for [`SLOW_MEMORY_MS`] from then on.
 //! That catches a server that stalls. Smaller delays that last are found by [`crate::straggler`].
+//!
+//! A peer that leaves a ping unanswered for [`UNRESPONSIVE_MS`] is *unresponsive*, and loses the requests of namespaces (rule R70).
 
 use crate::{
+    connectivity::Connectivity,
     gossip::Verdict,
     hlc::{Hlc, Now},
     ids::MemberNumber,
     limits::{
-        CLOCK_SKEW_MS, HLC_RESERVE_MS, LONG_STEP_MS, PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS, STALLED_MS,
+        CLOCK_SKEW_MS, EARLY_PING_MS, HLC_RESERVE_MS, LATENESS_MEMORY_MS, LONG_STEP_MS, PING_MS, SILENT_MS,
+        SLOW_MEMORY_MS, SLOW_MS, STALLED_MS, UNRESPONSIVE_MS,
     },
     message::{Body, StragglerMessage},
     outbox::Event,
@@ -56,9 +60,51 @@ struct Peer {
     exhausted: bool,
     /// How far this machine's clock is ahead of the peer's, by the last answer to a ping that was not late.
     behind_ms: Option<i64>,
+    lateness: Lateness,
+    is_unresponsive: bool,
+    /// The peer was silent until it was suspected, and has been slow since.
+    was_lost: bool,
+}
+
+/// The longest recent wait for the answer to a ping. It tells a busy peer from a failed one.
+#[derive(Debug, Default)]
+struct Lateness {
+    longest_ms: u64,
+    /// Monotonic milliseconds.
+    until_ms: u64,
+}
+
+impl Lateness {
+    fn note(&mut self, late_ms: u64, now_ms: u64) {
+        if self.until_ms <= now_ms {
+            self.longest_ms = 0;
+        }
+        // A longer wait was an outage, which says nothing about the load.
+        if (self.longest_ms / 2..SILENT_MS).contains(&late_ms) {
+            self.longest_ms = self.longest_ms.max(late_ms);
+            self.until_ms = now_ms + LATENESS_MEMORY_MS;
+        }
+    }
+
+    fn patience_ms(&self) -> u64 {
+        (2 * self.longest_ms).clamp(UNRESPONSIVE_MS.0, UNRESPONSIVE_MS.1)
+    }
 }
 
 impl Peer {
+    /// When the next answer to a ping was due, in monotonic milliseconds.
+    fn answer_due_ms(&self) -> Option<u64> {
+        Some(self.asked_ms?.max(self.answered_ms) + self.fastest_ms.unwrap_or(0))
+    }
+
+    /// Whether the peer was unresponsive at this time. While other messages arrive, the answer may be queued behind them.
+    fn is_overdue(&self, at_ms: u64) -> bool {
+        let patience_ms =
+            if self.answered_ms < self.busy_until_ms { LONG_STEP_MS } else { self.lateness.patience_ms() };
+        self.answer_due_ms()
+            .is_some_and(|due_ms| self.heard_ms.clamp(due_ms, due_ms + patience_ms) + patience_ms <= at_ms)
+    }
+
     /// Marks the peer as slow if a ping, answered or still pending, takes much longer than the fastest one.
     fn took(&mut self, trip_ms: u64, now: Now) {
         if trip_ms >= self.fastest_ms.unwrap_or(SILENT_MS) + SLOW_MS {
@@ -86,10 +132,43 @@ pub(crate) struct Liveness {
     full_until_ms: u64,
     /// The latest [`Peer::late_until_ms`].
     late_until_ms: u64,
+    /// When the last tick was, in monotonic milliseconds.
+    ticked_ms: u64,
     pub(crate) stragglers: Stragglers,
+    pub(crate) connectivity: Connectivity,
 }
 
 impl Liveness {
+    /// Whether the answer to a ping is much later than the peer's recent answers.
+    pub(crate) fn is_unresponsive(&self, peer: MemberNumber) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.is_unresponsive)
+    }
+
+    /// A request waits for a peer. Makes a ping due if the peer is silent and has none to answer.
+    pub(crate) fn ping_early(&mut self, number: MemberNumber, now: Now) {
+        if let Some(peer) = self.peers.get_mut(&number)
+            && peer.asked_ms.is_none()
+            && peer.heard_ms + EARLY_PING_MS <= now.mono_ms
+        {
+            peer.pinged_ms = None;
+        }
+    }
+
+    /// Compares whom this shard reaches with the reports of its peers. Returns whether this shard's report has changed.
+    pub(crate) fn compare_reach(
+        &mut self,
+        me: MemberNumber,
+        members: impl Iterator<Item = MemberNumber>,
+        now: Now,
+    ) -> bool {
+        // A peer is avoided for a while after its link has healed, so the others must still know.
+        let is_reached = |peer: &Peer| peer.live && !peer.is_unresponsive && !peer.was_lost;
+        let unreached = members.filter(|it| *it != me && !self.peers.get(it).is_some_and(is_reached));
+        // A report comes before the first answer to a ping.
+        let witnesses = self.peers.iter().filter(|(_, peer)| peer.live && peer.trip_ms.is_some());
+        self.connectivity.tick(me, unreached.collect(), witnesses.map(|(number, _)| *number), now.mono_ms)
+    }
+
     /// Whether the peer answers and is not down according to gossip.
     pub(crate) fn is_live(&self, peer: MemberNumber) -> bool {
         self.answers(peer) && !self.is_down(peer)
@@ -169,9 +248,10 @@ impl Liveness {
     }
 
     fn is_unanswered(&self, peer: MemberNumber, for_ms: u64, now: Now) -> bool {
-        let since_ms =
-            |peer: &Peer| Some(peer.asked_ms?.max(peer.answered_ms) + peer.fastest_ms.unwrap_or(0));
-        self.peers.get(&peer).and_then(since_ms).is_some_and(|since_ms| since_ms + for_ms <= now.mono_ms)
+        self.peers
+            .get(&peer)
+            .and_then(Peer::answer_due_ms)
+            .is_some_and(|due_ms| due_ms + for_ms <= now.mono_ms)
     }
 
     /// A peer is shutting down. It is suspected until it has a new link.
@@ -261,11 +341,13 @@ impl Liveness {
         if up {
             // The peer may be a new process. If it is still a straggler, it says so at the first ping.
             self.stragglers.forget(number);
-            let Peer { live, late_until_ms, .. } = *peer;
+            self.connectivity.reported(number, &Default::default(), now.mono_ms);
+            let Peer { live, late_until_ms, was_lost, .. } = *peer;
             *peer = Peer {
                 up,
                 live,
                 late_until_ms,
+                was_lost,
                 restarted_until_ms,
                 heard_ms: now.mono_ms,
                 live_since_ms: now.mono_ms,
@@ -296,6 +378,9 @@ impl Liveness {
             Body::Straggler(StragglerMessage::Avoid { for_ms }) => {
                 self.stragglers.avoid(from, for_ms, now.mono_ms)
             }
+            Body::Straggler(StragglerMessage::Reach(ref reach)) => {
+                self.connectivity.reported(from, reach, now.mono_ms)
+            }
             _ => {}
         }
     }
@@ -305,6 +390,10 @@ impl Liveness {
         let Some(peer) = self.peers.get_mut(&number) else { return };
         let Some(trip_ms) = now.mono_ms.checked_sub(sent_ms) else { return };
         peer.took(trip_ms, now);
+        if let Some(due_ms) = peer.answer_due_ms() {
+            peer.lateness.note(now.mono_ms.saturating_sub(due_ms), now.mono_ms);
+        }
+        peer.is_unresponsive = false;
         self.late_until_ms = self.late_until_ms.max(peer.late_until_ms);
         (peer.answered_ms, peer.trip_ms) = (now.mono_ms, Some(trip_ms));
         if trip_ms < peer.fastest_ms.unwrap_or(0) + SLOW_MS {
@@ -321,12 +410,16 @@ impl Liveness {
     pub(crate) fn tick(&mut self, now: Now, events: &mut Vec<Event>) -> Vec<MemberNumber> {
         self.stragglers.expire(now.mono_ms);
         let mut pings = Vec::new();
+        // What has arrived since the last tick may be unread, if this shard has stalled itself.
+        let read_ms = core::mem::replace(&mut self.ticked_ms, now.mono_ms);
         for (&number, peer) in &mut self.peers {
             Self::judge(number, peer, now, events);
             if let Some(asked_ms) = peer.asked_ms {
                 peer.took(now.mono_ms.saturating_sub(asked_ms), now);
                 self.late_until_ms = self.late_until_ms.max(peer.late_until_ms);
             }
+            peer.is_unresponsive = peer.is_overdue(read_ms);
+            peer.was_lost = peer.is_late(now) && (peer.was_lost || peer.is_unresponsive && !peer.live);
             if peer.up && peer.pinged_ms.is_none_or(|pinged_ms| now.mono_ms >= pinged_ms + PING_MS) {
                 peer.pinged_ms = Some(now.mono_ms);
                 peer.asked_ms.get_or_insert(now.mono_ms);

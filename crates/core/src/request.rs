@@ -27,6 +27,42 @@ impl Ticket {
     pub(crate) fn has_fixed_deadline(self) -> bool {
         self.0 & Ticket::FIXED_DEADLINE != 0
     }
+
+    /// All bits that say something about the request. The others are the caller's.
+    pub const FLAGS: u64 = 0b111 << Ticket::ATTEMPT_SHIFT;
+    const ATTEMPT_SHIFT: u32 = 29;
+
+    /// Marks a ticket that has no kind of attempt yet.
+    #[must_use]
+    #[inline]
+    pub fn with_attempt(self, kind: AttemptKind) -> Ticket {
+        Ticket(self.0 | (kind as u64) << Ticket::ATTEMPT_SHIFT)
+    }
+
+    /// The kind of attempt.
+    #[inline]
+    pub fn attempt(self) -> AttemptKind {
+        match self.0 >> Ticket::ATTEMPT_SHIFT & 0b11 {
+            0 => AttemptKind::Only,
+            1 => AttemptKind::First,
+            2 => AttemptKind::Repeat,
+            _ => AttemptKind::LateAnswer,
+        }
+    }
+}
+
+/// Whether the caller repeats a change of a namespace whose outcome is unknown (rule R70).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AttemptKind {
+    /// The caller cannot, so the request gets all its time.
+    Only,
+    /// The caller can, so the request ends when its proposer falls silent.
+    First,
+    /// An earlier attempt has an unknown outcome.
+    Repeat,
+    /// Applies nothing, but asks what the proposer has answered to the equal first attempt after its end. It is rejected as
+    /// [overloaded](Rejected::Overloaded) while that answer may still come.
+    LateAnswer,
 }
 
 /// How many answers a request needs.

@@ -159,7 +159,9 @@ impl Coordinator {
         outcome: Outcome,
         cx: &mut Context<'_>,
     ) {
-        let Some(operation) = self.operations.expand_mut(op) else { return };
+        let Some(operation) = self.operations.expand_mut(op) else {
+            return self.failover.answered_late(op, from, outcome);
+        };
         let is_owner = cx.layout.owners(operation.slot).contains(&from);
         let OperationKind::Forward(forward) = &mut operation.kind else { return };
         if !forward.to.contains(&from) {

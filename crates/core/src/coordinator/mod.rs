@@ -19,11 +19,13 @@
 //! | `paxos` | read-modify-writes |
 //! | `forward`, `order`, `queue` | forwarding, and the order of a client's writes |
 //! | `deferred`, `resend` | requests that wait for peers; resending and hedging |
+//! | `failover` | requests of namespaces whose proposer is silent |
 //! | `queries`, `list` | counts, `explain`, and pages of keys |
 
 mod coalesce;
 mod deferred;
 mod direct_read;
+mod failover;
 mod fast;
 mod forward;
 mod key_map;
@@ -93,6 +95,7 @@ pub(crate) struct Coordinator {
     pending_relays: PendingRelays,
     paxos: Paxos,
     stand_ins: StandIns,
+    pub(crate) failover: failover::Failover,
     /// When operations were last checked for hedging, in monotonic milliseconds.
     hedged_ms: u64,
     /// Counts hedged requests: sent or moved to another server because the first server was slow.
@@ -149,6 +152,7 @@ impl Coordinator {
         }
         self.hedge_forwarded(cx);
         self.hedge(cx);
+        self.failover.tick(&mut self.operations, cx);
         self.coalesced.tick(cx);
         self.pending_relays.tick(cx);
         self.proposer().tick(cx);

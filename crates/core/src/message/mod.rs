@@ -26,7 +26,7 @@ pub(crate) use gossip::{CONDITION, FRAME_BYTES, HINTS, PROTOCOL, READY, REPORT, 
 pub use keys::KeyList;
 pub use layout_log::{AcceptedRecord, BallotMessage, BallotStep, LayoutMessage, ProposalNumber};
 pub use rounds::RoundStep;
-pub use straggler::{StragglerMessage, Waits};
+pub use straggler::{Reach, StragglerMessage, Waits};
 pub use vote::Vote;
 
 use crate::{
@@ -143,6 +143,7 @@ impl Message {
                 | Body::Pong { .. }
                 | Body::Drained
                 | Body::Straggler(StragglerMessage::Waits(_) | StragglerMessage::Avoid { .. })
+                | Body::Straggler(StragglerMessage::Reach(_))
         ) || matches!(&self.body, Body::Exchange(exchange) if exchange.is_answer())
             || matches!(&self.body, Body::Snapshot(bytes) if bytes.starts_with(&[1]))
     }

@@ -187,11 +187,15 @@ impl Shard {
 
     /// Time passed. To be called about every 10 ms.
     pub fn on_tick(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
+        for peer in self.machines.coordinator.failover.take_awaited() {
+            self.env.liveness.ping_early(peer, now);
+        }
         let pings = self.env.liveness.tick(now, &mut out.events);
         // Pings name a slot of this shard, so that the answers come back to this shard.
         let own = (0..CELLS)
             .find(|cell| cell % self.env.config.shards == self.env.config.shard)
             .and_then(Slot::new);
+        self.report_reach(own, now, store, out);
         self.tick_detector(own, now, store, out);
         self.input(now, store, out, |machines, cx| {
             for peer in pings {

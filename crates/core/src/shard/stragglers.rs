@@ -6,6 +6,7 @@ use crate::{
     gossip::ProtocolLevel,
     hlc::Now,
     ids::MemberNumber,
+    limits::LOG_STALL_MS,
     message::{Body, StragglerMessage},
     outbox::Outbox,
     replica::Context,
@@ -32,6 +33,33 @@ impl Shard {
     /// This shard has got no input for so long, because it was in a long step or did not run.
     pub fn on_stall(&mut self, stalled_ms: u64, now: Now) {
         self.env.liveness.discount_stall(stalled_ms, now);
+    }
+
+    /// Time passed: tells the peers if this shard reaches other members than before, or steps aside.
+    pub(super) fn report_reach(
+        &mut self,
+        own: Option<Slot>,
+        now: Now,
+        store: &mut dyn Storage,
+        out: &mut Outbox,
+    ) {
+        let env = &mut self.env;
+        if env.protocol.at_least < ProtocolLevel::V11 {
+            env.liveness.connectivity = Default::default();
+            return;
+        }
+        let has_stalled =
+            env.replica.awaits_log_since_ms().is_some_and(|ms| ms + LOG_STALL_MS <= now.mono_ms)
+                && !env.replica.expects_delays(now.mono_ms);
+        if has_stalled || self.machines.drain.has_begun() {
+            env.liveness.connectivity.step_aside(now.mono_ms);
+        }
+        let members = env.layout_record.layout().spec().members.iter().map(|member| member.number);
+        if env.liveness.compare_reach(env.config.me, members, now) {
+            self.input(now, store, out, |_, cx| {
+                cx.send_all(cx.liveness.linked().collect(), own, 0, reach(cx))
+            });
+        }
     }
 
     /// Time passed. `own`: a slot of this shard, so that answers come back to it.
@@ -70,7 +98,11 @@ fn end_window(detector: &mut StragglerDetector, own: Option<Slot>, cx: &mut Cont
     cx.send_all(asked, own, 0, Body::Straggler(StragglerMessage::Ask));
 }
 
-/// Tells a peer if this shard is a straggler.
+fn reach(cx: &Context<'_>) -> Body {
+    Body::Straggler(StragglerMessage::Reach(cx.liveness.connectivity.own().clone()))
+}
+
+/// Tells a peer if this shard is a straggler, and whom it does not reach.
 pub(super) fn announce(
     detector: &StragglerDetector,
     to: MemberNumber,
@@ -79,6 +111,9 @@ pub(super) fn announce(
 ) {
     if let Some(for_ms) = detector.left_ms(cx.now.mono_ms).filter(|_| cx.all_speak(ProtocolLevel::V9)) {
         cx.send(to, slot, 0, Body::Straggler(StragglerMessage::Avoid { for_ms }));
+    }
+    if !cx.liveness.connectivity.own().is_whole() && cx.all_speak(ProtocolLevel::V11) {
+        cx.send(to, slot, 0, reach(cx));
     }
 }
 
@@ -95,6 +130,6 @@ pub(super) fn receive(
         }
         StragglerMessage::Waits(waits) => detector.answered(from, waits),
         // `Liveness` has noted it.
-        StragglerMessage::Avoid { .. } => {}
+        StragglerMessage::Avoid { .. } | StragglerMessage::Reach(_) => {}
     }
 }

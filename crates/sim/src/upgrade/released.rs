@@ -70,6 +70,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         | Body::NotHeld { .. }
         | Body::DatabasesAck { .. }
         | Body::ListDatabase { .. } => V8Ready,
+        Body::Straggler(clockwise_core::message::StragglerMessage::Reach(_)) => ProtocolLevel::V11,
         Body::DirectReadAck { .. } | Body::Written { .. } | Body::Straggler(_) => ProtocolLevel::V9,
         Body::Batch { request, .. }
             if matches!(**request, BatchRequest::Attached { .. } | BatchRequest::Reserve { .. }) =>

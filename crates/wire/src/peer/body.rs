@@ -20,7 +20,7 @@ use clockwise_core::{
     ids::MemberNumber,
     limits::{DELIVERED_WRITES, REPLICAS},
     message::{
-        BatchAnswer, BatchRequest, Body, Delivered, Exchange, LayoutMessage, OpId, ReadVerdict,
+        BatchAnswer, BatchRequest, Body, Delivered, Exchange, LayoutMessage, OpId, Reach, ReadVerdict,
         RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks, WriteVerdict,
     },
     point::Point,
@@ -134,11 +134,16 @@ fields! {
     Waits { cpu_ms: Option<u64>, disk_ms: Option<u64>, network_ms: Option<u64> }
 }
 
+fields! {
+    Reach { steps_aside: bool, unreached: List<MemberNumber, { clockwise_core::limits::MEMBERS }> }
+}
+
 variants! {
     StragglerMessage {
         0 => Ask,
         1 => Waits(waits: Waits),
         2 => Avoid { for_ms: u64 },
+        3 => Reach(reach: Reach),
     }
 }
 

@@ -214,7 +214,7 @@ fn golden_ranges() {
 
 #[test]
 fn golden_stragglers() {
-    use clockwise_core::message::{StragglerMessage, Waits};
+    use clockwise_core::message::{Reach, StragglerMessage, Waits};
     let body = |said| {
         let bytes = frame(&Message { body: Body::Straggler(said), ..ping() });
         assert_eq!(bytes[5], 49);
@@ -224,6 +224,8 @@ fn golden_stragglers() {
     assert_eq!(body(StragglerMessage::Ask), [0]);
     assert_eq!(body(StragglerMessage::Waits(waits)), [1, 1, 0xac, 2, 0, 1, 7]);
     assert_eq!(body(StragglerMessage::Avoid { for_ms: 300 }), [2, 0xac, 2]);
+    let reach = Reach { steps_aside: true, unreached: vec![clockwise_core::ids::MemberNumber(7)] };
+    assert_eq!(body(StragglerMessage::Reach(reach)), [3, 1, 1, 7]);
 }
 
 #[test]

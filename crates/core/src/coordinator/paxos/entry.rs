@@ -15,6 +15,7 @@ use crate::{
     config::Rmw,
     coordinator::{
         ClientRequest, Coordinator,
+        failover::responsive_proposer,
         mint::{residue, time_of_write},
         operation::{Minted, Operation, OperationKind, Origin, WriteOp},
     },
@@ -24,7 +25,7 @@ use crate::{
     message::{OpId, Vote},
     pages::swept,
     replica::{Context, Current, Fate, use_of_change},
-    request::{Basis, Detail, Level, Op, Outcome, Rejected, Request, RmwAnswer},
+    request::{AttemptKind, Basis, Detail, Level, Op, Outcome, Rejected, Request, RmwAnswer},
     sizes::Sizes,
     slot::Slot,
     storage::{LoadError, SpaceUse},
@@ -64,6 +65,19 @@ impl Coordinator {
             return self.answer_origin(origin, Outcome::Rejected(Rejected::BadRequest), cx);
         }
         request.level = roles::level(request.level, slot, cx);
+        self.failover.watch();
+        let attempt = if let Origin::Client(ticket) = origin { ticket.attempt() } else { AttemptKind::Only };
+        if attempt == AttemptKind::LateAnswer {
+            return origin.reply(self.failover.late_answer(&request, cx), cx);
+        }
+        // Such a request waits at its caller, which knows whether the client is still there (rule R72).
+        if attempt != AttemptKind::Only
+            && !self.deferred.is_starting(cx.now)
+            && request.level.need.of(cx.layout.replicas()) <= cx.layout.replicas()
+            && let Err(reason) = responsive_proposer(&request, slot, cx)
+        {
+            return origin.reply(Outcome::Rejected(reason), cx);
+        }
         if let (Op::Set { value, .. }, Origin::Client(ticket)) = (&request.op, origin)
             && value.len() > Sizes::SMALL.string_bytes
         {
@@ -78,6 +92,9 @@ impl Coordinator {
 
     /// Starts a read-modify-write here, or forwards it to the proposer of its key.
     pub(crate) fn begin_rmw(&mut self, origin: Origin, slot: Slot, request: Request, cx: &mut Context<'_>) {
+        if roles::is_ordered(&request.key, cx) {
+            self.failover.watch();
+        }
         let first_hand = matches!(origin, Origin::Client(_));
         let takes_all = cx.config.bug.is(Bug::ChangedAnywhere) && cx.owns(slot);
         if first_hand && !takes_all && proposer(&request, slot, &Members::new(), cx) != Some(cx.config.me) {

@@ -6,10 +6,12 @@
 use crate::{
     bug::Bug,
     config::Rmw,
+    coordinator::operation::{Operation, Origin},
     gossip::ProtocolLevel,
     ids::MemberNumber,
+    limits::{BROKEN_LINK_MS, ORDERED_BROKEN_LINK_MS},
     replica::{Context, batch::Reservations},
-    request::{Basis, Level, Need, Op, Rejected, Request},
+    request::{AttemptKind, Basis, Level, Need, Op, Rejected, Request},
     slot::Slot,
     storage::{Refusal, SpaceUse},
     task::Members,
@@ -74,7 +76,35 @@ pub(super) fn is_replaced(slot: Slot, cx: &Context<'_>) -> bool {
 #[inline]
 pub(super) fn reserved_for(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> {
     let holder = Reservations::of(cx).holder(slot)?;
-    (cx.layout.owners(slot).contains(&holder) && !cx.liveness.is_stopping(holder)).then_some(holder)
+    let is_out_of_reach =
+        cx.liveness.is_stopping(holder) || link_ends(BROKEN_LINK_MS, cx).any(|it| it == holder);
+    (cx.layout.owners(slot).contains(&holder) && !is_out_of_reach).then_some(holder)
+}
+
+/// The ends of the links that have been broken for so long.
+fn link_ends(for_ms: u64, cx: &Context<'_>) -> impl Iterator<Item = MemberNumber> + Clone {
+    cx.liveness.connectivity.ends_since(cx.now.mono_ms.saturating_sub(for_ms))
+}
+
+/// While a link is broken: the first suitable owner that all servers reach (rule R71). The routing maps of the two ends differ from the
+/// others in any slot, so the order is that of the layout.
+#[cold]
+fn reached_by_all(
+    slot: Slot,
+    is_ordered: bool,
+    is_suitable: &dyn Fn(&MemberNumber) -> bool,
+    cx: &Context<'_>,
+) -> Option<MemberNumber> {
+    let ends = link_ends(if is_ordered { ORDERED_BROKEN_LINK_MS } else { BROKEN_LINK_MS }, cx);
+    if ends.clone().next().is_none()
+        || cx.config.rmw == Rmw::Available
+        || cx.config.bug.is(Bug::BrokenLinkIgnored)
+    {
+        return None;
+    }
+    let is_reached =
+        |owner: &MemberNumber| !cx.liveness.is_unresponsive(*owner) && ends.clone().all(|end| end != *owner);
+    cx.layout.owners(slot).iter().copied().filter(is_reached).find(is_suitable)
 }
 
 /// The owner that proposes a request: the first candidate that is healthy and has not refused the request.
@@ -88,7 +118,7 @@ pub(crate) fn proposer(
     if let Some(holder) = reserved_for(slot, cx).filter(|holder| !refused.contains(holder)) {
         return Some(holder);
     }
-    let me = cx.config.me;
+    let (me, is_ordered) = (cx.config.me, is_ordered(&request.key, cx));
     let serves = |owner: &MemberNumber| match *owner == me {
         true => may_propose(request, slot, cx) && cx.config.confirmed,
         false => cx.is_live_with_good_clock(*owner),
@@ -96,10 +126,10 @@ pub(crate) fn proposer(
     // Servers often disagree on who is slow. Without Paxos that would lose updates, and a plain delete would count twice.
     let lags = |owner: MemberNumber| match (cx.config.rmw, &request.op) {
         (Rmw::Available, _) => false,
-        (Rmw::Linearizable, Op::Delete { basis: Basis::Plain }) if !is_ordered(&request.key, cx) => {
+        (Rmw::Linearizable, Op::Delete { basis: Basis::Plain }) if !is_ordered => {
             cx.liveness.is_stalled(owner, cx.now)
         }
-        (Rmw::Linearizable, _) => cx.is_slow(owner),
+        (Rmw::Linearizable, _) => cx.is_slow(owner) || is_ordered && cx.liveness.is_unresponsive(owner),
     };
     // An owner that loses the slot sees no further proposals, which it needs to learn an outcome (rule R39).
     let next = cx.layout_record.joint_owners(slot).filter(|_| cx.config.rmw == Rmw::Linearizable);
@@ -111,12 +141,42 @@ pub(crate) fn proposer(
     };
     // A sloppy delete may be a plain write. The straggler passes it on if it is not.
     let may_be_plain = || matches!(request.op, Op::Delete { basis: Basis::Plain }) && !request.level.strict;
+    let connectivity = &cx.liveness.connectivity;
+    let is_willing = |owner: &MemberNumber| !(is_ordered && connectivity.steps_aside(*owner, me));
+    if connectivity.has_ends()
+        && let Some(owner) = reached_by_all(
+            slot,
+            is_ordered,
+            &|it| !refused.contains(it) && keeps(it) && is_willing(it) && !is_full(*it, cx),
+            cx,
+        )
+    {
+        return Some(owner);
+    }
     owners()
-        .find(|owner| is_fit(owner) && (!steps_aside(*owner, cx) || may_be_plain()))
+        .find(|owner| is_fit(owner) && is_willing(owner) && (!steps_aside(*owner, cx) || may_be_plain()))
+        .or_else(|| owners().find(|owner| is_fit(owner) && is_willing(owner)))
         .or_else(|| owners().find(is_fit))
+        .or_else(|| owners().find(|owner| is_ordered && keeps(owner) && !cx.liveness.is_unresponsive(*owner)))
         .or_else(|| owners().find(keeps))
         .or_else(|| owners().find(serves))
         .or_else(|| owners().find(|owner| *owner != me && cx.liveness.is_live(*owner)))
+}
+
+/// Whether a request of a namespace that waits here has got another proposer, and its sender would send it there after a refusal.
+#[cold]
+pub(super) fn has_moved(operation: &Operation, cx: &Context<'_>) -> bool {
+    let me = cx.config.me;
+    let sender_agrees = match operation.origin {
+        Origin::Client(ticket) => ticket.attempt() != AttemptKind::Only,
+        Origin::Peer(..) => link_ends(ORDERED_BROKEN_LINK_MS, cx).any(|end| end == me),
+        _ => false,
+    };
+    let (key, op) = (operation.key.clone(), Op::Rmw { change: Default::default() });
+    let request = Request { key, op, level: operation.level, timeout_ms: 0 };
+    sender_agrees
+        && is_ordered(&request.key, cx)
+        && proposer(&request, operation.slot, &Members::new(), cx).is_some_and(|it| it != me)
 }
 
 /// Paxos rounds need a majority of all owners at least, in each layout that is valid. Stand-ins do not vote.

@@ -7,8 +7,9 @@ use super::stored::StoredBatch;
 use crate::{
     bug::Bug,
     hlc::Hlc,
-    ids::Lsn,
-    limits::{SETTLE_AWAITED_MS, SETTLE_MS},
+    ids::{Lsn, MemberNumber},
+    limits::{ORPHAN_TURN_MS, SETTLE_AWAITED_MS, SETTLE_MS},
+    liveness::Liveness,
     message::{Batch, BatchId, HeldProposal},
     replica::{
         Context, Replaced,
@@ -38,6 +39,42 @@ pub(super) struct HeldBatch {
     is_disturbed: bool,
     /// It has blocked another proposal.
     is_awaited: bool,
+    /// When this owner settles the batch because its proposer has fallen silent, in monotonic milliseconds.
+    orphan_turn_ms: Option<u64>,
+}
+
+impl HeldBatch {
+    /// Whether it is this owner's turn to settle a small batch whose proposer some server misses (rule R70). A batch that was proposed
+    /// again has a new proposer, who gets the usual time.
+    fn takes_orphan_turn(
+        &mut self,
+        owners: &[MemberNumber],
+        me: MemberNumber,
+        liveness: &Liveness,
+        now_ms: u64,
+    ) -> bool {
+        let BatchId { proposer, dot } = self.batch.origin;
+        let responds = |it| it == me || liveness.is_live(it) && !liveness.is_unresponsive(it);
+        if now_ms < self.accepted_ms + ORPHAN_TURN_MS
+            || proposer == me
+            || self.stored.is_large()
+            || self.batch.dot() != dot
+            || responds(proposer) && !liveness.connectivity.is_missed(proposer)
+        {
+            return false;
+        }
+        let heirs = owners.iter().copied().filter(|it| *it != proposer && responds(*it));
+        let trip_ms = heirs.clone().map(|it| liveness.fastest_ms(it)).max().unwrap_or(0);
+        let turn_ms = ORPHAN_TURN_MS + 3 * trip_ms + self.work_ms;
+        let earlier = heirs.clone().take_while(|it| *it != me).count() as u64;
+        let is_due = *self.orphan_turn_ms.get_or_insert(now_ms + earlier * turn_ms) <= now_ms;
+        if is_due {
+            // The pauses grow, so that slow owners do not preempt each other for ever.
+            self.orphan_turn_ms =
+                Some(now_ms + (heirs.count() as u64 * turn_ms).max((now_ms - self.accepted_ms) / 2));
+        }
+        is_due
+    }
 }
 
 /// A proposal that is to be settled.
@@ -219,6 +256,7 @@ fn list(
         since_ms: now_ms,
         is_entered: false,
         is_disturbed: adopts,
+        orphan_turn_ms: None,
         is_awaited: false,
     };
     cx.replica.batches.held.batches.insert((slot, batch.origin), held);
@@ -302,6 +340,10 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
     };
     let mut due = Vec::new();
     for (&(slot, _), held) in &mut replica.batches.held.batches {
+        if held.takes_orphan_turn(layout.owners(slot), me, cx.liveness, now_ms) {
+            held.since_ms = now_ms;
+            due.push((slot, Unsettled::Batch(Arc::clone(&held.batch))));
+        }
         let has_readers = || held.batch.writes.iter().any(|it| replica.awaited.has(&(slot, it.key.clone())));
         if !is_due(slot, held.since_ms, SETTLE_AWAITED_MS) {
             continue;

@@ -4,7 +4,11 @@
 //! join it, so that a busy hash tag does not compete with itself. Deletes and checked writes stay with their keys, and take turns with it.
 
 use super::{
-    super::{Phase, Results, RmwResult, prepare::lead, roles::reaches_majority},
+    super::{
+        Phase, Results, RmwResult,
+        prepare::lead,
+        roles::{has_moved, reaches_majority},
+    },
     BatchProposer, Batches,
     round::{Job, Round, RoundPhase, backoff_end_ms},
     run::{NotRun, Run},
@@ -215,6 +219,7 @@ impl BatchProposer<'_> {
 
     /// Rejects the requests at the front of a queue that are not likely to be decided in time.
     fn reject_hopeless(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        let may_have_rival = self.queue(slot).failures > 1;
         while let Some(&op) = self.queue(slot).waiting.front() {
             let reason =
                 self.operations.get(op).map(|operation| match reaches_majority(slot, operation.level, cx) {
@@ -222,6 +227,7 @@ impl BatchProposer<'_> {
                     Ok(()) if !cx.owns(slot) || cx.withholds(slot) || cx.is_barred(slot) => {
                         Some(Rejected::NotReady)
                     }
+                    Ok(()) if may_have_rival && has_moved(operation, cx) => Some(Rejected::Overloaded),
                     Ok(()) => operation.is_late(cx.now.mono_ms).then_some(Rejected::Overloaded),
                 });
             match reason {

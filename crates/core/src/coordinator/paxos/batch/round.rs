@@ -210,6 +210,12 @@ impl Votes {
         let work_ms = if self.outstanding.iter().all(|owner| cx.is_live(*owner)) { self.work_ms } else { 0 };
         let patience_ms = (PAXOS_PATIENCE_MS << doublings) + work_ms + trip_ms(&self.outstanding, cx);
         self.until_ms = self.until_ms.min(cx.now.mono_ms + patience_ms);
+        // With a silent owner, two proposers that have preempted each other would both wait equally long, again and again.
+        let responsive = self.possible(cx).filter(|owner| !cx.liveness.is_unresponsive(*owner));
+        if cx.tally(job.slot, job.level, responsive) < cx.needed(job.slot, job.level.need) {
+            self.until_ms =
+                self.until_ms.min(backoff_end_ms(job.failures, cx) + trip_ms(&self.outstanding, cx));
+        }
         self.request = None;
         self.can_meet(job, cx)
     }

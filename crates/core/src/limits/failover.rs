@@ -1,0 +1,18 @@
+//! The times and limits of a failover (rules R70 to R72).
+
+/// A peer that is awaited, and has been silent for this long, is pinged at once, in milliseconds.
+pub const EARLY_PING_MS: u64 = 30;
+/// A silent peer is unresponsive when its answer to a ping is this late, in milliseconds: the least time, and the most for a busy peer.
+pub const UNRESPONSIVE_MS: (u64, u64) = (180, 750);
+/// A late answer to a ping gives its peer more time for this long, in milliseconds.
+pub const LATENESS_MEMORY_MS: u64 = 10_000;
+/// A shard that has waited this long for its log leaves the proposals of namespaces to other owners, in milliseconds.
+pub const LOG_STALL_MS: u64 = 250;
+/// A link is broken when servers have disagreed on a peer for this long, in milliseconds. Idle servers notice a failed peer late.
+pub const BROKEN_LINK_MS: u64 = 1_000;
+/// The same in a namespace, where a needless change of the proposer causes no error.
+pub const ORDERED_BROKEN_LINK_MS: u64 = 30;
+/// The owners settle a batch whose proposer is unresponsive in turns of this length, plus round trips and work, in milliseconds.
+pub const ORPHAN_TURN_MS: u64 = 50;
+/// Most bytes of the late answers that a shard keeps.
+pub const LATE_ANSWER_BYTES: usize = 64 * 1024 * 1024;
