@@ -46,6 +46,9 @@ impl OrderedRound {
     }
 
     fn send(&mut self, cx: &RunContext) -> Next {
+        while cx.is_cancelled && !self.rest.is_empty() {
+            self.finish(Err(Failure::cancelled()));
+        }
         let Some(first) = self.rest.front() else {
             return Next::Done(Answer::Results(take(&mut self.results)));
         };

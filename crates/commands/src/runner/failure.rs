@@ -92,6 +92,13 @@ impl Failure {
         }
     }
 
+    /// For a write whose client has closed its connection, or only the sending side.
+    pub(crate) fn cancelled() -> Failure {
+        Failure::Refused(
+            "TRYAGAIN the client has closed its connection during a failover; nothing was applied".into(),
+        )
+    }
+
     pub(crate) fn mismatch() -> Failure {
         Failure::Refused("ERR internal: an outcome that does not fit its command".into())
     }

@@ -27,7 +27,7 @@ use crate::{
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 use clockwise_core::{
     bug::Bug,
-    request::{Detail, Rejected},
+    request::{AttemptKind, Detail, Outcome, Rejected},
 };
 use requests::{Caller, OpenRequests, Trace};
 use slab::Slab;
@@ -92,6 +92,7 @@ impl Runner {
             forecast: Forecast::default(),
             work_bytes: 0,
             is_patient: false,
+            is_cancelled: false,
             weakenings: Vec::new(),
             flushes: Vec::new(),
         };
@@ -164,6 +165,21 @@ impl Runner {
     /// How much of its outcome the request with this number needs.
     pub fn detail_of(&self, number: u32) -> Detail {
         self.requests.detail_of(number as usize)
+    }
+
+    /// What the ticket of the request with this number must say.
+    pub fn attempt_of(&self, number: u32) -> AttemptKind {
+        self.requests.attempt_of(number as usize)
+    }
+
+    /// The client has gone, and may have sent newer writes to another server. So the writes of a namespace that wait for a retry are
+    /// not applied any more (rule R72). Returns whether there were any: then the connection must start no further command.
+    pub fn cancel_retries(&mut self) -> bool {
+        if self.cx.env.is_namespaced() && !self.cx.env.bug.is(Bug::RepeatedWithoutClient) {
+            let refused = self.requests.cancel(&mut self.cx).into_iter();
+            self.outcomes.extend(refused.map(|(id, why)| (id, Outcome::Rejected(why).into())));
+        }
+        self.cx.is_cancelled
     }
 
     /// Whether the command has sent all its reads and lacks the outcome of some, so that a further value changes nothing yet.

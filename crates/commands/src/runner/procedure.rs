@@ -194,6 +194,8 @@ pub(crate) struct RunContext {
     pub(crate) work_bytes: usize,
     /// Overload only slows the command down.
     pub(crate) is_patient: bool,
+    /// A write has failed after its client had gone, so no later command may start (rule R72).
+    pub(crate) is_cancelled: bool,
     pub(super) weakenings: Vec<Weakening>,
     pub(crate) flushes: Vec<FlushScope>,
 }

@@ -14,6 +14,8 @@ pub(super) struct NumberedWrites {
     count: u32,
     /// A later number would rule out this write, so further ones get none meanwhile.
     is_open: bool,
+    /// The first attempt of the open write, while that is the only one with an unknown outcome.
+    only_doubt: Option<Bytes>,
 }
 
 fn change_of(request: &mut Request) -> Option<&mut Bytes> {
@@ -39,15 +41,26 @@ impl NumberedWrites {
     pub(super) fn repeat(&mut self, request: &mut Request, instead: Option<Bytes>, cx: &RunContext) {
         let change = change_of(request).expect("only changes are numbered");
         let (mut attempt, inner) = Attempt::open(change).expect("it has its envelope");
+        if instead.is_none() {
+            self.only_doubt = (!attempt.is_repeat).then(|| change.clone());
+        }
         if cx.env.bug.is(Bug::RepeatRenumbered) {
             (attempt.number.request, self.count) = (self.count, self.count + 1);
         }
         *change = Attempt { is_repeat: true, ..attempt }.wrap(&instead.unwrap_or(inner));
     }
 
+    /// Turns the open write back into its first attempt. False: a repeat may have taken effect, so that attempt's answer proves nothing.
+    pub(super) fn recall_first(&mut self, request: &mut Request) -> bool {
+        let Some(first) = self.only_doubt.take() else { return false };
+        *change_of(request).expect("only changes are numbered") = first;
+        true
+    }
+
     /// Takes the open write out of its envelope.
     pub(super) fn end(&mut self, request: &mut Request) {
         change_of(request).into_iter().for_each(|change| *change = crate::without_envelope(change));
         self.is_open = false;
+        self.only_doubt = None;
     }
 }

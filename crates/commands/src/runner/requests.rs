@@ -18,7 +18,7 @@ use crate::{
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 use clockwise_core::{
     change::Entry,
-    request::{Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
+    request::{AttemptKind, Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
 };
 use clockwise_wire::resp::Reply;
 use slab::Slab;
@@ -80,12 +80,15 @@ struct OpenQuery {
     doubt: Option<Failure>,
     since_ms: u64,
     is_numbered: bool,
+    attempt: AttemptKind,
+    /// Why the last attempt has failed.
+    failure: Option<Failure>,
 }
 
 impl OpenQuery {
     fn ending(&self, mut outcome: Outcome, cx: &mut RunContext) -> Ending {
         if self.is_numbered {
-            match (&mut outcome, self.doubt.is_some()) {
+            match (&mut outcome, self.attempt == AttemptKind::Repeat) {
                 (Outcome::Changed(changed), is_repeat) => match Attempt::result_of_repeat(&changed.reply) {
                     Some(result) => changed.reply = result,
                     // The caller reports the doubt instead of any failure.
@@ -188,7 +191,13 @@ impl OpenRequests {
             }
             _ => false,
         };
+        let is_repeatable = is_numbered
+            || env.is_namespaced()
+                && matches!(impact, Impact::Read | Impact::Unseen | Impact::Idempotent)
+                && matches!(&dispatch, Dispatch::Request(it) | Dispatch::Unseen(it) if it.op.is_write());
         let query = OpenQuery {
+            attempt: if is_repeatable { AttemptKind::First } else { AttemptKind::Only },
+            failure: None,
             is_numbered,
             caller,
             dispatch,
@@ -221,6 +230,42 @@ impl OpenRequests {
 
     pub(super) fn detail_of(&self, id: usize) -> Detail {
         self.open[id].detail
+    }
+
+    pub(super) fn attempt_of(&self, id: usize) -> AttemptKind {
+        self.open[id].attempt
+    }
+
+    /// Keeps the writes that wait for a retry from taking effect. One in doubt is repeated without its change, which rules out the earlier
+    /// attempts. Returns the others, which the caller must end.
+    pub(super) fn cancel(&mut self, cx: &mut RunContext) -> Vec<(usize, Rejected)> {
+        let mut refused = Vec::new();
+        for &id in &self.resting {
+            let query = &mut self.open[id];
+            let (Dispatch::Request(request), Impact::Write | Impact::Conditional) =
+                (&mut query.dispatch, query.impact)
+            else {
+                continue;
+            };
+            let is_recent = cx.wall_ms.abs_diff(query.since_ms) < cx.env.timeout_ms / 2;
+            match (query.attempt, &query.failure) {
+                (AttemptKind::LateAnswer, _) => {}
+                (AttemptKind::Repeat, _) => {
+                    let refusal = Change::Error { error: Failure::cancelled().text().into() };
+                    self.numbered.repeat(request, Some(refusal.encode()), cx);
+                }
+                // Backpressure must not lose the writes of a client that awaits no replies.
+                (_, Some(Failure::Rejected(Rejected::Overloaded | Rejected::DiskFull))) if is_recent => {
+                    continue;
+                }
+                (_, Some(Failure::Rejected(why))) => refused.push((id, *why)),
+                _ => continue,
+            }
+            cx.is_cancelled = true;
+        }
+        self.resting.retain(|id| refused.iter().all(|(other, _)| other != id));
+        self.in_flight += refused.len();
+        refused
     }
 
     pub(super) fn reserve(&mut self, requests: usize) {
@@ -307,7 +352,18 @@ impl OpenRequests {
     fn retries(&mut self, id: usize, failure: &Failure, cx: &RunContext) -> bool {
         let query = &mut self.open[id];
         let is_namespaced = cx.env.is_namespaced();
+        // Beside a large change, the first attempt may have taken all the time for repeats.
+        if query.failure.replace(failure.clone()).is_none() && is_namespaced && cx.env.deadline_ms.is_none() {
+            query.since_ms = query.since_ms.max(cx.wall_ms.saturating_sub(cx.env.timeout_ms));
+        }
+        if query.attempt == AttemptKind::First && matches!(failure, Failure::Unknown { .. }) {
+            query.attempt = AttemptKind::Repeat;
+        }
         let may_help = match (failure, &mut query.dispatch) {
+            _ if query.attempt == AttemptKind::LateAnswer => {
+                *failure == Failure::Rejected(Rejected::Overloaded)
+            }
+            _ if cx.is_cancelled && query.attempt != AttemptKind::Repeat => false,
             (Failure::Unknown { .. }, Dispatch::Request(request)) if query.is_numbered => {
                 self.numbered.repeat(request, None, cx);
                 (query.doubt, self.may_have_applied) = (Some(failure.clone()), true);
@@ -326,6 +382,7 @@ impl OpenRequests {
             {
                 self.numbered.end(request);
                 query.is_numbered = false;
+                query.attempt = AttemptKind::Only;
                 true
             }
             // Software for one Redis takes an error for final, so a failover must not show.
@@ -340,6 +397,11 @@ impl OpenRequests {
                 query.doubt = Some(failure.clone());
                 matches!(query.impact, Impact::Unseen | Impact::Idempotent)
                     || is_namespaced && query.impact == Impact::Read
+            }
+            // No repeat can tell the result, but the first proposer may only have stalled.
+            (_, Dispatch::Request(request)) if query.is_numbered => {
+                query.attempt = AttemptKind::LateAnswer;
+                self.numbered.recall_first(request)
             }
             _ => false,
         };

@@ -6,7 +6,7 @@ use clockwise_commands::{
     Execution, Failure, LaneId, Lanes, PipelineOrder, RunState, RunThread, Runner, Source, Watched,
     WriteNumber,
 };
-use clockwise_core::request::{Op, Outcome, Request};
+use clockwise_core::request::{AttemptKind, Op, Outcome, Request};
 use clockwise_core::slot::Slot;
 use clockwise_wire::resp::{Args, Reply};
 use fastrand::Rng;
@@ -134,6 +134,23 @@ impl SimConnection {
             }
             (_, outcome) => {
                 self.end(job, Err(Failure::of(&outcome).expect("a change is done or has failed")))
+            }
+        }
+    }
+
+    /// What the ticket of a request must say.
+    pub fn attempt_of(&self, (job, number): RequestId) -> AttemptKind {
+        match self.jobs.get(&job) {
+            Some((JobState::Running(runner), _)) => runner.attempt_of(number),
+            _ => AttemptKind::Only,
+        }
+    }
+
+    /// A tick is about to pass, and the client has gone.
+    pub fn cancel_retries(&mut self) {
+        for (state, _) in self.jobs.values_mut() {
+            if let JobState::Running(runner) = state {
+                runner.cancel_retries();
             }
         }
     }

@@ -185,9 +185,12 @@ impl CommandClients {
         while open.process_number.is_some() && open.process_number == view.process_number {
             for (name, request) in open.connection.advance(view.wall_ms) {
                 self.number += 1;
-                self.requests.insert(self.number, (id, name));
+                let operation = clockwise_core::request::Ticket(self.number)
+                    .with_attempt(open.connection.attempt_of(name))
+                    .0;
+                self.requests.insert(operation, (id, name));
                 let request = Box::new(request);
-                queue.after(0, Event::Request { server, operation: self.number, request, context: None });
+                queue.after(0, Event::Request { server, operation, request, context: None });
             }
             let Some(replies) = open.connection.take_replies() else {
                 self.connections.insert(id, open);

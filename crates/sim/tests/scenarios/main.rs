@@ -10,6 +10,7 @@ mod databases;
 mod disks;
 mod dynamo;
 mod epochs;
+mod failover;
 mod full;
 mod gc;
 mod hints;

@@ -1,0 +1,323 @@
+//! What the clients of a namespace see while one server or link fails (rules R70 to R72).
+
+use super::*;
+use clockwise_commands::Environment;
+use clockwise_core::{
+    key::{Database, Namespace},
+    request::{AttemptKind, Ticket},
+    slot::Slot,
+};
+use clockwise_sim::{Profile, commands::SimConnection, server::ProcessState};
+use clockwise_wire::resp::Reply;
+use fastrand::Rng;
+use std::collections::BTreeMap;
+
+/// No client of a healthy server waits longer, in milliseconds.
+const LONGEST_MS: u64 = 700;
+const PIPELINES: [&str; 5] =
+    ["GET n", "INCR n", "SET s 1", "GET n, GET s", "MULTI, INCR n, LPUSH q job, LTRIM q 0 3, EXEC"];
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Fault {
+    Kill,
+    Stop,
+    Pause,
+    Partition,
+    Deaf,
+    Mute,
+    /// Only the link to the first, or to the last, of the other servers.
+    Link(bool),
+    HungDisk,
+}
+
+struct Client {
+    connection: SimConnection,
+    server: usize,
+    pipeline: String,
+    /// When the open pipeline was sent, or when the next one is.
+    at_ms: u64,
+    is_open: bool,
+    is_looping: bool,
+    has_gone: bool,
+    replies: Vec<Reply>,
+}
+
+struct Scene {
+    lab: Lab,
+    env: Environment,
+    rng: Rng,
+    /// The proposer, the other owners, and then the other servers.
+    roles: Vec<usize>,
+    clients: Vec<Client>,
+    requests: BTreeMap<u64, (usize, (usize, u32))>,
+    cuts: Vec<(usize, usize, u64)>,
+    now_ms: u64,
+    tickets: u64,
+    repeats: u64,
+    increments: i64,
+    /// The longest wait, with its start, its server and its pipeline.
+    longest: (u64, u64, usize, String),
+}
+
+impl Scene {
+    fn new(servers: usize, seed: u64, bug: Bug) -> Scene {
+        let plan = RunPlan { profile: Profile::NamespacesThree, ..RunPlan::quiet(servers, bug) };
+        let mut lab = Lab::planned(plan);
+        lab.wait_ms(5_000);
+        let namespace = Namespace::new(1, 7);
+        let (slot, layout) = (Slot::of_namespace(namespace.unwrap()), lab.world.record.layout());
+        let master = layout.owners(slot)[0];
+        let mut roles: Vec<usize> = (1..=servers).collect();
+        roles.sort_by_key(|server| (*server != master.0 as usize, !lab.world.servers[server - 1].owns(slot)));
+        Scene {
+            lab,
+            env: Environment { bug, ..Environment::with_defaults(0) }
+                .within(Database::ZERO.within(namespace)),
+            rng: Rng::with_seed(seed),
+            roles,
+            clients: Vec::new(),
+            requests: BTreeMap::new(),
+            cuts: Vec::new(),
+            now_ms: 0,
+            tickets: 0,
+            repeats: 0,
+            increments: 0,
+            longest: Default::default(),
+        }
+    }
+
+    fn connect(&mut self, server: usize, pipeline: &str, is_looping: bool) -> usize {
+        let connection = SimConnection::new(Environment { seed: self.rng.u64(..), ..self.env });
+        let (pipeline, at_ms) = (pipeline.to_owned(), self.now_ms);
+        self.clients.push(Client {
+            connection,
+            server,
+            pipeline,
+            at_ms,
+            is_open: false,
+            is_looping,
+            has_gone: false,
+            replies: Vec::new(),
+        });
+        self.clients.len() - 1
+    }
+
+    fn ask(&mut self, server: usize, command: &str) -> Reply {
+        let client = self.connect(server, command, false);
+        self.reply_of(client)
+    }
+
+    fn reply_of(&mut self, client: usize) -> Reply {
+        while self.clients[client].replies.is_empty() {
+            assert!(self.now_ms < 60_000, "the command does not end");
+            self.run(1);
+        }
+        self.clients[client].replies.remove(0)
+    }
+
+    fn run(&mut self, for_ms: u64) {
+        for _ in 0..for_ms {
+            (0..self.clients.len()).for_each(|client| self.drive(client));
+            self.lab.wait_ms(1);
+            self.now_ms += 1;
+            for (ticket, answer) in std::mem::take(&mut self.lab.world.inbox) {
+                let ClientAnswer::Outcome { outcome, .. } = answer else { panic!("{answer:?}") };
+                let (client, id) = self.requests.remove(&ticket).unwrap();
+                self.clients[client].connection.on_outcome(id, *outcome);
+            }
+        }
+        assert_eq!(self.lab.world.broken, None);
+    }
+
+    fn drive(&mut self, index: usize) {
+        let (client, world) = (&mut self.clients[index], &mut self.lab.world);
+        if !client.is_open {
+            if client.at_ms != self.now_ms {
+                return;
+            }
+            client.pipeline.split(", ").for_each(|line| client.connection.send(line));
+            client.is_open = true;
+        }
+        let wall_ms = world.servers[client.server - 1].clock.steady_ms(world.queue.now_us());
+        let mut requests = client.connection.advance(wall_ms);
+        if self.now_ms.is_multiple_of(10) {
+            if client.has_gone {
+                client.connection.cancel_retries();
+                requests.extend(client.connection.advance(wall_ms));
+            }
+            client.connection.tick(wall_ms);
+            requests.extend(client.connection.advance(wall_ms));
+        }
+        for (id, request) in requests {
+            self.tickets += 1;
+            let ticket = Ticket(self.tickets).with_attempt(client.connection.attempt_of(id));
+            self.repeats += u64::from(ticket.attempt() == AttemptKind::Repeat);
+            self.requests.insert(ticket.0, (index, id));
+            world.request_arrives(client.server - 1, ticket.0, request, None);
+        }
+        let Some(replies) = client.connection.take_replies() else { return };
+        if self.now_ms - client.at_ms > self.longest.0 {
+            self.longest = (self.now_ms - client.at_ms, client.at_ms, client.server, client.pipeline.clone());
+        }
+        self.increments += i64::from(client.pipeline.contains("INCR n"));
+        client.is_open = false;
+        if client.is_looping {
+            assert!(
+                !replies.iter().any(|it| matches!(it, Reply::Error(_))),
+                "{}: {replies:?}",
+                client.pipeline
+            );
+            client.at_ms = self.now_ms + self.rng.u64(1..40);
+        }
+        client.replies = replies;
+    }
+
+    fn inflict(&mut self, fault: Fault, victim: usize) {
+        let mut others: Vec<usize> = self.roles.iter().copied().filter(|it| *it != victim).collect();
+        match fault {
+            Fault::Kill => return self.lab.stop(victim, Stop::Kill),
+            Fault::Stop => return self.lab.world.begin_stop(victim - 1),
+            Fault::Pause => return self.lab.world.servers[victim - 1].state = ProcessState::Paused,
+            Fault::HungDisk => return self.lab.world.servers[victim - 1].disk_slowness = 8_000,
+            Fault::Link(is_first) => others = vec![others[if is_first { 0 } else { others.len() - 1 }]],
+            Fault::Partition | Fault::Deaf | Fault::Mute => {}
+        }
+        for other in others {
+            for (from, to, except) in [(victim, other, Fault::Deaf), (other, victim, Fault::Mute)] {
+                if fault != except {
+                    self.cuts.push((from, to, self.lab.cut(from, to)));
+                }
+            }
+        }
+    }
+
+    fn heal(&mut self, fault: Fault, victim: usize) {
+        self.cuts.drain(..).for_each(|(from, to, cut)| self.lab.heal(from, to, cut));
+        self.lab.world.servers[victim - 1].disk_slowness = 1;
+        match fault {
+            Fault::Kill => self.lab.world.start_server(victim - 1),
+            Fault::Pause => self.lab.world.resume(victim - 1),
+            _ => {}
+        }
+    }
+
+    /// Connects a client for each pipeline to these servers, and lets them begin.
+    fn load(&mut self, servers: &[usize]) {
+        for server in servers {
+            PIPELINES.iter().for_each(|pipeline| _ = self.connect(*server, pipeline, true));
+        }
+        let span_ms = self.rng.u64(100..350);
+        self.run(span_ms);
+    }
+
+    /// Lets the clients finish. Each increment must have taken effect once.
+    fn finish(&mut self, server: usize) {
+        self.clients.iter_mut().for_each(|client| client.is_looping = false);
+        self.run(50);
+        while self.clients.iter().any(|client| client.is_open) {
+            self.run(10);
+        }
+        assert_eq!(self.ask(server, "INCRBY n 0"), Reply::Integer(self.increments));
+    }
+}
+
+/// The longest wait of a client during a fault of the server with this role, and after it.
+fn longest_wait_ms(servers: usize, fault: Fault, role: usize, seed: u64, bug: Bug) -> u64 {
+    let mut scene = Scene::new(servers, seed, bug);
+    let victim = scene.roles[role];
+    let mut healthy = scene.roles.clone();
+    healthy.retain(|server| *server != victim || matches!(fault, Fault::Link(_)));
+    scene.load(&healthy);
+    scene.inflict(fault, victim);
+    scene.run(1_800);
+    scene.heal(fault, victim);
+    scene.run(600);
+    scene.finish(healthy[0]);
+    println!("{:?}, {fault:?} of s{victim}, seed {seed}: {:?}", scene.roles, scene.longest);
+    scene.longest.0
+}
+
+fn check_faults(servers: usize, role: usize, seed: u64) -> bool {
+    use Fault::*;
+    let faults = [Kill, Stop, Pause, Partition, Deaf, Mute, Link(true), Link(false), HungDisk];
+    faults
+        .map(|fault| longest_wait_ms(servers, fault, role, seed, Bug::None))
+        .iter()
+        .all(|ms| *ms <= LONGEST_MS)
+}
+
+#[test]
+fn no_fault_of_the_proposer_causes_an_error_or_a_long_wait() {
+    assert!(check_faults(3, 0, 0));
+}
+
+#[test]
+#[ignore = "long: many seeds"]
+fn no_single_fault_causes_an_error_or_a_long_wait() {
+    let seeds = std::env::var("CLOCKWISE_FAILOVER_SEEDS").map_or(5, |it| it.parse().unwrap());
+    let cases = (1..=seeds).flat_map(|seed| [(3, 0, seed), (3, 1, seed), (5, 0, seed), (5, 1, seed)]);
+    let failed: Vec<_> = cases.filter(|&(servers, role, seed)| !check_faults(servers, role, seed)).collect();
+    assert_eq!(failed, []);
+}
+
+#[test]
+fn the_waits_are_long_without_the_rules() {
+    assert!(longest_wait_ms(3, Fault::Pause, 0, 0, Bug::FailoverAtDeadline) > LONGEST_MS);
+    assert!(
+        (0..10)
+            .any(|seed| longest_wait_ms(3, Fault::Link(true), 0, seed, Bug::BrokenLinkIgnored) > LONGEST_MS)
+    );
+}
+
+#[test]
+fn a_proposer_that_is_busy_keeps_its_requests() {
+    let mut scene = Scene::new(3, 0, Bug::None);
+    let roles = scene.roles.clone();
+    scene.load(&roles[1..]);
+    for step_ms in [20, 80, 120, 170, 250, 400, 400, 400] {
+        scene.inflict(Fault::Pause, roles[0]);
+        scene.run(step_ms);
+        scene.heal(Fault::Pause, roles[0]);
+        scene.run(30);
+    }
+    scene.finish(roles[1]);
+    assert_eq!(scene.repeats, 0);
+}
+
+#[test]
+fn a_result_that_is_too_long_to_store_survives_a_stall_of_the_proposer() {
+    let (mut scene, value) = (Scene::new(5, 0, Bug::None), "v".repeat(1_100_000));
+    let (proposer, server) = (scene.roles[0], scene.roles[4]);
+    scene.ask(server, &format!("SET job {value}"));
+    scene.run(500);
+    let cut = scene.lab.cut(proposer, server);
+    let client = scene.connect(server, "GETDEL job", false);
+    scene.run(800);
+    scene.lab.heal(proposer, server, cut);
+    assert!(scene.reply_of(client) == Reply::Bulk(value.into()) && scene.repeats > 0);
+}
+
+#[test]
+fn a_write_whose_client_has_gone_does_not_replace_a_later_one() {
+    // The write is in doubt, or refused. The partition ends soon after the client has gone, or much later.
+    for (sent_ms, waits_ms, heals_ms) in [(0, 1_500, 3_000), (0, 1_700, 50), (1_200, 300, 50)] {
+        for (bug, expected) in [(Bug::None, "new"), (Bug::RepeatedWithoutClient, "old")] {
+            let mut scene = Scene::new(3, 0, bug);
+            let (proposer, alone) = (scene.roles[0], scene.roles[1]);
+            scene.inflict(Fault::Partition, alone);
+            scene.run(sent_ms);
+            let client = scene.connect(alone, "SET k old, SET other old", false);
+            scene.run(waits_ms);
+            scene.clients[client].has_gone = true;
+            scene.ask(proposer, "SET k new");
+            scene.run(heals_ms);
+            scene.heal(Fault::Partition, alone);
+            scene.reply_of(client);
+            assert_eq!(
+                scene.ask(proposer, "GET k"),
+                Reply::Bulk(expected.into()),
+                "{sent_ms}, {waits_ms}, {bug:?}"
+            );
+        }
+    }
+}
