@@ -60,9 +60,10 @@ impl Client {
                 return Some(reply);
             }
             let mut chunk = [0; 16 * 1024];
-            match read_some(&mut self.stream, &mut chunk).unwrap() {
-                0 => return None,
-                read => self.input.extend_from_slice(&chunk[..read]),
+            match read_some(&mut self.stream, &mut chunk) {
+                Ok(0) => return None,
+                Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => return None,
+                read => self.input.extend_from_slice(&chunk[..read.unwrap()]),
             }
         }
     }

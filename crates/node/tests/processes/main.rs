@@ -45,6 +45,7 @@ mod manual;
 mod membership;
 mod migrating;
 mod moving;
+mod namespace_failover;
 mod namespace_order;
 mod namespace_sizes;
 mod outside;

@@ -8,7 +8,10 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     limits::OPERATIONS,
-    request::{Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request, Ticket},
+    request::{
+        AttemptKind, Detail, FastOutcome, Level, ListRequest, Op, Outcome, ReadAnswer, Rejected, Request,
+        Ticket,
+    },
     sizes::Sizes,
     slot::Slot,
     snapshot::SnapshotQuery,
@@ -23,6 +26,7 @@ pub(crate) struct RequestPart {
     pub(crate) seq: Seq,
     /// Which of the command's requests.
     pub(crate) part: u32,
+    pub(crate) attempt: AttemptKind,
 }
 
 /// Where an outcome goes.
@@ -83,7 +87,13 @@ impl Driver {
                 requester,
                 Requester::External(_) | Requester::Policy | Requester::Eviction(_) | Requester::Purge(_)
             );
-        let mut ticket = self.open_ticket(requester, large_bytes);
+        let attempt = match &requester {
+            Requester::Client(part) => part.attempt,
+            Requester::Shard(_, theirs) => theirs.attempt(),
+            Requester::Probe(_) => AttemptKind::First,
+            _ => AttemptKind::Only,
+        };
+        let mut ticket = self.open_ticket(requester, large_bytes).with_attempt(attempt);
         if request.timeout_ms != self.shared.run_time.requests().timeout_ms {
             ticket.0 |= Ticket::FIXED_DEADLINE;
         }
@@ -172,7 +182,7 @@ impl Driver {
     #[inline]
     fn close_ticket(&mut self, ticket: Ticket) -> Option<Requester> {
         let OpenRequest { requester, large_bytes, since_ms } =
-            self.requests.remove(ticket.0 & !Ticket::FIXED_DEADLINE)?;
+            self.requests.remove(ticket.0 & !Ticket::FLAGS)?;
         self.admission.large_bytes -= large_bytes;
         let now_ms = self.reading.now.mono_ms;
         let took_ms = now_ms.saturating_sub(since_ms);
@@ -253,13 +263,17 @@ impl Driver {
 
     /// Lists keys of a cell in the shard that owns it.
     pub(crate) fn submit_list(&mut self, requester: Requester, request: ListRequest) {
+        // The connections of a namespace start no command during a shutdown, so this one has begun earlier.
+        let is_too_late = self.stopping
+            && (request.scope.databases.namespace().is_none()
+                || matches!(requester, Requester::External(_) | Requester::Purge(_)));
         let ticket = self.open_ticket(requester, 0);
         let owner = self.owner_of(request.from.slot);
         match &mut self.core {
-            Some(core) if owner == self.id && !self.stopping => {
+            Some(core) if owner == self.id && !is_too_late => {
                 core.on_list(ticket, request, self.reading.now, &mut self.store, &mut self.outbox);
             }
-            Some(_) if !self.stopping => {
+            Some(_) if !is_too_late => {
                 let message = ShardMessage::List { from: self.id, ticket, request };
                 self.outgoing[usize::from(owner)].requests.push(message);
             }

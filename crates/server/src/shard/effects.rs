@@ -129,10 +129,10 @@ impl EventLoop<'_> {
             // An outcome may start the next large write of its command, which must see these frames.
             driver.note_link_backlog(|counts| links.large_bytes(counts));
         }
-        driver.drain_outcomes(|driver, RequestPart { connection, seq, part }, outcome| {
+        driver.drain_outcomes(|driver, RequestPart { connection, seq, part, .. }, outcome| {
             clients.with(driver, connection, |client| client.on_outcome(seq, part, outcome))
         });
-        driver.drain_fast_outcomes(|driver, RequestPart { connection, seq, part }, outcome| {
+        driver.drain_fast_outcomes(|driver, RequestPart { connection, seq, part, .. }, outcome| {
             clients.with(driver, connection, |client| client.on_fast_outcome(seq, part, outcome))
         });
         driver.drain_actions();

@@ -26,7 +26,7 @@ use std::{
     net::{Shutdown, SocketAddr},
     os::fd::AsRawFd,
     rc::Rc,
-    task::{Context, Poll},
+    task::{Context, Poll, Waker},
 };
 use tokio::{io::Interest, net::TcpStream};
 
@@ -82,6 +82,12 @@ impl Transport {
     /// Waits until [`Transport::poll_readable`] is ready.
     pub(crate) async fn readable(&self) -> io::Result<()> {
         poll_fn(|cx| self.poll_readable(cx)).await
+    }
+
+    /// Whether the other side has closed, even if unread bytes come before the end.
+    pub(crate) fn has_ended(&self) -> bool {
+        let ready = std::pin::pin!(tokio::task::unconstrained(self.0.stream.ready(Interest::READABLE)));
+        matches!(ready.poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(it)) if it.is_read_closed())
     }
 
     /// Waits until a full socket accepts more.

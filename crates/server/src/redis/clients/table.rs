@@ -8,7 +8,7 @@ use crate::{
         connection::{Connection, Queues, ReadBatcher},
         requests::{Handler, blocking},
     },
-    shared::{ConnectionId, Port, RequestDefaults},
+    shared::{ConnectionId, Port, RequestDefaults, Seq},
     transport::{Output, WriteResult},
 };
 use clockwise_commands::{Failure, Metric};
@@ -157,8 +157,9 @@ impl Clients {
             self.with(driver, connection, |handler| match handler.client.session.database.namespace() {
                 // Software for one Redis connects again after a close, but may exit after an error.
                 Some(_) => {
-                    blocking::abandon(handler);
                     handler.client.ended = true;
+                    handler.client.begun_before_stop = Some(Seq::MAX);
+                    blocking::finish_turn(handler);
                     handler.queues.leaving.push(connection);
                 }
                 None => _ = blocking::interrupt(handler, reply.clone()),

@@ -26,11 +26,19 @@ pub(crate) enum PopState {
         key: usize,
         ending: Option<Reply>,
     },
+    /// The same, but the server stops. If the pop gets nothing, the connection closes without a reply.
+    LastTurn {
+        key: usize,
+    },
     /// The elements go back to their key.
     PushingBack,
 }
 
 impl PendingPop {
+    pub(crate) fn has_last_turn(&self) -> bool {
+        matches!(self.state, PopState::LastTurn { .. })
+    }
+
     pub(crate) fn memory_bytes(&self) -> usize {
         self.pop.memory_bytes() + self.pop.keys().len() * QUEUE_BYTES
     }

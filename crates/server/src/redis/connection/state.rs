@@ -300,6 +300,11 @@ impl Connection {
         (self.broken || self.ended) && !self.is_executing()
     }
 
+    /// Whether the client has gone. One that has closed only its sending side looks the same.
+    pub(crate) fn has_gone(&self) -> bool {
+        self.broken || self.has_hung_up || self.output.transport().has_ended()
+    }
+
     /// Whether a command is under way that may write in several steps. The connection is kept until the command is finished, also
     /// without its client: nobody else would complete a half-done `MSET`, `RENAME` or `FLUSHALL`. Held commands count too,
     /// because later commands have overtaken them.
@@ -351,12 +356,14 @@ impl Connection {
         self.replies.is_empty() && self.output.waiting() == 0
     }
 
-    /// Whether a connection that is to be closed stays open for a reply. It does not for `WAIT` or a blocking pop, which may never end.
+    /// Whether a connection that is to be closed stays open for a reply. It does not for `WAIT` or a blocking pop, which may never end,
+    /// except for the last turn of a pop.
     pub(crate) fn owes_last_reply(&self) -> bool {
         let barrier = self.barrier.and_then(|seq| self.replies.get(seq));
         let waits =
             barrier.is_some_and(|pending| matches!(pending.work, PendingWork::Wait(_) | PendingWork::Pop(_)));
-        !self.broken && (self.output.waiting() > 0 || !self.replies.is_empty() && !waits)
+        let is_popping = self.blocking_pop().is_some_and(PendingPop::has_last_turn);
+        !self.broken && (is_popping || self.output.waiting() > 0 || !self.replies.is_empty() && !waits)
     }
 
     /// Wakes the connection's task, so that it checks again whether it may go on.

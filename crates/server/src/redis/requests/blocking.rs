@@ -111,14 +111,20 @@ fn run(client: &mut Connection, seq: Seq, runner: Runner, state: PopState) {
 
 /// The runner of the pop at `seq` has ended. Returns the result if it is the reply.
 pub(super) fn on_ending(handler: &mut Handler<'_>, seq: Seq, ending: Ending) -> Option<CommandResult> {
-    let gone = (handler.client.broken || handler.client.ended)
-        .then(|| environment(&handler.client.session, handler.driver));
+    let is_last = handler.client.blocking_pop().is_some_and(PendingPop::has_last_turn);
+    let is_gone =
+        if is_last { handler.client.has_gone() } else { handler.client.broken || handler.client.ended };
+    let gone = is_gone.then(|| environment(&handler.client.session, handler.driver));
     let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
     let (finding, result) =
         (PopFinding::of_turn(&mut pending.pop, &ending), ending.and_then(Answer::into_result));
-    let PopState::Popping { key, ending } = std::mem::replace(&mut pending.state, PopState::Waiting) else {
-        pushed_back(handler, seq, result.err(), finding);
-        return None;
+    let (key, ending) = match std::mem::replace(&mut pending.state, PopState::Waiting) {
+        PopState::Popping { key, ending } => (key, ending),
+        PopState::LastTurn { key } => (key, None),
+        PopState::Waiting | PopState::PushingBack => {
+            pushed_back(handler, seq, result.err(), finding);
+            return None;
+        }
     };
     update(handler.driver, |list| list.end_turn(pending.waiter, finding, handler.driver.reading.now.mono_ms));
     if let (Some(env), PopFinding::Elements, Ok(elements)) = (gone, finding, &result)
@@ -130,6 +136,8 @@ pub(super) fn on_ending(handler: &mut Handler<'_>, seq: Seq, ending: Ending) -> 
         return Some(result);
     } else if let Some(reply) = ending {
         answer(handler, seq, &reply);
+    } else if is_last {
+        end_without_reply(handler, seq);
     }
     None
 }
@@ -157,17 +165,34 @@ pub(crate) fn interrupt(handler: &mut Handler<'_>, reply: Reply) -> bool {
     match &mut pending.state {
         PopState::Waiting => answer(handler, seq, &reply),
         PopState::Popping { ending, .. } => _ = ending.get_or_insert(reply),
-        PopState::PushingBack => return false,
+        PopState::LastTurn { .. } | PopState::PushingBack => return false,
     }
     true
 }
 
 /// The input of a connection has ended. A client that waits counts as gone, also if it has closed only its sending side.
 pub(crate) fn abandon(handler: &mut Handler<'_>) {
-    if handler.client.blocking_pop().is_some() {
+    if handler.client.blocking_pop().is_some_and(|pending| !pending.has_last_turn()) {
         handler.disconnect();
         interrupt(handler, Reply::NullArray);
     }
+}
+
+/// The connection is about to close. A pop that is under way still gives its elements to the client: those of a move could not go back.
+pub(crate) fn finish_turn(handler: &mut Handler<'_>) {
+    let Some(seq) = handler.client.barrier else { return };
+    let Some(pending) = pop_at(handler.client, seq) else { return };
+    match pending.state {
+        PopState::Waiting => end_without_reply(handler, seq),
+        PopState::Popping { key, .. } => pending.state = PopState::LastTurn { key },
+        PopState::LastTurn { .. } | PopState::PushingBack => {}
+    }
+}
+
+/// The replies of earlier commands are still sent.
+fn end_without_reply(handler: &mut Handler<'_>, seq: Seq) {
+    forget(handler, seq);
+    handler.finish(seq, Counted::No, Vec::new());
 }
 
 /// Finishes a pop that has got no elements.

@@ -13,7 +13,7 @@ use crate::{
 use clockwise_commands::{Failure, Metric};
 use clockwise_core::{
     gossip::ProtocolLevel,
-    request::{Detail, Level, Rejected, Request},
+    request::{AttemptKind, Detail, Level, Rejected, Request},
     slot::Slot,
 };
 use clockwise_wire::resp::ReplyWriter;
@@ -124,7 +124,12 @@ impl Handler<'_> {
     /// Where the outcome of one request of the command at `seq` goes.
     #[inline]
     pub(super) fn requester(&self, seq: Seq, part: u32) -> Requester {
-        Requester::Client(RequestPart { connection: self.connection, seq, part })
+        Requester::Client(self.request_part(seq, part))
+    }
+
+    #[inline]
+    pub(super) fn request_part(&self, seq: Seq, part: u32) -> RequestPart {
+        RequestPart { connection: self.connection, seq, part, attempt: AttemptKind::Only }
     }
 
     /// Starts one request of the command at `seq`. Returns the expected bytes of its answer.
@@ -132,11 +137,11 @@ impl Handler<'_> {
     pub(super) fn submit(
         &mut self,
         detail: Detail,
-        place: (Seq, u32),
+        (seq, part): (Seq, u32),
         slot: Slot,
         request: Request,
     ) -> usize {
-        let size = self.submit_sized(detail, place, slot, request);
+        let size = self.submit_sized(detail, self.request_part(seq, part), slot, request);
         self.client.estimate(size, self.queues.large_reply)
     }
 
@@ -145,16 +150,16 @@ impl Handler<'_> {
     pub(super) fn submit_sized(
         &mut self,
         detail: Detail,
-        (seq, part): (Seq, u32),
+        part: RequestPart,
         slot: Slot,
         request: Request,
     ) -> ReplySize {
         if request.op.is_write() {
             self.client.written.note_write(&request.key, self.connections);
         }
-        let requester = self.requester(seq, part);
+        let requester = Requester::Client(part);
         // A command that began before the shutdown may finish: stopping it halfway would make its outcome unknown.
-        if self.driver.is_stopping() && self.client.begun_before_stop < Some(seq) {
+        if self.driver.is_stopping() && self.client.begun_before_stop < Some(part.seq) {
             self.driver.reject(requester, Rejected::NotReady);
             return ReplySize::Known(0);
         }

@@ -1,7 +1,7 @@
 //! Commands with one request that meet a collection in pages.
 //!
 //! A read that finds a root is answered from this shard's pages if it can be. Otherwise it goes on in a runner, as does a change that is
-//! too large to be atomic. Either keeps its place and its lane.
+//! too large to be atomic. Either keeps its place and its lane. A read of a namespace that has failed is repeated in the same way.
 
 use super::handler::Handler;
 use crate::{
@@ -15,11 +15,12 @@ use crate::{
     shared::Seq,
     version_view::shown_root,
 };
-use clockwise_commands::{ChangeResult, DumpDetail, Runner, collection::Root};
+use clockwise_commands::{ChangeResult, Command, DumpDetail, Runner, collection::Root};
 use clockwise_core::{
     change::Entry,
+    key,
     pages::ROOT_BIT,
-    request::{Ack, FastOutcome, Outcome},
+    request::{Ack, FastOutcome, Outcome, Rejected},
     slot::Slot,
     version::{Record, Version},
 };
@@ -39,6 +40,7 @@ pub(super) fn is_involved(kind: &ReplyKind, outcome: &Outcome, wall_ms: u64) -> 
         (ReplyKind::Versions { any_type: true, .. }, Outcome::Read(read)) => {
             shown_root(&read.record, wall_ms).is_some()
         }
+        (ReplyKind::Value | ReplyKind::Read(_), Outcome::Rejected(_)) => true,
         _ => false,
     }
 }
@@ -78,6 +80,17 @@ pub(super) fn goes_on(seq: Seq, outcome: &Outcome, handler: &mut Handler<'_>) ->
                 .is_some_and(|root| follows_root(seq, root, &read.receipt.acks, handler));
         }
         (_, Outcome::Changed(changed)) => Runner::after_too_large(&key, &changed.reply, env),
+        // A deadline that the client has chosen holds for the whole command.
+        (PendingWork::One(kind), Outcome::Rejected(why))
+            if key::is_namespaced(&key)
+                && (env.deadline_ms.is_none() || !matches!(why, Rejected::ReadTimeout { .. })) =>
+        {
+            let command = match kind {
+                ReplyKind::Read(read) => Command::Read { key, read: read.clone() },
+                _ => Command::Get { key },
+            };
+            Runner::of_command(command, env)
+        }
         _ => None,
     };
     runner.map(|runner| hand_over(client, seq, runner)).is_some()

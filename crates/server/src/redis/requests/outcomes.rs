@@ -10,7 +10,7 @@ use super::{
 use crate::{
     driver::Admission,
     redis::{
-        connection::{PendingWork, Ready, Rendered, outcome_bytes},
+        connection::{PendingWork, PopState, Ready, Rendered, outcome_bytes},
         render::{Verdict, fail},
     },
     shared::{RunEnd, Seq, WorkedRun},
@@ -81,9 +81,20 @@ impl Handler<'_> {
 
     /// Continues a runner that has slept until this tick.
     pub(crate) fn retry(&mut self, seq: Seq) {
-        let Some(run) = self.client.runs.open.get_mut(&seq) else { return };
+        let client = &mut *self.client;
+        // Elements go back to their key because their client has gone.
+        let is_pushing_back =
+            client.blocking_pop().is_some_and(|pop| matches!(pop.state, PopState::PushingBack));
+        let cancels = !is_pushing_back && client.has_gone();
+        let Some(run) = client.runs.open.get_mut(&seq) else { return };
         run.is_asleep = false;
-        run.runner.iter_mut().for_each(|runner| runner.wake());
+        if let Some(runner) = &mut run.runner {
+            if cancels && runner.cancel_retries() {
+                client.held.kill();
+                client.ended = true;
+            }
+            runner.wake();
+        }
         self.advance_run(seq);
     }
 

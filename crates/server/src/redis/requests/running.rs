@@ -3,7 +3,7 @@
 
 use super::handler::Handler;
 use crate::{
-    driver::{Admission, ReplySize, WriteIntent},
+    driver::{Admission, ReplySize, RequestPart, Requester, WriteIntent},
     limits::{
         CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_SOFT_BYTES,
         WHOLE_REPLY_BYTES,
@@ -143,15 +143,17 @@ impl RunHost<'_, '_> {
             return false;
         }
         let (number, dispatch) = runner.take().expect("the runner has asked for it");
+        let attempt = runner.attempt_of(number);
         let (detail, number) = (runner.detail_of(number), PendingRun::FIRST_PART + number);
         let (handler, run) = (&mut *self.handler, &mut *self.run);
-        let requester = handler.requester(self.seq, number);
+        let part = RequestPart { attempt, ..handler.request_part(self.seq, number) };
+        let requester = Requester::Client(part);
         run.requests += 1;
         match dispatch {
             _ if admission == Admission::Expired => handler.driver.reject(requester, Rejected::Overloaded),
             Dispatch::Request(request) => {
                 handler.client.session.note_own(&request.key, &request.op);
-                let size = handler.submit_sized(detail, (self.seq, number), request.slot(), request);
+                let size = handler.submit_sized(detail, part, request.slot(), request);
                 run.sized += usize::from(matches!(size, ReplySize::Known(_)));
                 run.running_bytes += handler.client.estimate(size, handler.queues.large_reply);
             }

@@ -1,0 +1,45 @@
+//! What real connections of a namespace add to a failover: an orderly stop, clients that go, and single reads.
+
+use crate::harness::{TestCluster, add_namespace, namespace_client, text, wait_until};
+use std::thread;
+
+#[test]
+fn an_orderly_stop_gives_each_moved_job_to_its_worker() {
+    let mut cluster = TestCluster::ready(3, &[]);
+    let mut watcher = add_namespace(cluster.plain(0), "app");
+    assert_eq!(watcher.text(&format!("RPUSH waiting{}", " job".repeat(5_000))), "5000");
+    let workers = [(); 8].map(|()| namespace_client(cluster.plain(1), "app")).map(|mut client| {
+        let take = move || {
+            client.send(&["BLMOVE waiting active LEFT RIGHT 0".to_owned()]);
+            client.try_reply()
+        };
+        thread::spawn(|| std::iter::from_fn(take).inspect(|job| assert_eq!(text(job), "job")).count())
+    });
+    wait_until("the workers are busy", || watcher.text("LINDEX active 40") == "job");
+    cluster.stop(1);
+    let given: usize = workers.into_iter().map(|worker| worker.join().unwrap()).sum();
+    assert_eq!(watcher.text("LLEN active"), given.to_string());
+}
+
+#[test]
+#[ignore = "long: a server must start within the time for retries"]
+fn timed_a_read_waits_for_a_majority_but_the_writes_of_a_gone_client_do_not() {
+    let mut cluster = TestCluster::ready(3, &[]);
+    let mut reader = add_namespace(cluster.plain(0), "app");
+    let mut writer = namespace_client(cluster.plain(0), "app");
+    assert_eq!(writer.text("SET k kept"), "OK");
+    cluster.kill(1);
+    cluster.kill(2);
+    // Meanwhile the server stops expecting its peers.
+    for _ in 0..2 {
+        assert!(writer.text("SET k refused").starts_with("TRYAGAIN"));
+    }
+    // `WAIT` keeps the server from reading up to the end of the input.
+    writer.send(&["SET k late", "WAIT 0 0", "SET k later"].map(str::to_owned));
+    drop(writer);
+    reader.send(&["GET k".to_owned()]);
+    cluster.start(1, &[]);
+    assert_eq!(text(&reader.reply()), "kept");
+    wait_until("the connection has ended", || reader.text("CLIENT LIST").lines().count() == 1);
+    assert_eq!(reader.text("GET k"), "kept");
+}
