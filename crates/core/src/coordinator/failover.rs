@@ -120,7 +120,9 @@ fn with_failed_proposer<'a>(
     let to = *forward.to.first()?;
     let has_stalled = operation.began_ms + LOG_STALL_MS <= cx.now.mono_ms
         && cx.liveness.connectivity.steps_aside(to, cx.config.me);
-    let has_failed = ticket.attempt() == AttemptKind::First
+    // A read sends an empty change to have an expiry decided, and repeats it (rule R76).
+    let is_empty = matches!(&forward.request.op, Op::Rmw { change } if change.is_empty());
+    let has_failed = (is_empty || ticket.attempt() == AttemptKind::First)
         && (has_stalled || cx.liveness.is_unresponsive(to))
         && responsive_proposer(&forward.request, operation.slot, cx).is_ok_and(|next| next != to)
         && !cx.config.bug.is(Bug::FailoverAtDeadline);
