@@ -15,7 +15,8 @@ run(async () => {
     nodeClientOptions: { ...timeouts(2000), username: name, password },
     maxCommandRediscovers: 0,
   });
-  await client.on("error", console.error).connect();
+  client.on("error", console.error);
+  while (!(await client.connect().catch(console.error))) await new Promise((resolve) => setTimeout(resolve, 1000));
 
   await repeat((number) => client.rPush("node-redis", String(number)));
 });
