@@ -2,12 +2,13 @@
 
 use crate::{
     Error, Result, Sibling, Value,
-    spooled::{ItemSpooler, duplicate, regroup, sorted},
+    spooled::{ItemSpooler, duplicate, regroup, sorted, sorted_without_repeats},
 };
 use clockwise_commands::{
     collection::{Collection, ItemOrder, ValueType},
     limits::UNDIVIDED_BYTES,
 };
+use std::collections::HashSet;
 
 /// Gathers the parts of a collection: up to [`UNDIVIDED_BYTES`] in memory, and beyond that in a temporary file.
 #[derive(Default)]
@@ -71,6 +72,19 @@ pub(crate) fn distinct(value: Value) -> Result<Value> {
             .map(Value::Collection)
             .map_err(|_| duplicate()),
         Value::Spooled(all) => sorted(&all, ItemOrder::Name).map(Value::Spooled),
+        other => Ok(other),
+    }
+}
+
+/// Like [`distinct`] for a hash, set or sorted set, but keeps one of the items that have the same field or member.
+pub(crate) fn without_repeats(value: Value) -> Result<Value> {
+    match value {
+        Value::Collection(all) => {
+            let mut seen = HashSet::new();
+            let items = all.iter().filter(|item| seen.insert(item.key)).collect();
+            Collection::from_unordered(all.kind(), items).map(Value::Collection).map_err(|_| duplicate())
+        }
+        Value::Spooled(all) => sorted_without_repeats(&all).map(Value::Spooled),
         other => Ok(other),
     }
 }

@@ -70,6 +70,14 @@ impl Progress {
         if kept.len() < WARNINGS { kept.push(warning) } else { *more += 1 }
     }
 
+    /// The same, unless this warning was given before.
+    pub(crate) fn warn_once(&self, warning: String) {
+        let is_known = self.warnings.lock().unwrap_or_else(PoisonError::into_inner).0.contains(&warning);
+        if !is_known {
+            self.warn(warning);
+        }
+    }
+
     /// The warnings of all stages.
     pub fn warnings(&self) -> Vec<String> {
         let (kept, more) = &*self.warnings.lock().unwrap_or_else(PoisonError::into_inner);

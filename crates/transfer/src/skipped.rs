@@ -35,6 +35,8 @@ pub enum SkipReason {
     ItemTooLong,
     /// The value needs `DUMP`, and the source gives none that can be read.
     NoDump,
+    /// The source has no room for the value in one reply, and pages do not help.
+    NoHeadroom,
     /// The hash has fields that expire.
     FieldExpiry,
     /// The value in a file, or the answer to `DUMP`, cannot be read.
@@ -59,6 +61,7 @@ impl SkipReason {
             | SkipReason::CollectionTooLarge { .. } => "value_too_long",
             SkipReason::FieldExpiry => "field_expiry",
             SkipReason::Encoding(_) | SkipReason::NoDump => "encoding",
+            SkipReason::NoHeadroom => "source_memory",
             SkipReason::Database => "database",
             SkipReason::NoPermission => "no_permission",
         }
@@ -90,6 +93,8 @@ impl fmt::Display for SkipReason {
             SkipReason::Encoding(error @ PayloadError::Stream) => write!(f, "{error}"),
             SkipReason::Encoding(error) => write!(f, "its DUMP cannot be read: {error}"),
             SkipReason::NoDump => f.write_str("it needs DUMP, and the source gives none that can be read"),
+            SkipReason::NoHeadroom => f.write_str(
+                "the source has too little free memory to send it whole, and it keeps changing or cannot be read in pages: raise maxmemory"),
             SkipReason::Database => f.write_str("databases are numbered from 0 to 15"),
             SkipReason::NoPermission => f.write_str("the user of the source may not read it"),
         }

@@ -177,7 +177,7 @@ impl StreamHead {
     }
 
     /// How many entries were added up to an id, if the ends of the stream tell that. `first`: the id of the first of its `len` entries.
-    pub(crate) fn added_up_to(self, id: StreamId, first: Option<StreamId>, len: usize) -> Option<u64> {
+    pub fn added_up_to(self, id: StreamId, first: Option<StreamId>, len: usize) -> Option<u64> {
         if self.entries_added == 0 || id == self.last_id || len == 0 && id < self.last_id {
             return Some(self.entries_added);
         }

@@ -82,6 +82,8 @@ impl WatchedSource {
         let mut unwatched =
             WatchedSource::unwatched(&source.clone().with_patience(MASTER_PATIENCE), progress);
         unwatched.session.is_watched = true;
+        // A key that changes is read again anyway.
+        unwatched.session.confirms_pages = false;
         Ok(WatchedSource { feeds: feeds.into_iter().collect(), calls, ..unwatched })
     }
 

@@ -5,6 +5,8 @@
 pub(crate) mod changes;
 pub mod check;
 mod feed;
+mod headroom;
+mod paged;
 mod plain;
 mod server;
 pub(crate) mod session;
@@ -17,7 +19,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::Credentials;
 use server::{RedisServer, Topology};
-use std::{io, sync::mpsc, thread, time::Duration};
+use std::{collections::BTreeSet, io, sync::mpsc, thread, time::Duration};
 
 /// Batches that wait for the writer, besides the one that the reading thread holds. A batch may end with a large collection.
 const QUEUED_BATCHES: usize = 0;
@@ -72,6 +74,7 @@ pub struct RedisSource {
     /// The database that gets the keys of the selected one.
     pub(crate) moved_to: Option<Database>,
     patience: Duration,
+    side_effects: BTreeSet<&'static str>,
 }
 
 impl RedisSource {
@@ -83,9 +86,11 @@ impl RedisSource {
     ) -> Result<RedisSource> {
         let topology = RedisServer::open(address, &credentials)?.topology()?;
         let (mut masters, mut run_ids) = (Vec::new(), Vec::new());
+        let mut side_effects = BTreeSet::new();
         for master in topology.masters() {
             let mut server = RedisServer::open(master, &credentials)?;
             masters.push((master.clone(), server.databases(selection.database)?));
+            side_effects.extend(server.side_effects());
             run_ids.push(server.field("run_id").map(str::to_owned));
         }
         let source = RedisSource {
@@ -97,6 +102,7 @@ impl RedisSource {
             selection,
             moved_to: None,
             patience: PATIENCE,
+            side_effects,
         };
         source.check_slots().map(|()| source)
     }
@@ -138,7 +144,7 @@ impl RedisSource {
             let read = move || {
                 // The receiver is gone if the writer has failed.
                 let mut deliver = |batch| sender.send(Ok(batch)).is_ok();
-                if let Err(error) = self.read(progress, &mut deliver) {
+                if let Err(error) = session::SourceSession::new(self, progress).read_all(&mut deliver) {
                     let _ = sender.send(Err(error));
                 }
             };
@@ -154,17 +160,9 @@ impl RedisSource {
         })
     }
 
-    /// Reads all databases of all masters. Ends early if `deliver` returns false.
-    fn read(&self, progress: &Progress, deliver: &mut impl FnMut(SourceBatch) -> bool) -> Result<()> {
-        let mut session = session::SourceSession::new(self, progress);
-        while session.ask_next_page()? {
-            while let Some(batch) = session.next_batch()? {
-                if !deliver(batch) {
-                    return Ok(());
-                }
-            }
-        }
-        Ok(())
+    /// Warns of the harm that reading may do to this source.
+    pub fn warn_of_side_effects(&self, progress: &Progress) {
+        self.side_effects.iter().for_each(|it| progress.warn_once((*it).to_owned()));
     }
 
     /// Fails if slots of a cluster are moving or have moved: a key that has gone to a master which was read before is missing.

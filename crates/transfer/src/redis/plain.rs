@@ -40,7 +40,7 @@ pub(super) fn read(
     Ok(Some(collect(kind, &strings).map_err(PayloadError::from)))
 }
 
-fn collect(kind: ValueType, strings: &[&[u8]]) -> Result<Collection, ItemsError> {
+pub(super) fn collect(kind: ValueType, strings: &[&[u8]]) -> Result<Collection, ItemsError> {
     let mut items = ItemBuffer::new(kind);
     for (at, string) in strings.iter().enumerate() {
         match kind {
@@ -53,7 +53,7 @@ fn collect(kind: ValueType, strings: &[&[u8]]) -> Result<Collection, ItemsError>
     items.finish()
 }
 
-fn has_expiring_fields(server: &mut RedisServer, name: &[u8], pairs: &[&[u8]]) -> Result<bool> {
+pub(super) fn has_expiring_fields(server: &mut RedisServer, name: &[u8], pairs: &[&[u8]]) -> Result<bool> {
     let count = (pairs.len() / 2).to_string();
     let mut command = vec![&b"HPTTL"[..], name, b"FIELDS", count.as_bytes()];
     command.extend(pairs.iter().step_by(2));

@@ -1,13 +1,16 @@
 //! One connection to the source: login, what the server is, and errors in the terms of the source.
 
+use super::headroom::Headroom;
 use crate::{Error, ErrorKind, Result, slot_map::SlotMap};
 use clockwise_admin::{Credentials, client::Client};
 use clockwise_wire::resp::Reply;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const CONNECT: Duration = Duration::from_secs(10);
 /// Longest wait for a reply. A Redis answers nothing while it runs a slow command of another client.
 const ANSWER: Duration = Duration::from_secs(60);
+/// The free memory is asked for again after this time.
+const HEADROOM_AGE: Duration = Duration::from_millis(50);
 /// Most databases with keys on one server.
 const DATABASES: usize = 65_536;
 
@@ -34,6 +37,12 @@ pub(super) struct RedisServer {
     pub(super) tells_expiry_time: bool,
     /// Empty if the source lacks `INFO`.
     info: String,
+    info_at: Instant,
+    headroom: Headroom,
+    /// The count of evicted keys when the connection was opened.
+    first_evicted_keys: Option<u64>,
+    /// Whether a read counts as a use of its key, for LRU and LFU.
+    touches_keys: bool,
     database: u32,
 }
 
@@ -60,13 +69,74 @@ impl RedisServer {
             Ok(_) => true,
             Err(error) => error.reply().ok_or_else(|| explained(error.clone()))?.starts_with("MOVED"),
         };
-        let mut server = RedisServer { client, tells_expiry_time, info: String::new(), database: 0 };
-        server.refresh().map(|()| server)
+        let touches_keys = match client.call(&[b"CLIENT", b"NO-TOUCH", b"ON"]) {
+            Err(error) if error.reply().is_none() => return Err(explained(error)),
+            reply => reply.is_err(),
+        };
+        let mut server = RedisServer {
+            client,
+            tells_expiry_time,
+            info: String::new(),
+            info_at: Instant::now(),
+            headroom: Headroom::Unknown,
+            first_evicted_keys: None,
+            touches_keys,
+            database: 0,
+        };
+        server.refresh()?;
+        server.first_evicted_keys = server.evicted_keys();
+        Ok(server)
+    }
+
+    /// The free memory now. No reply may be outstanding.
+    pub(super) fn headroom(&mut self) -> Result<Headroom> {
+        if self.headroom != Headroom::Unknown && self.info_at.elapsed() >= HEADROOM_AGE {
+            self.read_info()?;
+        }
+        Ok(self.headroom)
+    }
+
+    fn read_info(&mut self) -> Result<()> {
+        self.info = self.optional_text(&[b"INFO"])?;
+        self.info_at = Instant::now();
+        self.headroom = Headroom::of(|name| self.field(name));
+        Ok(())
+    }
+
+    fn evicted_keys(&self) -> Option<u64> {
+        self.field("evicted_keys")?.parse().ok()
+    }
+
+    /// Whether the source has evicted keys since the connection was opened, for whatever reason.
+    pub(super) fn has_evicted(&self) -> bool {
+        self.headroom != Headroom::Unlimited && self.evicted_keys() > self.first_evicted_keys
+    }
+
+    /// The harm that no way of reading avoids at this server.
+    pub(super) fn side_effects(&self) -> impl Iterator<Item = &'static str> + use<> {
+        let evicts_by_use =
+            self.field("maxmemory_policy").is_none_or(|it| it.ends_with("lru") || it.ends_with("lfu"));
+        let effects = [
+            (
+                self.touches_keys && evicts_by_use,
+                "the source refuses CLIENT NO-TOUCH, so each key that is read looks used, and LRU or LFU may evict the wrong keys. \
+                 Allow that command (Redis 7.2 or later), or read a replica",
+            ),
+            (
+                self.headroom == Headroom::Unknown,
+                "the source does not tell its free memory in INFO, so large keys are read in small pages",
+            ),
+            (
+                self.headroom.is_exhausted(),
+                "the source is at its maxmemory, where any connection can make it evict keys or refuse writes: raise that limit",
+            ),
+        ];
+        effects.into_iter().filter_map(|(applies, text)| applies.then_some(text))
     }
 
     /// Reads `INFO` again, and fails if the server is unfit as a source.
     pub(super) fn refresh(&mut self) -> Result<()> {
-        self.info = self.optional_text(&[b"INFO"])?;
+        self.read_info()?;
         self.obstacle().map_or(Ok(()), |why| Err(unfit(self.client.address(), why)))
     }
 

@@ -12,11 +12,14 @@ use crate::{
     retry::{Backoff, Setback},
 };
 use bytes::Bytes;
+use clockwise_core::limits::KEY_BYTES;
 use clockwise_wire::resp::{Reply, encode_command};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Keys of one `SCAN`, and of one pipeline. Redis takes about a millisecond for them.
 const PAGE_KEYS: usize = 1_000;
+/// Keys of one `SCAN` at a source without free memory.
+const FEW_KEYS: u64 = 32;
 
 pub(crate) struct SourceSession {
     pub(super) source: RedisSource,
@@ -27,6 +30,8 @@ pub(crate) struct SourceSession {
     listed_keys: u64,
     /// The connections must reach the same processes as the feeds of changes.
     pub(super) is_watched: bool,
+    /// Whether a value that is read in pages is read twice, to see whether it has changed.
+    pub(super) confirms_pages: bool,
     asked: VecDeque<PendingKeys>,
     /// Keys that were asked for in databases without keys.
     lacking: Vec<Key>,
@@ -41,6 +46,7 @@ impl SourceSession {
             unscanned: VecDeque::new(),
             listed_keys: 0,
             is_watched: false,
+            confirms_pages: true,
             asked: VecDeque::new(),
             lacking: Vec::new(),
         };
@@ -56,12 +62,26 @@ impl SourceSession {
         self.listed_keys = 0;
     }
 
+    /// Reads all databases of all masters. Ends early if `deliver` returns false.
+    pub(super) fn read_all(&mut self, deliver: &mut impl FnMut(SourceBatch) -> bool) -> Result<()> {
+        while self.ask_next_page()? {
+            while let Some(batch) = self.next_batch()? {
+                if !deliver(batch) {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Lists the next keys, and asks for their values. False: the scan has ended.
     pub(crate) fn ask_next_page(&mut self) -> Result<bool> {
         let Some((master, database, cursor)) = self.unscanned.pop_front() else {
             return self.source.check_slots().map(|()| false);
         };
-        let (pattern, count) = (self.source.selection.pattern.clone(), PAGE_KEYS.to_string());
+        let fitting = self.at(master, RedisServer::headroom)?.reply_bytes() / KEY_BYTES as u64;
+        let count = fitting.clamp(FEW_KEYS, PAGE_KEYS as u64).to_string();
+        let pattern = self.source.selection.pattern.clone();
         let mut command = vec![&b"SCAN"[..], &cursor, b"COUNT", count.as_bytes()];
         command.extend(pattern.iter().flat_map(|pattern| [&b"MATCH"[..], pattern]));
         let reply = self.at(master, |server| server.select(database).and_then(|()| server.call(&command)))?;
@@ -100,8 +120,10 @@ impl SourceSession {
             }));
         }
         let Some(mut keys) = self.asked.pop_front() else { return Ok(None) };
-        let batch = self
-            .at(keys.master, |server| server.select(keys.database).and_then(|()| keys.next_batch(server)))?;
+        let (confirms_pages, progress) = (self.confirms_pages, self.progress.clone());
+        let batch = self.at(keys.master, |server| {
+            server.select(keys.database).and_then(|()| keys.next_batch(server, confirms_pages, &progress))
+        })?;
         if !keys.is_empty() {
             self.asked.push_front(keys);
         }
@@ -182,6 +204,12 @@ impl SourceSession {
             let server = self.servers[master].take().map_or_else(|| self.open(master, is_retry), Ok);
             match server.and_then(|mut server| Ok((read(&mut server)?, server))).map_err(Setback::from) {
                 Ok((result, server)) => {
+                    if server.has_evicted() {
+                        let address = server.client.address();
+                        self.progress.warn_once(format!(
+                            "the source {address} has evicted keys while it was read: raise its maxmemory"
+                        ));
+                    }
                     self.servers[master] = Some(server);
                     backoff.succeeded();
                     return Ok(result);

@@ -1,13 +1,17 @@
 //! Reads named keys of one database of the source: the size of each value, then values and expiries.
 //!
-//! Redis buffers the replies of a whole pipeline. The sizes keep each pipeline of `GET`s and `DUMP`s small. A `DUMP` is decoded while it arrives.
+//! Redis buffers the replies of a whole pipeline. The sizes keep each pipeline of `GET`s and `DUMP`s within its free memory, and a value
+//! that does not fit is read in pages. A `DUMP` is decoded while it arrives.
 
 use super::{
-    SourceBatch, plain,
+    SourceBatch,
+    headroom::Headroom,
+    paged::{FRAME_BYTES, PagedKey, Unread},
+    plain,
     server::{RedisServer, lacks_command},
 };
 use crate::{
-    Entry, Key, Result, Value,
+    Entry, Key, Progress, Result, Value,
     entry::{Database, now_ms},
     error::{strange_reply, within},
     parts::{PartJoiner, distinct},
@@ -25,7 +29,7 @@ use std::collections::VecDeque;
 
 /// Most bytes of the values of one batch, besides its last value.
 const BATCH_BYTES: u64 = 2 * 1024 * 1024;
-/// The source adds up the memory of this many items. That of a longer collection is estimated from them.
+/// A source without a limit adds up the memory of this many items. That of a longer collection is estimated from them.
 const SAMPLES: &[u8] = b"100000";
 
 /// A key whose value has not been read.
@@ -35,14 +39,20 @@ struct Measured {
     kind: ValueType,
     /// The number of items of a collection.
     items: u64,
-    /// The length of a string, or the memory of a collection.
-    bytes: u64,
+    /// The length of a string, or the memory of a collection. `None`: the source does not tell.
+    bytes: Option<u64>,
 }
 
 impl Measured {
     /// The command that reads the value. `DUMP` reads a collection at one instant, and shows whether fields expire.
     fn command(&self) -> &'static str {
         if self.kind == ValueType::String { "GET" } else { "DUMP" }
+    }
+
+    /// The bytes of the replies with the value and its expiry. Items of unknown size count as the largest that can be copied.
+    fn reply_bytes(&self) -> u64 {
+        let feared = self.items.saturating_add(1).saturating_mul(STRING_BYTES as u64);
+        self.bytes.unwrap_or(feared).saturating_add(2 * FRAME_BYTES)
     }
 
     fn skip_reason(&self, error: PayloadError) -> SkipReason {
@@ -90,10 +100,22 @@ impl PendingKeys {
     }
 
     /// Reads some of the keys. After an error all of them are still pending.
-    pub(super) fn next_batch(&mut self, server: &mut RedisServer) -> Result<SourceBatch> {
+    pub(super) fn next_batch(
+        &mut self,
+        server: &mut RedisServer,
+        confirms_pages: bool,
+        progress: &Progress,
+    ) -> Result<SourceBatch> {
         let (database, unread) = (self.database, self.measured.clone());
-        let mut read =
-            BatchRead { server, database, unread, retyped: Vec::new(), batch: SourceBatch::default() };
+        let mut read = BatchRead {
+            server,
+            confirms_pages,
+            progress,
+            database,
+            unread,
+            retyped: Vec::new(),
+            batch: SourceBatch::default(),
+        };
         let keys = read.storable(&self.names);
         read.measure(keys)?;
         read.read_values()?;
@@ -106,6 +128,8 @@ impl PendingKeys {
 /// One attempt to read a batch.
 struct BatchRead<'a> {
     server: &'a mut RedisServer,
+    confirms_pages: bool,
+    progress: &'a Progress,
     database: u32,
     unread: VecDeque<Measured>,
     /// Keys that got another type between two commands. They are measured again.
@@ -141,7 +165,7 @@ impl BatchRead<'_> {
                         key,
                         kind: ValueType::String,
                         items: 0,
-                        bytes: length as u64,
+                        bytes: Some(length as u64),
                     });
                 }
                 KeyAnswer::Reply(_) | KeyAnswer::NoDump => return Err(self.strange("STRLEN")),
@@ -189,7 +213,7 @@ impl BatchRead<'_> {
         for (key, kind) in collections {
             match self.answer()? {
                 KeyAnswer::Reply(Reply::Integer(items @ 0..)) => {
-                    counted.push(Measured { key, kind, items: items as u64, bytes: BATCH_BYTES });
+                    counted.push(Measured { key, kind, items: items as u64, bytes: None });
                 }
                 KeyAnswer::Reply(_) | KeyAnswer::NoDump => return Err(self.strange(command(&kind))),
                 KeyAnswer::WrongType => self.retyped.push(key),
@@ -201,14 +225,16 @@ impl BatchRead<'_> {
 
     /// Adds collections to `unread`, with their memory in the source.
     fn weigh(&mut self, collections: Vec<Measured>) -> Result<()> {
+        // An estimate may miss the largest items.
+        let samples = if self.server.headroom()? == Headroom::Unlimited { SAMPLES } else { b"0" };
         self.ask(
-            collections.iter().map(|it| [b"MEMORY", &b"USAGE"[..], it.key.name(), b"SAMPLES", SAMPLES]),
+            collections.iter().map(|it| [b"MEMORY", &b"USAGE"[..], it.key.name(), b"SAMPLES", samples]),
         )?;
         for mut measured in collections {
             match self.server.client.receive() {
-                Ok(Reply::Integer(bytes @ 0..)) => measured.bytes = bytes as u64,
+                Ok(Reply::Integer(bytes @ 0..)) => measured.bytes = Some(bytes as u64),
                 Err(error) if error.reply().is_none() => return Err(self.server.explain(error)),
-                // The key is gone, or the source lacks the command. Then the collection counts as a whole batch.
+                // The key is gone, or the source lacks the command.
                 _ => {}
             }
             self.unread.push_back(measured);
@@ -218,14 +244,18 @@ impl BatchRead<'_> {
 
     fn read_values(&mut self) -> Result<()> {
         let (mut keys, mut bytes) = (Vec::new(), 0);
+        let most_bytes = self.server.headroom()?.reply_bytes();
         while bytes < BATCH_BYTES
+            && self.unread.front().is_some_and(|next| next.reply_bytes() <= most_bytes - bytes)
             && let Some(measured) = self.unread.pop_front()
         {
-            bytes += measured.bytes;
+            bytes += measured.reply_bytes();
             keys.push(measured);
         }
-        let (is_absolute, asked_ms) = (self.server.tells_expiry_time, now_ms());
-        let expiry = if is_absolute { "PEXPIRETIME" } else { "PTTL" };
+        if keys.is_empty() {
+            return self.unread.pop_front().map_or(Ok(()), |large| self.read_in_pages(large));
+        }
+        let (expiry, base_ms) = self.expiry_command();
         self.ask(
             keys.iter().flat_map(|it| [it.command(), expiry].map(|name| [name.as_bytes(), it.key.name()])),
         )?;
@@ -242,8 +272,7 @@ impl BatchRead<'_> {
                     self.batch.absent.push(measured.key)
                 }
                 (Ok(read), KeyAnswer::Reply(Reply::Integer(expiry @ -1..))) => {
-                    let base_ms = if is_absolute { 0 } else { asked_ms };
-                    let expires_ms = u64::try_from(expiry).ok().map(|ms| (base_ms + ms).min(i64::MAX as u64));
+                    let expires_ms = expiry_time_ms(expiry, base_ms);
                     match read {
                         Ok(value) => self.batch.entries.push(Entry::single(measured.key, value, expires_ms)),
                         Err(SkipReason::NoDump | SkipReason::Encoding(_))
@@ -261,9 +290,13 @@ impl BatchRead<'_> {
     }
 
     fn read_plainly(&mut self, measured: Measured, expires_ms: Option<u64>) -> Result<()> {
-        if measured.items > plain::ITEMS || measured.bytes > WHOLE_BYTES as u64 {
+        if measured.items > plain::ITEMS || measured.bytes > Some(WHOLE_BYTES as u64) {
             self.skip(measured.key.name(), SkipReason::NoDump);
             return Ok(());
+        }
+        // A packed number takes less memory than its digits.
+        if measured.reply_bytes() + measured.items * 4 * FRAME_BYTES > self.server.headroom()?.reply_bytes() {
+            return self.read_in_pages(measured);
         }
         match plain::read(self.server, measured.key.name(), measured.kind)? {
             Some(Ok(all)) => {
@@ -273,6 +306,50 @@ impl BatchRead<'_> {
             None => self.retyped.push(measured.key),
         }
         Ok(())
+    }
+
+    /// The command that tells an expiry, and the time from which its answer counts.
+    fn expiry_command(&self) -> (&'static str, u64) {
+        if self.server.tells_expiry_time { ("PEXPIRETIME", 0) } else { ("PTTL", now_ms()) }
+    }
+
+    fn read_in_pages(&mut self, measured: Measured) -> Result<()> {
+        match self.paged_entry(&measured) {
+            Ok(entry) => self.batch.entries.push(entry),
+            Err(Unread::Replaced) => self.retyped.push(measured.key),
+            Err(Unread::Skipped(reason)) => self.skip(measured.key.name(), reason),
+            Err(Unread::Failed(error)) => {
+                return Err(within(format_args!("key {} could not be read", measured.key), error));
+            }
+        }
+        Ok(())
+    }
+
+    fn paged_entry(&mut self, measured: &Measured) -> Result<Entry, Unread> {
+        let key = &measured.key;
+        let mut paged = PagedKey { server: self.server, name: key.name(), kind: measured.kind };
+        if let Some(bytes) = measured.bytes {
+            paged.require_room(bytes, measured.items)?;
+        }
+        let value = if self.confirms_pages {
+            let (value, is_same) = paged.read_confirmed()?;
+            if !is_same {
+                self.progress.warn_once(format!(
+                    "key {key} changed while it was read in pages, so its items are of different moments"
+                ));
+            }
+            value
+        } else {
+            let warning = "keys that may not fit into the source's free memory are read in pages: their copies are exact only once their writers stop";
+            self.progress.warn_once(warning.to_owned());
+            paged.read()?
+        };
+        let (command, base_ms) = self.expiry_command();
+        match self.server.call(&[command.as_bytes(), key.name()])? {
+            Reply::Integer(-2) => Err(Unread::Replaced),
+            Reply::Integer(expiry) => Ok(Entry::single(key.clone(), value, expiry_time_ms(expiry, base_ms))),
+            _ => Err(self.strange(command).into()),
+        }
     }
 
     /// Receives the answer to [`Measured::command`]. The inner error is an answer without a value.
@@ -342,4 +419,9 @@ impl BatchRead<'_> {
     fn strange(&self, command: &str) -> crate::Error {
         strange_reply(self.server.client.address(), command)
     }
+}
+
+/// `None`: the key does not expire.
+fn expiry_time_ms(answer: i64, base_ms: u64) -> Option<u64> {
+    u64::try_from(answer).ok().map(|ms| (base_ms + ms).min(i64::MAX as u64))
 }

@@ -13,4 +13,4 @@ mod sort;
 pub use collection::SpooledCollection;
 pub(crate) use collection::{ItemSpooler, regroup};
 pub(crate) use file::{Spool, lack_of_space};
-pub(crate) use sort::{duplicate, sorted};
+pub(crate) use sort::{duplicate, sorted, sorted_without_repeats};

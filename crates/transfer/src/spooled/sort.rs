@@ -21,10 +21,20 @@ pub(crate) fn duplicate() -> Error {
 
 /// The same items in an order. Fails if two of them have the same place in it.
 pub(crate) fn sorted(collection: &SpooledCollection, order: ItemOrder) -> Result<SpooledCollection> {
+    sort(collection, order, false)
+}
+
+/// One item for each field or member, in the order of their names.
+pub(crate) fn sorted_without_repeats(collection: &SpooledCollection) -> Result<SpooledCollection> {
+    sort(collection, ItemOrder::Name, true)
+}
+
+fn sort(collection: &SpooledCollection, order: ItemOrder, drops_repeats: bool) -> Result<SpooledCollection> {
     if is_sorted(collection, order)? {
         return Ok(collection.clone());
     }
-    let (mut out, mut blocks) = (RunWriter::new(collection.kind()), collection.blocks().peekable());
+    let (mut out, mut blocks) =
+        (RunWriter::new(collection.kind(), drops_repeats), collection.blocks().peekable());
     while blocks.peek().is_some() {
         let (mut run, mut bytes) = (Vec::new(), 0);
         while bytes < RUN_BYTES
@@ -42,7 +52,7 @@ pub(crate) fn sorted(collection: &SpooledCollection, order: ItemOrder) -> Result
         if runs.len() == 1 {
             return Ok(all);
         }
-        out = RunWriter::new(all.kind());
+        out = RunWriter::new(all.kind(), drops_repeats);
         runs.chunks(MERGED_RUNS).try_for_each(|runs| merge(runs, &all, order, &mut out))?;
     }
 }
@@ -95,6 +105,7 @@ fn merge(
 /// Writes sorted runs into one file.
 struct RunWriter {
     kind: ValueType,
+    drops_repeats: bool,
     spooler: ItemSpooler,
     /// The blocks of each complete run.
     runs: Vec<Range<usize>>,
@@ -103,9 +114,10 @@ struct RunWriter {
 }
 
 impl RunWriter {
-    fn new(kind: ValueType) -> RunWriter {
+    fn new(kind: ValueType, drops_repeats: bool) -> RunWriter {
         RunWriter {
             kind,
+            drops_repeats,
             spooler: ItemSpooler::default(),
             runs: Vec::new(),
             block: Vec::new(),
@@ -115,7 +127,7 @@ impl RunWriter {
 
     fn push(&mut self, item: SortedItem) -> Result<()> {
         if self.block.last().is_some_and(|last| last.1 == item.1) {
-            return Err(duplicate());
+            return if self.drops_repeats { Ok(()) } else { Err(duplicate()) };
         }
         if self.block_bytes >= BLOCK_BYTES / 2 {
             self.write_block()?;
@@ -171,5 +183,6 @@ mod tests {
         }
         let twice = sorted(&set((0..10_000).chain([7])).1, ItemOrder::Name);
         assert_eq!(twice.unwrap_err().message, duplicate().message);
+        assert_eq!(sorted_without_repeats(&set((0..10_000).chain(7..900)).1).unwrap().len(), 10_000);
     }
 }

@@ -19,6 +19,8 @@ pub(super) fn check(flags: &Import, url: &str) -> CommandResult {
     let source = source.with_patience(flags.transfer.patience());
     let (line, mut report) = (flags.transfer.show_progress(), SkipReport { json: flags.json, count: 0 });
     let progress = line.progress();
+    source.warn_of_side_effects(&progress);
+    line.print_warnings();
     progress.begin("checking");
     let checked = source.check(&progress, &flags.transfer.pace(), |key| line.suspend(|| report.add(&key)));
     drop(line);

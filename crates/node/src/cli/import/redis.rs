@@ -41,6 +41,7 @@ pub(super) fn import(flags: &Import, url: &str) -> CommandResult {
 fn copy(flags: &Import, source: &RedisSource, cluster: &Cluster, began: Instant) -> CommandResult {
     let line = flags.transfer.show_progress();
     let progress = line.progress();
+    source.warn_of_side_effects(&progress);
     source.warn_of_leftovers(&progress);
     line.print_warnings();
     progress.begin("copying");

@@ -14,6 +14,8 @@ pub(super) fn run(flags: &Import, source: &RedisSource, cluster: &Cluster) -> Co
         out::raw(b"{\"different_keys\":[")?;
     }
     let (line, mut different) = (flags.transfer.show_progress(), 0_u64);
+    source.warn_of_side_effects(&line.progress());
+    line.print_warnings();
     let options =
         ReadOptions { pace: flags.transfer.pace(), progress: line.progress(), ..ReadOptions::default() };
     let compared = compare(source, cluster, options, &mut |key| {

@@ -7,6 +7,7 @@ mod failures;
 mod files;
 mod following;
 mod from_redis;
+mod full_sources;
 mod large;
 mod measured;
 mod mistakes;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 /// Commands of replicas and of this check, which say nothing about applications.
 const INTERNAL: &str =
-    "asking function|list host: module module|list post psync replconf restore-asking sync";
+    "asking client|no-touch function|list host: module module|list post psync replconf restore-asking sync";
 /// Commands of operators and their tools, with all subcommands.
 const OPERATING: &str = "acl bgrewriteaof bgsave cluster commandlog config debug failover function hotkeys lastsave latency lolwut \
     memory migrate module monitor pfdebug pfselftest replicaof save shutdown slaveof slowlog";

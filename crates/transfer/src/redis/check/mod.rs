@@ -5,7 +5,7 @@ mod survey;
 
 pub use findings::{NamespaceNeed, SourceFinding, SourceFindings};
 
-use super::{RedisSource, SourceBatch};
+use super::{RedisSource, SourceBatch, session::SourceSession};
 use crate::{Error, ErrorKind, Pace, Progress, Result, skipped::SkippedKey};
 use serde::Serialize;
 use std::{collections::BTreeMap, io};
@@ -40,7 +40,9 @@ impl RedisSource {
     ) -> Result<SourceCheck> {
         let (mut check, mut printed) =
             (SourceCheck { findings: self.findings()?, ..SourceCheck::default() }, Ok(()));
-        self.read(progress, &mut |batch: SourceBatch| {
+        let mut session = SourceSession::new(self, progress);
+        session.confirms_pages = false;
+        session.read_all(&mut |batch: SourceBatch| {
             for entry in &batch.entries {
                 let bytes = entry.bytes() as u64;
                 check.keys += 1;
