@@ -252,6 +252,8 @@ pub enum Bug {
     CollectedUnderBatch,
     /// `RENAME` across slots copies the value first, and takes the copy back by its digest if the source has gone.
     RenameRolledBack,
+    /// A read of the source of a `RENAME` across slots is answered before the value has reached its destination.
+    RenameNotAwaited,
     /// `EXEC` goes on without its guard after a failed read of a watched key.
     GuardDropped,
     /// A transaction in pieces does not notice writes to what it has read.

@@ -46,6 +46,7 @@
 //! | [`message`] | messages between servers |
 //! | `expiry` | reads of namespaces that wait until an expiry is decided |
 //! | `lister`, [`point`] | lists the keys of slots; the order in which keys are listed |
+//! | [`rename`] | the records of a `RENAME` across slots |
 //! | [`request`], [`outbox`] | requests and replies of clients; all effects of a shard |
 //! | [`storage`] | what core needs from a storage engine |
 //! | [`ids`], [`slot`] | names: nodes, members, actors, dots, epochs, log positions; slots |
@@ -99,6 +100,7 @@ pub mod prefetch;
 pub mod random;
 mod rate_limit;
 pub mod rebuild;
+pub mod rename;
 mod replica;
 pub mod request;
 pub mod scale;

@@ -64,9 +64,11 @@ pub fn profile_against(bug: Bug) -> Profile {
         Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
         _ if Bug::OF_UPGRADES.contains(&bug) => Profile::Upgrade,
         _ if Bug::OF_EVICTION.contains(&bug) => Profile::Eviction,
-        Bug::RenameRolledBack | Bug::WavesIgnored | Bug::SlotOrderIgnored | Bug::PiecesUnchecked => {
-            Profile::CommandsHealthy
-        }
+        Bug::RenameRolledBack
+        | Bug::RenameNotAwaited
+        | Bug::WavesIgnored
+        | Bug::SlotOrderIgnored
+        | Bug::PiecesUnchecked => Profile::CommandsHealthy,
         Bug::GuardDropped | Bug::PartRefused => Profile::CommandsThree,
         Bug::SourceReadSloppily => Profile::CommandsFive,
         _ if OF_NAMESPACES.contains(&bug) => Profile::NamespacesThree,
@@ -105,9 +107,10 @@ pub const BY_SCENARIO: [Bug; 23] = [
 ];
 
 /// The bugs in commands of several requests.
-pub const OF_COMMANDS: [Bug; 7] = [
+pub const OF_COMMANDS: [Bug; 8] = [
     Bug::PiecesUnchecked,
     Bug::RenameRolledBack,
+    Bug::RenameNotAwaited,
     Bug::GuardDropped,
     Bug::WavesIgnored,
     Bug::SlotOrderIgnored,

@@ -7,7 +7,7 @@
 //!
 //! [`Context::fast_record`] is the guard. After a [`SlowReason`] nothing has changed, and the caller takes the slow path.
 
-use super::{Context, SlowReason};
+use super::{Context, NotedIntents, SlowReason};
 use crate::{
     bug::Bug,
     copies::Copies,
@@ -74,6 +74,7 @@ impl Context<'_> {
             RecordUse::Local => {}
             RecordUse::LocalQuorumRead | RecordUse::Read => {
                 SlowReason::Proposal.unless(!self.awaits_decision(slot, key, false))?;
+                SlowReason::Proposal.unless(NotedIntents::leaving_since_ms(slot, key, self).is_none())?;
             }
             RecordUse::Write(time) => {
                 SlowReason::Proposal.unless(!self.holds_proposal(slot, key))?;

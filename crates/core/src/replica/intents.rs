@@ -4,8 +4,20 @@
 //! store no intent. If the table is full, only the slot is noted, to be scanned later.
 
 use super::Context;
-use crate::{key::RenameKey, limits::NOTED_INTENTS, slot::Slot, storage::Page, version::Record};
-use alloc::collections::{BTreeMap, BTreeSet};
+use crate::{
+    bug::Bug,
+    key::{self, RenameKey},
+    limits::{INTENT_WAIT_MS, NOTED_INTENTS},
+    rename::RenameIntent,
+    slot::Slot,
+    storage::Page,
+    version::{Record, Write},
+};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+use bytes::Bytes;
 
 /// The known intents of a shard. An entry may outlive its record, for example if the slot is dropped.
 #[derive(Debug, Default)]
@@ -14,6 +26,8 @@ pub(crate) struct NotedIntents {
     pub(crate) since_ms: BTreeMap<(Slot, u128), u64>,
     /// Slots that may have other intents.
     pub(crate) unscanned: BTreeSet<Slot>,
+    /// The source of each noted intent, and when the intent was noted.
+    sources: BTreeMap<(Slot, u128), (Bytes, u64)>,
 }
 
 impl NotedIntents {
@@ -21,33 +35,97 @@ impl NotedIntents {
         &mut cx.replica.intents
     }
 
-    /// A record was stored.
+    /// A record was stored. Returns the source of the rename that has ended with this.
     #[inline]
-    pub(super) fn record_changed(&mut self, slot: Slot, key: &[u8], record: &Record, now_ms: u64) {
-        match RenameKey::Intent.id(key) {
-            Some(id) if record.versions.is_empty() => _ = self.since_ms.remove(&(slot, id)),
-            Some(id) => self.note(slot, id, now_ms),
-            None => {}
+    pub(super) fn record_changed(
+        &mut self,
+        slot: Slot,
+        key: &[u8],
+        record: &Record,
+        now_ms: u64,
+    ) -> Option<Bytes> {
+        let id = RenameKey::Intent.id(key)?;
+        if record.versions.is_empty() {
+            return self.forget(slot, id);
         }
+        self.note((slot, id), key, record, now_ms);
+        None
+    }
+
+    /// Returns the source of the intent.
+    pub(crate) fn forget(&mut self, slot: Slot, id: u128) -> Option<Bytes> {
+        self.since_ms.remove(&(slot, id));
+        self.sources.remove(&(slot, id)).map(|(source, _)| source)
     }
 
     /// Notes the intents among the records of a scan.
     pub(crate) fn note_page(&mut self, page: &Page, now_ms: u64) {
         for (key, record) in &page.records {
             if let Some(id) = RenameKey::Intent.id(key)
-                && Record::decode(record.clone()).is_ok_and(|record| !record.versions.is_empty())
+                && let Ok(record) = Record::decode(record.clone())
+                && !record.versions.is_empty()
             {
-                self.note(page.slot, id, now_ms);
+                self.note((page.slot, id), key, &record, now_ms);
             }
         }
     }
 
     #[cold]
-    fn note(&mut self, slot: Slot, id: u128, now_ms: u64) {
-        if self.since_ms.len() < NOTED_INTENTS {
-            self.since_ms.entry((slot, id)).or_insert(now_ms);
-        } else {
-            self.unscanned.insert(slot);
+    fn note(&mut self, name: (Slot, u128), key: &[u8], record: &Record, now_ms: u64) {
+        if self.since_ms.len() >= NOTED_INTENTS {
+            self.unscanned.insert(name.0);
+            return;
+        }
+        self.since_ms.entry(name).or_insert(now_ms);
+        if let Some(source) = source_in(key, record) {
+            self.sources.entry(name).or_insert_with(|| (Bytes::copy_from_slice(&source), now_ms));
         }
     }
+
+    /// Since when a value of this key is on its way to another slot, in monotonic milliseconds.
+    #[inline(always)]
+    pub(super) fn leaving_since_ms(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<u64> {
+        if cx.replica.intents.sources.is_empty() && cx.replica.batches.held.is_empty() {
+            return None;
+        }
+        NotedIntents::find_source(slot, key, cx)
+    }
+
+    #[cold]
+    fn find_source(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<u64> {
+        if key::is_namespaced(key) || cx.config.bug.is(Bug::RenameNotAwaited) {
+            return None;
+        }
+        let sources = cx.replica.intents.sources.range((slot, 0)..=(slot, u128::MAX)).map(|(_, it)| it);
+        sources.filter(|(source, _)| source == key).map(|(_, since_ms)| *since_ms).max().or_else(|| {
+            // The writes of a batch enter the records one by one, so the source may be empty before the intent is there.
+            let accepted = cx.replica.acceptor.proposals.get(slot, key)?;
+            let batch = cx.replica.batches.held.unentered(slot, *accepted.batch.as_deref()?)?;
+            let mut intents = batch.writes.iter().filter(|it| RenameKey::Intent.id(&it.key).is_some());
+            let parks_key = |write: &Arc<Write>| {
+                let mut record = Record::default();
+                record.join_write(write);
+                source_in(&write.key, &record).is_some_and(|source| source == key)
+            };
+            intents.any(parks_key).then_some(accepted.accepted_ms)
+        })
+    }
+
+    /// Whether a read must wait until a renamed value has reached its destination (rule R83).
+    pub(crate) fn delays_read(
+        slot: Slot,
+        key: &[u8],
+        record: &Record,
+        strict: bool,
+        cx: &Context<'_>,
+    ) -> bool {
+        let Some(since_ms) = NotedIntents::leaving_since_ms(slot, key, cx) else { return false };
+        // A rename that is stuck must not hide a new value, nor stop the sloppy reads of a minority, which cannot finish it.
+        let has_majority = 2 * cx.live_owners(slot) > cx.layout.owners(slot).len();
+        cx.now.mono_ms < since_ms + INTENT_WAIT_MS || record.versions.is_empty() && (strict || has_majority)
+    }
+}
+
+fn source_in(key: &[u8], intent: &Record) -> Option<Bytes> {
+    intent.versions.iter().find_map(|it| RenameIntent::decode(key, it.entry()?.bytes)).map(|it| it.from)
 }

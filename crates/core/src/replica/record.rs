@@ -131,7 +131,9 @@ impl Context<'_> {
         };
         if lsn.is_ok() {
             self.record_changed(slot, key, new);
-            self.replica.intents.record_changed(slot, key, new, self.now.mono_ms);
+            if let Some(source) = self.replica.intents.record_changed(slot, key, new, self.now.mono_ms) {
+                self.decision_known(&(slot, source));
+            }
         }
         // The buffer is reused for the next record. After a delete a large buffer is freed, because it may still contain the deleted value.
         if !new.versions.is_empty() || encoded.capacity() <= SCRATCH_BYTES {

@@ -7,7 +7,7 @@ use crate::{
     ids::Lsn,
     message::{BatchAnswer, Body, Delivered, ReadVerdict, RepairVerdict, Vote, WriteVerdict},
     outbox::Event,
-    replica::{Context, Current, LookupResult, batch, decision, refusal},
+    replica::{Context, Current, LookupResult, NotedIntents, batch, decision, refusal},
     request::Rejected,
     slot::Slot,
     storage::{LoadError, Page, Probe},
@@ -108,6 +108,14 @@ impl Machines {
             (Ok(current), _) => current,
             (Err(error), _) => return self.refuse(slot, task, error, cx),
         };
+        if let Some(strict) = self.coordinator.needs_decisions(&task)
+            && NotedIntents::delays_read(slot, &key, &current.record, strict, cx)
+        {
+            if let Err(task) = cx.await_decision(slot, &key, task, strict) {
+                self.refuse(slot, *task, LoadError::Io, cx);
+            }
+            return;
+        }
         self.run_with_record(slot, key, task, current, cx);
     }
 

@@ -2,7 +2,7 @@
 
 use super::query::{Position, SnapshotQuestion, VERSION};
 use crate::{
-    key::{self, Database, Namespace, POLICY, StoredKey},
+    key::{self, Database, Namespace, POLICY, RenameKey, StoredKey},
     limits::SNAPSHOT_PAGE_BYTES,
     pages::generation_of,
     replica::batch::Unsettled,
@@ -78,10 +78,11 @@ impl RowWriter {
 }
 
 impl PinnedState {
-    pub(super) fn answer(&self, question: &SnapshotQuestion) -> Result<Bytes, LoadError> {
+    pub(super) fn answer(&self, cell: Slot, question: &SnapshotQuestion) -> Result<Bytes, LoadError> {
         let mut rows = RowWriter { out: vec![VERSION, 0], rows: 0, read_bytes: 0 };
         match question {
             SnapshotQuestion::Proposals(_, skipped) => self.list_proposals(*skipped as usize, &mut rows),
+            SnapshotQuestion::Intents(_, skipped) => self.list_intents(cell, *skipped, &mut rows)?,
             SnapshotQuestion::List(_, slots, after) => {
                 for &slot in slots {
                     if !self.list(slot, after.as_ref().filter(|after| after.slot == slot), &mut rows)? {
@@ -103,6 +104,26 @@ impl PinnedState {
             _ => {}
         }
         Ok(rows.out.into())
+    }
+
+    fn list_intents(&self, cell: Slot, skipped: u64, rows: &mut RowWriter) -> Result<(), LoadError> {
+        let mut found = 0;
+        for slot in Slot::of_cell(cell.cell()) {
+            for record in self.records.scan(slot, &RenameKey::Intent.key(slot.number(), 0)) {
+                let (key, stored) = record?;
+                if RenameKey::Intent.id(&key).is_none() {
+                    break;
+                }
+                if Record::decode(stored).map_err(|_| LoadError::Damaged)?.versions.is_empty() {
+                    continue;
+                }
+                found += 1;
+                if found > skipped && !rows.push(&key, 0, &[]) {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
     }
 
     /// A row has the position of its key in the proposal, and the write unless the key is only read.

@@ -12,11 +12,15 @@ use crate::{
     slot::Slot,
     storage::{JobId, Page},
 };
-use alloc::{boxed::Box, collections::BTreeMap, sync::Arc};
+use alloc::{
+    boxed::Box,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 use bytes::Bytes;
 
-/// Most pins of a shard. Each may keep the memtables of a cell in memory.
-const PINS: usize = 4;
+/// Most ids among the pins of a shard. Each may keep the memtables of its cells in memory.
+const IDS: usize = 4;
 /// Most jobs that read pins.
 const JOBS: usize = 16;
 /// Acknowledgements pause for twice the coordinator's wait at most, plus this time for its tick.
@@ -32,15 +36,15 @@ type PinName = (Slot, u64);
 pub(super) struct Pins {
     /// Each with the time at which it expires, in monotonic milliseconds.
     pins: BTreeMap<PinName, (Arc<PinnedState>, u64)>,
-    /// The pin for which acknowledgements pause. Only one at a time, so that pauses do not add up.
-    pausing: Option<PinName>,
+    /// The pins for which acknowledgements pause. Only those of one id at a time, so that pauses do not add up.
+    pausing: BTreeSet<PinName>,
     /// `None`: the job frees a pin.
     jobs: BTreeMap<JobId, Option<Asker>>,
 }
 
 impl Pins {
     pub(super) fn is_pausing(&self) -> bool {
-        self.pausing.is_some()
+        !self.pausing.is_empty()
     }
 
     /// Returns the answer, unless the question has none or a job gives it.
@@ -52,8 +56,10 @@ impl Pins {
     ) -> Option<Bytes> {
         let name = (query.cell, query.id);
         match query.question {
-            SnapshotQuestion::Take(wait_ms) => Some(self.pin(name, wait_ms, cx).unwrap_or_default()),
-            SnapshotQuestion::Resume => {
+            SnapshotQuestion::Take(wait_ms) | SnapshotQuestion::Hold(wait_ms) => {
+                Some(self.pin(name, wait_ms, cx).unwrap_or_default())
+            }
+            SnapshotQuestion::Resume | SnapshotQuestion::Release => {
                 self.resume(name, cx);
                 // A pin whose pause has ended too early is gone.
                 Some(self.keep(name, cx).map(|_| Bytes::from_static(&[VERSION])).unwrap_or_default())
@@ -68,7 +74,7 @@ impl Pins {
                     return Some(Bytes::new());
                 };
                 self.jobs.insert(
-                    cx.pinning()?.run(query.cell, Box::new(move || pin.answer(&question))),
+                    cx.pinning()?.run(query.cell, Box::new(move || pin.answer(name.0, &question))),
                     Some(asker),
                 );
                 None
@@ -77,17 +83,20 @@ impl Pins {
     }
 
     /// The answer says for each slot of the cell whether the pin counts.
-    fn pin(&mut self, name @ (cell, _): PinName, wait_ms: u64, cx: &mut Context<'_>) -> Option<Bytes> {
-        if self.is_pausing() || self.pins.len() >= PINS || self.pins.contains_key(&name) {
+    fn pin(&mut self, name @ (cell, id): PinName, wait_ms: u64, cx: &mut Context<'_>) -> Option<Bytes> {
+        let others = BTreeSet::from_iter(self.pins.keys().map(|it| it.1).filter(|other| *other != id));
+        if self.pausing.iter().any(|it| it.1 != id) || others.len() >= IDS || self.pins.contains_key(&name) {
             return None;
         }
         let (bug, mut proposals) = (cx.config.bug, cx.proposals_of_cell(cell.cell()));
         proposals.retain(|_| !bug.is(Bug::ProposalsNotPinned));
         let until_ms = cx.now.mono_ms + 2 * wait_ms + PAUSE_MARGIN_MS;
         let store = cx.pinning()?;
-        store.pause_log(!bug.is(Bug::PinnedWithoutPause));
+        if !self.is_pausing() {
+            store.pause_log(!bug.is(Bug::PinnedWithoutPause));
+        }
         self.pins.insert(name, (Arc::new(PinnedState { records: store.pin(cell), proposals }), until_ms));
-        self.pausing = Some(name);
+        self.pausing.insert(name);
         Some(
             [VERSION]
                 .into_iter()
@@ -97,13 +106,14 @@ impl Pins {
     }
 
     fn keep(&mut self, name: PinName, cx: &Context<'_>) -> Option<Arc<PinnedState>> {
-        let (pin, until_ms) = self.pins.get_mut(&name).filter(|_| self.pausing != Some(name))?;
+        let (pin, until_ms) = self.pins.get_mut(&name).filter(|_| !self.pausing.contains(&name))?;
         *until_ms = cx.now.mono_ms + SNAPSHOT_IDLE_MS;
         Some(Arc::clone(pin))
     }
 
     fn resume(&mut self, name: PinName, cx: &mut Context<'_>) {
-        if self.pausing.take_if(|pausing| *pausing == name).is_some()
+        if self.pausing.remove(&name)
+            && !self.is_pausing()
             && let Some(store) = cx.pinning()
         {
             store.pause_log(false);

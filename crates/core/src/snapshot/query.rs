@@ -58,16 +58,29 @@ pub enum SnapshotQuestion {
     Heads(MemberNumber, Vec<Bytes>),
     /// The same with all values.
     Records(MemberNumber, Vec<Bytes>),
+    /// Like `Take`, but the members pause until `Release`. Cells with the same id pause together.
+    Hold(u64),
+    /// Ends that pause. The answer is [`SnapshotSources`] with the members whose pause has lasted.
+    Release,
+    /// The keys of a member's intents of `RENAME` that have a value, without this many at the front.
+    Intents(MemberNumber, u64),
 }
 
 impl SnapshotQuestion {
+    /// The wait of a question that makes pins.
+    pub(super) fn wait_ms(&self) -> Option<u64> {
+        if let Self::Take(wait_ms) | Self::Hold(wait_ms) = self { Some(*wait_ms) } else { None }
+    }
+
     /// The member whose pin is read.
     pub(super) fn member(&self) -> Option<MemberNumber> {
         match self {
-            Self::Take(_) | Self::Resume | Self::Keep | Self::End => None,
-            Self::Proposals(it, _) | Self::List(it, ..) | Self::Heads(it, _) | Self::Records(it, _) => {
-                Some(*it)
-            }
+            Self::Take(_) | Self::Resume | Self::Keep | Self::End | Self::Hold(_) | Self::Release => None,
+            Self::Proposals(it, _)
+            | Self::Intents(it, _)
+            | Self::List(it, ..)
+            | Self::Heads(it, _)
+            | Self::Records(it, _) => Some(*it),
         }
     }
 }
@@ -96,6 +109,9 @@ impl SnapshotQuery {
             SnapshotQuestion::List(_, slots, _) => (5, slots.len() as u64),
             SnapshotQuestion::Heads(_, keys) => (6, keys.len() as u64),
             SnapshotQuestion::Records(_, keys) => (7, keys.len() as u64),
+            SnapshotQuestion::Hold(wait_ms) => (8, *wait_ms),
+            SnapshotQuestion::Release => (9, 0),
+            SnapshotQuestion::Intents(_, skipped) => (10, *skipped),
         };
         let member = self.question.member().map_or(0, |member| member.0.into());
         for field in [self.cell.number().into(), self.id, kind, member, number] {
@@ -137,6 +153,9 @@ impl SnapshotQuery {
             }
             6 => SnapshotQuestion::Heads(member, list(input, number, key)?),
             7 => SnapshotQuestion::Records(member, list(input, number, key)?),
+            8 if number <= SNAPSHOT_WAIT_MS => SnapshotQuestion::Hold(number),
+            9 => SnapshotQuestion::Release,
+            10 => SnapshotQuestion::Intents(member, number),
             _ => return Err(Malformed),
         };
         input.end().map(|()| SnapshotQuery { cell, id, question })
@@ -163,6 +182,14 @@ impl SnapshotSources {
             owners.iter().for_each(|owner| put_u64(&mut out, owner.0.into()));
         }
         out.into()
+    }
+
+    /// Keeps only the owners that the answer to [`SnapshotQuestion::Release`] confirms.
+    pub fn narrow_to(&mut self, released: &SnapshotSources) {
+        self.lacks_member |= released.lacks_member;
+        for ((_, owners), (_, confirmed)) in self.slots.iter_mut().zip(&released.slots) {
+            owners.retain(|owner| confirmed.contains(owner));
+        }
     }
 
     /// Reads the answer to [`SnapshotQuestion::Take`].
@@ -198,7 +225,10 @@ mod tests {
     #[test]
     fn queries_keep_their_bytes() {
         let (cell, member, key) = (Slot::new(3).unwrap(), MemberNumber(2), Bytes::from_static(b"k"));
-        let golden: [(_, &[u8]); 8] = [
+        let golden: [(_, &[u8]); 11] = [
+            (Hold(50), &[8, 0, 50]),
+            (Release, &[9, 0, 0]),
+            (Intents(member, 7), &[10, 2, 7]),
             (Take(50), &[0, 0, 50]),
             (Resume, &[1, 0, 0]),
             (Keep, &[2, 0, 0]),

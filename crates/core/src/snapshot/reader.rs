@@ -6,6 +6,7 @@
 use super::query::{LIST_LENGTH, Position, SnapshotQuestion, SnapshotSources, open};
 use crate::{
     ids::{Dot, MemberNumber},
+    key::RenameKey,
     limits::{CELLS, SNAPSHOT_PAGE_BYTES},
     slot::Slot,
     varint::{Malformed, Reader},
@@ -164,6 +165,28 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
                 reader.adopted.get(&keys[at]).into_iter().for_each(|write| record.join_write(write));
             }
             Ok(found)
+        })
+    }
+
+    /// The keys of the intents of `RENAME` that may have a value.
+    pub fn intent_keys(&mut self) -> Result<BTreeSet<Bytes>, NoMajority> {
+        self.with_failover(|reader| {
+            let mut members = BTreeSet::<MemberNumber>::new();
+            for slot in &reader.slots {
+                members.extend(reader.majority(*slot)?);
+            }
+            let mut keys = BTreeSet::from_iter(
+                reader.adopted.keys().filter(|key| RenameKey::Intent.id(key).is_some()).cloned(),
+            );
+            for member in members {
+                let mut count = 0;
+                while reader.rows(SnapshotQuestion::Intents(member, count), |key, _, _| {
+                    count += 1;
+                    keys.insert(key);
+                    Ok(())
+                })? {}
+            }
+            Ok(keys)
         })
     }
 

@@ -66,14 +66,19 @@ impl SnapshotService {
         let refusal = match query.question {
             SnapshotQuestion::Resume => Rejected::BadRequest,
             _ if !allows_snapshots(cx.protocol) => Rejected::NotReady,
+            SnapshotQuestion::Hold(_) | SnapshotQuestion::Release | SnapshotQuestion::Intents(..)
+                if !cx.all_speak(ProtocolLevel::V11) =>
+            {
+                Rejected::BadRequest
+            }
             SnapshotQuestion::Keep | SnapshotQuestion::End => {
                 self.ask(awaited, 0, query, cx);
                 return reply(ticket, Bytes::new(), cx);
             }
             _ if self.rounds.len() >= ROUNDS => Rejected::Overloaded,
             ref question => {
-                let until_ms =
-                    cx.now.mono_ms + if let SnapshotQuestion::Take(ms) = question { *ms } else { READ_MS };
+                let usual_ms = if *question == SnapshotQuestion::Release { RESUME_MS } else { READ_MS };
+                let until_ms = cx.now.mono_ms + question.wait_ms().unwrap_or(usual_ms);
                 let (epoch, answers) = (cx.layout.epoch(), BTreeMap::new());
                 return self.start(SnapshotRound { ticket, query, epoch, until_ms, awaited, answers }, cx);
             }
@@ -114,8 +119,7 @@ impl SnapshotService {
         }
         // The pins of a snapshot are taken under one layout, and stay valid under later ones.
         let is_valid = |query: &SnapshotQuery| {
-            query.cell == cell
-                && (epoch == cx.layout.epoch() || !matches!(query.question, SnapshotQuestion::Take(_)))
+            query.cell == cell && (epoch == cx.layout.epoch() || query.question.wait_ms().is_none())
         };
         let answer = match SnapshotQuery::decode(content).ok().filter(is_valid) {
             Some(query) => self.pins.asked((from, number), query, cx),
@@ -180,7 +184,18 @@ impl SnapshotService {
                     (SnapshotQuestion::Resume, cx.now.mono_ms + RESUME_MS);
                 self.start(round, cx);
             }
-            SnapshotQuestion::Resume => reply(round.ticket, round.sources(cx).encode(), cx),
+            SnapshotQuestion::Hold(_) => {
+                self.ask(
+                    round.awaited.clone(),
+                    0,
+                    SnapshotQuery { question: SnapshotQuestion::End, ..round.query },
+                    cx,
+                );
+                reply(round.ticket, round.sources(cx).encode(), cx);
+            }
+            SnapshotQuestion::Resume | SnapshotQuestion::Release => {
+                reply(round.ticket, round.sources(cx).encode(), cx)
+            }
             _ => reply(round.ticket, round.answers.into_values().next().unwrap_or_default(), cx),
         }
     }
@@ -201,7 +216,9 @@ impl SnapshotRound {
         let of_slot = |(at, slot): (usize, Slot)| {
             let counts = |owner: &MemberNumber| {
                 self.epoch == cx.layout.epoch()
-                    && self.answers.get(owner).is_some_and(|it| it.get(1 + at) == Some(&1))
+                    && self.answers.get(owner).is_some_and(|it| {
+                        self.query.question == SnapshotQuestion::Release || it.get(1 + at) == Some(&1)
+                    })
             };
             let mut owners: Vec<_> = cx.layout.owners(slot).iter().copied().filter(counts).collect();
             owners.sort_by_key(|owner| (is_slow(*owner), *owner != cx.config.me, !cx.is_near(*owner)));

@@ -283,6 +283,25 @@ fn writes_go_on_when_the_server_that_takes_a_snapshot_fails() {
 }
 
 #[test]
+fn cells_pause_together_and_count_only_if_they_are_released_in_time() {
+    let mut cluster = with_keys(&["k".into()]);
+    let other = Slot::new(slot().number() + 1).expect("a slot");
+    for (id, delay_ms) in [(1, 0), (2, 1_000)] {
+        let ask = |cluster: &mut Cluster, slot, question| {
+            SnapshotSources::decode(Tool { id, slot, ..Tool::new(cluster) }.ask(question)).expect("an answer")
+        };
+        ask(&mut cluster, other, SnapshotQuestion::Hold(200));
+        let mut sources = ask(&mut cluster, slot(), SnapshotQuestion::Hold(200));
+        assert!(!sources.lacks_member);
+        assert!(Tool::new(&mut cluster).take().lacks_member, "the pauses of two ids must not add up");
+        ask(&mut cluster, other, SnapshotQuestion::Release);
+        cluster.pass_with_disks(delay_ms);
+        sources.narrow_to(&ask(&mut cluster, slot(), SnapshotQuestion::Release));
+        assert_eq!(Tool { id, ..Tool::new(&mut cluster) }.read(sources).is_some(), delay_ms == 0);
+    }
+}
+
+#[test]
 fn pins_are_few_expire_and_give_way_on_a_full_disk() {
     let mut cluster = with_keys(&[]);
     let sources = [0, 1, 2, 3, 4].map(|id| Tool { id, ..Tool::new(&mut cluster) }.take());

@@ -1,28 +1,31 @@
 //! Reads cell after cell from snapshots, takes a new one when one is lost, and warns wherever a slot is not of one moment.
 
 use super::{
-    ReadOptions,
+    ALL, ReadOptions,
     baseline::{Baseline, EntrySource, ReadEntry},
     by_key::KeyByKey,
     hints,
     listing::Listing,
+    moment::take_together,
+    parked::{CellSnapshots, parked_entries},
     relay::SnapshotSession,
     window::{WindowReader, lost},
 };
 use crate::{
     Cluster, Key, Result,
+    cluster::AVOID_FAILED,
     entry::{CELL_SLOTS, Namespace, rank_of},
     error::within,
     retry::{Retry, Setback},
 };
 use clockwise_core::{
-    limits::SNAPSHOT_WAIT_MS,
+    limits::{CELLS, SNAPSHOT_WAIT_MS},
     slot::Slot,
     snapshot::{Position, SnapshotReader},
 };
 use clockwise_wire::glob::Pattern;
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Range,
     time::Duration,
 };
@@ -31,6 +34,8 @@ use std::{
 const FIRST_WAIT_MS: u64 = SNAPSHOT_WAIT_MS / 16;
 /// Attempts to include every healthy member, so that the snapshot survives the failure of another one.
 const ATTEMPTS: usize = 3;
+/// Attempts to take the snapshots of all cells at one moment.
+const JOINT_ATTEMPTS: usize = 7;
 /// The manifest keeps the warnings that end like this.
 const CONSEQUENCE: &str = "so what moved between the keys of a slot may be there twice or may be missing";
 
@@ -60,6 +65,12 @@ pub(super) struct CellScan {
     after: Option<Key>,
     /// The snapshot, and the server that took it.
     snapshot: Option<(WindowReader, String)>,
+    /// The unread snapshots among those that were taken together.
+    joint: CellSnapshots,
+    /// Values that were being renamed then, as far as they are not returned yet.
+    parked: BTreeMap<Key, ReadEntry>,
+    /// The reason for the warning that a separate snapshot deserves. `None`: no warning is due.
+    why_separate: Option<String>,
     by_key: Option<KeyByKey>,
     ready: VecDeque<ReadEntry>,
     wait_ms: u64,
@@ -84,6 +95,9 @@ impl CellScan {
             next_rank,
             after,
             snapshot,
+            joint: CellSnapshots::new(),
+            parked: BTreeMap::new(),
+            why_separate: None,
             by_key,
             ready,
             wait_ms,
@@ -96,7 +110,74 @@ impl CellScan {
         (self.next_rank + 1).next_multiple_of(CELL_SLOTS).min(self.all.end)
     }
 
+    /// If this fails, each cell gets a snapshot of its own.
+    fn take_joint_snapshots(&mut self, baseline: &mut dyn Baseline) {
+        for attempt in 1..=JOINT_ATTEMPTS {
+            let wait_ms = (FIRST_WAIT_MS << (attempt - 1)).min(SNAPSHOT_WAIT_MS);
+            match self.try_joint_snapshots(wait_ms, attempt < ATTEMPTS, baseline) {
+                Ok(true) => return self.why_separate = Some("a snapshot was lost".to_owned()),
+                Ok(false) => {}
+                Err(setback) if !setback.may_pass() => {
+                    return self.why_separate =
+                        Some("not all servers are known to run release 0.5 or later".to_owned());
+                }
+                Err(Setback { server, error }) => {
+                    server.inspect(|server| self.cluster.avoid(server, AVOID_FAILED));
+                    self.why_separate = Some(error.message);
+                }
+            }
+            // The writes that have waited go first. Two backups that have hindered each other try again at different times.
+            std::thread::sleep(Duration::from_millis(
+                wait_ms + SnapshotSession::new_id().unwrap_or(0) % wait_ms,
+            ));
+        }
+    }
+
+    /// False: all members are wanted, and one is lacking.
+    fn try_joint_snapshots(
+        &mut self,
+        wait_ms: u64,
+        wants_all: bool,
+        baseline: &mut dyn Baseline,
+    ) -> Result<bool, Setback> {
+        let cells = Vec::from_iter((0..CELLS).filter_map(Slot::new));
+        let taken = take_together(&self.cluster.outside(), &self.options.progress, &cells, wait_ms)?;
+        if wants_all && taken.iter().any(|(_, sources, _)| sources.lacks_member) {
+            return Ok(false);
+        }
+        let mut joint = CellSnapshots::new();
+        for (cell, (session, sources, server)) in (0..CELLS).zip(taken) {
+            let snapshot = SnapshotReader::new(session, sources, Slot::of_cell(cell).collect(), None)
+                .map_err(|why| Setback::at(&server, lost(why)))?;
+            joint.insert(cell, (WindowReader::new(snapshot, self.options.clone()), server));
+        }
+        self.parked = parked_entries(&mut joint, baseline)?;
+        let pattern = self.options.pattern.clone().map(Pattern::new);
+        self.parked.retain(|key, _| {
+            self.wanted.has(key) && pattern.as_ref().is_none_or(|it| it.matches(key.name()))
+        });
+        self.joint = joint;
+        Ok(true)
+    }
+
+    /// The next of the entries that are ready or parked.
+    fn pop_entry(&mut self) -> Option<ReadEntry> {
+        let next = self.ready.front().map(|(entry, _)| &entry.key);
+        let Some(parked) = self.parked.first_entry().filter(|it| next.is_none_or(|next| it.key() <= next))
+        else {
+            return self.ready.pop_front();
+        };
+        if next != Some(parked.key()) {
+            self.options.progress.add(1, parked.get().0.bytes() as u64);
+            return Some(parked.remove());
+        }
+        self.ready.pop_front().and(Some(parked.remove()))
+    }
+
     fn take_snapshot(&mut self) -> Result<(WindowReader, String), Setback> {
+        if let Some(joint) = self.joint.remove(&(self.next_rank / CELL_SLOTS)) {
+            return Ok(joint);
+        }
         let cell = Slot::new(self.next_rank / CELL_SLOTS).expect("a cell has the number of its first slot");
         let take =
             |wait_ms| SnapshotSession::take(&self.cluster.outside(), &self.options.progress, cell, wait_ms);
@@ -119,6 +200,9 @@ impl CellScan {
         });
         let snapshot = SnapshotReader::new(session, sources, slots, after)
             .map_err(|why| Setback::at(&server, lost(why)))?;
+        if let Some(why) = self.why_separate.take() {
+            self.options.progress.warn(format!("not all slots are read as of the same time: {why}. This can miss a value that is renamed across slots meanwhile"));
+        }
         Ok((WindowReader::new(snapshot, self.options.clone()), server))
     }
 
@@ -204,6 +288,9 @@ impl EntrySource for CellScan {
         // A namespace has no stand-ins.
         if !std::mem::replace(&mut self.has_begun, true) && self.cluster.namespace().is_none() {
             hints::await_delivery(&self.cluster, &self.options.progress);
+            if self.all == ALL && !self.cluster.is_confined() {
+                self.take_joint_snapshots(baseline);
+            }
         }
         while self.ready.is_empty() {
             if let Some(by_key) = &mut self.by_key {
@@ -227,7 +314,7 @@ impl EntrySource for CellScan {
                 }
             }
         }
-        Ok(self.ready.pop_front().inspect(|(entry, _)| {
+        Ok(self.pop_entry().inspect(|(entry, _)| {
             let (key, progress) = (&entry.key, &self.options.progress);
             if entry.excess_siblings() > 0 {
                 progress.warn(format!(

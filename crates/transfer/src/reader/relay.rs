@@ -65,14 +65,42 @@ impl SnapshotSession {
         cell: Slot,
         wait_ms: u64,
     ) -> Result<(SnapshotSession, SnapshotSources, String), Setback> {
+        let (mut session, server) =
+            SnapshotSession::open(cluster, progress, cell, SnapshotSession::new_id()?)?;
+        session.sources(SnapshotQuestion::Take(wait_ms)).map(|sources| (session, sources, server))
+    }
+
+    /// Pins the cell, and leaves its members paused until [`release`](Self::release).
+    pub(super) fn hold(&mut self, wait_ms: u64) -> Result<SnapshotSources, Setback> {
+        self.sources(SnapshotQuestion::Hold(wait_ms))
+    }
+
+    pub(super) fn release(&mut self) -> Result<SnapshotSources, Setback> {
+        self.sources(SnapshotQuestion::Release)
+    }
+
+    fn sources(&mut self, question: SnapshotQuestion) -> Result<SnapshotSources, Setback> {
+        let answer = self.link.call(question)?;
+        let address = self.link.client.as_ref().map_or("", Client::address);
+        Ok(SnapshotSources::decode(answer).map_err(|_| strange_reply(address, "CW.SNAPSHOT"))?)
+    }
+
+    pub(super) fn new_id() -> Result<u64> {
         let mut id = [0; size_of::<u64>()];
-        os_random(&mut id)?;
-        let link =
-            |client| SnapshotLink { cluster: cluster.clone(), cell, id: u64::from_le_bytes(id), client };
+        os_random(&mut id).map(|()| u64::from_le_bytes(id))
+    }
+
+    /// Connects, but pins nothing yet. Also returns the server.
+    pub(super) fn open(
+        cluster: &Cluster,
+        progress: &Progress,
+        cell: Slot,
+        id: u64,
+    ) -> Result<(SnapshotSession, String), Setback> {
+        let link = |client| SnapshotLink { cluster: cluster.clone(), cell, id, client };
         let client = cluster.client()?;
         let address = client.address().to_owned();
-        let (mut link, mut second, (keeper, ended)) = (link(Some(client)), link(None), mpsc::channel());
-        let sources = SnapshotSources::decode(link.call(SnapshotQuestion::Take(wait_ms))?);
+        let (link, mut second, (keeper, ended)) = (link(Some(client)), link(None), mpsc::channel());
         let session = SnapshotSession { link, retry: Some(Retry::new(cluster, progress)), _keeper: keeper };
         // The reader may pause for long, and asks no more owners than a majority.
         let keep = move || {
@@ -84,7 +112,7 @@ impl SnapshotSession {
         };
         let spawned = thread::Builder::new().spawn(keep);
         spawned.map_err(|error| Error { kind: crate::ErrorKind::Local, message: error.to_string() })?;
-        Ok((session, sources.map_err(|_| strange_reply(&address, "CW.SNAPSHOT"))?, address))
+        Ok((session, address))
     }
 }
 

@@ -13,8 +13,9 @@ use crate::{
 use bytes::Bytes;
 use clockwise_commands::collection::{Collection, LeafWalk, Root, ValueType};
 use clockwise_core::{
-    key,
+    change, key,
     pages::PageId,
+    rename::RenameIntent,
     slot::Slot,
     snapshot::{JoinedRecord, NoMajority, SnapshotReader},
     version::{Record, Version},
@@ -77,14 +78,51 @@ impl WindowReader {
             let values = listed.record.versions.iter().filter_map(|it| Some(it.entry()?.bytes.len()));
             self.options.pace.take(key.name().len() + listed.omitted_bytes as usize + values.sum::<usize>());
             baseline.keep_alive();
+            let slot = Slot::new(key.slot()).expect("a key has a slot");
             let versions =
                 if is_known { Vec::new() } else { listed.record.siblings(self.snapshot.wall_ms()) };
-            let siblings =
-                versions.into_iter().map(|it| self.sibling(&key, it, baseline)).collect::<Result<_>>()?;
+            let siblings = versions
+                .into_iter()
+                .map(|it| self.sibling(&key, slot, it, baseline))
+                .collect::<Result<_>>()?;
             entries.push((Entry { key, siblings }, digest));
         }
         self.options.progress.add(entries.len() as u64, bytes);
         Ok(EntryWindow { entries, has_more: !self.listed.is_empty(), ends_within_slot })
+    }
+
+    /// The renames that were under way from this cell.
+    pub(super) fn intents(&mut self) -> Result<Vec<RenameIntent>> {
+        let mut intents = Vec::new();
+        for key in self.snapshot.intent_keys().map_err(lost)? {
+            intents.extend(self.value(&key)?.and_then(|it| RenameIntent::decode(&key, it.bytes)));
+        }
+        Ok(intents)
+    }
+
+    /// The value of a stored key, without its pages.
+    pub(super) fn value(&mut self, stored: &Bytes) -> Result<Option<change::Entry>> {
+        Ok(self.record(stored)?.plain(self.snapshot.wall_ms()).and_then(Version::entry))
+    }
+
+    /// The whole value of a stored key, under another name.
+    pub(super) fn entry_as(
+        &mut self,
+        stored: &Bytes,
+        key: Key,
+        baseline: &mut dyn Baseline,
+    ) -> Result<Option<ReadEntry>> {
+        let record = self.record(stored)?;
+        let Some((version, digest)) = record.plain(self.snapshot.wall_ms()).zip(self.digest(&record)) else {
+            return Ok(None);
+        };
+        let siblings = vec![self.sibling(&key, Slot::of(stored), version, baseline)?];
+        Ok(Some((Entry { key, siblings }, digest)))
+    }
+
+    fn record(&mut self, stored: &Bytes) -> Result<Record> {
+        let mut records = self.snapshot.get(std::slice::from_ref(stored)).map_err(lost)?;
+        Ok(records.pop().flatten().expect("the first key always has its record"))
     }
 
     /// Lists at least one key more than a window takes, and returns how many it takes.
@@ -140,12 +178,16 @@ impl WindowReader {
         }
     }
 
-    fn sibling(&mut self, key: &Key, version: &Version, baseline: &mut dyn Baseline) -> Result<Sibling> {
+    fn sibling(
+        &mut self,
+        key: &Key,
+        slot: Slot,
+        version: &Version,
+        baseline: &mut dyn Baseline,
+    ) -> Result<Sibling> {
         let entry = version.entry().expect("a sibling has not expired");
         let value = match Root::of(&entry) {
-            Some(root) => {
-                self.read_pages(Slot::new(key.slot()).expect("a key has a slot"), &root, baseline)?
-            }
+            Some(root) => self.read_pages(slot, &root, baseline)?,
             None if entry.typed => Collection::of(&entry).map(Value::Collection),
             None => Some(Value::String(entry.bytes)),
         };

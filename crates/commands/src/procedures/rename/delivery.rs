@@ -2,7 +2,6 @@
 //!
 //! The receipt decides. It is written once: together with the value, or as a refusal that rules out every later attempt.
 
-use super::intent::RenameIntent;
 use crate::{
     Change, ChangeResult, Expiry, SetReply,
     large::{ReadWhole, StoreWhole},
@@ -16,12 +15,9 @@ use bytes::Bytes;
 use clockwise_core::{
     change::Entry,
     key::{self, RenameKey},
+    rename::{REFUSED, RenameIntent, STORED},
 };
 use clockwise_wire::{error::echo, resp::Reply};
-
-/// The values of a receipt: a version, and whether the value was stored.
-const STORED: Bytes = Bytes::from_static(&[1, 1]);
-const REFUSED: Bytes = Bytes::from_static(&[1, 0]);
 
 #[derive(Debug)]
 enum DeliveryPhase {

@@ -4,7 +4,6 @@
 //! value, and writers of the source begin a new one. A [`Delivery`] stores the value at the destination exactly once.
 
 mod delivery;
-mod intent;
 mod recovery;
 
 pub(super) use recovery::RenameRecovery;
@@ -21,10 +20,9 @@ use crate::{
 };
 use alloc::{boxed::Box, vec};
 use bytes::Bytes;
-use clockwise_core::{key::RenameKey, pages::generation_of, request::Rejected};
+use clockwise_core::{key::RenameKey, pages::generation_of, rename::RenameIntent, request::Rejected};
 use clockwise_wire::resp::Reply;
 use delivery::{Delivery, set_once};
-use intent::RenameIntent;
 
 #[derive(Debug)]
 enum RenamePhase {

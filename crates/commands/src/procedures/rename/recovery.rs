@@ -2,7 +2,7 @@
 //!
 //! The client may have written the destination since. A recovery therefore replaces only the value that the command has seen there.
 
-use super::{delivery::Delivery, intent::RenameIntent};
+use super::delivery::Delivery;
 use crate::{
     Change, ChangeResult,
     collection::Root,
@@ -11,15 +11,16 @@ use crate::{
 };
 use alloc::vec;
 use bytes::Bytes;
-use clockwise_core::key::RenameKey;
+use clockwise_core::{key::RenameKey, rename::RenameIntent};
 use clockwise_wire::resp::Reply;
 
 #[derive(Clone, Copy, Debug)]
 enum RecoveryPhase {
     Intent,
     Value,
-    /// With the time that the command's own server gets to move the value.
+    /// Compares the destination with a digest. The command's own server gets `grace_ms` to move the value.
     Destination {
+        digest: Option<u128>,
         grace_ms: u64,
     },
     /// With the digest that the destination must have.
@@ -43,6 +44,23 @@ impl RenameRecovery {
         RenameRecovery { key, intent: RenameIntent::default(), phase: RecoveryPhase::Intent }
     }
 
+    /// A read would wait while the destination is the source of another rename (rule R83), whose recovery may wait for this one.
+    fn compare(&self, digest: Option<u128>, grace_ms: u64) -> (RecoveryPhase, Next) {
+        let comparison = Change::Transaction(vec![Change::IfUnchanged { digest }]);
+        (
+            RecoveryPhase::Destination { digest, grace_ms },
+            Next::change(&self.intent.to, comparison, Impact::Unseen),
+        )
+    }
+
+    fn claim(&mut self, digest: Option<u128>, grace_ms: u64, wall_ms: u64) -> Option<(RecoveryPhase, Next)> {
+        let unchanged = Change::IfUnchanged { digest: Some(self.intent.entry().digest()) };
+        self.intent.is_claimed = true;
+        let claim = Change::Transaction(vec![unchanged, Change::set(self.intent.entry().bytes, None)]);
+        (self.intent.age_ms(wall_ms) >= grace_ms)
+            .then(|| (RecoveryPhase::Claim { digest }, Next::change(&self.key, claim, Impact::Unseen)))
+    }
+
     /// The next phase with its query. `None`: the recovery ends without a delivery.
     fn prepare(&mut self, answer: Answer, wall_ms: u64) -> Result<Option<(RecoveryPhase, Next)>, Failure> {
         if let RecoveryPhase::Claim { digest } = self.phase {
@@ -50,29 +68,26 @@ impl RenameRecovery {
             return Ok((answer.into_success()? != ChangeResult::Conflict)
                 .then(|| (RecoveryPhase::Deliver, Next::run(delivery))));
         }
+        if let RecoveryPhase::Destination { digest, grace_ms } = self.phase {
+            return Ok(match answer.into_success()? {
+                ChangeResult::Conflict if digest != self.intent.replaced => {
+                    Some(self.compare(self.intent.replaced, grace_ms))
+                }
+                // A refusal would fail a command that is only slow.
+                ChangeResult::Conflict => self.claim(digest, grace_ms + SLOWED_MS, wall_ms),
+                _ => self.claim(digest, grace_ms, wall_ms),
+            });
+        }
         Ok(match (self.phase, answer.into_value(wall_ms)?) {
             (RecoveryPhase::Intent, None) => None,
             (RecoveryPhase::Intent, Some(value)) => {
                 self.intent = RenameIntent::decode(&self.key, value.bytes).ok_or_else(Failure::mismatch)?;
                 Some((RecoveryPhase::Value, Next::read(&self.intent.key(RenameKey::Value), ReadFor::Write)))
             }
-            (RecoveryPhase::Destination { grace_ms }, value) => {
-                let found = value.map(|value| value.digest());
-                let digest = found.and(self.intent.replaced);
-                // A refusal would fail a command that is only slow.
-                let grace_ms = if found == digest { grace_ms } else { grace_ms + SLOWED_MS };
-                let unchanged = Change::IfUnchanged { digest: Some(self.intent.entry().digest()) };
-                self.intent.is_claimed = true;
-                let claim =
-                    Change::Transaction(vec![unchanged, Change::set(self.intent.entry().bytes, None)]);
-                (self.intent.age_ms(wall_ms) >= grace_ms).then(|| {
-                    (RecoveryPhase::Claim { digest }, Next::change(&self.key, claim, Impact::Unseen))
-                })
-            }
             (_, value) => {
                 let bytes = value.as_ref().and_then(Root::of).map_or(0, |root| root.item_bytes());
                 let grace_ms = (bytes / RENAME_BYTES_PER_MS) as u64;
-                Some((RecoveryPhase::Destination { grace_ms }, Next::read(&self.intent.to, ReadFor::Write)))
+                Some(self.compare(None, grace_ms))
             }
         })
     }

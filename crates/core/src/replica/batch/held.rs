@@ -94,6 +94,15 @@ pub(in crate::replica) struct HeldBatches {
 }
 
 impl HeldBatches {
+    pub(in crate::replica) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
+    /// A batch whose writes are not all in the records yet.
+    pub(in crate::replica) fn unentered(&self, slot: Slot, origin: BatchId) -> Option<&Batch> {
+        self.batches.get(&(slot, origin)).filter(|held| !held.is_entered).map(|held| &*held.batch)
+    }
+
     /// The large batches.
     pub(super) fn large(&self) -> impl Iterator<Item = &Batch> {
         self.batches.values().filter(|held| held.stored.is_large()).map(|held| &*held.batch)

@@ -1,6 +1,7 @@
 //! Backups and exports have a slot as it was at one moment, or say that they do not.
 
 use super::*;
+use crate::harness::wait_until;
 use std::{
     collections::BTreeMap,
     io::{BufRead, BufReader, Read},
@@ -124,6 +125,50 @@ fn a_busy_slot_is_of_one_moment_in_backups_and_while_an_owner_fails() {
     let done = rest();
     assert!(done.code == Some(0) && !done.err.contains("moment"), "{}", done.err);
     assert_one_moment(&done.out, before);
+}
+
+#[test]
+#[ignore = "long: backs up three servers under load"]
+fn values_that_are_renamed_across_slots_are_in_each_backup_once() {
+    const VALUES: usize = 8;
+    let (source, target) = (TestCluster::ready_sharded(3, 2, &FLAGS), TestCluster::ready(1, &FLAGS));
+    let location = source.folder.path().join("backups").to_str().unwrap().to_owned();
+    let mut pipe = connect(source.plain(0));
+    // The list has pages.
+    say(&mut pipe, &format!("RPUSH 0:0{}", " element-with-a-long-name".repeat(2_000)));
+    (1..VALUES).for_each(|at| drop(say(&mut pipe, &format!("SET {at}:0 {at}"))));
+    let (addresses, server, copy) =
+        ([0, 1, 2].map(|at| source.plain(at)), source.cluster(0), target.plain(0));
+    let values = |server| {
+        String::from_iter(
+            succeed(server, &["export"]).lines().map(|line| format!("{}\n", json(line)["value"])),
+        )
+    };
+    wait_until("all servers know each other's release", || !run(server, &["export"]).err.contains("warning"));
+    let (expected, stop) = (values(server), &AtomicBool::new(false));
+    thread::scope(|scope| {
+        for at in 0..VALUES {
+            scope.spawn(move || {
+                let mut pipe = connect(addresses[at % 3]);
+                for round in (0_u64..).take_while(|_| !stop.load(Relaxed)) {
+                    say(&mut pipe, &format!("RENAME {at}:{} {at}:{}", round % 50, (round + 1) % 50));
+                }
+            });
+        }
+        let back_up = || {
+            // All but the first are incremental.
+            for _ in 0..3 {
+                succeed(server, &["backup", "--to", &location]);
+                say(&mut connect(copy), "FLUSHALL");
+                succeed(copy, &["restore", "--from", &location]);
+                assert_same_lines(&values(copy), &expected);
+                assert_same_lines(&values(server), &expected);
+            }
+        };
+        let result = scope.spawn(back_up).join();
+        stop.store(true, Relaxed);
+        result.unwrap();
+    });
 }
 
 #[test]

@@ -21,7 +21,7 @@ use crate::{apps::history::Health, profile::Profile};
 use fastrand::Rng;
 
 /// All kinds of trials.
-const TRIALS: [&Trial; 13] = [
+const TRIALS: [&Trial; 14] = [
     &drain::DRAIN,
     &transactions::WATCH,
     &transactions::ATOMIC_SLOT,
@@ -30,6 +30,7 @@ const TRIALS: [&Trial; 13] = [
     &renames::MOVES,
     &renames::RACE,
     &renames::BUSY,
+    &renames::CHASE,
     &hand_over::JOBS,
     &hand_over::LOCK,
     &order::ORDER,
@@ -58,6 +59,7 @@ impl Trial {
         match (rng.u8(..4), profile) {
             (0, Profile::CommandsHealthy) => &hand_over::JOBS,
             (1, Profile::CommandsHealthy) if rng.bool() => &drain::DRAIN,
+            (2, Profile::CommandsHealthy) if rng.u8(..4) == 0 => &renames::CHASE,
             (0, Profile::CommandsThree) => &transactions::WATCH,
             (0, Profile::CommandsFive) => &derived::DERIVED,
             _ => TRIALS[rng.usize(..TRIALS.len())],

@@ -1,4 +1,4 @@
-//! `RENAME` and `RENAMENX` neither lose nor double a value.
+//! `RENAME` and `RENAMENX` do not lose, double or hide a value.
 
 use super::{
     Trial,
@@ -24,6 +24,13 @@ pub const RACE: Trial =
 /// Strings are renamed under a stream of plain writes of the source and the destination.
 pub const BUSY: Trial =
     Trial { name: "busy-rename", visits: 30, needs_owners: true, next: rename_busy, check: missed_source };
+
+/// One client renames a value along a chain of keys. The others follow it, and must never get ahead of it.
+pub const CHASE: Trial =
+    Trial { name: "chased-rename", visits: 12, needs_owners: true, next: chase, check: hidden_value };
+
+/// The number of the last key in that chain.
+const LINKS: usize = 6;
 
 /// An element of this length gives its list pages.
 const PAGED_BYTES: usize = 9_000;
@@ -69,6 +76,36 @@ fn rename_busy(with: &mut Composer, sent: &[SentCommand]) -> Vec<String> {
         (key @ 1.., 0..8) => vec![format!("SET {} {}", keys[key - 1], with.value())],
         _ => Vec::new(),
     }
+}
+
+fn chase(with: &mut Composer, sent: &[SentCommand]) -> Vec<String> {
+    let keys = Vec::from_iter((0..=LINKS).map(|at| with.key(at, &format!("link{at}"))));
+    let misses = sent.iter().filter(|it| is_miss(it)).count();
+    match (with.visit, sent.len()) {
+        (0, 0) => vec![format!("SET {} {}", keys[0], with.value())],
+        (0, at @ 1..=LINKS) if sent[at - 1].is_done() => {
+            vec![format!("RENAME {} {}", keys[at - 1], keys[at])]
+        }
+        (1.., 0..16) if misses <= LINKS => vec![format!("GET {}", keys[misses])],
+        _ => Vec::new(),
+    }
+}
+
+fn is_miss(read: &SentCommand) -> bool {
+    read.is("GET") && read.reply.as_ref().is_ok_and(Vec::is_empty)
+}
+
+/// A reader that began after the value was set cannot miss it under all its names.
+fn hidden_value(history: &TrialHistory) -> Option<String> {
+    let set = history.commands().find(|it| it.is("SET") && it.is_done())?;
+    let mut readers =
+        history.visits.iter().filter(|visit| visit.first().is_some_and(|it| it.began_us > set.ended_us));
+    let overtaken = readers.find_map(|visit| visit.iter().filter(|it| is_miss(it)).nth(LINKS));
+    if let Some(last) = overtaken {
+        return Some(format!("the value of {set} had no name, up to {last}"));
+    }
+    let names = history.last.iter().filter(|read| !read.found().is_empty()).count();
+    (names != 1).then(|| format!("the value of {set} ends with {names} names"))
 }
 
 fn misplaced(history: &TrialHistory) -> Option<String> {

@@ -93,7 +93,7 @@ fn report_overdue(cx: &mut Context<'_>) {
         match load(slot, &key, cx) {
             Err(NotLoaded::Pending) => {}
             Ok(current) if current.record.versions.is_empty() => {
-                NotedIntents::of(cx).since_ms.remove(&(slot, id));
+                NotedIntents::of(cx).forget(slot, id);
             }
             // Other owners may be able to read the intent.
             Ok(_) | Err(NotLoaded::Failed(_)) => {

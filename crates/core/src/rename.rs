@@ -1,33 +1,42 @@
 //! The record of a `RENAME` under way (`docs/internals/formats/rename.md`), and the keys that follow from it.
 
-use alloc::{format, vec};
-use bytes::Bytes;
-use clockwise_core::{
+use crate::{
     change::Entry,
     key::{self, RenameKey},
     slot::Slot,
     varint::{Reader, put_bytes},
 };
+use alloc::{format, vec};
+use bytes::Bytes;
 
 const VERSION: u8 = 1;
 
 /// The most bytes of the source's name that its [conflict key](RenameIntent::conflict_key) repeats.
 const NAME_BYTES: usize = 200;
 
+/// The value of a receipt, after its version: the destination has got the value, ...
+pub const STORED: Bytes = Bytes::from_static(&[1, 1]);
+/// ... or never will.
+pub const REFUSED: Bytes = Bytes::from_static(&[1, 0]);
+
+/// Where a parked value must go.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct RenameIntent {
+pub struct RenameIntent {
     /// Names the command. It is a part of the intent's key, and not of its value.
-    pub(super) id: u128,
-    pub(super) from: Bytes,
-    pub(super) to: Bytes,
+    pub id: u128,
+    /// The stored key of the source.
+    pub from: Bytes,
+    /// The stored key of the destination.
+    pub to: Bytes,
     /// The digest of the destination's value when the command began.
-    pub(super) replaced: Option<u128>,
+    pub replaced: Option<u128>,
     /// Another server has begun to finish the command, and may store the value at any time.
-    pub(super) is_claimed: bool,
+    pub is_claimed: bool,
 }
 
 impl RenameIntent {
-    pub(super) fn entry(&self) -> Entry {
+    /// The stored value.
+    pub fn entry(&self) -> Entry {
         let mut out = vec![VERSION, u8::from(self.is_claimed)];
         put_bytes(&mut out, &self.from);
         put_bytes(&mut out, &self.to);
@@ -35,7 +44,8 @@ impl RenameIntent {
         Entry::string(out.into(), None)
     }
 
-    pub(super) fn decode(key: &[u8], value: Bytes) -> Option<RenameIntent> {
+    /// The reverse of [`RenameIntent::entry`].
+    pub fn decode(key: &[u8], value: Bytes) -> Option<RenameIntent> {
         let mut input = Reader::new(value);
         let [VERSION, claimed @ (0 | 1)] = input.array().ok()? else { return None };
         let (from, to) = (input.bytes().ok()?, input.bytes().ok()?);
@@ -45,7 +55,8 @@ impl RenameIntent {
         (input.remaining() == 0).then_some(RenameIntent { id, from, to, replaced, is_claimed: claimed == 1 })
     }
 
-    pub(super) fn key(&self, kind: RenameKey) -> Bytes {
+    /// One of the command's temporary keys.
+    pub fn key(&self, kind: RenameKey) -> Bytes {
         let (beside, id) = match kind {
             // All commands with this destination share it.
             RenameKey::Reservation => (&self.to, Entry::string(self.to.clone(), None).digest()),
@@ -55,12 +66,13 @@ impl RenameIntent {
         kind.key(Slot::of(beside).number(), id)
     }
 
-    pub(super) fn age_ms(&self, wall_ms: u64) -> u64 {
+    /// The time since the command began.
+    pub fn age_ms(&self, wall_ms: u64) -> u64 {
         wall_ms.abs_diff((self.id >> 64) as u64)
     }
 
     /// A key of the client in the source's slot, for a value that neither the source nor the destination can take.
-    pub(super) fn conflict_key(&self) -> Bytes {
+    pub fn conflict_key(&self) -> Bytes {
         let kept = self.from.len() - key::name(&self.from).len().saturating_sub(NAME_BYTES);
         let mut key =
             [&self.from[..kept], format!(":rename-conflict:{:x}:", self.id as u64).as_bytes()].concat();

@@ -1,0 +1,40 @@
+//! Takes the snapshots of several cells at one moment (rule R84). Otherwise a value that moves to a cell which was read before is in none.
+
+use super::relay::SnapshotSession;
+use crate::{Cluster, Progress, retry::Setback};
+use clockwise_core::{slot::Slot, snapshot::SnapshotSources};
+use std::{panic, thread};
+
+/// A snapshot, who has it, and the server that took it.
+pub(super) type TakenSnapshot = (SnapshotSession, SnapshotSources, String);
+
+/// One attempt. `cells` are their first slots.
+pub(super) fn take_together(
+    cluster: &Cluster,
+    progress: &Progress,
+    cells: &[Slot],
+    wait_ms: u64,
+) -> Result<Vec<TakenSnapshot>, Setback> {
+    // Writes wait from the first pin on, so the connections are made before.
+    let id = SnapshotSession::new_id()?;
+    let opened = cells.iter().map(|cell| SnapshotSession::open(cluster, progress, *cell, id));
+    let held = side_by_side(opened.collect::<Result<_, _>>()?, |(mut session, server)| {
+        session.hold(wait_ms).map(|sources| (session, sources, server))
+    })?;
+    // This is the moment of all snapshots.
+    side_by_side(held, |(mut session, mut sources, server)| {
+        sources.narrow_to(&session.release()?);
+        Ok((session, sources, server))
+    })
+}
+
+fn side_by_side<T: Send, R: Send>(
+    inputs: Vec<T>,
+    work: impl Fn(T) -> Result<R, Setback> + Sync,
+) -> Result<Vec<R>, Setback> {
+    thread::scope(|scope| {
+        let work = &work;
+        let threads = Vec::from_iter(inputs.into_iter().map(|input| scope.spawn(move || work(input))));
+        threads.into_iter().map(|it| it.join().unwrap_or_else(|cause| panic::resume_unwind(cause))).collect()
+    })
+}
