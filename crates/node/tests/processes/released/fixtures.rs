@@ -1,6 +1,6 @@
 //! The data folder, the backup and the export of each release from 0.3 on. `fixtures/README.md` says what they hold.
 
-use super::{RELEASES, assert_undamaged, succeed, unpack};
+use super::{RELEASES, assert_undamaged, call, succeed, unpack};
 use crate::harness::{PATIENT, TestCluster, ok};
 use clockwise_wire::resp::Reply;
 use std::{collections::BTreeSet, fs};
@@ -34,8 +34,8 @@ fn assert_reply(cluster: &TestCluster, command: &str, expected: Reply) {
 }
 
 /// Compares every key, value and expiry with an export.
-fn assert_holds(cluster: &TestCluster, export: &str) {
-    let found = run(cluster, &["export"]);
+fn assert_holds(cluster: &TestCluster, flags: &[&str], export: &str) {
+    let found = run(cluster, &[&["export"], flags].concat());
     let [found, expected] = [&found, export].map(|text| BTreeSet::from_iter(text.lines()));
     let different = Vec::from_iter(found.symmetric_difference(&expected).map(|line| format!("{line:.200}")));
     assert!(different.is_empty(), "{different:#?}");
@@ -43,7 +43,7 @@ fn assert_holds(cluster: &TestCluster, export: &str) {
 
 /// Checks that the server has what the release exported, and that commands go on from there.
 fn assert_keys(cluster: &TestCluster) {
-    assert_holds(cluster, &fs::read_to_string(path(cluster, "export.jsonl")).unwrap());
+    assert_holds(cluster, &[], &fs::read_to_string(path(cluster, "export.jsonl")).unwrap());
     let number = |command: String, expected| assert_reply(cluster, &command, Reply::Integer(expected));
     for part in ["early", "late"] {
         assert_reply(cluster, &format!("GET {part}:string"), Reply::Bulk("value".into()));
@@ -75,6 +75,26 @@ fn assert_keys(cluster: &TestCluster) {
     }
 }
 
+/// What the archives have from 0.4 on.
+fn assert_namespace_and_streams(cluster: &TestCluster) {
+    assert_holds(
+        cluster,
+        &["--namespace", "shop"],
+        &fs::read_to_string(path(cluster, "shop.jsonl")).unwrap(),
+    );
+    let listed = run(cluster, &["namespace", "list", "--json"]);
+    assert!(listed.contains(&(64 << 20).to_string()), "the size limit: {listed}");
+    for namespace in [None, Some("shop")] {
+        let ask = |command: String| call(cluster.plain(0), namespace, &command);
+        for part in ["early", "late"] {
+            ask(format!("XREADGROUP GROUP workers second COUNT 1 STREAMS {part}:stream >"));
+            assert_eq!(ask(format!("XACK {part}:stream workers 1-1 2-1 3-1 4-1 5-1")), Reply::Integer(3));
+            assert_eq!(ask(format!("XADD {part}:stream 600-* field new")), Reply::Bulk("600-2".into()));
+            assert_eq!(ask(format!("PFCOUNT {part}:visitors")), Reply::Integer(3));
+        }
+    }
+}
+
 fn assert_user_and_setting(cluster: &TestCluster) {
     let mut pipe = cluster.pipe(0);
     let setting = pipe.call(&[b"CONFIG", b"GET", b"cw-timeout-ms"]).unwrap();
@@ -100,13 +120,21 @@ fn the_data_folder_of_each_release_opens_without_loss() {
         cluster.wait_until_ready();
         assert_keys(&cluster);
         assert_user_and_setting(&cluster);
+        if release != "0.3" {
+            assert_namespace_and_streams(&cluster);
+            let held = |command| call(cluster.plain(0), Some("held"), command);
+            assert_eq!(held("XACK logged:stream workers 1-1 2-1 3-1"), Reply::Integer(2));
+            assert_eq!(held("HINCRBY logged:paged-hash item-with-a-long-name-600 1"), Reply::Integer(601));
+            assert_eq!(held("INCR second"), Reply::Integer(3));
+            assert_eq!(held("GET first"), Reply::Bulk("only-in-a-held-batch".into()));
+        }
 
         let changed = run(&cluster, &["export"]);
         cluster.stop(0);
         assert_undamaged(&cluster.data(0));
         cluster.start(0, &[]);
         cluster.wait_until_ready();
-        assert_holds(&cluster, &changed);
+        assert_holds(&cluster, &[], &changed);
     }
 }
 
@@ -119,6 +147,9 @@ fn the_backup_of_each_release_is_restored_without_loss() {
         run(&cluster, &["restore", "--with-users", "--from", &path(&cluster, "backup")]);
         assert_keys(&cluster);
         assert_user_and_setting(&cluster);
+        if release != "0.3" {
+            assert_namespace_and_streams(&cluster);
+        }
     }
 }
 

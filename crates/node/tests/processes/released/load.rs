@@ -1,5 +1,6 @@
 //! Clients that share counters and collections during an upgrade, and the check of what they were told.
 
+use super::{call, connect};
 use crate::harness::{Pipe, TestCluster, eventually};
 use clockwise_wire::resp::Reply;
 use std::{
@@ -56,6 +57,7 @@ struct Sent {
 
 /// One client at each server. The clients end when this is dropped.
 pub struct Load {
+    namespace: Option<&'static str>,
     sent: Arc<Mutex<Vec<Sent>>>,
     /// The replies that were errors, and broken connections.
     failures: Arc<Mutex<Vec<String>>>,
@@ -64,11 +66,11 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn start(cluster: &TestCluster) -> Load {
+    pub fn start(cluster: &TestCluster, namespace: Option<&'static str>) -> Load {
         let fields: String = (0..FIELDS).map(|field| format!(" first-{field} {field:020}")).collect();
         for tag in 0..TAGS {
             assert_eq!(
-                call(cluster, 0, &format!("HSET {{{tag}}}hash{fields}")),
+                call(cluster.plain(0), namespace, &format!("HSET {{{tag}}}hash{fields}")),
                 Reply::Integer(FIELDS as i64)
             );
         }
@@ -77,9 +79,9 @@ impl Load {
             let (address, sent, running) =
                 (cluster.plain(server), Arc::clone(&sent), Arc::downgrade(&running));
             let failures = Arc::clone(&failures);
-            thread::spawn(move || write(server, address, &sent, &failures, &running))
+            thread::spawn(move || write(server, address, namespace, &sent, &failures, &running))
         };
-        Load { clients: (0..cluster.servers.len()).map(client).collect(), sent, failures, running }
+        Load { namespace, clients: (0..cluster.servers.len()).map(client).collect(), sent, failures, running }
     }
 
     /// Waits until each running server has acknowledged another write to every key.
@@ -107,7 +109,8 @@ impl Load {
         self.clients.into_iter().for_each(|client| client.join().unwrap());
         let sent = self.sent.lock().unwrap();
         for tag in 0..TAGS {
-            let ask = |command: String| call(cluster, tag % cluster.servers.len(), &command);
+            let ask =
+                |command: String| call(cluster.plain(tag % cluster.servers.len()), self.namespace, &command);
             let of = |kind| Vec::from_iter(sent.iter().filter(|it| it.tag == tag && it.kind == kind));
             check_counter(&of(Kind::Counter), &ask(format!("INCR {{{tag}}}counter")));
             check_items(&of(Kind::List), items(&ask(format!("LRANGE {{{tag}}}list 0 -1"))));
@@ -126,13 +129,14 @@ impl Load {
 fn write(
     server: usize,
     address: SocketAddr,
+    namespace: Option<&str>,
     sent: &Mutex<Vec<Sent>>,
     failures: &Mutex<Vec<String>>,
     running: &Weak<()>,
 ) {
     let mut connection = None;
     for number in (0..).take_while(|_| running.strong_count() > 0) {
-        let Some(mut pipe) = connection.take().or_else(|| Pipe::connect(address).ok()) else {
+        let Some(mut pipe) = connection.take().or_else(|| connect(address, namespace).ok()) else {
             thread::sleep(Duration::from_millis(10));
             continue;
         };
@@ -161,10 +165,6 @@ fn write(
 fn last_reply(pipe: &mut Pipe, commands: &[String]) -> io::Result<Reply> {
     pipe.send(&Vec::from_iter(commands.iter().map(|line| line.split(' ').map(str::as_bytes).collect())))?;
     commands.iter().try_fold(Reply::Null, |_, _| pipe.receive())
-}
-
-fn call(cluster: &TestCluster, server: usize, command: &str) -> Reply {
-    cluster.call_when_able(server, &Vec::from_iter(command.split(' ')))
 }
 
 fn items(reply: &Reply) -> BTreeSet<String> {

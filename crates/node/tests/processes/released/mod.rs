@@ -6,11 +6,12 @@ mod load;
 mod new_commands;
 mod rolling;
 
-use crate::harness::{finish, skipped};
-use std::{env, ffi::OsString, fs, path::Path, process::Command};
+use crate::harness::{Pipe, finish, ok, skipped, wait_until};
+use clockwise_wire::resp::Reply;
+use std::{env, ffi::OsString, fs, io, net::SocketAddr, path::Path, process::Command};
 
 /// The releases whose archives `fixtures/make` wrote, the oldest first.
-const RELEASES: [&str; 1] = ["0.3"];
+const RELEASES: [&str; 2] = ["0.3", "0.4"];
 
 /// The binary of a release, from a variable such as `CLOCKWISE_TEST_RELEASE_0_3`. Reports the skip if that is not set.
 pub fn release_binary(release: &str, test: &str) -> Option<OsString> {
@@ -20,6 +21,33 @@ pub fn release_binary(release: &str, test: &str) -> Option<OsString> {
         skipped(test, &format!("{variable} does not name the binary of release {release}"));
     }
     binary
+}
+
+fn password_of(namespace: &str) -> String {
+    format!("password-of-{namespace}")
+}
+
+/// A connection to a namespace, or to the sharded keyspace.
+fn connect(address: SocketAddr, namespace: Option<&str>) -> io::Result<Pipe> {
+    let mut pipe = Pipe::connect(address)?;
+    match namespace
+        .map(|name| pipe.call(&[b"AUTH", name.as_bytes(), password_of(name).as_bytes()]))
+        .transpose()?
+    {
+        Some(reply) if reply != ok() => Err(io::Error::other(format!("{reply:?}"))),
+        _ => Ok(pipe),
+    }
+}
+
+/// The reply to a command there, as soon as it is not refused for the moment.
+fn call(address: SocketAddr, namespace: Option<&str>, command: &str) -> Reply {
+    let (words, mut reply) = (Vec::from_iter(command.split(' ').map(str::as_bytes)), Reply::Null);
+    wait_until("the server takes the command", || {
+        let Ok(mut pipe) = connect(address, namespace) else { return false };
+        reply = pipe.call(&words).unwrap();
+        !matches!(&reply, Reply::Error(text) if text.starts_with(b"TRYAGAIN"))
+    });
+    reply
 }
 
 fn unpack(release: &str, folder: &Path) {

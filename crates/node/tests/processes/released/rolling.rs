@@ -1,66 +1,101 @@
-//! A rolling upgrade from the last release, with default settings, by the steps of the manual. Then the conversion to allocated virtual nodes.
+//! Rolling upgrades from releases, with default settings, by the steps of the manual. After 0.3, the conversion to allocated virtual nodes.
 
 use super::{
-    RELEASES, assert_undamaged,
+    assert_undamaged,
     load::{Load, REFUSALS},
-    release_binary, succeed,
+    password_of, release_binary, succeed,
 };
 use crate::harness::{TestCluster, Writers, eventually};
 use clockwise_wire::resp::Reply;
-use std::{fs, process::Command, time::Duration};
+use std::{ffi::OsStr, fs, process::Command, time::Duration};
 
 /// More than the three replicas, so that old and new servers also forward requests and stand in for each other. With six, the conversion
 /// changes all owners of some slots.
 const SERVERS: usize = 6;
-const LAST: &str = RELEASES[RELEASES.len() - 1];
 
 #[test]
-#[ignore = "long: needs the binary of the last release"]
-fn a_rolling_upgrade_from_release_to_main_loses_nothing_under_load() {
-    let Some(released) = release_binary(LAST, "a rolling upgrade") else { return };
+#[ignore = "long: needs the binary of release 0.3"]
+fn a_rolling_upgrade_from_release_0_3_loses_nothing_under_load() {
+    upgrade_under_load("0.3", &[None]);
+}
+
+#[test]
+#[ignore = "long: needs the binary of release 0.4"]
+fn a_rolling_upgrade_from_release_0_4_loses_nothing_under_load() {
+    upgrade_under_load("0.4", &[None, Some("shop")]);
+}
+
+/// A cluster that the release has formed, with these namespaces.
+fn released_cluster(released: &OsStr, keyspaces: &[Option<&str>]) -> TestCluster {
     let mut cluster = TestCluster::planned(SERVERS, 2, &[]);
-    (0..SERVERS).for_each(|server| cluster.start_with(Command::new(&released), server, &[]));
-    let init = Command::new(&released).args(cluster.init_command()).output().unwrap();
+    (0..SERVERS).for_each(|server| cluster.start_with(Command::new(released), server, &[]));
+    let init = Command::new(released).args(cluster.init_command()).output().unwrap();
     assert!(init.status.success(), "{init:?}");
     wait_for(&cluster, 0, "healthy");
+    let password = cluster.folder.path().join("password");
+    for name in keyspaces.iter().flatten() {
+        fs::write(&password, password_of(name)).unwrap();
+        let mut add = Command::new(released);
+        add.args([
+            "namespace",
+            "add",
+            name,
+            "--server",
+            &cluster.plain(0).to_string(),
+            "--new-password-file",
+        ])
+        .arg(&password);
+        eventually("the namespace is added", Duration::from_secs(60), || {
+            add.output().unwrap().status.success()
+        });
+    }
+    cluster
+}
 
+fn upgrade_under_load(release: &str, keyspaces: &[Option<&'static str>]) {
+    let Some(released) = release_binary(release, "a rolling upgrade") else { return };
+    let (mut cluster, has_hashed_nodes) = (released_cluster(&released, keyspaces), release == "0.3");
     let ports = Vec::from_iter((0..SERVERS).map(|server| cluster.plain(server)));
     let writers = Writers::resting("set", SERVERS, &ports, Duration::from_millis(20));
-    let load = Load::start(&cluster);
+    let loads = Vec::from_iter(keyspaces.iter().map(|namespace| Load::start(&cluster, *namespace)));
+    let take_failures = || Vec::from_iter(loads.iter().flat_map(Load::take_failures));
     let progress = |cluster: &TestCluster| {
         writers.wait_for(500);
-        load.wait_for_progress(cluster);
+        loads.iter().for_each(|load| load.wait_for_progress(cluster));
     };
     progress(&cluster);
     for server in 0..SERVERS {
-        assert_versions(&cluster, server);
+        assert_versions(&cluster, release, server);
         wait_for(&cluster, server, "safe-to-stop");
-        assert!(cluster.convert("allocated").err.contains("the version is too old"));
+        assert!(!has_hashed_nodes || cluster.convert("allocated").err.contains("the version is too old"));
         cluster.stop(server);
         progress(&cluster);
         cluster.start(server, &[]);
         wait_for(&cluster, server, "healthy");
         progress(&cluster);
-        let failures = load.take_failures();
+        let failures = take_failures();
         assert!(
             failures.iter().all(|it| it.starts_with(&format!("server {server},"))),
             "clients of other servers: {failures:?}"
         );
     }
-    assert_versions(&cluster, SERVERS);
+    assert_versions(&cluster, release, SERVERS);
 
-    let converting = Writers::resting("converting", SERVERS, &ports, Duration::from_millis(20));
-    convert(&cluster);
-    progress(&cluster);
-    assert_eq!(load.take_failures(), [""; 0]);
-    for told in converting.finish() {
-        assert!(told.errors.is_empty(), "{:?}", told.errors);
-        told.check(&mut cluster.pipe(0)).unwrap();
+    if has_hashed_nodes {
+        let converting = Writers::resting("converting", SERVERS, &ports, Duration::from_millis(20));
+        convert(&cluster);
+        progress(&cluster);
+        for told in converting.finish() {
+            assert!(told.errors.is_empty(), "{:?}", told.errors);
+            told.check(&mut cluster.pipe(0)).unwrap();
+        }
     }
     assert_has_the_newest_protocol(&cluster);
+    progress(&cluster);
+    assert_eq!(take_failures(), [""; 0]);
 
     let acknowledged = writers.finish();
-    load.check(&cluster);
+    loads.into_iter().for_each(|load| load.check(&cluster));
     for (server, told) in acknowledged.iter().enumerate() {
         assert!(
             told.errors.keys().all(|code| REFUSALS.contains(&code.as_str()) || code == "UNKNOWN"),
@@ -120,11 +155,11 @@ fn wait_for(cluster: &TestCluster, server: usize, state: &str) {
     succeed(&["wait", "--for", state, "--timeout-ms", "1m", "--server", &cluster.plain(server).to_string()]);
 }
 
-/// Checks that `status` shows the current version for the first `upgraded` servers, and the last release for the others.
-fn assert_versions(cluster: &TestCluster, upgraded: usize) {
+/// Checks that `status` shows the current version for the first `upgraded` servers, and the release for the others.
+fn assert_versions(cluster: &TestCluster, release: &str, upgraded: usize) {
     let page = succeed(&["status", "--server", &cluster.plain(0).to_string()]);
     for server in 0..SERVERS {
-        let version = if server < upgraded { env!("CARGO_PKG_VERSION") } else { LAST };
+        let version = if server < upgraded { env!("CARGO_PKG_VERSION") } else { release };
         let address = cluster.cluster(server).to_string();
         let lines = page.lines().filter(|line| line.contains(&address) || line.starts_with("all: "));
         let mut words = lines.flat_map(|line| line.split([' ', ',']));
