@@ -92,8 +92,8 @@ fn scan(cluster: &mut TestCluster, kills: bool) -> Scanned {
 }
 
 #[test]
-#[ignore = "a measurement of a minute: docs/performance/figures.md"]
-fn by_hand_a_scan_sees_each_of_a_million_keys() {
+#[ignore = "long: scans a million keys"]
+fn soak_a_scan_sees_each_of_a_million_keys() {
     let mut cluster = TestCluster::ready(3, &FLAGS);
     load(&mut cluster.pipe(0));
     for kills in [false, true] {

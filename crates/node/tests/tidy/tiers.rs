@@ -162,7 +162,7 @@ mod tests {
         let skips = LEFT_OUT.map(|word| format!("--skip {word}")).join(" ");
         assert!(
             include_str!("../../../../.cargo/config.toml")
-                .contains(&format!("--ignored --skip {TIMED} {skips}\""))
+                .contains(&format!("--ignored --skip {TIMED} --skip soak_ {skips}\""))
         );
     }
 }

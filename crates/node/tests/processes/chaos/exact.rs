@@ -140,8 +140,8 @@ fn work(mut caller: Caller, me: usize, until: Instant) -> Vec<Turn> {
 }
 
 #[test]
-#[ignore = "takes three minutes: docs/contributing/testing.md"]
-fn by_hand_counters_and_fenced_locks_are_exact_under_faults() {
+#[ignore = "long: three minutes of faults"]
+fn soak_counters_and_fenced_locks_are_exact_under_faults() {
     let times = setting("CLOCKWISE_COUNT", 100_000).div_ceil(COUNTERS as u64);
     let plan = plan(120, false);
     let mut run = match Run::new(plan) {

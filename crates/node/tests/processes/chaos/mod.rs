@@ -84,7 +84,7 @@ fn five_servers_with_hashed_virtual_nodes_keep_their_promises() {
 }
 
 #[test]
-#[ignore = "needs root, `ip` and `nft`, and half a minute: docs/contributing/testing.md"]
-fn by_hand_five_servers_keep_their_promises_in_network_namespaces() {
+#[ignore = "long: needs root, `ip` and `nft`, and half a minute"]
+fn soak_the_promises_hold_in_network_namespaces() {
     plays(plan(20, true));
 }

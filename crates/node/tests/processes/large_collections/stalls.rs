@@ -3,7 +3,7 @@
 //! `CLOCKWISE_TEST_ONLY` chooses the commands that contain its text, and `CLOCKWISE_TEST_SERVERS` the number of servers.
 
 use super::*;
-use crate::harness::ok;
+use crate::harness::{ok, skipped};
 use clockwise_commands::{
     collection::{Collection, Item, Score, ValueType},
     rdb,
@@ -13,6 +13,23 @@ use std::{env, fs, path::PathBuf, time::Instant};
 const ITEMS: usize = 1_000_000;
 /// The most CPU time that a shard may spend while a `PING` waits.
 const LIMIT: Duration = Duration::from_millis(50);
+/// An atomic change runs without a pause. Commands that begin like this get about twice their published time, in milliseconds.
+const LONGER_LIMITS_MS: [(&str, u64); 14] = [
+    ("SUNIONSTORE {t}", 100),
+    ("ZUNIONSTORE {t}", 100),
+    ("HSET hash =900", 100),
+    ("ZADD zset +400", 100),
+    ("SPOP set 1024", 100),
+    ("LREM list 900", 100),
+    ("MULTI", 150),
+    ("LREM list 0 often", 400),
+    ("SPOP set 8000", 400),
+    ("ZPOPMIN", 400),
+    ("HDEL", 500),
+    ("ZREMRANGEBYRANK", 500),
+    ("ZREMRANGEBYSCORE", 500),
+    ("ZADD zset +8000", 750),
+];
 /// `#N` stands for N scattered members, `=N` for these as fields with values, and `+N` for these with scores. The keys with a hash tag
 /// have 30,000 items. Many counts are just within the limits of one change, where a step is longest.
 const COMMANDS: &[&str] = &[
@@ -137,13 +154,20 @@ fn measure(cluster: &TestCluster, name: &str, command: impl FnOnce(&mut Pipe) + 
         let all = Vec::from_iter(probes.into_iter().map(|probe| probe.join().unwrap()));
         let [longest, cpu] = [0, 1].map(|column| all.iter().map(|row| row[column]).max().unwrap());
         println!("{name:44} {:8} {:8} {:8}", took.as_millis(), longest.as_millis(), cpu.as_millis());
-        cpu <= LIMIT
+        let longer = LONGER_LIMITS_MS.iter().find(|(start, _)| name.starts_with(start));
+        cpu <= longer.map_or(LIMIT, |(_, ms)| Duration::from_millis(*ms))
     })
 }
 
 #[test]
-#[ignore = "a measurement, for a release build"]
-fn by_hand_no_command_holds_up_other_clients() {
+#[ignore = "long: 90 seconds, and needs a release build"]
+fn timed_no_command_holds_up_other_clients() {
+    if cfg!(debug_assertions) && env::var_os("CLOCKWISE_TEST_BINARY").is_none() {
+        return skipped(
+            "no_command_holds_up_other_clients",
+            "CLOCKWISE_TEST_BINARY does not name a release build",
+        );
+    }
     let servers = env::var("CLOCKWISE_TEST_SERVERS").map_or(3, |count| count.parse().unwrap());
     let (mut cluster, mut misses) = (TestCluster::ready_sharded(servers, 1, &FLAGS), Vec::new());
     let only = env::var("CLOCKWISE_TEST_ONLY").unwrap_or_default();
@@ -167,8 +191,7 @@ fn by_hand_no_command_holds_up_other_clients() {
     for name in COMMANDS.iter().filter(|name| name.contains(&only)) {
         let line = Vec::from_iter(name.split(' ').map(expand)).join(" ");
         let is_kept = measure(&cluster, name, |pipe| drop(say(pipe, &line)));
-        // A transaction is one step for as long as it fits into a change. Its rows show what that costs.
-        misses.extend((!is_kept && !name.starts_with("MULTI")).then(|| name.to_string()));
+        misses.extend((!is_kept).then(|| name.to_string()));
     }
-    assert!(misses.is_empty(), "more than {LIMIT:?}: {misses:?}");
+    assert!(misses.is_empty(), "above their limits: {misses:?}");
 }

@@ -1,4 +1,4 @@
-//! What clients notice while servers join, leave and are replaced, with figures. Run these measurements by hand, with a
+//! What clients notice while servers join, leave and are replaced, with figures. These tests need a
 //! release build: `docs/performance/figures.md` has the command.
 //!
 //! Clients send 400 requests a second, and everything that was acknowledged is read at the end through every server.
@@ -139,8 +139,8 @@ fn by_hand_a_cluster_grows_and_shrinks_under_load() {
 }
 
 #[test]
-#[ignore = "a measurement of two minutes: docs/performance/figures.md"]
-fn by_hand_a_killed_server_is_replaced_under_load() {
+#[ignore = "long: two minutes under load"]
+fn soak_a_killed_server_is_replaced_under_load() {
     let (mut cluster, bulk, load, mut windows) = quiet(50_000);
     let killed = load.now();
     cluster.kill(1);
@@ -172,8 +172,8 @@ fn percent(cluster: &TestCluster) -> u64 {
 }
 
 #[test]
-#[ignore = "a measurement of five minutes: docs/performance/figures.md"]
-fn by_hand_a_join_survives_the_death_of_any_server() {
+#[ignore = "long: five minutes of joins"]
+fn soak_a_join_survives_the_death_of_any_server() {
     for (at, victim) in [(10, 3), (10, 0), (50, 3), (50, 1), (90, 3), (90, 2)] {
         let mut cluster = TestCluster::ready(3, &FLAGS);
         let bulk = Bulk::write(&cluster, 50_000, 1_000);
@@ -217,8 +217,8 @@ fn by_hand_a_join_survives_the_death_of_any_server() {
 }
 
 #[test]
-#[ignore = "a measurement of a minute: docs/performance/figures.md"]
-fn by_hand_keys_and_requests_follow_the_weights() {
+#[ignore = "long: a minute under load"]
+fn soak_keys_and_requests_follow_the_weights() {
     let cluster = TestCluster::ready(3, &FLAGS);
     let bulk = Bulk::write(&cluster, 100_000, 100);
     let plan = ["plan", "--replicas", "1", "--weight", "s1=1", "--weight", "s2=2", "--weight", "s3=4"];
@@ -243,8 +243,8 @@ fn by_hand_keys_and_requests_follow_the_weights() {
 }
 
 #[test]
-#[ignore = "a run of two minutes: docs/performance/figures.md"]
-fn by_hand_one_of_two_operators_wins_and_a_minority_changes_nothing() {
+#[ignore = "long: two minutes of layout changes"]
+fn soak_one_of_two_operators_wins_and_a_minority_changes_nothing() {
     let mut cluster = TestCluster::ready(3, &FLAGS);
     races(&cluster, 20);
     println!("of 20 pairs of operators one won, and the other was told to plan again");

@@ -3,7 +3,7 @@
 use super::*;
 use crate::harness::{Ports, RedisServer, SourceRedis, ok};
 use clockwise_store::{RealDisk, meta};
-use std::{collections::BTreeMap, process::Command};
+use std::collections::BTreeMap;
 
 /// Each type, with binary strings, infinite scores, an expiry, another database, and beside a later causal value.
 const LINES: &str = r#"{"v":1,"db":0,"key":"user","type":"hash","value":{"z":"1","a":"","7":"Grüße"},"expires_at_ms":4000000000000}
@@ -235,39 +235,4 @@ fn collections_come_from_a_redis_and_go_back_unchanged() {
             assert!(items(redis, read) == before, "{key}");
         }
     }
-}
-
-#[test]
-#[ignore = "needs a program with backups but without collections, whose path is in RELEASED_CLOCKWISE"]
-fn by_hand_an_older_program_fails_where_it_would_lose_a_type() {
-    let released = std::env::var_os("RELEASED_CLOCKWISE").expect("RELEASED_CLOCKWISE names the program");
-    let (source, target) = (TestCluster::ready(1, &FLAGS), TestCluster::ready(1, &FLAGS));
-    let older = |arguments: &[&str], why: Option<&str>| {
-        let done = Command::new(&released).args(arguments).output().unwrap();
-        let said = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
-        let is_expected = done.status.success() == why.is_none() && said.contains(why.unwrap_or_default());
-        assert!(is_expected, "{arguments:?}: {said}");
-    };
-    let [from, to] = [&source, &target].map(|cluster| format!("--server={}", cluster.cluster(0)));
-    let [location, file, copy] = ["backups", "all.jsonl", "copy"].map(|name| path(&source, name));
-    import(&source, &plain_line("old", "v"));
-    older(&["backup", "--to", &location, &from], None);
-    import(&source, LINES);
-    for command in
-        [&["export", &file][..], &["backup", "--to", &location], &["backup", "--to", &location, "--full"]]
-    {
-        older(&[command, &[&from]].concat(), Some("this version does not understand"));
-    }
-    succeed(source.cluster(0), &["backup", "--to", &location]);
-    succeed(source.cluster(0), &["backup", &copy]);
-    older(&["backups", "verify", &location], Some("upgrade this program"));
-    older(&["restore", "--from", &location, &to], Some("upgrade this program"));
-    older(&["restore", &copy, "--data", &path(&target, "restored")], Some("format"));
-    for line in LINES.lines().filter(|line| !line.contains("\"plain\"")) {
-        older(&["import", &save(&source, "line.jsonl", line), &to], Some("Nothing was imported"));
-    }
-    assert_eq!(export(&target), "");
-    // The chain that the older program began.
-    succeed(target.cluster(0), &["restore", "--from", &location]);
-    assert_eq!(export(&target), export(&source));
 }

@@ -204,8 +204,8 @@ fn a_collection_that_no_reply_can_hold_is_backed_up() {
 }
 
 #[test]
-#[ignore = "270 MB of JSON, for a release build"]
-fn by_hand_a_collection_that_no_reply_can_hold_is_exported() {
+#[ignore = "long: exports 270 MB of JSON"]
+fn soak_a_collection_that_no_reply_can_hold_is_exported() {
     move_huge_list(|cluster, pipe| {
         let lines = succeed(cluster.cluster(0), &["export"]);
         say(pipe, "DEL huge");

@@ -87,9 +87,9 @@ fn by_hand_a_million_keys_of_a_redis_arrive_equal_and_fast() {
 }
 
 #[test]
-#[ignore = "moves 600 MiB three times: needs an optimised program"]
-fn by_hand_memory_does_not_grow_with_large_values() {
-    copy_large_values("by_hand_memory_does_not_grow", 600, |server, file| {
+#[ignore = "long: moves 600 MiB three times"]
+fn soak_memory_does_not_grow_with_large_values() {
+    copy_large_values("soak_memory_does_not_grow", 600, |server, file| {
         measure(server, &["export", file]);
         assert!(fs::metadata(file).unwrap().len() > 600 << 20);
         measure(server, &["import", file]);
