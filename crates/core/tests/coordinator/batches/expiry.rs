@@ -21,9 +21,10 @@ fn key(number: usize) -> bytes::Bytes {
 }
 
 fn listed(scene: &mut BatchScene, at: u32) -> usize {
-    let (slot, ticket, mut count) = (Slot::of(&key(0)), Ticket(1 << 20), 0);
+    let (slot, mut count) = (Slot::of(&key(0)), 0);
     let mut next = Some(Point::first(slot));
     while let Some(from) = next.filter(|next| next.slot == slot) {
+        let ticket = Ticket(scene.cluster.mono_ms);
         let (ranges, scope) = (vec![(slot, slot)], Some(database()).into());
         let request =
             ListRequest { from, ranges, scope, wanted: KEYS, level: Level::MAJORITY, timeout_ms: 1_000 };
