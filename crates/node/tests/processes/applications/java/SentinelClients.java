@@ -2,18 +2,23 @@ import io.lettuce.core.ClientOptions;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.RedisURI;
 import io.lettuce.core.SocketOptions;
-import io.lettuce.core.codec.StringCodec;
-import io.lettuce.core.masterreplica.MasterReplica;
+import io.lettuce.core.event.connection.ReconnectAttemptEvent;
 import io.lettuce.core.resource.ClientResources;
 import io.lettuce.core.resource.Delay;
+import io.lettuce.core.resource.NettyCustomizer;
+import io.netty.channel.Channel;
+import io.netty.handler.timeout.ReadTimeoutHandler;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.Collections;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import org.redisson.Redisson;
 import org.redisson.api.RedissonClient;
+import org.redisson.client.codec.StringCodec;
 import org.redisson.config.Config;
 import org.redisson.config.ReadMode;
 import redis.clients.jedis.DefaultJedisClientConfig;
@@ -69,14 +74,20 @@ final class SentinelClients {
     RedisURI uri = RedisURI.create("redis-sentinel://" + String.join(",", sentinels) + "?timeout=2s#" + name);
     uri.setAuthentication(name, password.toCharArray());
     uri.getSentinels().forEach(sentinel -> sentinel.setTimeout(second));
-    RedisClient client = RedisClient.create(ClientResources.builder().reconnectDelay(Delay.constant(second)).build());
+    NettyCustomizer closeIfSilent = new NettyCustomizer() {
+      @Override public void afterChannelInitialized(Channel channel) { channel.pipeline().addFirst(new ReadTimeoutHandler(3)); }
+    };
+    var resources = ClientResources.builder().nettyCustomizer(closeIfSilent).reconnectDelay(Delay.constant(Duration.ofMillis(200))).build();
+    resources.eventBus().subscribe(ReconnectAttemptEvent.class, event -> Collections.rotate(uri.getSentinels(), -1));
+    RedisClient client = RedisClient.create(resources, uri);
     client.setOptions(ClientOptions.builder()
         .socketOptions(SocketOptions.builder().connectTimeout(second).build())
         .replayFilter(command -> true)
         .build());
-    var commands = MasterReplica.connect(client, StringCodec.UTF8, uri).sync();
+    var connection = client.connect();
+    resources.eventExecutorGroup().scheduleAtFixedRate(connection.async()::ping, 1, 1, TimeUnit.SECONDS);
 
-    return value -> commands.rpush("Lettuce", value);
+    return value -> connection.sync().rpush("Lettuce", value);
   }
 
   private Consumer<String> redisson() {
@@ -91,6 +102,6 @@ final class SentinelClients {
         .setRetryAttempts(0);
     RedissonClient client = Redisson.create(config);
 
-    return client.<String>getList("Redisson", org.redisson.client.codec.StringCodec.INSTANCE)::add;
+    return client.<String>getList("Redisson", StringCodec.INSTANCE)::add;
   }
 }
