@@ -22,6 +22,9 @@ use crate::{
 use bytes::Bytes;
 use std::io;
 
+/// A record of this length gets a block of its own. Otherwise each lookup of a short neighbour would read and decompress it.
+const LONE_RECORD_BYTES: usize = 256 * 1024;
+
 /// How to build a table.
 #[derive(Clone, Copy, Debug)]
 pub struct BuilderOptions {
@@ -159,6 +162,9 @@ impl Builder {
         assert!(self.info.entries == 0 || key > &self.last_key[..], "entries come in order");
         if self.info.entries == 0 {
             self.info.first = Bytes::copy_from_slice(key);
+        }
+        if value.is_some_and(|record| record.len() >= LONE_RECORD_BYTES) && !self.block.is_empty() {
+            self.end_block()?;
         }
         if self.block.is_empty() {
             self.fence.clear();
