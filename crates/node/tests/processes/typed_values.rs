@@ -147,3 +147,22 @@ fn collections_wait_until_every_member_has_been_seen_upgraded() {
     cluster.wait_until_ready();
     assert_eq!(cluster.call_when_able(0, &["HSET", "k", "g", "v"]), Reply::Integer(1));
 }
+
+/// Rule R79. Under the rules of release 0.1 a script stays on its server.
+#[test]
+fn a_new_cluster_has_the_newest_format_and_keeps_its_level_when_two_restart_without_the_third() {
+    let mut cluster = TestCluster::planned(3, 1, &[]);
+    (0..3).for_each(|server| cluster.start(server, &[]));
+    cluster.init();
+    for server in 0..3 {
+        cluster.stop(server);
+        assert!(fs::read(cluster.data(server).join("format")).unwrap().ends_with(b"clockwise 6"));
+    }
+    (0..2).for_each(|server| cluster.start(server, &[]));
+    cluster.wait_until_ready();
+    assert_eq!(cluster.call_when_able(0, &["INCR", "k"]), Reply::Integer(1));
+    let Reply::Bulk(digest) = cluster.call(0, &["SCRIPT", "LOAD", "return 1"]) else { panic!("no digest") };
+    eventually("the other server has the script", Duration::from_secs(30), || {
+        cluster.call(1, &["EVALSHA", str::from_utf8(&digest).unwrap(), "0"]) == Reply::Integer(1)
+    });
+}

@@ -107,8 +107,9 @@ impl Server {
         let addresses = std::mem::take(&mut folder.addresses);
         let shared = Arc::new(Shared::new(settings, node, start, process, witness, addresses, control));
         shared.upgrade.start(folder.format);
-        // Until gossip begins, the members have the level that the folder proves.
-        shared.set_membership(Default::default());
+        if folder.record.is_some() {
+            shared.set_membership(crate::shared::MembershipView::before_gossip(shared.upgrade.own_level()));
+        }
         if let Some(path) = &shared.settings.audit_log {
             shared.audit.file.open(path).map_err(StartError::Machine)?;
         }

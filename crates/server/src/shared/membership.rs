@@ -27,6 +27,12 @@ pub(crate) struct MembershipView {
 }
 
 impl MembershipView {
+    /// Only this server's level is known.
+    pub(crate) fn before_gossip(own: ProtocolLevel) -> MembershipView {
+        let heard = HeardLevels { lowest: ClusterProtocol::default().limited_to(own), highest: None };
+        MembershipView { heard, ..MembershipView::default() }
+    }
+
     pub(crate) fn of(gossip: &Gossip, now_ms: u64) -> MembershipView {
         let members = gossip.views(now_ms).map(|view| (view.member, view.state, gossip_view(view))).collect();
         let level = |member| gossip.contents(member).map(|contents| contents.protocol());
