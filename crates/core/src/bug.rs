@@ -288,6 +288,14 @@ pub enum Bug {
     OlderMembersIgnored,
     /// A member that gossip has not heard counts as release 0.1, whatever the folder proves.
     UnheardMemberIsOldest,
+    /// A batch is refused unless its proposer reaches all owners.
+    BatchNeedsAllOwners,
+    /// A size limit overlooks the earlier changes of the same batch.
+    BatchSizeIgnored,
+    /// An owner that settles a batch takes the very next ballot after a preemption.
+    SettleOutbid,
+    /// A snapshot is read from one owner.
+    SnapshotOfOneOwner,
     /// Eviction deletes a key whatever value it has by then.
     EvictionUnchecked,
     /// Eviction deletes its whole share of a cell, although replaced records free a part of that.

@@ -99,7 +99,11 @@ impl BatchProposer<'_> {
         if self.has_clients(&job) && rounds.any(|round| round.settles_above(job.slot, subject.name().dot)) {
             return self.back_off(job, subject, cx);
         }
-        let above = job.preempted.max(subject.name().dot.counter).saturating_add(lead(job.failures));
+        // A preempted job without clients has one try left, and a request that the proposal blocks keeps raising the ballots meanwhile.
+        let is_last_try =
+            job.preempted > 0 && !self.has_clients(&job) && !cx.config.bug.is(Bug::SettleOutbid);
+        let lead = lead(if is_last_try { u8::MAX } else { job.failures });
+        let above = job.preempted.max(subject.name().dot.counter).saturating_add(lead);
         let ballot = self.paxos.next_ballot(above, cx);
         let request = question(job.slot, Purpose::Settle { ballot }, subject.keys(), cx);
         self.begin_round(job, RoundPhase::Settle { subject, ballot, reports: Vec::new() }, request, cx);
