@@ -62,6 +62,9 @@ pub fn profile_against(bug: Bug) -> Profile {
         Bug::DigestNotCompared => Profile::AppsThree,
         Bug::ForwardsOvertake | Bug::DecidedValueDeletedPlainly => Profile::AppsFive,
         Bug::DeleteAnywhere | Bug::AllPromisesForgotten | Bug::RefusalLeavesDoubt => Profile::AppsHealthy,
+        Bug::BatchNeedsAllOwners | Bug::UnheardMemberIsOldest => Profile::BatchesThree,
+        Bug::SnapshotOfOneOwner => Profile::NamespacesThree,
+        Bug::BatchSizeIgnored => Profile::NamespacesHealthy,
         _ if Bug::OF_UPGRADES.contains(&bug) => Profile::Upgrade,
         _ if Bug::OF_EVICTION.contains(&bug) => Profile::Eviction,
         Bug::RenameRolledBack
@@ -120,6 +123,14 @@ pub const OF_COMMANDS: [Bug; 8] = [
 
 /// The bugs in the order of a namespace.
 pub const OF_NAMESPACES: [Bug; 2] = [Bug::NamespaceReadsOverlap, Bug::RepeatRenumbered];
+
+/// Bugs that break no history of the usual clients, each with the checker that finds it.
+pub const OF_PROBES: [(Bug, &str); 4] = [
+    (Bug::BatchNeedsAllOwners, "progress"),
+    (Bug::UnheardMemberIsOldest, "upgrade"),
+    (Bug::SnapshotOfOneOwner, "snapshot"),
+    (Bug::BatchSizeIgnored, "size-limit"),
+];
 
 /// The effort to catch a bug once.
 #[derive(Clone, Debug)]

@@ -15,8 +15,9 @@
 //! | `network`, `frame` | links and the frames on them |
 //! | [`apps`] | clients that use locks, counters, tokens, `WATCH` and pipelines, with their checkers |
 //! | [`batches`] | clients that use transactions on one slot and large collections, with their checkers |
-//! | `upgrade`, `eviction` | a rolling upgrade; servers that evict the keys of a cache. Each has its checker |
+//! | `upgrade`, `eviction` | protocol levels and rolling upgrades; servers that evict the keys of a cache. Each has its checker |
 //! | [`commands`] | clients that send Redis commands through the production runner, with their checkers |
+//! | `probes` | further clients that check progress, snapshots and size limits |
 //! | `event` | virtual time and the queue of events |
 //! | `client`, [`workload`] | the state of a client, and what it does next |
 //! | [`history`], [`checkers`] | what clients saw, and checks of what they were promised |
@@ -43,6 +44,8 @@ pub mod frame;
 pub mod history;
 #[doc(hidden)]
 pub mod network;
+#[doc(hidden)]
+pub mod probes;
 pub mod profile;
 pub mod random;
 pub mod run;

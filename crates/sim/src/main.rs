@@ -4,7 +4,10 @@
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
     Profile, RunOptions, RunReport,
-    catch::{BY_SCENARIO, Catch, OF_COMMANDS, OF_NAMESPACES, catch_often, median, profile_against},
+    catch::{
+        BY_SCENARIO, Catch, OF_COMMANDS, OF_NAMESPACES, OF_PROBES, catch_often, median, profile_against,
+    },
+    probes::ProbeStats,
     run,
 };
 use std::{process::ExitCode, time::Instant};
@@ -18,10 +21,10 @@ usage: cargo run --release -p clockwise-sim --example sim --
   --seed S       the first seed (default 1)
   --profile NAME calm, network, crash, clock, layout, members, data-centres, everything, stand-in, decide, long,
                  deletes, rot, storm, apps-three, apps-five, apps-strict, apps-healthy, apps-restarts,
-                 batches-healthy, batches-three, batches-five, batches-layout, batches-deletes, batches-storm or
-                 batches-members;
+                 batches-healthy, batches-three, batches-five, batches-layout, batches-deletes, batches-storm,
+                 batches-members or batches-upgrade;
                  commands-healthy, commands-three, commands-five, commands-slow or commands-members;
-                 namespaces-healthy, namespaces-three, namespaces-five or namespaces-members;
+                 namespaces-healthy, namespaces-three, namespaces-five, namespaces-members or namespaces-upgrade;
                  `apps`, `batches`, `commands` and `namespaces` run the profiles that begin so in turn (default: each in turn)
   --bug NAME     switch on a known bug; `all` runs the same seeds with each of them
   --operations N more client operations in each seed than the thousand that it has by itself
@@ -116,6 +119,7 @@ fn bugs(name: &str) -> Option<Vec<Bug>> {
         .chain(Bug::OF_BATCHES)
         .chain(OF_COMMANDS)
         .chain(OF_NAMESPACES)
+        .chain(OF_PROBES.map(|(bug, _)| bug))
         .chain(Bug::OF_COMMITS)
         .chain(Bug::OF_DEFAULTS);
     all.into_iter().find(|bug| format!("{bug:?}").eq_ignore_ascii_case(name)).map(|bug| vec![bug])
@@ -173,6 +177,7 @@ struct Totals {
     rounds: [u64; 2],
     downs: u64,
     amnesia: u64,
+    probes: ProbeStats,
     simulated_us: u64,
     violations: usize,
     failed: u64,
@@ -183,7 +188,9 @@ fn run_seeds(arguments: &Arguments, bug: Bug) -> bool {
     let began = Instant::now();
     let mut totals = Totals::default();
     for seed in arguments.first..arguments.first.saturating_add(arguments.seeds) {
-        let profile = arguments.profiles[(seed % arguments.profiles.len() as u64) as usize];
+        // Plans depend on remainders of the seed. So each cycle is shifted, or a profile would always get the same remainders.
+        let count = arguments.profiles.len() as u64;
+        let profile = arguments.profiles[(seed.wrapping_add(seed / count) % count) as usize];
         let report =
             run(RunOptions { profile, seed, bug, operations: arguments.operations, trace: arguments.trace });
         totals.add(&report);
@@ -215,6 +222,11 @@ fn run_seeds(arguments: &Arguments, bug: Bug) -> bool {
         "            {} attached proposals, {} of them declined",
         totals.attached[0], totals.attached[1]
     );
+    let ProbeStats { outages, longest_us, snapshots, at_limit } = totals.probes;
+    println!(
+        "probes      {outages} outages, longest wait {} ms, {snapshots} snapshots, {at_limit} writes at a size limit",
+        longest_us / 1_000
+    );
     println!("simulated   {:.1} s in {seconds:.1} s", totals.simulated_us as f64 / 1e6);
     println!("speed       {:.0} operations a second", operations as f64 / seconds);
     totals.violations == 0
@@ -242,6 +254,7 @@ impl Totals {
         self.collected += report.collected;
         self.rounds[0] += report.rounds[0];
         self.rounds[1] += report.rounds[1];
+        self.probes.add(report.probes);
         self.simulated_us += report.simulated_us;
         self.violations += report.violations.len();
         self.failed += u64::from(!report.violations.is_empty());

@@ -15,7 +15,7 @@ use crate::{
 };
 use clockwise_core::{
     bug::Bug,
-    eviction::Eviction,
+    eviction::{Eviction, Quota},
     gossip::ProtocolLevel,
     hints::HintBudget,
     layout::Placement,
@@ -86,6 +86,8 @@ pub enum Profile {
     BatchesStorm,
     /// Batches while servers join, leave and are replaced.
     BatchesMembers,
+    /// Batches during a rolling upgrade from release 0.4, under faults of servers and links.
+    BatchesUpgrade,
     /// Redis commands within and across slots, and no fault: no request may have an unknown outcome.
     CommandsHealthy,
     /// Redis commands on three servers, under partitions, reset links and crashes.
@@ -104,11 +106,13 @@ pub enum Profile {
     NamespacesFive,
     /// Namespaces while servers join, leave and are replaced, under faults.
     NamespacesMembers,
+    /// Namespaces during a rolling upgrade from release 0.4, under faults of servers and links.
+    NamespacesUpgrade,
 }
 
 /// How many seeds of each profile the tests run, from 1 on. `clock` has many because few of its seeds need
 /// the second round of a plain write.
-pub const TESTED: [(Profile, u64); 38] = [
+pub const TESTED: [(Profile, u64); 40] = [
     (Profile::Calm, 30),
     (Profile::Network, 100),
     (Profile::Crash, 100),
@@ -138,6 +142,7 @@ pub const TESTED: [(Profile, u64); 38] = [
     (Profile::BatchesDeletes, 10),
     (Profile::BatchesStorm, 40),
     (Profile::BatchesMembers, 20),
+    (Profile::BatchesUpgrade, 12),
     (Profile::CommandsHealthy, 40),
     (Profile::CommandsThree, 80),
     (Profile::CommandsFive, 80),
@@ -147,6 +152,7 @@ pub const TESTED: [(Profile, u64); 38] = [
     (Profile::NamespacesThree, 32),
     (Profile::NamespacesFive, 24),
     (Profile::NamespacesMembers, 8),
+    (Profile::NamespacesUpgrade, 12),
 ];
 
 impl Profile {
@@ -217,6 +223,7 @@ impl Profile {
             Profile::BatchesDeletes => "batches-deletes",
             Profile::BatchesStorm => "batches-storm",
             Profile::BatchesMembers => "batches-members",
+            Profile::BatchesUpgrade => "batches-upgrade",
             Profile::CommandsHealthy => "commands-healthy",
             Profile::CommandsThree => "commands-three",
             Profile::CommandsFive => "commands-five",
@@ -226,6 +233,7 @@ impl Profile {
             Profile::NamespacesThree => "namespaces-three",
             Profile::NamespacesFive => "namespaces-five",
             Profile::NamespacesMembers => "namespaces-members",
+            Profile::NamespacesUpgrade => "namespaces-upgrade",
         }
     }
 
@@ -308,6 +316,8 @@ pub struct RunPlan {
     pub upgrade_from: Option<ProtocolLevel>,
     /// Which keys servers evict. If any, the users of a cache take the place of the clients.
     pub eviction: Eviction,
+    /// The size limit of a further namespace, which is written and backed up during the faults.
+    pub quota: Option<Quota>,
     /// The routing maps of the servers.
     pub maps: Maps,
     /// What applications do, if they take the place of the clients.
@@ -416,6 +426,7 @@ impl RunPlan {
             rmw: Rmw::Linearizable,
             upgrade_from: upgrade_from(profile, seed),
             eviction: Eviction::None,
+            quota: None,
             maps: Maps::None,
             apps: None,
             batches: None,
@@ -476,6 +487,7 @@ fn upgrade_from(profile: Profile, seed: u64) -> Option<ProtocolLevel> {
     match profile {
         Profile::Upgrade if seed.is_multiple_of(2) => Some(ProtocolLevel::V1),
         Profile::Upgrade | Profile::AppsUpgrade => Some(ProtocolLevel::V2),
+        Profile::BatchesUpgrade | Profile::NamespacesUpgrade => Some(ProtocolLevel::V10),
         _ => None,
     }
 }

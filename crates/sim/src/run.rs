@@ -2,9 +2,9 @@
 
 use crate::{
     checkers::{self, Violation},
+    probes::{ProbeStats, Probes},
     profile::{OPERATIONS, Profile, RunPlan},
     server::SimServer,
-    upgrade::RollingUpgrade,
     world::World,
 };
 use clockwise_core::{bug::Bug, gossip::Verdict};
@@ -78,6 +78,8 @@ pub struct RunReport {
     pub downs: u64,
     /// How often a server found that it had forgotten writes of its own.
     pub amnesia: u64,
+    /// What the checks of progress, snapshots and size limits have seen.
+    pub probes: ProbeStats,
     /// Virtual time, in microseconds.
     pub simulated_us: u64,
     /// The hash of the trace. It is the same for two runs if and only if they behaved identically.
@@ -112,14 +114,21 @@ const STUCK_US: u64 = 600_000_000;
 /// A run with more operations than its profile has this many times as many clients.
 const CROWD: usize = 2;
 
-fn play(world: &mut World) {
+fn play(world: &mut World, probes: &mut Probes) {
     world.populate();
     let stuck_us = STUCK_US * world.plan.operations.div_ceil(OPERATIONS);
+    probes.during_faults(world, stuck_us);
     while !world.healing && world.queue.now_us() < stuck_us && world.step() {}
     if !world.healing && world.broken.is_none() {
         world.broken = Some("the clients never get through".to_owned());
     }
-    if world.apps.is_some() { world.end_applications() } else { world.read_all() }
+    probes.after_faults(world);
+    if world.apps.is_some() {
+        world.end_applications()
+    } else {
+        world.read_all()
+    }
+    probes.at_the_end(world);
 }
 
 /// The promises that a run has broken.
@@ -132,7 +141,7 @@ fn judge(world: &mut World) -> Vec<Violation> {
         world.stats.evicted = applications.evicted();
         violations.extend(applications.judge(&mut |line| world.note(line)));
     }
-    violations.extend(world.upgrade.take().and_then(RollingUpgrade::judge));
+    violations.extend(world.releases.judge());
     if let Some(what) = world.broken.take() {
         violations.insert(0, Violation { checker: "run", key: String::new(), what });
     }
@@ -155,15 +164,17 @@ pub fn run(options: RunOptions) -> RunReport {
 /// Runs the plan of a seed, which a test may have changed.
 pub fn run_plan(plan: RunPlan, trace: bool) -> RunReport {
     let RunPlan { profile, seed, bug, .. } = plan;
+    let mut probes = Probes::new(&plan);
     let mut world = World::new(plan, trace);
     // An assertion that fails in core or store counts as a violation.
-    let ran = catch_unwind(AssertUnwindSafe(|| play(&mut world)));
+    let ran = catch_unwind(AssertUnwindSafe(|| play(&mut world, &mut probes)));
     if let Err(panic) = ran {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or(panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
         world.broken = Some(format!("panic: {}", text.unwrap_or_default()));
     }
-    let violations = judge(&mut world);
+    let mut violations = judge(&mut world);
+    violations.append(&mut probes.violations);
     RunReport {
         profile,
         seed,
@@ -190,6 +201,7 @@ pub fn run_plan(plan: RunPlan, trace: bool) -> RunReport {
         downs: world.verdicts.iter().filter(|logged| logged.verdict == Verdict::Down).count() as u64,
         evicted: world.stats.evicted,
         amnesia: world.stats.amnesia,
+        probes: probes.stats,
         simulated_us: world.queue.now_us(),
         hash: world.trace.hash(),
         violations,

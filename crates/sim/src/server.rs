@@ -19,7 +19,8 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     change::Apply,
-    gossip::{Gossip, Verdict},
+    eviction::Quota,
+    gossip::{ClusterProtocol, Gossip, Verdict},
     hints::HintBudget,
     hlc::{Hlc, Now},
     identity::Identity,
@@ -28,9 +29,10 @@ use clockwise_core::{
     layout_log::{LayoutLog, LayoutRecord},
     message::{LayoutMessage, Message},
     outbox::Outbox,
-    request::{Request, Ticket},
+    request::{ListRequest, Request, Ticket},
     shard::{Capacity, Durability, LinkState, Rmw, Shard, ShardConfig, ShardStats},
     slot::Slot,
+    snapshot::SnapshotQuery,
     storage::{Loaded, PageLimit, Storage},
     timekeeper::{Judgement, Standing, Timekeeper},
 };
@@ -49,6 +51,10 @@ const CHECK_EVERY: u64 = 31;
 pub enum ShardInput {
     /// A client's request.
     Request(Ticket, Request),
+    /// A client asks for a page of keys.
+    List(Ticket, ListRequest),
+    /// A backup asks about a snapshot.
+    Snapshot(Ticket, SnapshotQuery),
     /// A peer's message.
     Message(MemberNumber, Message),
     /// The answer to a lookup that went to the disk.
@@ -134,6 +140,10 @@ pub struct SimServer {
     pub state: ProcessState,
     /// The number of its process, from 1 on; events for earlier processes are ignored.
     pub process_number: u64,
+    /// The level at which its shards work.
+    pub protocol: ClusterProtocol,
+    /// The size limits of namespaces, for its next process.
+    pub quotas: Vec<Quota>,
     pub clock: Clock,
     pub disk: Disk,
     pub process: Option<Process>,
@@ -213,6 +223,8 @@ impl SimServer {
             left_hints: 0,
             state: ProcessState::Down,
             process_number: 0,
+            protocol: ClusterProtocol::default(),
+            quotas: Vec::new(),
             clock,
             disk,
             process: None,
@@ -286,6 +298,7 @@ impl SimServer {
                 };
                 let mut shard = Shard::new(config, Arc::clone(&record));
                 shard.set_routing_map(self.map.clone());
+                shard.set_quotas(self.quotas.clone());
                 shard.on_clocks(Judgement { standing: Standing::Unknown, ..Judgement::default() });
                 let mut unit = Unit { shard, store, out: Outbox::default() };
                 if let Some(next) = &next {
@@ -398,6 +411,8 @@ impl SimServer {
         let Some(Unit { shard, store, out }) = process.units.get_mut(shard) else { return };
         match input {
             ShardInput::Request(ticket, request) => requests::begin(shard, ticket, request, now, store, out),
+            ShardInput::List(ticket, list) => shard.on_list(ticket, list, now, store, out),
+            ShardInput::Snapshot(ticket, query) => shard.on_snapshot(ticket, query, now, store, out),
             ShardInput::Message(from, message) => match crate::frame::batched(&message) {
                 Some(message) => shard.on_batch(from, &[message], now, store, out),
                 None => shard.on_message(from, message, now, store, out),

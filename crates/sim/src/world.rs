@@ -10,6 +10,7 @@ mod joining;
 mod layout_log;
 mod links;
 pub mod namespaces;
+mod overload;
 mod reach;
 mod renames;
 mod retry;
@@ -28,15 +29,16 @@ use crate::{
     random::{span, stream},
     server::{MemberState, ProcessState, ShardInput, SimServer, Stop},
     trace::Trace,
-    upgrade::RollingUpgrade,
+    upgrade::Releases,
     world::setup::{first_layout, new_server},
 };
 use clockwise_core::{
-    gossip::Verdict, ids::MemberNumber, layout_log::LayoutRecord, shard::LinkState, slot::Slot,
+    gossip::Verdict, ids::MemberNumber, layout_log::LayoutRecord, request::Outcome, shard::LinkState,
+    slot::Slot,
 };
 use clockwise_wire::peer::cluster_tag;
 use fastrand::Rng;
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
 /// The interval between the ticks of a shard.
 const TICK_US: u64 = 10_000;
@@ -49,6 +51,9 @@ const POWER_LOSS_NOTICE_US: u64 = 1_500_000;
 
 /// The most by which a server's last large frame arrives later than a small one.
 const FLUSH_US: u64 = 10_000;
+
+/// The tickets from here on belong to probes.
+pub const FIRST_PROBE_TICKET: u64 = 1 << 48;
 
 /// Counters of a run.
 #[derive(Clone, Copy, Debug, Default)]
@@ -90,8 +95,7 @@ pub struct World {
     pub clients: Vec<Client>,
     /// In profiles with applications, these take the place of `clients`.
     pub apps: Option<Box<dyn Users>>,
-    /// Without an upgrade, all servers know that all are at the current level.
-    pub upgrade: Option<RollingUpgrade>,
+    pub releases: Releases,
     pub history: History,
     /// The newest layout record that a server has begun to work under.
     pub record: Arc<LayoutRecord>,
@@ -113,6 +117,11 @@ pub struct World {
     pub unfinished_renames: Vec<(usize, bytes::Bytes)>,
     /// The verdicts of gossip.
     pub verdicts: Vec<LoggedVerdict>,
+    /// The outcomes of the requests of [probes](crate::probes), by ticket.
+    pub probed: Vec<(u64, Outcome)>,
+    /// The keys of the last read-modify-writes of applications. A fault may have left proposals for them.
+    pub busy_keys: VecDeque<bytes::Bytes>,
+    pub overload: overload::OverloadCheck,
     reach: reach::ReachCheck,
     /// Why the run cannot go on.
     pub broken: Option<String>,
@@ -134,9 +143,7 @@ impl World {
             network: Network::new(count, plan.style, stream(plan.seed, "network", 0)),
             clients: Vec::new(),
             apps: setup::users(&plan),
-            upgrade: plan
-                .upgrade_from
-                .map(|from| RollingUpgrade::new(from, count, stream(plan.seed, "upgrade", 0), plan.bug)),
+            releases: Releases::new(&plan),
             history: History::default(),
             record,
             trace: Trace::new(text),
@@ -151,6 +158,9 @@ impl World {
             wakes: Vec::new(),
             unfinished_renames: Vec::new(),
             verdicts: Vec::new(),
+            probed: Vec::new(),
+            busy_keys: VecDeque::new(),
+            overload: overload::OverloadCheck::new(&plan),
             reach: Default::default(),
             broken: None,
             servers,
@@ -267,9 +277,9 @@ impl World {
             return;
         }
         self.fault();
-        if let Some(upgrade) = &mut self.upgrade
+        if self.plan.upgrade_from.is_some()
             && self.fault_rng.bool()
-            && let Some(server) = upgrade.next_restart(self.queue.now_us())
+            && let Some(server) = self.releases.next_restart(self.queue.now_us())
         {
             self.begin_stop(server);
         }
@@ -304,9 +314,7 @@ impl World {
     pub fn process_begins(&mut self, server: usize) {
         let process_number = self.servers[server].process_number;
         self.note(|| format!("s{} starts its process {process_number}", server + 1));
-        if let Some(upgrade) = &mut self.upgrade {
-            upgrade.on_start(server, &mut self.servers[server]);
-        }
+        self.releases.on_start(server, &mut self.servers[server]);
         self.queue.after(TICK_US, Event::Tick { server, process_number });
         self.settle(server);
     }
@@ -349,9 +357,8 @@ impl World {
             apps.on_tick(server, &mut self.servers[server], &mut self.queue);
         }
         self.drive_all(server, || ShardInput::Tick);
-        if let Some(upgrade) = &mut self.upgrade {
-            upgrade.on_tick(server, &mut self.servers[server], at_us);
-        }
+        self.releases.on_tick(server, &mut self.servers[server], at_us);
+        self.overload.look_at(&self.servers[server], at_us);
         self.tick_layout_log(server);
         if self.plan.turn_us > 0 && !self.healing && self.servers[server].is_in_round() {
             self.strike(server);

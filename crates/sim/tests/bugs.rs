@@ -4,7 +4,7 @@
 use clockwise_core::bug::Bug;
 use clockwise_sim::{
     Profile, RunOptions,
-    catch::{BY_SCENARIO, OF_COMMANDS, OF_NAMESPACES, catch, median, profile_against},
+    catch::{BY_SCENARIO, OF_COMMANDS, OF_NAMESPACES, OF_PROBES, catch, median, profile_against},
     run,
 };
 use std::{io::Write, sync::Mutex};
@@ -230,18 +230,25 @@ fn refusal_leaves_doubt() {
     catch_by_seed(Bug::RefusalLeavesDoubt);
 }
 
+fn catch_by_checker(bug: Bug, checker: &str) {
+    let profile = profile_against(bug);
+    let finds = |seed| {
+        let report = run(RunOptions { profile, seed, bug, operations: 0, trace: false });
+        report.violations.iter().any(|violation| violation.checker == checker)
+    };
+    assert!((1..=profile.tested()).any(finds), "{bug:?}: no seed of {} finds it", profile.name());
+}
+
 #[test]
 fn the_checkers_of_upgrades_and_eviction_find_bugs() {
-    for (bugs, checker) in [(Bug::OF_UPGRADES, "upgrade"), (Bug::OF_EVICTION, "eviction")] {
-        for bug in bugs {
-            let profile = profile_against(bug);
-            let finds = |seed| {
-                let report = run(RunOptions { profile, seed, bug, operations: 0, trace: false });
-                report.violations.iter().any(|violation| violation.checker == checker)
-            };
-            assert!((1..=profile.tested()).any(finds), "{bug:?}: no seed of {} finds it", profile.name());
-        }
-    }
+    Bug::OF_UPGRADES.into_iter().for_each(|bug| catch_by_checker(bug, "upgrade"));
+    Bug::OF_EVICTION.into_iter().for_each(|bug| catch_by_checker(bug, "eviction"));
+}
+
+#[test]
+#[ignore = "long: runs seeds until one finds each bug"]
+fn the_checkers_of_progress_levels_snapshots_and_size_limits_find_bugs() {
+    OF_PROBES.into_iter().for_each(|(bug, checker)| catch_by_checker(bug, checker));
 }
 
 /// Scenes in `core` catch every bug of batches. These bugs need no rare order of events, so they also test the checkers.

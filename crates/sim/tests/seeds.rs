@@ -65,6 +65,7 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
     let sum = |count: fn(&RunReport) -> u64| reports.iter().map(count).sum::<u64>();
     let (operations, faults) = (sum(|it| it.operations), sum(|it| it.faults));
     println!("{}: {} seeds, {operations} operations, {faults} faults", profile.name(), reports.len());
+    assert!(sum(|it| it.probes.outages) > 0 || reports.len() == 1, "progress is checked");
     let scarce = matches!(profile, Profile::StandIn | Profile::Storm);
     assert!(sum(|it| it.hints_refused) > 0 || !scarce, "the room for hints is used up in some seeds");
     let epochs = sum(|it| it.epochs);
@@ -89,6 +90,8 @@ fn pass_some(profile: Profile, seeds: RangeInclusive<u64>) {
     }
     if profile.has_namespaces() {
         assert!(3 * sum(|it| it.outcomes[0]) > operations, "many operations are done");
+        assert!(sum(|it| it.probes.snapshots) > 2 * reports.len() as u64, "snapshots are read during faults");
+        assert!(sum(|it| it.probes.at_limit) > 0, "size limits are reached");
         assert!(epochs > 0 || profile != Profile::NamespacesMembers, "the layout changes");
     }
     if profile.has_batches() {
@@ -340,6 +343,12 @@ fn batches_storm() {
 #[ignore = "long: all seeds of the profile"]
 fn batches_members() {
     pass(Profile::BatchesMembers);
+}
+
+#[test]
+#[ignore = "long: all seeds of the profile"]
+fn batches_upgrade() {
+    pass(Profile::BatchesUpgrade);
 }
 
 /// The longest profile, in parts that several cores share.

@@ -222,6 +222,9 @@ impl SnapshotRound {
             };
             let mut owners: Vec<_> = cx.layout.owners(slot).iter().copied().filter(counts).collect();
             owners.sort_by_key(|owner| (is_slow(*owner), *owner != cx.config.me, !cx.is_near(*owner)));
+            if cx.config.bug.is(crate::bug::Bug::SnapshotOfOneOwner) {
+                return (1, owners.pop().into_iter().collect());
+            }
             (cx.layout.owners(slot).len() / 2 + 1, owners)
         };
         let mut members = cx.layout.spec().members.iter().map(|member| member.number);

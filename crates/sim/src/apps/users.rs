@@ -8,7 +8,7 @@ use crate::{
     server::SimServer,
 };
 use bytes::Bytes;
-use clockwise_core::{request::Request, slot::Slot};
+use clockwise_core::{gossip::ProtocolLevel, request::Request, slot::Slot};
 use std::collections::BTreeSet;
 
 /// The ticket of the first request. Lower tickets belong to the operations of other clients.
@@ -38,6 +38,8 @@ pub struct ServerView {
     pub process_number: Option<u64>,
     /// Its wall clock.
     pub wall_ms: u64,
+    /// No member is known to be below this level.
+    pub level: ProtocolLevel,
 }
 
 /// All clients of a run.

@@ -1,12 +1,13 @@
 //! The server's side of a Redis connection, without a socket. Order, transactions and retries are those of the crate `commands`.
 
+use super::listing;
 use bytes::Bytes;
 use clockwise_commands::{
     Answer, Call, Change, ChangeResult, Command, ConnectionCommand, Dispatch, Ending, Environment, ExecStep,
     Execution, Failure, LaneId, Lanes, PipelineOrder, RunState, RunThread, Runner, Source, Watched,
     WriteNumber,
 };
-use clockwise_core::request::{AttemptKind, Op, Outcome, Request};
+use clockwise_core::request::{AttemptKind, ListRequest, Op, Outcome, Request};
 use clockwise_core::slot::Slot;
 use clockwise_wire::resp::{Args, Reply};
 use fastrand::Rng;
@@ -55,6 +56,9 @@ pub struct SimConnection {
     /// The next command is taken before a round starts.
     is_gathering: bool,
     requests: Vec<(RequestId, Request)>,
+    lists: Vec<(RequestId, ListRequest)>,
+    /// The slots that listings and flushes cover, as on a cluster port.
+    pub slots: (Slot, Slot),
     replies: Vec<Option<Reply>>,
     /// The replies that are the elements of an array: the first one, and their number.
     arrays: Vec<(usize, usize)>,
@@ -77,6 +81,8 @@ impl SimConnection {
             has_barrier: false,
             is_gathering: false,
             requests: Vec::new(),
+            lists: Vec::new(),
+            slots: (Slot::FIRST, Slot::LAST),
             replies: Vec::new(),
             arrays: Vec::new(),
         }
@@ -115,6 +121,11 @@ impl SimConnection {
     pub fn advance(&mut self, wall_ms: u64) -> Vec<(RequestId, Request)> {
         while self.advance_runners(wall_ms) || self.start_round() || self.start_next() {}
         take(&mut self.requests)
+    }
+
+    /// The listings that [advances](SimConnection::advance) have asked for.
+    pub fn take_lists(&mut self) -> Vec<(RequestId, ListRequest)> {
+        take(&mut self.lists)
     }
 
     /// Takes the outcome of a request.
@@ -209,7 +220,8 @@ impl SimConnection {
                         Some((number, Dispatch::Request(request) | Dispatch::Unseen(request))) => {
                             self.requests.push(((*job, number), request))
                         }
-                        other => unreachable!("no client lists or counts keys: {other:?}"),
+                        Some((number, Dispatch::List(list))) => self.lists.push(((*job, number), list)),
+                        other => unreachable!("no client counts the sharded keyspace: {other:?}"),
                     },
                 }
             }
@@ -310,6 +322,10 @@ impl SimConnection {
         match command {
             // There are no subscribers.
             Command::PubSub(_) => self.answer(place, Reply::Integer(0)),
+            Command::Keyspace(command) => {
+                let runner = listing::runner(command, self.slots, self.environment());
+                self.run(runner, JobOwner::Command(place));
+            }
             Command::Modify { key, change } => {
                 let job = self.add_job(JobState::Change(key.clone()), JobOwner::Command(place));
                 let op = Op::Rmw { change: change.encode() };
@@ -353,6 +369,9 @@ impl SimConnection {
             (JobOwner::Command(place), Ok(Answer::Watched(watched, failure))) => {
                 watched.iter().for_each(|(key, watch)| self.watched.add(key, *watch));
                 self.answer(place, failure.map_or(ok(), |failure| reply_of(Err(failure))));
+            }
+            (JobOwner::Command(place), Ok(Answer::Tally(tally))) => {
+                self.answer(place, Reply::Integer(tally.keys[self.env.database] as i64));
             }
             (JobOwner::Command(place), ending) => self.answer(place, reply_of(ending)),
         }

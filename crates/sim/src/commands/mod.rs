@@ -4,15 +4,16 @@
 //! |---|---|
 //! | [`trials`] | what clients send, and the checks of what they were promised |
 //! | [`history`] | commands with their replies |
-//! | `connection`, `proposer` | how a server executes the commands |
+//! | `connection`, `listing`, `proposer` | how a server executes the commands |
 
 mod connection;
 pub mod history;
+mod listing;
 mod proposer;
 pub mod trials;
 
-pub use connection::SimConnection;
-pub use proposer::apply;
+pub use connection::{RequestId, SimConnection};
+pub use proposer::{PROBED_DATABASE, apply, unless_probed};
 
 use crate::{
     apps::{Ending, FIRST_TICKET, ServerView, Users, history::Health},
@@ -31,7 +32,6 @@ use clockwise_core::{
     slot::Slot,
 };
 use clockwise_wire::resp::Reply;
-use connection::RequestId;
 use fastrand::Rng;
 use history::{CLOSED, SentCommand, TrialHistory};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -119,7 +119,7 @@ impl CommandClients {
         };
         if plan.profile.has_namespaces() {
             let slot = clients.rng.u16(..SLOTS / 2);
-            let other = clients.rng.u16(slot + 1..SLOTS);
+            let other = clients.rng.u16(slot + 1..SLOTS - 1);
             clients.keyspaces.extend([Namespace::new(1, slot), Namespace::new(2, other)]);
             clients.trials.clear();
             clients.begin_trials_in_all_keyspaces();
@@ -150,7 +150,11 @@ impl CommandClients {
     }
 
     fn connect(&mut self, server: usize, errand: Errand, queue: &mut Queue) {
-        let mut env = Environment { bug: self.plan.bug, ..Environment::with_defaults(self.rng.u64(..)) };
+        let mut env = Environment {
+            bug: self.plan.bug,
+            level: self.servers[server].level,
+            ..Environment::with_defaults(self.rng.u64(..))
+        };
         if let Errand::Visit { trial, .. } | Errand::LastRead { trial, .. } = errand {
             env = env.within(Database::ZERO.within(self.keyspaces[trial % self.keyspaces.len()]));
         }

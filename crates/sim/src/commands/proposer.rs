@@ -2,13 +2,27 @@
 
 use bytes::Bytes;
 use clockwise_commands::{Change, ChangeResult, Exceeded, without_envelope};
-use clockwise_core::change::{Changed, Conditions, Effect, Target};
+use clockwise_core::{
+    change::{Apply, Changed, Conditions, Effect, Target},
+    key::StoredKey,
+};
 use clockwise_wire::decimal::parse_i64;
 
 /// The most commands in one change, without the comparisons of `WATCH`.
 pub const COMMANDS: usize = 6;
 /// The most items or keys of one command.
 pub const ITEMS: usize = 4;
+
+/// The database of [probes](crate::probes), which no other client uses.
+pub const PROBED_DATABASE: u8 = 9;
+
+/// Applies a change with `other`. In every profile, the changes of probes are Redis commands with the real limits.
+pub fn unless_probed(other: Apply, change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed {
+    match StoredKey::parse(target.key).database() {
+        Some(database) if database.number() == PROBED_DATABASE => with_lua(change, target, conditions),
+        _ => other(change, target, conditions),
+    }
+}
 
 /// Applies an encoded change.
 pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed {
@@ -19,6 +33,10 @@ pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Chan
             ChangeResult::too_large(contents, Exceeded::Items(ITEMS).text()).encode(),
         );
     }
+    with_lua(change, target, conditions)
+}
+
+fn with_lua(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed {
     // The budget is real CPU time, but no script of a run comes near it.
     clockwise_script::begin();
     clockwise_commands::apply(change, target, conditions, clockwise_script::run)

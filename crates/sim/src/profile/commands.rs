@@ -5,7 +5,15 @@ use crate::{
     network::Style,
     random::{chance, stream},
 };
-use clockwise_core::{hints::HintBudget, limits::OPERATIONS, shard::Capacity};
+use clockwise_commands::{Change, ChangeResult};
+use clockwise_core::{
+    eviction::{Eviction, Quota},
+    hints::HintBudget,
+    key::Namespace,
+    limits::{OPERATIONS, SLOTS},
+    shard::Capacity,
+};
+use fastrand::Rng;
 
 /// Turns a plan for applications into one for commands.
 pub fn plan(base: RunPlan) -> RunPlan {
@@ -40,6 +48,18 @@ pub fn plan(base: RunPlan) -> RunPlan {
         anti_entropy: chance(&mut rng, 100),
         capacity: Capacity { operations, ..Capacity::default() },
         hints: HintBudget::default(),
+        quota: base.profile.has_namespaces().then(|| quota(&mut rng)),
         ..base
+    }
+}
+
+/// Room for about a dozen keys, in the last slot, which no other namespace has.
+fn quota(rng: &mut Rng) -> Quota {
+    Quota {
+        namespace: Namespace::new(3, SLOTS - 1).expect("it is a slot"),
+        max_bytes: rng.u64(1_000..2_500),
+        eviction: [Eviction::None, Eviction::Volatile, Eviction::All][rng.usize(..3)],
+        refusal: ChangeResult::error("OOM".to_owned()).encode(),
+        is_exempt: Change::is_exempt_from_oom,
     }
 }

@@ -29,9 +29,11 @@ impl SimServer {
     pub(crate) fn speak(&mut self, own: ProtocolLevel, members: ClusterProtocol) {
         let Some(process) = &mut self.process else { return };
         process.gossip.set_protocol(own);
+        self.protocol = members.limited_to(own);
         for unit in &mut process.units {
-            unit.shard.set_protocol(members.limited_to(own));
-            unit.shard.set_routing_map(self.map.clone().filter(|_| members.at_most >= ProtocolLevel::V5));
+            unit.shard.set_protocol(self.protocol);
+            unit.shard
+                .set_routing_map(self.map.clone().filter(|_| self.protocol.at_most >= ProtocolLevel::V5));
         }
     }
 }

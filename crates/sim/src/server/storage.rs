@@ -5,20 +5,22 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     counts::HiddenCounts,
+    gossip::ProtocolLevel,
     identity::Identity,
     ids::{Epoch, Lsn, MemberNumber},
     layout_log::{LayoutRecord, Vote},
     rebuild::vacant,
     slot::Slot,
     storage::{
-        HashSelection, JobId, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, Probe, Refusal, SpaceUse,
-        Storage,
+        HashSelection, JobId, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell, PinnedWork,
+        Pinning, Probe, Refusal, SpaceUse, Storage,
     },
     tree::{RangeSums, Sum},
+    upgrade::FormatVersion,
 };
-use clockwise_store::{Engine, Job};
+use clockwise_store::{Engine, Job, pinned};
 use fastrand::Rng;
-use std::borrow::Cow;
+use std::{borrow::Cow, cell::Cell};
 
 const IDENTITY: &str = "identity";
 const VOTE: &str = "vote";
@@ -29,6 +31,10 @@ const FIRST_COLD_JOB: u64 = 1 << 60;
 pub struct Disk {
     /// The files. Scenarios damage them.
     pub files: Files,
+    /// The format of the folder.
+    pub format: FormatVersion,
+    /// For the checker: the level of the newest release by whose rules a process has worked on this folder.
+    pub worked_at: ProtocolLevel,
     cold: bool,
     rng: Rng,
 }
@@ -44,6 +50,10 @@ pub struct ShardStore {
     /// Answers to lookups that must seem to come from the disk.
     waiting: Vec<Loaded>,
     jobs: u64,
+    /// While a snapshot pauses the log: how far it is synced.
+    paused: Option<Lsn>,
+    /// The memtables were too full for a write, since this was last reset.
+    pub had_backlog: Cell<bool>,
 }
 
 /// Work for the disk.
@@ -57,7 +67,13 @@ pub enum DiskWork {
 impl Disk {
     /// An empty disk. `cold`: every lookup waits for the disk, even if the record is in memory.
     pub fn new(cold: bool, mut rng: Rng) -> Disk {
-        Disk { files: Files::new(rng.u64(..)), cold, rng }
+        Disk {
+            files: Files::new(rng.u64(..)),
+            format: FormatVersion::OF_NEW,
+            worked_at: ProtocolLevel::V1,
+            cold,
+            rng,
+        }
     }
 
     /// Fills an empty folder as `clockwise rejoin` does for a lost one.
@@ -70,6 +86,7 @@ impl Disk {
             self.synced(stores.iter_mut())?;
         }
         self.close(stores, Stop::Clean)?;
+        self.format = self.format.holding(record);
         self.save_layout_record(record)
     }
 
@@ -83,6 +100,8 @@ impl Disk {
             written: Vec::new(),
             waiting: Vec::new(),
             jobs: 0,
+            paused: None,
+            had_backlog: Cell::new(false),
         };
         Ok(engines.into_iter().map(store).collect())
     }
@@ -108,7 +127,10 @@ impl Disk {
     pub fn synced<'a>(&mut self, stores: impl Iterator<Item = &'a mut ShardStore>) -> Result<(), String> {
         self.files.sync()?;
         for (shard, store) in stores.enumerate() {
-            store.engine.on_durable(self.files.synced(shard));
+            match &mut store.paused {
+                Some(synced) => *synced = self.files.synced(shard),
+                None => store.engine.on_durable(self.files.synced(shard)),
+            }
         }
         Ok(())
     }
@@ -197,6 +219,28 @@ impl ShardStore {
         self.engine.take_jobs(&mut jobs);
         let waiting = std::mem::take(&mut self.waiting).into_iter().map(DiskWork::Loaded);
         waiting.chain(jobs.into_iter().map(DiskWork::Job)).collect()
+    }
+}
+
+impl Pinning for ShardStore {
+    fn pin(&mut self, cell: Slot) -> Box<dyn PinnedCell> {
+        pinned::pin_cell(cell, &mut self.engine)
+    }
+
+    fn pause_log(&mut self, is_paused: bool) {
+        if is_paused {
+            self.paused.get_or_insert(self.engine.durable());
+        } else if let Some(synced) = self.paused.take() {
+            self.engine.on_durable(synced);
+        }
+    }
+
+    fn run(&mut self, slot: Slot, work: PinnedWork) -> JobId {
+        pinned::run_on_pin(slot, work, &mut self.engine)
+    }
+
+    fn needs_space_of(&self, pinned: &dyn PinnedCell) -> bool {
+        pinned::pin_wastes_space(pinned, &self.engine)
     }
 }
 
@@ -289,7 +333,13 @@ impl Storage for ShardStore {
     }
 
     fn admits_for(&self, usage: SpaceUse) -> Result<(), Refusal> {
-        self.engine.admits_for(usage)
+        self.engine
+            .admits_for(usage)
+            .inspect_err(|why| self.had_backlog.update(|had| had || *why == Refusal::Backlog))
+    }
+
+    fn pinning(&mut self) -> Option<&mut dyn Pinning> {
+        Some(self)
     }
 
     fn durable(&self) -> Lsn {

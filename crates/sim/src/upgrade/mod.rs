@@ -1,18 +1,20 @@
-//! A rolling upgrade from a released protocol level, and its checker.
+//! The protocol levels of all servers, perhaps during a rolling upgrade, and their checker.
 //!
-//! An old program is played by today's code, which announces the old level and uses nothing above it. A new program runs the
-//! product's [`Upgrade`]. Three things must hold: an old program gets only messages that it can decode, no folder is raised while a
-//! member has the old program, and all servers reach the current level.
+//! A new program derives its level with the product's [`Upgrade`]. An old program is played by today's code, which announces the old level
+//! and uses nothing above it. Four things must hold: an old program gets only messages that it can decode, no folder is raised while a
+//! member has the old program, all servers reach the current level, and none falls back from the level of a release.
 
 mod released;
 
 use crate::{
     checkers::Violation,
+    profile::RunPlan,
+    random::stream,
     server::{ProcessState, SimServer},
 };
 use clockwise_core::{
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
+    gossip::ProtocolLevel,
     message::Body,
     upgrade::{FormatVersion, HeardLevels, Upgrade},
 };
@@ -27,19 +29,20 @@ const FINISH_US: u64 = 60_000_000;
 struct Installation {
     /// Whether the next process runs the new program.
     is_installed: bool,
-    /// `None` until the new program has started. The format in it is durable.
+    /// `None` until the new program has started.
     upgrade: Option<Upgrade>,
     /// The format that is being written. It is durable at the next tick, unless the process ends.
     raising: Option<FormatVersion>,
-    /// What the shards know of the members.
-    protocol: ClusterProtocol,
+    /// Gossip has told enough, so the server looks at it less often.
+    is_sure: bool,
     follows_at_us: u64,
     /// A process has seen all members at the current level.
     is_done: bool,
 }
 
-/// The upgrade of all servers of a run.
-pub struct RollingUpgrade {
+/// The programs of all servers of a run.
+pub struct Releases {
+    /// The level of the program with which the servers begin.
     from: ProtocolLevel,
     servers: Vec<Installation>,
     /// When a server last got the new program.
@@ -50,19 +53,35 @@ pub struct RollingUpgrade {
     broken: Option<String>,
 }
 
-impl RollingUpgrade {
-    /// All servers have the program of the level `from`.
-    pub fn new(from: ProtocolLevel, servers: usize, rng: Rng, bug: Bug) -> RollingUpgrade {
-        let old = |_| Installation {
-            is_installed: false,
-            upgrade: None,
+impl Releases {
+    /// No process has started yet.
+    pub fn new(plan: &RunPlan) -> Releases {
+        let is_new = plan.upgrade_from.is_none();
+        let installation = |_| Installation {
+            is_installed: is_new,
+            upgrade: is_new.then(|| Upgrade::new(FormatVersion::NEWEST, plan.bug)),
             raising: None,
-            protocol: ClusterProtocol::default(),
+            is_sure: false,
             follows_at_us: 0,
-            is_done: false,
+            is_done: is_new,
         };
-        let servers = (0..servers).map(old).collect();
-        RollingUpgrade { from, servers, installed_us: 0, rng, bug, broken: None }
+        Releases {
+            from: plan.upgrade_from.unwrap_or(ProtocolLevel::CURRENT),
+            servers: plan.shards.iter().map(installation).collect(),
+            installed_us: 0,
+            rng: stream(plan.seed, "upgrade", 0),
+            bug: plan.bug,
+            broken: None,
+        }
+    }
+
+    /// The format that `init` of the first program gives the folders.
+    pub fn first_format(plan: &RunPlan) -> FormatVersion {
+        match plan.upgrade_from {
+            None => FormatVersion::NEWEST,
+            Some(ProtocolLevel::V10) => FormatVersion::V5,
+            Some(_) => FormatVersion::V1,
+        }
     }
 
     /// The operator takes a step: installs the new program on one server at a time. Returns the server to restart.
@@ -75,51 +94,52 @@ impl RollingUpgrade {
     /// A process has started, and knows nothing of the other members.
     pub fn on_start(&mut self, index: usize, server: &mut SimServer) {
         let own = &mut self.servers[index];
-        let format = own.upgrade.as_ref().map_or(FormatVersion::V1, Upgrade::format);
-        own.upgrade = own.is_installed.then(|| Upgrade::new(format, self.bug));
-        (own.raising, own.protocol) = (None, ClusterProtocol::default());
-        self.announce(index, server);
+        own.upgrade = own.is_installed.then(|| Upgrade::new(server.disk.format, self.bug));
+        self.follow(index, server, HeardLevels::default());
     }
 
     /// Time has passed for a running process.
     pub fn on_tick(&mut self, index: usize, server: &mut SimServer, at_us: u64) {
-        let Some(process) = server.process.as_ref().filter(|_| server.state == ProcessState::Running) else {
+        let Some(process) = server.process.as_mut().filter(|_| server.state == ProcessState::Running) else {
             return;
         };
         let old = self.servers.iter().position(|server| server.upgrade.is_none());
         let own = &mut self.servers[index];
         if let (Some(upgrade), Some(format)) = (&mut own.upgrade, own.raising.take()) {
+            server.disk.format = format;
             upgrade.note_raised(format);
+            process.gossip.set_protocol(upgrade.own_level());
             if let Some(old) = old {
                 self.broken.get_or_insert(format!(
-                    "s{} raises its folder before s{} is upgraded",
-                    index + 1,
+                    "{} raises its folder before s{} is upgraded",
+                    server.number,
                     old + 1
                 ));
             }
         }
-        // After a start, a server does not wait a second to learn whether an older release is among the members.
-        let is_unsure =
-            own.protocol.at_least < ProtocolLevel::V5 && own.protocol.at_most >= ProtocolLevel::V5;
-        if is_unsure || own.follows_at_us <= at_us {
-            let heard = HeardLevels::of(&process.gossip);
-            own.raising = own.upgrade.as_mut().and_then(|upgrade| upgrade.follow(heard));
-            own.protocol = own.upgrade.as_ref().map_or(heard.lowest, |upgrade| upgrade.effective(heard));
-            own.follows_at_us = at_us + self.rng.u64(..FOLLOW_US);
-        }
         if at_us > self.installed_us + FINISH_US && !own.is_done && old.is_none() {
-            self.broken.get_or_insert(format!("s{} stays at {:?}", index + 1, own.protocol));
+            self.broken.get_or_insert(format!("{} stays at {:?}", server.number, server.protocol));
         }
-        own.is_done |= own.protocol.at_least == ProtocolLevel::CURRENT;
-        self.announce(index, server);
+        if !own.is_sure || own.follows_at_us <= at_us {
+            own.follows_at_us = at_us + self.rng.u64(..FOLLOW_US);
+            let heard = HeardLevels::of(&process.gossip);
+            self.follow(index, server, heard);
+        }
     }
 
-    fn announce(&mut self, index: usize, server: &mut SimServer) {
+    fn follow(&mut self, index: usize, server: &mut SimServer, heard: HeardLevels) {
         let own = &mut self.servers[index];
-        if own.upgrade.is_none() {
-            own.protocol.at_most = own.protocol.at_most.min(self.from);
+        own.is_sure = heard.is_conclusive();
+        let Some(upgrade) = &mut own.upgrade else { return server.speak(self.from, heard.lowest) };
+        own.raising = upgrade.follow(heard);
+        server.speak(upgrade.own_level(), upgrade.effective(heard));
+        let (level, floor) = (server.protocol.at_least, &mut server.disk.worked_at);
+        own.is_done |= level == ProtocolLevel::CURRENT;
+        if level < *floor {
+            self.broken.get_or_insert(format!("{} falls back from {floor:?} to {level:?}", server.number));
+        } else if [ProtocolLevel::V10, ProtocolLevel::CURRENT].contains(&level) {
+            *floor = level;
         }
-        server.speak(own.upgrade.as_ref().map_or(self.from, Upgrade::own_level), own.protocol);
     }
 
     /// Checks a message that has arrived.
@@ -137,7 +157,7 @@ impl RollingUpgrade {
     }
 
     /// The first promise that the upgrade has broken.
-    pub fn judge(self) -> Option<Violation> {
-        Some(Violation { checker: "upgrade", key: String::new(), what: self.broken? })
+    pub fn judge(&self) -> Option<Violation> {
+        Some(Violation { checker: "upgrade", key: String::new(), what: self.broken.clone()? })
     }
 }

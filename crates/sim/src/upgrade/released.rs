@@ -1,6 +1,7 @@
 //! Which messages the released programs can decode, as `docs/internals/formats/peer.md` lists them. The senders do not use this table, so that it
 //! can check them.
 
+use clockwise_commands::{Change, without_envelope};
 use clockwise_core::{
     gossip::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready},
     message::{BatchRequest, Body, Exchange},
@@ -17,6 +18,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         Body::Accept { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => {
             level_of_write(write).max(V2)
         }
+        Body::Forward { request, .. } if has_condition_of_v11(&request.op) => ProtocolLevel::V11,
         Body::Forward { request, .. } if matches!(request.op, Op::Sweep { .. }) => ProtocolLevel::V9,
         Body::Forward { request, .. } if matches!(request.op, Op::Await { .. }) => V8,
         Body::Forward { request, .. } if request.op.is_decided() => V2,
@@ -80,6 +82,17 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         Body::Snapshot(_) => ProtocolLevel::V9,
         Body::Wake { .. } | Body::Batch { .. } | Body::BatchAck { .. } | Body::PubSub(_) => V8,
     }
+}
+
+fn has_condition_of_v11(op: &Op) -> bool {
+    fn has(change: &Change) -> bool {
+        match change.target().1 {
+            Change::Transaction(changes) => changes.iter().any(has),
+            other => matches!(other, Change::IfUnwritten(_) | Change::IfResultsFit { .. }),
+        }
+    }
+    let (Op::Rmw { change } | Op::Once { change, .. }) = op else { return false };
+    Change::decode(&without_envelope(change)).is_some_and(|change| has(&change))
 }
 
 fn level_of_write(write: &Write) -> ProtocolLevel {

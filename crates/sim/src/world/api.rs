@@ -7,7 +7,7 @@ use crate::{
     event::Event,
     history::{Rank, list_in, seen_in, writer_of},
     server::{ProcessState, ShardInput},
-    world::World,
+    world::{FIRST_PROBE_TICKET, World},
 };
 use bytes::Bytes;
 use clockwise_core::{
@@ -22,6 +22,8 @@ use std::sync::Arc;
 const CLIENT_LATENCY_US: u64 = 400;
 /// How long a client waits after it has resent a read-modify-write to the same server, before it gives up that try, in microseconds.
 const TRY_ELSEWHERE_US: u64 = 50_000;
+/// How many of the last keys of applications are kept for probes.
+const BUSY_KEYS: usize = 4;
 
 impl World {
     /// Sends a request to a server.
@@ -67,6 +69,10 @@ impl World {
             record.process_number = process_number;
             record.owner = owner;
         }
+        if self.apps.is_some() && request.op.is_decided() && !self.busy_keys.contains(&request.key) {
+            self.busy_keys.push_front(request.key.clone());
+            self.busy_keys.truncate(BUSY_KEYS);
+        }
         let apps = self.apps.as_mut().filter(|_| Applications::has(operation));
         let call = apps.map(|apps| apps.note_handed(operation, (server, process_number)));
         self.trace.line(at_us, || {
@@ -99,6 +105,13 @@ impl World {
 
     /// A shard answers a request.
     pub fn reply(&mut self, server: usize, ticket: Ticket, outcome: Outcome) {
+        if let Err(why) = self.overload.check(ticket, &outcome, &self.servers, self.queue.now_us()) {
+            self.broken = Some(format!("s{} answers {}: {why}", server + 1, ticket.0));
+        }
+        if ticket.0 >= FIRST_PROBE_TICKET {
+            self.note(|| format!("s{} answers {}: {outcome:?}", server + 1, ticket.0));
+            return self.probed.push((ticket.0, outcome));
+        }
         if let Err(why) =
             self.reach.check((server, ticket.0), &outcome, &self.servers[server], self.queue.now_us())
         {

@@ -64,7 +64,10 @@ impl World {
                 let unsent = match self.transmit(server, to, &send.message, &frame) {
                     Sent::Arrives { .. } => continue,
                     Sent::Failed => ShardInput::SendFailed(to, send.message.clone()),
-                    Sent::Full => ShardInput::LinkFull(to, send.message.clone()),
+                    Sent::Full => {
+                        self.overload.note_full(at_us);
+                        ShardInput::LinkFull(to, send.message.clone())
+                    }
                 };
                 self.servers[server].drive(shard, unsent, at_us);
             }
@@ -115,9 +118,7 @@ impl World {
             self.broken = Some("a frame does not come out as it went in".to_owned());
             return;
         };
-        if let Some(upgrade) = &mut self.upgrade {
-            upgrade.on_message(from, to, &message.body);
-        }
+        self.releases.on_message(from, to, &message.body);
         let shard = self.servers[to].shard_of(message.slot);
         let from = self.servers[from].number;
         self.reach.note_message((to, from, shard), &message.body, self.queue.now_us());

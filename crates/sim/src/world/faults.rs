@@ -151,7 +151,7 @@ impl World {
 
     /// The one server whose disk rots and gets lost. It is the same for the whole run, so that whatever a majority has
     /// acknowledged is on another server too.
-    fn faulty_disk_server(&self) -> usize {
+    pub(crate) fn faulty_disk_server(&self) -> usize {
         (self.plan.seed % self.servers.len() as u64) as usize
     }
 

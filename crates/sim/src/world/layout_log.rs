@@ -6,7 +6,6 @@ use crate::{
 };
 use clockwise_core::{
     bug::Bug,
-    gossip::{ClusterProtocol, ProtocolLevel},
     ids::{Epoch, MemberNumber},
     layout_log::{InvalidStep, LayoutChange, LayoutLogOut, LayoutRecord, Stage},
     message::LayoutMessage,
@@ -92,9 +91,6 @@ impl World {
             for (member, epoch) in gossip.reports() {
                 layout_log.reported_ready(member, epoch);
                 units.iter_mut().for_each(|unit| unit.shard.on_report(member, epoch));
-            }
-            for unit in units.iter_mut().filter(|_| self.upgrade.is_none()) {
-                unit.shard.set_protocol(ClusterProtocol::exactly(ProtocolLevel::CURRENT));
             }
         }
         let out =

@@ -314,7 +314,7 @@ impl World {
 
     /// Ends the faults if the run has had enough of them, and enough operations.
     pub fn heal_when_due(&mut self) {
-        if self.upgrade.as_ref().is_some_and(|upgrade| !upgrade.has_ended()) {
+        if !self.releases.has_ended() {
             self.plan.operations = self.plan.operations.max(self.stats.operations + AFTER_UPGRADE_OPERATIONS);
         }
         let done = self.stats.operations >= self.plan.operations && self.stats.faults >= self.plan.faults;

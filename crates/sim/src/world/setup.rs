@@ -10,6 +10,7 @@ use crate::{
     profile::{Maps, RunPlan},
     random::stream,
     server::{ServerConfig, SimServer, storage::Disk},
+    upgrade::Releases,
     world::layout_log::WEIGHT,
 };
 use clockwise_core::{
@@ -87,11 +88,15 @@ pub fn new_server(plan: &RunPlan, index: usize, record: &LayoutRecord, rng: &mut
         capacity: capacity(plan),
         rmw: plan.rmw,
         apply: match (&plan.apps, &plan.batches) {
-            (Some(_), _) => apps::apply,
-            (_, Some(_)) => batches::apply,
-            _ if plan.eviction != Eviction::None => apps::apply,
-            _ if plan.profile.has_commands() => commands::apply,
-            _ => append,
+            (Some(_), _) => |change, target, at| commands::unless_probed(apps::apply, change, target, at),
+            (_, Some(_)) => |change, target, at| commands::unless_probed(batches::apply, change, target, at),
+            _ if plan.eviction != Eviction::None => {
+                |change, target, at| commands::unless_probed(apps::apply, change, target, at)
+            }
+            _ if plan.profile.has_commands() => {
+                |change, target, at| commands::unless_probed(commands::apply, change, target, at)
+            }
+            _ => |change, target, at| commands::unless_probed(append, change, target, at),
         },
         map: match plan.maps {
             Maps::None => None,
@@ -105,7 +110,9 @@ pub fn new_server(plan: &RunPlan, index: usize, record: &LayoutRecord, rng: &mut
     clock.jump(rng.i64(-bound..=bound), 0);
     let disk = Disk::new(plan.cold, stream(plan.seed, "disk", index as u64));
     let mut server = SimServer::new(config, disk, clock);
+    server.quotas.extend(plan.quota.clone());
     if member.is_some() {
+        server.disk.format = Releases::first_format(plan);
         server.init(record).expect("an empty disk takes an identity and a layout");
     }
     server

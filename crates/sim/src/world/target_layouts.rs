@@ -37,7 +37,7 @@ impl World {
             let seed = target.members[member].token_seed;
             let converts = seed != present.spec().members[member].token_seed
                 && seed.is_multiple_of(2)
-                && self.upgrade.is_none();
+                && self.plan.upgrade_from.is_none();
             let placed = match present.spec().placement() {
                 Placement::Hashed if converts => target.placed(Placement::Allocated),
                 Placement::Allocated if converts => target.placed(Placement::Hashed),

@@ -19,6 +19,7 @@ mod membership;
 mod names;
 mod namespaces;
 mod power;
+mod progress;
 mod proofs;
 mod queues;
 mod races;

@@ -10,6 +10,7 @@ use super::{
     size,
 };
 use crate::{
+    bug::Bug,
     change::Entry,
     eviction::Quota,
     key::{self, Namespace},
@@ -166,6 +167,9 @@ impl RunUsage {
         is_written: impl Fn(&Bytes) -> bool,
         cx: &mut Context<'_>,
     ) -> Fit {
+        if cx.config.bug.is(Bug::BatchSizeIgnored) {
+            self.added_bytes = 0;
+        }
         let quota = &cx.replica.quotas.limits[&slot];
         let bytes = cx
             .hidden(slot)

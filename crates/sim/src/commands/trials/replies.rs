@@ -38,7 +38,7 @@ pub fn needless_error(history: &TrialHistory, health: Health, is_namespace: bool
         OF_RACES.iter().any(|part| error.contains(part))
             || is_namespace && command.is_too_large()
             || match health {
-                // The small memtables fill, and no admission control holds a write back. `RENAME` waits by itself.
+                // The run checks that a memtable was full at that time. `RENAME` waits by itself.
                 Health::Healthy => error.starts_with("OVERLOADED") && !command.is("RENAME"),
                 Health::Restarts => is_refusal || error == CLOSED,
                 Health::Faults => is_refusal || error.starts_with("UNKNOWN"),

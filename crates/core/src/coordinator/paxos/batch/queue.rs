@@ -224,6 +224,12 @@ impl BatchProposer<'_> {
             let reason =
                 self.operations.get(op).map(|operation| match reaches_majority(slot, operation.level, cx) {
                     Err(reason) => Some(reason),
+                    Ok(())
+                        if cx.config.bug.is(crate::bug::Bug::BatchNeedsAllOwners)
+                            && !cx.layout.owners(slot).iter().all(|it| cx.is_live(*it)) =>
+                    {
+                        Some(Rejected::NotReady)
+                    }
                     Ok(()) if !cx.owns(slot) || cx.withholds(slot) || cx.is_barred(slot) => {
                         Some(Rejected::NotReady)
                     }

@@ -1,0 +1,278 @@
+//! Writes to a namespace with a size limit and to the sharded keys of its slot, and reads snapshots of that slot as a backup does.
+//!
+//! A proposer that has missed writes judges by its old counters (rule R65). So the size is checked only after a repair.
+
+use super::{
+    calls::{Calls, ProbeTarget, database, serving, tag_of},
+    ledger::{Ledger, LedgerWrite, SlotContents},
+};
+use crate::{
+    checkers::Violation,
+    server::{ProcessState, ShardInput},
+    world::World,
+};
+use bytes::Bytes;
+use clockwise_core::{
+    eviction::{Eviction, Quota},
+    key::{self, Namespace},
+    limits::DEFAULT_TIMEOUT_MS,
+    request::{Level, Need, Op, Outcome, Request, Ticket},
+    slot::Slot,
+    snapshot::{SnapshotQuery, SnapshotQuestion, SnapshotReader, SnapshotRelay, SnapshotSources},
+    storage::Storage,
+};
+use fastrand::Rng;
+
+/// The most snapshots during the faults of a run.
+const SNAPSHOTS: usize = 8;
+/// How many writes surround a snapshot, and how many of them run at once.
+const BURST: usize = 8;
+const WRITERS: usize = 3;
+/// What a key counts beside its name and its value.
+const KEY_BYTES: usize = 64;
+/// No write adds more.
+const WRITE_BYTES: u64 = 2 * (KEY_BYTES as u64 + 120);
+/// How long the answer to a request is awaited.
+const ANSWER_US: u64 = 2_000_000;
+/// How often a step is tried in a healed cluster.
+const TRIES: usize = 5;
+
+/// The writers and the backup.
+pub(super) struct Tenant<'a> {
+    world: &'a mut World,
+    calls: &'a mut Calls,
+    ledger: &'a mut Ledger,
+    rng: Rng,
+    quota: Quota,
+    slot: Slot,
+    tag: String,
+    /// The calls under way, each with its place in the ledger.
+    open: Vec<(u64, usize)>,
+    /// How many writes are still to begin.
+    due: usize,
+    /// The server that the backup asks, and the id of its snapshot.
+    backup: (usize, u64),
+}
+
+fn violation(checker: &'static str, what: String) -> Violation {
+    Violation { checker, key: String::new(), what }
+}
+
+/// The size of the namespace, as the manual defines it.
+fn size_of(found: &SlotContents) -> u64 {
+    let own = found.iter().filter(|(key, _)| key::is_namespaced(key));
+    own.map(|(key, value)| (KEY_BYTES + key::name(key).len() + value.len()) as u64).sum()
+}
+
+impl<'a> Tenant<'a> {
+    /// `None`: the plan has no size limit, or the run has broken off.
+    pub(super) fn new(
+        world: &'a mut World,
+        calls: &'a mut Calls,
+        ledger: &'a mut Ledger,
+        rng: Rng,
+    ) -> Option<Tenant<'a>> {
+        let quota = world.plan.quota.clone().filter(|_| world.broken.is_none())?;
+        let slot = Slot::of_namespace(quota.namespace);
+        Some(Tenant {
+            world,
+            calls,
+            ledger,
+            rng,
+            quota,
+            slot,
+            tag: tag_of(slot),
+            open: Vec::new(),
+            due: 0,
+            backup: (0, 0),
+        })
+    }
+
+    /// Takes snapshots amid writes, until the faults end.
+    pub(super) fn work(mut self, until_us: u64) -> Result<(), Violation> {
+        let longest_pause_us = if self.world.plan.faults == 0 { 1 } else { 600_000 };
+        for _ in 0..SNAPSHOTS {
+            let pause_us = self.rng.u64(..longest_pause_us);
+            self.wait(pause_us, |it| it.world.healing);
+            if self.world.healing || self.world.queue.now_us() >= until_us {
+                break;
+            }
+            self.due = BURST;
+            let left = self.rng.usize(1..BURST - WRITERS);
+            self.wait(ANSWER_US, |it| it.due <= left || it.world.healing);
+            self.snapshot()?;
+        }
+        self.calls.hang_up();
+        Ok(())
+    }
+
+    /// In the healed cluster: writes more than the namespace holds, and checks its size.
+    pub(super) fn fill(mut self) -> Result<(), Violation> {
+        let before = self.repaired_size()?;
+        let (first, limit) = (self.ledger.writes.len(), self.quota.max_bytes);
+        let server = self.rng.choice(serving(self.world)).expect("the cluster is healed");
+        for _ in 0..2 * BURST {
+            self.write(server, Some(self.quota.namespace));
+        }
+        self.wait(5 * ANSWER_US, |it| it.open.is_empty());
+        let after = self.repaired_size()?;
+        let writes = &self.ledger.writes[first..];
+        let has_refused = writes.iter().any(|write| write.refused_us.is_some());
+        let fault = match self.quota.eviction {
+            _ if after > before.max(limit) => "has grown beyond its limit",
+            _ if writes.iter().any(|it| it.acknowledged_us.or(it.refused_us).is_none()) => {
+                "has neither taken nor refused a write"
+            }
+            Eviction::All if has_refused => "has refused a write instead of evicting",
+            Eviction::None if has_refused && after + WRITE_BYTES <= limit => "has refused a write that fits",
+            _ => return Ok(()),
+        };
+        Err(violation(
+            "size-limit",
+            format!("the namespace {fault}: from {before} to {after} of {limit} bytes"),
+        ))
+    }
+
+    /// Repairs all owners. Returns the size, on which their counters and a snapshot must agree.
+    fn repaired_size(&mut self) -> Result<u64, Violation> {
+        let (mut size, mut counters) = (None, Vec::new());
+        for _ in 0..TRIES {
+            size = self.snapshot()?.as_ref().map(size_of);
+            let owners = self.world.servers.iter().filter(|server| server.owns(self.slot));
+            let units = owners.filter_map(|it| it.process.as_ref()?.units.get(it.shard_of(Some(self.slot))));
+            counters =
+                units.map(|unit| unit.store.hidden(self.slot).bytes_of(self.quota.namespace)).collect();
+            if let Some(size) = size.filter(|size| counters.iter().all(|counter| counter == size)) {
+                return Ok(size);
+            }
+            let keys = self.ledger.writes.iter().flat_map(|write| write.keys.clone());
+            for key in Vec::from_iter(keys.filter(|key| key::is_namespaced(key))) {
+                let level = Level { need: Need::All, strict: true };
+                let request = Request { key, op: Op::Get, level, timeout_ms: DEFAULT_TIMEOUT_MS };
+                self.request(|ticket| ShardInput::Request(ticket, request));
+            }
+        }
+        Err(violation(
+            "size-limit",
+            format!("after healing a snapshot has {size:?} bytes, and the owners count {counters:?}"),
+        ))
+    }
+
+    fn write(&mut self, server: usize, namespace: Option<Namespace>) {
+        let number = self.ledger.writes.len();
+        let [a, b] = ["a", "b"].map(|name| format!("{}{name}{number}", self.tag));
+        let value = format!("{number:_<width$}", width = self.rng.usize(..100));
+        let (pipeline, names, expires) = match self.rng.u8(..3) {
+            0 => (format!("MULTI; SET {a} {value}; SET {b} {value}; EXEC"), vec![a, b], false),
+            1 if namespace.is_some() => (format!("SET {a} {value} EX 86400"), vec![a], true),
+            _ => (format!("SET {a} {value}"), vec![a], false),
+        };
+        let is_evictable =
+            self.quota.eviction == Eviction::All || self.quota.eviction == Eviction::Volatile && expires;
+        self.ledger.writes.push(LedgerWrite {
+            keys: names.into_iter().map(|name| key::stored(database(namespace), name.into())).collect(),
+            value,
+            began_us: self.world.queue.now_us(),
+            acknowledged_us: None,
+            refused_us: None,
+            may_vanish: namespace.is_some() && is_evictable,
+        });
+        let call = self.send(server, namespace, &pipeline);
+        self.open.push((call, number));
+    }
+
+    fn delete_any(&mut self, server: usize) {
+        let Some(write) = self.rng.choice(&mut self.ledger.writes) else { return };
+        write.may_vanish = true;
+        let key = write.keys[0].clone();
+        self.send(
+            server,
+            key::namespace_of(&key),
+            &format!("DEL {}", String::from_utf8_lossy(key::name(&key))),
+        );
+    }
+
+    fn send(&mut self, server: usize, namespace: Option<Namespace>, pipeline: &str) -> u64 {
+        // A snapshot need not have what stand-ins have acknowledged.
+        let target = ProbeTarget { server, namespace, level: Level::MAJORITY, slots: (self.slot, self.slot) };
+        self.calls.send(self.world, target, pipeline)
+    }
+
+    /// Lets the cluster and the writers work for this time, or until the condition holds.
+    fn wait(&mut self, span_us: u64, is_over: impl Fn(&Self) -> bool) {
+        let until_us = self.world.queue.now_us() + span_us;
+        while !is_over(self) && self.world.queue.now_us() < until_us && self.calls.step(self.world) {
+            self.open.retain(|(call, number)| {
+                let Some(commands) = self.calls.replies.remove(call) else { return true };
+                let (write, ended_us) = (&mut self.ledger.writes[*number], commands[0].ended_us);
+                match &commands[0].reply {
+                    Ok(_) => write.acknowledged_us = Some(ended_us),
+                    Err(error) if error.contains("OOM") => {
+                        write.refused_us = Some(ended_us);
+                        self.ledger.at_limit += 1;
+                    }
+                    Err(_) => {}
+                }
+                false
+            });
+            while self.due > 0
+                && self.open.len() < WRITERS
+                && let Some(server) = self.rng.choice(serving(self.world))
+            {
+                self.due -= 1;
+                match self.rng.u8(..6) {
+                    0 => self.delete_any(server),
+                    1 | 2 => self.write(server, None),
+                    _ => self.write(server, Some(self.quota.namespace)),
+                }
+            }
+        }
+    }
+
+    fn request(&mut self, input: impl FnOnce(Ticket) -> ShardInput) -> Option<Outcome> {
+        let (server, _) = self.backup;
+        if self.world.servers[server].state != ProcessState::Running {
+            return None;
+        }
+        let ticket = self.calls.ask(self.world, server, self.slot, input);
+        self.wait(ANSWER_US, |it| it.calls.outcomes.contains_key(&ticket));
+        self.calls.outcomes.remove(&ticket)
+    }
+
+    /// Takes, reads and checks a snapshot. `None`: a fault has prevented that.
+    fn snapshot(mut self: &mut Self) -> Result<Option<SlotContents>, Violation> {
+        let Some(server) = self.rng.choice(serving(self.world)) else { return Ok(None) };
+        self.backup = (server, self.rng.u64(..));
+        let began_us = self.world.queue.now_us();
+        let sources = SnapshotSources::decode(SnapshotRelay::ask(&mut self, SnapshotQuestion::Take(100)));
+        let taken_us = began_us..self.world.queue.now_us();
+        let found = sources.ok().and_then(|sources| self.read(sources));
+        SnapshotRelay::ask(&mut self, SnapshotQuestion::End);
+        if let Some(found) = &found {
+            self.ledger.check(found, taken_us).map_err(|what| violation("snapshot", what))?;
+        }
+        Ok(found)
+    }
+
+    fn read(&mut self, sources: SnapshotSources) -> Option<SlotContents> {
+        let (slots, mut found) = (vec![self.slot], SlotContents::new());
+        let mut reader = SnapshotReader::new(self, sources, slots, None).ok()?;
+        while let Some((position, listed)) = reader.next_key().ok()? {
+            // The values are so short that a listing has them.
+            let entry = listed.record.plain(reader.wall_ms()).and_then(|version| version.entry());
+            found.extend(entry.map(|entry| (position.key(), entry.bytes)));
+        }
+        Some(found)
+    }
+}
+
+impl SnapshotRelay for &mut Tenant<'_> {
+    fn ask(&mut self, question: SnapshotQuestion) -> Bytes {
+        let cell = Slot::new(self.slot.cell()).expect("a cell begins with the slot of its number");
+        let query = SnapshotQuery { cell, id: self.backup.1, question };
+        match self.request(|ticket| ShardInput::Snapshot(ticket, query)) {
+            Some(Outcome::Changed(answer)) => answer.reply,
+            _ => Bytes::new(),
+        }
+    }
+}

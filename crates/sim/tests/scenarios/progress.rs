@@ -1,0 +1,84 @@
+//! Commands end in time: after a restart that interrupts a batch, and if a flush fits into neither one batch nor the cache.
+
+use clockwise_core::{bug::Bug, key::Namespace, request::Level, slot::Slot};
+use clockwise_sim::{
+    probes::{Calls, ProbeTarget},
+    profile::RunPlan,
+    server::Stop,
+    world::World,
+};
+use fastrand::Rng;
+
+/// Sends a command until it succeeds, for at most a minute.
+fn succeed(world: &mut World, calls: &mut Calls, target: ProbeTarget, command: &str) -> Vec<String> {
+    let (until_us, mut error) = (world.queue.now_us() + 60_000_000, String::new());
+    loop {
+        let call = calls.send(world, target, command);
+        while !calls.replies.contains_key(&call) {
+            assert!(calls.step(world), "{:?}", world.broken);
+            assert!(world.queue.now_us() < until_us, "{command:.20} at {target:?}: {error}");
+        }
+        match calls.replies[&call][0].reply.clone() {
+            Ok(reply) => return reply,
+            Err(text) => error = text,
+        }
+        world.run_for(100_000);
+    }
+}
+
+#[test]
+#[ignore = "long: values of 8 MiB"]
+fn a_flush_of_many_keys_and_a_long_value_ends() {
+    for seed in [1, 6, 8, 9] {
+        let mut world = World::new(RunPlan { seed, ..RunPlan::quiet(3, Bug::None) }, false);
+        let mut calls = Calls::new(Rng::with_seed(seed));
+        world.run_for(1_000_000);
+        let namespace = Namespace::new(1, 77).filter(|_| seed % 4 > 0);
+        let target = ProbeTarget {
+            server: seed as usize % 3,
+            namespace,
+            level: Level::DEFAULT,
+            slots: (Slot::FIRST, Slot::LAST),
+        };
+        for part in 0..11 {
+            let pairs: String = (0..100).map(|key| format!(" {part}:{key} v")).collect();
+            succeed(&mut world, &mut calls, target, &format!("MSET{pairs}"));
+        }
+        succeed(&mut world, &mut calls, target, &format!("SET long {}", "_".repeat(8 << 20)));
+        for server in 0..3 {
+            world.servers[server].disk_slowness = [1, 30, 200][seed as usize / 4];
+            world.network.busy(server, [0, 200, 2_000][seed as usize / 4]);
+        }
+        succeed(&mut world, &mut calls, target, "FLUSHALL");
+        assert_eq!(succeed(&mut world, &mut calls, target, "KEYS *"), [""; 0], "seed {seed}");
+    }
+}
+
+/// One server is down. The others lose power at some moment of a batch. Returns the longest time that the next batch takes.
+fn longest_wait_after_restart_us(bug: Bug) -> u64 {
+    const BATCH: &str = "MULTI; INCR {k}a; INCR {k}b; EXEC";
+    let mut world = World::new(RunPlan::quiet(3, bug), false);
+    let mut calls = Calls::new(Rng::with_seed(1));
+    let target =
+        ProbeTarget { server: 0, namespace: None, level: Level::DEFAULT, slots: (Slot::FIRST, Slot::LAST) };
+    world.stop_server(2, Stop::Kill);
+    succeed(&mut world, &mut calls, target, BATCH);
+    let wait_us = |cut_us| {
+        world.run_for(50_000);
+        calls.send(&mut world, target, BATCH);
+        world.run_for(cut_us);
+        (0..2).for_each(|server| world.stop_server(server, Stop::Power));
+        (0..2).for_each(|server| world.start_server(server));
+        let began_us = world.queue.now_us();
+        succeed(&mut world, &mut calls, target, BATCH);
+        world.queue.now_us() - began_us
+    };
+    (500..1_500).step_by(150).map(wait_us).max().unwrap()
+}
+
+/// Rule R53.
+#[test]
+fn a_blocked_request_does_not_keep_an_owner_from_settling_after_a_restart() {
+    let [right, wrong] = [Bug::None, Bug::SettleOutbid].map(longest_wait_after_restart_us);
+    assert!(right < 1_500_000 && wrong > 1_500_000, "{right} us, and {wrong} us with the bug");
+}
