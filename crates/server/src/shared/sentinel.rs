@@ -79,6 +79,11 @@ impl SentinelBoard {
         self.is_used.load(SeqCst)
     }
 
+    /// Whether this server has been cut off for a while, and names no master at all.
+    pub(crate) fn is_cut_off_from_all(&self) -> bool {
+        !self.cut_off.get().is_empty() && self.directory.get().masters.values().all(Option::is_none)
+    }
+
     /// Keeps an announcement. Returns whether shard 0 must be woken.
     pub(super) fn receive(&self, from: MemberNumber, bytes: &[u8]) -> bool {
         self.inbox.lock().insert(from, Bytes::copy_from_slice(bytes)).is_none()

@@ -22,6 +22,10 @@ pub(super) fn parse(args: &Args, client: &Connection, shared: &Shared) -> Result
     let spec = if is_sentinel { &SENTINEL } else { resolve(args)? };
     let (replies, subscriber) = (SentinelReplies::new(shared), client.subscriber.as_ref());
     let reply = match spec.name {
+        // Lettuce asks only the first Sentinel whose handshake succeeds. Other libraries take this code for a failed connection.
+        "hello" if shared.sentinel.is_cut_off_from_all() => {
+            return Err(WireError::answer("LOADING this server reaches no majority: ask another Sentinel"));
+        }
         name if COMMON.split(' ').any(|common| common == name) => {
             let call = Call::parse_in(args, Database::ZERO)?;
             let is_full = subscriber.is_some_and(|it| it.memory_bytes() > SUBSCRIPTIONS_BYTES);
