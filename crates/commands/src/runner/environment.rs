@@ -24,6 +24,8 @@ pub struct Environment {
     pub timeout_ms: u64,
     /// The deadline that the client has set, if any. It limits retries too.
     pub deadline_ms: Option<u64>,
+    /// The server closes the connection if it stays without a majority, so that lack need not end a command of a namespace.
+    pub closes_when_cut_off: bool,
     /// How many owners a slot has.
     pub replicas: usize,
     /// How read-modify-writes are decided.
@@ -77,6 +79,7 @@ impl Environment {
             write: Level::DEFAULT,
             timeout_ms: DEFAULT_TIMEOUT_MS,
             deadline_ms: None,
+            closes_when_cut_off: false,
             replicas: 3,
             rmw: Rmw::Linearizable,
             level: ProtocolLevel::CURRENT,

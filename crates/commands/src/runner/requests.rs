@@ -389,7 +389,9 @@ impl OpenRequests {
             _ if is_namespaced
                 && (failure.lacks_majority() || *failure == Failure::Rejected(Rejected::NotReady)) =>
             {
-                query.doubt.is_some() || cx.wall_ms.abs_diff(query.since_ms) < FAILOVER_MS
+                query.doubt.is_some()
+                    || cx.env.closes_when_cut_off
+                    || cx.wall_ms.abs_diff(query.since_ms) < FAILOVER_MS
             }
             (Failure::Rejected(Rejected::Overloaded), _) => true,
             (Failure::Rejected(Rejected::ReadTimeout { .. }), _) => self.has_applied,

@@ -21,6 +21,7 @@ pub(crate) fn environment(session: &Session, driver: &Driver) -> Environment {
             .timeout_ms
             .filter(|chosen| *chosen != shared.run_time.requests().timeout_ms),
         replicas: driver.core().map_or(0, |core| core.layout().replicas()),
+        closes_when_cut_off: settings.closes_when_cut_off() && session.login.is_confined(),
         rmw: settings.rmw,
         level: protocol.at_most,
         allows_batches,
