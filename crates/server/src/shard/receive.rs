@@ -23,7 +23,10 @@ pub(super) async fn receive(shard: &ShardThread) {
     let shared = shard.driver.borrow().shared.clone();
     let id = usize::from(shard.driver.borrow().id);
     let mailbox = &shared.mailboxes[id];
-    let is_drained = || shard.driver.borrow().is_drained() && shard.clients.borrow_mut().is_drained();
+    let is_drained = || {
+        let driver = shard.driver.borrow();
+        driver.is_drained() && shard.clients.borrow_mut().is_drained(driver.reading.now.mono_ms)
+    };
     let mut messages = Vec::new();
     let mut stop_at: Option<Instant> = None;
     let (mut ends, mut is_counted) = (false, false);

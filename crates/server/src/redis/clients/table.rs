@@ -19,6 +19,9 @@ use std::{
     rc::Rc,
 };
 
+/// How long after its last reply a stopping server waits for a client of a namespace to close, in milliseconds.
+const LAST_READ_MS: u64 = 1_000;
+
 /// The clients of a shard, as its tasks share them, with the driver that executes their requests.
 #[derive(Clone)]
 pub(crate) struct ClientsRef {
@@ -167,9 +170,10 @@ impl Clients {
         }
     }
 
-    /// Whether no command is in flight and every reply is written.
-    pub(crate) fn is_drained(&self) -> bool {
-        self.iter().all(|(_, client)| client.is_idle() && !client.is_writing())
+    /// Whether no command is in flight and every reply is written. A client that is sent away also gets the time to read its replies.
+    pub(crate) fn is_drained(&self, now_ms: u64) -> bool {
+        let may_read = |client: &Connection| client.ended && now_ms < client.took_ms + LAST_READ_MS;
+        self.iter().all(|(_, client)| client.is_idle() && !client.is_writing() && !may_read(client))
     }
 
     /// Applies a new policy to all connections, so that idle ones of a deleted user are closed too.

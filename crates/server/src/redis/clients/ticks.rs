@@ -26,6 +26,11 @@ impl Clients {
         for connection in std::mem::take(&mut self.queues.leaving) {
             self.with(driver, connection, |handler| match handler.client.owes_last_reply() {
                 true => handler.queues.leaving.push(connection),
+                // A closed socket answers further commands with a reset, at which clients drop the replies that they have not read.
+                false if handler.driver.is_stopping() && !handler.client.is_executing() => {
+                    handler.client.output.finish()
+                }
+                false if handler.driver.is_stopping() => handler.queues.leaving.push(connection),
                 false => handler.disconnect(),
             });
         }
