@@ -2,7 +2,6 @@ import io.lettuce.core.ClientOptions;
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.RedisURI;
 import io.lettuce.core.SocketOptions;
-import io.lettuce.core.event.connection.ReconnectAttemptEvent;
 import io.lettuce.core.resource.ClientResources;
 import io.lettuce.core.resource.Delay;
 import io.lettuce.core.resource.NettyCustomizer;
@@ -11,7 +10,6 @@ import io.netty.handler.timeout.ReadTimeoutHandler;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.Arrays;
-import java.util.Collections;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
@@ -78,7 +76,6 @@ final class SentinelClients {
       @Override public void afterChannelInitialized(Channel channel) { channel.pipeline().addFirst(new ReadTimeoutHandler(3)); }
     };
     var resources = ClientResources.builder().nettyCustomizer(closeIfSilent).reconnectDelay(Delay.constant(Duration.ofMillis(200))).build();
-    resources.eventBus().subscribe(ReconnectAttemptEvent.class, event -> Collections.rotate(uri.getSentinels(), -1));
     RedisClient client = RedisClient.create(resources, uri);
     client.setOptions(ClientOptions.builder()
         .socketOptions(SocketOptions.builder().connectTimeout(second).build())
