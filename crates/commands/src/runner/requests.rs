@@ -242,12 +242,14 @@ impl OpenRequests {
         let mut refused = Vec::new();
         for &id in &self.resting {
             let query = &mut self.open[id];
+            let is_recent = cx.wall_ms.abs_diff(query.since_ms) < cx.env.timeout_ms / 2;
             let (Dispatch::Request(request), Impact::Write | Impact::Conditional) =
                 (&mut query.dispatch, query.impact)
             else {
+                // The writes behind a read would be just as late.
+                cx.is_cancelled |= !is_recent || query.failure.as_ref().is_some_and(Failure::lacks_majority);
                 continue;
             };
-            let is_recent = cx.wall_ms.abs_diff(query.since_ms) < cx.env.timeout_ms / 2;
             match (query.attempt, &query.failure) {
                 (AttemptKind::LateAnswer, _) => {}
                 (AttemptKind::Repeat, _) => {
@@ -316,6 +318,12 @@ impl OpenRequests {
         if let (true, Dispatch::Request(mut request)) = (is_numbered, dispatch) {
             self.numbered.end(&mut request);
             ending = ending.map_err(|failure| doubt.clone().unwrap_or(failure));
+        }
+        // A procedure may answer an error in a result with further writes, but not a failure.
+        if cx.is_cancelled
+            && matches!(&ending, Ok(Answer::Result(ChangeResult::Reply(Reply::Error(text)))) if Failure::Refused(text.clone()) == Failure::cancelled())
+        {
+            ending = Err(Failure::cancelled());
         }
         match (&guarded, &mut ending) {
             (Some(_), Ok(Answer::Result(ChangeResult::Conflict))) => {

@@ -27,6 +27,7 @@ fn timed_a_read_waits_for_a_majority_but_the_writes_of_a_gone_client_do_not() {
     let mut cluster = TestCluster::ready(3, &[]);
     let mut reader = add_namespace(cluster.plain(0), "app");
     let mut writer = namespace_client(cluster.plain(0), "app");
+    let mut behind_read = namespace_client(cluster.plain(0), "app");
     assert_eq!(writer.text("SET k kept"), "OK");
     cluster.kill(1);
     cluster.kill(2);
@@ -36,7 +37,8 @@ fn timed_a_read_waits_for_a_majority_but_the_writes_of_a_gone_client_do_not() {
     }
     // `WAIT` keeps the server from reading up to the end of the input.
     writer.send(&["SET k late", "WAIT 0 0", "SET k later"].map(str::to_owned));
-    drop(writer);
+    behind_read.send(&["GET k", "WAIT 0 0", "SET k behind"].map(str::to_owned));
+    drop((writer, behind_read));
     reader.send(&["GET k".to_owned()]);
     cluster.start(1, &[]);
     assert_eq!(text(&reader.reply()), "kept");
