@@ -154,6 +154,12 @@ fn a_proposer_does_not_preempt_its_own_seal() {
     run_seeds(Profile::CommandsMembers, 1_798_620_000_483..=1_798_620_000_483);
 }
 
+/// In this seed a link breaks in one direction while all peers count as late.
+#[test]
+fn requests_leave_a_proposer_that_they_do_not_reach() {
+    run_seeds(Profile::CommandsThree, 121..=121);
+}
+
 #[test]
 fn there_are_1000_seeds() {
     assert!(TESTED.iter().map(|(_, seeds)| seeds).sum::<u64>() >= 1_000);

@@ -129,7 +129,13 @@ pub(crate) fn proposer(
         (Rmw::Linearizable, Op::Delete { basis: Basis::Plain }) if !is_ordered => {
             cx.liveness.is_stalled(owner, cx.now)
         }
-        (Rmw::Linearizable, _) => cx.is_slow(owner) || is_ordered && cx.liveness.is_unresponsive(owner),
+        // While all peers have been late, none counts as slow, not even one that this server's messages do not reach.
+        (Rmw::Linearizable, _) => {
+            cx.is_slow(owner)
+                || owner != me
+                    && cx.liveness.is_unresponsive(owner)
+                    && (is_ordered || cx.liveness.is_deaf(owner, cx.now))
+        }
     };
     // An owner that loses the slot sees no further proposals, which it needs to learn an outcome (rule R39).
     let next = cx.layout_record.joint_owners(slot).filter(|_| cx.config.rmw == Rmw::Linearizable);
