@@ -79,7 +79,7 @@ final class SentinelClients {
     RedisClient client = RedisClient.create(resources, uri);
     client.setOptions(ClientOptions.builder()
         .socketOptions(SocketOptions.builder().connectTimeout(second).build())
-        .replayFilter(command -> true)
+        .replayFilter(command -> true).disconnectedBehavior(ClientOptions.DisconnectedBehavior.REJECT_COMMANDS)
         .build());
     var connection = client.connect();
     resources.eventExecutorGroup().scheduleAtFixedRate(connection.async()::ping, 1, 1, TimeUnit.SECONDS);
