@@ -22,6 +22,28 @@ fn an_orderly_stop_gives_each_moved_job_to_its_worker() {
 }
 
 #[test]
+#[ignore = "long: the worker has a second"]
+fn timed_a_worker_can_register_each_job_that_a_stopping_server_gives_it() {
+    let mut cluster = TestCluster::ready(3, &[]);
+    let mut watcher = add_namespace(cluster.plain(0), "app");
+    assert_eq!(watcher.text(&format!("RPUSH waiting{}", " job".repeat(5_000))), "5000");
+    let mut client = namespace_client(cluster.plain(1), "app");
+    let worker = thread::spawn(move || {
+        loop {
+            client.send(&["BRPOP waiting 0".to_owned()]);
+            if client.try_reply().is_none() {
+                return;
+            }
+            thread::sleep(std::time::Duration::from_millis(100));
+            assert!(client.text("RPUSH active job").parse::<u32>().is_ok());
+        }
+    });
+    wait_until("the worker is busy", || watcher.text("LINDEX active 0") == "job");
+    cluster.stop(1);
+    worker.join().unwrap();
+}
+
+#[test]
 #[ignore = "long: a server must start within the time for retries"]
 fn timed_a_read_waits_for_a_majority_but_the_writes_of_a_gone_client_do_not() {
     let mut cluster = TestCluster::ready(3, &[]);

@@ -228,6 +228,12 @@ fn start_threads(
 /// control thread, after which the folder is marked as cleanly stopped.
 fn supervise(shared: &Arc<Shared>, threads: Threads) {
     shared.lifecycle.wait_for_stop();
+    let grace = shared.admin.blocked.grace(shared.clock.read().now.mono_ms);
+    if !grace.is_zero() && shared.lifecycle.failure().is_none() {
+        // No new connection is accepted, so Sentinel must name the successor at once.
+        shared.mailboxes[0].post(ShardMessage::Announcement);
+        shared.lifecycle.wait_for_failure(grace);
+    }
     shared.mailboxes.broadcast(|| ShardMessage::Stop);
     let joined = |handle: JoinHandle<()>| {
         // A panic was reported by the thread's guard.

@@ -4,6 +4,13 @@
 use super::{ConnectionId, Seq, ShardMessage, mailbox::Mailbox};
 use crate::sync::Mutex;
 use clockwise_commands::WaitList;
+use std::{
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
+
+/// See [`BlockedClients::grace`], in milliseconds.
+const WORKER_GRACE_MS: u64 = 1_000;
 
 /// A blocking pop: the shard of its client, and the place of its reply.
 #[derive(Clone, Copy, Debug)]
@@ -15,16 +22,31 @@ pub(crate) struct PopAddress {
 
 /// The wait list of the server.
 #[derive(Debug, Default)]
-pub(crate) struct BlockedClients(Mutex<WaitList<PopAddress>>);
+pub(crate) struct BlockedClients {
+    list: Mutex<WaitList<PopAddress>>,
+    /// Until when workers may be registering their jobs, in monotonic milliseconds.
+    busy_until_ms: AtomicU64,
+}
 
 impl BlockedClients {
+    /// A client of a namespace may get elements now.
+    pub(crate) fn note_turn(&self, now_ms: u64) {
+        self.busy_until_ms.store(now_ms + WORKER_GRACE_MS, Relaxed);
+    }
+
+    /// How long a stop keeps the connections open after it has ended the pops of namespaces. A worker such as Celery's registers a
+    /// popped job with a further command, and loses the job if that fails.
+    pub(crate) fn grace(&self, now_ms: u64) -> Duration {
+        Duration::from_millis(self.busy_until_ms.load(Relaxed).saturating_sub(now_ms))
+    }
+
     /// Passes an input to the list, and posts the resulting notices to the shards of their clients.
     pub(crate) fn update<T>(
         &self,
         mailboxes: &[Mailbox<ShardMessage>],
         input: impl FnOnce(&mut WaitList<PopAddress>) -> T,
     ) -> T {
-        let mut list = self.0.lock();
+        let mut list = self.list.lock();
         let result = input(&mut list);
         // Under the lock, so that the notices for a client keep their order.
         for (PopAddress { shard, connection, seq }, notice) in list.take_notices() {

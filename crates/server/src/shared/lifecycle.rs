@@ -58,6 +58,11 @@ impl Lifecycle {
         self.changed.notify_all();
     }
 
+    /// Waits for so long, unless the server fails.
+    pub(crate) fn wait_for_failure(&self, most: std::time::Duration) {
+        drop(self.changed.wait_timeout_while(self.phase.lock(), most, |phase| phase.failure.is_none()));
+    }
+
     /// Ends the server, because it has left the cluster.
     pub(crate) fn end_left(&self) {
         self.retire(

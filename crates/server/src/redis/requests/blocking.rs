@@ -86,7 +86,13 @@ fn take_turn(handler: &mut Handler<'_>, seq: Seq, key: usize) {
     if let Err(text) = allowed {
         return answer(handler, seq, &Reply::Error(text.into()));
     }
-    if handler.driver.shared.admin.pause.holds(pending.pop.writes(), reading.now.mono_ms) {
+    let (shared, is_namespaced) = (&handler.driver.shared, client.session.database.namespace().is_some());
+    if is_namespaced {
+        shared.admin.blocked.note_turn(reading.now.mono_ms);
+    }
+    if shared.admin.pause.holds(pending.pop.writes(), reading.now.mono_ms)
+        || is_namespaced && shared.lifecycle.stopping()
+    {
         return update(handler.driver, |list| {
             list.end_turn(pending.waiter, PopFinding::Refused, reading.now.mono_ms)
         });
