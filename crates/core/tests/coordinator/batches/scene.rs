@@ -112,7 +112,7 @@ impl BatchScene {
     pub fn request(&mut self, servers: &[u32], key: impl Into<Bytes>, op: Op) -> String {
         let request = Request { key: key.into(), op, level: Level::MAJORITY, timeout_ms: 5_000 };
         self.cluster.mono_ms += 1;
-        let ticket = Ticket(u64::MAX - self.cluster.mono_ms);
+        let ticket = Ticket(!Ticket::FLAGS - self.cluster.mono_ms);
         self.cluster.with(servers[0], |shard, now, store, out| {
             shard.on_request((ticket, Detail::Full), request.slot(), request, now, store, out)
         });
