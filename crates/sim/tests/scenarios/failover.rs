@@ -261,12 +261,23 @@ fn no_single_fault_causes_an_error_or_a_long_wait() {
 }
 
 #[test]
-fn the_waits_are_long_without_the_rules() {
+fn a_failover_at_the_deadline_is_too_slow() {
     assert!(longest_wait_ms(3, Fault::Pause, 0, 0, Bug::FailoverAtDeadline) > LONGEST_MS);
-    assert!(
-        (0..10)
-            .any(|seed| longest_wait_ms(3, Fault::Link(true), 0, seed, Bug::BrokenLinkIgnored) > LONGEST_MS)
-    );
+}
+
+#[test]
+fn no_proposer_is_preempted_while_a_link_stays_broken() {
+    for bug in [Bug::None, Bug::BrokenLinkIgnored] {
+        let mut scene = Scene::new(3, 0, bug);
+        let roles = scene.roles.clone();
+        scene.load(&roles);
+        scene.inflict(Fault::Link(true), roles[0]);
+        scene.run(LONGEST_MS);
+        scene.longest = Default::default();
+        scene.run(1_500);
+        // A preemption costs a back-off of up to 40 ms.
+        assert_eq!(scene.longest.0 < 40, bug == Bug::None, "{:?}", scene.longest);
+    }
 }
 
 #[test]
