@@ -160,6 +160,12 @@ fn requests_leave_a_proposer_that_they_do_not_reach() {
     run_seeds(Profile::CommandsThree, 121..=121);
 }
 
+/// In this seed a proposer has no links whenever it sends a commit again.
+#[test]
+fn a_commit_without_links_does_not_hold_up_its_slot() {
+    run_seeds(Profile::NamespacesThree, 3..=3);
+}
+
 #[test]
 fn there_are_1000_seeds() {
     assert!(TESTED.iter().map(|(_, seeds)| seeds).sum::<u64>() >= 1_000);

@@ -195,7 +195,10 @@ impl BatchProposer<'_> {
         };
         send(&named, (slot, number), commit(None), cx);
         send(&sent, (slot, number), commit(Some(&batch)), cx);
-        let votes = Votes::expect(owners, Some(commit(Some(&batch))), job.failures, cx);
+        // Longer waits are for slow owners. Without links to a majority, the slot would still be waiting when they are back.
+        let is_linked = cx.tally(slot, job.level, owners.iter().copied()) >= cx.needed(slot, job.level.need);
+        let failures = if is_linked { job.failures } else { 0 };
+        let votes = Votes::expect(owners, Some(commit(Some(&batch))), failures, cx);
         self.paxos
             .batches
             .rounds
