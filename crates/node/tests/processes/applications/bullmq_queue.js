@@ -27,8 +27,13 @@ function connectionTo(target) {
   const sentinels = urls.map((url) => ({ host: url.hostname, port: Number(url.port) }));
   // As in docs/develop/clients.md:
   const connection = {
-    sentinels, name, username: name, password,
-    connectTimeout: 1000, sentinelCommandTimeout: 1000, socketTimeout: 15000,
+    sentinels,
+    name,
+    username: name,
+    password,
+    connectTimeout: 1000,
+    sentinelCommandTimeout: 1000,
+    socketTimeout: 15000,
   };
 
   return connection;
