@@ -124,23 +124,7 @@ impl Profile {
                 (FaultKind::Kill, 1),
                 (FaultKind::Restart, 1),
             ],
-            Profile::Everything | Profile::Decide => &[
-                (FaultKind::Restart, 2),
-                (FaultKind::Kill, 3),
-                (FaultKind::Power, 3),
-                (FaultKind::PowerSome, 1),
-                (FaultKind::PowerAll, 1),
-                (FaultKind::Pause, 2),
-                (FaultKind::Reset, 2),
-                (FaultKind::OneWay, 3),
-                (FaultKind::Pair, 2),
-                (FaultKind::Split, 2),
-                (FaultKind::Slow, 4),
-                (FaultKind::SlowDisk, 2),
-                (FaultKind::Jump, 2),
-                (FaultKind::Drift, 1),
-                (FaultKind::Operators, 12),
-            ],
+            Profile::Everything | Profile::Decide => EVERYTHING,
             Profile::Layout | Profile::Members | Profile::BatchesMembers | Profile::NamespacesMembers => {
                 LAYOUT
             }
@@ -169,6 +153,25 @@ impl Profile {
         }
     }
 }
+
+/// Faults of servers, links and clocks, while the layout changes.
+const EVERYTHING: &[(FaultKind, u32)] = &[
+    (FaultKind::Restart, 2),
+    (FaultKind::Kill, 3),
+    (FaultKind::Power, 3),
+    (FaultKind::PowerSome, 1),
+    (FaultKind::PowerAll, 1),
+    (FaultKind::Pause, 2),
+    (FaultKind::Reset, 2),
+    (FaultKind::OneWay, 3),
+    (FaultKind::Pair, 2),
+    (FaultKind::Split, 2),
+    (FaultKind::Slow, 4),
+    (FaultKind::SlowDisk, 2),
+    (FaultKind::Jump, 2),
+    (FaultKind::Drift, 1),
+    (FaultKind::Operators, 12),
+];
 
 /// All owners of a key are down or cut off at once.
 const STAND_IN: &[(FaultKind, u32)] = &[
