@@ -7,6 +7,7 @@ use clockwise_commands::{
 };
 use clockwise_core::change::{Conditions, Effect, Entry, Target};
 use clockwise_wire::resp::{Protocol, ReplyWriter};
+use std::time::Duration;
 
 fn script(text: &str) -> Script {
     let args = ["a1".into(), "a2".into()].into();
@@ -27,7 +28,18 @@ fn entry(text: &str) -> Entry {
 /// The answer and what happens to the value `old`.
 fn answer(script: &Script, old: Option<&Entry>) -> (String, Effect) {
     begin();
-    let (reply, effect) = run(script, old, 1_000);
+    rendered(run(script, old, 1_000))
+}
+
+/// Like [`answer`], without the limit on time. Page faults count as CPU time, and in a virtual machine those of 128 MiB can use up that
+/// limit. So the machine would decide which limit a large script meets first.
+fn untimed_answer(script: &Script, old: Option<&Entry>) -> (String, Effect) {
+    begin();
+    super::LEFT.set(super::TimeLeft { own: Duration::from_secs(60), commands: Duration::ZERO });
+    rendered(run(script, old, 1_000))
+}
+
+fn rendered((reply, effect): (ChangeResult, Effect)) -> (String, Effect) {
     let mut bytes = Vec::new();
     reply.write(&mut ReplyWriter::new(&mut bytes, Protocol::Resp2));
     (String::from_utf8_lossy(&bytes).replace("\r\n", " ").trim_end().to_owned(), effect)
@@ -204,11 +216,6 @@ fn a_script_that_takes_too_much_is_ended_and_changes_nothing() {
         ("local s = ('x'):rep(5e6) while true do redis.sha1hex(s) end", "longer than"),
         ("local s = ('x'):rep(5e6) while true do pcall(cjson.encode, s) end", "longer than"),
         ("local s = ('x'):rep(5e6) while true do local t = s .. 'x' end", "longer than"),
-        ("local t = {} while true do t[#t + 1] = ('x'):rep(1e6) .. #t end", "more than 128 MiB"),
-        (
-            "local v = ('x'):rep(1e6) while true do pcall(redis.call, 'append', KEYS[1], 'x') redis.call('set', KEYS[1], v) end",
-            "writes too many",
-        ),
     ] {
         let (reply, effect) = answer(&script(&format!("{begin}{text}")), Some(&old));
         assert!(reply.contains(why) && effect == Effect::None, "{text}: {reply}");
@@ -224,6 +231,30 @@ fn a_script_that_takes_too_much_is_ended_and_changes_nothing() {
     ] {
         let (reply, _) = answer(&script(text), Some(&old));
         assert!(reply.starts_with('-') && reply.len() < 2_000, "{text}: {reply}");
+        replies("return 1", ":1");
+    }
+}
+
+#[test]
+fn a_script_that_is_too_large_is_ended_and_changes_nothing() {
+    let old = entry("x");
+    for (text, why) in [
+        ("local t = {} while true do t[#t + 1] = ('x'):rep(1e6) .. #t end", "more than 128 MiB"),
+        ("local s = ('x'):rep(15e6) pcall(cmsgpack.pack, {s, s, s})", "needs more than"),
+        ("local s = ('x'):rep(15e6) pcall(struct.pack, 'sss', s, s, s)", "needs more than"),
+        (
+            "local v = ('x'):rep(1e6) while true do pcall(redis.call, 'append', KEYS[1], 'x') redis.call('set', KEYS[1], v) end",
+            "writes too many",
+        ),
+    ] {
+        let large = script(&format!("redis.call('set', KEYS[1], 'y') {text}"));
+        let (reply, effect) = untimed_answer(&large, Some(&old));
+        assert!(reply.starts_with('-') && reply.contains(why) && effect == Effect::None, "{text}: {reply}");
+        let (reply, effect) = answer(&large, Some(&old));
+        assert!(
+            (reply.contains(why) || reply.contains("longer than")) && effect == Effect::None,
+            "{text}: {reply}"
+        );
         replies("return 1", ":1");
     }
 }
@@ -350,8 +381,6 @@ fn cmsgpack_and_struct_stay_within_the_limits() {
         ("cmsgpack.unpack('\\221\\255\\255\\255\\255' .. ('\\144'):rep(8e6))", "nothing of it was applied"),
         ("local t = {} for i = 1, 7990 do t[i] = {} end cmsgpack.pack(unpack(t))", "Too many arguments"),
         ("local t = {} for i = 1, 99 do t[i] = t end pcall(cmsgpack.pack, t)", "longer than"),
-        ("local s = ('x'):rep(15e6) pcall(cmsgpack.pack, {s, s, s})", "needs more than"),
-        ("local s = ('x'):rep(15e6) pcall(struct.pack, 'sss', s, s, s)", "needs more than"),
         (
             "local t = {} for i = 1, 7990 do t[i] = 's' end struct.pack(('s'):rep(7991), unpack(t))",
             "string expected",
@@ -463,7 +492,8 @@ fn no_function_and_no_instruction_outlasts_the_time_limit() {
 fn a_script_cannot_catch_the_lack_of_memory_or_leave_memory_behind() {
     let too_much = "-ERR the script needs more than 128 MiB; nothing of it was applied";
     replies("pcall(string.rep, 'x', 2e9) return 1", too_much);
-    replies("local s = ('x'):rep(3e7) pcall(function() return s .. s .. s .. s end) return 1", too_much);
+    let joined = script("local s = ('x'):rep(3e7) pcall(function() return s .. s .. s .. s end) return 1");
+    assert_eq!(untimed_answer(&joined, None).0, too_much);
     for number in 0..6 {
         replies(&format!("rawset(_G, 'kept', ('{number}'):rep(7e6)) return 1"), ":1");
     }
