@@ -161,8 +161,12 @@ impl Liveness {
         members: impl Iterator<Item = MemberNumber>,
         now: Now,
     ) -> bool {
-        // A peer is avoided for a while after its link has healed, so the others must still know.
-        let is_reached = |peer: &Peer| peer.live && !peer.is_unresponsive && !peer.was_lost;
+        // A peer is avoided for a while after its link has healed, so the others must still know. Beside a link that is broken now, that
+        // could make every owner an end. The rule for broken links then holds anyway, and it avoids no slow owner.
+        let responds = |peer: &Peer| peer.live && !peer.is_unresponsive;
+        let is_whole = |end: MemberNumber| end == me || self.peers.get(&end).is_some_and(responds);
+        let names_healed = self.connectivity.ends_since(now.mono_ms).all(is_whole);
+        let is_reached = |peer: &Peer| responds(peer) && !(peer.was_lost && names_healed);
         let unreached = members.filter(|it| *it != me && !self.peers.get(it).is_some_and(is_reached));
         // A report comes before the first answer to a ping.
         let witnesses = self.peers.iter().filter(|(_, peer)| peer.live && peer.trip_ms.is_some());

@@ -394,3 +394,9 @@ fn storm_third() {
 fn storm_fourth() {
     storm(3);
 }
+
+/// A link breaks just after the third owner has restarted, and only the owner behind that link knows the fate of a batch.
+#[test]
+fn a_silent_owner_does_not_hold_up_a_slot_for_requests_that_have_ended() {
+    run_seeds(Profile::BatchesThree, 1_798_700_000_335..=1_798_700_000_335);
+}

@@ -216,7 +216,14 @@ impl BatchProposer<'_> {
             }
             *due_ms > now_ms
         });
-        let overdue = rounds.iter().filter(|(_, round)| round.votes.until_ms <= now_ms);
+        // A fetch may wait for a silent owner only for the sake of requests that have ended since. Its slot waits with it.
+        let fetches = rounds.iter().filter(|(_, round)| matches!(round.phase, RoundPhase::Fetch { .. }));
+        for number in fetches.map(|(number, _)| *number).collect::<Vec<_>>() {
+            let Some(round) = self.paxos.batches.rounds.remove(&number) else { continue };
+            let unfinished = self.evaluate_reports(round, cx);
+            self.paxos.batches.rounds.extend(unfinished.map(|round| (number, round)));
+        }
+        let overdue = self.paxos.batches.rounds.iter().filter(|(_, round)| round.votes.until_ms <= now_ms);
         for number in overdue.map(|(number, _)| *number).collect::<Vec<_>>() {
             self.round_overdue(number, cx);
         }

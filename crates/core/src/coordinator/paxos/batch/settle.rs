@@ -141,12 +141,17 @@ impl BatchProposer<'_> {
             }
             _ => {}
         }
+        self.evaluate_reports(round, cx)
+    }
+
+    /// Ends a promise or a fetch that has enough answers. Returns the round if it goes on.
+    pub(super) fn evaluate_reports(&mut self, round: Round, cx: &mut Context<'_>) -> Option<Round> {
         let Round { job, phase, votes } = &round;
         let lacks_fate = matches!(phase, RoundPhase::Fetch { reports, .. }
             if job.clients.as_ref().is_some_and(|clients| fate(clients, reports) == BatchFate::Forgotten));
-        if !votes.meet(slot, job.level, cx)
-            || votes.outstanding.contains(&me)
-            || lacks_fate && !votes.outstanding.is_empty()
+        if !votes.meet(job.slot, job.level, cx)
+            || votes.outstanding.contains(&cx.config.me)
+            || lacks_fate && !votes.outstanding.is_empty() && self.has_clients(job)
         {
             return Some(round);
         }
