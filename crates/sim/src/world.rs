@@ -122,6 +122,8 @@ pub struct World {
     /// The keys of the last read-modify-writes of applications. A fault may have left proposals for them.
     pub busy_keys: VecDeque<bytes::Bytes>,
     pub overload: overload::OverloadCheck,
+    /// Until then, some server extends the deadlines of new requests because of a large change.
+    pub large_change_until_us: u64,
     reach: reach::ReachCheck,
     /// Why the run cannot go on.
     pub broken: Option<String>,
@@ -161,6 +163,7 @@ impl World {
             probed: Vec::new(),
             busy_keys: VecDeque::new(),
             overload: overload::OverloadCheck::new(&plan),
+            large_change_until_us: 0,
             reach: Default::default(),
             broken: None,
             servers,

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use clockwise_commands::Change;
 use clockwise_core::{
     key::Namespace,
-    limits::{DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, LARGE_EXTENSION_MS, SMALL_BATCH_KEYS},
+    limits::{DEFAULT_TIMEOUT_MS, DOWN_AFTER_MS, LARGE_EXTENSION_MS},
     request::{Level, Op, Outcome, Request},
     slot::Slot,
 };
@@ -35,6 +35,8 @@ const KINDS: [&str; 11] = [
     "FLUSHDB",
     "DBSIZE",
 ];
+/// The commands that their server cannot forward to an owner.
+const LISTINGS: [&str; 3] = ["KEYS *", "FLUSHDB", "DBSIZE"];
 /// How long a command may take with all its tries: a first try may run into its deadline, and the second one compete with all other clients.
 const BOUND_US: u64 = 3 * DEFAULT_TIMEOUT_MS * 1_000;
 /// The pause before the next try.
@@ -69,6 +71,8 @@ pub(super) struct ProgressCheck<'a> {
     probers: Vec<Prober>,
     /// The outage is the only fault, so a namespace must answer no error at all.
     is_single_fault: bool,
+    /// A damaged owner at the end of a broken link. It reaches no majority of whole copies, so it cannot list keys.
+    doubly_faulty: Option<usize>,
     longest_us: u64,
 }
 
@@ -83,6 +87,7 @@ impl<'a> ProgressCheck<'a> {
             tag: tag_of(slot),
             probers: Vec::new(),
             is_single_fault: false,
+            doubly_faulty: None,
             longest_us: 0,
         }
     }
@@ -98,7 +103,10 @@ impl<'a> ProgressCheck<'a> {
         }
         let members = serving(self.world);
         let outage = Outage::any(self.world, self.slot, &members, &mut self.rng);
+        self.doubly_faulty = damaged_server(self.world)
+            .filter(|it| matches!(outage, Outage::BrokenLink { from, to, .. } if [from, to].contains(it)));
         let during = self.endure(&outage, &members, is_healthy);
+        self.doubly_faulty = None;
         self.world.heal();
         let result =
             during.and_then(|()| self.round(&members).map_err(|what| format!("after healing: {what}")));
@@ -165,7 +173,12 @@ impl<'a> ProgressCheck<'a> {
             for (at, &server) in servers.iter().enumerate() {
                 let target =
                     ProbeTarget { server, namespace, level: Level::DEFAULT, slots: (self.slot, self.slot) };
-                let chores = chores.split_off(chores.len() - chores.len() / (servers.len() - at));
+                let mut chores = chores.split_off(chores.len() - chores.len() / (servers.len() - at));
+                if self.doubly_faulty == Some(server) {
+                    chores.retain(
+                        |it| !matches!(it, Chore::Commands(kind) if LISTINGS.contains(&kind.as_str())),
+                    );
+                }
                 self.probers.push(Prober {
                     target,
                     chores,
@@ -204,7 +217,7 @@ impl<'a> ProgressCheck<'a> {
         let now_us = self.world.queue.now_us();
         self.longest_us = self.longest_us.max(now_us - prober.since_us);
         // Beside a large change, the deadline of a try is longer (rule R58).
-        let has_large = self.world.plan.capacity.small_batch_keys < SMALL_BATCH_KEYS;
+        let has_large = prober.since_us < self.world.large_change_until_us;
         if now_us > prober.since_us + BOUND_US + if has_large { LARGE_EXTENSION_MS * 1_000 } else { 0 } {
             return Err("has not succeeded");
         }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use clockwise_core::{
     ids::MemberNumber,
     limits::LARGE_MESSAGE_BYTES,
+    limits::RESERVATION_MS,
     message::{Body, Message},
     outbox::{Action, Outbox},
 };
@@ -164,6 +165,7 @@ impl World {
             Action::Script(_) | Action::Policy(..) | Action::PubSub(..) => {}
             Action::FinishRename(intent) => self.unfinished_renames.push((server, intent)),
             Action::LongSteps(slot) => {
+                self.large_change_until_us = self.queue.now_us() + RESERVATION_MS * 1_000;
                 let now = self.servers[server].clock.now(self.queue.now_us());
                 let units = self.servers[server].process.iter_mut().flat_map(|process| &mut process.units);
                 units.for_each(|unit| unit.shard.on_long_steps(slot, now));
