@@ -161,8 +161,8 @@ impl Liveness {
         members: impl Iterator<Item = MemberNumber>,
         now: Now,
     ) -> bool {
-        // A peer is avoided for a while after its link has healed, so the others must still know. Beside a link that is broken now, that
-        // could make every owner an end. The rule for broken links then holds anyway, and it avoids no slow owner.
+        // A peer is avoided for a while after its link has healed, so the others must still know. But while another link is broken,
+        // that report could leave no owner that all reach. It is also needless then, because rule R71 ignores slowness.
         let responds = |peer: &Peer| peer.live && !peer.is_unresponsive;
         let is_whole = |end: MemberNumber| end == me || self.peers.get(&end).is_some_and(responds);
         let names_healed = self.connectivity.ends_since(now.mono_ms).all(is_whole);

@@ -10,8 +10,7 @@ use crate::{
 use bytes::Bytes;
 use clockwise_core::{
     ids::MemberNumber,
-    limits::LARGE_MESSAGE_BYTES,
-    limits::RESERVATION_MS,
+    limits::{LARGE_MESSAGE_BYTES, RESERVATION_MS},
     message::{Body, Message},
     outbox::{Action, Outbox},
 };

@@ -216,7 +216,7 @@ impl BatchProposer<'_> {
             }
             *due_ms > now_ms
         });
-        // A fetch may wait for a silent owner only for the sake of requests that have ended since. Its slot waits with it.
+        // A fetch blocks its slot while it waits for a silent owner. Once its requests have ended, a majority is enough.
         let fetches = rounds.iter().filter(|(_, round)| matches!(round.phase, RoundPhase::Fetch { .. }));
         for number in fetches.map(|(number, _)| *number).collect::<Vec<_>>() {
             let Some(round) = self.paxos.batches.rounds.remove(&number) else { continue };
