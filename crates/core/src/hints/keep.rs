@@ -80,7 +80,7 @@ impl Hints {
                 self.ledger.refused += 1;
             }
             let kept = admitted && cx.admits().is_ok() && after.add(write, targets);
-            let Some(kept) = kept.then(|| self.hold(at, &after, cx)).flatten() else {
+            let Some(kept) = kept.then(|| self.hold(at, &mut after, cx)).flatten() else {
                 self.note_missed(op, at.slot, targets, cx);
                 let verdict = if fits { WriteVerdict::Refused } else { WriteVerdict::NoRoom };
                 return refuse(from, op, at.slot, verdict, cx);
@@ -151,7 +151,7 @@ impl Hints {
             self.ledger.refused += 1;
             return None;
         }
-        self.hold(at, &after, cx)
+        self.hold(at, &mut after, cx)
     }
 
     /// Buffers a write for this server itself, while its slot is rebuilt. Returns the log position
@@ -169,7 +169,7 @@ impl Hints {
             self.ledger.refused += 1;
             return None;
         }
-        self.hold(at, &after, cx)
+        self.hold(at, &mut after, cx)
     }
 
     /// Drops the hint for an owner that has the write.
@@ -190,7 +190,7 @@ impl Hints {
                 // A quorum of the owners has the write on disk, so the remaining targets can do without the hint.
                 after.drop_missed_by((cx.layout.owners(at.slot).len() - 1) / 2);
             }
-            if let Some(lsn) = self.hold(at, &after, cx) {
+            if let Some(lsn) = self.hold(at, &mut after, cx) {
                 (self.handed_over, self.ledger.delivered) = (lsn, self.ledger.delivered + 1);
             }
         }
@@ -201,14 +201,16 @@ impl Hints {
     pub(crate) fn retarget(&mut self, at: &StoredHints, cx: &mut Context<'_>) {
         let mut after = at.held.clone();
         let turned = after.retarget(cx.counted_owners(at.slot));
-        if after.widen(&self.added_targets(at.slot, cx), self.moves_until()) || turned {
-            self.hold(at, &after, cx);
+        if turned || after.lacks_targets(&self.added_targets(at.slot, cx)) {
+            self.hold(at, &mut after, cx);
         }
     }
 
     /// Stores the hints for a key. `None`: they are too large. The same batch raises the slot
     /// metadata above all dropped hints.
-    fn hold(&mut self, at: &StoredHints, after: &KeyHints, cx: &mut Context<'_>) -> Option<Lsn> {
+    fn hold(&mut self, at: &StoredHints, after: &mut KeyHints, cx: &mut Context<'_>) -> Option<Lsn> {
+        // New hints too: they may supersede older ones, and the time of a write does not tell under which layout it was acknowledged.
+        after.widen(&self.added_targets(at.slot, cx));
         let (place, before) = (at.slot.hints(), &at.held);
         let mut encoded = Vec::new();
         after.encode(&mut encoded);

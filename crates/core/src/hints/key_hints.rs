@@ -6,7 +6,6 @@
 //! hints only when it reads the key itself.
 
 use crate::{
-    hlc::Hlc,
     ids::{Dot, MemberNumber},
     limits::{MEMBERS, REPLICAS, SIBLINGS},
     task::Targets,
@@ -84,19 +83,17 @@ impl KeyHints {
         changed
     }
 
-    /// Adds targets to the hints whose time is at most `until`. Returns whether that changes anything.
-    pub(crate) fn widen(&mut self, targets: &[MemberNumber], until: Hlc) -> bool {
-        let before = self.shape();
-        for hint in self.hints.iter_mut().filter(|hint| hint.write.time <= until) {
+    /// Adds targets to all hints.
+    pub(crate) fn widen(&mut self, targets: &[MemberNumber]) {
+        for hint in &mut self.hints {
             targets.iter().for_each(|&target| insert(&mut hint.targets, target));
         }
-        before != self.shape()
     }
 
     /// Whether [`KeyHints::widen`] would change anything.
-    pub(crate) fn lacks_targets(&self, targets: &[MemberNumber], until: Hlc) -> bool {
+    pub(crate) fn lacks_targets(&self, targets: &[MemberNumber]) -> bool {
         let lacks = |hint: &Hint| targets.iter().any(|target| !hint.targets.contains(target));
-        self.hints.iter().any(|hint| hint.write.time <= until && lacks(hint))
+        self.hints.iter().any(lacks)
     }
 
     /// Drops the hints that have at most `most` targets left. Returns whether that changes anything.

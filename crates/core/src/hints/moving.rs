@@ -8,7 +8,6 @@
 use super::{Hints, key_hints::KeyHints, replay::PagePurpose};
 use crate::{
     bug::Bug,
-    hlc::Hlc,
     layout_log::{LayoutRecord, Stage},
     replica::{Context, Cursor, Progress},
     slot::Slot,
@@ -25,8 +24,6 @@ pub(super) struct Moving {
     reading: bool,
     /// The current pass over the slot has found a hint that lacks targets, so another pass follows.
     changed: bool,
-    /// Hints after this time were created under the current layout record, and have the right targets.
-    until: Hlc,
 }
 
 impl Moving {
@@ -55,7 +52,9 @@ impl Hints {
     /// Finds the slots whose hints get more targets. Also runs after a start, which may fall into a layout change.
     pub(super) fn begin_moving(&mut self, cx: &mut Context<'_>) {
         let me = cx.config.me;
-        self.moving = Moving { until: cx.clock.read(cx.now), ..Moving::default() };
+        self.moving = Moving::default();
+        // A page of the previous pass may begin in the middle of its slot.
+        self.pages.retain(|_, purpose| *purpose != PagePurpose::Move);
         let widens = cx.layout_record.stage() == Stage::Joint && !cx.config.bug.is(Bug::HintsNotForNewOwners);
         let moves = |slot: &Slot| match widens {
             true => cx.layout_record.holders(*slot).len() > cx.layout.owners(*slot).len(),
@@ -64,7 +63,7 @@ impl Hints {
         self.moving.slots = self.ledger.slots().into_iter().filter(moves).collect();
     }
 
-    /// The owners that every earlier hint of a slot must have as targets, unless they have the write already.
+    /// The owners that every hint of a slot must have as targets, unless they have the write already.
     pub(super) fn added_targets(&self, slot: Slot, cx: &Context<'_>) -> Targets {
         let owners = cx.layout.owners(slot);
         match () {
@@ -92,11 +91,11 @@ impl Hints {
         if self.moving.slots.first() != Some(&slot) {
             return;
         }
-        let (added, until) = (self.added_targets(slot, cx), self.moving.until);
+        let added = self.added_targets(slot, cx);
         let (records, progress) = self.moving.cursor.read(page);
         for (key, record) in records {
             let held = KeyHints::decode(record.clone()).unwrap_or_default();
-            if held.lacks_targets(&added, until) {
+            if held.lacks_targets(&added) {
                 self.moving.changed = true;
                 cx.look_up_hints(slot, key.clone(), HintTask::Retarget);
             }
@@ -108,11 +107,6 @@ impl Hints {
             }
         }
         self.advance_retargeting(cx);
-    }
-
-    /// The time up to which hints get more targets.
-    pub(super) fn moves_until(&self) -> Hlc {
-        self.moving.until
     }
 
     /// False while this server is leaving and has hints left, or their removal is not on disk yet.

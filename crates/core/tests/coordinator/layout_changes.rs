@@ -4,6 +4,7 @@ use super::cluster::{Cluster, layout, level};
 use crate::cluster::kinds::is_write;
 use clockwise_core::{
     bug::Bug,
+    hlc::Hlc,
     ids::MemberNumber,
     layout::Layout,
     layout_log::LayoutRecord,
@@ -11,6 +12,7 @@ use clockwise_core::{
     request::{Basis, Level, Need, Op, Outcome},
     shard::LinkState,
     slot::Slot,
+    version::Token,
 };
 use std::sync::Arc;
 
@@ -261,14 +263,16 @@ fn a_stand_in_leaves_when_the_owners_have_its_hints() {
 }
 
 /// A write reaches one old owner and a stand-in. The new owner catches up before the hint is delivered. Returns whether it
-/// has the write after the change.
-fn hint_reaches_the_new_owner(bug: Bug, restarts: bool) -> bool {
+/// has the write after the change. `behind_ms`: how far the clocks of the stand-ins are behind the time of the write.
+fn hint_reaches_the_new_owner(bug: Bug, restarts: bool, behind_ms: u64) -> bool {
     let mut change = Change::begin(&[1, 2, 3, 4, 5], &[1, 2, 3, 4, 6], (3, 3), bug);
     let key = change.key(&[1, 2, 5], &[1, 2, 6]);
     change.copy();
     // s2 and s5 do not get it, so a stand-in keeps it for one of them.
     change.cluster.lost = Some(|to, body| is_write(body) && [2, 5].contains(&to.0));
-    assert!(matches!(change.cluster.run(1, &key, set("v"), SLOPPY), Outcome::Written(_)));
+    let now_ms = change.cluster.set(1, "other", "v", Basis::Plain, level(1, false)).time.wall_ms();
+    let basis = Basis::Causal(Token { hi: Hlc::from_wall_ms(now_ms + behind_ms), ..Token::EMPTY });
+    change.cluster.set(1, &key, "v", basis, SLOPPY);
     change.cluster.lost = Some(|to, body| matches!(body, Body::Exchange(_)) && to.0 == 1);
     change.join();
     if restarts {
@@ -282,9 +286,10 @@ fn hint_reaches_the_new_owner(bug: Bug, restarts: bool) -> bool {
 
 #[test]
 fn hints_go_to_the_new_owners() {
-    assert!(hint_reaches_the_new_owner(Bug::None, false));
-    assert!(hint_reaches_the_new_owner(Bug::None, true), "also if the stand-in restarts");
-    assert!(!hint_reaches_the_new_owner(Bug::HintsNotForNewOwners, false), "the bug is caught");
+    assert!(hint_reaches_the_new_owner(Bug::None, false, 0));
+    assert!(hint_reaches_the_new_owner(Bug::None, false, 60_000), "also if the write is ahead of all clocks");
+    assert!(hint_reaches_the_new_owner(Bug::None, true, 0), "also if the stand-in restarts");
+    assert!(!hint_reaches_the_new_owner(Bug::HintsNotForNewOwners, false, 0), "the bug is caught");
 }
 
 /// A hint arrives at a server that has become a stand-in after the write was created. Returns whether it is taken.
