@@ -1,4 +1,4 @@
-//! A rebuild of a slot in which another owner holds an open proposal (rule R44).
+//! Reads and rebuilds of a slot in which an owner holds an open proposal (rules R36 and R44).
 
 use super::{
     cluster::{Cluster, layout, level},
@@ -10,7 +10,7 @@ use clockwise_core::{
     hlc::Hlc,
     ids::MemberNumber,
     message::{Body, Message, OpId},
-    request::{Level, Request},
+    request::{Level, Op, Outcome, Request},
     shard::LinkState,
     slot::Slot,
 };
@@ -171,4 +171,19 @@ fn with_two_owners_a_rebuild_does_not_wait_for_its_own_vote() {
     cluster.pass_with_disks(4_000);
     assert!(is_rebuilt(&cluster, first));
     assert_eq!(increment(&mut cluster, first), "2");
+}
+
+#[test]
+fn a_sloppy_read_of_two_owners_finds_an_answered_change_when_their_link_fails() {
+    let (mut cluster, [first, second, third]) = answered_without_commit(Bug::None);
+    cluster.stop(first);
+    cluster.lost = Some(|_, body| super::cluster::kinds::is_prepare(body));
+    let read = cluster.begin(second, "k", Op::Get, Level::DEFAULT);
+    cluster.pass(800);
+    part(&mut cluster, second, third);
+    cluster.pass(12_000);
+    assert!(matches!(cluster.replies[&read], Outcome::Rejected(_)), "{:?}", cluster.replies[&read]);
+    cluster.lost = None;
+    heal(&mut cluster);
+    assert_eq!(cluster.value(third, "k", Level::DEFAULT).as_deref(), Some("1"));
 }
