@@ -183,6 +183,10 @@ impl BatchProposer<'_> {
         {
             return;
         }
+        // Backpressure: this server would refuse its own vote again, and each run takes CPU from the flush.
+        if queue.failures > 0 && cx.admits() == Err(Refusal::Backlog) {
+            return;
+        }
         // A batch is answered at one level.
         let same = operations.take_while(|(_, it)| it.level == level && !it.is_late(cx.now.mono_ms));
         let most = if is_large || queue.singles > 0 { 1 } else { cx.config.capacity.rmw_batch };
