@@ -272,7 +272,7 @@ impl Coordinator {
         }
         // Forwarded requests may use only half of the capacity, so that the rest stays free for this server's own clients. The senders
         // retry rejected requests.
-        let handed_over = matches!(origin, Origin::Peer(..)) && self.operations.is_crowded();
+        let handed_over = matches!(origin, Origin::Peer(..)) && !self.operations.admits_forwarded();
         if handed_over || !self.operations.has_capacity() {
             return Err(Rejected::Overloaded);
         }

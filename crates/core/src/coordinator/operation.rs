@@ -364,6 +364,8 @@ impl ForwardOp {
 #[derive(Debug, Default)]
 struct OperationEntry {
     generation: u32,
+    /// A request of this server's clients that another server works on.
+    is_outgoing: bool,
     operation: Option<Operation>,
 }
 
@@ -379,6 +381,8 @@ pub(crate) struct Operations {
     deadlines: BTreeMap<u64, Vec<OpId>>,
     /// For each slot, the number of local operations. Usually 0 on a server that forwards the slot's requests.
     local: Vec<u16>,
+    /// How many entries are outgoing.
+    outgoing: usize,
 }
 
 /// Width of a deadline bucket, as a power of two of milliseconds.
@@ -411,9 +415,14 @@ impl Operations {
         self.len() < self.capacity * (ALL_OPERATIONS / OPERATIONS) + self.capacity / 2
     }
 
-    /// Whether half of the capacity is in use. Then optional work is skipped, and forwarded requests are rejected.
+    /// Whether half of the capacity is in use. Then optional work is skipped.
     pub(crate) fn is_crowded(&self) -> bool {
         self.len() >= self.capacity / 2
+    }
+
+    /// Whether a peer's request may begin. Outgoing requests do not count: two servers that forward to each other would deadlock.
+    pub(crate) fn admits_forwarded(&self) -> bool {
+        self.len() - self.outgoing < self.capacity / 2
     }
 
     /// How much longer than usual a healthy owner may take to answer, in milliseconds. Under load its answers come in batches. To treat
@@ -431,6 +440,8 @@ impl Operations {
         let deadline_ms = operation.deadline_ms;
         self.local[usize::from(operation.slot.number())] += u16::from(operation.kind.is_local());
         let entry = &mut self.entries[index as usize];
+        entry.is_outgoing = !operation.kind.is_local() && operation.origin.peer().is_none();
+        self.outgoing += usize::from(entry.is_outgoing);
         entry.operation = Some(operation);
         let generation = entry.generation;
         let id = OpId::new(self.starts, index, generation);
@@ -475,6 +486,7 @@ impl Operations {
         let entry = &mut self.entries[index];
         let operation = entry.operation.take()?;
         entry.generation = entry.generation.wrapping_add(1);
+        self.outgoing -= usize::from(entry.is_outgoing);
         self.local[usize::from(operation.slot.number())] -= u16::from(operation.kind.is_local());
         self.free.push(index as u32);
         Some(operation)

@@ -2,6 +2,7 @@
 
 use super::{
     cluster::{BLIND, Cluster, layout, level},
+    paxos::{change, owners},
     values,
 };
 use clockwise_core::{
@@ -9,6 +10,7 @@ use clockwise_core::{
     gossip::ProtocolLevel,
     message::Body,
     request::{Basis, Detail, Level, Op, Outcome, Rejected, Ticket},
+    shard::Capacity,
     slot::Slot,
 };
 
@@ -151,4 +153,22 @@ fn a_refused_set_does_not_overtake_the_next_one() {
     cluster.pass(50);
     assert_eq!(cluster.replies[&first], Outcome::Rejected(Rejected::Overloaded));
     assert_eq!(cluster.value(other, "k", Level::DEFAULT).as_deref(), Some("b"));
+}
+
+#[test]
+fn servers_that_forward_to_each_other_do_not_deadlock() {
+    let mut cluster = Cluster::new(2, 1, Bug::None);
+    cluster.shrink(Capacity { operations: 8, ..Capacity::default() }, Bug::None);
+    cluster.pass(4_000);
+    let mut tickets = Vec::new();
+    for at in [1, 2] {
+        let keys = (0..).map(|number| format!("key{number}"));
+        for key in Vec::from_iter(keys.filter(|key| owners(&cluster, key) != [at]).take(8)) {
+            tickets.push(cluster.begin(at, &key, change("+1"), Level::DEFAULT));
+        }
+    }
+    cluster.pass(200);
+    for ticket in tickets {
+        assert!(matches!(cluster.replies.get(&ticket), Some(Outcome::Changed(_))));
+    }
 }
