@@ -100,6 +100,9 @@ impl OpenQuery {
                     }
                     None => {}
                 },
+                (Outcome::Rejected(Rejected::RecordTooLarge), true) => {
+                    return Err(Failure::batch_too_large(cx.env.limits()));
+                }
                 (Outcome::Rejected(why), true) => return Err(Failure::Rejected(*why)),
                 _ => {}
             }
@@ -377,7 +380,7 @@ impl OpenRequests {
                 (query.doubt, self.may_have_applied) = (Some(failure.clone()), true);
                 true
             }
-            // A full namespace has refused the repeat with its last reply. The refusal is certain once it is stored.
+            // The repeat is too large, or a full namespace has refused it with its last reply. The refusal is certain once it is stored.
             (Failure::Refused(error), Dispatch::Request(request))
                 if query.is_numbered && query.doubt.is_some() =>
             {

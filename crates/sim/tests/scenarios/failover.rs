@@ -7,7 +7,11 @@ use clockwise_core::{
     request::{AttemptKind, Ticket},
     slot::Slot,
 };
-use clockwise_sim::{Profile, commands::SimConnection, server::ProcessState};
+use clockwise_sim::{
+    Profile,
+    commands::{PROBED_DATABASE, SimConnection},
+    server::ProcessState,
+};
 use clockwise_wire::resp::Reply;
 use fastrand::Rng;
 use std::collections::BTreeMap;
@@ -331,4 +335,17 @@ fn a_write_whose_client_has_gone_does_not_replace_a_later_one() {
             );
         }
     }
+}
+
+#[test]
+#[ignore = "long: more keys than a batch may have"]
+fn a_repeat_that_exceeds_a_batch_is_refused_for_certain() {
+    let mut scene = Scene::new(3, 0, Bug::None);
+    // Only this database has the real limits.
+    scene.env.database = Database::new(PROBED_DATABASE).unwrap().within(scene.env.database.namespace());
+    let pairs: String = (0..140_000).map(|number| format!(" k{number} v")).collect();
+    scene.inflict(Fault::Pause, scene.roles[0]);
+    let reply = scene.ask(scene.roles[1], &format!("MSET{pairs}"));
+    assert!(matches!(&reply, Reply::Error(text) if text.starts_with(b"TOOLARGE")), "{reply:?}");
+    assert!(scene.repeats > 0);
 }
