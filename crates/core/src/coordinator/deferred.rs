@@ -14,8 +14,8 @@ use super::{
     deadline_ms,
     forward::{forward_target, may_forward},
     operation::Origin,
-    paxos::needs_proposer,
     remaining_ms,
+    roles::needs_proposer,
     stand_in::{StandIns, coordinates_as_stand_in},
 };
 use crate::{

@@ -5,7 +5,7 @@
 //! [`Fallback`].
 
 use super::{
-    operation::{Operation, OperationKind, Operations, Origin},
+    operation::{DirectRead, Operation, OperationKind, Operations, Origin, OwnerAnswer},
     remaining_ms,
 };
 use crate::{
@@ -21,36 +21,6 @@ use crate::{
     version::Record,
 };
 use alloc::vec::Vec;
-use bytes::Bytes;
-
-/// An owner's answer to a direct read.
-#[derive(Debug)]
-pub(crate) struct OwnerAnswer {
-    pub(crate) from: MemberNumber,
-    /// The owner's GC watermark for the slot.
-    pub(crate) watermark: Hlc,
-    /// False: `record` is only the head.
-    pub(crate) is_whole: bool,
-    pub(crate) record: Bytes,
-}
-
-/// A direct read in flight.
-#[derive(Debug)]
-pub(crate) struct DirectRead {
-    detail: Detail,
-    /// In the order in which they are asked.
-    owners: [MemberNumber; 3],
-    /// How many owners have been asked.
-    asked: u8,
-    first: Option<OwnerAnswer>,
-}
-
-impl DirectRead {
-    pub(super) fn waits_for(&self, member: MemberNumber) -> bool {
-        self.owners[..usize::from(self.asked)].contains(&member)
-            && self.first.as_ref().is_none_or(|first| first.from != member)
-    }
-}
 
 /// How a direct read starts again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

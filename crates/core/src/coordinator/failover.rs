@@ -4,12 +4,12 @@
 
 use super::{
     operation::{Operation, OperationKind, Operations, Origin},
-    paxos::{is_ordered, proposer},
+    roles::{is_ordered, link_ends, proposer},
 };
 use crate::{
     bug::Bug,
     ids::MemberNumber,
-    limits::{DEFAULT_TIMEOUT_MS, EARLY_PING_MS, LATE_ANSWER_BYTES, LOG_STALL_MS},
+    limits::{DEFAULT_TIMEOUT_MS, EARLY_PING_MS, LATE_ANSWER_BYTES, LOG_STALL_MS, ORDERED_BROKEN_LINK_MS},
     message::OpId,
     replica::{Context, key_hash},
     request::{AttemptKind, Op, Outcome, Rejected, Request, RmwAnswer},
@@ -144,4 +144,20 @@ pub(super) fn responsive_proposer(
         chosen if alive >= required => Ok(chosen.unwrap_or(cx.config.me)),
         _ => Err(Rejected::NoQuorum { required: required.min(255) as u8, alive: alive as u8 }),
     }
+}
+
+/// Whether a request of a namespace that waits here has got another proposer, and its sender would send it there after a refusal.
+#[cold]
+pub(super) fn has_moved(operation: &Operation, cx: &Context<'_>) -> bool {
+    let me = cx.config.me;
+    let sender_agrees = match operation.origin {
+        Origin::Client(ticket) => ticket.attempt() != AttemptKind::Only,
+        Origin::Peer(..) => link_ends(ORDERED_BROKEN_LINK_MS, cx).any(|end| end == me),
+        _ => false,
+    };
+    let (key, op) = (operation.key.clone(), Op::Rmw { change: Default::default() });
+    let request = Request { key, op, level: operation.level, timeout_ms: 0 };
+    sender_agrees
+        && is_ordered(&request.key, cx)
+        && proposer(&request, operation.slot, &Members::new(), cx).is_some_and(|it| it != me)
 }

@@ -7,11 +7,10 @@
 
 use super::{
     Coordinator,
-    operation::{ForwardOp, IN_FLIGHT, Operation, OperationKind, Origin},
-    paxos::{proposer, reaches_majority},
-    read::take,
+    operation::{Again, ForwardOp, IN_FLIGHT, Operation, OperationKind, Origin},
     remaining_ms,
-    stand_in::{healthy_stand_ins, reaches_owners},
+    roles::{healthy_stand_ins, proposer, reaches_majority, reaches_owners},
+    take,
 };
 use crate::{
     bug::Bug,
@@ -27,15 +26,6 @@ use crate::{
     task::Members,
 };
 use alloc::boxed::Box;
-
-/// When to resend a request that a server has not applied.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Again {
-    /// With the next tick. The server was overloaded, or has another layout.
-    Soon,
-    /// Immediately, to another server.
-    Elsewhere,
-}
 
 impl Coordinator {
     /// Forwards a read-modify-write to its proposer, and a read to the first healthy owner, slow owners last. If no owner is healthy, a

@@ -8,9 +8,9 @@
 //! No state is kept between two pages.
 
 use super::{
-    read::take,
     remaining_ms,
-    stand_in::{healthy_stand_ins, reaches_owners},
+    roles::{healthy_stand_ins, reaches_owners},
+    take,
 };
 use crate::{
     ids::MemberNumber,

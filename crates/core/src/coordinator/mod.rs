@@ -9,13 +9,14 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `operation` | the table of operations in flight, and their deadlines |
+//! | `operation`, `rmw` | the state of the operations in flight, and their table |
+//! | `roles` | which server proposes, which ones vote, and which ones stand in |
 //! | `fast` | the fast path of `GET` and `SET` |
 //! | `read`, `read_repair`, `repair_sampling` | quorum reads, and the repair of replicas that are behind |
 //! | `speculative_read`, `coalesce` | reads that ask fewer owners, and reads of hot keys that share one operation |
 //! | `direct_read` | reads for which a server that is no owner asks the owners itself |
 //! | `write`, `mint`, `read_phase`, `second_round` | quorum writes |
-//! | `stand_in`, `relay` | sloppy quorums, and one copy of a write for each other data centre |
+//! | `stand_in`, `relay`, `pending_relays` | sloppy quorums, and one copy of a write for each other data centre |
 //! | `paxos` | read-modify-writes |
 //! | `forward`, `order`, `queue` | forwarding, and the order of a client's writes |
 //! | `deferred`, `resend` | requests that wait for peers; resending and hedging |
@@ -34,6 +35,7 @@ mod mint;
 mod operation;
 mod order;
 mod paxos;
+mod pending_relays;
 mod queries;
 mod queue;
 mod read;
@@ -42,19 +44,19 @@ mod read_repair;
 mod relay;
 mod repair_sampling;
 mod resend;
+mod rmw;
+mod roles;
 mod second_round;
 mod speculative_read;
 mod stand_in;
 mod write;
 
-pub(crate) use direct_read::OwnerAnswer;
 pub(crate) use fast::{ClientRequest, ShortAnswer};
-pub(crate) use forward::Again;
-pub(crate) use operation::Origin;
+pub(crate) use operation::{Again, Origin, OwnerAnswer};
 pub use paxos::AttachedStats;
-pub(crate) use paxos::is_ordered;
 pub(crate) use paxos::{IntentFinder, PageSweep};
 pub(crate) use queries::count_live;
+pub(crate) use roles::is_ordered;
 
 use crate::{
     bug::Bug,
@@ -65,6 +67,7 @@ use crate::{
     request::{Op, Outcome, Rejected, Request},
     sizes::Sizes,
     slot::Slot,
+    task::Members,
     version::RetryToken,
 };
 use alloc::vec::Vec;
@@ -73,10 +76,11 @@ use deferred::{DeferredRequests, may_mint_now};
 use direct_read::{DirectReads, Fallback};
 use forward::may_forward;
 use operation::{OperationKind, Operations};
-use paxos::{Paxos, needs_proposer};
+use paxos::Paxos;
+use pending_relays::PendingRelays;
 use queue::Queues;
 use read_phase::WritesInReadPhase;
-use relay::PendingRelays;
+use roles::needs_proposer;
 use speculative_read::SpeculativeReads;
 use stand_in::{StandIns, coordinates_as_stand_in};
 
@@ -454,4 +458,11 @@ fn place(origin: &Origin, slot: Slot, request: &Request, cx: &Context<'_>) -> Pl
         | Origin::Coalesced(_)
         | Origin::NoClient => Place::Nowhere,
     }
+}
+
+/// Removes a member from a list. Returns whether it was there.
+fn take(members: &mut Members, member: MemberNumber) -> bool {
+    let Some(at) = members.iter().position(|&m| m == member) else { return false };
+    members.swap_remove(at);
+    true
 }

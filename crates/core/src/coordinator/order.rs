@@ -7,9 +7,8 @@
 use super::{
     Coordinator, Place,
     forward::{forward_target, may_forward},
-    operation::{ForwardOp, IN_FLIGHT, Operation, OperationKind, Origin},
+    operation::{ForwardOp, IN_FLIGHT, Operation, OperationKind, Origin, QueueId},
     place,
-    queue::QueueId,
 };
 use crate::{
     bug::Bug,

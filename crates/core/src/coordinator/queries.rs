@@ -3,8 +3,8 @@
 use super::{
     Coordinator,
     list::{ListOp, ListStep},
-    operation::{IN_FLIGHT, Operation, OperationKind, Origin},
-    read::take,
+    operation::{CountOp, ExplainOp, IN_FLIGHT, Operation, OperationKind, Origin},
+    take,
 };
 use crate::{
     counts::DatabaseCounts,
@@ -23,18 +23,6 @@ use bytes::Bytes;
 
 /// An owner that has not answered after this long is reported as silent, in milliseconds.
 const PATIENCE_MS: u64 = 1_000;
-
-#[derive(Debug)]
-pub(crate) struct ExplainOp {
-    pub(crate) holdings: Vec<Holding>,
-    pub(crate) outstanding: Members,
-}
-
-#[derive(Debug)]
-pub(crate) struct CountOp {
-    pub(crate) keys: DatabaseCounts,
-    pub(crate) outstanding: Members,
-}
 
 impl Coordinator {
     /// Counts live keys in ranges of slots. `targets` says which member counts which ranges. Only slots of `cell` are

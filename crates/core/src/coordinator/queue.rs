@@ -8,7 +8,7 @@
 use super::{
     Again,
     key_map::KeyMap,
-    operation::{OperationKind, Operations, Origin},
+    operation::{OperationKind, Operations, Origin, QueueId},
 };
 use crate::{ids::MemberNumber, limits::LARGE_MESSAGE_BYTES, message::OpId, slot::Slot};
 use alloc::{
@@ -16,9 +16,6 @@ use alloc::{
     vec::Vec,
 };
 use bytes::Bytes;
-
-/// Names a queue: the slot, the key, and the server that has forwarded the writes. `None`: clients of this server.
-pub(super) type QueueId = (Slot, Bytes, Option<MemberNumber>);
 
 /// A write that was sent.
 #[derive(Debug)]

@@ -1,11 +1,14 @@
 //! Reads at the coordinator. It first reads this server's own replica, then asks the others with the digest of that
 //! record, until as many as required have answered. `read_repair` handles replicas that are behind.
 
-use super::coalesce::ReadPlace;
-use super::operation::{IN_FLIGHT, Operation, OperationKind, Origin, ReadOp, ReplicaRead};
 use super::{
-    Coordinator, Fallback, OwnerAnswer, deadline_ms, enough, remaining_ms,
-    stand_in::{healthy_stand_ins, reaches_owners},
+    Coordinator, Fallback, OwnerAnswer,
+    coalesce::ReadPlace,
+    deadline_ms, enough,
+    operation::{IN_FLIGHT, Operation, OperationKind, Origin, ReadOp, ReplicaRead},
+    remaining_ms,
+    roles::{healthy_stand_ins, reaches_owners},
+    take,
 };
 use crate::{
     bug::Bug,
@@ -531,13 +534,6 @@ impl ReadOp {
             .filter(move |answer| all_count || answer.stamp.is_some())
             .map(|answer| answer.member)
     }
-}
-
-/// Removes a member from a list. Returns whether it was there.
-pub(super) fn take(members: &mut Members, member: MemberNumber) -> bool {
-    let Some(at) = members.iter().position(|&m| m == member) else { return false };
-    members.swap_remove(at);
-    true
 }
 
 /// Treats a record as missing if any owner may have collected it, even if others still have it. A repair would bring

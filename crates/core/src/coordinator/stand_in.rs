@@ -6,8 +6,11 @@
 //! When a write is done, other healthy stand-ins get hints for owners that are down and have none yet, at strict levels
 //! too. The client does not wait for that.
 
-use super::operation::{Operation, WriteOp};
-use super::remaining_ms;
+use super::{
+    operation::{Operation, WriteOp},
+    remaining_ms,
+    roles::healthy_stand_ins,
+};
 use crate::{
     bug::Bug,
     ids::MemberNumber,
@@ -151,18 +154,6 @@ fn owners_only(level: Level, cx: &Context<'_>) -> bool {
     level.is_owners_only() && !cx.config.bug.is(Bug::StandInsCountAtStrictLevels)
 }
 
-/// Whether this server reaches enough owners for a read or a list. Then stand-ins do not count, however slow the owners are: a stand-in
-/// knows nothing of what the owners have acknowledged.
-pub(super) fn reaches_owners(slot: Slot, level: Level, cx: &Context<'_>) -> bool {
-    let answers = |owner: &MemberNumber| match *owner == cx.config.me {
-        true => !cx.withholds(slot),
-        false => cx.is_live(*owner) && !cx.liveness.is_deaf(*owner, cx.now),
-    };
-    let owners = cx.counted_owners(slot).iter().copied().filter(answers);
-    cx.tally(slot, level, owners) >= cx.needed(slot, level.need)
-        && !cx.config.bug.is(Bug::StandInsCountBesideOwners)
-}
-
 /// Whether this server coordinates as a stand-in: it is one, and no owner answers.
 pub(super) fn coordinates_as_stand_in(level: Level, slot: Slot, cx: &Context<'_>) -> bool {
     !level.is_owners_only() && cx.stands_in(slot) && cx.live_owners(slot) == 0
@@ -211,12 +202,4 @@ fn pairs(
 /// Whether a stand-in has already been asked to keep this write.
 fn is_used(write: &WriteOp, member: MemberNumber) -> bool {
     write.unwilling.contains(&member) || write.hinted.iter().any(|(stand_in, _)| *stand_in == member)
-}
-
-/// The healthy stand-ins of a slot, clockwise.
-pub(super) fn healthy_stand_ins<'a>(
-    slot: Slot,
-    cx: &'a Context<'_>,
-) -> impl Iterator<Item = MemberNumber> + 'a {
-    cx.layout_record.stand_ins(slot).iter().copied().filter(|&member| cx.is_live(member))
 }

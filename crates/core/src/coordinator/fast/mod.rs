@@ -10,15 +10,13 @@
 
 mod operation;
 
-pub(super) use operation::FastOp;
-
 use super::{
     Coordinator,
     deferred::may_mint_now,
     forward::forward_target,
     mint::{residue, time_of_write},
-    operation::{ForwardOp, IN_FLIGHT, Minted, OperationKind, Origin},
-    paxos::needs_proposer,
+    operation::{ForwardOp, IN_FLIGHT, Minted, OperationKind, Origin, fast::FastState},
+    roles::needs_proposer,
     speculative_read::rank,
 };
 use crate::{
@@ -41,7 +39,7 @@ use crate::{
 use alloc::sync::Arc;
 use bytes::Bytes;
 use core::iter;
-use operation::{FastState, REQUIRED};
+use operation::REQUIRED;
 
 /// A request of one of this server's clients, or a forwarded `SET` whose sender takes the short answer.
 #[derive(Clone, Copy)]

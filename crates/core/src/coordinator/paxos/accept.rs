@@ -4,19 +4,21 @@
 //! proposal, and can withdraw it.
 
 use super::{
-    Accept, Base, Phase, Proposer, Results, RmwResult,
-    attach::show_to_stopping,
-    attempts::AttemptFate,
+    Proposer,
     commit::{accepted, final_write},
     prepare::{PrepareResult, known_watermarks, learn_watermarks, own},
-    request::{Applied, RmwRequest, apply, deletes_from, present, register, repeat},
-    roles::{has_space, voters},
 };
 use crate::{
     bug::Bug,
     coordinator::{
         operation::{IN_FLIGHT, Operation, OperationKind, Origin, WriteOp},
         remaining_ms,
+        rmw::{
+            Accept, Base, Phase, Results, RmwResult,
+            attempts::AttemptFate,
+            request::{Applied, RmwRequest, apply, deletes_from, present, register, repeat},
+        },
+        roles::{has_space, voters},
     },
     gossip::ProtocolLevel,
     hlc::Hlc,
@@ -24,6 +26,7 @@ use crate::{
     message::{Body, OpId, Vote, Watermarks},
     replica::{Context, decision, use_of_change},
     request::{Reply, WriteAnswer},
+    slot::Slot,
     storage::SpaceUse,
     task::{Members, Proposal, Step, Task},
     version::{DotSet, Kind, Mark, Payload, Record, Retries, Write},
@@ -415,5 +418,24 @@ impl Proposer<'_> {
         };
         operation.kind = OperationKind::Write(Box::new(write));
         cx.queue_step(Step::Commit(op));
+    }
+}
+
+/// A digest that no record has. Not 0: that is the digest of the empty record.
+const UNMATCHED_DIGEST: u128 = u128::MAX;
+
+/// Shows a proposal to the owners that are stopping. They are not asked to vote, but a proposer among them needs every proposal for its
+/// chain (rule R39). The proposal is attached with a digest that no record has, so these owners decline it.
+pub(super) fn show_to_stopping(op: OpId, slot: Slot, write: &Write, left_ms: u32, cx: &mut Context<'_>) {
+    let stops = |owner: &MemberNumber| cx.liveness.is_up(*owner) && cx.liveness.is_stopping(*owner);
+    let stopping: Members = cx.counted_owners(slot).iter().copied().filter(stops).collect();
+    if !stopping.is_empty() && cx.all_speak(ProtocolLevel::V8Ready) {
+        let (watermarks, write) = (Watermarks::default(), cx.encode_attached(write));
+        cx.send_all(
+            stopping,
+            Some(slot),
+            left_ms,
+            Body::Attached { op, watermarks, digest: UNMATCHED_DIGEST, write },
+        );
     }
 }

@@ -7,48 +7,34 @@
 //! - If an owner declines before any has accepted, its answer is a promise, and the round becomes a prepare phase.
 
 use super::{
-    Accept, Base, Phase, Prepare, Proposer, Results,
-    accept::Group,
+    Proposer,
+    accept::{Group, show_to_stopping},
     prepare::own,
-    request::apply,
-    roles::{has_space, voters},
 };
 use crate::{
     bug::Bug,
-    coordinator::{operation::Operation, remaining_ms},
+    coordinator::{
+        operation::Operation,
+        remaining_ms,
+        rmw::{Accept, Attachment, Base, Phase, Prepare, Results, request::apply},
+        roles::{has_space, voters},
+    },
     gossip::ProtocolLevel,
     ids::{Actor, MemberNumber},
     limits::ATTACHING_OWNERS,
-    message::{Body, OpId, Vote, Watermarks},
+    message::{Body, OpId, Vote},
     replica::{Context, Current, RecordUse, Replaced},
     slot::Slot,
     storage::SpaceUse,
     task::{Members, Task},
-    version::{Payload, RecordHeader, Write},
+    version::{Payload, RecordHeader},
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 /// After one owner has accepted, the proposer waits this long for the other before it votes itself, in milliseconds.
 pub(super) const SECOND_OWNER_MS: u64 = 5;
-/// A digest that no record has. Not 0: that is the digest of the empty record.
-const UNMATCHED_DIGEST: u128 = u128::MAX;
 /// After such a wait was in vain, the proposer votes without waiting for this long, in milliseconds.
 const VOTE_AT_ONCE_MS: u64 = 100;
-
-/// What an accept phase knows of its attached proposal.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Attachment {
-    /// The digest of the record that the proposal was computed from.
-    digest: u128,
-    /// This server's acceptor has been asked for its vote.
-    has_voted: bool,
-}
-
-impl Attachment {
-    pub(super) fn new(digest: u128) -> Attachment {
-        Attachment { digest, has_voted: false }
-    }
-}
 
 /// Numbers about attached proposals, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -111,22 +97,6 @@ pub(super) fn may_attach(operation: &Operation, cx: &Context<'_>) -> bool {
         && !operation.level.need.is_by_dc()
         && cx.layout_record.next().is_none()
         && cx.all_speak(ProtocolLevel::V8Ready)
-}
-
-/// Shows a proposal to the owners that are stopping. They are not asked to vote, but a proposer among them needs every proposal for its
-/// chain (rule R39). The proposal is attached with a digest that no record has, so these owners decline it.
-pub(super) fn show_to_stopping(op: OpId, slot: Slot, write: &Write, left_ms: u32, cx: &mut Context<'_>) {
-    let stops = |owner: &MemberNumber| cx.liveness.is_up(*owner) && cx.liveness.is_stopping(*owner);
-    let stopping: Members = cx.counted_owners(slot).iter().copied().filter(stops).collect();
-    if !stopping.is_empty() && cx.all_speak(ProtocolLevel::V8Ready) {
-        let (watermarks, write) = (Watermarks::default(), cx.encode_attached(write));
-        cx.send_all(
-            stopping,
-            Some(slot),
-            left_ms,
-            Body::Attached { op, watermarks, digest: UNMATCHED_DIGEST, write },
-        );
-    }
 }
 
 impl Proposer<'_> {

@@ -2,11 +2,11 @@
 //! The client is answered when the write meets its level, or usually earlier (rule R36). Then the other owners get only
 //! the name of the proposal, and the operation ends at once (rule R44).
 
-use super::{Results, RmwResult};
 use crate::{
     coordinator::{
         Coordinator,
         operation::{Minted, OperationKind, Origin, WriteOp},
+        rmw::{Results, RmwResult},
     },
     gossip::ProtocolLevel,
     hlc::Hlc,

@@ -4,11 +4,9 @@
 //! the result like a plain write. Nothing keeps another server from writing the key at the same time.
 
 use super::{
-    Phase, Proposer, Results, RmwOp, RmwResult,
+    Proposer,
     batch::{BatchProposer, PageSweep},
     commit::final_write,
-    request::{Applied, RmwRequest, apply},
-    roles::{self, candidates, proposer, reaches_majority},
 };
 use crate::{
     bug::Bug,
@@ -18,6 +16,11 @@ use crate::{
         failover::responsive_proposer,
         mint::{residue, time_of_write},
         operation::{Minted, Operation, OperationKind, Origin, WriteOp},
+        rmw::{
+            Phase, Results, RmwOp, RmwResult,
+            request::{Applied, RmwRequest, apply},
+        },
+        roles::{self, candidates, proposer, reaches_majority},
     },
     hlc::Hlc,
     ids::MemberNumber,

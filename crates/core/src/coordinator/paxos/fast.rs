@@ -3,17 +3,18 @@
 //! The record stays in its stored form. Only the expected answers are handled here: both other owners accept. Anything else that touches
 //! the request converts (*expands*) it into the equivalent accept phase.
 
-use super::{
-    Accept, Base, IN_FLIGHT, Phase, Proposer, RmwOp, RmwResult,
-    accept::Draft,
-    attach::{Attachment, attached_number},
-    commit::accepted,
-    request::{RmwRequest, apply_alone},
-};
+use super::{IN_FLIGHT, Proposer, accept::Draft, attach::attached_number, commit::accepted};
 use crate::{
     bug::Bug,
     change::{Changed, Effect, Entry, KeyHistory},
-    coordinator::{operation::OperationKind, remaining_ms},
+    coordinator::{
+        operation::OperationKind,
+        remaining_ms,
+        rmw::{
+            Accept, Attachment, Base, FastAccept, Phase, RmwOp, RmwResult,
+            request::{RmwRequest, apply_alone},
+        },
+    },
     hlc::Hlc,
     ids::{Actor, MemberNumber},
     message::{Body, OpId, Watermarks},
@@ -22,29 +23,10 @@ use crate::{
     request::{Reply, WriteAnswer, narrow},
     slot::Slot,
     task::{Members, Proposal},
-    version::{Payload, Record, RecordHeader, ValueView, Write},
+    version::{Payload, Record, RecordHeader, ValueView},
 };
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
-
-/// An attached proposal on the fast path.
-#[derive(Debug)]
-pub(super) struct FastAccept {
-    op: OpId,
-    pub(super) write: Arc<Write>,
-    result: RmwResult,
-    /// The record that the proposal was computed from, in its stored form.
-    stored: Bytes,
-    digest: u128,
-    replaced: Replaced,
-    /// The key had a value.
-    existed: bool,
-    watermarks: Watermarks,
-    /// The owners that have not answered.
-    pub(super) outstanding: Members,
-    /// The owner that has accepted.
-    first: Option<MemberNumber>,
-}
 
 impl RmwOp {
     /// Converts a proposal on the fast path into the equivalent accept phase.

@@ -6,16 +6,14 @@
 //!
 //! *Deletes*: at a sloppy level, a value that no read-modify-write has made is deleted by a plain write (rules R38 and R77).
 
-use super::{
-    Base, Phase, Proposer,
-    attach::may_attach,
-    next_number,
-    request::RmwRequest,
-    roles::{is_replaced, reaches_majority},
-};
+use super::{Proposer, attach::may_attach, next_number};
 use crate::{
     bug::Bug,
-    coordinator::key_map::KeyMap,
+    coordinator::{
+        key_map::KeyMap,
+        rmw::{Base, Phase, request::RmwRequest},
+        roles::{is_replaced, reaches_majority},
+    },
     ids::{Actor, Dot},
     limits::{PREPARED_MS, RMW_TRIES},
     message::OpId,

@@ -14,21 +14,17 @@
 //! | file | owns |
 //! |---|---|
 //! | `entry` | how requests reach the proposer or leave it, and `rmw = available` |
-//! | `roles` | which server proposes, and which ones vote |
 //! | `queues` | the requests of each key, in order |
-//! | `request` | read-modify-write requests, and their results |
 //! | `prepare`, `accept`, `commit` | the three phases |
 //! | `attach` | prepare and accept in one round trip |
 //! | `fast` | the fast path of an attached proposal |
 //! | `hot` | requests that need no prepare, and deletes that need no vote |
 //! | `retry` | what follows a failed round, a new layout, or the deadline |
-//! | `attempts` | whether a proposal without a majority has taken effect all the same |
 //! | `batch` | requests that use several keys of a slot |
 //! | `wake` | the servers whose clients wait for a value |
 
 mod accept;
 mod attach;
-mod attempts;
 mod batch;
 mod commit;
 mod entry;
@@ -36,41 +32,35 @@ mod fast;
 mod hot;
 mod prepare;
 mod queues;
-mod request;
 mod retry;
-mod roles;
 mod wake;
 
 pub use attach::AttachedStats;
 pub(crate) use batch::{IntentFinder, PageSweep};
 pub(crate) use commit::GroupReply;
-pub(crate) use request::{Results, RmwResult};
-pub(crate) use roles::is_ordered;
-pub(super) use roles::{needs_proposer, proposer, reaches_majority};
 
 use super::{
     deferred::DeferredRequests,
     operation::{IN_FLIGHT, Operation, OperationKind, Operations, Origin},
+    rmw::{Phase, Results, RmwOp, RmwResult, request::RmwRequest},
+    roles::{self, is_ordered},
 };
 use crate::{
     bug::Bug,
-    ids::{Lsn, MemberNumber},
+    ids::MemberNumber,
     limits::ATTACHING_OWNERS,
-    message::{OpId, Vote, Watermarks},
+    message::{OpId, Vote},
     replica::{Context, PROPOSALS_PER_PROMISE},
     request::Level,
     slot::Slot,
-    task::{Members, Proposal, Step},
-    version::{Record, Write},
+    task::Step,
+    version::Write,
 };
-use alloc::{boxed::Box, sync::Arc, vec::Vec};
-use attach::{Attachment, DeferredVotes};
-use attempts::Attempts;
+use alloc::vec::Vec;
+use attach::DeferredVotes;
 use bytes::Bytes;
-use fast::FastAccept;
 use hot::HotKeys;
 use queues::RmwQueues;
-use request::RmwRequest;
 use wake::WakeNotes;
 
 /// The proposer's state in one shard.
@@ -88,145 +78,6 @@ pub(crate) struct Paxos {
     deferred_votes: DeferredVotes,
     wake_notes: WakeNotes,
     pub(super) attached: AttachedStats,
-}
-
-/// A read-modify-write in flight.
-#[derive(Debug)]
-pub(crate) struct RmwOp {
-    request: RmwRequest,
-    /// The level that the client requested. The operation's own level is at least a strict majority.
-    client_level: Level,
-    /// The request's number among [`Paxos::arrivals`].
-    arrival: u64,
-    phase: Phase,
-    /// The other requests in the group that this request leads. `None` before the first proposal.
-    followers: Option<Vec<OpId>>,
-    attempts: Attempts,
-    /// The highest watermarks that owners have reported.
-    watermarks: Watermarks,
-    /// The highest ballot with which an owner has refused a round.
-    preempted: u64,
-    /// Rounds that have failed.
-    failures: u8,
-    /// When the next round begins, in monotonic milliseconds.
-    retry_ms: Option<u64>,
-    /// The log position of the last withdrawal of a proposal. Until it is durable, a crash would bring the proposal back.
-    withdrawn: Lsn,
-}
-
-#[derive(Debug)]
-enum Phase {
-    /// This server looks up its record, to apply the request without Paxos.
-    WithoutPaxos,
-    /// This server looks up its record, to go on without a prepare.
-    Lookup,
-    /// An earlier request of the key is under way.
-    Queued,
-    /// The first request of the key has taken this one into its group.
-    Grouped,
-    /// The request has moved to the queue of its slot.
-    InSlotQueue {
-        /// A batch with the request may take effect.
-        is_proposed: bool,
-    },
-    /// A round has failed. The next one begins after a pause.
-    Backoff,
-    Prepare(Box<Prepare>),
-    Accept(Box<Accept>),
-    /// Never seen after [`OperationKind::as_rmw`], which turns it into `Accept` first.
-    Fast(FastAccept),
-}
-
-/// The prepare phase.
-#[derive(Debug)]
-struct Prepare {
-    /// The number in the owners' answers: the ballot, or that of the attached proposal.
-    number: u64,
-    /// The watermarks under which the owners answer.
-    watermarks: Watermarks,
-    /// Requests up to this arrival number arrived before the prepare was sent.
-    arrivals: u64,
-    outstanding: Members,
-    promised: Members,
-    /// The join of the owners' records.
-    base: Record,
-    /// The digest of the owners' records, as long as all of them are equal.
-    same: Option<u128>,
-    /// The accepted proposal with the highest number.
-    accepted: Option<Arc<Write>>,
-}
-
-/// What a proposal is computed from.
-#[derive(Debug)]
-struct Base {
-    record: Record,
-    watermarks: Watermarks,
-    /// A majority has reported its records after all requests of the group had arrived (rule R37).
-    is_current: bool,
-    /// Proposals of the group under the same promise, this one included. An attached one does not count.
-    tries: u8,
-}
-
-/// The accept phase.
-#[derive(Debug)]
-struct Accept {
-    proposal: Proposal,
-    base: Base,
-    /// The requests in the proposal with their results. The first entry is this operation.
-    results: Results,
-    /// Whether this proposal applies the requests. Otherwise it only repeats the current value.
-    applies: bool,
-    outstanding: Members,
-    accepted: Members,
-    /// Owners that have accepted the proposal, or may have.
-    holders: Members,
-    /// Owners that refused because the proposal does not cover their records. These records are joined into `base`.
-    uncovered: Members,
-    /// The promise is lost, or `base` was read under an older GC watermark. The next round must be a prepare.
-    needs_prepare: bool,
-    /// Another owner may not have seen the proposal, because its link was full or down. The commit must bring the write itself: a
-    /// proposer there needs every proposal of the chain (rule R39).
-    is_missed: bool,
-    /// `Some` if the proposal was sent with its prepare.
-    attachment: Option<Attachment>,
-}
-
-impl RmwOp {
-    fn new(request: RmwRequest, client_level: Level, arrival: u64, phase: Phase) -> Box<RmwOp> {
-        Box::new(RmwOp {
-            request,
-            client_level,
-            arrival,
-            phase,
-            followers: None,
-            attempts: Attempts::default(),
-            watermarks: Watermarks::default(),
-            preempted: 0,
-            failures: 0,
-            retry_ms: None,
-            withdrawn: Lsn(0),
-        })
-    }
-
-    /// Whether the request waits for an answer of this member.
-    pub(super) fn waits_for(&self, member: MemberNumber) -> bool {
-        self.round().is_some_and(|(_, outstanding)| outstanding.contains(&member))
-    }
-
-    /// The number of the current round, and the owners that have not answered it.
-    fn round(&self) -> Option<(u64, &Members)> {
-        match &self.phase {
-            Phase::WithoutPaxos
-            | Phase::Lookup
-            | Phase::Queued
-            | Phase::Grouped
-            | Phase::InSlotQueue { .. }
-            | Phase::Backoff => None,
-            Phase::Prepare(prepare) => Some((prepare.number, &prepare.outstanding)),
-            Phase::Accept(accept) => Some((accept.proposal.write.dot.counter, &accept.outstanding)),
-            Phase::Fast(fast) => Some((fast.write.dot.counter, &fast.outstanding)),
-        }
-    }
 }
 
 /// The number of the proposal that follows a ballot or proposal under the same promise. The first numbers are those of attached proposals.

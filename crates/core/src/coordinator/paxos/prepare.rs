@@ -1,9 +1,13 @@
 //! The prepare phase: a majority promises to accept no proposal with a lower ballot, and returns its records of the key.
 
-use super::{Base, Phase, Prepare, Proposer, Results, next_number, roles::voters};
+use super::{Proposer, next_number};
 use crate::{
     bug::Bug,
-    coordinator::remaining_ms,
+    coordinator::{
+        remaining_ms,
+        rmw::{Base, Phase, Prepare, Results},
+        roles::voters,
+    },
     ids::{Actor, Dot, MemberNumber},
     message::{Body, OpId, StampedRecord, Vote, Watermarks},
     replica::Context,

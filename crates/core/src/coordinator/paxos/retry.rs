@@ -3,18 +3,14 @@
 //! A request is retried until its deadline is near. It is rejected if no owner has stored a proposal with its effect. Its outcome is
 //! unknown only if some owner may have stored such a proposal, and no later round has determined whether it took effect.
 
-use super::{
-    Accept, Base, IN_FLIGHT, Phase, Proposer, RmwOp,
-    attempts::Attempt,
-    next_number,
-    request::RmwRequest,
-    roles::{self, reaches_majority},
-};
+use super::{IN_FLIGHT, Proposer, next_number};
 use crate::{
     bug::Bug,
     coordinator::{
         operation::{OperationKind, Origin},
         remaining_ms,
+        rmw::{Accept, Base, Phase, RmwOp, attempts::Attempt, request::RmwRequest},
+        roles::{self, reaches_majority},
     },
     limits::{PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS, RMW_TRIES, UNCLEAR_TRIES},
     message::{Body, OpId, Watermarks},

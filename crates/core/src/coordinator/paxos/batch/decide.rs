@@ -1,18 +1,17 @@
 //! Accept, commit and release of a batch (rule R52).
 
 use super::{
-    super::{
-        attach::attached_number,
-        commit::accepted,
-        next_number,
-        roles::{has_space, voters},
-    },
+    super::{attach::attached_number, commit::accepted, next_number},
     BatchProposer,
     round::{Attachment, Clients, Job, Round, RoundPhase, Votes, send},
     run::Run,
 };
 use crate::{
-    coordinator::{operation::Operation, stand_in::hint},
+    coordinator::{
+        operation::Operation,
+        roles::{has_space, voters},
+        stand_in::hint,
+    },
     ids::{Actor, Dot, MemberNumber},
     limits::{BATCH_COMMIT_TRIES, LARGE_PATIENCE_MS, RELEASED_BATCHES},
     message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion},

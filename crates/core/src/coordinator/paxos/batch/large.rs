@@ -3,12 +3,13 @@
 //! A shard runs one large change at a time, which bounds their memory. While a change waits or runs, its slot is reserved, and the
 //! deadlines of the slot's requests are extended.
 
-use super::{
-    super::{Phase, roles::reserved_for},
-    round::send,
-};
+use super::round::send;
 use crate::{
-    coordinator::operation::{Operation, OperationKind, Operations, Origin},
+    coordinator::{
+        operation::{Operation, OperationKind, Operations, Origin},
+        rmw::Phase,
+        roles::reserved_for,
+    },
     ids::MemberNumber,
     limits::{
         ANSWER_MS, EXTENDED_TIMEOUT_MS, LARGE_EXTENSION_MS, LARGE_WAIT_MS, MAX_TIMEOUT_MS, RESERVATION_MS,

@@ -30,12 +30,12 @@ mod sweep;
 pub(crate) use renames::IntentFinder;
 pub(crate) use sweep::PageSweep;
 
-use super::{
-    Paxos,
-    roles::{reaches_majority, voters},
-};
+use super::Paxos;
 use crate::{
-    coordinator::operation::Operations,
+    coordinator::{
+        operation::Operations,
+        roles::{self, reaches_majority, voters},
+    },
     ids::MemberNumber,
     message::{BatchAnswer, BatchRequest},
     replica::{Context, batch},
@@ -256,7 +256,7 @@ impl BatchProposer<'_> {
     pub(crate) fn layout_changed(&mut self, cx: &mut Context<'_>) {
         for mut round in self.take_rounds(|_| true) {
             let job = &mut round.job;
-            job.level = super::roles::level(job.level, job.slot, cx);
+            job.level = roles::level(job.level, job.slot, cx);
             job.failures = 0;
             job.clients.iter_mut().for_each(|clients| clients.note_owners(job.slot, cx));
             self.round_failed(round, cx);

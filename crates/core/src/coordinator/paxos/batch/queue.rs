@@ -4,17 +4,18 @@
 //! join it, so that a busy hash tag does not compete with itself. Deletes and checked writes stay with their keys, and take turns with it.
 
 use super::{
-    super::{
-        Phase, Results, RmwResult,
-        prepare::lead,
-        roles::{has_moved, reaches_majority},
-    },
+    super::prepare::lead,
     BatchProposer, Batches,
     round::{Job, Round, RoundPhase, backoff_end_ms},
     run::{NotRun, Run},
 };
 use crate::{
-    coordinator::operation::{Operation, Operations, Origin},
+    coordinator::{
+        failover::has_moved,
+        operation::{Operation, Operations, Origin},
+        rmw::{Phase, Results, RmwResult},
+        roles::reaches_majority,
+    },
     hlc::Hlc,
     ids::{Actor, MemberNumber},
     limits::{BATCH_PAUSE_MS, BATCH_QUICK_TRIES, LARGE_TRIES, PAXOS_PATIENCE_MS, SMALL_RUN_LOADS},

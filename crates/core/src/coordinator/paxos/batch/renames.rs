@@ -3,8 +3,9 @@
 //! The replica notes intents as it stores them. So slots are scanned only after a start, and after the table of intents was full. Rare
 //! ticks are enough: each page of a scan asks for the next one.
 
-use super::{super::roles::candidates, sweep::has_lasting_internal_keys};
+use super::sweep::has_lasting_internal_keys;
 use crate::{
+    coordinator::roles::candidates,
     key::RenameKey,
     limits::{INTENT_WAIT_MS, INTENTS_PER_TICK, NOTED_INTENTS, SCRUB_BYTES},
     outbox::Action,

@@ -3,12 +3,10 @@
 //! Silence does not end a round. Its request is repeated under the same number, so the answer of a slow owner still counts. A new round
 //! would give that owner the same work again, and would be just as late.
 
-use super::{
-    super::{Results, roles::voters},
-    run::Run,
-};
+use super::run::Run;
 use crate::{
     bug::Bug,
+    coordinator::{rmw::Results, roles::voters},
     ids::MemberNumber,
     limits::{BATCH_REPEATS, BATCH_ROUND_MS, PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS},
     message::{Batch, BatchRequest, Body, KeysQuestion, KeysReport, StampedRecord},

@@ -1,14 +1,16 @@
 //! Runs requests on the proposer's own records, and notes every key that they read or write (rules R49 and R51).
 
-use super::super::{
-    Results, RmwResult,
-    accept::Draft,
-    request::{RmwRequest, look_up_token, register},
-};
+use super::super::accept::Draft;
 use crate::{
     bug::Bug,
     change::{Changed, Effect, Entry, KeyHistory, Target, Unavailable, View},
-    coordinator::mint::residue,
+    coordinator::{
+        mint::residue,
+        rmw::{
+            Results, RmwResult,
+            request::{RmwRequest, look_up_token, register},
+        },
+    },
     expiry::verdict,
     hlc::Hlc,
     key::StoredKey,

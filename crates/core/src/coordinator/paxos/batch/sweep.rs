@@ -3,12 +3,13 @@
 //! The proposer of a slot goes through the pages of the slot, one generation after another. Its own records only nominate a generation.
 //! The batch that deletes the pages reads header and root again, from a majority.
 
-use super::{
-    super::{Phase, RmwOp, request::RmwRequest, roles::candidates},
-    BatchProposer,
-};
+use super::BatchProposer;
 use crate::{
-    coordinator::operation::{Operation, OperationKind, Origin},
+    coordinator::{
+        operation::{Operation, OperationKind, Origin},
+        rmw::{Phase, RmwOp, request::RmwRequest},
+        roles::candidates,
+    },
     ids::MemberNumber,
     key::POLICY,
     limits::{

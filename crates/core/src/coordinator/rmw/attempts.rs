@@ -19,12 +19,12 @@ use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 
 /// A proposal of this server that some owner may have accepted.
 #[derive(Debug)]
-pub(super) struct Attempt {
-    pub(super) write: Arc<Write>,
+pub(crate) struct Attempt {
+    pub(crate) write: Arc<Write>,
     /// The results of its requests, should it take effect.
-    pub(super) results: Results,
+    pub(crate) results: Results,
     /// The owners that were sent the proposal and have not refused it.
-    pub(super) holders: Members,
+    pub(crate) holders: Members,
 }
 
 /// What a proposal was computed from.
@@ -43,7 +43,7 @@ impl Link {
 
 /// Whether a record contains the effect of an attempt.
 #[derive(Debug)]
-pub(super) enum AttemptFate<'a> {
+pub(crate) enum AttemptFate<'a> {
     /// The record contains the effect of this attempt.
     Applied(&'a Attempt),
     /// The record contains no attempt's effect.
@@ -54,28 +54,28 @@ pub(super) enum AttemptFate<'a> {
 
 /// The attempts of one group of requests.
 #[derive(Debug, Default)]
-pub(super) struct Attempts {
+pub(crate) struct Attempts {
     /// By ascending dots. Each round adds at most one, and the deadline limits the rounds.
     attempts: Vec<Attempt>,
     /// The proposals for the key that this server has seen since the first attempt.
     links: BTreeMap<Dot, Link>,
     /// How many rounds have found a link missing.
-    pub(super) unclear_rounds: u8,
+    pub(crate) unclear_rounds: u8,
 }
 
 impl Attempts {
     /// Whether no earlier proposal of the group can take effect.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.attempts.is_empty()
     }
 
     /// Adds a proposal whose round has failed.
-    pub(super) fn push(&mut self, attempt: Attempt) {
+    pub(crate) fn push(&mut self, attempt: Attempt) {
         self.attempts.push(attempt);
     }
 
     /// An owner has refused a proposal after its round had failed. An attempt that all owners have refused cannot take effect.
-    pub(super) fn refused(&mut self, number: u64, by: MemberNumber) {
+    pub(crate) fn refused(&mut self, number: u64, by: MemberNumber) {
         self.attempts.retain_mut(|attempt| {
             attempt.holders.retain(|holder| *holder != by || attempt.write.dot.counter != number);
             !attempt.holders.is_empty()
@@ -83,24 +83,24 @@ impl Attempts {
     }
 
     /// Forgets all attempts, because none can take effect any more.
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.attempts.clear();
     }
 
     /// Notes a proposal, with the dots and the mark that its proposer knew.
-    pub(super) fn note(&mut self, dot: Dot, seen: &DotSet, mark: Mark) {
+    pub(crate) fn note(&mut self, dot: Dot, seen: &DotSet, mark: Mark) {
         if dot.actor.decides() && self.links.len() < ATTEMPT_LINKS {
             self.links.insert(dot, Link::new(seen, mark));
         }
     }
 
     /// Whether all attempts are below a decided write. Every later proposal descends from that write.
-    pub(super) fn are_below(&self, decided: Option<Dot>) -> bool {
+    pub(crate) fn are_below(&self, decided: Option<Dot>) -> bool {
         self.attempts.last().is_none_or(|last| Some(last.write.dot) <= decided)
     }
 
     /// Follows the chain back from a record, which was read under this GC watermark.
-    pub(super) fn fate(&self, base: &Record, watermark: Hlc) -> AttemptFate<'_> {
+    pub(crate) fn fate(&self, base: &Record, watermark: Hlc) -> AttemptFate<'_> {
         let Some(first) = self.attempts.first() else { return AttemptFate::NotApplied };
         let mut child = Link::new(&base.seen, base.mark);
         while let Some(dot) = child.parent.filter(|dot| *dot >= first.write.dot) {

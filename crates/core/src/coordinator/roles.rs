@@ -1,4 +1,4 @@
-//! Chooses the proposer of a read-modify-write, and the owners that vote on it.
+//! Chooses the proposer of a read-modify-write, the owners that vote on it, and the stand-ins that may answer.
 //!
 //! Any server may propose. Two proposers of one key are safe, but preempt each other, so all servers try to choose the same proposer. The
 //! first choice is the slot's master in the routing map: cluster clients send their requests there.
@@ -6,12 +6,11 @@
 use crate::{
     bug::Bug,
     config::Rmw,
-    coordinator::operation::{Operation, Origin},
     gossip::ProtocolLevel,
     ids::MemberNumber,
     limits::{BROKEN_LINK_MS, ORDERED_BROKEN_LINK_MS},
     replica::{Context, batch::Reservations},
-    request::{AttemptKind, Basis, Level, Need, Op, Rejected, Request},
+    request::{Basis, Level, Need, Op, Rejected, Request},
     slot::Slot,
     storage::{Refusal, SpaceUse},
     task::Members,
@@ -82,7 +81,7 @@ pub(super) fn reserved_for(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber>
 }
 
 /// The ends of the links that have been broken for so long.
-fn link_ends(for_ms: u64, cx: &Context<'_>) -> impl Iterator<Item = MemberNumber> + Clone {
+pub(super) fn link_ends(for_ms: u64, cx: &Context<'_>) -> impl Iterator<Item = MemberNumber> + Clone {
     cx.liveness.connectivity.ends_since(cx.now.mono_ms.saturating_sub(for_ms))
 }
 
@@ -169,22 +168,6 @@ pub(crate) fn proposer(
         .or_else(|| owners().find(|owner| *owner != me && cx.liveness.is_live(*owner)))
 }
 
-/// Whether a request of a namespace that waits here has got another proposer, and its sender would send it there after a refusal.
-#[cold]
-pub(super) fn has_moved(operation: &Operation, cx: &Context<'_>) -> bool {
-    let me = cx.config.me;
-    let sender_agrees = match operation.origin {
-        Origin::Client(ticket) => ticket.attempt() != AttemptKind::Only,
-        Origin::Peer(..) => link_ends(ORDERED_BROKEN_LINK_MS, cx).any(|end| end == me),
-        _ => false,
-    };
-    let (key, op) = (operation.key.clone(), Op::Rmw { change: Default::default() });
-    let request = Request { key, op, level: operation.level, timeout_ms: 0 };
-    sender_agrees
-        && is_ordered(&request.key, cx)
-        && proposer(&request, operation.slot, &Members::new(), cx).is_some_and(|it| it != me)
-}
-
 /// Paxos rounds need a majority of all owners at least, in each layout that is valid. Stand-ins do not vote.
 pub(super) fn level(client_level: Level, slot: Slot, cx: &Context<'_>) -> Level {
     let next = cx.layout_record.next().map_or(0, |next| next.layout.owners(slot).len());
@@ -223,4 +206,24 @@ pub(super) fn has_space(slot: Slot, level: Level, usage: SpaceUse, cx: &Context<
 pub(super) fn voters(slot: Slot, cx: &Context<'_>) -> Members {
     let stays = |owner: MemberNumber| cx.liveness.is_up(owner) && !cx.liveness.is_stopping(owner);
     cx.counted_owners(slot).iter().copied().filter(|&owner| owner == cx.config.me || stays(owner)).collect()
+}
+
+/// Whether this server reaches enough owners for a read or a list. Then stand-ins do not count, however slow the owners are: a stand-in
+/// knows nothing of what the owners have acknowledged.
+pub(super) fn reaches_owners(slot: Slot, level: Level, cx: &Context<'_>) -> bool {
+    let answers = |owner: &MemberNumber| match *owner == cx.config.me {
+        true => !cx.withholds(slot),
+        false => cx.is_live(*owner) && !cx.liveness.is_deaf(*owner, cx.now),
+    };
+    let owners = cx.counted_owners(slot).iter().copied().filter(answers);
+    cx.tally(slot, level, owners) >= cx.needed(slot, level.need)
+        && !cx.config.bug.is(Bug::StandInsCountBesideOwners)
+}
+
+/// The healthy stand-ins of a slot, clockwise.
+pub(super) fn healthy_stand_ins<'a>(
+    slot: Slot,
+    cx: &'a Context<'_>,
+) -> impl Iterator<Item = MemberNumber> + 'a {
+    cx.layout_record.stand_ins(slot).iter().copied().filter(|&member| cx.is_live(member))
 }

@@ -21,7 +21,7 @@ use core::cell::Cell;
 
 /// What a read-modify-write does.
 #[derive(Clone, Debug)]
-pub(super) enum RmwRequest {
+pub(crate) enum RmwRequest {
     /// An encoded operation for `config.apply`. Empty: the value is unchanged, and is only decided again.
     Apply(Bytes),
     /// The payload replaces all values, if the token covers them.
@@ -40,7 +40,7 @@ pub(super) enum RmwRequest {
 
 impl RmwRequest {
     /// `None` if the operation needs no Paxos.
-    pub(super) fn of(op: Op) -> Option<RmwRequest> {
+    pub(crate) fn of(op: Op) -> Option<RmwRequest> {
         match op {
             Op::Rmw { change } | Op::Await { change } => Some(RmwRequest::Apply(change)),
             Op::Once { token, change } => Some(RmwRequest::Once(token, change)),
@@ -54,7 +54,7 @@ impl RmwRequest {
 
     /// Whether `other` may follow this request in the same proposal. The client of a checked write must learn exactly what the write
     /// replaced, and a delete has its own rank among plain writes.
-    pub(super) fn groups_with(&self, other: &RmwRequest) -> bool {
+    pub(crate) fn groups_with(&self, other: &RmwRequest) -> bool {
         match (self, other) {
             (RmwRequest::Apply(_) | RmwRequest::Once(..), RmwRequest::Apply(_) | RmwRequest::Once(..)) => {
                 true
@@ -65,18 +65,18 @@ impl RmwRequest {
     }
 
     /// Whether the request may be decided in a batch.
-    pub(super) fn may_join_batch(&self) -> bool {
+    pub(crate) fn may_join_batch(&self) -> bool {
         matches!(self, RmwRequest::Apply(change) | RmwRequest::Once(_, change) if !change.is_empty())
             || matches!(self, RmwRequest::Put(_) | RmwRequest::Expire)
     }
 
     /// Whether the request is known to be large before it runs (rule R58).
-    pub(super) fn is_large(&self) -> bool {
+    pub(crate) fn is_large(&self) -> bool {
         matches!(self, RmwRequest::Apply(change) | RmwRequest::Once(_, change) if change.len() > Sizes::SMALL.change_bytes)
     }
 
     /// Converts the request back into the client's operation.
-    pub(super) fn into_op(self) -> Op {
+    pub(crate) fn into_op(self) -> Op {
         match self {
             RmwRequest::Apply(change) => Op::Rmw { change },
             RmwRequest::Expire => Op::Rmw { change: Bytes::new() },
@@ -119,7 +119,7 @@ pub(crate) type Results = Vec<(OpId, RmwResult)>;
 impl RmwResult {
     /// The outcome for the client. `answer` describes the decided write. `None`: the client gets a read instead.
     #[inline]
-    pub(super) fn into_outcome(self, answer: WriteAnswer) -> Option<Outcome> {
+    pub(crate) fn into_outcome(self, answer: WriteAnswer) -> Option<Outcome> {
         Some(match self {
             RmwResult::Reply(reply) => Outcome::Changed(RmwAnswer { reply, receipt: answer.receipt }),
             RmwResult::Written(None) | RmwResult::Done => Outcome::Written(answer),
@@ -134,7 +134,7 @@ impl RmwResult {
     }
 
     /// This result, for a request that took effect through `write`, an earlier proposal than the decided one.
-    pub(super) fn by(self, write: &Arc<Write>) -> RmwResult {
+    pub(crate) fn by(self, write: &Arc<Write>) -> RmwResult {
         if self == RmwResult::Written(None) { RmwResult::Written(Some(Arc::clone(write))) } else { self }
     }
 }
@@ -151,15 +151,15 @@ impl From<RetryOutcome> for RmwResult {
 
 /// The effect of a group on a key.
 #[derive(Debug)]
-pub(super) struct Applied {
+pub(crate) struct Applied {
     /// The result of each request.
-    pub(super) results: Results,
+    pub(crate) results: Results,
     /// The value after the last request; `None` if it stays.
-    pub(super) payload: Option<Payload>,
+    pub(crate) payload: Option<Payload>,
     /// The retry tokens of the key.
-    pub(super) retries: Option<Arc<Retries>>,
+    pub(crate) retries: Option<Arc<Retries>>,
     /// One of the retry tokens is new.
-    pub(super) has_new_token: bool,
+    pub(crate) has_new_token: bool,
 }
 
 impl Applied {
@@ -173,7 +173,7 @@ impl Applied {
     }
 
     /// Whether there is nothing to write.
-    pub(super) fn changes_nothing(&self) -> bool {
+    pub(crate) fn changes_nothing(&self) -> bool {
         self.payload.is_none() && !self.has_new_token
     }
 }
@@ -209,7 +209,7 @@ impl View for NoOtherKeys<'_> {
 
 /// Applies a change to one key. `None`: the change uses other keys, and needs a batch.
 #[inline]
-pub(super) fn apply_alone(
+pub(crate) fn apply_alone(
     change: &Bytes,
     key: &Bytes,
     old: Option<&Entry>,
@@ -227,7 +227,7 @@ pub(super) fn apply_alone(
 }
 
 /// Applies requests in order to the record of a key, which was read under this GC watermark. `None`: one of them needs a batch.
-pub(super) fn apply(
+pub(crate) fn apply(
     requests: &[(OpId, RmwRequest)],
     (key, base): (&Bytes, &Record),
     watermark: Hlc,
@@ -237,7 +237,7 @@ pub(super) fn apply(
 }
 
 /// Leaves the value of `base` as it is, and gives the requests these results.
-pub(super) fn repeat(results: Results, base: &Record, cx: &Context<'_>) -> Applied {
+pub(crate) fn repeat(results: Results, base: &Record, cx: &Context<'_>) -> Applied {
     let retries = base.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
     mark_repeat(Applied { results, payload: None, retries, has_new_token: false }, base, cx)
 }
@@ -322,7 +322,7 @@ fn apply_each(
 }
 
 /// For a group of deletes: the time before which plain writes lose to the deletes.
-pub(super) fn deletes_from(requests: &[(OpId, RmwRequest)]) -> Option<Hlc> {
+pub(crate) fn deletes_from(requests: &[(OpId, RmwRequest)]) -> Option<Hlc> {
     requests
         .iter()
         .filter_map(|(_, request)| if let RmwRequest::Delete { at, .. } = request { Some(*at) } else { None })
@@ -331,7 +331,7 @@ pub(super) fn deletes_from(requests: &[(OpId, RmwRequest)]) -> Option<Hlc> {
 
 /// Looks up a retry token. A record is collected an hour after the last use of a token, and not before the GC watermark
 /// has reached that time.
-pub(super) fn look_up_token(retries: Option<&Retries>, token: RetryToken, watermark: Hlc) -> RetryStatus {
+pub(crate) fn look_up_token(retries: Option<&Retries>, token: RetryToken, watermark: Hlc) -> RetryStatus {
     let is_old = RetryToken::made_ms(token.name) + RETRY_MS <= watermark.wall_ms();
     let is_listed = retries.is_some_and(|retries| retries.remembers(token.name));
     match retries.map_or(RetryStatus::New, |retries| retries.look(token)) {
@@ -341,12 +341,12 @@ pub(super) fn look_up_token(retries: Option<&Retries>, token: RetryToken, waterm
 }
 
 /// The payload that repeats the value that `GET` returns.
-pub(super) fn present(base: &Record, cx: &Context<'_>) -> Payload {
+pub(crate) fn present(base: &Record, cx: &Context<'_>) -> Payload {
     payload(base.plain(cx.now.wall_ms).and_then(Version::entry))
 }
 
 /// The payload that repeats the plain value, ignoring causal versions.
-pub(super) fn register(base: &Record, cx: &Context<'_>) -> Payload {
+pub(crate) fn register(base: &Record, cx: &Context<'_>) -> Payload {
     let is_there = |it: &&Version| it.kind == Kind::Register && !it.expired(cx.now.wall_ms);
     payload(base.versions.iter().find(is_there).and_then(Version::entry))
 }
