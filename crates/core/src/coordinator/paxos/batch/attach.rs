@@ -6,15 +6,16 @@
 use super::{
     super::attach::{SECOND_OWNER_MS, may_attach},
     BatchProposer,
-    queue::confirms,
-    round::{Attachment, Job, Round, RoundPhase, Votes, send},
+    check::confirms,
+    round::{Attachment, Check, Job, JobKind, Round, RoundPhase, Votes, send},
     run::Run,
     sweep::usual_proposer,
 };
 use crate::{
+    coordinator::{rmw::Results, roles::voters},
     gossip::ProtocolLevel,
     ids::MemberNumber,
-    message::{Batch, BatchAnswer, BatchRequest},
+    message::{Batch, BatchAnswer, BatchRequest, KeysQuestion},
     replica::{Context, batch::Unsettled},
     request::Level,
     slot::Slot,
@@ -39,21 +40,47 @@ impl BatchProposer<'_> {
             && cx.other_owners(job.slot).iter().any(|it| cx.is_live(*it) && !cx.is_slow(*it))
     }
 
-    /// Counts an answer to an attached batch. Returns the round if it goes on.
+    /// Sends a batch that only this server has checked to the other owners.
+    pub(super) fn send_attached(
+        &mut self,
+        mut job: Job,
+        results: Results,
+        question: Arc<KeysQuestion>,
+        batch: Arc<Batch>,
+        cx: &mut Context<'_>,
+    ) {
+        let mut others = voters(job.slot, cx);
+        others.retain(|owner| *owner != cx.config.me);
+        if others.is_empty() {
+            return self.check_failed(job, false, cx);
+        }
+        self.take_clients(&mut job, results, cx).is_unchecked = true;
+        let request = BatchRequest::Attached { question: Arc::clone(&question), batch: Arc::clone(&batch) };
+        let number = cx.next_request_id();
+        send(&others, (job.slot, number), request.clone(), cx);
+        let votes = Votes::expect(others.clone(), Some(request), job.failures, cx);
+        self.wait_in(
+            Round { number, job, votes },
+            RoundPhase::Attached(Attachment { question, batch, may_hold: others }),
+        );
+    }
+
+    /// Counts an answer to an attached batch.
     pub(super) fn attached_answered(
         &mut self,
-        (number, mut round): (u64, Round),
+        mut round: Round,
+        mut attachment: Attachment,
         from: MemberNumber,
         answer: &BatchAnswer,
         cx: &mut Context<'_>,
-    ) -> Option<Round> {
-        let Round { job, phase: RoundPhase::Attached(attachment), votes } = &mut round else {
-            unreachable!("the caller has checked the phase")
-        };
+    ) {
+        let Round { job, votes, .. } = &mut round;
         match answer {
             BatchAnswer::Stored => {
                 votes.counted.push(from);
-                job.clients.iter_mut().for_each(|clients| clients.is_unchecked = false);
+                if let Some(clients) = &mut job.clients {
+                    clients.is_unchecked = false;
+                }
             }
             // It may have accepted before its link broke.
             BatchAnswer::Refused => {}
@@ -63,30 +90,42 @@ impl BatchProposer<'_> {
             confirms(job.slot, &attachment.question, from, report, cx);
         }
         match (votes.counted.len(), &votes.outstanding[..]) {
-            (0, []) => self.round_failed(round, cx),
+            (0, []) => self.attached_failed(round.job, attachment, cx),
             (0, _) => {
                 votes.may_succeed(job, cx);
-                return Some(round);
+                self.wait_in(round, RoundPhase::Attached(attachment));
             }
             // If both other owners accept, this server stores only the records.
             (1, [other]) if self.paxos.deferred_votes.may_wait(*other, cx) => {
                 votes.until_ms = cx.now.mono_ms + SECOND_OWNER_MS + self.operations.queueing_ms();
-                return Some(round);
+                self.wait_in(round, RoundPhase::Attached(attachment));
             }
-            (1, _) => return Some(vote_last(number, round, cx)),
-            _ => self.decided(round, cx),
+            (1, _) => self.vote_last(round, attachment.batch, cx),
+            _ => self.decided(round, attachment.batch, cx),
         }
-        None
+    }
+
+    /// Another owner has accepted an attached batch: the round becomes an ordinary accept, with this server's vote.
+    pub(super) fn vote_last(&mut self, round: Round, batch: Arc<Batch>, cx: &mut Context<'_>) {
+        let Round { number, job, votes: Votes { mut outstanding, counted, .. } } = round;
+        debug_assert!(!counted.is_empty(), "R50: the check is complete before the proposer votes");
+        let request = BatchRequest::Accept(Arc::clone(&batch));
+        send(&[cx.config.me], (job.slot, number), request.clone(), cx);
+        outstanding.push(cx.config.me);
+        let mut votes = Votes::expect(outstanding, Some(request), job.failures, cx);
+        votes.counted = counted;
+        self.wait_in(Round { number, job, votes }, RoundPhase::Accept(batch));
     }
 
     /// An attached batch has no majority.
     pub(super) fn attached_failed(&mut self, mut job: Job, attachment: Attachment, cx: &mut Context<'_>) {
-        match job.clients.take_if(|_| attachment.may_hold.is_empty()) {
-            Some(clients) => {
-                self.set_proposed(job.slot, &clients.results, false, cx);
-                self.check_failed(job, false, cx);
-            }
-            None => self.settle_later(job, Unsettled::Batch(attachment.batch), cx),
+        if attachment.may_hold.is_empty()
+            && let Some(clients) = job.clients.take()
+        {
+            self.set_proposed(job.slot, &clients.results, false, cx);
+            self.check_failed(job, false, cx);
+        } else {
+            self.settle_later(job, Unsettled::Batch(attachment.batch), cx);
         }
     }
 
@@ -97,18 +136,15 @@ impl BatchProposer<'_> {
         let Some(run) = cx.owns(slot).then(|| Run::seal(slot, &batch.writes[0].key, cx)).flatten() else {
             return self.settle_later(job, subject, cx);
         };
-        let seal = Job { level: Level::MAJORITY, holds_queue: false, clients: None, ..job };
+        let seal = Job { level: Level::MAJORITY, kind: JobKind::Seal, clients: None, ..job };
         let question = self.question(&seal, &run, cx);
         // The end of the seal's job cuts this pause short.
         let votes = Votes::expect(Members::new(), None, u8::MAX, cx);
-        self.paxos
-            .batches
-            .rounds
-            .insert(cx.next_request_id(), Round { job, phase: RoundPhase::Backoff(subject), votes });
+        self.wait_in(Round { number: cx.next_request_id(), job, votes }, RoundPhase::Backoff(subject));
         let request = BatchRequest::Ask(Arc::clone(&question));
         self.begin_round(
             seal,
-            RoundPhase::Check { run, question, is_blocked: false, attaches: false },
+            RoundPhase::Check(Check { run, question, is_blocked: false, attaches: false }),
             request,
             cx,
         );
@@ -116,23 +152,10 @@ impl BatchProposer<'_> {
 
     /// A seal of the slot may have ended.
     pub(super) fn seal_ended(&mut self, slot: Slot) {
-        for Round { job, phase, votes } in self.paxos.batches.rounds.values_mut() {
+        for (Round { job, votes, .. }, phase) in self.paxos.batches.rounds.values_mut() {
             if job.slot == slot && job.is_unchecked() && matches!(phase, RoundPhase::Backoff(_)) {
                 votes.until_ms = 0;
             }
         }
     }
-}
-
-/// Another owner has accepted an attached batch: the round becomes an ordinary accept, with this server's vote.
-pub(super) fn vote_last(number: u64, Round { job, phase, votes: old }: Round, cx: &mut Context<'_>) -> Round {
-    let RoundPhase::Attached(Attachment { batch, .. }) = phase else {
-        unreachable!("the caller has checked the phase")
-    };
-    let (me, request) = (cx.config.me, BatchRequest::Accept(Arc::clone(&batch)));
-    send(&[me], (job.slot, number), request.clone(), cx);
-    let mut votes =
-        Votes::expect(old.outstanding.into_iter().chain([me]).collect(), Some(request), job.failures, cx);
-    votes.counted = old.counted;
-    Round { job, phase: RoundPhase::Accept(batch), votes }
 }

@@ -3,12 +3,14 @@
 use super::{
     super::{attach::attached_number, commit::accepted, next_number},
     BatchProposer,
-    round::{Attachment, Clients, Job, Round, RoundPhase, Votes, send},
+    round::{Check, Clients, Commit, Job, Round, RoundPhase, Votes, send},
     run::Run,
 };
 use crate::{
+    bug::Bug,
     coordinator::{
         operation::Operation,
+        rmw::Results,
         roles::{has_space, voters},
         stand_in::hint,
     },
@@ -17,7 +19,7 @@ use crate::{
     message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion},
     replica::{
         Context, Growth,
-        batch::{accept, answer, space_use},
+        batch::{Unsettled, accept, answer, space_use},
         decision::may_answer_early,
     },
     request::{Level, Outcome, Rejected},
@@ -38,18 +40,16 @@ impl Clients {
 }
 
 impl BatchProposer<'_> {
-    /// A majority has promised, and has the records of a run: proposes its writes. This server votes first, over the same records.
-    /// `attaches`: only this server has promised, and it votes last.
-    pub(super) fn propose(
-        &mut self,
-        mut job: Job,
-        run: Run,
-        check: (&Arc<KeysQuestion>, u64),
-        attaches: bool,
-        round_ms: u64,
-        cx: &mut Context<'_>,
-    ) {
-        let ((question, ballot), slot, me) = (check, job.slot, cx.config.me);
+    /// The check of a run has succeeded: proposes its writes. This server votes first, over the same records, unless the batch is attached.
+    pub(super) fn propose(&mut self, checked: Round, check: Check, ballot: u64, cx: &mut Context<'_>) {
+        let Check { run, question, attaches, .. } = check;
+        debug_assert!(
+            attaches || checked.has_quorum(cx),
+            "R50: a majority has promised, and has the same records"
+        );
+        let round_ms = checked.votes.next_round_ms(cx);
+        let job = checked.job;
+        let (slot, me) = (job.slot, cx.config.me);
         // A request that has ended meanwhile was rejected, and must not take effect. One that would end before its answer can still be rejected.
         let rounds = if may_answer_early(slot, job.level, cx) { 1 } else { 2 };
         let is_extended = run.results.first().is_some_and(|(op, _)| self.paxos.batches.large.has(*op));
@@ -64,7 +64,8 @@ impl BatchProposer<'_> {
         }
         let Some(clock) = cx.clock.mint(cx.now) else { return self.check_failed(job, true, cx) };
         let (meta, watermark) = (cx.slot_meta(slot), question.watermarks.watermark);
-        let counter = attached_number(ballot, slot, cx).filter(|_| attaches).unwrap_or(next_number(ballot));
+        let attached = if attaches { attached_number(ballot, slot, cx) } else { None };
+        let counter = attached.unwrap_or(next_number(ballot));
         let dot = Dot { actor: Actor::decider(cx.layout.epoch()), counter };
         let (reads, writes) =
             run.proposal(dot.counter, watermark, clock.max(meta.fence.max(meta.time_floor).next()), cx);
@@ -74,34 +75,53 @@ impl BatchProposer<'_> {
         if !(fits(space_use(&batch)) || fits(SpaceUse::Shrink) && shrinks()) {
             return self.reject_for_space(job, &run, cx);
         }
-        let owners = voters(slot, cx);
-        let others: Members = owners.iter().copied().filter(|owner| *owner != me).collect();
-        let own_vote = match (!attaches).then(|| accept(me, slot, &batch, Some(&question.keys), cx)) {
-            None if !others.is_empty() => None,
-            Some(Ok((lsn, BatchAnswer::Stored))) => Some(lsn),
-            Some(Ok((_, BatchAnswer::Preempted { number }))) => {
+        if attaches {
+            self.send_attached(job, run.results, question, batch, cx);
+        } else {
+            self.send_accept(job, run.results, &question, batch, cx);
+        }
+    }
+
+    /// Votes for a checked batch, and asks the other owners for their votes.
+    fn send_accept(
+        &mut self,
+        mut job: Job,
+        results: Results,
+        question: &KeysQuestion,
+        batch: Arc<Batch>,
+        cx: &mut Context<'_>,
+    ) {
+        let (slot, me) = (job.slot, cx.config.me);
+        let lsn = match accept(me, slot, &batch, Some(&question.keys), cx) {
+            Ok((lsn, BatchAnswer::Stored)) => lsn,
+            Ok((_, BatchAnswer::Preempted { number })) => {
                 job.preempted = job.preempted.max(number);
                 return self.check_failed(job, false, cx);
             }
             _ => return self.check_failed(job, false, cx),
         };
-        self.set_proposed(slot, &run.results, true, cx);
-        job.clients
-            .insert(Clients { results: run.results, owners: Vec::new(), is_unchecked: attaches })
-            .note_owners(slot, cx);
-        let (request, phase, asked) = if attaches {
-            let request =
-                BatchRequest::Attached { question: Arc::clone(question), batch: Arc::clone(&batch) };
-            let attachment = Attachment { question: Arc::clone(question), batch, may_hold: others.clone() };
-            (request, RoundPhase::Attached(attachment), others.clone())
-        } else {
-            (BatchRequest::Accept(Arc::clone(&batch)), RoundPhase::Accept(batch), owners)
-        };
+        self.take_clients(&mut job, results, cx);
+        let owners = voters(slot, cx);
+        let others: Members = owners.iter().copied().filter(|owner| *owner != me).collect();
+        let request = BatchRequest::Accept(Arc::clone(&batch));
         let number = cx.next_request_id();
         send(&others, (slot, number), request.clone(), cx);
-        own_vote.into_iter().for_each(|lsn| answer(me, (slot, number), lsn, BatchAnswer::Stored, cx));
-        let votes = Votes::expect(asked, Some(request), job.failures, cx);
-        self.paxos.batches.rounds.insert(number, Round { job, phase, votes });
+        answer(me, (slot, number), lsn, BatchAnswer::Stored, cx);
+        let votes = Votes::expect(owners, Some(request), job.failures, cx);
+        self.wait_in(Round { number, job, votes }, RoundPhase::Accept(batch));
+    }
+
+    /// Moves requests from their queue to the job that proposes them. From here on they may take effect.
+    pub(super) fn take_clients<'j>(
+        &mut self,
+        job: &'j mut Job,
+        results: Results,
+        cx: &mut Context<'_>,
+    ) -> &'j mut Clients {
+        self.set_proposed(job.slot, &results, true, cx);
+        let clients = job.clients.insert(Clients { results, owners: Vec::new(), is_unchecked: false });
+        clients.note_owners(job.slot, cx);
+        clients
     }
 
     /// The disks have no space for a batch. Its requests run again one by one, because reads and deletes among them need none.
@@ -113,39 +133,38 @@ impl BatchProposer<'_> {
         self.end_job(job, cx);
     }
 
-    /// Counts an answer to an accept. Returns the round if it goes on.
+    /// Counts an answer to an accept.
     pub(super) fn accept_answered(
         &mut self,
         mut round: Round,
+        batch: Arc<Batch>,
         from: MemberNumber,
         answer: &BatchAnswer,
         cx: &mut Context<'_>,
-    ) -> Option<Round> {
+    ) {
         if *answer == BatchAnswer::Stored {
             round.votes.counted.push(from);
         } else if !round.votes.may_succeed(&round.job, cx) {
-            self.round_failed(round, cx);
-            return None;
+            return self.settle_later(round.job, Unsettled::Batch(batch), cx);
         }
-        if !round.votes.meet(round.job.slot, round.job.level, cx) {
-            return Some(round);
+        if !round.has_quorum(cx) {
+            return self.wait_in(round, RoundPhase::Accept(batch));
         }
         // A commit would overtake a large batch on its link, and that owner would ask for the batch again.
-        if matches!(&round.phase, RoundPhase::Accept(batch) if is_large(batch, cx))
-            && round.votes.outstanding.iter().any(|it| cx.is_live(*it))
-        {
+        if is_large(&batch, cx) && round.votes.outstanding.iter().any(|it| cx.is_live(*it)) {
             round.votes.until_ms = round.votes.until_ms.min(cx.now.mono_ms + LARGE_PATIENCE_MS);
-            return Some(round);
+            return self.wait_in(round, RoundPhase::Accept(batch));
         }
-        self.decided(round, cx);
-        None
+        self.decided(round, batch, cx);
     }
 
     /// A majority has accepted the batch of a round.
-    pub(super) fn decided(&mut self, Round { mut job, phase, votes }: Round, cx: &mut Context<'_>) {
-        let (RoundPhase::Accept(batch) | RoundPhase::Attached(Attachment { batch, .. })) = phase else {
-            unreachable!("the caller has checked the phase")
-        };
+    pub(super) fn decided(&mut self, round: Round, batch: Arc<Batch>, cx: &mut Context<'_>) {
+        debug_assert!(
+            round.has_quorum(cx) || cx.config.bug.is(Bug::AttachedWithFiveOwners),
+            "a majority decides"
+        );
+        let Round { mut job, votes, .. } = round;
         self.paxos.batches.decided += 1;
         let (slot, may_hold) = (job.slot, votes.counted.iter().chain(&votes.outstanding).copied().collect());
         // The hints of a large batch would fill the links to the stand-ins. Anti-entropy brings its writes.
@@ -164,21 +183,19 @@ impl BatchProposer<'_> {
             hint(slot, write, &down, |_| false, cx);
         }
         // Rule R36: each owner that has accepted makes the reads of these keys wait.
-        if let Some(clients) = job.clients.take_if(|_| is_small && may_answer_early(slot, job.level, cx)) {
+        if is_small
+            && may_answer_early(slot, job.level, cx)
+            && let Some(clients) = job.clients.take()
+        {
             self.answer(clients.results, &votes.counted.iter().map(|it| accepted(*it, cx)).collect(), cx);
         }
-        self.commit(Job { failures: 0, ..job }, (batch, false), &may_hold, cx);
+        self.commit(Job { failures: 0, ..job }, Commit { batch, is_released: false }, &may_hold, cx);
     }
 
     /// Sends a decided batch to all owners. Those in `may_hold` get only its name.
-    fn commit(
-        &mut self,
-        job: Job,
-        (batch, is_released): (Arc<Batch>, bool),
-        may_hold: &Members,
-        cx: &mut Context<'_>,
-    ) {
-        let (number, slot, me) = (cx.next_request_id(), job.slot, cx.config.me);
+    fn commit(&mut self, job: Job, decision: Commit, may_hold: &Members, cx: &mut Context<'_>) {
+        let number = cx.next_request_id();
+        let (batch, slot, me) = (&decision.batch, job.slot, cx.config.me);
         let owners: Members = cx
             .counted_owners(slot)
             .iter()
@@ -193,30 +210,21 @@ impl BatchProposer<'_> {
             batch: sent.cloned(),
         };
         send(&named, (slot, number), commit(None), cx);
-        send(&sent, (slot, number), commit(Some(&batch)), cx);
+        send(&sent, (slot, number), commit(Some(batch)), cx);
         // Longer waits are for slow owners. Without links to a majority, the slot would still be waiting when they are back.
         let is_linked = cx.tally(slot, job.level, owners.iter().copied()) >= cx.needed(slot, job.level.need);
         let failures = if is_linked { job.failures } else { 0 };
-        let votes = Votes::expect(owners, Some(commit(Some(&batch))), failures, cx);
-        self.paxos
-            .batches
-            .rounds
-            .insert(number, Round { job, phase: RoundPhase::Commit { batch, is_released }, votes });
+        let votes = Votes::expect(owners, Some(commit(Some(batch))), failures, cx);
+        self.wait_in(Round { number, job, votes }, RoundPhase::Commit(decision));
     }
 
     /// Too few owners have acknowledged a commit in time. If this server gives up, the owners settle the batch.
-    pub(super) fn commit_again(
-        &mut self,
-        mut job: Job,
-        batch: Arc<Batch>,
-        is_released: bool,
-        cx: &mut Context<'_>,
-    ) {
+    pub(super) fn commit_again(&mut self, mut job: Job, commit: Commit, cx: &mut Context<'_>) {
         job.failures = job.failures.saturating_add(1);
-        if (job.failures > BATCH_COMMIT_TRIES || is_released) && !self.has_clients(&job) {
+        if (job.failures > BATCH_COMMIT_TRIES || commit.is_released) && !self.has_clients(&job) {
             return self.end_job(job, cx);
         }
-        self.commit(job, (batch, is_released), &Members::new(), cx);
+        self.commit(job, commit, &Members::new(), cx);
     }
 
     /// Whether a request of the job has no answer yet.
@@ -224,17 +232,17 @@ impl BatchProposer<'_> {
         job.clients.iter().flat_map(|it| &it.results).any(|(op, _)| self.operations.get(*op).is_some())
     }
 
-    /// Counts an answer to a commit. Returns the round if it goes on.
+    /// Counts an answer to a commit.
     pub(super) fn commit_answered(
         &mut self,
-        (number, mut round): (u64, Round),
+        mut round: Round,
+        mut commit: Commit,
         from: MemberNumber,
         answer: &BatchAnswer,
         cx: &mut Context<'_>,
-    ) -> Option<Round> {
-        let Round { job, phase: RoundPhase::Commit { batch, is_released }, votes } = &mut round else {
-            unreachable!("the caller has checked the phase")
-        };
+    ) {
+        let Round { number, ref mut job, ref mut votes } = round;
+        let Commit { batch, is_released } = &mut commit;
         let (slot, origin, dot) = (job.slot, batch.origin, batch.dot());
         match answer {
             BatchAnswer::Stored => votes.counted.push(from),
@@ -247,7 +255,9 @@ impl BatchProposer<'_> {
             _ if !*is_released => _ = votes.may_succeed(job, cx),
             _ => {}
         }
-        if let Some(clients) = job.clients.take_if(|_| votes.meet(slot, job.level, cx)) {
+        if votes.meet(slot, job.level, cx)
+            && let Some(clients) = job.clients.take()
+        {
             self.answer(clients.results, &votes.counted.iter().map(|it| accepted(*it, cx)).collect(), cx);
         }
         if !*is_released && votes.meet(slot, Level::MAJORITY, cx) {
@@ -258,16 +268,17 @@ impl BatchProposer<'_> {
             self.free_queue(job, cx);
         }
         // A slow owner may still ask for the batch, but must not make this server keep many.
-        let kept = self.paxos.batches.rounds.values().filter_map(|round| match &round.phase {
-            RoundPhase::Commit { batch, is_released: true } => Some(batch),
+        let kept = self.paxos.batches.rounds.values().filter_map(|(_, phase)| match phase {
+            RoundPhase::Commit(Commit { batch, is_released: true }) => Some(batch),
             _ => None,
         });
         let may_stay = || {
             kept.clone().count() < RELEASED_BATCHES
                 && !(is_large(batch, cx) && kept.clone().any(|it| is_large(it, cx)))
         };
-        (!*is_released || job.clients.is_some() || !votes.outstanding.is_empty() && may_stay())
-            .then_some(round)
+        if !*is_released || job.clients.is_some() || !votes.outstanding.is_empty() && may_stay() {
+            self.wait_in(round, RoundPhase::Commit(commit));
+        }
     }
 }
 

@@ -7,9 +7,10 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `queue` | the requests of each slot, and the check |
+//! | `queue` | the requests of each slot |
 //! | `run` | what the requests read and write |
 //! | `round` | one request to the owners, and their answers |
+//! | `check` | the check of a run, which is also the prepare |
 //! | `decide` | accept, commit and release |
 //! | `attach` | check and accept in one round trip |
 //! | `large` | the turns and deadlines of large changes |
@@ -18,6 +19,7 @@
 //! | `renames` | the search for unfinished renames across slots |
 
 mod attach;
+mod check;
 mod decide;
 mod large;
 mod queue;
@@ -47,7 +49,7 @@ use alloc::{
     vec::Vec,
 };
 use queue::SlotQueue;
-use round::{Job, Round, RoundPhase, Votes, send};
+use round::{Check, Commit, Inquiry, Job, Round, RoundPhase, SettleStep, Votes, send};
 
 /// The state of the proposer of batches in one shard.
 #[derive(Debug, Default)]
@@ -55,7 +57,7 @@ pub(super) struct Batches {
     /// Only slots with requests, or with a batch that is not released, have a queue.
     queues: BTreeMap<Slot, SlotQueue>,
     /// By the number in their messages. A queue has one round, and each held proposal at most one.
-    rounds: BTreeMap<u64, Round>,
+    rounds: BTreeMap<u64, (Round, RoundPhase)>,
     /// Rounds, each with an owner that has lacked the layout, and when to ask that owner again, in monotonic milliseconds.
     lagging: BTreeMap<(u64, MemberNumber), u64>,
     /// Slots whose usual proposer has refused its vote. It may be unable to propose too, so this server sweeps them.
@@ -82,17 +84,21 @@ pub(crate) struct BatchProposer<'a> {
 impl BatchProposer<'_> {
     /// Sends a request to all voters.
     fn begin_round(&mut self, job: Job, phase: RoundPhase, request: BatchRequest, cx: &mut Context<'_>) {
-        let attaches = matches!(phase, RoundPhase::Check { attaches: true, .. });
-        let (number, owners) = (
-            cx.next_request_id(),
-            if attaches { Members::from_slice(&[cx.config.me]) } else { voters(job.slot, cx) },
-        );
+        let attaches = matches!(phase, RoundPhase::Check(Check { attaches: true, .. }));
+        let number = cx.next_request_id();
+        let owners = if attaches { Members::from_slice(&[cx.config.me]) } else { voters(job.slot, cx) };
         send(&owners, (job.slot, number), request.clone(), cx);
         let mut votes = Votes::expect(owners, Some(request), job.failures, cx);
         if !attaches && !votes.can_meet(&job, cx) {
             votes.until_ms = round::backoff_end_ms(job.failures, cx);
         }
-        self.paxos.batches.rounds.insert(number, Round { job, phase, votes });
+        self.wait_in(Round { number, job, votes }, phase);
+    }
+
+    /// Keeps a round until its next answer or its timeout.
+    fn wait_in(&mut self, round: Round, phase: RoundPhase) {
+        let other = self.paxos.batches.rounds.insert(round.number, (round, phase));
+        debug_assert!(other.is_none(), "a round is in one phase");
     }
 
     /// Follows a proposer that has extended the deadlines of forwarded requests.
@@ -128,81 +134,71 @@ impl BatchProposer<'_> {
         cx: &mut Context<'_>,
     ) {
         let rounds = &mut self.paxos.batches.rounds;
-        if !rounds.get(&number).is_some_and(|round| round.votes.outstanding.contains(&from)) {
+        if !rounds.get(&number).is_some_and(|(round, _)| round.votes.outstanding.contains(&from)) {
             return;
         }
-        let mut round = rounds.remove(&number).expect("it was just found");
+        let (mut round, phase) = rounds.remove(&number).expect("it was just found");
         round.votes.outstanding.retain(|member| *member != from);
         if let BatchAnswer::Preempted { number } = answer {
             round.job.preempted = round.job.preempted.max(number);
         }
-        let unfinished = match round.phase {
-            RoundPhase::Check { .. } => self.check_answered(round, from, answer, cx),
-            RoundPhase::Attached(_) => self.attached_answered((number, round), from, &answer, cx),
-            RoundPhase::Accept(_) => self.accept_answered(round, from, &answer, cx),
-            RoundPhase::Commit { .. } => self.commit_answered((number, round), from, &answer, cx),
-            RoundPhase::Settle { .. } | RoundPhase::Fetch { .. } => {
-                self.report_arrived(round, from, answer, cx)
-            }
+        match phase {
+            RoundPhase::Check(check) => self.check_answered(round, check, from, answer, cx),
+            RoundPhase::Attached(attachment) => self.attached_answered(round, attachment, from, &answer, cx),
+            RoundPhase::Accept(batch) => self.accept_answered(round, batch, from, &answer, cx),
+            RoundPhase::Commit(commit) => self.commit_answered(round, commit, from, &answer, cx),
+            RoundPhase::Inquiry(inquiry) => self.report_arrived(round, inquiry, from, answer, cx),
             RoundPhase::Backoff(_) | RoundPhase::Join { .. } => unreachable!("these phases ask nobody"),
-        };
-        self.paxos.batches.rounds.extend(unfinished.map(|round| (number, round)));
+        }
     }
 
     /// An owner has refused a message about a slot, because it has an older layout. It fetches the newer one at once.
     pub(crate) fn owner_lags(&mut self, slot: Slot, owner: MemberNumber, cx: &Context<'_>) {
         let Batches { rounds, lagging, .. } = &mut self.paxos.batches;
-        for (number, round) in rounds.iter().filter(|(_, round)| round.job.slot == slot) {
+        for (number, (round, _)) in rounds.iter().filter(|(_, (round, _))| round.job.slot == slot) {
             lagging.entry((*number, owner)).or_insert(round.votes.ask_again_ms(cx));
         }
     }
 
     /// The time of a round is over: repeats its request if answers are still of use.
     fn round_overdue(&mut self, number: u64, cx: &mut Context<'_>) {
-        let Some(mut round) = self.paxos.batches.rounds.remove(&number) else { return };
+        let Some((mut round, phase)) = self.paxos.batches.rounds.remove(&number) else { return };
         let is_awaited = self.has_clients(&round.job);
-        let is_of_use = match round.phase {
-            RoundPhase::Accept(_) if round.votes.meet(round.job.slot, round.job.level, cx) => {
-                return self.decided(round, cx);
-            }
-            RoundPhase::Attached(_) if !round.votes.counted.is_empty() => {
+        let is_of_use = match phase {
+            RoundPhase::Accept(batch) if round.has_quorum(cx) => return self.decided(round, batch, cx),
+            RoundPhase::Attached(attachment) if !round.votes.counted.is_empty() => {
                 self.paxos.deferred_votes.pause(cx.now.mono_ms);
-                self.paxos.batches.rounds.insert(number, attach::vote_last(number, round, cx));
-                return;
+                return self.vote_last(round, attachment.batch, cx);
             }
-            RoundPhase::Commit { is_released: true, .. } => is_awaited,
+            RoundPhase::Commit(Commit { is_released: true, .. }) => is_awaited,
             // Nothing is proposed yet, so the clients can get a refusal with its reason.
-            RoundPhase::Check { .. } => reaches_majority(round.job.slot, round.job.level, cx).is_ok(),
+            RoundPhase::Check(_) => reaches_majority(round.job.slot, round.job.level, cx).is_ok(),
             _ => true,
         };
         if is_of_use && round.votes.repeat(number, &round.job, is_awaited, cx) {
-            self.paxos.batches.rounds.insert(number, round);
+            self.wait_in(round, phase);
         } else {
-            self.round_failed(round, cx);
+            self.round_failed(round.job, phase, cx);
         }
     }
 
-    /// A round cannot succeed, or has taken too long.
-    fn round_failed(&mut self, Round { job, phase, .. }: Round, cx: &mut Context<'_>) {
+    /// A round has taken too long, or its layout is outdated.
+    fn round_failed(&mut self, job: Job, phase: RoundPhase, cx: &mut Context<'_>) {
         match phase {
-            RoundPhase::Check { is_blocked, .. } => self.check_failed(job, is_blocked, cx),
-            RoundPhase::Commit { batch, is_released } => self.commit_again(job, batch, is_released, cx),
+            RoundPhase::Check(check) => self.check_failed(job, check.is_blocked, cx),
+            RoundPhase::Commit(commit) => self.commit_again(job, commit, cx),
             RoundPhase::Attached(attachment) => self.attached_failed(job, attachment, cx),
             RoundPhase::Backoff(subject) => self.settle(job, subject, cx),
             RoundPhase::Accept(batch) => self.settle_later(job, batch::Unsettled::Batch(batch), cx),
-            RoundPhase::Settle { subject, .. } => self.settle_later(job, subject, cx),
-            RoundPhase::Fetch { fetch, .. } | RoundPhase::Join { fetch, .. } => {
-                self.settle_later(job, fetch.subject, cx)
-            }
+            RoundPhase::Inquiry(inquiry) => self.settle_later(job, inquiry.step.subject().clone(), cx),
+            RoundPhase::Join { fetch, .. } => self.settle_later(job, fetch.subject, cx),
         }
     }
 
-    /// Removes the rounds that `is_taken` selects.
-    fn take_rounds(&mut self, is_taken: impl Fn(&Round) -> bool) -> Vec<Round> {
-        let rounds = &mut self.paxos.batches.rounds;
-        let taken: Vec<_> =
-            rounds.iter().filter(|(_, round)| is_taken(round)).map(|(number, _)| *number).collect();
-        taken.iter().filter_map(|number| rounds.remove(number)).collect()
+    /// The numbers of the rounds that `is_selected` selects.
+    fn select(&self, is_selected: impl Fn(&Round, &RoundPhase) -> bool) -> Vec<u64> {
+        let rounds = self.paxos.batches.rounds.values();
+        rounds.filter(|(round, phase)| is_selected(round, phase)).map(|(round, _)| round.number).collect()
     }
 
     /// Time passed.
@@ -210,21 +206,21 @@ impl BatchProposer<'_> {
         let now_ms = cx.now.mono_ms;
         let Batches { rounds, lagging, .. } = &mut self.paxos.batches;
         lagging.retain(|&(number, owner), due_ms| {
-            let Some(round) = rounds.get(&number) else { return false };
+            let Some((round, _)) = rounds.get(&number) else { return false };
             if *due_ms <= now_ms {
                 round.votes.ask_again(owner, (round.job.slot, number), cx);
             }
             *due_ms > now_ms
         });
         // A fetch blocks its slot while it waits for a silent owner. Once its requests have ended, a majority is enough.
-        let fetches = rounds.iter().filter(|(_, round)| matches!(round.phase, RoundPhase::Fetch { .. }));
-        for number in fetches.map(|(number, _)| *number).collect::<Vec<_>>() {
-            let Some(round) = self.paxos.batches.rounds.remove(&number) else { continue };
-            let unfinished = self.evaluate_reports(round, cx);
-            self.paxos.batches.rounds.extend(unfinished.map(|round| (number, round)));
+        for number in self.select(|_, phase| {
+            matches!(phase, RoundPhase::Inquiry(Inquiry { step: SettleStep::Fetch(_), .. }))
+        }) {
+            if let Some((round, RoundPhase::Inquiry(inquiry))) = self.paxos.batches.rounds.remove(&number) {
+                self.evaluate_reports(round, inquiry, cx);
+            }
         }
-        let overdue = self.paxos.batches.rounds.iter().filter(|(_, round)| round.votes.until_ms <= now_ms);
-        for number in overdue.map(|(number, _)| *number).collect::<Vec<_>>() {
+        for number in self.select(|round, _| round.votes.until_ms <= now_ms) {
             self.round_overdue(number, cx);
         }
         for (slot, subject) in batch::tick(cx) {
@@ -237,10 +233,14 @@ impl BatchProposer<'_> {
     /// The disk has returned all records that batches of a slot have asked for.
     pub(crate) fn slot_loaded(&mut self, slot: Slot, cx: &mut Context<'_>) {
         batch::serve(slot, cx);
-        for round in self.take_rounds(|it| it.job.slot == slot && matches!(it.phase, RoundPhase::Join { .. }))
+        for number in
+            self.select(|round, phase| round.job.slot == slot && matches!(phase, RoundPhase::Join { .. }))
         {
-            let RoundPhase::Join { fetch, records } = round.phase else { unreachable!("it was selected so") };
-            self.join(round.job, fetch, records, cx);
+            if let Some((round, RoundPhase::Join { fetch, records })) =
+                self.paxos.batches.rounds.remove(&number)
+            {
+                self.join(round.job, fetch, records, cx);
+            }
         }
         self.advance(slot, cx);
     }
@@ -254,12 +254,14 @@ impl BatchProposer<'_> {
 
     /// A new layout is valid. Answers under the old one do not count (rule R24).
     pub(crate) fn layout_changed(&mut self, cx: &mut Context<'_>) {
-        for mut round in self.take_rounds(|_| true) {
+        for (mut round, phase) in core::mem::take(&mut self.paxos.batches.rounds).into_values() {
             let job = &mut round.job;
             job.level = roles::level(job.level, job.slot, cx);
             job.failures = 0;
-            job.clients.iter_mut().for_each(|clients| clients.note_owners(job.slot, cx));
-            self.round_failed(round, cx);
+            if let Some(clients) = &mut job.clients {
+                clients.note_owners(job.slot, cx);
+            }
+            self.round_failed(round.job, phase, cx);
         }
     }
 }

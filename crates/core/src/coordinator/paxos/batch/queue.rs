@@ -1,12 +1,11 @@
-//! The queue of a slot, and the check of a run (rules R49 and R50).
+//! The queue of a slot (rule R49).
 //!
 //! A request moves here from the queue of its key when it turns out to need other keys. While the queue exists, all new changes of the slot
 //! join it, so that a busy hash tag does not compete with itself. Deletes and checked writes stay with their keys, and take turns with it.
 
 use super::{
-    super::prepare::lead,
     BatchProposer, Batches,
-    round::{Job, Round, RoundPhase, backoff_end_ms},
+    round::{Check, Job, JobKind, RoundPhase, backoff_end_ms},
     run::{NotRun, Run},
 };
 use crate::{
@@ -17,49 +16,94 @@ use crate::{
         roles::reaches_majority,
     },
     hlc::Hlc,
-    ids::{Actor, MemberNumber},
+    ids::MemberNumber,
     limits::{BATCH_PAUSE_MS, BATCH_QUICK_TRIES, LARGE_TRIES, PAXOS_PATIENCE_MS, SMALL_RUN_LOADS},
-    message::{
-        BatchAnswer, BatchRequest, KeysQuestion, KeysReport, OpId, Purpose, StampedRecord, Watermarks,
-    },
+    message::{BatchRequest, KeysQuestion, OpId},
     replica::{Context, batch::is_loading},
     request::{Acks, Level, Outcome, Rejected, WriteAnswer},
     sizes::Sizes,
     slot::Slot,
     storage::Refusal,
-    task::{Step, Task},
+    task::Step,
     version::Token,
 };
 use alloc::{
-    boxed::Box,
     collections::{BTreeSet, VecDeque},
     sync::Arc,
-    vec,
     vec::Vec,
 };
 use bytes::Bytes;
+
+/// What the queue of a slot is doing.
+#[derive(Debug, Default)]
+enum QueueState {
+    /// The next run may begin.
+    #[default]
+    Idle,
+    /// The next batch waits for keys that have a round of their own in progress. Further requests of these keys wait for the batch.
+    Yielding {
+        /// In order.
+        keys: Vec<Bytes>,
+        /// Monotonic milliseconds.
+        since_ms: u64,
+    },
+    /// A job of the kind [`JobKind::HeadOfQueue`] works on the keys of this question.
+    InProgress(Arc<KeysQuestion>),
+}
+
+impl QueueState {
+    fn is_in_progress(&self) -> bool {
+        matches!(self, QueueState::InProgress(_))
+    }
+
+    fn yields_to(&self, key: &Bytes) -> bool {
+        matches!(self, QueueState::Yielding { keys, .. } if keys.binary_search(key).is_ok())
+    }
+
+    /// Whether the present or the next batch has a claim on a key.
+    fn claims(&self, key: &Bytes) -> bool {
+        match self {
+            QueueState::InProgress(question) => {
+                question.keys.binary_search_by(|(other, _)| other.cmp(key)).is_ok()
+            }
+            _ => self.yields_to(key),
+        }
+    }
+}
+
+/// Why the next runs have fewer requests than a batch may have.
+#[derive(Debug, Default)]
+struct RunLimit {
+    /// How many requests the last run had.
+    last: usize,
+    /// The next run has at most so many requests: those whose records are being loaded, or a part of a run that keeps failing.
+    next: Option<usize>,
+    /// So many further runs have one request each.
+    singles: usize,
+}
+
+impl RunLimit {
+    fn requests(&self, most: usize) -> usize {
+        let most = if self.singles > 0 { 1 } else { most };
+        self.next.map_or(most, |next| next.min(most))
+    }
+
+    fn note_run(&mut self, requests: usize) {
+        *self = RunLimit { last: requests, next: None, singles: self.singles.saturating_sub(1) };
+    }
+}
 
 /// The requests of a slot that are not proposed yet. The limit on operations bounds them.
 #[derive(Debug, Default)]
 pub(super) struct SlotQueue {
     /// In order of arrival. Some may have ended.
     waiting: VecDeque<OpId>,
-    /// The keys of the batch in progress, in order.
-    in_progress: Option<Arc<KeysQuestion>>,
+    state: QueueState,
     /// Keys whose own requests wait for the batch in progress.
     deferred_keys: BTreeSet<Bytes>,
-    /// How many requests the last run had.
-    ran: usize,
-    /// The next run has at most so many requests: those whose records are being loaded, or a part of a run that keeps failing.
-    most: Option<usize>,
-    /// So many further runs have one request each.
-    singles: usize,
+    limit: RunLimit,
     /// No run begins before this time, in monotonic milliseconds.
     from_ms: u64,
-    /// The keys of the next batch that have a round of their own in progress. Their further requests wait.
-    yields_to: Vec<Bytes>,
-    /// Since when the next batch waits for them, in monotonic milliseconds.
-    yields_since_ms: Option<u64>,
     /// No batch is attached before this time, in monotonic milliseconds.
     attaches_from_ms: u64,
     /// How many runs in a row have lacked records.
@@ -88,17 +132,20 @@ impl Batches {
     /// moved to the queue of the slot. Then [`Step::NextRmw`] follows.
     #[inline]
     pub(in super::super) fn defers(&mut self, op: OpId, operations: &Operations) -> bool {
-        let operation = (!self.queues.is_empty()).then(|| operations.get(op)).flatten();
+        if self.queues.is_empty() {
+            return false;
+        }
         // A batch may wait for a recovery.
-        let Some(Operation { slot, key, .. }) = operation.filter(|it| it.origin != Origin::NoClient) else {
+        let Some(Operation { slot, key, .. }) = operations.get(op).filter(|it| it.origin != Origin::NoClient)
+        else {
             return false;
         };
         let Some(queue) = self.queues.get_mut(slot) else { return false };
-        let keys = queue.in_progress.as_ref().map_or(&[][..], |question| &question.keys);
-        let is_used = keys.binary_search_by(|(other, _)| other.cmp(key)).is_ok()
-            || queue.yields_to.binary_search(key).is_ok()
+        let is_used = queue.state.claims(key)
             || queue.waiting.iter().filter_map(|op| operations.get(*op)).any(|it| it.key == *key);
-        queue.deferred_keys.extend(is_used.then(|| key.clone()));
+        if is_used {
+            queue.deferred_keys.insert(key.clone());
+        }
         is_used
     }
 
@@ -106,7 +153,7 @@ impl Batches {
     #[inline]
     pub(in super::super) fn key_freed(&self, key: &Bytes, cx: &mut Context<'_>) {
         if !self.queues.is_empty()
-            && self.queues.get(&Slot::of(key)).is_some_and(|queue| queue.yields_to.binary_search(key).is_ok())
+            && self.queues.get(&Slot::of(key)).is_some_and(|queue| queue.state.yields_to(key))
         {
             cx.queue_step(Step::NextBatch(Slot::of(key)));
         }
@@ -125,7 +172,7 @@ impl BatchProposer<'_> {
 
     /// The first requests of a slot get a batch each.
     pub(super) fn run_one_by_one(&mut self, slot: Slot, requests: usize) {
-        self.queue(slot).singles = requests;
+        self.queue(slot).limit.singles = requests;
     }
 
     /// An owner is behind, and would decline every attached batch. An ordinary accept lets it catch up.
@@ -140,7 +187,7 @@ impl BatchProposer<'_> {
         for (slot, op) in self.paxos.batches.large.all() {
             let Batches { queues, large, .. } = &mut self.paxos.batches;
             let queue = queues.get(&slot);
-            if queue.is_some_and(|it| it.in_progress.is_none()) {
+            if queue.is_some_and(|it| !it.state.is_in_progress()) {
                 large.yield_to_rival(slot, cx);
             }
             let is_first =
@@ -160,13 +207,13 @@ impl BatchProposer<'_> {
 
     /// Time passed: continues the queues whose wait is over.
     pub(super) fn wake_queues(&mut self, cx: &mut Context<'_>) {
-        let idle = self.paxos.batches.queues.iter().filter(|(_, queue)| queue.in_progress.is_none());
+        let idle = self.paxos.batches.queues.iter().filter(|(_, queue)| !queue.state.is_in_progress());
         idle.for_each(|(slot, _)| cx.queue_step(Step::NextBatch(*slot)));
     }
 
     /// Runs the first requests of a slot and begins their check, unless a batch is in progress.
     pub(crate) fn advance(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        let is_ready = |queue: &SlotQueue| queue.in_progress.is_none() && queue.from_ms <= cx.now.mono_ms;
+        let is_ready = |queue: &SlotQueue| !queue.state.is_in_progress() && queue.from_ms <= cx.now.mono_ms;
         if !self.paxos.batches.queues.get(&slot).is_some_and(is_ready) {
             return;
         }
@@ -190,8 +237,8 @@ impl BatchProposer<'_> {
         }
         // A batch is answered at one level.
         let same = operations.take_while(|(_, it)| it.level == level && !it.is_late(cx.now.mono_ms));
-        let most = if is_large || queue.singles > 0 { 1 } else { cx.config.capacity.rmw_batch };
-        let same = same.take(queue.most.map_or(most, |loading| loading.min(most)));
+        let most = if is_large { 1 } else { cx.config.capacity.rmw_batch };
+        let same = same.take(queue.limit.requests(most));
         let requests: Vec<_> = same.map(|(op, it)| (op, it.key.clone(), it.kind.request().clone())).collect();
         let (failures, preempted) = (queue.failures, queue.preempted);
         let run = match is_large {
@@ -210,11 +257,11 @@ impl BatchProposer<'_> {
                 self.tend_large(cx);
             }
             Ok(run) => self.check(
-                Job { slot, level, holds_queue: true, clients: None, failures, preempted },
+                Job { slot, level, kind: JobKind::HeadOfQueue, clients: None, failures, preempted },
                 run,
                 cx,
             ),
-            Err(NotRun::Loading(requests)) => self.queue(slot).most = Some(requests),
+            Err(NotRun::Loading(requests)) => self.queue(slot).limit.next = Some(requests),
             Err(NotRun::Rejected(reason)) => {
                 self.end_request(requests[0].0, Outcome::Rejected(reason), cx);
                 cx.queue_step(Step::NextBatch(slot));
@@ -255,20 +302,21 @@ impl BatchProposer<'_> {
         let (slot, now_ms) = (job.slot, cx.now.mono_ms);
         let deferred = &self.paxos.batches.queues[&slot].deferred_keys;
         let is_busy = |key: &&Bytes| self.paxos.queues.first(key).is_some() && !deferred.contains(*key);
-        let busy = run.records().map(|(key, _)| key).filter(is_busy).cloned().collect();
+        let busy: Vec<_> = run.records().map(|(key, _)| key).filter(is_busy).cloned().collect();
         let queue = self.queue(slot);
-        queue.yields_to = busy;
-        if !queue.yields_to.is_empty()
-            && now_ms < *queue.yields_since_ms.get_or_insert(now_ms) + PAXOS_PATIENCE_MS
-        {
-            return;
+        if !busy.is_empty() {
+            let since_ms =
+                if let QueueState::Yielding { since_ms, .. } = queue.state { since_ms } else { now_ms };
+            if now_ms < since_ms + PAXOS_PATIENCE_MS {
+                queue.state = QueueState::Yielding { keys: busy, since_ms };
+                return;
+            }
         }
         let attaches = queue.attaches_from_ms <= now_ms && run.writes() && self.may_attach(&job, &run, cx);
         let question = self.question(&job, &run, cx);
         let queue = self.queue(slot);
-        (queue.in_progress, queue.most, queue.yields_since_ms) = (Some(Arc::clone(&question)), None, None);
-        (queue.singles, queue.ran) = (queue.singles.saturating_sub(1), run.results.len());
-        queue.yields_to.clear();
+        queue.state = QueueState::InProgress(Arc::clone(&question));
+        queue.limit.note_run(run.results.len());
         let spent_ms = run.spent_us / 1_000;
         if spent_ms >= BATCH_PAUSE_MS.0 {
             // The clock was read before the run.
@@ -276,73 +324,18 @@ impl BatchProposer<'_> {
         }
         self.paxos.batches.longest_run_ms = self.paxos.batches.longest_run_ms.max(spent_ms);
         let request = BatchRequest::Ask(Arc::clone(&question));
-        self.begin_round(job, RoundPhase::Check { run, question, is_blocked: false, attaches }, request, cx);
-    }
-
-    /// What the owners are asked about a run.
-    pub(super) fn question(&mut self, job: &Job, run: &Run, cx: &Context<'_>) -> Arc<KeysQuestion> {
-        let slot = job.slot;
-        let purpose = if run.writes() {
-            let actor = Actor::decider(cx.layout.epoch());
-            let decided = run.records().map(|(_, record)| record.seen.top(actor)).max().unwrap_or(0);
-            let above = decided.max(job.preempted.saturating_add(lead(job.failures)));
-            Purpose::Prepare { ballot: self.paxos.next_ballot(above, cx) }
-        } else {
-            Purpose::Read
-        };
-        let digest_key = &cx.layout.spec().digest_key;
-        let keys = run.records().map(|(key, record)| (key.clone(), digest_key.digest(slot, key, record)));
-
-        Arc::new(KeysQuestion { purpose, watermarks: cx.watermarks(slot), keys: keys.collect() })
-    }
-
-    /// Counts an answer to a check. Returns the round if it goes on.
-    pub(super) fn check_answered(
-        &mut self,
-        mut round: Round,
-        from: MemberNumber,
-        answer: BatchAnswer,
-        cx: &mut Context<'_>,
-    ) -> Option<Round> {
-        let (slot, RoundPhase::Check { question, is_blocked, attaches, .. }) =
-            (round.job.slot, &mut round.phase)
-        else {
-            unreachable!("the caller has checked the phase")
-        };
-        *is_blocked |= match &answer {
-            BatchAnswer::Report(report) => report.held.is_some(),
-            answer => *answer == BatchAnswer::Refused,
-        };
-        if !matches!(answer, BatchAnswer::Report(report) if confirms(slot, question, from, &report, cx)) {
-            if round.votes.may_succeed(&round.job, cx) {
-                return Some(round);
-            }
-            self.round_failed(round, cx);
-            return None;
-        }
-        round.votes.counted.push(from);
-        if !*attaches && !round.votes.meet(slot, round.job.level, cx) {
-            return Some(round);
-        }
-        let Round { job, phase: RoundPhase::Check { run, question, attaches, .. }, votes } = round else {
-            unreachable!("the caller has checked the phase")
-        };
-        match question.purpose {
-            Purpose::Prepare { ballot } => {
-                self.propose(job, run, (&question, ballot), attaches, votes.next_round_ms(cx), cx)
-            }
-            _ => {
-                self.answer(run.results, &Acks::new(), cx);
-                self.end_job(job, cx);
-            }
-        }
-        None
+        self.begin_round(
+            job,
+            RoundPhase::Check(Check { run, question, is_blocked: false, attaches }),
+            request,
+            cx,
+        );
     }
 
     /// Nothing of a run was proposed. Its requests run again. `must_wait`: a proposal is in the way, or an owner is not ready.
     pub(super) fn check_failed(&mut self, job: Job, must_wait: bool, cx: &mut Context<'_>) {
         let (slot, failures, preempted) = (job.slot, job.failures.saturating_add(1), job.preempted);
-        let is_seal = !job.holds_queue;
+        let is_seal = job.kind == JobKind::Seal;
         self.end_job(job, cx);
         if is_seal {
             return;
@@ -356,8 +349,8 @@ impl BatchProposer<'_> {
         }
         // One key that does not agree, such as the target of steady plain writes, must not stop the whole slot. So the run is halved
         // until the request with that key is alone.
-        let (is_stuck, is_alone) = (failures > BATCH_QUICK_TRIES, queue.ran <= 1);
-        queue.most = is_stuck.then(|| queue.ran.div_ceil(2).max(1)).filter(|_| !is_alone);
+        let (is_stuck, is_alone) = (failures > BATCH_QUICK_TRIES, queue.limit.last <= 1);
+        queue.limit.next = (is_stuck && !is_alone).then(|| queue.limit.last.div_ceil(2));
         if must_wait || is_stuck && is_alone {
             queue.from_ms = backoff_end_ms(failures, cx);
         }
@@ -390,21 +383,28 @@ impl BatchProposer<'_> {
                 cx.queue_step(Step::NextBatch(slot));
             }
         }
-        let last = results.last().map(|(op, _)| *op).filter(|_| is_proposed);
         let waiting = &mut self.queue(slot).waiting;
-        waiting.drain(..waiting.iter().position(|op| Some(*op) == last).map_or(0, |at| at + 1));
+        if is_proposed
+            && let Some((last, _)) = results.last()
+            && let Some(at) = waiting.iter().position(|op| op == last)
+        {
+            waiting.drain(..=at);
+        }
     }
 
     /// The queue of the slot does not wait for this job any more.
     pub(super) fn free_queue(&mut self, job: &mut Job, cx: &mut Context<'_>) {
-        if !core::mem::take(&mut job.holds_queue) {
+        if job.kind != JobKind::HeadOfQueue {
             return self.seal_ended(job.slot);
         }
+        job.kind = JobKind::Released;
         let queue = self.queue(job.slot);
-        (queue.in_progress, queue.failures) = (None, 0);
-        core::mem::take(&mut queue.deferred_keys)
-            .into_iter()
-            .for_each(|key| cx.queue_step(Step::NextRmw(key)));
+        debug_assert!(queue.state.is_in_progress(), "a queue has one job at its head");
+        queue.state = QueueState::Idle;
+        queue.failures = 0;
+        for key in core::mem::take(&mut queue.deferred_keys) {
+            cx.queue_step(Step::NextRmw(key));
+        }
         cx.queue_step(Step::NextBatch(job.slot));
     }
 
@@ -431,27 +431,4 @@ impl BatchProposer<'_> {
             operation.origin.reply(outcome, cx);
         }
     }
-}
-
-/// Whether an owner has the proposer's records and holds no proposal (rule R50). Records that differ are repaired in both directions.
-pub(super) fn confirms(
-    slot: Slot,
-    question: &KeysQuestion,
-    from: MemberNumber,
-    report: &KeysReport,
-    cx: &mut Context<'_>,
-) -> bool {
-    let (stamp, bug) = (report.stamp, cx.config.bug);
-    if stamp.epoch != cx.layout.epoch() || !cx.incarnations.accept(stamp.sender, stamp.incarnation) {
-        return false;
-    }
-    cx.raise_watermarks(slot, Watermarks { fence: stamp.fence, watermark: stamp.watermark });
-    for (key, record) in report.records.iter().filter(|_| from != cx.config.me) {
-        if !record.is_empty() {
-            let theirs = vec![StampedRecord { stamp, record: record.clone() }];
-            cx.look_up(slot, key.clone(), Task::ReadRepair(None, theirs));
-        }
-        cx.look_up(slot, key.clone(), Task::GiveRecord(from, Box::new(record.clone())));
-    }
-    report.confirms(question, bug)
 }

@@ -25,22 +25,63 @@ use bytes::Bytes;
 /// What a round waits for.
 #[derive(Debug)]
 pub(super) enum RoundPhase {
-    /// For a majority that has the records of a run, and holds no proposal for its keys. `attaches`: only for this server.
-    Check { run: Run, question: Arc<KeysQuestion>, is_blocked: bool, attaches: bool },
+    /// For a majority that has the records of a run, and holds no proposal for its keys.
+    Check(Check),
     /// For the other owners to check and accept the batch.
     Attached(Attachment),
     /// For a majority that accepts the batch.
     Accept(Arc<Batch>),
     /// For the owners to store the writes of a decided batch.
-    Commit { batch: Arc<Batch>, is_released: bool },
+    Commit(Commit),
     /// For the end of a pause, after which the proposal is settled.
     Backoff(Unsettled),
-    /// For a majority of promises, to settle a proposal.
-    Settle { subject: Unsettled, ballot: u64, reports: Vec<KeysReport> },
-    /// For the records of a majority, because the proposal is overtaken.
-    Fetch { fetch: Fetch, reports: Vec<KeysReport> },
-    /// For this server's disk, to join these records.
+    /// For the reports of a majority on a proposal without a known decision.
+    Inquiry(Inquiry),
+    /// For this server's disk, to join fetched records.
     Join { fetch: Fetch, records: Vec<(Bytes, StampedRecord)> },
+}
+
+/// The check of a run, which is also the prepare if the run writes.
+#[derive(Debug)]
+pub(super) struct Check {
+    pub(super) run: Run,
+    pub(super) question: Arc<KeysQuestion>,
+    /// A proposal is in the way, or an owner is not ready.
+    pub(super) is_blocked: bool,
+    /// Only this server is asked. The other owners get the question together with the batch.
+    pub(super) attaches: bool,
+}
+
+/// A decided batch.
+#[derive(Debug)]
+pub(super) struct Commit {
+    pub(super) batch: Arc<Batch>,
+    /// A majority has stored its writes.
+    pub(super) is_released: bool,
+}
+
+/// A question about a proposal that is being settled, and the reports so far.
+#[derive(Debug)]
+pub(super) struct Inquiry {
+    pub(super) step: SettleStep,
+    pub(super) reports: Vec<KeysReport>,
+}
+
+/// What an [`Inquiry`] asks for.
+#[derive(Debug)]
+pub(super) enum SettleStep {
+    /// Promises for the keys of the proposal.
+    Prepare { subject: Unsettled, ballot: u64 },
+    /// Their records, because the proposal is overtaken.
+    Fetch(Fetch),
+}
+
+impl SettleStep {
+    pub(super) fn subject(&self) -> &Unsettled {
+        match self {
+            SettleStep::Prepare { subject, .. } | SettleStep::Fetch(Fetch { subject, .. }) => subject,
+        }
+    }
 }
 
 /// An attached batch for which this server has not voted.
@@ -72,13 +113,25 @@ pub(super) struct Clients {
     pub(super) is_unchecked: bool,
 }
 
+/// Why this server works on a proposal.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum JobKind {
+    /// It has the first requests of its slot, whose queue waits for it.
+    HeadOfQueue,
+    /// It is released, and the queue has gone on. Slow owners may still ask for it.
+    Released,
+    /// It overtakes an unchecked batch (rule R57).
+    Seal,
+    /// This owner has held it for too long (rule R53).
+    Recovery,
+}
+
 /// What the rounds for one batch have in common.
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) slot: Slot,
     pub(super) level: Level,
-    /// The queue of the slot waits for this job.
-    pub(super) holds_queue: bool,
+    pub(super) kind: JobKind,
     /// `None` before the proposal, after the answers, and for the batches of other proposers.
     pub(super) clients: Option<Clients>,
     pub(super) failures: u8,
@@ -92,12 +145,20 @@ impl Job {
     }
 }
 
-/// A round in progress.
+/// A round in progress. Its [`RoundPhase`] is kept beside it, so that each handler gets only the state of its own phase.
 #[derive(Debug)]
 pub(super) struct Round {
+    /// The number in its messages.
+    pub(super) number: u64,
     pub(super) job: Job,
-    pub(super) phase: RoundPhase,
     pub(super) votes: Votes,
+}
+
+impl Round {
+    /// Whether the answers so far meet the level of the job.
+    pub(super) fn has_quorum(&self, cx: &Context<'_>) -> bool {
+        self.votes.meet(self.job.slot, self.job.level, cx)
+    }
 }
 
 /// The answers to a round.
@@ -124,7 +185,7 @@ impl Votes {
         failures: u8,
         cx: &Context<'_>,
     ) -> Votes {
-        let mut request = request.filter(|_| !cx.config.bug.is(Bug::SlowRoundsAbandoned));
+        let mut request = if cx.config.bug.is(Bug::SlowRoundsAbandoned) { None } else { request };
         let work_ms = request.as_ref().map_or(0, BatchRequest::work_ms);
         // A repeated commit only names the batch. An owner that lacks it says so.
         if let Some(BatchRequest::Commit { batch, .. }) = &mut request {

@@ -6,7 +6,9 @@
 use super::{
     super::{next_number, prepare::lead},
     BatchProposer,
-    round::{Attachment, Clients, Fetch, Job, Round, RoundPhase, Votes},
+    round::{
+        Attachment, Clients, Commit, Fetch, Inquiry, Job, JobKind, Round, RoundPhase, SettleStep, Votes,
+    },
 };
 use crate::{
     bug::Bug,
@@ -30,13 +32,15 @@ use crate::{
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 
-impl Round {
-    /// Whether the round is to decide a later proposal of the slot.
-    fn settles_above(&self, slot: Slot, dot: Dot) -> bool {
-        let own = match &self.phase {
-            _ if self.job.slot != slot => return false,
+impl RoundPhase {
+    /// Whether the round is to decide a later proposal.
+    fn settles_above(&self, dot: Dot) -> bool {
+        let own = match self {
             RoundPhase::Accept(batch) => batch.writes[0].dot,
-            RoundPhase::Backoff(subject) | RoundPhase::Settle { subject, .. } => subject.name().dot,
+            RoundPhase::Backoff(subject)
+            | RoundPhase::Inquiry(Inquiry { step: SettleStep::Prepare { subject, .. }, .. }) => {
+                subject.name().dot
+            }
             _ => return false,
         };
         own > dot
@@ -47,31 +51,30 @@ impl BatchProposer<'_> {
     /// Settles a proposal that this owner has held for too long, unless this server is working on it.
     pub(super) fn settle_held(&mut self, slot: Slot, subject: Unsettled, cx: &mut Context<'_>) {
         let name = subject.name();
-        let is_about = |round: &Round| {
-            let other = match &round.phase {
-                RoundPhase::Check { .. } | RoundPhase::Commit { is_released: true, .. } => return false,
+        let is_about = |(round, phase): &(Round, RoundPhase)| {
+            let other = match phase {
+                RoundPhase::Check(_) | RoundPhase::Commit(Commit { is_released: true, .. }) => return false,
                 RoundPhase::Accept(batch)
                 | RoundPhase::Attached(Attachment { batch, .. })
-                | RoundPhase::Commit { batch, .. } => Unsettled::Batch(Arc::clone(batch)).name(),
-                RoundPhase::Backoff(other) | RoundPhase::Settle { subject: other, .. } => other.name(),
-                RoundPhase::Fetch { fetch, .. } | RoundPhase::Join { fetch, .. } => fetch.subject.name(),
+                | RoundPhase::Commit(Commit { batch, .. }) => Unsettled::Batch(Arc::clone(batch)).name(),
+                RoundPhase::Backoff(other) => other.name(),
+                RoundPhase::Inquiry(inquiry) => inquiry.step.subject().name(),
+                RoundPhase::Join { fetch, .. } => fetch.subject.name(),
             };
             round.job.slot == slot && (other == name || other.origin.is_some() && other.origin == name.origin)
         };
         if !self.paxos.batches.rounds.values().any(is_about) {
-            let (level, holds_queue) = (Level::MAJORITY, false);
-            self.settle(
-                Job { slot, level, holds_queue, clients: None, failures: 0, preempted: 0 },
-                subject,
-                cx,
-            );
+            let (level, kind) = (Level::MAJORITY, JobKind::Recovery);
+            self.settle(Job { slot, level, kind, clients: None, failures: 0, preempted: 0 }, subject, cx);
         }
     }
 
     /// A round has failed. The proposal is settled after a pause, if anybody still waits for that.
     pub(super) fn settle_later(&mut self, mut job: Job, subject: Unsettled, cx: &mut Context<'_>) {
         job.failures = job.failures.saturating_add(1);
-        if let Some(clients) = job.clients.take_if(|_| cx.config.bug.is(Bug::BatchOutcomeGuessed)) {
+        if cx.config.bug.is(Bug::BatchOutcomeGuessed)
+            && let Some(clients) = job.clients.take()
+        {
             self.set_proposed(job.slot, &clients.results, false, cx);
         }
         // Two owners that keep preempting each other would never finish, so the one without clients waits for its next turn.
@@ -83,8 +86,8 @@ impl BatchProposer<'_> {
     }
 
     fn back_off(&mut self, job: Job, subject: Unsettled, cx: &mut Context<'_>) {
-        let round = Round { votes: Votes::pause(job.failures, cx), job, phase: RoundPhase::Backoff(subject) };
-        self.paxos.batches.rounds.insert(cx.next_request_id(), round);
+        let votes = Votes::pause(job.failures, cx);
+        self.wait_in(Round { number: cx.next_request_id(), job, votes }, RoundPhase::Backoff(subject));
     }
 
     /// Asks for promises on exactly the keys of a proposal.
@@ -95,8 +98,13 @@ impl BatchProposer<'_> {
         };
         // The outcome may depend on the decision of a later proposal, such as a seal. A new ballot would preempt that decision.
         // A job without clients has a bounded number of tries.
-        let mut rounds = self.paxos.batches.rounds.values().filter(|round| !self.has_clients(&round.job));
-        if self.has_clients(&job) && rounds.any(|round| round.settles_above(job.slot, subject.name().dot)) {
+        let mut rounds = self
+            .paxos
+            .batches
+            .rounds
+            .values()
+            .filter(|(round, _)| round.job.slot == job.slot && !self.has_clients(&round.job));
+        if self.has_clients(&job) && rounds.any(|(_, phase)| phase.settles_above(subject.name().dot)) {
             return self.back_off(job, subject, cx);
         }
         // A preempted job without clients has one try left, and a request that the proposal blocks keeps raising the ballots meanwhile.
@@ -106,22 +114,20 @@ impl BatchProposer<'_> {
         let above = job.preempted.max(subject.name().dot.counter).saturating_add(lead);
         let ballot = self.paxos.next_ballot(above, cx);
         let request = question(job.slot, Purpose::Settle { ballot }, subject.keys(), cx);
-        self.begin_round(job, RoundPhase::Settle { subject, ballot, reports: Vec::new() }, request, cx);
+        let step = SettleStep::Prepare { subject, ballot };
+        self.begin_round(job, RoundPhase::Inquiry(Inquiry { step, reports: Vec::new() }), request, cx);
     }
 
-    /// Counts an answer to the promise or to the fetch. Returns the round if it goes on.
+    /// Counts an answer to the prepare or to the fetch.
     pub(super) fn report_arrived(
         &mut self,
         mut round: Round,
+        mut inquiry: Inquiry,
         from: MemberNumber,
         answer: BatchAnswer,
         cx: &mut Context<'_>,
-    ) -> Option<Round> {
+    ) {
         let (slot, me) = (round.job.slot, cx.config.me);
-        let (RoundPhase::Settle { reports, .. } | RoundPhase::Fetch { reports, .. }) = &mut round.phase
-        else {
-            unreachable!("the caller has checked the phase")
-        };
         match answer {
             BatchAnswer::Report(report)
                 if report.stamp.epoch == cx.layout.epoch()
@@ -131,45 +137,48 @@ impl BatchProposer<'_> {
                     let (fence, watermark) = (report.stamp.fence, report.stamp.watermark);
                     cx.raise_watermarks(slot, Watermarks { fence, watermark });
                 }
-                round.votes.counted.extend((from != me || !cx.is_barred(slot)).then_some(from));
-                reports.push(report);
+                if from != me || !cx.is_barred(slot) {
+                    round.votes.counted.push(from);
+                }
+                inquiry.reports.push(report);
             }
             // This owner's records may be the only ones that still show a later decision.
             _ if from == me || !round.votes.may_succeed(&round.job, cx) => {
-                self.round_failed(round, cx);
-                return None;
+                return self.settle_later(round.job, inquiry.step.subject().clone(), cx);
             }
             _ => {}
         }
-        self.evaluate_reports(round, cx)
+        self.evaluate_reports(round, inquiry, cx);
     }
 
-    /// Ends a promise or a fetch that has enough answers. Returns the round if it goes on.
-    pub(super) fn evaluate_reports(&mut self, round: Round, cx: &mut Context<'_>) -> Option<Round> {
-        let Round { job, phase, votes } = &round;
-        let lacks_fate = matches!(phase, RoundPhase::Fetch { reports, .. }
-            if job.clients.as_ref().is_some_and(|clients| fate(clients, reports) == BatchFate::Forgotten));
-        if !votes.meet(job.slot, job.level, cx)
+    /// Ends a prepare or a fetch that has enough answers.
+    pub(super) fn evaluate_reports(&mut self, round: Round, inquiry: Inquiry, cx: &mut Context<'_>) {
+        let Round { job, votes, .. } = &round;
+        let lacks_fate = matches!(inquiry.step, SettleStep::Fetch(_))
+            && job
+                .clients
+                .as_ref()
+                .is_some_and(|clients| fate(clients, &inquiry.reports) == BatchFate::Forgotten);
+        if !round.has_quorum(cx)
             || votes.outstanding.contains(&cx.config.me)
             || lacks_fate && !votes.outstanding.is_empty() && self.has_clients(job)
         {
-            return Some(round);
+            return self.wait_in(round, RoundPhase::Inquiry(inquiry));
         }
-        match round.phase {
-            RoundPhase::Settle { subject, ballot, reports } => {
-                self.promised(round.job, (subject, ballot), reports, cx)
+        match inquiry.step {
+            SettleStep::Prepare { subject, ballot } => {
+                self.promised(round.job, subject, ballot, inquiry.reports, cx)
             }
-            RoundPhase::Fetch { fetch, reports } => self.fetched(round.job, fetch, reports, cx),
-            _ => unreachable!("the caller has checked the phase"),
+            SettleStep::Fetch(fetch) => self.fetched(round.job, fetch, inquiry.reports, cx),
         }
-        None
     }
 
     /// A majority has promised: takes the highest proposal among this server's and those that it is told.
     fn promised(
         &mut self,
         mut job: Job,
-        (subject, ballot): (Unsettled, u64),
+        subject: Unsettled,
+        ballot: u64,
         reports: Vec<KeysReport>,
         cx: &mut Context<'_>,
     ) {
@@ -178,8 +187,8 @@ impl BatchProposer<'_> {
             // A slow proposer has finished meanwhile. To propose its batch again would only hold up the next one.
             return self.end_job(job, cx);
         }
-        let told =
-            reports.iter().filter_map(|report| report.held).filter(|_| !bug.is(Bug::LowerBatchAdopted));
+        let considered = if bug.is(Bug::LowerBatchAdopted) { &[] } else { &reports[..] };
+        let told = considered.iter().filter_map(|report| report.held);
         let highest = told.clone().fold(own, Ord::max);
         // A busy rival always has a proposal above the latest decision. That must not keep this one in doubt.
         let latest = told.filter(|it| it.origin == own.origin).fold(own, Ord::max);
@@ -214,8 +223,7 @@ impl BatchProposer<'_> {
         let Some(clock) = cx.clock.mint(cx.now) else { return self.settle_later(job, subject, cx) };
         let fence =
             reports.iter().map(|report| report.stamp.fence).fold(cx.slot_meta(slot).time_floor, Hlc::max);
-        let batch =
-            Arc::new(renumbered(batch, next_number(ballot), (clock.max(fence.next()), watermark), cx));
+        let batch = Arc::new(renumbered(batch, next_number(ballot), clock.max(fence.next()), watermark, cx));
         self.begin_round(job, RoundPhase::Accept(Arc::clone(&batch)), BatchRequest::Accept(batch), cx);
     }
 
@@ -224,7 +232,12 @@ impl BatchProposer<'_> {
     fn fetch(&mut self, job: Job, fetch: Fetch, cx: &mut Context<'_>) {
         let (origin, keys) = (fetch.subject.name().origin, fetch.subject.keys().split_off(fetch.done));
         let request = question(job.slot, Purpose::Fetch { origin }, keys, cx);
-        self.begin_round(job, RoundPhase::Fetch { fetch, reports: Vec::new() }, request, cx);
+        self.begin_round(
+            job,
+            RoundPhase::Inquiry(Inquiry { step: SettleStep::Fetch(fetch), reports: Vec::new() }),
+            request,
+            cx,
+        );
     }
 
     /// A majority has sent records, and has said whether it has committed the batch.
@@ -266,8 +279,10 @@ impl BatchProposer<'_> {
             Ok(true) => self.dropped(job, fetch.subject, cx),
             Err(NotLoaded::Pending) => {
                 let votes = Votes::expect(Default::default(), None, job.failures, cx);
-                let round = Round { job, phase: RoundPhase::Join { fetch, records }, votes };
-                self.paxos.batches.rounds.insert(cx.next_request_id(), round);
+                self.wait_in(
+                    Round { number: cx.next_request_id(), job, votes },
+                    RoundPhase::Join { fetch, records },
+                );
             }
             Ok(false) | Err(NotLoaded::Failed(_)) => self.settle_later(job, fetch.subject, cx),
         }
@@ -295,15 +310,17 @@ fn fate(clients: &Clients, reports: &[KeysReport]) -> BatchFate {
     let denies = |owners: &crate::task::Members| {
         2 * owners.iter().filter(|owner| says(owner, BatchFate::NotCommitted)).count() > owners.len()
     };
-    match () {
-        () if reports.iter().any(|report| report.fate == BatchFate::Committed) => BatchFate::Committed,
-        () if clients.owners.iter().all(denies) => BatchFate::NotCommitted,
-        () => BatchFate::Forgotten,
+    if reports.iter().any(|report| report.fate == BatchFate::Committed) {
+        BatchFate::Committed
+    } else if clients.owners.iter().all(denies) {
+        BatchFate::NotCommitted
+    } else {
+        BatchFate::Forgotten
     }
 }
 
 /// The same writes under a new number, with a time of at least `earliest`.
-fn renumbered(batch: &Batch, number: u64, (earliest, watermark): (Hlc, Hlc), cx: &Context<'_>) -> Batch {
+fn renumbered(batch: &Batch, number: u64, earliest: Hlc, watermark: Hlc, cx: &Context<'_>) -> Batch {
     let (epoch, time) = (cx.layout.epoch(), earliest.max(batch.writes[0].time.next()));
     let dot = Dot { actor: Actor::decider(epoch), counter: number };
     let again = |write: &Arc<Write>| {
