@@ -156,7 +156,7 @@ impl Context<'_> {
         if let Some(write) = &accepted {
             self.observe(key, write.cmark, &write.ctx, Fate::Proposed);
         }
-        let accepted = accepted.filter(|_| !self.config.bug.is(Bug::AcceptedNotTold));
+        let accepted = if self.config.bug.is(Bug::AcceptedNotTold) { None } else { accepted };
         let record = StampedRecord { stamp: self.stamp(slot), record: current.encoded };
         self.vote((requester, slot, number), lsn, Vote::Promised { record, accepted });
     }
@@ -211,7 +211,7 @@ impl Context<'_> {
         let previous = self.replica.acceptor.proposals.remove(slot, &write.key);
         let name = previous.as_ref().map_or_else(|| self.name_of_proposal(slot, &write.key), |it| it.name);
         let lsn = self.store_proposal(slot, &name, (write, None), i8::from(previous.is_none()));
-        self.observe(&write.key, write.cmark.filter(|_| !is_own), &write.ctx, Fate::Proposed);
+        self.observe(&write.key, if is_own { None } else { write.cmark }, &write.ctx, Fate::Proposed);
         let unsettled = previous.as_ref().is_some_and(|it| it.unsettled);
         let adopts = write.ctx.last_decided() > current.record.last_decided();
         let over = decision::replaced_by(slot, &current.record, write, self);
@@ -249,7 +249,7 @@ impl Context<'_> {
         }
         let name = self.name_of_proposal(slot, key);
         let lsn = self.store_proposal(slot, &name, (write, encoded), 1);
-        self.observe(key, write.cmark.filter(|_| !is_own), &write.ctx, Fate::Proposed);
+        self.observe(key, if is_own { None } else { write.cmark }, &write.ctx, Fate::Proposed);
         let (previous, over) = (is_own.then_some(None), Some(replaced));
         let new = Accepted::new(Arc::clone(write), name, lsn, self.now.mono_ms);
         let accepted = Accepted { unsettled: false, adopts: false, is_own, previous, over, ..new };

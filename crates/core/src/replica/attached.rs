@@ -107,8 +107,10 @@ impl Context<'_> {
         let header = RecordHeader::of(&stored)?;
         let digest =
             self.layout.spec().digest_key.digest_of(slot, &write.key, &header.seen, header.mark, None);
-        let replaced =
-            Replaced::of(&header, digest, write).filter(|_| self.has_base(slot, attached, digest))?;
+        let replaced = Replaced::of(&header, digest, write)?;
+        if !self.has_base(slot, attached, digest) {
+            return None;
+        }
         self.accept_over(from, slot, write, *watermark, replaced, Some(encoded))
     }
 

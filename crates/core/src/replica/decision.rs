@@ -150,8 +150,9 @@ pub(crate) fn commit_early(
     let accepted = cx.replica.acceptor.proposals.get(slot, &write.key);
     let has_voted = accepted.is_some();
     let replaced = match accepted {
-        Some(accepted) => accepted.over.filter(|_| accepted.write.dot == write.dot),
-        None => replaced.filter(|_| cx.admits_for(space_use(write)).is_ok()),
+        Some(accepted) if accepted.write.dot == write.dot => accepted.over,
+        None if replaced.is_some() && cx.admits_for(space_use(write)).is_ok() => replaced,
+        _ => None,
     };
     let Some((replaced, owners)) = replaced.zip(owners_to_notify(slot, write, level, cx)) else {
         return false;
@@ -194,7 +195,10 @@ pub(crate) fn not_held(from: MemberNumber, (slot, key): (Option<Slot>, Bytes), c
 pub(crate) fn try_fast_decided(slot: Slot, key: &[u8], dot: Dot, digest: u128, cx: &mut Context<'_>) -> bool {
     let Some(accepted) = cx.replica.acceptor.proposals.get(slot, key) else { return false };
     let is_named = accepted.write.dot == dot || cx.config.bug.is(Bug::AnyProposalCommitted);
-    let Some(replaced) = accepted.over.filter(|_| is_named) else { return false };
+    if !is_named {
+        return false;
+    }
+    let Some(replaced) = accepted.over else { return false };
     let (write, meta) = (Arc::clone(&accepted.write), cx.stored_meta(slot));
     // Rule R4.
     write.time > meta.fence.max(meta.watermark)
@@ -221,8 +225,11 @@ fn store_decided(
 pub(super) fn enter_held(slot: Slot, write: &Write, cx: &mut Context<'_>) -> Option<Lsn> {
     let meta = cx.stored_meta(slot);
     let accepted = cx.replica.acceptor.proposals.get_mut(slot, &write.key)?;
+    let replaced = accepted.over.take()?;
     // Rule R4.
-    let replaced = accepted.over.take().filter(|_| write.time > meta.fence.max(meta.watermark))?;
+    if write.time <= meta.fence.max(meta.watermark) {
+        return None;
+    }
     let seen = seen_after(write);
     replace_record(slot, write, replaced, (&seen, digest_after(slot, write, &seen, cx)), cx)
 }

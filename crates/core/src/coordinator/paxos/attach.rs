@@ -128,16 +128,18 @@ impl Proposer<'_> {
         let ballot = self.paxos.next_ballot(record.seen.top(Actor::decider(cx.layout.epoch())), cx);
         let (operation, _) = self.get(op);
         let left_ms = remaining_ms(operation.deadline_ms, cx.now.mono_ms);
-        let Some(number) =
-            attached_number(ballot, slot, cx).filter(|_| cx.promise_to_attach(slot, &operation.key, ballot))
-        else {
+        let Some(number) = attached_number(ballot, slot, cx) else {
             return self.send_prepare(op, cx);
         };
+        if !cx.promise_to_attach(slot, &operation.key, ballot) {
+            return self.send_prepare(op, cx);
+        }
         let base = Base { record, watermarks, is_current: false, tries: 0 };
         let Some(accept) = self.begin_accept(op, number, base, (applied, &requests), cx) else { return };
         accept.attachment = Some(Attachment::new(digest));
         accept.is_missed = others.len() + 1 < ATTACHING_OWNERS;
-        (accept.outstanding, accept.holders) = (others.clone(), others.clone());
+        accept.outstanding = others.clone();
+        accept.holders = others.clone();
         if accept.is_missed {
             show_to_stopping(op, slot, &accept.proposal.write, left_ms, cx);
         }
@@ -231,7 +233,7 @@ impl Accept {
         let (write, base) = (&self.proposal.write, &self.base.record);
         let header = RecordHeader::of(&cx.fast_record(slot, &write.key, RecordUse::Local).ok()?)?;
         let is_same = header.seen == base.seen && header.mark == base.mark && base.retries.is_none();
-        Replaced::of(&header, self.attachment.filter(|_| is_same)?.digest, write)
+        if is_same { Replaced::of(&header, self.attachment?.digest, write) } else { None }
     }
 
     /// Asks this server's acceptor. It refuses if its promise no longer stands.

@@ -226,7 +226,8 @@ impl Coordinator {
         match self.stand_ins.required_to_write(level, slot, SpaceUse::Delete, cx) {
             Err(reason) => self.finish(op, Outcome::Rejected(reason), cx),
             Ok(required) => {
-                (operation.level, operation.required) = (level, required);
+                operation.level = level;
+                operation.required = required;
                 self.writes += 1;
                 let write = WriteOp { arrival: self.writes, ..WriteOp::new(Basis::Plain, Payload::Delete) };
                 operation.kind = OperationKind::Write(Box::new(write));

@@ -107,7 +107,8 @@ impl Proposer<'_> {
             outstanding,
             first: None,
         };
-        (rmw.phase, rmw.followers) = (Phase::Fast(fast), Some(Vec::new()));
+        rmw.phase = Phase::Fast(fast);
+        rmw.followers = Some(Vec::new());
         self.proposal_attached(op, cx);
         Some(())
     }

@@ -192,7 +192,9 @@ impl Proposer<'_> {
             if !matches!(rmw.request, RmwRequest::Apply(_) | RmwRequest::Once(..)) {
                 break;
             }
-            (rmw.phase, rmw.followers, rmw.retry_ms) = (Phase::Queued, None, None);
+            rmw.phase = Phase::Queued;
+            rmw.followers = None;
+            rmw.retry_ms = None;
             // A recovery stays with its key: the batch may wait for it.
             if rmw.request.may_join_batch() {
                 rmw.phase = Phase::InSlotQueue { is_proposed: false };

@@ -173,7 +173,10 @@ impl Prepare {
         let valid = stamp.epoch == cx.layout.epoch()
             && cx.incarnations.accept(stamp.sender, stamp.incarnation)
             && stamp.watermark == self.watermarks.watermark;
-        let Some(theirs) = Record::decode(record).ok().filter(|_| valid) else { return };
+        if !valid {
+            return;
+        }
+        let Ok(theirs) = Record::decode(record) else { return };
         let digest = cx.layout.spec().digest_key.digest(slot, key, &theirs);
         self.same =
             if self.promised.is_empty() { Some(digest) } else { self.same.filter(|same| *same == digest) };

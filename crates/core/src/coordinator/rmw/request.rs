@@ -248,7 +248,8 @@ fn mark_repeat(mut applied: Applied, base: &Record, cx: &Context<'_>) -> Applied
     let repeated = repeated.filter(|it| it.origin.is_some() || cx.all_speak(ProtocolLevel::V5));
     if repeated != applied.retries.as_ref().and_then(|retries| retries.repeated) {
         let retries = Arc::make_mut(applied.retries.get_or_insert_default());
-        (retries.by_use, retries.repeated) = (true, repeated);
+        retries.by_use = true;
+        retries.repeated = repeated;
     }
     applied
 }

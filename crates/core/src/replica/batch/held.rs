@@ -169,6 +169,7 @@ pub(super) fn hold(
     let unsettled =
         cx.replica.acceptor.proposals.get(slot, &batch.writes[0].key).is_some_and(|it| it.unsettled);
     let old = unlist(slot, batch.origin, cx).map(|held| held.stored);
+    debug_assert!(highest(slot, batch.keys(), cx).is_none(), "R52: a batch replaces no other proposal");
     let (stored, lsn) = StoredBatch::put(slot, batch, old, cx);
     list(slot, batch, (stored, lsn), unsettled, replaced, cx);
     lsn

@@ -344,6 +344,10 @@ fn drop_if_done(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
     if (is_released || bug.is(Bug::DroppedWhenEntered))
         && (held.is_entered || bug.is(Bug::ReleasedWhileBehind))
     {
+        debug_assert!(
+            bug.is(Bug::ReleasedWhileBehind) || held.batch.keys().all(|key| cx.open_proposal(key).is_none()),
+            "R52: no read waits for a write of a batch that is dropped"
+        );
         drop_batch(slot, origin, cx);
     }
 }

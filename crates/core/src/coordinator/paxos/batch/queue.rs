@@ -342,7 +342,8 @@ impl BatchProposer<'_> {
         }
         let Batches { queues, large, .. } = &mut self.paxos.batches;
         let queue = queues.entry(slot).or_default();
-        (queue.failures, queue.preempted) = (failures, preempted);
+        queue.failures = failures;
+        queue.preempted = preempted;
         if queue.waiting.front().is_some_and(|op| large.has(*op)) {
             queue.from_ms = backoff_end_ms(failures, cx) + PAXOS_PATIENCE_MS * u64::from(failures - 1);
             return;

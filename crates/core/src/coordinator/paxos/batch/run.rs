@@ -175,7 +175,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         let vacant = match used.entry(key.clone()) {
             btree_map::Entry::Vacant(vacant) => vacant,
             btree_map::Entry::Occupied(known) => {
-                if let Some(undo) = undo.as_mut().filter(|_| changes) {
+                if changes && let Some(undo) = undo {
                     undo.push((key.clone(), Some(known.get().clone())));
                 }
                 return Ok(known.into_mut());
@@ -536,7 +536,8 @@ impl Run {
                 (retries.clone(), (!is_changed).then(|| Repeated::of(record, cx.names_origins())));
             if repeated != retries.as_ref().and_then(|retries| retries.repeated) {
                 let retries = Arc::make_mut(retries.get_or_insert_default());
-                (retries.by_use, retries.repeated) = (true, repeated);
+                retries.by_use = true;
+                retries.repeated = repeated;
             }
             let deletes_from = if *is_overwritten { rank } else { Hlc::ZERO };
             let draft = Draft { key: key.clone(), number, ctx, payload, retries, deletes_from };

@@ -116,7 +116,9 @@ impl PageSweep {
 
     fn end_slot(&mut self, cx: &Context<'_>) {
         self.slots.pop_front();
-        (self.after, self.is_read, self.skips) = (None, false, true);
+        self.after = None;
+        self.is_read = false;
+        self.skips = true;
         self.found.clear();
         if self.slots.is_empty() {
             self.from_ms = cx.now.mono_ms + PAGE_SWEEP_PAUSE_MS + 20 * core::mem::take(&mut self.live);
@@ -133,7 +135,8 @@ impl PageSweep {
         if self.job.take_if(|job| *job == page.job).is_none() {
             return false;
         }
-        (self.is_read, self.skips) = (page.result != Ok(PageEnd::More), false);
+        self.is_read = page.result != Ok(PageEnd::More);
+        self.skips = false;
         for (key, record) in &page.records {
             let Some(PageId { generation, .. }) = PageId::parse(page.slot, key) else {
                 self.is_read = true;
