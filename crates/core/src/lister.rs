@@ -337,7 +337,7 @@ fn tally(namespace: Namespace, cx: &Context<'_>) -> Option<KeyTally> {
     let slot = Some(Slot::from(namespace)).filter(|slot| cx.holds(*slot) && !cx.withholds(*slot))?;
     let times = cx
         .undecided_keys(slot)?
-        .filter_map(|key| cx.open_proposal(key))
+        .filter_map(|key| cx.acceptor().open_proposal(key))
         .map(|write| (write.time, write.time));
     Some(KeyTally {
         open: times.reduce(|all, one| (all.0.min(one.0), all.1.max(one.1))),

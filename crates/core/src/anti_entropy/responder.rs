@@ -128,14 +128,16 @@ impl AntiEntropy {
             Exchange::Slots { group: of, .. } => {
                 let slots = self.shared_with(slot.cell(), from).served.of_group(slot.cell(), of);
                 // A new owner that catches up must not mistake an incomplete copy for an empty one.
-                let known = |slot: Slot| !cx.withholds(slot) && cx.has_sums(slot) && !cx.has_unsettled(slot);
+                let known = |slot: Slot| {
+                    !cx.withholds(slot) && cx.has_sums(slot) && !cx.acceptor().has_unsettled(slot)
+                };
                 let roots =
                     slots.map(|slot| if known(slot) { cx.root(slot) } else { UNKNOWN_ROOT }).collect();
                 self.reply(requester, Exchange::SlotRoots { session, group: of, roots }, cx);
             }
             // Under the same layout, peers send all other requests only for shared slots.
             _ if !both => {}
-            _ if cx.withholds(slot) || cx.has_unsettled(slot) => {
+            _ if cx.withholds(slot) || cx.acceptor().has_unsettled(slot) => {
                 self.reply(requester, Exchange::Incomplete { session }, cx);
             }
             Exchange::Sums { watermarks, watch, .. } => {

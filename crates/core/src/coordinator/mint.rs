@@ -131,7 +131,7 @@ impl Coordinator {
             }
         };
         // The proposal may have been answered already, and then a plain write must win over it (rule R36).
-        let proposal = cx.open_proposal(key).filter(|_| write.basis == Basis::Plain);
+        let proposal = cx.acceptor().open_proposal(key).filter(|_| write.basis == Basis::Plain);
         let clock = proposal.map_or(clock, |proposal| clock.max(proposal.rank().0.next()));
         let payload = write.payload.clone();
         let (existed, is_empty) = (record.plain(cx.now.wall_ms).is_some(), record.versions.is_empty());

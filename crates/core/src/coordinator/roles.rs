@@ -53,7 +53,7 @@ pub(super) fn may_propose(request: &Request, slot: Slot, cx: &Context<'_>) -> bo
         cx.config.rmw == Rmw::Linearizable
             && (!matches!(request.op, Op::Delete { .. } | Op::Set { .. }) || is_ordered(&request.key, cx))
     };
-    !(cx.withholds(slot) || cx.is_barred(slot) && may_be_batch())
+    !(cx.withholds(slot) || cx.acceptor().is_barred(slot) && may_be_batch())
 }
 
 /// Whether an owner leaves its proposals to the next one because it is a straggler. With several data centres the next one may be far away.

@@ -192,7 +192,8 @@ impl GarbageCollector {
 
     fn forget_record(&mut self, slot: Slot, key: &Bytes, current: &Current, cx: &mut Context<'_>) {
         // A pending proposal may have been computed from the value that this record deletes.
-        let is_needed = cx.may_hold_proposal(slot, key) && !cx.config.bug.is(Bug::CollectedUnderProposal);
+        let is_needed =
+            cx.acceptor().may_hold_proposal(slot, key) && !cx.config.bug.is(Bug::CollectedUnderProposal);
         if is_collectable(slot, &current.record, cx) && !is_needed && cx.admits_cleanup() {
             cx.forget(slot, key, current);
             self.counters.collected += 1;

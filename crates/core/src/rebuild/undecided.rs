@@ -45,7 +45,7 @@ impl BlockedOwners {
         // A new owner copies during a layout change, when nothing is answered early.
         let needs_answered =
             is_owner && owners.len() == EARLY_OWNERS && !cx.config.bug.is(Bug::RebuildIgnoresProposals);
-        let blocking_ms = cx.newest_uncommitted(slot, needs_answered.then_some(asked_ms));
+        let blocking_ms = cx.acceptor().newest_uncommitted(slot, needs_answered.then_some(asked_ms));
         match blocking_ms.filter(|accepted_ms| !(is_owner && self.needs_vote(request, *accepted_ms, cx))) {
             None => {
                 self.refused_ms.remove(&(slot, from));
@@ -73,7 +73,7 @@ impl BlockedOwners {
             self.refused_ms.get(&(slot, owner)).is_some_and(|at_ms| *at_ms >= accepted_ms)
         };
         let may_vote = |owner: &&MemberNumber| match **owner {
-            owner if owner == cx.config.me => !cx.is_barred(slot),
+            owner if owner == cx.config.me => !cx.acceptor().is_barred(slot),
             owner => owner < from || owner > from && !is_blocked(owner),
         };
         let owners = cx.layout.owner_set(slot);

@@ -77,7 +77,7 @@ impl Context<'_> {
                 SlowReason::Proposal.unless(NotedIntents::leaving_since_ms(slot, key, self).is_none())?;
             }
             RecordUse::Write(time) => {
-                SlowReason::Proposal.unless(!self.holds_proposal(slot, key))?;
+                SlowReason::Proposal.unless(!self.replica.acceptor.holds_proposal(slot, key))?;
                 SlowReason::Backpressure.unless(self.admits().is_ok())?;
                 let meta = self.stored_meta(slot);
                 SlowReason::Record.unless(time > meta.fence.max(meta.watermark))?;
@@ -256,7 +256,7 @@ impl Context<'_> {
         if !self.sends_proofs()
             || stored.is_empty()
             || !self.has_one_dc()
-            || self.holds_proposal(slot, &write.key)
+            || self.replica.acceptor.holds_proposal(slot, &write.key)
         {
             return None;
         }

@@ -85,7 +85,7 @@ impl NotedIntents {
     /// Since when a value of this key is on its way to another slot, in monotonic milliseconds.
     #[inline(always)]
     pub(super) fn leaving_since_ms(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<u64> {
-        if cx.replica.intents.sources.is_empty() && cx.replica.batches.held.is_empty() {
+        if cx.replica.intents.sources.is_empty() && !cx.replica.acceptor.holds_batches() {
             return None;
         }
         NotedIntents::find_source(slot, key, cx)
@@ -99,15 +99,14 @@ impl NotedIntents {
         let sources = cx.replica.intents.sources.range((slot, 0)..=(slot, u128::MAX)).map(|(_, it)| it);
         sources.filter(|(source, _)| source == key).map(|(_, since_ms)| *since_ms).max().or_else(|| {
             // The writes of a batch enter the records one by one, so the source may be empty before the intent is there.
-            let accepted = cx.replica.acceptor.proposals.get(slot, key)?;
-            let batch = cx.replica.batches.held.unentered(slot, *accepted.batch.as_deref()?)?;
+            let (batch, accepted_ms) = cx.replica.acceptor.unentered_batch(slot, key)?;
             let mut intents = batch.writes.iter().filter(|it| RenameKey::Intent.id(&it.key).is_some());
             let parks_key = |write: &Arc<Write>| {
                 let mut record = Record::default();
                 record.join_write(write);
                 source_in(&write.key, &record).is_some_and(|source| source == key)
             };
-            intents.any(parks_key).then_some(accepted.accepted_ms)
+            intents.any(parks_key).then_some(accepted_ms)
         })
     }
 

@@ -30,7 +30,7 @@ impl Context<'_> {
         // Space for a decided write was reserved with its proposal.
         let usage = decision::space_use(write);
         let has_space = self.admits_begun(usage)
-            || self.open_proposal(&write.key).is_some_and(|it| it.dot == write.dot)
+            || self.replica.acceptor.open_proposal(&write.key).is_some_and(|it| it.dot == write.dot)
             || Growth::of(&write.key, &current.record, &write.payload).is_admitted(false, self);
         match self.take(slot, write, current, has_space) {
             Ok((lsn, beaten_by)) => {
@@ -85,14 +85,18 @@ impl Context<'_> {
         }
         // A read-modify-write may have been acknowledged while this server has only its proposal. The plain write must be
         // later than that proposal too.
-        let proposed = self.proposal_above(slot, write);
+        let proposed = self.replica.acceptor.proposal_above(slot, write);
         if proposed.is_none() && current.record.mark <= Some(write.rank()) {
             return Ok((lsn, None));
         }
         if !write.dot.actor.decides() {
             // A proposal, delete or repair that included this write may have arrived first. Then the write is not beaten (rule R40).
-            let is_known =
-                !is_new || self.open_proposal(&write.key).is_some_and(|it| it.ctx.contains(write.dot));
+            let is_known = !is_new
+                || self
+                    .replica
+                    .acceptor
+                    .open_proposal(&write.key)
+                    .is_some_and(|it| it.ctx.contains(write.dot));
             let was_latest = is_known && self.fate_of(write).is_some_and(|fate| fate != Fate::Beaten);
             if was_latest && !self.config.bug.is(Bug::SecondRoundUnchecked) {
                 return Ok((lsn, None));

@@ -11,12 +11,9 @@
 //! | `slot_meta` | slot metadata, and which slots are not complete |
 //! | `join` | writes and records of other servers, under the rules R4 and R5 |
 //! | `fast`, `slow_reason` | the fast path, its guard, and why requests leave it |
-//! | `acceptor`, `promises`, `proposals` | the Paxos acceptor: promises, and accepted proposals that are not in the records yet |
-//! | `batch` | the acceptor of proposals for several keys |
+//! | `paxos` | the Paxos acceptor: promises, and accepted proposals that are not in the records yet |
 //! | `growth` | which changes shrink collections, and may use the reserve of the disk |
-//! | `decision` | how a decided write enters the record |
 //! | `observed`, `recent` | what has become of recent plain writes; the hash table for those and for promises |
-//! | `attached` | the answer to a prepare that carries its proposal |
 //! | `quorum` | how many answers a level needs, also by data centre |
 //! | `trees` | the sums of slots, which are counted again from time to time |
 //! | `size`, `quota` | the bytes of namespaces; their limits and their eviction |
@@ -32,8 +29,6 @@
 mod context;
 mod quorum;
 
-pub(crate) mod batch;
-pub(crate) mod decision;
 mod fast;
 mod growth;
 mod intents;
@@ -42,8 +37,6 @@ mod large;
 mod observed;
 mod pinning;
 mod places;
-mod promises;
-mod proposals;
 pub(crate) mod quota;
 mod reader;
 mod recent;
@@ -52,19 +45,17 @@ mod size;
 mod slot_meta;
 mod slow_reason;
 
-mod acceptor;
-mod attached;
+mod paxos;
 mod trees;
 mod waiting;
 
 pub(crate) use context::{Context, Load, ShardEnv};
 
-pub(crate) use acceptor::PROPOSALS_PER_PROMISE;
-pub(crate) use decision::Replaced;
 pub(crate) use fast::{RecordUse, Replacement};
 pub(crate) use growth::{Growth, use_of_change};
 pub(crate) use intents::NotedIntents;
 pub(crate) use observed::Fate;
+pub(crate) use paxos::{PROPOSALS_PER_PROMISE, Replaced, batch, decision};
 pub(crate) use reader::{Cursor, Progress};
 pub(crate) use recent::hash as key_hash;
 pub(crate) use record::Current;
@@ -75,8 +66,8 @@ pub(crate) use waiting::{LookupResult, refusal};
 use crate::{copies::Copies, hlc::Hlc};
 use alloc::vec::Vec;
 
-use acceptor::Acceptor;
 use observed::Observed;
+use paxos::Acceptor;
 use slot_meta::Partials;
 use trees::Trees;
 use waiting::{DecisionWaiters, LogWaiters, Parked};
@@ -88,8 +79,7 @@ pub(crate) struct Replica {
     waiting: LogWaiters,
     partials: Partials,
     trees: Trees,
-    acceptor: Acceptor,
-    batches: batch::BatchAcceptor,
+    pub(crate) acceptor: Acceptor,
     awaited: DecisionWaiters,
     observed: Observed,
     pub(crate) quotas: quota::Quotas,
@@ -113,18 +103,6 @@ impl Replica {
         Replica { acceptor: Acceptor::new(clock_floor), ..Replica::default() }
     }
 
-    /// Whether a proposer has a large change for the slot (rule R58).
-    #[inline]
-    pub(crate) fn is_reserved(&self, slot: crate::slot::Slot) -> bool {
-        self.batches.reservations.holder(slot).is_some()
-    }
-
-    /// Whether a new request may have to wait for a large change, whatever its slot.
-    #[inline]
-    pub(crate) fn expects_delays(&self, now_ms: u64) -> bool {
-        now_ms < self.batches.delays_until_ms
-    }
-
     /// How many tasks wait for the disk.
     pub(crate) fn parked(&self) -> usize {
         self.parked.tasks
@@ -144,7 +122,6 @@ impl Replica {
     pub(crate) fn check_invariants(&self) {
         self.parked.check_invariants();
         self.awaited.check_invariants();
-        self.acceptor.proposals.check_invariants();
-        self.batches.held.check_invariants(&self.acceptor.proposals);
+        self.acceptor.check_invariants();
     }
 }

@@ -112,7 +112,7 @@ impl Context<'_> {
         let may_descend = |seen: &DotSet| seen.contains(write.dot) && !observed.has_rival(hash, write);
         let by_dot = observed.get((hash, Some(write.dot)));
         let by_time = observed.get((hash, None)).filter(|it| it.seen.as_deref().is_none_or(may_descend));
-        let is_proposed = self.open_proposal(&write.key).is_some_and(|proposal| {
+        let is_proposed = self.replica.acceptor.open_proposal(&write.key).is_some_and(|proposal| {
             proposal.cmark.is_some_and(|(time, dot)| {
                 dot == write.dot || dot.actor.decides() && time == write.time && may_descend(&proposal.ctx)
             })

@@ -117,7 +117,7 @@ impl Context<'_> {
 
     /// Returns what the change of a record adds to the sums of its slot. Also applies the change to a running count of the slot.
     pub(crate) fn tree_changed(&mut self, slot: Slot, key: &[u8], live: i8, old: Item, new: Item) -> Deltas {
-        self.replica.batches.loaded.invalidate(slot, key);
+        self.replica.acceptor.invalidate(slot, key);
         let hash = tree::key_hash(&self.layout.spec().digest_key, key);
         if slot.keeps_hints() || self.config.bug.is(Bug::SumsNotKept) {
             return Deltas::new();

@@ -4,12 +4,12 @@
 //! other. An answer leaves only when the log position that it relies on is durable, as the durability setting defines
 //! it.
 
-use super::{Context, Replica, proposals::Accepted};
+use super::{Context, Replica};
 use crate::{
     bug::Bug,
     config::Durability,
     ids::{Lsn, MemberNumber},
-    limits::{BACKGROUND_LOOKUPS, EARLY_OWNERS, HLC_RESERVE_MS, SETTLE_MS},
+    limits::BACKGROUND_LOOKUPS,
     message::{Body, OpId, ReadVerdict, RepairVerdict, WriteVerdict},
     slot::Slot,
     storage::{Found, JobId, LoadError, Lookup, Probe},
@@ -334,20 +334,6 @@ impl Context<'_> {
         self.replica.awaited.count -= refused.len();
         refused
     }
-}
-
-/// Whether sloppy reads go on waiting for a proposal that is older than [`SETTLE_MS`]. A majority can decide it, but after a restart that
-/// takes several tries. Without a majority, only stand-ins could complete the read.
-#[cold]
-pub(super) fn is_decided_soon(slot: Slot, accepted: &Accepted, cx: &Context<'_>) -> bool {
-    let has_majority = 2 * cx.live_owners(slot) > cx.layout.owners(slot).len();
-    let patience_ms = SETTLE_MS + HLC_RESERVE_MS;
-    let is_worth_waiting = if has_majority {
-        cx.now.mono_ms < accepted.accepted_ms + patience_ms || cx.liveness.has_new_peer(patience_ms, cx.now)
-    } else {
-        cx.layout.owners(slot).len() == EARLY_OWNERS && cx.layout_record.stand_ins(slot).is_empty()
-    };
-    is_worth_waiting || accepted.batch.is_some() && cx.replica.is_reserved(slot)
 }
 
 /// The refusal that is sent in place of an answer, if the data that it relies on is gone.

@@ -49,7 +49,7 @@ impl Shard {
         out: &mut Outbox,
     ) {
         debug_assert_eq!(slot, request.slot());
-        if self.env.replica.expects_delays(now.mono_ms) {
+        if self.env.replica.acceptor.expects_delays(now.mono_ms) {
             request.extend_timeout(ticket);
         }
         self.asked_ms = Some(now.mono_ms);

@@ -64,7 +64,7 @@ impl Shard {
             },
             late_reads: self.env.replica.late_reads(),
             writes_without_lookup: self.env.replica.writes_without_lookup,
-            proposals: self.env.replica.proposals(),
+            proposals: self.env.replica.acceptor.proposals(),
             attached: coordinator.attached(),
             batches: coordinator.decided_batches(),
             hints: hints.stats(),

@@ -50,7 +50,7 @@ impl Shard {
         }
         let has_stalled =
             env.replica.awaits_log_since_ms().is_some_and(|ms| ms + LOG_STALL_MS <= now.mono_ms)
-                && !env.replica.expects_delays(now.mono_ms);
+                && !env.replica.acceptor.expects_delays(now.mono_ms);
         if has_stalled || self.machines.drain.has_begun() {
             env.liveness.connectivity.step_aside(now.mono_ms);
         }

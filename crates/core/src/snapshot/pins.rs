@@ -88,7 +88,7 @@ impl Pins {
         if self.pausing.iter().any(|it| it.1 != id) || others.len() >= IDS || self.pins.contains_key(&name) {
             return None;
         }
-        let (bug, mut proposals) = (cx.config.bug, cx.proposals_of_cell(cell.cell()));
+        let (bug, mut proposals) = (cx.config.bug, cx.acceptor().proposals_of_cell(cell.cell()));
         proposals.retain(|_| !bug.is(Bug::ProposalsNotPinned));
         let until_ms = cx.now.mono_ms + 2 * wait_ms + PAUSE_MARGIN_MS;
         let store = cx.pinning()?;

@@ -354,7 +354,7 @@ fn mint_overwrite(
     cx: &mut Context<'_>,
 ) -> Result<(Write, bool, Replacement), SlowReason> {
     let Op::Set { value, expires_ms, .. } = &request.op else { return Err(SlowReason::Command) };
-    SlowReason::Proposal.unless(!cx.holds_proposal(slot, &request.key))?;
+    SlowReason::Proposal.unless(!cx.acceptor().holds_proposal(slot, &request.key))?;
     let before = RecordHeader::of(stored).ok_or(SlowReason::Record)?;
     let clock = time_of_write(SpaceUse::Data, cx).or(Err(SlowReason::Backpressure))?;
     let (me, meta, epoch) = (cx.actor(), cx.slot_meta(slot), cx.layout.epoch());

@@ -110,7 +110,7 @@ impl Proposer<'_> {
         let (slot, key, me) = (operation.slot, &operation.key, cx.config.me);
         let mut others = voters(slot, cx);
         others.retain(|member| *member != me);
-        if cx.holds_proposal(slot, key) || !may_attach(operation, cx) || others.is_empty() {
+        if cx.acceptor().holds_proposal(slot, key) || !may_attach(operation, cx) || others.is_empty() {
             return self.send_prepare(op, cx);
         }
         let digest = cx.layout.spec().digest_key.digest(slot, key, &record);

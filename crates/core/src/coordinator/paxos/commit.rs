@@ -61,7 +61,7 @@ impl Coordinator {
         let Some(write) = self.take_decided(op) else { return };
         let key = write.key.clone();
         // A storage backlog does not block the write: the next read-modify-write or delete of the key starts from this record.
-        let has_voted = cx.open_proposal(&key).is_some();
+        let has_voted = cx.acceptor().open_proposal(&key).is_some();
         let has_space =
             has_voted || matches!(cx.admits_for(decision::space_use(&write)), Ok(()) | Err(Refusal::Backlog));
         cx.observe(&key, write.cmark, &write.ctx, Fate::Decided);

@@ -208,7 +208,7 @@ impl Coordinator {
         // A straggler would lose every round against the owner that proposes in its place.
         let is_decided = |it: &Current| it.record.mark.is_some_and(|(_, dot)| dot.actor.decides());
         if roles::is_replaced(slot, cx)
-            && (current.as_ref().is_ok_and(is_decided) || cx.open_proposal(key).is_some())
+            && (current.as_ref().is_ok_and(is_decided) || cx.acceptor().open_proposal(key).is_some())
             && self.hedge_delete(op, cx)
         {
             return;

@@ -127,7 +127,7 @@ impl Proposer<'_> {
             && !cx.liveness.has_full_peer(cx.now)
             && cx.admits().is_ok()
             && !cx.withholds(slot)
-            && !cx.holds_proposal(slot, key)
+            && !cx.acceptor().holds_proposal(slot, key)
             && !operation.is_late(cx.now.mono_ms)
             && self.paxos.queues.iter(key).nth(1).is_none();
         is_usual.then(|| Members::from_slice(&others))

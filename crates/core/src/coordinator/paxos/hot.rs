@@ -151,6 +151,6 @@ fn is_plain_value(key: &Bytes, record: &Record, cx: &Context<'_>) -> bool {
     };
     // The seal of a read stays open if the majority is lost just then.
     let is_harmless = |proposal: &Write| lacks_majority() && is_plain(&proposal.delta());
-    is_plain(record) && cx.open_proposal(key).is_none_or(is_harmless)
+    is_plain(record) && cx.acceptor().open_proposal(key).is_none_or(is_harmless)
         || cx.config.bug.is(Bug::DecidedValueDeletedPlainly)
 }

@@ -9,7 +9,7 @@
 //! The requests of one key wait in a queue, and are applied in order as one *group*, in one proposal. The first request *leads* the group,
 //! and the others are its *followers*. A group stays together until it has an outcome.
 //!
-//! [`Paxos`] is the state and [`Proposer`] the protocol. The acceptor is in `replica::acceptor`.
+//! [`Paxos`] is the state and [`Proposer`] the protocol. The acceptor is in `replica::paxos`.
 //!
 //! | file | owns |
 //! |---|---|

@@ -282,7 +282,7 @@ impl BatchProposer<'_> {
                     {
                         Some(Rejected::NotReady)
                     }
-                    Ok(()) if !cx.owns(slot) || cx.withholds(slot) || cx.is_barred(slot) => {
+                    Ok(()) if !cx.owns(slot) || cx.withholds(slot) || cx.acceptor().is_barred(slot) => {
                         Some(Rejected::NotReady)
                     }
                     Ok(()) if may_have_rival && has_moved(operation, cx) => Some(Rejected::Overloaded),

@@ -137,7 +137,7 @@ impl BatchProposer<'_> {
                     let (fence, watermark) = (report.stamp.fence, report.stamp.watermark);
                     cx.raise_watermarks(slot, Watermarks { fence, watermark });
                 }
-                if from != me || !cx.is_barred(slot) {
+                if from != me || !cx.acceptor().is_barred(slot) {
                     round.votes.counted.push(from);
                 }
                 inquiry.reports.push(report);

@@ -83,7 +83,10 @@ impl PageSweep {
             return;
         }
         let Some(&slot) = self.slots.front() else { return self.begin_pass(&proposer, cx) };
-        if !cx.owns(slot) || cx.withholds(slot) || cx.is_barred(slot) || self.is_read && self.found.is_empty()
+        if !cx.owns(slot)
+            || cx.withholds(slot)
+            || cx.acceptor().is_barred(slot)
+            || self.is_read && self.found.is_empty()
         {
             return self.end_slot(cx);
         }

@@ -3,12 +3,13 @@
 //! The owner promises as for any prepare. It also accepts the proposal if its promise would have told the proposer nothing new: its record
 //! and GC watermark equal the proposer's, and it holds no proposal for the key. Otherwise it *declines*, and answers with the promise.
 
-use super::{Context, Current, PROPOSALS_PER_PROMISE, RecordUse, Replaced, recent};
+use super::{PROPOSALS_PER_PROMISE, proposals::Replaced};
 use crate::{
     bug::Bug,
     ids::{Actor, Lsn, MemberNumber},
     message::{Body, Watermarks},
     prefetch::prefetch,
+    replica::{Context, Current, RecordUse, recent},
     slot::Slot,
     task::{Attached, Proposal, Requester, Task},
     version::{RecordHeader, Write},
@@ -136,7 +137,8 @@ impl Context<'_> {
     fn has_base(&self, slot: Slot, attached: &Attached, digest: u128) -> bool {
         let bug = self.config.bug;
         (digest == attached.digest || bug.is(Bug::AttachedDigestIgnored))
-            && (!self.holds_proposal(slot, &attached.write.key) || bug.is(Bug::AttachedOverProposal))
+            && (!self.replica.acceptor.holds_proposal(slot, &attached.write.key)
+                || bug.is(Bug::AttachedOverProposal))
             && self.stored_meta(slot).watermark <= attached.watermarks.watermark
     }
 }

@@ -1,6 +1,7 @@
 //! An owner's answers to the requests about batches (rules R50 and R52).
 
 use super::{
+    super::{PROPOSALS_PER_PROMISE, decision},
     held::{self, drop_batch},
     loaded::{NotLoaded, load, load_all, load_to_change},
 };
@@ -13,7 +14,7 @@ use crate::{
     message::{
         Batch, BatchAnswer, BatchFate, BatchId, Body, KeysQuestion, KeysReport, Purpose, StampedRecord,
     },
-    replica::{Context, Current, Fate, Growth, PROPOSALS_PER_PROMISE, decision, key_hash},
+    replica::{Context, Current, Fate, Growth, key_hash},
     sizes::Sizes,
     slot::Slot,
     storage::SpaceUse,
@@ -61,7 +62,9 @@ pub(super) fn report(
     // An owner that is barred from voting still settles what it holds, and needs its own records for that.
     let settles =
         from == cx.config.me && matches!(question.purpose, Purpose::Settle { .. } | Purpose::Fetch { .. });
-    if !(cx.may_vote(slot) || settles && cx.is_barred(slot) && cx.holds(slot) && !cx.withholds(slot)) {
+    if !(cx.may_vote(slot)
+        || settles && cx.replica.acceptor.is_barred(slot) && cx.holds(slot) && !cx.withholds(slot))
+    {
         return REFUSED;
     }
     // Rule R5: raise the watermarks first, then read.
@@ -107,7 +110,7 @@ pub(super) fn report_on(
         Purpose::Fetch { .. } => from != cx.config.me,
     };
     let fate = match question.purpose {
-        Purpose::Fetch { origin: Some(origin) } => cx.replica.batches.commits.fate(slot, origin),
+        Purpose::Fetch { origin: Some(origin) } => cx.replica.acceptor.batches.commits.fate(slot, origin),
         _ => BatchFate::Forgotten,
     };
     let decided = records.iter().filter_map(|current| current.record.last_decided()).max();
@@ -176,7 +179,7 @@ pub(crate) fn accept(
 
 /// The answer for a proposal that this owner holds already.
 pub(super) fn repeated_vote(slot: Slot, batch: &Batch, cx: &Context<'_>) -> Option<(Lsn, BatchAnswer)> {
-    let held = cx.replica.batches.held.batches.get(&(slot, batch.origin))?;
+    let held = cx.replica.acceptor.batches.held.batches.get(&(slot, batch.origin))?;
     (held.batch.dot() == batch.dot()).then_some((held.lsn, BatchAnswer::Stored))
 }
 
@@ -251,7 +254,7 @@ fn is_admitted(
         false => {
             entries < 2 * (most + SMALL_BATCH_KEYS)
                 || is_own
-                || cx.replica.batches.held.batches.contains_key(&(slot, batch.origin))
+                || cx.replica.acceptor.batches.held.batches.contains_key(&(slot, batch.origin))
         }
     };
     batch.watermark >= meta.watermark
@@ -294,8 +297,8 @@ pub(super) fn commit(
         cx.clock.need(Hlc(origin.dot.counter), cx.now);
         return REFUSED;
     }
-    cx.replica.batches.commits.note(slot, origin, None);
-    let held = cx.replica.batches.held.batches.get(&(slot, origin)).map(|held| &held.batch);
+    cx.replica.acceptor.batches.commits.note(slot, origin, None);
+    let held = cx.replica.acceptor.batches.held.batches.get(&(slot, origin)).map(|held| &held.batch);
     let (is_held, is_same) = (held.is_some(), held.is_some_and(|held| held.dot() == dot));
     let Some(batch) = sent.or(held).filter(|batch| batch.dot() == dot).cloned() else {
         return Ok((Lsn(0), BatchAnswer::NotHeld));
@@ -318,7 +321,7 @@ pub(super) fn commit(
         lsn = lsn.max(taken);
     }
     if let Some(held) =
-        cx.replica.batches.held.batches.get_mut(&(slot, origin)).filter(|it| it.batch.dot() <= dot)
+        cx.replica.acceptor.batches.held.batches.get_mut(&(slot, origin)).filter(|it| it.batch.dot() <= dot)
     {
         held.is_entered = true;
         // The records may have had the writes before.
@@ -332,20 +335,21 @@ pub(super) fn commit(
 
 /// A majority has all writes of a batch.
 pub(super) fn release(slot: Slot, origin: BatchId, dot: Dot, cx: &mut Context<'_>) {
-    cx.replica.batches.commits.note(slot, origin, Some(dot));
+    cx.replica.acceptor.batches.commits.note(slot, origin, Some(dot));
     drop_if_done(slot, origin, cx);
 }
 
 /// Drops a batch if a majority has its writes, and this owner has them too. Either alone is not enough (rule R52).
 fn drop_if_done(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
-    let (batches, bug) = (&cx.replica.batches, cx.config.bug);
+    let (batches, bug) = (&cx.replica.acceptor.batches, cx.config.bug);
     let Some(held) = batches.held.batches.get(&(slot, origin)) else { return };
     let is_released = batches.commits.released(slot, origin) >= Some(held.batch.dot());
     if (is_released || bug.is(Bug::DroppedWhenEntered))
         && (held.is_entered || bug.is(Bug::ReleasedWhileBehind))
     {
         debug_assert!(
-            bug.is(Bug::ReleasedWhileBehind) || held.batch.keys().all(|key| cx.open_proposal(key).is_none()),
+            bug.is(Bug::ReleasedWhileBehind)
+                || held.batch.keys().all(|key| cx.replica.acceptor.open_proposal(key).is_none()),
             "R52: no read waits for a write of a batch that is dropped"
         );
         drop_batch(slot, origin, cx);

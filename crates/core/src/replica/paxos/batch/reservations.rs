@@ -18,7 +18,7 @@ pub(crate) struct Reservations(BTreeMap<(Slot, Option<MemberNumber>), u64>);
 impl Reservations {
     #[inline]
     pub(crate) fn of<'a>(cx: &'a Context<'_>) -> &'a Reservations {
-        &cx.replica.batches.reservations
+        &cx.replica.acceptor.batches.reservations
     }
 
     /// The proposer that gets the requests of a slot: the lowest one that has reserved it.
@@ -48,8 +48,8 @@ impl Reservations {
 
     /// Begins or renews an entry.
     pub(super) fn renew(slot: Slot, proposer: Option<MemberNumber>, cx: &mut Context<'_>) {
-        cx.replica.batches.reservations.0.insert((slot, proposer), cx.now.mono_ms + RESERVATION_MS);
-        cx.replica.batches.delays_until_ms = cx.now.mono_ms + RESERVATION_MS;
+        cx.replica.acceptor.batches.reservations.0.insert((slot, proposer), cx.now.mono_ms + RESERVATION_MS);
+        cx.replica.acceptor.batches.delays_until_ms = cx.now.mono_ms + RESERVATION_MS;
         cx.replica.acceptor.promises.extra_keys = 3 * BATCH_KEYS;
         cx.out.actions.push(Action::LongSteps(slot));
     }
@@ -63,7 +63,7 @@ impl Reservations {
     /// Time passed: drops the entries that are over, and those of proposers that are down.
     pub(super) fn expire(cx: &mut Context<'_>) {
         let is_up = |it| it == cx.config.me || cx.liveness.is_up(it) && !cx.liveness.is_down(it);
-        let all = &mut cx.replica.batches.reservations.0;
+        let all = &mut cx.replica.acceptor.batches.reservations.0;
         all.retain(|(_, proposer), until_ms| cx.now.mono_ms < *until_ms && proposer.is_none_or(is_up));
         if all.is_empty() {
             cx.replica.acceptor.promises.extra_keys = 0;

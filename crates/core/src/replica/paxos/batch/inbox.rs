@@ -74,11 +74,12 @@ fn room(request: &BatchRequest, is_large: bool, cx: &Context<'_>) -> usize {
     match request {
         _ if !is_large => BATCH_INBOX_BYTES,
         BatchRequest::Accept(batch)
-            if !cx.replica.batches.held.large().any(|it| it.origin == batch.origin) =>
+            if !cx.replica.acceptor.batches.held.large().any(|it| it.origin == batch.origin) =>
         {
             // To settle a batch frees memory, so it has a higher limit.
             let most = if batch.dot() == batch.origin.dot { LARGE_HELD_BYTES } else { 2 * LARGE_HELD_BYTES };
-            let others = cx.replica.batches.held.large().filter(|it| it.origin.proposer != cx.config.me);
+            let others =
+                cx.replica.acceptor.batches.held.large().filter(|it| it.origin.proposer != cx.config.me);
             most.saturating_sub(others.map(memory).sum())
         }
         _ => LARGE_HELD_BYTES,
@@ -96,7 +97,7 @@ pub(crate) fn receive(
     let small_keys = cx.config.capacity.small_batch_keys;
     let is_large = match &request {
         BatchRequest::Reserve { is_active: true, .. } => return Reservations::renew(slot, Some(from), cx),
-        BatchRequest::Reserve { .. } => return cx.replica.batches.reservations.end(slot, from),
+        BatchRequest::Reserve { .. } => return cx.replica.acceptor.batches.reservations.end(slot, from),
         BatchRequest::Ask(question) => question.keys.len() > small_keys,
         other => other.batch().is_some_and(|batch| batch.is_large(small_keys)),
     };
@@ -105,7 +106,7 @@ pub(crate) fn receive(
     }
     let until_ms =
         cx.now.mono_ms + if Reservations::of(cx).has_large(slot) { LARGE_EXTENSION_MS } else { LOADED_MS };
-    let (room, inbox) = (room(&request, is_large, cx), &mut cx.replica.batches.inbox);
+    let (room, inbox) = (room(&request, is_large, cx), &mut cx.replica.acceptor.batches.inbox);
     // A repeated request that still waits for the disk gets its answer anyway.
     let is_same = |it: &Waiting| (it.from, it.round) == (from, round) && it.request == request;
     if inbox.slots.get(&slot).is_some_and(|queue| queue.iter().any(is_same)) {
@@ -125,7 +126,7 @@ pub(crate) fn receive(
 
 /// Answers the requests of a slot, up to the first one that waits for the disk.
 pub(crate) fn serve(slot: Slot, cx: &mut Context<'_>) {
-    let Some(mut queue) = cx.replica.batches.inbox.slots.remove(&slot) else { return };
+    let Some(mut queue) = cx.replica.acceptor.batches.inbox.slots.remove(&slot) else { return };
     while let Some(&Waiting { from, round, ref request, bytes, is_large, until_ms, loads }) = queue.front() {
         let answered = match request {
             BatchRequest::Ask(question) => Some(votes::report(from, slot, question, cx)),
@@ -153,27 +154,27 @@ pub(crate) fn serve(slot: Slot, cx: &mut Context<'_>) {
         match answered {
             Some(Err(NotLoaded::Pending)) if cx.now.mono_ms < until_ms || loads < LOADS => {
                 queue[0].loads = loads.saturating_add(1);
-                cx.replica.batches.inbox.slots.insert(slot, queue);
+                cx.replica.acceptor.batches.inbox.slots.insert(slot, queue);
                 return;
             }
             Some(Err(_)) => send_answer(from, slot, round, BatchAnswer::Refused, cx),
             Some(Ok((lsn, it))) => answer(from, (slot, round), lsn, it, cx),
             None => {}
         }
-        cx.replica.batches.inbox.bytes[usize::from(is_large)] -= bytes;
+        cx.replica.acceptor.batches.inbox.bytes[usize::from(is_large)] -= bytes;
         queue.pop_front();
     }
 }
 
 /// Time passed: continues the requests that wait for flushes.
 pub(super) fn tick(cx: &mut Context<'_>) {
-    let slots = cx.replica.batches.inbox.slots.keys().copied().filter(|slot| !is_loading(*slot, cx));
+    let slots = cx.replica.acceptor.batches.inbox.slots.keys().copied().filter(|slot| !is_loading(*slot, cx));
     slots.collect::<Vec<_>>().into_iter().for_each(|slot| serve(slot, cx));
 }
 
 /// The layout has changed: drops the requests that were sent under the old one. Their proposers ask again.
 pub(crate) fn drop_requests(cx: &mut Context<'_>) {
-    cx.replica.batches.inbox = Inbox::default();
+    cx.replica.acceptor.batches.inbox = Inbox::default();
 }
 
 /// Answers a proposer once answers may rely on `lsn`.

@@ -3,13 +3,13 @@
 //! Every write and most reads ask whether their key has a proposal. Few slots have one at any time, so one number for each slot mostly
 //! answers that.
 
-use super::Replaced;
 use crate::{
     ids::Lsn,
     limits::{SETTLE_AWAITED_MS, SLOTS},
     message::BatchId,
     prefetch::prefetch,
     slot::Slot,
+    tree::Item,
     version::Write,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
@@ -17,6 +17,15 @@ use smallvec::SmallVec;
 
 /// The storage key of a proposal.
 pub(super) type StoredName = [u8; 17];
+
+/// What is needed of a record that a decided write replaces as a whole.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Replaced {
+    pub(super) item: Item,
+    pub(super) had_version: bool,
+    /// The size of a key in a namespace. 0 if it is not known.
+    pub(super) bytes: i64,
+}
 
 /// An accepted proposal.
 #[derive(Debug)]

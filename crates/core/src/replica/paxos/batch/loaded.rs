@@ -24,7 +24,7 @@ pub(crate) enum NotLoaded {
 
 /// The records that were read from the disk for batches.
 #[derive(Debug, Default)]
-pub(in crate::replica) struct LoadedRecords {
+pub(in super::super) struct LoadedRecords {
     /// Each with the time of its last use, in monotonic milliseconds.
     records: BTreeMap<Slot, BTreeMap<Bytes, (LookupResult, u64)>>,
     bytes: usize,
@@ -40,7 +40,7 @@ fn size(key: &[u8], looked: &LookupResult) -> usize {
 impl LoadedRecords {
     /// The record of a key changes.
     #[inline(always)]
-    pub(in crate::replica) fn invalidate(&mut self, slot: Slot, key: &[u8]) {
+    pub(in super::super) fn invalidate(&mut self, slot: Slot, key: &[u8]) {
         if self.bytes > 0 {
             self.remove(slot, key);
         }
@@ -54,7 +54,7 @@ impl LoadedRecords {
     }
 
     /// Drops the records that `stays` refuses. It gets the slot, the result, and the time of the last use.
-    pub(in crate::replica) fn retain(&mut self, stays: impl Fn(Slot, &LookupResult, u64) -> bool) {
+    pub(in super::super) fn retain(&mut self, stays: impl Fn(Slot, &LookupResult, u64) -> bool) {
         self.records.retain(|slot, records| {
             records.retain(|key, (looked, since_ms)| {
                 let stays = stays(*slot, looked, *since_ms);
@@ -112,20 +112,21 @@ impl LoadedRecords {
 
 /// The present record of a key.
 pub(crate) fn load(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
-    let kept = cx.replica.batches.loaded.records.get_mut(&slot).and_then(|records| records.get_mut(key));
+    let kept =
+        cx.replica.acceptor.batches.loaded.records.get_mut(&slot).and_then(|records| records.get_mut(key));
     match kept {
         Some((looked, used_ms)) => {
             *used_ms = cx.now.mono_ms;
             Current::new(looked.clone(), Probe::default()).map_err(NotLoaded::Failed)
         }
-        None if cx.replica.batches.reservations.has_large(slot) => find_blocking(slot, key, cx),
+        None if cx.replica.acceptor.batches.reservations.has_large(slot) => find_blocking(slot, key, cx),
         None => find(slot, key, cx),
     }
 }
 
 /// Whether [`Step::SlotLoaded`] will follow, or the end of a search for keys to evict.
 pub(crate) fn is_loading(slot: Slot, cx: &Context<'_>) -> bool {
-    cx.replica.batches.loaded.pending.contains_key(&slot) || cx.quotas().hold_queue(slot)
+    cx.replica.acceptor.batches.loaded.pending.contains_key(&slot) || cx.quotas().hold_queue(slot)
 }
 
 /// Waits for the disk, so that a large change need not run again for each of its records.
@@ -136,7 +137,7 @@ fn find_blocking(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Curren
     if read.probe.tables_read > 0 {
         // A copy: the record may be a small part of its block.
         let copy = |found: Found| Found { record: Bytes::copy_from_slice(&found.record), ..found };
-        let (batches, looked) = (&mut cx.replica.batches, read.result.map(|found| found.map(copy)));
+        let (batches, looked) = (&mut cx.replica.acceptor.batches, read.result.map(|found| found.map(copy)));
         batches.loaded.keep(slot, key, looked.clone(), cx.now.mono_ms, &batches.reservations);
         return Current::new(looked, read.probe).map_err(NotLoaded::Failed);
     }
@@ -151,6 +152,7 @@ pub(super) fn load_to_change(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> R
 fn find(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
     if cx
         .replica
+        .acceptor
         .batches
         .loaded
         .pending
@@ -163,11 +165,13 @@ fn find(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoa
     match (cx.find(slot, key, &mut task), task) {
         (Some((looked, probe)), _) => Current::new(looked, probe).map_err(NotLoaded::Failed),
         (None, None) => {
-            cx.replica.batches.loaded.pending.entry(slot).or_default().insert(key.clone());
+            cx.replica.acceptor.batches.loaded.pending.entry(slot).or_default().insert(key.clone());
             Err(NotLoaded::Pending)
         }
         // Too many tasks wait for the disk. If some are for this slot, the next try gets further.
-        (None, Some(_)) if cx.replica.batches.loaded.pending.contains_key(&slot) => Err(NotLoaded::Pending),
+        (None, Some(_)) if cx.replica.acceptor.batches.loaded.pending.contains_key(&slot) => {
+            Err(NotLoaded::Pending)
+        }
         (None, Some(_)) => Err(NotLoaded::Failed(LoadError::Io)),
     }
 }
@@ -190,9 +194,9 @@ pub(super) fn load_all<'k>(
 
 /// The disk has answered a [`Task::Load`].
 pub(crate) fn loaded(slot: Slot, key: Bytes, looked: LookupResult, cx: &mut Context<'_>) {
-    let all = &mut cx.replica.batches.loaded;
+    let all = &mut cx.replica.acceptor.batches.loaded;
     let is_last = all.pending.get_mut(&slot).is_none_or(|keys| keys.remove(&key) && keys.is_empty());
-    all.keep(slot, &key, looked, cx.now.mono_ms, &cx.replica.batches.reservations);
+    all.keep(slot, &key, looked, cx.now.mono_ms, &cx.replica.acceptor.batches.reservations);
     if is_last {
         all.pending.remove(&slot);
         cx.queue_step(Step::SlotLoaded(slot));

@@ -6,8 +6,7 @@
 //!
 //! A key is known by its hash. Two keys with the same hash share the higher promise, which is safe for both.
 
-use super::recent::Recent;
-use crate::ids::MemberNumber;
+use crate::{ids::MemberNumber, replica::recent::Recent};
 
 /// The highest promised ballot of each key, in two generations.
 #[derive(Debug, Default)]

@@ -35,7 +35,7 @@ pub(super) fn judge(
     batch: &Arc<Batch>,
     cx: &mut Context<'_>,
 ) -> Answered {
-    let (number, judged) = (batch.dot().counter, *cx.replica.batches.judged.of(slot));
+    let (number, judged) = (batch.dot().counter, *cx.replica.acceptor.batches.judged.of(slot));
     if number <= judged.max(cx.config.clock_floor.0) && !cx.config.bug.is(Bug::DeclinedBatchAccepted) {
         return repeated_vote(slot, batch, cx).map_or(REFUSED, Ok);
     }
@@ -44,7 +44,7 @@ pub(super) fn judge(
         Err(NotLoaded::Failed(_)) | Ok((_, BatchAnswer::Refused)) => (Lsn(0), BatchAnswer::NotHeld),
         Ok(answer) => answer,
     };
-    *cx.replica.batches.judged.of(slot) = number;
+    *cx.replica.acceptor.batches.judged.of(slot) = number;
     Ok(answer)
 }
 

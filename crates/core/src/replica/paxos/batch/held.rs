@@ -3,7 +3,10 @@
 //! A batch is stored beside the hints of its slot. In memory it also has an entry for each of its keys in the table of
 //! proposals. So reads, plain writes, lists, GC and rebuilds treat it like any proposal.
 
-use super::stored::StoredBatch;
+use super::{
+    super::proposals::{Accepted, Proposals, Replaced},
+    stored::StoredBatch,
+};
 use crate::{
     bug::Bug,
     hlc::Hlc,
@@ -11,10 +14,7 @@ use crate::{
     limits::{ORPHAN_TURN_MS, SETTLE_AWAITED_MS, SETTLE_MS},
     liveness::Liveness,
     message::{Batch, BatchId, HeldProposal},
-    replica::{
-        Context, Replaced,
-        proposals::{Accepted, Proposals},
-    },
+    replica::Context,
     slot::Slot,
     storage::Page,
     version::{DotSet, Payload, Record, Write},
@@ -87,19 +87,19 @@ pub(crate) enum Unsettled {
 
 /// The accepted batches of a shard.
 #[derive(Debug, Default)]
-pub(in crate::replica) struct HeldBatches {
+pub(in super::super) struct HeldBatches {
     pub(super) batches: BTreeMap<(Slot, BatchId), HeldBatch>,
     /// Keys whose proposal has blocked a batch, with the time of that, in monotonic milliseconds.
     blockers: BTreeMap<(Slot, Bytes), u64>,
 }
 
 impl HeldBatches {
-    pub(in crate::replica) fn is_empty(&self) -> bool {
+    pub(in super::super) fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
 
     /// A batch whose writes are not all in the records yet.
-    pub(in crate::replica) fn unentered(&self, slot: Slot, origin: BatchId) -> Option<&Batch> {
+    pub(in super::super) fn unentered(&self, slot: Slot, origin: BatchId) -> Option<&Batch> {
         self.batches.get(&(slot, origin)).filter(|held| !held.is_entered).map(|held| &*held.batch)
     }
 
@@ -108,7 +108,7 @@ impl HeldBatches {
         self.batches.values().filter(|held| held.stored.is_large()).map(|held| &*held.batch)
     }
 
-    pub(in crate::replica) fn all(&self) -> impl Iterator<Item = (Slot, Unsettled)> {
+    pub(in super::super) fn all(&self) -> impl Iterator<Item = (Slot, Unsettled)> {
         self.batches.iter().map(|((slot, _), held)| (*slot, Unsettled::Batch(Arc::clone(&held.batch))))
     }
 
@@ -120,7 +120,7 @@ impl HeldBatches {
         })
     }
 
-    pub(in crate::replica) fn check_invariants(&self, proposals: &Proposals) {
+    pub(in super::super) fn check_invariants(&self, proposals: &Proposals) {
         let mut keys = 0;
         for ((slot, origin), held) in &self.batches {
             for key in held.batch.keys() {
@@ -152,7 +152,7 @@ pub(super) fn highest<'k>(
 /// Whatever this owner holds for a key has blocked another proposal, and is to be settled soon.
 pub(super) fn note_blocker(slot: Slot, key: &Bytes, cx: &mut Context<'_>) {
     let Some(accepted) = cx.replica.acceptor.proposals.get(slot, key) else { return };
-    let held = &mut cx.replica.batches.held;
+    let held = &mut cx.replica.acceptor.batches.held;
     match &accepted.batch {
         Some(origin) => _ = held.batches.entry((slot, **origin)).and_modify(|held| held.is_awaited = true),
         None => _ = held.blockers.entry((slot, accepted.write.key.clone())).or_insert(accepted.accepted_ms),
@@ -176,11 +176,13 @@ pub(super) fn hold(
 }
 
 /// Loads the stored batches from a page of a slot for hints, after a restart. False: one of them cannot be decoded.
-pub(in crate::replica) fn restore(page: &Page, cx: &mut Context<'_>) -> bool {
+pub(in super::super) fn restore(page: &Page, cx: &mut Context<'_>) -> bool {
     let (slot, mut is_whole) = (page.slot.of_keys(), true);
     for entry in &page.records {
         match StoredBatch::read(slot, entry, cx) {
-            Ok(Some((stored, batch))) if !batch.keys().any(|key| cx.holds_proposal(slot, key)) => {
+            Ok(Some((stored, batch)))
+                if !batch.keys().any(|key| cx.replica.acceptor.holds_proposal(slot, key)) =>
+            {
                 list(slot, &Arc::new(batch), (stored, Lsn(0)), true, &[], cx)
             }
             Ok(_) => {}
@@ -198,13 +200,13 @@ fn batch_of(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<BatchId> {
 
 /// Whether a batch keeps a proposer of one key from getting a promise. The proposer must not adopt a part of the batch.
 #[inline]
-pub(in crate::replica) fn blocks(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> bool {
+pub(in super::super) fn blocks(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> bool {
     batch_of(slot, key, cx).inspect(|_| note_blocker(slot, key, cx)).is_some()
 }
 
 /// Whether a proposal of one key may be stored: no batch is held for the key.
 #[inline]
-pub(in crate::replica) fn makes_way(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> bool {
+pub(in super::super) fn makes_way(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> bool {
     if cx.config.bug.is(Bug::PartAdopted) || cx.config.bug.is(Bug::BatchReplaced) {
         batch_of(slot, key, cx).into_iter().for_each(|origin| drop_batch(slot, origin, cx));
     }
@@ -212,10 +214,16 @@ pub(in crate::replica) fn makes_way(slot: Slot, key: &Bytes, cx: &mut Context<'_
 }
 
 /// The record of a key of a held batch has changed. Reads of the key go on if it has the decision, but the batch stays.
-pub(in crate::replica) fn record_changed(slot: Slot, key: &[u8], record: &Record, cx: &mut Context<'_>) {
+pub(in super::super) fn record_changed(slot: Slot, key: &[u8], record: &Record, cx: &mut Context<'_>) {
     let Some(accepted) = cx.replica.acceptor.proposals.get_mut(slot, key) else { return };
     if let Some(origin) = accepted.batch.as_deref() {
-        cx.replica.batches.held.batches.entry((slot, *origin)).and_modify(|held| held.is_disturbed = true);
+        cx.replica
+            .acceptor
+            .batches
+            .held
+            .batches
+            .entry((slot, *origin))
+            .and_modify(|held| held.is_disturbed = true);
     }
     if record.last_decided() >= Some(accepted.write.dot) {
         accepted.known = true;
@@ -224,8 +232,8 @@ pub(in crate::replica) fn record_changed(slot: Slot, key: &[u8], record: &Record
 }
 
 /// A new layout has taken effect: drops the batches of slots that this server no longer keeps.
-pub(in crate::replica) fn drop_lost(cx: &mut Context<'_>) {
-    let held = cx.replica.batches.held.batches.keys().copied();
+pub(in super::super) fn drop_lost(cx: &mut Context<'_>) {
+    let held = cx.replica.acceptor.batches.held.batches.keys().copied();
     for (slot, origin) in held.filter(|(slot, _)| !cx.holds(*slot)).collect::<Vec<_>>() {
         drop_batch(slot, origin, cx);
     }
@@ -269,11 +277,11 @@ fn list(
         orphan_turn_ms: None,
         is_awaited: false,
     };
-    cx.replica.batches.held.batches.insert((slot, batch.origin), held);
+    cx.replica.acceptor.batches.held.batches.insert((slot, batch.origin), held);
 }
 
 fn unlist(slot: Slot, origin: BatchId, cx: &mut Context<'_>) -> Option<HeldBatch> {
-    let held = cx.replica.batches.held.batches.remove(&(slot, origin))?;
+    let held = cx.replica.acceptor.batches.held.batches.remove(&(slot, origin))?;
     let proposals = &mut cx.replica.acceptor.proposals;
     proposals.remove_where(slot, |accepted| accepted.batch.as_deref() == Some(&origin));
     proposals.of_large -= if held.stored.is_large() { held.batch.key_count() } else { 0 };
@@ -314,7 +322,7 @@ impl Unsettled {
     pub(crate) fn as_held(&self, slot: Slot, cx: &Context<'_>) -> Option<Unsettled> {
         match self {
             Unsettled::Batch(batch) => {
-                let held = cx.replica.batches.held.batches.get(&(slot, batch.origin))?;
+                let held = cx.replica.acceptor.batches.held.batches.get(&(slot, batch.origin))?;
                 Some(Unsettled::Batch(Arc::clone(&held.batch)))
             }
             Unsettled::One(_) => self.is_held(slot, cx).then(|| self.clone()),
@@ -349,7 +357,7 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
         since_ms + patience_ms * (turn as u64 + 1) <= now_ms
     };
     let mut due = Vec::new();
-    for (&(slot, _), held) in &mut replica.batches.held.batches {
+    for (&(slot, _), held) in &mut replica.acceptor.batches.held.batches {
         if held.takes_orphan_turn(layout.owners(slot), me, cx.liveness, now_ms) {
             held.since_ms = now_ms;
             due.push((slot, Unsettled::Batch(Arc::clone(&held.batch))));
@@ -366,7 +374,7 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
         let (work_ms, patience_ms) =
             (held.work_ms, if held.is_awaited { SETTLE_AWAITED_MS } else { SETTLE_MS });
         let is_overdue = match held.stored.is_large() {
-            true if replica.batches.reservations.is_held_by(slot, proposer) => {
+            true if replica.acceptor.batches.reservations.is_held_by(slot, proposer) => {
                 is_due(slot, held.since_ms + 2 * work_ms, SETTLE_MS)
             }
             // The owner before this one gets the time to finish.
@@ -381,7 +389,7 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
             due.push((slot, Unsettled::Batch(Arc::clone(&held.batch))));
         }
     }
-    replica.batches.held.blockers.retain(|(slot, key), since_ms| {
+    replica.acceptor.batches.held.blockers.retain(|(slot, key), since_ms| {
         let is_same = |it: &&Accepted| it.batch.is_none() && it.accepted_ms == *since_ms;
         let Some(accepted) = replica.acceptor.proposals.get(*slot, key).filter(is_same) else { return false };
         let is_due = is_due(*slot, accepted.since_ms, SETTLE_AWAITED_MS / 2);
@@ -392,10 +400,10 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
 }
 
 /// The time that a GC round must stay below because of this entry in the table of proposals.
-pub(in crate::replica) fn gc_limit(slot: Slot, accepted: &Accepted, cx: &Context<'_>) -> Hlc {
+pub(in super::super) fn gc_limit(slot: Slot, accepted: &Accepted, cx: &Context<'_>) -> Hlc {
     match accepted.batch.as_deref() {
         Some(_) if cx.config.bug.is(Bug::CollectedUnderBatch) => Hlc(u64::MAX),
-        Some(origin) if cx.replica.batches.held.stops_gc(slot, *origin, cx.now.mono_ms) => Hlc::ZERO,
+        Some(origin) if cx.replica.acceptor.batches.held.stops_gc(slot, *origin, cx.now.mono_ms) => Hlc::ZERO,
         _ => accepted.write.time,
     }
 }

@@ -2,10 +2,11 @@
 //!
 //! A small batch is one entry. A large one may exceed a record, and is cut into parts that one change of storage writes together.
 
+use super::super::proposals::StoredName;
 use crate::{
     ids::Lsn,
     message::Batch,
-    replica::{Context, proposals::StoredName},
+    replica::Context,
     slot::Slot,
     storage::Mutation,
     varint::{Malformed, Reader},
@@ -99,7 +100,7 @@ impl StoredBatch {
     ) -> Result<Option<(StoredBatch, Batch)>, Malformed> {
         let complete = match record.first() {
             Some(&WHOLE) => Some((0, record.slice(1..))),
-            Some(&PART) => cx.replica.batches.parts.add(name, record)?,
+            Some(&PART) => cx.replica.acceptor.batches.parts.add(name, record)?,
             _ => None,
         };
         let Some((parts, encoded)) = complete else { return Ok(None) };
@@ -110,7 +111,7 @@ impl StoredBatch {
 
 /// The parts that were read so far, by the names of their batches and their numbers. Slots are read one after another.
 #[derive(Debug, Default)]
-pub(in crate::replica) struct ReadParts(BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Bytes>>);
+pub(in super::super) struct ReadParts(BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Bytes>>);
 
 impl ReadParts {
     /// Returns the number of parts and the encoded batch, if this is its last part.
@@ -130,7 +131,7 @@ impl ReadParts {
     }
 
     /// The slot is read. Returns whether a batch lacks parts.
-    pub(in crate::replica) fn give_up(&mut self) -> bool {
+    pub(in super::super) fn give_up(&mut self) -> bool {
         !core::mem::take(&mut self.0).is_empty()
     }
 }

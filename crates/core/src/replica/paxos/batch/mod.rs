@@ -25,8 +25,7 @@ pub(crate) use loaded::{NotLoaded, is_loading, load, loaded};
 pub(crate) use reservations::Reservations;
 pub(crate) use votes::{accept, give_record, join_all, space_use};
 
-use super::Context;
-use crate::slot::Slot;
+use crate::{replica::Context, slot::Slot};
 use alloc::vec::Vec;
 
 /// What a shard's acceptor knows of batches.
@@ -58,7 +57,7 @@ impl BatchAcceptor {
 /// Time passed. Returns the proposals that this owner should settle (rule R53).
 pub(crate) fn tick(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
     Reservations::expire(cx);
-    let batches = &mut cx.replica.batches;
+    let batches = &mut cx.replica.acceptor.batches;
     batches.loaded.expire(cx.now.mono_ms, &batches.reservations);
     inbox::tick(cx);
     held::overdue(cx)

@@ -1,70 +1,35 @@
-//! The Paxos acceptor: an owner's promises and votes on read-modify-writes (rules R30 to R33).
-//!
-//! A proposal that this owner has accepted is not in its record: nobody reads it, and no repair spreads it. It enters the record when a
-//! majority has accepted it. Until then it is stored beside the hints of the slot, because like a hint it is a write that this server may
-//! still spread.
+//! An owner's promises and votes for one key, and the end of an accepted proposal (rules R30 to R33).
 
 use super::{
-    Context, Current, Fate, Growth, Replaced, Replica,
+    Acceptor, FORMAT, PROPOSALS_PER_PROMISE,
     batch::held,
     decision,
-    promises::Promises,
-    proposals::{Accepted, Proposals, StoredName},
-    recent,
-    waiting::is_decided_soon,
+    proposals::{Accepted, Replaced, StoredName},
 };
 use crate::{
     bug::Bug,
     hlc::Hlc,
     ids::{Actor, Lsn, MemberNumber},
-    limits::{RMW_TRIES, SETTLE_AWAITED_MS, SETTLE_MS},
+    limits::{EARLY_OWNERS, HLC_RESERVE_MS, SETTLE_MS},
     message::{Body, StampedRecord, Vote, Watermarks},
+    replica::{Context, Current, Fate, Growth, recent},
     slot::Slot,
-    storage::{Mutation, Page, SpaceUse},
+    storage::{Mutation, SpaceUse},
     task::{Proposal, Requester, Step, Task, Waiter},
     version::{Kind, Payload, Record, Write},
 };
-use alloc::{boxed::Box, collections::BTreeSet, sync::Arc, vec::Vec};
+use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;
 
-/// First byte of a stored proposal. Hints begin with another one.
-const FORMAT: u8 = 2;
-
-/// How many proposal numbers one promise covers. Small, so that the numbers do not run ahead of the clock.
-pub(crate) const PROPOSALS_PER_PROMISE: u64 = 256;
-
-const _: () = assert!((RMW_TRIES as u64) < PROPOSALS_PER_PROMISE);
-
-/// The acceptor's state in one shard.
-#[derive(Debug, Default)]
-pub(super) struct Acceptor {
-    pub(super) promises: Promises,
-    pub(super) proposals: Proposals,
-    /// Slots whose stored proposals were not read since the start. `None`: it is not known yet which slots have some.
-    unread: Option<BTreeSet<Slot>>,
-    /// When `unread` was first set, in monotonic milliseconds.
-    began_ms: u64,
-    /// Slots in which accepted proposals may be lost. This server votes there again under the next layout.
-    barred: BTreeSet<Slot>,
-}
-
-impl Acceptor {
-    pub(super) fn new(clock_floor: Hlc) -> Acceptor {
-        Acceptor { promises: Promises::above(clock_floor.0), ..Acceptor::default() }
-    }
-}
-
-impl Replica {
-    /// The number of accepted proposals whose decision is not in the records yet. A batch counts until it is dropped.
-    pub(crate) fn proposals(&self) -> usize {
-        self.acceptor.proposals.iter().filter(|(_, it)| !it.known && it.batch.is_none()).count()
-            + self.batches.len()
-    }
-}
-
 impl Context<'_> {
+    /// What this owner has promised and accepted.
+    #[inline(always)]
+    pub(crate) fn acceptor(&self) -> &Acceptor {
+        &self.replica.acceptor
+    }
+
     /// Whether this server may vote on keys in a slot.
-    pub(super) fn may_vote(&self, slot: Slot) -> bool {
+    pub(in crate::replica) fn may_vote(&self, slot: Slot) -> bool {
         let acceptor = &self.replica.acceptor;
         self.config.confirmed
             && self.counted_owners(slot).contains(&self.config.me)
@@ -240,7 +205,7 @@ impl Context<'_> {
         let broken =
             write.dot.counter / PROPOSALS_PER_PROMISE < self.promised_to(key).0 / PROPOSALS_PER_PROMISE;
         let may_accept = (!broken || self.config.bug.is(Bug::PromiseNotKept))
-            && !self.holds_proposal(slot, key)
+            && !self.replica.acceptor.holds_proposal(slot, key)
             && self.may_vote(slot)
             && self.is_above_watermarks(slot, write, watermark, write.ctx.is_empty())
             && self.has_space_for(write, is_own, false, false, None);
@@ -339,12 +304,6 @@ impl Context<'_> {
         Some(lsn)
     }
 
-    /// The accepted proposal for a key, unless its decision is in the record.
-    pub(crate) fn open_proposal(&self, key: &Bytes) -> Option<&Write> {
-        let proposals = Some(&self.replica.acceptor.proposals).filter(|proposals| proposals.len() > 0)?;
-        proposals.get(Slot::of(key), key).filter(|it| !it.known).map(|it| &*it.write)
-    }
-
     /// The keys of a slot whose decision may be missing from the records. `None`: the stored proposals of the slot were not read yet.
     pub(crate) fn undecided_keys(&self, slot: Slot) -> Option<impl Iterator<Item = &Bytes>> {
         let acceptor = &self.replica.acceptor;
@@ -354,18 +313,6 @@ impl Context<'_> {
         };
         is_read
             .then(|| acceptor.proposals.of_slot(slot).iter().filter(|it| !it.known).map(|it| &it.write.key))
-    }
-
-    /// Whether this server has accepted a proposal for a key, and keeps it. Then the record must change only through [`Context::keep`].
-    #[inline]
-    pub(crate) fn holds_proposal(&self, slot: Slot, key: &[u8]) -> bool {
-        self.replica.acceptor.proposals.get(slot, key).is_some()
-    }
-
-    /// Whether a proposal for a key may be stored here.
-    pub(crate) fn may_hold_proposal(&self, slot: Slot, key: &Bytes) -> bool {
-        self.replica.acceptor.unread.as_ref().is_none_or(|unread| unread.contains(&slot))
-            || self.holds_proposal(slot, key)
     }
 
     /// Gives a vote to the server that has asked for it, once answers may rely on `lsn`.
@@ -437,18 +384,12 @@ impl Context<'_> {
 
     /// The record of a key has changed, so its proposal must be joined with it.
     #[inline]
-    pub(super) fn record_changed(&mut self, slot: Slot, key: &[u8], record: &Record) {
+    pub(in crate::replica) fn record_changed(&mut self, slot: Slot, key: &[u8], record: &Record) {
         let Some(accepted) = self.replica.acceptor.proposals.get_mut(slot, key) else { return };
         if !self.config.bug.is(Bug::CommitOverChangedRecord) {
             accepted.over = None;
         }
         self.settle_vote(slot, key, record);
-    }
-
-    /// Any record of a slot may have been dropped or damaged.
-    pub(super) fn records_lost(&mut self, slot: Slot) {
-        self.replica.acceptor.proposals.of_slot_mut(slot).iter_mut().for_each(|it| it.over = None);
-        self.replica.batches.loaded.retain(|other, _, _| other != slot);
     }
 
     /// An accepted proposal is removed once the record includes it or a later decision. If the record knows the proposal only from another
@@ -487,7 +428,7 @@ impl Context<'_> {
     /// replies only after its own record has the write. For sloppy reads, a proposal counts only until a majority would have decided the
     /// key again.
     #[inline]
-    pub(super) fn may_be_decided(&self, slot: Slot, key: &[u8], strict: bool) -> bool {
+    pub(in crate::replica) fn may_be_decided(&self, slot: Slot, key: &[u8], strict: bool) -> bool {
         let acceptor = &self.replica.acceptor;
         let recent = |since_ms: u64| strict || self.now.mono_ms < since_ms + SETTLE_MS;
         let Some(unread) = &acceptor.unread else { return self.live(slot.hints()) > 0 };
@@ -501,100 +442,22 @@ impl Context<'_> {
         is_open || !unread.is_empty() && unread.contains(&slot) && recent(acceptor.began_ms)
     }
 
-    /// The time that a plain write must exceed, if it loses to a proposal that this server has accepted.
-    pub(super) fn proposal_above(&self, slot: Slot, write: &Write) -> Option<Hlc> {
-        let rank = self.replica.acceptor.proposals.get(slot, &write.key)?.write.rank();
-        (rank > write.rank()).then_some(rank.0)
-    }
-
     /// The time of the oldest accepted proposal in a slot. A GC round must stay below that time.
     pub(crate) fn oldest_proposal(&self, slot: Slot) -> Option<Hlc> {
         self.replica.acceptor.proposals.of_slot(slot).iter().map(|it| held::gc_limit(slot, it, self)).min()
     }
+}
 
-    /// Whether a key of the slot may have been decided under an earlier layout without being in this server's record. Until that is
-    /// settled, no new owner can rely on this server's copy.
-    pub(crate) fn has_unsettled(&self, slot: Slot) -> bool {
-        self.replica.acceptor.proposals.of_slot(slot).iter().any(|accepted| accepted.unsettled)
-    }
-
-    /// When this server accepted the newest proposal of a slot whose decision may be missing from all records. Those are the unsettled
-    /// proposals, and those that may have been answered early by the time `answered_ms` (rule R44). Both times are monotonic milliseconds.
-    pub(crate) fn newest_uncommitted(&self, slot: Slot, answered_ms: Option<u64>) -> Option<u64> {
-        // A later proposal that adopts an answered one has replaced it here.
-        let may_be_answered = |it: &Accepted| {
-            !it.known && answered_ms.is_some_and(|by_ms| it.accepted_ms <= by_ms || it.adopts)
-        };
-        let proposals = self.replica.acceptor.proposals.of_slot(slot).iter();
-        proposals.filter(|it| it.unsettled || may_be_answered(it)).map(|it| it.accepted_ms).max()
-    }
-
-    /// Whether this server does not vote in a slot before the next layout, because stored proposals may be lost.
-    pub(crate) fn is_barred(&self, slot: Slot) -> bool {
-        self.replica.acceptor.barred.contains(&slot)
-    }
-
-    /// Notes the slots that may have stored proposals from before this process started.
-    pub(crate) fn begin_loading_proposals(&mut self, slots: &BTreeSet<Slot>) {
-        self.replica.acceptor.unread = Some(slots.clone());
-        self.replica.acceptor.began_ms = self.now.mono_ms;
-        self.replica.batches.begin_above(self.config.clock_floor.0);
-    }
-
-    /// Loads the stored proposals from a page of a slot for hints, after a restart.
-    pub(crate) fn load_proposals(&mut self, page: &Page) {
-        let slot = page.slot.of_keys();
-        for (_, record) in page.records.iter().filter(|(_, record)| record.first() == Some(&FORMAT)) {
-            let mut reader = crate::varint::Reader::new(record.slice(1..));
-            let Ok(write) = Write::decode(&mut reader).map(Arc::new) else {
-                self.replica.acceptor.barred.insert(slot);
-                continue;
-            };
-            if !self.holds_proposal(slot, &write.key) {
-                let name = self.name_of_proposal(slot, &write.key);
-                let accepted = Accepted::new(write, name, Lsn(0), self.now.mono_ms);
-                self.replica.acceptor.proposals.insert(slot, accepted);
-            }
-        }
-        if !held::restore(page, self) || page.result.is_err() {
-            self.replica.acceptor.barred.insert(slot);
-        }
-    }
-
-    /// All stored proposals of a slot were read.
-    pub(crate) fn proposals_loaded(&mut self, slot: Slot) {
-        let Acceptor { unread, barred, .. } = &mut self.replica.acceptor;
-        unread.iter_mut().for_each(|unread| _ = unread.remove(&slot));
-        barred.extend(self.replica.batches.parts.give_up().then_some(slot));
-    }
-
-    /// A new layout has taken effect: drops the accepted proposals of slots that this server no longer keeps.
-    pub(crate) fn drop_lost_proposals(&mut self) {
-        self.replica.acceptor.barred.clear();
-        held::drop_lost(self);
-        let lost = self.replica.acceptor.proposals.iter().filter(|(slot, _)| !self.holds(*slot));
-        for (slot, key) in lost.map(|(slot, it)| (slot, it.write.key.clone())).collect::<Vec<_>>() {
-            self.drop_proposal(slot, &key);
-        }
-        self.replica.acceptor.proposals.iter_mut().for_each(|(_, accepted)| accepted.unsettled = true);
-    }
-
-    /// Time passed: starts the recovery of proposals whose proposer seems to be gone.
-    pub(crate) fn votes_tick(&mut self) {
-        let now_ms = self.now.mono_ms;
-        let mut due = Vec::new();
-        let proposals = self.replica.acceptor.proposals.singles_to_check(now_ms);
-        for (slot, accepted) in proposals.filter(|(_, it)| it.since_ms + SETTLE_AWAITED_MS <= now_ms) {
-            // The owners try one after another, so that they do not compete.
-            let (owners, at) = (self.layout.owners(slot), (slot, accepted.write.key.clone()));
-            let turn = owners.iter().position(|owner| *owner == self.config.me).unwrap_or(owners.len());
-            let patience_ms = if self.replica.awaited.has(&at) { SETTLE_AWAITED_MS } else { SETTLE_MS };
-            if accepted.since_ms + patience_ms * (turn as u64 + 1) <= now_ms {
-                accepted.since_ms = now_ms;
-                due.push(at);
-            }
-        }
-        due.sort_unstable();
-        due.into_iter().for_each(|(slot, key)| self.queue_step(Step::Recover(slot, key)));
-    }
+/// Whether sloppy reads go on waiting for a proposal that is older than [`SETTLE_MS`]. A majority can decide it, but after a restart that
+/// takes several tries. Without a majority, only stand-ins could complete the read.
+#[cold]
+fn is_decided_soon(slot: Slot, accepted: &Accepted, cx: &Context<'_>) -> bool {
+    let has_majority = 2 * cx.live_owners(slot) > cx.layout.owners(slot).len();
+    let patience_ms = SETTLE_MS + HLC_RESERVE_MS;
+    let is_worth_waiting = if has_majority {
+        cx.now.mono_ms < accepted.accepted_ms + patience_ms || cx.liveness.has_new_peer(patience_ms, cx.now)
+    } else {
+        cx.layout.owners(slot).len() == EARLY_OWNERS && cx.layout_record.stand_ins(slot).is_empty()
+    };
+    is_worth_waiting || accepted.batch.is_some() && cx.replica.acceptor.is_reserved(slot)
 }

@@ -3,7 +3,7 @@
 //! At its vote an owner notes whether the proposal replaces its whole record. If the record is still the same at the commit, the new
 //! record follows from the proposal alone. Then the old record is not read again, even if it has left the memory.
 
-use super::{Context, Current, Fate, record::SCRATCH_BYTES, size};
+use super::proposals::Replaced;
 use crate::{
     bug::Bug,
     gossip::ProtocolLevel,
@@ -11,6 +11,7 @@ use crate::{
     ids::{Dot, Lsn, MemberNumber},
     limits::{EARLY_OWNERS, RECORD_BYTES},
     message::{Body, StampedRecord},
+    replica::{Context, Current, Fate, record::SCRATCH_BYTES, size},
     request::Level,
     slot::Slot,
     storage::{Mutation, SpaceUse},
@@ -20,15 +21,6 @@ use crate::{
 };
 use alloc::{sync::Arc, vec};
 use bytes::Bytes;
-
-/// What is needed of a record that a decided write replaces as a whole.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Replaced {
-    item: Item,
-    had_version: bool,
-    /// The size of a key in a namespace. 0 if it is not known.
-    bytes: i64,
-}
 
 impl Replaced {
     /// `None`: the write must be joined with the record. `digest` is the digest of the record.
