@@ -109,6 +109,8 @@ pub struct World {
     pub healing: bool,
     /// Set while the run only waits for time to pass.
     pub idle: bool,
+    /// Logs are synced only when an answer waits for them. A real server treats decided writes so.
+    pub syncs_on_demand: bool,
     /// Answers to requests of scenarios and of the last reads, by operation.
     pub inbox: Vec<(u64, ClientAnswer)>,
     /// The keys for which servers were woken, for scenarios with blocking pops.
@@ -156,6 +158,7 @@ impl World {
             cluster_tag,
             healing: false,
             idle: false,
+            syncs_on_demand: false,
             inbox: Vec::new(),
             wakes: Vec::new(),
             unfinished_renames: Vec::new(),

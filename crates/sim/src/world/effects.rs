@@ -126,6 +126,10 @@ impl World {
     }
 
     fn start_sync(&mut self, server: usize) {
+        let mut units = self.servers[server].process.iter().flat_map(|process| &process.units);
+        if self.syncs_on_demand && !units.any(|unit| unit.shard.awaits_log()) {
+            return;
+        }
         let due = self.servers[server].sync_due();
         if self.must(server, due) != Some(true) {
             return;

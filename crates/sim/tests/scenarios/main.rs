@@ -6,6 +6,7 @@ mod blind;
 mod changes;
 mod clocks;
 mod commands;
+mod costs;
 mod databases;
 mod disks;
 mod dynamo;
