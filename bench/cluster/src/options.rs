@@ -25,6 +25,10 @@ pub enum Scenario {
     Applications,
     /// BullMQ in a namespace, against Redis with two replicas. Needs node, and BullMQ in NODE_PATH
     Bullmq,
+    /// Latency and rate with 1 ms between the servers and 1 ms more for a sync, against Redis with two replicas. Needs cc
+    Zones,
+    /// CPU time and written bytes of a namespace, against Redis with two replicas
+    Namespace,
     /// Quorum SET against Redis' SET closed by WAIT 1
     Set,
     /// GET at R=1 and at a quorum against GET on one Redis
@@ -151,7 +155,7 @@ pub struct Options {
     /// Requests per second in `slow-server`
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(100..=1_000_000))]
     pub rate: u32,
-    /// Only these parts [default: all but applications, bullmq, tables, cassandra, large, scaling and slow-server]
+    /// Only these parts [default: all but applications, bullmq, zones, namespace, tables, cassandra, large, scaling and slow-server]
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     pub scenario: Vec<Scenario>,
     /// The clockwise binary [default: ../../target/dist/clockwise, built first]
@@ -249,6 +253,8 @@ impl Options {
             _ if !self.scenario.is_empty() => self.scenario.contains(&scenario),
             Scenario::Applications
             | Scenario::Bullmq
+            | Scenario::Zones
+            | Scenario::Namespace
             | Scenario::Tables
             | Scenario::Cassandra
             | Scenario::Large

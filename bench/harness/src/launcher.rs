@@ -64,6 +64,7 @@ pub fn server_command(program: &Path, signal: &str) -> Command {
 pub struct Servers {
     folder: PathBuf,
     children: Vec<Child>,
+    preloaded: Option<PathBuf>,
 }
 
 impl Servers {
@@ -79,7 +80,12 @@ impl Servers {
                 descendants.for_each(|pid| process::signal(pid, Signal::TERM));
             }));
         });
-        Servers { folder: folder.to_owned(), children: Vec::new() }
+        Servers { folder: folder.to_owned(), children: Vec::new(), preloaded: None }
+    }
+
+    /// The servers that start from now on load this shared library.
+    pub fn preload(&mut self, library: &Path) {
+        self.preloaded = Some(library.to_owned());
     }
 
     /// Starts `clockwise dev` with this first cluster port.
@@ -113,6 +119,7 @@ impl Servers {
     /// Starts a server in the folder. Its output goes to the file `log` there.
     pub fn spawn(&mut self, command: &mut Command, log: &str) -> Result<()> {
         let log = fs::File::create(self.folder.join(log))?;
+        command.envs(self.preloaded.iter().map(|library| ("LD_PRELOAD", library)));
         command.current_dir(&self.folder).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.children
             .push(command.spawn().with_context(|| format!("run {}", command.get_program().display()))?);

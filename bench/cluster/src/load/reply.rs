@@ -18,6 +18,8 @@ pub enum Expected {
     Zero,
     /// A value with this number of bytes.
     Value(usize),
+    /// A value of any length.
+    Text,
     /// Any number from 0 on.
     NotNegative,
     /// `QUEUED`.
@@ -80,6 +82,7 @@ impl Received {
     fn is(&self, expected: Expected) -> bool {
         match expected {
             Expected::NotNegative => matches!(self.meets, Some(Expected::Zero | Expected::Positive)),
+            Expected::Text => matches!(self.meets, Some(Expected::Value(_))),
             _ => self.meets == Some(expected),
         }
     }

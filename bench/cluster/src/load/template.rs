@@ -21,7 +21,7 @@ pub fn plain_key(number: u64) -> String {
 }
 
 /// The commands of a request, and their replies. `#` stands for the number of its key, `?` for that of a random key, `%%`
-/// for that of a random field, and `~` for a value.
+/// for that of a random field, and `~` for a value. `^` is sent as `~`.
 fn commands(kind: Kind, value_bytes: usize) -> Vec<(String, Expected)> {
     let one = |line: &str, expected| vec![(line.to_owned(), expected)];
     let transaction = |lines: [&str; 2]| {
@@ -60,6 +60,7 @@ fn commands(kind: Kind, value_bytes: usize) -> Vec<(String, Expected)> {
         .concat(),
         Kind::Push => one("LPUSH {q}waiting ~", Expected::Positive),
         Kind::ZAdd => one("ZADD board ? m:#", Expected::NotNegative),
+        Kind::XAdd => one("XADD events MAXLEN ^ 50000 * data ~", Expected::Text),
         Kind::ZRevRank => one("ZREVRANK board m:#", Expected::NotNegative),
     }
 }
@@ -92,7 +93,7 @@ impl Template {
             placeholders.extend(b"#?%~".contains(&run[0]).then_some(at..at + run.len()));
             at += run.len();
         }
-        Self { bytes: text.into_bytes(), placeholders, expected }
+        Self { bytes: text.replace('^', "~").into_bytes(), placeholders, expected }
     }
 
     /// In the protocol of Cassandra, which only gets [`Kind::Set`] and [`Kind::Get`].

@@ -55,11 +55,13 @@ pub enum Kind {
     ZAdd,
     /// `ZREVRANK` of a member.
     ZRevRank,
+    /// `XADD` to the one stream, which is capped.
+    XAdd,
 }
 
 impl Kind {
     /// All kinds, in the order of their numbers.
-    pub const ALL: [Kind; 23] = [
+    pub const ALL: [Kind; 24] = [
         Kind::Set,
         Kind::Get,
         Kind::SetEx,
@@ -83,6 +85,7 @@ impl Kind {
         Kind::Push,
         Kind::ZAdd,
         Kind::ZRevRank,
+        Kind::XAdd,
     ];
 
     /// Whether the request writes nothing.

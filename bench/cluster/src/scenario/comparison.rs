@@ -46,6 +46,10 @@ pub enum Figure {
     Tail,
     /// The median latency of requests that come one by one, of the first side over the second.
     IdleLatency,
+    /// The median latency of one client that sends without a pause, at its best server, of the first side over the second.
+    OneClient,
+    /// Operations per second, of the first side over the second.
+    Rate,
     /// What the usual request of a mix costs, over its cost alone. The sides are the mix, the usual request and the
     /// other one, which has this share in percent. All that the mix costs beyond its parts counts for the usual request.
     Beside(u8),
@@ -55,8 +59,8 @@ impl Figure {
     /// The ratio for these microseconds of the sides.
     fn ratio(self, us: &[f64]) -> f64 {
         match self {
-            Figure::PerCpu => us[1] / us[0],
-            Figure::Cost | Figure::Tail | Figure::IdleLatency => us[0] / us[1],
+            Figure::PerCpu | Figure::Rate => us[1] / us[0],
+            Figure::Cost | Figure::Tail | Figure::IdleLatency | Figure::OneClient => us[0] / us[1],
             Figure::Beside(percent) => {
                 let share = f64::from(percent) / 100.0;
                 (us[0] - share * us[2]) / ((1.0 - share) * us[1])
@@ -133,7 +137,7 @@ fn measure(bench: &mut Bench, row: &Comparison, mut turns: Turns) -> Result<Valu
         bench.fail(format!("{}: Cassandra was not warm within --warm-up", row.name));
     }
     if let Some(bound) = row.target {
-        let at_least = row.figure == Figure::PerCpu;
+        let at_least = matches!(row.figure, Figure::PerCpu | Figure::Rate);
         bench.report.goals.push(Goal { name: row.name.clone(), value, bound, at_least });
     }
     Ok(json!({

@@ -45,6 +45,9 @@ impl Bench {
             fill(&system, &mut system.load(self.options.connections, &[])?)?;
             fs::write(system.loaded_mark(), "")?;
         }
+        if matches!(setup, Setup::Zones(_) | Setup::ClockwiseNamespace) {
+            thread::sleep(SETTLING.saturating_sub(began.elapsed()));
+        }
         system.wait_until_quiet(if data.size == Size::Memory { 3 } else { 10 }, LONGEST_MERGES);
         if data.size != Size::Memory {
             eprintln!("  {} has {} keys after {:.0?}", setup.name(), data.keys, began.elapsed());

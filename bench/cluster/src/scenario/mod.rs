@@ -11,6 +11,7 @@ mod filled;
 mod idle;
 mod large;
 mod levels;
+mod namespaces;
 mod pairs;
 mod scaling;
 mod slow_server;
@@ -34,7 +35,9 @@ use std::{path::PathBuf, rc::Rc, time::Duration};
 
 /// The names of the comparisons that the options choose.
 pub fn chosen_rows(options: &Options) -> Vec<String> {
-    let all: [(Scenario, Vec<Comparison>); 7] = [
+    let all: [(Scenario, Vec<Comparison>); 9] = [
+        (Scenario::Zones, namespaces::in_zones()),
+        (Scenario::Namespace, namespaces::on_loopback()),
         (Scenario::Pairs, pairs::rows(options)),
         (Scenario::Changes, changes::rows(options)),
         (Scenario::Applications, applications::rows()),
@@ -106,11 +109,13 @@ impl Bench {
     /// Runs the scenarios that the options include, and stops all systems. One that fails does not end the others.
     pub fn run_scenarios(&mut self) {
         type Function = fn(&mut Bench) -> Result<()>;
-        let all: [(&[Scenario], Function); 14] = [
+        let all: [(&[Scenario], Function); 16] = [
             (&[Scenario::Set, Scenario::Get, Scenario::Tail], speed::speed),
             (&[Scenario::Pairs], |bench| compare(bench, pairs::rows(&bench.options))),
             (&[Scenario::Changes], |bench| compare(bench, changes::rows(&bench.options))),
             (&[Scenario::Applications], |bench| compare(bench, applications::rows())),
+            (&[Scenario::Zones], |bench| compare(bench, namespaces::in_zones())),
+            (&[Scenario::Namespace], |bench| compare(bench, namespaces::on_loopback())),
             (&[Scenario::Bullmq], bullmq::bullmq),
             (&[Scenario::Sync], sync::sync),
             (&[Scenario::Idle], idle::idle),

@@ -9,12 +9,12 @@ use super::{
     warm_up,
 };
 use crate::{
-    load::{Faults, Load, Stretch},
+    load::{Faults, Load, Stretch, Workload},
     options::Options,
     system::{Setup, Size, System},
     topology::COPIES,
 };
-use anyhow::Result;
+use anyhow::{Context, Result};
 use harness::{machine::tcp_segments, stats::median};
 use serde_json::{Value, json};
 use std::{fmt, rc::Rc, time::Duration};
@@ -41,7 +41,7 @@ struct Turn {
 
 /// The results of one side.
 pub struct Measured {
-    /// Microseconds of each turn: server CPU for an operation, or the latency.
+    /// Microseconds of each turn: server CPU for an operation, the time between two operations, or the latency.
     pub turns_us: Vec<f64>,
     /// The CPU time of all turns over their operations, or the median of their latencies.
     pub us: f64,
@@ -53,6 +53,8 @@ pub struct Measured {
     between_share: f64,
     /// Flushes and merges of the side's system during the comparison, if it counts them.
     table_work: Option<[f64; 2]>,
+    /// Bytes written to the disks, and sent between the servers, for an operation of any side with this system.
+    traffic: [Option<f64>; 2],
     /// For [`Figure::Tail`]: the median p99 of the generator's own delay.
     delay_us: Option<f64>,
 }
@@ -77,6 +79,7 @@ impl<'a> Turns<'a> {
                     let connections = options.connections * usize::from(topology.threads() / COPIES);
                     system.load_along(&system.routes(side.access)?, connections, side.workload.kind)?
                 }
+                None if row.figure == Figure::OneClient => at_best_server(system, side.workload)?,
                 None => system.load(options.connections, session)?,
             };
             load.prepare(side.workload, row.depth);
@@ -107,6 +110,7 @@ impl<'a> Turns<'a> {
     pub fn run(mut self, pairs: usize, length: Duration) -> Result<Vec<Measured>> {
         let sides = self.systems.len();
         let work_before = Vec::from_iter(self.systems.iter().map(|system| system.table_work()));
+        let traffic_before = Vec::from_iter(self.systems.iter().map(|system| system.traffic()));
         let mut turns: Vec<Turn> = Vec::new();
         // The order changes with each pair, so a drift of the machine favours no side.
         let order =
@@ -128,7 +132,13 @@ impl<'a> Turns<'a> {
         let measured = work_before.into_iter().enumerate().map(|(side, before)| {
             let work = self.systems[side].table_work().zip(before);
             let work = work.map(|(after, before)| [after[0] - before[0], after[1] - before[1]]);
-            self.sum_up(side, &Vec::from_iter(turns.iter().filter(|turn| turn.side == side)), work)
+            let of_system =
+                turns.iter().filter(|turn| Rc::ptr_eq(&self.systems[turn.side], &self.systems[side]));
+            let operations: f64 = of_system.map(|turn| turn.stretch.operations as f64).sum();
+            let after = self.systems[side].traffic();
+            let traffic =
+                [0, 1].map(|at| Some(after[at]?.checked_sub(traffic_before[side][at]?)? as f64 / operations));
+            self.sum_up(side, &Vec::from_iter(turns.iter().filter(|turn| turn.side == side)), work, traffic)
         });
         Ok(measured.collect())
     }
@@ -157,14 +167,21 @@ impl<'a> Turns<'a> {
         load.open(top.per_s() / 2.0, length)
     }
 
-    fn sum_up(&self, side: usize, turns: &[&Turn], table_work: Option<[f64; 2]>) -> Measured {
+    fn sum_up(
+        &self,
+        side: usize,
+        turns: &[&Turn],
+        table_work: Option<[f64; 2]>,
+        traffic: [Option<f64>; 2],
+    ) -> Measured {
         let each = |figure: &dyn Fn(&Turn) -> f64| Vec::from_iter(turns.iter().map(|turn| figure(turn)));
         let sum = |figure: &dyn Fn(&Turn) -> f64| each(figure).iter().sum::<f64>();
         let cpu_s = |turn: &Turn| turn.ended_s.expect("all turns have ended") - turn.began_s;
         let operations = sum(&|turn| turn.stretch.operations as f64);
-        let is_latency = matches!(self.row.figure, Figure::Tail | Figure::IdleLatency);
+        let is_paced = matches!(self.row.figure, Figure::Tail | Figure::IdleLatency);
         let turns_us = each(&|turn| match self.row.figure {
-            Figure::IdleLatency => turn.stretch.latency.quantile_us(0.5),
+            Figure::Rate => 1e6 / turn.stretch.per_s(),
+            Figure::IdleLatency | Figure::OneClient => turn.stretch.latency.quantile_us(0.5),
             Figure::Tail => turn.stretch.latency.quantile_us(0.99),
             _ => cpu_s(turn) * 1e6 / turn.stretch.operations as f64,
         });
@@ -172,16 +189,32 @@ impl<'a> Turns<'a> {
         turns.iter().for_each(|turn| faults.add(&turn.stretch.faults));
         let may_miss = if self.row.sides[side].reads_one { operations as u64 / READS_PER_MISS } else { 0 };
         Measured {
-            us: if is_latency { median(turns_us.clone()) } else { sum(&cpu_s) * 1e6 / operations },
+            us: match self.row.figure {
+                Figure::Tail | Figure::IdleLatency | Figure::OneClient => median(turns_us.clone()),
+                Figure::Rate => sum(&|turn| turn.stretch.wall.as_secs_f64()) * 1e6 / operations,
+                Figure::PerCpu | Figure::Cost | Figure::Beside(_) => sum(&cpu_s) * 1e6 / operations,
+            },
             turns_us,
             failure: faults.failure(may_miss),
             per_s: operations / sum(&|turn| turn.stretch.wall.as_secs_f64()),
             segments_per_operation: sum(&|turn| turn.segments) / operations,
             between_share: 1.0 - sum(&|turn| turn.drained_s - turn.began_s) / sum(&cpu_s),
             table_work,
-            delay_us: is_latency.then(|| median(each(&|turn| turn.stretch.delay.quantile_us(0.99)))),
+            traffic,
+            delay_us: is_paced.then(|| median(each(&|turn| turn.stretch.delay.quantile_us(0.99)))),
         }
     }
+}
+
+/// One connection, to the server that has answered fastest in a short trial.
+fn at_best_server(system: &System, workload: Workload) -> Result<Load> {
+    let mut trials = Vec::new();
+    for server in 0..system.ports.len() {
+        let mut load = system.load_at(server)?;
+        load.prepare(workload, 1);
+        trials.push((load.closed_and_drained(Duration::from_millis(300))?.latency.quantile_us(0.5), load));
+    }
+    Ok(trials.into_iter().min_by(|a, b| a.0.total_cmp(&b.0)).context("the system has no port")?.1)
 }
 
 impl Measured {
@@ -190,7 +223,7 @@ impl Measured {
         json!({
             "us": self.us, "turns_us": self.turns_us, "op_per_s": self.per_s, "share_between_turns": self.between_share,
             "flushes_and_merges": self.table_work, "generator_delay_p99_us": self.delay_us, "failure": self.failure,
-            "segments_per_op": self.segments_per_operation,
+            "segments_per_op": self.segments_per_operation, "written_bytes_per_op": self.traffic[0], "sent_bytes_per_op": self.traffic[1],
         })
     }
 }
@@ -200,6 +233,11 @@ impl fmt::Display for Measured {
         let best = self.turns_us.iter().copied().fold(f64::INFINITY, f64::min);
         write!(f, "{:>8.2} us (best turn {best:.2}), {:.0} op/s, ", self.us, self.per_s)?;
         write!(f, "{:.2} segments/op, ", self.segments_per_operation)?;
+        for (bytes, how) in self.traffic.into_iter().zip(["written", "sent"]) {
+            if let Some(bytes) = bytes {
+                write!(f, "{:.1} KB/op {how}, ", bytes / 1e3)?;
+            }
+        }
         match self.delay_us {
             Some(us) => write!(f, "p99 of the generator's delay {us:.0} us")?,
             None => write!(f, "{:.0} % between turns", self.between_share * 100.0)?,

@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, fs, net::Ipv4Addr, path::Path, process::Command
 
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Where a server listens for peers while a relay has its advertised address.
-const BEHIND_RELAY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
+pub(super) const BEHIND_RELAY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
 /// A port that gets load, and the keys that it is asked for.
 pub type Route = (u16, Rc<[u64]>);
@@ -24,12 +24,12 @@ fn ask(port: u16, command: &str) -> Result<String> {
     Client::connect(port, REPLY_TIMEOUT)?.must(&Vec::from_iter(command.split(' ')))
 }
 
-fn peer_port(port: u16) -> u16 {
+pub(super) fn peer_port(port: u16) -> u16 {
     port.saturating_add_signed(PEER_PORT_OFFSET)
 }
 
 /// Makes a cluster of running servers, `step` of them at a time.
-fn create_cluster(program: &Path, ports: &[u16], step: usize) -> Result<()> {
+pub(super) fn create_cluster(program: &Path, ports: &[u16], step: usize) -> Result<()> {
     let addresses = Vec::from_iter(ports.iter().map(|port| format!("127.0.0.1:{port}")));
     for (index, servers) in addresses.chunks(step).enumerate() {
         let line = match index {

@@ -9,8 +9,10 @@ mod relay;
 mod slots;
 mod slow;
 mod uncached;
+mod zones;
 
 pub use observe::COMPILER_THREADS;
+pub use zones::Zoned;
 
 use crate::{
     cassandra,
@@ -117,6 +119,8 @@ pub enum Setup {
     Cassandra,
     /// Clusters of any size.
     Clusters(Topology),
+    /// Three servers with slow links and slow syncs.
+    Zones(Zoned),
 }
 
 impl Setup {
@@ -140,6 +144,9 @@ impl Setup {
             Setup::RedisAlone => "redis",
             Setup::ValkeyReplicated => "valkey 1+2",
             Setup::ValkeyAlone => "valkey",
+            Setup::Zones(Zoned::Sharded) => "zones sharded",
+            Setup::Zones(Zoned::Namespace) => "zones namespace",
+            Setup::Zones(Zoned::Redis) => "zones redis",
             Setup::Clusters(topology) => match topology.software {
                 Software::Clockwise if topology.clusters > 1 => "control",
                 Software::Clockwise | Software::Synced(_) => "clockwise",
@@ -174,11 +181,13 @@ impl Setup {
             | Setup::Encrypted
             | Setup::ClockwiseTls
             | Setup::ClockwisePlain
+            | Setup::Zones(Zoned::Sharded | Zoned::Namespace)
             | Setup::ClockwiseNamespace => programs.clockwise.as_deref(),
             Setup::Baseline(_) | Setup::BaselinePlain => programs.baseline.as_deref(),
             Setup::RedisReplicated(_)
             | Setup::RedisAlone
             | Setup::RedisReplicatedTls
+            | Setup::Zones(Zoned::Redis)
             | Setup::RedisAloneTls => programs.redis_server.as_deref(),
             Setup::ValkeyReplicated | Setup::ValkeyAlone => programs.valkey_server.as_deref(),
             Setup::Cassandra => programs.java.as_deref(),
@@ -223,6 +232,7 @@ pub struct System {
     servers: Servers,
     /// Carries the links of the last server, if they are to be slow.
     relay: Option<relay::Relay>,
+    zones: Option<zones::Zones>,
 }
 
 impl System {
@@ -260,6 +270,7 @@ impl System {
             folder,
             servers,
             relay: None,
+            zones: None,
         };
         system.start_servers(programs, options).with_context(|| format!("{} did not start", setup.name()))?;
         Ok(system)
@@ -269,6 +280,15 @@ impl System {
         let program = self.setup.program(programs).context("the server is not installed")?;
         let replicas = match self.setup {
             Setup::Clusters(topology) => return self.start_clusters(topology, program, options),
+            Setup::Zones(zoned) => {
+                let zones =
+                    zones::Zones::start(zoned, program, &mut self.servers, &self.folder, options.port)?;
+                self.ports = self.zones.insert(zones).ports.clone();
+                if zoned == Zoned::Redis {
+                    self.dialect = Dialect::RespThenWait;
+                }
+                return Ok(());
+            }
             Setup::Cassandra => {
                 let (port, statements) =
                     cassandra::start(&mut self.servers, &self.folder, program, options, self.data)?;
@@ -399,6 +419,16 @@ impl System {
         Load::new(streams, self.dialect.clone(), self.data.keys, self.data.value_bytes)
     }
 
+    /// Connects one client, to the server with this index.
+    pub fn load_at(&self, server: usize) -> Result<Load> {
+        Load::new(
+            vec![self.socket(server, &[])?],
+            self.dialect.clone(),
+            self.data.keys,
+            self.data.value_bytes,
+        )
+    }
+
     /// Connects the client of the load with this number, and sends the command `session` unless that is empty.
     fn socket(&self, client: usize, session: &[&str]) -> Result<Socket> {
         if self.setup == Setup::Cassandra {
@@ -412,6 +442,8 @@ impl System {
         let mut port = self.ports[client % self.ports.len()] + offset;
         if matches!(self.setup, Setup::ClockwisePlain | Setup::BaselinePlain) {
             port = port.saturating_add_signed(PLAIN_PORT_OFFSET);
+        } else if self.setup == Setup::ClockwiseNamespace {
+            port = port.saturating_add_signed(NAMESPACE_PORT_OFFSET);
         }
         let tcp = TcpStream::connect(("127.0.0.1", port))?;
         tcp.set_read_timeout(Some(REPLY_TIMEOUT))?;
@@ -448,7 +480,7 @@ fn write_certificate(folder: &Path) -> Result<Connector> {
 impl Drop for System {
     fn drop(&mut self) {
         // After SIGTERM, they would take long to flush data that nobody needs.
-        if matches!(self.setup, Setup::Cassandra | Setup::Clusters(_))
+        if matches!(self.setup, Setup::Cassandra | Setup::Clusters(_) | Setup::Zones(_))
             && let Err(error) = self.servers.kill()
         {
             eprintln!("{} could not be stopped: {error:#}", self.setup.name());

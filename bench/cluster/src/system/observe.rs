@@ -90,6 +90,15 @@ impl System {
         matches!(self.setup, Setup::Clockwise(_) | Setup::Baseline(_)).then(|| self.metrics(names).ok())?
     }
 
+    /// The bytes that all servers have written to their disks, and those that they have sent to each other, as far as known.
+    pub fn traffic(&self) -> [Option<u64>; 2] {
+        let written = |pid| process::field(&format!("/proc/{pid}/io"), "write_bytes").ok();
+        [
+            self.server_pids().into_iter().map(written).sum(),
+            self.zones.as_ref().map(|zones| zones.sent_bytes()),
+        ]
+    }
+
     /// Bytes that the files of all servers take on the disk.
     pub fn disk_bytes(&self) -> Result<u64> {
         Ok(files(&self.folder)?.values().map(|(_, bytes)| bytes).sum())

@@ -6,7 +6,7 @@ use std::{
     net::{Shutdown, SocketAddr, TcpListener, TcpStream},
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
         mpsc,
     },
     thread,
@@ -21,6 +21,7 @@ struct State {
     delay: OnceLock<Duration>,
     /// Two for each connection.
     open_directions: AtomicUsize,
+    bytes: AtomicU64,
 }
 
 /// Listens until it is dropped. A connection ends with either of its ends.
@@ -50,6 +51,11 @@ impl Relay {
         self.state.delay.get_or_init(|| round_trip / 2);
     }
 
+    /// The bytes that have passed, in both directions.
+    pub fn bytes(&self) -> u64 {
+        self.state.bytes.load(Ordering::Relaxed)
+    }
+
     /// The number of open connections.
     pub fn connections(&self) -> usize {
         self.state.open_directions.load(Ordering::Relaxed) / 2
@@ -72,6 +78,7 @@ fn pass_on(from: &TcpStream, to: &TcpStream, state: &Arc<State>) -> io::Result<(
         state.upgrade().map(|state| state.open_directions.fetch_add(1, Ordering::Relaxed));
         let mut buffer = vec![0; 65_536];
         while let Ok(count @ 1..) = from.read(&mut buffer) {
+            state.upgrade().map(|state| state.bytes.fetch_add(count as u64, Ordering::Relaxed));
             let delay = state.upgrade().and_then(|state| state.delay.get().copied()).unwrap_or_default();
             if sender.send((Instant::now() + delay, buffer[..count].to_vec())).is_err() {
                 break;
