@@ -1,6 +1,6 @@
 //! The kinds of request that are measured, and the work that callgrind counts.
 
-use crate::{cluster::Cluster, workload::Workload};
+use crate::{cluster::Cluster, namespace::Senders, workload::Workload};
 use anyhow::Result;
 use clap::ValueEnum;
 use clockwise_core::request::{Level, Need};
@@ -33,6 +33,12 @@ pub enum Case {
     SetForwarded,
     /// `INCR` in the same way
     IncrForwarded,
+    /// `SET` in a namespace, from 16 connections at a time
+    NamespaceSet,
+    /// `INCR` in the same way
+    NamespaceIncr,
+    /// `SET` and `GET` in turn, in the pipeline of one connection of a namespace
+    NamespacePipeline,
     /// `SET` and `GET` in turn, over a socket to one whole server
     Node,
 }
@@ -57,12 +63,24 @@ impl Case {
             Case::GetForwarded => "forwarded GET",
             Case::SetForwarded => "forwarded SET",
             Case::IncrForwarded => "forwarded INCR",
+            Case::NamespaceSet => "namespace SET",
+            Case::NamespaceIncr => "namespace INCR",
+            Case::NamespacePipeline => "namespace pipe",
             Case::Node => "whole server",
         }
     }
 
     fn is_forwarded(self) -> bool {
         matches!(self, Case::GetForwarded | Case::SetForwarded | Case::IncrForwarded)
+    }
+
+    /// `None` in the sharded keyspace.
+    fn senders(self) -> Option<Senders> {
+        match self {
+            Case::NamespaceSet | Case::NamespaceIncr => Some(Senders::Many),
+            Case::NamespacePipeline => Some(Senders::One),
+            _ => None,
+        }
     }
 
     /// The servers that the client does not talk to.
@@ -72,7 +90,7 @@ impl Case {
 
     /// Keys that exist before anything is counted.
     pub fn keys(self) -> u64 {
-        if self.is_forwarded() { 64 * DEPTH } else { 256 * DEPTH }
+        if self.is_forwarded() || self.senders().is_some() { 64 * DEPTH } else { 256 * DEPTH }
     }
 
     /// Requests that are counted.
@@ -96,7 +114,7 @@ impl Case {
             anyhow::bail!("this case needs the feature `node`");
         }
         let _cache = clockwise_heap::ThreadCache::start();
-        let mut cluster = Cluster::new(1 + self.other_servers() as u32)?;
+        let mut cluster = Cluster::new(1 + self.other_servers() as u32, self.senders())?;
         let mut workload = Workload::new(self, |key| !self.is_forwarded() || !cluster.first_owns(key));
         for first in (0..self.keys()).step_by(DEPTH as usize) {
             let pipeline = workload.preparing(first);

@@ -1,6 +1,6 @@
 //! Servers with three replicas of each key, and the bytes between them.
 
-use crate::server::Server;
+use crate::{namespace::Senders, server::Server};
 use anyhow::{Result, anyhow};
 use clockwise_core::{
     hlc::Now,
@@ -55,9 +55,10 @@ pub fn layout(members: Vec<Member>) -> Result<Layout> {
 
 impl Cluster {
     /// Starts the servers and waits until they take the fast path.
-    pub fn new(servers: u32) -> Result<Cluster> {
+    pub fn new(servers: u32, senders: Option<Senders>) -> Result<Cluster> {
         let record = Arc::new(LayoutRecord::first(Arc::new(layout((1..=servers).map(member).collect())?)));
-        let servers = (0..servers as usize).map(|at| Server::new(at, &record)).collect::<Result<_>>()?;
+        let servers =
+            (0..servers as usize).map(|at| Server::new(at, &record, senders)).collect::<Result<_>>()?;
         let mut cluster = Cluster { servers, record, now_ms: 0 };
         let now = cluster.now();
         cluster.servers.iter_mut().for_each(|server| server.connect(now));

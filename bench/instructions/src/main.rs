@@ -9,6 +9,7 @@ mod callgrind;
 mod case;
 mod cluster;
 mod figures;
+mod namespace;
 #[cfg(feature = "node")]
 mod node;
 mod server;

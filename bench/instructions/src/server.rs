@@ -1,6 +1,7 @@
 //! One server with one shard. It does what the crate `server` does between a socket and `core`, as far as that takes no
 //! system call: it parses commands and messages, carries out the effects of each batch together, and writes replies.
 
+use crate::namespace::{NamespaceClients, Senders};
 use anyhow::{Result, anyhow};
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, ChangeResult, Command, apply, no_scripts};
@@ -45,6 +46,7 @@ pub struct Server {
     input: BytesMut,
     replies: Vec<u8>,
     tickets: u64,
+    namespace: Option<NamespaceClients>,
 }
 
 struct Link {
@@ -82,8 +84,8 @@ fn member(at: usize) -> MemberNumber {
 }
 
 impl Server {
-    /// Server `at` of the layout.
-    pub fn new(at: usize, record: &Arc<LayoutRecord>) -> Result<Server> {
+    /// Server `at` of the layout. With `senders`, its clients are in a namespace.
+    pub fn new(at: usize, record: &Arc<LayoutRecord>, senders: Option<Senders>) -> Result<Server> {
         let options = Options { memtable_bytes: MEMTABLE_BYTES, hash_seed: 1, ..Options::default() };
         let disk = SimDisk::new(1);
         let mut opened = open(Arc::new(disk.clone()), options)?;
@@ -111,6 +113,7 @@ impl Server {
             input: BytesMut::new(),
             replies: Vec::new(),
             tickets: 0,
+            namespace: senders.map(|it| NamespaceClients::new(it, at)),
         })
     }
 
@@ -144,6 +147,20 @@ impl Server {
     /// Commands of a client have arrived.
     pub fn requests(&mut self, bytes: &[u8], level: Level, now: Now) {
         self.input.extend_from_slice(bytes);
+        if let Some(clients) = &mut self.namespace {
+            let commands = Vec::from_iter(std::iter::from_fn(|| self.commands.next(&mut self.input).ok()?));
+            for (ticket, request) in clients.start(&commands, now.wall_ms) {
+                self.shard.on_request(
+                    (ticket, Detail::Full),
+                    request.slot(),
+                    request,
+                    now,
+                    &mut self.engine,
+                    &mut self.out,
+                );
+            }
+            return self.flush(now);
+        }
         peek_keys(bytes).for_each(|(key, changes)| self.engine.expect(Slot::of(key), key, changes));
         loop {
             if self.answer_get(level, now).is_some() {
@@ -265,7 +282,12 @@ impl Server {
             sends.clear();
             self.out.sends = sends;
             let mut replies = std::mem::take(&mut self.out.replies);
-            replies.drain(..).for_each(|(_, outcome)| self.reply(&outcome, now));
+            match &mut self.namespace {
+                Some(clients) => replies.drain(..).for_each(|(ticket, outcome)| {
+                    clients.finish(ticket, outcome, now.wall_ms, &mut self.replies)
+                }),
+                None => replies.drain(..).for_each(|(_, outcome)| self.reply(&outcome, now)),
+            }
             self.out.replies = replies;
             for (_, outcome) in self.out.fast_replies.drain(..) {
                 let mut writer = ReplyWriter::new(&mut self.replies, Protocol::Resp2);

@@ -39,7 +39,7 @@ impl Workload {
         let mut pipeline = Pipeline::default();
         for index in first..first + DEPTH {
             match self.case {
-                Case::SetEx | Case::Incr | Case::IncrForwarded | Case::SetIncr => {
+                Case::SetEx | Case::Incr | Case::IncrForwarded | Case::NamespaceIncr | Case::SetIncr => {
                     self.add(&mut pipeline, index, 1)
                 }
                 _ => pipeline.set(self.keys[index as usize], &[&VALUE]),
@@ -63,10 +63,12 @@ impl Workload {
         let sets = (number + round).is_multiple_of(2);
         let counter = &mut self.counters[index as usize];
         match (self.case, sets) {
-            (Case::Set | Case::SetForwarded, _) | (Case::Node, true) => pipeline.set(number, &[&VALUE]),
+            (Case::Set | Case::SetForwarded | Case::NamespaceSet, _)
+            | (Case::Node | Case::NamespacePipeline, true) => pipeline.set(number, &[&VALUE]),
             (Case::SetEx, _) => pipeline.set(number, &[&VALUE, b"EX", b"3600"]),
             (Case::SetNew, _) => pipeline.set((round + 1) * self.case.keys() + number, &[&VALUE]),
-            (Case::Get | Case::GetOne | Case::GetCold | Case::GetForwarded, _) | (Case::Node, false) => {
+            (Case::Get | Case::GetOne | Case::GetCold | Case::GetForwarded, _)
+            | (Case::Node | Case::NamespacePipeline, false) => {
                 let length = format!("${}\r\n", VALUE.len());
                 pipeline.push(b"GET", number, &[], &[length.as_bytes(), &VALUE].concat());
             }
@@ -74,7 +76,7 @@ impl Workload {
                 *counter = START;
                 pipeline.set(number, &[START.to_string().as_bytes()]);
             }
-            (Case::Incr | Case::IncrForwarded, _) | (Case::SetIncr, false) => {
+            (Case::Incr | Case::IncrForwarded | Case::NamespaceIncr, _) | (Case::SetIncr, false) => {
                 *counter += 1;
                 pipeline.push(b"INCR", number, &[], format!(":{counter}").as_bytes());
             }
