@@ -194,6 +194,9 @@ impl<'a> ProgressCheck<'a> {
     /// Ends earlier if the round does.
     fn work_until(&mut self, until_us: u64) -> Result<(), String> {
         while !self.probers.is_empty() && self.world.queue.now_us() < until_us {
+            // A layout change that began with the last fault may remove a server.
+            self.probers
+                .retain(|it| self.world.record.member(self.world.servers[it.target.server].number).is_some());
             for mut prober in std::mem::take(&mut self.probers) {
                 self.tend(&mut prober).map_err(|what| {
                     let ProbeTarget { server, namespace, .. } = prober.target;
