@@ -132,6 +132,10 @@ impl Upgrade {
         let lift = |level| match level {
             // A server that joins announces V9 until it has raised its format a moment later, and must not lower the limits meanwhile.
             ProtocolLevel::V9 => self.reached.max(level),
+            // Outdated gossip: every member has had format 3, and no program that announces these levels creates an older folder.
+            ProtocolLevel::V5 | ProtocolLevel::V8Ready if self.format >= FormatVersion::V5 => {
+                self.reached.min(self.proven(heard)).max(level)
+            }
             // Its program knows V11, and it may go down before it announces so.
             ProtocolLevel::V11Ready => self.own_level().max(level),
             _ => level,
@@ -209,6 +213,14 @@ mod tests {
             assert_eq!(upgrade.effective(heard(unheard(own), own)).at_least, with_peer);
             assert!(upgrade.effective(heard(unheard(V2), own)).at_least <= V2, "what is heard wins");
         }
+    }
+
+    #[test]
+    fn gossip_from_the_middle_of_an_upgrade_does_not_lower_the_level_after_a_restart() {
+        let outdated = heard(ClusterProtocol::exactly(V8Ready), V9);
+        assert_eq!(started(FormatVersion::V6).effective(outdated).at_least, V11);
+        assert_eq!(started(FormatVersion::V5).effective(outdated).at_least, V10);
+        assert_eq!(started(FormatVersion::V3).effective(outdated).at_least, V8Ready);
     }
 
     #[test]

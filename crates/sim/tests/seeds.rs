@@ -400,3 +400,9 @@ fn storm_fourth() {
 fn a_silent_owner_does_not_hold_up_a_slot_for_requests_that_have_ended() {
     run_seeds(Profile::BatchesThree, 1_798_700_000_335..=1_798_700_000_335);
 }
+
+/// A server restarts just after an upgrade, and hears an outdated level of another member.
+#[test]
+fn outdated_gossip_causes_no_fallback() {
+    run_seeds(Profile::Upgrade, 1_799_000_001_770..=1_799_000_001_770);
+}
