@@ -263,7 +263,15 @@ impl Coordinator {
 /// The inner dot is that of the latest write of this server.
 fn heir(first: &Write, record: &Record, me: Actor, has_read: bool) -> Option<Option<Dot>> {
     let own = Dot { actor: me, counter: record.seen.top(me) };
-    if own.counter > if first.dot.actor == me { first.dot.counter } else { 0 } {
+    // A connection holds a causal write back until its `SET` is answered (rule R41), so such siblings are concurrent with `first`.
+    let is_sibling = |counter| {
+        record
+            .version(Dot { counter, ..first.dot })
+            .is_some_and(|it| it.kind == Kind::Causal && !it.ctx.contains(first.dot))
+    };
+    let has_successor = !(first.dot.counter + 1..=record.seen.top(first.dot.actor)).all(is_sibling);
+    let has_own = if first.dot.actor == me { has_successor } else { own.counter > 0 };
+    if has_own {
         return Some(Some(own));
     }
     let counts = |it: &Version| it.kind == Kind::Causal || !has_read && !it.dot.actor.decides();
@@ -273,7 +281,7 @@ fn heir(first: &Write, record: &Record, me: Actor, has_read: bool) -> Option<Opt
     let is_deleted = record.mark == Some((first.time, first.dot))
         && record.version(first.dot).is_none()
         && first.payload != Payload::Delete;
-    (is_replaced || is_deleted || record.seen.top(first.dot.actor) > first.dot.counter).then_some(None)
+    (is_replaced || is_deleted || has_successor).then_some(None)
 }
 
 /// Whether a read at `level` can rely on a write at the level `leader`, as far as data centres are concerned.

@@ -2,7 +2,7 @@
 //! hold "fast", which was written with a clock that is ahead. So it beats every first round through s3.
 
 use super::{
-    cluster::{Cluster, level},
+    cluster::{BLIND, Cluster, level},
     values,
 };
 use clockwise_core::{
@@ -100,6 +100,21 @@ fn a_write_does_not_come_back_after_what_replaced_it_was_deleted() {
     assert_eq!(values(&cluster.get(2, "k", ALL).record), ["fast"]);
     // "fast" beats the first round for good. So the write must not be reported as done.
     assert_eq!(cluster.replies[&beaten], Outcome::Unknown { required: 2, acked: 0 });
+}
+
+#[test]
+fn a_sibling_from_the_same_server_does_not_rule_out_a_second_round() {
+    let mut cluster = with_fast("k");
+    let beaten = cluster.begin(3, "k", plain("beaten"), Level::DEFAULT);
+    let sibling = cluster.begin(
+        3,
+        "k",
+        Op::Set { basis: BLIND, value: "beside".into(), expires_ms: None },
+        Level::DEFAULT,
+    );
+    cluster.settle();
+    assert!(is_done(&cluster, beaten) && is_done(&cluster, sibling), "{:?}", cluster.replies[&beaten]);
+    assert_eq!(values(&cluster.get(2, "k", ALL).record), ["beaten"]);
 }
 
 #[test]
