@@ -251,7 +251,8 @@ impl Liveness {
         }
     }
 
-    fn is_unanswered(&self, peer: MemberNumber, for_ms: u64, now: Now) -> bool {
+    /// Whether the answer to a ping has been due for so long.
+    pub(crate) fn is_unanswered(&self, peer: MemberNumber, for_ms: u64, now: Now) -> bool {
         self.peers
             .get(&peer)
             .and_then(Peer::answer_due_ms)

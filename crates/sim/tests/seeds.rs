@@ -406,3 +406,9 @@ fn a_silent_owner_does_not_hold_up_a_slot_for_requests_that_have_ended() {
 fn outdated_gossip_causes_no_fallback() {
     run_seeds(Profile::Upgrade, 1_799_000_001_770..=1_799_000_001_770);
 }
+
+/// The proposer is paused just after a large change, so the first repeat of a write goes to it again.
+#[test]
+fn a_repeat_leaves_a_proposer_that_was_silent_already() {
+    run_seeds(Profile::BatchesDeletes, 1_799_100_000_728..=1_799_100_000_728);
+}

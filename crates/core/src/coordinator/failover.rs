@@ -9,7 +9,10 @@ use super::{
 use crate::{
     bug::Bug,
     ids::MemberNumber,
-    limits::{DEFAULT_TIMEOUT_MS, EARLY_PING_MS, LATE_ANSWER_BYTES, LOG_STALL_MS, ORDERED_BROKEN_LINK_MS},
+    limits::{
+        DEFAULT_TIMEOUT_MS, EARLY_PING_MS, LATE_ANSWER_BYTES, LOG_STALL_MS, ORDERED_BROKEN_LINK_MS,
+        UNRESPONSIVE_MS,
+    },
     message::OpId,
     replica::{Context, key_hash},
     request::{AttemptKind, Op, Outcome, Rejected, Request, RmwAnswer},
@@ -107,8 +110,8 @@ fn change_hash(request: &Request, cx: &Context<'_>) -> u64 {
     key_hash(&cx.layout.spec().digest_key, change)
 }
 
-/// The proposer and the request of a first attempt that another owner can decide sooner. A repeat keeps its whole time: otherwise a change
-/// that stalls each proposer would never end.
+/// The proposer and the request of a first attempt that another owner can decide sooner. A repeat keeps its whole time, unless its
+/// proposer was silent already: otherwise a change that stalls each proposer would never end.
 fn with_failed_proposer<'a>(
     operation: &'a Operation,
     cx: &Context<'_>,
@@ -122,7 +125,10 @@ fn with_failed_proposer<'a>(
         && cx.liveness.connectivity.steps_aside(to, cx.config.me);
     // A read sends an empty change to have an expiry decided, and repeats it (rule R76).
     let is_empty = matches!(&forward.request.op, Op::Rmw { change } if change.is_empty());
-    let has_failed = (is_empty || ticket.attempt() == AttemptKind::First)
+    // Beside a large change, the first attempt may reach its deadline before the silence counts.
+    let was_silent_before = ticket.attempt() == AttemptKind::Repeat
+        && cx.liveness.is_unanswered(to, cx.now.mono_ms - operation.began_ms + UNRESPONSIVE_MS.0, cx.now);
+    let has_failed = (is_empty || was_silent_before || ticket.attempt() == AttemptKind::First)
         && (has_stalled || cx.liveness.is_unresponsive(to))
         && responsive_proposer(&forward.request, operation.slot, cx).is_ok_and(|next| next != to)
         && !cx.config.bug.is(Bug::FailoverAtDeadline);
