@@ -83,10 +83,18 @@ impl KeyHints {
         changed
     }
 
-    /// Adds targets to all hints.
+    /// Adds targets to all hints, and drops those that a later hint then supersedes for all their targets.
     pub(crate) fn widen(&mut self, targets: &[MemberNumber]) {
-        for hint in &mut self.hints {
+        if targets.is_empty() {
+            return;
+        }
+        for mut hint in core::mem::take(&mut self.hints) {
             targets.iter().for_each(|&target| insert(&mut hint.targets, target));
+            self.hints.retain(|earlier| {
+                earlier.targets.iter().any(|it| !hint.targets.contains(it))
+                    || !supersedes(&hint.write, &earlier.write)
+            });
+            self.hints.push(hint);
         }
     }
 

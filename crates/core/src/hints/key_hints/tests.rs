@@ -121,3 +121,15 @@ fn bytes_are_golden() {
         ]
     );
 }
+
+#[test]
+fn overwrites_do_not_pile_up_while_hints_get_more_targets() {
+    let (mut record, mut held) = (Record::default(), KeyHints::default());
+    for time in 1..=3 {
+        let write = minted(&mut record, Intent::Plain { learned: &Token::EMPTY }, time);
+        assert!(held.add(&write, &[member(2)]));
+        held.widen(&[member(4)]);
+        assert_eq!(held.hints.len(), 1);
+        assert_eq!((&held.hints[0].write, &held.hints[0].targets[..]), (&write, &[member(2), member(4)][..]));
+    }
+}
