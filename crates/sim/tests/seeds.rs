@@ -412,3 +412,9 @@ fn outdated_gossip_causes_no_fallback() {
 fn a_repeat_leaves_a_proposer_that_was_silent_already() {
     run_seeds(Profile::BatchesDeletes, 1_799_100_000_728..=1_799_100_000_728);
 }
+
+/// A slow read joins its coordinator's record from before a `RENAME` with the empty source of an owner that lacks the intent.
+#[test]
+fn a_read_that_began_before_a_rename_waits_for_it() {
+    run_seeds(Profile::CommandsFive, 1_799_200_001_359..=1_799_200_001_359);
+}

@@ -16,7 +16,7 @@ use crate::{
     ids::{Lsn, MemberNumber},
     limits::READS_AGAIN,
     message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, Watermarks},
-    replica::{Context, Current, RecordUse},
+    replica::{Context, Current, NotedIntents, RecordUse},
     request::{Ack, Level, Need, Outcome, ReadAnswer, Receipt, Rejected, Request},
     slot::Slot,
     storage::SpaceUse,
@@ -349,6 +349,14 @@ impl Coordinator {
             // No replica would store the joined record, so a later read might not return it.
             return self.finish(op, Outcome::Rejected(Rejected::RecordTooLarge), cx);
         }
+        // Rule R83: this owner has answered before it accepted a rename, and another one has the empty source without the intent.
+        if joined.versions.is_empty()
+            && read.own.as_ref().is_some_and(|own| *own != joined)
+            && read.again < READS_AGAIN
+            && NotedIntents::delays_read(slot, &operation.key, &joined, strict, cx)
+        {
+            return self.restart_read(op, cx);
+        }
         read.joined = Some(joined);
         if !strict || cx.config.bug.is(Bug::ReadRepairNotAwaited) {
             // Answer before any repair, because a refused repair must not change the answer.
@@ -472,10 +480,15 @@ impl Coordinator {
         if !strict || read.answered || read.again >= READS_AGAIN {
             return false;
         }
+        self.restart_read(op, cx);
+        true
+    }
+
+    fn restart_read(&mut self, op: OpId, cx: &mut Context<'_>) {
+        let read = self.operations.in_flight(op).kind.read();
         *read = ReadOp { again: read.again + 1, ..ReadOp::default() };
         let op = self.operations.rename(op);
         self.ask(op, cx);
-        true
     }
 
     /// An owner answered a repair.
