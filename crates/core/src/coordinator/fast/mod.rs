@@ -1,7 +1,7 @@
 //! The coordinator's fast path, for an owner that has the record in memory. It serves most `GET`s and `SET`s.
 //!
 //! - A read that needs one answer is served from memory, without an operation.
-//! - A read or plain write that needs two of three healthy owners is a [`FastOp`].
+//! - A read or plain write that needs two of three healthy owners is a `FastOp`.
 //! - Any other plain write that passes the guard is minted without a task, and continues as a general operation.
 //! - For a slot of other servers, a read is a direct read. A `SET` is forwarded without waiting in its queue, and asks for a [`ShortAnswer`].
 //!
@@ -332,7 +332,7 @@ impl Coordinator {
     }
 }
 
-/// The two other owners of a [`FastOp`], for a slot that this server owns.
+/// The two other owners of a `FastOp`, for a slot that this server owns.
 #[inline]
 fn other_owners(client: ClientRequest<'_>, cx: &Context<'_>) -> Result<[MemberNumber; 2], SlowReason> {
     let others = cx.layout.two_other_owners(client.slot, cx.config.me).ok_or(SlowReason::Owners)?;

@@ -103,7 +103,7 @@ impl Operations {
         id
     }
 
-    /// The operation, unless it has ended. It may be a [`FastOp`].
+    /// The operation, unless it has ended. It may be a `FastOp`.
     pub(crate) fn get(&self, op: OpId) -> Option<&Operation> {
         let index = self.index(op)?;
         self.entries[index].operation.as_ref()
@@ -123,7 +123,7 @@ impl Operations {
         self.expand_mut(op).expect(IN_FLIGHT)
     }
 
-    /// The operation, unless it has ended. A [`FastOp`] is not expanded.
+    /// The operation, unless it has ended. A `FastOp` is not expanded.
     pub(crate) fn get_mut(&mut self, op: OpId) -> Option<&mut Operation> {
         let index = self.index(op)?;
         self.entries[index].operation.as_mut()
