@@ -1,0 +1,52 @@
+//! Runs the searches that take too long for the tests.
+
+use std::process::ExitCode;
+use std::time::Instant;
+
+use clockwise_models::catalog::{long_scopes, random_batches, random_chains, small_scopes};
+use clockwise_models::scope::Scope;
+use clockwise_models::search::{Coverage, explore, walk};
+
+const USAGE: &str = "usage: check scopes [PART_OF_NAME] | check walks batches|chains COUNT FIRST_SEED";
+
+fn main() -> ExitCode {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let result = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        ["scopes"] => scopes(""),
+        ["scopes", filter] => scopes(filter),
+        ["walks", "batches", count, seed] => walks(random_batches, count, seed),
+        ["walks", "chains", count, seed] => walks(random_chains, count, seed),
+        _ => Err(USAGE.into()),
+    };
+    if let Err(message) = result {
+        eprintln!("{message}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+fn scopes(filter: &str) -> Result<(), String> {
+    let mut scopes = [small_scopes(), long_scopes()].concat();
+    scopes.retain(|(name, _)| name.contains(filter));
+    if scopes.is_empty() {
+        return Err(format!("no scope has {filter:?} in its name"));
+    }
+    for (name, scope) in scopes {
+        let began = Instant::now();
+        let coverage = explore(&scope).map_err(|found| format!("{name}: {found}"))?;
+        println!("{name}: {coverage:?} in {:.1?}", began.elapsed());
+    }
+    Ok(())
+}
+
+fn walks(scope_of: fn(u64) -> Scope, count: &str, first_seed: &str) -> Result<(), String> {
+    let (Ok(count), Ok(first_seed)) = (count.parse(), first_seed.parse::<u64>()) else {
+        return Err(USAGE.into());
+    };
+    let (began, mut coverage) = (Instant::now(), Coverage::default());
+    for seed in (0..count).map(|index| first_seed.wrapping_add(index)) {
+        walk(&scope_of(seed), seed, &mut coverage).map_err(|found| format!("seed {seed}: {found}"))?;
+    }
+    println!("{count} walks: {coverage:?} in {:.1?}", began.elapsed());
+    Ok(())
+}
