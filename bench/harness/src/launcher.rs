@@ -166,6 +166,13 @@ impl Servers {
         })
     }
 
+    /// Ends the server that was started last with SIGKILL.
+    pub fn kill_last(&mut self) -> Result<()> {
+        let mut child = self.children.pop().context("no server runs")?;
+        child.kill()?;
+        Ok(child.wait().map(drop)?)
+    }
+
     /// The processes that were started here, without their children.
     pub fn pids(&self) -> Vec<i32> {
         self.children.iter().map(|child| child.id() as i32).collect()

@@ -1,6 +1,8 @@
 //! The connections of a namespace. Their commands go through the runner, which numbers writes and joins a pipeline into one change.
 
-use clockwise_commands::{Answer, Call, Dispatch, Environment, RunState, RunThread, Runner, WriteNumber};
+use clockwise_commands::{
+    Answer, Call, ConnectionIds, Dispatch, Environment, RunState, RunThread, Runner, WriteNumber,
+};
 use clockwise_core::{
     key::{Database, Namespace},
     request::{Outcome, Request, Ticket},
@@ -36,8 +38,9 @@ impl NamespaceClients {
     /// Starts the commands. Returns their requests.
     pub fn start(&mut self, commands: &[Args], wall_ms: u64) -> Vec<(Ticket, Request)> {
         let env = Environment::with_defaults(1).within(Database::ZERO.within(Namespace::new(1, 7)));
-        let env_of = |connection| Environment {
-            number: Some(WriteNumber { connection, command: self.tickets, request: 0 }),
+        let mut ids = ConnectionIds::default();
+        let mut env_of = |seed| Environment {
+            number: Some(WriteNumber { command: self.tickets, ..ids.next(|| seed) }),
             ..env
         };
         let calls = commands.iter().map(|arguments| {

@@ -91,7 +91,9 @@ pub use args::Keys;
 pub use blocking::{Notice, PopFinding, WaitList, WaiterId};
 pub use change::{
     Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Oversized, PagedChange, Publication,
-    Script, ScriptDenial, SetReply, WatchedState, numbered::WriteNumber, piece::without_envelope,
+    Script, ScriptDenial, SetReply, WatchedState,
+    numbered::{ConnectionIds, WriteNumber},
+    piece::without_envelope,
 };
 pub use command::{
     Call, Command, DumpDetail, Eval, Lcs, PipelineOrder, RequestOptions, Source,

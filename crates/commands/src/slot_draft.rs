@@ -6,12 +6,7 @@ use crate::{
     limits::{ChangeLimits, USED_BYTES},
     listing::Listings,
 };
-use alloc::{
-    boxed::Box,
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    vec::Vec,
-};
+use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     change::{Conditions, Effect, Entry, KeyHistory, Unavailable, View},
@@ -241,7 +236,10 @@ impl<'a> SlotDraft<'a> {
     /// Asks for stored keys that the change is likely to use, so that the proposer loads them together.
     pub(crate) fn load(&self, keys: &[Bytes]) -> Result<(), WireError> {
         let (mut is_complete, mut bytes) = (true, 0);
-        let distinct: BTreeSet<&Bytes> = keys.iter().filter(|key| *key != self.anchor).collect();
+        self.view.prefetch(keys);
+        let mut distinct: Vec<&Bytes> = keys.iter().filter(|key| *key != self.anchor).collect();
+        distinct.sort_unstable();
+        distinct.dedup();
         for key in distinct.into_iter().take(self.limits().sizes.batch_keys) {
             self.check(key)?;
             match View::peek(self, key) {

@@ -308,6 +308,22 @@ pub enum Bug {
     UncheckedBatchAdopted,
     /// An owner that has declined an attached batch votes on it again.
     DeclinedBatchAccepted,
+    /// An owner drops a batch when the next one of its chain arrives.
+    PredecessorDropped,
+    /// A batch is settled before its predecessor is released.
+    SuccessorSettledFirst,
+    /// The early report of a check counts as a vote.
+    CheckCountsAsVote,
+    /// A read beside the queue of its slot is answered whatever the other owner reports.
+    ReadUnconfirmed,
+    /// Recovery skips the deltas in the log.
+    DeltasNotReplayed,
+    /// A run during the votes sees the versions of the undecided batch, but the values from before it.
+    EarlyRunOnOldValues,
+    /// The connections that share a record of last replies share one entry in it.
+    LastReplyShared,
+    /// The client gets a previewed result although the value has changed since.
+    PreviewTrusted,
 }
 
 impl Bug {
@@ -469,6 +485,18 @@ impl Bug {
         Bug::AttachedBatchUnchecked,
         Bug::UncheckedBatchAdopted,
         Bug::DeclinedBatchAccepted,
+    ];
+
+    /// Bugs in chains, in deltas, and in what else shortens the write path.
+    pub const OF_WRITE_PATH: [Bug; 8] = [
+        Bug::PredecessorDropped,
+        Bug::SuccessorSettledFirst,
+        Bug::CheckCountsAsVote,
+        Bug::ReadUnconfirmed,
+        Bug::DeltasNotReplayed,
+        Bug::EarlyRunOnOldValues,
+        Bug::LastReplyShared,
+        Bug::PreviewTrusted,
     ];
 
     /// Whether `bug` is the injected one. Always false without the feature `bugs`.

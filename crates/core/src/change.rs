@@ -16,6 +16,10 @@ use crate::{
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
+/// A change of a namespace that begins with this byte declares that it writes nothing, so it need not wait for writes (rule R80). A wrong
+/// declaration costs only time.
+pub const READ_ONLY: u8 = 0xfe;
+
 /// What a change does to a value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
@@ -103,6 +107,9 @@ pub trait View {
     fn peek(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
         self.get(key)
     }
+
+    /// Says that these keys will be read next. No result depends on that.
+    fn prefetch(&self, _keys: &[Bytes]) {}
 
     /// Like [`View::get`], for the writes that a key had before this change. The key may be that of the request.
     fn history(&self, _key: &Bytes) -> Result<KeyHistory, Unavailable> {

@@ -55,6 +55,7 @@
 //! | [`prefetch`] | loads memory into the processor's cache ahead of its use |
 //! | [`random`] | pseudorandom numbers from a seed |
 //! | `sip` | the keyed hash of keys and records |
+//! | [`delta`] | a value as its differences from an earlier one |
 //! | [`varint`] | integers and byte strings in all formats |
 //! | [`config`], [`limits`], [`sizes`] | settings of a shard; all limits and timeouts; the lower limits during an upgrade |
 //! | [`bug`] | bugs that tests inject to prove that they are caught |
@@ -75,6 +76,7 @@ mod connectivity;
 mod coordinator;
 pub mod copies;
 pub mod counts;
+pub mod delta;
 mod drain;
 pub mod eviction;
 mod expiry;

@@ -28,6 +28,8 @@ pub struct Send {
 pub enum Action {
     /// The owners of this slot work on a large change. Tell every shard, because all may have links to the busy threads.
     LongSteps(Slot),
+    /// Call [`Shard::end_batch_delays`](crate::shard::Shard::end_batch_delays) in a millisecond. Otherwise the next tick ends the delay.
+    DelayBatch,
     /// Pass this message of a peer to the server's [`LayoutLog`](crate::layout_log::LayoutLog).
     LayoutLog(MemberNumber, LayoutMessage),
     /// Remember this script of a client.

@@ -226,6 +226,21 @@ pub enum Mutation<'a> {
     DropSlot,
 }
 
+/// Says that a part of a new record probably shares most bytes with a stored record of the same cell.
+#[derive(Clone, Debug)]
+pub struct Similarity {
+    /// The position of the [`Mutation::Put`] in its list.
+    pub mutation: usize,
+    /// The part of its record.
+    pub part: core::ops::Range<usize>,
+    /// The slot of the stored record.
+    pub slot: Slot,
+    /// Its key.
+    pub key: Bytes,
+    /// Where the shared bytes begin in it, or a little before.
+    pub from: usize,
+}
+
 /// Why writes are refused at the moment. Reads continue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refusal {
@@ -366,6 +381,10 @@ pub trait Storage {
     fn apply_decided(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
         self.apply(slot, mutations)
     }
+
+    /// Lets the log store a delta for a part of the next changes that are applied (rule R81). Parts must come in order, and the folder
+    /// must have format 6. No result depends on this.
+    fn note_similar(&mut self, _similarity: Similarity) {}
 
     /// Says that the record of a key will soon be read and replaced. No result depends on that.
     fn prefetch(&mut self, _slot: Slot, _key: &[u8]) {}

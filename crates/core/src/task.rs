@@ -74,6 +74,7 @@ pub(crate) struct Proposal {
     pub(crate) watermark: Hlc,
     pub(crate) repeats: bool,
     pub(crate) current: bool,
+    pub(crate) is_compressed: bool,
     pub(crate) write: Arc<Write>,
 }
 
@@ -82,6 +83,7 @@ pub(crate) struct Proposal {
 pub(crate) struct Attached {
     pub(crate) watermarks: Watermarks,
     pub(crate) digest: u128,
+    pub(crate) is_compressed: bool,
     pub(crate) write: Arc<Write>,
 }
 

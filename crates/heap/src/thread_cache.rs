@@ -71,7 +71,10 @@ pub(crate) fn take(class: SizeClass) -> Option<*mut u8> {
         let block = Some(head.get()).filter(|block| !block.is_null())?;
         // SAFETY: `keep` has written the address, and the list owns the block.
         head.set(unsafe { block.cast::<*mut u8>().read() });
-        prefetch(head.get(), class);
+        // No TLB caches an unmapped address, so each prefetch of null would walk the page tables.
+        if !head.get().is_null() {
+            prefetch(head.get(), class);
+        }
         lists.room.set(lists.room.get() + class.layout().size());
         Some(block)
     })

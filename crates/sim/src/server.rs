@@ -461,6 +461,7 @@ impl SimServer {
         let Some(process) = self.process.as_mut().filter(|process| !process.syncing) else {
             return Ok(false);
         };
+        process.units.iter_mut().for_each(|unit| unit.store.is_due |= unit.shard.awaits_log());
         let stores = process.units.iter_mut().map(|unit| &mut unit.store);
         process.syncing = self.disk.write_log(stores)?;
         Ok(process.syncing)
@@ -485,6 +486,7 @@ impl SimServer {
     pub fn tick_stores(&mut self, at_us: u64) {
         self.notify_damage(self.clock.now(at_us));
         let Some(process) = &mut self.process else { return };
+        process.units.iter_mut().for_each(|unit| unit.store.is_due = true);
         self.disk.tick(process.units.iter_mut().map(|unit| &mut unit.store));
     }
 

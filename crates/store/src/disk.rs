@@ -64,6 +64,8 @@ pub trait DiskFile: Send + Sync {
     }
     /// Asks the disk to prefetch these bytes. Never fails. The file system may first have to read where they are.
     fn will_read(&self, _length: usize, _offset: u64) {}
+    /// Asks the system to drop the synced parts of the file from its page cache. Never fails.
+    fn drop_cached(&self) {}
     /// Writes all bytes at an offset, growing the file if need be.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// The file's length.

@@ -13,7 +13,7 @@ use crate::{
     disk::Space,
     engine::job::{Done, Job, JobDone, ScanJob, Work},
     limits::PENDING_LOG_BYTES,
-    log::{Flushed, LogBatch},
+    log::{Flushed, LogBatch, deltas::DeltaEncoder},
     options::Options,
     table::{KeyRef, Table},
 };
@@ -25,7 +25,10 @@ use clockwise_core::{
     ids::Lsn,
     limits::CELLS,
     slot::Slot,
-    storage::{Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, SpaceUse, Storage},
+    storage::{
+        Found, HashSelection, JobId, Loaded, Lookup, Mutation, PageLimit, Refusal, Similarity, SpaceUse,
+        Storage,
+    },
     tree::{RangeSums, Sum},
 };
 use settings::Settings;
@@ -75,6 +78,7 @@ pub struct Engine {
     settings: Settings,
     next_lsn: u64,
     batch: LogBatch,
+    deltas: DeltaEncoder,
     batch_capacity: usize,
     /// The emptied buffer of a written batch, for reuse.
     spare_payload: Vec<u8>,
@@ -153,6 +157,7 @@ impl Engine {
             settings,
             next_lsn: 0,
             batch: LogBatch { shard: shard as u16, ..LogBatch::default() },
+            deltas: DeltaEncoder::default(),
             batch_capacity: 0,
             spare_payload: Vec::new(),
             durable: Lsn(0),
@@ -376,15 +381,26 @@ impl Engine {
 
     /// Applies changes that an earlier process has logged. False if the tables contain them already.
     pub(crate) fn replay(&mut self, applied: &crate::log::batch::Applied, follows_gap: bool) -> bool {
-        let place = self.place(applied.slot);
+        let (place, cost) = (self.place(applied.slot), self.replay_cost());
+        self.searches.last.forget();
         let cell = &mut self.cells[place];
         let before = cell.active.bytes();
         if cell.active.is_untouched() {
-            cell.oldest_mark = self.stats.logged_bytes;
+            cell.oldest_mark = cost;
         }
         let taken = cell.replay(self.settings.hash_seed, applied, follows_gap);
         self.active_bytes = self.active_bytes + cell.active.bytes() - before;
         taken
+    }
+
+    /// The bytes logged so far, and the work of decoding their deltas. Otherwise a short log could take minutes to replay.
+    fn replay_cost(&self) -> u64 {
+        self.stats.logged_bytes + self.deltas.saved_bytes / crate::limits::COPIED_PER_LOGGED_BYTE
+    }
+
+    /// Whether the tables contain these changes of an earlier process.
+    pub(crate) fn has_flushed(&self, applied: &crate::log::batch::Applied) -> bool {
+        applied.lsn <= self.cells[self.place(applied.slot)].flushed
     }
 
     /// Counts replayed bytes of the log, so that memtables with old changes are closed in time.
@@ -455,12 +471,19 @@ impl Storage for Engine {
         let lsn = Lsn(self.next_lsn);
         self.next_lsn += self.settings.shards as u64;
         self.stats.applies += 1;
-        self.batch.push(lsn, slot, mutations);
-        let cell = &mut self.cells[place];
-        let before = cell.active.bytes();
-        if cell.active.is_untouched() {
-            cell.oldest_mark = self.stats.logged_bytes;
+        if self.cells[place].active.is_untouched() {
+            self.cells[place].oldest_mark = self.replay_cost();
         }
+        let (cell, seed) = (&mut self.cells[place], self.settings.hash_seed);
+        if self.deltas.is_idle() {
+            self.batch.push(lsn, slot, mutations, &[]);
+        } else {
+            let pieces = self
+                .deltas
+                .encode(mutations, |key| cell.active.get(memtable::hash(seed, key), key)?.record());
+            self.batch.push(lsn, slot, mutations, &pieces);
+        }
+        let before = cell.active.bytes();
         for mutation in mutations {
             cell.apply(self.settings.hash_seed, slot, mutation, lsn);
             if let Mutation::Forget { key, .. } = *mutation {
@@ -486,6 +509,10 @@ impl Storage for Engine {
         let lsn = self.apply(slot, mutations);
         self.batch.forgets = forgets;
         lsn
+    }
+
+    fn note_similar(&mut self, similarity: Similarity) {
+        self.deltas.note(similarity);
     }
 
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {

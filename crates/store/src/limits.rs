@@ -88,3 +88,5 @@ const _: () = assert!(BLOCK_BYTES > ENTRY_BYTES + BLOCK_TARGET_BYTES);
 const _: () = assert!(PENDING_LOG_BYTES + 2 * ENTRY_BYTES < FRAME_BYTES);
 const _: () = assert!(COMPACT_RUNS * 4 <= SLOW_RUNS && SLOW_RUNS < STALL_RUNS);
 const _: () = assert!(COMPACT_RUNS >= 2 && STALL_RUNS > 4 * COMPACT_RUNS && TABLES > STALL_RUNS);
+/// Recovery copies about so many bytes from the base of a delta in the time in which it replays one byte of small records.
+pub const COPIED_PER_LOGGED_BYTE: u64 = 16;

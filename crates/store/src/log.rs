@@ -21,6 +21,7 @@ use std::{
 };
 
 pub(crate) mod batch;
+pub(crate) mod deltas;
 mod erase;
 mod prepare;
 pub(crate) mod recover;

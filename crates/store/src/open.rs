@@ -9,14 +9,15 @@ use crate::{
     limits,
     log::{
         self, Log,
-        batch::Applied,
+        batch::{Applied, Change},
+        deltas,
         recover::{self, Recovered, Replay},
     },
     manifest::{self, Manifest},
     options::Options,
     table,
 };
-use clockwise_core::{bug::Bug, ids::Lsn, limits::CELLS, slot::Slot};
+use clockwise_core::{bug::Bug, ids::Lsn, limits::CELLS, slot::Slot, storage::LoadError, varint::Malformed};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// With more segments than this, recovery flushes everything, so that restarts do not pile them up.
@@ -75,7 +76,16 @@ pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<Opened, OpenError> 
     let space = disk.space()?;
     let options = options.fitting(space);
     let engines = create_engines(cells, &options, space);
-    let mut replaying = Replaying { disk: &*disk, engines, shards: options.shards, replayed: 0 };
+    let mut replaying = Replaying {
+        disk: &*disk,
+        engines,
+        shards: options.shards,
+        replayed: 0,
+        has_flushed_base: false,
+        lacks_base: 0,
+        has_read_error: false,
+        bug: options.bug,
+    };
     let accept_torn = options.bug.is(Bug::TornTailAccepted);
     let found = recover::recover(&*disk, &mut replaying, accept_torn)?;
     if found.last.0 == 0 && flushed.0 > 0 {
@@ -85,7 +95,7 @@ pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<Opened, OpenError> 
     if let Some(cell) = (0..CELLS).find(|cell| (found.manifests & !saved) >> cell & 1 == 1) {
         return Err(OpenError::Damaged { path: manifest::name(cell) });
     }
-    if found.kept.len() > KEPT_SEGMENTS {
+    if found.kept.len() > KEPT_SEGMENTS || replaying.has_flushed_base && replaying.lacks_base == 0 {
         replaying.engines.iter_mut().for_each(Engine::freeze_all);
         replaying.flush()?;
     }
@@ -94,6 +104,7 @@ pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<Opened, OpenError> 
 
     let floor = next_floor(found.highest.max(flushed))?;
     let mut lost: Vec<SlotRange> = found.damage.iter().flat_map(|place| damage::cells(place.cells)).collect();
+    lost.extend(damage::cells(replaying.lacks_base));
     lost.sort_unstable();
     lost.dedup();
     damaged.extend(&lost);
@@ -182,7 +193,7 @@ fn fill_report(report: &mut RecoveryReport, found: &Recovered, damaged: &[SlotRa
     report.batches = found.frames;
     report.torn_bytes = found.torn_bytes;
     report.damaged_log_places = found.damage.len() as u64;
-    report.clean = found.closed && found.damage.is_empty() && report.damaged_tables.is_empty();
+    report.clean = found.closed && found.damage.is_empty() && damaged.is_empty();
     report.floor = floor;
 }
 
@@ -192,9 +203,37 @@ struct Replaying<'a> {
     engines: Vec<Engine>,
     shards: usize,
     replayed: u64,
+    /// A recovery has flushed the base of a delta. A merge may remove that base, so the delta must be flushed too.
+    has_flushed_base: bool,
+    /// The cells with a delta whose base is lost, one bit each.
+    lacks_base: u16,
+    /// The disk has failed to return a base, which the next start may still find.
+    has_read_error: bool,
+    bug: Bug,
 }
 
 impl Replaying<'_> {
+    /// Replaces deltas by whole records.
+    fn decode_deltas(&mut self, shard: usize, applied: &mut Applied) -> Result<(), Malformed> {
+        if self.bug.is(Bug::DeltasNotReplayed) {
+            applied.changes.retain(|change| !matches!(change, Change::Put { is_in_pieces: true, .. }));
+        }
+        for change in &mut applied.changes {
+            let Change::Put { record, is_in_pieces: is_in_pieces @ true, .. } = change else { continue };
+            *record = deltas::decode(record.clone(), |base| {
+                (base.slot.cell() == applied.slot.cell()).then_some(())?;
+                let found = self.engines[shard].read_blocking(base.slot, base.key)?.result;
+                self.has_read_error |= found.as_ref().is_err_and(|error| *error != LoadError::Damaged);
+                let found = found.ok()??;
+                self.has_flushed_base |= !found.probe.memtable;
+                Some(found.record)
+            })?;
+            *is_in_pieces = false;
+            self.engines[shard].note_replayed(record.len() as u64 / limits::COPIED_PER_LOGGED_BYTE);
+        }
+        Ok(())
+    }
+
     /// Runs all jobs of the engines in this thread.
     fn flush(&mut self) -> Result<(), OpenError> {
         let (mut jobs, mut loaded) = (Vec::new(), Vec::new());
@@ -217,14 +256,21 @@ impl Replaying<'_> {
 }
 
 impl Replay for Replaying<'_> {
-    fn replay(&mut self, applied: Applied, follows_gap: bool) -> bool {
+    fn replay(&mut self, mut applied: Applied, follows_gap: bool) -> bool {
         let shard = usize::from(applied.slot.cell()) % self.shards;
-        let taken = self.engines[shard].replay(&applied, follows_gap);
+        if !self.engines[shard].has_flushed(&applied) && self.decode_deltas(shard, &mut applied).is_err() {
+            self.lacks_base |= 1 << applied.slot.cell();
+            applied.changes.clear();
+        }
+        let taken = self.engines[shard].replay(&applied, follows_gap || self.lacks_base != 0);
         self.replayed += u64::from(taken);
         taken
     }
 
     fn segment_done(&mut self, bytes: u64) -> Result<(), OpenError> {
+        if self.has_read_error {
+            return Err(std::io::Error::other("a table that the log refers to cannot be read").into());
+        }
         let mut full = false;
         for engine in &mut self.engines {
             engine.note_replayed(bytes / self.shards as u64);

@@ -34,7 +34,7 @@ pub fn bullmq(bench: &mut Bench) -> Result<()> {
             ratios.push(ours / theirs);
         }
         let name = format!("BullMQ / Redis, {concurrency} at a time, jobs/s");
-        bench.report.goals.push(Goal { name, value: median(ratios), bound: 0.5, at_least: true });
+        bench.report.goals.push(Goal { name, value: median(ratios), bound: 0.65, at_least: true });
     }
     bench.note("bullmq", Value::Array(rows));
     Ok(())

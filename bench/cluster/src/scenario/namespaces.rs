@@ -30,12 +30,20 @@ fn row(name: String, sides: [Side; 2], figure: Figure, depth: u32, target: Optio
 
 /// The rows of the scenario `zones`.
 pub fn in_zones() -> Vec<Comparison> {
-    let [sharded, namespace, redis] = [Zoned::Sharded, Zoned::Namespace, Zoned::Redis]
-        .map(|it| Side::new(Setup::Zones(it), STRINGS, Kind::Set));
+    let [sharded, namespace, owner_down, redis] =
+        [Zoned::Sharded, Zoned::Namespace, Zoned::OwnerDown, Zoned::Redis]
+            .map(|it| Side::new(Setup::Zones(it), STRINGS, Kind::Set));
     let mut rows = vec![
         row(
             "one client's SET, namespace / sharded".into(),
             [namespace, sharded],
+            Figure::OneClient,
+            1,
+            Some(1.25),
+        ),
+        row(
+            "one client's SET, one owner down / sharded".into(),
+            [owner_down, sharded],
             Figure::OneClient,
             1,
             Some(1.25),
@@ -46,6 +54,11 @@ pub fn in_zones() -> Vec<Comparison> {
     rows.extend(WORKLOADS.map(|(name, data, kind, depth, [target, _])| {
         let sides = [namespace, redis].map(|side| Side::new(side.setup, data, kind));
         row(format!("rate of {name}, namespace / Redis"), sides, Figure::Rate, depth, Some(target))
+    }));
+    let collections = WORKLOADS.into_iter().filter(|it| matches!(it.2, Kind::SessionWrite | Kind::ZAdd));
+    rows.extend(collections.map(|(name, data, kind, depth, _)| {
+        let sides = [sharded, redis].map(|side| Side::new(side.setup, data, kind));
+        row(format!("rate of {name}, sharded / Redis"), sides, Figure::Rate, depth, None)
     }));
     rows
 }

@@ -146,6 +146,7 @@ impl Setup {
             Setup::ValkeyAlone => "valkey",
             Setup::Zones(Zoned::Sharded) => "zones sharded",
             Setup::Zones(Zoned::Namespace) => "zones namespace",
+            Setup::Zones(Zoned::OwnerDown) => "zones owner down",
             Setup::Zones(Zoned::Redis) => "zones redis",
             Setup::Clusters(topology) => match topology.software {
                 Software::Clockwise if topology.clusters > 1 => "control",
@@ -181,7 +182,7 @@ impl Setup {
             | Setup::Encrypted
             | Setup::ClockwiseTls
             | Setup::ClockwisePlain
-            | Setup::Zones(Zoned::Sharded | Zoned::Namespace)
+            | Setup::Zones(Zoned::Sharded | Zoned::Namespace | Zoned::OwnerDown)
             | Setup::ClockwiseNamespace => programs.clockwise.as_deref(),
             Setup::Baseline(_) | Setup::BaselinePlain => programs.baseline.as_deref(),
             Setup::RedisReplicated(_)

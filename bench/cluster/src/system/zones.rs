@@ -23,6 +23,8 @@ pub enum Zoned {
     Sharded,
     /// The same, on the ports of a namespace.
     Namespace,
+    /// The same after one server was killed.
+    OwnerDown,
     /// A Redis primary with two replicas, and `appendfsync always`.
     Redis,
 }
@@ -53,10 +55,12 @@ impl Zones {
         servers.preload(&library);
         let first = free_ports(first_port, SERVERS, &[&PORT_OFFSETS[..], &[NAMESPACE_PORT_OFFSET]].concat())?;
         let ports = Vec::from_iter(first..first + SERVERS);
-        let (zones, links) = match zoned {
+        let (mut zones, links) = match zoned {
             Zoned::Redis => (Zones::of_redis(program, servers, &ports)?, 2),
             Zoned::Sharded => (Zones::of_clockwise(program, servers, &ports, PLAIN_PORT_OFFSET)?, 3),
-            Zoned::Namespace => (Zones::of_clockwise(program, servers, &ports, NAMESPACE_PORT_OFFSET)?, 3),
+            Zoned::Namespace | Zoned::OwnerDown => {
+                (Zones::of_clockwise(program, servers, &ports, NAMESPACE_PORT_OFFSET)?, 3)
+            }
         };
         servers.retry(RETRY_PAUSE, || {
             ensure!(
@@ -71,6 +75,11 @@ impl Zones {
                 maps.contains("slow_sync.so"),
                 "the syncs of a statically linked server cannot be delayed"
             );
+        }
+        if zoned == Zoned::OwnerDown {
+            servers.kill_last()?;
+            zones.ports.pop();
+            zones.ports.iter().try_for_each(|&port| servers.wait_until_ready(port, |_| Ok(())))?;
         }
         Ok(zones)
     }

@@ -4,9 +4,11 @@
 //! therefore depend only on the change, the old values and the time. The module `execute` applies changes.
 
 mod codec;
+mod last_replies;
 pub(crate) mod numbered;
 mod paged;
 pub(crate) mod piece;
+pub(crate) mod preview;
 mod publication;
 mod refusal;
 mod resp3;

@@ -69,10 +69,16 @@ pub(crate) fn open(bytes: &Bytes) -> Option<(Vec<KeyNote>, Bytes)> {
         .then_some((notes, contents))
 }
 
-/// An encoded change or result without the envelope of a piece or of a numbered write, if it has one.
+/// An encoded change or result without the envelope of a piece, a numbered write or a read, if it has one.
 pub fn without_envelope(bytes: &Bytes) -> Bytes {
     if let Some((_, change)) = super::numbered::Attempt::open(bytes) {
         return change;
+    }
+    if let Some((_, result)) = super::preview::references(bytes) {
+        return result;
+    }
+    if bytes.first() == Some(&clockwise_core::change::READ_ONLY) {
+        return bytes.slice(1..);
     }
     open(bytes).map_or_else(|| bytes.clone(), |(_, contents)| contents)
 }

@@ -1,6 +1,6 @@
 //! Which keys a change names, and what it does with them, without running it.
 
-use crate::{Change, Flag, KeyFlag, SetReply, change::KeyUse, table::resolve};
+use crate::{Change, Flag, KeyFlag, PagedChange, SetReply, change::KeyUse, table::resolve};
 use bytes::Bytes;
 use clockwise_core::key::{self, Database, StoredKey};
 
@@ -12,6 +12,16 @@ pub(crate) fn database_of(key: &[u8]) -> Database {
     match StoredKey::parse(key) {
         StoredKey::Client(database, _) => database,
         StoredKey::Internal => Database::ZERO,
+    }
+}
+
+/// Whether a change certainly writes nothing.
+pub(super) fn only_reads(change: &Change) -> bool {
+    match change.target().1 {
+        Change::Transaction(changes) => changes.iter().all(only_reads),
+        Change::Command(args) => resolve(args).is_ok_and(|spec| spec.has_flag(Flag::ReadOnly)),
+        Change::Paged(paged) => matches!(**paged, PagedChange::Read { .. } | PagedChange::Fetch { .. }),
+        _ => false,
     }
 }
 

@@ -21,7 +21,7 @@ pub use script::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, no_scripts};
 
 use crate::{
     Change, ChangeResult, Draft, Exceeded, Fault, ListingQuery, PagedChange, SlotDraft,
-    change::ChangeRefusal,
+    change::{ChangeRefusal, preview::Preview},
     collection::ValueType,
     cw::large::LOAD_LOST,
     limits::{ChangeLimits, ENCODING_BYTES},
@@ -31,7 +31,7 @@ use crate::{
 use alloc::{boxed::Box, format, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Changed, Conditions, Effect, Entry, Target},
+    change::{Changed, Conditions, Effect, Entry, READ_ONLY, Target},
     gossip::ProtocolLevel,
     pages::generation_of,
     sizes::Sizes,
@@ -40,9 +40,19 @@ use executor::Executor;
 
 /// Applies an encoded change, for [`ShardConfig::apply`](clockwise_core::shard::ShardConfig).
 pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions, run: RunScript) -> Changed {
-    let Some(decoded) = Change::decode(change) else {
-        return apply_envelope(change, target, conditions, run);
-    };
+    match Change::decode(change) {
+        Some(decoded) => apply_decoded(decoded, change, target, conditions, run),
+        None => apply_envelope(change, target, conditions, run),
+    }
+}
+
+fn apply_decoded(
+    decoded: Change,
+    change: &Bytes,
+    target: Target<'_>,
+    conditions: Conditions,
+    run: RunScript,
+) -> Changed {
     let is_script = matches!(decoded, Change::Eval(_));
     let (result, effect, others) = match decoded.run(target, conditions, run) {
         Ok(applied) => applied,
@@ -67,11 +77,29 @@ fn ask_for_listing(change: &Bytes, query: &ListingQuery, conditions: Conditions)
     }
 }
 
-/// Bytes that are no change are a numbered write or a piece in its envelope, or come from a later release.
+/// Bytes that are no change are a numbered write, a read or a piece in its envelope, or come from a later release.
 #[inline(never)]
 fn apply_envelope(bytes: &Bytes, target: Target<'_>, conditions: Conditions, run: RunScript) -> Changed {
     if let Some((attempt, change)) = crate::change::numbered::Attempt::open(bytes) {
-        return attempt.once(target, conditions.wall_ms, || apply(&change, target, conditions, run));
+        let preview = |reply: &Bytes| {
+            // A long change would be sent twice.
+            let Change::Transaction(parts) =
+                (change.len() < reply.len()).then(|| Change::decode(&change))??
+            else {
+                return None;
+            };
+            Preview::of_result(
+                reply,
+                parts.iter().filter(|part| !part.is_condition()).map(key_uses::only_reads),
+            )
+        };
+        return attempt.once(target, conditions.wall_ms, preview, || apply(&change, target, conditions, run));
+    }
+    if let [READ_ONLY, ..] = bytes[..] {
+        let change = bytes.slice(1..);
+        if let Some(decoded) = Change::decode(&change) {
+            return apply_decoded(decoded, &change, target, conditions, run);
+        }
     }
     match crate::change::piece::open(bytes) {
         Some(opened) => {

@@ -107,13 +107,17 @@ pub(crate) fn fitting<'a>(
     limits: &ChangeLimits,
 ) -> usize {
     let mut keys: BTreeSet<&Bytes> = guards.0.iter().map(|guard| &guard.key).collect();
+    let has_few_keys =
+        members.size_hint().1.is_some_and(|count| count + keys.len() < limits.sizes.batch_keys);
     let mut bytes: usize = guards.0.iter().map(|guard| guard.bytes() + ENCODING_BYTES).sum();
     let (mut scans, mut anchor) = (0, None);
     let fits = |member: &&'a GroupMember| {
         let is_named = *anchor.get_or_insert(&member.key) != &member.key;
         bytes += member.change.value_bytes() + ENCODING_BYTES + if is_named { member.key.len() } else { 0 };
         scans += usize::from(member.scans);
-        keys.insert(&member.key);
+        if !has_few_keys {
+            keys.insert(&member.key);
+        }
         bytes <= limits.echo_bytes() && scans <= limits.scans && keys.len() < limits.sizes.batch_keys
     };
     members.take(limits.commands.saturating_sub(guards.0.len())).take_while(fits).count()
@@ -320,7 +324,8 @@ impl CommandGroup {
                 }
             });
         }
-        self.overwrites &= cx.env.allows_batches;
+        // A namespace has no plain writes to rank, and a preview could not take an overwrite back.
+        self.overwrites &= cx.env.allows_batches && !cx.env.is_namespaced();
         let (mut used, mut has_used_all) = (BTreeSet::new(), false);
         let changes = self.rest.iter().take(count).map(|member| {
             // A write that a transaction has not seen must win over all that the transaction derives from the key.

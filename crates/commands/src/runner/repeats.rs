@@ -1,10 +1,14 @@
 //! Numbers the writes of a command in a namespace, so that each can be sent again whatever its outcome was (rule R67).
 
 use super::procedure::RunContext;
-use crate::{WriteNumber, change::numbered::Attempt};
+use crate::{
+    ChangeResult, WriteNumber,
+    change::{numbered::Attempt, preview::Preview},
+};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
+    gossip::ProtocolLevel,
     request::{Op, Request},
 };
 
@@ -16,6 +20,8 @@ pub(super) struct NumberedWrites {
     is_open: bool,
     /// The first attempt of the open write, while that is the only one with an unknown outcome.
     only_doubt: Option<Bytes>,
+    /// What the result of the open write may refer to.
+    preview: Preview,
 }
 
 fn change_of(request: &mut Request) -> Option<&mut Bytes> {
@@ -31,10 +37,30 @@ impl NumberedWrites {
         if change.len() + Attempt::BYTES > cx.env.limits().sizes.change_bytes {
             return false;
         }
-        let number = WriteNumber { request: first.request + self.count, ..first };
-        *change = Attempt { number, sent_ms: cx.wall_ms, is_repeat: false }.wrap(change);
+        let mut number = WriteNumber { request: first.request + self.count, ..first };
+        if cx.env.bug.is(Bug::LastReplyShared) {
+            number.connection |= 0xff;
+        }
+        let is_shared = cx.env.level >= ProtocolLevel::V11;
+        *change = Attempt { number, sent_ms: cx.wall_ms, is_repeat: false, is_shared, previewed: None }
+            .wrap(change);
         (self.count, self.is_open) = (self.count + 1, true);
         true
+    }
+
+    /// Whether the answer to a first attempt is a preview. Then nothing was applied, and the request is ready to be sent again.
+    pub(super) fn take_preview(&mut self, reply: &Bytes, request: &mut Request) -> bool {
+        let Some(preview) = Preview::decode(reply) else { return false };
+        let change = change_of(request).expect("only changes are numbered");
+        let (attempt, inner) = Attempt::open(change).expect("it has its envelope");
+        *change = Attempt { previewed: Some(preview.digests().into()), ..attempt }.wrap(&inner);
+        self.preview = preview;
+        true
+    }
+
+    /// The result in a reply that refers to the preview.
+    pub(super) fn resolve(&self, reply: &Bytes, bug: Bug) -> Option<ChangeResult> {
+        self.preview.resolve(reply, bug)
     }
 
     /// Marks the open write as a repeat, perhaps with another change.
@@ -62,5 +88,6 @@ impl NumberedWrites {
         change_of(request).into_iter().for_each(|change| *change = crate::without_envelope(change));
         self.is_open = false;
         self.only_doubt = None;
+        self.preview = Preview::default();
     }
 }

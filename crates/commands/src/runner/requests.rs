@@ -1,7 +1,7 @@
 //! The requests of one command from their query to their ending: levels, guards and retries.
 
 use super::{
-    environment::ReadFor,
+    environment::{Environment, ReadFor},
     failure::Failure,
     guards::Guards,
     procedure::{Answer, Ending, Impact, Query, RunContext},
@@ -9,16 +9,19 @@ use super::{
     repeats::NumberedWrites,
 };
 use crate::{
-    Change, ChangeResult, Watched,
+    Change, ChangeResult, PagedChange, Watched,
     change::{numbered::Attempt, piece::OVERTAKEN},
     limits::{FAILOVER_MS, RUN_WINDOW},
     reply::integer,
     without_envelope,
 };
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
+use bytes::Bytes;
 use clockwise_core::{
-    change::Entry,
+    change::{Entry, READ_ONLY},
+    gossip::ProtocolLevel,
     request::{AttemptKind, Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
+    sizes::Sizes,
 };
 use clockwise_wire::resp::Reply;
 use slab::Slab;
@@ -86,7 +89,7 @@ struct OpenQuery {
 }
 
 impl OpenQuery {
-    fn ending(&self, mut outcome: Outcome, cx: &mut RunContext) -> Ending {
+    fn ending(&self, mut outcome: Outcome, numbered: &NumberedWrites, cx: &mut RunContext) -> Ending {
         if self.is_numbered {
             match (&mut outcome, self.attempt == AttemptKind::Repeat) {
                 (Outcome::Changed(changed), is_repeat) => match Attempt::result_of_repeat(&changed.reply) {
@@ -105,6 +108,11 @@ impl OpenQuery {
                 }
                 (Outcome::Rejected(why), true) => return Err(Failure::Rejected(*why)),
                 _ => {}
+            }
+            if let Outcome::Changed(changed) = &outcome
+                && let Some(result) = numbered.resolve(&changed.reply, cx.env.bug)
+            {
+                return Ok(Answer::Result(result));
             }
         }
         if let (Some(reads), Outcome::Changed(changed)) = (&self.piece, &mut outcome)
@@ -165,10 +173,10 @@ impl OpenRequests {
                 Dispatch::Unseen(request(key, Op::Await { change: change.encode() }, Level::MAJORITY)),
                 Impact::Read,
             ),
-            Query::Change(key, change, Impact::Unseen) => (
-                Dispatch::Unseen(request(key, Op::Rmw { change: change.encode() }, Level::MAJORITY)),
-                Impact::Unseen,
-            ),
+            Query::Change(key, change, Impact::Unseen) => {
+                let change = encode_unseen(&change, env);
+                (Dispatch::Unseen(request(key, Op::Rmw { change }, Level::MAJORITY)), Impact::Unseen)
+            }
             Query::Change(key, mut change, impact) => {
                 if cx.guards.cover(&key, env.allows_batches) {
                     guarded = Some((
@@ -308,8 +316,21 @@ impl OpenRequests {
         cx: &mut RunContext,
     ) -> Option<(Caller, Ending, Trace)> {
         self.in_flight -= 1;
+        if let OpenQuery {
+            is_numbered: true,
+            attempt: AttemptKind::First,
+            dispatch: Dispatch::Request(request),
+            ..
+        } = &mut self.open[id]
+            && let Arrival::Outcome(outcome) = &arrival
+            && let Outcome::Changed(changed) = &**outcome
+            && self.numbered.take_preview(&changed.reply, request)
+        {
+            self.unsent.push_back(id);
+            return None;
+        }
         let mut ending = match arrival {
-            Arrival::Outcome(outcome) => self.open[id].ending(*outcome, cx),
+            Arrival::Outcome(outcome) => self.open[id].ending(*outcome, &self.numbered, cx),
             Arrival::Value(value) => Ok(Answer::Value(value)),
         };
         match &ending {
@@ -422,6 +443,25 @@ impl OpenRequests {
         self.resting.extend(retries.then_some(id));
         retries
     }
+}
+
+/// Whether an unseen change has only commands, which are reads then. A script may take long.
+fn is_short_read(change: &Change) -> bool {
+    match change.target().1 {
+        Change::Transaction(changes) => changes.iter().all(is_short_read),
+        Change::Paged(paged) => matches!(**paged, PagedChange::Read { .. } | PagedChange::Fetch { .. }),
+        other => matches!(other, Change::Command(_)),
+    }
+}
+
+/// In a namespace, a change that only reads says so (rule R80).
+fn encode_unseen(change: &Change, env: &Environment) -> Bytes {
+    let encoded = change.encode();
+    let is_declared = env.is_namespaced()
+        && env.level >= ProtocolLevel::V11
+        && encoded.len() < Sizes::SMALL.change_bytes
+        && is_short_read(change);
+    if is_declared { [&[READ_ONLY], &encoded[..]].concat().into() } else { encoded }
 }
 
 /// What an outcome says, without its receipt.

@@ -53,6 +53,12 @@ pub const BATCH_SETTLE_TRIES: u8 = 3;
 pub const BATCH_INBOX_BYTES: usize = 64 * 1024 * 1024;
 /// Most released batches that a proposer keeps for owners that have not acknowledged the commit.
 pub const RELEASED_BATCHES: usize = 32;
+/// A chain keeps a further batch for the vote of a far owner, if all rounds with batches of that size would fit into so many bytes.
+pub const LATE_VOTE_BYTES: usize = 4 * 1024 * 1024;
+/// A batch that is committed so long after its proposal may use the disk space for catching up, in milliseconds.
+pub const LATE_COMMIT_MS: u64 = 5_000;
+/// How long after a slow run nothing runs during the votes, in milliseconds (rule R86).
+pub const EARLY_RUN_PAUSE_MS: u64 = 60_000;
 /// How many decided batches a shard remembers for proposers in doubt.
 pub const REMEMBERED_BATCHES: usize = 16_384;
 /// Most bytes of records that a shard keeps for batches after the disk has returned them.
@@ -63,3 +69,7 @@ pub const BATCH_LOADS: usize = 4_096;
 pub const LOADED_MS: u64 = 2_000;
 /// Most records in one report. Each may need two lookups at the proposer.
 pub const REPORTED_RECORDS: usize = 16_384;
+/// How long a chain waits for its next batch before it ends with an ordinary commit, in milliseconds.
+pub const CHAIN_LINGER_MS: u64 = 10;
+/// Most checks of reads that a slot has in flight beside its queue. Further reads wait, and share the next check.
+pub const PARALLEL_READS: usize = 4;

@@ -15,6 +15,9 @@ use crate::{
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 
+/// Begins a batch with a predecessor. Other batches begin with a member number.
+const CHAINED: u64 = 1 << 32;
+
 /// The *origin* of a batch: its first proposal. The batch keeps it when it is proposed again.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct BatchId {
@@ -29,6 +32,8 @@ pub struct BatchId {
 pub struct Batch {
     /// See [`BatchId`].
     pub origin: BatchId,
+    /// A decided batch of the same proposer that a majority may not have entered yet (rule R73). Only a first proposal has one.
+    pub predecessor: Option<BatchId>,
     /// The GC watermark under which it is proposed.
     pub watermark: Hlc,
     /// The keys that are only read.
@@ -46,6 +51,11 @@ impl Batch {
     /// The keys that it writes, and then those that it only reads.
     pub fn keys(&self) -> impl Iterator<Item = &Bytes> + Clone {
         self.writes.iter().map(|write| &write.key).chain(&self.reads)
+    }
+
+    /// Its write of a key.
+    pub(crate) fn write_of(&self, key: &Bytes) -> Option<&Arc<Write>> {
+        self.writes.binary_search_by(|write| write.key.cmp(key)).ok().map(|at| &self.writes[at])
     }
 
     /// The length of its keys and values.
@@ -69,17 +79,30 @@ impl Batch {
 
     /// Appends the form in messages and on disk.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        self.encode_head(out);
+        self.writes.iter().for_each(|write| write.encode(out));
+    }
+
+    /// Appends what precedes the writes.
+    pub(crate) fn encode_head(&self, out: &mut Vec<u8>) {
+        if let Some(predecessor) = self.predecessor {
+            put_u64(out, CHAINED);
+            put_u64(out, predecessor.dot.counter);
+        }
         let BatchId { dot: Dot { actor, counter }, proposer } = self.origin;
         let origin = [actor.member.0.into(), actor.incarnation.into(), counter, proposer.0.into()];
         origin.into_iter().chain([self.watermark.0, self.reads.len() as u64]).for_each(|it| put_u64(out, it));
         self.reads.iter().for_each(|key| put_bytes(out, key));
         put_u64(out, self.writes.len() as u64);
-        self.writes.iter().for_each(|write| write.encode(out));
     }
 
     /// Reads what [`Batch::encode`] has written.
     pub fn decode(reader: &mut Reader) -> Result<Batch, Malformed> {
-        let actor = Actor { member: MemberNumber(reader.u32()?), incarnation: reader.u32()? };
+        let (predecessor, member) = match reader.u64()? {
+            CHAINED => (Some(reader.u64()?), reader.u32()?),
+            member => (None, u32::try_from(member).or(Err(Malformed))?),
+        };
+        let actor = Actor { member: MemberNumber(member), incarnation: reader.u32()? };
         let dot = Dot { actor, counter: reader.u64()? };
         let (origin, watermark) =
             (BatchId { dot, proposer: MemberNumber(reader.u32()?) }, Hlc(reader.u64()?));
@@ -91,9 +114,27 @@ impl Batch {
         let writes = (0..count(reader)?).map(|_| Write::decode(reader).map(Arc::new));
         let writes = writes.collect::<Result<Vec<_>, _>>()?;
         let is_sound = writes.first().is_some_and(|first| {
-            first.dot.actor.decides() && writes.iter().all(|write| write.dot == first.dot)
+            first.dot.actor.decides()
+                && writes.iter().all(|write| write.dot == first.dot)
+                && predecessor.is_none_or(|counter| counter < dot.counter && first.dot == dot)
         });
-        if is_sound { Ok(Batch { origin, watermark, reads, writes }) } else { Err(Malformed) }
+        let predecessor = predecessor.map(|counter| BatchId { dot: Dot { actor, counter }, ..origin });
+        if is_sound { Ok(Batch { origin, predecessor, watermark, reads, writes }) } else { Err(Malformed) }
+    }
+}
+
+/// A batch in which some values are deltas against the proposer's records (rule R81).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CompressedBatch {
+    /// The batch with the deltas in place of the values.
+    pub outline: Arc<Batch>,
+    /// The positions of the writes that have a delta.
+    pub deltas: Vec<u32>,
+}
+
+impl From<&Arc<Batch>> for CompressedBatch {
+    fn from(batch: &Arc<Batch>) -> CompressedBatch {
+        CompressedBatch { outline: Arc::clone(batch), deltas: Vec::new() }
     }
 }
 
@@ -122,6 +163,41 @@ pub enum Purpose {
         /// The batch whose [`BatchFate`] is wanted.
         origin: Option<BatchId>,
     },
+    /// Paxos prepare, for the next batch of a chain (rule R73).
+    PrepareNext {
+        /// The ballot.
+        ballot: u64,
+        /// See [`Batch::predecessor`].
+        predecessor: BatchId,
+    },
+    /// Like `Read`, for requests that are ordered before a batch of the asker (rule R80).
+    ReadBefore {
+        /// The asker has not declared it decided.
+        undecided: BatchId,
+    },
+}
+
+impl Purpose {
+    /// The prepare of a new batch.
+    pub(crate) fn prepare(ballot: u64, predecessor: Option<BatchId>) -> Purpose {
+        predecessor
+            .map_or(Purpose::Prepare { ballot }, |predecessor| Purpose::PrepareNext { ballot, predecessor })
+    }
+
+    /// The ballot that is to be promised.
+    pub(crate) fn ballot(self) -> Option<u64> {
+        match self {
+            Purpose::Prepare { ballot }
+            | Purpose::PrepareNext { ballot, .. }
+            | Purpose::Settle { ballot } => Some(ballot),
+            Purpose::Read | Purpose::ReadBefore { .. } | Purpose::Fetch { .. } => None,
+        }
+    }
+
+    /// Whether the question checks the records of a run.
+    pub(crate) fn checks_run(self) -> bool {
+        !matches!(self, Purpose::Settle { .. } | Purpose::Fetch { .. })
+    }
 }
 
 /// A question about some keys of a slot. The answer is a [`KeysReport`].
@@ -158,7 +234,7 @@ pub enum BatchRequest {
         /// The dot under which it was decided.
         dot: Dot,
     },
-    /// Paxos prepare and accept in one (rule R57). Any answer but `Stored` and `Refused` says that the owner never accepts this proposal.
+    /// Paxos prepare and accept in one (rule R57). Any answer but `Checked`, `Stored` and `Refused` says that the owner never accepts this proposal.
     Attached {
         /// The prepare.
         question: Arc<KeysQuestion>,
@@ -172,21 +248,39 @@ pub enum BatchRequest {
         /// Requests that the receiver has forwarded, and whose deadlines the sender has extended.
         extended: Vec<OpId>,
     },
+    /// From protocol level V11: `Attached`, or without a question `Accept`. An owner that lacks the base of a delta answers `NotHeld`.
+    Offer {
+        /// The prepare.
+        question: Option<Arc<KeysQuestion>>,
+        /// The proposal.
+        batch: CompressedBatch,
+        /// An owner that accepts first answers [`BatchAnswer::Checked`].
+        reports_check: bool,
+    },
+    /// The first proposal of a batch is decided, and a chain may go on from it. Not acknowledged, and valid under any layout.
+    Decided(BatchId),
 }
 
 impl BatchRequest {
-    /// The batch that the request carries.
+    /// The batch that the request carries. Its values may be deltas.
     pub fn batch(&self) -> Option<&Arc<Batch>> {
         match self {
             BatchRequest::Accept(batch) | BatchRequest::Attached { batch, .. } => Some(batch),
             BatchRequest::Commit { batch, .. } => batch.as_ref(),
-            BatchRequest::Ask(_) | BatchRequest::Release { .. } | BatchRequest::Reserve { .. } => None,
+            BatchRequest::Offer { batch, .. } => Some(&batch.outline),
+            BatchRequest::Ask(_)
+            | BatchRequest::Decided(_)
+            | BatchRequest::Release { .. }
+            | BatchRequest::Reserve { .. } => None,
         }
     }
 
     /// Whether the request gets an answer. Such a request is valid only under one layout.
     pub(crate) fn is_answered(&self) -> bool {
-        !matches!(self, BatchRequest::Release { .. } | BatchRequest::Reserve { .. })
+        !matches!(
+            self,
+            BatchRequest::Decided(_) | BatchRequest::Release { .. } | BatchRequest::Reserve { .. }
+        )
     }
 
     /// How long a busy owner may work on the request, in milliseconds.
@@ -260,4 +354,13 @@ pub enum BatchAnswer {
     },
     /// The owner cannot take part at the moment, or holds another proposal.
     Refused,
+    /// The owner has confirmed the check of an attached batch. Its vote follows after the sync (rule R74).
+    Checked,
+    /// The answer to [`Purpose::Settle`] of an owner that keeps a predecessor for one of the keys (rule R73).
+    ReportInChain {
+        /// It is decided, and the report must not count for settling it.
+        predecessor: BatchId,
+        /// The report.
+        report: KeysReport,
+    },
 }

@@ -16,7 +16,8 @@ mod vote;
 
 pub use anti_entropy::{Exchange, Watermarks};
 pub use batch::{
-    Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, HeldProposal, KeysQuestion, KeysReport, Purpose,
+    Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, CompressedBatch, HeldProposal, KeysQuestion,
+    KeysReport, Purpose,
 };
 pub use borrowed::{BodyRef, MessageRef, OpRef};
 pub use gossip::{
@@ -488,6 +489,8 @@ pub enum Body {
         /// The write was computed from a majority's state that was read after its read-modify-writes arrived. So any unseen plain write
         /// that wins over this write is concurrent with the read-modify-writes (rule R37).
         current: bool,
+        /// The write has a delta in place of its value (rule R81).
+        is_compressed: bool,
         /// The write; holds the key and the number of the proposal.
         write: Arc<Write>,
     },

@@ -170,7 +170,8 @@ impl Rebuilds {
             }
             _ => Exchange::Incomplete { session },
         };
-        self.answer_rebuild(to, slot, answer, cx);
+        // The requester has lost its votes. So it must not become the only owner with the writes of a batch (rule R44).
+        cx.answer(to, slot, cx.acceptor().entered_lsn(), Body::Exchange(answer));
         true
     }
 }

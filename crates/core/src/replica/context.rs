@@ -159,6 +159,11 @@ impl Context<'_> {
         self.protocol.at_most >= ProtocolLevel::V10
     }
 
+    /// Whether messages and the log may hold deltas (rule R81). The level includes this server, so its folder has format 6.
+    pub(crate) fn allows_deltas(&self) -> bool {
+        self.all_speak(ProtocolLevel::V11)
+    }
+
     /// Whether a key expires only by a decision of its proposer (rule R76).
     pub(crate) fn decides_expiry(&self, key: &[u8]) -> bool {
         crate::key::is_namespaced(key)

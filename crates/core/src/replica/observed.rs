@@ -95,7 +95,8 @@ impl Context<'_> {
     #[inline]
     fn recent_name(&self, key: &[u8], mark: Mark) -> Option<Name> {
         let mark = mark.filter(|(time, _)| time.wall_ms() + MAX_TIMEOUT_MS > self.now.wall_ms)?;
-        Some(self.name_of(key, mark))
+        // A namespace has no plain writes.
+        (!crate::key::is_namespaced(key)).then(|| self.name_of(key, mark))
     }
 
     /// Notes that a plain write is beaten here.

@@ -3,12 +3,14 @@
 use super::{Context, LookupResult, size};
 use crate::{
     bug::Bug,
+    config::Rmw,
+    delta::MIN_TARGET_BYTES,
     ids::Lsn,
     limits::RECORD_BYTES,
     outbox::Event,
     request::Rejected,
     slot::Slot,
-    storage::{LoadError, Mutation, Probe},
+    storage::{LoadError, Mutation, Probe, Similarity},
     tree::Item,
     version::{Record, SlotMeta},
 };
@@ -81,6 +83,14 @@ impl Context<'_> {
         }
     }
 
+    /// See [`Storage::note_similar`](crate::storage::Storage::note_similar).
+    #[inline(never)]
+    pub(super) fn note_similar(&mut self, similarity: Similarity) {
+        if self.allows_deltas() {
+            self.store.note_similar(similarity);
+        }
+    }
+
     /// Time passed: frees the buffer for records if a long one has enlarged it.
     pub(crate) fn shrink_scratch(&mut self) {
         if self.replica.scratch.capacity() > KEPT_SCRATCH_BYTES {
@@ -121,6 +131,14 @@ impl Context<'_> {
             bytes if new.versions.len() > 1 && bytes > self.sizes().record_bytes => Err(NotKept::TooLarge),
             0..=RECORD_BYTES => {
                 let sums = self.tree_changed(slot, key, live, before.item, self.item(slot, key, new));
+                // A `SET` seldom resembles the value before it.
+                if encoded.len().min(before.encoded.len()) >= MIN_TARGET_BYTES
+                    && (new.mark.is_none_or(|(_, dot)| dot.actor.decides())
+                        || self.config.rmw == Rmw::Available)
+                {
+                    let (part, key) = (0..encoded.len(), Bytes::copy_from_slice(key));
+                    self.note_similar(Similarity { mutation: 0, part, slot, key, from: 0 });
+                }
                 let put = Mutation::Put { key, record: &encoded, live, sums: &sums };
                 Ok(match size::changed(slot, key, (before.bytes, size::of_record(key, new)), self) {
                     Some(resize) => self.store.apply(slot, &[put, resize]),
@@ -129,8 +147,8 @@ impl Context<'_> {
             }
             _ => Err(NotKept::TooLarge),
         };
-        if lsn.is_ok() {
-            self.record_changed(slot, key, new);
+        if let Ok(lsn) = lsn {
+            self.record_changed(slot, key, new, lsn);
             if let Some(source) = self.replica.intents.record_changed(slot, key, new, self.now.mono_ms) {
                 self.decision_known(&(slot, source));
             }

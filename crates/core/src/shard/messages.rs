@@ -262,13 +262,13 @@ impl Machines {
             Body::Prepare { op, number, watermarks, key } if Slot::of(&key) == slot => {
                 cx.promise(Requester { from, op, until_ms }, slot, key, number, watermarks);
             }
-            Body::Accept { op, watermark, repeats, current, write } => {
+            Body::Accept { op, watermark, repeats, current, is_compressed, write } => {
                 if !self.proposals.is_new(from, op, slot, write.dot.counter) {
                     return;
                 }
                 self.coordinator.proposer().saw_proposal(&write);
                 let (key, requester) = (write.key.clone(), Requester { from, op, until_ms });
-                let proposal = Box::new(Proposal { watermark, repeats, current, write });
+                let proposal = Box::new(Proposal { watermark, repeats, current, is_compressed, write });
                 self.task(slot, key, Task::Propose(requester, proposal), cx);
             }
             Body::Attached { op, watermarks, digest, write } => {
@@ -297,7 +297,8 @@ impl Machines {
             return;
         }
         self.coordinator.proposer().saw_proposal(&write);
-        cx.take_attached(requester, slot, Attached { watermarks, digest, write: Arc::new(write) }, &encoded);
+        let (is_compressed, write) = (Write::is_compressed(&encoded), Arc::new(write));
+        cx.take_attached(requester, slot, Attached { watermarks, digest, is_compressed, write }, &encoded);
     }
 
     /// Handles a request of a peer that is not for the record of one key.
@@ -468,14 +469,17 @@ impl Machines {
                 let dot = Dot { actor: Actor::decider(message.epoch), counter: number };
                 decision::decided(from, (message.slot, key), dot, digest, cx);
             }
-            Body::NotHeld { key } => decision::not_held(from, (message.slot, key), cx),
+            Body::NotHeld { key } => {
+                self.coordinator.proposer().pause_deltas(cx);
+                decision::not_held(from, (message.slot, key), cx);
+            }
             Body::Wake { key } => cx.out.actions.push(Action::Wake(key)),
             Body::BatchAck { round, answer } => {
                 let mut proposer = self.coordinator.batches();
                 message.slot.into_iter().for_each(|slot| proposer.note_voter(slot, from, &answer, cx));
                 proposer.answered(round, from, *answer, cx);
             }
-            // A release or a reservation.
+            // A request without an answer.
             Body::Batch { round, request } => {
                 if let Some(slot) = message.slot {
                     self.coordinator.batches().extend_forwarded(from, &request, cx);

@@ -37,6 +37,11 @@ impl Machines {
 }
 
 impl Shard {
+    /// The time of an [`Action::DelayBatch`](crate::outbox::Action::DelayBatch) is over.
+    pub fn end_batch_delays(&mut self, now: Now, store: &mut dyn Storage, out: &mut Outbox) {
+        self.input(now, store, out, |machines, cx| machines.coordinator.batches().wake_queues(cx));
+    }
+
     /// A client's request for a key of this shard. The ticket comes back exactly once: in `out.replies`, or with
     /// [`Detail::ValueOnly`] possibly in `out.fast_replies`.
     pub fn on_request(

@@ -1,9 +1,10 @@
 //! Answers questions from a pin. This waits for the disk, so it runs as a job of the storage.
 
-use super::query::{Position, SnapshotQuestion, VERSION};
+use super::query::{DECIDED_ROW, Position, SnapshotQuestion, VERSION};
 use crate::{
     key::{self, Database, Namespace, POLICY, RenameKey, StoredKey},
     limits::SNAPSHOT_PAGE_BYTES,
+    message::Batch,
     pages::generation_of,
     replica::batch::Unsettled,
     slot::Slot,
@@ -11,7 +12,7 @@ use crate::{
     varint::{put_bytes, put_u64},
     version::{Record, Value},
 };
-use alloc::{boxed::Box, vec, vec::Vec};
+use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
 
 /// A list has the values of records up to this size, which saves a second question.
@@ -25,6 +26,8 @@ const ROWS: usize = 4_096;
 pub(super) struct PinnedState {
     pub(super) records: Box<dyn PinnedCell>,
     pub(super) proposals: Vec<Unsettled>,
+    /// The proposals that are decided, but that a majority may lack although a later one is held (rule R73).
+    pub(super) predecessors: Vec<Arc<Batch>>,
 }
 
 impl core::fmt::Debug for PinnedState {
@@ -136,7 +139,11 @@ impl PinnedState {
             let writes = writes.iter().map(|write| (&write.key, Some(write)));
             writes.chain(reads.iter().map(|key| (key, None))).filter(|(key, _)| *key != POLICY).enumerate()
         });
-        for (number, (key, write)) in keys.skip(skipped) {
+        // These rows come first, so that a reader of release 0.4 refuses the answer instead of misreading it.
+        let decided =
+            self.predecessors.iter().flat_map(|batch| &batch.writes).filter(|write| write.key != POLICY);
+        let decided = decided.map(|write| (DECIDED_ROW as usize, (&write.key, Some(write))));
+        for (number, (key, write)) in decided.chain(keys).skip(skipped) {
             let mut encoded = Vec::new();
             write.into_iter().for_each(|write| write.encode(&mut encoded));
             if !rows.push(key, number, &encoded) {

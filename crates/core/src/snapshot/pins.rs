@@ -90,12 +90,16 @@ impl Pins {
         }
         let (bug, mut proposals) = (cx.config.bug, cx.acceptor().proposals_of_cell(cell.cell()));
         proposals.retain(|_| !bug.is(Bug::ProposalsNotPinned));
+        let predecessors = cx.acceptor().predecessors_of_cell(cell.cell());
         let until_ms = cx.now.mono_ms + 2 * wait_ms + PAUSE_MARGIN_MS;
         let store = cx.pinning()?;
         if !self.is_pausing() {
             store.pause_log(!bug.is(Bug::PinnedWithoutPause));
         }
-        self.pins.insert(name, (Arc::new(PinnedState { records: store.pin(cell), proposals }), until_ms));
+        self.pins.insert(
+            name,
+            (Arc::new(PinnedState { records: store.pin(cell), proposals, predecessors }), until_ms),
+        );
         self.pausing.insert(name);
         Some(
             [VERSION]

@@ -12,6 +12,8 @@ use bytes::Bytes;
 
 /// The first byte of a query and of an answer. A refusal has no bytes.
 pub(super) const VERSION: u8 = 1;
+/// In a list of proposals, this stands in place of the position of a write that is known to be decided.
+pub(super) const DECIDED_ROW: u64 = u32::MAX as u64;
 /// Most elements of a list in a query.
 pub(super) const LIST_LENGTH: usize = (SLOTS / CELLS) as usize;
 

@@ -3,7 +3,7 @@
 //! With the proposals of all pins, every majority has the same decided writes. So another owner can replace one that fails, even in the
 //! middle of a slot.
 
-use super::query::{LIST_LENGTH, Position, SnapshotQuestion, SnapshotSources, open};
+use super::query::{DECIDED_ROW, LIST_LENGTH, Position, SnapshotQuestion, SnapshotSources, open};
 use crate::{
     ids::{Dot, MemberNumber},
     key::RenameKey,
@@ -60,8 +60,8 @@ enum Interruption {
 
 /// The dot and the first key of a proposal. Proposals for different keys may have the same dot.
 type ProposalName = (Dot, Bytes);
-/// One key of a proposal, with its write unless the key is only read.
-type ProposedKey = (Bytes, (ProposalName, Option<Write>));
+/// One key of a proposal, with its write unless the key is only read. A write that is known to be decided has no name.
+type ProposedKey = (Bytes, Option<ProposalName>, Option<Write>);
 
 /// How far one member's slots are listed.
 struct MemberListing {
@@ -84,7 +84,7 @@ pub struct SnapshotReader<R> {
     /// Empty until the slots are assigned to members.
     listings: Vec<MemberListing>,
     /// The writes of the adopted proposals, and those of their keys that are to be listed.
-    adopted: BTreeMap<Bytes, Write>,
+    adopted: BTreeMap<Bytes, Vec<Write>>,
     adopted_keys: BTreeSet<Position>,
 }
 
@@ -123,8 +123,8 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
                 listing.records.pop_front().into_iter().for_each(|(_, record)| joined.join(record));
             }
         }
-        if let Some(write) = adopted.filter(|it| **it == first).and_then(|it| self.adopted.get(&it.key())) {
-            joined.record.join_write(write);
+        if let Some(writes) = adopted.filter(|it| **it == first).and_then(|it| self.adopted.get(&it.key())) {
+            writes.iter().for_each(|write| joined.record.join_write(write));
         }
         self.after = Some(first.clone());
         Ok(Some((first, joined)))
@@ -162,7 +162,12 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
             let mut found = vec![None; keys.len()];
             for at in read {
                 let record = found[at].insert(core::mem::take(&mut records[at].record));
-                reader.adopted.get(&keys[at]).into_iter().for_each(|write| record.join_write(write));
+                reader
+                    .adopted
+                    .get(&keys[at])
+                    .into_iter()
+                    .flatten()
+                    .for_each(|write| record.join_write(write));
             }
             Ok(found)
         })
@@ -217,17 +222,23 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
     }
 
     /// Settles the open proposals as rule R53 does: one is adopted whole, unless a key has a higher proposal or a later decision.
-    fn adopt(&mut self) -> Result<BTreeMap<Bytes, Write>, Interruption> {
+    fn adopt(&mut self) -> Result<BTreeMap<Bytes, Vec<Write>>, Interruption> {
         let members: BTreeSet<_> =
             self.sources.slots.iter().flat_map(|(_, owners)| owners).copied().collect();
         let (mut highest, mut overtaken) = (BTreeMap::<Bytes, (ProposalName, _)>::new(), BTreeSet::new());
+        let mut adopted = BTreeMap::<Bytes, Vec<Write>>::new();
         for member in members {
-            for (key, mut proposed) in self.proposals(member)? {
+            for (key, name, write) in self.proposals(member)? {
                 let slot = Slot::of(&key);
                 let (_, owners) = &self.sources.slots[usize::from(slot.number() / CELLS)];
                 if !owners.contains(&member) || self.slots.binary_search(&slot).is_err() {
                     continue;
                 }
+                let Some(name) = name else {
+                    adopted.entry(key).or_default().extend(write);
+                    continue;
+                };
+                let mut proposed = (name, write);
                 let known = highest.entry(key).or_insert_with(|| proposed.clone());
                 if proposed.0 > known.0 {
                     core::mem::swap(known, &mut proposed);
@@ -245,7 +256,10 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
             );
         }
         highest.retain(|_, (name, _)| !overtaken.contains(name));
-        Ok(highest.into_iter().filter_map(|(key, (_, write))| Some((key, write?))).collect())
+        for write in highest.into_values().filter_map(|(_, write)| write) {
+            adopted.entry(write.key.clone()).or_default().push(write);
+        }
+        Ok(adopted)
     }
 
     fn proposals(&mut self, member: MemberNumber) -> Result<Vec<ProposedKey>, Interruption> {
@@ -253,10 +267,11 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         while self.rows(SnapshotQuestion::Proposals(member, keys.len() as u64), |key, number, write| {
             let write = (!write.is_empty()).then(|| Write::decode(&mut Reader::new(write))).transpose()?;
             let name = match number {
-                0 => write.as_ref().map(|write| (write.dot, key.clone())),
-                _ => keys.last().map(|(_, (name, _))| name.clone()),
+                DECIDED_ROW => None,
+                0 => Some((write.as_ref().ok_or(Malformed)?.dot, key.clone())),
+                _ => Some(keys.last().and_then(|(_, name, _)| name.clone()).ok_or(Malformed)?),
             };
-            keys.push((key, (name.ok_or(Malformed)?, write)));
+            keys.push((key, name, write));
             Ok(())
         })? {}
         Ok(keys)

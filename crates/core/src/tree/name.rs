@@ -112,10 +112,13 @@ pub struct Item {
 impl Item {
     /// The item of a key's record.
     pub fn new(digest_key: &DigestKey, slot: Slot, key: &[u8], record: &Record) -> Item {
-        match record.is_empty() {
-            true => Item::default(),
-            false => Item::of(digest_key.digest(slot, key, record), die(record), record.hi),
-        }
+        Item::with_digest(digest_key.digest(slot, key, record), record)
+    }
+
+    /// The item of a record whose digest is known.
+    #[inline]
+    pub(crate) fn with_digest(digest: u128, record: &Record) -> Item {
+        if record.is_empty() { Item::default() } else { Item::of(digest, die(record), record.hi) }
     }
 
     /// The item of a record, from its header.

@@ -44,6 +44,7 @@ mod slot_meta;
 mod token;
 mod trim;
 mod write;
+mod write_delta;
 
 pub use clock::{PrintedClock, print_clock};
 pub use codec::ValueView;

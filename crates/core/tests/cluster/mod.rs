@@ -245,7 +245,8 @@ impl Cluster {
                 Action::Ready(epoch) => {
                     self.ready.insert((number, epoch.0));
                 }
-                Action::LongSteps(_)
+                Action::DelayBatch
+                | Action::LongSteps(_)
                 | Action::LayoutLog(..)
                 | Action::Wake(_)
                 | Action::Script(_)

@@ -236,6 +236,18 @@ fn the_checker_finds_snapshots_without_a_pause_or_without_proposals() {
     }
 }
 
+/// Rule R73.
+#[test]
+fn a_successor_does_not_hide_its_predecessor() {
+    for voters in [1, 2, 3, 1].windows(2) {
+        let mut cluster = crate::batches::chains::with_pair(voters).cluster;
+        let mut tool = Tool::new(&mut cluster);
+        let sources = tool.take();
+        let values = Vec::from_iter(tool.read(sources).unwrap().into_iter().map(|(_, value)| value));
+        assert_eq!(values, ["1", "12", "2"], "{voters:?}");
+    }
+}
+
 fn with_keys(keys: &[Bytes]) -> Cluster {
     let mut cluster = Cluster::new(3, 3, Bug::None);
     cluster.pass_with_disks(400);

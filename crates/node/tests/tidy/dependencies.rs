@@ -13,7 +13,7 @@ const ALLOWED: [(&str, &[&str], Outside); 15] = [
     ("kernel", &[], Outside::Only(&["bytes", "io-uring", "libc"])),
     ("heap", &[], Outside::Only(&[])),
     ("tls", &[], Outside::Except(NETWORK)),
-    ("core", &[], Outside::Only(&["bytes", "safe_arch", "siphasher", "smallvec"])),
+    ("core", &[], Outside::Only(&["bytes", "memchr", "safe_arch", "siphasher", "smallvec", "xxhash-rust"])),
     ("wire", &["core"], Outside::Only(&["base64", "bytes", "crc32c", "memchr", "smallvec"])),
     (
         "commands",

@@ -84,6 +84,10 @@ impl Driver {
     pub(crate) fn drain_actions(&mut self) {
         for action in std::mem::take(&mut self.outbox.actions) {
             let (step, may_drop) = match action {
+                Action::DelayBatch => {
+                    self.delays_batch = true;
+                    continue;
+                }
                 // These may be dropped: peers send them again.
                 Action::LongSteps(slot) => {
                     // This shard's own long step may come before its mailbox.

@@ -66,6 +66,8 @@ pub(crate) struct Driver {
     pub(crate) reading: Reading,
     /// Without a tick until this time the shard has stalled, in monotonic milliseconds.
     stalls_at_ms: u64,
+    /// The timer is to be set for [`Driver::end_batch_delays`].
+    pub(crate) delays_batch: bool,
     /// `None` until there is a layout.
     core: Option<Shard>,
     store: Store,
@@ -108,6 +110,7 @@ impl Driver {
             flusher: None,
             woken_by_peer: false,
             stopping: false,
+            delays_batch: false,
             proposers_map: None,
             entered: Epoch(0),
             engine_work: EngineWork::default(),
@@ -167,6 +170,12 @@ impl Driver {
     pub(crate) fn rests(&self) -> bool {
         let core_rests = self.core.as_ref().is_some_and(|core| core.rests(self.reading.now));
         core_rests && self.requests.len() == 0 && !self.admission.has_waiters() && !self.stopping
+    }
+
+    pub(crate) fn end_batch_delays(&mut self) {
+        let Some(core) = &mut self.core else { return };
+        core.end_batch_delays(self.reading.now, &mut self.store, &mut self.outbox);
+        self.flush_if_needed();
     }
 
     /// Passes the time to `core`.

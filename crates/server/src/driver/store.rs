@@ -9,7 +9,7 @@ use clockwise_core::{
     slot::Slot,
     storage::{
         HashSelection, JobId, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell, PinnedWork, Pinning,
-        Refusal, SpaceUse, Storage,
+        Refusal, Similarity, SpaceUse, Storage,
     },
     tree::{RangeSums, Sum, lasting},
 };
@@ -236,6 +236,10 @@ impl Storage for Store {
 
     fn prefetch(&mut self, slot: Slot, key: &[u8]) {
         self.engine.expect(slot, key, true);
+    }
+
+    fn note_similar(&mut self, similarity: Similarity) {
+        self.engine.note_similar(similarity);
     }
 
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {

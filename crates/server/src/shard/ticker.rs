@@ -18,6 +18,8 @@ pub(crate) struct Ticker {
     /// When the next tick is due, in nanoseconds of the kernel's monotonic clock.
     due_ns: u64,
     rests: bool,
+    /// The timer is set to a time before the next tick, for a delayed batch.
+    is_early: bool,
     /// When the gauges were set, in monotonic milliseconds.
     published_ms: u64,
 }
@@ -25,7 +27,8 @@ pub(crate) struct Ticker {
 impl Ticker {
     /// The first tick is due immediately.
     pub(super) fn start() -> io::Result<Ticker> {
-        let mut ticker = Ticker { timer: Timer::new()?, due_ns: 0, rests: false, published_ms: 0 };
+        let mut ticker =
+            Ticker { timer: Timer::new()?, due_ns: 0, rests: false, is_early: false, published_ms: 0 };
         ticker.set(now_ns());
         Ok(ticker)
     }
@@ -45,6 +48,7 @@ impl Ticker {
 
     fn set(&mut self, due_ns: u64) {
         self.due_ns = due_ns;
+        self.is_early = false;
         self.timer.set(due_ns);
     }
 }
@@ -62,8 +66,13 @@ pub(super) async fn tick_loop(shard: Rc<ShardThread>) {
     while ticks.next().await.is_ok() {
         let mut step = shard.step();
         step.driver.begin();
-        // Another task may have set the timer again in the same wake-up.
-        let Some(late_ms) = step.ticker.late_ms() else { continue };
+        // The timer was early, or another task has set it again in the same wake-up.
+        let Some(late_ms) = step.ticker.late_ms() else {
+            let due_ns = step.ticker.due_ns;
+            step.ticker.set(due_ns);
+            step.driver.end_batch_delays();
+            continue;
+        };
         if late_ms > LATE_TICK_MS {
             step.driver.metrics.late_ticks.one();
             tracing::warn!(
@@ -149,11 +158,15 @@ impl EventLoop<'_> {
         }
     }
 
-    /// Returns to the short tick interval if the shard was resting and has work again.
+    /// Returns to the short tick interval if the shard was resting and has work again. Sets the timer for a delayed batch.
     pub(super) fn end_rest(&mut self) {
         if self.ticker.rests && !self.rests() {
             self.ticker.rests = false;
             self.ticker.set(now_ns() + TICK_MS * NS_A_MS);
+        }
+        if std::mem::take(&mut self.driver.delays_batch) && !self.ticker.is_early {
+            self.ticker.is_early = true;
+            self.ticker.timer.set(self.ticker.due_ns.min(now_ns() + NS_A_MS));
         }
     }
 }

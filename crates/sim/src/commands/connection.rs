@@ -3,9 +3,9 @@
 use super::listing;
 use bytes::Bytes;
 use clockwise_commands::{
-    Answer, Call, Change, ChangeResult, Command, ConnectionCommand, Dispatch, Ending, Environment, ExecStep,
-    Execution, Failure, LaneId, Lanes, PipelineOrder, RunState, RunThread, Runner, Source, Watched,
-    WriteNumber,
+    Answer, Call, Change, ChangeResult, Command, ConnectionCommand, ConnectionIds, Dispatch, Ending,
+    Environment, ExecStep, Execution, Failure, LaneId, Lanes, PipelineOrder, RunState, RunThread, Runner,
+    Source, Watched, WriteNumber,
 };
 use clockwise_core::request::{AttemptKind, ListRequest, Op, Outcome, Request};
 use clockwise_core::slot::Slot;
@@ -59,6 +59,8 @@ pub struct SimConnection {
     lists: Vec<(RequestId, ListRequest)>,
     /// The slots that listings and flushes cover, as on a cluster port.
     pub slots: (Slot, Slot),
+    /// The number of its first write. By default it shares its last replies with no other connection.
+    pub number: WriteNumber,
     replies: Vec<Option<Reply>>,
     /// The replies that are the elements of an array: the first one, and their number.
     arrays: Vec<(usize, usize)>,
@@ -83,6 +85,7 @@ impl SimConnection {
             requests: Vec::new(),
             lists: Vec::new(),
             slots: (Slot::FIRST, Slot::LAST),
+            number: ConnectionIds::default().next(|| env.seed.into()),
             replies: Vec::new(),
             arrays: Vec::new(),
         }
@@ -192,8 +195,7 @@ impl SimConnection {
     }
 
     fn environment(&mut self) -> Environment {
-        let number =
-            WriteNumber { connection: self.env.seed.into(), command: self.started as u64, request: 0 };
+        let number = WriteNumber { command: self.started as u64, ..self.number };
         Environment {
             seed: self.rng.u64(..),
             number: self.env.database.namespace().map(|_| number),

@@ -75,6 +75,8 @@ pub struct CommandClients {
     servers: Vec<ServerView>,
     /// The intents that servers begin to finish with the next tick.
     intents: Vec<(usize, Bytes)>,
+    /// By server.
+    ids: BTreeMap<usize, clockwise_commands::ConnectionIds>,
     connections: BTreeMap<u64, OpenConnection>,
     /// By ticket: the connection, and its name for the request.
     requests: BTreeMap<u64, (u64, RequestId)>,
@@ -110,6 +112,7 @@ impl CommandClients {
             current,
             servers: Vec::new(),
             intents: Vec::new(),
+            ids: BTreeMap::new(),
             connections: BTreeMap::new(),
             requests: BTreeMap::new(),
             number: TICK,
@@ -171,6 +174,7 @@ impl CommandClients {
             env.timeout_ms = self.rng.u64(100..700);
         }
         let mut connection = SimConnection::new(env);
+        connection.number = self.ids.entry(server).or_default().next(|| env.seed.into());
         if let Errand::Recovery { intent } = &errand {
             connection.finish_rename(intent.clone());
         }

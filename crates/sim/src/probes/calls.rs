@@ -68,6 +68,8 @@ pub struct Calls {
     rng: Rng,
     /// The last number of a call or a ticket.
     number: u64,
+    /// By server.
+    ids: BTreeMap<usize, clockwise_commands::ConnectionIds>,
     pipelines: BTreeMap<u64, OpenPipeline>,
     /// By ticket: the pipeline, and its name for the request.
     requests: BTreeMap<u64, (u64, RequestId)>,
@@ -82,7 +84,16 @@ impl Calls {
     /// No call has begun.
     pub fn new(rng: Rng) -> Calls {
         let (pipelines, requests, replies, outcomes) = Default::default();
-        Calls { rng, number: FIRST_PROBE_TICKET, pipelines, requests, tick_at_us: 0, replies, outcomes }
+        Calls {
+            rng,
+            ids: BTreeMap::new(),
+            number: FIRST_PROBE_TICKET,
+            pipelines,
+            requests,
+            tick_at_us: 0,
+            replies,
+            outcomes,
+        }
     }
 
     /// Sends commands, which `; ` divides. Returns the number of the call.
@@ -97,6 +108,7 @@ impl Calls {
             ..Environment::with_defaults(self.rng.u64(..))
         };
         let mut connection = SimConnection::new(env.within(database(to.namespace)));
+        connection.number = self.ids.entry(to.server).or_default().next(|| env.seed.into());
         connection.slots = to.slots;
         let lines: Vec<String> = pipeline.split("; ").map(str::to_owned).collect();
         lines.iter().for_each(|line| connection.send(line));
@@ -149,6 +161,10 @@ impl Calls {
         let now_us = world.queue.now_us();
         if now_us >= self.tick_at_us {
             self.tick_at_us = now_us + TICK_US;
+            // An outcome may have arrived while its server was paused.
+            Vec::from_iter(self.pipelines.keys().copied())
+                .into_iter()
+                .for_each(|call| self.advance(world, call));
             for open in self.pipelines.values_mut() {
                 let host = &mut world.servers[open.server];
                 if host.state == ProcessState::Running {

@@ -13,7 +13,7 @@ use clockwise_core::{
     slot::Slot,
     storage::{
         HashSelection, JobId, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell, PinnedWork,
-        Pinning, Probe, Refusal, SpaceUse, Storage,
+        Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
     },
     tree::{RangeSums, Sum},
     upgrade::FormatVersion,
@@ -52,6 +52,8 @@ pub struct ShardStore {
     jobs: u64,
     /// While a snapshot pauses the log: how far it is synced.
     paused: Option<Lsn>,
+    /// The log is to get the changes now. As in a server, decided writes wait for another write, an answer or a tick.
+    pub is_due: bool,
     /// The memtables were too full for a write, since this was last reset.
     pub had_backlog: Cell<bool>,
 }
@@ -101,6 +103,7 @@ impl Disk {
             waiting: Vec::new(),
             jobs: 0,
             paused: None,
+            is_due: true,
             had_backlog: Cell::new(false),
         };
         Ok(engines.into_iter().map(store).collect())
@@ -116,7 +119,10 @@ impl Disk {
         &mut self,
         stores: impl Iterator<Item = &'a mut ShardStore>,
     ) -> Result<bool, String> {
-        let due = stores.fold(false, |due, store| self.files.write(&mut store.engine) | due);
+        let mut due = false;
+        for store in stores {
+            due |= std::mem::take(&mut store.is_due) && self.files.write(&mut store.engine);
+        }
         if due {
             self.files.flush()?;
         }
@@ -288,12 +294,17 @@ impl Storage for ShardStore {
 
     fn apply(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
         self.note_written(mutations);
+        self.is_due = true;
         self.engine.apply(slot, mutations)
     }
 
     fn apply_decided(&mut self, slot: Slot, mutations: &[Mutation<'_>]) -> Lsn {
         self.note_written(mutations);
         self.engine.apply_decided(slot, mutations)
+    }
+
+    fn note_similar(&mut self, similarity: Similarity) {
+        self.engine.note_similar(similarity);
     }
 
     fn slot_meta(&self, slot: Slot) -> Option<Bytes> {

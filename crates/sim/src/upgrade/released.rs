@@ -4,7 +4,7 @@
 use clockwise_commands::{Change, without_envelope};
 use clockwise_core::{
     gossip::ProtocolLevel::{self, V1, V2, V5, V8, V8Ready},
-    message::{BatchRequest, Body, Exchange},
+    message::{BatchAnswer, BatchRequest, Body, Exchange, Purpose},
     request::Op,
     version::{Payload, Write},
 };
@@ -12,13 +12,14 @@ use clockwise_core::{
 /// The lowest level at which a server understands a message.
 pub fn level_of(body: &Body) -> ProtocolLevel {
     match body {
+        _ if is_of_v11(body) => ProtocolLevel::V11,
         Body::Write { write, .. } | Body::Hint { write, .. } => level_of_write(write),
         Body::Deliver { writes, .. } => writes.iter().map(level_of_write).max().unwrap_or(V1),
         Body::Accept { write, current: true, .. } => level_of_write(write).max(V5),
         Body::Accept { write, .. } | Body::SharedWrite { write, .. } | Body::PassedWrite { write, .. } => {
             level_of_write(write).max(V2)
         }
-        Body::Forward { request, .. } if has_condition_of_v11(&request.op) => ProtocolLevel::V11,
+
         Body::Forward { request, .. } if matches!(request.op, Op::Sweep { .. }) => ProtocolLevel::V9,
         Body::Forward { request, .. } if matches!(request.op, Op::Await { .. }) => V8,
         Body::Forward { request, .. } if request.op.is_decided() => V2,
@@ -84,6 +85,29 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
     }
 }
 
+fn is_of_v11(body: &Body) -> bool {
+    match body {
+        Body::Accept { is_compressed, .. } => *is_compressed,
+        Body::Attached { write, .. } => Write::is_compressed(write),
+        Body::Batch { request, .. } => is_request_of_v11(request),
+        Body::BatchAck { answer, .. } => {
+            matches!(**answer, BatchAnswer::Checked | BatchAnswer::ReportInChain { .. })
+        }
+        Body::Forward { request, .. } => has_condition_of_v11(&request.op),
+        _ => false,
+    }
+}
+
+fn is_request_of_v11(request: &BatchRequest) -> bool {
+    match request {
+        BatchRequest::Offer { .. } | BatchRequest::Decided(_) => true,
+        BatchRequest::Ask(question) => {
+            matches!(question.purpose, Purpose::PrepareNext { .. } | Purpose::ReadBefore { .. })
+        }
+        other => other.batch().is_some_and(|batch| batch.predecessor.is_some()),
+    }
+}
+
 fn has_condition_of_v11(op: &Op) -> bool {
     fn has(change: &Change) -> bool {
         match change.target().1 {
@@ -92,7 +116,9 @@ fn has_condition_of_v11(op: &Op) -> bool {
         }
     }
     let (Op::Rmw { change } | Op::Once { change, .. }) = op else { return false };
-    Change::decode(&without_envelope(change)).is_some_and(|change| has(&change))
+    // The envelope of a read, or of a numbered write with a new flag.
+    matches!(change[..], [0xfe, ..] | [28, 2..=u8::MAX, ..])
+        || Change::decode(&without_envelope(change)).is_some_and(|change| has(&change))
 }
 
 fn level_of_write(write: &Write) -> ProtocolLevel {

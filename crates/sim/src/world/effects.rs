@@ -165,7 +165,7 @@ impl World {
         match action {
             Action::LayoutLog(from, message) => self.layout_message(server, from, message),
             Action::PeerHasNewer(from) => self.peer_has_newer(server, from),
-            Action::Script(_) | Action::Policy(..) | Action::PubSub(..) => {}
+            Action::DelayBatch | Action::Script(_) | Action::Policy(..) | Action::PubSub(..) => {}
             Action::FinishRename(intent) => self.unfinished_renames.push((server, intent)),
             Action::LongSteps(slot) => {
                 self.large_change_until_us = self.queue.now_us() + RESERVATION_MS * 1_000;

@@ -89,7 +89,8 @@ impl World {
         }
     }
 
-    fn inflict(&mut self, kind: FaultKind, one: usize) {
+    /// Injects a fault at a server. The fault ends by itself.
+    pub fn inflict(&mut self, kind: FaultKind, one: usize) {
         let servers = self.servers.len();
         let other = (one + self.fault_rng.usize(1..servers)) % servers;
         self.stats.faults += 1;

@@ -38,7 +38,7 @@ struct Kind {
 }
 
 const ONE_VALUE: (&str, &str, usize) = ("SET {k}", " 0", 1);
-const KINDS: [Kind; 7] = [
+const KINDS: [Kind; 9] = [
     Kind { name: "`SET`", fill: ONE_VALUE, write: "SET {k} $" },
     Kind { name: "`INCR`", fill: ONE_VALUE, write: "INCR {k}" },
     Kind { name: "`MULTI`, two keys", fill: ONE_VALUE, write: "MULTI; INCR {k}; INCR {k}b; EXEC" },
@@ -50,6 +50,12 @@ const KINDS: [Kind; 7] = [
         write: "ZADD {k} #00 member7",
     },
     Kind { name: "`XADD`", fill: ("XADD {k} *", " field $", 1), write: "XADD {k} * field $" },
+    Kind { name: "`SETBIT`, 10 KB", fill: ("SETBIT {k} 80000", " 1", 1), write: "SETBIT {k} #000 1" },
+    Kind {
+        name: "`MULTI`, reads 10 KB",
+        fill: ("SETBIT {k} 80000", " 1", 1),
+        write: "MULTI; GET {k}; INCR {k}b; EXEC",
+    },
 ];
 
 fn expand(template: &str, number: usize) -> String {
@@ -144,5 +150,33 @@ fn writes_cost_what_the_manual_says() {
     assert!(
         std::fs::read_to_string(PAGE).unwrap().contains(&table),
         "the table in {PAGE} should be:\n{table}"
+    );
+}
+
+/// Rule R80.
+#[test]
+fn a_read_does_not_wait_for_the_sync_of_an_unrelated_write() {
+    let mut meter = Meter::new(Setting::Namespace, 100, STEP_US);
+    meter.send("SET a 1; HSET b c 1");
+    for read in ["GET a", "GET a; HGET b c", "MGET a d"] {
+        meter.world.run_for(10 * STEP_US);
+        meter.calls.send(&mut meter.world, meter.target, "SET x 1");
+        assert!(meter.send(read) < STEP_US / 2, "{read}");
+    }
+}
+
+/// Rule R81. A hot key has no attached proposals.
+#[test]
+fn the_accepts_of_a_hot_key_have_deltas() {
+    let mut meter = Meter::new(Setting::Sharded, 1_000, 10);
+    meter.send("SETBIT {k} 80000 1");
+    meter.world.trace = Trace::new(true);
+    (0..3).for_each(|_| _ = meter.calls.send(&mut meter.world, meter.target, "APPEND {k} x"));
+    meter.send("APPEND {k} y");
+    let mut accepts = meter.world.trace.take_text();
+    accepts.retain(|line| line.contains("} Accept"));
+    assert!(
+        !accepts.is_empty() && accepts.iter().all(|it| it.contains("is_compressed: true")),
+        "{accepts:?}"
     );
 }

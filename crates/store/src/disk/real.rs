@@ -273,6 +273,11 @@ impl DiskFile for RealFile {
         let _only_advice = rustix::fs::fadvise(&self.file, offset, length, rustix::fs::Advice::WillNeed);
     }
 
+    #[cfg(target_os = "linux")]
+    fn drop_cached(&self) {
+        let _only_advice = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::DontNeed);
+    }
+
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.file.write_all_at(bytes, offset)
     }

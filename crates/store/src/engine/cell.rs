@@ -77,7 +77,7 @@ pub(crate) struct Cell {
     /// The newest position in any table that a merge has replaced. No entry that a merge has left out is newer.
     pub(crate) merged: Lsn,
     pub(crate) next_number: u64,
-    /// How many bytes the engine had logged when the active memtable got its first change.
+    /// The engine's [replay cost](super::Engine::replay_cost) when the active memtable got its first change.
     pub(crate) oldest_mark: u64,
     pub(crate) work: CellWork,
 }
@@ -129,7 +129,7 @@ pub(crate) struct Compaction {
 pub(crate) struct Frozen {
     pub(crate) memtable: Memtable,
     pub(crate) by_hash: HashOrders,
-    /// How many bytes the engine had logged at the memtable's first change. The oldest memtable is flushed first.
+    /// The engine's replay cost at the memtable's first change. The oldest memtable is flushed first.
     pub(crate) oldest_mark: u64,
     pub(crate) slots: Arc<Remembered>,
 }
@@ -439,7 +439,8 @@ impl Cell {
                 self.count_lost_hint(seed, applied.slot, change);
             }
             let mutation = match change {
-                Change::Put { key, record, live, sums } => {
+                Change::Put { key, record, live, sums, is_in_pieces } => {
+                    assert!(!is_in_pieces, "recovery decodes deltas first");
                     let sums = self.replayed_deltas(applied.slot, sums.as_deref());
                     Mutation::Put { key, record, live: *live, sums }
                 }

@@ -65,7 +65,7 @@ impl Engine {
 
     /// Closes memtables whose oldest change is too far back in the log, so that segments can be freed.
     pub(super) fn freeze_oldest_of_long_log(&mut self) {
-        let (logged, mut bound) = (self.stats.logged_bytes, self.settings.log_bytes);
+        let (logged, mut bound) = (self.replay_cost(), self.settings.log_bytes);
         if self.space.nearly_full {
             bound = bound.min(self.space.reserve_bytes / LOG_PART_WHEN_FULL / self.settings.shards as u64);
         }

@@ -32,6 +32,8 @@ const RANGES: u8 = TREE | 2;
 const NO_RANGES: u8 = TREE | 3;
 /// The size of a namespace changes. Only in folders of format 5.
 const RESIZE: u8 = TREE | 4;
+/// Bit of the tag of a put: the record is in [pieces](super::deltas). Only in folders of format 6.
+const PIECES: u8 = 1 << 6;
 /// The most sums that one change updates.
 const DELTAS: u64 = 2;
 
@@ -77,7 +79,7 @@ pub(super) struct FrameHeader {
 /// One decoded change, like [`Mutation`] but with its own bytes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Change {
-    Put { key: Bytes, record: Bytes, live: i8, sums: Option<Deltas> },
+    Put { key: Bytes, record: Bytes, is_in_pieces: bool, live: i8, sums: Option<Deltas> },
     Forget { key: Bytes, live: i8, sums: Option<Deltas> },
     Tree { live: u64, hidden: HiddenCounts, sums: Vec<Sum> },
     Ranges(Option<RangeSums>),
@@ -134,7 +136,13 @@ impl LogBatch {
     }
 
     /// Adds the changes of one `apply`. Positions must increase.
-    pub(crate) fn push(&mut self, lsn: Lsn, slot: Slot, mutations: &[Mutation<'_>]) {
+    pub(crate) fn push(
+        &mut self,
+        lsn: Lsn,
+        slot: Slot,
+        mutations: &[Mutation<'_>],
+        pieces: &[(usize, Vec<u8>)],
+    ) {
         self.applied += 1;
         if self.payload.is_empty() {
             self.first = lsn;
@@ -145,10 +153,14 @@ impl LogBatch {
         self.cells[usize::from(slot.cell())] = lsn.0;
         self.payload.extend_from_slice(&slot.number().to_le_bytes());
         put_u64(&mut self.payload, mutations.len() as u64);
-        for mutation in mutations {
+        for (at, mutation) in mutations.iter().enumerate() {
             match *mutation {
                 Mutation::Put { key, record, live, sums } => {
-                    self.payload.push(tag(PUT, live));
+                    let (form, record) = match pieces.iter().find(|(of, _)| *of == at) {
+                        Some((_, pieces)) => (PIECES, &pieces[..]),
+                        None => (0, record),
+                    };
+                    self.payload.push(tag(PUT, live) | form);
                     put_deltas(&mut self.payload, sums);
                     put_bytes(&mut self.payload, key);
                     put_bytes(&mut self.payload, record);
@@ -354,7 +366,8 @@ fn decode_change(reader: &mut Reader, tag: u8) -> Result<Change, Malformed> {
         return (tag == RANGES).then(|| RangeSums::decode(reader)).transpose().map(Change::Ranges);
     }
     let (kind, count) = (tag & 3, tag >> 2 & 3);
-    if tag >> 5 > 0 || count > 2 || tag & SUMS > 0 && kind != PUT && kind != FORGET {
+    let is_in_pieces = kind == PUT && tag >> 5 == PIECES >> 5;
+    if tag >> 5 > 0 && !is_in_pieces || count > 2 || tag & SUMS > 0 && kind != PUT && kind != FORGET {
         return Err(Malformed);
     }
     let live = count as i8 - 1;
@@ -363,6 +376,7 @@ fn decode_change(reader: &mut Reader, tag: u8) -> Result<Change, Malformed> {
         PUT => Change::Put {
             key: within(reader.bytes()?, STORED_KEY_BYTES)?,
             record: within(reader.bytes()?, RECORD_BYTES)?,
+            is_in_pieces,
             live,
             sums,
         },

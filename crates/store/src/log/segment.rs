@@ -183,6 +183,8 @@ impl Blank {
     pub(super) fn sync(&mut self) -> io::Result<()> {
         if self.changed {
             self.file.sync()?;
+            // Linux caches the zeros in large folios, and each sync of a short frame would go through a whole one.
+            self.file.drop_cached();
             self.changed = false;
         }
         Ok(())

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use clockwise_core::{
     ids::Lsn,
     slot::Slot,
-    storage::{LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, Storage},
+    storage::{LoadError, Loaded, LoadedRecord, Lookup, Mutation, Page, Similarity, Storage},
     tree::Sum,
 };
 use clockwise_store::{
@@ -72,6 +72,22 @@ impl Server {
         let sums: Vec<Vec<Sum>> = op.changes.iter().map(Change::sums).collect();
         let changes = op.changes.iter().zip(&sums);
         let mutations: Vec<Mutation<'_>> = changes.map(|(change, sums)| change.mutation(sums)).collect();
+        for (mutation, change) in op.changes.iter().enumerate() {
+            if let Change::Put(_, record, _) = change
+                && let Some(rest) = record.strip_prefix(b"like ")
+            {
+                let key = Bytes::from_iter(rest.iter().copied().take_while(|byte| *byte != b' '));
+                for part in [0..record.len() / 2, record.len() / 2..record.len()] {
+                    self.engine(op.slot).note_similar(Similarity {
+                        mutation,
+                        from: part.start,
+                        part,
+                        slot: op.slot,
+                        key: key.clone(),
+                    });
+                }
+            }
+        }
         self.engine(op.slot).apply(op.slot, &mutations)
     }
 
@@ -289,6 +305,28 @@ pub fn random_op(rng: &mut Rng, serial: u64) -> Op {
         });
     }
     Op { slot, changes }
+}
+
+/// A record that [`Server::apply`] declares similar to the one of `base`.
+pub fn similar_record(base: &[u8], serial: u64) -> Vec<u8> {
+    let mut shared = Rng::with_seed(1);
+    let filler = Vec::from_iter((0..600).map(|_| shared.u8(..)));
+    let (first, second) = filler.split_at(serial as usize * 37 % filler.len());
+    [b"like ", base, b" ", first, serial.to_string().as_bytes(), second].concat()
+}
+
+/// Like [`random_op`], for few keys and with similar records. Most of them are logged as deltas.
+pub fn similar_op(rng: &mut Rng, serial: u64) -> Op {
+    let mut op = Op { slot: key(rng.u32(..2)).0, ..random_op(rng, serial) };
+    let mut any_key = || format!("more-{}", rng.u32(..3)).into_bytes();
+    for change in &mut op.changes {
+        match change {
+            Change::Put(key, record, _) => (*key, *record) = (any_key(), similar_record(&any_key(), serial)),
+            Change::Forget(key, _) => *key = any_key(),
+            Change::SlotMeta(_) | Change::DropSlot => {}
+        }
+    }
+    op
 }
 
 /// All keys that random operations use.

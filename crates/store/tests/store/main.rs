@@ -7,6 +7,7 @@ mod check;
 mod checkpoints;
 mod crash;
 mod damage;
+mod deltas;
 mod dropping;
 mod endurance;
 mod erasing;

@@ -107,7 +107,7 @@ variants! {
     }
     by hand {
         3 => Read { op, key, digest, durable }: put_read, get_read,
-        31 => Accept { op, watermark, repeats, current, write }: put_accept, get_accept,
+        31 => Accept { op, watermark, repeats, current, is_compressed, write }: put_accept, get_accept,
     }
 }
 
@@ -179,28 +179,36 @@ fn get_read(reader: &mut Reader) -> Result<Body, Malformed> {
     Ok(Body::Read { op, key, digest, durable: flags & 1 != 0 })
 }
 
-/// Writes one byte of flags before the write: bit 0 is `repeats`, bit 1 is `current`.
+/// Writes one byte of flags before the write: bit 0 is `repeats`, bit 1 `current`, and bit 2 `is_compressed`.
 fn put_accept(
     out: &mut Vec<u8>,
     op: &OpId,
     watermark: &Hlc,
     repeats: &bool,
     current: &bool,
+    is_compressed: &bool,
     write: &Arc<Write>,
 ) {
     OpId::put(op, out);
     Hlc::put(watermark, out);
-    out.push(u8::from(*repeats) | u8::from(*current) << 1);
+    out.push(u8::from(*repeats) | u8::from(*current) << 1 | u8::from(*is_compressed) << 2);
     Shared::<Write>::put(write, out);
 }
 
 fn get_accept(reader: &mut Reader) -> Result<Body, Malformed> {
     let (op, watermark, flags) = (OpId::get(reader)?, Hlc::get(reader)?, reader.u8()?);
-    if flags > 3 {
+    if flags > 7 {
         return Err(Malformed);
     }
     let write = Shared::<Write>::get(reader)?;
-    Ok(Body::Accept { op, watermark, repeats: flags & 1 != 0, current: flags & 2 != 0, write })
+    Ok(Body::Accept {
+        op,
+        watermark,
+        repeats: flags & 1 != 0,
+        current: flags & 2 != 0,
+        is_compressed: flags & 4 != 0,
+        write,
+    })
 }
 
 /// Codes 0 to 3 are the flags of `Taken`: bit 0 is `durable`, bit 1 says that the token of `beaten_by` follows.

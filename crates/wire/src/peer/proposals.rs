@@ -9,8 +9,8 @@ use clockwise_core::{
     ids::{Actor, Dot, MemberNumber},
     limits::{ALL_OPERATIONS, BATCH_KEYS},
     message::{
-        Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, HeldProposal, KeysQuestion, KeysReport, OpId,
-        Purpose, Stamp, Watermarks,
+        Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, CompressedBatch, HeldProposal, KeysQuestion,
+        KeysReport, OpId, Purpose, Stamp, Watermarks,
     },
     varint::{Malformed, Reader},
 };
@@ -18,6 +18,7 @@ use clockwise_core::{
 fields! { Actor { member: MemberNumber, incarnation: u32 } }
 fields! { Dot { actor: Actor, counter: u64 } }
 fields! { BatchId { dot: Dot, proposer: MemberNumber } }
+fields! { CompressedBatch { outline: Shared<Batch>, deltas: List<u32, BATCH_KEYS> where deltas.is_sorted_by(|a, b| a < b) } }
 fields! { HeldProposal { dot: Dot, origin: Option<BatchId> } }
 fields! { KeysQuestion { purpose: Purpose, watermarks: Watermarks, keys: List<(Key, u128), BATCH_KEYS> } }
 
@@ -38,6 +39,8 @@ variants! {
         1 => Prepare { ballot: u64 },
         2 => Settle { ballot: u64 },
         3 => Fetch { origin: Option<BatchId> },
+        4 => PrepareNext { ballot: u64, predecessor: BatchId },
+        5 => ReadBefore { undecided: BatchId },
     }
 }
 
@@ -57,6 +60,8 @@ variants! {
         3 => Release { origin: BatchId, dot: Dot },
         4 => Attached { question: Shared<KeysQuestion>, batch: Shared<Batch> },
         5 => Reserve { is_active: bool, extended: List<OpId, ALL_OPERATIONS> },
+        6 => Offer { question: Option<Shared<KeysQuestion>>, batch: CompressedBatch, reports_check: bool },
+        7 => Decided(origin: BatchId),
     }
 }
 
@@ -67,6 +72,8 @@ variants! {
         2 => NotHeld,
         3 => Preempted { number: u64 },
         4 => Refused,
+        5 => Checked,
+        6 => ReportInChain { predecessor: BatchId, report: KeysReport },
     }
 }
 

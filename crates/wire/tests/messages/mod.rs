@@ -154,6 +154,7 @@ fn later_body(rng: &mut Rng, op: OpId, kind: u8) -> Body {
             Body::Prepare { op, number: number(rng), watermarks, key: key(rng) }
         }
         29 | 35 => Body::Accept {
+            is_compressed: false,
             op,
             watermark: hlc(rng),
             repeats: rng.bool(),

@@ -6,8 +6,8 @@ use clockwise_core::{
     ids::{Actor, Dot, Epoch, MemberNumber},
     limits::BATCH_KEYS,
     message::{
-        Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, Body, HeldProposal, KeysQuestion, KeysReport,
-        Message, OpId, Purpose, Stamp, Watermarks,
+        Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, Body, CompressedBatch, HeldProposal,
+        KeysQuestion, KeysReport, Message, OpId, Purpose, Stamp, Watermarks,
     },
     version::{DotSet, Kind, Payload, Write},
 };
@@ -35,7 +35,20 @@ fn batch(counters: &[u64], reads: usize) -> Arc<Batch> {
         retries: None,
     };
     let writes = counters.iter().map(write).map(Arc::new).collect();
-    Arc::new(Batch { origin: origin(), watermark: Hlc(3), reads: vec!["r".into(); reads], writes })
+    Arc::new(Batch {
+        origin: origin(),
+        predecessor: None,
+        watermark: Hlc(3),
+        reads: vec!["r".into(); reads],
+        writes,
+    })
+}
+
+fn successor_of(counter: u64) -> Arc<Batch> {
+    Arc::new(Batch {
+        predecessor: Some(BatchId { dot: dot(counter), ..origin() }),
+        ..(*batch(&[7], 0)).clone()
+    })
 }
 
 fn request(request: BatchRequest) -> Message {
@@ -62,14 +75,7 @@ fn every_request_and_answer_is_read_back() {
         };
         let held = Some(HeldProposal { dot: dot(9), origin: Some(origin()) });
         let records = vec![("k".into(), "record".into())];
-        answer(BatchAnswer::Report(KeysReport {
-            stamp,
-            held,
-            decided: Some(dot(5)),
-            records,
-            covered: 1,
-            fate,
-        }))
+        KeysReport { stamp, held, decided: Some(dot(5)), records, covered: 1, fate }
     };
     let messages = [
         ask(Purpose::Read),
@@ -85,9 +91,18 @@ fn every_request_and_answer_is_read_back() {
             batch: batch(&[257], 1),
         }),
         request(BatchRequest::Reserve { is_active: true, extended: vec![OpId(5)] }),
-        report(BatchFate::Committed),
-        report(BatchFate::NotCommitted),
-        report(BatchFate::Forgotten),
+        ask(Purpose::PrepareNext { ballot: 256, predecessor: origin() }),
+        ask(Purpose::ReadBefore { undecided: origin() }),
+        request(BatchRequest::Decided(origin())),
+        request(BatchRequest::Offer {
+            question: Some(question(Purpose::Read)),
+            batch: CompressedBatch { outline: successor_of(6), deltas: vec![0] },
+            reports_check: true,
+        }),
+        answer(BatchAnswer::Report(report(BatchFate::Committed))),
+        answer(BatchAnswer::Report(report(BatchFate::NotCommitted))),
+        answer(BatchAnswer::ReportInChain { predecessor: origin(), report: report(BatchFate::Forgotten) }),
+        answer(BatchAnswer::Checked),
         answer(BatchAnswer::Stored),
         answer(BatchAnswer::NotHeld),
         answer(BatchAnswer::Refused),
@@ -114,4 +129,13 @@ fn a_batch_without_writes_with_two_dots_or_with_too_many_keys_is_refused() {
     for batch in [batch(&[], 1), batch(&[9, 10], 1), batch(&[9], BATCH_KEYS + 1)] {
         assert_eq!(feed([&frame(&request(BatchRequest::Accept(batch)))[..]]).0, []);
     }
+}
+
+#[test]
+fn a_predecessor_keeps_its_bytes_and_is_the_earlier_batch() {
+    let (mut chained, mut expected) = (Vec::new(), vec![128, 128, 128, 128, 16, 6]);
+    successor_of(6).encode(&mut chained);
+    batch(&[7], 0).encode(&mut expected);
+    assert_eq!(chained, expected);
+    assert_eq!(feed([&frame(&request(BatchRequest::Accept(successor_of(7))))[..]]).0, []);
 }

@@ -155,7 +155,8 @@ impl Proposer<'_> {
                 }
             }
         };
-        if applied.changes_nothing() && prepared.is_none() && rmw.followers.is_none() {
+        let is_hot = prepared.is_none() && rmw.followers.is_none();
+        if applied.changes_nothing() && is_hot {
             // A hot key, and nothing to write. A prepare reads a majority without a write.
             self.send_prepare(op, cx);
             return None;
@@ -174,7 +175,8 @@ impl Proposer<'_> {
             None => SpaceUse::CatchUp,
         };
         if self.may_propose(op, usage, cx) {
-            self.send_accept(op, number, base, (applied, &requests), cx);
+            let is_hot = is_hot && self.paxos.hot.deltas_from_ms <= cx.now.mono_ms;
+            self.send_accept(op, number, base, is_hot, (applied, &requests), cx);
         }
         None
     }
@@ -191,11 +193,13 @@ impl Proposer<'_> {
         op: OpId,
         number: u64,
         base: Base,
+        is_hot: bool,
         group: (Applied, &[(OpId, RmwRequest)]),
         cx: &mut Context<'_>,
     ) {
         let slot = self.get(op).0.slot;
         let Some(accept) = self.begin_accept(op, number, base, group, cx) else { return };
+        accept.is_hot = is_hot;
         if !cx.counted_owners(slot).contains(&cx.config.me) {
             return self.ask_other_voters(op, false, cx);
         }
@@ -246,8 +250,13 @@ impl Proposer<'_> {
         // The client of a checked write must learn of every existing value.
         let is_checked = matches!(rmw.request, RmwRequest::Replace(..));
         let current = base.is_current && !is_checked && cx.all_speak(ProtocolLevel::V5);
-        let proposal =
-            Proposal { watermark: base.watermarks.watermark, repeats, current, write: Arc::new(write) };
+        let proposal = Proposal {
+            watermark: base.watermarks.watermark,
+            repeats,
+            current,
+            is_compressed: false,
+            write: Arc::new(write),
+        };
         rmw.followers = Some(requests.iter().skip(1).map(|(follower, _)| *follower).collect());
         rmw.retry_ms = None;
         rmw.phase = Phase::Accept(Box::new(Accept {
@@ -261,6 +270,7 @@ impl Proposer<'_> {
             uncovered: Members::new(),
             needs_prepare: false,
             is_missed: false,
+            is_hot: false,
             attachment: None,
         }));
         if let Phase::Accept(accept) = &mut rmw.phase { Some(accept) } else { None }
@@ -291,11 +301,19 @@ impl Proposer<'_> {
         }
         accept.outstanding.extend(others.iter().copied());
         accept.holders.extend(others.iter().copied());
-        let Proposal { watermark, repeats, current, write } = accept.proposal.clone();
+        let Proposal { watermark, repeats, current, write, .. } = accept.proposal.clone();
         if accept.is_missed {
             show_to_stopping(op, slot, &write, left_ms, cx);
         }
-        cx.send_all(others, Some(slot), left_ms, Body::Accept { op, watermark, repeats, current, write });
+        let compressed =
+            if accept.is_hot && cx.allows_deltas() { write.compressed(&accept.base.record) } else { None };
+        let (is_compressed, write) = (compressed.is_some(), compressed.map_or(write, Arc::new));
+        cx.send_all(
+            others,
+            Some(slot),
+            left_ms,
+            Body::Accept { op, watermark, repeats, current, is_compressed, write },
+        );
     }
 
     /// Counts an answer to the accept. `vote` is `None` if no answer will come, although the owner may have accepted.
@@ -430,7 +448,7 @@ pub(super) fn show_to_stopping(op: OpId, slot: Slot, write: &Write, left_ms: u32
     let stops = |owner: &MemberNumber| cx.liveness.is_up(*owner) && cx.liveness.is_stopping(*owner);
     let stopping: Members = cx.counted_owners(slot).iter().copied().filter(stops).collect();
     if !stopping.is_empty() && cx.all_speak(ProtocolLevel::V8Ready) {
-        let (watermarks, write) = (Watermarks::default(), cx.encode_attached(write));
+        let (watermarks, write) = (Watermarks::default(), cx.encode_attached(write, None));
         cx.send_all(
             stopping,
             Some(slot),

@@ -143,7 +143,7 @@ impl Proposer<'_> {
         if accept.is_missed {
             show_to_stopping(op, slot, &accept.proposal.write, left_ms, cx);
         }
-        let write = cx.encode_attached(&accept.proposal.write);
+        let write = cx.encode_attached(&accept.proposal.write, Some(&accept.base.record));
         cx.send_all(others, Some(slot), left_ms, Body::Attached { op, watermarks, digest, write });
         self.proposal_attached(op, cx);
     }

@@ -41,7 +41,13 @@ impl RmwOp {
         let needs_prepare = record.is_none();
         let record = record.unwrap_or_default();
         self.phase = Phase::Accept(Box::new(Accept {
-            proposal: Proposal { watermark: watermarks.watermark, repeats: false, current: false, write },
+            proposal: Proposal {
+                watermark: watermarks.watermark,
+                repeats: false,
+                current: false,
+                is_compressed: false,
+                write,
+            },
             base: Base { record, watermarks, is_current: false, tries: 0 },
             results: vec![(op, result)],
             applies: true,
@@ -51,6 +57,7 @@ impl RmwOp {
             uncovered: Members::new(),
             needs_prepare,
             is_missed: false,
+            is_hot: false,
             attachment: Some(Attachment::new(digest)),
         }));
     }
@@ -92,7 +99,9 @@ impl Proposer<'_> {
         let digest = cx.layout.spec().digest_key.digest_of(slot, key, &header.seen, header.mark, None);
         let replaced = Replaced::of(&header, digest, &write)?;
         cx.promise_to_attach(slot, key, ballot).then_some(())?;
-        let body = Body::Attached { op, watermarks, digest, write: cx.encode_attached(&write) };
+        let base = if write.has_long_value() { Record::decode(stored.clone()).ok() } else { None };
+        let body =
+            Body::Attached { op, watermarks, digest, write: cx.encode_attached(&write, base.as_ref()) };
         cx.send_all(others.clone(), Some(slot), remaining_ms(operation.deadline_ms, cx.now.mono_ms), body);
         let (write, outstanding) = (Arc::new(write), others);
         let fast = FastAccept {

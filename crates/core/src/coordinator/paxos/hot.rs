@@ -15,7 +15,7 @@ use crate::{
         roles::{is_replaced, reaches_majority},
     },
     ids::{Actor, Dot},
-    limits::{PREPARED_MS, RMW_TRIES},
+    limits::{PAXOS_PATIENCE_MS, PREPARED_MS, RMW_TRIES},
     message::OpId,
     replica::{Context, Current, PROPOSALS_PER_PROMISE},
     request::Level,
@@ -34,6 +34,8 @@ pub(super) struct HotKeys {
     keys: KeyMap<(Dot, u64)>,
     /// When old entries were last removed, in monotonic milliseconds.
     swept_ms: u64,
+    /// Accepts have whole values before this time, in monotonic milliseconds.
+    pub(super) deltas_from_ms: u64,
 }
 
 impl HotKeys {
@@ -53,6 +55,11 @@ impl HotKeys {
 }
 
 impl Proposer<'_> {
+    /// An owner has missed a decided write. It would lack the base of every further delta of a busy key.
+    pub(crate) fn pause_deltas(&mut self, cx: &Context<'_>) {
+        self.paxos.hot.deltas_from_ms = cx.now.mono_ms + PAXOS_PATIENCE_MS;
+    }
+
     /// Begins a round of the first request in the queue of its key.
     pub(super) fn begin_round(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);

@@ -158,12 +158,15 @@ impl Proposer<'_> {
                 || self.paxos.batches.has_queue(slot)
                     && self.paxos.queues.first(&key).is_none()
                     && key != crate::key::POLICY);
+        let is_read = joins_slot && request.is_read_only() && is_ordered(&key, cx);
         let phase = if joins_slot { Phase::InSlotQueue { is_proposed: false } } else { Phase::Queued };
         let kind = OperationKind::Rmw(RmwOp::new(request, client_level, self.paxos.arrivals, phase));
         let level = roles::level(client_level, slot, cx);
         let op =
             self.operations.insert(Operation::new(origin, (slot, key.clone()), level, timeout_ms, kind, cx));
-        if joins_slot {
+        if is_read {
+            self.paxos.batches.reads.push(slot, op, cx);
+        } else if joins_slot {
             self.paxos.batches.push(slot, op, cx);
         } else if origin == Origin::NoClient && !self.is_in_progress(&key) {
             // The requests of the key may wait for a batch that waits for this recovery.
@@ -177,7 +180,7 @@ impl Proposer<'_> {
     /// Begins the request at the front of its key's queue, unless it must wait for the queue of its slot.
     #[inline]
     fn begin_first_round(&mut self, op: OpId, cx: &mut Context<'_>) {
-        if !self.paxos.batches.defers(op, self.operations) {
+        if !self.paxos.batches.defers(op, self.operations, cx) {
             self.begin_round(op, cx);
         }
     }

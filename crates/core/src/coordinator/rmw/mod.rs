@@ -120,6 +120,8 @@ pub(super) struct Accept {
     /// Another owner may not have seen the proposal, because its link was full or down. The commit must bring the write itself: a
     /// proposer there needs every proposal of the chain (rule R39).
     pub(super) is_missed: bool,
+    /// `base` is this server's last decision, so the other owners probably have it.
+    pub(super) is_hot: bool,
     /// `Some` if the proposal was sent with its prepare.
     pub(super) attachment: Option<Attachment>,
 }

@@ -70,6 +70,11 @@ impl RmwRequest {
             || matches!(self, RmwRequest::Put(_) | RmwRequest::Expire)
     }
 
+    /// Whether the request [declares](crate::change::READ_ONLY) that it writes nothing.
+    pub(crate) fn is_read_only(&self) -> bool {
+        matches!(self, RmwRequest::Apply(change) if change.first() == Some(&crate::change::READ_ONLY))
+    }
+
     /// Whether the request is known to be large before it runs (rule R58).
     pub(crate) fn is_large(&self) -> bool {
         matches!(self, RmwRequest::Apply(change) | RmwRequest::Once(_, change) if change.len() > Sizes::SMALL.change_bytes)

@@ -12,17 +12,22 @@ use crate::{
     replica::{Context, Current, RecordUse, recent},
     slot::Slot,
     task::{Attached, Proposal, Requester, Task},
-    version::{RecordHeader, Write},
+    version::{Record, RecordHeader, Write},
 };
-use alloc::boxed::Box;
+use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;
 
 impl Context<'_> {
-    /// The encoded form of a proposal, for [`Body::Attached`].
-    pub(crate) fn encode_attached(&mut self, write: &Write) -> Bytes {
+    /// The encoded form of a proposal, for [`Body::Attached`]. `base`: the record from which it was computed.
+    pub(crate) fn encode_attached(&mut self, write: &Write, base: Option<&Record>) -> Bytes {
+        let compressed =
+            if self.allows_deltas() { base.and_then(|base| write.compressed(base)) } else { None };
         let scratch = &mut self.replica.scratch;
         scratch.clear();
-        write.encode(scratch);
+        match compressed {
+            Some(compressed) => compressed.encode_compressed(scratch),
+            None => write.encode(scratch),
+        }
         self.replica.copies.of(scratch)
     }
 
@@ -112,6 +117,10 @@ impl Context<'_> {
         if !self.has_base(slot, attached, digest) {
             return None;
         }
+        if attached.is_compressed {
+            let write = Arc::new(write.expanded(&Record::decode(stored).ok()?)?);
+            return self.accept_over(from, slot, &write, *watermark, replaced, None);
+        }
         self.accept_over(from, slot, write, *watermark, replaced, Some(encoded))
     }
 
@@ -125,11 +134,14 @@ impl Context<'_> {
     ) {
         let (key, number) = (&attached.write.key, attached.write.dot.counter);
         let digest = self.layout.spec().digest_key.digest(slot, key, &current.record);
-        if !self.has_base(slot, &attached, digest) {
-            return self.promised(requester, slot, key, number, current);
-        }
-        let Attached { watermarks: Watermarks { watermark, .. }, write, .. } = attached;
-        let proposal = Proposal { watermark, repeats: false, current: false, write };
+        let write = match attached.is_compressed {
+            _ if !self.has_base(slot, &attached, digest) => None,
+            true => attached.write.expanded(&current.record).map(Arc::new),
+            false => Some(Arc::clone(&attached.write)),
+        };
+        let Some(write) = write else { return self.promised(requester, slot, key, number, current) };
+        let watermark = attached.watermarks.watermark;
+        let proposal = Proposal { watermark, repeats: false, current: false, is_compressed: false, write };
         self.judge_proposal(requester, slot, proposal, current);
     }
 

@@ -14,13 +14,14 @@ use crate::{
     replica::{Context, Current, Fate, record::SCRATCH_BYTES, size},
     request::Level,
     slot::Slot,
-    storage::{Mutation, SpaceUse},
+    storage::{Mutation, Similarity, SpaceUse},
     task::{Members, Task},
     tree::Item,
     version::{DotSet, Kind, Mark, Payload, Record, RecordHeader, Write},
 };
 use alloc::{sync::Arc, vec};
 use bytes::Bytes;
+use core::ops::Range;
 
 impl Replaced {
     /// `None`: the write must be joined with the record. `digest` is the digest of the record.
@@ -65,10 +66,16 @@ fn seen_after(write: &Write) -> DotSet {
     seen
 }
 
-/// Like [`Replaced::of`], for a decoded record.
-pub(super) fn replaced_by(slot: Slot, record: &Record, write: &Write, cx: &Context<'_>) -> Option<Replaced> {
+/// Like [`Replaced::of`], for a decoded record. `digest`: that of the record, if it is known.
+pub(super) fn replaced_by(
+    slot: Slot,
+    record: &Record,
+    digest: Option<u128>,
+    write: &Write,
+    cx: &Context<'_>,
+) -> Option<Replaced> {
     (record.retries.is_none() && replaces(write, &record.seen, record.mark, record.hi)).then(|| Replaced {
-        item: cx.item(slot, &write.key, record),
+        item: digest.map_or_else(|| cx.item(slot, &write.key, record), |it| Item::with_digest(it, record)),
         had_version: !record.versions.is_empty(),
         bytes: size::of_record(&write.key, record),
     })
@@ -213,15 +220,13 @@ fn store_decided(
     is_stored
 }
 
-/// The fast path of a commit for one write of a held batch. Returns the log position. `None`: nothing has changed.
-pub(super) fn enter_held(slot: Slot, write: &Write, cx: &mut Context<'_>) -> Option<Lsn> {
-    let meta = cx.stored_meta(slot);
-    let accepted = cx.replica.acceptor.proposals.get_mut(slot, &write.key)?;
-    let replaced = accepted.over.take()?;
-    // Rule R4.
-    if write.time <= meta.fence.max(meta.watermark) {
-        return None;
-    }
+/// The fast path of a commit for one write of a batch that is above the write fence. Returns the log position. `None`: nothing has changed.
+pub(super) fn enter_write(
+    slot: Slot,
+    write: &Write,
+    replaced: Replaced,
+    cx: &mut Context<'_>,
+) -> Option<Lsn> {
     let seen = seen_after(write);
     replace_record(slot, write, replaced, (&seen, digest_after(slot, write, &seen, cx)), cx)
 }
@@ -252,6 +257,9 @@ fn replace_record(
         let item = Item::of_parts(digest, write.has_value(), expires_ms, write.time);
         let live = i8::from(write.has_value()) - i8::from(replaced.had_version);
         let sums = cx.tree_changed(slot, key, live, replaced.item, item);
+        if let Some(part) = write.long_part(0..record.len()) {
+            note_base(slot, write, part, cx);
+        }
         let put = Mutation::Put { key, record: &record, live, sums: &sums };
         lsn = Some(match resize {
             Some(resize) => cx.store.apply_decided(slot, &[put, resize]),
@@ -263,6 +271,17 @@ fn replace_record(
         cx.replica.scratch = record;
     }
     lsn
+}
+
+/// Lets the log take the value of a decided write from its proposal, or else from the old record (rule R81).
+#[inline(never)]
+fn note_base(slot: Slot, write: &Write, part: Range<usize>, cx: &mut Context<'_>) {
+    let accepted = cx.replica.acceptor.proposals.get(slot, &write.key);
+    let (slot, key, from) = match accepted.and_then(|it| Some((it.name, it.value_offset?))) {
+        Some((name, offset)) => (slot.hints(), cx.replica.copies.of(&name), offset as usize),
+        None => (slot, write.key.clone(), 0),
+    };
+    cx.note_similar(Similarity { mutation: 0, part, slot, key, from });
 }
 
 /// What a write does to the size of its namespace. The outer `None`: only the slow path can tell.

@@ -84,6 +84,7 @@ impl Acceptor {
     /// Any record of a slot may have been dropped or damaged.
     pub(super) fn records_lost(&mut self, slot: Slot) {
         self.proposals.of_slot_mut(slot).iter_mut().for_each(|it| it.over = None);
+        self.batches.loaded.count_change(slot);
         self.batches.loaded.retain(|other, _, _| other != slot);
     }
 
@@ -110,6 +111,11 @@ impl Acceptor {
         proposals.filter(|it| it.unsettled || may_be_answered(it)).map(|it| it.accepted_ms).max()
     }
 
+    /// Up to this log position, a crash can take writes of batches out of the records again.
+    pub(crate) fn entered_lsn(&self) -> crate::ids::Lsn {
+        self.batches.entered_lsn
+    }
+
     /// Whether this server does not vote in a slot before the next layout, because stored proposals may be lost.
     pub(crate) fn is_barred(&self, slot: Slot) -> bool {
         self.barred.contains(&slot)
@@ -133,6 +139,16 @@ impl Acceptor {
         let single = single.map(|(slot, accepted)| (slot, Unsettled::One(Arc::clone(&accepted.write))));
         let all = single.chain(self.batches.held.all());
         all.filter(|(slot, _)| slot.cell() == cell).map(|(_, proposal)| proposal).collect()
+    }
+
+    /// The decided batches that this server keeps as predecessors in a cell.
+    pub(crate) fn predecessors_of_cell(&self, cell: u16) -> Vec<Arc<Batch>> {
+        self.batches
+            .held
+            .predecessors()
+            .filter(|(slot, _)| slot.cell() == cell)
+            .map(|(_, it)| Arc::clone(it))
+            .collect()
     }
 
     #[inline(always)]

@@ -6,7 +6,7 @@
 use crate::{
     ids::Lsn,
     limits::{SETTLE_AWAITED_MS, SLOTS},
-    message::BatchId,
+    message::{BatchId, HeldProposal},
     prefetch::prefetch,
     slot::Slot,
     tree::Item,
@@ -17,6 +17,17 @@ use smallvec::SmallVec;
 
 /// The storage key of a proposal.
 pub(super) type StoredName = [u8; 17];
+
+/// The name with this hash. It belongs to another slot, so it cannot collide with the key of a hint.
+#[inline]
+pub(super) fn stored_name(slot: Slot, hash: u128) -> StoredName {
+    let mut name = StoredName::default();
+    name[1..].copy_from_slice(&hash.to_le_bytes());
+    while Slot::of(&name) == slot && name[0] < u8::MAX {
+        name[0] += 1;
+    }
+    name
+}
 
 /// What is needed of a record that a decided write replaces as a whole.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +43,8 @@ pub(crate) struct Replaced {
 pub(super) struct Accepted {
     pub(super) write: Arc<Write>,
     pub(super) name: StoredName,
+    /// About where the value begins in the record with that name. `None`: it is stored in parts.
+    pub(super) value_offset: Option<u32>,
     pub(super) lsn: Lsn,
     pub(super) accepted_ms: u64,
     /// When the proposal was accepted, or when this server last started its recovery.
@@ -53,6 +66,11 @@ pub(super) struct Accepted {
 }
 
 impl Accepted {
+    /// The proposal as a report names it.
+    pub(super) fn proposal(&self) -> HeldProposal {
+        HeldProposal { dot: self.write.dot, origin: self.batch.as_deref().copied() }
+    }
+
     /// A proposal of which nothing else is known, as after a restart.
     #[inline]
     pub(super) fn new(write: Arc<Write>, name: StoredName, lsn: Lsn, now_ms: u64) -> Accepted {
@@ -61,6 +79,7 @@ impl Accepted {
         Accepted {
             write,
             name,
+            value_offset: Some(0),
             lsn,
             accepted_ms,
             since_ms,
@@ -136,6 +155,25 @@ impl Proposals {
         search(list, key).ok().map(|at| &mut list[at])
     }
 
+    /// Takes what a write of a batch replaces. `unlisted`: the answer if its key has no proposal. `next`: where to look first, which
+    /// saves the search if the writes come in order.
+    pub(super) fn take_replaced(
+        &mut self,
+        slot: Slot,
+        write: &Arc<Write>,
+        unlisted: Option<Replaced>,
+        next: &mut usize,
+    ) -> Option<Replaced> {
+        let list = self.of_slot_mut(slot);
+        if !list.get(*next).is_some_and(|it| Arc::ptr_eq(&it.write, write)) {
+            let Ok(at) = search(list, &write.key) else { return unlisted };
+            *next = at;
+        }
+        let entry = &mut list[*next];
+        *next += 1;
+        if Arc::ptr_eq(&entry.write, write) { entry.over.take() } else { None }
+    }
+
     /// Adds the proposal of a key, or replaces it.
     #[inline]
     pub(super) fn insert(&mut self, slot: Slot, accepted: Accepted) {
@@ -156,16 +194,21 @@ impl Proposals {
         }
     }
 
-    /// Adds the proposals of keys that have none.
+    /// Adds the entries of a batch. A key that two batches of a chain share keeps the entry of the later one.
     pub(super) fn extend(&mut self, slot: Slot, mut added: impl Iterator<Item = Accepted>) {
-        added.next().into_iter().for_each(|first| self.insert(slot, first));
+        if self.place(slot).is_none()
+            && let Some(first) = added.next()
+        {
+            self.insert(slot, first);
+        }
         let Some(place) = self.place(slot) else { return };
         let list = &mut self.lists[place].1;
         self.len -= list.len();
         list.extend(added);
-        self.len += list.len();
         // A stable sort merges the few sorted runs.
-        list.sort_by(|a, b| a.write.key.cmp(&b.write.key));
+        list.sort_by(|a, b| a.write.key.cmp(&b.write.key).then_with(|| b.write.dot.cmp(&a.write.dot)));
+        list.dedup_by(|a, b| a.write.key == b.write.key);
+        self.len += list.len();
     }
 
     #[inline]

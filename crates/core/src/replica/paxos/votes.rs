@@ -4,7 +4,7 @@ use super::{
     Acceptor, FORMAT, PROPOSALS_PER_PROMISE,
     batch::held,
     decision,
-    proposals::{Accepted, Replaced, StoredName},
+    proposals::{Accepted, Replaced, StoredName, stored_name},
 };
 use crate::{
     bug::Bug,
@@ -14,7 +14,7 @@ use crate::{
     message::{Body, StampedRecord, Vote, Watermarks},
     replica::{Context, Current, Fate, Growth, recent},
     slot::Slot,
-    storage::{Mutation, SpaceUse},
+    storage::{Mutation, Similarity, SpaceUse},
     task::{Proposal, Requester, Step, Task, Waiter},
     version::{Kind, Payload, Record, Write},
 };
@@ -142,7 +142,13 @@ impl Context<'_> {
     }
 
     /// The vote on a proposal, and the log position that the vote relies on.
-    fn judge(&mut self, from: MemberNumber, slot: Slot, proposal: Proposal, current: Current) -> (Lsn, Vote) {
+    fn judge(
+        &mut self,
+        from: MemberNumber,
+        slot: Slot,
+        mut proposal: Proposal,
+        current: Current,
+    ) -> (Lsn, Vote) {
         let write = &proposal.write;
         let number = write.dot.counter;
         let (promised, _) = self.promised_to(&write.key);
@@ -167,6 +173,13 @@ impl Context<'_> {
             let record = StampedRecord { stamp: self.stamp(slot), record: current.encoded };
             return (Lsn(0), Vote::Uncovered(record));
         }
+        if proposal.is_compressed {
+            let Some(write) = proposal.write.expanded(&current.record) else {
+                return (Lsn(0), Vote::Refused);
+            };
+            proposal.write = Arc::new(write);
+        }
+        let write = &proposal.write;
         if !self.has_space_for(write, is_own, proposal.repeats, before.is_some(), Some(&current.record)) {
             return (Lsn(0), Vote::Refused);
         }
@@ -179,7 +192,7 @@ impl Context<'_> {
         self.observe(&write.key, if is_own { None } else { write.cmark }, &write.ctx, Fate::Proposed);
         let unsettled = previous.as_ref().is_some_and(|it| it.unsettled);
         let adopts = write.ctx.last_decided() > current.record.last_decided();
-        let over = decision::replaced_by(slot, &current.record, write, self);
+        let over = decision::replaced_by(slot, &current.record, None, write, self);
         let previous =
             is_own.then(|| previous.map(|it| Box::new(Accepted { previous: None, over: None, ..it })));
         let new = Accepted::new(proposal.write, name, lsn, self.now.mono_ms);
@@ -352,6 +365,9 @@ impl Context<'_> {
             Some(encoded) => record.extend_from_slice(encoded),
             None => write.encode(&mut record),
         }
+        if let Some(part) = write.long_part(0..record.len()) {
+            self.note_similar(Similarity { mutation: 0, part, slot, key: write.key.clone(), from: 0 });
+        }
         let lsn =
             self.store.apply(slot.hints(), &[Mutation::Put { key: name, record: &record, live, sums: &[] }]);
         self.replica.scratch = record;
@@ -372,23 +388,20 @@ impl Context<'_> {
         }
     }
 
-    /// The storage key of a proposal. It hashes to another slot, so it cannot collide with the key of a hint.
+    /// The storage key of a proposal.
     pub(super) fn name_of_proposal(&self, slot: Slot, key: &[u8]) -> StoredName {
-        let mut name: StoredName = Default::default();
-        name[1..].copy_from_slice(&self.layout.spec().digest_key.name(key).to_le_bytes());
-        while Slot::of(&name) == slot && name[0] < u8::MAX {
-            name[0] += 1;
-        }
-        name
+        stored_name(slot, self.layout.spec().digest_key.name(key))
     }
 
     /// The record of a key has changed, so its proposal must be joined with it.
     #[inline]
-    pub(in crate::replica) fn record_changed(&mut self, slot: Slot, key: &[u8], record: &Record) {
+    pub(in crate::replica) fn record_changed(&mut self, slot: Slot, key: &[u8], record: &Record, lsn: Lsn) {
         let Some(accepted) = self.replica.acceptor.proposals.get_mut(slot, key) else { return };
         if !self.config.bug.is(Bug::CommitOverChangedRecord) {
             accepted.over = None;
         }
+        // A repair may have brought a write of a held batch.
+        self.replica.acceptor.batches.entered_lsn = lsn;
         self.settle_vote(slot, key, record);
     }
 

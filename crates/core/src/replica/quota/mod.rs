@@ -27,6 +27,9 @@ use victims::{Victim, Victims};
 /// A change that has made room for itself evicts up to so many keys, if the limit was lowered.
 const CATCH_UP_KEYS: usize = 128;
 
+/// With less than this part of its size free, a namespace is likely to need evictions.
+const ROOM_PART: u64 = 32;
+
 /// The limits of a shard's namespaces.
 #[derive(Debug, Default)]
 pub(crate) struct Quotas {
@@ -156,9 +159,25 @@ pub(crate) enum Fit {
 pub(crate) struct RunUsage {
     added_bytes: i64,
     last_victim: Option<Victim>,
+    /// The highest `added_bytes` among the changes that were only [counted](RunUsage::count).
+    peak_bytes: i64,
 }
 
 impl RunUsage {
+    /// Counts a change that runs while the size of its namespace awaits a decision.
+    pub(crate) fn count(&mut self, demand: &Demand) {
+        self.added_bytes += demand.added_bytes;
+        self.peak_bytes = self.peak_bytes.max(self.added_bytes);
+    }
+
+    /// Whether each counted change leaves some room in the namespace.
+    pub(crate) fn has_room(&self, slot: Slot, cx: &Context<'_>) -> bool {
+        cx.replica.quotas.limits.get(&slot).is_none_or(|quota| {
+            let bytes = cx.hidden(slot).bytes_of(quota.namespace).saturating_add_signed(self.peak_bytes);
+            bytes <= quota.max_bytes - quota.max_bytes / ROOM_PART
+        })
+    }
+
     /// Judges a change in a slot with a limit. `is_written`: whether the change or an earlier one of the run writes a key.
     pub(crate) fn admit(
         &mut self,

@@ -4,6 +4,7 @@
 //! [`Bug::OF_BATCHES`]: clockwise_core::bug::Bug::OF_BATCHES
 
 mod attached;
+pub mod chains;
 mod expiry;
 mod garbage;
 mod large;

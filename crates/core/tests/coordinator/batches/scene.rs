@@ -41,8 +41,10 @@ fn step_of(body: &Body) -> Step {
         Body::Batch { request, .. } => match &**request {
             BatchRequest::Ask(question) if matches!(question.purpose, Purpose::Settle { .. }) => Step::Settle,
             BatchRequest::Ask(_) | BatchRequest::Reserve { .. } => Step::Other,
-            BatchRequest::Accept(_) | BatchRequest::Attached { .. } => Step::Accept,
-            BatchRequest::Commit { .. } => Step::Commit,
+            BatchRequest::Accept(_) | BatchRequest::Attached { .. } | BatchRequest::Offer { .. } => {
+                Step::Accept
+            }
+            BatchRequest::Commit { .. } | BatchRequest::Decided(_) => Step::Commit,
             BatchRequest::Release { .. } => Step::Release,
         },
         Body::Prepare { .. } => Step::Prepare,

@@ -296,7 +296,7 @@ pub(crate) fn prefetch_keys(driver: &mut Driver, database: Database, input: &[u8
     for (key, changes) in peek_keys(input).take(PREFETCH_KEYS) {
         if database == Database::ZERO {
             driver.prefetch_key(Slot::of(key), key, changes);
-        } else {
+        } else if database.namespace().is_none() {
             let stored = key::stored(database, Bytes::copy_from_slice(key));
             driver.prefetch_key(Slot::of(&stored), &stored, changes);
         }

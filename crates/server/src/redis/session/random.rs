@@ -1,6 +1,6 @@
 //! The random choices of commands.
 
-use clockwise_commands::{Cursor, WriteNumber};
+use clockwise_commands::{ConnectionIds, Cursor, WriteNumber};
 use clockwise_core::{point::Point, slot::Slot};
 use std::cell::Cell;
 
@@ -29,9 +29,10 @@ pub(super) struct WriteNumbers(Cell<Option<WriteNumber>>);
 
 impl WriteNumbers {
     pub(super) fn next(&self) -> WriteNumber {
+        thread_local!(static IDS: std::cell::RefCell<ConnectionIds> = Default::default());
         let last = self.0.get().unwrap_or_else(|| {
             let half = || u128::from(std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ()));
-            WriteNumber { connection: half() << 64 | half(), command: 0, request: 0 }
+            IDS.with_borrow_mut(|ids| ids.next(|| half() << 64 | half()))
         });
         self.0.set(Some(WriteNumber { command: last.command + 1, ..last }));
         last

@@ -13,11 +13,11 @@
 mod scenes;
 mod session;
 
-use crate::harness::small;
+use crate::harness::{random_op, similar_op, small};
 use clockwise_core::bug::Bug;
 use clockwise_store::{Compression, Options, SimDisk, disk::Loss};
 use fastrand::Rng;
-use session::{Past, Session, fingerprint};
+use session::{Past, Session, Workload, fingerprint};
 use std::collections::{BTreeMap, HashMap};
 
 /// How many recoveries a test runs, unless more are requested.
@@ -73,12 +73,12 @@ impl Search {
 
     /// Runs three sessions, each on the folder that the last one has left. The power is cut after every change. The
     /// first changes of a session are those of recovery.
-    fn run(&mut self, operations: u64) -> Result<(), String> {
+    fn run(&mut self, workload: Workload) -> Result<(), String> {
         let mut disk = SimDisk::new(self.rng.u64(..));
         let mut past = Past::default();
         for generation in 0..3 {
             let options = Options { shards: 1 + self.rng.usize(..3), ..self.options.clone() };
-            let session = Session::live(&disk.snapshot(0), &past, &options, operations, &mut self.rng);
+            let session = Session::live(&disk.snapshot(0), &past, &options, workload, &mut self.rng);
             for cut in 0..=session.changes() {
                 self.cut(&session, cut).map_err(|error| format!("session {generation}, {error}"))?;
             }
@@ -193,7 +193,9 @@ fn search(name: &str, first_seed: u64) {
     let mut total = Count::default();
     for seed in first_seed.. {
         let mut search = Search::new(seed, 1, Bug::None);
-        search.run(120).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        search
+            .run(Workload { operations: 120, op: random_op })
+            .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         total.recoveries += search.count.recoveries;
         total.known += search.count.known;
         total.cut += search.count.cut;
@@ -250,6 +252,28 @@ fn a_power_loss_after_any_change_keeps_what_was_synced_6() {
 
 #[test]
 fn the_bug_that_accepts_a_torn_tail_is_caught() {
-    let caught = (30..34).filter(|&seed| Search::new(seed, 1, Bug::TornTailAccepted).run(60).is_err());
+    let caught = (30..34).filter(|&seed| {
+        Search::new(seed, 1, Bug::TornTailAccepted).run(Workload { operations: 60, op: random_op }).is_err()
+    });
     assert_eq!(caught.count(), 4, "every seed catches it");
+}
+
+/// Rule R81.
+fn search_deltas(seeds: std::ops::Range<u64>, bug: Bug) -> Result<(), String> {
+    let workload = Workload { operations: 80, op: similar_op };
+    seeds.into_iter().try_for_each(|seed| {
+        Search::new(seed, 1, bug).run(workload).map_err(|why| format!("seed {seed}: {why}"))
+    })
+}
+
+#[test]
+fn a_power_loss_after_any_change_keeps_the_synced_deltas() {
+    search_deltas(0..2, Bug::None).unwrap();
+    assert!(search_deltas(0..1, Bug::DeltasNotReplayed).is_err());
+}
+
+#[test]
+#[ignore = "long: many seeds"]
+fn a_power_loss_after_any_change_keeps_the_synced_deltas_in_many_seeds() {
+    search_deltas(2..20, Bug::None).unwrap();
 }

@@ -1,7 +1,7 @@
 //! A recorded session on a folder: the disk after each of its changes, and what recovery may and must find there.
 
 use crate::{
-    harness::{Op, Server, State, dump, random_op, show, visible},
+    harness::{Op, Server, State, dump, show, visible},
     tap::{Op as DiskOp, Tap, Tapped},
 };
 use clockwise_core::storage::Storage;
@@ -53,6 +53,13 @@ pub struct Past {
     pub acknowledged: BTreeMap<u16, usize>,
 }
 
+/// What a session applies.
+#[derive(Clone, Copy)]
+pub struct Workload {
+    pub operations: u64,
+    pub op: fn(&mut Rng, u64) -> Op,
+}
+
 pub struct Session {
     snapshots: Vec<SimDisk>,
     cells: BTreeMap<u16, CellLife>,
@@ -80,7 +87,13 @@ pub fn fingerprint(state: &State) -> u64 {
 
 impl Session {
     /// Opens a folder, applies operations, and records both.
-    pub fn live(disk: &SimDisk, past: &Past, options: &Options, operations: u64, rng: &mut Rng) -> Session {
+    pub fn live(
+        disk: &SimDisk,
+        past: &Past,
+        options: &Options,
+        workload: Workload,
+        rng: &mut Rng,
+    ) -> Session {
         let recorder =
             Arc::new(Recorder { disk: disk.clone(), snapshots: Mutex::new(vec![disk.snapshot(0)]) });
         let mut session = Session {
@@ -100,7 +113,7 @@ impl Session {
         let seen = past.ops.iter().map(|(cell, ops)| (*cell, ops.len())).collect();
         session.acknowledged.push((recorder.changes(), seen));
         let mut serial = past.ops.values().map(|ops| ops.len() as u64).sum::<u64>() << 8;
-        session.work(&mut server, &recorder, operations, &mut serial, rng);
+        session.work(&mut server, &recorder, workload, &mut serial, rng);
         for stats in server.engines.iter().map(|engine| engine.stats()) {
             session.flushes += stats.flushes;
             session.merges += stats.compactions;
@@ -126,12 +139,12 @@ impl Session {
         &mut self,
         server: &mut Server,
         recorder: &Recorder,
-        operations: u64,
+        workload: Workload,
         serial: &mut u64,
         rng: &mut Rng,
     ) {
-        for _ in 0..operations {
-            let op = random_op(rng, *serial);
+        for _ in 0..workload.operations {
+            let op = (workload.op)(rng, *serial);
             *serial += 1;
             while server.engine(op.slot).admits().is_err() {
                 assert!(server.step(rng), "only a backlog refuses, and there is work to end it");

@@ -12,11 +12,14 @@ use super::{
     sweep::usual_proposer,
 };
 use crate::{
-    coordinator::{rmw::Results, roles::voters},
+    coordinator::roles::voters,
     gossip::ProtocolLevel,
     ids::MemberNumber,
     message::{Batch, BatchAnswer, BatchRequest, KeysQuestion},
-    replica::{Context, batch::Unsettled},
+    replica::{
+        Context,
+        batch::{Unsettled, is_entered},
+    },
     request::Level,
     slot::Slot,
     task::Members,
@@ -44,7 +47,7 @@ impl BatchProposer<'_> {
     pub(super) fn send_attached(
         &mut self,
         mut job: Job,
-        results: Results,
+        run: Run,
         question: Arc<KeysQuestion>,
         batch: Arc<Batch>,
         cx: &mut Context<'_>,
@@ -54,10 +57,22 @@ impl BatchProposer<'_> {
         if others.is_empty() {
             return self.check_failed(job, false, cx);
         }
-        self.take_clients(&mut job, results, cx).is_unchecked = true;
         let request = BatchRequest::Attached { question: Arc::clone(&question), batch: Arc::clone(&batch) };
         let number = cx.next_request_id();
-        send(&others, (job.slot, number), request.clone(), cx);
+        let first_request = if cx.allows_deltas() {
+            let may_skip_vote =
+                others.len() > 1 && others.iter().all(|it| self.paxos.deferred_votes.may_wait(*it, cx));
+            BatchRequest::Offer {
+                question: Some(Arc::clone(&question)),
+                batch: run.compress(&batch),
+                reports_check: !may_skip_vote,
+            }
+        } else {
+            request.clone()
+        };
+        send(&others, (job.slot, number), first_request, cx);
+        self.queue(job.slot).chain.note_proposal(job.slot, &batch, &run, Some(&question), cx);
+        self.take_clients(&mut job, run.results, cx).is_unchecked = true;
         let votes = Votes::expect(others.clone(), Some(request), job.failures, cx);
         self.wait_in(
             Round { number, job, votes },
@@ -105,15 +120,54 @@ impl BatchProposer<'_> {
         }
     }
 
-    /// Another owner has accepted an attached batch: the round becomes an ordinary accept, with this server's vote.
+    /// Another owner has completed the check, so this server's sync can overlap with that owner's (rule R74).
+    pub(super) fn checked_early(&mut self, mut round: Round, phase: RoundPhase, cx: &mut Context<'_>) {
+        match (phase, &mut round.job.clients) {
+            (RoundPhase::Attached(Attachment { batch, .. }), Some(clients))
+                if batch.predecessor.is_none_or(|it| is_entered(round.job.slot, it, cx)) =>
+            {
+                clients.is_unchecked = false;
+                self.vote_last(round, batch, cx);
+            }
+            (phase, _) => self.wait_in(round, phase),
+        }
+    }
+
+    /// An owner has not accepted a batch that the other two have decided. It cannot follow the chain, so the chain ends.
+    pub(super) fn declined_late(
+        &mut self,
+        slot: Slot,
+        batch: Arc<Batch>,
+        owner: MemberNumber,
+        cx: &mut Context<'_>,
+    ) {
+        if cx.liveness.is_up(owner) {
+            self.stop_attaching(slot, owner, cx);
+            let commit = BatchRequest::Commit { origin: batch.origin, dot: batch.dot(), batch: Some(batch) };
+            send(&[owner], (slot, 0), commit, cx);
+        }
+    }
+
+    /// Another owner has checked an attached batch: the round becomes an ordinary accept, with this server's vote.
     pub(super) fn vote_last(&mut self, round: Round, batch: Arc<Batch>, cx: &mut Context<'_>) {
-        let Round { number, job, votes: Votes { mut outstanding, counted, .. } } = round;
-        debug_assert!(!counted.is_empty(), "R50: the check is complete before the proposer votes");
+        let Round { number, job, votes: Votes { mut outstanding, counted, began_ms, .. } } = round;
+        debug_assert!(!job.is_unchecked(), "R50: the check is complete before the proposer votes");
+        if let Some(origin) = batch.predecessor
+            && !is_entered(job.slot, origin, cx)
+        {
+            debug_assert!(
+                !counted.is_empty(),
+                "R74: only a durable vote shows that another owner has entered the predecessor"
+            );
+            // This server's log has the predecessor's writes before the vote, so the vote completes their majority.
+            send(&[cx.config.me], (job.slot, 0), BatchRequest::Release { origin, dot: origin.dot }, cx);
+        }
         let request = BatchRequest::Accept(Arc::clone(&batch));
         send(&[cx.config.me], (job.slot, number), request.clone(), cx);
         outstanding.push(cx.config.me);
         let mut votes = Votes::expect(outstanding, Some(request), job.failures, cx);
         votes.counted = counted;
+        votes.began_ms = began_ms;
         self.wait_in(Round { number, job, votes }, RoundPhase::Accept(batch));
     }
 
@@ -137,7 +191,7 @@ impl BatchProposer<'_> {
             return self.settle_later(job, subject, cx);
         };
         let seal = Job { level: Level::MAJORITY, kind: JobKind::Seal, clients: None, ..job };
-        let question = self.question(&seal, &run, cx);
+        let question = self.question(&seal, &run, None, cx);
         // The end of the seal's job cuts this pause short.
         let votes = Votes::expect(Members::new(), None, u8::MAX, cx);
         self.wait_in(Round { number: cx.next_request_id(), job, votes }, RoundPhase::Backoff(subject));

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     ids::{Actor, MemberNumber},
-    message::{BatchAnswer, KeysQuestion, KeysReport, Purpose, StampedRecord, Watermarks},
+    message::{BatchAnswer, BatchId, KeysQuestion, KeysReport, Purpose, StampedRecord, Watermarks},
     replica::Context,
     request::Acks,
     slot::Slot,
@@ -18,20 +18,20 @@ use alloc::{boxed::Box, sync::Arc, vec};
 
 impl BatchProposer<'_> {
     /// What the owners are asked about a run.
-    pub(super) fn question(&mut self, job: &Job, run: &Run, cx: &Context<'_>) -> Arc<KeysQuestion> {
-        let slot = job.slot;
-        let purpose = if run.writes() {
-            let actor = Actor::decider(cx.layout.epoch());
-            let decided = run.records().map(|(_, record)| record.seen.top(actor)).max().unwrap_or(0);
-            let above = decided.max(job.preempted.saturating_add(lead(job.failures)));
-            Purpose::Prepare { ballot: self.paxos.next_ballot(above, cx) }
-        } else {
-            Purpose::Read
-        };
-        let digest_key = &cx.layout.spec().digest_key;
-        let keys = run.records().map(|(key, record)| (key.clone(), digest_key.digest(slot, key, record)));
-
-        Arc::new(KeysQuestion { purpose, watermarks: cx.watermarks(slot), keys: keys.collect() })
+    pub(super) fn question(
+        &mut self,
+        job: &Job,
+        run: &Run,
+        predecessor: Option<BatchId>,
+        cx: &Context<'_>,
+    ) -> Arc<KeysQuestion> {
+        if !run.writes() {
+            return run.question(Purpose::Read, cx);
+        }
+        let actor = Actor::decider(cx.layout.epoch());
+        let decided = run.records().map(|(_, record)| record.seen.top(actor)).max().unwrap_or(0);
+        let above = decided.max(job.preempted.saturating_add(lead(job.failures)));
+        run.question(Purpose::prepare(self.paxos.next_ballot(above, cx), predecessor), cx)
     }
 
     /// Counts an answer to a check.
@@ -58,7 +58,7 @@ impl BatchProposer<'_> {
         let is_complete = is_confirmed && (check.attaches || round.has_quorum(cx));
         if !is_complete {
             self.wait_in(round, RoundPhase::Check(check));
-        } else if let Purpose::Prepare { ballot } = check.question.purpose {
+        } else if let Some(ballot) = check.question.purpose.ballot() {
             self.propose(round, check, ballot, cx);
         } else {
             self.answer(check.run.results, &Acks::new(), cx);

@@ -3,20 +3,21 @@
 use super::{
     super::{attach::attached_number, commit::accepted, next_number},
     BatchProposer,
-    round::{Check, Clients, Commit, Job, Round, RoundPhase, Votes, send},
+    round::{Check, Clients, Commit, Job, JobKind, Round, RoundPhase, Votes, send},
     run::Run,
 };
 use crate::{
     bug::Bug,
     coordinator::{
-        operation::Operation,
+        operation::Origin,
         rmw::Results,
         roles::{has_space, voters},
         stand_in::hint,
     },
     ids::{Actor, Dot, MemberNumber},
-    limits::{BATCH_COMMIT_TRIES, LARGE_PATIENCE_MS, RELEASED_BATCHES},
-    message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion},
+    limits::{BATCH_COMMIT_TRIES, LARGE_PATIENCE_MS, LATE_VOTE_BYTES, RELEASED_BATCHES},
+    message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion, Purpose},
+    outbox::Action,
     replica::{
         Context, Growth,
         batch::{Unsettled, accept, answer, space_use},
@@ -25,9 +26,9 @@ use crate::{
     request::{Level, Outcome, Rejected},
     slot::Slot,
     storage::SpaceUse,
-    task::Members,
+    task::{Members, Task},
 };
-use alloc::{sync::Arc, vec::Vec};
+use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 impl Clients {
     /// Notes the owners under the present layout record.
@@ -69,16 +70,22 @@ impl BatchProposer<'_> {
         let dot = Dot { actor: Actor::decider(cx.layout.epoch()), counter };
         let (reads, writes) =
             run.proposal(dot.counter, watermark, clock.max(meta.fence.max(meta.time_floor).next()), cx);
-        let batch = Arc::new(Batch { origin: BatchId { dot, proposer: me }, watermark, reads, writes });
+        let predecessor = if let Purpose::PrepareNext { predecessor, .. } = question.purpose {
+            Some(predecessor)
+        } else {
+            None
+        };
+        let batch =
+            Arc::new(Batch { origin: BatchId { dot, proposer: me }, predecessor, watermark, reads, writes });
         let shrinks = || Growth::of_batch(&batch, run.records()).shrinks(run.results.len());
         let fits = |usage| has_space(slot, job.level, usage, cx);
         if !(fits(space_use(&batch)) || fits(SpaceUse::Shrink) && shrinks()) {
             return self.reject_for_space(job, &run, cx);
         }
         if attaches {
-            self.send_attached(job, run.results, question, batch, cx);
+            self.send_attached(job, run, question, batch, cx);
         } else {
-            self.send_accept(job, run.results, &question, batch, cx);
+            self.send_accept(job, run, &question, batch, cx);
         }
     }
 
@@ -86,7 +93,7 @@ impl BatchProposer<'_> {
     fn send_accept(
         &mut self,
         mut job: Job,
-        results: Results,
+        run: Run,
         question: &KeysQuestion,
         batch: Arc<Batch>,
         cx: &mut Context<'_>,
@@ -100,12 +107,25 @@ impl BatchProposer<'_> {
             }
             _ => return self.check_failed(job, false, cx),
         };
-        self.take_clients(&mut job, results, cx);
+        let request = BatchRequest::Accept(Arc::clone(&batch));
+        let mut first_request = request.clone();
+        if job.kind == JobKind::HeadOfQueue {
+            let queue = self.queue(slot);
+            queue.chain.note_proposal(slot, &batch, &run, None, cx);
+            if cx.allows_deltas()
+                && queue.is_in_step(cx.now.mono_ms)
+                && let compressed = run.compress(&batch)
+                && !compressed.deltas.is_empty()
+            {
+                first_request =
+                    BatchRequest::Offer { question: None, batch: compressed, reports_check: false };
+            }
+        }
+        self.take_clients(&mut job, run.results, cx);
         let owners = voters(slot, cx);
         let others: Members = owners.iter().copied().filter(|owner| *owner != me).collect();
-        let request = BatchRequest::Accept(Arc::clone(&batch));
         let number = cx.next_request_id();
-        send(&others, (slot, number), request.clone(), cx);
+        send(&others, (slot, number), first_request, cx);
         answer(me, (slot, number), lsn, BatchAnswer::Stored, cx);
         let votes = Votes::expect(owners, Some(request), job.failures, cx);
         self.wait_in(Round { number, job, votes }, RoundPhase::Accept(batch));
@@ -144,6 +164,10 @@ impl BatchProposer<'_> {
     ) {
         if *answer == BatchAnswer::Stored {
             round.votes.counted.push(from);
+        } else if *answer == BatchAnswer::NotHeld && batch.predecessor.is_none() {
+            // The owner lacks the base of a delta.
+            round.votes.outstanding.push(from);
+            send(&[from], (round.job.slot, round.number), BatchRequest::Accept(Arc::clone(&batch)), cx);
         } else if !round.votes.may_succeed(&round.job, cx) {
             return self.settle_later(round.job, Unsettled::Batch(batch), cx);
         }
@@ -164,18 +188,22 @@ impl BatchProposer<'_> {
             round.has_quorum(cx) || cx.config.bug.is(Bug::AttachedWithFiveOwners),
             "a majority decides"
         );
-        let Round { mut job, votes, .. } = round;
+        let Round { number, mut job, mut votes } = round;
         self.paxos.batches.decided += 1;
-        let (slot, may_hold) = (job.slot, votes.counted.iter().chain(&votes.outstanding).copied().collect());
+        let (slot, may_hold): (_, Members) =
+            (job.slot, votes.counted.iter().chain(&votes.outstanding).copied().collect());
         // The hints of a large batch would fill the links to the stand-ins. Anti-entropy brings its writes.
         let is_small = !is_large(&batch, cx);
         let down: Members =
             cx.counted_owners(slot).iter().copied().filter(|it| is_small && !cx.is_live(*it)).collect();
+        let mut local_clients = 0;
         // As in Redis, a client that waits for two keys of a transaction is served from the one that the transaction names first.
-        for (op, _) in job.clients.iter().flat_map(|clients| &clients.results) {
-            let find = |it: &Operation| batch.writes.binary_search_by(|write| write.key.cmp(&it.key)).ok();
-            if let Some(at) = self.operations.get(*op).and_then(find) {
-                self.paxos.wake_notes.written(&batch.writes[at], cx);
+        for operation in
+            job.clients.iter().flat_map(|it| &it.results).filter_map(|(op, _)| self.operations.get(*op))
+        {
+            local_clients += usize::from(matches!(operation.origin, Origin::Client(_)));
+            if let Some(write) = batch.write_of(&operation.key) {
+                self.paxos.wake_notes.written(write, cx);
             }
         }
         for write in &batch.writes {
@@ -189,7 +217,38 @@ impl BatchProposer<'_> {
         {
             self.answer(clients.results, &votes.counted.iter().map(|it| accepted(*it, cx)).collect(), cx);
         }
-        self.commit(Job { failures: 0, ..job }, Commit { batch, is_released: false }, &may_hold, cx);
+        let can_follow = |owner: &MemberNumber| may_hold.contains(owner) || !cx.liveness.is_up(*owner);
+        let may_go_on = job.clients.is_none() && cx.other_owners(slot).iter().all(can_follow);
+        let is_tail = job.kind == JobKind::HeadOfQueue && {
+            let queue = self.queue(slot);
+            queue.chain.note_decision(slot, may_go_on && queue.may_chain(cx.now.mono_ms), cx)
+        };
+        if !is_tail {
+            return self.commit(
+                Job { failures: 0, ..job },
+                Commit { batch, is_released: false },
+                &may_hold,
+                cx,
+            );
+        }
+        if self.queue(slot).delay.begin(local_clients, cx.now.mono_ms - votes.began_ms) {
+            cx.out.actions.push(Action::DelayBatch);
+        }
+        self.free_queue(&mut job, cx);
+        votes.outstanding.retain(|owner| *owner != cx.config.me);
+        let rounds = self.paxos.batches.rounds.len();
+        if !votes.outstanding.is_empty()
+            && (rounds < RELEASED_BATCHES
+                || rounds * (batch.bytes() + 1024 * batch.key_count()) < LATE_VOTE_BYTES)
+        {
+            self.wait_in(Round { number, job, votes }, RoundPhase::LateVote(batch));
+        }
+    }
+
+    /// Commits a batch of a chain that no successor has released.
+    pub(super) fn commit_decided(&mut self, job: Job, batch: Arc<Batch>, cx: &mut Context<'_>) {
+        let others = cx.other_owners(job.slot);
+        self.commit(job, Commit { batch, is_released: false }, &others, cx);
     }
 
     /// Sends a decided batch to all owners. Those in `may_hold` get only its name.
@@ -252,7 +311,19 @@ impl BatchProposer<'_> {
                 let commit = BatchRequest::Commit { origin, dot, batch: Some(Arc::clone(batch)) };
                 send(&[from], (slot, number), commit, cx);
             }
-            _ if !*is_released => _ = votes.may_succeed(job, cx),
+            _ if !*is_released => {
+                votes.may_succeed(job, cx);
+                // Nobody can propose a predecessor again. If a write fence keeps its writes out, only records can bring them.
+                if job.kind == JobKind::Predecessor
+                    && from != cx.config.me
+                    && cx.liveness.is_up(from)
+                    && cx.holds(slot)
+                {
+                    batch.writes.iter().for_each(|it| {
+                        cx.look_up(slot, it.key.clone(), Task::GiveRecord(from, Box::default()))
+                    });
+                }
+            }
             _ => {}
         }
         if votes.meet(slot, job.level, cx)
@@ -265,18 +336,20 @@ impl BatchProposer<'_> {
             let is_up = |owner: &MemberNumber| *owner == cx.config.me || cx.liveness.is_up(*owner);
             let owners: Members = cx.counted_owners(slot).iter().copied().filter(is_up).collect();
             send(&owners, (slot, number), BatchRequest::Release { origin, dot }, cx);
+            if job.kind == JobKind::Predecessor {
+                self.predecessor_released(slot, origin, cx);
+            }
             self.free_queue(job, cx);
         }
         // A slow owner may still ask for the batch, but must not make this server keep many.
-        let kept = self.paxos.batches.rounds.values().filter_map(|(_, phase)| match phase {
-            RoundPhase::Commit(Commit { batch, is_released: true }) => Some(batch),
-            _ => None,
-        });
+        let kept = self.paxos.batches.kept();
         let may_stay = || {
             kept.clone().count() < RELEASED_BATCHES
                 && !(is_large(batch, cx) && kept.clone().any(|it| is_large(it, cx)))
         };
-        if !*is_released || job.clients.is_some() || !votes.outstanding.is_empty() && may_stay() {
+        let stays = !*is_released || job.clients.is_some() || !votes.outstanding.is_empty() && may_stay();
+        drop(kept);
+        if stays {
             self.wait_in(round, RoundPhase::Commit(commit));
         }
     }

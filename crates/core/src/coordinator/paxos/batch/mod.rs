@@ -1,14 +1,17 @@
-//! The proposer of batches: proposals for several keys of a slot (rules R49 to R55, R57 and R58). The acceptor is in `replica::batch`.
+//! The proposer of batches: proposals for several keys of a slot (rules R49 to R58, R73, R74, R80 and R86). The acceptor is in `replica::paxos::batch`.
 //!
 //! 1. *Run*: the requests in the queue of the slot run on this server's records.
 //! 2. *Check*: a majority promises for all keys that they have used, and confirms the records. Requests that write nothing end here.
 //! 3. *Accept*: the writes are proposed as one batch. With a majority the batch is decided, and usually answered.
 //! 4. *Commit* and *release*: the writes enter the records. When a majority has them, the owners drop the batch, and the next one begins.
+//!    In a busy slot the next batch does both.
 //!
 //! | file | owns |
 //! |---|---|
 //! | `queue` | the requests of each slot |
-//! | `run` | what the requests read and write |
+//! | `run`, `keys` | the requests of one batch, and what they read and write |
+//! | `chain` | batches that do not wait for the commit of the one before |
+//! | `reads` | requests that only read, beside the queue |
 //! | `round` | one request to the owners, and their answers |
 //! | `check` | the check of a run, which is also the prepare |
 //! | `decide` | accept, commit and release |
@@ -19,10 +22,14 @@
 //! | `renames` | the search for unfinished renames across slots |
 
 mod attach;
+mod chain;
 mod check;
 mod decide;
+mod delay;
+mod keys;
 mod large;
 mod queue;
+mod reads;
 mod renames;
 mod round;
 mod run;
@@ -34,12 +41,13 @@ pub(crate) use sweep::PageSweep;
 
 use super::Paxos;
 use crate::{
+    bug::Bug,
     coordinator::{
         operation::Operations,
         roles::{self, reaches_majority, voters},
     },
     ids::MemberNumber,
-    message::{BatchAnswer, BatchRequest},
+    message::{Batch, BatchAnswer, BatchRequest},
     replica::{Context, batch},
     slot::Slot,
     task::Members,
@@ -63,15 +71,26 @@ pub(super) struct Batches {
     /// Slots whose usual proposer has refused its vote. It may be unable to propose too, so this server sweeps them.
     refused_by_proposer: BTreeSet<Slot>,
     large: large::LargeTurns,
+    pub(super) reads: reads::ParallelReads,
     /// The longest time that a run has reported since the last tick, in milliseconds.
     longest_run_ms: u64,
+    /// Nothing runs during the votes before this time, because a slow run would delay their decision. In monotonic milliseconds.
+    runs_early_from_ms: u64,
     /// How many batches this server has decided as their proposer.
     pub(super) decided: u64,
 }
 
 impl Batches {
+    /// The commits that are only kept for slow owners.
+    fn kept(&self) -> impl Iterator<Item = &Batch> + Clone {
+        self.rounds.values().filter_map(|(_, phase)| match phase {
+            RoundPhase::Commit(Commit { batch, is_released: true }) => Some(&**batch),
+            _ => None,
+        })
+    }
+
     pub(super) fn has_work(&self) -> bool {
-        !self.queues.is_empty() || !self.rounds.is_empty() || !self.large.is_empty()
+        !self.queues.is_empty() || !self.rounds.is_empty() || !self.large.is_empty() || !self.reads.is_empty()
     }
 }
 
@@ -135,9 +154,14 @@ impl BatchProposer<'_> {
     ) {
         let rounds = &mut self.paxos.batches.rounds;
         if !rounds.get(&number).is_some_and(|(round, _)| round.votes.outstanding.contains(&from)) {
-            return;
+            let ended = self.paxos.batches.reads.answered(number, from, &answer, cx);
+            return self.end_reads(ended, cx);
         }
         let (mut round, phase) = rounds.remove(&number).expect("it was just found");
+        if answer == BatchAnswer::Checked && !cx.config.bug.is(Bug::CheckCountsAsVote) {
+            return self.checked_early(round, phase, cx);
+        }
+        let answer = if answer == BatchAnswer::Checked { BatchAnswer::Stored } else { answer };
         round.votes.outstanding.retain(|member| *member != from);
         if let BatchAnswer::Preempted { number } = answer {
             round.job.preempted = round.job.preempted.max(number);
@@ -148,6 +172,8 @@ impl BatchProposer<'_> {
             RoundPhase::Accept(batch) => self.accept_answered(round, batch, from, &answer, cx),
             RoundPhase::Commit(commit) => self.commit_answered(round, commit, from, &answer, cx),
             RoundPhase::Inquiry(inquiry) => self.report_arrived(round, inquiry, from, answer, cx),
+            RoundPhase::LateVote(_) if answer == BatchAnswer::Stored => {}
+            RoundPhase::LateVote(batch) => self.declined_late(round.job.slot, batch, from, cx),
             RoundPhase::Backoff(_) | RoundPhase::Join { .. } => unreachable!("these phases ask nobody"),
         }
     }
@@ -171,6 +197,7 @@ impl BatchProposer<'_> {
                 return self.vote_last(round, attachment.batch, cx);
             }
             RoundPhase::Commit(Commit { is_released: true, .. }) => is_awaited,
+            RoundPhase::LateVote(_) => false,
             // Nothing is proposed yet, so the clients can get a refusal with its reason.
             RoundPhase::Check(_) => reaches_majority(round.job.slot, round.job.level, cx).is_ok(),
             _ => true,
@@ -188,6 +215,7 @@ impl BatchProposer<'_> {
             RoundPhase::Check(check) => self.check_failed(job, check.is_blocked, cx),
             RoundPhase::Commit(commit) => self.commit_again(job, commit, cx),
             RoundPhase::Attached(attachment) => self.attached_failed(job, attachment, cx),
+            RoundPhase::LateVote(_) => {}
             RoundPhase::Backoff(subject) => self.settle(job, subject, cx),
             RoundPhase::Accept(batch) => self.settle_later(job, batch::Unsettled::Batch(batch), cx),
             RoundPhase::Inquiry(inquiry) => self.settle_later(job, inquiry.step.subject().clone(), cx),
@@ -225,6 +253,9 @@ impl BatchProposer<'_> {
         }
         for (slot, subject) in batch::tick(cx) {
             self.settle_held(slot, subject, cx);
+        }
+        for (number, silent) in self.paxos.batches.reads.tick(cx) {
+            self.answered(number, silent, BatchAnswer::Refused, cx);
         }
         self.tend_large(cx);
         self.wake_queues(cx);

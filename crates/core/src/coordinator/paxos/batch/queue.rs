@@ -5,8 +5,12 @@
 
 use super::{
     BatchProposer, Batches,
-    round::{Check, Job, JobKind, RoundPhase, backoff_end_ms},
-    run::{NotRun, Run},
+    chain::Chain,
+    delay::CommitDelay,
+    keys::NotRun,
+    reads::ReadsEnd,
+    round::{Check, Job, JobKind, Round, RoundPhase, Votes, backoff_end_ms},
+    run::{Run, RunMode},
 };
 use crate::{
     coordinator::{
@@ -17,9 +21,15 @@ use crate::{
     },
     hlc::Hlc,
     ids::MemberNumber,
-    limits::{BATCH_PAUSE_MS, BATCH_QUICK_TRIES, LARGE_TRIES, PAXOS_PATIENCE_MS, SMALL_RUN_LOADS},
-    message::{BatchRequest, KeysQuestion, OpId},
-    replica::{Context, batch::is_loading},
+    limits::{
+        BATCH_PAUSE_MS, BATCH_QUICK_TRIES, EARLY_RUN_PAUSE_MS, LARGE_TRIES, PAXOS_PATIENCE_MS,
+        SMALL_RUN_LOADS,
+    },
+    message::{BatchId, BatchRequest, KeysQuestion, OpId},
+    replica::{
+        Context,
+        batch::{confirms_own, is_loading},
+    },
     request::{Acks, Level, Outcome, Rejected, WriteAnswer},
     sizes::Sizes,
     slot::Slot,
@@ -49,11 +59,13 @@ enum QueueState {
     },
     /// A job of the kind [`JobKind::HeadOfQueue`] works on the keys of this question.
     InProgress(Arc<KeysQuestion>),
+    /// Such a job commits the last batch of a chain.
+    EndingChain(BatchId),
 }
 
 impl QueueState {
     fn is_in_progress(&self) -> bool {
-        matches!(self, QueueState::InProgress(_))
+        matches!(self, QueueState::InProgress(_) | QueueState::EndingChain(_))
     }
 
     fn yields_to(&self, key: &Bytes) -> bool {
@@ -99,6 +111,8 @@ pub(super) struct SlotQueue {
     /// In order of arrival. Some may have ended.
     waiting: VecDeque<OpId>,
     state: QueueState,
+    pub(super) chain: Chain,
+    pub(super) delay: CommitDelay,
     /// Keys whose own requests wait for the batch in progress.
     deferred_keys: BTreeSet<Bytes>,
     limit: RunLimit,
@@ -112,6 +126,18 @@ pub(super) struct SlotQueue {
     preempted: u64,
 }
 
+impl SlotQueue {
+    /// Whether the other owners probably have this server's records.
+    pub(super) fn is_in_step(&self, now_ms: u64) -> bool {
+        self.failures == 0 && self.attaches_from_ms <= now_ms
+    }
+
+    /// Whether nothing speaks against a further batch in the chain.
+    pub(super) fn may_chain(&self, now_ms: u64) -> bool {
+        self.is_in_step(now_ms) && self.deferred_keys.is_empty() && self.from_ms <= now_ms
+    }
+}
+
 impl Batches {
     /// Whether new changes of a slot join its queue.
     #[inline]
@@ -122,7 +148,8 @@ impl Batches {
     /// Appends a request to the queue of its slot.
     pub(in super::super) fn push(&mut self, slot: Slot, op: OpId, cx: &mut Context<'_>) {
         let queue = self.queues.entry(slot).or_default();
-        if queue.waiting.is_empty() {
+        queue.chain.is_busy |= queue.state.is_in_progress();
+        if queue.delay.note_request() || queue.waiting.is_empty() || queue.chain.undecided().is_some() {
             cx.queue_step(Step::NextBatch(slot));
         }
         queue.waiting.push_back(op);
@@ -131,7 +158,12 @@ impl Batches {
     /// Whether the first request in the queue of a key must wait: for a batch in progress, or for earlier requests of the key that have
     /// moved to the queue of the slot. Then [`Step::NextRmw`] follows.
     #[inline]
-    pub(in super::super) fn defers(&mut self, op: OpId, operations: &Operations) -> bool {
+    pub(in super::super) fn defers(
+        &mut self,
+        op: OpId,
+        operations: &Operations,
+        cx: &mut Context<'_>,
+    ) -> bool {
         if self.queues.is_empty() {
             return false;
         }
@@ -142,9 +174,13 @@ impl Batches {
         };
         let Some(queue) = self.queues.get_mut(slot) else { return false };
         let is_used = queue.state.claims(key)
+            || queue.chain.claims(key)
             || queue.waiting.iter().filter_map(|op| operations.get(*op)).any(|it| it.key == *key);
         if is_used {
             queue.deferred_keys.insert(key.clone());
+            if queue.chain.tail().is_some() {
+                cx.queue_step(Step::NextBatch(*slot));
+            }
         }
         is_used
     }
@@ -161,7 +197,7 @@ impl Batches {
 }
 
 impl BatchProposer<'_> {
-    fn queue(&mut self, slot: Slot) -> &mut SlotQueue {
+    pub(super) fn queue(&mut self, slot: Slot) -> &mut SlotQueue {
         self.paxos.batches.queues.entry(slot).or_default()
     }
 
@@ -206,27 +242,75 @@ impl BatchProposer<'_> {
     }
 
     /// Time passed: continues the queues whose wait is over.
-    pub(super) fn wake_queues(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn wake_queues(&mut self, cx: &mut Context<'_>) {
+        self.paxos.batches.queues.values_mut().for_each(|queue| queue.delay.time_out());
         let idle = self.paxos.batches.queues.iter().filter(|(_, queue)| !queue.state.is_in_progress());
         idle.for_each(|(slot, _)| cx.queue_step(Step::NextBatch(*slot)));
     }
 
-    /// Runs the first requests of a slot and begins their check, unless a batch is in progress.
+    /// Does what the reads and the queue of a slot can do now.
     pub(crate) fn advance(&mut self, slot: Slot, cx: &mut Context<'_>) {
-        let is_ready = |queue: &SlotQueue| !queue.state.is_in_progress() && queue.from_ms <= cx.now.mono_ms;
-        if !self.paxos.batches.queues.get(&slot).is_some_and(is_ready) {
-            return;
+        while self.paxos.batches.reads.is_ready(slot, cx) {
+            let Batches { queues, reads, .. } = &mut self.paxos.batches;
+            let undecided = queues.get_mut(&slot).and_then(|queue| {
+                queue.chain.announce(slot, cx);
+                queue.chain.undecided()
+            });
+            let ended = reads.begin(slot, undecided, self.operations, cx);
+            self.end_reads(ended, cx);
         }
+        let Some(queue) = self.paxos.batches.queues.get_mut(&slot) else { return };
+        let may_chain = queue.may_chain(cx.now.mono_ms);
+        if queue.state.is_in_progress() {
+            if may_chain && self.paxos.batches.runs_early_from_ms <= cx.now.mono_ms {
+                queue.chain.run_early(slot, &queue.waiting, self.operations, cx);
+            }
+        } else if queue.chain.is_over(cx) || queue.chain.tail().is_some() && !may_chain {
+            self.end_chain(slot, cx);
+        } else if queue.delay.is_active() {
+            queue.chain.announce(slot, cx);
+        } else if queue.from_ms <= cx.now.mono_ms {
+            self.run_next(slot, cx);
+            self.paxos.batches.queues.entry(slot).and_modify(|queue| queue.chain.announce(slot, cx));
+        }
+    }
+
+    pub(super) fn end_reads(&mut self, ended: Option<ReadsEnd>, cx: &mut Context<'_>) {
+        match ended {
+            Some(ReadsEnd::Confirmed(results)) => self.answer(results, &Acks::new(), cx),
+            Some(ReadsEnd::Queued(slot, reads)) => {
+                reads.into_iter().for_each(|op| self.paxos.batches.push(slot, op, cx))
+            }
+            None => {}
+        }
+    }
+
+    /// Gives the last batch of a chain its ordinary commit. The queue waits for the release.
+    fn end_chain(&mut self, slot: Slot, cx: &mut Context<'_>) {
+        let queue = self.queue(slot);
+        let tail = Arc::clone(queue.chain.tail().expect("only a chain ends"));
+        queue.state = QueueState::EndingChain(tail.origin);
+        self.commit_decided(Job::without_clients(slot, JobKind::HeadOfQueue), tail, cx);
+    }
+
+    /// Runs the first requests of an idle queue, and begins their check.
+    fn run_next(&mut self, slot: Slot, cx: &mut Context<'_>) {
         self.reject_hopeless(slot, cx);
-        let queue = &self.paxos.batches.queues[&slot];
+        let queue = self.paxos.batches.queues.entry(slot).or_default();
         let mut operations =
             queue.waiting.iter().filter_map(|op| Some((*op, self.operations.get(*op)?))).peekable();
         let Some((first, level)) = operations.peek().map(|(op, it)| (*op, it.level)) else {
-            let deferred =
-                self.paxos.batches.queues.remove(&slot).into_iter().flat_map(|it| it.deferred_keys);
-            return deferred.for_each(|key| cx.queue_step(Step::NextRmw(key)));
+            if queue.chain.tail().is_none() {
+                let deferred =
+                    self.paxos.batches.queues.remove(&slot).into_iter().flat_map(|it| it.deferred_keys);
+                deferred.for_each(|key| cx.queue_step(Step::NextRmw(key)));
+            }
+            return;
         };
         let is_large = self.paxos.batches.large.has(first);
+        if is_large && queue.chain.tail().is_some() {
+            return self.end_chain(slot, cx);
+        }
         if is_large && !self.paxos.batches.large.may_run(first, cx) || queue.loads > 0 && is_loading(slot, cx)
         {
             return;
@@ -236,17 +320,20 @@ impl BatchProposer<'_> {
             return;
         }
         // A batch is answered at one level.
-        let same = operations.take_while(|(_, it)| it.level == level && !it.is_late(cx.now.mono_ms));
+        let now_ms = cx.now.mono_ms;
+        let same = operations.take_while(|(_, it)| it.level == level && !it.is_late(now_ms));
         let most = if is_large { 1 } else { cx.config.capacity.rmw_batch };
         let same = same.take(queue.limit.requests(most));
-        let requests: Vec<_> = same.map(|(op, it)| (op, it.key.clone(), it.kind.request().clone())).collect();
+        let begun = queue.chain.take_early(same.clone(), cx).unwrap_or_else(|| Run::new(slot, cx));
+        let (requests, early_us) = (same.skip(begun.results.len()), begun.spent_us);
         let (failures, preempted) = (queue.failures, queue.preempted);
         let run = match is_large {
             true if failures >= LARGE_TRIES || queue.loads == u8::MAX => {
                 Err(NotRun::Rejected(Rejected::Overloaded))
             }
             false if queue.loads > SMALL_RUN_LOADS && cx.sizes() == Sizes::LARGE => Err(NotRun::Large),
-            _ => Run::of(slot, &requests, is_large, cx),
+            true => begun.extend(requests, RunMode::Large, cx),
+            false => begun.extend(requests, RunMode::Small, cx),
         };
         let queue = self.queue(slot);
         queue.loads = if let Err(NotRun::Loading(_)) = run { queue.loads.saturating_add(1) } else { 0 };
@@ -258,12 +345,13 @@ impl BatchProposer<'_> {
             }
             Ok(run) => self.check(
                 Job { slot, level, kind: JobKind::HeadOfQueue, clients: None, failures, preempted },
-                run,
+                run.finish(cx.config.bug),
+                early_us,
                 cx,
             ),
             Err(NotRun::Loading(requests)) => self.queue(slot).limit.next = Some(requests),
             Err(NotRun::Rejected(reason)) => {
-                self.end_request(requests[0].0, Outcome::Rejected(reason), cx);
+                self.end_request(first, Outcome::Rejected(reason), cx);
                 cx.queue_step(Step::NextBatch(slot));
             }
         }
@@ -297,8 +385,8 @@ impl BatchProposer<'_> {
         }
     }
 
-    /// Asks the owners whether they have the records of a run, and for their promises if the run writes.
-    fn check(&mut self, job: Job, run: Run, cx: &mut Context<'_>) {
+    /// Asks the owners whether they have the records of a run, and for their promises if the run writes. `early_us`: its time in earlier steps.
+    fn check(&mut self, job: Job, run: Run, early_us: u64, cx: &mut Context<'_>) {
         let (slot, now_ms) = (job.slot, cx.now.mono_ms);
         let deferred = &self.paxos.batches.queues[&slot].deferred_keys;
         let is_busy = |key: &&Bytes| self.paxos.queues.first(key).is_some() && !deferred.contains(*key);
@@ -312,24 +400,32 @@ impl BatchProposer<'_> {
                 return;
             }
         }
+        let predecessor = queue.chain.tail().map(|tail| tail.origin);
         let attaches = queue.attaches_from_ms <= now_ms && run.writes() && self.may_attach(&job, &run, cx);
-        let question = self.question(&job, &run, cx);
+        if predecessor.is_some() && run.writes() && !attaches {
+            return self.end_chain(slot, cx);
+        }
+        let question = self.question(&job, &run, predecessor, cx);
         let queue = self.queue(slot);
         queue.state = QueueState::InProgress(Arc::clone(&question));
         queue.limit.note_run(run.results.len());
         let spent_ms = run.spent_us / 1_000;
         if spent_ms >= BATCH_PAUSE_MS.0 {
             // The clock was read before the run.
-            queue.from_ms = now_ms + spent_ms + spent_ms.min(BATCH_PAUSE_MS.1);
+            queue.from_ms = now_ms + (run.spent_us - early_us) / 1_000 + spent_ms.min(BATCH_PAUSE_MS.1);
+            self.paxos.batches.runs_early_from_ms = now_ms + EARLY_RUN_PAUSE_MS;
         }
         self.paxos.batches.longest_run_ms = self.paxos.batches.longest_run_ms.max(spent_ms);
-        let request = BatchRequest::Ask(Arc::clone(&question));
-        self.begin_round(
-            job,
-            RoundPhase::Check(Check { run, question, is_blocked: false, attaches }),
-            request,
-            cx,
-        );
+        let check = Check { run, question, is_blocked: false, attaches };
+        if let Some(ballot) = check.question.purpose.ballot()
+            && attaches
+            && confirms_own(slot, &check.question, check.run.logged_records(), cx)
+        {
+            return self.propose(Round { number: 0, job, votes: Votes::pause(0, cx) }, check, ballot, cx);
+        }
+        self.queue(slot).chain.announce(slot, cx);
+        let request = BatchRequest::Ask(Arc::clone(&check.question));
+        self.begin_round(job, RoundPhase::Check(check), request, cx);
     }
 
     /// Nothing of a run was proposed. Its requests run again. `must_wait`: a proposal is in the way, or an owner is not ready.
@@ -401,8 +497,11 @@ impl BatchProposer<'_> {
         job.kind = JobKind::Released;
         let queue = self.queue(job.slot);
         debug_assert!(queue.state.is_in_progress(), "a queue has one job at its head");
-        queue.state = QueueState::Idle;
-        queue.failures = 0;
+        match core::mem::take(&mut queue.state) {
+            QueueState::EndingChain(tail) => queue.chain.forget(tail),
+            _ => queue.failures = 0,
+        }
+        queue.chain.note_failure();
         for key in core::mem::take(&mut queue.deferred_keys) {
             cx.queue_step(Step::NextRmw(key));
         }

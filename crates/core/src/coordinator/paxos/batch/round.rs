@@ -33,6 +33,8 @@ pub(super) enum RoundPhase {
     Accept(Arc<Batch>),
     /// For the owners to store the writes of a decided batch.
     Commit(Commit),
+    /// For the third owner's vote on a decided batch of a chain. If that owner declines, it needs the writes.
+    LateVote(Arc<Batch>),
     /// For the end of a pause, after which the proposal is settled.
     Backoff(Unsettled),
     /// For the reports of a majority on a proposal without a known decision.
@@ -124,6 +126,8 @@ pub(super) enum JobKind {
     Seal,
     /// This owner has held it for too long (rule R53).
     Recovery,
+    /// It is decided, and its successor cannot be settled before the release (rule R73).
+    Predecessor,
 }
 
 /// What the rounds for one batch have in common.
@@ -140,6 +144,10 @@ pub(super) struct Job {
 }
 
 impl Job {
+    pub(super) fn without_clients(slot: Slot, kind: JobKind) -> Job {
+        Job { slot, level: Level::MAJORITY, kind, clients: None, failures: 0, preempted: 0 }
+    }
+
     pub(super) fn is_unchecked(&self) -> bool {
         self.clients.as_ref().is_some_and(|clients| clients.is_unchecked)
     }
@@ -169,7 +177,7 @@ pub(super) struct Votes {
     pub(super) counted: Members,
     /// When the round is repeated or given up, in monotonic milliseconds.
     pub(super) until_ms: u64,
-    began_ms: u64,
+    pub(super) began_ms: u64,
     /// What is repeated. `None` for a pause, and after a refusal: the same request would be refused again.
     request: Option<BatchRequest>,
     repeats: u8,

@@ -17,8 +17,8 @@ use crate::{
     key::StoredKey,
     limits::BATCH_SETTLE_TRIES,
     message::{
-        Batch, BatchAnswer, BatchFate, BatchRequest, KeysQuestion, KeysReport, Purpose, StampedRecord,
-        Watermarks,
+        Batch, BatchAnswer, BatchFate, BatchId, BatchRequest, KeysQuestion, KeysReport, Purpose,
+        StampedRecord, Watermarks,
     },
     replica::{
         Context,
@@ -53,7 +53,9 @@ impl BatchProposer<'_> {
         let name = subject.name();
         let is_about = |(round, phase): &(Round, RoundPhase)| {
             let other = match phase {
-                RoundPhase::Check(_) | RoundPhase::Commit(Commit { is_released: true, .. }) => return false,
+                RoundPhase::Check(_)
+                | RoundPhase::LateVote(_)
+                | RoundPhase::Commit(Commit { is_released: true, .. }) => return false,
                 RoundPhase::Accept(batch)
                 | RoundPhase::Attached(Attachment { batch, .. })
                 | RoundPhase::Commit(Commit { batch, .. }) => Unsettled::Batch(Arc::clone(batch)).name(),
@@ -64,14 +66,16 @@ impl BatchProposer<'_> {
             round.job.slot == slot && (other == name || other.origin.is_some() && other.origin == name.origin)
         };
         if !self.paxos.batches.rounds.values().any(is_about) {
-            let (level, kind) = (Level::MAJORITY, JobKind::Recovery);
-            self.settle(Job { slot, level, kind, clients: None, failures: 0, preempted: 0 }, subject, cx);
+            self.settle(Job::without_clients(slot, JobKind::Recovery), subject, cx);
         }
     }
 
     /// A round has failed. The proposal is settled after a pause, if anybody still waits for that.
     pub(super) fn settle_later(&mut self, mut job: Job, subject: Unsettled, cx: &mut Context<'_>) {
         job.failures = job.failures.saturating_add(1);
+        if job.kind == JobKind::HeadOfQueue {
+            self.queue(job.slot).chain.note_failure();
+        }
         if cx.config.bug.is(Bug::BatchOutcomeGuessed)
             && let Some(clients) = job.clients.take()
         {
@@ -96,6 +100,13 @@ impl BatchProposer<'_> {
         let Some(subject) = held.or(self.has_clients(&job).then_some(subject)) else {
             return self.end_job(job, cx);
         };
+        let tail =
+            if job.kind == JobKind::HeadOfQueue { self.queue(job.slot).chain.tail().cloned() } else { None };
+        if let Some(predecessor) = tail.or_else(|| subject.unreleased_predecessor(job.slot, cx))
+            && !cx.config.bug.is(Bug::SuccessorSettledFirst)
+        {
+            return self.release_first(job, subject, predecessor, cx);
+        }
         // The outcome may depend on the decision of a later proposal, such as a seal. A new ballot would preempt that decision.
         // A job without clients has a bounded number of tries.
         let mut rounds = self
@@ -118,6 +129,32 @@ impl BatchProposer<'_> {
         self.begin_round(job, RoundPhase::Inquiry(Inquiry { step, reports: Vec::new() }), request, cx);
     }
 
+    /// Commits a predecessor. `subject` is settled after the release (rule R73).
+    fn release_first(&mut self, job: Job, subject: Unsettled, predecessor: Arc<Batch>, cx: &mut Context<'_>) {
+        let commits = |round: &Round, phase: &RoundPhase| {
+            (round.job.slot, round.job.kind) == (job.slot, JobKind::Predecessor)
+                && matches!(phase, RoundPhase::Commit(it) if it.batch.origin == predecessor.origin && !it.is_released)
+        };
+        if self.select(commits).is_empty() {
+            self.commit_decided(Job::without_clients(job.slot, JobKind::Predecessor), predecessor, cx);
+        }
+        // The release ends this pause. Without clients the job ends here, and the release begins a new one.
+        if self.has_clients(&job) { self.back_off(job, subject, cx) } else { self.end_job(job, cx) }
+    }
+
+    /// A majority has entered a predecessor: settles its successor.
+    pub(super) fn predecessor_released(&mut self, slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
+        self.paxos.batches.queues.entry(slot).and_modify(|queue| queue.chain.forget(origin));
+        for number in self.select(|round, phase| {
+            round.job.slot == slot && matches!(phase, RoundPhase::Backoff(Unsettled::Batch(it)) if it.predecessor == Some(origin))
+        }) {
+            self.round_overdue(number, cx);
+        }
+        if let Some(successor) = Unsettled::freed_by(slot, origin, cx) {
+            self.settle_held(slot, successor, cx);
+        }
+    }
+
     /// Counts an answer to the prepare or to the fetch.
     pub(super) fn report_arrived(
         &mut self,
@@ -129,7 +166,17 @@ impl BatchProposer<'_> {
     ) {
         let (slot, me) = (round.job.slot, cx.config.me);
         match answer {
-            BatchAnswer::Report(report)
+            BatchAnswer::ReportInChain { predecessor, .. }
+                if inquiry.step.subject().name().origin == Some(predecessor) =>
+            {
+                return match inquiry.step.subject().clone() {
+                    Unsettled::Batch(batch) if batch.dot() == predecessor.dot => {
+                        self.release_first(round.job, Unsettled::Batch(Arc::clone(&batch)), batch, cx)
+                    }
+                    subject => self.settle_later(round.job, subject, cx),
+                };
+            }
+            BatchAnswer::Report(report) | BatchAnswer::ReportInChain { report, .. }
                 if report.stamp.epoch == cx.layout.epoch()
                     && cx.incarnations.accept(report.stamp.sender, report.stamp.incarnation) =>
             {
@@ -332,5 +379,5 @@ fn renumbered(batch: &Batch, number: u64, earliest: Hlc, watermark: Hlc, cx: &Co
         Arc::new(Write { dot, lo, time, epoch, retries, ..Write::clone(write) })
     };
     let (origin, reads) = (batch.origin, batch.reads.clone());
-    Batch { origin, watermark, reads, writes: batch.writes.iter().map(again).collect() }
+    Batch { origin, predecessor: None, watermark, reads, writes: batch.writes.iter().map(again).collect() }
 }

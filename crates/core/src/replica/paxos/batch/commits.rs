@@ -1,6 +1,7 @@
 //! The batches of which this owner has lately heard that they are decided. A proposer in doubt asks for that (rule R53).
 
 use crate::{
+    hlc::Hlc,
     ids::Dot,
     limits::REMEMBERED_BATCHES,
     message::{BatchFate, BatchId},
@@ -8,11 +9,19 @@ use crate::{
 };
 use alloc::collections::BTreeMap;
 
+/// What is known of a decided batch.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Decision {
+    /// The highest dot under which it was released.
+    pub(super) released: Option<Dot>,
+    /// The time of its writes, if they have reached this owner.
+    pub(super) time: Option<Hlc>,
+}
+
 /// Decided batches by their origin. The oldest are forgotten first.
 #[derive(Debug, Default)]
 pub(super) struct Commits {
-    /// Each with the highest dot under which it was released.
-    batches: BTreeMap<(BatchId, Slot), Option<Dot>>,
+    batches: BTreeMap<(BatchId, Slot), Decision>,
     /// Batches with an origin up to this number may be forgotten.
     floor: u64,
 }
@@ -23,10 +32,10 @@ impl Commits {
         self.floor = self.floor.max(number);
     }
 
-    /// A batch is decided. `released`: the dot in its release.
-    pub(super) fn note(&mut self, slot: Slot, origin: BatchId, released: Option<Dot>) {
+    /// A batch is decided.
+    pub(super) fn note(&mut self, slot: Slot, origin: BatchId, news: Decision) {
         let known = self.batches.entry((origin, slot)).or_default();
-        *known = released.max(*known);
+        *known = Decision { released: known.released.max(news.released), time: known.time.max(news.time) };
         if self.batches.len() > REMEMBERED_BATCHES
             && let Some(((oldest, _), _)) = self.batches.pop_first()
         {
@@ -34,9 +43,8 @@ impl Commits {
         }
     }
 
-    /// The highest dot under which a batch was released.
-    pub(super) fn released(&self, slot: Slot, origin: BatchId) -> Option<Dot> {
-        *self.batches.get(&(origin, slot))?
+    pub(super) fn of(&self, slot: Slot, origin: BatchId) -> Decision {
+        self.batches.get(&(origin, slot)).copied().unwrap_or_default()
     }
 
     pub(super) fn fate(&self, slot: Slot, origin: BatchId) -> BatchFate {
@@ -60,7 +68,8 @@ mod tests {
             proposer: MemberNumber(1),
         };
         let mut commits = Commits::default();
-        (1..=REMEMBERED_BATCHES as u64 + 1).for_each(|at| commits.note(Slot::FIRST, origin(2 * at), None));
+        (1..=REMEMBERED_BATCHES as u64 + 1)
+            .for_each(|at| commits.note(Slot::FIRST, origin(2 * at), Decision::default()));
         let fates = [2, 3, 4].map(|counter| commits.fate(Slot::FIRST, origin(counter)));
         assert_eq!(fates, [BatchFate::Forgotten, BatchFate::NotCommitted, BatchFate::Committed]);
     }

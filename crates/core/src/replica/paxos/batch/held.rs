@@ -4,8 +4,11 @@
 //! proposals. So reads, plain writes, lists, GC and rebuilds treat it like any proposal.
 
 use super::{
-    super::proposals::{Accepted, Proposals, Replaced},
-    stored::StoredBatch,
+    super::{
+        Acceptor,
+        proposals::{Accepted, Proposals, Replaced},
+    },
+    stored::{Placed, StoredBatch},
 };
 use crate::{
     bug::Bug,
@@ -35,6 +38,8 @@ pub(super) struct HeldBatch {
     since_ms: u64,
     /// This owner's records have all its writes.
     pub(super) is_entered: bool,
+    /// The held batch whose predecessor it is. The keys that both use have the entries of the successor.
+    pub(super) successor: Option<BatchId>,
     /// A record of one of its keys may have a write that the batch did not know.
     is_disturbed: bool,
     /// It has blocked another proposal.
@@ -103,6 +108,28 @@ impl HeldBatches {
         self.batches.get(&(slot, origin)).filter(|held| !held.is_entered).map(|held| &*held.batch)
     }
 
+    /// The batches that are kept beside their successors.
+    pub(in super::super) fn predecessors(&self) -> impl Iterator<Item = (Slot, &Arc<Batch>)> {
+        self.batches
+            .iter()
+            .filter(|(_, held)| held.successor.is_some())
+            .map(|((slot, _), held)| (*slot, &held.batch))
+    }
+
+    /// The predecessor that is kept for a held batch, or that batch if it is a predecessor itself.
+    fn first_of_pair(&self, slot: Slot, origin: BatchId) -> Option<&Arc<Batch>> {
+        let held = self.batches.get(&(slot, origin))?;
+        if held.successor.is_some() {
+            return Some(&held.batch);
+        }
+        let first = self.batches.get(&(slot, held.batch.predecessor?))?;
+        (first.successor == Some(origin)).then_some(&first.batch)
+    }
+
+    pub(super) fn is_paired(&self, slot: Slot, origin: BatchId) -> bool {
+        self.first_of_pair(slot, origin).is_some()
+    }
+
     /// The large batches.
     pub(super) fn large(&self) -> impl Iterator<Item = &Batch> {
         self.batches.values().filter(|held| held.stored.is_large()).map(|held| &*held.batch)
@@ -125,9 +152,17 @@ impl HeldBatches {
         for ((slot, origin), held) in &self.batches {
             for key in held.batch.keys() {
                 let holder = proposals.get(*slot, key).and_then(|accepted| accepted.batch.as_deref());
-                assert_eq!(holder, Some(origin), "a batch holds each of its keys");
-                keys += 1;
+                assert!(
+                    holder.is_some_and(|it| it == origin || Some(*it) == held.successor),
+                    "a batch holds each of its keys"
+                );
+                keys += usize::from(holder == Some(origin));
             }
+            let is_kept = |successor| held.is_entered && self.batches.contains_key(&(*slot, successor));
+            assert!(
+                held.successor.is_none_or(is_kept),
+                "R73: a predecessor is entered, and does not outlive its successor"
+            );
         }
         let listed = proposals.iter().filter(|(_, accepted)| accepted.batch.is_some());
         assert_eq!(listed.count(), keys, "no key is held by a batch that was dropped");
@@ -146,7 +181,36 @@ pub(super) fn highest<'k>(
     cx: &Context<'_>,
 ) -> Option<HeldProposal> {
     let held = keys.filter_map(|key| cx.replica.acceptor.proposals.get(slot, key));
-    held.map(|it| HeldProposal { dot: it.write.dot, origin: it.batch.as_deref().copied() }).max()
+    held.map(Accepted::proposal).max()
+}
+
+/// Whether this owner holds the first proposal of a batch, has entered it, and holds no successor yet.
+pub(crate) fn is_entered(slot: Slot, origin: BatchId, cx: &Context<'_>) -> bool {
+    let held = cx.replica.acceptor.batches.held.batches.get(&(slot, origin));
+    held.is_some_and(|held| held.is_entered && held.batch.dot() == origin.dot && held.successor.is_none())
+}
+
+/// The records have all writes of a held batch. They may have had some of them before.
+pub(super) fn note_entered(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
+    let acceptor = &mut cx.replica.acceptor;
+    acceptor.batches.held.batches.entry((slot, origin)).and_modify(|held| held.is_entered = true);
+    let entries = acceptor.proposals.of_slot_mut(slot).iter_mut();
+    entries.filter(|it| it.batch.as_deref() == Some(&origin)).for_each(|it| it.known = true);
+}
+
+/// The predecessor of the pair that holds a key.
+pub(super) fn predecessor_at(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<BatchId> {
+    Some(cx.replica.acceptor.batches.held.first_of_pair(slot, batch_of(slot, key, cx)?)?.origin)
+}
+
+/// Pairs a held batch with its predecessor, if that is held too.
+fn pair(slot: Slot, batch: &Batch, cx: &mut Context<'_>) -> Option<BatchId> {
+    let origin = batch.predecessor?;
+    let first = cx.replica.acceptor.batches.held.batches.get_mut(&(slot, origin))?;
+    (first.batch.dot() == origin.dot && first.successor.is_none()).then(|| {
+        first.successor = Some(batch.origin);
+        origin
+    })
 }
 
 /// Whatever this owner holds for a key has blocked another proposal, and is to be settled soon.
@@ -154,7 +218,11 @@ pub(super) fn note_blocker(slot: Slot, key: &Bytes, cx: &mut Context<'_>) {
     let Some(accepted) = cx.replica.acceptor.proposals.get(slot, key) else { return };
     let held = &mut cx.replica.acceptor.batches.held;
     match &accepted.batch {
-        Some(origin) => _ = held.batches.entry((slot, **origin)).and_modify(|held| held.is_awaited = true),
+        Some(origin) => {
+            let last =
+                held.batches.get(&(slot, **origin)).and_then(|held| held.successor).unwrap_or(**origin);
+            held.batches.entry((slot, last)).and_modify(|held| held.is_awaited = true);
+        }
         None => _ = held.blockers.entry((slot, accepted.write.key.clone())).or_insert(accepted.accepted_ms),
     }
 }
@@ -169,9 +237,17 @@ pub(super) fn hold(
     let unsettled =
         cx.replica.acceptor.proposals.get(slot, &batch.writes[0].key).is_some_and(|it| it.unsettled);
     let old = unlist(slot, batch.origin, cx).map(|held| held.stored);
-    debug_assert!(highest(slot, batch.keys(), cx).is_none(), "R52: a batch replaces no other proposal");
-    let (stored, lsn) = StoredBatch::put(slot, batch, old, cx);
-    list(slot, batch, (stored, lsn), unsettled, replaced, cx);
+    debug_assert!(
+        highest(slot, batch.keys(), cx)
+            .is_none_or(|it| it.origin.is_some() && it.origin == batch.predecessor),
+        "R52: a batch replaces no other proposal"
+    );
+    let placed = StoredBatch::put(slot, batch, old, cx);
+    let lsn = placed.lsn;
+    list(slot, batch, placed, unsettled, replaced, cx);
+    if batch.predecessor.is_some_and(|it| is_entered(slot, it, cx)) {
+        pair(slot, batch, cx);
+    }
     lsn
 }
 
@@ -180,16 +256,40 @@ pub(in super::super) fn restore(page: &Page, cx: &mut Context<'_>) -> bool {
     let (slot, mut is_whole) = (page.slot.of_keys(), true);
     for entry in &page.records {
         match StoredBatch::read(slot, entry, cx) {
-            Ok(Some((stored, batch)))
-                if !batch.keys().any(|key| cx.replica.acceptor.holds_proposal(slot, key)) =>
-            {
-                list(slot, &Arc::new(batch), (stored, Lsn(0)), true, &[], cx)
-            }
-            Ok(_) => {}
+            Ok(Some((stored, batch))) => restore_batch(slot, stored, Arc::new(batch), cx),
+            Ok(None) => {}
             Err(_) => is_whole = false,
         }
     }
     is_whole
+}
+
+/// The two batches of a pair come in any order.
+fn restore_batch(slot: Slot, stored: StoredBatch, batch: Arc<Batch>, cx: &mut Context<'_>) {
+    let Acceptor { batches, proposals, .. } = &cx.replica.acceptor;
+    let precedes = |first: &Batch, next: &Batch| {
+        next.predecessor == Some(first.origin) && first.dot() == first.origin.dot
+    };
+    let unpaired = batches
+        .held
+        .batches
+        .iter()
+        .filter(|((of, origin), _)| *of == slot && !batches.held.is_paired(slot, *origin));
+    let partner = unpaired
+        .map(|(_, held)| &held.batch)
+        .find(|it| precedes(it, &batch) || precedes(&batch, it))
+        .cloned();
+    let is_of_partner =
+        |entry: &Accepted| partner.as_ref().is_some_and(|it| entry.batch.as_deref() == Some(&it.origin));
+    if !batch.keys().filter_map(|key| proposals.get(slot, key)).all(is_of_partner) {
+        return;
+    }
+    list(slot, &batch, Placed { stored, lsn: Lsn(0), value_offsets: Vec::new() }, true, &[], cx);
+    let successor = partner.map(|it| if precedes(&batch, &it) { it } else { batch });
+    if let Some(first) = successor.and_then(|it| pair(slot, &it, cx)) {
+        // The log has its writes before the successor.
+        note_entered(slot, first, cx);
+    }
 }
 
 /// The batch that this owner holds for a key.
@@ -242,7 +342,7 @@ pub(in super::super) fn drop_lost(cx: &mut Context<'_>) {
 fn list(
     slot: Slot,
     batch: &Arc<Batch>,
-    (stored, lsn): (StoredBatch, Lsn),
+    Placed { stored, lsn, value_offsets }: Placed,
     unsettled: bool,
     replaced: &[Option<Replaced>],
     cx: &mut Context<'_>,
@@ -260,7 +360,8 @@ fn list(
     let writes = batch.writes.iter().map(|write| (Arc::clone(write), false));
     let entries = writes.chain(batch.reads.iter().map(read)).enumerate().map(|(at, (write, known))| {
         let (new, over) = (Accepted::new(write, name, lsn, now_ms), replaced.get(at).copied().flatten());
-        Accepted { known, unsettled, adopts, over, batch: Some(Arc::clone(&origin)), ..new }
+        let value_offset = value_offsets.get(at).copied();
+        Accepted { value_offset, known, unsettled, adopts, over, batch: Some(Arc::clone(&origin)), ..new }
     });
     let proposals = &mut cx.replica.acceptor.proposals;
     proposals.extend(slot, entries);
@@ -273,6 +374,7 @@ fn list(
         accepted_ms: now_ms,
         since_ms: now_ms,
         is_entered: false,
+        successor: None,
         is_disturbed: adopts,
         orphan_turn_ms: None,
         is_awaited: false,
@@ -281,6 +383,12 @@ fn list(
 }
 
 fn unlist(slot: Slot, origin: BatchId, cx: &mut Context<'_>) -> Option<HeldBatch> {
+    // Nothing ends a successor before a majority has entered its predecessor.
+    if let Some(first) =
+        cx.replica.acceptor.batches.held.first_of_pair(slot, origin).filter(|it| it.origin != origin)
+    {
+        drop_batch(slot, first.origin, cx);
+    }
     let held = cx.replica.acceptor.batches.held.batches.remove(&(slot, origin))?;
     let proposals = &mut cx.replica.acceptor.proposals;
     proposals.remove_where(slot, |accepted| accepted.batch.as_deref() == Some(&origin));
@@ -290,8 +398,8 @@ fn unlist(slot: Slot, origin: BatchId, cx: &mut Context<'_>) -> Option<HeldBatch
 
 /// Removes a batch from memory and storage. The reads that have waited for it go on.
 pub(super) fn drop_batch(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
-    let Some(HeldBatch { batch, stored, .. }) = unlist(slot, origin, cx) else { return };
-    stored.remove(slot, cx);
+    let Some(HeldBatch { batch, stored, is_entered, .. }) = unlist(slot, origin, cx) else { return };
+    stored.remove(slot, is_entered, cx);
     batch.writes.iter().for_each(|write| cx.resume_reads(slot, &write.key));
 }
 
@@ -329,6 +437,25 @@ impl Unsettled {
         }
     }
 
+    /// The batch that a majority must enter before this owner settles the proposal (rule R73). It may be the proposal itself.
+    pub(crate) fn unreleased_predecessor(&self, slot: Slot, cx: &mut Context<'_>) -> Option<Arc<Batch>> {
+        let first = Arc::clone(cx.replica.acceptor.batches.held.first_of_pair(slot, self.name().origin?)?);
+        // Only in a restored folder can GC have passed a held batch. All owners had it then, and now refuse its commit.
+        if first.writes[0].time <= cx.watermarks(slot).watermark {
+            drop_batch(slot, first.origin, cx);
+            return None;
+        }
+        Some(first)
+    }
+
+    /// The held batch whose predecessor this was, if that is dropped.
+    pub(crate) fn freed_by(slot: Slot, predecessor: BatchId, cx: &Context<'_>) -> Option<Unsettled> {
+        let held = &cx.replica.acceptor.batches.held;
+        let mut later = held.batches.range((slot, predecessor)..).take_while(|((of, _), _)| *of == slot);
+        let (_, next) = later.find(|(_, it)| it.batch.predecessor == Some(predecessor))?;
+        (!held.is_paired(slot, next.batch.origin)).then(|| Unsettled::Batch(Arc::clone(&next.batch)))
+    }
+
     /// Whether this owner holds exactly this proposal.
     pub(crate) fn is_held(&self, slot: Slot, cx: &Context<'_>) -> bool {
         highest(slot, [self.first_key()].into_iter(), cx) == Some(self.name())
@@ -357,7 +484,9 @@ pub(super) fn overdue(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
         since_ms + patience_ms * (turn as u64 + 1) <= now_ms
     };
     let mut due = Vec::new();
-    for (&(slot, _), held) in &mut replica.acceptor.batches.held.batches {
+    for (&(slot, _), held) in
+        replica.acceptor.batches.held.batches.iter_mut().filter(|(_, it)| it.successor.is_none())
+    {
         if held.takes_orphan_turn(layout.owners(slot), me, cx.liveness, now_ms) {
             held.since_ms = now_ms;
             due.push((slot, Unsettled::Batch(Arc::clone(&held.batch))));
@@ -404,6 +533,10 @@ pub(in super::super) fn gc_limit(slot: Slot, accepted: &Accepted, cx: &Context<'
     match accepted.batch.as_deref() {
         Some(_) if cx.config.bug.is(Bug::CollectedUnderBatch) => Hlc(u64::MAX),
         Some(origin) if cx.replica.acceptor.batches.held.stops_gc(slot, *origin, cx.now.mono_ms) => Hlc::ZERO,
-        _ => accepted.write.time,
+        Some(origin) => {
+            let first = cx.replica.acceptor.batches.held.first_of_pair(slot, *origin);
+            first.map_or(Hlc(u64::MAX), |it| it.writes[0].time).min(accepted.write.time)
+        }
+        None => accepted.write.time,
     }
 }

@@ -3,13 +3,15 @@
 
 use super::{
     Reservations, attached,
+    entering::{self, Commit},
     loaded::{NotLoaded, is_loading},
+    reports::{Answered, Asked, REFUSED},
     votes,
 };
 use crate::{
     ids::{Lsn, MemberNumber},
     limits::{BATCH_INBOX_BYTES, LARGE_EXTENSION_MS, LARGE_HELD_BYTES, LOADED_MS},
-    message::{Batch, BatchAnswer, BatchRequest, Body, KeysQuestion},
+    message::{Batch, BatchAnswer, BatchRequest, Body, CompressedBatch, KeysQuestion},
     replica::Context,
     slot::Slot,
     storage::Refusal,
@@ -36,12 +38,74 @@ struct Waiting {
     loads: u8,
 }
 
+impl Waiting {
+    /// `None`: the request is done, and gets no answer.
+    fn handle(&self, slot: Slot, cx: &mut Context<'_>) -> Option<Answered> {
+        let from = self.from;
+        Some(match &self.request {
+            BatchRequest::Ask(question) => Asked { from, slot, question }.answer(cx),
+            request if self.is_large && request.batch().is_some() && self.awaits_flush(cx) => {
+                Err(NotLoaded::Pending)
+            }
+            BatchRequest::Attached { question, batch } => {
+                attached::judge(Asked { from, slot, question }, &batch.into(), &mut None, cx)
+            }
+            BatchRequest::Offer { question: Some(question), batch, reports_check } => {
+                let mut checked = None;
+                let vote = attached::judge(Asked { from, slot, question }, batch, &mut checked, cx);
+                if *reports_check && let Some(lsn) = checked {
+                    answer(from, (slot, self.round), lsn, BatchAnswer::Checked, cx);
+                }
+                vote
+            }
+            BatchRequest::Offer { question: None, batch, .. } => self.accept_compressed(slot, batch, cx),
+            BatchRequest::Accept(batch) => votes::accept(from, slot, batch, None, cx),
+            &BatchRequest::Commit { origin, dot, ref batch } => {
+                Commit { slot, origin, dot, sent: batch.as_ref() }.enter(&[], cx)
+            }
+            BatchRequest::Decided(origin) => Err(entering::decided(slot, *origin, cx).err()?),
+            BatchRequest::Release { origin, dot } => {
+                entering::release(slot, *origin, *dot, cx);
+                return None;
+            }
+            BatchRequest::Reserve { .. } => unreachable!("it is not queued"),
+        })
+    }
+
+    /// Backpressure for a large batch: after a refusal all of it would be sent again.
+    fn awaits_flush(&self, cx: &Context<'_>) -> bool {
+        cx.now.mono_ms < self.until_ms && cx.admits() == Err(Refusal::Backlog)
+    }
+
+    /// Only the values tell whether such a batch is large.
+    fn accept_compressed(&self, slot: Slot, sent: &CompressedBatch, cx: &mut Context<'_>) -> Answered {
+        let Some(batch) = votes::expand(slot, sent, cx)? else { return Ok((Lsn(0), BatchAnswer::NotHeld)) };
+        if batch.is_large(cx.config.capacity.small_batch_keys) {
+            Reservations::renew(slot, None, cx);
+            if self.awaits_flush(cx) {
+                return Err(NotLoaded::Pending);
+            }
+            if memory(&batch) > room(&BatchRequest::Accept(batch.clone()), true, cx) {
+                return REFUSED;
+            }
+        }
+        votes::accept(self.from, slot, &batch, None, cx)
+    }
+}
+
 /// The requests that wait for records.
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     slots: BTreeMap<Slot, VecDeque<Waiting>>,
     /// Of the small requests and of the large ones.
     bytes: [usize; 2],
+}
+
+impl Inbox {
+    /// Whether a new request of a slot would be served at once.
+    pub(super) fn is_idle(&self, slot: Slot) -> bool {
+        !self.slots.contains_key(&slot)
+    }
 }
 
 /// The memory of a request. `None`: it names a key of another slot.
@@ -54,7 +118,9 @@ fn size(slot: Slot, request: &BatchRequest) -> Option<usize> {
             .sum::<Option<usize>>()
     };
     let asked = match request {
-        BatchRequest::Ask(question) | BatchRequest::Attached { question, .. } => of_question(question)?,
+        BatchRequest::Ask(question)
+        | BatchRequest::Attached { question, .. }
+        | BatchRequest::Offer { question: Some(question), .. } => of_question(question)?,
         _ => 0,
     };
     let carried = match request.batch() {
@@ -127,31 +193,8 @@ pub(crate) fn receive(
 /// Answers the requests of a slot, up to the first one that waits for the disk.
 pub(crate) fn serve(slot: Slot, cx: &mut Context<'_>) {
     let Some(mut queue) = cx.replica.acceptor.batches.inbox.slots.remove(&slot) else { return };
-    while let Some(&Waiting { from, round, ref request, bytes, is_large, until_ms, loads }) = queue.front() {
-        let answered = match request {
-            BatchRequest::Ask(question) => Some(votes::report(from, slot, question, cx)),
-            // Backpressure: after a refusal the whole batch would be sent again.
-            _ if is_large
-                && request.batch().is_some()
-                && cx.now.mono_ms < until_ms
-                && cx.admits() == Err(Refusal::Backlog) =>
-            {
-                Some(Err(NotLoaded::Pending))
-            }
-            BatchRequest::Attached { question, batch } => {
-                Some(attached::judge(from, slot, question, batch, cx))
-            }
-            BatchRequest::Reserve { .. } => unreachable!("it is not queued"),
-            BatchRequest::Accept(batch) => Some(votes::accept(from, slot, batch, None, cx)),
-            BatchRequest::Commit { origin, dot, batch } => {
-                Some(votes::commit(slot, (*origin, *dot), batch.as_ref(), cx))
-            }
-            BatchRequest::Release { origin, dot } => {
-                votes::release(slot, *origin, *dot, cx);
-                None
-            }
-        };
-        match answered {
+    while let Some(waiting @ &Waiting { from, round, bytes, is_large, until_ms, loads, .. }) = queue.front() {
+        match waiting.handle(slot, cx) {
             Some(Err(NotLoaded::Pending)) if cx.now.mono_ms < until_ms || loads < LOADS => {
                 queue[0].loads = loads.saturating_add(1);
                 cx.replica.acceptor.batches.inbox.slots.insert(slot, queue);

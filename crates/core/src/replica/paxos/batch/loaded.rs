@@ -5,7 +5,7 @@
 
 use super::Reservations;
 use crate::{
-    limits::{BATCH_BYTES, BATCH_LOADS, LOADED_BYTES, LOADED_MS},
+    limits::{BATCH_BYTES, BATCH_LOADS, LOADED_BYTES, LOADED_MS, SLOTS, SMALL_BATCH_KEYS},
     replica::{Context, Current, LookupResult},
     slot::Slot,
     storage::{Found, LoadError, Probe},
@@ -31,6 +31,20 @@ pub(in super::super) struct LoadedRecords {
     /// When old records and errors are dropped next, in monotonic milliseconds.
     expires_ms: u64,
     pending: BTreeMap<Slot, BTreeSet<Bytes>>,
+    /// For each slot. Empty until one is asked for.
+    versions: alloc::vec::Vec<SlotVersion>,
+}
+
+/// Counts the changes of a slot's records. While it stays the same, what was read from them need not be read again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct SlotVersion(u32);
+
+impl SlotVersion {
+    pub(crate) fn of(slot: Slot, cx: &mut Context<'_>) -> SlotVersion {
+        let versions = &mut cx.replica.acceptor.batches.loaded.versions;
+        versions.resize(usize::from(SLOTS), SlotVersion(0));
+        versions[usize::from(slot.number())]
+    }
 }
 
 fn size(key: &[u8], looked: &LookupResult) -> usize {
@@ -41,8 +55,16 @@ impl LoadedRecords {
     /// The record of a key changes.
     #[inline(always)]
     pub(in super::super) fn invalidate(&mut self, slot: Slot, key: &[u8]) {
+        self.count_change(slot);
         if self.bytes > 0 {
             self.remove(slot, key);
+        }
+    }
+
+    #[inline(always)]
+    pub(in super::super) fn count_change(&mut self, slot: Slot) {
+        if let Some(SlotVersion(count)) = self.versions.get_mut(usize::from(slot.number())) {
+            *count = count.wrapping_add(1);
         }
     }
 
@@ -100,7 +122,7 @@ impl LoadedRecords {
         if self.bytes > most {
             self.retain(|_, _, _| false);
         }
-        self.invalidate(slot, key);
+        self.remove(slot, key);
         if looked.is_err() {
             self.expires_ms = 0;
         }
@@ -108,6 +130,11 @@ impl LoadedRecords {
         // A copy: the key may be a part of a large message.
         self.records.entry(slot).or_default().insert(Bytes::copy_from_slice(key), (looked, now_ms));
     }
+}
+
+/// Lets the cache misses for the records of these keys overlap.
+pub(crate) fn prefetch<'k>(slot: Slot, keys: impl Iterator<Item = &'k Bytes>, cx: &mut Context<'_>) {
+    keys.take(SMALL_BATCH_KEYS).for_each(|key| cx.store.prefetch(slot, key));
 }
 
 /// The present record of a key.

@@ -3,7 +3,9 @@
 //! | file | owns |
 //! |---|---|
 //! | `inbox` | the requests of each slot, in order |
-//! | `votes` | the answers to questions, accepts and commits |
+//! | `votes` | the answers to accepts |
+//! | `reports` | the answers to questions |
+//! | `entering` | commits and releases, also those that a chain implies |
 //! | `attached` | the answer to a prepare that carries its batch |
 //! | `held`, `stored` | the accepted batches, in memory and in storage |
 //! | `reservations` | the slots with a large change |
@@ -12,18 +14,22 @@
 
 mod attached;
 mod commits;
+mod entering;
 pub(super) mod held;
 mod inbox;
 mod loaded;
+mod reports;
 mod reservations;
 mod stored;
 mod votes;
 
-pub(crate) use held::Unsettled;
+pub(crate) use entering::{enter_own, give_record, join_all, space_use};
+pub(crate) use held::{Unsettled, is_entered};
 pub(crate) use inbox::{answer, drop_requests, receive, send_answer, serve};
-pub(crate) use loaded::{NotLoaded, is_loading, load, loaded};
+pub(crate) use loaded::{NotLoaded, SlotVersion, is_loading, load, loaded, prefetch};
+pub(crate) use reports::confirms_own;
 pub(crate) use reservations::Reservations;
-pub(crate) use votes::{accept, give_record, join_all, space_use};
+pub(crate) use votes::{accept, replaced_records};
 
 use crate::{replica::Context, slot::Slot};
 use alloc::vec::Vec;
@@ -37,6 +43,8 @@ pub(super) struct BatchAcceptor {
     /// Until then a large change may hold up this shard or that of a peer, in monotonic milliseconds.
     pub(super) delays_until_ms: u64,
     pub(super) parts: stored::ReadParts,
+    /// The log position of the last write of a batch that has entered the records.
+    pub(super) entered_lsn: crate::ids::Lsn,
     judged: attached::JudgedBatches,
     commits: commits::Commits,
     inbox: inbox::Inbox,

@@ -2,13 +2,13 @@
 //!
 //! A small batch is one entry. A large one may exceed a record, and is cut into parts that one change of storage writes together.
 
-use super::super::proposals::StoredName;
+use super::super::proposals::{StoredName, stored_name};
 use crate::{
     ids::Lsn,
     message::Batch,
     replica::Context,
     slot::Slot,
-    storage::Mutation,
+    storage::{Mutation, Similarity},
     varint::{Malformed, Reader},
 };
 use alloc::{collections::BTreeMap, vec, vec::Vec};
@@ -18,6 +18,7 @@ use bytes::Bytes;
 const WHOLE: u8 = 3;
 /// First byte of a part. The number of parts follows, as 32 bits in big-endian order.
 const PART: u8 = 4;
+const PART_HEAD_BYTES: usize = 5;
 /// A part has this many bytes for each key that a small batch may have.
 const PART_BYTES_PER_KEY: usize = 1_024;
 
@@ -27,15 +28,25 @@ type PartName = [u8; 21];
 /// Where a batch is stored.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StoredBatch {
-    /// The name of a proposal for the batch's first key. No such proposal is held at the same time.
+    /// The name of a proposal for the batch's first key: no such proposal is held at the same time. For a whole batch in a chain it also has the number.
     pub(super) name: StoredName,
     /// 0 for a whole batch.
     parts: u32,
 }
 
+/// A batch that was just stored, or read.
+pub(super) struct Placed {
+    pub(super) stored: StoredBatch,
+    pub(super) lsn: Lsn,
+    /// For each write, where its long value is in the record. May be empty.
+    pub(super) value_offsets: Vec<u32>,
+}
+
 impl StoredBatch {
     fn of(slot: Slot, batch: &Batch, parts: u32, cx: &Context<'_>) -> StoredBatch {
-        StoredBatch { name: cx.name_of_proposal(slot, &batch.writes[0].key), parts }
+        let number = if batch.predecessor.is_some() && parts == 0 { batch.origin.dot.counter } else { 0 };
+        let hash = cx.layout.spec().digest_key.name(&batch.writes[0].key);
+        StoredBatch { name: stored_name(slot, hash ^ u128::from(number)), parts }
     }
 
     pub(super) fn is_large(self) -> bool {
@@ -54,22 +65,45 @@ impl StoredBatch {
     }
 
     /// Stores a batch, in place of an earlier proposal of the same origin.
-    pub(super) fn put(
-        slot: Slot,
-        batch: &Batch,
-        old: Option<StoredBatch>,
-        cx: &mut Context<'_>,
-    ) -> (StoredBatch, Lsn) {
-        let mut whole = Vec::with_capacity(batch.bytes() + 64 * batch.key_count());
+    pub(super) fn put(slot: Slot, batch: &Batch, old: Option<StoredBatch>, cx: &mut Context<'_>) -> Placed {
+        let mut whole = Vec::with_capacity(batch.bytes() + 96 * batch.key_count());
         whole.push(WHOLE);
-        batch.encode(&mut whole);
+        batch.encode_head(&mut whole);
+        let mut values = Vec::new();
+        for (at, write) in batch.writes.iter().enumerate() {
+            let start = whole.len();
+            write.encode(&mut whole);
+            values.extend(write.long_part(start..whole.len()).map(|part| (at, part)));
+        }
         let small_keys = cx.config.capacity.small_batch_keys;
         if !old.map_or_else(|| batch.is_large(small_keys), StoredBatch::is_large) {
-            let new = StoredBatch::of(slot, batch, 0, cx);
+            let new = old.unwrap_or_else(|| StoredBatch::of(slot, batch, 0, cx));
+            let mut value_offsets = vec![0; if values.is_empty() { 0 } else { batch.writes.len() }];
+            for (at, part) in values {
+                value_offsets[at] = part.start as u32;
+                cx.note_similar(Similarity {
+                    mutation: 0,
+                    part,
+                    slot,
+                    key: batch.writes[at].key.clone(),
+                    from: 0,
+                });
+            }
             let put = Mutation::Put { key: &new.name, record: &whole, live: old.is_none().into(), sums: &[] };
-            return (new, cx.store.apply(slot.hints(), &[put]));
+            return Placed { stored: new, lsn: cx.store.apply(slot.hints(), &[put]), value_offsets };
         }
-        let chunks = whole[1..].chunks(small_keys * PART_BYTES_PER_KEY);
+        let part_bytes = small_keys * PART_BYTES_PER_KEY;
+        for (at, value) in values {
+            let (start, end) = (value.start - 1, value.end - 1);
+            for mutation in start / part_bytes..end.div_ceil(part_bytes) {
+                let offset = mutation * part_bytes;
+                let part = PART_HEAD_BYTES + start.saturating_sub(offset)
+                    ..PART_HEAD_BYTES + part_bytes.min(end - offset);
+                let (key, from) = (batch.writes[at].key.clone(), offset.saturating_sub(start));
+                cx.note_similar(Similarity { mutation, part, slot, key, from });
+            }
+        }
+        let chunks = whole[1..].chunks(part_bytes);
         let (new, old_parts) =
             (StoredBatch::of(slot, batch, chunks.len() as u32, cx), old.map_or(0, |it| it.parts));
         let parts: Vec<_> =
@@ -80,16 +114,25 @@ impl StoredBatch {
             Some(record) => Mutation::Put { key, record, live: (at >= old_parts as usize).into(), sums: &[] },
             None => Mutation::Forget { key, live: -1, sums: &[] },
         });
-        (new, cx.store.apply(slot.hints(), &mutations.collect::<Vec<_>>()))
+        Placed {
+            stored: new,
+            lsn: cx.store.apply(slot.hints(), &mutations.collect::<Vec<_>>()),
+            value_offsets: Vec::new(),
+        }
     }
 
-    /// A batch that a crash brings back is settled again, so the removal needs no sync.
-    pub(super) fn remove(self, slot: Slot, cx: &mut Context<'_>) {
+    /// A batch that a crash brings back is settled again, so the removal needs no sync. Values that no record has are erased from the log.
+    pub(super) fn remove(self, slot: Slot, is_entered: bool, cx: &mut Context<'_>) {
         let names: Vec<_> = (0..self.parts).map(|number| self.part_name(slot, number)).collect();
         let forget = |key| Mutation::Forget { key, live: -1, sums: &[] };
         let parts: Vec<_> = names.iter().map(|name| forget(&name[..])).collect();
         let whole = [forget(&self.name[..])];
-        cx.store.apply_decided(slot.hints(), if self.is_large() { &parts } else { &whole });
+        let mutations = if self.is_large() { &parts[..] } else { &whole };
+        if is_entered {
+            cx.store.apply_decided(slot.hints(), mutations);
+        } else {
+            cx.store.apply(slot.hints(), mutations);
+        }
     }
 
     /// Reads an entry of a slot for hints, after a restart. `None`: the entry completes no batch.
@@ -105,7 +148,10 @@ impl StoredBatch {
         };
         let Some((parts, encoded)) = complete else { return Ok(None) };
         let batch = Batch::decode(&mut Reader::new(encoded))?;
-        Ok(Some((StoredBatch::of(slot, &batch, parts, cx), batch)))
+        let mut stored = StoredBatch::of(slot, &batch, parts, cx);
+        // A batch that is proposed again loses its predecessor, but keeps its name.
+        stored.name = name[..].try_into().unwrap_or(stored.name);
+        Ok(Some((stored, batch)))
     }
 }
 

@@ -1,150 +1,49 @@
-//! An owner's answers to the requests about batches (rules R50 and R52).
+//! An owner's votes on batches (rule R52).
 
 use super::{
-    super::{PROPOSALS_PER_PROMISE, decision},
+    super::{PROPOSALS_PER_PROMISE, Replaced, decision},
+    entering::{follow, space_use},
     held::{self, drop_batch},
-    loaded::{NotLoaded, load, load_all, load_to_change},
+    loaded::{NotLoaded, load, load_all},
+    reports::{Answered, REFUSED, hashes, highest_decided, preempted, promise_all},
 };
 use crate::{
     bug::Bug,
     hlc::Hlc,
-    ids::{Actor, Dot, Lsn, MemberNumber},
+    ids::{Actor, Lsn, MemberNumber},
     key::RenameKey,
-    limits::{REPORTED_RECORDS, SMALL_BATCH_KEYS},
-    message::{
-        Batch, BatchAnswer, BatchFate, BatchId, Body, KeysQuestion, KeysReport, Purpose, StampedRecord,
-    },
-    replica::{Context, Current, Fate, Growth, key_hash},
-    sizes::Sizes,
+    limits::{BATCH_BYTES, SMALL_BATCH_KEYS},
+    message::{Batch, BatchAnswer, CompressedBatch},
+    replica::{Context, Fate, Growth},
     slot::Slot,
-    storage::SpaceUse,
+    version::Record,
 };
 use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 
-/// An answer with the log position that it relies on.
-pub(crate) type Answered = Result<(Lsn, BatchAnswer), NotLoaded>;
+/// A key of a batch, its record, and the digest of that record if it is known.
+pub(crate) type BaseRecord<'a> = (&'a Bytes, &'a Record, Option<u128>);
 
-pub(super) const REFUSED: Answered = Ok((Lsn(0), BatchAnswer::Refused));
-
-fn preempted(number: u64) -> Answered {
-    Ok((Lsn(0), BatchAnswer::Preempted { number }))
-}
-
-/// The highest number that was decided for any of these records under the present layout.
-fn highest_decided(records: &[Current], cx: &Context<'_>) -> u64 {
-    let actor = Actor::decider(cx.layout.epoch());
-    records.iter().map(|current| current.record.seen.top(actor)).max().unwrap_or(0)
-}
-
-/// Promises a ballot for all keys.
-fn promise_all<'k>(
-    keys: impl Iterator<Item = &'k Bytes>,
-    ballot: u64,
-    to: MemberNumber,
-    cx: &mut Context<'_>,
-) {
-    for key in keys {
-        let hash = key_hash(&cx.layout.spec().digest_key, key);
-        // A refusal means that this ballot is promised already, or that the table has just forgotten keys with it.
-        let _promised = cx.replica.acceptor.promises.give(hash, ballot, to, cx.config.capacity.promises);
-    }
-}
-
-/// Answers a question. A promise is given for all keys or for none.
-pub(super) fn report(
-    from: MemberNumber,
+/// The batch with its values. `None`: this owner lacks the base of a delta.
+pub(super) fn expand(
     slot: Slot,
-    question: &KeysQuestion,
+    sent: &CompressedBatch,
     cx: &mut Context<'_>,
-) -> Answered {
-    let keys = || question.keys.iter().map(|(key, _)| key);
-    // An owner that is barred from voting still settles what it holds, and needs its own records for that.
-    let settles =
-        from == cx.config.me && matches!(question.purpose, Purpose::Settle { .. } | Purpose::Fetch { .. });
-    if !(cx.may_vote(slot)
-        || settles && cx.replica.acceptor.is_barred(slot) && cx.holds(slot) && !cx.withholds(slot))
-    {
-        return REFUSED;
-    }
-    // Rule R5: raise the watermarks first, then read.
-    cx.raise_watermarks(slot, question.watermarks);
-    let records = load_all(keys(), |key| load(slot, key, cx))?;
-    report_on(from, slot, question, &records, cx)
-}
-
-/// Answers a question whose records are loaded.
-pub(super) fn report_on(
-    from: MemberNumber,
-    slot: Slot,
-    question: &KeysQuestion,
-    records: &[Current],
-    cx: &mut Context<'_>,
-) -> Answered {
-    let keys = || question.keys.iter().map(|(key, _)| key);
-    let held = held::highest(slot, keys(), cx);
-    if let Purpose::Prepare { ballot } | Purpose::Settle { ballot } = question.purpose {
-        if !cx.clock.covers(Hlc(ballot)) {
-            cx.clock.need(Hlc(ballot), cx.now);
-            return REFUSED;
-        }
-        let promised = keys().map(|key| cx.promised_to(key));
-        let rivals = promised.filter(|promise| *promise != (ballot, Some(from))).map(|(number, _)| number);
-        let accepted = held.map(|it| it.dot).filter(|dot| dot.actor == Actor::decider(cx.layout.epoch()));
-        let highest =
-            rivals.chain(accepted.map(|dot| dot.counter)).fold(highest_decided(records, cx), u64::max);
-        if highest >= ballot {
-            return preempted(highest);
-        }
-        promise_all(keys(), ballot, from, cx);
-    }
-    let is_new = matches!(question.purpose, Purpose::Read | Purpose::Prepare { .. });
-    if is_new && held.is_some() {
-        keys().for_each(|key| held::note_blocker(slot, key, cx));
-    }
-    let has_records = match question.purpose {
-        Purpose::Read | Purpose::Prepare { .. } => {
-            held.is_none() || cx.config.bug.is(Bug::OpenProposalIgnored)
-        }
-        Purpose::Settle { .. } => cx.config.bug.is(Bug::FetchFromPromises),
-        Purpose::Fetch { .. } => from != cx.config.me,
-    };
-    let fate = match question.purpose {
-        Purpose::Fetch { origin: Some(origin) } => cx.replica.acceptor.batches.commits.fate(slot, origin),
-        _ => BatchFate::Forgotten,
-    };
-    let decided = records.iter().filter_map(|current| current.record.last_decided()).max();
-    let (covered, stamp) = (records.len() as u32, cx.stamp(slot));
-    let mut report = KeysReport { stamp, held, decided, records: Vec::new(), covered, fate };
-    if has_records {
-        add_differing(&mut report, slot, &question.keys, records, cx);
-    }
-    let proposals = keys().filter_map(|key| cx.replica.acceptor.proposals.get(slot, key)).map(|it| it.lsn);
-    let lsn = records.iter().map(|current| current.lsn).chain(proposals).max().unwrap_or_default();
-    Ok((lsn, BatchAnswer::Report(report)))
-}
-
-fn add_differing(
-    report: &mut KeysReport,
-    slot: Slot,
-    keys: &[(Bytes, u128)],
-    own: &[Current],
-    cx: &Context<'_>,
-) {
+) -> Result<Option<Arc<Batch>>, NotLoaded> {
+    let mut batch = Arc::clone(&sent.outline);
+    let compressed =
+        sent.deltas.iter().filter_map(|at| Some((*at as usize, sent.outline.writes.get(*at as usize)?)));
+    let bases = load_all(compressed.clone().map(|(_, write)| &write.key), |key| load(slot, key, cx))?;
     let mut bytes = 0;
-    for (at, ((key, digest), current)) in keys.iter().zip(own).enumerate() {
-        if cx.layout.spec().digest_key.digest(slot, key, &current.record) == *digest {
-            continue;
+    for ((at, write), base) in compressed.zip(bases) {
+        let Some(write) = write.expanded(&base.record) else { return Ok(None) };
+        bytes += write.value_bytes();
+        if bytes > BATCH_BYTES {
+            return Ok(None);
         }
-        bytes += key.len() + current.encoded.len();
-        if (bytes > Sizes::SMALL.record_bytes || report.records.len() >= REPORTED_RECORDS)
-            && !report.records.is_empty()
-        {
-            report.covered = at as u32;
-            return;
-        }
-        report.records.push((key.clone(), current.encoded.clone()));
+        Arc::make_mut(&mut batch).writes[at] = Arc::new(write);
     }
+    Ok(Some(batch))
 }
 
 /// Votes on a batch: accepts it for all keys or for none. `base`: the digests that this owner's records must have.
@@ -158,21 +57,33 @@ pub(crate) fn accept(
     if let Some(answer) = repeated_vote(slot, batch, cx) {
         return Ok(answer);
     }
-    if !cx.may_vote(slot) {
+    if !cx.may_vote(slot) || !follow(slot, batch, cx)? {
         return REFUSED;
     }
     let Some(base) = base else {
         let records = load_all(batch.keys(), |key| load(slot, key, cx))?;
-        return vote(from, slot, batch, (batch.keys(), &records), cx);
+        return vote(
+            from,
+            slot,
+            batch,
+            batch.keys().zip(&records).map(|(key, own)| (key, &own.record, None)),
+            cx,
+        );
     };
     let (keys, digest_key) = (base.iter().map(|(key, _)| key), &cx.layout.spec().digest_key);
-    let records = load_all(keys.clone(), |key| load(slot, key, cx))?;
+    let records = load_all(keys, |key| load(slot, key, cx))?;
     match base
         .iter()
         .zip(&records)
         .all(|((key, digest), own)| digest_key.digest(slot, key, &own.record) == *digest)
     {
-        true => vote(from, slot, batch, (keys, &records), cx),
+        true => vote(
+            from,
+            slot,
+            batch,
+            base.iter().zip(&records).map(|((key, digest), own)| (key, &own.record, Some(*digest))),
+            cx,
+        ),
         false => REFUSED,
     }
 }
@@ -183,12 +94,12 @@ pub(super) fn repeated_vote(slot: Slot, batch: &Batch, cx: &Context<'_>) -> Opti
     (held.batch.dot() == batch.dot()).then_some((held.lsn, BatchAnswer::Stored))
 }
 
-/// Votes on a batch whose records are loaded. Among `keys`, those that are written are in order.
+/// Votes on a batch whose records are loaded. Among the keys of `base`, those that are written are in order.
 pub(super) fn vote<'k>(
     from: MemberNumber,
     slot: Slot,
     batch: &Arc<Batch>,
-    (keys, records): (impl Iterator<Item = &'k Bytes> + Clone, &'k [Current]),
+    base: impl Iterator<Item = BaseRecord<'k>> + Clone,
     cx: &mut Context<'_>,
 ) -> Answered {
     let dot = batch.dot();
@@ -197,45 +108,52 @@ pub(super) fn vote<'k>(
         cx.clock.need(Hlc(ballot), cx.now);
         return REFUSED;
     }
-    let promised = batch.keys().map(|key| cx.promised_to(key).0).max().unwrap_or(0);
-    let (held, decided) = (held::highest(slot, batch.keys(), cx), highest_decided(records, cx));
+    let hashes = hashes(batch.keys(), cx);
+    let promised = hashes.iter().map(|hash| cx.replica.acceptor.promises.of(*hash).0).max().unwrap_or(0);
+    let (held, decided) =
+        (held::highest(slot, batch.keys(), cx), highest_decided(base.clone().map(|it| it.1), cx));
     if promised / PROPOSALS_PER_PROMISE > ballot / PROPOSALS_PER_PROMISE
         || decided >= dot.counter
         || held.is_some_and(|held| held.dot >= dot)
     {
         return preempted(promised.max(decided).max(held.map_or(0, |held| held.dot.counter)));
     }
-    let mut own = keys.zip(records.iter().map(|current| &current.record));
-    let growth = || Growth::of_batch(batch, own.clone());
-    if !is_admitted(slot, batch, from == cx.config.me, growth, cx)
-        || held.is_some() && !make_room(slot, batch, cx)
-    {
+    if held.is_some() && !make_room(slot, batch, cx) {
         return REFUSED;
     }
-    promise_all(batch.keys(), ballot, from, cx);
-    batch.writes.iter().for_each(|write| cx.observe(&write.key, write.cmark, &write.ctx, Fate::Proposed));
-    let replaced = batch.writes.iter().map(|write| {
-        // Only the slow path of a commit notes intents.
-        let (_, record) =
-            own.find(|(key, _)| **key == write.key).filter(|(key, _)| RenameKey::Intent.id(key).is_none())?;
-        decision::replaced_by(slot, record, write, cx)
-    });
-    let replaced: Vec<_> = replaced.collect();
-    Ok((held::hold(slot, batch, &replaced, cx), BatchAnswer::Stored))
+    let Some(lsn) = store(from, slot, batch, base, cx) else { return REFUSED };
+    promise_all(&hashes, ballot, from, cx);
+    Ok((lsn, BatchAnswer::Stored))
 }
 
-/// What the disk space for a batch is used for.
-pub(crate) fn space_use(batch: &Batch) -> SpaceUse {
-    let is_data = |write: &Arc<crate::version::Write>| {
-        let repeated = write.retries.as_ref().and_then(|retries| retries.repeated);
-        // A batch that is proposed again repeats its own values, which the disk may lack.
-        write.has_value() && repeated.is_none_or(|it| it.origin.is_some_and(|it| it.dot >= batch.origin.dot))
-    };
-    match batch.writes.iter().any(is_data) {
-        // GC waits until the batch is settled.
-        true if batch.dot() != batch.origin.dot => SpaceUse::CatchUp,
-        has_data => SpaceUse::of_write(has_data),
-    }
+/// Accepts a batch that no promise, proposal or decision rules out, if there is room. Returns the log position.
+pub(super) fn store<'k>(
+    from: MemberNumber,
+    slot: Slot,
+    batch: &Arc<Batch>,
+    base: impl Iterator<Item = BaseRecord<'k>> + Clone,
+    cx: &mut Context<'_>,
+) -> Option<Lsn> {
+    let growth = || Growth::of_batch(batch, base.clone().map(|(key, record, _)| (key, record)));
+    is_admitted(slot, batch, from == cx.config.me, growth, cx).then_some(())?;
+    batch.writes.iter().for_each(|write| cx.observe(&write.key, write.cmark, &write.ctx, Fate::Proposed));
+    let replaced = replaced_records(slot, batch, base, cx);
+    Some(held::hold(slot, batch, &replaced, cx))
+}
+
+/// For each write of a batch, the record that it replaces as a whole.
+pub(crate) fn replaced_records<'k>(
+    slot: Slot,
+    batch: &Batch,
+    mut base: impl Iterator<Item = BaseRecord<'k>>,
+    cx: &Context<'_>,
+) -> Vec<Option<Replaced>> {
+    let replaced = batch.writes.iter().map(|write| {
+        let (key, record, digest) = base.find(|(key, ..)| **key == write.key)?;
+        // Only the slow path of a commit notes intents.
+        RenameKey::Intent.id(key).is_none().then(|| decision::replaced_by(slot, record, digest, write, cx))?
+    });
+    replaced.collect()
 }
 
 /// Whether the watermarks, the table of proposals and the disk allow a batch (rule R31).
@@ -267,11 +185,15 @@ fn is_admitted(
 /// Whether no other proposal is held for the keys of a batch. Nothing replaces a held batch, and a batch replaces nothing.
 fn make_room(slot: Slot, batch: &Batch, cx: &mut Context<'_>) -> bool {
     let bug = cx.config.bug;
-    let mut is_free = true;
+    // Rule R73: neither batch of a pair is proposed again before the first one is released.
+    let mut is_free =
+        !cx.replica.acceptor.batches.held.is_paired(slot, batch.origin) || bug.is(Bug::SuccessorSettledFirst);
     for key in batch.keys() {
         let held = held::highest(slot, [key].into_iter(), cx);
         match held.map(|held| held.origin).filter(|origin| *origin != Some(batch.origin)) {
             None => {}
+            Some(Some(origin)) if batch.predecessor == Some(origin) && held::is_entered(slot, origin, cx) => {
+            }
             Some(origin) if bug.is(Bug::BatchReplaced) || bug.is(Bug::OpenProposalIgnored) => match origin {
                 Some(origin) => drop_batch(slot, origin, cx),
                 None => _ = cx.drop_proposal(slot, key),
@@ -283,109 +205,4 @@ fn make_room(slot: Slot, batch: &Batch, cx: &mut Context<'_>) -> bool {
         }
     }
     is_free
-}
-
-/// Joins the writes of a decided batch into the records. `sent`: the batch, unless the proposer has only named it.
-pub(super) fn commit(
-    slot: Slot,
-    (origin, dot): (BatchId, Dot),
-    sent: Option<&Arc<Batch>>,
-    cx: &mut Context<'_>,
-) -> Answered {
-    // The next process must know that it may have forgotten this commit.
-    if !cx.holds(slot) || cx.withholds(slot) || !cx.clock.covers(Hlc(origin.dot.counter)) {
-        cx.clock.need(Hlc(origin.dot.counter), cx.now);
-        return REFUSED;
-    }
-    cx.replica.acceptor.batches.commits.note(slot, origin, None);
-    let held = cx.replica.acceptor.batches.held.batches.get(&(slot, origin)).map(|held| &held.batch);
-    let (is_held, is_same) = (held.is_some(), held.is_some_and(|held| held.dot() == dot));
-    let Some(batch) = sent.or(held).filter(|batch| batch.dot() == dot).cloned() else {
-        return Ok((Lsn(0), BatchAnswer::NotHeld));
-    };
-    let (mut lsn, mut joined) = (Lsn(0), Vec::new());
-    for write in &batch.writes {
-        match is_same.then(|| decision::enter_held(slot, write, cx)).flatten() {
-            Some(entered) => lsn = entered,
-            None => joined.push(write),
-        }
-    }
-    let records = load_all(joined.iter().map(|write| &write.key), |key| load_to_change(slot, key, cx))?;
-    // Space was reserved with the proposal.
-    let has_space = is_held
-        || cx.admits_begun(space_use(&batch))
-        || Growth::of_batch(&batch, batch.keys().zip(records.iter().map(|it| &it.record)))
-            .is_admitted(false, cx);
-    for (write, current) in joined.into_iter().zip(records) {
-        let Ok((taken, _)) = cx.take(slot, write, current, has_space) else { return REFUSED };
-        lsn = lsn.max(taken);
-    }
-    if let Some(held) =
-        cx.replica.acceptor.batches.held.batches.get_mut(&(slot, origin)).filter(|it| it.batch.dot() <= dot)
-    {
-        held.is_entered = true;
-        // The records may have had the writes before.
-        let entries = cx.replica.acceptor.proposals.of_slot_mut(slot).iter_mut();
-        entries.filter(|it| it.batch.as_deref() == Some(&origin)).for_each(|it| it.known = true);
-        batch.writes.iter().for_each(|write| cx.resume_reads(slot, &write.key));
-        drop_if_done(slot, origin, cx);
-    }
-    Ok((lsn, BatchAnswer::Stored))
-}
-
-/// A majority has all writes of a batch.
-pub(super) fn release(slot: Slot, origin: BatchId, dot: Dot, cx: &mut Context<'_>) {
-    cx.replica.acceptor.batches.commits.note(slot, origin, Some(dot));
-    drop_if_done(slot, origin, cx);
-}
-
-/// Drops a batch if a majority has its writes, and this owner has them too. Either alone is not enough (rule R52).
-fn drop_if_done(slot: Slot, origin: BatchId, cx: &mut Context<'_>) {
-    let (batches, bug) = (&cx.replica.acceptor.batches, cx.config.bug);
-    let Some(held) = batches.held.batches.get(&(slot, origin)) else { return };
-    let is_released = batches.commits.released(slot, origin) >= Some(held.batch.dot());
-    if (is_released || bug.is(Bug::DroppedWhenEntered))
-        && (held.is_entered || bug.is(Bug::ReleasedWhileBehind))
-    {
-        debug_assert!(
-            bug.is(Bug::ReleasedWhileBehind)
-                || held.batch.keys().all(|key| cx.replica.acceptor.open_proposal(key).is_none()),
-            "R52: no read waits for a write of a batch that is dropped"
-        );
-        drop_batch(slot, origin, cx);
-    }
-}
-
-/// Joins the records that other owners have reported. False: one of them could not be joined.
-pub(crate) fn join_all(
-    slot: Slot,
-    records: &[(Bytes, StampedRecord)],
-    cx: &mut Context<'_>,
-) -> Result<bool, NotLoaded> {
-    if !cx.holds(slot) || cx.withholds(slot) {
-        return Ok(false);
-    }
-    load_all(records.iter().map(|(key, _)| key), |key| load_to_change(slot, key, cx))?;
-    for (key, record) in records {
-        // Several owners report the same key, so each join reads the result of the one before.
-        let current = load_to_change(slot, key, cx)?;
-        if cx.join_records(slot, key, core::slice::from_ref(record), current, SpaceUse::Shrink).is_err() {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
-/// Sends this server's record to an owner that has reported another one, `theirs`. No answer is awaited.
-pub(crate) fn give_record(
-    to: MemberNumber,
-    (slot, key): (Slot, Bytes),
-    theirs: &[u8],
-    own: Current,
-    cx: &mut Context<'_>,
-) {
-    if !own.record.is_empty() && own.encoded != theirs {
-        let records = alloc::vec![StampedRecord { stamp: cx.stamp(slot), record: own.encoded }];
-        cx.send(to, Some(slot), 0, Body::Repair { op: None, key, records });
-    }
 }

@@ -1,0 +1,36 @@
+//! Chains of batches (rule R73). The simulator has their seeds.
+
+use super::scene::{A, ALL, B, BatchScene, C, Step};
+
+use clockwise_core::{bug::Bug, message::Body, shard::Capacity};
+
+/// `voters` decide a batch for x and y, which the first of them proposes. Only the second gets its successor for y and z.
+pub fn with_pair(voters: &[u32]) -> BatchScene {
+    let mut scene = BatchScene::with(Capacity::default(), Bug::None);
+    let [first, _] = ["1XY", "2YZ"].map(|text| scene.begin(voters[0], text));
+    scene.talk(voters, &[Step::Answer]);
+    scene.resend(Step::Answer, voters);
+    scene.talk(voters, &[Step::Accept]);
+    assert!(scene.cluster.replies.contains_key(&first));
+    scene.resend(Step::Accept, &voters[1..2]);
+    let Body::Batch { request, .. } = &scene.cluster.queue[0].2.body else { panic!("no successor") };
+    assert!(request.batch().is_some_and(|batch| batch.predecessor.is_some()));
+    scene.talk(voters, &[Step::Answer]);
+    scene
+}
+
+#[test]
+fn any_majority_finds_the_predecessor_and_the_successor_whole_or_not_at_all() {
+    for survivors in [[B, C], [C, B], [C, A], [A, C], [B, A]] {
+        let mut scene = with_pair(&[A, B]);
+        for server in ALL {
+            scene.cluster.stop(server);
+            scene.cluster.start_again(server, Bug::None);
+        }
+        scene.pass(6_000, &survivors, &[]);
+        let found = scene.run(&survivors, "0xyz");
+        assert!(["1,1,", "1,12,2"].contains(&&*found), "{survivors:?}: {found}");
+        scene.end();
+        assert_eq!(scene.run(&ALL, "0xyz"), found, "{survivors:?}");
+    }
+}
