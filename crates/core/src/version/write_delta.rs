@@ -1,4 +1,4 @@
-//! Proposals whose value travels as a [delta](crate::delta) (rule R81).
+//! Proposals whose value travels as a [delta] (rule R81).
 //!
 //! The base is the version that the write's mark names: the value from which the proposal was computed.
 
