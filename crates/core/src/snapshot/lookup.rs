@@ -1,6 +1,6 @@
 //! Answers questions from a pin. This waits for the disk, so it runs as a job of the storage.
 
-use super::query::{DECIDED_ROW, Position, SnapshotQuestion, VERSION};
+use super::query::{Position, SnapshotQuestion, VERSION};
 use crate::{
     key::{self, Database, Namespace, POLICY, RenameKey, StoredKey},
     limits::SNAPSHOT_PAGE_BYTES,
@@ -10,7 +10,7 @@ use crate::{
     slot::Slot,
     storage::{LoadError, PinnedCell, PinnedRecords},
     varint::{put_bytes, put_u64},
-    version::{Record, Value},
+    version::{Record, Value, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
@@ -58,6 +58,17 @@ impl RowWriter {
         true
     }
 
+    /// Adds as many numbered keys with their writes as fit.
+    fn push_writes<'a>(&mut self, keys: impl Iterator<Item = (usize, (&'a Bytes, Option<&'a Arc<Write>>))>) {
+        for (number, (key, write)) in keys {
+            let mut encoded = Vec::new();
+            write.into_iter().for_each(|write| write.encode(&mut encoded));
+            if !self.push(key, number, &encoded) {
+                return;
+            }
+        }
+    }
+
     /// Adds a record. Of a long one, only the first byte of each value stays. A root stays whole, because it tells the size.
     fn push_head(&mut self, key: &[u8], stored: Bytes) -> Result<bool, LoadError> {
         self.read_bytes += stored.len();
@@ -85,6 +96,14 @@ impl PinnedState {
         let mut rows = RowWriter { out: vec![VERSION, 0], rows: 0, read_bytes: 0 };
         match question {
             SnapshotQuestion::Proposals(_, skipped) => self.list_proposals(*skipped as usize, &mut rows),
+            SnapshotQuestion::Predecessors(_, skipped) => {
+                let writes = self
+                    .predecessors
+                    .iter()
+                    .flat_map(|batch| &batch.writes)
+                    .filter(|write| write.key != POLICY);
+                rows.push_writes(writes.map(|write| (0, (&write.key, Some(write)))).skip(*skipped as usize));
+            }
             SnapshotQuestion::Intents(_, skipped) => self.list_intents(cell, *skipped, &mut rows)?,
             SnapshotQuestion::List(_, slots, after) => {
                 for &slot in slots {
@@ -139,17 +158,7 @@ impl PinnedState {
             let writes = writes.iter().map(|write| (&write.key, Some(write)));
             writes.chain(reads.iter().map(|key| (key, None))).filter(|(key, _)| *key != POLICY).enumerate()
         });
-        // These rows come first, so that a reader of release 0.4 refuses the answer instead of misreading it.
-        let decided =
-            self.predecessors.iter().flat_map(|batch| &batch.writes).filter(|write| write.key != POLICY);
-        let decided = decided.map(|write| (DECIDED_ROW as usize, (&write.key, Some(write))));
-        for (number, (key, write)) in decided.chain(keys).skip(skipped) {
-            let mut encoded = Vec::new();
-            write.into_iter().for_each(|write| write.encode(&mut encoded));
-            if !rows.push(key, number, &encoded) {
-                return;
-            }
-        }
+        rows.push_writes(keys.skip(skipped));
     }
 
     /// Merges the databases of a slot, also those of a namespace, by name. False: the answer is full.

@@ -2,7 +2,7 @@
 
 use super::{
     lookup::PinnedState,
-    query::{SnapshotQuery, SnapshotQuestion, VERSION},
+    query::{CHAINED, SnapshotQuery, SnapshotQuestion, VERSION},
 };
 use crate::{
     bug::Bug,
@@ -91,6 +91,9 @@ impl Pins {
         let (bug, mut proposals) = (cx.config.bug, cx.acceptor().proposals_of_cell(cell.cell()));
         proposals.retain(|_| !bug.is(Bug::ProposalsNotPinned));
         let predecessors = cx.acceptor().predecessors_of_cell(cell.cell());
+        let chained = BTreeSet::from_iter(
+            predecessors.iter().flat_map(|it| it.writes.first()).map(|it| Slot::of(&it.key)),
+        );
         let until_ms = cx.now.mono_ms + 2 * wait_ms + PAUSE_MARGIN_MS;
         let store = cx.pinning()?;
         if !self.is_pausing() {
@@ -101,12 +104,11 @@ impl Pins {
             (Arc::new(PinnedState { records: store.pin(cell), proposals, predecessors }), until_ms),
         );
         self.pausing.insert(name);
-        Some(
-            [VERSION]
-                .into_iter()
-                .chain(Slot::of_cell(cell.cell()).map(|slot| cx.has_whole_state(slot).into()))
-                .collect(),
-        )
+        let mark = |slot| match cx.has_whole_state(slot) {
+            true if chained.contains(&slot) => CHAINED,
+            counts => counts.into(),
+        };
+        Some([VERSION].into_iter().chain(Slot::of_cell(cell.cell()).map(mark)).collect())
     }
 
     fn keep(&mut self, name: PinName, cx: &Context<'_>) -> Option<Arc<PinnedState>> {

@@ -12,8 +12,8 @@ use bytes::Bytes;
 
 /// The first byte of a query and of an answer. A refusal has no bytes.
 pub(super) const VERSION: u8 = 1;
-/// In a list of proposals, this stands in place of the position of a write that is known to be decided.
-pub(super) const DECIDED_ROW: u64 = u32::MAX as u64;
+/// In a member's answer, the mark of a slot whose pin counts and has a predecessor.
+pub(super) const CHAINED: u8 = 2;
 /// Most elements of a list in a query.
 pub(super) const LIST_LENGTH: usize = (SLOTS / CELLS) as usize;
 
@@ -66,6 +66,8 @@ pub enum SnapshotQuestion {
     Release,
     /// The keys of a member's intents of `RENAME` that have a value, without this many at the front.
     Intents(MemberNumber, u64),
+    /// The writes of a member's predecessors in chains, without this many at the front.
+    Predecessors(MemberNumber, u64),
 }
 
 impl SnapshotQuestion {
@@ -80,6 +82,7 @@ impl SnapshotQuestion {
             Self::Take(_) | Self::Resume | Self::Keep | Self::End | Self::Hold(_) | Self::Release => None,
             Self::Proposals(it, _)
             | Self::Intents(it, _)
+            | Self::Predecessors(it, _)
             | Self::List(it, ..)
             | Self::Heads(it, _)
             | Self::Records(it, _) => Some(*it),
@@ -114,6 +117,7 @@ impl SnapshotQuery {
             SnapshotQuestion::Hold(wait_ms) => (8, *wait_ms),
             SnapshotQuestion::Release => (9, 0),
             SnapshotQuestion::Intents(_, skipped) => (10, *skipped),
+            SnapshotQuestion::Predecessors(_, skipped) => (11, *skipped),
         };
         let member = self.question.member().map_or(0, |member| member.0.into());
         for field in [self.cell.number().into(), self.id, kind, member, number] {
@@ -158,6 +162,7 @@ impl SnapshotQuery {
             8 if number <= SNAPSHOT_WAIT_MS => SnapshotQuestion::Hold(number),
             9 => SnapshotQuestion::Release,
             10 => SnapshotQuestion::Intents(member, number),
+            11 => SnapshotQuestion::Predecessors(member, number),
             _ => return Err(Malformed),
         };
         input.end().map(|()| SnapshotQuery { cell, id, question })
@@ -173,15 +178,23 @@ pub struct SnapshotSources {
     pub lacks_member: bool,
     /// For each slot of the cell: how many owners are a majority, and the owners with a complete copy, the nearest first.
     pub(super) slots: Vec<(usize, Vec<MemberNumber>)>,
+    /// The positions of the slots in which an owner holds a predecessor, whose writes a majority may lack (rule R73).
+    pub(super) chained: Vec<usize>,
 }
 
 impl SnapshotSources {
     pub(super) fn encode(&self) -> Bytes {
         let mut out = vec![VERSION, self.lacks_member.into()];
         put_u64(&mut out, self.wall_ms);
-        for (majority, owners) in &self.slots {
-            out.extend([*majority as u8, owners.len() as u8]);
+        for (at, (majority, owners)) in self.slots.iter().enumerate() {
+            // A reader of release 0.4 asks for no predecessors. It finds their writes only if it joins the records of all owners.
+            let needed = if self.chained.contains(&at) { owners.len().max(*majority) } else { *majority };
+            out.extend([needed as u8, owners.len() as u8]);
             owners.iter().for_each(|owner| put_u64(&mut out, owner.0.into()));
+        }
+        for &at in &self.chained {
+            put_u64(&mut out, at as u64);
+            out.push(self.slots[at].0 as u8);
         }
         out.into()
     }
@@ -198,11 +211,20 @@ impl SnapshotSources {
     pub fn decode(answer: Bytes) -> Result<SnapshotSources, Malformed> {
         let input = &mut open(answer)?;
         let (lacks_member, wall_ms) = (input.u8()? != 0, input.u64()?);
-        let slots = list(input, LIST_LENGTH as u64, |input| {
+        let mut slots = list(input, LIST_LENGTH as u64, |input| {
             let [majority @ 1..=u8::MAX, count] = input.array()? else { return Err(Malformed) };
             Ok((majority.into(), list(input, count.into(), |input| input.u32().map(MemberNumber))?))
         })?;
-        Ok(SnapshotSources { wall_ms, lacks_member, slots })
+        let mut chained = Vec::new();
+        while input.remaining() > 0 {
+            let at = input.u32()? as usize;
+            let (Some(slot), majority @ 1..) = (slots.get_mut(at), input.u8()?) else {
+                return Err(Malformed);
+            };
+            slot.0 = usize::from(majority);
+            chained.push(at);
+        }
+        Ok(SnapshotSources { wall_ms, lacks_member, slots, chained })
     }
 }
 
@@ -227,7 +249,8 @@ mod tests {
     #[test]
     fn queries_keep_their_bytes() {
         let (cell, member, key) = (Slot::new(3).unwrap(), MemberNumber(2), Bytes::from_static(b"k"));
-        let golden: [(_, &[u8]); 11] = [
+        let golden: [(_, &[u8]); 12] = [
+            (Predecessors(member, 7), &[11, 2, 7]),
             (Hold(50), &[8, 0, 50]),
             (Release, &[9, 0, 0]),
             (Intents(member, 7), &[10, 2, 7]),

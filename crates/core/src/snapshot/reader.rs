@@ -3,7 +3,7 @@
 //! With the proposals of all pins, every majority has the same decided writes. So another owner can replace one that fails, even in the
 //! middle of a slot.
 
-use super::query::{DECIDED_ROW, LIST_LENGTH, Position, SnapshotQuestion, SnapshotSources, open};
+use super::query::{LIST_LENGTH, Position, SnapshotQuestion, SnapshotSources, open};
 use crate::{
     ids::{Dot, MemberNumber},
     key::RenameKey,
@@ -267,13 +267,22 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         while self.rows(SnapshotQuestion::Proposals(member, keys.len() as u64), |key, number, write| {
             let write = (!write.is_empty()).then(|| Write::decode(&mut Reader::new(write))).transpose()?;
             let name = match number {
-                DECIDED_ROW => None,
                 0 => Some((write.as_ref().ok_or(Malformed)?.dot, key.clone())),
                 _ => Some(keys.last().and_then(|(_, name, _)| name.clone()).ok_or(Malformed)?),
             };
             keys.push((key, name, write));
             Ok(())
         })? {}
+        let open = keys.len();
+        while !self.sources.chained.is_empty()
+            && self.rows(
+                SnapshotQuestion::Predecessors(member, (keys.len() - open) as u64),
+                |key, _, write| {
+                    keys.push((key, None, Some(Write::decode(&mut Reader::new(write))?)));
+                    Ok(())
+                },
+            )?
+        {}
         Ok(keys)
     }
 

@@ -3,7 +3,7 @@
 
 use super::{
     pins::{Asker, Pins},
-    query::{SnapshotQuery, SnapshotQuestion, SnapshotSources},
+    query::{CHAINED, LIST_LENGTH, SnapshotQuery, SnapshotQuestion, SnapshotSources},
 };
 use crate::{
     gossip::{ClusterProtocol, ProtocolLevel},
@@ -66,7 +66,10 @@ impl SnapshotService {
         let refusal = match query.question {
             SnapshotQuestion::Resume => Rejected::BadRequest,
             _ if !allows_snapshots(cx.protocol) => Rejected::NotReady,
-            SnapshotQuestion::Hold(_) | SnapshotQuestion::Release | SnapshotQuestion::Intents(..)
+            SnapshotQuestion::Hold(_)
+            | SnapshotQuestion::Release
+            | SnapshotQuestion::Intents(..)
+            | SnapshotQuestion::Predecessors(..)
                 if !cx.all_speak(ProtocolLevel::V11) =>
             {
                 Rejected::BadRequest
@@ -217,7 +220,7 @@ impl SnapshotRound {
             let counts = |owner: &MemberNumber| {
                 self.epoch == cx.layout.epoch()
                     && self.answers.get(owner).is_some_and(|it| {
-                        self.query.question == SnapshotQuestion::Release || it.get(1 + at) == Some(&1)
+                        self.query.question == SnapshotQuestion::Release || it.get(1 + at) > Some(&0)
                     })
             };
             let mut owners: Vec<_> = cx.layout.owners(slot).iter().copied().filter(counts).collect();
@@ -232,6 +235,9 @@ impl SnapshotRound {
             wall_ms: cx.now.wall_ms,
             lacks_member: members.any(|it| cx.is_live(it) && !is_slow(it) && !self.answers.contains_key(&it)),
             slots: Slot::of_cell(self.query.cell.cell()).enumerate().map(of_slot).collect(),
+            chained: (0..LIST_LENGTH)
+                .filter(|at| self.answers.values().any(|it| it.get(1 + at) == Some(&CHAINED)))
+                .collect(),
         }
     }
 }
