@@ -170,11 +170,9 @@ impl SimConnection {
     }
 
     /// A tick has passed.
-    pub fn tick(&mut self, wall_ms: u64) {
+    pub fn tick(&mut self) {
         for (state, _) in self.jobs.values_mut() {
-            if let JobState::Running(runner) = state
-                && matches!(runner.advance(wall_ms, RunThread::Shared), RunState::Sleep)
-            {
+            if let JobState::Running(runner) = state {
                 runner.wake();
             }
         }

@@ -262,7 +262,7 @@ impl CommandClients {
             }
         }
         for open in self.connections.values_mut() {
-            open.connection.tick(self.servers[open.server].wall_ms);
+            open.connection.tick();
         }
         for id in Vec::from_iter(self.connections.keys().copied()) {
             self.drive(id, queue);

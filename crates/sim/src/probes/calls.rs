@@ -166,9 +166,8 @@ impl Calls {
                 .into_iter()
                 .for_each(|call| self.advance(world, call));
             for open in self.pipelines.values_mut() {
-                let host = &mut world.servers[open.server];
-                if host.state == ProcessState::Running {
-                    open.connection.tick(host.clock.steady_ms(now_us));
+                if world.servers[open.server].state == ProcessState::Running {
+                    open.connection.tick();
                 }
             }
             Vec::from_iter(self.pipelines.keys().copied())

@@ -149,7 +149,7 @@ impl Scene {
                 client.connection.cancel_retries();
                 requests.extend(client.connection.advance(wall_ms));
             }
-            client.connection.tick(wall_ms);
+            client.connection.tick();
             requests.extend(client.connection.advance(wall_ms));
         }
         for (id, request) in requests {

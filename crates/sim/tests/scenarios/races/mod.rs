@@ -61,7 +61,7 @@ impl Race {
                 let connection = &mut self.connections[server - 1];
                 let wall_ms = world.servers[server - 1].clock.steady_ms(world.queue.now_us());
                 if step % 100 == 99 {
-                    connection.tick(wall_ms);
+                    connection.tick();
                 }
                 for (id, request) in connection.advance(wall_ms) {
                     self.tickets += 1;
