@@ -134,11 +134,17 @@ pub(crate) struct Liveness {
     late_until_ms: u64,
     /// When the last tick was, in monotonic milliseconds.
     ticked_ms: u64,
+    /// This server had an earlier process, so even the first link to a peer may follow a restart of that peer.
+    has_restarted: bool,
     pub(crate) stragglers: Stragglers,
     pub(crate) connectivity: Connectivity,
 }
 
 impl Liveness {
+    pub(crate) fn new(has_restarted: bool) -> Liveness {
+        Liveness { has_restarted, ..Liveness::default() }
+    }
+
     /// Whether the answer to a ping is much later than the peer's recent answers.
     pub(crate) fn is_unresponsive(&self, peer: MemberNumber) -> bool {
         self.peers.get(&peer).is_some_and(|peer| peer.is_unresponsive)
@@ -339,7 +345,7 @@ impl Liveness {
 
     /// A link came up or went down.
     pub(crate) fn link(&mut self, number: MemberNumber, up: bool, now: Now, events: &mut Vec<Event>) {
-        let is_known = self.peers.contains_key(&number);
+        let is_known = self.has_restarted || self.peers.contains_key(&number);
         let restarted_until_ms = if is_known { now.mono_ms + HLC_RESERVE_MS + CLOCK_SKEW_MS } else { 0 };
         let peer = self.peers.entry(number).or_default();
         peer.up = up;

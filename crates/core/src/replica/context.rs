@@ -74,7 +74,7 @@ impl ShardEnv {
     /// The state at the start of a process.
     pub(crate) fn new(config: ShardConfig, record: Arc<LayoutRecord>) -> ShardEnv {
         ShardEnv {
-            liveness: Liveness::default(),
+            liveness: Liveness::new(config.clock_floor > Hlc::ZERO),
             reports: BTreeMap::new(),
             protocol: ClusterProtocol::default(),
             map: None,

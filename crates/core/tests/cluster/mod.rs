@@ -338,7 +338,7 @@ impl Cluster {
     /// Starts a server that was stopped, with an injected bug.
     pub fn start_again(&mut self, number: u32, bug: Bug) {
         self.servers[number as usize - 1].up = true;
-        self.start_process(number, ShardConfig { starts: 2, ..config(number, bug) });
+        self.start_process(number, ShardConfig { starts: 2, clock_floor: Hlc(1), ..config(number, bug) });
         for at in (1..=self.servers.len() as u32).filter(|at| *at != number) {
             self.link(at, number, LinkState::Up);
         }

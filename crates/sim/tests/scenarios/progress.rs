@@ -64,7 +64,8 @@ fn longest_wait_after_restart_us(bug: Bug) -> u64 {
     world.stop_server(2, Stop::Kill);
     succeed(&mut world, &mut calls, target, BATCH);
     let wait_us = |cut_us| {
-        world.run_for(50_000);
+        // Batches are attached again after this time.
+        world.run_for(5_000_000);
         calls.send(&mut world, target, BATCH);
         world.run_for(cut_us);
         (0..2).for_each(|server| world.stop_server(server, Stop::Power));

@@ -92,9 +92,22 @@ fn an_owner_judges_an_attached_batch_once() {
 
 #[test]
 fn no_batch_is_attached_right_after_an_owner_has_restarted() {
+    prepares_after_restarts(&[B]);
+}
+
+#[test]
+fn a_proposer_that_has_restarted_may_have_missed_the_restarts_of_owners() {
+    prepares_after_restarts(&[B, C, A]);
+}
+
+fn prepares_after_restarts(servers: &[u32]) {
     let mut scene = scene(Bug::None);
-    scene.cluster.stop(B);
-    scene.cluster.start_again(B, Bug::None);
+    for &server in servers {
+        scene.cluster.stop(server);
+        scene.cluster.start_again(server, Bug::None);
+    }
+    scene.let_all_propose();
+    scene.cluster.pass_with_disks(if servers.contains(&A) { 3_000 } else { 0 });
     let ticket = scene.begin(A, "1XY");
     assert!(
         scene

@@ -70,14 +70,19 @@ impl BatchScene {
         BatchScene::of(cluster)
     }
 
-    pub fn of(mut cluster: Cluster) -> BatchScene {
-        for (server, number) in cluster.servers.iter_mut().zip(1..) {
+    pub fn of(cluster: Cluster) -> BatchScene {
+        let mut scene = BatchScene { cluster, late: Vec::new() };
+        scene.let_all_propose();
+        scene.cluster.pass_with_disks(4_000);
+        scene
+    }
+
+    pub fn let_all_propose(&mut self) {
+        for (server, number) in self.cluster.servers.iter_mut().zip(1..) {
             let last = Slot::all().last().expect("a slot");
             let rows = vec![MapRow { first: Slot::FIRST, last, master: MemberNumber(number) }];
             server.shard.set_routing_map(Some(Arc::new(RoutingMap { rows, owned_slots: 0 })));
         }
-        cluster.pass_with_disks(4_000);
-        BatchScene { cluster, late: Vec::new() }
     }
 
     /// Begins a change, in the notation of `cluster::several`. Its first letter names the key of the request.
