@@ -72,6 +72,7 @@ mod metric;
 mod page_tests;
 mod procedures;
 pub mod rdb;
+mod read_ahead;
 mod reply;
 mod runner;
 mod server;

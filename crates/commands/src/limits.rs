@@ -2,6 +2,7 @@
 
 use clockwise_core::{gossip::ProtocolLevel, limits::VALUE_BYTES, sizes::Sizes};
 use clockwise_wire::limits::{CHANGE_BYTES, REPLY_ELEMENTS};
+use core::cmp::Ordering;
 
 /// The limits of one atomic change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,7 +56,10 @@ impl ChangeLimits {
         command_pauses: 6,
     };
 
-    /// The limits from [`ProtocolLevel::V10`] on.
+    /// The limits at [`ProtocolLevel::V10`].
+    const OF_V10: ChangeLimits = ChangeLimits { sizes: Sizes::OF_V10, ..ChangeLimits::LARGE };
+
+    /// The limits from [`ProtocolLevel::V11`] on.
     pub const LARGE: ChangeLimits = ChangeLimits {
         sizes: Sizes::LARGE,
         commands: CHANGES,
@@ -75,7 +79,11 @@ impl ChangeLimits {
 
     /// The limits in a cluster with this level.
     pub fn at(level: ProtocolLevel) -> &'static ChangeLimits {
-        if level >= ProtocolLevel::V10 { &ChangeLimits::LARGE } else { &ChangeLimits::SMALL }
+        match level.cmp(&ProtocolLevel::V10) {
+            Ordering::Greater => &ChangeLimits::LARGE,
+            Ordering::Equal => &ChangeLimits::OF_V10,
+            Ordering::Less => &ChangeLimits::SMALL,
+        }
     }
 
     /// The longest change that a result can repeat, with the error that follows it.
@@ -140,7 +148,8 @@ pub(crate) const UNION_BYTES: usize = 64 * 1024 * 1024;
 /// Inside a change, a command with steps cannot pause. Each byte that it reads counts this many times against [`ChangeLimits::work`].
 pub(crate) const SCRIPT_STEP_WORK: usize = 4;
 
-const _: () = assert!(CHANGE_BYTES > VALUE_BYTES + ENCODING_BYTES * CHANGES);
+const _: () =
+    assert!(CHANGE_BYTES > VALUE_BYTES + ENCODING_BYTES * CHANGES && Sizes::LARGE.batch_keys < CHANGES);
 
 /// The most keys of one pop. Each step of a blocked client visits the queues of all its keys.
 pub const POP_KEYS: usize = 1_024;

@@ -38,6 +38,17 @@ pub struct ListingQuery {
 }
 
 impl ListingQuery {
+    /// A flush by a marker needs no names. It asks all the same, because the client's server checks the user's rights, and logs it.
+    pub(crate) fn of_marker(scope: FlushScope) -> ListingQuery {
+        let number = if let FlushScope::Database(number) = scope { number } else { 0 };
+        let database = Database::new(number).unwrap_or_default();
+        ListingQuery { database, pattern: Bytes::new(), cursor: 0, count: 0, flush: Some(scope) }
+    }
+
+    pub(crate) fn needs_names(&self) -> bool {
+        self.flush.is_none() || !self.pattern.is_empty()
+    }
+
     pub(crate) fn to_error(&self) -> Bytes {
         let mut error = WANTED.to_vec();
         self.encode(&mut error);

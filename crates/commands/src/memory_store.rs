@@ -134,7 +134,7 @@ impl Store {
                 reply: self.apply(&key, &if let Op::Rmw { change } = op { change } else { change.encode() }),
                 receipt,
             })),
-            _ => Outcome::Read(ReadAnswer { record: self.record(&key), receipt }),
+            _ => Outcome::Read(ReadAnswer::new(self.record(&key), receipt)),
         }
     }
 

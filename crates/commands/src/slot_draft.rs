@@ -5,11 +5,14 @@ use crate::{
     fault::Exceeded,
     limits::{ChangeLimits, USED_BYTES},
     listing::Listings,
+    read_ahead::ReadAhead,
 };
 use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     change::{Conditions, Effect, Entry, KeyHistory, Unavailable, View},
+    flush::DatabaseSet,
+    key,
     slot::Slot,
 };
 use clockwise_wire::error::WireError;
@@ -86,6 +89,17 @@ pub(crate) struct UsedKeys {
     listings: Option<Arc<Listings>>,
     /// For a script with listings: the keys that the earlier commands of its transaction have written, and whether each exists.
     written_before: BTreeMap<Bytes, bool>,
+    /// The databases that the change has flushed. Their keys in `used` are from after the flush.
+    flushed: DatabaseSet,
+    /// For a script: those that the earlier commands of its transaction have flushed.
+    flushed_before: DatabaseSet,
+    ahead: ReadAhead,
+}
+
+impl UsedKeys {
+    pub(crate) fn count(&self) -> usize {
+        self.used.len()
+    }
 }
 
 /// What one change has read and written beside the key of its request.
@@ -121,6 +135,14 @@ impl View for SlotDraft<'_> {
     fn peek(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
         self.known(key).map_or_else(|| self.view.peek(key), Ok)
     }
+
+    fn exists(&self, key: &Bytes) -> Result<bool, Unavailable> {
+        self.known(key).map_or_else(|| self.view.exists(key), |entry| Ok(entry.is_some()))
+    }
+
+    fn preload(&self, keys: &[&Bytes]) -> Result<(), Unavailable> {
+        self.view.preload(keys)
+    }
 }
 
 impl<'a> SlotDraft<'a> {
@@ -137,7 +159,9 @@ impl<'a> SlotDraft<'a> {
 
     /// The value of a key that is a part of the batch.
     fn known(&self, key: &Bytes) -> Option<Option<Entry>> {
-        Some(self.contents.borrow().as_ref()?.used.get(key)?.entry.clone())
+        let contents = self.contents.borrow();
+        let all = contents.as_ref()?;
+        all.used.get(key).map(|used| used.entry.clone()).or_else(|| all.flushed.has_key(key).then_some(None))
     }
 
     pub(crate) fn limits(&self) -> &'static ChangeLimits {
@@ -187,7 +211,14 @@ impl<'a> SlotDraft<'a> {
         let next_generation = self.contents.borrow().as_ref()?.next_generation;
         let listings = self.listings().clone();
         let written_before = if listings.is_some() { self.written() } else { BTreeMap::new() };
-        Some(Box::new(UsedKeys { next_generation, listings, written_before, ..UsedKeys::default() }))
+        let flushed_before = self.flushed();
+        Some(Box::new(UsedKeys {
+            next_generation,
+            listings,
+            written_before,
+            flushed_before,
+            ..UsedKeys::default()
+        }))
     }
 
     /// The listings that the change carries.
@@ -204,6 +235,57 @@ impl<'a> SlotDraft<'a> {
         written
     }
 
+    /// Whether [`SlotDraft::written`] has a key as absent.
+    pub(crate) fn is_deleted(&self, key: &Bytes) -> bool {
+        let all = self.contents();
+        all.used
+            .get(key)
+            .map_or_else(|| all.written_before.get(key) == Some(&false), |used| used.entry.is_none())
+    }
+
+    /// The databases in which only the keys exist that the change has written.
+    pub(crate) fn flushed(&self) -> DatabaseSet {
+        let all = self.contents();
+        all.flushed.union(all.flushed_before)
+    }
+
+    /// Deletes all keys of some databases of a namespace, except the key of the request (rule R88).
+    pub(crate) fn flush(&self, databases: DatabaseSet) -> Result<(), WireError> {
+        let mut all = self.contents();
+        let UsedKeys { used, used_bytes, flushed, written_before, trees, .. } = &mut *all;
+        for (key, used) in used.iter_mut().filter(|(key, _)| databases.has_key(key)) {
+            *used_bytes -= used.bytes(key) - key.len();
+            used.entry = None;
+        }
+        written_before.retain(|key, _| !databases.has_key(key));
+        *flushed = flushed.union(databases);
+        trees.work += used.len() + written_before.len();
+        let request = flushed.to_request();
+        drop(all);
+        self.charge(0).and_then(|()| self.put(&key::flush_marker(self.slot().number()), Some(request)))
+    }
+
+    /// Says which keys [`SlotDraft::exists`] is likely to get next.
+    pub(crate) fn expect(&self, keys: Vec<Bytes>) {
+        self.contents().ahead = ReadAhead::new(keys);
+    }
+
+    /// Like [`SlotDraft::get`] for a key of a namespace, whose value then counts against no limit (rule R89).
+    pub(crate) fn exists(&self, key: &Bytes) -> Result<bool, WireError> {
+        if let Some(entry) = self.known(key) {
+            return Ok(entry.is_some());
+        }
+        self.check(key)?;
+        let keys = self.contents().used.len();
+        self.limit_keys(keys + 1)?;
+        let exists = self.contents().ahead.exists(key, self.view);
+        match exists {
+            Ok(true) => Ok(true),
+            Ok(false) => self.insert(key, Used { entry: None, is_written: false }).map(|()| false),
+            Err(Unavailable) => Err(self.fail(Fault::Unavailable)),
+        }
+    }
+
     /// Takes over what a script has done. This draft must keep no trees.
     pub(crate) fn merge(&self, script: Option<Box<UsedKeys>>) -> Result<(), WireError> {
         match script {
@@ -211,7 +293,13 @@ impl<'a> SlotDraft<'a> {
                 let work = self.trees().work;
                 *self.trees() = KeptTrees { work, ..script.trees };
                 *self.next_generation() = script.next_generation;
-                let mut written = script.used.into_iter().filter(|(_, used)| used.is_written);
+                if !script.flushed.is_empty() {
+                    self.flush(script.flushed)?;
+                }
+                let mut written = script
+                    .used
+                    .into_iter()
+                    .filter(|(key, used)| used.is_written && !key::is_flush_marker(key));
                 return written.try_for_each(|(key, used)| self.insert(&key, used));
             }
             Some(_) => _ = self.swap_used_keys(script),
@@ -240,7 +328,12 @@ impl<'a> SlotDraft<'a> {
         let mut distinct: Vec<&Bytes> = keys.iter().filter(|key| *key != self.anchor).collect();
         distinct.sort_unstable();
         distinct.dedup();
-        for key in distinct.into_iter().take(self.limits().sizes.batch_keys) {
+        distinct.truncate(self.limits().sizes.batch_keys);
+        if key::is_namespaced(self.anchor) && !distinct.is_empty() {
+            distinct.iter().try_for_each(|key| self.check(key))?;
+            return self.view.preload(&distinct).map_err(|Unavailable| self.fail(Fault::Unavailable));
+        }
+        for key in distinct {
             self.check(key)?;
             match View::peek(self, key) {
                 Ok(None) => {}

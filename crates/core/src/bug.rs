@@ -324,6 +324,12 @@ pub enum Bug {
     LastReplyShared,
     /// The client gets a previewed result although the value has changed since.
     PreviewTrusted,
+    /// R88: a batch that does not write the flush marker leaves it out.
+    MarkerNotConfirmed,
+    /// R88: reads and listings ignore a flush that is only proposed.
+    ProposedFlushIgnored,
+    /// R88: the cutoff of a flush moves to each later write of its marker.
+    CutoffNotFixed,
 }
 
 impl Bug {
@@ -498,6 +504,10 @@ impl Bug {
         Bug::LastReplyShared,
         Bug::PreviewTrusted,
     ];
+
+    /// Bugs in the flush of a namespace.
+    pub const OF_FLUSHES: [Bug; 3] =
+        [Bug::MarkerNotConfirmed, Bug::ProposedFlushIgnored, Bug::CutoffNotFixed];
 
     /// Whether `bug` is the injected one. Always false without the feature `bugs`.
     #[inline(always)]

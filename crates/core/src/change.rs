@@ -102,6 +102,21 @@ pub trait View {
     /// Reads a key, and makes it a part of the batch: a majority of the owners confirms the value.
     fn get(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable>;
 
+    /// Like [`View::get`], but in a namespace the value counts against no limit (rule R89).
+    fn exists(&self, key: &Bytes) -> Result<bool, Unavailable> {
+        self.get(key).map(|value| value.is_some())
+    }
+
+    /// [`View::exists`] for several keys, which are loaded at the same time.
+    fn exist(&self, keys: &[Bytes]) -> Result<Vec<bool>, Unavailable> {
+        Vec::from_iter(keys.iter().map(|key| self.exists(key))).into_iter().collect()
+    }
+
+    /// Has keys of a namespace loaded at the same time. Their values count against no limit until they are read.
+    fn preload(&self, keys: &[&Bytes]) -> Result<(), Unavailable> {
+        keys.iter().map(|key| self.peek(key).map(drop)).fold(Ok(()), Result::and)
+    }
+
     /// Reads the proposer's copy of a key, which may be stale. Only for values that the caller can verify, such as a page with the version
     /// that its parent names.
     fn peek(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {

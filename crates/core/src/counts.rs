@@ -31,6 +31,27 @@ impl Row {
     }
 }
 
+/// What some keys of one database of a namespace amount to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct DatabaseUsage {
+    pub(crate) keys: u64,
+    pub(crate) expiring: u64,
+    pub(crate) bytes: u64,
+}
+
+impl DatabaseUsage {
+    /// Of one key with this size, which is 0 if it has no value.
+    pub(crate) fn of_key(bytes: i64, expires: bool) -> DatabaseUsage {
+        DatabaseUsage { keys: (bytes > 0).into(), expiring: expires.into(), bytes: bytes as u64 }
+    }
+
+    pub(crate) fn replace(&mut self, old: DatabaseUsage, new: DatabaseUsage) {
+        self.keys = (self.keys + new.keys).saturating_sub(old.keys);
+        self.expiring = (self.expiring + new.expiring).saturating_sub(old.expiring);
+        self.bytes = (self.bytes + new.bytes).saturating_sub(old.bytes);
+    }
+}
+
 /// The hidden keys of one slot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HiddenCounts {
@@ -84,6 +105,22 @@ impl HiddenCounts {
 
     fn rows_of(&self, databases: Databases) -> impl Iterator<Item = (Database, &Row)> {
         self.rows.iter().filter_map(move |row| Some((row.database.filter(|it| databases.include(*it))?, row)))
+    }
+
+    /// The same counts, lowered to the usage that `most` gives for a database.
+    pub(crate) fn capped(&self, most: impl Fn(Database) -> Option<DatabaseUsage>) -> HiddenCounts {
+        let cap = |row: &Row| {
+            let Some(most) = row.database.and_then(&most) else { return *row };
+            let (live, expiring) =
+                (row.live.min(most.keys as i64), (row.live - row.lasting).min(most.expiring as i64));
+            Row { live, lasting: live - expiring, bytes: row.bytes.min(most.bytes as i64), ..*row }
+        };
+        HiddenCounts { rows: self.rows.iter().map(cap).collect() }
+    }
+
+    /// Whether the slot has keys of a namespace.
+    pub(crate) fn has_namespace(&self) -> bool {
+        self.rows.iter().any(|row| row.database.and_then(Database::namespace).is_some())
     }
 
     /// The size of a namespace.

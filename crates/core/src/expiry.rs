@@ -1,4 +1,5 @@
 //! Holds back the reads and listings of a namespace that have found an expired value, until the proposer has decided the expiry (rule R76).
+//! The proposer also judges the values that a flush may have deleted (rule R88).
 //!
 //! The further requests carry the ticket of the client's request, so they are forwarded like any other.
 
@@ -46,6 +47,7 @@ struct OpenRead {
     slot: Slot,
     /// The read, unless it has been repeated.
     read: Option<(Bytes, Level)>,
+    decides_expiry: bool,
     timeout_ms: u64,
     /// Monotonic milliseconds.
     deadline_ms: u64,
@@ -74,7 +76,9 @@ impl ExpiryGate {
         cx: &Context<'_>,
     ) {
         let deadline_ms = cx.now.mono_ms.saturating_add(timeout_ms);
-        self.open.insert(ticket, OpenRead { slot, read, timeout_ms, deadline_ms, held: None });
+        let decides_expiry = read.as_ref().is_some_and(|(key, _)| cx.decides_expiry(key));
+        self.open
+            .insert(ticket, OpenRead { slot, read, decides_expiry, timeout_ms, deadline_ms, held: None });
     }
 
     /// Takes the reply with this index in the outbox.
@@ -96,11 +100,13 @@ impl OpenRead {
     fn on_found(&mut self, outcome: &mut Outcome, now: Now) -> ExpiryStep {
         let overdue = match (&mut *outcome, &self.read) {
             (Outcome::Read(found), Some((key, _)))
-                if found.record.versions.iter().any(|it| it.expired(now.wall_ms)) =>
+                if found.may_be_flushed
+                    || self.decides_expiry
+                        && found.record.versions.iter().any(|it| it.expired(now.wall_ms)) =>
             {
                 vec![key.clone()]
             }
-            (Outcome::Read(found), _) => {
+            (Outcome::Read(found), _) if self.decides_expiry => {
                 // The reply is written later, when the time may have come.
                 found.record.versions.iter_mut().for_each(|version| version.is_found_alive = true);
                 return ExpiryStep::Answer;

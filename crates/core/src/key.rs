@@ -242,6 +242,14 @@ pub fn stored(database: Database, key: Bytes) -> Bytes {
     if database == Database::ZERO && !is_hidden(&key) { key } else { hidden(database, &key) }
 }
 
+/// A key just below this one, after which a scan can begin. Few keys lie between the two.
+pub(crate) fn before(key: &[u8]) -> Bytes {
+    match key {
+        [front @ .., last @ 1..=u8::MAX] => [front, &[last - 1], &[u8::MAX; 8]].concat().into(),
+        _ => Bytes::copy_from_slice(&key[..key.len().saturating_sub(1)]),
+    }
+}
+
 /// The lowest hidden key, and the lowest key behind all hidden ones.
 pub fn hidden_range() -> ([u8; 8], [u8; 8]) {
     (MAGIC, (u64::from_be_bytes(MAGIC) + 1).to_be_bytes())
@@ -269,6 +277,20 @@ pub fn temporary(slot_number: u16, id: u128) -> Bytes {
 /// Whether a stored key is [temporary].
 pub(crate) fn is_temporary(key: &[u8]) -> bool {
     is_hidden(key) && key.get(MAGIC.len()) == Some(&TEMPORARY)
+}
+
+/// What follows the slot in the key of a flush marker. No other temporary key has this length.
+const FLUSH_MARKER: &[u8] = b"flush";
+
+/// The key of the [flush marker](crate::flush) of the namespace in the slot with this number.
+pub fn flush_marker(slot_number: u16) -> Bytes {
+    [&slot_prefix(TEMPORARY, slot_number)[..], FLUSH_MARKER].concat().into()
+}
+
+/// Whether a stored key is that of a flush marker.
+#[inline]
+pub fn is_flush_marker(key: &[u8]) -> bool {
+    is_hidden(key) && key.len() == MAGIC.len() + 3 + FLUSH_MARKER.len() && key[MAGIC.len()] == TEMPORARY
 }
 
 /// A temporary key of a `RENAME` across slots.

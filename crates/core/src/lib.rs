@@ -44,6 +44,7 @@
 //! | [`identity`], `incarnations` | what must be on disk before a server creates writes; incarnations of all servers |
 //! | [`witness`] | detects data folders that are copies or outdated |
 //! | [`message`] | messages between servers |
+//! | [`flush`] | the record that deletes all older keys of a namespace |
 //! | `expiry` | reads of namespaces that wait until an expiry is decided |
 //! | `lister`, [`point`] | lists the keys of slots; the order in which keys are listed |
 //! | [`rename`] | the records of a `RENAME` across slots |
@@ -81,6 +82,7 @@ mod drain;
 pub mod eviction;
 mod expiry;
 mod fetch;
+pub mod flush;
 pub mod gc;
 pub mod gossip;
 pub mod hints;

@@ -2,7 +2,7 @@
 //!
 //! An owner reads its records, a stand-in its hints. A list is in the order of [`Point`]s, so a
 //! small slot must be read to its end before any of its keys is known to come next. Of a large slot one page is read by hash. Only as many keys are
-//! kept as fit into one answer. No state is kept between two requests.
+//! kept as fit into one answer. A small namespace is listed from its name index, and `KEYS` reads a large one in the order of names.
 //!
 //! A key with an open proposal is listed without a digest, so that it is read: the proposal may create or delete the key, and its client
 //! may have the answer (rule R36).
@@ -20,7 +20,7 @@ use crate::{
     message::{Body, KeyList},
     pages::PageId,
     point::Point,
-    replica::Context,
+    replica::{Context, IndexState, KeySummary, KnownFlushes, NameIndexes},
     request::{ListKind, ListScope},
     slot::Slot,
     storage::{JobId, KeyScope, Page, PageEnd, PageLimit},
@@ -55,6 +55,12 @@ struct Listing {
     bytes: usize,
     /// Keys from here on are left for the next list.
     upto: Option<Point>,
+    /// In the order of names: keys above this one are left for the next list, ...
+    last: Option<Bytes>,
+    /// ... and so many pages were read.
+    pages: usize,
+    /// From before any record was read: a later flush may have come with a new value.
+    flushes: KnownFlushes,
     lacking: Vec<Slot>,
 }
 
@@ -67,6 +73,8 @@ pub(crate) struct Lister {
     /// The pages that are being read: for which list, and of which slot of keys.
     pages: BTreeMap<JobId, (u64, Slot)>,
     waiting: VecDeque<KeyListRequest>,
+    /// The requests that wait for a name index.
+    unindexed: Vec<KeyListRequest>,
 }
 
 /// Where the keys of a slot are read from.
@@ -85,6 +93,21 @@ impl Lister {
         self.lists.clear();
         self.pages.clear();
         self.waiting.clear();
+        self.unindexed.clear();
+    }
+
+    /// Time passed.
+    pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
+        NameIndexes::tick(cx);
+        self.resume_unindexed(cx);
+    }
+
+    fn resume_unindexed(&mut self, cx: &mut Context<'_>) {
+        for question in core::mem::take(&mut self.unindexed) {
+            if question.requester.until_ms > cx.now.mono_ms {
+                self.asked(question, cx);
+            }
+        }
     }
 
     /// A coordinator asks for a list.
@@ -103,6 +126,13 @@ impl Lister {
                     cx,
                 );
             }
+            // A small slot would be read whole anyway.
+            () if index_state(&question, cx) == IndexState::Building
+                && cx.range_sums(question.from.slot).is_none()
+                && self.unindexed.len() < LISTS_WAITING =>
+            {
+                self.unindexed.push(question)
+            }
             () if self.lists.len() < LISTS_SERVED => self.begin(question, cx),
             () if self.waiting.len() < LISTS_WAITING => self.waiting.push_back(question),
             () => answer(&question, None, cx),
@@ -113,6 +143,7 @@ impl Lister {
         self.last += 1;
         let list = Listing {
             next: Some(question.from.slot),
+            flushes: flushes_of(question.from.slot, question.scope, cx),
             question,
             reading: 0,
             begun: 0,
@@ -120,6 +151,8 @@ impl Lister {
             keys: BTreeMap::new(),
             bytes: 0,
             upto: None,
+            last: None,
+            pages: 0,
             lacking: Vec::new(),
         };
         self.lists.insert(self.last, list);
@@ -134,10 +167,15 @@ impl Lister {
             let Some(slot) = list.next_slot() else { break };
             // The proposals come first: one that is committed while the pages are read is in none of them.
             let is_known = list.take_proposals(slot, cx);
-            match if is_known { source(slot, list.question.scope.databases, cx) } else { KeySource::Unknown }
-            {
+            match if is_known { source(slot, list, cx) } else { KeySource::Unknown } {
                 KeySource::Nothing => {}
                 KeySource::Unknown => list.lacking.push(slot),
+                KeySource::Stored(stored)
+                    if stored == list.question.from.slot
+                        && index_state(&list.question, cx) == IndexState::Ready =>
+                {
+                    list.take_index(slot, cx)
+                }
                 KeySource::Stored(stored) => {
                     list.reading += 1;
                     list.begun += 1;
@@ -149,14 +187,18 @@ impl Lister {
         if list.reading > 0 {
             return;
         }
-        let Listing { question, keys, upto, lacking, .. } =
+        let Listing { question, keys, upto, last, lacking, .. } =
             self.lists.remove(&number).expect("only a running list advances");
         let keys = keys.into_iter().map(|((_, key), digest)| (key, digest)).collect();
-        answer(&question, Some(KeyList { keys, upto, lacking, tally: None }), cx);
+        answer(&question, Some(KeyList { keys, upto, last, lacking, tally: None }), cx);
     }
 
     /// Adds a page to its list. Returns false if the page was read for something else.
     pub(crate) fn listed_page(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
+        if NameIndexes::paged(page, cx) {
+            self.resume_unindexed(cx);
+            return true;
+        }
         let Some((number, slot)) = self.pages.remove(&page.job) else { return false };
         let Some(list) = self.lists.get_mut(&number) else { return true };
         if list.question.requester.until_ms <= cx.now.mono_ms {
@@ -172,7 +214,7 @@ impl Lister {
             }
             list.take(page, cx);
             match (page.result, page.records.last()) {
-                (Ok(PageEnd::More), Some((last, _))) => {
+                (Ok(PageEnd::More), Some((last, _))) if list.goes_past(last) => {
                     let after = list.resume_after(slot, last);
                     self.pages.insert(cx.page(page.slot, Some(after), PAGE), (number, slot));
                 }
@@ -201,9 +243,73 @@ const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES }
 /// Fewest records of a page by hash. Smaller pages would save little, and cost more round trips.
 const LEAST_RECORDS: u64 = 32;
 
+/// A list in the order of names ends after so many pages, however few keys match.
+const NAME_PAGES: usize = 32;
+
+/// Clients of one Redis expect a few keys in one reply. So up to this many keys of a namespace are listed at once, whatever is wanted.
+pub(crate) const NAMESPACE_PAGE_KEYS: usize = 512;
+
 impl Listing {
+    /// With a name filter: how all listed stored keys begin.
+    fn stored_prefix(&self) -> Option<Bytes> {
+        let (names, Databases::One(database)) =
+            (self.question.names.as_ref()?, self.question.scope.databases)
+        else {
+            return None;
+        };
+        Some(key::stored(database, names.prefix.clone()))
+    }
+
+    /// Whether a further page is read after one that ends with this key.
+    fn goes_past(&mut self, key: &Bytes) -> bool {
+        let Some(prefix) = self.stored_prefix() else { return true };
+        if *key > prefix && !key.starts_with(&prefix) || self.last.as_ref().is_some_and(|last| last <= key) {
+            return false;
+        }
+        self.pages += 1;
+        if self.pages == NAME_PAGES {
+            self.keys.retain(|(_, listed), _| listed <= key);
+            self.last = Some(key.clone());
+        }
+        self.pages < NAME_PAGES
+    }
+
+    fn take_index(&mut self, slot: Slot, cx: &Context<'_>) {
+        let is_small =
+            count_keys(slot, self.question.scope.databases, &self.flushes, cx) <= NAMESPACE_PAGE_KEYS as u64;
+        let wanted = self.keys.len() + self.question.wanted.max(LEAST_RECORDS as usize);
+        for (&(hash, ref key), summary) in NameIndexes::keys(slot, self.question.from.hash, cx) {
+            let is_full = self.keys.len() >= wanted && !is_small && self.question.names.is_none();
+            if is_full && hash > self.question.from.hash || self.upto.is_some_and(|upto| upto.hash <= hash) {
+                return self.end_before(Point { slot, hash });
+            }
+            if let Some(point) = self.point_of(key, cx) {
+                self.add_summary(point, key, summary, cx);
+            }
+        }
+    }
+
+    fn add_summary(&mut self, point: Point, key: &[u8], summary: &KeySummary, cx: &Context<'_>) {
+        let digest = match &self.flushes {
+            KnownFlushes::Marker(marker) if marker.deletes_origin(key, Some(summary.origin)) => return,
+            KnownFlushes::Unknown => 0,
+            _ if cx.now.wall_ms < summary.expires_ms => {
+                summary.digest | if summary.is_typed { TYPED_MARK } else { 0 }
+            }
+            _ if self.question.scope.kind == ListKind::Stored => 0,
+            _ if cx.decides_expiry(key) && cx.watermarks(point.slot).watermark < summary.collectable_from => {
+                OVERDUE_DIGEST
+            }
+            _ => return,
+        };
+        self.add(point, key, digest);
+    }
+
     fn read_first_page(&self, stored: Slot, cx: &mut Context<'_>) -> JobId {
         let KeyListRequest { from, wanted, scope: ListScope { databases, .. }, .. } = self.question;
+        if let Some((prefix, names)) = self.stored_prefix().zip(self.question.names.as_ref()) {
+            return cx.page(stored, Some(key::before(&prefix).max(names.after.clone())), PAGE);
+        }
         if cx.range_sums(stored).is_none() {
             return cx.page(stored, databases.namespace().map(Namespace::key_prefix), PAGE);
         }
@@ -268,6 +374,15 @@ impl Listing {
         if !matches!(StoredKey::parse(key), StoredKey::Client(database, _) if is_asked(database)) {
             return None;
         }
+        if let Some(names) = &self.question.names {
+            let (name, infix) = (key::name(key), &names.infix[..]);
+            let has_infix =
+                || infix.is_empty() || name.windows(infix.len()).any(|it| it[0] == infix[0] && it == infix);
+            let is_within = || names.after < key && self.last.as_ref().is_none_or(|last| key <= last);
+            // With one point for all keys, the list is in the order of names.
+            return (name.starts_with(&names.prefix) && has_infix() && is_within())
+                .then_some(self.question.from);
+        }
         let point = Point::of(&cx.layout.spec().digest_key, key);
         (point >= self.question.from && self.upto.is_none_or(|upto| point < upto)).then_some(point)
     }
@@ -275,24 +390,14 @@ impl Listing {
     fn take(&mut self, page: &Page, cx: &Context<'_>) {
         for (key, record) in &page.records {
             let Some(point) = self.point_of(key, cx) else { continue };
-            let digest = match page.slot.keeps_hints() {
+            if page.slot.keeps_hints() {
                 // Only a read can tell what the hints of a key amount to.
-                true => 0,
-                false => {
-                    let Ok(record) = Record::decode(record.clone()) else { continue };
-                    let Some(newest) = record.plain(cx.now.wall_ms) else {
-                        if self.question.scope.kind == ListKind::Stored && !record.versions.is_empty() {
-                            self.add(point, key, 0);
-                        } else if cx.is_overdue(page.slot, key, &record) {
-                            self.add(point, key, OVERDUE_DIGEST);
-                        }
-                        continue;
-                    };
-                    let mark = if newest.typed { TYPED_MARK } else { 0 };
-                    (cx.item(page.slot, key, &record).digest >> 64) as u64 | mark
-                }
-            };
-            self.add(point, key, digest);
+                self.add(point, key, 0);
+            } else if let Some(summary) =
+                Record::decode(record.clone()).ok().and_then(|it| KeySummary::of(page.slot, key, &it, cx))
+            {
+                self.add_summary(point, key, &summary, cx);
+            }
         }
     }
 
@@ -309,6 +414,11 @@ impl Listing {
 
     /// Leaves the last keys for the next list: all that have the same point.
     fn leave_last(&mut self) {
+        if self.question.names.is_some() {
+            self.bytes -= self.keys.pop_last().map_or(0, |((_, key), _)| key.len());
+            self.last = self.keys.last_key_value().map(|((_, key), _)| key.clone());
+            return;
+        }
         let upto = self
             .keys
             .last_key_value()
@@ -333,21 +443,53 @@ pub(crate) fn following(slot: Slot) -> Option<Slot> {
 }
 
 /// `None`: this server cannot tell.
-fn tally(namespace: Namespace, cx: &Context<'_>) -> Option<KeyTally> {
+fn tally(namespace: Namespace, cx: &mut Context<'_>) -> Option<KeyTally> {
     let slot = Some(Slot::from(namespace)).filter(|slot| cx.holds(*slot) && !cx.withholds(*slot))?;
+    let flushes = KnownFlushes::of(slot, cx);
     let times = cx
         .undecided_keys(slot)?
         .filter_map(|key| cx.acceptor().open_proposal(key))
         .map(|write| (write.time, write.time));
-    Some(KeyTally {
-        open: times.reduce(|all, one| (all.0.min(one.0), all.1.max(one.1))),
-        digest: cx.sums(slot).map(|sums| tree::total(&sums, cx.watermarks(slot).watermark)),
-        ..cx.hidden(slot).tally(namespace)
-    })
+    let mut tally = cx.hidden(slot).tally(namespace);
+    let mut digest = cx.sums(slot).map(|sums| tree::total(&sums, cx.watermarks(slot).watermark));
+    if let Some(marker) = flushes.marker()
+        && let discounted = marker.discount(cx.hidden(slot)).tally(namespace)
+        && discounted != tally
+    {
+        // The sum changes with each flushed key that gets its tombstone, so the owners compare their numbers instead.
+        let numbers = discounted.keys.numbers().iter().chain([&discounted.bytes]);
+        digest = digest.map(|_| {
+            cx.layout.spec().digest_key.name(&Vec::from_iter(numbers.flat_map(|it| it.to_le_bytes())))
+        });
+        tally = discounted;
+    }
+    let digest = digest.filter(|_| !matches!(flushes, KnownFlushes::Unknown));
+    Some(KeyTally { open: times.reduce(|all, one| (all.0.min(one.0), all.1.max(one.1))), digest, ..tally })
 }
 
-fn source(slot: Slot, databases: Databases, cx: &Context<'_>) -> KeySource {
-    let has_keys = || cx.hidden(slot).has_keys(cx.live(slot), databases);
+fn index_state(question: &KeyListRequest, cx: &mut Context<'_>) -> IndexState {
+    let namespace = question.scope.databases.namespace().filter(|it| Slot::from(*it) == question.from.slot);
+    namespace.map_or(IndexState::Absent, |it| NameIndexes::request(it, cx))
+}
+
+/// The flushes whose keys a list leaves out.
+fn flushes_of(slot: Slot, scope: ListScope, cx: &mut Context<'_>) -> KnownFlushes {
+    let applies = scope.databases.namespace().is_some()
+        && scope.kind == ListKind::Live
+        && cx.holds(slot)
+        && !cx.withholds(slot);
+    if applies { KnownFlushes::of(slot, cx) } else { KnownFlushes::None }
+}
+
+fn count_keys(slot: Slot, databases: Databases, flushes: &KnownFlushes, cx: &Context<'_>) -> u64 {
+    // A key can enter the records before the count of its batch does.
+    let is_current = |_: &_| cx.acceptor().open_proposal(&key::flush_marker(slot.number())).is_none();
+    let discounted = flushes.marker().filter(is_current).map(|marker| marker.discount(cx.hidden(slot)));
+    discounted.as_ref().unwrap_or(cx.hidden(slot)).keys_in(cx.live(slot), databases)
+}
+
+fn source(slot: Slot, list: &Listing, cx: &Context<'_>) -> KeySource {
+    let has_keys = || count_keys(slot, list.question.scope.databases, &list.flushes, cx) > 0;
     match () {
         () if cx.withholds(slot) => KeySource::Unknown,
         // Without sums, the number of live keys may be wrong too.

@@ -270,6 +270,17 @@ impl From<Option<Database>> for ListScope {
     }
 }
 
+/// Names that may match a pattern. They are listed in their own order, which is that of the storage.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct NameFilter {
+    /// Each name begins with these bytes, ...
+    pub prefix: Bytes,
+    /// ... and contains these.
+    pub infix: Bytes,
+    /// Only stored keys above this one.
+    pub after: Bytes,
+}
+
 /// A request for the next keys in the order of their [`Point`]s. Each request stays within one cell.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListRequest {
@@ -279,6 +290,8 @@ pub struct ListRequest {
     pub ranges: Vec<(Slot, Slot)>,
     /// Only these keys. Any choice but database 0 needs protocol level V8Ready.
     pub scope: ListScope,
+    /// Replaces `from` and `wanted`. Only for one database of a namespace, from protocol level V11 on.
+    pub names: Option<Box<NameFilter>>,
     /// About how many keys the page should have. The answer has more if a slot has more, and fewer at the end of the cell.
     pub wanted: usize,
     /// How many owners of each slot must answer, as for a read.
@@ -298,6 +311,8 @@ pub struct KeyPage {
     pub overdue: Vec<Bytes>,
     /// Where the next page begins; `None` at the end of the cell.
     pub next: Option<Point>,
+    /// With a [`NameFilter`]: the next page begins after this stored key.
+    pub last: Option<Bytes>,
     /// For [`ListKind::Tally`]: the answers of as many owners as the level needs.
     pub tallies: Vec<(MemberNumber, KeyTally)>,
 }
@@ -377,6 +392,16 @@ pub struct ReadAnswer {
     pub record: Record,
     /// The servers that answered.
     pub receipt: Receipt,
+    /// A flush may have deleted the value. The shard asks the proposer before it answers, so callers can ignore this (rule R88).
+    pub may_be_flushed: bool,
+}
+
+impl ReadAnswer {
+    /// An answer that no flush puts in doubt.
+    #[inline]
+    pub fn new(record: Record, receipt: Receipt) -> ReadAnswer {
+        ReadAnswer { record, receipt, may_be_flushed: false }
+    }
 }
 
 /// The context in the answer to a write: it covers the writer's context and the write. Few clients need the context, so it is built on

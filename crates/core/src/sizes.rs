@@ -35,7 +35,10 @@ impl Sizes {
         batch_bytes: 4 << 20,
     };
 
-    /// The limits from [`ProtocolLevel::V10`] on.
+    /// The limits at [`ProtocolLevel::V10`].
+    pub const OF_V10: Sizes = Sizes { batch_keys: 131_072, ..Sizes::LARGE };
+
+    /// The limits from [`ProtocolLevel::V11`] on.
     pub const LARGE: Sizes = Sizes {
         string_bytes: STRING_BYTES,
         value_bytes: VALUE_BYTES,
@@ -47,6 +50,12 @@ impl Sizes {
 
     /// The limits of a cluster. Pass its level `at_most`, so that a member that is down does not lower them.
     pub const fn at(level: ProtocolLevel) -> Sizes {
-        if level as u8 >= ProtocolLevel::V10 as u8 { Sizes::LARGE } else { Sizes::SMALL }
+        if level as u8 >= ProtocolLevel::V11 as u8 {
+            Sizes::LARGE
+        } else if level as u8 >= ProtocolLevel::V10 as u8 {
+            Sizes::OF_V10
+        } else {
+            Sizes::SMALL
+        }
     }
 }

@@ -275,10 +275,15 @@ impl SpaceUse {
         if has_value { SpaceUse::Data } else { SpaceUse::Delete }
     }
 
-    /// This use, unless the key is that of the policy.
+    /// This use, unless the key is that of the policy or of a flush marker.
     #[inline]
     pub fn for_key(self, key: &[u8]) -> SpaceUse {
-        if key == crate::key::POLICY { SpaceUse::Policy } else { self }
+        match key {
+            _ if !crate::key::is_hidden(key) => self,
+            crate::key::POLICY => SpaceUse::Policy,
+            _ if crate::key::is_flush_marker(key) => SpaceUse::Delete,
+            _ => self,
+        }
     }
 
     /// How much of the disk's reserve must be free for this use. Merges need the remainder.

@@ -98,6 +98,8 @@ pub(crate) struct KeyListRequest {
     pub(crate) ranges: Vec<(Slot, Slot)>,
     /// Only these keys.
     pub(crate) scope: crate::request::ListScope,
+    /// Only these names, in their order.
+    pub(crate) names: Option<Box<crate::request::NameFilter>>,
     /// No further slot is started once the list has this many keys.
     pub(crate) wanted: usize,
 }

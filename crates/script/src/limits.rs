@@ -11,6 +11,10 @@ const MIB: usize = 1024 * KIB;
 pub(crate) const TIME_MS: u64 = 400;
 /// So many milliseconds of their commands do not count.
 pub(crate) const COMMAND_TIME_MS: u64 = 1_500;
+/// Each further key that a script uses earns it so many microseconds, ...
+pub(crate) const KEY_TIME_US: u64 = 10;
+/// ... up to so many milliseconds for one read-modify-write.
+pub(crate) const KEYS_TIME_MS: u64 = 2_000;
 /// So many microseconds of each script count like a command, so that a transaction can have many short scripts.
 pub(crate) const START_TIME_US: u64 = 100;
 /// If earlier scripts leave one less than this many milliseconds, and that is not enough, their transaction is divided.

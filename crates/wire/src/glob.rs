@@ -19,14 +19,26 @@ pub struct Pattern(Prepared);
 #[derive(Debug)]
 enum Prepared {
     Short(Bytes),
-    Long(Automaton),
+    Long(Bytes, Automaton),
 }
 
 impl Pattern {
     /// Compiles a pattern. A long pattern takes about 32 times its length in memory.
     pub fn new(pattern: Bytes) -> Pattern {
         let is_short = pattern.len() <= SHORT_BYTES;
-        Pattern(if is_short { Prepared::Short(pattern) } else { Prepared::Long(Automaton::new(&pattern)) })
+        Pattern(if is_short {
+            Prepared::Short(pattern)
+        } else {
+            Prepared::Long(pattern.clone(), Automaton::new(&pattern))
+        })
+    }
+
+    /// The bytes with which every matching text begins, and further bytes that it contains. Both may be empty.
+    pub fn literals(&self) -> (Bytes, Bytes) {
+        let (Prepared::Short(pattern) | Prepared::Long(pattern, _)) = &self.0;
+        let plain = pattern.split(|byte| b"[\\".contains(byte)).next().unwrap_or_default();
+        let mut parts = plain.split(|byte| b"*?".contains(byte)).map(|part| pattern.slice_ref(part));
+        (parts.next().unwrap_or_default(), parts.max_by_key(Bytes::len).unwrap_or_default())
     }
 
     /// Whether the whole text matches the whole pattern.
@@ -43,7 +55,7 @@ impl Pattern {
     fn match_counting(&self, text: &[u8], count: impl FnMut(usize)) -> bool {
         match &self.0 {
             Prepared::Short(pattern) => backtrack(pattern, text, false, count),
-            Prepared::Long(automaton) => automaton.matches(text, count),
+            Prepared::Long(_, automaton) => automaton.matches(text, count),
         }
     }
 
@@ -51,7 +63,7 @@ impl Pattern {
     pub fn held(&self) -> usize {
         match &self.0 {
             Prepared::Short(pattern) => pattern.len(),
-            Prepared::Long(automaton) => size_of_val(&automaton.accepts[..]),
+            Prepared::Long(_, automaton) => size_of_val(&automaton.accepts[..]),
         }
     }
 }

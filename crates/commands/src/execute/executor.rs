@@ -7,7 +7,7 @@ use super::{
     stream_reads,
 };
 use crate::{
-    Change, ChangeResult, Command, Draft, Exceeded, Fault, Script, SlotDraft, Steps,
+    Change, ChangeResult, Command, Draft, Exceeded, Fault, Script, SetReply, SlotDraft, Steps,
     bits::{self, fields},
     blocking,
     collection::WRONG_TYPE,
@@ -63,7 +63,22 @@ impl<'a> Executor<'a> {
     /// Lets `act` read and change the value of a stored key.
     #[inline]
     pub(super) fn on<T>(&mut self, key: &Bytes, act: impl FnOnce(&mut Draft) -> T) -> Result<T, Abort> {
-        let mut other = if key == self.slot.anchor() { None } else { Some(self.open(key)?) };
+        self.on_key(key, true, act)
+    }
+
+    /// Like [`Executor::on`], for a command that only tests, deletes or replaces the value. It may see an empty string instead.
+    fn on_name<T>(&mut self, key: &Bytes, act: impl FnOnce(&mut Draft) -> T) -> Result<T, Abort> {
+        self.on_key(key, false, act)
+    }
+
+    #[inline]
+    fn on_key<T>(
+        &mut self,
+        key: &Bytes,
+        needs_value: bool,
+        act: impl FnOnce(&mut Draft) -> T,
+    ) -> Result<T, Abort> {
+        let mut other = if key == self.slot.anchor() { None } else { Some(self.open(key, needs_value)?) };
         let result = match &mut other {
             Some(draft) => act(draft),
             None => act(&mut self.own),
@@ -80,14 +95,18 @@ impl<'a> Executor<'a> {
         self.slot.fault().map_or(Ok(result), |_| Err(self.fault()))
     }
 
-    fn open<'k>(&self, key: &'k Bytes) -> Result<Draft<'k>, Abort>
+    fn open<'k>(&self, key: &'k Bytes, needs_value: bool) -> Result<Draft<'k>, Abort>
     where
         'a: 'k,
     {
         if self.run.is_none() && !self.slot.conditions().allows_batches {
             return Err(Abort::OtherKey);
         }
-        let entry = self.slot.get(key).map_err(|_| self.fault())?;
+        let entry = match needs_value || !key::is_namespaced(key) {
+            true => self.slot.get(key),
+            false => self.slot.exists(key).map(|exists| exists.then(|| Entry::string(Bytes::new(), None))),
+        };
+        let entry = entry.map_err(|_| self.fault())?;
         Ok(Draft::new(entry, self.own.wall_ms()).with_seed(self.own.random()).in_slot(self.slot, key))
     }
 
@@ -140,7 +159,14 @@ impl<'a> Executor<'a> {
                 self.slot.overwrite(key, value.clone().map(|value| Entry::string(value, expires_ms)));
                 self.change(key, value.map_or(Change::Delete, |value| Change::set(value, expiry)))
             }
-            change => self.on(key, |draft| change_value(change, draft).into()),
+            change => {
+                let is_blind = matches!(
+                    change,
+                    Change::Delete
+                        | Change::Set { keeps_expiry: false, only_if: None, reply: SetReply::Status, .. }
+                );
+                self.on_key(key, !is_blind, |draft| change_value(change, draft).into())
+            }
         }
     }
 
@@ -193,7 +219,7 @@ impl<'a> Executor<'a> {
 
     /// Runs a parsed command with stored keys.
     pub(super) fn command(&mut self, mut command: Command) -> Result<Reply, Abort> {
-        if !command.has_one_key() {
+        if !command.has_one_key() && !matches!(&command, Command::Delete { keys } if keys.len() == 1) {
             self.slot.load(&command.stored_keys()).map_err(|_| self.fault())?;
         }
         Ok(match command {
@@ -219,7 +245,7 @@ impl<'a> Executor<'a> {
             Command::Delete { keys } => self.count(&keys, |draft| draft.delete())?,
             Command::MultiSet { pairs } => {
                 for (key, value) in pairs {
-                    self.on(&key, |draft| draft.set(value, None))?;
+                    self.on_name(&key, |draft| draft.set(value, None))?;
                 }
                 ok()
             }
@@ -254,7 +280,10 @@ impl<'a> Executor<'a> {
     }
 
     fn count(&mut self, keys: &[Bytes], act: fn(&mut Draft) -> bool) -> Result<Reply, Abort> {
-        keys.iter().map(|key| self.on(key, act).map(usize::from)).sum::<Result<usize, _>>().map(integer)
+        if self.run.is_none() && keys.len() > 8 {
+            self.slot.expect(keys.to_vec());
+        }
+        keys.iter().map(|key| self.on_name(key, act).map(usize::from)).sum::<Result<usize, _>>().map(integer)
     }
 
     /// Applies the changes of a transaction in order. As in Redis, a failed command does not stop the others.

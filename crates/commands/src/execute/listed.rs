@@ -9,9 +9,13 @@ use crate::{
     listing::{FlushScope, ListedNames, ListingQuery},
     reply::{integer, ok},
 };
-use alloc::{boxed::Box, collections::BTreeSet, string::ToString, vec, vec::Vec};
+use alloc::{boxed::Box, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::key::{self, Database, StoredKey};
+use clockwise_core::{
+    flush::DatabaseSet,
+    gossip::ProtocolLevel,
+    key::{self, Database, Databases, StoredKey},
+};
 use clockwise_wire::{glob::Pattern, resp::Reply};
 
 const ANY_NAME: Bytes = Bytes::from_static(b"*");
@@ -25,6 +29,7 @@ pub(super) struct ListedDatabase<'a, 'b> {
 impl ListedDatabase<'_, '_> {
     pub(super) fn run(mut self, command: KeyspaceCommand) -> Result<Reply, Abort> {
         let namespace = self.database.namespace();
+        let has_markers = self.executor.slot.conditions().level >= ProtocolLevel::V11;
         Ok(match command {
             _ if namespace.is_none() => return Err(Abort::UnknownCommand),
             KeyspaceCommand::Keys { pattern } => array(self.list(pattern, 0, 0)?.names),
@@ -33,6 +38,12 @@ impl ListedDatabase<'_, '_> {
             KeyspaceCommand::Scan(scan) => {
                 let ListedNames { next, names } = self.scan(scan)?;
                 Reply::Array(vec![Reply::Bulk(next.to_string().into()), array(names)])
+            }
+            KeyspaceCommand::Delete if has_markers => {
+                self.mark(FlushScope::Database(self.database.number()), Databases::One(self.database).into())?
+            }
+            KeyspaceCommand::DeleteAll if has_markers => {
+                self.mark(FlushScope::All, Databases::All(namespace).into())?
             }
             KeyspaceCommand::Delete => {
                 self.flush(FlushScope::Database(self.database.number())).map(|()| ok())?
@@ -62,28 +73,30 @@ impl ListedDatabase<'_, '_> {
     fn answer(&mut self, query: ListingQuery) -> Result<ListedNames, Abort> {
         let Executor { slot, own, .. } = &mut *self.executor;
         let listings = slot.listings().clone().unwrap_or_default();
-        let Some(listing) = listings.get(&query) else { return Err(Abort::NeedsListing(Box::new(query))) };
-        let (mut names, mut written) =
-            (listing.names.iter().cloned().collect::<BTreeSet<_>>(), slot.written());
-        // A key that a later page has must not be on this one too.
-        if listing.next == 0 || own.is_created() || !own.exists() {
-            written.insert(slot.anchor().clone(), own.exists());
+        let nothing = ListedNames::default();
+        let listing =
+            if slot.flushed().contains(self.database) { Some(&nothing) } else { listings.get(&query) };
+        let Some(listing) = listing else { return Err(Abort::NeedsListing(Box::new(query))) };
+        let listed = listing.names.iter().map(|name| key::stored(self.database, name.clone()));
+        let mut keys = Vec::from_iter(
+            listed.filter(|key| if key == slot.anchor() { own.exists() } else { !slot.is_deleted(key) }),
+        );
+        own.charge(listing.names.len());
+        if query.cursor == 0 {
+            let (mut written, pattern) = (slot.written(), Pattern::new(query.pattern));
+            // A key that a later page has must not be on this one too.
+            written.insert(slot.anchor().clone(), own.is_created() || listing.next == 0 && own.exists());
+            own.charge(written.len());
+            let is_asked = |key: &Bytes| matches!(StoredKey::parse(key), StoredKey::Client(it, name) if it == self.database && pattern.matches(name));
+            keys.extend(
+                written.into_iter().filter(|(key, exists)| *exists && is_asked(key)).map(|(key, _)| key),
+            );
         }
-        own.charge(names.len() + written.len());
-        let pattern = Pattern::new(query.pattern);
-        for (key, exists) in written {
-            match StoredKey::parse(&key) {
-                StoredKey::Client(database, name) if database == self.database => {
-                    if !exists {
-                        names.remove(name);
-                    } else if query.cursor == 0 && pattern.matches(name) {
-                        names.insert(key.slice_ref(name));
-                    }
-                }
-                _ => {}
-            }
-        }
-        Ok(ListedNames { next: listing.next, names: names.into_iter().collect() })
+        keys.sort_unstable();
+        keys.dedup();
+        let names = keys.iter().map(|key| key.slice_ref(key::name(key))).collect();
+        slot.expect(keys);
+        Ok(ListedNames { next: listing.next, names })
     }
 
     fn scan(&mut self, Scan { from, pattern, count, value_type }: Scan) -> Result<ListedNames, Abort> {
@@ -110,6 +123,19 @@ impl ListedDatabase<'_, '_> {
         Ok(pick.map_or(Reply::Null, |at| Reply::Bulk(page.names.swap_remove(at as usize))))
     }
 
+    /// Flushes by a marker (rule R88).
+    fn mark(&mut self, scope: FlushScope, databases: DatabaseSet) -> Result<Reply, Abort> {
+        let (Executor { slot, own, .. }, query) = (&mut *self.executor, ListingQuery::of_marker(scope));
+        if slot.listings().as_ref().is_none_or(|it| it.get(&query).is_none()) {
+            return Err(Abort::NeedsListing(Box::new(query)));
+        }
+        if databases.has_key(slot.anchor()) {
+            own.delete();
+        }
+        slot.flush(databases).map(|()| ok()).map_err(|_| self.executor.fault())
+    }
+
+    /// Flushes key by key, while a server may not know markers.
     fn flush(&mut self, scope: FlushScope) -> Result<(), Abort> {
         let (database, flush) = (self.database.within(None), Some(scope));
         let names =

@@ -124,6 +124,11 @@ impl ScriptState {
         self.is_in_transaction && self.database.namespace().is_some()
     }
 
+    /// How many keys and pages the script has used.
+    pub fn key_count(&self) -> usize {
+        self.others.as_ref().map_or(0, |others| others.count())
+    }
+
     /// The database of the next command.
     pub fn database(&self) -> Database {
         self.database

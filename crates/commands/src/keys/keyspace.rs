@@ -71,7 +71,7 @@ pub(crate) static RANDOMKEY: CommandSpec = command("randomkey", Group::Generic, 
 
 pub(crate) static FLUSHALL: CommandSpec = command("flushall", Group::Server, &[Write])
     .args(-1, "[ASYNC|SYNC]")
-    .docs("1.0.0", "Deletes the keys of all databases, one after another")
+    .docs("1.0.0", "Deletes the keys of all databases")
     .complexity("O(N) for N keys")
     .categories(&[Category::Keyspace, Category::Dangerous])
     .tips(&[AllShards, AllSucceeded])
@@ -80,7 +80,7 @@ pub(crate) static FLUSHALL: CommandSpec = command("flushall", Group::Server, &[W
     .parse(|args| parse_flush(args, KeyspaceCommand::DeleteAll));
 
 pub(crate) static FLUSHDB: CommandSpec = CommandSpec { name: "flushdb", ..FLUSHALL }
-    .docs("1.0.0", "Deletes the keys of the database, one after another")
+    .docs("1.0.0", "Deletes the keys of the database")
     .parse(|args| parse_flush(args, KeyspaceCommand::Delete));
 
 fn parse_flush(args: &Args, command: KeyspaceCommand) -> Result<Command, WireError> {

@@ -8,13 +8,20 @@ use crate::{
     Change, ChangeResult, Cursor, Exceeded,
     execute::database_of,
     limits::{ENCODING_BYTES, LISTING_RUNS},
-    listing::{ListedNames, ListingQuery, Listings},
+    listing::{FlushScope, ListedNames, ListingQuery, Listings},
     runner::{Answer, Event, Failure, Impact, Next, Procedure, RunContext},
 };
 use alloc::{boxed::Box, format, string::ToString, sync::Arc, vec};
 use bytes::Bytes;
-use clockwise_core::{key::Databases, slot::Slot};
-use clockwise_wire::{decimal, glob::Pattern, resp::Reply};
+use clockwise_core::{
+    key::{self, Database, Databases},
+    slot::Slot,
+};
+use clockwise_wire::{
+    decimal,
+    glob::Pattern,
+    resp::{Args, Reply},
+};
 
 const NEEDS_ALL_KEYS: &str = "NOPERM only a user with the right to all keys and databases may list keys in a script or a transaction; nothing was applied";
 
@@ -26,16 +33,42 @@ pub(super) struct ListedChange {
     /// `None` while the change is under way.
     query: Option<ListingQuery>,
     runs: u32,
+    /// The server knows of the flushes already.
+    is_logged: bool,
     /// The pages of `SCAN` so far, and how many of them there are to be before the next run. That number doubles, so that a loop over all keys needs few runs.
     pages: (usize, usize),
 }
 
 impl ListedChange {
     pub(super) fn new(key: Bytes, change: Change, query: ListingQuery) -> ListedChange {
-        ListedChange { key, change, listings: Arc::default(), query: Some(query), runs: 0, pages: (0, 0) }
+        ListedChange {
+            key,
+            change,
+            listings: Arc::default(),
+            query: Some(query),
+            runs: 0,
+            is_logged: false,
+            pages: (0, 0),
+        }
     }
 
-    fn list(&mut self, query: ListingQuery) -> Result<Next, Failure> {
+    /// `FLUSHDB` or `FLUSHALL` by itself.
+    pub(super) fn of_flush(databases: Databases) -> ListedChange {
+        let (name, database, scope): (&[u8], _, _) = match databases {
+            Databases::One(database) => (b"flushdb", database, FlushScope::Database(database.number())),
+            Databases::All(namespace) => (b"flushall", Database::ZERO.within(namespace), FlushScope::All),
+        };
+        let change = Change::Command(Args::from_slices(&[name]));
+        ListedChange {
+            is_logged: true,
+            ..ListedChange::new(key::stored(database, Bytes::new()), change, ListingQuery::of_marker(scope))
+        }
+    }
+
+    fn list(&mut self, query: ListingQuery, cx: &RunContext) -> Result<Next, Failure> {
+        if !query.needs_names() {
+            return self.on_listed(query, Reply::Array(vec![]), cx);
+        }
         let slot = Slot::of(&self.key);
         let selection = KeySelection {
             ranges: vec![(slot, slot)],
@@ -62,7 +95,7 @@ impl ListedChange {
         }
         self.pages.0 += 1;
         if next.cursor != 0 && self.pages.0 < self.pages.1 {
-            return self.list(next);
+            return self.list(next, cx);
         }
         (self.runs, self.pages.1) = (self.runs + 1, 2 * self.pages.0);
         let mut change = self.change.clone();
@@ -90,13 +123,13 @@ impl Procedure for ListedChange {
     fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
         match (event, self.query.take()) {
             _ if !cx.env.has_all_keys => Err(Failure::Refused(NEEDS_ALL_KEYS.into())),
-            (Event::Ready, query) => self.list(query.expect("a procedure begins once")),
+            (Event::Ready, query) => self.list(query.expect("a procedure begins once"), cx),
             (Event::Ended(_, ending), Some(query)) => {
                 self.on_listed(query, ending?.into_success()?.into_reply(), cx)
             }
             (Event::Ended(_, Ok(Answer::Result(ChangeResult::TooLarge(oversized)))), None) => {
                 match ListingQuery::of_error(&oversized.error) {
-                    Some(query) if self.runs < LISTING_RUNS => self.list(query),
+                    Some(query) if self.runs < LISTING_RUNS => self.list(query, cx),
                     Some(_) => {
                         let what = format!("list keys with at most {LISTING_RUNS} patterns");
                         Err(Failure::Refused(
@@ -108,7 +141,7 @@ impl Procedure for ListedChange {
             }
             (Event::Ended(_, ending), None) => {
                 // Errors count too: a script that fails keeps its writes, and an outcome may be unknown.
-                if !matches!(&ending, Ok(Answer::Result(ChangeResult::Conflict))) {
+                if !matches!(&ending, Ok(Answer::Result(ChangeResult::Conflict))) && !self.is_logged {
                     cx.flushes.extend(self.listings.flushes());
                 }
                 ending.map(Next::Done)

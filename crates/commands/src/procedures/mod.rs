@@ -35,6 +35,7 @@ use alloc::boxed::Box;
 use bytes::Bytes;
 use clockwise_core::{
     change::Entry,
+    gossip::ProtocolLevel,
     key::{Databases, Namespace},
 };
 use fan_out::{EachKey, FanOut};
@@ -107,6 +108,13 @@ impl Runner {
         permits: &Permits,
         env: Environment,
     ) -> Runner {
+        if matches!(goal, ScanGoal::Delete | ScanGoal::DeleteAll)
+            && env.is_namespaced()
+            && env.has_all_keys
+            && env.level >= ProtocolLevel::V11
+        {
+            return Runner::new(Box::new(listed_change::ListedChange::of_flush(selection.databases)), env);
+        }
         Runner::new(Box::new(scan::KeyScan::new(goal, selection, from, permits.clone())), env)
     }
 
@@ -120,11 +128,14 @@ impl Runner {
         Runner::new(Box::new(namespace_count::NamespaceCount::new(namespace, is_info)), env)
     }
 
-    /// Deletes all keys of a namespace.
+    /// Deletes all keys of a namespace one by one, so that none is left when its slot is used again.
     pub fn of_purge(namespace: Namespace, env: Environment) -> Runner {
         let (databases, rights) = (Databases::All(Some(namespace)), Box::new(scan::AllKeys));
         let selection = KeySelection { ranges: Default::default(), databases, pattern: None, rights };
-        Runner::of_scan(ScanGoal::DeleteAll, selection, Cursor::START, &Permits::default(), env)
+        Runner::new(
+            Box::new(scan::KeyScan::new(ScanGoal::DeleteAll, selection, Cursor::START, Permits::default())),
+            env,
+        )
     }
 
     /// For `WAIT`: succeeds when so many owners have each key.

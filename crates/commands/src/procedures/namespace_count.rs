@@ -64,6 +64,7 @@ impl NamespaceCount {
             from,
             ranges: vec![(from.slot, from.slot)],
             scope,
+            names: None,
             wanted: LIST_KEYS,
             level: Level::MAJORITY,
             timeout_ms: 0,
@@ -95,7 +96,9 @@ impl NamespaceCount {
             }
             is_busy &= tally.digest != owner.first.digest;
         }
-        if spans.len() < tallies.len() || self.is_small() && self.highest.expiring.total() > 0 {
+        // Among many deleted or flushed keys, even a few live ones take long to list.
+        let is_listed = self.is_small() && self.highest.expiring.total() > 0 && self.rounds < INFO_ROUNDS;
+        if spans.len() < tallies.len() || is_listed {
             return None;
         }
         if tallies.iter().all(|(_, tally)| tally.digest == self.highest.digest) {

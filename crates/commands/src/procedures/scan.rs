@@ -7,7 +7,7 @@
 //! A flush deletes the keys that it has listed before it goes on. These are deletes like any others, so a server
 //! that was away learns of them.
 //!
-//! A namespace has one slot, which a strict majority lists. Its flush deletes many keys in one batch.
+//! A namespace has one slot, which a strict majority lists. A flush that cannot use a marker deletes many keys in one batch.
 
 use super::{
     batch_delete::{BatchDelete, DELETED_KEYS},
@@ -24,10 +24,11 @@ use crate::{
 use alloc::{boxed::Box, format, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    gossip::ProtocolLevel,
     key::{self, Database, Databases, StoredKey},
     limits::{CELLS, LIST_KEYS},
     point::{POINT_HASH_BITS, Point},
-    request::{KeyPage, Level, ListKind, ListRequest, ListScope},
+    request::{KeyPage, Level, ListKind, ListRequest, ListScope, NameFilter},
     slot::Slot,
 };
 use clockwise_wire::{glob::Pattern, resp::Reply};
@@ -121,6 +122,8 @@ pub(crate) struct KeyScan {
     bytes: usize,
     /// Where the next page begins.
     after: Option<Point>,
+    /// For `KEYS` in a namespace: replaces `after`, which stays at the start of the slot.
+    names: Option<Box<NameFilter>>,
     /// The deletes of a flush or the reads of `SCAN … TYPE` are under way.
     is_fanning_out: bool,
     has_deleted: bool,
@@ -160,6 +163,7 @@ impl KeyScan {
             unread: Vec::new(),
             bytes: 0,
             after,
+            names: None,
             is_fanning_out: false,
             has_deleted: false,
             is_due: true,
@@ -199,6 +203,7 @@ impl KeyScan {
             from,
             ranges: ranges.clone(),
             scope: ListScope { databases: *databases, kind },
+            names: self.names.clone(),
             wanted: self.next_count(),
             level: Level::DEFAULT,
             timeout_ms: 0,
@@ -236,6 +241,10 @@ impl KeyScan {
             };
             self.bytes += key.len();
             keys.push(key);
+        }
+        if let Some(names) = &mut self.names {
+            names.after = page.last?;
+            return self.after;
         }
         if let Some(slot) = self.only_slot() {
             return page.next.filter(|next| next.slot == slot);
@@ -320,6 +329,14 @@ impl KeyScan {
 
     /// Deletes what is listed, asks for the next page, or answers.
     fn go_on(&mut self, cx: &mut RunContext) -> Result<Next, Failure> {
+        if self.goal == ScanGoal::All
+            && self.names.is_none()
+            && self.only_slot().is_some()
+            && cx.env.level >= ProtocolLevel::V11
+        {
+            let (prefix, infix) = self.selection.pattern.as_ref().map(Pattern::literals).unwrap_or_default();
+            self.names = Some(Box::new(NameFilter { prefix, infix, after: Bytes::new() }));
+        }
         // The keys of several small pages are deleted together.
         let together = if self.only_slot().is_some() { DELETED_KEYS } else { RUN_WINDOW };
         if self.is_flush() && self.keys.len() >= if self.after.is_some() { together } else { 1 } {
@@ -361,7 +378,7 @@ impl KeyScan {
                 format!("TOOLARGE more than {GATHER_BYTES} bytes of keys match: use SCAN").into(),
             ));
         }
-        if is_whole_cell && self.after.is_some() && !self.is_done() {
+        if is_whole_cell && self.only_slot().is_none() && self.after.is_some() && !self.is_done() {
             let cells = self.cells_after(cell, keys);
             if self.ahead.begin(&cells, &self.permits) {
                 self.prefetches = cells.into_iter().rev().collect();

@@ -14,9 +14,9 @@ use super::{
 };
 use crate::{
     ids::MemberNumber,
-    key::Database,
+    key::{Database, Databases},
     limits::{LIST_KEYS, LIST_READS},
-    lister::{OVERDUE_DIGEST, TYPED_MARK, following},
+    lister::{NAMESPACE_PAGE_KEYS, OVERDUE_DIGEST, TYPED_MARK, following},
     message::{Body, KeyList, OpId, ProtocolLevel},
     point::Point,
     replica::Context,
@@ -27,10 +27,6 @@ use crate::{
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 use smallvec::SmallVec;
-
-/// A page of a namespace has at most so many keys, unless more are wanted. Owners read a small slot whole for each page, so shorter
-/// pages would cost much.
-const NAMESPACE_PAGE_KEYS: usize = 512;
 
 /// The operation that builds one page of keys.
 #[derive(Debug)]
@@ -81,6 +77,9 @@ impl ListOp {
 
     fn question(&self, op: OpId) -> Body {
         let ListRequest { from, ref ranges, wanted, scope, .. } = self.request;
+        if let (Some(names), Databases::One(database)) = (self.request.names.clone(), scope.databases) {
+            return Body::ListNames { op, database, names };
+        }
         let (wanted, ranges) = (u32::try_from(wanted).unwrap_or(u32::MAX), ranges.clone());
         match scope == Some(Database::ZERO).into() {
             true => Body::List { op, from, wanted, ranges },
@@ -148,6 +147,7 @@ impl ListOp {
                         requester,
                         from,
                         ranges: ranges.clone(),
+                        names: self.request.names.clone(),
                         scope,
                         wanted,
                     }));
@@ -163,14 +163,14 @@ impl ListOp {
                 ListStep::Finish(Outcome::Rejected(Rejected::NoQuorum { required, alive }))
             }
             Sources::Known(gap) => {
-                let Compared { keys, strings, overdue, disputed, upto } = compare(self, level, gap, cx);
+                let Compared { keys, strings, overdue, disputed, upto, last } = compare(self, level, gap, cx);
                 let behind = || self.slots.last().and_then(|slot| following(*slot)).map(Point::first);
                 let tallies = self
                     .lists
                     .iter_mut()
                     .filter_map(|(member, list)| Some((*member, *list.tally.take()?)))
                     .collect();
-                self.page = KeyPage { keys, strings, overdue, next: upto.or_else(behind), tallies };
+                self.page = KeyPage { keys, strings, overdue, next: upto.or_else(behind), last, tallies };
                 (self.lists, self.reading, self.disputed) = (Vec::new(), disputed.len(), disputed);
                 let read = |key: &Bytes| Request {
                     key: key.clone(),
@@ -190,7 +190,7 @@ impl ListOp {
     pub(super) fn key_read(&mut self, number: u16, outcome: &Outcome, cx: &Context<'_>) -> Option<Outcome> {
         match outcome {
             Outcome::Read(read) => {
-                if let Some(newest) = read.record.plain(cx.now.wall_ms) {
+                if let Some(newest) = read.record.plain(cx.now.wall_ms).filter(|_| !read.may_be_flushed) {
                     let KeyPage { keys, strings, .. } = &mut self.page;
                     let last = keys.len();
                     keys.push(core::mem::take(&mut self.disputed[usize::from(number)]));
@@ -198,8 +198,9 @@ impl ListOp {
                         keys.swap(*strings, last);
                         *strings += 1;
                     }
-                } else if !read.record.versions.is_empty()
-                    && cx.decides_expiry(&self.disputed[usize::from(number)])
+                } else if read.may_be_flushed
+                    || !read.record.versions.is_empty()
+                        && cx.decides_expiry(&self.disputed[usize::from(number)])
                 {
                     self.page.overdue.push(core::mem::take(&mut self.disputed[usize::from(number)]));
                 }
@@ -336,6 +337,8 @@ struct Compared {
     disputed: Vec<Bytes>,
     /// The result is complete before this point. `None`: it is complete for all slots of the page.
     upto: Option<Point>,
+    /// As in [`KeyPage`].
+    last: Option<Bytes>,
 }
 
 /// The servers that have listed a key, each with the digest of its record.
@@ -345,27 +348,30 @@ type Holders = SmallVec<[(MemberNumber, u64); 3]>;
 fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> Compared {
     let ends = list.lists.iter().filter_map(|(_, list)| list.upto);
     let mut upto = ends.chain(gap.map(Point::first)).min();
+    let mut last = list.lists.iter().filter_map(|(_, list)| list.last.as_ref()).min();
+    let only_point = list.request.names.as_ref().map(|_| list.request.from);
     let mut found: BTreeMap<(Point, &Bytes), Holders> = BTreeMap::new();
     for (member, list) in &list.lists {
         for (key, digest) in &list.keys {
-            let point = Point::of(&cx.layout.spec().digest_key, key);
-            let is_before = upto.is_none_or(|upto| point < upto);
+            let point = only_point.unwrap_or_else(|| Point::of(&cx.layout.spec().digest_key, key));
+            let is_before = upto.is_none_or(|upto| point < upto) && last.is_none_or(|last| key <= last);
             if is_before && is_source(*member, point.slot, level, cx) && !list.lacking.contains(&point.slot) {
                 found.entry((point, key)).or_default().push((*member, *digest));
             }
         }
     }
     let (mut keys, mut marked, mut disputed) = (Vec::new(), Vec::new(), Vec::new());
-    let mut overdue = Vec::new();
+    let (mut overdue, mut previous) = (Vec::new(), None);
     let most = match list.request.scope.databases.namespace() {
         Some(_) => list.request.wanted.clamp(NAMESPACE_PAGE_KEYS, LIST_KEYS),
         None => LIST_KEYS,
     };
     for ((point, key), holders) in found {
         if keys.len() + marked.len() + overdue.len() >= most || disputed.len() >= LIST_READS {
-            upto = Some(point);
+            (upto, last) = if only_point.is_some() { (upto, previous) } else { (Some(point), None) };
             break;
         }
+        previous = Some(key);
         match agreed_digest(point.slot, &holders, level, cx) {
             Some(OVERDUE_DIGEST) if crate::key::is_namespaced(key) => overdue.push(key.clone()),
             Some(digest) if digest & TYPED_MARK == TYPED_MARK => marked.push(key.clone()),
@@ -376,7 +382,7 @@ fn compare(list: &ListOp, level: Level, gap: Option<Slot>, cx: &Context<'_>) -> 
     }
     let strings = keys.len();
     keys.append(&mut marked);
-    Compared { keys, strings, overdue, disputed, upto }
+    Compared { keys, strings, overdue, disputed, upto, last: last.cloned() }
 }
 
 /// The digest of a key's record, if enough owners have the same one.

@@ -41,6 +41,7 @@ mod queue;
 mod read;
 mod read_phase;
 mod read_repair;
+mod read_result;
 mod relay;
 mod repair_sampling;
 mod resend;
@@ -54,7 +55,7 @@ mod write;
 pub(crate) use fast::{ClientRequest, ShortAnswer};
 pub(crate) use operation::{Again, Origin, OwnerAnswer};
 pub use paxos::AttachedStats;
-pub(crate) use paxos::{IntentFinder, PageSweep};
+pub(crate) use paxos::{FlushReclaimer, IntentFinder, PageSweep};
 pub(crate) use queries::count_live;
 pub(crate) use roles::is_ordered;
 

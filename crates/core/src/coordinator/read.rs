@@ -6,22 +6,21 @@ use super::{
     coalesce::ReadPlace,
     deadline_ms, enough,
     operation::{IN_FLIGHT, Operation, OperationKind, Origin, ReadOp, ReplicaRead},
+    read_result::{drop_collectable, join, outcome},
     remaining_ms,
     roles::{healthy_stand_ins, reaches_owners},
     take,
 };
 use crate::{
     bug::Bug,
-    hlc::Hlc,
     ids::{Lsn, MemberNumber},
     limits::READS_AGAIN,
     message::{Body, OpId, ReadVerdict, RepairVerdict, StampedRecord, Watermarks},
-    replica::{Context, Current, NotedIntents, RecordUse},
-    request::{Ack, Level, Need, Outcome, ReadAnswer, Receipt, Rejected, Request},
+    replica::{Context, Current, KnownFlushes, NotedIntents, RecordUse},
+    request::{Ack, Level, Need, Outcome, ReadAnswer, Rejected, Request},
     slot::Slot,
     storage::SpaceUse,
     task::{HintTask, Members, Task, Waiter},
-    tree,
     version::Record,
 };
 use alloc::boxed::Box;
@@ -142,6 +141,7 @@ impl Coordinator {
             return;
         }
         read.answers.push(ReplicaRead { member: me, stamp, encoded, record: None });
+        read.may_be_flushed |= KnownFlushes::may_cover(slot, &operation.key, &record, cx);
         read.own = Some(record);
         if more {
             self.ask_others(op, digest, cx);
@@ -223,6 +223,13 @@ impl Coordinator {
             );
         }
         let answer = match verdict {
+            ReadVerdict::MaybeFlushed { stamp, record } => {
+                self.reading(op).into_iter().for_each(|read| read.may_be_flushed = true);
+                let verdict = record.map_or(ReadVerdict::Same { stamp }, |record| {
+                    ReadVerdict::Record(StampedRecord { stamp, record })
+                });
+                return self.read_answered(op, from, verdict, cx);
+            }
             ReadVerdict::Refused => return self.read_failed(op, from, cx),
             ReadVerdict::Same { stamp } => {
                 ReplicaRead { member: from, stamp: Some(stamp), encoded: Bytes::new(), record: None }
@@ -391,7 +398,7 @@ impl Coordinator {
     /// Answers the client. The operation stays for the replicas that have not answered yet.
     fn answer_now(&mut self, op: OpId, cx: &mut Context<'_>) {
         let operation = self.operations.in_flight(op);
-        let (origin, receipt) = (operation.origin, receipt(operation));
+
         let read = operation.kind.read();
         if read.answered {
             // The repair of this server's own replica can end immediately and has already sent the answer.
@@ -399,7 +406,8 @@ impl Coordinator {
         }
         read.answered = true;
         let record = read.joined.clone().unwrap_or_default();
-        self.answer_origin(origin, Outcome::Read(ReadAnswer { record, receipt }), cx);
+        let (origin, outcome) = (operation.origin, outcome(operation, record));
+        self.answer_origin(origin, outcome, cx);
     }
 
     /// Ends a read whose client has its answer, if no replica is left to wait for or too many operations are in flight.
@@ -413,8 +421,8 @@ impl Coordinator {
 
     fn read_done(&mut self, op: OpId, record: Record, cx: &mut Context<'_>) {
         let operation = self.operations.remove(op).expect(IN_FLIGHT);
-        let receipt = receipt(&operation);
-        self.answer_origin(operation.origin, Outcome::Read(ReadAnswer { record, receipt }), cx);
+
+        self.answer_origin(operation.origin, outcome(&operation, record), cx);
     }
 
     /// The deadline of a read has passed.
@@ -547,43 +555,6 @@ impl ReadOp {
             .filter(move |answer| all_count || answer.stamp.is_some())
             .map(|answer| answer.member)
     }
-}
-
-/// Treats a record as missing if any owner may have collected it, even if others still have it. A repair would bring
-/// back what is being collected, and the owner with the higher GC watermark would refuse a record that was read under a
-/// lower one.
-fn drop_collectable(read: &mut ReadOp) {
-    let watermarks = read.answers.iter().filter_map(|answer| Some(answer.stamp?.watermark));
-    let Some(collect) = watermarks.max().filter(|collect| *collect > Hlc::ZERO) else { return };
-    let goes = |record: &Record| tree::is_collectable(record, collect);
-    let own_goes = read.own.as_ref().is_some_and(goes);
-    for answer in read.answers.iter_mut().filter(|answer| answer.stamp.is_some()) {
-        match &mut answer.record {
-            Some(record) if goes(record) => *record = Record::default(),
-            None if own_goes => {}
-            _ => continue,
-        }
-        answer.encoded = Bytes::new();
-    }
-    for record in read.own.iter_mut().chain(&mut read.joined).filter(|record| goes(record)) {
-        *record = Record::default();
-    }
-}
-
-/// The join of all answers.
-fn join(read: &ReadOp) -> Record {
-    let mut joined = read.own.clone().unwrap_or_default();
-    for record in read.answers.iter().filter_map(|answer| answer.record.as_ref()) {
-        joined.join(record);
-    }
-    joined
-}
-
-fn receipt(operation: &Operation) -> Receipt {
-    let OperationKind::Read(read) = &operation.kind else { unreachable!("{IN_FLIGHT}") };
-    let durable = operation.level.strict;
-    let ack = |answer: &ReplicaRead| Ack { member: answer.member, owner: answer.stamp.is_some(), durable };
-    operation.receipt(read.answers.iter().map(ack).collect())
 }
 
 /// The owners to ask besides this server: the healthy ones, or all if those are too few.

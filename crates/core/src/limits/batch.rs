@@ -1,7 +1,7 @@
 //! The limits and timeouts of batches.
 
 /// Most keys that a batch reads or writes.
-pub const BATCH_KEYS: usize = 131_072;
+pub const BATCH_KEYS: usize = 196_608;
 /// Most bytes of keys and values that one change may put into a batch, and most bytes of records that it may read.
 pub const BATCH_BYTES: usize = 128 * 1024 * 1024;
 /// A change is *large* if it uses more keys than this (rule R58), ...
@@ -63,6 +63,8 @@ pub const EARLY_RUN_PAUSE_MS: u64 = 60_000;
 pub const REMEMBERED_BATCHES: usize = 16_384;
 /// Most bytes of records that a shard keeps for batches after the disk has returned them.
 pub const LOADED_BYTES: usize = 64 * 1024 * 1024;
+/// A batch holds about so many bytes of values that it does not need. Further ones are replaced by placeholders (rule R89).
+pub const UNNEEDED_BYTES: usize = 8 * 1024 * 1024;
 /// Most records of one slot that the disk reads for batches at a time.
 pub const BATCH_LOADS: usize = 4_096;
 /// How long a loaded record is kept without use, and how long a request about a batch waits for records, in milliseconds.

@@ -12,6 +12,8 @@ pub struct KeyList {
     pub keys: Vec<(Bytes, u64)>,
     /// The list ends before this point. `None`: nothing follows in the slots that were asked for.
     pub upto: Option<Point>,
+    /// A list in the order of names ends with this stored key, unless nothing follows.
+    pub last: Option<Bytes>,
     /// Slots whose keys the server cannot list, for example because its copy is incomplete or a read failed.
     pub lacking: Vec<Slot>,
     /// The numbers of a namespace, if they were asked for.

@@ -208,8 +208,8 @@ impl Context<'_> {
     /// A new id for a request to a peer. This server never uses an id twice, not even after a restart. Within a process
     /// the ids increase.
     pub(crate) fn next_request_id(&mut self) -> u64 {
-        self.replica.names = self.replica.names.wrapping_add(1);
-        u64::from(self.config.starts) << 32 | u64::from(self.replica.names)
+        self.replica.last_request = self.replica.last_request.wrapping_add(1);
+        u64::from(self.config.starts) << 32 | u64::from(self.replica.last_request)
     }
 
     /// A new id for a delivery of writes. No operation of the coordinator has the same id.

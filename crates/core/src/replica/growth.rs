@@ -6,7 +6,7 @@
 use super::Context;
 use crate::{
     change::Entry,
-    key::is_hidden,
+    key::{is_flush_marker, is_hidden},
     message::Batch,
     pages::{PageId, ROOT_BIT},
     slot::Slot,
@@ -65,7 +65,7 @@ impl Growth {
     }
 
     fn add(&mut self, key: &[u8], record: &Record, payload: &Payload) {
-        if is_hidden(key) && PageId::parse(Slot::of(key), key).is_some() {
+        if is_hidden(key) && PageId::parse(Slot::of(key), key).is_some() || is_flush_marker(key) {
             return;
         }
         let measure = |value: &[u8], typed: bool| {

@@ -2,7 +2,7 @@
 //!
 //! A write is either already known, refused, or joined as a whole (rule R4). Records are joined under rule R5.
 
-use super::{Context, Current, Fate, Growth, decision};
+use super::{Context, Current, Fate, Growth, KnownFlushes, decision};
 use crate::{
     bug::Bug,
     hlc::Hlc,
@@ -153,7 +153,10 @@ impl Context<'_> {
     ) {
         let stamp = self.stamp(slot);
         let own = digest.map(|_| self.layout.spec().digest_key.digest(slot, key, &current.record));
-        let verdict = if digest.is_some() && digest == own {
+        let is_same = digest.is_some() && digest == own;
+        let verdict = if KnownFlushes::may_cover(slot, key, &current.record, self) {
+            ReadVerdict::MaybeFlushed { stamp, record: (!is_same).then_some(current.encoded) }
+        } else if is_same {
             ReadVerdict::Same { stamp }
         } else {
             ReadVerdict::Record(StampedRecord { stamp, record: current.encoded })

@@ -17,6 +17,7 @@
 //! | `quorum` | how many answers a level needs, also by data centre |
 //! | `trees` | the sums of slots, which are counted again from time to time |
 //! | `size`, `quota` | the bytes of namespaces; their limits and their eviction |
+//! | `flushes`, `names` | the flush markers of namespaces; the names of their keys, in memory |
 //! | `large` | which slots have range sums, and reading them by hash |
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
 //! | `intents` | which intents of `RENAME` are in the records |
@@ -30,10 +31,12 @@ mod context;
 mod quorum;
 
 mod fast;
+mod flushes;
 mod growth;
 mod intents;
 mod join;
 mod large;
+mod names;
 mod observed;
 mod pinning;
 mod places;
@@ -41,7 +44,7 @@ pub(crate) mod quota;
 mod reader;
 mod recent;
 mod record;
-mod size;
+pub(crate) mod size;
 mod slot_meta;
 mod slow_reason;
 
@@ -52,8 +55,10 @@ mod waiting;
 pub(crate) use context::{Context, Load, ShardEnv};
 
 pub(crate) use fast::{RecordUse, Replacement};
+pub(crate) use flushes::{FlushMarkers, KnownFlushes};
 pub(crate) use growth::{Growth, use_of_change};
 pub(crate) use intents::NotedIntents;
+pub(crate) use names::{IndexState, KeySummary, NameIndexes};
 pub(crate) use observed::Fate;
 pub(crate) use paxos::{PROPOSALS_PER_PROMISE, Replaced, batch, decision};
 pub(crate) use reader::{Cursor, Progress};
@@ -84,6 +89,8 @@ pub(crate) struct Replica {
     observed: Observed,
     pub(crate) quotas: quota::Quotas,
     intents: NotedIntents,
+    flushes: FlushMarkers,
+    names: NameIndexes,
     /// Since when the disk is known to be full, in monotonic milliseconds.
     full_since_ms: Option<u64>,
     /// Memory for encoding the next record.
@@ -91,7 +98,7 @@ pub(crate) struct Replica {
     /// The buffer for records that the fast path sends to other owners.
     copies: Copies,
     /// The last number that [`Context::next_request_id`] has used.
-    names: u32,
+    last_request: u32,
     /// Why requests of other servers have taken the slow path.
     pub(crate) slow_path: SlowCounts,
     /// How many writes of other servers were stored without a lookup (rule R56).
@@ -101,6 +108,13 @@ pub(crate) struct Replica {
 impl Replica {
     pub(crate) fn new(clock_floor: Hlc) -> Replica {
         Replica { acceptor: Acceptor::new(clock_floor), ..Replica::default() }
+    }
+
+    /// Drops what is kept in memory of a slot's records.
+    fn records_lost(&mut self, slot: crate::slot::Slot) {
+        self.acceptor.records_lost(slot);
+        self.flushes.forget(slot);
+        self.names.forget(slot);
     }
 
     /// How many tasks wait for the disk.

@@ -1,6 +1,6 @@
 //! Changes records. The same batch changes the sums of the slot and its number of live keys.
 
-use super::{Context, LookupResult, size};
+use super::{Context, LookupResult, NameIndexes, size};
 use crate::{
     bug::Bug,
     config::Rmw,
@@ -14,7 +14,7 @@ use crate::{
     tree::Item,
     version::{Record, SlotMeta},
 };
-use alloc::vec::Vec;
+use alloc::{borrow::Cow, vec::Vec};
 use bytes::Bytes;
 
 /// After a delete, the memory for encoding records is kept only up to this size, in bytes.
@@ -23,6 +23,7 @@ pub(super) const SCRATCH_BYTES: usize = 256;
 const KEPT_SCRATCH_BYTES: usize = 4 * 1024 * 1024;
 
 /// A record with the log position of its last write.
+#[derive(Clone, Debug)]
 pub(crate) struct Current {
     pub(crate) record: Record,
     pub(crate) encoded: Bytes,
@@ -116,6 +117,7 @@ impl Context<'_> {
         new: &Record,
     ) -> Result<Lsn, NotKept> {
         let new = &*self.config.bug.spoil_record(new);
+        assert!(!super::batch::Placeholders::of(self).is_in(new), "R89: no placeholder is stored");
         if let Err(rule) = new.check() {
             debug_assert!(false, "what is kept obeys the algebra: {rule}");
             self.out.events.push(Event::Damaged);
@@ -148,6 +150,7 @@ impl Context<'_> {
             _ => Err(NotKept::TooLarge),
         };
         if let Ok(lsn) = lsn {
+            NameIndexes::record_changed(slot, key, || Cow::Borrowed(new), self);
             self.record_changed(slot, key, new, lsn);
             if let Some(source) = self.replica.intents.record_changed(slot, key, new, self.now.mono_ms) {
                 self.decision_known(&(slot, source));
@@ -166,6 +169,7 @@ impl Context<'_> {
         let live = -i8::from(!current.record.versions.is_empty());
         let old = self.item(slot, key, &current.record);
         let sums = self.tree_changed(slot, key, live, old, Item::default());
+        NameIndexes::record_changed(slot, key, Cow::default, self);
         let before = self.slot_meta(slot);
         let mut meta = before;
         if !self.config.bug.is(Bug::CollectForgetsUsed) {

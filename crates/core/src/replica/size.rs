@@ -17,7 +17,7 @@ use crate::{
 const KEY_OVERHEAD_BYTES: usize = 64;
 
 /// The size of a key with this value. 0 outside of namespaces.
-pub(super) fn of_entry(key: &[u8], entry: Option<&Entry>) -> i64 {
+pub(crate) fn of_entry(key: &[u8], entry: Option<&Entry>) -> i64 {
     let Some(entry) = entry.filter(|_| key::is_namespaced(key)) else { return 0 };
     let in_pages = generation_of(entry).and_then(|_| items_and_bytes(&entry.bytes));
     // The bound keeps sums from overflowing.
@@ -27,7 +27,7 @@ pub(super) fn of_entry(key: &[u8], entry: Option<&Entry>) -> i64 {
 
 /// The size of a key with this record. Expired values count, so that the size depends on no clock.
 #[inline]
-pub(super) fn of_record(key: &[u8], record: &Record) -> i64 {
+pub(crate) fn of_record(key: &[u8], record: &Record) -> i64 {
     if !key::is_namespaced(key) {
         return 0;
     }

@@ -82,7 +82,7 @@ impl Context<'_> {
         if !drop {
             return self.store.apply(slot, &[meta]);
         }
-        self.replica.acceptor.records_lost(slot);
+        self.replica.records_lost(slot);
         self.store.apply(slot, &[Mutation::DropSlot, meta])
     }
 
@@ -144,7 +144,7 @@ impl Context<'_> {
 
     /// Sets what is known of a slot that is not complete; `None`: the slot is complete.
     pub(crate) fn set_partial(&mut self, slot: Slot, partial: Option<Partial>) {
-        self.replica.acceptor.records_lost(slot);
+        self.replica.records_lost(slot);
         match partial {
             Some(partial) => self.replica.partials.slots.insert(slot, partial),
             None => self.replica.partials.slots.remove(&slot),

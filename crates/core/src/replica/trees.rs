@@ -118,6 +118,9 @@ impl Context<'_> {
     /// Returns what the change of a record adds to the sums of its slot. Also applies the change to a running count of the slot.
     pub(crate) fn tree_changed(&mut self, slot: Slot, key: &[u8], live: i8, old: Item, new: Item) -> Deltas {
         self.replica.acceptor.invalidate(slot, key);
+        if crate::key::is_flush_marker(key) {
+            self.replica.flushes.invalidate(slot);
+        }
         let hash = tree::key_hash(&self.layout.spec().digest_key, key);
         if slot.keeps_hints() || self.config.bug.is(Bug::SumsNotKept) {
             return Deltas::new();

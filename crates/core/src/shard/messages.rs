@@ -13,6 +13,7 @@ use crate::{
         ReadVerdict, Vote, Watermarks, WriteVerdict,
     },
     outbox::{Action, Outbox},
+    point::Point,
     rebuild::PageRequest,
     replica::{Context, batch, decision},
     request::{Outcome, Rejected, Request},
@@ -39,6 +40,7 @@ fn serves(body: &Body) -> bool {
             | Body::Forward { .. }
             | Body::List { .. }
             | Body::ListDatabase { .. }
+            | Body::ListNames { .. }
     )
 }
 
@@ -312,7 +314,7 @@ impl Machines {
     ) {
         let list = |op, point, wanted: u32, ranges, scope| {
             let requester = Requester { from, op, until_ms };
-            KeyListRequest { requester, from: point, ranges, scope, wanted: wanted as usize }
+            KeyListRequest { requester, from: point, ranges, scope, names: None, wanted: wanted as usize }
         };
         match body {
             Body::Hint { op, targets, write } => {
@@ -352,6 +354,10 @@ impl Machines {
                 if point.slot.cell() == slot.cell() =>
             {
                 self.lister.asked(list(op, point, wanted, ranges, scope), cx);
+            }
+            Body::ListNames { op, database, names } => {
+                let all = list(op, Point::first(slot), 1, [(slot, slot)].into(), Some(database).into());
+                self.lister.asked(KeyListRequest { names: Some(names), ..all }, cx);
             }
             // A peer has named the wrong slot.
             _ => {}
@@ -510,6 +516,7 @@ impl Machines {
             | Body::Count { op, .. }
             | Body::List { op, .. }
             | Body::ListDatabase { op, .. }
+            | Body::ListNames { op, .. }
             | Body::Hint { op: Some(op), .. }
             | Body::Repair { op: Some(op), .. } => self.coordinator.member_failed(*op, peer, cx),
             Body::Batch { round, .. } => {
@@ -570,7 +577,8 @@ fn asks(body: &Body) -> Option<Option<OpId>> {
         | Body::Deliver { op, .. }
         | Body::Count { op, .. }
         | Body::List { op, .. }
-        | Body::ListDatabase { op, .. } => Some(Some(*op)),
+        | Body::ListDatabase { op, .. }
+        | Body::ListNames { op, .. } => Some(Some(*op)),
         Body::Repair { op, .. } | Body::Hint { op, .. } => Some(*op),
         _ => None,
     }

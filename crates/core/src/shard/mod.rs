@@ -36,11 +36,11 @@ use crate::{
     anti_entropy::AntiEntropy,
     bug::Bug,
     catch_up::CatchUp,
-    coordinator::{Coordinator, IntentFinder, PageSweep},
+    coordinator::{Coordinator, FlushReclaimer, IntentFinder, PageSweep},
     drain::Drain,
     gc::GarbageCollector,
     gossip::{ClusterProtocol, Gossip, GossipOut, ProtocolLevel, Verdict},
-    hints::{Hints, HintsFor},
+    hints::Hints,
     hlc::{Hlc, Now},
     ids::{Epoch, MemberNumber},
     layout::{Layout, RoutingMap},
@@ -56,7 +56,7 @@ use crate::{
     straggler::StragglerDetector,
     timekeeper::{Judgement, Standing},
 };
-use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
+use alloc::{sync::Arc, vec::Vec};
 use bytes::Bytes;
 use layouts::Layouts;
 
@@ -87,6 +87,7 @@ struct Machines {
     comparer: AntiEntropy,
     gc: GarbageCollector,
     sweep: PageSweep,
+    reclaimer: FlushReclaimer,
     renames: IntentFinder,
     lister: Lister,
     expiries: crate::expiry::ExpiryGate,
@@ -113,6 +114,7 @@ impl Shard {
             comparer: AntiEntropy::new(seed),
             gc: GarbageCollector::default(),
             sweep: PageSweep::default(),
+            reclaimer: FlushReclaimer::default(),
             renames: IntentFinder::default(),
             lister: Lister::default(),
             expiries: Default::default(),
@@ -218,6 +220,7 @@ impl Shard {
             machines.drain.tick(&mut machines.coordinator, cx);
             machines.hints.tick(cx);
             cx.forget_victims();
+            machines.lister.tick(cx);
             machines.with_snapshots(cx, |snapshots, cx| snapshots.tick(cx));
             cx.votes_tick();
             cx.reads_tick();
@@ -225,6 +228,7 @@ impl Shard {
             machines.gc.tick(&mut machines.hints, cx);
             if !machines.drain.has_begun() {
                 machines.sweep.tick(machines.coordinator.batches(), cx);
+                machines.reclaimer.tick(machines.coordinator.batches(), cx);
                 machines.renames.tick(cx);
             }
             machines.catch_up.tick(&mut machines.gc, cx);
@@ -559,40 +563,11 @@ impl Shard {
         let moves = comparer.is_asking()
             || self.machines.catch_up.left() > 0
             || rebuilds.has_work()
+            || self.machines.reclaimer.has_work()
             || self.machines.snapshots.has_work()
             || hints.are_moving(&self.env.liveness);
         let begins = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;
         let straggles = self.machines.detector.left_ms(now.mono_ms).is_some();
         !(asks || moves || begins || straggles || gc.has_work() || self.machines.sweep.has_work())
-    }
-
-    /// How many hints are stored for each owner that is down.
-    pub fn hints_held(&self) -> impl Iterator<Item = HintsFor> + '_ {
-        self.machines.hints.held_for()
-    }
-
-    /// Slots in which an owner has missed a write for which no stand-in has a hint, as far as this shard knows.
-    pub fn slots_behind(&self) -> impl Iterator<Item = (MemberNumber, Slot)> + '_ {
-        self.machines.hints.slots_behind()
-    }
-
-    /// The slots whose copy here is not complete. `None` until the first tick has read the states of all slots.
-    pub fn incomplete_slots(&self) -> Option<impl ExactSizeIterator<Item = Slot> + '_> {
-        self.machines.rebuilds.incomplete()
-    }
-
-    /// For each other owner, how many incomplete slots wait for that owner.
-    pub fn rebuilds_wait_for(&self) -> BTreeMap<MemberNumber, u64> {
-        self.machines.rebuilds.wait_for()
-    }
-
-    /// Whether this shard takes part in a GC round, as coordinator or as another owner.
-    pub fn is_in_round(&self) -> bool {
-        self.machines.gc.is_in_round()
-    }
-
-    /// For each member, how many slots wait for that member to take part in a GC round that this shard coordinates.
-    pub fn collect_waits(&self) -> BTreeMap<MemberNumber, u64> {
-        self.machines.gc.waits_for()
     }
 }

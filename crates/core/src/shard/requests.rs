@@ -60,7 +60,7 @@ impl Shard {
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
             if is_ordered(&request.key, cx) {
-                if request.op == Op::Get && cx.decides_expiry(&request.key) {
+                if request.op == Op::Get {
                     let read = Some((request.key.clone(), request.level));
                     machines.expiries.begin(ticket, slot, read, request.timeout_ms, cx);
                 }

@@ -280,6 +280,7 @@ impl Machines {
             || cx.counted_page(&page)
             || self.gc.swept_page(&page, cx)
             || self.sweep.paged(&page, self.coordinator.batches(), cx)
+            || self.reclaimer.paged(&page, cx)
             || self.snapshots.paged(&page, cx)
             || self.renames.paged(&page, cx)
             || cx.searched_page(&page)

@@ -2,9 +2,16 @@
 
 use super::{Machines, Shard};
 use crate::{
-    anti_entropy::AntiEntropyStats, coordinator::AttachedStats, gc::GcStats, hints::HintStats,
-    rebuild::RebuildStats, replica::SlowPathStats,
+    anti_entropy::AntiEntropyStats,
+    coordinator::AttachedStats,
+    gc::GcStats,
+    hints::{HintStats, HintsFor},
+    ids::MemberNumber,
+    rebuild::RebuildStats,
+    replica::SlowPathStats,
+    slot::Slot,
 };
+use alloc::collections::BTreeMap;
 
 /// Numbers about a shard, for metrics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -74,5 +81,35 @@ impl Shard {
             slots_to_copy: rebuilds.slots_to_copy(self.env.config.me, &self.env.layout_record),
             slots_behind: self.machines.catch_up.left() as u64,
         }
+    }
+
+    /// How many hints are stored for each owner that is down.
+    pub fn hints_held(&self) -> impl Iterator<Item = HintsFor> + '_ {
+        self.machines.hints.held_for()
+    }
+
+    /// Slots in which an owner has missed a write for which no stand-in has a hint, as far as this shard knows.
+    pub fn slots_behind(&self) -> impl Iterator<Item = (MemberNumber, Slot)> + '_ {
+        self.machines.hints.slots_behind()
+    }
+
+    /// The slots whose copy here is not complete. `None` until the first tick has read the states of all slots.
+    pub fn incomplete_slots(&self) -> Option<impl ExactSizeIterator<Item = Slot> + '_> {
+        self.machines.rebuilds.incomplete()
+    }
+
+    /// For each other owner, how many incomplete slots wait for that owner.
+    pub fn rebuilds_wait_for(&self) -> BTreeMap<MemberNumber, u64> {
+        self.machines.rebuilds.wait_for()
+    }
+
+    /// Whether this shard takes part in a GC round, as coordinator or as another owner.
+    pub fn is_in_round(&self) -> bool {
+        self.machines.gc.is_in_round()
+    }
+
+    /// For each member, how many slots wait for that member to take part in a GC round that this shard coordinates.
+    pub fn collect_waits(&self) -> BTreeMap<MemberNumber, u64> {
+        self.machines.gc.waits_for()
     }
 }

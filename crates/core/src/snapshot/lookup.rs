@@ -2,6 +2,7 @@
 
 use super::query::{Position, SnapshotQuestion, VERSION};
 use crate::{
+    flush::FlushMarker,
     key::{self, Database, Namespace, POLICY, RenameKey, StoredKey},
     limits::SNAPSHOT_PAGE_BYTES,
     message::Batch,
@@ -161,6 +162,12 @@ impl PinnedState {
         rows.push_writes(keys.skip(skipped));
     }
 
+    /// A flushed key is shown as deleted, because a reader of release 0.4 knows no markers.
+    fn flushes(&self, slot: Slot) -> Result<Option<FlushMarker>, LoadError> {
+        let stored = self.records.get(slot, &key::flush_marker(slot.number()))?.unwrap_or_default();
+        Record::decode(stored).and_then(|it| FlushMarker::of(&it)).map_err(|_| LoadError::Damaged)
+    }
+
     /// Merges the databases of a slot, also those of a namespace, by name. False: the answer is full.
     fn list(&self, slot: Slot, after: Option<&Position>, rows: &mut RowWriter) -> Result<bool, LoadError> {
         let name = after.map_or(&[][..], |after| &after.name);
@@ -187,11 +194,21 @@ impl PinnedState {
                 ranges.push(range);
             }
         }
+        let has_namespace = ranges.iter().filter_map(KeyRange::head).any(|(_, it)| it.namespace().is_some());
+        let marker = if has_namespace { self.flushes(slot)? } else { None };
         loop {
             let heads = ranges.iter().enumerate().filter_map(|(at, range)| Some((range.head()?, at)));
             let Some((head, at)) = heads.min() else { return Ok(true) };
             let is_new = after.is_none_or(|after| head > (&after.name[..], after.database));
-            let (key, stored) = ranges[at].advance()?.expect("the range has a head");
+            let (key, mut stored) = ranges[at].advance()?.expect("the range has a head");
+            if let Some(marker) = &marker
+                && let Ok(record) = Record::decode(stored.clone())
+                && marker.deletes(&key, &record)
+            {
+                let mut tombstone = Vec::new();
+                Record { versions: Vec::new(), ..record }.encode(&mut tombstone);
+                rows.read_bytes += core::mem::replace(&mut stored, tombstone.into()).len();
+            }
             if is_new && !rows.push_head(&key, stored)? {
                 return Ok(false);
             }

@@ -5,8 +5,9 @@
 
 use super::query::{LIST_LENGTH, Position, SnapshotQuestion, SnapshotSources, open};
 use crate::{
+    flush::FlushMarker,
     ids::{Dot, MemberNumber},
-    key::RenameKey,
+    key::{self, RenameKey},
     limits::{CELLS, SNAPSHOT_PAGE_BYTES},
     slot::Slot,
     varint::{Malformed, Reader},
@@ -86,6 +87,8 @@ pub struct SnapshotReader<R> {
     /// The writes of the adopted proposals, and those of their keys that are to be listed.
     adopted: BTreeMap<Bytes, Vec<Write>>,
     adopted_keys: BTreeSet<Position>,
+    /// The flush marker of the last slot in which a key of a namespace was listed.
+    flushes: Option<(Slot, Option<FlushMarker>)>,
 }
 
 impl<R: SnapshotRelay> SnapshotReader<R> {
@@ -97,8 +100,17 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
         after: Option<Position>,
     ) -> Result<SnapshotReader<R>, NoMajority> {
         let (all_sources, listings, adopted, adopted_keys) = Default::default();
-        let mut reader =
-            SnapshotReader { relay, sources, all_sources, slots, after, listings, adopted, adopted_keys };
+        let mut reader = SnapshotReader {
+            relay,
+            sources,
+            all_sources,
+            slots,
+            after,
+            listings,
+            adopted,
+            adopted_keys,
+            flushes: None,
+        };
         reader.adopted = reader.with_failover(Self::adopt)?;
         reader.adopted_keys = reader.adopted.keys().filter_map(Position::of).collect();
         reader.all_sources = Some(reader.sources.clone());
@@ -127,7 +139,20 @@ impl<R: SnapshotRelay> SnapshotReader<R> {
             writes.iter().for_each(|write| joined.record.join_write(write));
         }
         self.after = Some(first.clone());
+        if first.database.namespace().is_some()
+            && self.marker(first.slot)?.is_some_and(|it| it.deletes(&first.key(), &joined.record))
+        {
+            joined = JoinedRecord::default();
+        }
         Ok(Some((first, joined)))
+    }
+
+    fn marker(&mut self, slot: Slot) -> Result<Option<&FlushMarker>, NoMajority> {
+        if self.flushes.as_ref().is_none_or(|(known, _)| *known != slot) {
+            let record = self.get(&[key::flush_marker(slot.number())])?.remove(0).unwrap_or_default();
+            self.flushes = Some((slot, FlushMarker::of(&record).map_err(|_| NoMajority(slot))?));
+        }
+        Ok(self.flushes.as_ref().and_then(|(_, marker)| marker.as_ref()))
     }
 
     /// The whole records of stored keys. `None`: the answer had no room for the record. Within a slot, those are the last keys, and

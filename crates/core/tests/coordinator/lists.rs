@@ -30,8 +30,15 @@ fn page_of(
 ) -> Outcome {
     // Other requests of the harness count from 1.
     let ticket = Ticket(u64::MAX - cluster.mono_ms - cluster.replies.len() as u64 * 1_000_000);
-    let request =
-        ListRequest { from, ranges: vec![ALL], scope: database.into(), wanted, level, timeout_ms: 1_000 };
+    let request = ListRequest {
+        names: None,
+        from,
+        ranges: vec![ALL],
+        scope: database.into(),
+        wanted,
+        level,
+        timeout_ms: 1_000,
+    };
     cluster.with(at, |shard, now, store, out| shard.on_list(ticket, request, now, store, out));
     for _ in 0..200 {
         cluster.settle();
@@ -226,6 +233,7 @@ fn only_the_wanted_slots_are_listed() {
     let slot = Slot::of(b"key:7");
     let ticket = Ticket(u64::MAX);
     let request = ListRequest {
+        names: None,
         from: Point::first(Slot::new(slot.cell()).expect("a slot")),
         ranges: vec![(slot, slot)],
         scope: Some(Database::ZERO).into(),

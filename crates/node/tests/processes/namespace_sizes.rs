@@ -1,5 +1,7 @@
 //! Counts, listings, size limits and the purge of namespaces, on four servers with three copies.
 
+mod removal;
+
 use crate::harness::{
     Client, TestCluster, add_namespace, eventually, http, namespace_client, run, text, wait_until,
 };

@@ -6,8 +6,8 @@
 //! The larger that bound, the more often the budget samples.
 
 use crate::limits::{
-    ANSWER_VALUES, COMMAND_TIME_MS, INLINE_OBJECT_BYTES, MEMORY_BYTES, SAMPLE_EVERY, STRING_BYTES, TIME_MS,
-    UNPROTECTED_BYTES, UNWATCHED_BYTES,
+    ANSWER_VALUES, COMMAND_TIME_MS, INLINE_OBJECT_BYTES, KEY_TIME_US, MEMORY_BYTES, SAMPLE_EVERY,
+    STRING_BYTES, TIME_MS, UNPROTECTED_BYTES, UNWATCHED_BYTES,
 };
 use mlua::{Error, HookTriggers, Lua, Result, VmState};
 use rustix::time::{ClockId, clock_gettime};
@@ -57,6 +57,8 @@ pub(super) struct TimeLeft {
     pub(super) own: Duration,
     /// The time of commands that does not count against `own`.
     pub(super) commands: Duration,
+    /// What further keys can add to `own`.
+    pub(super) keys: Duration,
 }
 
 /// The limits of the running script on time and memory, and which of them it has exceeded.
@@ -68,6 +70,8 @@ pub(super) struct Budget {
     sure_until: Cell<Option<Instant>>,
     /// See [`TimeLeft::commands`].
     command_time: Cell<Duration>,
+    /// See [`TimeLeft::keys`].
+    key_time: Cell<Duration>,
     excess: Cell<Option<Excess>>,
     /// The script runs on a worker, where its objects may be large.
     pub(super) is_on_worker: Cell<bool>,
@@ -92,6 +96,7 @@ impl Budget {
     ) -> Result<()> {
         self.deadline.set(began + left.own);
         self.command_time.set(left.commands);
+        self.key_time.set(left.keys);
         self.sure_until.set(Some(Instant::now() + left.own));
         self.excess.set(None);
         self.used_bytes.set(lua.used_memory());
@@ -104,6 +109,7 @@ impl Budget {
         TimeLeft {
             own: self.deadline.get().saturating_sub(thread_cpu_time()),
             commands: self.command_time.get(),
+            keys: self.key_time.get(),
         }
     }
 
@@ -117,6 +123,13 @@ impl Budget {
         self.deadline.set(self.deadline.get() - self.command_time.get());
         self.sure_until.set(sure_until);
         result
+    }
+
+    /// The script has used so many further keys.
+    pub(super) fn earn(&self, keys: usize) {
+        let earned = Duration::from_micros(KEY_TIME_US * keys as u64).min(self.key_time.get());
+        self.key_time.set(self.key_time.get() - earned);
+        self.deadline.set(self.deadline.get() + earned);
     }
 
     /// The growth of the memory from `used_before` consists of objects of at most this size.

@@ -60,8 +60,12 @@ fn refuse<T>(text: &'static [u8]) -> std::result::Result<T, Refusal> {
 pub(super) fn invoke(lua: &Lua, state: &State, words: MultiValue, raises: bool) -> Result<Value> {
     let mut running = state.running.borrow_mut();
     let Some(running) = &mut *running else { return Err(Error::runtime("no script is running")) };
-    let reply =
-        state.budget.as_command(|| arguments(words).and_then(|args| running.command(&args, &state.view)));
+    let keys = running.keys.key_count();
+    let reply = state.budget.as_command(|| {
+        arguments(words)
+            .and_then(|args| running.command(&args, &super::view::ProxyView(|lookup| state.view.ask(lookup))))
+    });
+    state.budget.earn(running.keys.key_count().saturating_sub(keys));
     let reply = match reply {
         Ok(reply) => reply,
         Err(Refusal::Error(text)) => Reply::Error(text),

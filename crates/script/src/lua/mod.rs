@@ -43,8 +43,8 @@ mod worker;
 use crate::{
     digest,
     limits::{
-        COMMAND_TIME_MS, COMPILED, COMPILED_BYTES, ELEMENT_BYTES, ERROR_CHARS, KEPT_BYTES, LATE_TIME_MS,
-        LEAST_TIME_MS, LEFT_BYTES, LEFT_OBJECT_BYTES, MEMORY_BYTES, START_TIME_US, TIME_MS,
+        COMMAND_TIME_MS, COMPILED, COMPILED_BYTES, ELEMENT_BYTES, ERROR_CHARS, KEPT_BYTES, KEYS_TIME_MS,
+        LATE_TIME_MS, LEAST_TIME_MS, LEFT_BYTES, LEFT_OBJECT_BYTES, MEMORY_BYTES, START_TIME_US, TIME_MS,
     },
 };
 use budget::{Budget, Excess, TimeLeft, thread_cpu_time};
@@ -90,7 +90,7 @@ pub(crate) fn begin_in(step: u64) {
     begin();
     match STEP.get() == (step, true) {
         true => {
-            LEFT.set(TimeLeft { own: Duration::from_millis(LATE_TIME_MS), commands: Duration::ZERO });
+            LEFT.set(TimeLeft { own: Duration::from_millis(LATE_TIME_MS), ..TimeLeft::default() });
             IS_IN_TIME.set(false);
         }
         false => STEP.set((step, false)),
@@ -103,6 +103,7 @@ pub(crate) fn begin() {
     LEFT.set(TimeLeft {
         own: Duration::from_millis(TIME_MS),
         commands: Duration::from_millis(COMMAND_TIME_MS),
+        keys: Duration::from_millis(KEYS_TIME_MS),
     });
     log::begin();
 }
@@ -120,7 +121,7 @@ pub(crate) fn run(
     if result.is_ok() || !left.own.is_zero() {
         let refund =
             before.saturating_sub(left.own).min(Duration::from_micros(START_TIME_US)).min(left.commands);
-        LEFT.set(TimeLeft { own: left.own + refund, commands: left.commands - refund });
+        LEFT.set(TimeLeft { own: left.own + refund, commands: left.commands - refund, ..left });
     } else if IS_IN_TIME.replace(false)
         && before < Duration::from_millis(LEAST_TIME_MS)
         && state.allows_batches()
@@ -154,7 +155,7 @@ where
                 log::begin();
                 attempt(text_bytes, left, true, |interpreter| act(interpreter, view))
             };
-            let done = WORKERS.with_borrow_mut(|workers| workers.run(left.own + left.commands, view, job));
+            let done = WORKERS.with_borrow_mut(|workers| workers.run(left, view, job));
             done.unwrap_or((Err(Excess::Time), TimeLeft::default()))
         }
         Some(done) => done,

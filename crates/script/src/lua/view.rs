@@ -8,23 +8,57 @@ use clockwise_core::change::{Entry, Unavailable, View};
 use mlua::{Function, Lua, Result};
 use std::cell::{Cell, RefCell};
 
-/// What a view answers.
-pub(super) type Found = std::result::Result<Option<Entry>, Unavailable>;
+/// What a view answers: a value, or whether some keys exist.
+pub(super) type Found = std::result::Result<(Option<Entry>, Vec<bool>), Unavailable>;
 
 /// One call of a view.
 pub(super) enum Lookup {
     Get(Bytes),
     Peek(Bytes),
+    Exist(Vec<Bytes>),
+    Preload(Vec<Bytes>),
     LongRun,
 }
 
 impl Lookup {
     pub(super) fn answer(&self, view: &dyn View) -> Found {
-        match self {
-            Lookup::Get(key) => view.get(key),
-            Lookup::Peek(key) => view.peek(key),
-            Lookup::LongRun => view.begin_long_run().map(|()| None),
-        }
+        let value = match self {
+            Lookup::Get(key) => view.get(key)?,
+            Lookup::Peek(key) => view.peek(key)?,
+            Lookup::Exist(keys) => return Ok((None, view.exist(keys)?)),
+            Lookup::Preload(keys) => view.preload(&Vec::from_iter(keys)).map(|()| None)?,
+            Lookup::LongRun => view.begin_long_run().map(|()| None)?,
+        };
+        Ok((value, Vec::new()))
+    }
+}
+
+/// A view that passes each call to a function.
+pub(super) struct ProxyView<F>(pub(super) F);
+
+impl<F: Fn(Lookup) -> Found> View for ProxyView<F> {
+    fn get(&self, key: &Bytes) -> std::result::Result<Option<Entry>, Unavailable> {
+        Ok(self.0(Lookup::Get(key.clone()))?.0)
+    }
+
+    fn peek(&self, key: &Bytes) -> std::result::Result<Option<Entry>, Unavailable> {
+        Ok(self.0(Lookup::Peek(key.clone()))?.0)
+    }
+
+    fn exists(&self, key: &Bytes) -> std::result::Result<bool, Unavailable> {
+        Ok(self.exist(std::slice::from_ref(key))? == [true])
+    }
+
+    fn exist(&self, keys: &[Bytes]) -> std::result::Result<Vec<bool>, Unavailable> {
+        Ok(self.0(Lookup::Exist(keys.to_vec()))?.1)
+    }
+
+    fn preload(&self, keys: &[&Bytes]) -> std::result::Result<(), Unavailable> {
+        self.0(Lookup::Preload(keys.iter().copied().cloned().collect())).map(drop)
+    }
+
+    fn begin_long_run(&self) -> std::result::Result<(), Unavailable> {
+        self.0(Lookup::LongRun).map(drop)
     }
 }
 
@@ -50,24 +84,10 @@ impl LentView {
         })
     }
 
-    fn ask(&self, lookup: Lookup) -> Found {
+    pub(super) fn ask(&self, lookup: Lookup) -> Found {
         self.lookup.set(Some(lookup));
         // The call fails only at the limits of the interpreter's stack or memory. Nothing of the script is then applied.
         let _has_run = self.function.borrow().as_ref().map(|function| function.call::<()>(()));
         self.found.take().unwrap_or(Err(Unavailable))
-    }
-}
-
-impl View for LentView {
-    fn get(&self, key: &Bytes) -> Found {
-        self.ask(Lookup::Get(key.clone()))
-    }
-
-    fn begin_long_run(&self) -> std::result::Result<(), Unavailable> {
-        self.ask(Lookup::LongRun).map(drop)
-    }
-
-    fn peek(&self, key: &Bytes) -> Found {
-        self.ask(Lookup::Peek(key.clone()))
     }
 }

@@ -7,14 +7,13 @@
 //! its result. The waiting thread answers the worker's requests for keys.
 
 use super::{
-    budget::thread_cpu_time,
-    view::{Found, Lookup},
+    budget::{TimeLeft, thread_cpu_time},
+    view::{Found, Lookup, ProxyView},
 };
 use crate::{
     STACK_BYTES,
-    limits::{ABANDONED_WORKERS, WORKER_GRACE_MS, WORKER_LOOKUP_MS, WORKER_POLL_MS},
+    limits::{ABANDONED_WORKERS, KEY_TIME_US, WORKER_GRACE_MS, WORKER_LOOKUP_MS, WORKER_POLL_MS},
 };
-use bytes::Bytes;
 use clockwise_core::change::{Unavailable, View};
 use std::{
     path::{Path, PathBuf},
@@ -55,26 +54,12 @@ impl<T> RemoteView<T> {
     }
 }
 
-impl<T> View for RemoteView<T> {
-    fn get(&self, key: &Bytes) -> Found {
-        self.ask(Lookup::Get(key.clone()))
-    }
-
-    fn begin_long_run(&self) -> Result<(), Unavailable> {
-        self.ask(Lookup::LongRun).map(drop)
-    }
-
-    fn peek(&self, key: &Bytes) -> Found {
-        self.ask(Lookup::Peek(key.clone()))
-    }
-}
-
 impl Workers {
     /// Runs a job that should take at most this much CPU time. `None`: the worker was abandoned, or too many abandoned
     /// workers still run.
     pub(super) fn run<T: Send + 'static>(
         &mut self,
-        limit: Duration,
+        left: TimeLeft,
         view: &dyn View,
         job: impl FnOnce(&dyn View) -> T + Send + 'static,
     ) -> Option<T> {
@@ -85,19 +70,29 @@ impl Workers {
             let stat = stat.map(|task| Path::new("/proc").join(task).join("stat"));
             let _nobody_waits = sender.send(Progress::Began(thread_cpu_time(), stat));
             let view = RemoteView { progress: sender, answers };
-            let _nobody_waits = view.progress.send(Progress::Done(job(&view)));
+            let _nobody_waits =
+                view.progress.send(Progress::Done(job(&ProxyView(|lookup| view.ask(lookup)))));
         };
         self.jobs()?.send(Box::new(job)).ok()?;
-        let (sent, mut began) = (Instant::now(), None);
+        let (sent, mut began, mut earned) = (Instant::now(), None, Duration::ZERO);
         loop {
             match progress.recv_timeout(Duration::from_millis(WORKER_POLL_MS)) {
                 Ok(Progress::Done(result)) => return Some(result),
                 Ok(Progress::Began(time, stat)) => began = Some((time, stat)),
                 // The worker's CPU time does not include its waits, so they have a limit of their own.
-                Ok(Progress::Needs(_)) if sent.elapsed() > Duration::from_millis(WORKER_LOOKUP_MS) => break,
-                Ok(Progress::Needs(lookup)) => _ = answer.send(lookup.answer(view)),
+                Ok(Progress::Needs(_))
+                    if sent.elapsed() > Duration::from_millis(WORKER_LOOKUP_MS) + 2 * earned =>
+                {
+                    break;
+                }
+                Ok(Progress::Needs(lookup)) => {
+                    let keys = if let Lookup::Exist(keys) = &lookup { keys.len() as u64 } else { 1 };
+                    earned = left.keys.min(earned + Duration::from_micros(KEY_TIME_US * keys));
+                    let _has_ended = answer.send(lookup.answer(view));
+                }
                 Err(RecvTimeoutError::Timeout) => {
                     let Some((time, stat)) = &began else { continue };
+                    let limit = left.own + left.commands + earned;
                     let used = stat.as_deref().and_then(cpu_time).map(|now| now.saturating_sub(*time));
                     if used.unwrap_or_else(|| sent.elapsed()) > limit + Duration::from_millis(WORKER_GRACE_MS)
                     {

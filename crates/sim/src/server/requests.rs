@@ -45,7 +45,7 @@ pub fn complete_replies(epoch: Epoch, now: Now, out: &mut Outbox) {
                 check_string(bare.clone().into_value().as_deref(), &record, now);
                 let entry = record.plain(now.wall_ms).and_then(Version::entry);
                 assert_eq!(bare.into_entry(), entry, "both paths read the same value");
-                Outcome::Read(ReadAnswer { record, receipt })
+                Outcome::Read(ReadAnswer::new(record, receipt))
             }
             FastKind::Written => Outcome::Written(WriteAnswer {
                 reply: record.token().into(),

@@ -31,6 +31,10 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         {
             ProtocolLevel::V9
         }
+        Body::ListNames { .. }
+        | Body::ReadAck { verdict: clockwise_core::message::ReadVerdict::MaybeFlushed { .. }, .. } => {
+            ProtocolLevel::V11
+        }
         // The form with a proof.
         Body::Overwrite { over, .. } if over.first() == Some(&0xff) => ProtocolLevel::V9,
         Body::Exchange(

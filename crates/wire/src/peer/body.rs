@@ -18,13 +18,14 @@ use clockwise_core::{
     counts::DatabaseCounts,
     hlc::Hlc,
     ids::MemberNumber,
+    key::Database,
     limits::{DELIVERED_WRITES, REPLICAS},
     message::{
         BatchAnswer, BatchRequest, Body, Delivered, Exchange, LayoutMessage, OpId, Reach, ReadVerdict,
         RepairVerdict, RoundStep, Stamp, StragglerMessage, Vote, Waits, Watermarks, WriteVerdict,
     },
     point::Point,
-    request::{Ack, ListScope, Outcome, Request},
+    request::{Ack, ListScope, NameFilter, Outcome, Request},
     slot::Slot,
     storage::Probe,
     varint::{Malformed, Reader},
@@ -103,6 +104,7 @@ variants! {
             ranges: List<(Slot, Slot), COUNT_RANGES> where are_ascending(&ranges),
             scope: ListScope,
         },
+        62 => ListNames { op: OpId, database: Database, names: Boxed<NameFilter> },
         83 => Snapshot(message: Rest<{ crate::limits::SNAPSHOT_MESSAGE_BYTES }>),
     }
     by hand {
@@ -117,6 +119,7 @@ variants! {
         1 => Record(stamped: Stamped<LastRecord>),
         2 => Refused,
         3 => Hints(record: LastRecord),
+        4 => MaybeFlushed { stamp: Stamp, record: Option<EncodedRecord> },
     }
 }
 

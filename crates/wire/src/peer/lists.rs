@@ -12,7 +12,7 @@ use clockwise_core::{
     key::{Database, Databases},
     message::KeyList,
     point::Point,
-    request::{ListKind, ListScope},
+    request::{ListKind, ListScope, NameFilter},
     slot::Slot,
     varint::{Malformed, Reader},
 };
@@ -46,7 +46,9 @@ fields! {
     KeyTally { keys: DatabaseCounts, expiring: DatabaseCounts, bytes: u64, digest: Option<u128>, open: Option<(Hlc, Hlc)> }
 }
 
-/// 0 for a refusal, 1 before a list, or 2 before a list and its tally.
+fields! { NameFilter { prefix: Key, infix: Key, after: Key } }
+
+/// 0 for a refusal. Before a list 1, plus 1 if its tally follows, plus 2 if its last key does.
 pub(super) struct ListAnswer;
 
 type ListedKeys = List<(Key, Fixed<u64>), LIST_KEYS>;
@@ -55,22 +57,24 @@ impl Field for ListAnswer {
     type Value = Option<KeyList>;
 
     fn put(list: &Option<KeyList>, out: &mut Vec<u8>) {
-        let Some(KeyList { keys, upto, lacking, tally }) = list else { return out.push(0) };
-        out.push(1 + u8::from(tally.is_some()));
+        let Some(KeyList { keys, upto, last, lacking, tally }) = list else { return out.push(0) };
+        out.push(1 + u8::from(tally.is_some()) + 2 * u8::from(last.is_some()));
         ListedKeys::put(keys, out);
         Option::<Point>::put(upto, out);
         List::<Slot, LIST_SLOTS>::put(lacking, out);
         tally.iter().for_each(|tally| KeyTally::put(tally, out));
+        last.iter().for_each(|last| Key::put(last, out));
     }
 
     fn get(reader: &mut Reader) -> Result<Option<KeyList>, Malformed> {
         match reader.u8()? {
             0 => Ok(None),
-            form @ (1 | 2) => Ok(Some(KeyList {
+            form @ 1..=4 => Ok(Some(KeyList {
                 keys: ListedKeys::get(reader)?,
                 upto: Option::<Point>::get(reader)?,
                 lacking: List::<Slot, LIST_SLOTS>::get(reader)?,
-                tally: (form == 2).then(|| KeyTally::get(reader).map(Box::new)).transpose()?,
+                tally: (form % 2 == 0).then(|| KeyTally::get(reader).map(Box::new)).transpose()?,
+                last: (form > 2).then(|| Key::get(reader)).transpose()?,
             })),
             _ => Err(Malformed),
         }

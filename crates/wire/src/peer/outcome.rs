@@ -66,7 +66,30 @@ impl Field for KeyPage {
     }
 }
 
-fields! { ReadAnswer { receipt: Receipt, record: Record } }
+/// Set in the number of required answers, if a flush may have deleted the value.
+const MAY_BE_FLUSHED: u8 = 0x80;
+
+impl Field for ReadAnswer {
+    type Value = ReadAnswer;
+
+    fn put(ReadAnswer { record, receipt, may_be_flushed }: &ReadAnswer, out: &mut Vec<u8>) {
+        match may_be_flushed {
+            true => {
+                Receipt::put(&Receipt { required: receipt.required | MAY_BE_FLUSHED, ..receipt.clone() }, out)
+            }
+            false => Receipt::put(receipt, out),
+        }
+        Record::put(record, out);
+    }
+
+    fn get(reader: &mut Reader) -> Result<ReadAnswer, Malformed> {
+        let mut receipt = Receipt::get(reader)?;
+        let may_be_flushed = receipt.required & MAY_BE_FLUSHED != 0;
+        receipt.required &= !MAY_BE_FLUSHED;
+        Ok(ReadAnswer { receipt, record: Record::get(reader)?, may_be_flushed })
+    }
+}
+
 fields! { WriteAnswer { receipt: Receipt, time: Hlc, existed: bool, reply: Reply } }
 fields! { RmwAnswer { receipt: Receipt, reply: Prefixed<CHANGE_BYTES> } }
 fields! { Explanation { epoch: Epoch, slot: Slot, holdings: List<Holding, REPLICAS> } }

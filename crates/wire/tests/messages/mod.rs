@@ -411,6 +411,7 @@ fn key_list(rng: &mut Rng, counts: bool) -> KeyList {
     let tally =
         counts.then(|| KeyTally { bytes: number(rng), digest: Some(rng.u128(..)), ..KeyTally::default() });
     KeyList {
+        last: None,
         tally: tally.filter(|_| rng.bool()).map(Box::new),
         keys: (0..rng.usize(..5)).map(|_| (key(rng), rng.u64(..))).collect(),
         upto: rng.bool().then(|| point(rng)),
@@ -470,7 +471,7 @@ fn receipt(rng: &mut Rng) -> Receipt {
 
 fn outcome(rng: &mut Rng) -> Outcome {
     match rng.u8(..7) {
-        0 => Outcome::Read(ReadAnswer { record: record(rng), receipt: receipt(rng) }),
+        0 => Outcome::Read(ReadAnswer::new(record(rng), receipt(rng))),
         1 => Outcome::Written(WriteAnswer {
             reply: token(rng).into(),
             time: hlc(rng),

@@ -172,7 +172,13 @@ fn golden_lists() {
     assert_eq!(body(ask), (61, [&op[..], &point, &[1, 0, 1, 3]].concat()));
     let keys = clockwise_core::counts::DatabaseCounts::new(&[0, 300, 0]);
     assert_eq!(body(Body::DatabasesAck { op: OpId(258), keys }), (60, [&op[..], &[2, 0, 0xac, 2]].concat()));
-    let list = KeyList { keys: vec![("ab".into(), 5)], upto: Some(from), lacking: vec![last], tally: None };
+    let list = KeyList {
+        keys: vec![("ab".into(), 5)],
+        upto: Some(from),
+        lacking: vec![last],
+        tally: None,
+        last: None,
+    };
     let keys = [1, 2, b'a', b'b', 5, 0, 0, 0, 0, 0, 0, 0];
     let content = [&op[..], &[1], &keys, &[1], &point, &[1, 0xa6, 0x2f]].concat();
     assert_eq!(body(Body::ListAck { op: OpId(258), list: Some(list) }), (29, content));
@@ -182,6 +188,12 @@ fn golden_lists() {
         clockwise_core::request::ListScope { databases, kind: clockwise_core::request::ListKind::Tally };
     let ask = Body::ListDatabase { op: OpId(258), from, wanted: 1, ranges: vec![], scope };
     assert_eq!(body(ask), (61, [&op[..], &point, &[1, 0, 10, 254, 1, 2, 0, 0, 0, 7, 0]].concat()));
+    let names =
+        clockwise_core::request::NameFilter { prefix: "p".into(), infix: "i".into(), after: "a".into() };
+    let ask = Body::ListNames { op: OpId(258), database: database.unwrap(), names: names.into() };
+    assert_eq!(body(ask), (62, [&op[..], b"\x03\x01p\x01i\x01a"].concat()));
+    let list = Some(KeyList { last: Some("k".into()), ..KeyList::default() });
+    assert_eq!(body(Body::ListAck { op: OpId(258), list }), (29, [&op[..], &[3, 0, 0, 0, 1, b'k']].concat()));
     let tally = clockwise_core::counts::KeyTally { bytes: 9, ..Default::default() };
     let list = Some(KeyList { tally: Some(tally.into()), ..KeyList::default() });
     assert_eq!(

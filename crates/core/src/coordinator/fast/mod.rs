@@ -118,7 +118,7 @@ impl Coordinator {
             record = Record::default();
         }
         let acks = [Ack { member: cx.config.me, owner: true, durable: false }].into_iter().collect();
-        Some(ReadAnswer { record, receipt: Receipt { epoch: cx.layout.epoch(), required: 1, acks } })
+        Some(ReadAnswer::new(record, Receipt { epoch: cx.layout.epoch(), required: 1, acks }))
     }
 
     /// Like [`Self::read_from_memory`], for the string of a key without siblings. The inner `None`: there is no value.

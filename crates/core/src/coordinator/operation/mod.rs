@@ -320,6 +320,8 @@ pub(crate) struct ReadOp {
     pub(crate) joined: Option<Record>,
     /// The client has its answer.
     pub(crate) answered: bool,
+    /// An owner has said that a flush may have deleted the value.
+    pub(crate) may_be_flushed: bool,
     /// How often the read has restarted because it found a newer write.
     pub(crate) again: u8,
 }

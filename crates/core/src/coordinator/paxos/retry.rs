@@ -270,8 +270,10 @@ impl Proposer<'_> {
         let (slot, rmw) = (operation.slot, operation.kind.rmw());
         let is_led = rmw.followers.is_some();
         if !is_led && !matches!(rmw.phase, Phase::Grouped | Phase::InSlotQueue { is_proposed: true }) {
-            if matches!(rmw.request, RmwRequest::Sweep { .. }) && operation.origin == Origin::NoClient {
-                // The next pass finds the pages again.
+            if matches!(rmw.request, RmwRequest::Sweep { .. } | RmwRequest::Reclaim { .. })
+                && operation.origin == Origin::NoClient
+            {
+                // The next pass finds the records again.
                 self.operations.remove(op);
                 return None;
             }

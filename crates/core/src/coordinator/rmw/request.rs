@@ -36,6 +36,8 @@ pub(crate) enum RmwRequest {
     Expire,
     /// Deletes these pages and their header, unless the generation has a root (rule R55).
     Sweep { generation: u64, pages: Arc<[Bytes]> },
+    /// Writes tombstones for flushed keys, or notes that the flush with this cutoff has none left (rule R88). It has no client.
+    Reclaim { flushed: Arc<[Bytes]>, finished: Option<crate::ids::Dot> },
 }
 
 impl RmwRequest {
@@ -84,7 +86,7 @@ impl RmwRequest {
     pub(crate) fn into_op(self) -> Op {
         match self {
             RmwRequest::Apply(change) => Op::Rmw { change },
-            RmwRequest::Expire => Op::Rmw { change: Bytes::new() },
+            RmwRequest::Expire | RmwRequest::Reclaim { .. } => Op::Rmw { change: Bytes::new() },
             RmwRequest::Once(token, change) => Op::Once { token, change },
             RmwRequest::Replace(token, Payload::Value { bytes, expires_ms, .. }) => {
                 Op::Set { basis: Basis::Checked(token), value: bytes, expires_ms }
@@ -302,7 +304,10 @@ fn apply_each(
                     false => Applied::alone(*op, RmwResult::Outdated, None, retries),
                 });
             }
-            RmwRequest::Sweep { .. } | RmwRequest::Put(_) | RmwRequest::Expire => return None,
+            RmwRequest::Sweep { .. }
+            | RmwRequest::Reclaim { .. }
+            | RmwRequest::Put(_)
+            | RmwRequest::Expire => return None,
         };
         let history = || if changed { KeyHistory::JustWritten } else { KeyHistory::of(base, watermark) };
         let result = apply_alone(change, key, value.as_ref(), &history, cx)?;

@@ -11,7 +11,7 @@ use crate::{
     ids::{Dot, Lsn, MemberNumber},
     limits::{EARLY_OWNERS, RECORD_BYTES},
     message::{Body, StampedRecord},
-    replica::{Context, Current, Fate, record::SCRATCH_BYTES, size},
+    replica::{Context, Current, Fate, NameIndexes, record::SCRATCH_BYTES, size},
     request::Level,
     slot::Slot,
     storage::{Mutation, Similarity, SpaceUse},
@@ -19,7 +19,7 @@ use crate::{
     tree::Item,
     version::{DotSet, Kind, Mark, Payload, Record, RecordHeader, Write},
 };
-use alloc::{sync::Arc, vec};
+use alloc::{borrow::Cow, sync::Arc, vec};
 use bytes::Bytes;
 use core::ops::Range;
 
@@ -284,7 +284,7 @@ fn note_base(slot: Slot, write: &Write, part: Range<usize>, cx: &mut Context<'_>
     cx.note_similar(Similarity { mutation: 0, part, slot, key, from });
 }
 
-/// What a write does to the size of its namespace. The outer `None`: only the slow path can tell.
+/// Notes a write of a namespace, and returns what it does to the size. The outer `None`: only the slow path can tell.
 #[cold]
 fn resized(
     slot: Slot,
@@ -305,6 +305,7 @@ fn resized(
         }
         Payload::Delete => None,
     };
+    NameIndexes::record_changed(slot, key, || Cow::Owned(write.delta()), cx);
     Some(size::changed(slot, key, (old, size::of_entry(key, new.as_ref())), cx))
 }
 

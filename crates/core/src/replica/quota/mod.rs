@@ -158,6 +158,8 @@ pub(crate) enum Fit {
 #[derive(Default, Debug)]
 pub(crate) struct RunUsage {
     added_bytes: i64,
+    /// The size of the flushed keys that the counters still include (rule R88).
+    pub(crate) flushed_bytes: i64,
     last_victim: Option<Victim>,
     /// The highest `added_bytes` among the changes that were only [counted](RunUsage::count).
     peak_bytes: i64,
@@ -193,7 +195,7 @@ impl RunUsage {
         let bytes = cx
             .hidden(slot)
             .bytes_of(quota.namespace)
-            .saturating_add_signed(self.added_bytes + demand.added_bytes);
+            .saturating_add_signed(self.added_bytes + demand.added_bytes - self.flushed_bytes);
         let excess = i64::try_from(bytes.saturating_sub(quota.max_bytes)).unwrap_or(i64::MAX);
         let needed = excess.min(demand.added_bytes);
         if needed <= 0 {

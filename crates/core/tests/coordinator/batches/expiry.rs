@@ -26,8 +26,15 @@ fn listed(scene: &mut BatchScene, at: u32) -> usize {
     while let Some(from) = next.filter(|next| next.slot == slot) {
         let ticket = Ticket(scene.cluster.mono_ms);
         let (ranges, scope) = (vec![(slot, slot)], Some(database()).into());
-        let request =
-            ListRequest { from, ranges, scope, wanted: KEYS, level: Level::MAJORITY, timeout_ms: 1_000 };
+        let request = ListRequest {
+            names: None,
+            from,
+            ranges,
+            scope,
+            wanted: KEYS,
+            level: Level::MAJORITY,
+            timeout_ms: 1_000,
+        };
         scene.cluster.with(at, |shard, now, store, out| shard.on_list(ticket, request, now, store, out));
         scene.cluster.pass_with_disks(30);
         let Some(Outcome::Listed(page)) = scene.cluster.replies.remove(&ticket) else { panic!("no page") };

@@ -36,6 +36,7 @@ fn begin_list(cluster: &mut Cluster, at: u32) -> Ticket {
     let (ticket, slot) = (Ticket(u64::MAX), Slot::of(b"k"));
     let (from, ranges) = (Point::first(slot), vec![(slot, slot)]);
     let request = ListRequest {
+        names: None,
         from,
         ranges,
         scope: None.into(),

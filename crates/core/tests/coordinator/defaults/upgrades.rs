@@ -36,6 +36,7 @@ fn a_key_list_waits_for_the_level_of_a_new_peer() {
     for heard in [ProtocolLevel::V1, ProtocolLevel::V2] {
         let (mut cluster, first) = with_new_links(ProtocolLevel::V5);
         let request = ListRequest {
+            names: None,
             from: Point::first(Slot::FIRST),
             ranges: vec![(Slot::FIRST, Slot::LAST)],
             scope: Some(Database::ZERO).into(),

@@ -241,7 +241,7 @@ fn found(values: &[&'static [u8]]) -> Outcome {
             value: Value::Bytes(Bytes::from_static(value)),
         });
     }
-    Outcome::Read(ReadAnswer { record, receipt: receipt() })
+    Outcome::Read(ReadAnswer::new(record, receipt()))
 }
 
 fn written() -> Outcome {

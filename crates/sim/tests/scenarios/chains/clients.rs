@@ -1,6 +1,9 @@
 //! Clients that append to the long strings of one slot, and read them.
 
-use super::history::{Atom, Fate};
+use super::{
+    Workload,
+    history::{self, Atom, Fate},
+};
 use clockwise_sim::{
     probes::{Calls, ProbeTarget},
     world::World,
@@ -20,7 +23,7 @@ pub struct Clients {
     pub target: ProbeTarget,
     pub calls: Calls,
     pub atoms: BTreeMap<usize, Atom>,
-    pub only_transactions: bool,
+
     keys: usize,
     rng: Rng,
     numbered: usize,
@@ -42,26 +45,8 @@ fn items(key: usize, reply: &[String]) -> Result<Vec<usize>, String> {
 }
 
 impl Clients {
-    pub fn new(target: ProbeTarget, mut rng: Rng, world: &mut World) -> Result<Clients, String> {
-        let (calls, keys) = (Calls::new(rng.fork()), rng.usize(3..12));
-        let mut clients = Clients {
-            target,
-            calls,
-            atoms: BTreeMap::new(),
-            only_transactions: false,
-            keys,
-            rng,
-            numbered: 0,
-            open: BTreeMap::new(),
-        };
-        for key in 0..keys {
-            clients.must(&format!("APPEND {{k}}{key} {}", "-".repeat(padding(key))), world)?;
-        }
-        Ok(clients)
-    }
-
     /// The replies of a pipeline that must succeed.
-    pub fn must(&mut self, pipeline: &str, world: &mut World) -> Result<Vec<Vec<String>>, String> {
+    fn must(&mut self, pipeline: &str, world: &mut World) -> Result<Vec<Vec<String>>, String> {
         let call = self.calls.send(world, self.target, pipeline);
         while !self.calls.replies.contains_key(&call) {
             self.step(world)?;
@@ -69,25 +54,38 @@ impl Clients {
         let replies = self.calls.replies.remove(&call).unwrap().into_iter();
         replies.map(|it| it.reply.map_err(|error| format!("no progress: {pipeline:.60}: {error}"))).collect()
     }
+}
 
-    /// Reads all keys in a transaction that writes, which no held batch may block.
-    pub fn last_values(&mut self, world: &mut World) -> Result<Vec<Vec<usize>>, String> {
-        let reads = String::from_iter((0..self.keys).map(|key| format!("GET {{k}}{key}; ")));
-        let reply = self.must(&format!("MULTI; {reads}INCR {{k}}last; EXEC"), world)?;
-        (0..self.keys).zip(&reply).map(|(key, value)| items(key, value)).collect()
+impl Workload for Clients {
+    fn new(target: ProbeTarget, mut rng: Rng, world: &mut World) -> Result<Clients, String> {
+        let (calls, keys) = (Calls::new(rng.fork()), rng.usize(3..12));
+        let mut clients =
+            Clients { target, calls, atoms: BTreeMap::new(), keys, rng, numbered: 0, open: BTreeMap::new() };
+        for key in 0..keys {
+            clients.must(&format!("APPEND {{k}}{key} {}", "-".repeat(padding(key))), world)?;
+        }
+        Ok(clients)
     }
 
-    pub fn in_flight(&self) -> usize {
+    /// Reads all keys in a transaction that writes, which no held batch may block.
+    fn check(&mut self, world: &mut World) -> Result<(), String> {
+        let reads = String::from_iter((0..self.keys).map(|key| format!("GET {{k}}{key}; ")));
+        let reply = self.must(&format!("MULTI; {reads}INCR {{k}}last; EXEC"), world)?;
+        let last: Result<Vec<_>, _> =
+            (0..self.keys).zip(&reply).map(|(key, value)| items(key, value)).collect();
+        history::check(&self.atoms, &last?)
+    }
+
+    fn in_flight(&self) -> usize {
         self.open.len()
     }
 
-    /// Begins a random pipeline at a server.
-    pub fn begin(&mut self, server: usize, world: &mut World) {
+    fn begin(&mut self, server: usize, only_writes: bool, world: &mut World) {
         use Access::{Append, Get};
         let mut keys = Vec::from_iter(0..self.keys);
         self.rng.shuffle(&mut keys);
         let [x, y, z] = [keys[0], keys[1], keys[2]];
-        let atoms = match self.rng.u8(if self.only_transactions { 7..10 } else { 0..10 }) {
+        let atoms = match self.rng.u8(if only_writes { 7..10 } else { 0..10 }) {
             0 => vec![vec![Get(x)]],
             1 | 2 => vec![vec![Get(x)], vec![Get(y)]],
             3 => vec![vec![Append(x)]],
@@ -117,8 +115,7 @@ impl Clients {
             .insert(self.calls.send(world, ProbeTarget { server, ..self.target }, &lines.join("; ")), atoms);
     }
 
-    /// Lets the cluster run until a request has ended or a tick has passed.
-    pub fn step(&mut self, world: &mut World) -> Result<(), String> {
+    fn step(&mut self, world: &mut World) -> Result<(), String> {
         if !self.calls.step(world) {
             return Err(format!("{:?}", world.broken));
         }

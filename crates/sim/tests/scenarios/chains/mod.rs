@@ -4,6 +4,7 @@
 //! a slot get busy in a quiet cluster, and then takes one owner away after another.
 
 mod clients;
+mod flushes;
 mod history;
 
 use clients::Clients;
@@ -33,16 +34,29 @@ const FAULTS: [FaultKind; 9] = [
     FaultKind::Jump,
 ];
 
-struct Scene {
+/// The clients of a scene, and the check of what they have seen.
+trait Workload: Sized {
+    fn new(target: ProbeTarget, rng: Rng, world: &mut World) -> Result<Self, String>;
+    fn in_flight(&self) -> usize;
+    /// Begins a random pipeline at a server.
+    fn begin(&mut self, server: usize, only_writes: bool, world: &mut World);
+    /// Lets the cluster run until a request has ended or a tick has passed.
+    fn step(&mut self, world: &mut World) -> Result<(), String>;
+    /// The faults are over.
+    fn check(&mut self, world: &mut World) -> Result<(), String>;
+}
+
+struct Scene<W> {
     world: World,
-    clients: Clients,
+    clients: W,
+    only_writes: bool,
     rng: Rng,
     /// The proposer comes first.
     owners: Vec<usize>,
 }
 
-impl Scene {
-    fn new(seed: u64, bug: Bug) -> Result<Scene, String> {
+impl<W: Workload> Scene<W> {
+    fn new(seed: u64, bug: Bug) -> Result<Self, String> {
         let mut rng = Rng::with_seed(seed);
         let mut plan = RunPlan {
             profile: Profile::NamespacesThree,
@@ -61,9 +75,9 @@ impl Scene {
         let namespace = if rng.u8(..3) == 0 { None } else { Namespace::new(1, slot.number()) };
         let target =
             ProbeTarget { server: owners[0], namespace, level: Level::MAJORITY, slots: (slot, slot) };
-        let clients = Clients::new(target, rng.fork(), &mut world)?;
+        let clients = W::new(target, rng.fork(), &mut world)?;
         world.trace = Trace::new(std::env::var_os("CLOCKWISE_TRACE").is_some());
-        Ok(Scene { world, clients, rng, owners })
+        Ok(Scene { world, clients, only_writes: false, rng, owners })
     }
 
     /// Keeps up to `most` calls in flight for a random time, and begins one every `pause_us` at most.
@@ -73,7 +87,11 @@ impl Scene {
             for _ in self.clients.in_flight()..most {
                 if next_us <= self.world.queue.now_us() {
                     next_us = self.world.queue.now_us() + self.rng.u64(..=pause_us);
-                    self.clients.begin(self.rng.usize(..self.world.servers.len()), &mut self.world);
+                    self.clients.begin(
+                        self.rng.usize(..self.world.servers.len()),
+                        self.only_writes,
+                        &mut self.world,
+                    );
                 }
             }
             self.clients.step(&mut self.world)?;
@@ -132,9 +150,9 @@ impl Scene {
     fn strike_pair(&mut self) -> Result<(), String> {
         let (busy, [proposer, second, third]) = (self.rng.usize(3..7), [0, 1, 2].map(|at| self.owners[at]));
         // Reads would make the proposer announce its decisions, and repair what is missing.
-        self.clients.only_transactions = true;
+        self.only_writes = true;
         self.work(20_000..30_000, busy, 0)?;
-        self.clients.begin(proposer, &mut self.world);
+        self.clients.begin(proposer, true, &mut self.world);
         let cut = self.world.network.cut(proposer, third, Cut::Swallow);
         let (most_us, away_us) = if self.rng.bool() { (2, 20_000) } else { (40_000, 3_000_000) };
         self.work(1..most_us, busy, 0)?;
@@ -147,7 +165,7 @@ impl Scene {
             self.world.run_for(1_000);
         }
         self.world.halt_for(second, Stop::Power, 6_000_000);
-        self.clients.only_transactions = false;
+        self.only_writes = false;
         self.work(4_000_000..6_000_000, 2 * busy, 300_000)
     }
 
@@ -193,38 +211,41 @@ impl Scene {
             }
         }
         self.world.await_layout();
-        let last = self.clients.last_values(&mut self.world)?;
-        history::check(&self.clients.atoms, &last)
+        self.clients.check(&mut self.world)
     }
 }
 
 /// `CLOCKWISE_TRACE` prints what has happened.
-fn run(seed: u64, bug: Bug) -> Result<(), String> {
-    let mut scene = Scene::new(seed, bug)?;
+fn run<W: Workload>(seed: u64, bug: Bug) -> Result<(), String> {
+    let mut scene = Scene::<W>::new(seed, bug)?;
     let result = scene.run();
     scene.world.trace.take_text().iter().for_each(|line| println!("{line}"));
     result
 }
 
-fn pass(seeds: Range<u64>) {
+fn pass<W: Workload>(seeds: Range<u64>) {
     let failed = Vec::from_iter(
-        seeds.filter_map(|seed| Some(format!("seed {seed}: {}", run(seed, Bug::None).err()?))),
+        seeds.filter_map(|seed| Some(format!("seed {seed}: {}", run::<W>(seed, Bug::None).err()?))),
     );
     assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
 #[test]
 fn a_chain_survives_faults() {
-    pass(0..30);
+    pass::<Clients>(0..30);
 }
 
-/// `CLOCKWISE_FIRST_SEED` and `CLOCKWISE_FRESH_SEEDS` choose other seeds.
 #[test]
 #[ignore = "long: many seeds"]
 fn a_chain_survives_faults_in_many_seeds() {
+    pass::<Clients>(many_seeds());
+}
+
+/// `CLOCKWISE_FIRST_SEED` and `CLOCKWISE_FRESH_SEEDS` choose other seeds.
+fn many_seeds() -> Range<u64> {
     let setting = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let first = setting("CLOCKWISE_FIRST_SEED", 30);
-    pass(first..first + setting("CLOCKWISE_FRESH_SEEDS", 1_000));
+    first..first + setting("CLOCKWISE_FRESH_SEEDS", 1_000)
 }
 
 #[test]
@@ -234,8 +255,12 @@ fn seeds_find_the_bugs_of_the_write_path() {
     let (profile, bug) = (Profile::NamespacesThree, Bug::ReadUnconfirmed);
     let report = |seed| clockwise_sim::run(RunOptions { profile, seed, bug, operations: 0, trace: false });
     assert!((1..=profile.tested()).any(|seed| !report(seed).violations.is_empty()));
-    let missed = Vec::from_iter(Bug::OF_WRITE_PATH.into_iter().filter(|it| *it != bug).filter(|bug| {
-        let found = (0..1_000).find_map(|seed| Some((seed, run(seed, *bug).err()?)));
+    find::<Clients>(Bug::OF_WRITE_PATH.into_iter().filter(|it| *it != bug));
+}
+
+fn find<W: Workload>(bugs: impl Iterator<Item = Bug>) {
+    let missed = Vec::from_iter(bugs.filter(|bug| {
+        let found = (0..1_000).find_map(|seed| Some((seed, run::<W>(seed, *bug).err()?)));
         found.inspect(|(seed, why)| println!("{bug:?}: seed {seed}: {why:.200}")).is_none()
     }));
     assert_eq!(missed, []);

@@ -1,22 +1,24 @@
 //! The keys that the requests of a run read and write, on the proposer's own records (rules R49 and R51).
 
+use super::{
+    flush::RunFlushes,
+    source::{Budget, NotRun, Source},
+};
 use crate::{
     bug::Bug,
     change::{Changed, Effect, Entry, KeyHistory, Target, Unavailable, View},
     coordinator::rmw::{RmwResult, request::look_up_token},
-    ids::Lsn,
-    key::StoredKey,
-    limits::{BATCH_BYTES, BATCH_KEYS, LOADED_BYTES, SMALL_BATCH_BYTES, SMALL_BATCH_KEYS, SMALL_RUN_BYTES},
-    message::Batch,
+    flush::{DatabaseSet, FlushMarker},
+    ids::{Dot, Lsn},
+    key::{self, StoredKey},
     pages::{PageId, generation_of, names},
     replica::{
-        Context,
-        batch::{NotLoaded, load, prefetch},
+        Context, FlushMarkers,
+        batch::{NotLoaded, Placeholders, prefetch},
         quota::{Demand, Fit, RunUsage},
     },
-    request::Rejected,
-    sizes::Sizes,
     slot::Slot,
+    storage::LoadError,
     version::{Kind, Record, Retries, RetryStatus, RetryToken, Version},
 };
 use alloc::{
@@ -26,17 +28,6 @@ use alloc::{
 };
 use bytes::Bytes;
 use core::cell::RefCell;
-
-/// Why a run has no result.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum NotRun {
-    /// Records are being loaded for the first so many requests.
-    Loading(usize),
-    /// The first request is large, and must wait for its turn.
-    Large,
-    /// The first request cannot run.
-    Rejected(Rejected),
-}
 
 /// A key of a batch.
 #[derive(Clone, Debug)]
@@ -53,6 +44,10 @@ pub(super) struct KeyState {
     pub(super) is_pinned: bool,
     /// The write of a pinned key is the tombstone that decides its expiry (rule R76).
     pub(super) is_overdue: bool,
+    /// A flush has deleted the value in the record. Then the key is overdue too (rule R88).
+    is_flushed: bool,
+    /// The record has a placeholder for its value, and so has `value` until it is changed (rule R89).
+    pub(super) has_placeholder: bool,
     /// See [`View::overwrite`].
     pub(super) is_overwritten: bool,
     /// What the last overwrite has stored.
@@ -68,6 +63,10 @@ impl KeyState {
         let has_causal = record.versions.iter().any(|version| version.kind == Kind::Causal);
         let repeated = record.retries.as_ref().and_then(|(_, retries)| retries.repeated);
         is_plain || has_causal && repeated.is_none_or(|it| !it.knows(record))
+    }
+
+    fn holds_placeholder(&self) -> bool {
+        self.has_placeholder && !self.is_changed && self.value.is_some()
     }
 
     /// About how many bytes the key adds to the batch.
@@ -87,71 +86,6 @@ impl KeyState {
     }
 }
 
-/// What the first request of a run may use.
-#[derive(Clone, Copy)]
-pub(super) struct Budget {
-    pub(super) keys: usize,
-    pub(super) written_bytes: usize,
-    pub(super) read_bytes: usize,
-    /// What becomes of a request that needs more.
-    pub(super) beyond: NotRun,
-}
-
-impl Budget {
-    pub(super) fn of(is_large: bool, cx: &Context<'_>) -> Budget {
-        let refused = NotRun::Rejected(Rejected::RecordTooLarge);
-        let (keys, written_bytes, read_bytes, beyond) = match is_large {
-            // The owners must keep all records in memory at once.
-            _ if cx.sizes() != Sizes::LARGE => {
-                (SMALL_BATCH_KEYS, SMALL_BATCH_BYTES, LOADED_BYTES / 4 * 3, refused)
-            }
-            true => (BATCH_KEYS, BATCH_BYTES, BATCH_BYTES, refused),
-            false => (cx.config.capacity.small_batch_keys, SMALL_BATCH_BYTES, SMALL_RUN_BYTES, NotRun::Large),
-        };
-        Budget { keys, written_bytes, read_bytes, beyond }
-    }
-}
-
-/// Loads the records of a run.
-pub(super) struct Source<'a, 'b> {
-    pub(super) slot: Slot,
-    pub(super) cx: &'a mut Context<'b>,
-    /// The run assumes that this batch will be decided.
-    pub(super) undecided: Option<&'a Batch>,
-    pub(super) budget: Budget,
-    /// Bytes that were read or answered. They stand for the time that the run has taken.
-    pub(super) work: usize,
-    /// See [`View::note_time`].
-    pub(super) spent_us: u64,
-    /// The present request has exceeded the budget, and gets no further record.
-    pub(super) is_exhausted: bool,
-    pub(super) missing: Option<NotLoaded>,
-}
-
-impl Source<'_, '_> {
-    fn load(&mut self, key: &Bytes) -> Result<(Arc<Record>, Lsn), Unavailable> {
-        self.is_exhausted |= self.work > self.budget.read_bytes;
-        if self.is_exhausted {
-            return Err(Unavailable);
-        }
-        let mut current = load(self.slot, key, self.cx).map_err(|why| {
-            self.missing = self.missing.filter(|first| *first != NotLoaded::Pending).or(Some(why));
-            Unavailable
-        })?;
-        self.work += current.encoded.len();
-        if let Some(write) = self.undecided.and_then(|batch| batch.write_of(key)) {
-            if self.cx.config.bug.is(crate::bug::Bug::EarlyRunOnOldValues) {
-                let payload = crate::coordinator::rmw::request::register(&current.record, self.cx);
-                current.record.join_write(&crate::version::Write { payload, ..(**write).clone() });
-            } else {
-                current.record.join_write(write);
-            }
-            self.work += write.value_bytes().saturating_sub(current.encoded.len());
-        }
-        Ok((Arc::new(current.record), current.lsn))
-    }
-}
-
 /// The keys that the requests of a run have used so far.
 pub(super) struct Keys<'a, 'b> {
     pub(super) source: Source<'a, 'b>,
@@ -162,6 +96,7 @@ pub(super) struct Keys<'a, 'b> {
     /// When the first value in `used` expires, in wall-clock milliseconds.
     pub(super) expires_ms: u64,
     pub(super) usage: RunUsage,
+    pub(super) flushes: Option<RunFlushes>,
 }
 
 impl<'a, 'b> Keys<'a, 'b> {
@@ -183,50 +118,78 @@ impl<'a, 'b> Keys<'a, 'b> {
             peeked: BTreeMap::new(),
             expires_ms: u64::MAX,
             usage: RunUsage::default(),
+            flushes: None,
         }
     }
 
     /// Makes a key a part of the batch.
     pub(super) fn state(&mut self, key: &Bytes) -> Result<&mut KeyState, Unavailable> {
-        self.enter(key, false)
+        self.enter(key, false, true)
     }
 
     /// Like [`Keys::state`], for a caller that changes the state.
     fn state_to_change(&mut self, key: &Bytes) -> Result<&mut KeyState, Unavailable> {
-        self.enter(key, true)
+        self.enter(key, true, true)
     }
 
-    fn enter(&mut self, key: &Bytes, changes: bool) -> Result<&mut KeyState, Unavailable> {
-        let Keys { source, used, undo, peeked, expires_ms, .. } = self;
+    /// Makes the flush marker a part of the batch. It stays if the present request is taken back.
+    fn enter_marker(&mut self) -> Result<&mut RunFlushes, Unavailable> {
+        if self.flushes.is_none() {
+            let (key, undo) = (FlushMarkers::key(self.source.slot, self.source.cx), self.undo.take());
+            let marker = self.state(&key).map(|state| FlushMarker::of(&state.record));
+            self.undo = undo;
+            match marker? {
+                Ok(marker) => self.flushes = Some(RunFlushes { key, marker, is_changed: false }),
+                Err(_) => self.source.missing = Some(NotLoaded::Failed(LoadError::Damaged)),
+            }
+        }
+        self.flushes.as_mut().ok_or(Unavailable)
+    }
+
+    fn enter(&mut self, key: &Bytes, changes: bool, needs_value: bool) -> Result<&mut KeyState, Unavailable> {
+        // Without the marker the run is repeated. It goes on all the same, so that its other records are loaded meanwhile.
+        if self.flushes.is_none() && key::is_namespaced(key) {
+            let _is_noted = self.enter_marker();
+        }
+        let Keys { source, used, undo, peeked, expires_ms, flushes, .. } = self;
         source.is_exhausted |= used.len() > source.budget.keys;
         let vacant = match used.entry(key.clone()) {
             btree_map::Entry::Vacant(vacant) => vacant,
             btree_map::Entry::Occupied(known) => {
-                if changes && let Some(undo) = undo {
-                    undo.push((key.clone(), Some(known.get().clone())));
+                let state = known.into_mut();
+                if needs_value && state.holds_placeholder() {
+                    state.record = source.load(key, true)?.0;
+                    state.value = state.record.plain(0).and_then(Version::entry);
+                    state.has_placeholder = false;
                 }
-                return Ok(known.into_mut());
+                if changes && let Some(undo) = undo {
+                    undo.push((key.clone(), Some(state.clone())));
+                }
+                return Ok(state);
             }
         };
         assert_eq!(Slot::of(key), source.slot, "a change stays in the slot of its key");
-        let (mut record, lsn) = peeked.remove(key).map_or_else(|| source.load(key), Ok)?;
+        let (mut record, lsn) = peeked.remove(key).map_or_else(|| source.load(key, needs_value), Ok)?;
         let wall_ms = source.cx.now.wall_ms;
         if let Some((_, retries)) = &mut Arc::make_mut(&mut record).retries {
             Arc::make_mut(retries).prepare_next_write(false, wall_ms);
         }
-        let value = record.plain(wall_ms).and_then(Version::entry);
+        let is_flushed = flushes.as_ref().is_some_and(|it| it.deletes(key, &record));
+        let value = record.plain(wall_ms).filter(|_| !is_flushed).and_then(Version::entry);
         *expires_ms = expiry_ms(&value).min(*expires_ms);
         let retries = record.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
-        let is_overdue = value.is_none() && source.cx.is_overdue(source.slot, key, &record);
+        let is_overdue = value.is_none() && !is_flushed && source.cx.is_overdue(source.slot, key, &record);
         undo.iter_mut().for_each(|undo| undo.push((key.clone(), None)));
         Ok(vacant.insert(KeyState {
+            has_placeholder: !needs_value && Placeholders::of(source.cx).is_in(&record),
+            is_flushed,
             record,
             lsn,
             counted_bytes: 0,
             value,
             is_changed: false,
             is_pinned: is_overdue,
-            is_overdue,
+            is_overdue: is_overdue || is_flushed,
             is_overwritten: false,
             plain_value: None,
             retries,
@@ -240,7 +203,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             Effect::Delete => None,
         };
         self.expires_ms = expiry_ms(&value).min(self.expires_ms);
-        let state = self.state_to_change(key)?;
+        let state = self.enter(key, true, false)?;
         // A key that a change has created and deleted gets a tombstone, for clients that watch it.
         state.is_changed |=
             state.value.is_some() || value.is_some() || StoredKey::parse(key) != StoredKey::Internal;
@@ -259,12 +222,14 @@ impl<'a, 'b> Keys<'a, 'b> {
         }
         let (mut demand, mut written) = (Demand::default(), BTreeSet::new());
         for (key, effect) in effects.filter(|(_, effect)| **effect != Effect::None) {
-            let Ok(state) = self.state(key) else { continue };
+            let Ok(state) = self.enter(key, false, false) else { continue };
             let new = if let Effect::Set(entry) = effect { Some(entry) } else { None };
-            demand.add(key, (!state.is_changed).then_some(&state.record), state.value.as_ref(), new);
+            let counts = !state.is_changed && !state.is_flushed;
+            demand.add(key, counts.then_some(&state.record), state.value.as_ref(), new);
             written.insert(key);
         }
-        let Keys { source, used, usage, undo, .. } = self;
+        let Keys { source, used, usage, undo, flushes, .. } = self;
+        usage.flushed_bytes = flushes.as_ref().map_or(0, |it| it.flushed_bytes(source.cx));
         if source.undecided.is_some() {
             usage.count(&demand);
             return Ok(None);
@@ -295,6 +260,50 @@ impl<'a, 'b> Keys<'a, 'b> {
             return Ok(RmwResult::Reply(refusal));
         }
         self.write(key, effect).map(|()| RmwResult::Deleted(existed))
+    }
+
+    /// Begins the flush that a change of `anchor` requests. Returns the marker as it was.
+    #[cold]
+    fn begin_flush(&mut self, anchor: &Bytes, request: &Effect) -> Result<RunFlushes, Unavailable> {
+        // Only the first request of a run is never taken back.
+        self.source.is_exhausted |= self.undo.is_some();
+        if self.source.is_exhausted {
+            return Err(Unavailable);
+        }
+        let flushes = self.enter_marker()?;
+        let before = flushes.clone();
+        if let (Some(namespace), Effect::Set(request)) = (key::namespace_of(anchor), request) {
+            flushes.flush(namespace, DatabaseSet::of_request(request));
+        }
+        self.judge_flushed();
+        Ok(before)
+    }
+
+    /// The marker has changed before the first write of the run.
+    fn judge_flushed(&mut self) {
+        let Keys { used, flushes: Some(flushes), source, .. } = self else { return };
+        for (key, state) in used {
+            state.is_flushed = flushes.deletes(key, &state.record);
+            state.is_overdue = state.is_flushed || state.is_pinned;
+            state.value = state
+                .record
+                .plain(source.cx.now.wall_ms)
+                .filter(|_| !state.is_flushed)
+                .and_then(Version::entry);
+        }
+    }
+
+    /// Writes tombstones for the flushed ones among some keys. `finished`: the cutoff of a flush that has no keys left.
+    pub(super) fn reclaim(&mut self, keys: &[Bytes], finished: Option<Dot>) -> Result<(), Unavailable> {
+        let flushes = self.enter_marker()?;
+        if let Some(marker) =
+            flushes.marker.as_mut().filter(|it| it.last_cutoff() == finished && !flushes.is_changed)
+        {
+            marker.note_reclaimed();
+            flushes.is_changed = true;
+        }
+        let pin = |key| self.enter(key, true, false).map(|state| state.is_pinned |= state.is_flushed);
+        keys.iter().map(pin).fold(Ok(()), Result::and)
     }
 
     /// Takes back what the present request has done.
@@ -354,6 +363,24 @@ impl View for RefCell<Keys<'_, '_>> {
         Ok(self.borrow_mut().state(key)?.value.clone())
     }
 
+    fn exists(&self, key: &Bytes) -> Result<bool, Unavailable> {
+        Ok(self.borrow_mut().enter(key, false, false)?.value.is_some())
+    }
+
+    fn preload(&self, keys: &[&Bytes]) -> Result<(), Unavailable> {
+        let Keys { source, used, peeked, .. } = &mut *self.borrow_mut();
+        let preload = |key: &&Bytes| {
+            if let btree_map::Entry::Vacant(vacant) = peeked.entry(Bytes::clone(key))
+                && let (record, lsn) = source.load(key, false)?
+                && !Placeholders::of(source.cx).is_in(&record)
+            {
+                vacant.insert((record, lsn));
+            }
+            Ok(())
+        };
+        keys.iter().filter(|key| !used.contains_key(**key)).map(preload).fold(Ok(()), Result::and)
+    }
+
     fn history(&self, key: &Bytes) -> Result<KeyHistory, Unavailable> {
         let keys = &mut *self.borrow_mut();
         let watermark = keys.source.cx.watermarks(keys.source.slot).watermark;
@@ -377,8 +404,9 @@ impl View for RefCell<Keys<'_, '_>> {
     }
 
     fn overwrite(&self, key: &Bytes, value: Option<Entry>) {
-        if let Ok(state) = self.borrow_mut().state_to_change(key) {
-            state.is_changed = true;
+        if let Ok(state) = self.borrow_mut().enter(key, true, false) {
+            // The effect of the change replaces a placeholder, unless the change is refused.
+            state.is_changed |= !state.holds_placeholder();
             state.is_overwritten = true;
             state.plain_value = value;
         }
@@ -387,11 +415,15 @@ impl View for RefCell<Keys<'_, '_>> {
     fn peek(&self, key: &Bytes) -> Result<Option<Entry>, Unavailable> {
         let keys = &mut *self.borrow_mut();
         if let Some(state) = keys.used.get(key) {
-            return Ok(state.value.clone());
+            return Ok(if state.holds_placeholder() {
+                keys.state(key)?.value.clone()
+            } else {
+                state.value.clone()
+            });
         }
         let (record, _) = match keys.peeked.entry(key.clone()) {
             btree_map::Entry::Occupied(known) => known.into_mut(),
-            btree_map::Entry::Vacant(vacant) => vacant.insert(keys.source.load(key)?),
+            btree_map::Entry::Vacant(vacant) => vacant.insert(keys.source.load(key, true)?),
         };
         Ok(record.plain(keys.source.cx.now.wall_ms).and_then(Version::entry))
     }
@@ -413,14 +445,19 @@ pub(super) fn apply(
         RetryStatus::Before(ended) => return Ok(ended.into()),
         RetryStatus::Forgotten => return Ok(RmwResult::Unclear),
     }
-    let Changed { effect, others, reply, unstored_bytes } =
+    let Changed { effect, mut others, reply, unstored_bytes } =
         function(change, Target { key, old: old.as_ref(), others: keys }, conditions);
     let keys = &mut *keys.borrow_mut();
+    let flush = others.iter().position(|(key, _)| key::is_flush_marker(key));
+    let unflushed = flush.map(|at| keys.begin_flush(key, &others.remove(at).1)).transpose()?;
     let effects = others.iter().map(|(key, effect)| (key, effect)).chain([(key, &effect)]);
     // The sharded keyspace has temporary keys in the same slot.
-    let effects =
-        effects.filter(|(other, _)| crate::key::is_namespaced(key) || !crate::key::is_temporary(other));
+    let effects = effects.filter(|(other, _)| key::is_namespaced(key) || !key::is_temporary(other));
     if let Some(refusal) = keys.make_room(change, effects)? {
+        if unflushed.is_some() {
+            keys.flushes = unflushed;
+            keys.judge_flushed();
+        }
         return Ok(RmwResult::Reply(refusal));
     }
     let effects = others.into_iter().chain([(key.clone(), effect)]);

@@ -9,7 +9,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `queue` | the requests of each slot |
-//! | `run`, `keys` | the requests of one batch, and what they read and write |
+//! | `run`, `keys`, `source`, `flush` | the requests of one batch, and what they read and write |
 //! | `chain` | batches that do not wait for the commit of the one before |
 //! | `reads` | requests that only read, beside the queue |
 //! | `round` | one request to the owners, and their answers |
@@ -19,6 +19,7 @@
 //! | `large` | the turns and deadlines of large changes |
 //! | `settle` | proposals without a known decision |
 //! | `sweep` | the search for pages without a root |
+//! | `reclaim` | the search for flushed keys |
 //! | `renames` | the search for unfinished renames across slots |
 
 mod attach;
@@ -26,16 +27,20 @@ mod chain;
 mod check;
 mod decide;
 mod delay;
+mod flush;
 mod keys;
 mod large;
 mod queue;
 mod reads;
+mod reclaim;
 mod renames;
 mod round;
 mod run;
 mod settle;
+mod source;
 mod sweep;
 
+pub(crate) use reclaim::FlushReclaimer;
 pub(crate) use renames::IntentFinder;
 pub(crate) use sweep::PageSweep;
 

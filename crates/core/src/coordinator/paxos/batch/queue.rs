@@ -7,10 +7,10 @@ use super::{
     BatchProposer, Batches,
     chain::Chain,
     delay::CommitDelay,
-    keys::NotRun,
     reads::ReadsEnd,
     round::{Check, Job, JobKind, Round, RoundPhase, Votes, backoff_end_ms},
     run::{Run, RunMode},
+    source::NotRun,
 };
 use crate::{
     coordinator::{
@@ -331,7 +331,7 @@ impl BatchProposer<'_> {
             true if failures >= LARGE_TRIES || queue.loads == u8::MAX => {
                 Err(NotRun::Rejected(Rejected::Overloaded))
             }
-            false if queue.loads > SMALL_RUN_LOADS && cx.sizes() == Sizes::LARGE => Err(NotRun::Large),
+            false if queue.loads > SMALL_RUN_LOADS && cx.sizes() != Sizes::SMALL => Err(NotRun::Large),
             true => begun.extend(requests, RunMode::Large, cx),
             false => begun.extend(requests, RunMode::Small, cx),
         };

@@ -2,9 +2,9 @@
 
 use super::{
     check::confirms,
-    keys::NotRun,
     round::send,
     run::{Run, RunMode},
+    source::NotRun,
 };
 use crate::{
     bug::Bug,

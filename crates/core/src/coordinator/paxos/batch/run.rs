@@ -2,10 +2,13 @@
 
 use super::{
     super::accept::Draft,
-    keys::{Budget, KeyState, Keys, NotRun, Source, apply},
+    flush::RunFlushes,
+    keys::{KeyState, Keys, apply},
+    source::{Budget, NotRun, Source},
 };
 use crate::{
     bug::Bug,
+    change::Unavailable,
     coordinator::{
         mint::residue,
         operation::Operation,
@@ -21,7 +24,7 @@ use crate::{
     message::{Batch, CompressedBatch, KeysQuestion, OpId, Purpose},
     replica::{
         Context,
-        batch::{NotLoaded, SlotVersion},
+        batch::{NotLoaded, Placeholders, SlotVersion},
         quota::RunUsage,
     },
     slot::Slot,
@@ -56,6 +59,7 @@ pub(super) struct Run {
     keys: BTreeMap<Bytes, KeyState>,
     expires_ms: u64,
     usage: RunUsage,
+    flushes: Option<RunFlushes>,
     work: usize,
     written_bytes: isize,
     /// No further request fits.
@@ -74,6 +78,7 @@ impl Run {
             keys: BTreeMap::new(),
             expires_ms: u64::MAX,
             usage: RunUsage::default(),
+            flushes: None,
             work: 0,
             written_bytes: 0,
             is_full: false,
@@ -103,7 +108,7 @@ impl Run {
         let budget = Budget::of(is_large, cx);
         let mut keys = Keys::new(self.slot, budget, cx);
         keys.used = self.keys;
-        keys.usage = self.usage;
+        (keys.usage, keys.flushes) = (self.usage, self.flushes);
         keys.expires_ms = self.expires_ms;
         keys.undo = (tried > 0).then(Vec::new);
         keys.source.work = self.work;
@@ -115,18 +120,7 @@ impl Run {
             let result = match request {
                 _ if request.is_large() && !is_large && tried == 0 => return Err(budget.beyond),
                 _ if request.is_large() && !is_large => break,
-                RmwRequest::Apply(change) => apply(&keys, key, (change, None)),
-                RmwRequest::Once(token, change) => apply(&keys, key, (change, Some(*token))),
-                RmwRequest::Put(value) => keys.borrow_mut().put(key, value.clone()),
-                RmwRequest::Expire => {
-                    keys.borrow_mut().state(key).map(|it| RmwResult::Reply(verdict(key, it.value.is_some())))
-                }
-                RmwRequest::Sweep { generation, pages } => {
-                    keys.borrow_mut().sweep(*generation, pages).map(|()| RmwResult::Done)
-                }
-                RmwRequest::Replace(..) | RmwRequest::Delete { .. } => {
-                    unreachable!("they stay with their key")
-                }
+                _ => run_request(request, key, &keys),
             };
             let keys = &mut *keys.borrow_mut();
             bytes += keys.added_bytes();
@@ -155,16 +149,46 @@ impl Run {
                 break;
             }
         }
-        let Keys { used: keys, usage, expires_ms, source: Source { missing, spent_us, work, .. }, .. } =
-            keys.into_inner();
+        let Keys {
+            used: keys,
+            usage,
+            flushes,
+            expires_ms,
+            source: Source { missing, spent_us, work, .. },
+            ..
+        } = keys.into_inner();
         if missing.is_some() {
             return Err(NotRun::Loading(tried));
         }
-        Ok(Run { results, spent_us, keys, expires_ms, usage, work, written_bytes: bytes, is_full, ..self })
+        Ok(Run {
+            results,
+            spent_us,
+            keys,
+            expires_ms,
+            usage,
+            flushes,
+            work,
+            written_bytes: bytes,
+            is_full,
+            ..self
+        })
     }
 
-    /// No further request follows: adds the seals.
+    /// No further request follows: adds the flush marker and the seals.
     pub(super) fn finish(mut self, bug: Bug) -> Run {
+        if let Some(flushes) = self.flushes.take() {
+            let (key, is_flush) = (flushes.key.clone(), flushes.is_changed);
+            let written = self.keys.iter().filter(|(_, it)| it.is_changed || it.is_pinned && it.is_overdue);
+            if (is_flush || self.writes())
+                && let value @ Some(_) =
+                    flushes.after(written.map(|(key, it)| (key, &*it.record, it.value.as_ref())), bug)
+                && let Some(state) = self.keys.get_mut(&key).filter(|it| it.value != value || is_flush)
+            {
+                (state.value, state.is_changed) = (value, true);
+            } else if bug.is(Bug::MarkerNotConfirmed) {
+                self.keys.remove(&key);
+            }
+        }
         if self.keys.len() > 1 && !bug.is(Bug::NoSeal) {
             self.keys.values_mut().for_each(|state| state.is_pinned |= state.needs_seal());
         }
@@ -213,7 +237,10 @@ impl Run {
     pub(super) fn compress(&self, batch: &Arc<Batch>) -> CompressedBatch {
         let mut compressed = CompressedBatch::from(batch);
         for (at, write) in batch.writes.iter().enumerate().filter(|(_, write)| write.has_long_value()) {
-            if let Some(write) = write.compressed(&self.keys[&write.key].record) {
+            let base = &self.keys[&write.key];
+            if !base.has_placeholder
+                && let Some(write) = write.compressed(&base.record)
+            {
                 Arc::make_mut(&mut compressed.outline).writes[at] = Arc::new(write);
                 compressed.deltas.push(at as u32);
             }
@@ -251,6 +278,11 @@ impl Run {
                 true => (record.seen.clone(), value.clone().map_or(Payload::Delete, Payload::from)),
                 false => (record.seen_without_causal(), register(record, cx)),
             };
+            assert!(
+                !state.has_placeholder
+                    || !matches!(&payload, Payload::Value { bytes, .. } if Placeholders::of(cx).is(bytes)),
+                "R89: no placeholder is proposed"
+            );
             // Clients that watch the key must not mistake a seal for a modification.
             let (mut retries, repeated) =
                 (retries.clone(), (!is_changed).then(|| Repeated::of(record, cx.names_origins())));
@@ -269,5 +301,30 @@ impl Run {
             writes.push(Arc::new(write));
         }
         (reads, writes)
+    }
+}
+
+#[inline]
+fn run_request(
+    request: &RmwRequest,
+    key: &Bytes,
+    keys: &RefCell<Keys<'_, '_>>,
+) -> Result<RmwResult, Unavailable> {
+    match request {
+        RmwRequest::Apply(change) => apply(keys, key, (change, None)),
+        RmwRequest::Once(token, change) => apply(keys, key, (change, Some(*token))),
+        RmwRequest::Put(value) => keys.borrow_mut().put(key, value.clone()),
+        RmwRequest::Expire => {
+            keys.borrow_mut().state(key).map(|it| RmwResult::Reply(verdict(key, it.value.is_some())))
+        }
+        RmwRequest::Sweep { generation, pages } => {
+            keys.borrow_mut().sweep(*generation, pages).map(|()| RmwResult::Done)
+        }
+        RmwRequest::Reclaim { flushed, finished } => {
+            keys.borrow_mut().reclaim(flushed, *finished).map(|()| RmwResult::Done)
+        }
+        RmwRequest::Replace(..) | RmwRequest::Delete { .. } => {
+            unreachable!("they stay with their key")
+        }
     }
 }

@@ -4,7 +4,8 @@ use super::{
     super::{Replaced, decision},
     commits::Decision,
     held::{self, drop_batch},
-    loaded::{NotLoaded, load_all, load_to_change, prefetch},
+    loaded::{BoundedLoader, NotLoaded, load_all, load_to_change, prefetch},
+    placeholders::{Placeholders, ValueNeed},
     reports::{Answered, REFUSED},
 };
 use crate::{
@@ -26,7 +27,9 @@ pub(crate) fn space_use(batch: &Batch) -> SpaceUse {
     let is_data = |write: &Arc<crate::version::Write>| {
         let repeated = write.retries.as_ref().and_then(|retries| retries.repeated);
         // A batch that is proposed again repeats its own values, which the disk may lack.
-        write.has_value() && repeated.is_none_or(|it| it.origin.is_some_and(|it| it.dot >= batch.origin.dot))
+        write.has_value()
+            && !crate::key::is_flush_marker(&write.key)
+            && repeated.is_none_or(|it| it.origin.is_some_and(|it| it.dot >= batch.origin.dot))
     };
     match batch.writes.iter().any(is_data) {
         // GC waits until the batch is settled.
@@ -76,7 +79,15 @@ impl Commit<'_> {
                 None => joined.push(write),
             }
         }
-        let records = load_all(joined.iter().map(|write| &write.key), |key| load_to_change(slot, key, cx))?;
+        let mut loader = BoundedLoader::default();
+        let records = load_all(joined.iter(), |write| {
+            let current = loader.load(&write.key, |need| load_to_change(need, slot, &write.key, cx))?;
+            let is_replaced = current.record.versions.iter().all(|it| write.ctx.contains(it.dot));
+            match is_replaced || !Placeholders::of(cx).is_in(&current.record) {
+                true => Ok(current),
+                false => load_to_change(ValueNeed::Required, slot, &write.key, cx),
+            }
+        })?;
         // Space was reserved with the proposal.
         let has_space = is_held
             || !own.is_empty()
@@ -178,10 +189,10 @@ pub(crate) fn join_all(
     if !cx.holds(slot) || cx.withholds(slot) {
         return Ok(false);
     }
-    load_all(records.iter().map(|(key, _)| key), |key| load_to_change(slot, key, cx))?;
+    load_all(records.iter().map(|(key, _)| key), |key| load_to_change(ValueNeed::Required, slot, key, cx))?;
     for (key, record) in records {
         // Several owners report the same key, so each join reads the result of the one before.
-        let current = load_to_change(slot, key, cx)?;
+        let current = load_to_change(ValueNeed::Required, slot, key, cx)?;
         if cx.join_records(slot, key, core::slice::from_ref(record), current, SpaceUse::Shrink).is_err() {
             return Ok(false);
         }

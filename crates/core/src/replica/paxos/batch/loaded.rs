@@ -3,15 +3,18 @@
 //! A record that the disk has returned is kept until it changes, or for a short time. Whoever lacks a record tries again when no load of
 //! the slot is left.
 
-use super::Reservations;
+use super::{
+    Reservations,
+    placeholders::{Placeholders, ValueNeed},
+};
 use crate::{
-    limits::{BATCH_BYTES, BATCH_LOADS, LOADED_BYTES, LOADED_MS, SLOTS, SMALL_BATCH_KEYS},
+    limits::{BATCH_BYTES, BATCH_LOADS, LOADED_BYTES, LOADED_MS, SLOTS, SMALL_BATCH_KEYS, UNNEEDED_BYTES},
     replica::{Context, Current, LookupResult},
     slot::Slot,
     storage::{Found, LoadError, Probe},
     task::{Step, Task},
 };
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
 /// Why a record cannot be used now.
@@ -26,13 +29,14 @@ pub(crate) enum NotLoaded {
 #[derive(Debug, Default)]
 pub(in super::super) struct LoadedRecords {
     /// Each with the time of its last use, in monotonic milliseconds.
-    records: BTreeMap<Slot, BTreeMap<Bytes, (LookupResult, u64)>>,
+    records: BTreeMap<Slot, BTreeMap<Bytes, (KeptRecord, u64)>>,
     bytes: usize,
     /// When old records and errors are dropped next, in monotonic milliseconds.
     expires_ms: u64,
-    pending: BTreeMap<Slot, BTreeSet<Bytes>>,
+    pending: BTreeMap<Slot, BTreeMap<Bytes, ValueNeed>>,
+    placeholders: Placeholders,
     /// For each slot. Empty until one is asked for.
-    versions: alloc::vec::Vec<SlotVersion>,
+    versions: Vec<SlotVersion>,
 }
 
 /// Counts the changes of a slot's records. While it stays the same, what was read from them need not be read again.
@@ -47,8 +51,27 @@ impl SlotVersion {
     }
 }
 
-fn size(key: &[u8], looked: &LookupResult) -> usize {
-    128 + key.len() + looked.as_ref().ok().and_then(Option::as_ref).map_or(0, |found| found.record.len())
+/// A record that the disk has returned.
+#[derive(Debug)]
+pub(in super::super) enum KeptRecord {
+    Whole(LookupResult),
+    WithPlaceholder(Box<Current>),
+}
+
+fn size(key: &[u8], kept: &KeptRecord) -> usize {
+    128 + key.len()
+        + match kept {
+            KeptRecord::Whole(Ok(Some(found))) => found.record.len(),
+            KeptRecord::Whole(_) => 0,
+            KeptRecord::WithPlaceholder(_) => 2 * size_of::<Current>(),
+        }
+}
+
+impl Placeholders {
+    #[inline]
+    pub(crate) fn of<'a>(cx: &'a Context<'_>) -> &'a Placeholders {
+        &cx.replica.acceptor.batches.loaded.placeholders
+    }
 }
 
 impl LoadedRecords {
@@ -76,7 +99,7 @@ impl LoadedRecords {
     }
 
     /// Drops the records that `stays` refuses. It gets the slot, the result, and the time of the last use.
-    pub(in super::super) fn retain(&mut self, stays: impl Fn(Slot, &LookupResult, u64) -> bool) {
+    pub(in super::super) fn retain(&mut self, stays: impl Fn(Slot, &KeptRecord, u64) -> bool) {
         self.records.retain(|slot, records| {
             records.retain(|key, (looked, since_ms)| {
                 let stays = stays(*slot, looked, *since_ms);
@@ -96,7 +119,7 @@ impl LoadedRecords {
         self.expires_ms = now_ms + LOADED_MS / 4;
         let pending = core::mem::take(&mut self.pending);
         self.retain(|slot, looked, since_ms| {
-            looked.is_ok()
+            !matches!(looked, KeptRecord::Whole(Err(_)))
                 && (now_ms < since_ms + LOADED_MS
                     || pending.contains_key(&slot)
                     || reservations.has_large(slot))
@@ -108,7 +131,7 @@ impl LoadedRecords {
         &mut self,
         slot: Slot,
         key: &[u8],
-        looked: LookupResult,
+        (looked, need): (LookupResult, ValueNeed),
         now_ms: u64,
         reservations: &Reservations,
     ) {
@@ -126,6 +149,16 @@ impl LoadedRecords {
         if looked.is_err() {
             self.expires_ms = 0;
         }
+        let is_spare =
+            need == ValueNeed::Unwanted || need == ValueNeed::Optional && self.bytes > UNNEEDED_BYTES;
+        let looked = if is_spare
+            && let Ok(mut current) = Current::new(looked.clone(), Probe::default())
+            && self.placeholders.replace(&mut current)
+        {
+            KeptRecord::WithPlaceholder(Box::new(current))
+        } else {
+            KeptRecord::Whole(looked)
+        };
         self.bytes += size(key, &looked);
         // A copy: the key may be a part of a large message.
         self.records.entry(slot).or_default().insert(Bytes::copy_from_slice(key), (looked, now_ms));
@@ -138,17 +171,38 @@ pub(crate) fn prefetch<'k>(slot: Slot, keys: impl Iterator<Item = &'k Bytes>, cx
 }
 
 /// The present record of a key.
+#[inline]
 pub(crate) fn load(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
+    load_for(ValueNeed::Required, slot, key, cx)
+}
+
+/// Like [`load`], perhaps with a placeholder for the value.
+pub(crate) fn load_for(
+    need: ValueNeed,
+    slot: Slot,
+    key: &Bytes,
+    cx: &mut Context<'_>,
+) -> Result<Current, NotLoaded> {
     let kept =
         cx.replica.acceptor.batches.loaded.records.get_mut(&slot).and_then(|records| records.get_mut(key));
-    match kept {
-        Some((looked, used_ms)) => {
+    let mut found = match kept {
+        Some((KeptRecord::Whole(looked), used_ms)) => {
             *used_ms = cx.now.mono_ms;
             Current::new(looked.clone(), Probe::default()).map_err(NotLoaded::Failed)
         }
-        None if cx.replica.acceptor.batches.reservations.has_large(slot) => find_blocking(slot, key, cx),
-        None => find(slot, key, cx),
+        Some((KeptRecord::WithPlaceholder(current), used_ms)) if need != ValueNeed::Required => {
+            *used_ms = cx.now.mono_ms;
+            Ok(Current::clone(current))
+        }
+        _ if cx.replica.acceptor.batches.reservations.has_large(slot) => find_blocking(need, slot, key, cx),
+        _ => find(need, slot, key, cx),
+    };
+    if need == ValueNeed::Unwanted
+        && let Ok(current) = &mut found
+    {
+        cx.replica.acceptor.batches.loaded.placeholders.replace(current);
     }
+    found
 }
 
 /// Whether [`Step::SlotLoaded`] will follow, or the end of a search for keys to evict.
@@ -157,34 +211,39 @@ pub(crate) fn is_loading(slot: Slot, cx: &Context<'_>) -> bool {
 }
 
 /// Waits for the disk, so that a large change need not run again for each of its records.
-fn find_blocking(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
+fn find_blocking(
+    need: ValueNeed,
+    slot: Slot,
+    key: &Bytes,
+    cx: &mut Context<'_>,
+) -> Result<Current, NotLoaded> {
     let read = (!cx.is_parked(slot, key)).then(|| cx.store.get_blocking(slot, key)).flatten();
     // A failed read is repeated as a job, which reports the damage.
-    let Some(read) = read.filter(|it| it.result.is_ok()) else { return find(slot, key, cx) };
+    let Some(read) = read.filter(|it| it.result.is_ok()) else { return find(need, slot, key, cx) };
     if read.probe.tables_read > 0 {
         // A copy: the record may be a small part of its block.
         let copy = |found: Found| Found { record: Bytes::copy_from_slice(&found.record), ..found };
         let (batches, looked) = (&mut cx.replica.acceptor.batches, read.result.map(|found| found.map(copy)));
-        batches.loaded.keep(slot, key, looked.clone(), cx.now.mono_ms, &batches.reservations);
+        batches.loaded.keep(slot, key, (looked.clone(), need), cx.now.mono_ms, &batches.reservations);
         return Current::new(looked, read.probe).map_err(NotLoaded::Failed);
     }
     Current::new(read.result, read.probe).map_err(NotLoaded::Failed)
 }
 
-/// Like [`load`], for a caller that changes the record. Tasks that wait for the disk must run before that.
-pub(super) fn load_to_change(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
-    if cx.is_parked(slot, key) { find(slot, key, cx) } else { load(slot, key, cx) }
+/// Like [`load_for`], for a caller that changes the record. Tasks that wait for the disk must run before that.
+pub(super) fn load_to_change(
+    need: ValueNeed,
+    slot: Slot,
+    key: &Bytes,
+    cx: &mut Context<'_>,
+) -> Result<Current, NotLoaded> {
+    if cx.is_parked(slot, key) { find(need, slot, key, cx) } else { load_for(need, slot, key, cx) }
 }
 
-fn find(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
-    if cx
-        .replica
-        .acceptor
-        .batches
-        .loaded
-        .pending
-        .get(&slot)
-        .is_some_and(|keys| keys.len() >= BATCH_LOADS || keys.contains(key))
+fn find(need: ValueNeed, slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoaded> {
+    if let Some(keys) = cx.replica.acceptor.batches.loaded.pending.get_mut(&slot)
+        && (keys.get_mut(key).map(|earlier| *earlier = need.max(*earlier)).is_some()
+            || keys.len() >= BATCH_LOADS)
     {
         return Err(NotLoaded::Pending);
     }
@@ -192,7 +251,7 @@ fn find(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoa
     match (cx.find(slot, key, &mut task), task) {
         (Some((looked, probe)), _) => Current::new(looked, probe).map_err(NotLoaded::Failed),
         (None, None) => {
-            cx.replica.acceptor.batches.loaded.pending.entry(slot).or_default().insert(key.clone());
+            cx.replica.acceptor.batches.loaded.pending.entry(slot).or_default().insert(key.clone(), need);
             Err(NotLoaded::Pending)
         }
         // Too many tasks wait for the disk. If some are for this slot, the next try gets further.
@@ -204,11 +263,11 @@ fn find(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Result<Current, NotLoa
 }
 
 /// Calls `load` for all keys, so that the disk reads them at the same time.
-pub(super) fn load_all<'k>(
-    keys: impl Iterator<Item = &'k Bytes>,
-    mut load: impl FnMut(&Bytes) -> Result<Current, NotLoaded>,
-) -> Result<alloc::vec::Vec<Current>, NotLoaded> {
-    let (mut all, mut missing) = (alloc::vec::Vec::with_capacity(keys.size_hint().0), None);
+pub(super) fn load_all<K>(
+    keys: impl Iterator<Item = K>,
+    mut load: impl FnMut(K) -> Result<Current, NotLoaded>,
+) -> Result<Vec<Current>, NotLoaded> {
+    let (mut all, mut missing) = (Vec::with_capacity(keys.size_hint().0), None);
     for key in keys {
         match load(key) {
             Ok(current) => all.push(current),
@@ -219,11 +278,43 @@ pub(super) fn load_all<'k>(
     missing.map_or(Ok(all), Err)
 }
 
+/// Loads the records of one batch for an owner, which needs no old value to check, accept or enter a write.
+#[derive(Default)]
+pub(super) struct BoundedLoader {
+    held_bytes: usize,
+}
+
+impl BoundedLoader {
+    #[inline]
+    pub(super) fn load(
+        &mut self,
+        key: &[u8],
+        load: impl FnOnce(ValueNeed) -> Result<Current, NotLoaded>,
+    ) -> Result<Current, NotLoaded> {
+        let need = match self.held_bytes {
+            _ if !crate::key::is_namespaced(key) => ValueNeed::Required,
+            0..UNNEEDED_BYTES => ValueNeed::Optional,
+            _ => ValueNeed::Unwanted,
+        };
+        load(need).inspect(|current| self.held_bytes += current.encoded.len())
+    }
+
+    pub(super) fn load_all<'k>(
+        slot: Slot,
+        keys: impl Iterator<Item = &'k Bytes>,
+        cx: &mut Context<'_>,
+    ) -> Result<Vec<Current>, NotLoaded> {
+        let mut loader = BoundedLoader::default();
+        load_all(keys, |key| loader.load(key, |need| load_for(need, slot, key, cx)))
+    }
+}
+
 /// The disk has answered a [`Task::Load`].
 pub(crate) fn loaded(slot: Slot, key: Bytes, looked: LookupResult, cx: &mut Context<'_>) {
     let all = &mut cx.replica.acceptor.batches.loaded;
-    let is_last = all.pending.get_mut(&slot).is_none_or(|keys| keys.remove(&key) && keys.is_empty());
-    all.keep(slot, &key, looked, cx.now.mono_ms, &cx.replica.acceptor.batches.reservations);
+    let need = all.pending.get_mut(&slot).and_then(|keys| keys.remove(&key)).unwrap_or(ValueNeed::Required);
+    let is_last = all.pending.get(&slot).is_none_or(BTreeMap::is_empty);
+    all.keep(slot, &key, (looked, need), cx.now.mono_ms, &cx.replica.acceptor.batches.reservations);
     if is_last {
         all.pending.remove(&slot);
         cx.queue_step(Step::SlotLoaded(slot));

@@ -2,7 +2,8 @@
 
 use super::{
     held,
-    loaded::{NotLoaded, load, load_all, prefetch},
+    loaded::{BoundedLoader, NotLoaded, load, prefetch},
+    placeholders::Placeholders,
 };
 use crate::{
     bug::Bug,
@@ -10,7 +11,7 @@ use crate::{
     ids::{Actor, Lsn, MemberNumber},
     limits::REPORTED_RECORDS,
     message::{BatchAnswer, BatchFate, BatchId, HeldProposal, KeysQuestion, KeysReport, Purpose},
-    replica::{Context, Current, decision::may_answer_early, key_hash},
+    replica::{Context, Current, decision::may_answer_early, key_hash, size},
     request::Level,
     sizes::Sizes,
     slot::Slot,
@@ -90,7 +91,19 @@ impl<'q> Asked<'q> {
         // Rule R5: raise the watermarks first, then read.
         cx.raise_watermarks(self.slot, self.question.watermarks);
         prefetch(self.slot, self.keys(), cx);
-        load_all(self.keys(), |key| load(self.slot, key, cx))
+        let mut records = BoundedLoader::load_all(self.slot, self.keys(), cx)?;
+        // The report has the first records that differ.
+        let (mut bytes, mut loads) = (0, Ok(()));
+        for ((key, digest), current) in self.question.keys.iter().zip(&mut records) {
+            if Placeholders::of(cx).is_in(&current.record)
+                && bytes < Sizes::SMALL.record_bytes as i64
+                && cx.layout.spec().digest_key.digest(self.slot, key, &current.record) != *digest
+            {
+                bytes += size::of_record(key, &current.record);
+                loads = load(self.slot, key, cx).map(|whole| *current = whole).and(loads);
+            }
+        }
+        loads.map(|()| records)
     }
 
     /// The answer, and the log position that it relies on.
@@ -233,6 +246,7 @@ fn add_differing(
         bytes += key.len() + current.encoded.len();
         if (bytes > Sizes::SMALL.record_bytes || report.records.len() >= REPORTED_RECORDS)
             && !report.records.is_empty()
+            || Placeholders::of(cx).is_in(&current.record)
         {
             report.covered = at as u32;
             return;

@@ -4,7 +4,7 @@ use super::{
     super::{PROPOSALS_PER_PROMISE, Replaced, decision},
     entering::{follow, space_use},
     held::{self, drop_batch},
-    loaded::{NotLoaded, load, load_all},
+    loaded::{BoundedLoader, NotLoaded, load, load_all},
     reports::{Answered, REFUSED, hashes, highest_decided, preempted, promise_all},
 };
 use crate::{
@@ -61,7 +61,7 @@ pub(crate) fn accept(
         return REFUSED;
     }
     let Some(base) = base else {
-        let records = load_all(batch.keys(), |key| load(slot, key, cx))?;
+        let records = BoundedLoader::load_all(slot, batch.keys(), cx)?;
         return vote(
             from,
             slot,
@@ -71,7 +71,7 @@ pub(crate) fn accept(
         );
     };
     let (keys, digest_key) = (base.iter().map(|(key, _)| key), &cx.layout.spec().digest_key);
-    let records = load_all(keys, |key| load(slot, key, cx))?;
+    let records = BoundedLoader::load_all(slot, keys, cx)?;
     match base
         .iter()
         .zip(&records)

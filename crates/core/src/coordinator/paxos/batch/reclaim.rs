@@ -1,0 +1,192 @@
+//! Frees the space of flushed keys: their proposer writes a tombstone for each, in the background (rule R88).
+//!
+//! The marker stays, so no flushed value returns however incomplete this work is.
+
+use super::{BatchProposer, sweep::usual_proposer};
+use crate::{
+    coordinator::{
+        operation::{Operation, OperationKind, Origin},
+        rmw::{Phase, RmwOp, request::RmwRequest},
+    },
+    hlc::Hlc,
+    ids::Dot,
+    key::{self, StoredKey},
+    limits::DEFAULT_TIMEOUT_MS,
+    message::OpId,
+    replica::{Context, FlushMarkers, KnownFlushes},
+    request::Level,
+    slot::Slot,
+    storage::{JobId, Page, PageEnd, PageLimit},
+    version::Record,
+};
+use alloc::{
+    collections::{BTreeMap, VecDeque},
+    vec::Vec,
+};
+use bytes::Bytes;
+
+/// Most keys in one request. A tick begins one request, so other slots of the shard hardly wait.
+const REQUEST_KEYS: usize = 128;
+const PAGE: PageLimit = PageLimit { records: 8 * REQUEST_KEYS, bytes: 2 << 20 };
+/// How often the known markers are checked, in milliseconds, ...
+const CHECK_MS: u64 = 1_000;
+/// ... and after how many checks all slots are, for the flushes before a restart.
+const CHECKS_PER_SEARCH: u64 = 30;
+
+/// One reading of the flushed databases of a slot.
+#[derive(Debug)]
+struct ReclaimPass {
+    slot: Slot,
+    /// Of the last flush before the pass.
+    cutoff: Dot,
+    /// The GC watermark had passed the flush, so this owner has all flushed keys.
+    is_complete: bool,
+    /// The pass has found flushed keys, or could not read all keys.
+    must_repeat: bool,
+    /// `None` after the last page.
+    after: Option<Bytes>,
+}
+
+/// The progress of a shard.
+#[derive(Debug, Default)]
+pub(crate) struct FlushReclaimer {
+    /// They take turns, page by page.
+    passes: VecDeque<ReclaimPass>,
+    job: Option<JobId>,
+    /// The flushed keys in the last page of the first pass.
+    found: Vec<Bytes>,
+    request: Option<OpId>,
+    /// The flushes of which this owner has no key left, but other owners may.
+    awaiting_gc: BTreeMap<Slot, Dot>,
+    checks: u64,
+    /// Monotonic milliseconds.
+    checks_from_ms: u64,
+}
+
+fn is_proposer(slot: Slot, cx: &Context<'_>) -> bool {
+    cx.owns(slot) && !cx.withholds(slot) && usual_proposer(slot, cx) == Some(cx.config.me)
+}
+
+impl FlushReclaimer {
+    /// Whether ticks should not be rare.
+    pub(crate) fn has_work(&self) -> bool {
+        !self.passes.is_empty()
+    }
+
+    /// Time passed.
+    pub(crate) fn tick(&mut self, proposer: BatchProposer<'_>, cx: &mut Context<'_>) {
+        if self.checks_from_ms <= cx.now.mono_ms {
+            self.begin_passes(cx);
+        }
+        self.request.take_if(|op| proposer.operations.get(*op).is_none());
+        if self.job.is_some() || self.request.is_some() || !proposer.operations.has_capacity() {
+            return;
+        }
+        if self.found.is_empty() {
+            self.passes.rotate_left(self.passes.len().min(1));
+        }
+        let Some(pass @ &ReclaimPass { slot, cutoff, .. }) = self.passes.front() else { return };
+        if !is_proposer(slot, cx) {
+            self.found.clear();
+        } else if !self.found.is_empty() {
+            let flushed = self.found.split_off(self.found.len().saturating_sub(REQUEST_KEYS)).into();
+            return self.queue(slot, RmwRequest::Reclaim { flushed, finished: None }, proposer, cx);
+        } else if pass.after.is_some() {
+            let can_judge = !matches!(KnownFlushes::of(slot, cx), KnownFlushes::Unknown);
+            self.job = can_judge.then(|| cx.page(slot, pass.after.clone(), PAGE));
+            return;
+        } else if !pass.must_repeat && pass.is_complete {
+            self.queue(
+                slot,
+                RmwRequest::Reclaim { flushed: [].into(), finished: Some(cutoff) },
+                proposer,
+                cx,
+            );
+        } else if !pass.must_repeat {
+            self.awaiting_gc.insert(slot, cutoff);
+        }
+        self.passes.pop_front();
+    }
+
+    fn begin_passes(&mut self, cx: &mut Context<'_>) {
+        (self.checks, self.checks_from_ms) = (self.checks + 1, cx.now.mono_ms + CHECK_MS);
+        let mut slots = Vec::from_iter(FlushMarkers::unreclaimed(cx));
+        if self.checks.is_multiple_of(CHECKS_PER_SEARCH) {
+            self.awaiting_gc.retain(|slot, _| slots.contains(slot));
+            slots.extend(
+                cx.summed_slots(0).map(|(_, slot)| slot).filter(|slot| cx.hidden(*slot).has_namespace()),
+            );
+        }
+        for slot in slots {
+            if is_proposer(slot, cx)
+                && self.passes.iter().all(|pass| pass.slot != slot)
+                && let KnownFlushes::Marker(marker) = KnownFlushes::of(slot, cx)
+                && let Some((_, cutoff)) = marker.unreclaimed().next().zip(marker.last_cutoff())
+            {
+                let is_complete = cx.watermarks(slot).watermark > Hlc(cutoff.counter);
+                if is_complete || self.awaiting_gc.get(&slot) != Some(&cutoff) {
+                    let after = Some(marker.namespace.key_prefix());
+                    self.passes.push_back(ReclaimPass {
+                        slot,
+                        cutoff,
+                        is_complete,
+                        must_repeat: false,
+                        after,
+                    });
+                }
+            }
+        }
+    }
+
+    fn queue(&mut self, slot: Slot, request: RmwRequest, proposer: BatchProposer<'_>, cx: &mut Context<'_>) {
+        let kind = OperationKind::Rmw(RmwOp::new(
+            request,
+            Level::MAJORITY,
+            0,
+            Phase::InSlotQueue { is_proposed: false },
+        ));
+        let at = (slot, FlushMarkers::key(slot, cx));
+        let op = proposer.operations.insert(Operation::new(
+            Origin::NoClient,
+            at,
+            Level::MAJORITY,
+            DEFAULT_TIMEOUT_MS,
+            kind,
+            cx,
+        ));
+        proposer.paxos.batches.push(slot, op, cx);
+        self.request = Some(op);
+    }
+
+    /// Takes the result of a scan. Returns false if it was read for something else.
+    pub(crate) fn paged(&mut self, page: &Page, cx: &mut Context<'_>) -> bool {
+        let Some((_, pass)) = self.job.take_if(|job| *job == page.job).zip(self.passes.front_mut()) else {
+            return false;
+        };
+        if page.result.is_err() || cx.withholds(page.slot) {
+            (pass.after, pass.must_repeat) = (None, true);
+            return true;
+        }
+        let marker = match KnownFlushes::of(page.slot, cx) {
+            KnownFlushes::Marker(marker) => marker,
+            // The page is read again.
+            KnownFlushes::Unknown => return true,
+            KnownFlushes::None => return self.passes.pop_front().is_some(),
+        };
+        let is_flushed = |(key, record): &&(Bytes, Bytes)| {
+            Record::decode(record.clone()).is_ok_and(|it| marker.deletes(key, &it))
+        };
+        self.found =
+            page.records.iter().filter(is_flushed).map(|(key, _)| Bytes::copy_from_slice(key)).collect();
+        pass.must_repeat |= !self.found.is_empty();
+        pass.after =
+            page.records.last().filter(|_| page.result == Ok(PageEnd::More)).and_then(|(last, _)| {
+                let reached = StoredKey::parse(last)
+                    .database()
+                    .filter(|it| it.namespace() == Some(marker.namespace))?;
+                let next = marker.unreclaimed().find(|database| *database >= reached)?;
+                Some(key::before(&key::stored(next, Bytes::new())).max(Bytes::copy_from_slice(last)))
+            });
+        true
+    }
+}
