@@ -89,7 +89,7 @@ mod table;
 mod weakening;
 
 pub use args::Keys;
-pub use blocking::{Notice, PopFinding, WaitList, WaiterId};
+pub use blocking::{KeyProbe, Notice, PopFinding, WaitList, WaiterId};
 pub use change::{
     Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Oversized, PagedChange, Publication,
     Script, ScriptDenial, SetReply, WatchedState,

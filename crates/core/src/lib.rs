@@ -47,6 +47,7 @@
 //! | [`flush`] | the record that deletes all older keys of a namespace |
 //! | `expiry` | reads of namespaces that wait until an expiry is decided |
 //! | `lister`, [`point`] | lists the keys of slots; the order in which keys are listed |
+//! | [`awaited`] | how one request waits for several keys |
 //! | [`rename`] | the records of a `RENAME` across slots |
 //! | [`request`], [`outbox`] | requests and replies of clients; all effects of a shard |
 //! | [`storage`] | what core needs from a storage engine |
@@ -68,6 +69,7 @@ extern crate alloc;
 extern crate std;
 
 pub mod anti_entropy;
+pub mod awaited;
 pub mod bug;
 mod catch_up;
 pub mod change;

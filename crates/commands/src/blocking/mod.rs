@@ -1,11 +1,15 @@
 //! The pops that try several keys or wait for elements, and the list of the clients that wait.
 
+mod finding;
+mod probe;
 mod wait_list;
 
 #[cfg(test)]
 mod tests;
 
-pub use wait_list::{Notice, PopFinding, WaitList, WaiterId};
+pub use finding::PopFinding;
+pub use probe::KeyProbe;
+pub use wait_list::{Notice, WaitList, WaiterId};
 
 use crate::{
     Command, Draft, Flag, Pop, PopTimeout, Steps,

@@ -97,7 +97,7 @@ fn probes_of_many_keys_have_a_limited_rate_and_reach_every_key() {
         let id = list.add(client, (ValueType::List, &[format!("{client}").into()]), None, 0);
         list.end_turn(id, PopFinding::Nothing, 0);
     }
-    let mut probed: Vec<Bytes> = (101..=600).flat_map(|tick| list.due_probes(tick * 10)).collect();
+    let mut probed: Vec<_> = (101..=600).flat_map(|tick| list.due_probes(tick * 10)).collect();
     assert!(probed.len() <= 10_064);
     probed.sort();
     probed.dedup();

@@ -1,23 +1,19 @@
 //! The clients of one server that wait in blocking pops. The list decides who pops from which key, and when; the server sends the pops.
 //!
-//! Each key has a queue for each type. A client joins the queues of its keys one by one: the next after a pop that began after the client
+//! Each key has a queue for each type. A *span* is the neighbouring keys of a client that are in one slot, and one pop covers them all.
+//! A client joins the queues of its spans one by one: the next after a pop that began after the client
 //! had joined has found nothing. That pop may be another client's, so a new client does not overtake those that wait.
 //!
 //! A reader of streams joins all its queues at once. The consumers of a group share a queue, and each `XREAD` has its own, so all are woken.
 
-use crate::{
-    Change, ChangeResult, Pop,
-    change::ChangeRefusal,
-    collection::ValueType,
-    runner::{Answer, Ending, Failure, ending_of},
-};
+use super::{finding::PopFinding, probe::KeyProbe};
+use crate::{ChangeResult, Pop, limits::POP_KEYS, steps::pop::Spans};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::request::{Op, Outcome, Rejected};
-use clockwise_wire::resp::{Args, Reply};
+use clockwise_core::{key::StoredKey, request::Outcome, slot::Slot};
 
 /// Time between two probes of a key, in milliseconds.
 const PROBE_MS: u64 = 1_000;
@@ -41,7 +37,7 @@ pub struct WaiterId(u64);
 /// What the server must do for a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Notice {
-    /// Pop from the key with this index, and report the result to [`WaitList::end_turn`].
+    /// Pop from the span of the key with this index, and report the result to [`WaitList::end_turn`].
     Turn(usize),
     /// No key has elements: from now on the client counts as blocked.
     Blocked,
@@ -49,67 +45,6 @@ pub enum Notice {
     TimedOut,
     /// Answer `WRONGTYPE`. The client has left the list.
     WrongType,
-}
-
-/// The result of a turn.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PopFinding {
-    /// The pop has got elements.
-    Elements,
-    /// The key does not exist.
-    Nothing,
-    /// The key has another type. Only a client that has just come gets an error for that, as in Redis.
-    OtherType,
-    /// The pop was certainly not applied, and a later one may succeed.
-    Refused,
-    /// The client gets an error. The pop may have been applied, or would fail again.
-    Failed,
-}
-
-impl PopFinding {
-    /// What the outcome of a pop means.
-    pub fn of(outcome: &Outcome) -> PopFinding {
-        PopFinding::of_ending(&ending_of(outcome.clone()))
-    }
-
-    /// What the ending of a [turn](crate::Runner::of_turn) means.
-    pub fn of_ending(ending: &Ending) -> PopFinding {
-        match ending {
-            Ok(Answer::Result(result)) if result.is_null() => PopFinding::Nothing,
-            Ok(Answer::Result(result)) if ChangeRefusal::of(result) == Some(ChangeRefusal::WrongType) => {
-                PopFinding::OtherType
-            }
-            Ok(Answer::Result(result)) if !result.is_error() => PopFinding::Elements,
-            Err(Failure::Rejected(Rejected::NoQuorum { .. } | Rejected::Overloaded | Rejected::NotReady)) => {
-                PopFinding::Refused
-            }
-            _ => PopFinding::Failed,
-        }
-    }
-
-    /// The same for any pop. A read of streams that has found nothing keeps the ids that its `$` stand for.
-    pub fn of_turn(pop: &mut Pop, ending: &Ending) -> PopFinding {
-        let Some(read) = &mut pop.streams else { return PopFinding::of_ending(ending) };
-        match (ending, PopFinding::of_ending(ending)) {
-            (Ok(Answer::Result(ChangeResult::Reply(Reply::Array(ids)))), _) => {
-                read.resolve(0..read.sources.len(), ids);
-                read.is_waiting = true;
-                PopFinding::Nothing
-            }
-            (_, PopFinding::OtherType) if read.is_waiting && read.group.is_none() => PopFinding::Nothing,
-            // The next consumer gets its turn after `NOGROUP` too.
-            (Ok(_), _) => PopFinding::Elements,
-            // A later turn would take `$` for a later id, and miss the entries between.
-            _ if read.lacks_ids() => PopFinding::Failed,
-            (Err(failure), _) if failure.lacks_majority() => PopFinding::Refused,
-            (_, finding) => finding,
-        }
-    }
-
-    /// Whether the outcome is the client's reply.
-    pub fn is_final(self) -> bool {
-        matches!(self, PopFinding::Elements | PopFinding::Failed)
-    }
 }
 
 /// What the clients of a queue wait for. If one of them finds nothing, there is nothing for the others.
@@ -132,9 +67,10 @@ type Moment = u64;
 struct Waiter<A> {
     address: A,
     queues: Vec<QueueId>,
-    /// How many keys were found without elements. The client is in their queues, and in the queue of the next key.
+    spans: Spans,
+    /// How many keys were found without elements. The client is in their queues, and in those of the next span.
     checked: usize,
-    /// Since when the client waits for a pop of that next key.
+    /// Since when the client waits for a pop of the first key of that span.
     asked: Moment,
     turn: Option<Turn>,
     /// In monotonic milliseconds.
@@ -150,7 +86,11 @@ struct Waiter<A> {
 
 impl<A> Waiter<A> {
     fn joined(&self) -> &[QueueId] {
-        &self.queues[..self.queues.len().min(self.checked + 1)]
+        &self.queues[..self.queues.len().min(self.spans.of(self.checked).end)]
+    }
+
+    fn span(&self, key: usize) -> &[QueueId] {
+        &self.queues[self.spans.of(key)]
     }
 }
 
@@ -205,6 +145,8 @@ pub struct WaitList<A> {
     probes: BTreeSet<(u64, QueueId)>,
     /// When probes were last started, in monotonic milliseconds.
     probed_ms: u64,
+    /// Whether a request could name several keys when the latest client came.
+    joins_slots: bool,
     moment: Moment,
     notices: Vec<(A, Notice)>,
 }
@@ -217,6 +159,7 @@ impl<A> Default for WaitList<A> {
             deadlines: BTreeSet::new(),
             probes: BTreeSet::new(),
             probed_ms: 0,
+            joins_slots: false,
             moment: 0,
             notices: Vec::new(),
         }
@@ -227,32 +170,38 @@ const JOINED: &str = "a queue exists while it has members";
 const WAITS: &str = "a client leaves its queues before it leaves the list";
 
 impl<A: Copy> WaitList<A> {
-    /// Adds a client that waits for a value of this type in one of these distinct keys. Times are monotonic.
-    pub fn add(
+    /// Adds a client that waits for a value of this type in one of these distinct keys.
+    #[cfg(test)]
+    pub(super) fn add(
         &mut self,
         address: A,
-        (kind, keys): (ValueType, &[Bytes]),
+        (kind, keys): (crate::collection::ValueType, &[Bytes]),
         deadline_ms: Option<u64>,
         now_ms: u64,
     ) -> WaiterId {
-        let id = self.insert(address, keys, |_| Interest::Elements(kind as u8), deadline_ms);
+        let id =
+            self.insert(address, keys, Spans::default(), |_| Interest::Elements(kind as u8), deadline_ms);
         self.join_next(id, now_ms);
         id
     }
 
-    /// The same for any pop, also a read of streams.
+    /// Adds a client that waits in a pop or a read of streams. Times are monotonic.
     pub fn add_pop(&mut self, address: A, pop: &Pop, deadline_ms: Option<u64>, now_ms: u64) -> WaiterId {
+        self.joins_slots = pop.spans.are_joined();
         let Some(read) = &pop.streams else {
-            return self.add(address, (pop.kind(), pop.keys()), deadline_ms, now_ms);
+            let interest = |_| Interest::Elements(pop.kind() as u8);
+            let id = self.insert(address, pop.keys(), pop.spans.clone(), interest, deadline_ms);
+            self.join_next(id, now_ms);
+            return id;
         };
         let interest = |id| read.group.clone().map_or(Interest::Reader(id), Interest::Group);
-        let id = self.insert(address, pop.keys(), interest, deadline_ms);
+        let id = self.insert(address, pop.keys(), pop.spans.clone(), interest, deadline_ms);
         for (key, queue_id) in self.waiters[&id].queues.clone().iter().enumerate() {
             let queue = self.queues.entry(queue_id.clone()).or_default();
             queue.members += 1;
             if queue.members == 1 {
-                // A proposer notes only the key of a request, so each further key needs a turn.
-                queue.woken = (key > 0).then_some(self.moment);
+                // Without spans, a proposer notes only the key of a request, so each further key needs a turn.
+                queue.woken = (key > 0 && !self.joins_slots).then_some(self.moment);
                 self.schedule_probe(queue_id, now_ms + PROBE_MS);
             }
         }
@@ -266,6 +215,7 @@ impl<A: Copy> WaitList<A> {
         &mut self,
         address: A,
         keys: &[Bytes],
+        spans: Spans,
         interest: impl Fn(WaiterId) -> Interest,
         deadline_ms: Option<u64>,
     ) -> WaiterId {
@@ -275,6 +225,7 @@ impl<A: Copy> WaitList<A> {
         let waiter = Waiter {
             address,
             queues,
+            spans,
             checked: 0,
             asked: 0,
             turn: None,
@@ -307,8 +258,15 @@ impl<A: Copy> WaitList<A> {
         if core::mem::take(&mut waiter.is_new_reader) && !finding.is_final() {
             self.notices.push((waiter.address, Notice::Blocked));
         }
-        let (queue_id, was_unchecked) = (waiter.queues[key].clone(), key == waiter.checked);
-        waiter.first_key = if matches!(queue_id.1, Interest::Elements(_)) { 0 } else { key + 1 };
+        let (queue_id, was_unchecked) = (waiter.queues[key].clone(), key >= waiter.checked);
+        let covered: BTreeSet<QueueId> = waiter.span(key).iter().cloned().collect();
+        // The finding does not say which key has the other type.
+        let is_vague = finding == PopFinding::OtherType && covered.len() > 1;
+        if is_vague && waiter.checked < waiter.queues.len() {
+            return self.leave(id, Some(Notice::WrongType));
+        }
+        waiter.first_key =
+            if matches!(queue_id.1, Interest::Elements(_)) { 0 } else { waiter.spans.of(key).end };
         let queue = self.queues.get_mut(&queue_id).expect(JOINED);
         queue.refusals = if finding == PopFinding::Refused { queue.refusals + 1 } else { 0 };
         if finding == PopFinding::Elements {
@@ -316,14 +274,18 @@ impl<A: Copy> WaitList<A> {
             queue.woken.get_or_insert(began);
             return self.leave(id, None);
         }
-        queue.streak = 0;
-        queue.woken.take_if(|woken| *woken <= began);
-        let earlier = queue.unchecked.iter().take_while(|(asked, _)| *asked < began);
-        let checked: Vec<WaiterId> = earlier.take(STEP_CLIENTS).map(|(_, other)| *other).collect();
-        if matches!(finding, PopFinding::Refused | PopFinding::Failed) {
-            // After a failure the next client could get `UNKNOWN` too, so a probe goes first.
-            let probe_ms = queue.probe_ms.min(now_ms + RETRY_MS);
-            self.schedule_probe(&queue_id, probe_ms);
+        let mut checked = Vec::new();
+        for queue_id in &covered {
+            let queue = self.queues.get_mut(queue_id).expect(JOINED);
+            queue.streak = 0;
+            queue.woken.take_if(|woken| *woken <= began);
+            let earlier = queue.unchecked.iter().take_while(|(asked, _)| *asked < began);
+            checked.extend(earlier.take(STEP_CLIENTS - checked.len()).map(|(_, other)| *other));
+            if matches!(finding, PopFinding::Refused | PopFinding::Failed) {
+                // After a failure the next client could get `UNKNOWN` too, so a probe goes first.
+                let probe_ms = queue.probe_ms.min(now_ms + RETRY_MS);
+                self.schedule_probe(queue_id, probe_ms);
+            }
         }
         checked.iter().for_each(|other| self.set_busy(*other));
         match finding {
@@ -331,8 +293,14 @@ impl<A: Copy> WaitList<A> {
             _ if was_unchecked => self.key_checked(id, finding, now_ms),
             _ => self.set_idle(id),
         }
-        checked.into_iter().for_each(|other| self.key_checked(other, finding, now_ms));
-        self.give_turns(&queue_id);
+        for other in checked {
+            let waiter = &self.waiters[&other];
+            match !is_vague && waiter.span(waiter.checked).iter().all(|own| covered.contains(own)) {
+                true => self.key_checked(other, finding, now_ms),
+                false => self.begin_turn(other, waiter.checked, false),
+            }
+        }
+        covered.iter().for_each(|queue_id| self.give_turns(queue_id));
     }
 
     /// A key has a new value.
@@ -340,21 +308,17 @@ impl<A: Copy> WaitList<A> {
         let from_key =
             self.queues.range((key.clone(), Interest::Elements(0))..).map(|(queue_id, _)| queue_id);
         let woken: Vec<QueueId> = from_key.take_while(|(own, _)| own == key).cloned().collect();
-        woken.iter().for_each(|queue_id| self.wake_queue(queue_id));
+        self.wake_queues(&woken);
     }
 
-    /// The operation that asks for the type of a key, and for a wake-up.
-    pub fn probe() -> Op {
-        Op::Await { change: Change::Command(Args::from_slices(&[b"type", b""])).encode() }
-    }
-
-    /// A [probe](WaitList::probe) has ended.
-    pub fn end_probe(&mut self, key: Bytes, outcome: &Outcome) {
+    /// A probe has ended.
+    pub fn end_probe(&mut self, probe: KeyProbe, outcome: &Outcome) {
         if let Outcome::Changed(changed) = outcome
-            && let Some(ChangeResult::Reply(Reply::Simple(name))) = ChangeResult::decode(&changed.reply)
-            && let Some(kind) = ValueType::from_name(&name)
+            && let Some(result) = ChangeResult::decode(&changed.reply)
         {
-            self.wake_queue(&(key, Interest::Elements(kind as u8)));
+            let types = probe.0.into_iter().zip(KeyProbe::types(&result));
+            let found = types.filter_map(|(key, kind)| Some((key, Interest::Elements(kind? as u8))));
+            self.wake_queues(&found.collect::<Vec<_>>());
         }
     }
 
@@ -373,18 +337,36 @@ impl<A: Copy> WaitList<A> {
         }
     }
 
-    /// The keys to [probe](WaitList::probe) now.
-    pub fn due_probes(&mut self, now_ms: u64) -> Vec<Bytes> {
+    /// The probes to send now.
+    pub fn due_probes(&mut self, now_ms: u64) -> Vec<KeyProbe> {
         let most = (now_ms.saturating_sub(self.probed_ms) * PROBES_PER_MS).min(TICK_PROBES);
         self.probed_ms = self.probed_ms.max(now_ms);
-        let due = self.probes.iter().take_while(|(at_ms, _)| *at_ms <= now_ms).take(most as usize);
-        let due: Vec<QueueId> = due.map(|(_, queue_id)| queue_id.clone()).collect();
-        due.iter().for_each(|queue_id| self.schedule_probe(queue_id, now_ms + PROBE_MS));
-        // The type says nothing about a stream. A reader's turn serves as the probe, because it writes only if there are entries.
-        let (pops, reads): (Vec<_>, Vec<_>) =
-            due.into_iter().partition(|(_, it)| matches!(it, Interest::Elements(_)));
-        reads.iter().for_each(|queue_id| self.wake_queue(queue_id));
-        pops.into_iter().map(|(key, _)| key).collect()
+        let due = self.probes.iter().take_while(|(at_ms, _)| *at_ms <= now_ms).take(POP_KEYS);
+        let mut requests = BTreeMap::<_, Vec<QueueId>>::new();
+        for (at, (_, queue_id @ (key, interest))) in due.enumerate() {
+            let reader = (!matches!(interest, Interest::Elements(_)))
+                .then(|| self.queues[queue_id].idle.first().copied());
+            let request = match StoredKey::parse(key) {
+                StoredKey::Client(database, _) if self.joins_slots => {
+                    Ok((Slot::of(key), database.namespace(), reader))
+                }
+                _ => Err(at),
+            };
+            if requests.len() == most as usize && !requests.contains_key(&request) {
+                break;
+            }
+            requests.entry(request).or_default().push(queue_id.clone());
+        }
+        let mut probes = Vec::new();
+        for due in requests.into_values() {
+            due.iter().for_each(|queue_id| self.schedule_probe(queue_id, now_ms + PROBE_MS));
+            match due[0].1 {
+                Interest::Elements(_) => probes.push(KeyProbe(due.into_iter().map(|(key, _)| key).collect())),
+                // The type says nothing about a stream. A reader's turn serves as the probe, because it writes only if there are entries.
+                _ => self.wake_queues(&due),
+            }
+        }
+        probes
     }
 
     /// What the server must do, in order.
@@ -411,36 +393,43 @@ impl<A: Copy> WaitList<A> {
         self.probes.insert((at_ms, queue_id.clone()));
     }
 
-    fn wake_queue(&mut self, queue_id: &QueueId) {
+    /// All are woken before the first turn begins, so that one pop can answer for them all.
+    fn wake_queues(&mut self, woken: &[QueueId]) {
         let moment = self.next_moment();
-        if let Some(queue) = self.queues.get_mut(queue_id) {
-            queue.woken = Some(moment);
-            self.give_turns(queue_id);
+        for queue_id in woken {
+            if let Some(queue) = self.queues.get_mut(queue_id) {
+                queue.woken = Some(moment);
+            }
         }
+        woken.iter().for_each(|queue_id| self.give_turns(queue_id));
     }
 
-    /// A pop has not got elements from the next key of a busy client.
+    /// A pop has not got elements from the next span of a busy client.
     fn key_checked(&mut self, id: WaiterId, finding: PopFinding, now_ms: u64) {
         if finding == PopFinding::OtherType {
             return self.leave(id, Some(Notice::WrongType));
         }
-        self.waiters.get_mut(&id).expect(WAITS).checked += 1;
+        let waiter = self.waiters.get_mut(&id).expect(WAITS);
+        waiter.checked = waiter.spans.of(waiter.checked).end;
         self.join_next(id, now_ms);
     }
 
-    /// Lets a busy client join the queue of its next key, if it has one.
+    /// Lets a busy client join the queues of its next span, if it has one.
     fn join_next(&mut self, id: WaiterId, now_ms: u64) {
         let waiter = &self.waiters[&id];
         let key = waiter.checked;
-        let Some(queue_id) = waiter.queues.get(key).cloned() else {
+        let Some(first) = waiter.queues.get(key) else {
             self.notices.push((waiter.address, Notice::Blocked));
             return self.set_idle(id);
         };
-        let queue = self.queues.entry(queue_id.clone()).or_default();
-        let is_direct = queue.members == queue.direct_turns;
-        queue.members += 1;
-        if queue.members == 1 {
-            self.schedule_probe(&queue_id, now_ms + PROBE_MS);
+        let is_direct = self.queues.get(first).is_none_or(|queue| queue.members == queue.direct_turns);
+        for queue_id in waiter.span(key) {
+            let queue = self.queues.entry(queue_id.clone()).or_default();
+            queue.members += 1;
+            if queue.members == 1 {
+                queue.probe_ms = now_ms + PROBE_MS;
+                self.probes.insert((queue.probe_ms, queue_id.clone()));
+            }
         }
         if is_direct { self.begin_turn(id, key, true) } else { self.set_idle(id) }
     }
@@ -498,9 +487,11 @@ impl<A: Copy> WaitList<A> {
         let began = self.next_moment();
         let waiter = self.waiters.get_mut(&id).expect(WAITS);
         waiter.turn = Some(Turn { key, began, is_direct });
+        for queue_id in waiter.span(key).iter().filter(|_| is_direct) {
+            self.queues.get_mut(queue_id).expect(JOINED).direct_turns += 1;
+        }
         let queue = self.queues.get_mut(&waiter.queues[key]).expect(JOINED);
         queue.turns += 1;
-        queue.direct_turns += usize::from(is_direct);
         self.notices.push((waiter.address, Notice::Turn(key)));
         if queue.woken.is_some() && !waiter.has_missed && waiter.checked == waiter.queues.len() {
             for other in waiter.queues.iter().filter(|other| **other != waiter.queues[key]) {
@@ -515,7 +506,9 @@ impl<A: Copy> WaitList<A> {
         let turn = waiter.turn.take()?;
         let queue = self.queues.get_mut(&waiter.queues[turn.key]).expect(JOINED);
         queue.turns -= 1;
-        queue.direct_turns -= usize::from(turn.is_direct);
+        for queue_id in waiter.span(turn.key).iter().filter(|_| turn.is_direct) {
+            self.queues.get_mut(queue_id).expect(JOINED).direct_turns -= 1;
+        }
         for queue_id in waiter.joined() {
             self.queues.get_mut(queue_id).expect(JOINED).away.remove(&id);
         }

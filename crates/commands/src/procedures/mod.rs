@@ -143,21 +143,21 @@ impl Runner {
         Runner::new(Box::new(FanOut::new(keys, EachKey::Exists(ReadFor::Copies(copies)))), env)
     }
 
-    /// The turn of a blocking pop at the key with this index.
+    /// The turn of a blocking pop at the span of the key with this index.
     pub fn of_turn(pop: &Pop, key: usize, env: Environment) -> Runner {
         match &pop.streams {
             Some(read) => {
                 Runner::new(Box::new(stream_turn::StreamTurn::new(pop, read, Some(key), &env)), env)
             }
-            None => Runner::new(Box::new(pop::PopTurn { pop: pop.of_key(key) }), env),
+            None => Runner::new(Box::new(pop::PopTurn::new(pop.of_span(key))), env),
         }
     }
 
     /// Puts back what a turn has taken for a client that has gone. `None`: the result has removed no element.
-    pub fn of_push_back(pop: &Pop, key: usize, result: ChangeResult, env: Environment) -> Option<Runner> {
-        let change = pop.push_back(result.into_reply())?;
+    pub fn of_push_back(pop: &Pop, result: ChangeResult, env: Environment) -> Option<Runner> {
+        let (key, change) = pop.push_back(result.into_reply())?;
         let push = pop::PushBack {
-            key: pop.keys[key].clone(),
+            key,
             change: if env.is_namespaced() { Change::PushBack(change.into()) } else { change },
             since_ms: None,
         };

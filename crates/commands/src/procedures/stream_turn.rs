@@ -12,13 +12,11 @@ use crate::{
 use alloc::{
     collections::{BTreeMap, VecDeque},
     string::ToString,
+    vec,
     vec::Vec,
 };
 use bytes::Bytes;
-use clockwise_core::{
-    request::{Op, Rejected},
-    slot::Slot,
-};
+use clockwise_core::{request::Rejected, slot::Slot};
 use clockwise_wire::resp::Reply;
 
 /// The key of a request, and the indices of its sources.
@@ -30,6 +28,8 @@ pub(super) struct StreamTurn {
     read: StreamRead,
     /// The proposers must wake this server.
     may_wait: bool,
+    /// The stored key of each source, if a request can await several keys.
+    awaited: Vec<Bytes>,
     /// The requests that are left. The first is under way.
     peeks: VecDeque<SourcePart>,
     reads: VecDeque<SourcePart>,
@@ -53,8 +53,11 @@ impl StreamTurn {
         if let Some(woken) = turn.filter(|_| read.is_waiting) {
             let key = &pop.keys[woken];
             let (_, all) = parts.remove(&domain(key)).expect("each key has a source");
-            let own: Vec<usize> =
-                all.iter().copied().filter(|at| read.sources[*at].name == pop.names[woken]).collect();
+            let own: Vec<usize> = all
+                .iter()
+                .copied()
+                .filter(|at| pop.spans.are_joined() || read.sources[*at].name == pop.names[woken])
+                .collect();
             peeks.extend((in_group || own != all).then(|| (key.clone(), own)));
             reads.push_back((key.clone(), all));
         } else {
@@ -69,6 +72,12 @@ impl StreamTurn {
         StreamTurn {
             read: read.clone(),
             may_wait: turn.is_some(),
+            awaited: read
+                .sources
+                .iter()
+                .filter(|_| pop.spans.are_joined())
+                .map(|it| stored[&it.name].clone())
+                .collect(),
             peeks,
             reads,
             is_due,
@@ -139,16 +148,20 @@ impl Procedure for StreamTurn {
         {
             return self.fail(failure);
         }
-        let (key, change) = match (self.peeks.front(), self.reads.front()) {
-            (Some((key, part)), _) => (key, Change::PeekStreams(self.read.args_for(part))),
+        let (key, part, change) = match (self.peeks.front(), self.reads.front()) {
+            (Some((key, part)), _) => (key, part, Change::PeekStreams(self.read.args_for(part))),
             (_, Some((key, part))) if self.is_due && self.found_bytes < STREAM_REPLY_BYTES => {
-                (key, Change::Command(self.read.args_for(part)))
+                (key, part, Change::Command(self.read.args_for(part)))
             }
             _ => return Ok(self.finish()),
         };
+        let mut keys = vec![key.clone()];
+        keys.extend(
+            part.iter().filter_map(|at| self.awaited.get(*at)).filter(|other| *other != key).cloned(),
+        );
         Ok(match (self.may_wait, self.writes()) {
-            (true, true) => Next::Ask(Query::Write(key.clone(), Op::Await { change: change.encode() })),
-            (true, false) => Next::Ask(Query::Await(key.clone(), change)),
+            (true, true) => Next::Ask(Query::Await(keys, change, Impact::Write)),
+            (true, false) => Next::Ask(Query::Await(keys, change, Impact::Read)),
             (false, true) => Next::change(key, change, Impact::Write),
             (false, false) => Next::change(key, change, Impact::Unseen),
         })

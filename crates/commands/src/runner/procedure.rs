@@ -78,10 +78,10 @@ impl Next {
 #[derive(Debug)]
 pub(crate) enum Query {
     Read(Bytes, ReadFor),
-    /// A plain write, or the pop of a client that may wait.
+    /// A plain write.
     Write(Bytes, Op),
-    /// A change that only reads, of a client that may wait.
-    Await(Bytes, Change),
+    /// A change of the first of these keys, whose client may wait for all of them.
+    Await(Vec<Bytes>, Change, Impact),
     Change(Bytes, Change, Impact),
     /// The runner sets level and timeout.
     List(ListRequest, ReadFor),

@@ -18,6 +18,7 @@ use crate::{
 use alloc::{boxed::Box, collections::VecDeque, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
+    awaited,
     change::{Entry, READ_ONLY},
     gossip::ProtocolLevel,
     request::{AttemptKind, Detail, Level, ListRequest, Op, Outcome, Rejected, Request},
@@ -79,6 +80,8 @@ struct OpenQuery {
     /// If the change carries guards: those that are left after it, and whether they have made it a transaction.
     guarded: Option<(Guards, bool)>,
     piece: Option<PieceReads>,
+    /// The further keys of an [`Op::Await`].
+    awaited: Vec<Bytes>,
     /// The outcome of an earlier attempt, if that was unknown.
     doubt: Option<Failure>,
     since_ms: u64,
@@ -152,13 +155,9 @@ pub(super) struct OpenRequests {
 
 impl OpenRequests {
     pub(super) fn add(&mut self, caller: Caller, query: Query, cx: &RunContext) {
-        let (env, mut guarded, mut piece) = (&cx.env, None, None);
+        let (env, mut guarded, mut piece, mut awaited) = (&cx.env, None, None, Vec::new());
         let request = |key, op, level| Request { key, op, level, timeout_ms: env.timeout_ms };
-        let detail = if matches!(query, Query::Read(_, ReadFor::ClientValue)) {
-            Detail::ValueOnly
-        } else {
-            Detail::Full
-        };
+        let is_value = matches!(query, Query::Read(_, ReadFor::ClientValue));
         let (mut dispatch, impact) = match query {
             Query::Read(key, purpose) => {
                 let level =
@@ -169,10 +168,10 @@ impl OpenRequests {
                 assert!(!cx.guards.cover(&key, env.allows_batches), "a plain write cannot carry guards");
                 (Dispatch::Request(request(key, op, env.write)), Impact::Write)
             }
-            Query::Await(key, change) => (
-                Dispatch::Unseen(request(key, Op::Await { change: change.encode() }, Level::MAJORITY)),
-                Impact::Read,
-            ),
+            Query::Await(mut keys, change, impact) => {
+                awaited = keys.split_off(1);
+                (awaiting(keys.remove(0), &change, impact, env), impact)
+            }
             Query::Change(key, change, Impact::Unseen) => {
                 let change = encode_unseen(&change, env);
                 (Dispatch::Unseen(request(key, Op::Rmw { change }, Level::MAJORITY)), Impact::Unseen)
@@ -213,9 +212,10 @@ impl OpenRequests {
             caller,
             dispatch,
             impact,
-            detail,
+            detail: if is_value { Detail::ValueOnly } else { Detail::Full },
             guarded,
             piece,
+            awaited,
             doubt: None,
             since_ms: cx.wall_ms,
         };
@@ -236,7 +236,13 @@ impl OpenRequests {
     pub(super) fn take(&mut self) -> Option<(usize, Dispatch)> {
         let id = self.unsent.pop_front()?;
         self.in_flight += 1;
-        Some((id, self.open[id].dispatch.clone()))
+        let mut dispatch = self.open[id].dispatch.clone();
+        if let Dispatch::Request(request) | Dispatch::Unseen(request) = &mut dispatch
+            && let Op::Await { change } = &mut request.op
+        {
+            *change = awaited::wrap(&self.open[id].awaited, change.clone());
+        }
+        Some((id, dispatch))
     }
 
     pub(super) fn detail_of(&self, id: usize) -> Detail {
@@ -442,6 +448,20 @@ impl OpenRequests {
         let retries = may_help && cx.env.has_patience(query.since_ms.max(self.progress_ms), cx.wall_ms);
         self.resting.extend(retries.then_some(id));
         retries
+    }
+}
+
+/// The request of a client that may wait.
+fn awaiting(key: Bytes, change: &Change, impact: Impact, env: &Environment) -> Dispatch {
+    let request = Request {
+        key,
+        op: Op::Await { change: change.encode() },
+        level: env.write,
+        timeout_ms: env.timeout_ms,
+    };
+    match impact {
+        Impact::Write => Dispatch::Request(request),
+        _ => Dispatch::Unseen(Request { level: Level::MAJORITY, ..request }),
     }
 }
 

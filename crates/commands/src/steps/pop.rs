@@ -11,6 +11,7 @@ use super::{
 use crate::{Change, ChangeResult, Keys, collection::ValueType, limits::PIECE_ITEMS};
 use alloc::{boxed::Box, collections::BTreeSet, string::ToString, vec, vec::Vec};
 use bytes::Bytes;
+use clockwise_core::slot::Slot;
 use clockwise_wire::resp::{Args, Reply};
 use core::ops::Range;
 
@@ -38,6 +39,22 @@ pub(crate) enum Take {
     Rotate(Side),
 }
 
+/// Which neighbouring keys of a blocking pop share a request: the end of each such span. By default each key is by itself.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Spans(Vec<usize>);
+
+impl Spans {
+    pub(crate) fn are_joined(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    /// The indices of the keys that share a request with this one.
+    pub(crate) fn of(&self, key: usize) -> Range<usize> {
+        let (before, after) = self.0.split_at(self.0.partition_point(|end| *end <= key));
+        after.first().map_or(key..key + 1, |end| before.last().copied().unwrap_or(0)..*end)
+    }
+}
+
 /// A pop with its progress.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pop {
@@ -48,6 +65,9 @@ pub struct Pop {
     pub(crate) names: Keys,
     /// The same keys, which become stored keys.
     pub(crate) keys: Keys,
+    pub(crate) spans: Spans,
+    /// No key has had elements. From then on a key of another type is no error.
+    pub is_blocked: bool,
     pub(crate) side: Side,
     pub(crate) take: Take,
     /// How long the pop waits. A transaction sets [`PopTimeout::NoWait`].
@@ -74,12 +94,36 @@ impl Pop {
             .filter_map(|index| args.bytes(index))
             .filter(|key| seen.insert(key.clone()))
             .collect();
-        Pop { args, key_args, keys: names.clone(), names, side, take, timeout, tried: 0, streams: None }
+        Pop {
+            args,
+            key_args,
+            keys: names.clone(),
+            names,
+            spans: Spans::default(),
+            is_blocked: false,
+            side,
+            take,
+            timeout,
+            tried: 0,
+            streams: None,
+        }
     }
 
     pub(crate) fn of_streams(args: &Args, read: StreamRead) -> Pop {
         let pop = Pop::new(args, stream_keys(args, 0), Side::Left, Take::One, read.timeout);
         Pop { streams: Some(read.into()), ..pop }
+    }
+
+    /// Lets the neighbouring stored keys of a slot share a request. That needs batches and protocol level V11.
+    pub fn join_slots(&mut self) {
+        // The order of streams is no priority.
+        if self.streams.is_some() {
+            let mut pairs: Vec<_> = self.names.iter().cloned().zip(self.keys.iter().cloned()).collect();
+            pairs.sort_by_cached_key(|(_, key)| Slot::of(key));
+            (self.names, self.keys) = pairs.into_iter().unzip();
+        }
+        let slot_at = |at: usize| self.keys.get(at).map(|key| Slot::of(key));
+        self.spans = Spans((1..=self.keys.len()).filter(|end| slot_at(end - 1) != slot_at(*end)).collect());
     }
 
     /// False for `XREAD`.
@@ -117,19 +161,34 @@ impl Pop {
         if self.streams.is_some() {
             return Change::Command(self.args.clone());
         }
+        self.change_of(&self.names[key..=key])
+    }
+
+    /// The same pop with these keys of one slot.
+    pub(crate) fn change_of(&self, names: &[Bytes]) -> Change {
+        let number = names.len().to_string();
         let mut args: Vec<&[u8]> = self.args.iter().take(self.key_args.start).collect();
         if let (Take::Many(_), Some(count)) = (self.take, args.last_mut()) {
-            *count = b"1";
+            *count = number.as_bytes();
         }
-        args.push(&self.names[key]);
-        args.extend(self.args.iter().skip(self.key_args.end));
+        args.extend(names.iter().map(|name| &name[..]));
+        args.extend((self.key_args.end..self.args.len()).filter_map(|index| self.args.get(index)));
         Change::Command(Args::from_slices(&args))
     }
 
-    /// The same pop with only one of its keys.
-    pub(crate) fn of_key(&self, key: usize) -> Pop {
-        let (names, keys) = (Keys::from(&self.names[key..=key]), Keys::from(&self.keys[key..=key]));
-        Pop { args: self.args.clone(), key_args: self.key_args.clone(), names, keys, streams: None, ..*self }
+    /// The same pop with only the span of one key.
+    pub(crate) fn of_span(&self, key: usize) -> Pop {
+        let (names, keys) =
+            (Keys::from(&self.names[self.spans.of(key)]), Keys::from(&self.keys[self.spans.of(key)]));
+        Pop {
+            args: self.args.clone(),
+            key_args: self.key_args.clone(),
+            names,
+            keys,
+            spans: Spans::default(),
+            streams: None,
+            ..*self
+        }
     }
 
     /// Asks for fewer elements, after a change that was too large. Returns whether that is possible.
@@ -147,8 +206,8 @@ impl Pop {
         (self.timeout == PopTimeout::NoWait && self.keys.len() == 1).then(|| (&self.keys[0], self.change(0)))
     }
 
-    /// The change that puts the elements of a reply back where they were. `None`: the reply has removed no element.
-    pub fn push_back(&self, reply: Reply) -> Option<Change> {
+    /// The key and the change that put the elements of a reply back where they were. `None`: the reply has removed no element.
+    pub fn push_back(&self, reply: Reply) -> Option<(Bytes, Change)> {
         let Reply::Array(parts) = reply else { return None };
         // The key, and then the elements with the outermost first. A member is followed by its score.
         let mut texts = Vec::new();
@@ -161,7 +220,8 @@ impl Pop {
             Side::Lowest | Side::Highest => vec![b"zadd", key, b"nx"],
         };
         args.extend(elements.iter().rev());
-        Some(Change::Command(Args::from_slices(&args)))
+        let at = self.names.iter().position(|name| name == key)?;
+        Some((self.keys[at].clone(), Change::Command(Args::from_slices(&args))))
     }
 
     /// The next step of a pop that does not wait.

@@ -40,8 +40,8 @@ pub(crate) enum Requester {
     External(ExternalReply),
     /// The policy thread. Its requests do not count as commands of clients.
     Policy,
-    /// The wait list, which probes this key.
-    Probe(Box<Bytes>),
+    /// The wait list, which probes these keys.
+    Probe(Box<clockwise_commands::KeyProbe>),
     /// The eviction thread. Its requests do not count either.
     Eviction(std::sync::mpsc::Sender<Outcome>),
     /// The purge of a removed namespace.
@@ -215,11 +215,11 @@ impl Driver {
                     self.outgoing[usize::from(from)].answers.push(ShardMessage::Reply { ticket, outcome })
                 }
                 Some(Requester::External(reply_to)) => self.answer_external(reply_to, outcome),
-                Some(Requester::Probe(key)) => self
+                Some(Requester::Probe(probe)) => self
                     .shared
                     .admin
                     .blocked
-                    .update(&self.shared.mailboxes, |list| list.end_probe(*key, &outcome)),
+                    .update(&self.shared.mailboxes, |list| list.end_probe(*probe, &outcome)),
                 Some(Requester::Policy) => self.shared.policy.send(PolicyEvent::Outcome(Box::new(outcome))),
                 Some(Requester::Purge(reply)) => drop(reply.send(outcome)),
                 Some(Requester::Eviction(reply)) => drop(reply.send(outcome)),

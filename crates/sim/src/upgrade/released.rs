@@ -119,9 +119,9 @@ fn has_condition_of_v11(op: &Op) -> bool {
             other => matches!(other, Change::IfUnwritten(_) | Change::IfResultsFit { .. }),
         }
     }
-    let (Op::Rmw { change } | Op::Once { change, .. }) = op else { return false };
-    // The envelope of a read, or of a numbered write with a new flag.
-    matches!(change[..], [0xfe, ..] | [28, 2..=u8::MAX, ..])
+    let (Op::Rmw { change } | Op::Once { change, .. } | Op::Await { change }) = op else { return false };
+    // The envelope of awaited keys, of a read, or of a numbered write with a new flag.
+    matches!(change[..], [0xfd | 0xfe, ..] | [28, 2..=u8::MAX, ..])
         || Change::decode(&without_envelope(change)).is_some_and(|change| has(&change))
 }
 

@@ -115,11 +115,15 @@ impl Coordinator {
         &mut self,
         origin: Origin,
         slot: Slot,
-        request: Request,
+        mut request: Request,
         cx: &mut Context<'_>,
     ) {
-        if let Op::Await { .. } = request.op {
+        if let Op::Await { change } = &mut request.op {
             self.paxos.wake_notes.note(origin, &request.key, cx);
+            if let Some((keys, inner)) = crate::awaited::open(change) {
+                keys.iter().for_each(|key| self.paxos.wake_notes.note(origin, key, cx));
+                *change = inner;
+            }
         }
         // Two versions of the policy under one number would give servers different users.
         let needs_majority = matches!(origin, Origin::NoClient) || request.key == crate::key::POLICY;

@@ -23,7 +23,7 @@ impl Connection {
         let flags = [
             (self.is_subscribed(), "P"),
             (queued.is_some(), "x"),
-            (self.blocking_pop().is_some_and(|pop| pop.is_blocked), "b"),
+            (self.blocking_pop().is_some_and(|pending| pending.pop.is_blocked), "b"),
         ];
         let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
         let mut line = format!(

@@ -14,29 +14,24 @@ pub(crate) struct PendingPop {
     /// The revision of the login that has allowed the command.
     pub(crate) revision: u64,
     pub(crate) state: PopState,
-    /// No key has had elements.
-    pub(crate) is_blocked: bool,
 }
 
 #[derive(Debug)]
 pub(crate) enum PopState {
     Waiting,
-    /// A pop of the key with this index is under way. If it gets nothing, the wait ends with `ending`.
+    /// A pop is under way. If it gets nothing, the wait ends with `ending`.
     Popping {
-        key: usize,
         ending: Option<Reply>,
     },
     /// The same, but the server stops. If the pop gets nothing, the connection closes without a reply.
-    LastTurn {
-        key: usize,
-    },
+    LastTurn,
     /// The elements go back to their key.
     PushingBack,
 }
 
 impl PendingPop {
     pub(crate) fn has_last_turn(&self) -> bool {
-        matches!(self.state, PopState::LastTurn { .. })
+        matches!(self.state, PopState::LastTurn)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {

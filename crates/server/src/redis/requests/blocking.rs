@@ -17,6 +17,7 @@ use clockwise_commands::{
     collection::WRONG_TYPE,
 };
 use clockwise_core::{
+    gossip::ProtocolLevel,
     limits::DEFAULT_TIMEOUT_MS,
     request::{Detail, Level, Need, Rejected, Request},
 };
@@ -34,7 +35,7 @@ fn update<T>(driver: &Driver, input: impl FnOnce(&mut WaitList<PopAddress>) -> T
 }
 
 /// Starts a blocking pop. All commands before it are finished.
-pub(crate) fn begin(handler: &mut Handler<'_>, pop: Pop) {
+pub(crate) fn begin(handler: &mut Handler<'_>, mut pop: Pop) {
     if handler.client.has_hung_up {
         return handler.disconnect();
     }
@@ -44,13 +45,17 @@ pub(crate) fn begin(handler: &mut Handler<'_>, pop: Pop) {
     if handler.driver.is_stopping() || handler.driver.core().is_none() {
         return handler.refuse(Rejected::NotReady);
     }
+    let shared = &handler.driver.shared;
+    if shared.allows_batches() && shared.membership().protocol().at_most >= ProtocolLevel::V11 {
+        pop.join_slots();
+    }
     let (now_ms, seq) = (handler.driver.reading.now.mono_ms, handler.client.replies.next_seq());
     let deadline_ms =
         if let PopTimeout::AfterMs(timeout_ms) = pop.timeout { now_ms.checked_add(timeout_ms) } else { None };
     let address = PopAddress { shard: handler.driver.id, connection: handler.connection, seq };
     let waiter = update(handler.driver, |list| list.add_pop(address, &pop, deadline_ms, now_ms));
     let revision = handler.client.session.login.revision();
-    let pending = PendingPop { pop, waiter, revision, state: PopState::Waiting, is_blocked: false };
+    let pending = PendingPop { pop, waiter, revision, state: PopState::Waiting };
     handler.begin_barrier(PendingWork::Pop(Box::new(pending)));
     handler.queues.pops += 1;
     handler.account();
@@ -66,7 +71,7 @@ pub(super) fn on_notice(handler: &mut Handler<'_>, seq: Seq, notice: Notice) {
     match notice {
         Notice::Turn(key) => take_turn(handler, seq, key),
         Notice::Blocked => {
-            pending.is_blocked = true;
+            pending.pop.is_blocked = true;
             handler.driver.metrics.blocked_pops.one();
         }
         Notice::TimedOut => answer(handler, seq, &Reply::NullArray),
@@ -105,7 +110,7 @@ fn take_turn(handler: &mut Handler<'_>, seq: Seq, key: usize) {
     let place = handler.client.replies.get_mut(seq).expect("the caller has found the pop");
     place.started_us = reading.mono_us;
     place.key = name;
-    run(handler.client, seq, runner, PopState::Popping { key, ending: None });
+    run(handler.client, seq, runner, PopState::Popping { ending: None });
 }
 
 fn run(client: &mut Connection, seq: Seq, runner: Runner, state: PopState) {
@@ -124,9 +129,9 @@ pub(super) fn on_ending(handler: &mut Handler<'_>, seq: Seq, ending: Ending) -> 
     let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
     let (finding, result) =
         (PopFinding::of_turn(&mut pending.pop, &ending), ending.and_then(Answer::into_result));
-    let (key, ending) = match std::mem::replace(&mut pending.state, PopState::Waiting) {
-        PopState::Popping { key, ending } => (key, ending),
-        PopState::LastTurn { key } => (key, None),
+    let ending = match std::mem::replace(&mut pending.state, PopState::Waiting) {
+        PopState::Popping { ending } => ending,
+        PopState::LastTurn => None,
         PopState::Waiting | PopState::PushingBack => {
             pushed_back(handler, seq, result.err(), finding);
             return None;
@@ -134,7 +139,7 @@ pub(super) fn on_ending(handler: &mut Handler<'_>, seq: Seq, ending: Ending) -> 
     };
     update(handler.driver, |list| list.end_turn(pending.waiter, finding, handler.driver.reading.now.mono_ms));
     if let (Some(env), PopFinding::Elements, Ok(elements)) = (gone, finding, &result)
-        && let Some(runner) = Runner::of_push_back(&pending.pop, key, elements.clone(), env)
+        && let Some(runner) = Runner::of_push_back(&pending.pop, elements.clone(), env)
     {
         run(handler.client, seq, runner, PopState::PushingBack);
     } else if finding.is_final() {
@@ -170,8 +175,8 @@ pub(crate) fn interrupt(handler: &mut Handler<'_>, reply: Reply) -> bool {
     let Some(pending) = pop_at(handler.client, seq) else { return false };
     match &mut pending.state {
         PopState::Waiting => answer(handler, seq, &reply),
-        PopState::Popping { ending, .. } => _ = ending.get_or_insert(reply),
-        PopState::LastTurn { .. } | PopState::PushingBack => return false,
+        PopState::Popping { ending } => _ = ending.get_or_insert(reply),
+        PopState::LastTurn | PopState::PushingBack => return false,
     }
     true
 }
@@ -190,8 +195,8 @@ pub(crate) fn finish_turn(handler: &mut Handler<'_>) {
     let Some(pending) = pop_at(handler.client, seq) else { return };
     match pending.state {
         PopState::Waiting => end_without_reply(handler, seq),
-        PopState::Popping { key, .. } => pending.state = PopState::LastTurn { key },
-        PopState::LastTurn { .. } | PopState::PushingBack => {}
+        PopState::Popping { .. } => pending.state = PopState::LastTurn,
+        PopState::LastTurn | PopState::PushingBack => {}
     }
 }
 
@@ -212,7 +217,7 @@ fn forget(handler: &mut Handler<'_>, seq: Seq) {
     let pending = pop_at(handler.client, seq).expect("the caller has found the pop");
     update(handler.driver, |list| list.remove(pending.waiter));
     let blocked = &handler.driver.metrics.blocked_pops;
-    blocked.set(blocked.get() - u64::from(pending.is_blocked));
+    blocked.set(blocked.get() - u64::from(pending.pop.is_blocked));
     handler.queues.pops -= 1;
 }
 
@@ -220,14 +225,14 @@ fn forget(handler: &mut Handler<'_>, seq: Seq) {
 pub(crate) fn on_tick(driver: &mut Driver) {
     let now_ms = driver.reading.now.mono_ms;
     let is_paused = driver.shared.admin.pause.holds(true, now_ms);
-    let keys = update(driver, |list| {
+    let probes = update(driver, |list| {
         list.expire(now_ms);
         if is_paused { Vec::new() } else { list.due_probes(now_ms) }
     });
     // The lowest level, which is a majority for a change: a client may need fewer owners than the default level does.
     let level = Level { need: Need::One, strict: false };
-    for key in keys {
-        let (requester, op) = (Requester::Probe(Box::new(key.clone())), WaitList::<PopAddress>::probe());
+    for probe in probes {
+        let ((key, op), requester) = (probe.request(), Requester::Probe(Box::new(probe)));
         driver.submit(Detail::Full, requester, Request { key, op, level, timeout_ms: DEFAULT_TIMEOUT_MS });
     }
 }

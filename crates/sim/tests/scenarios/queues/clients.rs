@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use clockwise_commands::{
-    Call, Change, ChangeResult, Command, Notice, Pop, PopFinding, PopTimeout, Steps, WaitList, WaiterId,
+    Call, Change, ChangeResult, Command, Dispatch, Environment, KeyProbe, Notice, Pop, PopFinding,
+    PopTimeout, RunThread, Runner, Steps, WaitList, WaiterId,
 };
 use clockwise_core::{
     limits::DEFAULT_TIMEOUT_MS,
@@ -45,7 +46,7 @@ enum Asker {
     Command(u64, Bytes),
     Turn(u64),
     /// The wait list of this server and process.
-    Probe(usize, u64, Bytes),
+    Probe(usize, u64, KeyProbe),
 }
 
 /// A cluster with clients.
@@ -58,6 +59,8 @@ pub struct Clients {
     /// The commands that have ended, by their numbers.
     pub ended: BTreeMap<u64, Ending>,
     pub timeout_ms: u64,
+    /// How many requests were sent.
+    pub sent: usize,
     numbers: u64,
     tick_us: u64,
 }
@@ -77,6 +80,7 @@ impl Clients {
             requests,
             ended,
             timeout_ms: DEFAULT_TIMEOUT_MS,
+            sent: 0,
             numbers: 0,
             tick_us: 0,
         }
@@ -92,10 +96,11 @@ impl Clients {
         let args = Args::from_slices(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
         self.numbers += 1;
         let (number, now_ms) = (self.numbers, self.now_ms());
-        if let Command::Steps(Steps::Pop(pop)) = Call::parse(&args).unwrap().command {
+        if let Command::Steps(Steps::Pop(mut pop)) = Call::parse(&args).unwrap().command {
+            pop.join_slots();
             let deadline_ms =
                 if let PopTimeout::AfterMs(ms) = pop.timeout { Some(now_ms + ms) } else { None };
-            let waiter = self.lists[server].1.add(number, (pop.kind(), pop.keys()), deadline_ms, now_ms);
+            let waiter = self.lists[server].1.add_pop(number, &pop, deadline_ms, now_ms);
             self.blocked.insert(number, Blocked { server, pop: *pop, waiter, popping: None });
             self.follow_notices();
         } else {
@@ -131,6 +136,7 @@ impl Clients {
 
     fn request(&mut self, server: usize, key: Bytes, op: Op, asker: Asker) {
         self.numbers += 1;
+        self.sent += 1;
         self.requests.insert(self.numbers, asker);
         let request = Request { key, op, level: Level::DEFAULT, timeout_ms: self.timeout_ms };
         self.world.send_request(server, self.numbers, request, None);
@@ -163,9 +169,9 @@ impl Clients {
                 let (process_number, list) = &mut self.lists[server];
                 list.expire(now_ms);
                 let process_number = *process_number;
-                for key in list.due_probes(now_ms) {
-                    let asker = Asker::Probe(server, process_number, key.clone());
-                    self.request(server, key, WaitList::<u64>::probe(), asker);
+                for probe in list.due_probes(now_ms) {
+                    let (key, op) = probe.request();
+                    self.request(server, key, op, Asker::Probe(server, process_number, probe));
                 }
             }
         }
@@ -177,8 +183,12 @@ impl Clients {
                 match notice {
                     Notice::Turn(key) => {
                         let blocked = self.blocked.get_mut(&number).unwrap();
-                        let op = Op::Await { change: blocked.pop.change(key).encode() };
-                        let key = blocked.popping.insert(blocked.pop.keys()[key].clone()).clone();
+                        let mut turn = Runner::of_turn(&blocked.pop, key, Environment::with_defaults(number));
+                        turn.advance(0, RunThread::Shared);
+                        let Some((_, Dispatch::Request(Request { key, op, .. }))) = turn.take() else {
+                            panic!("a turn begins with its pop")
+                        };
+                        blocked.popping = Some(key.clone());
                         self.request(server, key, op, Asker::Turn(number));
                     }
                     Notice::Blocked => {}
@@ -213,8 +223,8 @@ impl Clients {
                     self.end(number, ending(key));
                 }
             }
-            Asker::Probe(server, process_number, key) if self.lists[server].0 == process_number => {
-                self.lists[server].1.end_probe(key, &outcome);
+            Asker::Probe(server, process_number, probe) if self.lists[server].0 == process_number => {
+                self.lists[server].1.end_probe(probe, &outcome);
             }
             Asker::Probe(..) => {}
         }

@@ -2,6 +2,7 @@
 
 mod clients;
 mod faults;
+mod many_keys;
 mod starved;
 
 use clients::{Clients, Ending};
