@@ -366,11 +366,13 @@ pub const LISTINGS: usize = 8;
 /// The most clients in an answer over HTTP.
 pub const LISTED_CLIENTS: usize = 1_000;
 
-/// TLS handshakes of Redis clients at a time. Further clients wait.
-pub const TLS_HANDSHAKES: usize = 256;
+/// Unfinished TLS handshakes of Redis clients that have sent more than [`UNCOUNTED_BYTES`]. Further ones fail.
+pub const TLS_LONG_HANDSHAKES: usize = 256;
+/// The further time for the handshake of a Redis client whose hello has arrived, in milliseconds.
+pub const TLS_ANSWER_MS: u64 = 55_000;
 /// Longest TLS handshake of a client, in milliseconds. At a full server also the longest silence before it.
 pub const TLS_HANDSHAKE_MS: u64 = 5_000;
-/// A handshake that has taken this long gives up its place if others wait, in milliseconds.
+/// A handshake for HTTP that has taken this long gives up its place if others wait, in milliseconds.
 pub const TLS_HANDSHAKE_GRACE_MS: u64 = 1_000;
 /// How long a client that is refused before its first command has to receive the reason, in milliseconds.
 pub const TLS_LINGER_MS: u64 = 1_000;

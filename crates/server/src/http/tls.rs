@@ -63,7 +63,7 @@ pub(super) async fn negotiate(
     }
     let tls = &security.tls;
     let handshake = TlsAcceptor::from(tls.http_config()).accept(stream);
-    let stream = Box::new(tls.handshake(remote, unless_displaced(handshake, &others_wait)).await?);
+    let stream = Box::new(tls.handshake(remote, unless_displaced(handshake, &others_wait), || 0).await?);
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     security.name =
         tls.user_name(|| CertificateFacts::of(certificate?)).map(|name| CertificateName(name.into()));

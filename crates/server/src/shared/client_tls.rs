@@ -219,13 +219,18 @@ impl ClientTls {
         problems.iter().filter(|why| !known.contains(why)).for_each(|why| tracing::warn!("{why}"));
     }
 
-    /// Runs and counts a handshake, within its time limit.
+    /// Runs and counts a handshake, within its time limit. When that has passed, `extra_ms` may extend it once.
     pub(crate) async fn handshake<T>(
         &self,
         remote: Option<SocketAddr>,
         handshake: impl Future<Output = io::Result<T>>,
+        extra_ms: impl FnOnce() -> u64,
     ) -> io::Result<T> {
-        let limited = tokio::time::timeout(Duration::from_millis(TLS_HANDSHAKE_MS), handshake).await;
+        let mut handshake = std::pin::pin!(handshake);
+        let mut limited = tokio::time::timeout(Duration::from_millis(TLS_HANDSHAKE_MS), &mut handshake).await;
+        if limited.is_err() {
+            limited = tokio::time::timeout(Duration::from_millis(extra_ms()), handshake).await;
+        }
         let result =
             limited.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "it took too long")));
         match &result {

@@ -74,6 +74,11 @@ impl Transport {
         }
     }
 
+    /// Whether the first message of the other side's handshake has arrived whole.
+    pub(crate) fn has_hello(&self) -> bool {
+        self.tls().is_some_and(|tls| tls.borrow().connection.negotiated_cipher_suite().is_some())
+    }
+
     pub(crate) fn is_encrypted(&self) -> bool {
         self.tls().is_some()
     }
@@ -93,8 +98,8 @@ impl Transport {
         CertificateFacts::of(self.tls()?.borrow().connection.peer_certificates()?.first()?)
     }
 
-    /// About how much of an incomplete record is in memory.
-    pub(super) fn unopened_bytes(&self) -> usize {
+    /// About how much of an incomplete record or handshake is in memory.
+    pub(crate) fn unopened_bytes(&self) -> usize {
         self.tls().map_or(0, |tls| tls.borrow().unopened_bytes())
     }
 

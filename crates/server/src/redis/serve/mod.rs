@@ -1,7 +1,6 @@
 //! The sockets: accepts clients, and reads their input.
 
 mod accept;
-mod handshake_places;
 mod input;
 mod reads;
 mod task;

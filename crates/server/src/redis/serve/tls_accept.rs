@@ -3,19 +3,24 @@
 //! The first byte shows whether a client speaks TLS. A connection counts as a client from the start, and goes to its shard
 //! when it is ready for commands. If the server is full, the oldest connection that is not ready yet makes room for a new one.
 
-use super::{accept::next_connection, handshake_places::HandshakePlaces};
+use super::accept::next_connection;
 use crate::{
-    limits::{TLS_HANDSHAKE_MS, TLS_HANDSHAKES, TLS_LINGER_MS, TLS_REFUSALS},
+    limits::{
+        TLS_ANSWER_MS, TLS_HANDSHAKE_MS, TLS_LINGER_MS, TLS_LONG_HANDSHAKES, TLS_REFUSALS, UNCOUNTED_BYTES,
+    },
     redis::connection::TOO_MANY,
-    shared::{ClientTls, Port, ShardMessage, Shared, unless_displaced},
+    shared::{ClientTls, Port, ShardMessage, Shared},
     transport::{TLS_FIRST_BYTE, Transport},
 };
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
+    future::poll_fn,
     io,
+    pin::pin,
     rc::Rc,
     sync::Arc,
+    task::Poll,
     thread,
     time::Duration,
 };
@@ -62,7 +67,8 @@ pub(crate) async fn accept_with_tls(
 struct Acceptor {
     shared: Arc<Shared>,
     tls: Arc<ClientTls>,
-    places: Rc<HandshakePlaces>,
+    /// Limits the handshakes that hold more memory than an idle connection may.
+    long_handshakes: Semaphore,
     /// The tasks of the connections that count as clients and have no shard yet, oldest first.
     arriving: RefCell<BTreeMap<u64, JoinHandle<()>>>,
     arrivals: Cell<u64>,
@@ -107,7 +113,7 @@ impl Acceptor {
             refusals: Semaphore::new(shared.files.share(TLS_REFUSALS)),
             shared,
             tls,
-            places: HandshakePlaces::new(TLS_HANDSHAKES),
+            long_handshakes: Semaphore::new(TLS_LONG_HANDSHAKES),
             arriving: RefCell::default(),
             arrivals: Cell::new(0),
             next_shard: Cell::new(0),
@@ -163,12 +169,24 @@ impl Acceptor {
     }
 
     async fn handshake(&self, transport: &Transport) -> bool {
-        let handshake = async {
-            let _place = self.places.take().await;
-            unless_displaced(transport.accept_tls(self.tls.redis_config(), &[]), || self.places.are_wanted())
-                .await
+        let (mut steps, mut permit) = (pin!(transport.accept_tls(self.tls.redis_config(), &[])), None);
+        let handshake = poll_fn(|cx| {
+            let progress = steps.as_mut().poll(cx);
+            if progress.is_pending() && permit.is_none() && transport.unopened_bytes() > UNCOUNTED_BYTES {
+                permit = self.long_handshakes.try_acquire().ok();
+                if permit.is_none() {
+                    return Poll::Ready(Err(io::Error::other("too many long handshakes are unfinished")));
+                }
+            }
+            progress
+        });
+        // A process that opens a large pool may get back to a connection only seconds later.
+        let extra_ms = || {
+            let stays =
+                transport.has_hello() && self.shared.has_room_for_client(transport.file_number(), false);
+            if stays { TLS_ANSWER_MS } else { 0 }
         };
-        let result = self.tls.handshake(transport.remote_address().ok(), handshake).await;
+        let result = self.tls.handshake(transport.remote_address().ok(), handshake, extra_ms).await;
         if result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
             // The alert that names the cause has been sent.
             end_with(transport, &[]).await;
