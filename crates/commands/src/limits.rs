@@ -125,8 +125,10 @@ pub(crate) const OPTIONAL_WHOLE_BYTES: usize = 64 * 1024 * 1024;
 pub(crate) const REBUILT_BYTES: usize = 256 * 1024;
 /// The largest collection that is stored as one value, or decoded while other clients wait, in bytes.
 pub const UNPAGED_BYTES: usize = 1024 * 1024;
-/// The longest published message, in bytes.
-pub(crate) const MESSAGE_BYTES: usize = 1024 * 1024;
+/// The longest published message below protocol level V11, in bytes. From then on it may be as long as a string.
+pub const SHORT_MESSAGE_BYTES: usize = 1024 * 1024;
+/// The longest `PUBSUB NUMSUB`, in bytes.
+pub(crate) const NUMSUB_BYTES: usize = 1024 * 1024;
 /// The longest pattern over channels, in bytes.
 pub const CHANNEL_PATTERN_BYTES: usize = 1_024;
 /// Upper limit for the encoding of one change or result without its strings, in bytes.
@@ -224,6 +226,10 @@ pub const SLOWED_MS: u64 = 10_000;
 pub(crate) const ROUND_COMMANDS: usize = 1_000;
 /// ... and the most arguments of each.
 pub(crate) const ROUND_COMMAND_ARGUMENTS: usize = 256;
+/// A round hands over its results when they have this many bytes, ...
+pub(crate) const ROUND_RESULT_BYTES: usize = 1024 * 1024;
+/// ... and a change of its reads ends with the result that exceeds this many.
+pub(crate) const ROUND_READ_BYTES: usize = 4 * 1024 * 1024;
 
 /// How long the receipt of a `RENAME` is kept if its intent cannot be deleted, in milliseconds, ...
 pub(crate) const RECEIPT_MS: u64 = 30 * 24 * 3_600_000;

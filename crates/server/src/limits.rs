@@ -69,6 +69,15 @@ pub const CLIENT_MEMORY_EXCESS: usize = 8;
 pub const READ_AHEAD_AFTER_MS: u64 = 20;
 /// A client whose socket has accepted nothing for this long counts as not reading, in milliseconds.
 pub const STALLED_MS: u64 = 1_000;
+/// The same for a client that holds mostly replies, while the memory limit is only slightly exceeded. Also how long clients may hold twice
+/// that limit.
+pub const READER_PATIENCE_MS: u64 = 5_000;
+/// A reply of more bytes than this is made only if there is memory for it.
+pub const PACED_REPLY_BYTES: usize = 64 * 1024;
+/// Such replies that a connection may hold or expect while an earlier one is unfinished, in bytes.
+pub const REPLIES_AHEAD_BYTES: usize = 32 * 1024 * 1024;
+/// A namespace may have this many connections for each one that it leaves free.
+pub const CONNECTIONS_PER_FREE: usize = 8;
 /// Longest time that a large command or reply over several keys waits for others that make no progress, in
 /// milliseconds.
 pub const GATHER_PATIENCE_MS: u64 = 1_500;
@@ -122,7 +131,9 @@ pub const SUBSCRIBER_OUTPUT_BYTES: usize = 32 * 1024 * 1024;
 /// Most steps of matching and copying that the patterns of one subscriber may take for one message: about 2 ms.
 pub const SUBSCRIBER_STEPS: usize = 1_000_000;
 /// The subscriptions of one connection may take the memory limit of all clients divided by this.
-pub const SUBSCRIPTIONS_SHARE: usize = 4;
+pub const SUBSCRIPTIONS_SHARE: usize = 2;
+/// All subscribers share one copy of a message that is longer than this.
+pub const COPIED_MESSAGE_BYTES: usize = 64 * 1024;
 /// Most messages in a batch of published messages, ...
 pub const PUBLISHED_BATCH_MESSAGES: usize = 1_024;
 /// ... and most bytes, unless it has only one message.

@@ -65,6 +65,8 @@ pub const CHANGE_BYTES: usize = core_limits::CHANGE_BYTES;
 pub const POLICY_MESSAGE_BYTES: usize = clockwise_core::sizes::Sizes::SMALL.value_bytes + 1024;
 /// The longest message of publish and subscribe, in bytes. Only a list of channels gets that long.
 pub const PUBSUB_MESSAGE_BYTES: usize = 8 * 1024 * 1024;
+/// The same for a batch of published messages, which holds the longest string and its channel. From protocol level V11.
+pub const PUBSUB_BATCH_BYTES: usize = clockwise_core::limits::VALUE_BYTES;
 /// Longest message about a snapshot.
 pub const SNAPSHOT_MESSAGE_BYTES: usize = RECORD_BYTES + clockwise_core::limits::SNAPSHOT_PAGE_BYTES;
 /// Most slot ranges in a `Count` message.

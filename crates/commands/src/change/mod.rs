@@ -115,7 +115,7 @@ pub enum Change {
     },
     /// The same after any write, even of the same value. From protocol level V11.
     IfUnwritten(Box<WatchedState>),
-    /// First in a transaction: aborts it if the results have more bytes than this. From protocol level V11.
+    /// First in a transaction: aborts it if the results have more bytes than this, or ends it early if it only reads. From protocol level V11.
     IfResultsFit { bytes: u32 },
     /// `BITFIELD`.
     BitField(Vec<FieldStep>),

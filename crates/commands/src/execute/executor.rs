@@ -2,7 +2,7 @@
 
 use super::{
     Abort, RunScript, ScriptEnd, ScriptState, is_too_new,
-    key_uses::{database_of, named_keys},
+    key_uses::{database_of, named_keys, only_reads},
     listed::ListedDatabase,
     stream_reads,
 };
@@ -313,9 +313,11 @@ impl<'a> Executor<'a> {
         } else {
             usize::MAX
         };
+        // Reads need not be taken back, so they answer as far as they have come.
+        let may_end_early = fitting_bytes < usize::MAX && changes[1..].iter().all(only_reads);
         let (mut results, mut result_bytes) = (Vec::with_capacity(changes.len()), 0);
         for change in changes {
-            if change.is_condition() {
+            if change.is_condition() || result_bytes > fitting_bytes {
                 continue;
             }
             let result = self.change(key, change)?;
@@ -324,7 +326,7 @@ impl<'a> Executor<'a> {
                 return if results.is_empty() { Ok(result) } else { Err(Abort::Fault(Fault::TooLarge)) };
             }
             result_bytes += ENCODING_BYTES + result.value_bytes();
-            if result_bytes > fitting_bytes {
+            if result_bytes > fitting_bytes && !may_end_early {
                 return Err(Abort::ResultsFit(results.len()));
             }
             self.limit_work()?;

@@ -119,6 +119,12 @@ impl ScriptState {
         ChangeLimits::at(self.conditions.level)
     }
 
+    /// Whether all servers take a published message of so many bytes.
+    pub fn allows_message(&self, bytes: usize) -> bool {
+        bytes <= crate::limits::SHORT_MESSAGE_BYTES
+            || self.conditions.level >= clockwise_core::gossip::ProtocolLevel::V11
+    }
+
     /// Whether the script may share its time with its neighbours in a pipeline. If the time runs out, none of them is applied.
     pub fn may_share_round(&self) -> bool {
         self.is_in_transaction && self.database.namespace().is_some()

@@ -12,7 +12,9 @@ use crate::{
     },
     execute::named_keys,
     large::PieceSize,
-    limits::{ChangeLimits, ENCODING_BYTES, PIECE_ITEMS, PIECE_RESTARTS, SHARD_VALUE_BYTES},
+    limits::{
+        ChangeLimits, ENCODING_BYTES, PIECE_ITEMS, PIECE_RESTARTS, ROUND_RESULT_BYTES, SHARD_VALUE_BYTES,
+    },
     resolve,
     runner::{
         Answer, CommandResult, Ending, Event, Failure, Guards, Impact, Next, Procedure, Query, RunContext,
@@ -293,6 +295,13 @@ impl CommandGroup {
     }
 
     fn send(&mut self, cx: &mut RunContext) -> Result<Next, Failure> {
+        if self.cohesion == Cohesion::Pipeline && cx.reply_room.is_some() && !self.rest.is_empty() {
+            let bytes = self.results.iter().flatten().map(ChangeResult::memory_bytes).sum();
+            if bytes >= ROUND_RESULT_BYTES {
+                self.bytes -= bytes;
+                return Ok(Next::Pause(take(&mut self.results), bytes));
+            }
+        }
         if self.apart > 0 {
             self.end_checks(cx);
         }

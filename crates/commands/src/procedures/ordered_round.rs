@@ -1,7 +1,7 @@
 //! The pipelined commands, scripts and transactions of a namespace as one change (rule R62).
 //!
 //! If that change exceeds a limit or lacks a listing, each command runs by itself, and gets the reply that it would get without its neighbours.
-//! A round that writes is divided until its results fit into a last reply (rule R78).
+//! A round that writes is divided until its results fit into a last reply (rule R78). Large results leave before the next change (rule R91).
 
 use super::{
     group::{GroupMember, fitting},
@@ -10,7 +10,8 @@ use super::{
 use crate::{
     Change, ChangeResult,
     change::numbered::STORED_REPLY_BYTES,
-    runner::{Answer, CommandResult, Ending, Event, Failure, Impact, Next, Procedure, Query, RunContext},
+    limits::{ROUND_READ_BYTES, ROUND_RESULT_BYTES},
+    runner::{Answer, CommandResult, Event, Failure, Impact, Next, Procedure, Query, RunContext},
 };
 use alloc::{collections::VecDeque, vec::Vec};
 use clockwise_core::{gossip::ProtocolLevel, request::Rejected};
@@ -25,9 +26,12 @@ pub(super) struct OrderedRound {
     sent: usize,
     /// So many commands run by themselves.
     apart: usize,
-    /// The most commands of the next change, if it writes.
+    /// The most commands of the next change, if it writes, ...
     most: usize,
+    /// ... and in any case.
+    most_reads: usize,
     results: Vec<CommandResult>,
+    result_bytes: usize,
     bytes: usize,
 }
 
@@ -39,10 +43,23 @@ fn parts(member: &GroupMember) -> &[Change] {
     }
 }
 
+fn bytes_of(result: &CommandResult) -> usize {
+    result.iter().flat_map(ChangeResult::parts).map(ChangeResult::memory_bytes).sum()
+}
+
 impl OrderedRound {
     pub(super) fn new(members: Vec<GroupMember>) -> OrderedRound {
         let bytes = members.iter().map(|member| member.change.held_bytes() + size_of_val(member)).sum();
-        OrderedRound { rest: members.into(), sent: 0, apart: 0, most: usize::MAX, results: Vec::new(), bytes }
+        OrderedRound {
+            rest: members.into(),
+            sent: 0,
+            apart: 0,
+            most: usize::MAX,
+            most_reads: usize::MAX,
+            results: Vec::new(),
+            result_bytes: 0,
+            bytes,
+        }
     }
 
     fn send(&mut self, cx: &RunContext) -> Next {
@@ -53,9 +70,8 @@ impl OrderedRound {
             return Next::Done(Answer::Results(take(&mut self.results)));
         };
         let reads = || self.rest.iter().take_while(|member| !member.writes).count();
-        let most = if self.apart > 0 { 1 } else { self.most.max(reads()) };
+        let most = if self.apart > 0 { 1 } else { self.most.max(reads()).min(self.most_reads) };
         self.sent = fitting(self.rest.iter().take(most), &cx.guards, cx.env.limits()).max(1);
-        self.most = self.most.max(2 * self.sent);
         self.apart = self.apart.saturating_sub(1);
         let members = self.rest.range(..self.sent);
         let impact = if members.clone().any(|member| member.writes) { Impact::Write } else { Impact::Unseen };
@@ -74,18 +90,47 @@ impl OrderedRound {
             let targets = parts(member).iter().map(Change::target);
             targets.map(|(key, change)| change.clone().on(key.unwrap_or(&member.key), &first.key))
         });
-        let condition = (impact == Impact::Write && cx.env.level >= ProtocolLevel::V11)
-            .then_some(Change::IfResultsFit { bytes: STORED_REPLY_BYTES as u32 });
+        let bytes = if impact == Impact::Write { STORED_REPLY_BYTES } else { ROUND_READ_BYTES } as u32;
+        let condition = (cx.env.level >= ProtocolLevel::V11).then_some(Change::IfResultsFit { bytes });
         Next::change(&first.key, Change::Transaction(condition.into_iter().chain(changes).collect()), impact)
     }
 
-    fn on_ending(&mut self, ending: Ending) {
-        let expected: usize = self.rest.range(..self.sent).map(|member| parts(member).len()).sum();
-        match ending.and_then(Answer::into_result) {
+    fn writes(&self) -> bool {
+        self.rest.range(..self.sent).any(|member| member.writes)
+    }
+
+    /// How many of the commands under way are complete with so many results.
+    fn commands_within(&self, results: usize) -> usize {
+        let mut needed = 0;
+        let fits = |member: &&GroupMember| {
+            needed += parts(member).len();
+            needed <= results
+        };
+        self.rest.range(..self.sent).take_while(fits).count()
+    }
+
+    /// The results of only so many commands have fitted into the change.
+    fn shrink(&mut self, commands: usize) {
+        *if self.writes() { &mut self.most } else { &mut self.most_reads } = commands;
+    }
+
+    fn on_result(&mut self, result: CommandResult, bytes: usize) {
+        for (most, limit) in [(&mut self.most, STORED_REPLY_BYTES), (&mut self.most_reads, ROUND_READ_BYTES)]
+        {
+            if 2 * bytes <= limit {
+                *most = (*most).max(2 * self.sent);
+            }
+        }
+        match result {
             result if self.sent == 1 => self.finish(result),
-            Ok(ChangeResult::Transaction(results)) if results.len() == expected => {
+            Ok(ChangeResult::Transaction(results)) => {
+                // A transaction of reads that has ended early runs again as a whole.
+                let complete = self.commands_within(results.len());
+                if complete < self.sent {
+                    self.shrink(complete);
+                }
                 let mut results = results.into_iter();
-                for _ in 0..self.sent {
+                for _ in 0..complete {
                     self.finish(Ok(match &self.rest[0].change {
                         Change::Transaction(parts) => {
                             ChangeResult::Transaction(results.by_ref().take(parts.len()).collect())
@@ -94,12 +139,8 @@ impl OrderedRound {
                     }));
                 }
             }
-            Ok(ChangeResult::Reply(Reply::Integer(mut room))) => {
-                let fits = |member: &&GroupMember| {
-                    room = room.saturating_sub(parts(member).len() as i64);
-                    room >= 0
-                };
-                self.most = self.rest.range(..self.sent - 1).take_while(fits).count();
+            Ok(ChangeResult::Reply(Reply::Integer(room))) => {
+                self.shrink(self.commands_within(room as usize).min(self.sent - 1))
             }
             // Reads and deletes need no space, and damage may concern one key only.
             Ok(_)
@@ -112,8 +153,7 @@ impl OrderedRound {
 
     fn finish(&mut self, result: CommandResult) {
         let result = self.rest.pop_front().expect("each result has a command").result(result);
-        self.bytes +=
-            result.iter().flat_map(ChangeResult::parts).map(ChangeResult::memory_bytes).sum::<usize>();
+        self.result_bytes += bytes_of(&result);
         self.results.push(result);
     }
 }
@@ -121,12 +161,23 @@ impl OrderedRound {
 impl Procedure for OrderedRound {
     fn next(&mut self, event: Event, cx: &mut RunContext) -> Result<Next, Failure> {
         if let Event::Ended(_, ending) = event {
-            self.on_ending(ending);
+            let result = ending.and_then(Answer::into_result);
+            let bytes = bytes_of(&result);
+            // A whole read has reserved its memory, and takes too long to be repeated.
+            let is_dropped =
+                cx.reply_room.is_some_and(|room| bytes > room) && !self.writes() && cx.work_bytes == 0;
+            if !is_dropped {
+                self.on_result(result, bytes);
+            }
+            let is_full = cx.reply_room.is_some() && self.result_bytes >= ROUND_RESULT_BYTES;
+            if is_dropped || is_full && !self.rest.is_empty() {
+                return Ok(Next::Pause(take(&mut self.results), bytes.max(take(&mut self.result_bytes))));
+            }
         }
         Ok(self.send(cx))
     }
 
     fn memory_bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.result_bytes
     }
 }

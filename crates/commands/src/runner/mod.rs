@@ -37,7 +37,7 @@ use slab::Slab;
 pub enum RunState {
     /// [Take](Runner::take) a request and send it, as soon as there is room for it. Then advance again.
     Send,
-    /// Wait for an outcome.
+    /// Wait for an outcome, or [take the early results](Runner::take_early_results) of a paced round.
     Wait,
     /// [Wake](Runner::wake) the runner with the next tick. Outcomes may arrive meanwhile.
     Sleep,
@@ -79,6 +79,8 @@ pub struct Runner {
     ready: Vec<usize>,
     sleeping: Vec<usize>,
     bytes: usize,
+    /// The contents of a [`Next::Pause`].
+    paused: Option<(Vec<CommandResult>, usize)>,
     ending: Option<Ending>,
 }
 
@@ -90,6 +92,7 @@ impl Runner {
             guards: Guards::default(),
             read_sets: Default::default(),
             forecast: Forecast::default(),
+            reply_room: None,
             work_bytes: 0,
             is_patient: false,
             is_cancelled: false,
@@ -104,6 +107,7 @@ impl Runner {
             ready: Vec::new(),
             sleeping: Vec::new(),
             bytes: 0,
+            paused: None,
             ending: None,
         };
         runner.push_frame(procedure, None);
@@ -116,6 +120,21 @@ impl Runner {
         self
     }
 
+    /// Makes a round pause after large results, and drop those of reads that exceed `room_bytes` (rule R91).
+    pub fn pace(&mut self, room_bytes: usize) {
+        self.cx.reply_room = Some(room_bytes);
+    }
+
+    /// Whether [`Runner::pace`] was called.
+    pub fn is_paced(&self) -> bool {
+        self.cx.reply_room.is_some()
+    }
+
+    /// If a round has paused: the results of its next commands, and the bytes that its client should have room for before the next advance.
+    pub fn take_early_results(&mut self) -> Option<(Vec<CommandResult>, usize)> {
+        self.paused.take().inspect(|_| (self.cx.work_bytes, self.cx.forecast) = (0, Forecast::default()))
+    }
+
     /// Computes until the caller has something to do. `wall_ms`: the wall clock.
     pub fn advance(&mut self, wall_ms: u64, thread: RunThread) -> RunState {
         self.cx.wall_ms = wall_ms;
@@ -123,6 +142,9 @@ impl Runner {
         loop {
             if let Some(ending) = self.ending.take() {
                 return RunState::Ended(ending);
+            }
+            if self.paused.is_some() {
+                return RunState::Wait;
             }
             let may_start = !self.ready.is_empty() && self.requests.has_room(most_unsent);
             if thread == RunThread::Shared && self.is_slow() && (may_start || !self.outcomes.is_empty()) {
@@ -273,6 +295,10 @@ impl Runner {
             Ok(Next::Yield) if thread == RunThread::Shared => self.sleeping.push(id),
             Ok(Next::Sleep) => self.sleeping.push(id),
             Ok(Next::Continue | Next::Yield) => self.ready.push(id),
+            Ok(Next::Pause(results, bytes)) => {
+                self.paused = Some((results, bytes));
+                self.ready.push(id);
+            }
             Ok(Next::Wait) => {}
             Ok(Next::Done(answer)) => self.end(id, Ok(answer), thread),
             Ok(Next::Undone(ending)) => {

@@ -52,6 +52,9 @@ pub(crate) enum Next {
     Yield,
     /// [`Event::Ready`] follows with the next tick.
     Sleep,
+    /// The next results of a round that has further commands, and the likely size of those that follow. [`Event::Ready`] comes when the
+    /// client has room for them.
+    Pause(Vec<CommandResult>, usize),
     Done(Answer),
     /// The procedure has taken all its writes back, and ends as if it had made none.
     Undone(Ending),
@@ -190,6 +193,8 @@ pub(crate) struct RunContext {
     pub(crate) guards: Guards,
     pub(crate) read_sets: ReadSets,
     pub(crate) forecast: Forecast,
+    /// For a paced round: the most bytes of results that its client can take now.
+    pub(crate) reply_room: Option<usize>,
     /// The size of the values that the command computes on.
     pub(crate) work_bytes: usize,
     /// Overload only slows the command down.

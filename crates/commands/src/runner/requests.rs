@@ -470,7 +470,7 @@ fn is_short_read(change: &Change) -> bool {
     match change.target().1 {
         Change::Transaction(changes) => changes.iter().all(is_short_read),
         Change::Paged(paged) => matches!(**paged, PagedChange::Read { .. } | PagedChange::Fetch { .. }),
-        other => matches!(other, Change::Command(_)),
+        other => matches!(other, Change::Command(_) | Change::IfResultsFit { .. }),
     }
 }
 

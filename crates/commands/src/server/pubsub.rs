@@ -4,11 +4,11 @@ use crate::{
     Command, Flag, PubSubCommand, PubSubQuery, Publication, Topic,
     args::{LimitedArgs, answer, too_long},
     command::row::*,
-    limits::{CHANNEL_PATTERN_BYTES, MESSAGE_BYTES},
+    limits::{CHANNEL_PATTERN_BYTES, NUMSUB_BYTES},
 };
 use alloc::{format, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::limits::KEY_BYTES;
+use clockwise_core::limits::{KEY_BYTES, STRING_BYTES};
 use clockwise_wire::{
     error::{WireError, echo},
     resp::Args,
@@ -118,7 +118,7 @@ fn name(args: &Args, index: usize, topic: Topic) -> Result<Bytes, WireError> {
 }
 
 fn publish(args: &Args, is_sharded: bool) -> Result<Command, WireError> {
-    let (channel, message) = (name(args, 1, Topic::Channel)?, args.limited(2, "message", MESSAGE_BYTES)?);
+    let (channel, message) = (name(args, 1, Topic::Channel)?, args.limited(2, "message", STRING_BYTES)?);
     Ok(Command::PubSub(PubSubCommand::Publish(Publication { is_sharded, channel, message }.into())))
 }
 
@@ -134,8 +134,8 @@ fn with_names(
 
 fn count(args: &Args, topic: Topic) -> Result<Command, WireError> {
     // The names travel to the other servers in one message.
-    if args.frame_bytes() > MESSAGE_BYTES {
-        return Err(too_long("command", MESSAGE_BYTES));
+    if args.frame_bytes() > NUMSUB_BYTES {
+        return Err(too_long("command", NUMSUB_BYTES));
     }
     with_names(args, 2, topic, |topic, names| PubSubCommand::Query(PubSubQuery::Subscribers(topic, names)))
 }

@@ -14,7 +14,7 @@ pub fn add_namespace(address: SocketAddr, name: &str) -> Client {
     let (mut administrator, mut reply) = (Client::connect(address), String::new());
     wait_until("the cluster takes a namespace", || {
         reply = administrator.text(&format!("CW.NAMESPACE ADD {name} PASSWORD {}", namespace_password(name)));
-        !["TRYAGAIN", "LOADING", "UNKNOWN"].iter().any(|code| reply.starts_with(code))
+        !["TRYAGAIN", "LOADING", "UNKNOWN", "CLUSTERDOWN"].iter().any(|code| reply.starts_with(code))
     });
     assert!(reply == "OK" || reply.ends_with("exists already"), "{reply}");
     namespace_client(address, name)

@@ -171,6 +171,11 @@ impl Running {
         if self.reads_only {
             return refuse(READS_ONLY);
         }
+        if !self.keys.allows_message(message.message.len()) {
+            return refuse(
+                b"ERR a message may have at most 1 MiB until the upgrade of all servers is finished",
+            );
+        }
         if messages.len() == most || *bytes + message.encoded_bytes() > published_bytes {
             let text =
                 format!("ERR a script may publish at most {most} messages and {published_bytes} bytes");

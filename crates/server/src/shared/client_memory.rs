@@ -1,6 +1,9 @@
 //! Counts the memory that clients use together. Each protocol enforces the limit on its own connections.
 
-use super::input_turn::InputTurn;
+use super::{
+    input_turn::InputTurn,
+    memory_accounts::{MemoryAccount, MemoryAccounts, MemoryUse},
+};
 use crate::limits::{CLIENT_MEMORY_EXCESS, GATHER_FIRST, GATHER_PATIENCE_MS, SHARDS};
 use std::sync::{
     Arc,
@@ -14,7 +17,7 @@ const ASSUMED_VALUE_BYTES: usize = 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct ClientMemory {
     pub(crate) most: usize,
-    pub(crate) held: AtomicUsize,
+    pub(crate) accounts: MemoryAccounts,
     /// The memory of the largest connection of each shard, while the limit is exceeded.
     pub(crate) largest: [AtomicUsize; SHARDS],
     /// The number of values that are being read while their sizes are not known.
@@ -31,7 +34,7 @@ impl ClientMemory {
         let largest = [const { AtomicUsize::new(0) }; SHARDS];
         ClientMemory {
             most,
-            held: AtomicUsize::new(0),
+            accounts: MemoryAccounts::default(),
             largest,
             aside: Arc::default(),
             turn: AtomicU64::new(0),
@@ -42,7 +45,23 @@ impl ClientMemory {
 
     /// The memory of all connections, in bytes.
     pub(crate) fn held(&self) -> usize {
-        self.held.load(Relaxed)
+        self.accounts.total.all()
+    }
+
+    /// The same by kind.
+    pub(crate) fn total(&self) -> MemoryUse {
+        self.accounts.total.get()
+    }
+
+    /// The limit of one namespace.
+    pub(crate) fn namespace_share(&self) -> usize {
+        self.most - self.most / 4
+    }
+
+    /// Whether a connection may get a large reply now (rule R91). The last reply may exceed the limit: only then are the clients
+    /// closed that do not read, for which the others would wait forever. A keyspace that sends little never waits.
+    pub(crate) fn has_room_for_reply(&self, account: &MemoryAccount) -> bool {
+        !self.is_exceeded(account) || account.of_keyspace().sending < self.most / 64
     }
 
     /// Whether so much memory is in use that each connection may have fewer bytes of waiting replies.
@@ -73,13 +92,17 @@ impl ClientMemory {
 
     /// Whether a connection may read more of a large command or transaction. Turns begin at a quarter of the limit, because the rest is
     /// needed for the largest transaction, its encoding and its reply.
-    pub(crate) fn may_read_on(&self, client: u64, now_ms: u64) -> bool {
-        self.held() <= self.most / 4 || self.input_turn.take(client, !self.is_crowded(), now_ms)
+    pub(crate) fn may_read_on(&self, client: u64, account: &MemoryAccount, now_ms: u64) -> bool {
+        // A keyspace that holds little does not queue behind the slow clients of another.
+        let holds_little = account.of_keyspace().all <= self.most / 16 && !self.is_nearly_full(account);
+        self.held() <= self.most / 4
+            || holds_little
+            || self.input_turn.take(client, !self.is_crowded(), now_ms)
     }
 
     /// Whether large transactions must not grow, so that no connection has to be closed for them.
-    pub(crate) fn is_nearly_full(&self) -> bool {
-        self.held() > self.most - self.most / CLIENT_MEMORY_EXCESS
+    pub(crate) fn is_nearly_full(&self, account: &MemoryAccount) -> bool {
+        self.held() > self.most - self.most / CLIENT_MEMORY_EXCESS || self.is_exceeded(account)
     }
 
     /// Ends the turn of a connection: its reply is complete or no longer needed.
@@ -98,23 +121,16 @@ impl ClientMemory {
         SetAside { values, all: Arc::clone(&self.aside) }
     }
 
-    /// Whether clients use more than the limit, so that some of them will be closed.
-    pub(crate) fn is_exceeded(&self) -> bool {
-        self.excess() > 0
+    /// Whether all clients use more than the limit, or those of the connection's namespace more than its share.
+    pub(crate) fn is_exceeded(&self, account: &MemoryAccount) -> bool {
+        self.held() > self.most
+            || account.namespace.is_some() && account.of_keyspace().all > self.namespace_share()
     }
 
-    /// Bytes above the limit.
-    pub(crate) fn excess(&self) -> usize {
-        self.held().saturating_sub(self.most)
-    }
-
-    /// Updates the total when the memory of a connection changes from `before` to `after`.
+    /// Updates the total when the memory of an HTTP connection changes from `before` to `after`.
     pub(crate) fn change(&self, before: usize, after: usize) {
-        if after >= before {
-            self.held.fetch_add(after - before, Relaxed);
-        } else {
-            self.held.fetch_sub(before - after, Relaxed);
-        }
+        let [before, after] = [before, after].map(|all| MemoryUse { all, sending: 0, kept: all });
+        self.accounts.total.change(before, after);
     }
 }
 

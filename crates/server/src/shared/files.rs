@@ -104,6 +104,12 @@ impl Files {
         u64::try_from(socket).is_ok_and(|number| number < self.limit() - self.own())
     }
 
+    /// The most clients that can follow the one whose socket has this number.
+    pub(crate) fn left_after(&self, socket: RawFd) -> usize {
+        let left = (self.limit() - self.own()).saturating_sub(u64::from(socket.unsigned_abs()) + 1);
+        usize::try_from(left).unwrap_or(usize::MAX)
+    }
+
     /// How many connections the HTTP listener or the peer handshakes may have at a time: `most`, if there are enough files.
     pub(crate) fn share(&self, most: usize) -> usize {
         most.min(usize::try_from(self.limit() / 8).unwrap_or(most))

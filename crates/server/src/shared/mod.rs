@@ -38,6 +38,7 @@ mod mailbox;
 pub(crate) mod map_fetches;
 pub(crate) mod map_history;
 mod membership;
+pub(crate) mod memory_accounts;
 mod message;
 pub(crate) mod metrics;
 pub(crate) mod namespace_clients;
@@ -301,6 +302,18 @@ impl Shared {
     /// Whether connections and files suffice for one more client. `may_be_spare`: it may become a spare connection.
     pub(crate) fn has_room_for_client(&self, socket: RawFd, may_be_spare: bool) -> bool {
         self.clients.has_room(self.run_time.client_limit(), may_be_spare) && self.files.allow_client(socket)
+    }
+
+    /// Whether a namespace may have so many connections, of which this socket is the latest (rule R92). Counts a refusal.
+    pub(crate) fn admit_to_namespace(&self, connections: usize, socket: RawFd) -> bool {
+        let free = self
+            .run_time
+            .max_connections()
+            .saturating_sub(self.clients.open())
+            .min(self.files.left_after(socket));
+        let fits = connections <= free.saturating_mul(crate::limits::CONNECTIONS_PER_FREE).max(1);
+        self.metrics.refused_clients.fetch_add(u64::from(!fits), Relaxed);
+        fits
     }
 
     /// Admission of a Redis or HTTP connection: counts it as a client, or as refused if connections or files are short.

@@ -32,6 +32,11 @@ impl NamespaceClients {
         NamespaceClient(totals)
     }
 
+    /// The open connections of a namespace.
+    pub(crate) fn connected(&self, namespace: Namespace) -> usize {
+        self.0.lock().get(&namespace).map_or(0, |totals| Arc::strong_count(totals) - 1)
+    }
+
     /// The commands of each namespace.
     pub(crate) fn commands(&self) -> Vec<(Namespace, u64)> {
         self.0.lock().iter().map(|(namespace, totals)| (*namespace, totals.commands.load(Relaxed))).collect()

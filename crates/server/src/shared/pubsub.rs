@@ -7,7 +7,7 @@
 
 use super::{ConnectionId, Seq, ShardMessage, Shared};
 use crate::{
-    limits::{PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES},
+    limits::{COPIED_MESSAGE_BYTES, PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES},
     sync::Mutex,
 };
 use bytes::Bytes;
@@ -252,10 +252,13 @@ fn post_foreign(
 fn post(
     shared: &Shared,
     namespace: Option<Namespace>,
-    messages: Vec<Publication>,
+    mut messages: Vec<Publication>,
     bytes: usize,
     publishers: Option<Publishers>,
 ) {
+    for long in messages.iter_mut().filter(|it| it.message.len() > COPIED_MESSAGE_BYTES) {
+        long.message = shared.client_memory.accounts.open(namespace).attach(long.message.clone());
+    }
     let listening = shared.pubsub.listening.load(SeqCst);
     let messages: Vec<_> = messages.into_iter().map(|message| (message, AtomicUsize::new(0))).collect();
     let memory_bytes =

@@ -2,7 +2,8 @@
 
 use super::Transport;
 use crate::limits::{KEEP_BUFFER_BYTES, KEEP_CLIENT_BUFFER_BYTES};
-use std::{io, net::Shutdown};
+use bytes::{Buf, Bytes};
+use std::{collections::VecDeque, io, net::Shutdown};
 
 /// The most plain text that is sealed ahead of the socket, so that a large output is not in memory twice.
 const SEAL_BYTES: usize = 64 * 1024;
@@ -22,6 +23,8 @@ pub(crate) enum WriteResult {
 #[derive(Debug)]
 pub(crate) struct Output {
     transport: Transport,
+    /// What leaves before `bytes`. `None` if that is nothing.
+    ahead: Option<Box<Segments>>,
     bytes: Vec<u8>,
     /// How many of `bytes` the socket has accepted; with TLS, how many are sealed.
     sent: usize,
@@ -35,6 +38,14 @@ pub(crate) struct Output {
     pub(crate) blocked: bool,
     /// The output is in the shard's list of outputs to write.
     pub(crate) dirty: bool,
+}
+
+/// Parts of an output, each with whether other outputs share it. None is empty.
+#[derive(Debug, Default)]
+struct Segments {
+    parts: VecDeque<(Bytes, bool)>,
+    bytes: usize,
+    own_bytes: usize,
 }
 
 /// TLS records that wait for the socket.
@@ -51,6 +62,7 @@ impl Output {
         Output {
             sealed: transport.is_encrypted().then(Box::default),
             transport,
+            ahead: None,
             bytes: Vec::new(),
             sent: 0,
             unreported: 0,
@@ -72,16 +84,49 @@ impl Output {
         &mut self.bytes
     }
 
+    /// Appends bytes without a copy. Their owner counts their memory.
+    pub(crate) fn push_shared(&mut self, shared: Bytes) {
+        let own = Bytes::copy_from_slice(&std::mem::take(&mut self.bytes)[std::mem::take(&mut self.sent)..]);
+        for (part, is_shared) in
+            [(own, false), (shared, true)].into_iter().filter(|(part, _)| !part.is_empty())
+        {
+            let ahead = self.ahead.get_or_insert_default();
+            ahead.bytes += part.len();
+            ahead.own_bytes += if is_shared { 0 } else { part.len() };
+            ahead.parts.push_back((part, is_shared));
+        }
+    }
+
+    /// Notes that so much plain text is sent or sealed.
+    #[inline]
+    fn advance(&mut self, bytes: usize) {
+        let Some(ahead) = &mut self.ahead else {
+            self.sent += bytes;
+            return;
+        };
+        let (part, is_shared) = &mut ahead.parts[0];
+        part.advance(bytes);
+        ahead.bytes -= bytes;
+        ahead.own_bytes -= if *is_shared { 0 } else { bytes };
+        if part.is_empty() {
+            ahead.parts.pop_front();
+            self.ahead.take_if(|ahead| ahead.parts.is_empty());
+        }
+    }
+
     /// Bytes that the socket has not accepted yet.
     pub(crate) fn waiting(&self) -> usize {
         self.bytes.len() - self.sent
+            + self.ahead.as_ref().map_or(0, |ahead| ahead.bytes)
             + self.sealed.as_ref().map_or(0, |sealed| sealed.bytes.len() - sealed.sent)
     }
 
     /// The memory of the buffers, with that of a TLS record that has arrived in part.
     pub(crate) fn held(&self) -> usize {
         let for_tls = |sealed: &SealedBytes| sealed.bytes.capacity() + self.transport.unopened_bytes();
-        self.bytes.capacity() + self.sealed.as_deref().map_or(0, for_tls)
+        self.bytes.capacity()
+            + self.ahead.as_ref().map_or(0, |ahead| ahead.own_bytes)
+            + self.sealed.as_deref().map_or(0, for_tls)
     }
 
     pub(crate) fn transport(&self) -> &Transport {
@@ -97,14 +142,17 @@ impl Output {
     /// What the socket gets next.
     pub(super) fn unsent(&self) -> &[u8] {
         match &self.sealed {
-            None => &self.bytes[self.sent..],
+            None => self.ahead.as_ref().map_or(&self.bytes[self.sent..], |ahead| &ahead.parts[0].0),
             Some(sealed) => &sealed.bytes[sealed.sent..],
         }
     }
 
     /// Notes that the socket has accepted this many bytes.
     pub(crate) fn note_sent(&mut self, bytes: usize) {
-        *self.sealed.as_mut().map_or(&mut self.sent, |sealed| &mut sealed.sent) += bytes;
+        match &mut self.sealed {
+            Some(sealed) => sealed.sent += bytes,
+            None => self.advance(bytes),
+        }
         self.unreported += bytes;
     }
 
@@ -117,13 +165,14 @@ impl Output {
         }
         sealed.bytes.clear();
         sealed.sent = 0;
-        let plain = &self.bytes[self.sent..self.bytes.len().min(self.sent + SEAL_BYTES)];
-        tls.borrow_mut().seal(plain, &mut sealed.bytes)?;
-        self.sent += plain.len();
+        let plain = self.ahead.as_ref().map_or(&self.bytes[self.sent..], |ahead| &ahead.parts[0].0);
+        let length = plain.len().min(SEAL_BYTES);
+        tls.borrow_mut().seal(&plain[..length], &mut sealed.bytes)?;
         // An encrypted connection has two buffers, so the second one is kept only if it is small.
         if sealed.bytes.is_empty() && sealed.bytes.capacity() > self.keep / 4 {
             sealed.bytes = Vec::new();
         }
+        self.advance(length);
         Ok(())
     }
 
@@ -166,6 +215,7 @@ impl Output {
 
     /// Drops the bytes that wait, because nobody is going to read them.
     pub(crate) fn discard(&mut self) {
+        self.ahead = None;
         self.bytes = Vec::new();
         self.sent = 0;
         self.sealed.iter_mut().for_each(|sealed| **sealed = SealedBytes::default());
@@ -185,7 +235,7 @@ impl Output {
             **sealed = SealedBytes::default();
         }
         self.bytes = Vec::new();
-        (self.sent, self.unreported) = (0, 0);
+        (self.ahead, self.sent, self.unreported) = (None, 0, 0);
         self.transport.shut_down(Shutdown::Both);
     }
 

@@ -61,6 +61,8 @@ pub struct SimConnection {
     pub slots: (Slot, Slot),
     /// The number of its first write. By default it shares its last replies with no other connection.
     pub number: WriteNumber,
+    /// The bytes of results that a round may take before its first pause (rule R91).
+    pub reply_room: usize,
     replies: Vec<Option<Reply>>,
     /// The replies that are the elements of an array: the first one, and their number.
     arrays: Vec<(usize, usize)>,
@@ -86,6 +88,7 @@ impl SimConnection {
             lists: Vec::new(),
             slots: (Slot::FIRST, Slot::LAST),
             number: ConnectionIds::default().next(|| env.seed.into()),
+            reply_room: usize::MAX,
             replies: Vec::new(),
             arrays: Vec::new(),
         }
@@ -122,7 +125,9 @@ impl SimConnection {
 
     /// Does all that needs no outcome. Returns the requests to send, in their order.
     pub fn advance(&mut self, wall_ms: u64) -> Vec<(RequestId, Request)> {
-        while self.advance_runners(wall_ms) || self.start_round() || self.start_next() {}
+        while self.advance_runners(wall_ms) || self.answer_early() || self.start_round() || self.start_next()
+        {
+        }
         take(&mut self.requests)
     }
 
@@ -229,13 +234,30 @@ impl SimConnection {
         ended.map(|(job, ending)| self.end(job, ending)).is_some()
     }
 
+    /// Returns whether a round had paused.
+    fn answer_early(&mut self) -> bool {
+        let early = self.jobs.values_mut().find_map(|job| {
+            let (JobState::Running(runner), JobOwner::Round(places)) = job else { return None };
+            let (results, bytes) = runner.take_early_results()?;
+            runner.pace(self.reply_room.max(bytes));
+            Some(places.drain(..results.len()).zip(results).collect::<Vec<_>>())
+        });
+        let Some(early) = early else { return false };
+        early
+            .into_iter()
+            .for_each(|(place, result)| self.answer(place, reply_of(result.map(Answer::Result))));
+        true
+    }
+
     fn start_round(&mut self) -> bool {
         if take(&mut self.is_gathering) && self.execution.is_none() {
             return self.start_next() || self.start_round();
         }
         let Some(round) = self.lanes.next_round(&self.env) else { return false };
         if round.is_shared {
-            let runner = Runner::of_round(round.commands.iter().map(|(call, _)| call), self.environment());
+            let mut runner =
+                Runner::of_round(round.commands.iter().map(|(call, _)| call), self.environment());
+            runner.pace(self.reply_room);
             self.run(runner, JobOwner::Round(round.commands.iter().map(|(_, place)| *place).collect()));
         } else {
             round.commands.into_iter().for_each(|(call, place)| self.start(call.command, place));

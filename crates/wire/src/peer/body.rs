@@ -10,7 +10,7 @@ use super::{
     parts::{Boxed, EncodedRecord, Key, LastRecord, List, Rest, Shared, Stamped},
 };
 use crate::limits::{
-    CHANGE_BYTES, COUNT_RANGES, POLICY_MESSAGE_BYTES, PUBSUB_MESSAGE_BYTES, REPAIR_RECORDS, ROUND_STEPS,
+    CHANGE_BYTES, COUNT_RANGES, POLICY_MESSAGE_BYTES, PUBSUB_BATCH_BYTES, REPAIR_RECORDS, ROUND_STEPS,
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 use bytes::Bytes;
@@ -91,7 +91,7 @@ variants! {
         42 => AttachedAck { op: OpId, number: u64 },
         46 => Decided { number: u64, digest: u128, key: Key },
         47 => NotHeld { key: Key },
-        48 => PubSub(message: Rest<PUBSUB_MESSAGE_BYTES>),
+        48 => PubSub(message: Rest<PUBSUB_BATCH_BYTES>),
         49 => Straggler(message: StragglerMessage),
         52 => Wake { key: Key },
         53 => Batch { round: u64, request: Boxed<BatchRequest> },

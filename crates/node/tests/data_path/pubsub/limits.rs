@@ -33,8 +33,8 @@ fn a_subscriber_that_does_not_read_is_closed_and_the_others_get_everything() {
     assert!(closed_after >= Some(32), "{closed_after:?}");
     assert_eq!(total(&cluster, 0, "pubsub_closed_clients"), 1);
     wait_until("its memory is free", || client_bytes(&mut publisher) < 4 * MIB as i64);
-    let too_long = publisher.call(&[b"PUBLISH", b"c", &vec![b'x'; MIB + 1]]);
-    assert_eq!(text(&too_long), "ERR message is too long (at most 1048576 bytes)");
+    let too_long = publisher.call(&[b"PUBLISH", b"c", &vec![b'x'; 8 * MIB + 1]]);
+    assert_eq!(text(&too_long), "ERR message is too long (at most 8388608 bytes)");
 }
 
 #[test]
@@ -61,14 +61,20 @@ fn slow_patterns_close_only_their_subscriber_and_many_patterns_cost_nothing() {
 fn a_command_with_many_names_lets_others_in_and_ends_at_the_limit() {
     let cluster = Cluster::start_with(&[1], |settings| settings.client_memory_bytes = 96 * MIB);
     let (mut greedy, mut other) = (connect(&cluster, 0), connect(&cluster, 0));
-    let names: Vec<String> = (0..6_000).map(|number| format!("{number:04000}")).collect();
-    greedy.send(&[format!("SUBSCRIBE {}", names.join(" "))]);
+    let names: Vec<String> = (0..12_000).map(|number| format!("{number:04000}")).collect();
+    let (first, last) = names.split_at(9_000);
+    for some in first.chunks(1_000) {
+        greedy.send(&[format!("SUBSCRIBE {}", some.join(" "))]);
+        some.iter().for_each(|_| drop(greedy.reply()));
+    }
+    greedy.send(&[format!("SUBSCRIBE {}", last.join(" "))]);
     // The confirmations begin to arrive while the command runs.
-    assert!(next(&mut greedy).ends_with(" 1"));
+    assert!(next(&mut greedy).ends_with(" 9001"));
     assert_eq!(other.text("PING"), "PONG");
     let confirmed =
-        std::iter::repeat_with(|| greedy.reply()).take_while(|it| !matches!(it, Reply::Error(_))).count() + 1;
-    assert_eq!(confirmed, (24 * MIB).div_ceil(4_400));
+        std::iter::repeat_with(|| greedy.reply()).take_while(|it| !matches!(it, Reply::Error(_))).count()
+            + 9_001;
+    assert_eq!(confirmed, (48 * MIB).div_ceil(4_400));
     assert!(other.text("PUBSUB CHANNELS").starts_with("TOOLARGE"));
     assert_eq!(other.text("PUBSUB CHANNELS 1*"), "");
     converse(

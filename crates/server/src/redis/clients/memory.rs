@@ -9,19 +9,81 @@
 //! - Above half of the limit, each connection may have fewer bytes of waiting replies, and large replies over several
 //!   keys are collected one after the other.
 //!
-//! - Above the limit, the connections that use most are closed with an error that says why, starting with clients that
-//!   do not read. Small ones are not affected.
+//! - Above the limit, or above the share of a namespace, large replies wait. The connections that use most are closed with an
+//!   error that says why, unless their reading is going to free the memory. Small ones are not affected.
 //!
 //! Every shard counts its own connections after each write to a socket, and leaves out those that use very little.
 
 use super::table::Clients;
 use crate::{
     driver::Driver,
-    limits::{CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, STALLED_MS},
+    limits::{CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, READER_PATIENCE_MS, STALLED_MS},
     redis::connection::Connection,
-    shared::ConnectionId,
+    shared::{ClientMemory, ConnectionId, memory_accounts::MemoryUse},
 };
+use clockwise_core::key::Namespace;
 use std::sync::atomic::Ordering::Relaxed;
+
+/// A limit that is exceeded (rule R92).
+struct MemoryShortage {
+    /// The namespace that exceeds its share. `None`: only the limit of all clients is exceeded.
+    namespace: Option<Namespace>,
+    used: MemoryUse,
+    most: usize,
+    /// The memory of the keyspace that holds most.
+    largest_bytes: usize,
+}
+
+impl MemoryShortage {
+    fn find(memory: &ClientMemory) -> Option<MemoryShortage> {
+        let (total, share) = (memory.total(), memory.namespace_share());
+        let (namespace, largest) = (total.all > share).then(|| memory.accounts.largest())?;
+        let (namespace, used, most) = match namespace {
+            Some(_) if largest.all > share && total.all - largest.all < memory.most / 2 => {
+                (namespace, largest, share)
+            }
+            _ => (None, total, memory.most),
+        };
+        (used.all > most).then_some(MemoryShortage { namespace, used, most, largest_bytes: largest.all })
+    }
+
+    /// Whether a connection's keyspace has caused the shortage.
+    fn concerns(&self, client: &Connection) -> bool {
+        match self.namespace {
+            Some(_) => client.memory.namespace == self.namespace,
+            None => client.memory.of_keyspace().all >= self.largest_bytes / 2,
+        }
+    }
+
+    fn is_slight(&self) -> bool {
+        self.used.all <= self.most + self.most / CLIENT_MEMORY_EXCESS
+    }
+
+    /// Whether a client has replies to read, and does not.
+    fn is_stalled(&self, client: &Connection, now_ms: u64) -> bool {
+        let MemoryUse { all, kept, .. } = client.memory.charged();
+        let patience_ms = if self.is_slight() && kept < all / 2 { READER_PATIENCE_MS } else { STALLED_MS };
+        client.output.waiting() > 0 && client.took_ms + patience_ms < now_ms
+    }
+
+    /// Connections are closed in descending order of this number, and never with 0. `spares_nobody`: pacing has not bounded the memory.
+    fn rank(&self, client: &Connection, spares_nobody: bool, now_ms: u64) -> usize {
+        let MemoryUse { all, kept, .. } = client.memory.charged();
+        // Shared messages are not in the account of a connection.
+        let all = all.max(client.output.waiting());
+        // The payload of one `RESTORE` may be larger than the share of its namespace.
+        let is_one_command =
+            self.namespace.is_some() && !client.output.blocked && client.input > self.most / 2;
+        match () {
+            () if client.broken => 0,
+            () if spares_nobody => all,
+            () if !self.concerns(client) => 0,
+            () if self.is_stalled(client, now_ms) => all,
+            () if self.is_slight() || self.used.kept <= self.most || is_one_command => 0,
+            () => kept / 8,
+        }
+    }
+}
 
 impl Clients {
     /// Called with each tick: closes the largest connections if the limit is exceeded, and continues large replies.
@@ -41,28 +103,20 @@ impl Clients {
     fn close_largest(&mut self, driver: &mut Driver) {
         let memory = &driver.shared.client_memory;
         let mine = &memory.largest[usize::from(driver.id)];
-        let mut excess = memory.excess();
-        if excess == 0 {
-            mine.store(0, Relaxed);
-            return;
-        }
-        // A closed connection that is still finishing a command will free its memory, so that memory is not part of the excess.
-        let all = self.iter().map(|(_, client)| client);
-        excess = excess.saturating_sub(all.filter(|client| client.broken).map(|client| client.charged).sum());
-        let keys = self.connections.keys().into_iter();
-        // Clients that read their replies are closed last. If the limit is only slightly exceeded they are spared,
-        // because their reading will soon free enough memory.
         let now_ms = driver.reading.now.mono_ms;
-        let is_little = excess <= memory.most / CLIENT_MEMORY_EXCESS;
-        // A client without waiting replies has nothing to read.
-        let is_stalled =
-            |client: &Connection| client.output.waiting() > 0 && client.took_ms + STALLED_MS < now_ms;
-        let rank = |client: &Connection| match is_stalled(client) {
-            true => client.charged,
-            false if is_little => 0,
-            false => client.charged / 8,
-        };
-        let bytes_of = |key| self.connections.get(key).filter(|client| !client.broken).map_or(0, rank);
+        self.doubled_since_ms =
+            self.doubled_since_ms.or(Some(now_ms)).filter(|_| memory.held() / 2 > memory.most);
+        let spares_nobody =
+            self.doubled_since_ms.is_some_and(|since_ms| since_ms + READER_PATIENCE_MS < now_ms);
+        let Some(mut shortage) = MemoryShortage::find(memory) else { return mine.store(0, Relaxed) };
+        // A closed connection that is still finishing a command will free its memory, so that memory is not part of the excess.
+        let closed = self.iter().filter(|(_, client)| client.broken && shortage.concerns(client));
+        let closed_bytes = closed.map(|(_, client)| client.memory.charged().all).sum();
+        shortage.used.all = shortage.used.all.saturating_sub(closed_bytes);
+        let mut excess = shortage.used.all.saturating_sub(shortage.most);
+        let keys = self.connections.keys().into_iter();
+        let bytes_of =
+            |key| self.connections.get(key).map_or(0, |it| shortage.rank(it, spares_nobody, now_ms));
         let mut clients: Vec<(usize, ConnectionId)> = keys.map(|key| (bytes_of(key), key)).collect();
         clients.sort_unstable_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
         let before = mine.swap(clients.first().map_or(0, |(bytes, _)| *bytes), Relaxed);
@@ -76,33 +130,37 @@ impl Clients {
                 return;
             }
             let client = self.connections.get(connection).expect("it was just listed");
-            excess = excess.saturating_sub(client.charged);
+            excess = excess.saturating_sub(client.memory.charged().all.max(bytes));
             // Closing would free nothing before the write has ended, and would hide its outcome.
             if client.runs.has_write()
                 && client.output.waiting() < CONNECTION_REPLY_BYTES
-                && !is_stalled(client)
+                && !shortage.is_stalled(client, now_ms)
             {
                 continue;
             }
-            self.end_for_memory(driver, connection);
+            self.end_for_memory(driver, connection, &shortage);
         }
     }
 
     /// Closes a connection that uses too much memory. Replies that are not rendered yet are dropped.
-    fn end_for_memory(&mut self, driver: &mut Driver, connection: ConnectionId) {
-        let most = driver.shared.client_memory.most;
+    fn end_for_memory(&mut self, driver: &mut Driver, connection: ConnectionId, shortage: &MemoryShortage) {
+        let most = shortage.most;
+        let (whose, limit) = match shortage.namespace {
+            Some(_) => ("the connections of a namespace", "three quarters of --client-memory"),
+            None => ("all connections together", "--client-memory"),
+        };
         let client = self.connections.get(connection).expect("the caller has just listed it");
         if !client.ended {
             tracing::warn!(
                 remote = %client.remote,
-                held = client.charged,
-                "a client is disconnected: all clients together hold more than --client-memory, and this one most"
+                held = client.memory.charged().all,
+                "a client is disconnected: {whose} hold more than {limit}, and this one most"
             );
             driver.metrics.slow_clients.one();
         }
         let text = format!(
-            "ERR client memory exceeded: all connections together may hold {most} bytes of unread replies and waiting \
-             commands (--client-memory), and this one held most; the connection is closed. Commands without a reply may \
+            "ERR client memory exceeded: {whose} may hold {most} bytes of unread replies and waiting \
+             commands ({limit}), and this one held most; the connection is closed. Commands without a reply may \
              or may not have been applied: read replies while you send, or send fewer commands at a time"
         );
         self.with(driver, connection, |handler| handler.close_with_error(&text));

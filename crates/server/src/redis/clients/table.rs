@@ -36,6 +36,7 @@ impl ClientsRef {
             queues: Queues::default(),
             reads: ReadBatcher::default(),
             refusals_seen: 0,
+            doubled_since_ms: None,
         };
         ClientsRef { driver: Rc::clone(driver), clients: Rc::new(RefCell::new(clients)) }
     }
@@ -52,6 +53,8 @@ pub(crate) struct Clients {
     pub(crate) reads: ReadBatcher,
     /// The number of refused clients when this shard last checked.
     pub(super) refusals_seen: u64,
+    /// Since when clients hold twice their memory limit, in monotonic milliseconds.
+    pub(super) doubled_since_ms: Option<u64>,
 }
 
 impl Clients {

@@ -33,6 +33,10 @@ pub(crate) struct PendingRun {
     /// It may work on large values, which only the connection's first command does.
     pub(crate) has_turn: bool,
     pub(crate) awaits_turn: bool,
+    /// It goes on when the connection has room for a reply of this size, ...
+    pub(crate) wanted_bytes: usize,
+    /// ... which is then counted in advance.
+    pub(crate) expected_bytes: usize,
 }
 
 impl PendingRun {
@@ -44,7 +48,11 @@ impl PendingRun {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.runner.as_ref().map_or(self.lent_bytes, Runner::memory_bytes).max(self.reserved_bytes)
+        self.runner
+            .as_ref()
+            .map_or(self.lent_bytes, Runner::memory_bytes)
+            .max(self.reserved_bytes)
+            .max(self.expected_bytes)
             + self.running_bytes
     }
 
@@ -76,6 +84,19 @@ impl Runs {
     #[inline]
     pub(crate) fn offer_turn(&mut self) {
         self.due.extend(self.open.first_key_value().filter(|(_, run)| run.awaits_turn).map(|(seq, _)| *seq));
+        self.offer_room();
+    }
+
+    /// Lets the earliest runner that waits for room check again.
+    #[inline]
+    pub(crate) fn offer_room(&mut self) {
+        if !self.open.is_empty() {
+            self.due.extend(self.open.iter().find(|(_, run)| run.wanted_bytes > 0).map(|(seq, _)| *seq));
+        }
+    }
+
+    pub(crate) fn expected_bytes(&self) -> usize {
+        self.open.values().filter(|run| !run.awaits_turn).map(|run| run.expected_bytes).sum()
     }
 
     #[inline]

@@ -24,7 +24,8 @@ use crate::{
     limits::{
         COLD_REPLY_BYTES, CONNECTION_OPERATIONS, CONNECTION_READS, CONNECTION_REPLY_BYTES,
         FOREIGN_REPLY_BYTES, INPUT_LARGE_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_HARD_BYTES, OUTPUT_SOFT_BYTES,
-        SMALL_REPLY_BYTES, SUBSCRIBER_OUTPUT_BYTES, UNAUTHENTICATED_REPLY_BYTES, UNCOUNTED_BYTES,
+        PACED_REPLY_BYTES, REPLIES_AHEAD_BYTES, SMALL_REPLY_BYTES, SUBSCRIBER_OUTPUT_BYTES,
+        UNAUTHENTICATED_REPLY_BYTES, UNCOUNTED_BYTES,
     },
     redis::{
         pubsub::Subscriber,
@@ -33,7 +34,10 @@ use crate::{
         session::{DueTransaction, Session, Tenancy},
     },
     shared::{
-        ClientDescription, ClientMemory, Port, Seq, Shared, logins::LoginTurn, map_fetches::Program,
+        ClientDescription, ClientMemory, Port, Seq, Shared,
+        logins::LoginTurn,
+        map_fetches::Program,
+        memory_accounts::{MemoryAccount, MemoryUse},
         sentinel::event_namespace,
     },
     transport::{Output, Transport},
@@ -67,6 +71,8 @@ pub(crate) struct Connection {
     pub(crate) barrier: Option<Seq>,
     /// Set while the connection is beyond `max-connections`.
     pub(crate) is_spare: bool,
+    /// The namespace of a login has too many connections, so this one is closed.
+    pub(crate) is_refused: bool,
     /// Wakes the connection's task while the task waits to continue.
     pub(crate) resume: Option<Waker>,
     /// A write has started since the last read from the socket.
@@ -93,7 +99,7 @@ pub(crate) struct Connection {
     /// When the socket last accepted bytes, in monotonic milliseconds.
     pub(crate) took_ms: u64,
     /// The bytes that this connection adds to the memory total of all clients.
-    pub(crate) charged: usize,
+    pub(crate) memory: MemoryAccount,
     /// The writes that a later `WAIT` asks about.
     pub(crate) written: Written,
     /// On the cluster port: the routing map that the client may have.
@@ -134,6 +140,7 @@ impl Connection {
             replies: ReplyQueue::new(),
             barrier: None,
             is_spare: false,
+            is_refused: false,
             resume: None,
             wrote: false,
             admission: Admission::None,
@@ -147,7 +154,7 @@ impl Connection {
             ended: false,
             input: 0,
             took_ms: 0,
-            charged: 0,
+            memory: shared.client_memory.accounts.open(None),
             written: Written::default(),
             map: (port == Port::Cluster).then(|| ClientMap::new(shared.map_number())),
             active_ms: 0,
@@ -177,6 +184,11 @@ impl Connection {
             _ => tenancy.and_then(Tenancy::namespace),
         };
         self.session.database = self.session.database.within(namespace);
+        if self.memory.namespace != namespace {
+            let charged = self.memory.charged();
+            self.memory = shared.client_memory.accounts.open(namespace);
+            self.memory.charge(charged);
+        }
         let port = if tenancy.is_some() { Port::Plain } else { self.accepted_on };
         if std::mem::replace(&mut self.port, port) != port {
             self.map = (port == Port::Cluster).then(|| ClientMap::new(shared.map_number()));
@@ -208,6 +220,25 @@ impl Connection {
         self.replies.len() < places
             && waiting < unsent
             && self.replies.bytes() + waiting < CONNECTION_REPLY_BYTES
+    }
+
+    /// The most bytes that the connection can take as the reply at `seq` now (rule R91).
+    pub(crate) fn room_for_reply(&self, seq: Seq, memory: &ClientMemory) -> usize {
+        let held = self.output.waiting() + self.replies.memory_bytes();
+        match () {
+            () if !memory.has_room_for_reply(&self.memory) => PACED_REPLY_BYTES,
+            () if self.replies.is_first(seq) && self.output.waiting() < CONNECTION_REPLY_BYTES => usize::MAX,
+            () if memory.is_crowded() => PACED_REPLY_BYTES,
+            () => {
+                REPLIES_AHEAD_BYTES.saturating_sub(held + self.runs.expected_bytes()).max(PACED_REPLY_BYTES)
+            }
+        }
+    }
+
+    /// Whether a value that was read for the reply at `seq` must be dropped, and read again later.
+    #[inline]
+    pub(crate) fn lacks_room(&self, seq: Seq, bytes: usize, memory: &ClientMemory) -> bool {
+        bytes > PACED_REPLY_BYTES && bytes > self.room_for_reply(seq, memory)
     }
 
     /// Whether a reply of about this many bytes may be rendered: that depends on how much waits for the socket.
@@ -406,14 +437,23 @@ impl Connection {
 
     /// Updates the counted memory of the connection.
     pub(crate) fn account(&mut self, memory: &ClientMemory) {
-        let bytes = self.memory_bytes();
-        let counted = if bytes < UNCOUNTED_BYTES { 0 } else { bytes };
-        if counted.abs_diff(self.charged) >= UNCOUNTED_BYTES || (counted == 0 && self.charged > 0) {
-            memory.change(self.charged, counted);
-            if counted < self.charged.min(INPUT_LARGE_BYTES) && self.charged > INPUT_LARGE_BYTES / 2 {
+        let (all, old) = (self.memory_bytes(), self.memory.charged());
+        let mut new = MemoryUse::default();
+        if all >= UNCOUNTED_BYTES {
+            // No publisher waits for a subscriber, so messages do not count as replies.
+            let output = if self.is_subscribed() { 0 } else { self.output.held() };
+            let sending = self.runs.expected_bytes() + if self.output.waiting() > 0 { output } else { 0 };
+            let replies = output + self.replies.memory_bytes() + self.runs.memory_bytes();
+            new = MemoryUse { all, sending, kept: all - replies };
+        } else if old.all == 0 {
+            return;
+        }
+        let differs = |old: usize, new: usize| old.abs_diff(new) >= UNCOUNTED_BYTES || new == 0 && old > 0;
+        if differs(old.all, new.all) || differs(old.sending, new.sending) || differs(old.kept, new.kept) {
+            if new.all < old.all.min(INPUT_LARGE_BYTES) && old.all > INPUT_LARGE_BYTES / 2 {
                 memory.input_turn.end(self.id);
             }
-            self.charged = counted;
+            self.memory.charge(new);
         }
     }
 
@@ -429,12 +469,11 @@ impl Connection {
     pub(crate) fn may_keep_reading(&self, driver: &Driver) -> bool {
         self.input + self.session.transaction.as_ref().map_or(0, |it| it.bytes()) <= INPUT_LARGE_BYTES
             || self.broken
-            || driver.shared.client_memory.may_read_on(self.id, driver.reading.now.mono_ms)
+            || driver.shared.client_memory.may_read_on(self.id, &self.memory, driver.reading.now.mono_ms)
     }
 
-    /// The connection is closed, and its memory is free.
+    /// The connection is closed, and its turns are free.
     pub(crate) fn release(&self, memory: &ClientMemory) {
-        memory.change(self.charged, 0);
         memory.gathered(self.id);
         memory.input_turn.end(self.id);
     }

@@ -65,6 +65,10 @@ fn affects_held(call: &Call) -> bool {
         )
 }
 
+fn changes_levels(call: &Call) -> bool {
+    matches!(call.command, Command::Connection(ConnectionCommand::Session(_) | ConnectionCommand::Reset))
+}
+
 /// The length of the value that a write of one key carries, and the deadline that the command names.
 fn write_size(command: &Command) -> (usize, Option<u64>) {
     match command {
@@ -232,6 +236,8 @@ impl Handler<'_> {
         let (client, replies) = (&*self.client, &self.client.replies);
         let conflicts = match call.order() {
             PipelineOrder::Free if !client.held.is_empty() && affects_held(call) => return true,
+            // A read that is repeated takes the levels of its connection again.
+            PipelineOrder::Free if replies.open() > 0 && changes_levels(call) => return true,
             PipelineOrder::Free => return waits_for_barrier(&call.command, client),
             PipelineOrder::Barrier => !replies.is_empty(),
             PipelineOrder::Key(_) => client.held.lanes.blocked_use(call).is_some() && !self.may_hold(call),
@@ -428,7 +434,7 @@ impl Handler<'_> {
             ConnectionCommand::Wait { local, replicas, timeout_ms } => self.wait(local, replicas, timeout_ms),
             ConnectionCommand::ReadOnly => self.reply(|writer| writer.ok()),
         }
-        Step::Taken
+        if self.client.is_refused { Step::Close } else { Step::Taken }
     }
 
     /// Whether the command is a login that must wait for its turn. The next tick wakes the connection.

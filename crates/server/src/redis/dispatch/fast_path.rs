@@ -4,7 +4,7 @@
 
 use crate::{
     driver::Admission,
-    limits::{CONNECTION_READS, OUTPUT_CROWDED_BYTES},
+    limits::{CONNECTION_READS, OUTPUT_CROWDED_BYTES, PACED_REPLY_BYTES},
     redis::{
         connection::{Pending, PendingRun, PendingWork, Ready, raise_estimate},
         render::ReplyKind,
@@ -235,6 +235,10 @@ impl Handler<'_> {
         // The reason for the slow path is counted later, in `try_fast_path`.
         self.allows_fast_path(Demand::READ).ok().filter(|()| self.client.held.lanes.may_read(key))?;
         let value = self.driver.value_from_memory(key, level)?;
+        let is_large = value.as_ref().is_some_and(|value| value.len() > PACED_REPLY_BYTES);
+        if is_large && !self.driver.shared.client_memory.has_room_for_reply(&self.client.memory) {
+            return None;
+        }
         (self.client.active_ms, self.client.last_command) = (self.driver.reading.now.mono_ms, "get");
         self.driver.metrics.traffic.looked_up(value.is_some());
         if !self.client.replies.is_empty() {
@@ -246,6 +250,9 @@ impl Handler<'_> {
         ReplyWriter::new(out, self.client.session.protocol).optional(value.as_deref());
         let bytes = out.len() - begin;
         self.client.replied(bytes);
+        if is_large {
+            self.account();
+        }
         raise_estimate(&mut self.queues.large_reply, bytes, || true);
         self.driver.metrics.commands[Metric::Get].done.one();
         self.queues.ended.push((Metric::Get, self.driver.reading.mono_us));
@@ -289,6 +296,9 @@ impl Handler<'_> {
                 (0, None)
             }
         };
+        if large::reads_later(seq, bytes, self) {
+            return self.go_on();
+        }
         let next = self.client.finish(seq, bytes, |pending| match read {
             Some(read)
                 if matches!(

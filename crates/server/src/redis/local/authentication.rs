@@ -4,11 +4,11 @@ use super::reply::LocalReply;
 use crate::{
     driver::Driver,
     redis::{
-        connection::Connection,
+        connection::{Connection, TOO_MANY},
         session::{Entrance, Login},
     },
     shared::{
-        Shared,
+        Port, Shared,
         logins::{self, LoginRefusal, THROTTLED},
     },
 };
@@ -92,6 +92,12 @@ pub(super) fn log_in(
         return Err(NO_PASSWORD);
     }
     let login = &client.session.login;
+    let is_full = |name: &str| {
+        policy.namespaces.get(name).filter(|_| client.port != Port::Sentinel).is_some_and(|entry| {
+            let connections = shared.admin.namespace_clients.connected(entry.namespace) + 1;
+            !shared.admit_to_namespace(connections, client.output.transport().file_number())
+        })
+    };
     let user = match logins::finish(shared, &policy, turn, (name, password), address, now_ms, || {
         client.actor(name, now_ms)
     }) {
@@ -105,11 +111,16 @@ pub(super) fn log_in(
         _ if is_needless => Err(NO_PASSWORD),
         Err(LoginRefusal::Wrong) => Err(WRONG_PASSWORD),
         Ok(user) if !login.may_become(&user) => Err(CONFINED),
+        Ok(user) if user.namespace() != login.namespace() && user.namespace().is_some_and(is_full) => {
+            Err(TOO_MANY)
+        }
         Ok(user) if user.namespace() != login.namespace() => {
             client.check_may_change_namespace().map(|()| user)
         }
         Ok(user) => Ok(user),
     };
+    // A client that leaks connections would keep this one too.
+    client.is_refused |= user.as_ref().is_err_and(|text| *text == TOO_MANY);
     if user.is_err() && is_for_namespace {
         client.session.login.require_credentials();
     }

@@ -111,7 +111,7 @@ impl PubSubClient<'_> {
             let most = self.driver.shared.client_memory.most / SUBSCRIPTIONS_SHARE;
             if subscriptions.memory_bytes() >= most {
                 reply.error(&format!(
-                    "ERR too many subscriptions: those of one connection may take {most} bytes, a quarter of --client-memory"
+                    "ERR too many subscriptions: those of one connection may take {most} bytes, half of --client-memory"
                 ));
                 return false;
             }

@@ -10,11 +10,12 @@ use super::{
     time_slice::TimeSlice,
 };
 use crate::{
-    limits::{SUBSCRIBER_OUTPUT_BYTES, SUBSCRIBER_STEPS},
+    limits::{COPIED_MESSAGE_BYTES, SUBSCRIBER_OUTPUT_BYTES, SUBSCRIBER_STEPS},
     shared::pubsub::MessageBatch,
+    transport::Output,
 };
-use clockwise_commands::Publication;
-use clockwise_wire::resp::ReplyWriter;
+use clockwise_commands::{Publication, limits::SHORT_MESSAGE_BYTES};
+use clockwise_wire::resp::{Protocol, ReplyWriter};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The steps of trying a pattern, besides those of matching.
@@ -45,8 +46,15 @@ impl PubSubClient<'_> {
             self.close("it does not read its messages");
             return 0;
         }
-        let out = if defers { &mut subscriber.deferred } else { self.output.buffer() };
-        let writer = &mut ReplyWriter::new(out, self.session.protocol);
+        let mut send = |pattern| {
+            write(
+                self.output,
+                defers.then_some(&mut subscriber.deferred),
+                self.session.protocol,
+                pattern,
+                message,
+            )
+        };
         let before = if subscriber.matching.0 == number { subscriber.matching.1 } else { 0 };
         let (mut steps, mut copies) = (before, 0);
         match interest {
@@ -55,7 +63,7 @@ impl PubSubClient<'_> {
                     .subscriptions
                     .contains(&Subscription::new(topic_of(message), message.channel.clone()))
                 {
-                    (steps, copies) = (steps + write(writer, None, message), 1);
+                    (steps, copies) = (steps + send(None), 1);
                 }
             }
             Interest::Prefix(length) => {
@@ -63,7 +71,7 @@ impl PubSubClient<'_> {
                     let (matches, matching_steps) = rest.matches_with_steps(&message.channel[length..]);
                     steps += PATTERN_STEPS + matching_steps;
                     if matches {
-                        (steps, copies) = (steps + write(writer, Some(name), message), copies + 1);
+                        (steps, copies) = (steps + send(Some(&name[..])), copies + 1);
                     }
                     if steps > SUBSCRIBER_STEPS {
                         break;
@@ -87,13 +95,29 @@ impl PubSubClient<'_> {
 }
 
 /// Writes a message, with the pattern that has matched. Returns the steps that this counts as.
-fn write(writer: &mut ReplyWriter<'_>, pattern: Option<&[u8]>, message: &Publication) -> usize {
+fn write(
+    output: &mut Output,
+    deferred: Option<&mut Vec<u8>>,
+    protocol: Protocol,
+    pattern: Option<&[u8]>,
+    message: &Publication,
+) -> usize {
+    let is_shared = deferred.is_none() && message.message.len() > COPIED_MESSAGE_BYTES;
+    let writer = &mut ReplyWriter::new(deferred.unwrap_or(output.buffer()), protocol);
     writer.push(3 + usize::from(pattern.is_some()));
     match pattern {
         Some(pattern) => [b"pmessage", pattern].into_iter().for_each(|word| writer.bulk(word)),
         None => writer.bulk(if message.is_sharded { b"smessage" } else { b"message" }),
     }
     writer.bulk(&message.channel);
-    writer.bulk(&message.message);
-    PATTERN_STEPS + (pattern.map_or(0, <[u8]>::len) + message.encoded_bytes()) / BYTES_A_STEP
+    if is_shared {
+        output.buffer().extend_from_slice(format!("${}\r\n", message.message.len()).as_bytes());
+        output.push_shared(message.message.clone());
+        output.buffer().extend_from_slice(b"\r\n");
+    } else {
+        writer.bulk(&message.message);
+    }
+    // The length of a message alone must not close its subscriber.
+    PATTERN_STEPS
+        + (pattern.map_or(0, <[u8]>::len) + message.encoded_bytes().min(SHORT_MESSAGE_BYTES)) / BYTES_A_STEP
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     driver::{Admission, Driver, ReplySize, RequestPart, Requester, WriteIntent},
-    limits::CONNECTION_REPLY_BYTES,
+    limits::{CONNECTION_REPLY_BYTES, PACED_REPLY_BYTES},
     redis::{
         connection::{ClosedKeyspaces, Connection, Pending, PendingWork, Queues, Ready, render_replies},
         pubsub::{PubSubClient, SocketEffects},
@@ -118,6 +118,10 @@ impl Handler<'_> {
             return self.account();
         }
         render_replies(next, self.client, self.driver, self.queues);
+        // Many connections may get large replies before the next flush counts them.
+        if self.client.output.buffer().len() > PACED_REPLY_BYTES {
+            self.account();
+        }
         self.mark_dirty();
     }
 

@@ -15,7 +15,7 @@ use crate::{
     shared::Seq,
 };
 use clockwise_commands::{Call, Command, Flag, LaneUse, Runner};
-use clockwise_core::{request::Request, slot::Slot};
+use clockwise_core::{limits::STRING_BYTES, request::Request, slot::Slot};
 use clockwise_wire::resp::Args;
 
 /// Starts a [simple](Command::is_simple) command, or holds it if its lane is not free.
@@ -72,10 +72,13 @@ pub(super) fn start_rounds(handler: &mut Handler<'_>) {
         client.held.without_request += places.len() - 1;
         client.replies.get_mut(first).expect("a held command keeps its place").work =
             PendingWork::Round(places);
-        client.runs.start(
-            first,
-            PendingRun::new(Runner::of_round(round.commands.iter().map(|(call, _)| call), env), true),
-        );
+        let mut runner = Runner::of_round(round.commands.iter().map(|(call, _)| call), env);
+        runner.pace(usize::MAX);
+        // After large replies the round reserves memory first: the result of a write cannot be dropped.
+        let may_be_large = round.commands.iter().any(|(call, _)| !call.has_small_reply());
+        let wanted_bytes =
+            if may_be_large { client.estimate(ReplySize::Foreign, 0).min(STRING_BYTES) } else { 0 };
+        client.runs.start(first, PendingRun { wanted_bytes, ..PendingRun::new(runner, true) });
     }
 }
 

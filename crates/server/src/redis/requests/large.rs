@@ -1,11 +1,12 @@
 //! Commands with one request that meet a collection in pages.
 //!
 //! A read that finds a root is answered from this shard's pages if it can be. Otherwise it goes on in a runner, as does a change that is
-//! too large to be atomic. Either keeps its place and its lane. A read of a namespace that has failed is repeated in the same way.
+//! too large to be atomic. Either keeps its place and its lane. A read of a namespace that has failed is repeated in the same way,
+//! and so is a read whose value has found no room.
 
 use super::handler::Handler;
 use crate::{
-    driver::LocalPages,
+    driver::{LocalPages, ReplySize},
     limits::CONNECTION_REPLY_BYTES,
     redis::{
         connection::{Connection, Pending, PendingRun, PendingWork},
@@ -15,7 +16,7 @@ use crate::{
     shared::Seq,
     version_view::shown_root,
 };
-use clockwise_commands::{ChangeResult, Command, DumpDetail, Runner, collection::Root};
+use clockwise_commands::{ChangeResult, Command, DumpDetail, Flag, Runner, collection::Root, resolve};
 use clockwise_core::{
     change::Entry,
     key,
@@ -27,6 +28,8 @@ use clockwise_core::{
 
 /// A read that needs more bytes of pages than this goes to the proposer.
 const LOCAL_PAGE_BYTES: usize = 128 * 1024;
+/// The least that is reserved for the reply to a range of a larger collection.
+const RANGE_REPLY_BYTES: usize = 1024 * 1024;
 
 /// Whether [`goes_on`] must see this outcome of the only request of a command.
 #[inline]
@@ -93,7 +96,31 @@ pub(super) fn goes_on(seq: Seq, outcome: &Outcome, handler: &mut Handler<'_>) ->
         }
         _ => None,
     };
-    runner.map(|runner| hand_over(client, seq, runner)).is_some()
+    runner.map(|runner| hand_over(client, seq, runner, 0)).is_some()
+}
+
+/// Whether the command at `seq` is a read that has no room for a value of this size, and runs again when it has (rule R91).
+#[inline]
+pub(crate) fn reads_later(seq: Seq, bytes: usize, handler: &mut Handler<'_>) -> bool {
+    handler.client.lacks_room(seq, bytes, &handler.driver.shared.client_memory)
+        && postpone(seq, bytes, handler)
+}
+
+#[cold]
+fn postpone(seq: Seq, bytes: usize, handler: &mut Handler<'_>) -> bool {
+    let client = &mut *handler.client;
+    let Some(Pending { key, work: PendingWork::One(kind), .. }) = client.replies.get(seq) else {
+        return false;
+    };
+    let command = match kind {
+        ReplyKind::Value => Command::Get { key: key.clone() },
+        ReplyKind::Read(read) => Command::Read { key: key.clone(), read: read.clone() },
+        _ => return false,
+    };
+    let runner = Runner::of_command(command, environment(&client.session, handler.driver));
+    hand_over(client, seq, runner.expect("a read names its key"), bytes);
+    client.replies.charge(seq, bytes);
+    true
 }
 
 /// The read at `seq` has found a collection on the fast path. Returns whether that is in pages, and the read is answered or goes on.
@@ -130,18 +157,22 @@ fn follows_root(seq: Seq, root: Entry, acks: &[Ack], handler: &mut Handler<'_>) 
     match pages.and_then(|pages| read.reply_from_copies(key, draft, &pages)) {
         Some(reply) => handler.answer(seq, Ok(ChangeResult::Reply(reply)), 1),
         None => {
+            // Lookups are taken to be like the recent replies.
+            let is_lookup = resolve(read.args()).is_ok_and(|spec| spec.has_flag(Flag::Fast));
+            let likely_bytes =
+                client.estimate(ReplySize::Foreign, if is_lookup { 0 } else { RANGE_REPLY_BYTES });
+            let bytes = Root::of(&root).map_or(0, |root| root.stored_bytes()).min(likely_bytes);
             let runner = Runner::after_root(key.clone(), (**read).clone(), root, env);
-            hand_over(client, seq, runner);
+            hand_over(client, seq, runner, bytes);
         }
     }
     true
 }
 
-fn hand_over(client: &mut Connection, seq: Seq, runner: Runner) {
+fn hand_over(client: &mut Connection, seq: Seq, runner: Runner, wanted_bytes: usize) {
     client.replies.charge(seq, runner.memory_bytes());
     let pending = client.replies.get_mut(seq).expect("the caller has seen the command");
     pending.work = PendingWork::Run;
-    client
-        .runs
-        .start(seq, PendingRun::new(runner.watching(&client.session.watched), pending.metric.is_write()));
+    let run = PendingRun::new(runner.watching(&client.session.watched), pending.metric.is_write());
+    client.runs.start(seq, PendingRun { wanted_bytes, ..run });
 }

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     driver::Admission,
     redis::{
-        connection::{PendingWork, PopState, Ready, Rendered, outcome_bytes},
+        connection::{PendingRun, PendingWork, PopState, Ready, Rendered, outcome_bytes},
         render::{Verdict, fail},
     },
     shared::{RunEnd, Seq, WorkedRun},
@@ -52,6 +52,9 @@ impl Handler<'_> {
                 set_expire::on_outcome(self.client, seq, &outcome);
             }
             let bytes = outcome_bytes(&outcome);
+            if large::reads_later(seq, bytes, self) {
+                return self.go_on();
+            }
             let next = self.client.finish(seq, bytes, |pending| Ready::One(pending, Box::new(outcome)));
             self.render(next);
         }
@@ -132,10 +135,30 @@ impl Handler<'_> {
         loop {
             held::start_rounds(self);
             let Some(seq) = self.client.runs.due.pop() else { return };
-            if let Some(end) = running::drive(self, seq) {
-                self.end_run(seq, end);
+            match running::drive(self, seq) {
+                Some(end) => self.end_run(seq, end),
+                None => self.answer_early(seq),
             }
         }
+    }
+
+    /// If the round at `seq` has paused: answers its finished commands, and moves it to the place of the next one.
+    fn answer_early(&mut self, seq: Seq) {
+        let client = &mut *self.client;
+        let runner = client.runs.open.get_mut(&seq).and_then(|run| run.runner.as_mut());
+        let Some((results, wanted_bytes)) = runner.and_then(Runner::take_early_results) else { return };
+        let runner = client.runs.open.remove(&seq).and_then(|run| run.runner).expect("it has just paused");
+        let pending = client.replies.get_mut(seq).expect("a runner keeps the place of its command");
+        let PendingWork::Round(mut places) = std::mem::replace(&mut pending.work, PendingWork::Run) else {
+            unreachable!("only rounds are paced")
+        };
+        let rest = places.split_off(results.len());
+        let next = rest[0];
+        client.replies.get_mut(next).expect("a command of a round keeps its place").work =
+            PendingWork::Round(rest);
+        client.held.without_request -= results.len();
+        client.runs.start(next, PendingRun { wanted_bytes, ..PendingRun::new(runner, true) });
+        places.into_iter().zip(results).for_each(|(seq, result)| self.answer(seq, result, 1));
     }
 
     fn end_run(&mut self, seq: Seq, RunEnd { ending, rendered, weakenings, flushes }: RunEnd) {

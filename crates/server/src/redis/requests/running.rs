@@ -6,7 +6,7 @@ use crate::{
     driver::{Admission, ReplySize, RequestPart, Requester, WriteIntent},
     limits::{
         CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, OUTPUT_CROWDED_BYTES, OUTPUT_SOFT_BYTES,
-        WHOLE_REPLY_BYTES,
+        PACED_REPLY_BYTES, WHOLE_REPLY_BYTES,
     },
     redis::connection::PendingRun,
     shared::{RunEnd, Seq, ShardMessage, WorkedRun},
@@ -39,6 +39,10 @@ impl RunHost<'_, '_> {
     fn drive(&mut self, mut runner: Runner) -> Option<RunEnd> {
         let (wall_ms, protocol) =
             (self.handler.driver.reading.now.wall_ms, self.handler.client.session.protocol);
+        if !self.reserve_reply(&mut runner) {
+            self.run.runner = Some(runner);
+            return None;
+        }
         loop {
             match runner.advance(wall_ms, RunThread::Shared) {
                 RunState::Ended(ending) => return Some(end_of(&runner, ending, protocol)),
@@ -72,6 +76,32 @@ impl RunHost<'_, '_> {
         }
     }
 
+    /// Counts the memory of a large reply before it is made (rule R91). Returns false if the command must wait for readers.
+    fn reserve_reply(&mut self, runner: &mut Runner) -> bool {
+        if self.run.wanted_bytes == 0 && !runner.is_paced() {
+            return true;
+        }
+        let client = &mut *self.handler.client;
+        let room = client.room_for_reply(self.seq, &self.handler.driver.shared.client_memory);
+        if self.run.wanted_bytes > room {
+            // Otherwise a write to the connection's own socket drives the runner again.
+            if client.replies.is_first(self.seq) {
+                self.sleep();
+            }
+            return false;
+        }
+        if self.run.wanted_bytes > 0 {
+            let bytes = std::mem::take(&mut self.run.wanted_bytes);
+            self.run.expected_bytes = if bytes > PACED_REPLY_BYTES { bytes } else { 0 };
+            client.runs.offer_room();
+        }
+        if runner.is_paced() {
+            // With a margin, so that a value that grows is not read again and again.
+            runner.pace(room.max(2 * self.run.expected_bytes));
+        }
+        true
+    }
+
     /// A command may hold a whole collection only when all earlier replies of its connection have left.
     fn has_turn(&mut self) -> bool {
         let client = &self.handler.client;
@@ -91,7 +121,7 @@ impl RunHost<'_, '_> {
         if whole_bytes == 0 || bytes <= OUTPUT_SOFT_BYTES {
             self.run.reserved_bytes = 0;
         } else if self.run.reserved_bytes == 0 {
-            let others = memory.held().saturating_sub(self.handler.client.charged);
+            let others = memory.held().saturating_sub(self.handler.client.memory.charged().all);
             // A reply takes up to twice the bytes of its items.
             let is_crowded = others + 2 * bytes > memory.most && others > memory.most / CLIENT_MEMORY_EXCESS;
             if is_crowded && runner.may_be_refused() {

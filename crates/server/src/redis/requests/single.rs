@@ -2,7 +2,7 @@
 
 use super::{handler::Handler, large};
 use crate::{
-    limits::{CONNECTION_REPLY_BYTES, FIRST_READS, FOREIGN_REPLY_BYTES},
+    limits::{CONNECTION_REPLY_BYTES, FIRST_READS, FOREIGN_REPLY_BYTES, PACED_REPLY_BYTES},
     redis::{
         connection::{Pending, PendingWork, Ready, outcome_bytes},
         render::ReplyKind,
@@ -48,7 +48,9 @@ impl Handler<'_> {
             && let Some(answer) = self.driver.read_from_memory(&key, level)
         {
             let outcome = Outcome::Read(answer);
-            if large::is_involved(&kind, &outcome, self.driver.reading.now.wall_ms) {
+            if large::is_involved(&kind, &outcome, self.driver.reading.now.wall_ms)
+                || outcome_bytes(&outcome) > PACED_REPLY_BYTES
+            {
                 let seq =
                     self.reserve_place(&key, self.client.held.lanes.use_of(LaneAccess::Read, &key), kind);
                 return self.on_outcome(seq, 0, outcome);
@@ -77,8 +79,13 @@ impl Handler<'_> {
     pub(crate) fn begin_request(&mut self, request: Request, uses: LaneUse, kind: ReplyKind, part: u32) {
         let detail = kind.detail();
         let seq = self.reserve_place(&request.key, uses, kind);
-        let is_early_read = seq < FIRST_READS as Seq && matches!(request.op, Op::Get);
+        let is_script = matches!(self.metric, clockwise_commands::Metric::Eval);
+        let is_early_read = seq < FIRST_READS as Seq && (matches!(request.op, Op::Get) || is_script);
         let mut bytes = self.submit(detail, (seq, part), uses.slot, request);
+        // The value of its key says nothing about the reply of a script.
+        if is_script {
+            bytes = bytes.max(self.client.estimate(crate::driver::ReplySize::Foreign, 0));
+        }
         if is_early_read && bytes >= FOREIGN_REPLY_BYTES {
             bytes = bytes.max(CONNECTION_REPLY_BYTES / FIRST_READS);
         }

@@ -15,7 +15,7 @@ use crate::{
         connection::{Connection, TOO_MANY},
         dispatch::{NextStep, Turn, run_commands},
         requests::{Handler, blocking},
-        session::Session,
+        session::{Session, Tenancy},
     },
     shared::{ClientTls, ConnectionId, PlainClient, Port},
     transport::{Detached, TLS_FIRST_BYTE},
@@ -62,6 +62,12 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
     client.is_spare = is_spare;
     client.session.login.log_in_by_certificate(shared, client.output.transport());
     client.follow_namespace(shared);
+    let (counted, transport) =
+        (client.session.login.tenancy().and_then(Tenancy::client), client.output.transport());
+    if counted.is_some_and(|it| !shared.admit_to_namespace(it.connected(), transport.file_number())) {
+        transport.write_and_finish(format!("-{TOO_MANY}\r\n").as_bytes());
+        return if is_spare { shared.clients.release_spare() } else { shared.clients.release() };
+    }
     let connection = clients.connections.insert(client);
     driver.metrics.clients.set(clients.connections.len() as u64);
     spawn_local(ConnectionTask { shard: shard.clone(), connection }.serve(input, plain_client));
@@ -197,7 +203,7 @@ impl ConnectionTask {
                 }
                 self.note_input(input.waiting());
                 // A fast client could send many megabytes before the next tick closes the connections that use the most memory.
-                while self.shard.driver.borrow().shared.client_memory.is_exceeded() {
+                while self.with(|it| it.driver.shared.client_memory.is_exceeded(&it.client.memory)) {
                     sleep(Duration::from_millis(INPUT_POLL_MS)).await;
                 }
             }
@@ -247,6 +253,10 @@ impl ConnectionTask {
         tokio::select! {
             () = drained => {}
             () = drop_input => {}
+        }
+        // Its place is for other keyspaces.
+        if self.with(|handler| handler.client.is_refused) {
+            return;
         }
         self.with(|handler| {
             if !handler.client.broken {

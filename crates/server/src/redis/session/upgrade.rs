@@ -1,7 +1,7 @@
 //! What a client cannot use while a member runs an older version.
 
 use crate::shared::Shared;
-use clockwise_commands::{Call, Change, Command};
+use clockwise_commands::{Call, Change, Command, PubSubCommand, limits::SHORT_MESSAGE_BYTES};
 use clockwise_core::{gossip::ProtocolLevel, request::Level, sizes::Sizes};
 use clockwise_wire::resp::Args;
 
@@ -34,6 +34,9 @@ pub(crate) fn lacking_sizes(call: &Call, args: &Args, shared: &Shared) -> Option
             // A script need not store its arguments, and a payload is longer than its value.
             let stores_arguments = !matches!(inner, Change::Eval(_)) && change.value_bytes() > string_bytes;
             change.value_bytes() > change_bytes || stores_arguments && has_long_argument()
+        }
+        Command::PubSub(PubSubCommand::Publish(it)) if it.message.len() > SHORT_MESSAGE_BYTES => {
+            return shared.membership().require(ProtocolLevel::V11, "takes no message above 1 MiB").err();
         }
         _ => false,
     };

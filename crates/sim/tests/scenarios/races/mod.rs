@@ -2,6 +2,7 @@
 
 mod deletes;
 mod expiry;
+mod pacing;
 mod replies;
 mod watch;
 
