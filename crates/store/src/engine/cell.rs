@@ -2,7 +2,7 @@
 //! first: the active memtable, closed (frozen) ones, a retained one, then tables. A cell starts no work itself.
 
 use super::{
-    memtable::{self, HashOrders, Memtable, MemtableEntry},
+    memtable::{self, HashOrders, KeyOrders, Memtable, MemtableEntry},
     ranges::KeyRanges,
     remembered::{Draft, Remembered},
     trees::Trees,
@@ -129,6 +129,7 @@ pub(crate) struct Compaction {
 pub(crate) struct Frozen {
     pub(crate) memtable: Memtable,
     pub(crate) by_hash: HashOrders,
+    pub(crate) by_key: KeyOrders,
     /// The engine's replay cost at the memtable's first change. The oldest memtable is flushed first.
     pub(crate) oldest_mark: u64,
     pub(crate) slots: Arc<Remembered>,
@@ -509,8 +510,8 @@ impl Cell {
             &self.dropped,
         );
         let slots = Arc::new(slots);
-        let by_hash = HashOrders::default();
-        self.frozen.push_front(Arc::new(Frozen { memtable, by_hash, oldest_mark: self.oldest_mark, slots }));
+        let ((by_hash, by_key), oldest_mark) = (Default::default(), self.oldest_mark);
+        self.frozen.push_front(Arc::new(Frozen { memtable, by_hash, by_key, oldest_mark, slots }));
         bytes
     }
 

@@ -7,6 +7,7 @@
 
 mod arena;
 mod by_hash;
+mod by_key;
 mod index;
 mod large;
 mod slots;
@@ -22,6 +23,7 @@ use index::Index;
 use large::LargeRecords;
 
 pub(crate) use by_hash::HashOrders;
+pub(crate) use by_key::{KeyCursor, KeyOrders};
 
 /// How many entries one step of the engine may visit. That takes about a millisecond.
 pub(crate) const FEW_ENTRIES: usize = 4_096;

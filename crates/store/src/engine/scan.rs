@@ -8,7 +8,7 @@ use super::{
     Engine,
     cell::Frozen,
     job::{HashPageJob, Job, Work},
-    memtable::{Memtable, MemtableEntry},
+    memtable::{KeyCursor, Memtable, MemtableEntry},
 };
 use crate::{
     damage::SlotRange,
@@ -53,8 +53,10 @@ type Head = (Vec<u8>, TableValue);
 enum ScanSource {
     /// Entries that were copied from the active memtable. The thread that runs the scan sorts them.
     Copied(Vec<Head>),
-    /// A closed memtable. The thread that runs the scan copies and sorts its entries.
+    /// A closed memtable. The thread that runs the scan sorts its entries, and copies those of several slots.
     Closed(Arc<Frozen>),
+    /// One slot of a closed memtable.
+    InPlace(Arc<Frozen>, KeyCursor),
     /// The sorted entries of a memtable that are still to come, and the value of the current one.
     Sorted(IntoIter<Head>, TableValue),
     Table(Box<Stream>),
@@ -230,8 +232,13 @@ impl ScanSource {
     fn sort(&mut self, range: &ScanRange) {
         let mut heads = match self {
             ScanSource::Copied(heads) => std::mem::take(heads),
+            ScanSource::Closed(frozen) if range.only_slot().is_some() => {
+                let cursor = frozen.by_key.seek(&frozen.memtable, range.first, range.from().key);
+                *self = ScanSource::InPlace(Arc::clone(frozen), cursor);
+                return;
+            }
             ScanSource::Closed(frozen) => copied(&frozen.memtable, range, usize::MAX),
-            ScanSource::Sorted(..) | ScanSource::Table(_) => return,
+            ScanSource::Sorted(..) | ScanSource::InPlace(..) | ScanSource::Table(_) => return,
         };
         heads.sort_unstable_by(|left, right| left.0.cmp(&right.0));
         *self = ScanSource::Sorted(heads.into_iter(), TableValue::Forgotten);
@@ -241,6 +248,12 @@ impl ScanSource {
         match self {
             ScanSource::Copied(_) | ScanSource::Closed(_) => Ok(false),
             ScanSource::Table(stream) => stream.advance(key),
+            ScanSource::InPlace(frozen, cursor) => {
+                let Some(entry) = cursor.advance(&frozen.memtable) else { return Ok(false) };
+                key.clear();
+                entry.key().store(key);
+                Ok(true)
+            }
             ScanSource::Sorted(heads, current) => {
                 let Some(next) = heads.next() else { return Ok(false) };
                 (*key, *current) = next;
@@ -271,6 +284,7 @@ impl Entries for ScanInput {
     fn record(&self) -> Option<&[u8]> {
         match &self.source {
             ScanSource::Table(stream) => stream.record(),
+            ScanSource::InPlace(frozen, cursor) => cursor.current(&frozen.memtable)?.record(),
             ScanSource::Sorted(_, TableValue::Record(record)) => Some(record),
             ScanSource::Sorted(..) | ScanSource::Copied(_) | ScanSource::Closed(_) => None,
         }
@@ -280,7 +294,10 @@ impl Entries for ScanInput {
         match &mut self.source {
             ScanSource::Table(stream) => stream.skip_damage(),
             // Memtables have no damaged blocks to skip.
-            ScanSource::Copied(_) | ScanSource::Closed(_) | ScanSource::Sorted(..) => Err(LoadError::Damaged),
+            ScanSource::Copied(_)
+            | ScanSource::Closed(_)
+            | ScanSource::Sorted(..)
+            | ScanSource::InPlace(..) => Err(LoadError::Damaged),
         }
     }
 }
