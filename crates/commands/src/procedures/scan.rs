@@ -225,11 +225,16 @@ impl KeyScan {
     /// Adds the matching keys of a page. Returns where the next page begins, if there is one.
     fn take(&mut self, page: KeyPage, cell: u16) -> Option<Point> {
         // A page that ends within a slot has examined records, even if all were deleted. There may be millions more of those.
-        let is_all_deleted = page.keys.is_empty() && page.next.is_some_and(|next| next.hash > 0);
-        // Clients of one Redis expect a few keys in one reply, so a namespace goes through several such pages.
-        let deleted =
-            if self.only_slot().is_some() { self.next_count().div_ceil(8) } else { self.next_count() };
-        self.looked += if is_all_deleted { deleted } else { page.keys.len() } as u64;
+        let least = match self.goal {
+            _ if page.next.is_none_or(|next| next.hash == 0) => 0,
+            // Clients of one Redis expect a few keys in one reply, so a namespace goes through several such pages.
+            ScanGoal::Some(count, _) | ScanGoal::List(count) if self.only_slot().is_some() => {
+                count.min(LIST_KEYS as u64).div_ceil(4) as usize
+            }
+            _ if page.keys.is_empty() => self.next_count(),
+            _ => 0,
+        };
+        self.looked += page.keys.len().max(least) as u64;
         for (at, key) in page.keys.into_iter().enumerate() {
             if !self.selection.has(key::name(&key), self.is_flush()) {
                 continue;
