@@ -1,6 +1,11 @@
 //! The value of one key while commands read and change it, one after another. Nothing is stored here.
 
-use crate::{SlotDraft, collection::wrong_type, limits::ChangeLimits, reply::error};
+use crate::{
+    SlotDraft,
+    collection::{segments, wrong_type},
+    limits::ChangeLimits,
+    reply::error,
+};
 use bytes::{Bytes, BytesMut};
 use clockwise_core::{
     change::{Effect, Entry},
@@ -98,18 +103,33 @@ impl<'a> Draft<'a> {
         self.entry.is_some()
     }
 
-    /// The string. `None`: the key does not exist, or holds a collection.
+    /// The string. `None`: the key does not exist, or holds a collection or a long string.
     pub(crate) fn value(&self) -> Option<&Bytes> {
         self.string().ok()?
     }
 
-    /// The string, or `WRONGTYPE`. `None`: the key does not exist.
+    /// The string if it is one value, or `WRONGTYPE`. `None`: the key does not exist.
     #[inline]
     pub(crate) fn string(&self) -> Result<Option<&Bytes>, WireError> {
         match self.entry() {
             Some(entry) if entry.typed => Err(wrong_type()),
             entry => Ok(entry.map(|entry| &entry.bytes)),
         }
+    }
+
+    /// Whether the value is a string that is too long for [`Draft::string`].
+    #[inline]
+    pub(crate) fn has_long_string(&self) -> bool {
+        self.entry().is_some_and(segments::is_long_string)
+    }
+
+    /// Whether the key has a long string, or may get one.
+    pub(crate) fn takes_long_string(&self) -> bool {
+        self.has_long_string()
+            || self.place.is_some_and(|(slot, key)| {
+                slot.conditions().allows_batches
+                    && segments::check_allowed(key, slot.conditions().level).is_ok()
+            })
     }
 
     /// Counts items that a command passes as work.

@@ -18,6 +18,7 @@
 //! | [`rdb`] | the payloads of `DUMP` and `RESTORE` |
 //! | `sketch` | the encodings of a HyperLogLog, and its count |
 //! | `draft`, `stored` | the value of one key while commands work on it, and its collection |
+//! | `string_value` | reads and edits parts of a string, which may be in pages |
 //! | `items` | what the commands on collections share: lookups, scans, random picks |
 //! | `change` | read-modify-writes and their results, as they travel between servers |
 //! | `steps` | commands that need several requests, and `WATCH` |
@@ -84,6 +85,7 @@ mod steps;
 mod stored;
 pub mod stream_form;
 mod streams;
+mod string_value;
 mod strings;
 mod table;
 mod weakening;

@@ -108,6 +108,10 @@ pub(crate) const SCANNED_BITS_PER_WORK: usize = 16;
 pub(crate) const COPIED_BYTES_PER_WORK: usize = 32;
 /// The largest collection that is held in memory as a whole, in bytes of its packed form.
 pub const WHOLE_BYTES: usize = 256 * 1024 * 1024;
+/// The longest string in a namespace. One that is too long for a value is kept in pages.
+pub const LONG_STRING_BYTES: usize = 64 * 1024 * 1024;
+/// Each item in those pages stands for so many bytes. This is a part of the stored form.
+pub(crate) const SEGMENT_BYTES: usize = 4096;
 /// The longest element, member with its score, or field with its value. The rest of a stored value is for the head of a page.
 pub const ITEM_BYTES: usize = VALUE_BYTES - 32;
 /// In a tree with more pages than this, each item that a command names is likely to be in another page.
@@ -176,6 +180,8 @@ pub(crate) const LOAD_BYTES: usize = 2 * 1024 * 1024;
 pub(crate) const LOAD_PAGES: usize = 512;
 /// Backups, exports and imports move a collection with more bytes than this in parts, so that no server holds all of it.
 pub const UNDIVIDED_BYTES: usize = 8 * 1024 * 1024;
+// They move exactly the strings in pages in this way too.
+const _: () = assert!(UNDIVIDED_BYTES == clockwise_core::limits::STRING_BYTES);
 /// The size of such a part in `CW.LOAD`.
 pub const LOAD_PART_BYTES: usize = 512 * 1024;
 /// The pages of a new collection are given up if no further part arrives for this many milliseconds.

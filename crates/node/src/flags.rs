@@ -239,6 +239,11 @@ pub struct KeyspaceFlags {
 }
 
 impl KeyspaceFlags {
+    /// Whether `--namespace` is given.
+    pub fn names_namespace(&self) -> bool {
+        self.namespace.is_some()
+    }
+
     /// The flags of the server, whose connections enter the namespace.
     pub fn server(&self) -> ServerFlags {
         ServerFlags { namespace: self.namespace.clone(), ..self.server.clone() }

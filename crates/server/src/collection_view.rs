@@ -5,6 +5,7 @@ use clockwise_commands::{
     collection::{Collection, Score, ValueType},
     stream_form::StreamEntry,
 };
+use clockwise_core::limits::STRING_BYTES;
 use clockwise_wire::resp::{Protocol, Reply, ReplyWriter};
 use serde::Serialize;
 
@@ -40,10 +41,15 @@ impl CollectionSummary {
             ValueType::Set => "SSCAN",
             ValueType::SortedSet => "ZRANGE",
             ValueType::Stream => "XRANGE",
-            ValueType::List | ValueType::String => "LRANGE",
+            ValueType::List => "LRANGE",
+            ValueType::String => "GET or GETRANGE",
         };
         let (name, most) = (kind.name(), SHOWN_BYTES >> 20);
         let note = match is_shown(length, item_bytes) {
+            _ if kind == ValueType::String => format!(
+                "the string has more than {} MiB, so it is not shown: read it with {command}",
+                STRING_BYTES >> 20
+            ),
             true => {
                 format!("the items of the {name} are not shown beside a newer value, or without a quorum")
             }

@@ -1,7 +1,7 @@
 //! What clients see of a version: value, clock, time, remaining time to live. Redis and HTTP write the same fields.
 
 use crate::collection_view::{CollectionSummary, is_shown};
-use clockwise_commands::collection::{Collection, Root, ValueType};
+use clockwise_commands::collection::{Collection, Root, ValueType, segments};
 use clockwise_core::{
     change::Entry,
     ids::Actor,
@@ -22,9 +22,9 @@ pub(crate) struct Viewer<'a> {
 /// One version, as clients see it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct VersionView<'a> {
-    /// `None`: the value is a collection, or it has expired and its bytes were freed.
+    /// `None`: the value is a collection or a long string, or it has expired and its bytes were freed.
     pub(crate) string: Option<&'a [u8]>,
-    /// See [`value_bytes`].
+    /// The length of a string, or else [`value_bytes`].
     pub(crate) bytes: usize,
     /// The dot of the write, printed like its pair in the clock.
     pub(crate) dot: String,
@@ -44,7 +44,7 @@ impl Viewer<'_> {
         let clock = print_clock(version, self.clock_threshold, &retired);
         VersionView {
             string: bytes_of(version).filter(|_| !version.typed),
-            bytes: value_bytes(version) as usize,
+            bytes: long_string_bytes(version).unwrap_or_else(|| value_bytes(version) as usize),
             dot: format!("[{},{}]", version.dot.actor, version.dot.counter),
             kind: kind_name(version.kind),
             clock: clock.text(),
@@ -88,6 +88,12 @@ pub(crate) fn summary_of(version: &Version) -> Option<CollectionSummary> {
     (!is_shown(len, bytes)).then(|| CollectionSummary::new(whole.kind(), whole.shown_len(), bytes))
 }
 
+/// The length of a string in pages. `None` for any other value.
+#[inline]
+pub(crate) fn long_string_bytes(version: &Version) -> Option<usize> {
+    version.typed.then(|| segments::length_of(&version.entry()?))?
+}
+
 fn root_of(version: &Version) -> Option<Root> {
     version.typed.then(|| Root::of(&version.entry()?))?
 }
@@ -95,7 +101,7 @@ fn root_of(version: &Version) -> Option<Root> {
 /// The value of a key, if it is a root whose items are to be read for [`put_whole`].
 pub(crate) fn shown_root(record: &Record, wall_ms: u64) -> Option<Entry> {
     let version = record.plain(wall_ms)?;
-    root_of(version).filter(|root| is_shown(root.len(), root.item_bytes())).and_then(|_| version.entry())
+    root_of(version).filter(|root| is_shown(root.len(), root.whole_bytes())).and_then(|_| version.entry())
 }
 
 /// Replaces the [`shown_root`] of a record with the value that was read after it. `None`: the key was deleted meanwhile.
@@ -115,7 +121,10 @@ pub(crate) fn value_bytes(version: &Version) -> u64 {
 
 /// Whether one of the live values is a collection.
 pub(crate) fn has_collection(record: &Record, wall_ms: u64) -> bool {
-    record.versions.iter().any(|version| version.typed && !version.expired(wall_ms))
+    record
+        .versions
+        .iter()
+        .any(|version| version.typed && !version.expired(wall_ms) && long_string_bytes(version).is_none())
 }
 
 /// The stored bytes of the value, unless they were freed.

@@ -35,6 +35,15 @@ pub(crate) const AVOID_UNFIT: Duration = Duration::from_secs(600);
 /// Most servers that are remembered.
 const KNOWN_SERVERS: usize = 256;
 
+/// The longest string of a namespace, or else of the sharded keyspace.
+pub fn string_bytes(is_namespace: bool) -> usize {
+    if is_namespace {
+        clockwise_commands::limits::LONG_STRING_BYTES
+    } else {
+        clockwise_core::limits::STRING_BYTES
+    }
+}
+
 /// A running cluster. Clones share what they learn about its servers.
 #[derive(Clone, Debug)]
 pub struct Cluster {
@@ -121,6 +130,12 @@ impl Cluster {
     /// `None`: the sharded keyspace.
     pub(crate) fn namespace(&self) -> Option<Namespace> {
         self.namespace
+    }
+
+    /// The longest string that the keyspace takes.
+    pub fn string_bytes(&self) -> usize {
+        let version = || self.client().ok()?.info_field("clockwise_version").ok()?;
+        string_bytes(self.namespace.is_some() && version().is_none_or(|it| !it.starts_with("0.4.")))
     }
 
     /// Whether the user or the port belongs to a namespace.

@@ -3,7 +3,7 @@
 use crate::spooled::SpooledCollection;
 use bytes::Bytes;
 use clockwise_commands::{
-    collection::{Collection, ValueType},
+    collection::{Collection, ValueType, segments},
     rdb,
     stream_form::StreamState,
 };
@@ -127,7 +127,15 @@ impl Value {
 
     /// A string, or a collection in one piece.
     pub(crate) fn of(entry: clockwise_core::change::Entry) -> Value {
-        Collection::of(&entry).map_or(Value::String(entry.bytes), Value::Collection)
+        Collection::of(&entry).map_or(Value::String(entry.bytes), Value::of_items)
+    }
+
+    /// The value that all these items make up.
+    pub(crate) fn of_items(all: Collection) -> Value {
+        match all.kind() {
+            ValueType::String => Value::String(segments::join(&all).into()),
+            _ => Value::Collection(all),
+        }
     }
 
     /// Whether the content is the same. The order of a hash's fields depends on how a cluster stores the hash.

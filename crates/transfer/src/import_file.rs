@@ -43,12 +43,14 @@ impl<R: Read> Read for GzipReader<R> {
 }
 
 /// The records of JSON lines or of an RDB file, without the keys that do not match `pattern`. Stop at the first error.
+/// `string_bytes`: the longest string that the target takes.
 pub fn records<'a>(
     input: impl Read + 'a,
     target: TargetDatabase,
     pattern: Option<Bytes>,
+    string_bytes: usize,
 ) -> Result<Box<dyn Iterator<Item = Result<FileRecord>> + 'a>> {
-    read(Box::new(input), target, pattern.map(Pattern::new))
+    read(Box::new(input), target, pattern.map(Pattern::new), string_bytes)
 }
 
 /// Not generic, so that the readers are compiled with this crate's optimisation and not with the caller's.
@@ -56,6 +58,7 @@ fn read<'a>(
     mut input: Box<dyn Read + 'a>,
     target: TargetDatabase,
     pattern: Option<Pattern>,
+    string_bytes: usize,
 ) -> Result<Box<dyn Iterator<Item = Result<FileRecord>> + 'a>> {
     let invalid = |message| Error { kind: ErrorKind::Invalid, message };
     let mut head = read_head(&mut input).map_err(|error| invalid(error.to_string()))?;
@@ -70,12 +73,15 @@ fn read<'a>(
     }
     let input = Cursor::new(head).chain(input);
     if is_rdb {
-        return Ok(Box::new(RdbReader::new(Box::new(input), target, pattern)));
+        return Ok(Box::new(RdbReader::new(Box::new(input), target, pattern, string_bytes)));
     }
-    let selected = LineReader::new(input, target).filter(move |line| match (line, &pattern) {
-        (Ok(entry), Some(pattern)) => pattern.matches(entry.key.name()),
-        _ => true,
-    });
+    let selected =
+        LineReader::new(input, target).with_string_bytes(string_bytes).filter(move |line| {
+            match (line, &pattern) {
+                (Ok(entry), Some(pattern)) => pattern.matches(entry.key.name()),
+                _ => true,
+            }
+        });
     Ok(Box::new(selected.map(|line| line.map(FileRecord::Entry))))
 }
 

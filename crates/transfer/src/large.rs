@@ -1,4 +1,4 @@
-//! Writes one large collection in parts, and reads one where there is no snapshot. Such a read holds the whole collection.
+//! Writes one large collection or long string in parts, and reads one where there is no snapshot. Such a read holds the whole collection.
 //!
 //! A failed request is repeated by itself, so that a restart of a server does not lose the parts before it.
 
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use clockwise_admin::random::os_random;
 use clockwise_commands::{
     ChangeResult, LOAD_LOST, ReadProgress, WholeRead,
-    collection::{Collection, ItemOrder},
+    collection::{Collection, ItemOrder, segments},
     fetch_command,
     limits::LOAD_PART_BYTES,
     load_commands, load_encoder,
@@ -54,7 +54,7 @@ impl<'a> LargeTransfer<'a> {
                     let collection = Collection::of(&value).expect("a whole read ends with a collection");
                     let expires_ms = value.expires_ms;
                     return Ok(Sibling {
-                        value: Value::Collection(collection),
+                        value: Value::of_items(collection),
                         kind: Kind::Register,
                         expires_ms,
                     });
@@ -79,7 +79,9 @@ impl<'a> LargeTransfer<'a> {
             last.replace(next).map_or(Ok(()), |command| self.call(&command).map(drop))
         };
         match value {
-            Value::String(_) => {}
+            Value::String(string) => load_commands(name, id, &segments::split(string), expires_ms)
+                .into_iter()
+                .try_for_each(send)?,
             Value::Collection(all) => {
                 load_commands(name, id, all, expires_ms).into_iter().try_for_each(send)?
             }

@@ -47,7 +47,7 @@ pub mod utc;
 pub mod writer;
 
 pub use clockwise_admin::error::{Error, ErrorKind, Result};
-pub use cluster::Cluster;
+pub use cluster::{Cluster, string_bytes};
 pub use entry::{Digest, Entry, Key, Kind, Sibling, Value};
 pub use pace::Pace;
 pub use progress::Progress;

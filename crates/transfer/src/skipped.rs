@@ -3,7 +3,7 @@
 use crate::{entry::Quoted, lines::write_bytes};
 use bytes::Bytes;
 use clockwise_commands::{
-    limits::{ITEM_BYTES, WHOLE_BYTES},
+    limits::{ITEM_BYTES, LONG_STRING_BYTES, WHOLE_BYTES},
     rdb::PayloadError,
 };
 use clockwise_core::limits::{KEY_BYTES, STRING_BYTES};
@@ -78,7 +78,7 @@ impl fmt::Display for SkipReason {
             SkipReason::Refused(reply) => write!(f, "the target refuses it: {reply}"),
             SkipReason::KeyTooLong => write!(f, "its name has more than {KEY_BYTES} bytes"),
             SkipReason::ValueTooLong(bytes) => {
-                write!(f, "its value has {bytes} bytes, and the limit is {STRING_BYTES}")
+                write!(f, "its value has {bytes} bytes, and the limit is {STRING_BYTES}, or {LONG_STRING_BYTES} in a namespace")
             }
             SkipReason::CollectionTooLarge { type_name, items } => {
                 write!(f, "its {type_name} of length {items} exceeds the limit of {WHOLE_BYTES} bytes")

@@ -4,7 +4,7 @@
 //! the key's context, and then replaces what the context covers. So a second attempt does not add to the siblings of the first.
 //!
 //! A large collection is written alone: its server reads no further command while it loads the collection. Above
-//! [`UNDIVIDED_BYTES`] it is staged in parts, and the last `CW.LOAD` takes the place of `RESTORE`.
+//! [`UNDIVIDED_BYTES`] it is staged in parts, and the last `CW.LOAD` takes the place of `RESTORE`. So is a string of that size.
 //!
 //! After a failure, the failed entry and all later ones of its connection are written again. So the last entry of a key wins.
 //!
@@ -331,14 +331,13 @@ impl Writer {
 
     /// See [`LargeTransfer::stage`]. `None`: the entry needs no parts. Only the oldest sibling can be a collection.
     fn stage(&self, Entry { key, siblings }: &Entry) -> Result<Option<Vec<Bytes>>> {
-        let Some(Sibling { value: collection, expires_ms, .. }) = siblings
-            .first()
-            .filter(|oldest| oldest.value.is_collection() && oldest.value.bytes() > UNDIVIDED_BYTES)
+        let Some(Sibling { value, expires_ms, .. }) =
+            siblings.first().filter(|oldest| oldest.value.bytes() > UNDIVIDED_BYTES)
         else {
             return Ok(None);
         };
         let staged = LargeTransfer::new(&self.cluster, &self.options.progress, key).stage(
-            collection,
+            value,
             *expires_ms,
             self.only_missing,
         );

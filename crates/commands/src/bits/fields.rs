@@ -5,6 +5,8 @@ use crate::{
     args::{LimitedArgs, Params, has_word, is, syntax},
     command::row::*,
     limits::CHANGES,
+    reply::error,
+    string_value::{EditedBytes, StringEdit},
 };
 use alloc::vec::Vec;
 use clockwise_core::limits::STRING_BYTES;
@@ -13,6 +15,9 @@ use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
+use core::ops::Range;
+
+const BAD_OFFSET: &str = "ERR bit offset is not an integer or out of range";
 
 pub(crate) static BITFIELD: CommandSpec = write("bitfield", Group::Bitmap, &[DenyOom], Metric::Bitfield)
     .args(
@@ -56,7 +61,7 @@ fn parse_bitfield(args: &Args, reads_only: bool) -> Result<Command, WireError> {
             return Err(syntax());
         }
         let (signed, width) = encoding(params.value()?)?;
-        let offset = field_offset(params.value()?, width, gets)?;
+        let offset = field_offset(params.value()?, width)?;
         let op = match (gets, sets) {
             (true, _) => FieldOp::Get,
             (_, true) => FieldOp::Set(params.integer()?),
@@ -86,37 +91,48 @@ fn encoding(text: &[u8]) -> Result<(bool, u8), WireError> {
     }
 }
 
-/// Parses an offset in bits, or with `#` in fields of this width. A read may use any offset that Redis allows.
-fn field_offset(text: &[u8], width: u8, reads: bool) -> Result<u32, WireError> {
+/// Parses an offset in bits, or with `#` in fields of this width.
+fn field_offset(text: &[u8], width: u8) -> Result<u32, WireError> {
     let (text, unit) = match text.strip_prefix(b"#") {
         Some(fields) => (fields, i64::from(width)),
         None => (text, 1),
     };
     let bits = decimal::parse_i64(text).and_then(|number| number.checked_mul(unit));
-    let most = if reads { i64::MAX } else { STRING_BYTES as i64 * 8 };
-    bits.filter(|bits| (0..most).contains(bits))
-        .and_then(|bits| u32::try_from(bits).ok())
-        .ok_or(WireError::answer("ERR bit offset is not an integer or out of range"))
+    bits.and_then(|bits| u32::try_from(bits).ok()).ok_or(WireError::answer(BAD_OFFSET))
 }
 
 pub(crate) fn bit_field(steps: &[FieldStep], draft: &mut Draft) -> Reply {
-    let writes = steps.iter().filter(|step| step.op != FieldOp::Get);
-    draft.edit(writes.map(|step| step.last_bit() / 8 + 1).max().unwrap_or(0), 0, |value| {
-        let before: Vec<i128> = steps.iter().map(|step| step.read(value)).collect();
+    let writes = || steps.iter().filter(|step| step.op != FieldOp::Get).map(FieldStep::bytes);
+    if writes().any(|bytes| bytes.start >= STRING_BYTES) && !draft.takes_long_string() {
+        return error(BAD_OFFSET);
+    }
+    let least_bytes = writes().map(|bytes| bytes.end).max().unwrap_or(0);
+    let edit = StringEdit { ranges: steps.iter().map(FieldStep::bytes), least_bytes, written_bytes: 0 };
+    edit.apply(draft, |mut value| {
+        let before: Vec<i128> = steps.iter().map(|step| step.read(&mut value)).collect();
         let replies =
-            steps.iter().map(|step| step.apply(value).map_or(Reply::Null, Reply::Integer)).collect();
-        let differs = steps.iter().zip(before).any(|(step, number)| step.read(value) != number);
+            steps.iter().map(|step| step.apply(&mut value).map_or(Reply::Null, Reply::Integer)).collect();
+        let differs = steps.iter().zip(before).any(|(step, number)| step.read(&mut value) != number);
         (Reply::Array(replies), differs)
     })
 }
 
 impl FieldStep {
-    fn last_bit(&self) -> usize {
-        (self.offset as usize).saturating_add(usize::from(self.width) - 1)
+    /// The bytes of the value that have bits of the field.
+    fn bytes(&self) -> Range<usize> {
+        let first = self.offset as usize / 8;
+        first..first + self.bits().end.div_ceil(8)
     }
 
-    fn read(&self, value: &[u8]) -> i128 {
-        let bits = (self.offset as usize..=self.last_bit()).map(|bit| {
+    /// The bits of the field in those bytes.
+    fn bits(&self) -> Range<usize> {
+        let first = self.offset as usize % 8;
+        first..first + usize::from(self.width)
+    }
+
+    fn read(&self, value: &mut EditedBytes<'_>) -> i128 {
+        let value = value.at(self.bytes().start);
+        let bits = self.bits().map(|bit| {
             let byte = value.get(bit / 8).copied().unwrap_or(0);
             u64::from(byte >> (7 - bit % 8) & 1)
         });
@@ -145,7 +161,7 @@ impl FieldStep {
     }
 
     fn write(&self, number: i128, value: &mut [u8]) {
-        for (place, bit) in (self.offset as usize..=self.last_bit()).rev().enumerate() {
+        for (place, bit) in self.bits().rev().enumerate() {
             let mask = 0x80_u8 >> (bit % 8);
             let is_set = number >> place & 1 == 1;
             value[bit / 8] = if is_set { value[bit / 8] | mask } else { value[bit / 8] & !mask };
@@ -153,7 +169,7 @@ impl FieldStep {
     }
 
     /// Returns the number for the reply. For a write, the caller has already made the value long enough.
-    fn apply(&self, value: &mut [u8]) -> Option<i64> {
+    fn apply(&self, value: &mut EditedBytes<'_>) -> Option<i64> {
         let old = self.read(value);
         let new = self.fitting(match self.op {
             FieldOp::Get => return Some(old as i64),
@@ -161,7 +177,7 @@ impl FieldStep {
             FieldOp::Set(number) => i128::from(number as u64),
             FieldOp::Add(by) => old + i128::from(by),
         })?;
-        self.write(new, value);
+        self.write(new, value.at(self.bytes().start));
         Some(if matches!(self.op, FieldOp::Set(_)) { old } else { new } as i64)
     }
 }

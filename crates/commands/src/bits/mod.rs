@@ -9,13 +9,17 @@ use crate::{
     command::row::*,
     limits::SCANNED_BITS_PER_WORK,
     reply::integer,
+    string_value::{StringEdit, StringReader},
 };
 use clockwise_wire::{
     decimal,
     error::WireError,
     resp::{Args, Reply},
 };
-use core::ops::Range;
+use core::{iter::once, ops::Range};
+
+/// `BITPOS` first searches this many bytes, and then as many as it has searched so far.
+const FIRST_SEARCHED_BYTES: usize = 4096;
 
 pub(crate) static GETBIT: CommandSpec = readonly("getbit", Group::Bitmap, &[Fast], Metric::Getbit)
     .args(3, "key offset")
@@ -24,7 +28,8 @@ pub(crate) static GETBIT: CommandSpec = readonly("getbit", Group::Bitmap, &[Fast
 
 fn get_bit(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let offset = bit_offset(args)?;
-    let byte = draft.string()?.and_then(|value| value.get(offset as usize / 8)).copied().unwrap_or(0);
+    let (at, mut byte) = (offset as usize / 8, 0);
+    StringReader::of(draft)?.visit(at..at + 1, |_, part| byte = part[0])?;
     Ok(integer(byte >> (7 - offset % 8) & 1))
 }
 
@@ -50,12 +55,16 @@ fn parse_setbit(args: &Args) -> Result<Command, WireError> {
 }
 
 pub(crate) fn set_bit(offset: usize, bit: bool, draft: &mut Draft) -> Reply {
-    draft.edit(offset / 8 + 1, 0, |value| {
-        let (byte, mask) = (&mut value[offset / 8], 0x80_u8 >> (offset % 8));
-        let old = *byte & mask != 0;
-        *byte = if bit { *byte | mask } else { *byte & !mask };
-        (integer(old), old != bit)
-    })
+    let at = offset / 8;
+    StringEdit { ranges: once(at..at + 1), least_bytes: at + 1, written_bytes: 0 }.apply(
+        draft,
+        |mut value| {
+            let (byte, mask) = (&mut value.at(at)[0], 0x80_u8 >> (offset % 8));
+            let old = *byte & mask != 0;
+            *byte = if bit { *byte | mask } else { *byte & !mask };
+            (integer(old), old != bit)
+        },
+    )
 }
 
 pub(crate) static BITCOUNT: CommandSpec = readonly("bitcount", Group::Bitmap, &[], Metric::Bitcount)
@@ -70,12 +79,25 @@ fn bit_count(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
         3 => return Err(syntax()),
         _ => BitSpan::parse(args, 2)?,
     };
+    let (string, mut count) = (StringReader::of(draft)?, 0);
     // A reversed span selects nothing, even if both ends would be clamped to the first byte.
-    let value: &[u8] = draft.string()?.filter(|_| !span.is_reversed()).map_or(&[], |value| value);
-    let part = span.within(value.len());
-    draft.count_scanned(part.len() / SCANNED_BITS_PER_WORK);
-    let bytes = masked_bytes(value, part);
-    Ok(integer(bytes.map(|(_, byte, mask)| u64::from((byte & mask).count_ones())).sum::<u64>()))
+    let part = if span.is_reversed() { 0..0 } else { span.within(string.length()) };
+    string.visit(part.start / 8..part.end.div_ceil(8), |offset, bytes| {
+        draft.count_scanned(bytes.len() * 8 / SCANNED_BITS_PER_WORK);
+        count += count_ones(offset, bytes, &part);
+    })?;
+    Ok(integer(count))
+}
+
+/// How many bits of `part` are set in the bytes at this offset.
+fn count_ones(offset: usize, bytes: &[u8], part: &Range<usize>) -> u64 {
+    // Only the first and the last byte need a mask.
+    let (words, _) = bytes.get(1..bytes.len() - 1).unwrap_or_default().as_chunks();
+    let behind = 1 + size_of_val(words);
+    let ends =
+        masked_bytes(offset, &bytes[..1], part).chain(masked_bytes(offset + behind, &bytes[behind..], part));
+    let counts = words.iter().map(|word| u64::from_ne_bytes(*word).count_ones());
+    counts.chain(ends.map(|(_, byte, mask)| (byte & mask).count_ones())).map(u64::from).sum()
 }
 
 pub(crate) static BITPOS: CommandSpec = readonly("bitpos", Group::Bitmap, &[], Metric::Bitpos)
@@ -97,12 +119,25 @@ fn bit_pos(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     }
     let span = if args.len() > 3 { BitSpan::parse(args, 3)? } else { BitSpan::ALL };
     // A key that does not exist is an endless row of zeros.
-    let Some(value) = draft.string()? else { return Ok(Reply::Integer(if bit { -1 } else { 0 })) };
-    let part = span.within(value.len());
+    if !draft.exists() {
+        return Ok(Reply::Integer(if bit { -1 } else { 0 }));
+    }
+    let string = StringReader::of(draft)?;
+    let part = span.within(string.length());
     let matching = |byte: u8, mask: u8| (if bit { byte } else { !byte }) & mask;
-    let found = masked_bytes(value, part.clone()).find(|(_, byte, mask)| matching(*byte, *mask) != 0);
-    let at = found.map(|(first, byte, mask)| first + matching(byte, mask).leading_zeros() as usize);
-    draft.count_scanned((at.unwrap_or(part.end) - part.start) / SCANNED_BITS_PER_WORK);
+    let (mut rest, mut at) = (part.start / 8..part.end.div_ceil(8), None);
+    while at.is_none() && !rest.is_empty() {
+        let end = rest.end.min(rest.start + FIRST_SEARCHED_BYTES.max(rest.start - part.start / 8));
+        string.visit(rest.start..end, |offset, bytes| {
+            if at.is_none() {
+                let found =
+                    masked_bytes(offset, bytes, &part).find(|(_, byte, mask)| matching(*byte, *mask) != 0);
+                at = found.map(|(first, byte, mask)| first + matching(byte, mask).leading_zeros() as usize);
+                draft.count_scanned(at.map_or(bytes.len() * 8, |at| at - offset * 8) / SCANNED_BITS_PER_WORK);
+            }
+        })?;
+        rest.start = end;
+    }
     // Without an end argument, the value counts as padded with zeros.
     let behind = (!bit && span.end.is_none() && !part.is_empty()).then_some(part.end);
     Ok(at.or(behind).map_or(Reply::Integer(-1), integer))
@@ -162,11 +197,10 @@ impl BitSpan {
     }
 }
 
-/// The bytes that have bits of this part, each with the number of its first bit and a mask of the bits that count.
-fn masked_bytes(value: &[u8], part: Range<usize>) -> impl Iterator<Item = (usize, u8, u8)> + '_ {
-    let (first, last) = (part.start / 8, part.end.div_ceil(8));
-    value[first..last].iter().enumerate().map(move |(at, &byte)| {
-        let bit = (first + at) * 8;
+/// The bytes at this offset, each with the number of its first bit and a mask of its bits in `part`. Each must have such a bit.
+fn masked_bytes(offset: usize, bytes: &[u8], part: &Range<usize>) -> impl Iterator<Item = (usize, u8, u8)> {
+    bytes.iter().enumerate().map(move |(at, &byte)| {
+        let bit = (offset + at) * 8;
         let before = part.start.saturating_sub(bit) as u32;
         let behind = (bit + 8).saturating_sub(part.end) as u32;
         (bit, byte, (0xff >> before) & (0xff << behind))

@@ -7,7 +7,7 @@ use super::{
     node::{CHILDREN, Child, Inner, Node, Order, Probe, page_entry, take_number, take_size},
     pager::Pager,
 };
-use crate::slot_draft::SlotDraft;
+use crate::{limits::SEGMENT_BYTES, slot_draft::SlotDraft};
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{change::Entry, pages::name_hash, varint::put_u64};
@@ -144,6 +144,9 @@ impl BulkLoad {
     }
 
     fn count(&mut self, part: &Collection) {
+        if part.kind() == ValueType::String {
+            self.root.string_bytes = self.offset * SEGMENT_BYTES + part.shown_len();
+        }
         self.offset += part.len();
         if self.tops.is_empty() {
             self.root.item_bytes += part.item_bytes();

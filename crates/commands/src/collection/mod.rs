@@ -9,6 +9,7 @@ mod packed;
 mod pager;
 mod root;
 mod search;
+pub mod segments;
 mod snapshot;
 mod streaming;
 mod tree;
@@ -46,7 +47,7 @@ pub(crate) fn wrong_type() -> WireError {
 /// The type of a value. The number of a collection type is the first byte of the stored value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ValueType {
-    /// Any bytes. A string is stored without a type byte.
+    /// Any bytes. Only a string in [`segments`] has a type byte.
     String = 0,
     /// Fields with values.
     Hash = 1,

@@ -1,7 +1,7 @@
 //! The stored form of a collection: `type · count · item …`; see `docs/internals/formats/collections.md`. Items are searched from the front.
 
 use super::{STREAM_HEAD_KEY, Score, ValueType, member_order, member_sort_key, score_order};
-use crate::limits::{ITEM_BYTES, UNPAGED_BYTES, WHOLE_BYTES};
+use crate::limits::{ITEM_BYTES, SEGMENT_BYTES, UNPAGED_BYTES, WHOLE_BYTES};
 use alloc::{format, string::String, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
@@ -102,11 +102,11 @@ impl Collection {
         Collection { kind, len: 0, bytes: Bytes::new(), start: 0 }
     }
 
-    /// The collection in a value. `None`: the value is a string, or a [`Root`](super::Root).
+    /// The collection in a value. `None`: the value is a plain string, or a [`Root`](super::Root).
     #[inline]
     pub fn of(entry: &Entry) -> Option<Collection> {
         let kind = Some(ValueType::of(entry))
-            .filter(|kind| *kind != ValueType::String && entry.bytes[0] == *kind as u8)?;
+            .filter(|kind| entry.typed && entry.bytes.first() == Some(&(*kind as u8)))?;
         let (len, head) = front_u64(entry.bytes.get(1..)?)?;
         // Callers reserve memory by the count, and each item takes at least one byte.
         let len = usize::try_from(len).ok()?.min(entry.bytes.len());
@@ -152,10 +152,13 @@ impl Collection {
         self.len
     }
 
-    /// The length that clients see. Of a stream, only the entries count.
+    /// The length that clients see. Of a stream, only the entries count, and of a string the bytes.
     pub fn shown_len(&self) -> usize {
         match self.kind {
             ValueType::Stream => self.iter().take_while(|item| item.key < STREAM_HEAD_KEY).count(),
+            ValueType::String => {
+                self.iter().enumerate().last().map_or(0, |(rank, last)| rank * SEGMENT_BYTES + last.key.len())
+            }
             _ => self.len,
         }
     }

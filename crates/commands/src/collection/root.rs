@@ -38,7 +38,7 @@ pub(crate) fn is_costly_to_rewrite(collection: &Collection) -> bool {
 /// Whether a collection is too large to be stored as one value.
 #[inline]
 pub fn needs_pages(collection: &Collection) -> bool {
-    is_large(collection.len(), collection.stored_bytes())
+    is_large(collection.len(), collection.stored_bytes()) || collection.kind() == ValueType::String
 }
 
 #[inline]
@@ -58,22 +58,36 @@ pub struct Root {
     pub(super) item_bytes: usize,
     /// How many items of a stream are entries. 0 for other types.
     pub(super) stream_entries: usize,
+    /// The length of a string. 0 for other types.
+    pub(super) string_bytes: usize,
     /// The top node of each tree, encoded.
     tops: Bytes,
 }
 
 impl Root {
-    /// The root in a value. `None`: the value is a string or an inline collection.
+    /// The root in a value. `None`: the value is a plain string or an inline collection.
     #[inline]
     pub fn of(entry: &Entry) -> Option<Root> {
         let generation = generation_of(entry)?;
-        let kind = Some(ValueType::of(entry)).filter(|kind| *kind != ValueType::String)?;
+        let kind = Some(ValueType::of(entry)).filter(|kind| entry.bytes[0] == ROOT_BIT | *kind as u8)?;
         let input = &mut entry.bytes.get(1 + size_of::<u64>()..)?;
         let (changes, next_number) = (take_size(input)? as u64, take_size(input)? as u64);
         let (pages, len, item_bytes) = (take_size(input)?, take_size(input)?, take_size(input)?);
         let stream_entries = if kind == ValueType::Stream { take_size(input)? } else { 0 };
+        let string_bytes = if kind == ValueType::String { take_size(input)? } else { 0 };
         let tops = entry.bytes.slice_ref(input);
-        Some(Root { kind, generation, changes, next_number, pages, len, item_bytes, stream_entries, tops })
+        Some(Root {
+            kind,
+            generation,
+            changes,
+            next_number,
+            pages,
+            len,
+            item_bytes,
+            stream_entries,
+            string_bytes,
+            tops,
+        })
     }
 
     /// The root of a new collection, during its first change.
@@ -87,6 +101,7 @@ impl Root {
             len,
             item_bytes: 0,
             stream_entries: 0,
+            string_bytes: 0,
             tops: Bytes::new(),
         }
     }
@@ -103,7 +118,16 @@ impl Root {
 
     /// See [`Collection::shown_len`].
     pub fn shown_len(&self) -> usize {
-        if self.kind == ValueType::Stream { self.stream_entries } else { self.len }
+        match self.kind {
+            ValueType::Stream => self.stream_entries,
+            ValueType::String => self.string_bytes,
+            _ => self.len,
+        }
+    }
+
+    /// The bytes that a reader of the whole value gets. A string has more than its items if it is sparse.
+    pub fn whole_bytes(&self) -> usize {
+        if self.kind == ValueType::String { self.string_bytes } else { self.item_bytes }
     }
 
     /// Whether there is no item. A stored root has items.
@@ -138,12 +162,14 @@ impl Root {
 
     /// Whether the collection has shrunk to half the size at which it gets pages.
     pub(super) fn fits_inline(&self) -> bool {
-        !is_large(self.len * 2, self.item_bytes * 2) && self.item_bytes * 2 <= rewritten_bytes(self.kind)
+        self.kind != ValueType::String
+            && !is_large(self.len * 2, self.item_bytes * 2)
+            && self.item_bytes * 2 <= rewritten_bytes(self.kind)
     }
 
     /// Whether the collection would be one value if it had been written at once.
     pub fn is_short(&self) -> bool {
-        !is_large(self.len, self.item_bytes)
+        self.kind != ValueType::String && !is_large(self.len, self.item_bytes)
     }
 
     /// What follows [`Root::encode_head`] in the value.
@@ -179,8 +205,8 @@ impl Root {
         for number in [self.changes, self.next_number].into_iter().chain(sizes) {
             put_u64(&mut out, number);
         }
-        if self.kind == ValueType::Stream {
-            put_u64(&mut out, self.stream_entries as u64);
+        if matches!(self.kind, ValueType::Stream | ValueType::String) {
+            put_u64(&mut out, self.shown_len() as u64);
         }
         out
     }
@@ -231,6 +257,7 @@ pub fn build(collection: &Collection, generation: u64) -> (Entry, Vec<(u64, Byte
         changes: 0,
         item_bytes: collection.item_bytes(),
         stream_entries: if kind == ValueType::Stream { collection.shown_len() } else { 0 },
+        string_bytes: if kind == ValueType::String { collection.shown_len() } else { 0 },
         ..Root::without_pages(kind, generation, collection.len())
     }
     .write(&mut tops)

@@ -90,7 +90,8 @@ impl Snapshot {
 
     /// About how many bytes the items of the complete snapshot have.
     pub(crate) fn expected_bytes(&self) -> usize {
-        let (all, page_bytes) = (self.root.item_bytes(), self.root.stored_bytes() / self.root.pages().max(1));
+        let (all, page_bytes) =
+            (self.root.whole_bytes(), self.root.stored_bytes() / self.root.pages().max(1));
         self.names.as_ref().map_or(all, |names| all.min(names.len().saturating_mul(page_bytes)))
     }
 

@@ -89,6 +89,11 @@ impl<'a> Tree<'a> {
         &self.root
     }
 
+    /// Notes the length that an edit has given to a string.
+    pub(crate) fn set_string_bytes(&mut self, length: usize) {
+        self.root.string_bytes = length;
+    }
+
     fn pager(&self, index: usize) -> Pager<'a> {
         Pager::new(self.draft, &self.root, Order::all(self.root.kind())[index])
     }

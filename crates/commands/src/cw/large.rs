@@ -5,7 +5,7 @@ use crate::{
     Change, Command, Draft, Fault, PagedChange, SlotDraft,
     args::{LimitedArgs, integer_at, is, syntax},
     change::WANTED_PAGES,
-    collection::{BulkLoad, Collection, Root, ValueType, WhichTree, changed_pages, read_page},
+    collection::{BulkLoad, Collection, Root, ValueType, WhichTree, changed_pages, read_page, segments},
     command::row::*,
     limits::{CHANGED_PAGE_BYTES, FETCH_BYTES, LOAD_EXPIRY_MS, LOAD_PART_BYTES},
     reply::{BUSY, error, ok},
@@ -182,6 +182,14 @@ fn load(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let part = BulkLoad::check_part(items)?;
     if part.kind() == ValueType::Stream && !part.iter().all(is_well_formed) {
         return Err(WireError::answer("ERR the items are not those of a stream"));
+    }
+    if part.kind() == ValueType::String {
+        segments::check_allowed(key, slot.conditions().level)?;
+        if !segments::are_well_formed(&part, offset, len) {
+            return Err(WireError::answer(
+                "ERR the items are not those of a string above 8 and up to 64 MiB",
+            ));
+        }
     }
     let (mut load, new_generation) = match held.as_ref().and_then(BulkLoad::decode) {
         Some(load) if load.offset() == offset => (load, None),

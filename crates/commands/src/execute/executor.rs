@@ -17,6 +17,7 @@ use crate::{
     keys::expire,
     limits::{ENCODING_BYTES, LCS_CELLS},
     reply::{error, integer, ok},
+    string_value::StringReader,
     strings::{self, numbers, ranges},
     table::resolve,
 };
@@ -231,8 +232,10 @@ impl<'a> Executor<'a> {
             Command::Modify { change: Change::Once { .. }, .. } => return Err(Abort::UnknownCommand),
             Command::Modify { key, change } => self.change(&key, change)?.into_reply(),
             Command::MultiGet { keys } => {
-                let value = |draft: &mut Draft| draft.value().cloned().map_or(Reply::Null, Reply::Bulk);
-                let values = keys.iter().map(|key| self.on(key, value)).collect::<Result<Vec<_>, _>>()?;
+                let mut long_bytes = 0;
+                let mut value = |draft: &mut Draft| strings::get_one_of_many(draft, &mut long_bytes);
+                let values =
+                    keys.iter().map(|key| self.on(key, &mut value)).collect::<Result<Vec<_>, _>>()?;
                 let bytes =
                     values.iter().map(|value| if let Reply::Bulk(bytes) = value { bytes.len() } else { 0 });
                 // One key may be named many times, and the result would copy its value each time.
@@ -253,7 +256,7 @@ impl<'a> Executor<'a> {
                 let (mut values, mut cells) = (Vec::new(), 1_usize);
                 for key in &keys {
                     let Ok(value) =
-                        self.on(key, |draft| draft.string().map(|value| value.cloned().unwrap_or_default()))?
+                        self.on(key, |draft| StringReader::of(draft).and_then(strings::lcs::operand))?
                     else {
                         return Ok(error(strings::lcs::NO_STRINGS));
                     };
@@ -390,9 +393,11 @@ impl<'a> Executor<'a> {
 
 /// Applies a change that has a code of its own, and needs nothing but the value.
 #[inline]
-fn change_value(change: Change, draft: &mut Draft) -> Reply {
+pub(super) fn change_value(change: Change, draft: &mut Draft) -> Reply {
     match change {
-        _ if draft.string().is_err() && change.needs_string() => error(WRONG_TYPE),
+        _ if draft.string().is_err() && change.needs_string() && !draft.has_long_string() => {
+            error(WRONG_TYPE)
+        }
         Change::Put { value, expiry, only_if, reply } => {
             let expires_ms = expiry.map(|expiry| expiry.at_ms(draft.wall_ms()));
             strings::set(Entry { bytes: value, expires_ms, typed: true }, only_if, reply, draft)

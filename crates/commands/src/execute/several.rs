@@ -1,14 +1,19 @@
 //! The commands on several keys of a slot, inside one change: moves, and the commands that otherwise go in steps.
 
-use super::{Abort, executor::Executor, key_uses::database_of};
+use super::{
+    Abort,
+    executor::{Executor, change_value},
+    key_uses::database_of,
+};
 use crate::{
     Change, ChangeResult, Draft, Exceeded, Fault, Rename, Step, StepOutcome, Steps,
-    collection::{Collection, ValueType, needs_pages},
+    collection::{Collection, ValueType, needs_pages, segments},
     items::moves::Move,
-    limits::{PORTION_WORK, SCRIPT_STEP_WORK, UNPAGED_BYTES},
+    limits::{COPIED_BYTES_PER_WORK, PORTION_WORK, SCRIPT_STEP_WORK, UNPAGED_BYTES},
     reply::{error, integer, ok},
     slot_draft::ChangeScope,
-    steps::{Extent, SAME_KEY, rename::NO_SUCH_KEY},
+    steps::{Extent, SAME_KEY, rename::NO_SUCH_KEY, restore::check_long_string},
+    string_value::StringReader,
 };
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
@@ -65,12 +70,18 @@ impl Executor<'_> {
     }
 
     fn write(&mut self, key: &Bytes, change: Change) -> Result<ChangeResult, Abort> {
-        let is_collection = matches!(change, Change::Put { .. });
-        let result = self.change(key, change)?;
-        if is_collection && result == ChangeResult::Reply(Reply::Integer(1)) {
-            self.on(key, split)?.map_err(|_| Abort::TooLarge(Exceeded::WrittenBytes(UNPAGED_BYTES)))?;
+        if let Err(refusal) = check_long_string(&change, key, self.slot.conditions().level) {
+            return Ok(Reply::from(&refusal).into());
         }
-        Ok(result)
+        if !matches!(change, Change::Put { .. }) {
+            return self.change(key, change);
+        }
+        // In one draft, so that the batch does not count the value beside its pages.
+        let stored = self.on(key, |draft| match change_value(change, draft) {
+            reply @ (Reply::Integer(1) | Reply::Simple(_)) => split(draft).map(|()| reply),
+            refusal => Ok(refusal),
+        })?;
+        stored.map(ChangeResult::from).map_err(|_| Abort::TooLarge(Exceeded::WrittenBytes(UNPAGED_BYTES)))
     }
 
     /// `RENAME`, `RENAMENX` and `MOVE`. The pages of a large collection stay where they are.
@@ -138,6 +149,13 @@ impl Executor<'_> {
 
 /// The value for a step.
 fn read(draft: &mut Draft, extent: Extent<'_>) -> Result<Option<Entry>, WireError> {
+    if let (Some(length), Extent::Whole | Extent::String) =
+        (draft.entry().and_then(segments::length_of), extent)
+    {
+        let all = StringReader::of(draft)?.segments()?;
+        draft.charge(all.stored_bytes() + length / COPIED_BYTES_PER_WORK);
+        return Ok(Some(all.into_entry(draft.expires_ms())));
+    }
     let value = match (draft.entry().filter(|entry| generation_of(entry).is_some()), extent) {
         (Some(root), Extent::Whole) => Some(draft.whole(ValueType::of(root))?.into_entry(root.expires_ms)),
         (Some(root), Extent::Members(members)) => {

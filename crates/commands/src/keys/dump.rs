@@ -8,6 +8,7 @@ use crate::{
     limits::UNPAGED_BYTES,
     rdb::{self, PayloadError},
     reply::{BUSY, error},
+    string_value::StringReader,
 };
 use alloc::format;
 use bytes::Bytes;
@@ -28,7 +29,7 @@ pub(crate) static DUMP: CommandSpec = readonly("dump", Group::Generic, &[], Metr
 fn dump(draft: &Draft) -> Result<Reply, WireError> {
     let Some(entry) = draft.entry() else { return Ok(Reply::Null) };
     let payload = match ValueType::of(entry) {
-        ValueType::String => rdb::encode_string(&entry.bytes),
+        ValueType::String => rdb::encode_string(&StringReader::of(draft)?.whole()?.unwrap_or_default()),
         ValueType::Stream => rdb::encode_stream(&draft.whole(ValueType::Stream)?)
             .ok_or(WireError::answer(Fault::Damaged.text()))?,
         kind => rdb::encode_collection(&draft.whole(kind)?),
@@ -119,7 +120,7 @@ fn content(args: &Args, absolute: bool) -> Result<(Option<Entry>, Option<Expiry>
     Ok((restored(args.get(3).unwrap_or_default())?, expiry))
 }
 
-/// `None`: the collection is too large to be decoded while other clients wait.
+/// `None`: the value is too large to be decoded while other clients wait.
 fn restored(payload: &[u8]) -> Result<Option<Entry>, WireError> {
     // The length is judged first, because the checksum would take long.
     let decoded = match rdb::is_string(payload) {
@@ -130,6 +131,8 @@ fn restored(payload: &[u8]) -> Result<Option<Entry>, WireError> {
     match decoded {
         Ok(entry) => Ok(Some(entry)),
         Err(PayloadError::TooLarge) => Ok(None),
+        // The limit depends on the keyspace, which only the steps know.
+        Err(PayloadError::StringTooLong) if rdb::is_string(payload) => Ok(None),
         Err(error) => Err(answer(format!("ERR {error}"))),
     }
 }

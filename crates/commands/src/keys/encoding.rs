@@ -40,6 +40,7 @@ fn large_name(kind: ValueType) -> &'static str {
         ValueType::Hash | ValueType::Set => "hashtable",
         ValueType::SortedSet => "skiplist",
         ValueType::Stream => "stream",
-        ValueType::List | ValueType::String => "quicklist",
+        ValueType::List => "quicklist",
+        ValueType::String => "raw",
     }
 }

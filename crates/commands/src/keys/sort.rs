@@ -50,7 +50,9 @@ fn sort_value(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     if let Some(entry) = &mut value {
         let kind = ValueType::of(entry);
         let length = draft.len_of(kind)?;
-        if generation_of(entry).is_some() && !matches!(kind, ValueType::Hash | ValueType::Stream) {
+        if generation_of(entry).is_some()
+            && !matches!(kind, ValueType::Hash | ValueType::Stream | ValueType::String)
+        {
             *entry = draft.whole(kind)?.into_entry(None);
         }
         // Sorting passes each item about log N times and reads all bytes, which counts as work of the transaction or script.

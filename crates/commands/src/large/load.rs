@@ -8,6 +8,7 @@ use crate::{
     collection::{Collection, build, needs_pages, too_large},
     limits::{LOAD_BYTES, LOAD_PAGES, UNPAGED_BYTES},
     runner::{Event, Failure, Impact, Next, Procedure, RunContext},
+    steps::restore::check_long_string,
 };
 use alloc::vec::{IntoIter, Vec};
 use bytes::Bytes;
@@ -53,6 +54,7 @@ impl StoreWhole {
             change => change.as_mut(),
         };
         let Some(last) = last else { return Ok(true) };
+        check_long_string(last, &self.key, cx.env.level)?;
         let Change::Put { ref value, expiry, only_if, reply } = *last else { return Ok(true) };
         let entry = Entry { bytes: value.clone(), expires_ms: None, typed: true };
         let Some(collection) = Collection::of(&entry).filter(needs_pages) else { return Ok(true) };

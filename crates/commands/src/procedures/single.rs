@@ -11,7 +11,7 @@ use super::{
     watch::WatchKeys,
 };
 use crate::{
-    Call, Change, ChangeResult, Command, Draft, ListingQuery, PagedChange, Steps, Weakening,
+    Call, Change, ChangeResult, Command, Draft, KeyRead, ListingQuery, PagedChange, Steps, Weakening,
     execute::database_of,
     large::{LongSearch, Pieces, StoreWhole},
     reply::ok,
@@ -20,12 +20,16 @@ use crate::{
 };
 use alloc::boxed::Box;
 use bytes::Bytes;
-use clockwise_core::bug::Bug;
+use clockwise_core::{bug::Bug, key::is_namespaced};
 use clockwise_wire::resp::Reply;
 
 /// The procedure of a command with stored keys. `None`: only a server can execute the command.
 pub(crate) fn procedure_of(command: Command, env: &Environment) -> Option<Box<dyn Procedure>> {
     Some(match command {
+        // It may find a long string.
+        Command::Get { key } if is_namespaced(&key) => {
+            Box::new(KeyReading::new(key, KeyRead::of_get(), None))
+        }
         Command::Get { .. } | Command::Set { .. } => Box::new(PlainRequest(Some(command))),
         Command::Read { key, read } => Box::new(KeyReading::new(key, *read, None)),
         Command::Modify { change: Change::Once { .. }, .. } => return None,

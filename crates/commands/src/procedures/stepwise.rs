@@ -92,7 +92,8 @@ impl Stepwise {
         let purpose = if self.steps.writes() { ReadFor::Write } else { ReadFor::Derivation };
         self.key = key.clone();
         match self.steps.extent() {
-            Extent::Root => Next::read(&key, purpose),
+            // Only a namespace has long strings, and there the command is one change.
+            Extent::Root | Extent::String => Next::read(&key, purpose),
             Extent::Whole => Next::run(ReadWhole::new(key, purpose)),
             Extent::Members(members) => {
                 let words = [&b"smismember"[..], &key].into_iter().chain(members.iter().map(|item| item.key));

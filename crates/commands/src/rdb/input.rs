@@ -118,7 +118,11 @@ impl<'a> Input<'a> {
     }
 
     /// A string with its header. One that announces more than `most_bytes` is not read.
-    fn limited(&mut self, most_bytes: usize, error: PayloadError) -> Result<Element<'a>, PayloadError> {
+    pub(super) fn limited(
+        &mut self,
+        most_bytes: usize,
+        error: PayloadError,
+    ) -> Result<Element<'a>, PayloadError> {
         let limited = |length| if length > most_bytes { Err(error) } else { Ok(length) };
         match self.byte()? {
             0xc0 => self.integer(1),

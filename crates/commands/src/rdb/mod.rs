@@ -25,11 +25,11 @@ pub use parts::PayloadCutter;
 pub(crate) use stream_write::encode_stream;
 
 use crate::{
-    collection::{Collection, ValueType},
+    collection::{Collection, ValueType, segments},
     limits::WHOLE_BYTES,
     stream_form::StreamError,
 };
-use alloc::vec::Vec;
+use alloc::{borrow::Cow, vec::Vec};
 use clockwise_core::{change::Entry, limits::STRING_BYTES};
 use clockwise_wire::{decimal, limits::PAYLOAD_BYTES};
 use core::fmt;
@@ -137,18 +137,36 @@ fn is_stream(type_byte: u8) -> bool {
 
 /// Like [`decode`], but stops with [`PayloadError::TooLarge`] when a collection exceeds `most_bytes`.
 pub(crate) fn decode_up_to(payload: &[u8], most_bytes: usize) -> Result<Entry, PayloadError> {
-    let end = payload.len().checked_sub(FOOTER_BYTES).ok_or(PayloadError::Checksum)?;
-    let (signed, sum) = payload.split_at(end + size_of_val(&VERSION));
-    if sum != crc64(signed).to_le_bytes() {
-        return Err(PayloadError::Checksum);
-    }
-    let entry = read::value(&payload[..end], most_bytes)?;
+    let entry = read::value(checked(payload)?, most_bytes)?;
     // The strings of a collection may be a little longer.
     if entry.typed || entry.bytes.len() <= STRING_BYTES {
         Ok(entry)
     } else {
         Err(PayloadError::StringTooLong)
     }
+}
+
+/// The string in a payload that [has one](is_string).
+pub(crate) fn decode_string(payload: &[u8], most_bytes: usize) -> Result<Cow<'_, [u8]>, PayloadError> {
+    // The length is judged first, because the checksum would take long.
+    if payload.len() > most_bytes + most_bytes / 8 {
+        return Err(PayloadError::StringTooLong);
+    }
+    bare_string(checked(payload)?.get(1..).unwrap_or_default(), most_bytes)
+}
+
+/// Decodes a string as an RDB file has it.
+pub fn bare_string(bytes: &[u8], most_bytes: usize) -> Result<Cow<'_, [u8]>, PayloadError> {
+    let mut input = input::Input::new(bytes);
+    let string = input.limited(most_bytes, PayloadError::StringTooLong)?;
+    input.end_of_value().map(|()| string.into_bytes())
+}
+
+/// A payload without its footer, if the checksum is right.
+fn checked(payload: &[u8]) -> Result<&[u8], PayloadError> {
+    let end = payload.len().checked_sub(FOOTER_BYTES).ok_or(PayloadError::Checksum)?;
+    let (signed, sum) = payload.split_at(end + size_of_val(&VERSION));
+    if sum == crc64(signed).to_le_bytes() { Ok(&payload[..end]) } else { Err(PayloadError::Checksum) }
 }
 
 /// The payload of a string. A short one has the same bytes as in Redis; a long one is not compressed.
@@ -181,7 +199,8 @@ pub fn encode_collection(collection: &Collection) -> Vec<u8> {
         ValueType::Hash => HASH,
         ValueType::Set => SET,
         ValueType::SortedSet => SORTED_SET,
-        ValueType::List | ValueType::String => LIST,
+        ValueType::List => LIST,
+        ValueType::String => return encode_string(&segments::join(collection)),
     });
     put_length(&mut out, collection.len());
     for item in collection {

@@ -4,7 +4,7 @@
 mod estimate;
 mod sparse;
 
-use crate::collection::wrong_type;
+use crate::collection::{segments::is_long_string, wrong_type};
 use alloc::{string::String, vec, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::change::Entry;
@@ -38,7 +38,7 @@ impl Sketch {
     /// A missing key counts as empty.
     pub(crate) fn of(value: Option<&Entry>) -> Result<Sketch, WireError> {
         match value {
-            Some(entry) if entry.typed => Err(wrong_type()),
+            Some(entry) if entry.typed && !is_long_string(entry) => Err(wrong_type()),
             value => Sketch::parse(value.map_or(EMPTY, |entry| &entry.bytes)),
         }
     }

@@ -17,11 +17,14 @@ pub(crate) mod watched;
 pub(crate) use sources::Extent;
 
 use crate::{
-    Change, ChangeResult, Derivation, Expiry, Keys, Rename, SetReply, collection::WRONG_TYPE, reply::error,
+    Change, ChangeResult, Derivation, Expiry, Keys, Rename, SetReply,
+    collection::{Collection, ValueType, WRONG_TYPE, segments},
+    limits::SEGMENT_BYTES,
+    reply::error,
 };
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{change::Entry, key::Database};
+use clockwise_core::{change::Entry, key::Database, limits::STRING_BYTES};
 use clockwise_wire::resp::Reply;
 
 /// The error of a `COPY` or `MOVE` of a key onto itself.
@@ -103,6 +106,7 @@ impl Steps {
         match self {
             Steps::Derive(derivation) => derivation.extent(),
             Steps::Copy { .. } | Steps::Rename(_) | Steps::Sort(_) => Extent::Whole,
+            Steps::Combine { .. } => Extent::String,
             _ => Extent::Root,
         }
     }
@@ -173,8 +177,14 @@ impl Steps {
             Steps::Combine { operation, to, from, read, result } => {
                 match answer {
                     StepOutcome::Begun => {}
-                    StepOutcome::Value(Some(Entry { typed: true, .. })) => {
-                        return Step::Reply(error(WRONG_TYPE));
+                    StepOutcome::Value(Some(value)) if value.typed => {
+                        let Some(all) = Collection::of(&value).filter(|it| it.kind() == ValueType::String)
+                        else {
+                            return Step::Reply(error(WRONG_TYPE));
+                        };
+                        let parts = all.iter().map(|segment| segment.key);
+                        *result = Some(operation.combine_segments(result.take(), all.shown_len(), parts));
+                        *read += 1;
                     }
                     StepOutcome::Value(value) => {
                         let bytes = value.map(|value| value.bytes).unwrap_or_default();
@@ -189,10 +199,9 @@ impl Steps {
                 if let Some(key) = from.get(*read) {
                     return Step::Read(key.clone());
                 }
-                let bytes = result.as_ref().map(|result| Bytes::copy_from_slice(result)).unwrap_or_default();
-                let change = match bytes.is_empty() {
-                    true => Change::Delete,
-                    false => set_entry(Entry { bytes, expires_ms: None, typed: false }, None),
+                let change = match result.as_deref().unwrap_or_default() {
+                    [] => Change::Delete,
+                    string => set_entry(string_entry(string), None),
                 };
                 Step::Change(to.clone(), change)
             }
@@ -203,6 +212,14 @@ impl Steps {
             Steps::Restore(restore) => restore.next(answer),
             Steps::Watch { .. } => Step::Reply(error("ERR WATCH inside MULTI is not allowed")),
         }
+    }
+}
+
+/// A copy of a string: as it is, or as segments if it is too long for that.
+fn string_entry(string: &[u8]) -> Entry {
+    match string.len() > STRING_BYTES {
+        true => segments::split(string).into_entry(None),
+        false => Entry::string(Bytes::copy_from_slice(string), None),
     }
 }
 
@@ -231,17 +248,30 @@ pub enum BitOperation {
 impl BitOperation {
     /// Combines the result so far with the next value. `result` is `None` for the first value.
     pub(crate) fn combine(self, result: Option<Vec<u8>>, value: &[u8]) -> Vec<u8> {
-        let Some(mut result) = result else {
-            let not = |byte: &u8| if self == BitOperation::Not { !*byte } else { *byte };
-            return value.iter().map(not).collect();
-        };
-        result.resize(result.len().max(value.len()), 0);
-        let padded = value.iter().copied().chain(core::iter::repeat(0));
-        for (byte, other) in result.iter_mut().zip(padded) {
+        self.combine_segments(result, value.len(), value.chunks(SEGMENT_BYTES))
+    }
+
+    /// The same for the segments of a value of `length` bytes.
+    fn combine_segments<'s>(
+        self,
+        result: Option<Vec<u8>>,
+        length: usize,
+        mut segments: impl Iterator<Item = &'s [u8]>,
+    ) -> Vec<u8> {
+        let start = if matches!(self, BitOperation::And | BitOperation::Not) { 0xff } else { 0 };
+        let mut result = result.unwrap_or_else(|| alloc::vec![start; length]);
+        result.resize(result.len().max(length), 0);
+        for place in result.chunks_mut(SEGMENT_BYTES) {
+            let segment = segments.next().unwrap_or_default();
+            let (stored, zeros) = place.split_at_mut(segment.len().min(place.len()));
+            let pairs = stored.iter_mut().zip(segment);
             match self {
-                BitOperation::And => *byte &= other,
-                BitOperation::Or => *byte |= other,
-                BitOperation::Xor | BitOperation::Not => *byte ^= other,
+                BitOperation::And => {
+                    pairs.for_each(|(byte, other)| *byte &= other);
+                    zeros.fill(0);
+                }
+                BitOperation::Or => pairs.for_each(|(byte, other)| *byte |= other),
+                BitOperation::Xor | BitOperation::Not => pairs.for_each(|(byte, other)| *byte ^= other),
             }
         }
         result

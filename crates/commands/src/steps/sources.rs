@@ -17,6 +17,8 @@ pub(crate) enum Extent<'a> {
     /// The items with the keys of these.
     Members(&'a Collection),
     Whole,
+    /// All of a long string, and the root of anything else.
+    String,
 }
 
 /// The progress through the sources of one command.

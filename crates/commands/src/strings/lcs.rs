@@ -7,6 +7,7 @@ use crate::{
     args::{LimitedArgs, Params, is, syntax},
     command::row::*,
     limits::LCS_CELLS,
+    string_value::StringReader,
 };
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;
@@ -95,6 +96,11 @@ fn parts(a: &[u8], b: &[u8], lengths: &Lengths) -> Vec<Match> {
         if lengths.at(i - 1, j) > lengths.at(i, j - 1) { i -= 1 } else { j -= 1 }
     }
     parts
+}
+
+/// The string, cut at a length that is refused unless the other string is empty.
+pub(crate) fn operand(string: StringReader<'_, '_>) -> Result<Bytes, WireError> {
+    string.bytes(0..string.length().min(LCS_CELLS + 1))
 }
 
 impl Lcs {

@@ -8,11 +8,13 @@ pub(crate) mod numbers;
 pub(crate) mod ranges;
 
 use crate::{
-    Change, Command, Draft, Expiry, SetNew, SetReply, Steps,
+    Change, Command, Draft, Expiry, KeyRead, SetNew, SetReply, Steps,
     args::{LimitedArgs, NOT_AN_INTEGER, Params, exclusive_option, has_word, is, syntax},
+    collection::segments,
     command::{row::*, wrong_arity},
     expiry::Clause,
     reply::{BUSY, error, integer, ok},
+    string_value::StringReader,
 };
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -30,9 +32,26 @@ pub(crate) static GET: CommandSpec = readonly("get", Group::String, &[Fast], Met
 
 /// The value, or null.
 pub(crate) fn get(draft: &Draft) -> Reply {
-    draft
-        .string()
-        .map_or_else(|error| (&error).into(), |value| value.cloned().map_or(Reply::Null, Reply::Bulk))
+    StringReader::of(draft)
+        .and_then(StringReader::whole)
+        .map_or_else(|error| (&error).into(), |value| value.map_or(Reply::Null, Reply::Bulk))
+}
+
+impl KeyRead {
+    /// `GET` in the form that can go on with the pages of a long string.
+    pub fn of_get() -> KeyRead {
+        KeyRead {
+            function: |_, draft| Ok(get(draft)),
+            args: Args::from_slices(&[b"get", b""]),
+            reads_age: false,
+        }
+    }
+}
+
+/// Whether the key has this string.
+fn equals(draft: &Draft, expected: &[u8]) -> Result<bool, WireError> {
+    let string = StringReader::of(draft)?;
+    Ok(draft.exists() && string.length() == expected.len() && string.bytes(0..expected.len())? == expected)
 }
 
 pub(crate) static SET: CommandSpec = write("set", Group::String, &[DenyOom], Metric::Set)
@@ -77,7 +96,7 @@ fn compares(command: &Command) -> bool {
 /// `SET … IFEQ`.
 pub(crate) fn set_if_equal(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let SetOptions { expiry, keeps_expiry, returns_old, expected, .. } = set_options(args)?;
-    if draft.string()?.map(|value| &value[..]) != expected {
+    if !equals(draft, expected.unwrap_or_default())? {
         return Ok(if returns_old { get(draft) } else { Reply::Null });
     }
     let kept_ms = draft.expires_ms().filter(|_| keeps_expiry);
@@ -211,7 +230,8 @@ fn parse_getex(args: &Args) -> Result<Command, WireError> {
         Ok(expiry) => Ok(Command::Modify { key, change: Change::GetEx { expiry } }),
         // Redis reports a wrong expiry, which is the last argument, only if the key exists.
         Err(_) => Command::read(args, 1, |args, draft| {
-            Ok(match (draft.string()?, args.get(args.len() - 1).and_then(decimal::parse_i64)) {
+            StringReader::of(draft)?;
+            Ok(match (draft.entry(), args.get(args.len() - 1).and_then(decimal::parse_i64)) {
                 (None, _) => Reply::Null,
                 (Some(_), Some(_)) => error("ERR invalid expire time in 'getex' command"),
                 (Some(_), None) => error(NOT_AN_INTEGER),
@@ -237,7 +257,7 @@ pub(crate) static DELIFEQ: CommandSpec = write("delifeq", Group::String, &[Fast]
     .modify(del_if_eq);
 
 fn del_if_eq(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
-    Ok(integer(draft.string()? == Some(&args.value(2)?) && draft.delete()))
+    Ok(integer(equals(draft, &args.value(2)?)? && draft.delete()))
 }
 
 pub(crate) static MGET: CommandSpec = readonly("mget", Group::String, &[Fast], Metric::Mget)
@@ -247,6 +267,14 @@ pub(crate) static MGET: CommandSpec = readonly("mget", Group::String, &[Fast], M
     .key_range(1, -1, 1)
     .tips(&[MultiShard])
     .parse(|args| Ok(Command::MultiGet { keys: args.keys()? }));
+
+/// One value of an `MGET` inside a change. `long_bytes`: the length of the long strings in the reply so far.
+pub(crate) fn get_one_of_many(draft: &Draft, long_bytes: &mut usize) -> Reply {
+    *long_bytes += draft.entry().and_then(segments::length_of).unwrap_or(0);
+    // A collection gives null, and any other error has ended the change.
+    let value = StringReader::of(draft).and_then(|it| it.limit_reply(*long_bytes).and_then(|()| it.whole()));
+    value.ok().flatten().map_or(Reply::Null, Reply::Bulk)
+}
 
 pub(crate) static MSET: CommandSpec = write("mset", Group::String, &[DenyOom], Metric::Mset)
     .args(-3, "key value [key value ...]")

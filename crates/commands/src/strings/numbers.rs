@@ -9,6 +9,7 @@ use crate::{
     strings::get,
 };
 use alloc::{format, string::String, vec::Vec};
+use clockwise_core::change::Entry;
 use clockwise_wire::{
     decimal,
     error::WireError,
@@ -54,8 +55,13 @@ fn add_command(args: &Args, by: i64) -> Result<Command, WireError> {
     Ok(Command::Modify { key: args.key(1)?, change: Change::IncrBy { by } })
 }
 
+/// The text of the key's number. A long string is no number.
+fn old_text(value: Option<&Entry>) -> &[u8] {
+    value.map_or(b"0", |value| if value.typed { &[] } else { &value.bytes })
+}
+
 pub(crate) fn incr_by(by: i64, draft: &mut Draft) -> Reply {
-    let Some(number) = draft.value().map_or(Some(0), |old| decimal::parse_i64(old)) else {
+    let Some(number) = decimal::parse_i64(old_text(draft.entry())) else {
         return error(NOT_AN_INTEGER);
     };
     let Some(sum) = number.checked_add(by) else {
@@ -68,7 +74,7 @@ pub(crate) fn incr_by(by: i64, draft: &mut Draft) -> Reply {
 }
 
 pub(crate) fn incr_by_float(by: &[u8], draft: &mut Draft) -> Reply {
-    let old: &[u8] = draft.value().map_or(b"0", |old| old);
+    let old = old_text(draft.entry());
     match add_decimals(old, by) {
         Some(sum) => {
             draft.set(sum.into(), draft.expires_ms());

@@ -5,13 +5,13 @@ use crate::{
     args::{LimitedArgs, Params, integer_at},
     command::row::*,
     reply::integer,
+    string_value::{StringEdit, StringReader},
 };
-use bytes::Bytes;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
-use core::ops::Range;
+use core::{iter::once, ops::Range};
 
 pub(crate) static STRLEN: CommandSpec = readonly("strlen", Group::String, &[Fast], Metric::Strlen)
     .args(2, "key")
@@ -20,7 +20,7 @@ pub(crate) static STRLEN: CommandSpec = readonly("strlen", Group::String, &[Fast
     .read(strlen);
 
 fn strlen(_: &Args, draft: &Draft) -> Result<Reply, WireError> {
-    Ok(integer(draft.string()?.map_or(0, Bytes::len)))
+    Ok(integer(StringReader::of(draft)?.length()))
 }
 
 pub(crate) static GETRANGE: CommandSpec = readonly("getrange", Group::String, &[], Metric::Getrange)
@@ -62,7 +62,8 @@ impl ByteSpan {
 fn get_range(args: &Args, draft: &Draft) -> Result<Reply, WireError> {
     let mut numbers = Params::from(args, 2);
     let span = ByteSpan { start: numbers.integer()?, end: numbers.integer()? };
-    Ok(Reply::Bulk(draft.string()?.map(|value| value.slice(span.within(value.len()))).unwrap_or_default()))
+    let string = StringReader::of(draft)?;
+    string.bytes(span.within(string.length())).map(Reply::Bulk)
 }
 
 pub(crate) static APPEND: CommandSpec = write("append", Group::String, &[DenyOom, Fast], Metric::Append)
@@ -74,11 +75,18 @@ pub(crate) static APPEND: CommandSpec = write("append", Group::String, &[DenyOom
     });
 
 pub(crate) fn append(part: &[u8], draft: &mut Draft) -> Reply {
-    let end = draft.value().map_or(0, Bytes::len);
-    draft.edit(end + part.len(), part.len(), |value| {
-        value[end..].copy_from_slice(part);
-        (integer(value.len()), true)
-    })
+    overwrite(StringReader::of(draft).map_or(0, StringReader::length), part, draft)
+}
+
+fn overwrite(offset: usize, part: &[u8], draft: &mut Draft) -> Reply {
+    let end = offset.saturating_add(part.len());
+    StringEdit { ranges: once(offset..end), least_bytes: end, written_bytes: part.len() }.apply(
+        draft,
+        |mut value| {
+            value.at(offset)[..part.len()].copy_from_slice(part);
+            (integer(value.length), true)
+        },
+    )
 }
 
 pub(crate) static SETRANGE: CommandSpec = write("setrange", Group::String, &[DenyOom], Metric::Setrange)
@@ -100,12 +108,10 @@ fn parse_setrange(args: &Args) -> Result<Command, WireError> {
 
 pub(crate) fn set_range(offset: usize, part: &[u8], draft: &mut Draft) -> Reply {
     if part.is_empty() {
-        return integer(draft.value().map_or(0, Bytes::len));
+        integer(StringReader::of(draft).map_or(0, StringReader::length))
+    } else {
+        overwrite(offset, part, draft)
     }
-    draft.edit(offset.saturating_add(part.len()), part.len(), |value| {
-        value[offset..offset + part.len()].copy_from_slice(part);
-        (integer(value.len()), true)
-    })
 }
 
 #[cfg(test)]

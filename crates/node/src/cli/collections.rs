@@ -6,14 +6,20 @@ use clockwise_wire::resp::Reply;
 use serde_json::Value;
 
 /// Each type, with the noun for its elements.
-const TYPES: [(&str, &str); 5] =
-    [("hash", "field"), ("set", "member"), ("zset", "member"), ("list", "element"), ("stream", "entry")];
+const TYPES: [(&str, &str); 6] = [
+    ("hash", "field"),
+    ("set", "member"),
+    ("zset", "member"),
+    ("list", "element"),
+    ("stream", "entry"),
+    ("string", "byte"),
+];
 /// A longer first column is not aligned, so that one long field does not pad all other rows.
 const COLUMN_CHARS: usize = 40;
 
-/// A value of a key that is no string.
+/// A value of a key that is a collection, or a string that is too long to be shown.
 pub(super) struct ReadCollection<'a> {
-    type_name: &'static str,
+    pub(super) type_name: &'static str,
     noun: &'static str,
     elements: Vec<Element<'a>>,
     length: u64,
@@ -22,7 +28,7 @@ pub(super) struct ReadCollection<'a> {
 }
 
 impl<'a> ReadCollection<'a> {
-    /// The collection in one of the `values` of a reply in RESP3. `None`: the value is a string.
+    /// The collection in one of the `values` of a reply in RESP3. `None`: the value is a string that is shown.
     pub(super) fn of(version: &'a Reply) -> Option<ReadCollection<'a>> {
         let name = version.field(b"type")?.as_bytes()?;
         let (type_name, noun) = TYPES.into_iter().find(|(known, _)| known.as_bytes() == name)?;

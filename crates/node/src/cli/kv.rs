@@ -141,6 +141,12 @@ impl Get {
         let Some(value) = values.first() else { return Ok(ExitCode::from(NO_VALUE)) };
         match &collections[0] {
             _ if !self.raw => {}
+            Some(ReadCollection { type_name: "string", .. }) => {
+                match client.call(&[b"GET", command[1].as_bytes()])? {
+                    Reply::Bulk(string) => out::raw(&string)?,
+                    _ => return Ok(ExitCode::from(NO_VALUE)),
+                }
+            }
             Some(ReadCollection { note: Some(note), .. }) => return Err((*note).into()),
             Some(collection) => out::line(collection.json().to_string())?,
             None => out::raw(value.field(b"value").and_then(Reply::as_bytes).unwrap_or_default())?,
@@ -266,7 +272,8 @@ fn listing(answer: &Value, collections: &[Option<ReadCollection<'_>>]) -> String
     for (value, collection) in values.iter().zip(collections) {
         let part = |name: &'static str| (name, value.get(name).and_then(plain));
         let first = collection.as_ref().map_or_else(|| part("value"), |it| ("type", Some(it.summary())));
-        let see = ("see", part("note").1.map(|_| ELSEWHERE.to_owned()));
+        let elsewhere = if value["type"] == "string" { "`clockwise get --raw KEY`" } else { ELSEWHERE };
+        let see = ("see", part("note").1.map(|_| elsewhere.to_owned()));
         let parts = [first, part("note"), see, part("clock"), part("time"), part("ttl_ms")];
         let rows = parts.into_iter().filter_map(|(name, part)| Some(vec![name.to_owned(), part?]));
         text.push_str(&out::columns(&rows.collect::<Vec<_>>()));

@@ -40,6 +40,7 @@ mod large_transactions;
 mod levels;
 mod link_cap;
 mod links;
+mod long_strings;
 mod long_values;
 mod manual;
 mod membership;

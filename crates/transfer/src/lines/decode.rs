@@ -12,7 +12,7 @@ use crate::{
 use base64::Engine;
 use bytes::Bytes;
 use clockwise_commands::collection::ValueType;
-use clockwise_core::limits::{KEY_BYTES, REPLICAS, SIBLINGS, STRING_BYTES};
+use clockwise_core::limits::{KEY_BYTES, REPLICAS, SIBLINGS};
 use serde::{Deserialize, Deserializer, de};
 use serde_json::{Number, error::Category, value::RawValue};
 use std::{fmt, ops::Range};
@@ -111,7 +111,11 @@ pub(super) fn check_start(start: &str) -> Result<(), String> {
     }
 }
 
-pub(super) fn parse_entry(line: &str, target: &mut TargetDatabase) -> Result<(Entry, PartNumber), String> {
+pub(super) fn parse_entry(
+    line: &str,
+    target: &mut TargetDatabase,
+    string_bytes: usize,
+) -> Result<(Entry, PartNumber), String> {
     if !line.starts_with('{') {
         return Err(if line.starts_with('[') {
             JSON_ARRAY
@@ -134,13 +138,15 @@ pub(super) fn parse_entry(line: &str, target: &mut TargetDatabase) -> Result<(En
         _ => return Err("`part` must be a number from 1 to `parts`".to_owned()),
     };
     let siblings: Vec<Sibling> = match fields.siblings.take() {
-        None => vec![parse_sibling(fields)?],
+        None => vec![parse_sibling(fields, string_bytes)?],
         Some(_) if fields != LineFields::default() => {
             return Err(
                 "with `siblings`, the type, value, kind and expiry belong into each sibling".to_owned()
             );
         }
-        Some(SiblingList(siblings)) => siblings.into_iter().map(parse_sibling).collect::<Result<_, _>>()?,
+        Some(SiblingList(siblings)) => {
+            siblings.into_iter().map(|it| parse_sibling(it, string_bytes)).collect::<Result<_, _>>()?
+        }
     };
     if number.parts > 1 && siblings.iter().any(|it| it.value.kind() == ValueType::Stream) {
         return Err("a stream has no parts: write it as one line".to_owned());
@@ -148,9 +154,9 @@ pub(super) fn parse_entry(line: &str, target: &mut TargetDatabase) -> Result<(En
     Ok((Entry { key: Key::new(database, name), siblings }, number))
 }
 
-fn parse_sibling(mut fields: LineFields) -> Result<Sibling, String> {
+fn parse_sibling(mut fields: LineFields, string_bytes: usize) -> Result<Sibling, String> {
     let value_type = parse_type(fields.type_name.take())?;
-    let value = parse_value(value_type, &mut fields)?;
+    let value = parse_value(value_type, &mut fields, string_bytes)?;
     let kind = match fields.kind.take().as_deref() {
         None | Some("register") => Kind::Register,
         Some("causal") if value.is_collection() => return Err("only a string can be causal".to_owned()),
@@ -164,7 +170,7 @@ fn parse_sibling(mut fields: LineFields) -> Result<Sibling, String> {
     Ok(Sibling { value, kind, expires_ms })
 }
 
-fn parse_value(value_type: ValueType, fields: &mut LineFields) -> Result<Value, String> {
+fn parse_value(value_type: ValueType, fields: &mut LineFields, string_bytes: usize) -> Result<Value, String> {
     let (UnparsedJson(json), is_base64) = either("value", fields.value.take(), fields.value_base64.take())?;
     if value_type == ValueType::Stream {
         let mut parser = StreamParser::new();
@@ -182,7 +188,7 @@ fn parse_value(value_type: ValueType, fields: &mut LineFields) -> Result<Value, 
     }
     let string =
         serde_json::from_str(json.get()).map_err(|error| format!("in the value: {}", cause(&error)))?;
-    bytes_of("value", (string, is_base64), STRING_BYTES).map(Value::String)
+    bytes_of("value", (string, is_base64), string_bytes).map(Value::String)
 }
 
 fn parse_expiry(number: &Number) -> Result<u64, String> {

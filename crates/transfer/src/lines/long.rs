@@ -7,14 +7,12 @@ use crate::{
     spooled::Spool,
 };
 use clockwise_commands::collection::ValueType;
-use clockwise_core::limits::{STRING_BYTES, VALUE_BYTES};
+use clockwise_core::limits::VALUE_BYTES;
 
 /// A line stays whole up to this length, ...
 const WHOLE_LINE_BYTES: usize = 4 * 1024 * 1024;
 /// ... and items leave a longer one in pieces of this length.
 const PIECE_BYTES: usize = 512 * 1024;
-/// The longest item as base64.
-const STRING_CHARACTERS: isize = VALUE_BYTES.div_ceil(3) as isize * 4;
 
 /// The array or object of a collection in a line.
 #[derive(Clone, Copy)]
@@ -44,10 +42,12 @@ pub(super) struct MovedItems {
 
 impl MovedItems {
     /// To be called when the line has grown. Fails as soon as a string is too long for any value.
-    pub(super) fn shorten(&mut self, line: &mut Vec<u8>) -> Result<(), String> {
+    pub(super) fn shorten(&mut self, line: &mut Vec<u8>, string_bytes: usize) -> Result<(), String> {
         if self.scanned == 0 && line.len() <= WHOLE_LINE_BYTES {
             return Ok(());
         }
+        // The longest string or item as base64.
+        let most_characters = string_bytes.max(VALUE_BYTES).div_ceil(3) as isize * 4;
         while let Some(&byte) = line.get(self.scanned) {
             self.scanned += 1;
             match byte {
@@ -72,8 +72,8 @@ impl MovedItems {
                 b',' => self.cut(line),
                 _ => {}
             }
-            if self.characters > STRING_CHARACTERS {
-                return Err(format!("a string is too long: the limit is {STRING_BYTES} bytes"));
+            if self.characters > most_characters {
+                return Err(format!("a string is too long: the limit is {string_bytes} bytes"));
             }
         }
         Ok(())

@@ -22,6 +22,7 @@ use base64::{
     alphabet,
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
+use clockwise_core::limits::STRING_BYTES;
 use split::LineSplitter;
 use std::io::Read;
 
@@ -88,12 +89,18 @@ impl TargetDatabase {
 pub struct LineReader<R> {
     lines: LineSplitter<R>,
     target: TargetDatabase,
+    string_bytes: usize,
 }
 
 impl<R: Read> LineReader<R> {
     /// A reader at the first line.
     pub fn new(input: R, target: TargetDatabase) -> LineReader<R> {
-        LineReader { lines: LineSplitter::new(input), target }
+        LineReader { lines: LineSplitter::new(input), target, string_bytes: STRING_BYTES }
+    }
+
+    /// Sets the longest string that a line may have.
+    pub(crate) fn with_string_bytes(self, string_bytes: usize) -> LineReader<R> {
+        LineReader { string_bytes, ..self }
     }
 
     /// The number of the last line that was read, from 1.
@@ -137,8 +144,8 @@ impl<R: Read> LineReader<R> {
     }
 
     fn read_line(&mut self) -> Result<Option<(Entry, PartNumber)>, String> {
-        let Some(line) = self.lines.next_line()? else { return Ok(None) };
-        let (mut entry, number) = decode::parse_entry(line, &mut self.target)?;
+        let Some(line) = self.lines.next_line(self.string_bytes)? else { return Ok(None) };
+        let (mut entry, number) = decode::parse_entry(line, &mut self.target, self.string_bytes)?;
         self.lines.take_moved().restore(&mut entry.siblings)?;
         Ok(Some((entry, number)))
     }

@@ -49,9 +49,9 @@ impl<R: Read> LineSplitter<R> {
     }
 
     /// The next line that is not blank, without the blanks around it.
-    pub(super) fn next_line(&mut self) -> Result<Option<&str>, String> {
+    pub(super) fn next_line(&mut self, string_bytes: usize) -> Result<Option<&str>, String> {
         loop {
-            if !self.read_line()? {
+            if !self.read_line(string_bytes)? {
                 return Ok(None);
             }
             // The first byte of a usual line saves a second check of the encoding.
@@ -76,7 +76,7 @@ format!(
     }
 
     /// Reads a line without its end. Returns false at the end of the input.
-    fn read_line(&mut self) -> Result<bool, String> {
+    fn read_line(&mut self, string_bytes: usize) -> Result<bool, String> {
         self.line.clear();
         self.take_moved();
         self.line.shrink_to(STRANGE_LINE_BYTES);
@@ -107,7 +107,7 @@ format!(
                 .try_reserve(part.len())
                 .map_err(|_| "the line is too long for the memory of this process")?;
             self.line.extend_from_slice(part);
-            self.moved.shorten(&mut self.line)?;
+            self.moved.shorten(&mut self.line, string_bytes)?;
             if self.line.len() > preview_bytes {
                 preview_bytes *= 4;
                 let valid = self.line.utf8_chunks().next().map_or("", |chunk| chunk.valid());

@@ -1,7 +1,7 @@
 //! Reads the lengths and strings of a file, and can keep a limited piece of what it passes for a decoder.
 
 use bytes::Bytes;
-use clockwise_commands::rdb::{BareDecoder, PayloadError, extend_checksum};
+use clockwise_commands::rdb::{PayloadError, bare_string, extend_checksum};
 use std::io::{self, BufRead, BufReader, Read};
 
 /// The longest piece, with its strings decompressed.
@@ -24,12 +24,20 @@ pub(super) struct RdbInput<'a> {
     /// `None`: no piece is kept, or it has grown too long.
     piece: Option<Vec<u8>>,
     piece_bytes: u64,
+    most_piece_bytes: usize,
 }
 
 impl<'a> RdbInput<'a> {
     pub(super) fn new(input: Box<dyn Read + 'a>) -> RdbInput<'a> {
         let reader = BufReader::with_capacity(BUFFER_BYTES, input);
-        RdbInput { reader, position: 0, checksum: 0, piece: None, piece_bytes: 0 }
+        RdbInput {
+            reader,
+            position: 0,
+            checksum: 0,
+            piece: None,
+            piece_bytes: 0,
+            most_piece_bytes: PIECE_BYTES,
+        }
     }
 
     /// How many bytes were read.
@@ -43,7 +51,7 @@ impl<'a> RdbInput<'a> {
     }
 
     pub(super) fn begin_piece(&mut self, is_kept: bool) {
-        (self.piece, self.piece_bytes) = (is_kept.then(Vec::new), 0);
+        (self.piece, self.piece_bytes, self.most_piece_bytes) = (is_kept.then(Vec::new), 0, PIECE_BYTES);
     }
 
     /// The length of the piece so far, with its strings decompressed.
@@ -57,7 +65,7 @@ impl<'a> RdbInput<'a> {
 
     fn grow_piece(&mut self, bytes: u64) {
         self.piece_bytes = self.piece_bytes.saturating_add(bytes);
-        if self.piece_bytes > PIECE_BYTES as u64 {
+        if self.piece_bytes > self.most_piece_bytes as u64 {
             self.piece = None;
         }
     }
@@ -156,10 +164,20 @@ impl<'a> RdbInput<'a> {
 
     /// A string outside any piece. The inner error is the length of one that is too long for a value.
     pub(super) fn string(&mut self) -> Parsed<Result<Bytes, u64>> {
+        self.string_up_to(clockwise_core::limits::VALUE_BYTES)
+    }
+
+    /// The same with another limit.
+    pub(super) fn string_up_to(&mut self, most_bytes: usize) -> Parsed<Result<Bytes, u64>> {
         self.begin_piece(true);
+        // With room for the header, and for a compression that has made the string longer.
+        self.most_piece_bytes = most_bytes + most_bytes / 8;
         let length = self.pass_string()?;
-        match self.take_piece().map(|piece| BareDecoder::new(0, PIECE_BYTES).rest(&piece)) {
-            Some(Ok(Some(string))) => Ok(Ok(string.bytes)),
+        match self
+            .take_piece()
+            .map(|piece| bare_string(&piece, most_bytes).map(|it| Bytes::copy_from_slice(&it)))
+        {
+            Some(Ok(string)) => Ok(Ok(string)),
             None | Some(Err(PayloadError::StringTooLong)) => Ok(Err(length)),
             Some(_) => Err(damaged("a string cannot be decompressed")),
         }

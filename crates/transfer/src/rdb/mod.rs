@@ -96,6 +96,7 @@ pub(crate) struct RdbReader<'a> {
     templates: HashTemplates,
     pattern: Option<Pattern>,
     target: TargetDatabase,
+    string_bytes: usize,
     database: u32,
     /// The database of the first key that has matched the pattern.
     first_database: Option<u32>,
@@ -107,7 +108,12 @@ pub(crate) struct RdbReader<'a> {
 }
 
 impl<'a> RdbReader<'a> {
-    pub(crate) fn new(input: Box<dyn Read + 'a>, target: TargetDatabase, pattern: Option<Pattern>) -> Self {
+    pub(crate) fn new(
+        input: Box<dyn Read + 'a>,
+        target: TargetDatabase,
+        pattern: Option<Pattern>,
+        string_bytes: usize,
+    ) -> Self {
         RdbReader {
             input: RdbInput::new(input),
             section: FileSection::Header,
@@ -117,6 +123,7 @@ impl<'a> RdbReader<'a> {
             templates: HashTemplates::default(),
             pattern,
             target,
+            string_bytes,
             database: 0,
             first_database: None,
             expires_ms: None,
@@ -213,8 +220,11 @@ impl<'a> RdbReader<'a> {
         let name = match self.input.string()? {
             Ok(name) => name,
             Err(length) => {
-                let _passed =
-                    ValueReader::new(&mut self.input, type_byte, false).read(layout, &self.templates)?;
+                let _passed = ValueReader::new(&mut self.input, type_byte, false).read(
+                    layout,
+                    &self.templates,
+                    self.string_bytes,
+                )?;
                 return Ok(Some(FileRecord::Omission(format!(
                     "the key at byte {start}: its name has {length} bytes"
                 ))));
@@ -223,7 +233,7 @@ impl<'a> RdbReader<'a> {
         let is_selected = self.pattern.as_ref().is_none_or(|pattern| pattern.matches(&name));
         let place = if is_selected { self.place()? } else { None };
         let value = ValueReader::new(&mut self.input, type_byte, place.is_some() && name.len() <= KEY_BYTES)
-            .read(layout, &self.templates)
+            .read(layout, &self.templates, self.string_bytes)
             .map_err(|why| format!("{why} (in key {}, which begins at byte {start})", shown(&name)))?;
         let named = || format!("key {} of database {database}", shown(&name));
         let reason = match (place, value) {

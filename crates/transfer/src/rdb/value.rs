@@ -14,7 +14,7 @@ use clockwise_commands::{
     collection::Collection,
     rdb::{BareDecoder, PayloadError, template_number},
 };
-use clockwise_core::{change, limits::STRING_BYTES};
+use clockwise_core::change;
 
 /// Elements are decoded when they have this many bytes.
 const PART_BYTES: u64 = 128 * 1024;
@@ -47,15 +47,17 @@ impl<'r, 'a> ValueReader<'r, 'a> {
         }
     }
 
-    pub(super) fn read(mut self, layout: ValueLayout, templates: &HashTemplates) -> Parsed<FileValue> {
+    pub(super) fn read(
+        mut self,
+        layout: ValueLayout,
+        templates: &HashTemplates,
+        string_bytes: usize,
+    ) -> Parsed<FileValue> {
         match layout {
             ValueLayout::String if self.decoder.is_none() => self.input.pass_strings(1)?,
             ValueLayout::String => {
-                return Ok(match self.input.string()? {
-                    Ok(string) if string.len() <= STRING_BYTES => Ok(Some(Value::String(string))),
-                    Ok(string) => Err(SkipReason::ValueTooLong(string.len() as u64)),
-                    Err(length) => Err(SkipReason::ValueTooLong(length)),
-                });
+                let string = self.input.string_up_to(string_bytes)?;
+                return Ok(string.map(|it| Some(Value::String(it))).map_err(SkipReason::ValueTooLong));
             }
             ValueLayout::Counted(walk) => self.counted(walk)?,
             ValueLayout::Whole(walk) => self.rest(walk)?,

@@ -135,7 +135,7 @@ impl WindowReader {
             let Some(digest) = self.digest(&listed.record).filter(|_| is_wanted(&key)) else { continue };
             let values = listed.record.versions.iter().filter_map(Version::entry);
             let values =
-                values.map(|value| Root::of(&value).map_or(value.bytes.len(), |root| root.item_bytes()));
+                values.map(|value| Root::of(&value).map_or(value.bytes.len(), |root| root.whole_bytes()));
             let bytes = key.name().len() + listed.omitted_bytes as usize + values.sum::<usize>();
             let next =
                 detached(ListedKey { is_known: baseline.has(&key, digest), key, listed, digest, bytes });
@@ -203,6 +203,7 @@ impl WindowReader {
         let (Some(mut walk), mut parts) = (LeafWalk::new(root), PartJoiner::default()) else {
             return Ok(None);
         };
+        let mut segments = Vec::new();
         while walk.wanted().next().is_some() {
             let keys: Vec<Bytes> = walk
                 .wanted()
@@ -213,8 +214,12 @@ impl WindowReader {
                 let Some(items) = page.and_then(|page| walk.take(&page.bytes)) else { return Ok(None) };
                 self.options.pace.take(items.item_bytes());
                 baseline.keep_alive();
-                parts.push(items);
+                if root.kind() == ValueType::String { segments.push(items) } else { parts.push(items) }
             }
+        }
+        if let Some(all) = Collection::concat(&segments) {
+            drop(segments);
+            return Ok(Some(Value::of_items(all)));
         }
         match parts.finish() {
             // Pages have the members in the order of their hashes.

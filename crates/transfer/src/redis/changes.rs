@@ -113,6 +113,7 @@ impl WatchedSource {
         let mut others = old.topology.masters().iter().filter(|it| **it != old.address);
         let new =
             connect(&old.address).or_else(|error| others.find_map(|it| connect(it).ok()).ok_or(error))?;
+        let new = new.with_string_bytes(old.string_bytes);
         let replaced = |these: &RedisSource, others: &RedisSource| -> u64 {
             let masters = these
                 .masters

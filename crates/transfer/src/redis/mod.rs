@@ -73,6 +73,7 @@ pub struct RedisSource {
     pub(crate) selection: SourceSelection,
     /// The database that gets the keys of the selected one.
     pub(crate) moved_to: Option<Database>,
+    string_bytes: usize,
     patience: Duration,
     side_effects: BTreeSet<&'static str>,
 }
@@ -101,6 +102,7 @@ impl RedisSource {
             run_ids,
             selection,
             moved_to: None,
+            string_bytes: clockwise_core::limits::STRING_BYTES,
             patience: PATIENCE,
             side_effects,
         };
@@ -110,6 +112,11 @@ impl RedisSource {
     /// Sets how long a broken connection is retried.
     pub fn with_patience(self, patience: Duration) -> RedisSource {
         RedisSource { patience, ..self }
+    }
+
+    /// Sets the longest string that is copied.
+    pub fn with_string_bytes(self, string_bytes: usize) -> RedisSource {
+        RedisSource { string_bytes, ..self }
     }
 
     /// Puts the keys of the selected database into another one.

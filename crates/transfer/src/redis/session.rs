@@ -121,8 +121,11 @@ impl SourceSession {
         }
         let Some(mut keys) = self.asked.pop_front() else { return Ok(None) };
         let (confirms_pages, progress) = (self.confirms_pages, self.progress.clone());
+        let string_bytes = self.source.string_bytes;
         let batch = self.at(keys.master, |server| {
-            server.select(keys.database).and_then(|()| keys.next_batch(server, confirms_pages, &progress))
+            server
+                .select(keys.database)
+                .and_then(|()| keys.next_batch(server, confirms_pages, string_bytes, &progress))
         })?;
         if !keys.is_empty() {
             self.asked.push_front(keys);

@@ -104,12 +104,14 @@ impl PendingKeys {
         &mut self,
         server: &mut RedisServer,
         confirms_pages: bool,
+        string_bytes: usize,
         progress: &Progress,
     ) -> Result<SourceBatch> {
         let (database, unread) = (self.database, self.measured.clone());
         let mut read = BatchRead {
             server,
             confirms_pages,
+            string_bytes,
             progress,
             database,
             unread,
@@ -129,6 +131,7 @@ impl PendingKeys {
 struct BatchRead<'a> {
     server: &'a mut RedisServer,
     confirms_pages: bool,
+    string_bytes: usize,
     progress: &'a Progress,
     database: u32,
     unread: VecDeque<Measured>,
@@ -157,7 +160,9 @@ impl BatchRead<'_> {
         let mut others = Vec::new();
         for key in keys {
             match self.answer()? {
-                KeyAnswer::Reply(Reply::Integer(length @ 0..)) if length as u64 > STRING_BYTES as u64 => {
+                KeyAnswer::Reply(Reply::Integer(length @ 0..))
+                    if length as u64 > self.string_bytes as u64 =>
+                {
                     self.skip(key.name(), SkipReason::ValueTooLong(length as u64));
                 }
                 KeyAnswer::Reply(Reply::Integer(length @ 0..)) => {
@@ -327,7 +332,12 @@ impl BatchRead<'_> {
 
     fn paged_entry(&mut self, measured: &Measured) -> Result<Entry, Unread> {
         let key = &measured.key;
-        let mut paged = PagedKey { server: self.server, name: key.name(), kind: measured.kind };
+        let mut paged = PagedKey {
+            server: self.server,
+            name: key.name(),
+            kind: measured.kind,
+            string_bytes: self.string_bytes,
+        };
         if let Some(bytes) = measured.bytes {
             paged.require_room(bytes, measured.items)?;
         }
@@ -360,7 +370,7 @@ impl BatchRead<'_> {
             return Ok(Ok(decoded.map_err(|error| measured.skip_reason(error))));
         }
         Ok(match self.answer()? {
-            KeyAnswer::Reply(Reply::Bulk(read)) if read.len() > STRING_BYTES => {
+            KeyAnswer::Reply(Reply::Bulk(read)) if read.len() > self.string_bytes => {
                 Ok(Err(SkipReason::ValueTooLong(read.len() as u64)))
             }
             KeyAnswer::Reply(Reply::Bulk(read)) => Ok(Ok(Value::String(read))),

@@ -7,7 +7,7 @@ pub(crate) mod options;
 use crate::{
     Change, Step, StepOutcome,
     args::answer,
-    collection::{Collection, Item, Score, ValueType, wrong_type},
+    collection::{Collection, Item, Score, ValueType, segments, wrong_type},
     items::replies::ReplyBudget,
     limits::{ITEMS_REPLY_BYTES, SORT_READS},
     reply::integer,
@@ -111,7 +111,7 @@ impl Sort {
         self.phase = Phase::Weights;
         let Some(entry) = entry else { return Ok(()) };
         let source = Collection::of(entry)
-            .filter(|found| !matches!(found.kind(), ValueType::Hash | ValueType::Stream))
+            .filter(|found| !matches!(found.kind(), ValueType::Hash | ValueType::Stream | ValueType::String))
             .ok_or_else(wrong_type)?;
         let options = &mut self.options;
         let key_gets = options.gets.iter().filter(|get| get.names_keys()).count();
@@ -236,6 +236,9 @@ impl Sort {
 
 /// The string, or the field of the hash. A copy, so that the rest of the value is freed.
 fn named_value(entry: &Entry, field: Option<&[u8]>) -> Option<Bytes> {
+    if field.is_none() && segments::is_long_string(entry) {
+        return Collection::of(entry).map(|all| segments::join(&all).into());
+    }
     let Some(field) = field else { return (!entry.typed).then(|| Bytes::copy_from_slice(&entry.bytes)) };
     let hash = Collection::of(entry).filter(|found| found.kind() == ValueType::Hash)?;
     hash.find(field).map(|(_, item)| Bytes::copy_from_slice(item.value))

@@ -16,7 +16,8 @@ pub(super) fn check(flags: &Import, url: &str) -> CommandResult {
     let url = parse_url(url)?;
     let selection = SourceSelection { database: url.database.map(u32::from), pattern: flags.pattern() };
     let source = RedisSource::connect(&url.servers[0], flags.source.credentials(&url)?, selection)?;
-    let source = source.with_patience(flags.transfer.patience());
+    let source =
+        source.with_patience(flags.transfer.patience()).with_string_bytes(flags.checked_string_bytes());
     let (line, mut report) = (flags.transfer.show_progress(), SkipReport { json: flags.json, count: 0 });
     let progress = line.progress();
     source.warn_of_side_effects(&progress);

@@ -141,9 +141,11 @@ pub(super) fn import(flags: &Import) -> CommandResult {
     let line = flags.transfer.show_progress();
     let progress = line.progress();
     let length = Some(file.metadata()?).filter(|it| it.is_file()).map(|it| it.len());
+    let string_bytes =
+        cluster.as_ref().map_or(flags.checked_string_bytes(), |cluster| cluster.string_bytes());
     let records = || {
         let input = MeasuredFile { file: &file, progress: &progress, read_bytes: 0, length };
-        import_file::records(input, target(flags), flags.pattern())
+        import_file::records(input, target(flags), flags.pattern(), string_bytes)
             .map_err(|error| format!("{name}: {error}"))
     };
     progress.begin("checking");

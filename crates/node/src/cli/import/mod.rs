@@ -67,6 +67,11 @@ pub struct Import {
 }
 
 impl Import {
+    /// The longest string for `--check`, which asks no cluster.
+    fn checked_string_bytes(&self) -> usize {
+        clockwise_transfer::string_bytes(self.keyspace.names_namespace())
+    }
+
     /// Imports, and prints the result.
     pub fn run(self) -> CommandResult {
         match &self.source.from {

@@ -32,6 +32,7 @@ pub(super) fn import(flags: &Import, url: &str) -> CommandResult {
     let source = RedisSource::connect(&url.servers[0], flags.source.credentials(&url)?, selection)?;
     let source = source.with_patience(flags.transfer.patience()).moved_to(flags.db.and_then(Database::new));
     let cluster = flags.transfer.cluster(&flags.keyspace.server())?;
+    let source = source.with_string_bytes(cluster.string_bytes());
     if flags.verify {
         return verify::run(flags, &source, &cluster);
     }

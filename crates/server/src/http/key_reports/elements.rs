@@ -103,7 +103,11 @@ async fn read_page(
 }
 
 /// Runs a read of the key. `None`: the read would need all of a large collection.
-async fn run(viewer: &Viewer<'_>, key: &NamedKey, words: &[&[u8]]) -> Result<Option<Reply>, Refusal> {
+pub(super) async fn run(
+    viewer: &Viewer<'_>,
+    key: &NamedKey,
+    words: &[&[u8]],
+) -> Result<Option<Reply>, Refusal> {
     viewer.require(words)?;
     let (keys, defaults) = (viewer.service(), viewer.service().request_defaults());
     let layout = keys.layout().ok_or_else(|| Failure::not_ready("this server is in no cluster yet"))?;

@@ -1,7 +1,7 @@
 //! `/v1/keys/key`: the values of one key side by side, and what each owner holds.
 
 use super::{
-    failure_of,
+    elements, failure_of,
     named_key::{NamedKey, number},
     preview::Preview,
     reports,
@@ -127,10 +127,14 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
     if version_view::has_collection(&record, wall_ms) {
         viewer.require(&[b"cw.read", &target.name])?;
     }
+    let start = match record.plain(wall_ms).and_then(version_view::long_string_bytes) {
+        Some(_) if read_error.is_none() => string_start(&viewer, &target, value_bytes).await,
+        _ => None,
+    };
     let live =
         versions.live(&record).into_iter().map(|version| (version, version_view::collection_of(version)));
     let live: Vec<_> = live.collect();
-    let values = values(&record, &live, value_bytes, &versions);
+    let values = values(&record, &live, start.as_deref().unwrap_or_default(), value_bytes, &versions);
     let owner = |holding| owner(holding, &key, &layout, &versions);
     let detail = KeyDetail {
         name: KeyName::new(target.database.number(), &target.name),
@@ -147,6 +151,14 @@ pub(super) async fn serve(State(served): State<Arc<dyn Served>>, head: Parts) ->
     viewer.counted(guard::json_text(json), bytes).await
 }
 
+/// The bytes of a long string up to the offset `last`. `None`: they cannot be read, and the report goes without them.
+async fn string_start(viewer: &Viewer<'_>, key: &NamedKey, last: usize) -> Option<Vec<u8>> {
+    let last = last.to_string();
+    let words =
+        Some([b"getrange", &key.name[..], b"0", last.as_bytes()]).filter(|words| viewer.may(words))?;
+    elements::run(viewer, key, &words).await.ok()??.as_bytes().map(<[u8]>::to_vec)
+}
+
 fn joined(holdings: &[Holding]) -> Record {
     let mut joined = Record::default();
     holdings.iter().filter_map(|holding| holding.record.as_ref()).for_each(|record| joined.join(record));
@@ -157,6 +169,7 @@ fn joined(holdings: &[Holding]) -> Record {
 fn values<'a>(
     record: &Record,
     live: &'a [(&'a Version, Option<Collection>)],
+    string_start: &'a [u8],
     value_bytes: usize,
     viewer: &version_view::Viewer<'_>,
 ) -> Vec<ValueDetail<'a>> {
@@ -165,6 +178,9 @@ fn values<'a>(
     let detail = |(version, collection): &'a (&'a Version, Option<Collection>)| ValueDetail {
         preview: match (collection, version_view::summary_of(version)) {
             (Some(collection), _) => Preview::of_collection(collection, limit),
+            _ if version_view::long_string_bytes(version).is_some() => {
+                Preview::of_long_string(string_start, limit)
+            }
             (None, Some(summary)) => Preview::of_summary(&summary),
             (None, None) => {
                 Preview::of_string(viewer.show(record, version).string.unwrap_or_default(), limit)

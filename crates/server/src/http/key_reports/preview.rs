@@ -36,6 +36,12 @@ impl<'a> Preview<'a> {
         Preview::String { r#type: ValueType::String.name(), value, base64, cut }
     }
 
+    /// `start`: some of the first bytes.
+    pub(super) fn of_long_string(start: &'a [u8], limit: usize) -> Preview<'a> {
+        let (value, bytes) = beginning(start, limit);
+        Preview::String { r#type: ValueType::String.name(), value, base64: STANDARD.encode(bytes), cut: true }
+    }
+
     /// No elements.
     pub(super) fn of_summary(summary: &CollectionSummary) -> Preview<'a> {
         let content = CollectionView { type_name: summary.r#type, elements: Vec::new().into_iter() };

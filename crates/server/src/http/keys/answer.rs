@@ -10,7 +10,7 @@ use crate::{
     http::{ErrorBody, accept, connection::ConnectionState, readers::ResponseGuard},
     limits::{HTTP_ASIDE_BYTES, UNCOUNTED_BYTES},
     shared::ResourceGuard,
-    version_view::{Viewer, bytes_of, collection_of, summary_of},
+    version_view::{Viewer, bytes_of, collection_of, long_string_bytes, summary_of},
 };
 use axum::{
     body::{Body, to_bytes},
@@ -61,6 +61,12 @@ pub(super) async fn read(
     wall_ms: u64,
     form: Form,
 ) -> Result<Response, Failure> {
+    // A summary in place of the bytes would be taken for the value.
+    let long_string =
+        read.record.plain(wall_ms).filter(|it| form == Form::Raw && long_string_bytes(it).is_some());
+    if let Some(summary) = long_string.and_then(summary_of) {
+        return Err(Failure::too_long(summary.note));
+    }
     let found = ReadResult {
         context: seal(keys, &read.record.token(), key),
         read,

@@ -5,7 +5,7 @@ use crate::version_view::kind_name;
 use bytes::Bytes;
 use clockwise_commands::{
     DumpDetail, WholeReply,
-    collection::{Collection, Root},
+    collection::{Collection, Root, ValueType},
     limits::UNDIVIDED_BYTES,
     rdb,
 };
@@ -43,7 +43,7 @@ pub(crate) fn write(
 #[cold]
 pub(crate) fn answers_root(record: &Record, wall_ms: u64) -> bool {
     let root = record.plain(wall_ms).and_then(Version::entry).as_ref().and_then(Root::of);
-    root.is_some_and(|root| root.item_bytes() > UNDIVIDED_BYTES)
+    root.is_some_and(|root| root.whole_bytes() > UNDIVIDED_BYTES)
 }
 
 /// The reply for a record with a collection in pages. The items may be newer than the digest. That only makes the
@@ -61,7 +61,7 @@ impl WholeReply for WholeDump {
         match value {
             None => Reply::Null,
             // The string may be a sibling that only hides the collection.
-            Some(Entry { typed: false, .. }) => {
+            Some(entry) if ValueType::of(&entry) == ValueType::String => {
                 Reply::Error("TRYAGAIN the key got another value while its collection was read".into())
             }
             whole => values(record, DumpDetail::Values, self.wall_ms, whole),
@@ -89,7 +89,7 @@ fn values(
         }
         let stored_bytes = entry.as_ref().map_or(0, |entry| entry.bytes.len());
         let other_type = if root.is_some() { "root" } else { "string" };
-        value_bytes += root.map_or(stored_bytes, |root| root.item_bytes());
+        value_bytes += root.map_or(stored_bytes, |root| root.whole_bytes());
         if detail != DumpDetail::Digest {
             let expires_ms = entry.as_ref().map_or(version.expires_ms, |entry| entry.expires_ms);
             let payload = collection.as_ref().map(|it| Bytes::from(rdb::encode_collection(it)));

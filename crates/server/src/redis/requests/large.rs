@@ -14,9 +14,13 @@ use crate::{
         session::environment,
     },
     shared::Seq,
-    version_view::shown_root,
+    version_view::{long_string_bytes, shown_root},
 };
-use clockwise_commands::{ChangeResult, Command, DumpDetail, Flag, Runner, collection::Root, resolve};
+use clockwise_commands::{
+    ChangeResult, Command, DumpDetail, Flag, KeyRead, Runner,
+    collection::{Root, segments::is_long_string},
+    resolve,
+};
 use clockwise_core::{
     change::Entry,
     key,
@@ -40,6 +44,9 @@ pub(super) fn is_involved(kind: &ReplyKind, outcome: &Outcome, wall_ms: u64) -> 
             live_root(&read.record, wall_ms).is_some() && !dump::answers_root(&read.record, wall_ms)
         }
         (ReplyKind::Read(_), Outcome::Read(read)) => read.record.plain(wall_ms).is_some_and(is_root),
+        (ReplyKind::Value, Outcome::Read(read)) => {
+            read.record.plain(wall_ms).and_then(long_string_bytes).is_some()
+        }
         (ReplyKind::Versions { any_type: true, .. }, Outcome::Read(read)) => {
             shown_root(&read.record, wall_ms).is_some()
         }
@@ -134,9 +141,13 @@ pub(crate) fn follows_fast_root(seq: Seq, outcome: &FastOutcome, handler: &mut H
 /// `acks`: the servers that have answered the read of the root.
 fn follows_root(seq: Seq, root: Entry, acks: &[Ack], handler: &mut Handler<'_>) -> bool {
     let (client, driver) = (&mut *handler.client, &mut *handler.driver);
-    let Some(Pending { key, work: PendingWork::One(ReplyKind::Read(read)), .. }) = client.replies.get(seq)
-    else {
+    let Some(Pending { key, work: PendingWork::One(kind), .. }) = client.replies.get(seq) else {
         return false;
+    };
+    let read: &KeyRead = match kind {
+        ReplyKind::Read(read) => read,
+        ReplyKind::Value if is_long_string(&root) => &KeyRead::of_get(),
+        _ => return false,
     };
     if read.reads_age() {
         return false;
@@ -162,7 +173,7 @@ fn follows_root(seq: Seq, root: Entry, acks: &[Ack], handler: &mut Handler<'_>) 
             let likely_bytes =
                 client.estimate(ReplySize::Foreign, if is_lookup { 0 } else { RANGE_REPLY_BYTES });
             let bytes = Root::of(&root).map_or(0, |root| root.stored_bytes()).min(likely_bytes);
-            let runner = Runner::after_root(key.clone(), (**read).clone(), root, env);
+            let runner = Runner::after_root(key.clone(), read.clone(), root, env);
             hand_over(client, seq, runner, bytes);
         }
     }

@@ -18,7 +18,6 @@ use clockwise_commands::{
     collection::{Collection, ValueType},
     rdb::ItemsError,
 };
-use clockwise_core::limits::STRING_BYTES;
 use clockwise_wire::resp::Reply;
 use pager::{Pager, digits, number_in, strings_in};
 
@@ -30,6 +29,8 @@ pub(super) struct PagedKey<'a> {
     pub(super) server: &'a mut RedisServer,
     pub(super) name: &'a [u8],
     pub(super) kind: ValueType,
+    /// The longest string that is copied.
+    pub(super) string_bytes: usize,
 }
 
 impl PagedKey<'_> {
@@ -70,7 +71,7 @@ impl PagedKey<'_> {
     pub(super) fn read(&mut self) -> Result<Value, Unread> {
         let pager = &mut Pager::new(self.server, self.name);
         match self.kind {
-            ValueType::String => string(pager),
+            ValueType::String => string(pager, self.string_bytes),
             ValueType::List => list(pager, u64::MAX),
             ValueType::Hash => scan(pager, self.kind, "HSCAN"),
             ValueType::Set => scan(pager, self.kind, "SSCAN"),
@@ -80,14 +81,14 @@ impl PagedKey<'_> {
     }
 }
 
-fn string(pager: &mut Pager<'_>) -> Result<Value, Unread> {
+fn string(pager: &mut Pager<'_>, most_bytes: usize) -> Result<Value, Unread> {
     let mut all = Vec::new();
     loop {
         let (start, count) = (all.len() as u64, pager.page_bytes()?);
         let reply = pager.call("GETRANGE", &[&digits(start), &digits(start + count - 1)])?;
         let page = reply.as_bytes().ok_or_else(|| pager.strange("GETRANGE"))?;
         all.extend_from_slice(page);
-        if all.is_empty() || all.len() > STRING_BYTES {
+        if all.is_empty() || all.len() > most_bytes {
             return Err(Unread::Replaced);
         }
         if (page.len() as u64) < count {
