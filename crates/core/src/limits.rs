@@ -320,6 +320,8 @@ pub const ALL_OPERATIONS: usize = 2 * OPERATIONS;
 pub const WAKE_NOTE_MS: u64 = 30_000;
 /// A shard remembers this many of the latest waiting servers with their keys, and at most twice as many.
 pub const WAKE_NOTES: usize = 32_768;
+/// The longest message about the uses of keys, in bytes.
+pub const USES_MESSAGE_BYTES: usize = 64 * 1024;
 /// Most read-modify-writes of a key that are batched into one proposal.
 pub const RMW_BATCH: usize = 128;
 /// Most pages that one batch of the sweep deletes.

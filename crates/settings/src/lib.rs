@@ -355,8 +355,8 @@ settings! {
             /// Free disk space below which writes are refused, such as 10GiB or 20%; reads go on [default: 5 % of the disk,
             /// or 1GiB if that is more, but at most a tenth]
             "disk-reserve" disk_reserve: Option<DiskReserve> = None => OrAuto<DiskReserve>, "SIZE", "CLOCKWISE_DISK_RESERVE";
-            /// Which keys are deleted when disk space is short, for caches: none; volatile, those that expire first; or all, those
-            /// that were written first [default: none]
+            /// Which keys are deleted when disk space is short, for caches: none; allkeys-lru, allkeys-lfu, volatile-lru or
+            /// volatile-lfu, the least used; volatile, those that expire first; or all, those that were written first [default: none]
             "eviction" eviction: Eviction = Eviction::None => Eviction, "POLICY", "CLOCKWISE_EVICTION";
             /// Size of a cache: with --eviction, keys are also deleted when the data of this server takes more disk space than
             /// this, such as 2GiB [default: none]

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     change::Apply,
-    eviction::Quota,
+    eviction::{Quota, UseScope, UseTracking},
     gossip::{ClusterProtocol, Gossip, Verdict},
     hints::HintBudget,
     hlc::{Hlc, Now},
@@ -212,6 +212,19 @@ pub struct ServerConfig {
     pub bug: Bug,
 }
 
+/// The sketches of a shard, so small that they overflow.
+fn sketches(quotas: &[Quota], config: &ShardConfig) -> Vec<UseTracking> {
+    let own = quotas.iter().filter(|it| Slot::from(it.namespace).cell() % config.shards == config.shard);
+    own.filter_map(|it| {
+        Some(UseTracking {
+            scope: UseScope::Namespace(it.namespace),
+            order: it.eviction.use_order()?,
+            bytes: 128,
+        })
+    })
+    .collect()
+}
+
 impl SimServer {
     /// A server with an empty data folder.
     pub fn new(config: ServerConfig, disk: Disk, clock: Clock) -> SimServer {
@@ -296,9 +309,11 @@ impl SimServer {
                     apply: self.apply,
                     bug: self.bug,
                 };
+                let sketches = sketches(&self.quotas, &config);
                 let mut shard = Shard::new(config, Arc::clone(&record));
                 shard.set_routing_map(self.map.clone());
                 shard.set_quotas(self.quotas.clone());
+                shard.track_uses(&sketches);
                 shard.on_clocks(Judgement { standing: Standing::Unknown, ..Judgement::default() });
                 let mut unit = Unit { shard, store, out: Outbox::default() };
                 if let Some(next) = &next {

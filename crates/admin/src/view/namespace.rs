@@ -14,7 +14,7 @@ pub struct NamespaceView {
     pub slot: u16,
     /// The most bytes of its keys.
     pub max_bytes: Option<u64>,
-    /// Which keys go at that limit: `none`, `volatile` or `all`.
+    /// Which keys go at that limit: `none`, `volatile`, `all`, or Redis' name for LRU or LFU.
     pub eviction: String,
     /// The names of its users.
     pub users: Vec<String>,

@@ -93,7 +93,7 @@ pub enum ClientCommand {
     List(ClientFilter),
     /// `CLIENT NO-EVICT ON|OFF`. Without effect, because no connection is closed to save memory.
     NoEvict(bool),
-    /// `CLIENT NO-TOUCH ON|OFF`. Without effect, because reads do not change keys.
+    /// `CLIENT NO-TOUCH ON|OFF`. Without effect: every read counts as a use.
     NoTouch(bool),
     /// `CLIENT REPLY ON|OFF|SKIP`.
     Reply(ReplyMode),

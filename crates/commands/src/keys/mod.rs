@@ -1,7 +1,7 @@
 //! Commands on keys, whatever their values are: `DEL`, `EXISTS`, `TYPE`, `COPY`, `RENAME`, `MOVE`, `OBJECT`.
 //!
-//! `UNLINK` is `DEL`, because space is always freed in the background. `TOUCH` is `EXISTS`, because reads do not change
-//! keys. `OBJECT` answers how Redis would keep a value: Clockwise keeps all values in the same way.
+//! `UNLINK` is `DEL`, because space is always freed in the background. `TOUCH` is `EXISTS`, because every read counts
+//! as a use. `OBJECT` answers how Redis would keep a value: Clockwise keeps all values in the same way.
 
 pub(crate) mod dump;
 mod encoding;

@@ -6,6 +6,7 @@ use super::{Blocked, Eviction, PageGroup, Rank, Sweeps};
 use crate::{
     bug::Bug,
     config::Rmw,
+    hlc::Hlc,
     key::{StoredKey, is_namespaced},
     limits::DEFAULT_TIMEOUT_MS,
     pages::{PageId, generation_of},
@@ -38,6 +39,10 @@ pub struct Order {
     pub eviction: Eviction,
     /// The policy of the record's namespace, if it has one. Both policies must allow the eviction.
     pub in_namespace: Eviction,
+    /// For LRU and LFU: what the uses of the record's key add up to; 0 if none is known.
+    pub score: u64,
+    /// For LFU: see [`fresh_from`](super::fresh_from).
+    pub fresh_from: Hlc,
     /// When the turn began, by the wall clock.
     pub began_ms: u64,
     /// When the page of the record was read.
@@ -47,6 +52,19 @@ pub struct Order {
 }
 
 impl Order {
+    /// The order of a turn that begins now, before anything is known about a record.
+    pub fn new(eviction: Eviction, now_ms: u64, bug: Bug) -> Order {
+        Order {
+            eviction,
+            in_namespace: Eviction::None,
+            score: 0,
+            fresh_from: Hlc::ZERO,
+            began_ms: now_ms,
+            now_ms,
+            bug,
+        }
+    }
+
     /// The request that evicts a record, if its rank is at most `cutoff`. It deletes no version that the record has not seen.
     pub fn delete(self, key: Bytes, record: &Record, cutoff: Rank, rmw: Rmw) -> Option<Request> {
         if self.rank(&key, record)? > cutoff {
@@ -66,20 +84,13 @@ impl Order {
         if StoredKey::parse(key) == StoredKey::Internal || record.versions.is_empty() || self.is_new(record) {
             return None;
         }
-        let last_expiry = || record.versions.iter().try_fold(0, |last, it| Some(it.expires_ms?.max(last)));
-        let is_kept = || match self.in_namespace {
-            Eviction::None => true,
-            Eviction::Volatile => last_expiry().is_none(),
-            Eviction::All => false,
-        };
-        let expiry = match self.eviction {
-            Eviction::None => return None,
-            _ if record.plain(self.began_ms).is_none() => 0,
-            _ if is_namespaced(key) && is_kept() => return None,
-            Eviction::Volatile => last_expiry()?,
-            Eviction::All => u64::MAX,
-        };
-        Some((expiry, record.hi))
+        let last_expiry = record.versions.iter().try_fold(0, |last, it| Some(it.expires_ms?.max(last)));
+        match self.eviction {
+            Eviction::None => None,
+            _ if record.plain(self.began_ms).is_none() => Some((0, record.hi)),
+            _ if is_namespaced(key) && !self.in_namespace.gives_up(last_expiry.is_some()) => None,
+            eviction => eviction.rank(last_expiry, record.hi, (self.score, self.fresh_from)),
+        }
     }
 
     /// A record from far in the future is not new: it was written before the clocks were set back.
@@ -203,9 +214,9 @@ impl Census {
         true
     }
 
-    /// Sets [`Order::in_namespace`] for the next records.
-    pub fn enter_namespace(&mut self, eviction: Eviction) {
-        self.order.in_namespace = eviction;
+    /// Sets [`Order::in_namespace`] and [`Order::score`] for the next record.
+    pub fn describe_key(&mut self, in_namespace: Eviction, score: u64) {
+        self.order = Order { in_namespace, score, ..self.order };
     }
 
     /// Counts hints, and slots that this server cannot read.
@@ -270,8 +281,8 @@ impl Census {
             (self.stored.saturating_sub(present - evicted), self.stored / LEAST_GAIN_PART);
         if gain <= least_gain {
             return Err(match self.order.eviction {
-                Eviction::Volatile => Blocked::NoExpiringKeys,
-                Eviction::All | Eviction::None => Blocked::NoKeys,
+                Eviction::Volatile | Eviction::VolatileBy(_) => Blocked::NoExpiringKeys,
+                Eviction::All | Eviction::AllBy(_) | Eviction::None => Blocked::NoKeys,
             });
         }
         self.ranks.sort_unstable();

@@ -6,17 +6,21 @@
 //! | `policy` | the setting |
 //! | `quota` | the size limit of a namespace, which its proposer enforces |
 //! | `choice` | the order of keys, how many of them go, and their deletes |
+//! | `uses` | the scores of LRU and LFU, and the sketch that holds them |
 //! | `sweeps` | the deletes of their pages |
 
 mod choice;
 mod policy;
 mod quota;
 mod sweeps;
+mod uses;
 
 pub use choice::{Census, Choice, Order};
 pub use policy::{Eviction, Rank};
 pub use quota::Quota;
 pub use sweeps::{PageGroup, Sweeps};
+pub(crate) use uses::{FRESH_PART, UseSketch};
+pub use uses::{UseOrder, UseScope, UseTracking, fresh_from};
 
 /// Why eviction frees no space although space is short.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -520,6 +520,8 @@ pub enum Body {
     Policy(Bytes),
     /// A question (first byte 0) or an answer (1) about a [snapshot](crate::snapshot). Needs protocol level V9.
     Snapshot(Bytes),
+    /// Which keys were used, for LRU and LFU (rule R95). Needs protocol level V11, and is valid under any layout.
+    Uses(Bytes),
     /// Published messages, or a question or an answer about subscriptions, which the crate `server` encodes. The slot stands
     /// for the shard that has published or asked. Valid under any layout.
     PubSub(Bytes),

@@ -45,6 +45,14 @@ impl FlushMarkers {
         self.0.remove(&slot);
     }
 
+    /// Whether a record is flushed, by the marker that [`KnownFlushes::of`] has last read. False if the marker has changed since.
+    pub(super) fn deletes(&self, key: &[u8], record: &Record) -> bool {
+        self.0
+            .get(&Slot::of(key))
+            .and_then(|(_, known)| known.marker())
+            .is_some_and(|it| it.deletes(key, record))
+    }
+
     /// Includes the slots that were flushed since the start, and whose space has not returned.
     pub(crate) fn unreclaimed<'a>(cx: &'a Context<'_>) -> impl Iterator<Item = Slot> + 'a {
         cx.replica.flushes.0.iter().filter_map(|(slot, (_, known))| match known {

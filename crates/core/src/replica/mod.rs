@@ -18,6 +18,7 @@
 //! | `trees` | the sums of slots, which are counted again from time to time |
 //! | `size`, `quota` | the bytes of namespaces; their limits and their eviction |
 //! | `flushes`, `names` | the flush markers of namespaces; the names of their keys, in memory |
+//! | `uses` | which keys were used, for LRU and LFU |
 //! | `large` | which slots have range sums, and reading them by hash |
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
 //! | `intents` | which intents of `RENAME` are in the records |
@@ -47,6 +48,7 @@ mod record;
 pub(crate) mod size;
 mod slot_meta;
 mod slow_reason;
+pub(crate) mod uses;
 
 mod paxos;
 mod trees;
@@ -88,6 +90,7 @@ pub(crate) struct Replica {
     awaited: DecisionWaiters,
     observed: Observed,
     pub(crate) quotas: quota::Quotas,
+    pub(crate) uses: uses::UseTracker,
     intents: NotedIntents,
     flushes: FlushMarkers,
     names: NameIndexes,

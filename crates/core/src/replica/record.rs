@@ -152,6 +152,9 @@ impl Context<'_> {
         if let Ok(lsn) = lsn {
             NameIndexes::record_changed(slot, key, || Cow::Borrowed(new), self);
             self.record_changed(slot, key, new, lsn);
+            if !new.versions.is_empty() {
+                self.value_stored(slot, key, &encoded);
+            }
             if let Some(source) = self.replica.intents.record_changed(slot, key, new, self.now.mono_ms) {
                 self.decision_known(&(slot, source));
             }

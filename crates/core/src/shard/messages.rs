@@ -15,7 +15,7 @@ use crate::{
     outbox::{Action, Outbox},
     point::Point,
     rebuild::PageRequest,
-    replica::{Context, batch, decision},
+    replica::{Context, batch, decision, uses},
     request::{Outcome, Rejected, Request},
     slot::Slot,
     storage::{LoadError, Refusal, SpaceUse, Storage},
@@ -479,6 +479,7 @@ impl Machines {
                 self.coordinator.proposer().pause_deltas(cx);
                 decision::not_held(from, (message.slot, key), cx);
             }
+            Body::Uses(bytes) => uses::receive(from, message.slot, &bytes, cx),
             Body::Wake { key } => cx.out.actions.push(Action::Wake(key)),
             Body::BatchAck { round, answer } => {
                 let mut proposer = self.coordinator.batches();

@@ -29,7 +29,7 @@ mod stragglers;
 
 pub use crate::config::{Capacity, Durability, Rmw, ShardConfig};
 pub use crate::coordinator::AttachedStats;
-pub use crate::replica::{SlowCounts, SlowPathStats, SlowReason};
+pub use crate::replica::{SlowCounts, SlowPathStats, SlowReason, uses::CellUses};
 pub use stats::ShardStats;
 
 use crate::{
@@ -219,7 +219,7 @@ impl Shard {
             machines.coordinator.tick(cx);
             machines.drain.tick(&mut machines.coordinator, cx);
             machines.hints.tick(cx);
-            cx.forget_victims();
+            cx.eviction_tick();
             machines.lister.tick(cx);
             machines.with_snapshots(cx, |snapshots, cx| snapshots.tick(cx));
             cx.votes_tick();

@@ -3,13 +3,16 @@
 use super::{Machines, Shard};
 use crate::{
     coordinator::{ClientRequest, Origin, is_ordered},
-    eviction::Quota,
+    eviction::{Quota, UseTracking},
     expiry::ExpiryStep,
     hlc::Now,
     ids::MemberNumber,
     key::Namespace,
     outbox::Outbox,
-    replica::Context,
+    replica::{
+        Context,
+        uses::{self, CellUses},
+    },
     request::{Detail, Level, ListRequest, Op, ReadAnswer, Request, Ticket},
     sizes::Sizes,
     slot::Slot,
@@ -59,6 +62,9 @@ impl Shard {
         }
         self.asked_ms = Some(now.mono_ms);
         self.input(now, store, out, |machines, cx| {
+            if uses::are_tracked(cx) {
+                uses::note_request(slot, &request, cx);
+            }
             if is_ordered(&request.key, cx) {
                 if request.op == Op::Get {
                     let read = Some((request.key.clone(), request.level));
@@ -91,8 +97,13 @@ impl Shard {
         if crate::key::is_namespaced(key) {
             return None;
         }
-        let answer =
-            self.input(now, store, out, |machines, cx| machines.coordinator.read_from_memory(key, level, cx));
+        let answer = self.input(now, store, out, |machines, cx| {
+            let answer = machines.coordinator.read_from_memory(key, level, cx);
+            if uses::are_tracked(cx) && answer.is_some() {
+                uses::note(Slot::of(key), key, false, cx);
+            }
+            answer
+        });
         if answer.is_some() {
             self.asked_ms = Some(now.mono_ms);
         }
@@ -110,7 +121,11 @@ impl Shard {
         out: &mut Outbox,
     ) -> Option<Option<Bytes>> {
         let value = self.input(now, store, out, |machines, cx| {
-            machines.coordinator.value_from_memory(slot, key, level, cx)
+            let value = machines.coordinator.value_from_memory(slot, key, level, cx);
+            if uses::are_tracked(cx) && value.is_some() {
+                uses::note(slot, key, false, cx);
+            }
+            value
         })?;
         self.asked_ms = Some(now.mono_ms);
         Some(value)
@@ -119,6 +134,16 @@ impl Shard {
     /// Replaces the size limits of this shard's namespaces.
     pub fn set_quotas(&mut self, quotas: Vec<Quota>) {
         self.env.replica.quotas.set(quotas);
+    }
+
+    /// Replaces the list of this shard's namespaces and cells whose policy is LRU or LFU.
+    pub fn track_uses(&mut self, wanted: &[UseTracking]) {
+        self.env.replica.uses.set(wanted);
+    }
+
+    /// The uses of a cell's keys until now.
+    pub fn uses_of_cell(&self, cell: u16) -> CellUses {
+        self.env.replica.uses.of_cell(cell, self.layout().spec().digest_key)
     }
 
     /// How many keys this shard has evicted for these limits since the last call.

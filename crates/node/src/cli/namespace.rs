@@ -75,7 +75,8 @@ struct NamespaceFlags {
     /// Most bytes of its keys, such as 1GiB, or `none`. A new namespace has no limit
     #[arg(long, value_name = "SIZE", value_parser = parse_limit)]
     max_size: Option<usize>,
-    /// Which keys are deleted at that size: none, which refuses writes; volatile, those that expire first; or all, those
+    /// Which keys are deleted at that size: none, which refuses writes; allkeys-lru, allkeys-lfu, volatile-lru or
+    /// volatile-lfu, the least used; volatile, those that expire first; or all, those
     /// that were written first
     #[arg(long, value_name = "POLICY", value_parser = Eviction::parse)]
     eviction: Option<Eviction>,

@@ -348,10 +348,15 @@ fn maxmemory_policy_is_the_setting_eviction() {
     let shown = || text(&cluster.call(0, &["CONFIG", "GET", "maxmemory-policy"]));
     let change = |policy| text(&cluster.call_when_able(0, &["CONFIG", "SET", "maxmemory-policy", policy]));
     assert_eq!(shown(), "maxmemory-policy noeviction");
-    assert!(change("allkeys-lru").contains("is not supported") && change("x").contains("all (allkeys-lrm)"));
-    for (name, redis) in
-        [("VOLATILE-TTL", "volatile-ttl"), ("all", "allkeys-lrm"), ("noeviction", "noeviction")]
-    {
+    assert!(
+        change("allkeys-random").contains("is not supported") && change("x").contains("all (allkeys-lrm)")
+    );
+    for (name, redis) in [
+        ("VOLATILE-TTL", "volatile-ttl"),
+        ("all", "allkeys-lrm"),
+        ("allkeys-lfu", "allkeys-lfu"),
+        ("noeviction", "noeviction"),
+    ] {
         assert_eq!((change(name), shown()), ("OK".to_owned(), format!("maxmemory-policy {redis}")));
     }
 }

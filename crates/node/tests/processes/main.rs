@@ -24,6 +24,7 @@ mod deleted;
 mod dev;
 mod disk;
 mod eviction;
+mod eviction_by_use;
 mod full_disks;
 #[path = "../harness/mod.rs"]
 mod harness;

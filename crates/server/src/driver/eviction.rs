@@ -20,6 +20,10 @@ impl Driver {
                 });
             }
             EvictionRequest::SlotBytes { of, reply } => drop(reply.send(engine.slot_bytes(of))),
+            EvictionRequest::Uses { of, reply } => {
+                let _ = reply
+                    .send(self.core.as_ref().map(|core| core.uses_of_cell(of.cell())).unwrap_or_default());
+            }
             EvictionRequest::Shrink { of, merges } => engine.shrink(of, merges),
             EvictionRequest::Scan { range, reply } => drop(reply.send(engine.scan(range))),
             EvictionRequest::Purge { dispatch, reply } => match dispatch {

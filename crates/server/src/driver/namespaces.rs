@@ -5,13 +5,17 @@ use crate::shared::purge::purge;
 use crate::shared::space_events::EvictionCause;
 use clockwise_commands::{Change, ChangeResult};
 use clockwise_core::{
-    eviction::{Eviction, Quota},
+    eviction::{Eviction, Quota, UseScope, UseTracking},
     key::{Databases, Namespace},
+    limits::CELLS,
     storage::Storage,
 };
-use clockwise_policy::NamespaceEntry;
+use clockwise_policy::{NamespaceEntry, Namespaces};
 use std::{mem::replace, sync::Arc};
 use tokio::task::{JoinHandle, spawn_local};
+
+/// All sketches of uses together take at most this part of `memory`.
+const SKETCH_PART: usize = 32;
 
 /// The namespaces whose slots belong to this shard.
 #[derive(Default)]
@@ -34,8 +38,8 @@ fn quota_of(entry: &NamespaceEntry) -> Option<Quota> {
     let (name, max_bytes) = (&entry.name, entry.max_bytes?);
     let why = match entry.eviction {
         Eviction::None => "",
-        Eviction::Volatile => ", and too few keys have an expiry",
-        Eviction::All => ", and eviction cannot make room",
+        Eviction::Volatile | Eviction::VolatileBy(_) => ", and too few keys have an expiry",
+        Eviction::All | Eviction::AllBy(_) => ", and eviction cannot make room",
     };
     // Some clients compare the first words with those of Redis.
     let refusal = format!(
@@ -45,9 +49,27 @@ fn quota_of(entry: &NamespaceEntry) -> Option<Quota> {
     Some(quota(entry.namespace, max_bytes, entry.eviction, refusal))
 }
 
+/// The sketches of all shards. The cluster and each namespace with LRU or LFU get equal shares, so that none displaces another's uses.
+fn sketches(namespaces: &Namespaces, cluster: Eviction, memory_bytes: usize) -> Vec<UseTracking> {
+    let own: Vec<_> =
+        namespaces.iter().filter_map(|it| Some((it.namespace, it.eviction.use_order()?))).collect();
+    let bytes = memory_bytes / SKETCH_PART / (own.len() + usize::from(cluster.use_order().is_some())).max(1);
+    let cells = (0..CELLS).filter_map(|cell| {
+        Some(UseTracking {
+            scope: UseScope::Cell(cell),
+            order: cluster.use_order()?,
+            bytes: bytes / usize::from(CELLS),
+        })
+    });
+    own.into_iter()
+        .map(|(it, order)| UseTracking { scope: UseScope::Namespace(it), order, bytes })
+        .chain(cells)
+        .collect()
+}
+
 impl Driver {
-    /// The policy has changed, or `core` has started.
-    pub(super) fn follow_namespaces(&mut self) {
+    /// The policy has changed, or `core` has started. `eviction` is the cluster's setting.
+    pub(super) fn follow_namespaces(&mut self, eviction: Eviction) {
         let namespaces = &self.shared.policy.current().namespaces;
         let is_own = |namespace: &Namespace| self.owner_of((*namespace).into()) == self.id;
         let live: Vec<_> = namespaces.iter().filter(|it| is_own(&it.namespace)).collect();
@@ -56,7 +78,13 @@ impl Driver {
         let closed = removed.iter().map(|it| {
             quota(*it, 0, Eviction::None, "ERR the namespace was removed; nothing was applied".to_owned())
         });
+        let mut sketches = sketches(namespaces, eviction, self.shared.settings.memory_bytes);
+        sketches.retain(|it| match it.scope {
+            UseScope::Namespace(namespace) => is_own(&namespace),
+            UseScope::Cell(cell) => cell % self.shared.shards == self.id,
+        });
         if let Some(core) = &mut self.core {
+            core.track_uses(&sketches);
             core.set_quotas(closed.chain(live.iter().filter_map(|it| quota_of(it))).collect());
         }
         self.shared.admin.namespace_usage.keep_only(namespaces);

@@ -33,7 +33,7 @@ impl Driver {
                 shard_limits(values, self.shared.shards, self.store.engine.stats().disk_total_bytes);
             core.set_limits(hints, far_bytes_per_s);
         }
-        self.follow_namespaces();
+        self.follow_namespaces(values.eviction);
         self.flush_later();
     }
 }

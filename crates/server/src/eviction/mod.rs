@@ -1,4 +1,4 @@
-//! Eviction (rule R48): a thread that keeps space free on the disk by deleting the keys that expire first or are oldest.
+//! Eviction (rule R48): a thread that keeps space free on the disk by deleting the keys that the policy ranks lowest.
 //!
 //! A delete frees nothing by itself. So the thread works in *turns*: it deletes in one cell, has the tables of that cell merged, and
 //! measures the disk again. Replaced records count towards what a turn frees, so deletes of other servers, and deletes whose space has
@@ -163,6 +163,7 @@ impl<'a> Evictor<'a> {
             }
             remedy => remedy,
         };
+        let level = if self.eviction.use_order().is_some() { ProtocolLevel::V11 } else { ProtocolLevel::V8 };
         let blocked = match remedy {
             Remedy::Nothing => {
                 self.fruitless_turns = 0;
@@ -184,9 +185,7 @@ impl<'a> Evictor<'a> {
             Remedy::Evict if !self.shared.identity.is_confirmed() => {
                 return Ok(Next::Stuck(FRUITLESS_PAUSE_BOUNDS.0));
             }
-            Remedy::Evict if self.shared.membership().protocol().at_most < ProtocolLevel::V8 => {
-                Blocked::OldMember
-            }
+            Remedy::Evict if self.shared.membership().protocol().at_most < level => Blocked::OldMember,
             // The backup has hard links to the tables, so a merge would take space instead of freeing it.
             Remedy::Evict if self.shared.settings.data_dir.join(BACKUP).exists() => Blocked::Backup,
             Remedy::Evict => return self.take_turn(&disk),

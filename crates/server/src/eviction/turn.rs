@@ -8,8 +8,10 @@ use crate::{settings::Eviction, shared::eviction::EvictionRequest, version_view:
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
-    eviction::{Blocked, Census, Order, Rank},
+    eviction::{Blocked, Census, Order, Rank, UseOrder, fresh_from},
+    hlc::Hlc,
     request::{Op, Outcome, Request},
+    shard::CellUses,
     slot::Slot,
     version::Record,
 };
@@ -26,6 +28,8 @@ use std::{
 
 /// Deletes are collected until they take this much memory, and are then sent in random order.
 const CHOSEN_BYTES: usize = 8 << 20;
+/// So many keys tell LFU which writes are fresh.
+const SAMPLE_KEYS: usize = 1_000;
 /// The most deletes in flight.
 const DELETES: usize = 256;
 /// The most bytes of values whose deletes are in flight. Owners send their records with their promises.
@@ -46,20 +50,22 @@ pub(super) fn run(
 ) -> Result<Result<(), Blocked>, Interrupted> {
     let of = Slot::of_cell(cell).next().expect("a cell has slots");
     let size = |cells: &[CellSize]| cells.iter().find(|it| it.cell == cell).copied().unwrap_or_default();
-    let began_ms = shards.wall_ms();
-    let order = Order { eviction, in_namespace: Eviction::None, began_ms, now_ms: began_ms, bug: Bug::None };
+    let mut order = Order::new(eviction, shards.wall_ms(), Bug::None);
     let disk = shards.shrink(of, false)?;
     let before = size(&disk.cells);
     let (reply, answer) = channel();
     shards.request(of, EvictionRequest::SlotBytes { of, reply });
     let SlotBytes { kept: stored, dropped } = shards.receive(&answer)?.ok_or(Interrupted)?;
 
+    let (slots, unread) = readable(shards, of, stored.keys().copied().collect())?;
+    if eviction.use_order() == Some(UseOrder::Frequency) {
+        order.fresh_from = fresh_from(sample_writes(shards, &slots, order)?);
+    }
     let mut census =
         Census::new(order, stored.values().sum::<u64>() + dropped).sparing(spares.then_some(*reached));
     if hurries {
         census.hurry(before.table_bytes, disk.tables());
     }
-    let (slots, unread) = readable(shards, of, stored.keys().copied().collect())?;
     let failed = count(shards, &slots, &mut census)?;
     census.add_unread(unread.iter().chain(&failed).map(|slot| stored[slot]).sum());
     let sweeps = census.take_sweeps();
@@ -91,12 +97,38 @@ pub(super) fn run(
     Ok(if after.oldest_bytes == before.oldest_bytes { Err(Blocked::MergeFails) } else { Ok(()) })
 }
 
+fn uses(shards: &mut ShardAccess<'_>, slots: &[Slot]) -> Result<CellUses, Interrupted> {
+    let (Some(&of), (reply, uses)) = (slots.first(), channel()) else { return Ok(CellUses::default()) };
+    shards.request(of, EvictionRequest::Uses { of, reply });
+    shards.receive(&uses)?.ok_or(Interrupted)
+}
+
+/// The last writes and the bytes of the first evictable keys. Slots are hashes, so these stand for the cell.
+fn sample_writes(
+    shards: &mut ShardAccess<'_>,
+    slots: &[Slot],
+    order: Order,
+) -> Result<Vec<(Hlc, u64)>, Interrupted> {
+    let (mut reader, mut sample) = (CellReader::new(slots), Vec::new());
+    while sample.len() < SAMPLE_KEYS
+        && let Some(page) = reader.next(shards)?
+    {
+        sample.extend(page.into_iter().filter_map(|Scanned { key, record, .. }| {
+            let order = Order { in_namespace: shards.eviction_in_namespace(&key), ..order };
+            let (bytes, record) = (key.len() + record.len(), Record::decode(record).ok()?);
+            order.rank(&key, &record).map(|_| (record.hi, bytes as u64))
+        }));
+    }
+    Ok(sample)
+}
+
 /// Counts the records of some slots. Returns the slots in which reading has failed.
 fn count(
     shards: &mut ShardAccess<'_>,
     slots: &[Slot],
     census: &mut Census,
 ) -> Result<Vec<Slot>, Interrupted> {
+    let uses = uses(shards, slots)?;
     let (mut reader, mut open) = (CellReader::new(slots), None);
     while let Some(page) = reader.next(shards)? {
         let now_ms = shards.wall_ms();
@@ -106,7 +138,7 @@ fn count(
             }
             let bytes = record.len();
             if let Ok(record) = Record::decode(record) {
-                census.enter_namespace(shards.eviction_in_namespace(&key));
+                census.describe_key(shards.eviction_in_namespace(&key), uses.score(slot, &key));
                 census.add(&key, &record, bytes, now_ms);
             }
         }
@@ -150,14 +182,20 @@ impl Deletes {
         order: Order,
         cutoff: Rank,
     ) -> Result<(), Interrupted> {
+        // A key that was used since the count has a higher rank now.
+        let uses = uses(shards, slots)?;
         let (mut reader, mut chosen, mut chosen_bytes) = (CellReader::new(slots), Vec::new(), 0);
         while self.failures < FAILURES
             && let Some(page) = reader.next(shards)?
         {
             let order = Order { now_ms: shards.wall_ms(), ..order };
-            for Scanned { key, record, .. } in page {
+            for Scanned { slot, key, record } in page {
                 let Ok(record) = Record::decode(record) else { continue };
-                let order = Order { in_namespace: shards.eviction_in_namespace(&key), ..order };
+                let order = Order {
+                    in_namespace: shards.eviction_in_namespace(&key),
+                    score: uses.score(slot, &key),
+                    ..order
+                };
                 let Some(request) = order.delete(key, &record, cutoff, shards.shared.settings.rmw) else {
                     continue;
                 };

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use clockwise_core::{
     eviction::Blocked,
     request::{Outcome, Request},
+    shard::CellUses,
     slot::Slot,
 };
 use clockwise_store::{CellSize, EngineStats, Scan, ScanRange, SlotBytes};
@@ -24,6 +25,8 @@ pub(crate) enum EvictionRequest {
     Usage { reply: Sender<ShardUsage> },
     /// See [`Engine::slot_bytes`](clockwise_store::Engine::slot_bytes).
     SlotBytes { of: Slot, reply: Sender<SlotBytes> },
+    /// What LRU and LFU know about the cell.
+    Uses { of: Slot, reply: Sender<CellUses> },
     /// See [`Engine::shrink`](clockwise_store::Engine::shrink).
     Shrink { of: Slot, merges: bool },
     /// See [`Engine::scan`](clockwise_store::Engine::scan).
@@ -99,8 +102,10 @@ impl EvictionBoard {
         match (eviction, self.blocked()) {
             (Eviction::None, _) => None,
             (_, Some(blocked)) => Some(blocked.text()),
-            (Eviction::Volatile, None) => Some("eviction is volatile, so only keys with an expiry make room"),
-            (Eviction::All, None) => Some("eviction has not made room yet"),
+            (Eviction::Volatile | Eviction::VolatileBy(_), None) => {
+                Some("eviction is volatile, so only keys with an expiry make room")
+            }
+            (Eviction::All | Eviction::AllBy(_), None) => Some("eviction has not made room yet"),
         }
     }
 }

@@ -100,6 +100,17 @@ impl Shared {
         self.membership().require(ProtocolLevel::V10, lack).err()
     }
 
+    /// Refuses LRU and LFU until no member can run release 0.4 any more, which could not read a policy that names them.
+    pub(crate) fn require_eviction(&self, eviction: Option<crate::settings::Eviction>) -> Result<(), String> {
+        if eviction.is_some_and(|it| it.use_order().is_some()) {
+            self.membership().require(ProtocolLevel::V11, "has no LRU and no LFU")?;
+            if self.upgrade.own_level() < ProtocolLevel::V11 {
+                return Err("TRYAGAIN the upgrade is not finished: LRU and LFU work a few seconds after all servers run this version".to_owned());
+            }
+        }
+        Ok(())
+    }
+
     #[cold]
     fn why_no_hidden_keys(&self) -> String {
         let lack = "has no databases, users and cluster settings";

@@ -49,13 +49,7 @@ impl Turns {
         self.stage = match self.stage {
             TurnStage::Flush => {
                 engine.shrink(self.of, false);
-                TurnStage::Count(Order {
-                    eviction,
-                    in_namespace: Eviction::None,
-                    began_ms: now_ms,
-                    now_ms,
-                    bug: server.bug,
-                })
+                TurnStage::Count(Order::new(eviction, now_ms, server.bug))
             }
             TurnStage::Count(order) => choose(server, &tables, Order { now_ms, ..order }, at_us)?,
             TurnStage::Delete(order, cutoff) => {

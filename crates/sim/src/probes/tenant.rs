@@ -123,7 +123,7 @@ impl<'a> Tenant<'a> {
             _ if writes.iter().any(|it| it.acknowledged_us.or(it.refused_us).is_none()) => {
                 "has neither taken nor refused a write"
             }
-            Eviction::All if has_refused => "has refused a write instead of evicting",
+            Eviction::All | Eviction::AllBy(_) if has_refused => "has refused a write instead of evicting",
             Eviction::None if has_refused && after + WRITE_BYTES <= limit => "has refused a write that fits",
             _ => return Ok(()),
         };
@@ -167,8 +167,7 @@ impl<'a> Tenant<'a> {
             1 if namespace.is_some() => (format!("SET {a} {value} EX 86400"), vec![a], true),
             _ => (format!("SET {a} {value}"), vec![a], false),
         };
-        let is_evictable =
-            self.quota.eviction == Eviction::All || self.quota.eviction == Eviction::Volatile && expires;
+        let is_evictable = self.quota.eviction.gives_up(expires);
         self.ledger.writes.push(LedgerWrite {
             keys: names.into_iter().map(|name| key::stored(database(namespace), name.into())).collect(),
             value,

@@ -7,7 +7,7 @@ use crate::{
 };
 use clockwise_commands::{Change, ChangeResult};
 use clockwise_core::{
-    eviction::{Eviction, Quota},
+    eviction::{Eviction, Quota, UseOrder},
     hints::HintBudget,
     key::Namespace,
     limits::{OPERATIONS, SLOTS},
@@ -55,10 +55,16 @@ pub fn plan(base: RunPlan) -> RunPlan {
 
 /// Room for about a dozen keys, in the last slot, which no other namespace has.
 fn quota(rng: &mut Rng) -> Quota {
+    let max_bytes = rng.u64(1_000..2_500);
+    let order = [UseOrder::Recency, UseOrder::Frequency].get(max_bytes as usize % 3).copied();
+    let (volatile, all) = (
+        order.map_or(Eviction::Volatile, Eviction::VolatileBy),
+        order.map_or(Eviction::All, Eviction::AllBy),
+    );
     Quota {
         namespace: Namespace::new(3, SLOTS - 1).expect("it is a slot"),
-        max_bytes: rng.u64(1_000..2_500),
-        eviction: [Eviction::None, Eviction::Volatile, Eviction::All][rng.usize(..3)],
+        max_bytes,
+        eviction: [Eviction::None, volatile, all][rng.usize(..3)],
         refusal: ChangeResult::error("OOM".to_owned()).encode(),
         is_exempt: Change::is_exempt_from_oom,
     }

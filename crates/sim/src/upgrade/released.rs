@@ -84,6 +84,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         {
             ProtocolLevel::V9
         }
+        Body::Uses(_) => ProtocolLevel::V11,
         Body::Snapshot(_) => ProtocolLevel::V9,
         Body::Wake { .. } | Body::Batch { .. } | Body::BatchAck { .. } | Body::PubSub(_) => V8,
     }

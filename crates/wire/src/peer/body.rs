@@ -106,6 +106,7 @@ variants! {
         },
         62 => ListNames { op: OpId, database: Database, names: Boxed<NameFilter> },
         83 => Snapshot(message: Rest<{ crate::limits::SNAPSHOT_MESSAGE_BYTES }>),
+        95 => Uses(message: Rest<{ clockwise_core::limits::USES_MESSAGE_BYTES }>),
     }
     by hand {
         3 => Read { op, key, digest, durable }: put_read, get_read,

@@ -276,6 +276,14 @@ fn golden_gossip() {
 }
 
 #[test]
+fn a_message_about_uses_keeps_its_bytes() {
+    let message = Message { body: Body::Uses("ab".into()), ..ping() };
+    let bytes = frame(&message);
+    assert!(bytes[5] == 95 && bytes[..bytes.len() - 4].ends_with(b"ab"), "{bytes:?}");
+    assert_eq!(feed([&bytes[..]]).0, [message]);
+}
+
+#[test]
 fn a_message_about_a_snapshot_keeps_its_bytes() {
     let message = Message { body: Body::Snapshot(b"\x01\x07ab"[..].into()), ..ping() };
     let bytes = frame(&message);

@@ -13,7 +13,7 @@ const NOW_MS: u64 = 1_000_000_000;
 const RECORD_BYTES: usize = 97;
 
 fn order(eviction: Eviction) -> Order {
-    Order { eviction, in_namespace: Eviction::None, began_ms: NOW_MS, now_ms: NOW_MS + 10, bug: Bug::None }
+    Order { now_ms: NOW_MS + 10, ..Order::new(eviction, NOW_MS, Bug::None) }
 }
 
 /// A record with a version for each expiry.

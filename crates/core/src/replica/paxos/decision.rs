@@ -265,6 +265,9 @@ fn replace_record(
             Some(resize) => cx.store.apply_decided(slot, &[put, resize]),
             None => cx.store.apply_decided(slot, &[put]),
         });
+        if write.has_value() {
+            cx.value_stored(slot, key, &record);
+        }
     }
     // A large buffer may still contain the deleted value.
     if write.has_value() || record.capacity() <= SCRATCH_BYTES {

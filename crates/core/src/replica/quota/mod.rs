@@ -1,14 +1,11 @@
 //! Keeps namespaces within their sizes (rule R65). The proposer asks here for each change of a batch. Keys that must make room are deleted by
 //! the same batch.
 
+mod ranking;
+mod search;
 mod victims;
 
-use super::{
-    Context,
-    batch::{NotLoaded, load},
-    growth::items_and_bytes,
-    size,
-};
+use super::{Context, growth::items_and_bytes, size, uses};
 use crate::{
     bug::Bug,
     change::Entry,
@@ -20,9 +17,10 @@ use crate::{
     task::Step,
     version::Record,
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
-use victims::{Victim, Victims};
+use ranking::Victim;
+use victims::Victims;
 
 /// A change that has made room for itself evicts up to so many keys, if the limit was lowered.
 const CATCH_UP_KEYS: usize = 128;
@@ -66,7 +64,12 @@ impl Quotas {
 
     /// The size of a record has changed.
     pub(super) fn resized(&mut self, slot: Slot, key: &[u8], is_deleted: bool) {
-        if self.victims.get_mut(&slot).is_some_and(|it| it.take_chosen(key)) && is_deleted {
+        if is_deleted
+            && self
+                .victims
+                .get_mut(&slot)
+                .is_some_and(|it| it.replace(key, None, self.limits[&slot].eviction))
+        {
             *self.evicted.entry(self.limits[&slot].namespace).or_default() += 1;
         }
     }
@@ -78,9 +81,28 @@ impl Context<'_> {
         &self.replica.quotas
     }
 
-    /// Time passed: frees old lists of keys to evict.
-    pub(crate) fn forget_victims(&mut self) {
-        self.replica.quotas.victims.retain(|_, it| it.tick(self.now.mono_ms));
+    /// Time passed: frees old lists of keys to evict, and tells the other owners which keys were used.
+    pub(crate) fn eviction_tick(&mut self) {
+        self.replica.quotas.victims.retain(|_, it| it.tick(self.now));
+        uses::tick(self);
+    }
+
+    /// A record with a value was stored. [`Quotas::resized`] sees the deletes.
+    #[inline(always)]
+    pub(super) fn value_stored(&mut self, slot: Slot, key: &[u8], record: &[u8]) {
+        if !self.replica.quotas.victims.is_empty() {
+            self.rank_again(slot, key, record);
+        }
+    }
+
+    #[inline(never)]
+    fn rank_again(&mut self, slot: Slot, key: &[u8], record: &[u8]) {
+        let Some(victims) = self.replica.quotas.victims.get(&slot) else { return };
+        let quota = &self.replica.quotas.limits[&slot];
+        if key::namespace_of(key) == Some(quota.namespace) {
+            let (present, eviction) = (victims.rank(key, record, quota, self), quota.eviction);
+            self.replica.quotas.victims.entry(slot).or_default().replace(key, present, eviction);
+        }
     }
 
     /// Adds a page to a search for keys to evict. Returns false if the page was read for something else.
@@ -94,6 +116,8 @@ impl Context<'_> {
     }
 
     fn with_victims<T>(&mut self, slot: Slot, act: impl FnOnce(&mut Victims, &Quota, &mut Self) -> T) -> T {
+        // The ranking needs the present marker.
+        super::KnownFlushes::of(slot, self);
         let quotas = &mut self.replica.quotas;
         let (mut victims, quota) =
             (quotas.victims.remove(&slot).unwrap_or_default(), quotas.limits[&slot].clone());
@@ -160,7 +184,7 @@ pub(crate) struct RunUsage {
     added_bytes: i64,
     /// The size of the flushed keys that the counters still include (rule R88).
     pub(crate) flushed_bytes: i64,
-    last_victim: Option<Victim>,
+    last_victim: Option<Arc<Victim>>,
     /// The highest `added_bytes` among the changes that were only [counted](RunUsage::count).
     peak_bytes: i64,
 }
@@ -180,12 +204,12 @@ impl RunUsage {
         })
     }
 
-    /// Judges a change in a slot with a limit. `is_written`: whether the change or an earlier one of the run writes a key.
+    /// Judges a change in a slot with a limit. The functions tell whether the change or an earlier one of the run writes or reads a key.
     pub(crate) fn admit(
         &mut self,
         slot: Slot,
         (change, demand, is_first): (&Bytes, &Demand, bool),
-        is_written: impl Fn(&Bytes) -> bool,
+        (is_written, is_read): (impl Fn(&Bytes) -> bool, impl Fn(&Bytes) -> bool),
         cx: &mut Context<'_>,
     ) -> Fit {
         if cx.config.bug.is(Bug::BatchSizeIgnored) {
@@ -204,21 +228,24 @@ impl RunUsage {
         }
         cx.with_victims(slot, |victims, quota, cx| {
             let can_fit = demand.own_bytes as u64 <= quota.max_bytes;
-            let (mut last, mut chosen, mut freed) = (self.last_victim.clone(), Vec::new(), 0);
-            while can_fit
-                && (freed < needed || freed < excess && chosen.len() < CATCH_UP_KEYS)
-                && let Some((victim, size)) = victims.after(last.as_ref())
-            {
-                let victim = &*last.insert(victim);
-                match load(slot, &victim.key, cx).map(|current| victim.is_unchanged(&current.record)) {
-                    Ok(false) | Err(NotLoaded::Failed(_)) => victims.remove(victim),
-                    _ if is_written(&victim.key) => {}
-                    // The run is repeated when the record is loaded.
-                    Ok(true) | Err(NotLoaded::Pending) => {
-                        freed += size;
-                        chosen.push(victim.clone());
+            let (mut last, mut chosen, mut freed) = (self.last_victim.clone(), BTreeMap::new(), 0);
+            // The reads of this run are not in the sketch yet. Their keys go only if there are no others.
+            let mut spares_read = quota.eviction.use_order().is_some();
+            while can_fit && (freed < needed || freed < excess && chosen.len() < CATCH_UP_KEYS) {
+                let Some(victim) = victims.after(last.as_deref()) else {
+                    if !spares_read || freed >= needed || victims.may_find_more(quota, cx) {
+                        break;
                     }
+                    (last, spares_read) = (None, false);
+                    continue;
+                };
+                let key = &victim.key;
+                let stays = is_written(key) || spares_read && is_read(key) || chosen.contains_key(key);
+                if !stays && victims.confirm(&victim, quota, cx) {
+                    freed += victim.bytes;
+                    chosen.insert(key.clone(), Arc::clone(&victim));
                 }
+                last = Some(victim);
             }
             if freed >= needed {
                 self.added_bytes += demand.added_bytes - freed;
@@ -235,6 +262,8 @@ impl RunUsage {
                     Fit::Later
                 }
                 true => Fit::NextBatch,
+                // The keys that the earlier changes write can go once they are decided.
+                false if can_fit && !is_first && self.last_victim.is_some() => Fit::NextBatch,
                 false => Fit::Refused(quota.refusal.clone()),
             }
         })

@@ -14,3 +14,4 @@ mod scene;
 mod settling;
 mod sizes;
 mod slow;
+mod uses;

@@ -4,7 +4,7 @@ use super::scene::{A, ALL, B, BatchScene, C};
 use crate::{cluster::Cluster, paxos::change};
 use clockwise_core::{
     bug::Bug,
-    eviction::{Eviction, Quota},
+    eviction::{Eviction, Quota, UseOrder},
     key::{self, Database, Namespace},
     request::{Basis, Op},
     storage::{Mutation, Storage},
@@ -34,9 +34,12 @@ fn sizes(scene: &BatchScene) -> Vec<u64> {
 
 #[test]
 fn random_writes_at_all_proposers_keep_the_size_exact_and_within_the_limit() {
-    for (seed, eviction, large_slot_keys) in
-        [(1, Eviction::None, 1_000), (2, Eviction::All, 1_000), (3, Eviction::All, 1)]
-    {
+    for (seed, eviction, large_slot_keys) in [
+        (1, Eviction::None, 1_000),
+        (2, Eviction::All, 1_000),
+        (3, Eviction::All, 1),
+        (4, Eviction::AllBy(UseOrder::Frequency), 1_000),
+    ] {
         let (mut scene, mut rng, mut refused) =
             (limited(1_000, eviction, large_slot_keys), fastrand::Rng::with_seed(seed), 0);
         for _ in 0..200 {

@@ -5,7 +5,7 @@ use super::{
     load::{Load, REFUSALS},
     password_of, release_binary, succeed,
 };
-use crate::harness::{TestCluster, Writers, eventually};
+use crate::harness::{TestCluster, Writers, eventually, text};
 use clockwise_wire::resp::Reply;
 use std::{ffi::OsStr, fs, process::Command, time::Duration};
 
@@ -141,6 +141,24 @@ fn long_values_are_refused_until_the_upgrade_from_release_0_3_is_final() {
     eventually("the large limits", Duration::from_secs(60), || {
         !is_refused(&cluster, &["GETSET", "a", &long], "")
     });
+}
+
+#[test]
+#[ignore = "long: needs the binary of release 0.4"]
+fn lru_and_lfu_are_refused_until_the_upgrade_from_release_0_4_is_final() {
+    let Some(released) = release_binary("0.4", "LRU during an upgrade") else { return };
+    let mut cluster = TestCluster::planned(3, 1, &["--timeout-ms", "15000"]);
+    (0..2).for_each(|server| cluster.start(server, &[]));
+    cluster.start_with(Command::new(&released), 2, &[]);
+    cluster.init();
+    let replies = |cluster: &TestCluster| {
+        ["CONFIG SET eviction allkeys-lru", "CW.NAMESPACE ADD cache EVICTION volatile-lfu"]
+            .map(|it| text(&cluster.call_when_able(0, &Vec::from_iter(it.split(' ')))))
+    };
+    replies(&cluster).iter().for_each(|it| assert!(it.contains("has no LRU and no LFU"), "{it}"));
+    cluster.stop(2);
+    cluster.start(2, &[]);
+    eventually("the upgrade is final", Duration::from_secs(60), || replies(&cluster)[0] == "OK");
 }
 
 fn convert(cluster: &TestCluster) {

@@ -25,7 +25,7 @@ fn a_check_names_what_will_not_work_and_what_it_could_not_ask() {
     redis.pipe.call(&[b"FUNCTION", b"LOAD", library]).unwrap();
     let commands = format!(
         "FCALL one 0;EVAL return 0;SET {} v;ACL SETUSER app on >sesame ~* +@read +info +select (+set);\
-         CONFIG SET notify-keyspace-events Ex maxmemory 1gb maxmemory-policy allkeys-lru",
+         CONFIG SET notify-keyspace-events Ex maxmemory 1gb maxmemory-policy allkeys-random",
         "k".repeat(5_000)
     );
     commands.split(';').for_each(|command| drop(say(&mut redis.pipe, command)));

@@ -75,6 +75,7 @@ fn require_versions(shared: &Shared, edit: Edit) -> Result<Edit, String> {
         shared.membership().require(ProtocolLevel::V8, "has no eviction")?;
     }
     let new = |name: &str| edit.texts.get(name).and_then(Option::as_deref);
+    shared.require_eviction(new("eviction").and_then(|text| Eviction::parse(text).ok()))?;
     if new("evict-above").is_some() || new("disk-reserve").is_some_and(|text| text.ends_with('%')) {
         shared.membership().require(ProtocolLevel::V10, "has no evict-above and no reserve in percent")?;
     }

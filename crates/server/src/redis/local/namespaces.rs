@@ -25,6 +25,9 @@ pub(super) fn run(
         let words = password.map(|password| [b"resetpass".to_vec(), [b">", &password[..]].concat()]);
         words.map(|words| Rules::parse(&words, shared.logins.startup())).transpose()
     };
+    if let NamespaceCommand::Add(.., limits) | NamespaceCommand::Set(.., limits) = &command {
+        shared.require_eviction(limits.eviction)?;
+    }
     let edit = match command {
         NamespaceCommand::List => return Ok(LocalReply::json(&crate::status::namespaces(shared))),
         NamespaceCommand::Use(name) => {

@@ -175,6 +175,10 @@ impl SourceFindings {
             let remedy = format!("set the eviction of the cluster or namespace to {nearest}");
             match policy {
                 "noeviction" => {}
+                "allkeys-lru" | "allkeys-lfu" | "volatile-lru" | "volatile-lfu" => self.note(
+                    "eviction",
+                    format!("the source evicts by {policy}: set the eviction of the cluster or namespace to the same"),
+                ),
                 "volatile-ttl" | "allkeys-lrm" => {
                     self.note("eviction", format!("the source evicts by {policy}: {remedy}"))
                 }
@@ -241,7 +245,8 @@ mod tests {
             ("mset JSON.GET", "", NamespaceNeed::Advised, 1),
             ("mset evalsha", "maxmemory:0\nmaxmemory_policy:allkeys-lru", NamespaceNeed::Needed, 0),
             ("evalsha hexpire", "cluster_enabled:1\ntracking_clients:2", NamespaceNeed::NotNeeded, 2),
-            ("", "maxmemory_policy:volatile-lru", NamespaceNeed::Unknown, 1),
+            ("", "maxmemory_policy:volatile-lru", NamespaceNeed::Unknown, 0),
+            ("", "maxmemory_policy:volatile-random", NamespaceNeed::Unknown, 1),
         ] {
             let mut survey = SourceSurvey { infos: vec![info.to_owned()], ..SourceSurvey::default() };
             survey.add_calls(&String::from_iter(

@@ -235,7 +235,8 @@ impl<'a, 'b> Keys<'a, 'b> {
             return Ok(None);
         }
         let is_written = |key: &Bytes| written.contains(key) || used.get(key).is_some_and(|it| it.is_changed);
-        match usage.admit(source.slot, (change, &demand, undo.is_none()), is_written, source.cx) {
+        let is_read = |key: &Bytes| used.contains_key(key);
+        match usage.admit(source.slot, (change, &demand, undo.is_none()), (is_written, is_read), source.cx) {
             Fit::Without(victims) => {
                 let evict =
                     |key| self.state_to_change(key).map(|it| (it.value, it.is_changed) = (None, true));

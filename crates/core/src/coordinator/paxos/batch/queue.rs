@@ -405,6 +405,9 @@ impl BatchProposer<'_> {
         if predecessor.is_some() && run.writes() && !attaches {
             return self.end_chain(slot, cx);
         }
+        if job.failures == 0 {
+            run.note_uses(cx);
+        }
         let question = self.question(&job, &run, predecessor, cx);
         let queue = self.queue(slot);
         queue.state = QueueState::InProgress(Arc::clone(&question));

@@ -119,6 +119,7 @@ impl ParallelReads {
         if run.writes() || !confirms_own(slot, &question, run.logged_records(), cx) {
             return Some(ReadsEnd::Queued(slot, done.collect()));
         }
+        run.note_uses(cx);
         if others.is_empty() {
             return Some(ReadsEnd::Confirmed(run.results));
         }

@@ -26,6 +26,7 @@ use crate::{
         Context,
         batch::{NotLoaded, Placeholders, SlotVersion},
         quota::RunUsage,
+        uses,
     },
     slot::Slot,
     version::{Payload, Record, Repeated, Write},
@@ -208,6 +209,18 @@ impl Run {
 
     pub(super) fn key_count(&self) -> usize {
         self.keys.len()
+    }
+
+    /// Counts the keys as used (rule R95), except those that the run creates or deletes.
+    pub(super) fn note_uses(&self, cx: &mut Context<'_>) {
+        if uses::are_tracked(cx) {
+            let is_used = |it: &KeyState| {
+                !it.is_changed && !it.is_overdue || it.value.is_some() && !it.record.versions.is_empty()
+            };
+            for (key, state) in self.keys.iter().filter(|(_, state)| is_used(state)) {
+                uses::note(self.slot, key, state.is_changed, cx);
+            }
+        }
     }
 
     /// Whether the run needs a proposal.
