@@ -19,8 +19,13 @@ pub enum Reply {
     Error(String),
 }
 
-/// A connection that sends one command at a time.
+/// A connection that sends one command or pipeline at a time.
 pub struct Client(TcpStream);
+
+fn encode(command: &[&str]) -> String {
+    let words: String = command.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+    format!("*{}\r\n{words}", command.len())
+}
 
 impl Client {
     /// Connects to a port on loopback. The timeout holds for this call, and for each later read and write.
@@ -38,9 +43,7 @@ impl Client {
     }
 
     fn send(&mut self, command: &[&str]) -> Result<()> {
-        let words: String = command.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
-        let request = format!("*{}\r\n{words}", command.len());
-        self.0.write_all(request.as_bytes()).context("the connection is closed")
+        self.0.write_all(encode(command).as_bytes()).context("the connection is closed")
     }
 
     /// Sends a command whose reply must be an array of values without line breaks. After an error the connection is unusable.
@@ -62,24 +65,45 @@ impl Client {
     /// Sends a command and returns its reply.
     pub fn call(&mut self, command: &[&str]) -> Result<Reply> {
         self.send(command)?;
-        let (mut received, mut chunk) = (Vec::new(), [0; 4096]);
-        loop {
-            let count = self.0.read(&mut chunk).context("no answer in time")?;
-            ensure!(count > 0, "the connection is closed");
-            received.extend_from_slice(&chunk[..count]);
+        Ok(self.receive(1)?.remove(0))
+    }
+
+    /// Sends commands that must not fail, with spaces between their words, and then reads all replies.
+    pub fn pipeline(&mut self, commands: &[String]) -> Result<Vec<Reply>> {
+        let requests: String = commands.iter().map(|it| encode(&Vec::from_iter(it.split(' ')))).collect();
+        self.0.write_all(requests.as_bytes()).context("the connection is closed")?;
+        let replies = self.receive(commands.len())?;
+        for (command, reply) in commands.iter().zip(&replies) {
+            if let Reply::Error(error) = reply {
+                bail!("`{command:.30}` was answered by -{error}");
+            }
+        }
+        Ok(replies)
+    }
+
+    fn receive(&mut self, count: usize) -> Result<Vec<Reply>> {
+        let (mut replies, mut received, mut chunk) = (Vec::new(), Vec::new(), [0; 4096]);
+        while replies.len() < count {
             let text =
                 |from: usize, end: usize| String::from_utf8_lossy(&received[from..end - 2]).into_owned();
             let (reply, end) = match first_reply(&received) {
-                Found::Incomplete => continue,
+                Found::Incomplete => {
+                    let bytes = self.0.read(&mut chunk).context("no answer in time")?;
+                    ensure!(bytes > 0, "the connection is closed");
+                    received.extend_from_slice(&chunk[..bytes]);
+                    continue;
+                }
                 Found::Status(end) | Found::Integer(_, end) => (Reply::Text(text(1, end)), end),
                 Found::Value { from, end } => (Reply::Text(text(from, end)), end),
                 Found::Missing(end) => (Reply::Null, end),
                 Found::Error(end) => (Reply::Error(text(1, end)), end),
                 Found::Broken => bail!("an unexpected reply: {}", received.escape_ascii()),
             };
-            ensure!(end == received.len(), "a reply without a request");
-            return Ok(reply);
+            received.drain(..end);
+            replies.push(reply);
         }
+        ensure!(received.is_empty(), "a reply without a request");
+        Ok(replies)
     }
 
     /// Sends a command that must not fail. A null gives the empty text.

@@ -1,0 +1,48 @@
+//! `namespace-bench`: namespaces on three servers with default settings. A missed target fails the run.
+
+mod cache;
+mod cluster;
+mod plot;
+mod soak;
+mod workloads;
+
+use anyhow::{Result, ensure};
+use clap::{Parser, Subcommand};
+use harness::{launcher::clockwise_binary, output::exit_code};
+use std::{path::PathBuf, process::ExitCode};
+
+/// Measures namespaces on three servers of this machine.
+#[derive(Parser)]
+#[command(name = "namespace-bench", version)]
+struct Options {
+    /// The clockwise binary [default: ../../target/release/clockwise, built first]
+    #[arg(long, value_name = "PATH", global = true)]
+    clockwise: Option<PathBuf>,
+    #[command(subcommand)]
+    scenario: Scenario,
+}
+
+#[derive(Subcommand)]
+enum Scenario {
+    /// The hit rate under Zipfian reads beside that of Redis, before and after the proposer is killed
+    Hits(cache::CacheOptions),
+    /// Pipelined writes to a full cache against those to one with room, for Redis too
+    Writes(cache::CacheOptions),
+    /// Sessions, a job queue, a capped stream and a full cache, with a backup and a server that is down
+    Soak(soak::SoakOptions),
+}
+
+fn main() -> ExitCode {
+    exit_code("namespace-bench", run(&Options::parse()))
+}
+
+fn run(options: &Options) -> Result<()> {
+    let program = clockwise_binary(options.clockwise.as_deref(), "release")?;
+    let missed = match &options.scenario {
+        Scenario::Hits(options) => cache::hits(&program, options)?,
+        Scenario::Writes(options) => cache::writes(&program, options)?,
+        Scenario::Soak(options) => soak::run(&program, options)?,
+    };
+    ensure!(missed.is_empty(), "{}", missed.join("; "));
+    Ok(())
+}
