@@ -75,9 +75,14 @@ impl<'a> Draft<'a> {
     /// The next random number. In a change the numbers depend only on the time and the value.
     pub(crate) fn random(&self) -> u64 {
         let length = self.entry().map_or(0, |entry| entry.bytes.len() as u64);
+        self.random_with(self.wall_ms.rotate_left(21) ^ length)
+    }
+
+    /// The next random number, which depends only on the seed and on `salt`.
+    pub(crate) fn random_with(&self, salt: u64) -> u64 {
         // SplitMix64.
         self.random.set(self.random.get().wrapping_add(0x9e37_79b9_7f4a_7c15));
-        let mut bits = self.random.get() ^ self.wall_ms.rotate_left(21) ^ length;
+        let mut bits = self.random.get() ^ salt;
         bits = (bits ^ bits >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         bits = (bits ^ bits >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
         bits ^ bits >> 31

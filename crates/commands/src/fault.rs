@@ -43,6 +43,12 @@ pub enum Exceeded {
     WrittenBytes(usize),
     /// The bytes of those that are read.
     ReadBytes(usize),
+    /// The bytes of their whole records, which only the proposer can count.
+    RecordBytes(usize),
+    /// The commands and watched keys of a transaction.
+    Commands(usize),
+    /// Its `BITCOUNT`s and `BITPOS`s.
+    Scans(usize),
     /// The items of one command.
     Items(usize),
     /// Their bytes.
@@ -65,7 +71,18 @@ impl Exceeded {
 
     /// The error for the client.
     pub fn text(self) -> String {
-        let what = match self {
+        format!("{} may {}; nothing was applied", Exceeded::PREFIX, self.allowance())
+    }
+
+    /// What a change may do.
+    pub(crate) fn allowance(self) -> String {
+        match self {
+            Exceeded::Commands(most) => format!("have at most {most} commands and watched keys"),
+            Exceeded::RecordBytes(most) => format!(
+                "use at most {} MiB of records, with their old values, siblings and retry tokens",
+                most >> 20
+            ),
+            Exceeded::Scans(most) => format!("have at most {most} BITCOUNT and BITPOS commands"),
             Exceeded::Keys(most) => format!("use at most {most} keys and pages"),
             Exceeded::WrittenBytes(most) => format!("write at most {} MiB of keys and pages", most >> 20),
             Exceeded::ReadBytes(most) => format!("read at most {} MiB of keys and pages", most >> 20),
@@ -76,7 +93,6 @@ impl Exceeded {
             Exceeded::ScriptMs(most) => format!("run scripts for at most {most} ms"),
             Exceeded::RequestBytes(most) => format!("have at most {} MiB of commands", most >> 20),
             Exceeded::ReplyBytes(most) => format!("answer at most {} MiB", most >> 20),
-        };
-        format!("{} may {what}; nothing was applied", Exceeded::PREFIX)
+        }
     }
 }

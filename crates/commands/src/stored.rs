@@ -7,7 +7,7 @@ use crate::{
         page_entry, too_large, wrong_type,
     },
     draft::Draft,
-    limits::{COPIED_BYTES_PER_WORK, ChangeLimits, REBUILT_BYTES, UNPAGED_BYTES},
+    limits::{COPIED_BYTES_PER_WORK, ChangeLimits, UNPAGED_BYTES},
     slot_draft::{ChangeScope, Fault, SlotDraft},
 };
 use alloc::boxed::Box;
@@ -167,10 +167,7 @@ impl<'a> Draft<'a> {
                 self.store(Collection::join(all.kind(), kept.into_iter().map(|ranks| (&all, ranks))))
             }
             // A new collection of the rest costs the same however much is removed.
-            Entries::Paged(tree)
-                if len - removed
-                    <= removed.min(tree.items_in(REBUILT_BYTES)).min(ChangeLimits::SMALL.slice_items / 2) =>
-            {
+            Entries::Paged(tree) if tree.is_cheaper_to_rebuild(&kept)? => {
                 let [a, b, c] = kept.map(|ranks| tree.slice(ranks));
                 let parts = [a?, b?, c?];
                 let rest =
@@ -178,8 +175,8 @@ impl<'a> Draft<'a> {
                 self.replace_tree(rest, *tree)
             }
             Entries::Paged(mut tree) => {
-                tree.splice(second, &[])?;
-                tree.splice(first, &[])?;
+                tree.remove_range(second)?;
+                tree.remove_range(first)?;
                 self.save_tree(*tree)
             }
         }

@@ -19,6 +19,9 @@ use bytes::Bytes;
 /// This bit is set in the first byte of a typed value that is a root. The generation follows in 8 bytes, little-endian.
 pub const ROOT_BIT: u8 = 0x80;
 
+/// The change with which the sweep asks the program to delete some pages of a [free list](PageId::free_list). Its key is that of the root.
+pub const RECLAIM: &[u8] = &[0xf5];
+
 /// The name of a page within its slot. Stored keys sort in the same way.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PageId {
@@ -32,6 +35,11 @@ impl PageId {
     /// The header of a generation.
     pub fn header(generation: u64) -> PageId {
         PageId { generation, number: 0 }
+    }
+
+    /// The page that exists while a live generation has pages that its root no longer leads to (rule R93).
+    pub fn free_list(generation: u64) -> PageId {
+        PageId { generation, number: u64::MAX }
     }
 
     /// The stored key.

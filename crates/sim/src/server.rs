@@ -432,7 +432,10 @@ impl SimServer {
                 Some(message) => shard.on_batch(from, &[message], now, store, out),
                 None => shard.on_message(from, message, now, store, out),
             },
-            ShardInput::Loaded(loaded) => shard.on_loaded(loaded, now, store, out),
+            ShardInput::Loaded(loaded) => {
+                store.note_loaded(&loaded);
+                shard.on_loaded(loaded, now, store, out)
+            }
             ShardInput::Durable => shard.on_durable(now, store, out),
             ShardInput::Tick => shard.on_tick(now, store, out),
             ShardInput::Link(peer, state) => shard.on_link(peer, state, now, store, out),

@@ -2,6 +2,7 @@
 
 use super::{
     Collection, Item,
+    free_list::MemberSpan,
     node::{Child, Inner, Node, Probe},
     pager::Pager,
 };
@@ -18,6 +19,8 @@ pub(super) type Put<'a> = (Probe<'a>, Option<Item<'a>>);
 pub(super) enum Edit<'a> {
     /// Replaces the items with these ranks.
     Splice(Range<usize>, &'a [Item<'a>]),
+    /// Removes the items with these ranks. A subtree that loses all its items is not read, and is left to the sweep.
+    Detach(Range<usize>),
     /// Removes the items with these ascending ranks. The first item below the node has the rank `base`.
     Remove { ranks: &'a [usize], base: usize },
     /// Sorted and distinct.
@@ -27,12 +30,25 @@ pub(super) enum Edit<'a> {
 /// What the edits have done since the pages were written.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Tally {
+    pub(super) edits: u64,
     /// The pages to delete.
     pub(super) freed: Vec<u64>,
+    /// The top pages of the detached subtrees, ...
+    pub(super) detached: Vec<u64>,
+    /// ... and the items below them that the root has not counted yet.
+    pub(super) detached_items: usize,
+    /// The members that only the first tree of a sorted set has lost.
+    pub(super) stale: Vec<MemberSpan>,
     /// The stored pages that are changed or deleted.
     touched: usize,
     /// How much the items have grown, in bytes.
     pub(super) growth: isize,
+}
+
+impl Tally {
+    pub(super) fn needs_sweep(&self) -> bool {
+        !self.detached.is_empty() || !self.stale.is_empty()
+    }
 }
 
 /// Applies an edit to a whole tree. After an error the tree must be dropped.
@@ -75,6 +91,12 @@ fn edit_inner(
     // From the back, so that new and deleted children do not move those that are still to come.
     pager.each(divide(pager, inner, edit)?.into_iter().rev(), |(index, edit)| {
         let child = &mut inner.children[index];
+        if matches!(&edit, Edit::Detach(ranks) if ranks.len() == child.len) && child.node.get().is_none() {
+            tally.detached.push(child.number);
+            tally.detached_items += child.len;
+            inner.children.remove(index);
+            return Ok(());
+        }
         tally.touched += usize::from(child.version != 0);
         pager.draft.limit_keys(tally.touched)?;
         let (number, mut node) = (child.number, take_node(pager, child, inner.height)?);
@@ -111,6 +133,13 @@ fn divide<'a>(pager: &Pager<'_>, inner: &Inner, edit: Edit<'a>) -> Result<Vec<(u
             };
             spans.filter_map(part).collect()
         }
+        Edit::Detach(ranks) => {
+            let part = |(index, span): (usize, Range<usize>)| {
+                let (start, end) = (ranks.start.max(span.start), ranks.end.min(span.end));
+                (start < end).then(|| (index, Edit::Detach(start - span.start..end - span.start)))
+            };
+            spans.filter_map(part).collect()
+        }
         Edit::Splice(ranks, mut items) => {
             // An insertion between two children goes to the end of the first.
             let reach = ranks.start + usize::from(!ranks.is_empty());
@@ -129,6 +158,7 @@ fn edit_leaf(pager: &Pager<'_>, leaf: &Collection, edit: Edit<'_>) -> Result<Col
     let puts = match edit {
         Edit::Splice(ranks, items) => return leaf.splice(ranks, items.iter().copied()),
         Edit::Remove { ranks, base } => return leaf.without(ranks.iter().map(|rank| rank - base)),
+        Edit::Detach(ranks) => return leaf.splice(ranks, []),
         Edit::Puts(puts) => puts,
     };
     let old = leaf.to_vec();

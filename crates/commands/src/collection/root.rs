@@ -46,6 +46,18 @@ fn is_large(len: usize, bytes: usize) -> bool {
     bytes > INLINE_BYTES && (len > INLINE_ITEMS || bytes > UNPAGED_BYTES)
 }
 
+/// Begins a [`Detached`] in a root. Neither a height nor the offset of a bulk load is 0.
+const DETACHED_TAG: u8 = 0;
+
+/// What a root declares from a large removal until the sweep has finished it (rule R93). Meanwhile its bytes are an estimate.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Detached {
+    /// The exact bytes of the items, with those of all detached leaves.
+    pub(super) total_bytes: usize,
+    /// The removed members that the second tree of a sorted set still has.
+    pub(super) stale_names: usize,
+}
+
 /// What the key of a collection in pages holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Root {
@@ -60,6 +72,7 @@ pub struct Root {
     pub(super) stream_entries: usize,
     /// The length of a string. 0 for other types.
     pub(super) string_bytes: usize,
+    pub(super) detached: Option<Detached>,
     /// The top node of each tree, encoded.
     tops: Bytes,
 }
@@ -75,6 +88,11 @@ impl Root {
         let (pages, len, item_bytes) = (take_size(input)?, take_size(input)?, take_size(input)?);
         let stream_entries = if kind == ValueType::Stream { take_size(input)? } else { 0 };
         let string_bytes = if kind == ValueType::String { take_size(input)? } else { 0 };
+        let mut detached = None;
+        if let [DETACHED_TAG, rest @ ..] = *input {
+            *input = rest;
+            detached = Some(Detached { total_bytes: take_size(input)?, stale_names: take_size(input)? });
+        }
         let tops = entry.bytes.slice_ref(input);
         Some(Root {
             kind,
@@ -86,6 +104,7 @@ impl Root {
             item_bytes,
             stream_entries,
             string_bytes,
+            detached,
             tops,
         })
     }
@@ -102,6 +121,7 @@ impl Root {
             item_bytes: 0,
             stream_entries: 0,
             string_bytes: 0,
+            detached: None,
             tops: Bytes::new(),
         }
     }
@@ -135,7 +155,7 @@ impl Root {
         self.len == 0
     }
 
-    /// The length of all items in their packed form.
+    /// The length of all items in their packed form. An estimate for a while after a large removal.
     pub fn item_bytes(&self) -> usize {
         self.item_bytes
     }
@@ -160,8 +180,34 @@ impl Root {
         self.pages
     }
 
+    /// How many removed members the second tree of a sorted set still has.
+    pub(crate) fn stale_names(&self) -> usize {
+        self.detached.map_or(0, |detached| detached.stale_names)
+    }
+
+    /// Counts an edit of the first tree that leaves `len` items. Detached items count with the average size.
+    pub(super) fn resize(&mut self, len: usize, growth: isize, detached_items: usize) {
+        self.len = len;
+        self.item_bytes = self.item_bytes.saturating_add_signed(growth);
+        if let Some(detached) = &mut self.detached {
+            detached.total_bytes = detached.total_bytes.saturating_add_signed(growth);
+            let share = self.item_bytes as u128 * len as u128 / (len + detached_items).max(1) as u128;
+            self.item_bytes = share as usize;
+        }
+    }
+
+    /// The number for a new page.
+    pub(super) fn add_page(&mut self) -> u64 {
+        self.pages += 1;
+        self.next_number += 1;
+        self.next_number - 1
+    }
+
     /// Whether the collection has shrunk to half the size at which it gets pages.
     pub(super) fn fits_inline(&self) -> bool {
+        if self.detached.is_some() {
+            return self.is_empty();
+        }
         self.kind != ValueType::String
             && !is_large(self.len * 2, self.item_bytes * 2)
             && self.item_bytes * 2 <= rewritten_bytes(self.kind)
@@ -169,7 +215,7 @@ impl Root {
 
     /// Whether the collection would be one value if it had been written at once.
     pub fn is_short(&self) -> bool {
-        self.kind != ValueType::String && !is_large(self.len, self.item_bytes)
+        self.kind != ValueType::String && self.detached.is_none() && !is_large(self.len, self.item_bytes)
     }
 
     /// What follows [`Root::encode_head`] in the value.
@@ -182,7 +228,9 @@ impl Root {
         let input = &mut &self.tops[..];
         let top = |order: &Order| {
             let height = u8::try_from(take_number(input)?).ok()?;
-            Inner::decode(*order, height, input).filter(|top| top.len() == self.len)
+            let is_second = *order != Order::all(self.kind)[0];
+            let len = self.len + if is_second { self.stale_names() } else { 0 };
+            Inner::decode(*order, height, input).filter(|top| top.len() == len)
         };
         Order::all(self.kind).iter().map(top).collect()
     }
@@ -208,6 +256,11 @@ impl Root {
         if matches!(self.kind, ValueType::Stream | ValueType::String) {
             put_u64(&mut out, self.shown_len() as u64);
         }
+        if let Some(Detached { total_bytes, stale_names }) = self.detached {
+            out.push(DETACHED_TAG);
+            put_u64(&mut out, total_bytes as u64);
+            put_u64(&mut out, stale_names as u64);
+        }
         out
     }
 
@@ -228,9 +281,7 @@ impl Root {
                 self.write_below(below, order, pages);
             }
             if child.number == 0 {
-                child.number = self.next_number;
-                self.next_number += 1;
-                self.pages += 1;
+                child.number = self.add_page();
             }
             child.version = self.changes;
             pages.push((child.number, node.encode(order, self.changes)));

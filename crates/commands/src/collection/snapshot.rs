@@ -73,11 +73,12 @@ impl Snapshot {
         Snapshot { root, names: None, pages: BTreeMap::new(), memory_bytes: 0 }
     }
 
-    /// Begins a snapshot that has only the leaves where these fields or members would be.
+    /// Begins a snapshot that has only the leaves where these fields or members would be. While a sorted set has stale names, only its
+    /// first tree tells the members, so all items are collected.
     pub(crate) fn of_names<'a>(root: Root, names: impl Iterator<Item = &'a [u8]>) -> Snapshot {
         let mut hashes: Vec<u64> = names.map(name_hash).collect();
         hashes.sort_unstable();
-        Snapshot { names: Some(hashes), ..Snapshot::new(root) }
+        Snapshot { names: (root.stale_names() == 0).then_some(hashes), ..Snapshot::new(root) }
     }
 
     pub(crate) fn tree(&self) -> WhichTree {
@@ -102,7 +103,9 @@ impl Snapshot {
 
     /// Goes on with another root. The pages are kept if it has the same generation.
     pub fn set_root(&mut self, root: Root) {
-        if (root.generation(), root.kind()) == (self.root.generation(), self.root.kind()) {
+        if root.stale_names() > 0 && self.names.is_some() {
+            *self = Snapshot::new(root);
+        } else if (root.generation(), root.kind()) == (self.root.generation(), self.root.kind()) {
             self.root = root;
         } else {
             *self = Snapshot { names: self.names.take(), ..Snapshot::new(root) };

@@ -3,22 +3,24 @@
 use super::{
     Collection, Item, Root, STREAM_HEAD_KEY, ValueType,
     edit::{self, Edit, Put, Tally},
+    free_list::{FreeList, MemberSpan},
     node::{Inner, Order, Probe, page_entry},
     packed::check_items,
     pager::Pager,
+    root::Detached,
     search::{SearchStep, Sought, matching_leaves},
 };
 use crate::{
     Exceeded,
     limits::{
-        ChangeLimits, OPTIONAL_WHOLE_BYTES, PAGE_BYTES_PER_WORK, SCATTERED_PAGES, SCATTERED_PIECE_ITEMS,
-        SCATTERED_PIECE_PAGES,
+        ChangeLimits, OPTIONAL_WHOLE_BYTES, PAGE_BYTES_PER_WORK, REBUILT_BYTES, SCATTERED_PAGES,
+        SCATTERED_PIECE_ITEMS, SCATTERED_PIECE_PAGES,
     },
     slot_draft::{ChangeScope, DecodedTree, Fault, SlotDraft},
 };
 use alloc::{boxed::Box, vec, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::{change::Entry, pages::name_hash};
+use clockwise_core::{change::Entry, gossip::ProtocolLevel, pages::name_hash};
 use clockwise_wire::error::WireError;
 use core::{any::Any, cmp::Ordering, mem::take, ops::Range};
 
@@ -29,6 +31,18 @@ const SCAN_ITEMS: usize = 10_000;
 const SCAN_BYTES: usize = 256 * 1024;
 /// A change that gives up a tree deletes its pages if there are at most this many. Otherwise the sweep does.
 const DELETED_PAGES: usize = 64;
+/// A removal of more bytes than this leaves its pages to the sweep.
+const DETACHED_BYTES: usize = 1024 * 1024;
+/// The same for a sorted set, whose whole second tree the sweep must then search. Also if it has more pages than this and loses more
+/// members, because each is in another page of that tree.
+const DETACHED_MEMBER_BYTES: usize = 2 * DETACHED_BYTES;
+const DETACHED_MEMBERS: usize = 2_048;
+/// In a very large sorted set that number rises, because the search would read more pages than this for each member.
+const SEARCHED_PAGES_PER_MEMBER: usize = 32;
+/// So many items fit into a change whatever their size.
+const FEW_ITEMS: usize = 2;
+/// A scan returns fewer items while it must look up each of them.
+const CHECKED_SCAN_ITEMS: usize = 256;
 
 /// The trees of a collection. Pages are read when they are needed, and written by [`Tree::write`].
 #[derive(Debug)]
@@ -94,6 +108,13 @@ impl<'a> Tree<'a> {
         self.root.string_bytes = length;
     }
 
+    /// A number that changes with each edit, and is the same when a change runs again.
+    pub(crate) fn state_hash(&self) -> u64 {
+        name_hash(
+            &[self.root.generation(), self.root.changes(), self.tally.edits].map(u64::to_le_bytes).concat(),
+        )
+    }
+
     fn pager(&self, index: usize) -> Pager<'a> {
         Pager::new(self.draft, &self.root, Order::all(self.root.kind())[index])
     }
@@ -150,7 +171,28 @@ impl<'a> Tree<'a> {
         places.sort_unstable();
         let mut found = vec![None; places.len()];
         self.pager(self.by_name()).find(&self.tops[self.by_name()], &places, &mut found)?;
+        if self.root.stale_names() > 0 {
+            let are_live = self.are_live(&Vec::from_iter(found.iter().flatten().copied()))?;
+            for (item, is_live) in found.iter_mut().filter(|item| item.is_some()).zip(are_live) {
+                *item = item.filter(|_| is_live);
+            }
+        }
         Ok(found)
+    }
+
+    /// For items of the second tree of a sorted set: whether the first tree has them too (rule R93).
+    pub(super) fn are_live(&self, items: &[Item<'_>]) -> Result<Vec<bool>, WireError> {
+        let mut places: Vec<_> = items.iter().map(|item| Probe::of(Order::Score, item)).zip(0..).collect();
+        places.sort_unstable();
+        let mut found = vec![None; places.len()];
+        self.pager(0).find(&self.tops[0], &places, &mut found)?;
+        Ok(found.iter().map(Option::is_some).collect())
+    }
+
+    /// The number of items with a lower hash, in the tree that finds keys.
+    pub(super) fn rank_of_hash(&self, hash: u64) -> Result<usize, WireError> {
+        let (index, probe) = (self.by_name(), Probe { major: Some(hash), key: None });
+        self.pager(index).seek(&self.tops[index], &probe, Ordering::Less)
     }
 
     /// The number of items of a sorted set or stream before a place, and with `includes_equal` also at it.
@@ -196,10 +238,36 @@ impl<'a> Tree<'a> {
         Ok(leaves)
     }
 
+    /// Like [`Tree::leaves`], but ends with the leaf that exceeds so many bytes.
+    pub(super) fn leaves_up_to(
+        &self,
+        index: usize,
+        ranks: Range<usize>,
+        most_bytes: usize,
+    ) -> Result<Vec<(usize, &Collection)>, WireError> {
+        let (mut leaves, mut bytes) = (Vec::new(), 0);
+        let walked = self.pager(index).leaves(&self.tops[index], 0, &ranks, &mut |first, leaf| {
+            leaves.push((first, leaf));
+            bytes += leaf.item_bytes();
+            // An error without a fault only ends the walk.
+            if bytes > most_bytes { Err(WireError::answer(Fault::TooLarge.text())) } else { Ok(()) }
+        });
+        if self.draft.fault().is_some() { walked.map(|()| leaves) } else { Ok(leaves) }
+    }
+
+    /// Whether the items with these ranks are few, or have at most about so many bytes. They may be much larger than the average.
+    fn is_within(&self, ranks: &Range<usize>, bytes: usize) -> Result<bool, WireError> {
+        if ranks.len() <= FEW_ITEMS || ranks.len() > self.items_in(bytes) {
+            return Ok(ranks.len() <= FEW_ITEMS);
+        }
+        let leaves = self.leaves_up_to(0, ranks.clone(), 2 * bytes)?;
+        Ok(leaves.last().is_some_and(|(first, leaf)| first + leaf.len() >= ranks.end))
+    }
+
     /// Like [`Tree::leaves`], within the limits of a slice.
     fn limited_leaves(&self, ranks: Range<usize>) -> Result<Vec<(usize, &Collection)>, WireError> {
         self.limit_slice(ranks.len())?;
-        if ranks.len() == self.root.len {
+        if ranks.len() == self.root.len && self.root.detached.is_none() {
             self.draft.limit(self.root.item_bytes, self.limits().slice_bytes, Exceeded::ItemBytes)?;
         }
         let most_bytes = self.limits().slice_bytes.max(self.draft.limits().sizes.value_bytes);
@@ -240,10 +308,11 @@ impl<'a> Tree<'a> {
 
     /// About `count` items from a cursor on, and the next cursor, which is 0 at the end.
     pub(crate) fn scan(&self, cursor: u64, count: usize) -> Result<(Vec<Item<'_>>, u64), WireError> {
-        let (index, len) = (self.by_name(), self.root.len);
+        let (index, len) = (self.by_name(), self.tops[self.by_name()].len());
+        let has_stale_names = self.root.stale_names() > 0;
         let rank_at = |cursor: u64| match cursor.checked_mul(1 << CURSOR_SHIFT) {
             None => Ok(len),
-            major => self.pager(index).seek(&self.tops[index], &Probe { major, key: None }, Ordering::Less),
+            Some(hash) => self.rank_of_hash(hash),
         };
         let items_in = |ranks: Range<usize>| {
             let leaves = self.leaves_of(index, ranks.clone(), usize::MAX)?;
@@ -251,7 +320,8 @@ impl<'a> Tree<'a> {
             Ok::<_, WireError>(leaves.into_iter().flat_map(|(_, leaf)| leaf).skip(skipped).take(ranks.len()))
         };
         let start = rank_at(cursor)?;
-        let count = count.min(SCAN_ITEMS).min(self.items_in(SCAN_BYTES));
+        let most = if has_stale_names { CHECKED_SCAN_ITEMS } else { SCAN_ITEMS };
+        let count = count.min(most).min(self.items_in(SCAN_BYTES));
         let mut bytes = 0;
         let fits = |item: &Item<'_>| {
             let before = bytes;
@@ -264,16 +334,23 @@ impl<'a> Tree<'a> {
         let next = (name_hash(last.key) >> CURSOR_SHIFT) + 1;
         let end = rank_at(next)?;
         items.extend(items_in(start + items.len()..end)?);
+        if has_stale_names {
+            let mut are_live = self.are_live(&items)?.into_iter();
+            items.retain(|_| are_live.next() == Some(true));
+        }
         Ok((items, if end < len { next } else { 0 }))
     }
 
     fn edit(&mut self, index: usize, edit: Edit<'_>) -> Result<(), WireError> {
         self.is_edited = true;
+        self.tally.edits += 1;
         edit::apply(&self.pager(index), &mut self.tops[index], edit, &mut self.tally)?;
         let growth = take(&mut self.tally.growth);
         if index == 0 {
-            self.root.item_bytes = self.root.item_bytes.saturating_add_signed(growth);
-            self.root.len = self.tops[0].len();
+            self.root.resize(self.tops[0].len(), growth, take(&mut self.tally.detached_items));
+        }
+        if let (Some(detached), [_, names]) = (&mut self.root.detached, &self.tops[..]) {
+            detached.stale_names = names.len().saturating_sub(self.root.len);
         }
         if self.root.kind() == ValueType::Stream {
             self.root.stream_entries = self.seek(&Probe::member(STREAM_HEAD_KEY), false)?;
@@ -283,7 +360,7 @@ impl<'a> Tree<'a> {
         self.draft.limit_written(unwritten.max(0).unsigned_abs())
     }
 
-    fn put_into(&mut self, index: usize, mut puts: Vec<Put<'_>>) -> Result<(), WireError> {
+    pub(super) fn put_into(&mut self, index: usize, mut puts: Vec<Put<'_>>) -> Result<(), WireError> {
         // Of several puts at one place, the last counts.
         puts.reverse();
         puts.sort_by_key(|(probe, _)| *probe);
@@ -338,6 +415,46 @@ impl<'a> Tree<'a> {
         self.edit(0, Edit::Splice(ranks, items))
     }
 
+    /// Removes any number of neighbouring items from a list, sorted set or stream (rule R93).
+    pub(crate) fn remove_range(&mut self, ranks: Range<usize>) -> Result<(), WireError> {
+        let has_names = self.root.kind() == ValueType::SortedSet;
+        let most_members =
+            (self.root.pages / SEARCHED_PAGES_PER_MEMBER).clamp(DETACHED_MEMBERS, 8 * DETACHED_MEMBERS);
+        let is_scattered = has_names && ranks.len().min(self.root.pages) > most_members;
+        let most_bytes = if has_names { DETACHED_MEMBER_BYTES } else { DETACHED_BYTES };
+        if !self.may_detach() || !is_scattered && self.is_within(&ranks, most_bytes)? {
+            return self.splice(ranks, &[]);
+        }
+        if has_names {
+            let ends = self.pick(&[ranks.start, ranks.end - 1])?;
+            self.tally.stale.push(MemberSpan::new(&ends[0], &ends[1]));
+        }
+        let before = self.root.detached;
+        self.root.detached.get_or_insert(Detached { total_bytes: self.root.item_bytes, stale_names: 0 });
+        self.edit(0, Edit::Detach(ranks))?;
+        // A pop has read all pages, so none is detached.
+        if before.is_none() && !self.tally.needs_sweep() {
+            self.root.detached = None;
+        }
+        Ok(())
+    }
+
+    /// Whether a removal that keeps only these ranks should copy them into a new collection.
+    pub(crate) fn is_cheaper_to_rebuild(&self, kept: &[Range<usize>]) -> Result<bool, WireError> {
+        let most =
+            (self.root.len / 2).min(self.items_in(REBUILT_BYTES)).min(ChangeLimits::SMALL.slice_items / 2);
+        let mut is_cheaper = kept.iter().map(Range::len).sum::<usize>() <= most;
+        for ranks in kept.iter().filter(|_| self.may_detach()) {
+            is_cheaper = is_cheaper && self.is_within(ranks, REBUILT_BYTES)?;
+        }
+        Ok(is_cheaper)
+    }
+
+    /// Whether all servers know roots with detached pages.
+    fn may_detach(&self) -> bool {
+        self.draft.conditions().level >= ProtocolLevel::V11
+    }
+
     /// Removes the elements with these ascending ranks from a list.
     pub(crate) fn remove_ranks(&mut self, ranks: &[usize]) -> Result<(), WireError> {
         self.edit(0, Edit::Remove { ranks, base: 0 })
@@ -361,6 +478,12 @@ impl<'a> Tree<'a> {
     /// Writes the changed pages, and returns the new root.
     pub(crate) fn write(mut self) -> Result<Entry, WireError> {
         let pager = self.pager(0);
+        if self.tally.needs_sweep() {
+            let mut list = FreeList::read(&pager)?;
+            self.tally.stale.iter().for_each(|span| list.add_span(*span));
+            list.add_subtrees(&self.tally.detached, &mut self.root, &pager)?;
+            list.write(&pager)?;
+        }
         self.root.pages = self.root.pages.saturating_sub(self.tally.freed.len());
         let (root, pages) = self.root.clone().write(&mut take(&mut self.tops));
         for number in take(&mut self.tally.freed) {
@@ -375,7 +498,9 @@ impl<'a> Tree<'a> {
     /// Gives up the pages, after the key has got another value.
     pub(crate) fn discard(mut self, deletes_header: bool) -> Result<(), WireError> {
         let tops = take(&mut self.tops);
-        if self.root.pages > DELETED_PAGES {
+        // The batch would read each page that it deletes.
+        let is_long = self.may_detach() && self.root.stored_bytes() > DETACHED_BYTES;
+        if is_long || self.root.pages > DELETED_PAGES || self.root.detached.is_some() {
             return Ok(());
         }
         let mut numbers = self.tally.freed.clone();

@@ -136,7 +136,7 @@ pub(crate) static ZRANGESTORE: CommandSpec = stores("zrangestore", Group::Sorted
     .key_range(1, 2, 1)
     .parse(|args| {
         stored_range(args, &Draft::default())?;
-        let selection = Selection { function: stored_range, args: args.clone(), reads_pages: false };
+        let selection = Selection { function: stored_range, args: args.clone() };
         derive(args, 2..3, true, Recipe::Select(selection))
     });
 

@@ -5,11 +5,10 @@ use super::{
     waves::{Wave, WaveKind, WaveUnit, Waves},
 };
 use crate::{
-    Call, Change, Command, ConnectionCommand, Exceeded, Fault, Watched, Weakening,
+    Call, Change, Command, ConnectionCommand, Fault, Watched, Weakening,
     args::answer,
     execute::named_keys,
-    limits::ChangeLimits,
-    procedures::{Cohesion, CommandGroup, fitting, procedure_of},
+    procedures::{Cohesion, CommandGroup, fitting, passed_limit, procedure_of},
     runner::{Environment, Failure, Guard, Guards},
 };
 use alloc::{
@@ -77,7 +76,7 @@ pub(super) fn plan(
     let mut weakenings = Vec::new();
     if cohesion.is_none() {
         if env.is_namespaced() {
-            return Err(refusal_in_namespace(&units, calls, env));
+            return Err(refusal_in_namespace(&units, calls, &guards, env));
         }
         if env.refuses(Weakening::NonAtomicTransaction) {
             let slots: BTreeSet<Slot> =
@@ -119,18 +118,13 @@ fn join_listings(calls: &mut [Call], arguments: &[Args], is_watched: bool, mut d
     }
 }
 
-fn refusal_in_namespace(units: &Units, calls: &[Call], env: &Environment) -> WireError {
+fn refusal_in_namespace(units: &Units, calls: &[Call], guards: &Guards, env: &Environment) -> WireError {
     let sets_levels =
         |call: &Call| matches!(call.command, Command::Connection(ConnectionCommand::Session(_)));
-    let ChangeLimits { commands, sizes, .. } = env.limits();
+    let members = units.list.iter().flat_map(|unit| &unit.members);
     answer(match !units.barriers.is_empty() || calls.iter().any(sets_levels) {
         true => "ERR a transaction in a namespace is atomic, so it cannot have a CW. command beside other commands; nothing was applied".into(),
-        false => format!(
-            "{} may have at most {commands} commands, {} keys and {} MiB; nothing was applied",
-            Exceeded::PREFIX,
-            sizes.batch_keys,
-            sizes.change_bytes >> 20
-        ),
+        false => passed_limit(members, guards, env.limits()).text(),
     })
 }
 
@@ -198,10 +192,9 @@ fn cohesion_of(
     {
         return Ok(None);
     }
-    let (commands, most) = (env.limits().commands, env.limits().sizes.change_bytes >> 20);
-    Err(answer(format!(
-        "ERR a transaction on one key has at most {commands} commands and {most} MiB; nothing was applied"
-    )))
+    let allowance = passed_limit(unit.members.iter(), guards, env.limits()).allowance();
+    let most = allowance.split_once(' ').map_or("", |(_verb, most)| most);
+    Err(answer(format!("ERR a transaction on one key has {most}; nothing was applied")))
 }
 
 fn one_request(unit: Unit, cohesion: Cohesion) -> Call {

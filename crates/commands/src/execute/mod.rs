@@ -95,6 +95,9 @@ fn apply_envelope(bytes: &Bytes, target: Target<'_>, conditions: Conditions, run
         };
         return attempt.once(target, conditions.wall_ms, preview, || apply(&change, target, conditions, run));
     }
+    if bytes == clockwise_core::pages::RECLAIM {
+        return crate::collection::reclaim(target, conditions);
+    }
     if let [READ_ONLY, ..] = bytes[..] {
         let change = bytes.slice(1..);
         if let Some(decoded) = Change::decode(&change) {
@@ -145,7 +148,7 @@ impl Abort {
     #[cold]
     fn result(self, divisible: Option<&Bytes>, conditions: Conditions) -> ChangeResult {
         let limits = ChangeLimits::at(conditions.level);
-        let (writes, answers) = (limits.work >> 20, limits.sizes.change_bytes >> 20);
+        let answers = limits.sizes.change_bytes >> 20;
         let text = match self {
             Abort::UnknownCommand => ChangeRefusal::UnknownCommand.text().into(),
             Abort::NeedsListing(_) => "ERR a script with CW.ONCE cannot list keys; nothing was applied".into(),
@@ -154,9 +157,9 @@ Abort::ResultsFit(count) => return crate::reply::integer(count).into(),
             Abort::Fault(fault) => fault.text().into(),
             Abort::OtherKey => Fault::NoBatches.text().into(),
             Abort::Exceeds(limit) => limit.text(),
-            Abort::TooLarge(_) => {
+            Abort::TooLarge(limit) => {
                 let what = ChangeRefusal::TooManyBytes.text();
-                format!("{what} (it may write {writes} MiB and answer {answers} MiB); nothing was applied")
+                format!("{what} (it may {}); nothing was applied", limit.allowance())
             }
             Abort::ReplyTooLarge => {
                 format!("ERR the reply of a write may have at most {answers} MiB; nothing was applied")

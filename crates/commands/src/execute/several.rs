@@ -52,10 +52,16 @@ impl Executor<'_> {
                 Step::Read(key) if !is_script && !self.slot.contains(&key) => {
                     return Err(Abort::Fault(Fault::TooLarge));
                 }
-                Step::Read(key) => match self.on(&key, |draft| read(draft, steps.extent()))? {
-                    Ok(value) => StepOutcome::Value(value),
-                    Err(failure) => return Ok(Reply::from(&failure)),
+                Step::Read(key) => match self.on(&key, |draft| read(draft, steps.extent())) {
+                    Ok(Ok(value)) => StepOutcome::Value(value),
+                    Ok(Err(failure)) => return Ok(Reply::from(&failure)),
+                    // This run is lost. It goes on, so that the keys which the patterns name are loaded together.
+                    Err(Abort::Fault(Fault::Unavailable)) if matches!(steps, Steps::Sort(_)) => {
+                        StepOutcome::Value(None)
+                    }
+                    Err(abort) => return Err(abort),
                 },
+                _ if self.slot.fault().is_some() => return Err(self.fault()),
                 Step::Change(key, change) => StepOutcome::Changed(self.write(&key, unconditional(change))?),
                 Step::Pause if !is_script && self.pauses == most_pauses => {
                     return Err(Abort::TooLarge(Exceeded::Comparisons((most_pauses + 1) * PORTION_WORK)));

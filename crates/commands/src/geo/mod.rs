@@ -178,7 +178,7 @@ fn destination_index(args: &Args, at: usize) -> Option<usize> {
 }
 
 fn store(args: &Args, from: usize, to: usize, function: SelectFn) -> Result<Command, WireError> {
-    let recipe = Recipe::Select(Selection { function, args: args.clone(), reads_pages: true });
+    let recipe = Recipe::Select(Selection { function, args: args.clone() });
     let derivation = Derivation::new(args.clone(), [args.key(from)?].into(), Some(args.key(to)?), recipe);
     Ok(Command::Steps(Steps::Derive(Box::new(derivation))))
 }

@@ -6,6 +6,7 @@ use crate::{
     args::{is, negatable_at, syntax},
     collection::{Entries, Item, Tree, ValueType},
     reply::empty_array,
+    slot_draft::{ChangeScope, Fault},
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use clockwise_wire::{
@@ -15,7 +16,37 @@ use clockwise_wire::{
 
 /// A random number below `bound`; 0 if `bound` is 0.
 pub(crate) fn random_below(bound: usize, draft: &Draft) -> usize {
-    ((u128::from(draft.random()) * bound as u128) >> u64::BITS) as usize
+    scaled(draft.random(), bound)
+}
+
+fn scaled(random: u64, bound: usize) -> usize {
+    ((u128::from(random) * bound as u128) >> u64::BITS) as usize
+}
+
+/// Picks from pages for a read. A change runs again when its pages are loaded, and must not pick others then.
+fn read_picks<'a>(
+    tree: &'a Tree,
+    count: usize,
+    repeats: bool,
+    draft: &Draft,
+) -> Result<Vec<Item<'a>>, WireError> {
+    let unseeded = draft.place().map(|(slot, _)| slot).filter(|slot| slot.scope != ChangeScope::Read);
+    let random = || if unseeded.is_some() { draft.random() } else { draft.random_with(0) };
+    let picked = match repeats {
+        true => tree.pick(&Vec::from_iter((0..count).map(|_| scaled(random(), tree.root().len())))),
+        false => pick_distinct(tree, count, random),
+    };
+    // Only the time makes these picks differ from the last ones. A large change waits for the disk instead of running again.
+    if let Some(slot) = unseeded.filter(|slot| slot.fault() == Some(Fault::Unavailable)) {
+        slot.ask_for_time().map_err(|fault| slot.fail(fault))?;
+    }
+    picked
+}
+
+/// The same for a pop. It changes the tree, so the tree can be the seed.
+pub(crate) fn popped_picks<'a>(tree: &'a Tree, count: usize) -> Result<Vec<Item<'a>>, WireError> {
+    let numbers = Draft::default().with_seed(tree.state_hash());
+    pick_distinct(tree, count, || numbers.random())
 }
 
 /// Answers `COMMAND key [count [WORD]]`. `pair_word` is the option that asks for pairs, and `second` gives the second
@@ -30,7 +61,10 @@ pub(crate) fn random_items(
     let count = parse_count(args, pair_word)?;
     let mut collection = draft.entries(kind)?;
     let Some(count) = count else {
-        let item = collection.at(random_below(collection.len(), draft))?;
+        let item = match &collection {
+            Entries::Inline(items) => items.iter().nth(random_below(items.len(), draft)),
+            Entries::Paged(tree) => read_picks(tree, 1, true, draft)?.pop(),
+        };
         return Ok(item.map_or(Reply::Null, |item| collection.bulk(item.key)));
     };
     if collection.is_empty() {
@@ -74,7 +108,7 @@ fn pick<'a>(
     if count >= 0 {
         let mut items = match collection {
             Entries::Inline(items) => items.to_vec(),
-            Entries::Paged(tree) => return pick_distinct(tree, wanted, draft),
+            Entries::Paged(tree) => return read_picks(tree, wanted, false, draft),
         };
         // The first steps of a Fisher-Yates shuffle. A whole collection keeps its order, as in Redis.
         if wanted < items.len() {
@@ -101,23 +135,21 @@ fn pick<'a>(
             let items = items.to_vec();
             ranks(items.len()).map(|rank| items[rank]).map(counted).collect()
         }
-        Entries::Paged(tree) => {
-            tree.pick(&ranks(collection.len()).collect::<Vec<_>>())?.into_iter().map(counted).collect()
-        }
+        Entries::Paged(tree) => read_picks(tree, wanted, true, draft)?.into_iter().map(counted).collect(),
     }
 }
 
 /// Picks fewer items than there are, none of them twice.
-pub(crate) fn pick_distinct<'a>(
+fn pick_distinct<'a>(
     tree: &'a Tree,
     count: usize,
-    draft: &Draft,
+    random: impl Fn() -> u64,
 ) -> Result<Vec<Item<'a>>, WireError> {
     tree.limit_named(count)?;
     // A Fisher-Yates shuffle of the ranks that keeps only those that have moved.
     let mut moved = BTreeMap::new();
     let swap = |next: usize| {
-        let other = next + random_below(tree.root().len() - next, draft);
+        let other = next + scaled(random(), tree.root().len() - next);
         let displaced = moved.get(&next).copied().unwrap_or(next);
         moved.insert(other, displaced).unwrap_or(other)
     };

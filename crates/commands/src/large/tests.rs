@@ -2,6 +2,7 @@
 
 mod atomic;
 mod overtaken;
+mod refusals;
 mod searches;
 
 use crate::{

@@ -3,6 +3,7 @@
 mod costs;
 mod forms;
 mod model;
+mod removals;
 mod streams;
 mod transfer;
 
@@ -20,9 +21,9 @@ use alloc::{
 };
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Conditions, Effect, Entry, Unavailable, View},
+    change::{Conditions, Effect, Entry, Target, Unavailable, View},
     gossip::ProtocolLevel,
-    pages::PageId,
+    pages::{PageId, RECLAIM},
     slot::Slot,
 };
 use clockwise_wire::resp::{Args, Reply};
@@ -127,13 +128,7 @@ impl Shelf {
                 Some(fault) => return Err(fault),
                 None => {
                     self.writes = effects.len();
-                    for (key, effect) in effects.into_iter().chain([own]) {
-                        match effect {
-                            Effect::Set(entry) => drop(self.keys.insert(key, entry)),
-                            Effect::Delete => drop(self.keys.remove(&key)),
-                            Effect::None => {}
-                        }
-                    }
+                    self.store(effects.into_iter().chain([own]));
                     return Ok(result);
                 }
             }
@@ -160,8 +155,32 @@ impl Shelf {
         !missing.is_empty()
     }
 
+    /// One step of the sweep on the detached pages. False if there are none.
+    fn reclaim(&mut self) -> bool {
+        let free_list = self.root().map(|root| PageId::free_list(root.generation()).key(Slot::of(&KEY)));
+        if !free_list.is_some_and(|key| self.keys.contains_key(&key)) {
+            return false;
+        }
+        let target = Target { key: &KEY, old: BTreeMap::get(&self.keys, &KEY), others: &self.keys };
+        let changed = crate::apply(&RECLAIM.into(), target, Conditions::at(self.wall_ms), crate::no_scripts);
+        assert!((1..1_024).contains(&changed.others.len()), "a step is a small batch");
+        self.store(changed.others.into_iter().chain([(KEY.clone(), changed.effect)]));
+        true
+    }
+
+    fn store(&mut self, effects: impl Iterator<Item = (Bytes, Effect)>) {
+        for (key, effect) in effects {
+            match effect {
+                Effect::Set(entry) => drop(self.keys.insert(key, entry)),
+                Effect::Delete => drop(self.keys.remove(&key)),
+                Effect::None => {}
+            }
+        }
+    }
+
     /// All items. Checks the root's numbers against the pages, and deletes the pages of other generations as the sweep does.
     fn items(&mut self) -> Option<Collection> {
+        while self.reclaim() {}
         let generation = self.root().map(|root| root.generation());
         let page = |key: &Bytes| PageId::parse(Slot::of(&KEY), key);
         self.keys.retain(|key, _| page(key).is_none_or(|page| Some(page.generation) == generation));

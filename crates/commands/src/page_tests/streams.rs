@@ -11,7 +11,7 @@ use crate::{
 };
 use alloc::format;
 
-fn execute_line(line: &str, draft: &mut Draft) -> Reply {
+pub(super) fn execute_line(line: &str, draft: &mut Draft) -> Reply {
     let Ok(read) = StreamRead::parse(&args(line)) else { return execute(&args(line), draft) };
     let entries = read_source(&read, &read.sources[0], &mut ReplyBudget::new(1 << 20), draft);
     entries.map_or_else(|error| Reply::from(&error), |entries| entries.unwrap_or(Reply::Null))

@@ -125,6 +125,26 @@ pub(crate) fn fitting<'a>(
     members.take(limits.commands.saturating_sub(guards.0.len())).take_while(fits).count()
 }
 
+/// The limit because of which not all commands are [`fitting`].
+pub(crate) fn passed_limit<'a>(
+    members: impl Iterator<Item = &'a GroupMember> + Clone,
+    guards: &'a Guards,
+    limits: &ChangeLimits,
+) -> Exceeded {
+    let count = fitting(members.clone(), guards, limits);
+    let mut with_any_keys = *limits;
+    with_any_keys.sizes.batch_keys = usize::MAX;
+    if count + guards.0.len() >= limits.commands {
+        Exceeded::Commands(limits.commands)
+    } else if members.clone().take(count + 1).filter(|member| member.scans).count() > limits.scans {
+        Exceeded::Scans(limits.scans)
+    } else if fitting(members, guards, &with_any_keys) > count {
+        Exceeded::Keys(limits.sizes.batch_keys)
+    } else {
+        Exceeded::RequestBytes(limits.sizes.change_bytes)
+    }
+}
+
 /// What a group promises.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cohesion {
@@ -213,6 +233,9 @@ impl CommandGroup {
                 return Ok(count);
             }
             if matches!(self.cohesion, Cohesion::OneKey | Cohesion::Atomic) {
+                if cx.env.is_namespaced() {
+                    cx.exceeded = Some(passed_limit(self.rest.iter(), &cx.guards, &limits).text().into());
+                }
                 cx.weaken(Weakening::NonAtomicTransaction)?;
             }
             let slot = Slot::of(&first.key);

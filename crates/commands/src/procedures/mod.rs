@@ -20,7 +20,7 @@ mod stream_turn;
 mod validation;
 mod watch;
 
-pub(crate) use group::{Cohesion, CommandGroup, GroupMember, fitting};
+pub(crate) use group::{Cohesion, CommandGroup, GroupMember, fitting, passed_limit};
 pub use look_ahead::Permits;
 pub use reading::WholeReply;
 pub use scan::{KeyFilter, KeySelection, ScanGoal};

@@ -73,7 +73,7 @@ impl KeyReading {
             Some(Division::Picks) => {
                 picks > SCATTERED_PICKS as u64 && root.item_bytes() <= OPTIONAL_WHOLE_BYTES
             }
-            _ => self.is_lookup() && args.len() > 2 + SCATTERED_READS,
+            _ => self.is_lookup() && root.stale_names() == 0 && args.len() > 2 + SCATTERED_READS,
         };
         needs_many && root.pages() > SCATTERED_READS
     }

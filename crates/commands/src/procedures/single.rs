@@ -111,6 +111,7 @@ impl OneChange {
         if let Some(query) = ListingQuery::of_error(&self.error) {
             return Ok(Next::run(ListedChange::new(key.clone(), change, query)));
         }
+        cx.exceeded = Some(self.error.clone());
         // The change would have read from a majority.
         cx.env.read = cx.env.guard_level();
         if let Some(search) = LongSearch::of(key, &change).filter(LongSearch::writes) {

@@ -73,14 +73,9 @@ impl Failure {
         }
     }
 
-    /// What [`Rejected::RecordTooLarge`] means for a read-modify-write.
+    /// What [`Rejected::RecordTooLarge`] means for a read-modify-write. The commands have counted its keys before.
     pub fn batch_too_large(limits: &ChangeLimits) -> Failure {
-        let (prefix, keys, most) =
-            (Exceeded::PREFIX, limits.sizes.batch_keys, limits.sizes.batch_bytes >> 20);
-        let text = format!(
-            "{prefix} may use at most {keys} keys and pages, and {most} MiB with their siblings and retry tokens; nothing was applied"
-        );
-        Failure::Refused(text.into())
+        Failure::Refused(Exceeded::RecordBytes(limits.sizes.batch_bytes).text().into())
     }
 
     /// The failure for a result that is an error.

@@ -96,6 +96,7 @@ impl Runner {
             work_bytes: 0,
             is_patient: false,
             is_cancelled: false,
+            exceeded: None,
             weakenings: Vec::new(),
             flushes: Vec::new(),
         };

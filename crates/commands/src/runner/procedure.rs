@@ -6,7 +6,7 @@ use super::{
     guards::Guards,
     read_sets::ReadSets,
 };
-use crate::{Change, ChangeResult, FlushScope, Watched, Weakening};
+use crate::{Change, ChangeResult, Fault, FlushScope, Watched, Weakening};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
@@ -201,6 +201,8 @@ pub(crate) struct RunContext {
     pub(crate) is_patient: bool,
     /// A write has failed after its client had gone, so no later command may start (rule R72).
     pub(crate) is_cancelled: bool,
+    /// The error that names the last limit which the command has passed.
+    pub(crate) exceeded: Option<Bytes>,
     pub(super) weakenings: Vec<Weakening>,
     pub(crate) flushes: Vec<FlushScope>,
 }
@@ -209,7 +211,7 @@ impl RunContext {
     /// Must be called before a command gives up a guarantee. Fails if the settings forbid that.
     pub(crate) fn weaken(&mut self, weakening: Weakening) -> Result<(), Failure> {
         if self.env.is_namespaced() {
-            return Err(Failure::batch_too_large(self.env.limits()));
+            return Err(Failure::Refused(self.exceeded.take().unwrap_or(Fault::TooLarge.text().into())));
         }
         if self.env.refuses(weakening) {
             return Err(Failure::Forbidden(weakening));

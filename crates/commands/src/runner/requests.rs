@@ -366,6 +366,10 @@ impl OpenRequests {
             }
             _ => {}
         }
+        if let Ok(Answer::Result(ChangeResult::TooLarge(oversized))) = &ending {
+            // A copy, so that the change in the result is freed.
+            cx.exceeded = Some(Bytes::copy_from_slice(&oversized.error));
+        }
         let is_refused =
             matches!(&ending, Ok(Answer::Result(result)) if result.is_error()) || ending.is_err();
         match (impact, doubt, &ending) {

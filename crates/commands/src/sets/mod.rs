@@ -7,7 +7,7 @@ use crate::{
     command::row::*,
     items::{
         lookup::remove_all,
-        random::{pick_distinct, random_below, random_items},
+        random::{popped_picks, random_below, random_items},
         scan::scan,
     },
     reply::integer,
@@ -107,7 +107,7 @@ fn pop(draft: &mut Draft, count: usize) -> Result<Vec<Reply>, WireError> {
         Entries::Inline(set) => set,
         Entries::Paged(tree) if count == tree.root().len() => tree.whole()?,
         Entries::Paged(ref tree) => {
-            let picked = pick_distinct(tree, count, draft)?;
+            let picked = popped_picks(tree, count)?;
             let members: Vec<Bytes> = picked.iter().map(|item| Bytes::copy_from_slice(item.key)).collect();
             entries.remove_all(members.iter().map(|member| &member[..]).collect())?;
             draft.save(entries)?;

@@ -42,8 +42,6 @@ pub(crate) enum Recipe {
 pub(crate) struct Selection {
     pub(crate) function: SelectFn,
     pub(crate) args: Args,
-    /// The function first runs at the proposer of the source, where it reads only the pages that it needs.
-    pub(crate) reads_pages: bool,
 }
 
 pub(crate) type SelectFn = fn(&Args, &Draft) -> Result<Collection, WireError>;
@@ -124,10 +122,10 @@ impl Derivation {
         rest.iter().all(|key| Slot::of(key) == slot).then_some((first, &self.args))
     }
 
-    /// The source and the selection, if that [reads pages](Selection::reads_pages).
+    /// The source and the selection. That first runs at the proposer of the source, where it reads only the pages that it needs.
     pub(crate) fn selection_in_pages(&self) -> Option<(&Bytes, &Selection)> {
         match &self.recipe {
-            Recipe::Select(selection) if selection.reads_pages => Some((&self.sources[0], selection)),
+            Recipe::Select(selection) => Some((&self.sources[0], selection)),
             _ => None,
         }
     }

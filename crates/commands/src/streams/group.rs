@@ -160,10 +160,7 @@ impl<'n> OpenGroup<'n> {
         if owner.is_none() {
             return stream.decode(ranks, PendingItem::of);
         }
-        let ids = stream.decode(ranks, |item| match ItemKey::decode(item.key)? {
-            ItemKey::Owned(.., id) => Some(id),
-            _ => None,
-        })?;
+        let ids = owned_ids(ranks, stream)?;
         self.find_pending(ids.into_iter(), stream)?.into_iter().map(|it| it.ok_or_else(damaged)).collect()
     }
 
@@ -188,6 +185,14 @@ impl<'n> OpenGroup<'n> {
         writes.remove(ItemKey::Pending(self.number, pending.id));
         writes.remove(ItemKey::Owned(self.number, pending.owner, pending.id));
     }
+}
+
+/// The ids at these ranks of the index by consumer.
+pub(super) fn owned_ids(ranks: Range<usize>, stream: &OpenStream<'_>) -> Result<Vec<StreamId>, WireError> {
+    stream.decode(ranks, |item| match ItemKey::decode(item.key)? {
+        ItemKey::Owned(.., id) => Some(id),
+        _ => None,
+    })
 }
 
 /// What tells how many entries a group has read, by the rules of Redis 7.2.

@@ -2,7 +2,7 @@
 
 use super::{
     arguments::{ALL_IDS, id_or_end, word},
-    group::OpenGroup,
+    group::{OpenGroup, owned_ids},
     open::{ItemWrites, OpenStream, leading},
     replies::{no_group, subcommand_syntax},
 };
@@ -14,13 +14,20 @@ use crate::{
     steps::stream_read::{id_at, name_at},
     stream_form::{GroupPosition, items::ItemKey},
 };
+use alloc::vec::Vec;
 use clockwise_wire::{
     error::WireError,
     resp::{Args, Reply},
 };
+use core::ops::Range;
 
 const NO_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option \
                       to create an empty stream automatically.";
+
+/// A consumer's pending entries are removed as ranges if there are more than this many, ...
+const FEW_PENDING: usize = 128;
+/// ... or where they alternate with those of others, so many at a time.
+const MIXED_PENDING: usize = 65_536;
 
 const fn row(name: &'static str, flags: &[Flag], division: Division) -> CommandSpec {
     write(name, Group::Stream, flags, Metric::StreamWrite)
@@ -134,12 +141,45 @@ fn delete_consumer(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     change_group(args, draft, |group, stream, writes| {
         let Some(consumer) = group.consumer(word(args, 4), stream)? else { return Ok(integer(0)) };
         let ranks = leading(group.pending_ranks(Some(&consumer), &ALL_IDS, stream)?, limit);
-        let pending = group.pending(Some(&consumer), ranks, stream)?;
-        pending.iter().for_each(|pending| group.release(pending, writes));
-        if pending.len() < limit {
+        let count = ranks.len();
+        if count > FEW_PENDING && count < limit && stream.tree().is_some() {
+            release_many(&group, ranks, stream)?;
+        } else {
+            let pending = group.pending(Some(&consumer), ranks, stream)?;
+            pending.iter().for_each(|pending| group.release(pending, writes));
+        }
+        if count < limit {
             writes.remove(ItemKey::Consumer(group.number, &consumer.name));
         }
-        Ok(integer(pending.len()))
+        Ok(integer(count))
+    })
+}
+
+/// Removes these ranks of the index by consumer from a stream in pages, with their pending entries.
+fn release_many(
+    group: &OpenGroup<'_>,
+    owned: Range<usize>,
+    stream: &mut OpenStream<'_>,
+) -> Result<(), WireError> {
+    let (mut parts, mut ranges, mut mixed) = (Vec::from([owned.clone()]), Vec::from([owned]), Vec::new());
+    // From the back, so that a removal does not move the ranges that are still to come.
+    while let Some(part) = parts.pop() {
+        let [first, last] = [part.start, part.end - 1].map(|rank| owned_ids(rank..rank + 1, stream));
+        let pending = group.pending_ranks(None, &(first?[0]..=last?[0]), stream)?;
+        if pending.len() == part.len() {
+            ranges.push(pending);
+        } else if part.len() <= MIXED_PENDING {
+            mixed.push(owned_ids(part, stream)?);
+        } else {
+            let middle = part.start.midpoint(part.end);
+            parts.extend([part.start..middle, middle..part.end]);
+        }
+    }
+    let tree = stream.tree().expect("the caller has found pages");
+    ranges.into_iter().try_for_each(|ranks| tree.remove_range(ranks))?;
+    mixed.into_iter().try_for_each(|ids| {
+        let keys: Vec<_> = ids.into_iter().map(|id| ItemKey::Pending(group.number, id).encode()).collect();
+        tree.put_keys(keys.iter().map(|key| (&key[..], None)))
     })
 }
 

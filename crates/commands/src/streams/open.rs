@@ -3,7 +3,7 @@
 use super::arguments::IdRange;
 use crate::{
     Draft, Exceeded, Fault,
-    collection::{Collection, Entries, Item, Probe, ValueType},
+    collection::{Collection, Entries, Item, Probe, Tree, ValueType},
     reply::memory_bytes,
     stream_form::{StreamEntry, StreamHead, StreamId, items::ItemKey},
 };
@@ -155,6 +155,11 @@ impl<'a> OpenStream<'a> {
 
     pub(super) fn last_entry(&self) -> Result<Option<StreamEntry<'_>>, WireError> {
         Ok(self.entries(self.len.saturating_sub(1)..self.len)?.pop())
+    }
+
+    /// The pages, for a command that changes too many items for [`ItemWrites`]. It must not change the entries, nor fail afterwards.
+    pub(super) fn tree(&mut self) -> Option<&mut Tree<'a>> {
+        if let Entries::Paged(tree) = &mut self.items { Some(tree) } else { None }
     }
 
     /// Stores the writes and the head, if anything has changed. A missing key is created.

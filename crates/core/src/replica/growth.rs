@@ -65,7 +65,15 @@ impl Growth {
     }
 
     fn add(&mut self, key: &[u8], record: &Record, payload: &Payload) {
-        if is_hidden(key) && PageId::parse(Slot::of(key), key).is_some() || is_flush_marker(key) {
+        if is_flush_marker(key) {
+            return;
+        }
+        if is_hidden(key)
+            && let Some(page) = PageId::parse(Slot::of(key), key)
+        {
+            // The sweep frees the space of items that were taken earlier.
+            let reclaims = page == PageId::free_list(page.generation);
+            self.taken_items = self.taken_items.saturating_add(reclaims.into());
             return;
         }
         let measure = |value: &[u8], typed: bool| {

@@ -96,7 +96,11 @@ impl SimConnection {
 
     /// Adds a command to the pipeline. Spaces divide its arguments.
     pub fn send(&mut self, line: &str) {
-        let args = Args::from_slices(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+        self.send_args(Args::from_slices(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()));
+    }
+
+    /// Adds a command with any bytes in its arguments.
+    pub fn send_args(&mut self, args: Args) {
         let mut call = Call::parse_in(&args, self.env.database).expect("clients send valid commands");
         let _is_hidden = call.command.enter(self.env.database);
         match self.env.database.namespace() {

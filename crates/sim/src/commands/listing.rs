@@ -22,7 +22,7 @@ impl KeyFilter for AllRights {
     }
 }
 
-/// The runner of `KEYS`, `FLUSHDB`, `FLUSHALL`, or of `DBSIZE` in a namespace.
+/// The runner of `KEYS`, `RANDOMKEY`, `SCAN 0`, `FLUSHDB`, `FLUSHALL`, or of `DBSIZE` in a namespace.
 pub(super) fn runner(command: KeyspaceCommand, slots: (Slot, Slot), env: Environment) -> Runner {
     let own = Databases::One(env.database);
     let (goal, databases, pattern) = match (command, env.database.namespace()) {
@@ -32,6 +32,10 @@ pub(super) fn runner(command: KeyspaceCommand, slots: (Slot, Slot), env: Environ
         (KeyspaceCommand::Keys { pattern }, _) => (ScanGoal::All, own, Some(Pattern::new(pattern))),
         (KeyspaceCommand::Delete, _) => (ScanGoal::Delete, own, None),
         (KeyspaceCommand::DeleteAll, namespace) => (ScanGoal::DeleteAll, Databases::All(namespace), None),
+        (KeyspaceCommand::RandomKey, _) => (ScanGoal::Random, own, None),
+        (KeyspaceCommand::Scan(scan), _) if scan.from == Some(Cursor::START) => {
+            (ScanGoal::Some(scan.count, scan.value_type), own, scan.pattern.map(Pattern::new))
+        }
         (other, _) => unreachable!("no client sends {other:?}"),
     };
     let selection = KeySelection { ranges: vec![slots], databases, pattern, rights: Box::new(AllRights) };

@@ -13,7 +13,7 @@ mod proposer;
 pub mod trials;
 
 pub use connection::{RequestId, SimConnection};
-pub use proposer::{PROBED_DATABASE, apply, unless_probed};
+pub use proposer::{PROBED_DATABASE, apply, runs, unless_probed};
 
 use crate::{
     apps::{Ending, FIRST_TICKET, ServerView, Users, history::Health},

@@ -7,6 +7,7 @@ use clockwise_core::{
     key::StoredKey,
 };
 use clockwise_wire::decimal::parse_i64;
+use std::cell::Cell;
 
 /// The most commands in one change, without the comparisons of `WATCH`.
 pub const COMMANDS: usize = 6;
@@ -15,6 +16,15 @@ pub const ITEMS: usize = 4;
 
 /// The database of [probes](crate::probes), which no other client uses.
 pub const PROBED_DATABASE: u8 = 9;
+
+thread_local! {
+    static RUNS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// How often the servers of this thread have run a change of Redis commands.
+pub fn runs() -> u64 {
+    RUNS.get()
+}
 
 /// Applies a change with `other`. In every profile, the changes of probes are Redis commands with the real limits.
 pub fn unless_probed(other: Apply, change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed {
@@ -37,6 +47,7 @@ pub fn apply(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Chan
 }
 
 fn with_lua(change: &Bytes, target: Target<'_>, conditions: Conditions) -> Changed {
+    RUNS.set(RUNS.get() + 1);
     // The budget is real CPU time, but no script of a run comes near it.
     clockwise_script::begin();
     clockwise_commands::apply(change, target, conditions, clockwise_script::run)

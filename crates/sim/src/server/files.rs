@@ -27,6 +27,8 @@ pub struct Files {
     erase_in: Option<u32>,
     /// A test has flipped bits in the files, so recovery may find damage.
     rotten: bool,
+    /// From the next start on, memtables and files have the sizes of a real server, for tests with many megabytes.
+    pub has_real_sizes: bool,
 }
 
 impl Files {
@@ -35,7 +37,7 @@ impl Files {
         let disk = SimDisk::new(seed);
         // Lookups read on the shard's thread, in jobs, or both.
         disk.set_page_cache([0, 50, 100][(seed % 3) as usize]);
-        Files { disk, log: None, ticks: 0, erase_in: None, rotten: false }
+        Files { disk, log: None, ticks: 0, erase_in: None, rotten: false, has_real_sizes: false }
     }
 
     /// Runs recovery, which gives one engine for each shard. Damage is an error unless bits were flipped on purpose.
@@ -58,6 +60,8 @@ impl Files {
             bug,
             ..Options::default()
         };
+        let real = Options { shards: options.shards, hash_seed, bug, ..Options::default() };
+        let options = if self.has_real_sizes { real } else { options };
         let opened = open(Arc::new(self.disk.clone()), options).map_err(|error| error.to_string())?;
         let report = &opened.report;
         let damaged = report.damaged_log_places > 0 || !report.damaged_tables.is_empty();

@@ -45,6 +45,8 @@ pub struct ShardStore {
     pub engine: Box<Engine>,
     /// Whether every lookup waits for the disk.
     cold: bool,
+    /// Whether that of a missing key does too. In a real server, filters spare most of these waits.
+    has_cold_misses: bool,
     /// If `cold`: the keys that were written in this step. Tasks that have waited for the same lookup rely on finding them.
     written: Vec<Vec<u8>>,
     /// Answers to lookups that must seem to come from the disk.
@@ -56,6 +58,8 @@ pub struct ShardStore {
     pub is_due: bool,
     /// The memtables were too full for a write, since this was last reset.
     pub had_backlog: Cell<bool>,
+    /// The bytes that lookups and scans have returned.
+    pub loaded_bytes: u64,
 }
 
 /// Work for the disk.
@@ -99,12 +103,14 @@ impl Disk {
         let store = |engine| ShardStore {
             engine: Box::new(engine),
             cold,
+            has_cold_misses: cold && !self.files.has_real_sizes,
             written: Vec::new(),
             waiting: Vec::new(),
             jobs: 0,
             paused: None,
             is_due: true,
             had_backlog: Cell::new(false),
+            loaded_bytes: 0,
         };
         Ok(engines.into_iter().map(store).collect())
     }
@@ -198,6 +204,10 @@ impl Disk {
     }
 }
 
+fn record_bytes(read: &LoadedRecord) -> usize {
+    read.result.iter().flatten().map(|found| found.record.len()).sum()
+}
+
 fn layout_record(epoch: Epoch) -> String {
     format!("layout-{}", epoch.0)
 }
@@ -208,6 +218,13 @@ impl ShardStore {
         let mut ranges = Vec::new();
         self.engine.take_damaged(&mut ranges);
         ranges.iter().flat_map(|range| range.slots()).collect()
+    }
+
+    pub(super) fn note_loaded(&mut self, loaded: &Loaded) {
+        self.loaded_bytes += match loaded {
+            Loaded::Record(read) => record_bytes(read),
+            Loaded::Page(page) => page.records.iter().map(|(key, record)| key.len() + record.len()).sum(),
+        } as u64;
     }
 
     fn note_written(&mut self, mutations: &[Mutation<'_>]) {
@@ -255,7 +272,11 @@ impl Storage for ShardStore {
         let (found, probe) = match self.engine.get(slot, key) {
             found if self.written.iter().any(|written| written == key) => return found,
             Lookup::Hit(found) if self.cold => (Some(found), Probe::default()),
-            Lookup::Miss(probe) if self.cold => (None, probe),
+            Lookup::Miss(probe) if self.has_cold_misses => (None, probe),
+            Lookup::Hit(found) => {
+                self.loaded_bytes += found.record.len() as u64;
+                return Lookup::Hit(found);
+            }
             other => return other,
         };
         self.jobs += 1;
@@ -265,11 +286,12 @@ impl Storage for ShardStore {
     }
 
     fn get_from_memory(&mut self, slot: Slot, key: &[u8]) -> Option<Bytes> {
-        if self.cold { None } else { self.engine.get_from_memory(slot, key) }
+        let record = if self.cold { None } else { self.engine.get_from_memory(slot, key) };
+        record.inspect(|record| self.loaded_bytes += record.len() as u64)
     }
 
     fn get_blocking(&mut self, slot: Slot, key: &[u8]) -> Option<LoadedRecord> {
-        self.engine.read_blocking(slot, key)
+        self.engine.read_blocking(slot, key).inspect(|read| self.loaded_bytes += record_bytes(read) as u64)
     }
 
     fn page(&mut self, slot: Slot, after: Option<Bytes>, limit: PageLimit) -> JobId {

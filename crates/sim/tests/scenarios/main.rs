@@ -15,6 +15,7 @@ mod epochs;
 mod failover;
 mod full;
 mod gc;
+mod growth;
 mod hints;
 mod levels;
 mod membership;

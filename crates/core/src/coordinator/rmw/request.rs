@@ -34,7 +34,7 @@ pub(crate) enum RmwRequest {
     Put(Option<Entry>),
     /// In a namespace: deletes the key if it has expired, and tells whether it exists (rule R76). It travels as an empty change.
     Expire,
-    /// Deletes these pages and their header, unless the generation has a root (rule R55).
+    /// Deletes these pages and their header, unless the generation has a root (rule R55). Without pages: a step of rule R93.
     Sweep { generation: u64, pages: Arc<[Bytes]> },
     /// Writes tombstones for flushed keys, or notes that the flush with this cutoff has none left (rule R88). It has no client.
     Reclaim { flushed: Arc<[Bytes]>, finished: Option<crate::ids::Dot> },

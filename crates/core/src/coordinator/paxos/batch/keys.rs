@@ -196,7 +196,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         }))
     }
 
-    fn write(&mut self, key: &Bytes, effect: Effect) -> Result<(), Unavailable> {
+    pub(super) fn write(&mut self, key: &Bytes, effect: Effect) -> Result<(), Unavailable> {
         let value = match effect {
             Effect::None => return Ok(()),
             Effect::Set(entry) => Some(entry),

@@ -18,7 +18,7 @@
 //! | `attach` | check and accept in one round trip |
 //! | `large` | the turns and deadlines of large changes |
 //! | `settle` | proposals without a known decision |
-//! | `sweep` | the search for pages without a root |
+//! | `sweep`, `free_list` | the search for pages without a root, and the deletion of detached pages |
 //! | `reclaim` | the search for flushed keys |
 //! | `renames` | the search for unfinished renames across slots |
 
@@ -28,6 +28,7 @@ mod check;
 mod decide;
 mod delay;
 mod flush;
+mod free_list;
 mod keys;
 mod large;
 mod queue;

@@ -330,6 +330,9 @@ fn run_request(
         RmwRequest::Expire => {
             keys.borrow_mut().state(key).map(|it| RmwResult::Reply(verdict(key, it.value.is_some())))
         }
+        RmwRequest::Sweep { generation, pages } if pages.is_empty() => {
+            super::free_list::step(keys, *generation).map(|()| RmwResult::Done)
+        }
         RmwRequest::Sweep { generation, pages } => {
             keys.borrow_mut().sweep(*generation, pages).map(|()| RmwResult::Done)
         }

@@ -3,7 +3,7 @@
 //! The proposer of a slot goes through the pages of the slot, one generation after another. Its own records only nominate a generation.
 //! The batch that deletes the pages reads header and root again, from a majority.
 
-use super::BatchProposer;
+use super::{BatchProposer, free_list::ReclaimProgress};
 use crate::{
     coordinator::{
         operation::{Operation, OperationKind, Origin},
@@ -38,6 +38,7 @@ const SCANS_PER_TICK: u8 = 8;
 struct Found {
     generation: u64,
     pages: Vec<Bytes>,
+    reclaim: ReclaimProgress,
 }
 
 /// The progress of a shard's sweep.
@@ -150,7 +151,11 @@ impl PageSweep {
             if Record::decode(record.clone()).is_ok_and(|record| !record.versions.is_empty()) {
                 match self.found.back_mut().filter(|found| found.generation == generation) {
                     Some(found) => found.pages.push(key),
-                    None => self.found.push_back(Found { generation, pages: alloc::vec![key] }),
+                    None => self.found.push_back(Found {
+                        generation,
+                        pages: alloc::vec![key],
+                        reclaim: ReclaimProgress::default(),
+                    }),
                 }
             }
         }
@@ -164,27 +169,45 @@ impl PageSweep {
 
     /// Nominates the generations that were found, as far as the records for that are in memory.
     fn judge(&mut self, slot: Slot, proposer: &mut BatchProposer<'_>, cx: &mut Context<'_>) {
-        while let Some(found) = self.found.front() {
-            let has_root = match has_root(slot, found.generation, cx) {
+        while let Some(found) = self.found.front_mut() {
+            let generation = found.generation;
+            let has_root = match has_root(slot, generation, cx) {
                 Err(NotLoaded::Pending) => return,
                 result => result != Ok(false),
             };
-            let Found { generation, pages } = self.found.pop_front().expect("it was just found");
-            self.skips = has_root;
-            if has_root {
-                self.live += 1;
-                self.after = self.after.take().max(Some(PageId { generation, number: u64::MAX }.key(slot)));
-            } else if proposer.operations.has_capacity() && cx.owns(slot) {
-                self.deleting.push(Self::delete(
-                    (Origin::NoClient, DEFAULT_TIMEOUT_MS),
-                    slot,
-                    (generation, pages),
-                    proposer,
-                    cx,
-                ));
-                self.from_ms =
-                    cx.now.mono_ms + if cx.load.busy && !is_full(cx) { PAGE_SWEEP_BUSY_MS } else { 0 };
+            match has_root.then(|| found.reclaim.goes_on(slot, generation, cx)) {
+                Some(Err(NotLoaded::Pending)) => return,
+                Some(Ok(true)) => return self.nominate(slot, (generation, Vec::new()), proposer, cx),
+                _ => {}
             }
+            let Found { pages, .. } = self.found.pop_front().expect("it was just found");
+            if has_root {
+                self.skips = true;
+                self.live += 1;
+                self.after = self.after.take().max(Some(PageId::free_list(generation).key(slot)));
+            } else {
+                self.nominate(slot, (generation, pages), proposer, cx);
+            }
+        }
+    }
+
+    fn nominate(
+        &mut self,
+        slot: Slot,
+        pages: (u64, Vec<Bytes>),
+        proposer: &mut BatchProposer<'_>,
+        cx: &mut Context<'_>,
+    ) {
+        self.skips = false;
+        if proposer.operations.has_capacity() && cx.owns(slot) {
+            self.deleting.push(Self::delete(
+                (Origin::NoClient, DEFAULT_TIMEOUT_MS),
+                slot,
+                pages,
+                proposer,
+                cx,
+            ));
+            self.from_ms = cx.now.mono_ms + if cx.load.busy && !is_full(cx) { PAGE_SWEEP_BUSY_MS } else { 0 };
         }
     }
 }
