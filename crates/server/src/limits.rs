@@ -72,6 +72,8 @@ pub const STALLED_MS: u64 = 1_000;
 /// The same for a client that holds mostly replies, while the memory limit is only slightly exceeded. Also how long clients may hold twice
 /// that limit.
 pub const READER_PATIENCE_MS: u64 = 5_000;
+/// While client memory is exceeded, large replies of a keyspace wait if it is sending this part of that memory.
+pub(crate) const SENDING_PART: usize = 64;
 /// A reply of more bytes than this is made only if there is memory for it.
 pub const PACED_REPLY_BYTES: usize = 64 * 1024;
 /// Such replies that a connection may hold or expect while an earlier one is unfinished, in bytes.

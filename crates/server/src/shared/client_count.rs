@@ -1,7 +1,7 @@
 //! Counts client connections. A few *spare connections* exist beyond `max-connections`, through which an operator can raise that limit.
 
 use crate::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 /// The most spare connections at a time.
 const SPARE_CONNECTIONS: usize = 16;
@@ -26,6 +26,8 @@ pub(crate) struct ClientCount {
     /// One lock for both numbers. Else another shard could see room while a spare connection closes.
     open: Mutex<Open>,
     last_id: AtomicU64,
+    /// The connections that are not ready for commands, and that a new client would displace.
+    pub(crate) arriving: AtomicUsize,
 }
 
 impl ClientCount {

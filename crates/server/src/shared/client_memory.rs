@@ -61,7 +61,7 @@ impl ClientMemory {
     /// Whether a connection may get a large reply now (rule R91). The last reply may exceed the limit: only then are the clients
     /// closed that do not read, for which the others would wait forever. A keyspace that sends little never waits.
     pub(crate) fn has_room_for_reply(&self, account: &MemoryAccount) -> bool {
-        !self.is_exceeded(account) || account.of_keyspace().sending < self.most / 64
+        !self.is_exceeded(account) || account.of_keyspace().sending < self.most / crate::limits::SENDING_PART
     }
 
     /// Whether so much memory is in use that each connection may have fewer bytes of waiting replies.

@@ -310,8 +310,10 @@ impl Shared {
             .run_time
             .max_connections()
             .saturating_sub(self.clients.open())
-            .min(self.files.left_after(socket));
-        let fits = connections <= free.saturating_mul(crate::limits::CONNECTIONS_PER_FREE).max(1);
+            .min(self.files.left_after(socket))
+            .saturating_add(self.clients.arriving.load(Relaxed));
+        let fits = connections <= free.saturating_mul(crate::limits::CONNECTIONS_PER_FREE).max(1)
+            || self.policy.current().namespaces.iter().len() < 2;
         self.metrics.refused_clients.fetch_add(u64::from(!fits), Relaxed);
         fits
     }

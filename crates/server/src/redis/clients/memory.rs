@@ -17,7 +17,7 @@
 use super::table::Clients;
 use crate::{
     driver::Driver,
-    limits::{CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, READER_PATIENCE_MS, STALLED_MS},
+    limits::{CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, READER_PATIENCE_MS, SENDING_PART, STALLED_MS},
     redis::connection::Connection,
     shared::{ClientMemory, ConnectionId, memory_accounts::MemoryUse},
 };
@@ -77,6 +77,13 @@ impl MemoryShortage {
         match () {
             () if client.broken => 0,
             () if spares_nobody => all,
+            // The readers of its keyspace wait for this client, whoever has caused the shortage.
+            () if self.namespace.is_none()
+                && self.is_stalled(client, now_ms)
+                && client.memory.of_keyspace().sending >= self.most / SENDING_PART =>
+            {
+                all
+            }
             () if !self.concerns(client) => 0,
             () if self.is_stalled(client, now_ms) => all,
             () if self.is_slight() || self.used.kept <= self.most || is_one_command => 0,

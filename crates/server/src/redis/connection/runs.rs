@@ -35,6 +35,8 @@ pub(crate) struct PendingRun {
     pub(crate) awaits_turn: bool,
     /// It goes on when the connection has room for a reply of this size, ...
     pub(crate) wanted_bytes: usize,
+    /// For a shared round: one of its commands may write.
+    pub(crate) may_write: bool,
     /// ... which is then counted in advance.
     pub(crate) expected_bytes: usize,
 }

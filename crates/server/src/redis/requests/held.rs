@@ -78,7 +78,8 @@ pub(super) fn start_rounds(handler: &mut Handler<'_>) {
         let may_be_large = round.commands.iter().any(|(call, _)| !call.has_small_reply());
         let wanted_bytes =
             if may_be_large { client.estimate(ReplySize::Foreign, 0).min(STRING_BYTES) } else { 0 };
-        client.runs.start(first, PendingRun { wanted_bytes, ..PendingRun::new(runner, true) });
+        let may_write = round.commands.iter().any(|(call, _)| call.may_write());
+        client.runs.start(first, PendingRun { wanted_bytes, may_write, ..PendingRun::new(runner, true) });
     }
 }
 

@@ -147,7 +147,12 @@ impl Handler<'_> {
         let client = &mut *self.client;
         let runner = client.runs.open.get_mut(&seq).and_then(|run| run.runner.as_mut());
         let Some((results, wanted_bytes)) = runner.and_then(Runner::take_early_results) else { return };
-        let runner = client.runs.open.remove(&seq).and_then(|run| run.runner).expect("it has just paused");
+        let (runner, may_write) = client
+            .runs
+            .open
+            .remove(&seq)
+            .and_then(|run| Some((run.runner?, run.may_write)))
+            .expect("it has just paused");
         let pending = client.replies.get_mut(seq).expect("a runner keeps the place of its command");
         let PendingWork::Round(mut places) = std::mem::replace(&mut pending.work, PendingWork::Run) else {
             unreachable!("only rounds are paced")
@@ -157,7 +162,7 @@ impl Handler<'_> {
         client.replies.get_mut(next).expect("a command of a round keeps its place").work =
             PendingWork::Round(rest);
         client.held.without_request -= results.len();
-        client.runs.start(next, PendingRun { wanted_bytes, ..PendingRun::new(runner, true) });
+        client.runs.start(next, PendingRun { wanted_bytes, may_write, ..PendingRun::new(runner, true) });
         places.into_iter().zip(results).for_each(|(seq, result)| self.answer(seq, result, 1));
     }
 

@@ -81,6 +81,15 @@ impl RunHost<'_, '_> {
         if self.run.wanted_bytes == 0 && !runner.is_paced() {
             return true;
         }
+        let driver = &*self.handler.driver;
+        // A round may have waited for its reader since before the pause.
+        if self.run.wanted_bytes > 0
+            && runner.is_paced()
+            && driver.shared.admin.pause.holds(self.run.may_write, driver.reading.now.mono_ms)
+        {
+            self.sleep();
+            return false;
+        }
         let client = &mut *self.handler.client;
         let room = client.room_for_reply(self.seq, &self.handler.driver.shared.client_memory);
         if self.run.wanted_bytes > room {

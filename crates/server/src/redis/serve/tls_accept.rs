@@ -19,7 +19,7 @@ use std::{
     io,
     pin::pin,
     rc::Rc,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     task::Poll,
     thread,
     time::Duration,
@@ -87,6 +87,7 @@ struct Arrival {
 impl Drop for Arrival {
     fn drop(&mut self) {
         self.acceptor.arriving.borrow_mut().remove(&self.number);
+        self.acceptor.shared.clients.arriving.fetch_sub(1, Relaxed);
         if !self.has_shard {
             self.acceptor.shared.clients.release();
         }
@@ -130,6 +131,7 @@ impl Acceptor {
                 continue;
             }
             let number = self.arrivals.replace(self.arrivals.get() + 1);
+            self.shared.clients.arriving.fetch_add(1, Relaxed);
             let arrival = Arrival { acceptor: Rc::clone(&self), number, has_shard: false };
             let task = spawn_local(arrival.hand_to_shard(transport, port));
             self.arriving.borrow_mut().insert(number, task);
