@@ -2,9 +2,10 @@
 
 use alloc::vec::Vec;
 use clockwise_core::{
-    change::KeyHistory,
+    change::{Entry, KeyHistory},
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
+    pages::generation_of,
     varint::{Reader, put_u64},
     version::Revision,
 };
@@ -22,6 +23,13 @@ pub struct WatchedState {
 impl WatchedState {
     /// The longest encoding.
     pub(crate) const BYTES: usize = 68;
+
+    /// The digest of a value. Of a root only the generation counts, because the sweep may reorganize its tree (rule R93).
+    pub(crate) fn digest_of(value: &Entry) -> u128 {
+        let generation =
+            generation_of(value).map(|it| Entry { bytes: it.to_le_bytes().to_vec().into(), ..*value });
+        generation.as_ref().unwrap_or(value).digest()
+    }
 
     /// Whether the key has certainly not been written.
     pub(crate) fn is_latest(&self, history: KeyHistory) -> bool {

@@ -151,7 +151,7 @@ fn guards_of(calls: &[Call], keys: &[Vec<Bytes>], watched: &Watched, env: &Envir
             let is_written = *writes_any || written.contains(key);
             guards.entry(domain).or_default().push(Guard {
                 key: key.clone(),
-                state: watch.state(),
+                state: watch.state(has_revision),
                 has_revision,
                 written_by: is_written.then_some(named_keys),
             });

@@ -349,11 +349,12 @@ impl<'a> Executor<'a> {
 
     /// Whether a part of a transaction is a comparison that fails.
     fn conflicts(&mut self, key: &Bytes, change: &Change) -> Result<bool, Abort> {
-        let mut digest = || self.on(key, |draft| draft.entry().map(Entry::digest));
+        let mut digest = |of: fn(&Entry) -> u128| self.on(key, |draft| draft.entry().map(of));
         Ok(match change {
-            Change::IfUnchanged { digest: expected } => digest()? != *expected,
+            Change::IfUnchanged { digest: expected } => digest(Entry::digest)? != *expected,
             Change::IfUnwritten(state) => {
-                digest()? != state.digest || !state.is_latest(self.slot.history(key).map_err(Abort::Fault)?)
+                digest(crate::WatchedState::digest_of)? != state.digest
+                    || !state.is_latest(self.slot.history(key).map_err(Abort::Fault)?)
             }
             _ => false,
         })

@@ -75,6 +75,8 @@ impl core::ops::Deref for Watched {
 pub struct Observation {
     /// The digest of the value; `None`: the key does not exist.
     pub digest: Option<u128>,
+    /// The same without what the sweep may change in a root.
+    pub stable_digest: Option<u128>,
     /// The revision of the key, which writes advance.
     pub revision: Revision,
     /// When the read began, in wall-clock milliseconds.
@@ -88,9 +90,17 @@ pub struct Observation {
 impl Observation {
     /// What a read by a majority has found.
     pub fn of(record: &Record, asked_ms: u64, answered_ms: u64) -> Observation {
-        let digest =
-            record.plain(answered_ms).and_then(|version| version.entry()).map(|value| value.digest());
-        Observation { digest, revision: record.revision(), asked_ms, answered_ms, is_sloppy: false }
+        let value = record.plain(answered_ms).and_then(|version| version.entry());
+        let digest = value.as_ref().map(|value| value.digest());
+        let stable_digest = value.as_ref().filter(|it| it.typed).map(WatchedState::digest_of).or(digest);
+        Observation {
+            digest,
+            stable_digest,
+            revision: record.revision(),
+            asked_ms,
+            answered_ms,
+            is_sloppy: false,
+        }
     }
 }
 
@@ -117,8 +127,9 @@ impl Watch {
     }
 
     /// What the proposer compares.
-    pub(crate) fn state(&self) -> WatchedState {
-        let Observation { digest, revision, asked_ms, .. } = self.last;
+    pub(crate) fn state(&self, has_revision: bool) -> WatchedState {
+        let Observation { digest, stable_digest, revision, asked_ms, .. } = self.last;
+        let digest = if has_revision { stable_digest } else { digest };
         WatchedState { digest, revision, traced_until_ms: Watch::traced_until_ms(asked_ms) }
     }
 
@@ -141,7 +152,9 @@ impl Watch {
     pub fn observe(&mut self, now: Observation) {
         let may_be_collected = now.revision == Revision::default()
             && now.answered_ms >= writes_kept_until_ms(self.last.asked_ms);
-        self.is_broken |= now.digest != self.last.digest
+        let is_reorganized =
+            (now.stable_digest, now.revision) == (self.last.stable_digest, self.last.revision);
+        self.is_broken |= now.digest != self.last.digest && !is_reorganized
             || now.revision.is_after(&self.last.revision)
             || may_be_collected
             // The client may have read anything while there was no majority.
@@ -182,7 +195,14 @@ impl Observation {
     /// A read by a majority at `wall_ms`, of a record whose last write has the time `written`.
     pub(crate) fn at(wall_ms: u64, digest: Option<u128>, written: u64) -> Observation {
         let revision = Revision { hi: clockwise_core::hlc::Hlc(written), mark: None };
-        Observation { digest, revision, asked_ms: wall_ms, answered_ms: wall_ms, is_sloppy: false }
+        Observation {
+            digest,
+            stable_digest: digest,
+            revision,
+            asked_ms: wall_ms,
+            answered_ms: wall_ms,
+            is_sloppy: false,
+        }
     }
 }
 

@@ -119,3 +119,18 @@ fn keys_finds_each_match_once_in_a_large_namespace() {
     assert_eq!(run(&mut app, "FLUSHALL; SET k39999 v EX 900; DBSIZE"), "1");
     assert_eq!(app.text("KEYS *"), "k39999");
 }
+
+/// Rule R93.
+#[test]
+#[ignore = "long: waits for the sweep"]
+fn the_sweep_after_a_large_removal_breaks_no_watch() {
+    let mut hosting = Hosting::start();
+    let members =
+        (0..1_500).map(|at| format!(" {at} {at:0width$}", width = if at < 1_200 { 2_000 } else { 1_000 }));
+    assert_eq!(hosting.app.text(&format!("ZADD z{}", String::from_iter(members))), "1500");
+    assert_eq!(run(&mut hosting.app, "ZREMRANGEBYSCORE z 0 1199; WATCH z"), "OK");
+    assert!(hosting.used_bytes() > 500_000);
+    eventually("the sweep has corrected the root", LIMIT, || hosting.used_bytes() == 65 + 300 * 1_010);
+    assert_eq!(run(&mut hosting.app, "MULTI; ZADD z 1 new; EXEC"), "1");
+    assert_eq!(run(&mut hosting.app, "WATCH z; ZADD z 2 new; MULTI; DEL z; EXEC; ZCARD z"), "301");
+}

@@ -3,7 +3,7 @@
 
 use super::keys::Keys;
 use crate::{
-    change::{Changed, Target, Unavailable, View},
+    change::{Changed, Effect, Target, Unavailable, View},
     key::StoredKey,
     pages::{PageId, RECLAIM, generation_of},
     replica::{
@@ -64,6 +64,10 @@ pub(super) fn step(keys: &RefCell<Keys<'_, '_>>, generation: u64) -> Result<(), 
     }
     let target = Target { key: &key, old: root.as_ref(), others: keys };
     let Changed { effect, others, .. } = function(&Bytes::from_static(RECLAIM), target, conditions);
-    let effects = others.into_iter().chain([(key, effect)]);
-    effects.map(|(key, effect)| keys.borrow_mut().write(&key, effect)).fold(Ok(()), Result::and)
+    let keys = &mut *keys.borrow_mut();
+    let is_reorganized = matches!(effect, Effect::Set(_))
+        && keys.state(&key).is_ok_and(|it| !it.is_changed || it.is_reorganized);
+    let effects = others.into_iter().chain([(key.clone(), effect)]);
+    effects.map(|(key, effect)| keys.write(&key, effect)).fold(Ok(()), Result::and)?;
+    keys.state(&key).map(|state| state.is_reorganized |= is_reorganized)
 }

@@ -40,6 +40,8 @@ pub(super) struct KeyState {
     /// The value after the requests so far.
     pub(super) value: Option<Entry>,
     pub(super) is_changed: bool,
+    /// The change has left the value the same for clients, so the key keeps its revision (rule R93).
+    pub(super) is_reorganized: bool,
     /// The key gets a write even if its value stays.
     pub(super) is_pinned: bool,
     /// The write of a pinned key is the tombstone that decides its expiry (rule R76).
@@ -188,6 +190,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             counted_bytes: 0,
             value,
             is_changed: false,
+            is_reorganized: false,
             is_pinned: is_overdue,
             is_overdue: is_overdue || is_flushed,
             is_overwritten: false,
@@ -207,7 +210,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         // A key that a change has created and deleted gets a tombstone, for clients that watch it.
         state.is_changed |=
             state.value.is_some() || value.is_some() || StoredKey::parse(key) != StoredKey::Internal;
-        state.value = value;
+        (state.value, state.is_reorganized) = (value, false);
         Ok(())
     }
 
@@ -238,8 +241,10 @@ impl<'a, 'b> Keys<'a, 'b> {
         let is_read = |key: &Bytes| used.contains_key(key);
         match usage.admit(source.slot, (change, &demand, undo.is_none()), (is_written, is_read), source.cx) {
             Fit::Without(victims) => {
-                let evict =
-                    |key| self.state_to_change(key).map(|it| (it.value, it.is_changed) = (None, true));
+                let evict = |key| {
+                    self.state_to_change(key)
+                        .map(|it| (it.value, it.is_changed, it.is_reorganized) = (None, true, false))
+                };
                 return victims.iter().map(evict).fold(Ok(()), Result::and).map(|()| None);
             }
             Fit::Refused(reply) => return Ok(Some(reply)),
@@ -386,7 +391,11 @@ impl View for RefCell<Keys<'_, '_>> {
         let keys = &mut *self.borrow_mut();
         let watermark = keys.source.cx.watermarks(keys.source.slot).watermark;
         let state = keys.state(key)?;
-        Ok(if state.is_changed { KeyHistory::JustWritten } else { KeyHistory::of(&state.record, watermark) })
+        Ok(if state.is_changed && !state.is_reorganized {
+            KeyHistory::JustWritten
+        } else {
+            KeyHistory::of(&state.record, watermark)
+        })
     }
 
     fn begin_long_run(&self) -> Result<(), Unavailable> {

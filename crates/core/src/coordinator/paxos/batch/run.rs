@@ -112,8 +112,7 @@ impl Run {
         (keys.usage, keys.flushes) = (self.usage, self.flushes);
         keys.expires_ms = self.expires_ms;
         keys.undo = (tried > 0).then(Vec::new);
-        keys.source.work = self.work;
-        keys.source.spent_us = self.spent_us;
+        (keys.source.work, keys.source.spent_us) = (self.work, self.spent_us);
         keys.source.undecided = if let RunMode::After(batch) = mode { Some(batch) } else { None };
         let keys = RefCell::new(keys);
         for (op, Operation { key, kind, .. }) in requests {
@@ -297,8 +296,10 @@ impl Run {
                 "R89: no placeholder is proposed"
             );
             // Clients that watch the key must not mistake a seal for a modification.
-            let (mut retries, repeated) =
-                (retries.clone(), (!is_changed).then(|| Repeated::of(record, cx.names_origins())));
+            let (mut retries, repeated) = (
+                retries.clone(),
+                (!is_changed || state.is_reorganized).then(|| Repeated::of(record, cx.names_origins())),
+            );
             if repeated != retries.as_ref().and_then(|retries| retries.repeated) {
                 let retries = Arc::make_mut(retries.get_or_insert_default());
                 retries.by_use = true;
