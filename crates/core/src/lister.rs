@@ -393,8 +393,10 @@ impl Listing {
             if page.slot.keeps_hints() {
                 // Only a read can tell what the hints of a key amount to.
                 self.add(point, key, 0);
-            } else if let Some(summary) =
-                Record::decode(record.clone()).ok().and_then(|it| KeySummary::of(page.slot, key, &it, cx))
+            } else if let Some(summary) = Record::decode(record.clone())
+                .ok()
+                .filter(|it| !self.flushes.marker().is_some_and(|marker| marker.deletes(key, it)))
+                .and_then(|it| KeySummary::of(page.slot, key, &it, cx))
             {
                 self.add_summary(point, key, &summary, cx);
             }

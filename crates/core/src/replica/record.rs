@@ -117,7 +117,7 @@ impl Context<'_> {
         new: &Record,
     ) -> Result<Lsn, NotKept> {
         let new = &*self.config.bug.spoil_record(new);
-        assert!(!super::batch::Placeholders::of(self).is_in(new), "R89: no placeholder is stored");
+        assert!(!self.replica.acceptor.placeholders().is_in(new), "R89: no placeholder is stored");
         if let Err(rule) = new.check() {
             debug_assert!(false, "what is kept obeys the algebra: {rule}");
             self.out.events.push(Event::Damaged);

@@ -1,6 +1,10 @@
 //! Routes messages from other servers: checks the epoch, then passes each message to the state machine that handles it.
 
-use super::{Machines, Shard, layouts, stragglers};
+use super::{
+    Machines, Shard, layouts,
+    message_kinds::{answers, asks, serves},
+    stragglers,
+};
 use crate::{
     bug::Bug,
     coordinator::{Again, Origin, OwnerAnswer, ShortAnswer, count_live},
@@ -25,24 +29,6 @@ use crate::{
 };
 use alloc::{boxed::Box, sync::Arc};
 use bytes::Bytes;
-
-/// Whether a message belongs to a request of a client.
-fn serves(body: &Body) -> bool {
-    matches!(
-        body,
-        Body::Write { .. }
-            | Body::Overwrite { .. }
-            | Body::SharedWrite { .. }
-            | Body::PassedWrite { .. }
-            | Body::Attached { .. }
-            | Body::Batch { .. }
-            | Body::Read { .. }
-            | Body::Forward { .. }
-            | Body::List { .. }
-            | Body::ListDatabase { .. }
-            | Body::ListNames { .. }
-    )
-}
 
 impl Shard {
     /// A message from a peer, over an authenticated link.
@@ -556,47 +542,4 @@ fn answer_ping(from: MemberNumber, slot: Option<Slot>, sent_ms: u64, cx: &mut Co
     }
     let wall_ms = cx.now.machine_ms;
     cx.send(from, slot, 0, Body::Pong { sent_ms, wall_ms });
-}
-
-/// For requests that are valid only under one layout: their operation, if they name one. `None` for other messages.
-fn asks(body: &Body) -> Option<Option<OpId>> {
-    match body {
-        Body::Exchange(exchange) => (!exchange.is_answer()).then_some(None),
-        // Both requests and answers of GC rounds are valid only under one layout.
-        Body::Rounds(_) => Some(None),
-        Body::Batch { request, .. } => request.is_answered().then_some(None),
-        Body::Write { op, .. }
-        | Body::Overwrite { op, .. }
-        | Body::SharedWrite { op, .. }
-        | Body::PassedWrite { op, .. }
-        | Body::Read { op, .. }
-        | Body::Forward { op, .. }
-        | Body::Probe { op, .. }
-        | Body::Prepare { op, .. }
-        | Body::Accept { op, .. }
-        | Body::Attached { op, .. }
-        | Body::Deliver { op, .. }
-        | Body::Count { op, .. }
-        | Body::List { op, .. }
-        | Body::ListDatabase { op, .. }
-        | Body::ListNames { op, .. } => Some(Some(*op)),
-        Body::Repair { op, .. } | Body::Hint { op, .. } => Some(*op),
-        _ => None,
-    }
-}
-
-/// Whether a message is an answer that only counts under the layout under which it was given.
-fn answers(body: &Body) -> bool {
-    matches!(
-        body,
-        Body::WriteAck { .. }
-            | Body::ReadAck { .. }
-            | Body::DirectReadAck { .. }
-            | Body::RepairAck { .. }
-            | Body::ListAck { .. }
-            | Body::Vote { .. }
-            | Body::AttachedAck { .. }
-            | Body::BatchAck { .. }
-            | Body::Exchange(_)
-    )
 }

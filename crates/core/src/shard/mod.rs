@@ -19,6 +19,7 @@
 mod duplicates;
 mod invariants;
 mod layouts;
+mod message_kinds;
 mod messages;
 
 mod requests;

@@ -35,7 +35,7 @@ fn answer(script: &Script, old: Option<&Entry>) -> (String, Effect) {
 /// limit. So the machine would decide which limit a large script meets first.
 fn untimed_answer(script: &Script, old: Option<&Entry>) -> (String, Effect) {
     begin();
-    super::LEFT.set(super::TimeLeft { own: Duration::from_secs(60), commands: Duration::ZERO });
+    super::LEFT.set(super::TimeLeft { own: Duration::from_secs(60), ..Default::default() });
     rendered(run(script, old, 1_000))
 }
 

@@ -348,6 +348,16 @@ impl SimConnection {
         match command {
             // There are no subscribers.
             Command::PubSub(_) => self.answer(place, Reply::Integer(0)),
+            // The first turn, as a server takes it. These clients never wait.
+            Command::Steps(clockwise_commands::Steps::Pop(mut pop))
+                if self.env.database.namespace().is_some()
+                    && pop.keys().len() > 1
+                    && self.env.level >= clockwise_core::gossip::ProtocolLevel::V11 =>
+            {
+                pop.join_slots();
+                let runner = Runner::of_turn(&pop, 0, self.environment());
+                self.run(runner, JobOwner::Command(place));
+            }
             Command::Keyspace(command) => {
                 let runner = listing::runner(command, self.slots, self.environment());
                 self.run(runner, JobOwner::Command(place));

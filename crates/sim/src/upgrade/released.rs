@@ -31,10 +31,6 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         {
             ProtocolLevel::V9
         }
-        Body::ListNames { .. }
-        | Body::ReadAck { verdict: clockwise_core::message::ReadVerdict::MaybeFlushed { .. }, .. } => {
-            ProtocolLevel::V11
-        }
         // The form with a proof.
         Body::Overwrite { over, .. } if over.first() == Some(&0xff) => ProtocolLevel::V9,
         Body::Exchange(
@@ -84,7 +80,7 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
         {
             ProtocolLevel::V9
         }
-        Body::Uses(_) => ProtocolLevel::V11,
+        Body::Uses(_) | Body::ListNames { .. } => ProtocolLevel::V11,
         Body::Snapshot(_) => ProtocolLevel::V9,
         Body::Wake { .. } | Body::Batch { .. } | Body::BatchAck { .. } | Body::PubSub(_) => V8,
     }
@@ -92,6 +88,9 @@ pub fn level_of(body: &Body) -> ProtocolLevel {
 
 fn is_of_v11(body: &Body) -> bool {
     match body {
+        Body::ReadAck { verdict, .. } => {
+            matches!(verdict, clockwise_core::message::ReadVerdict::MaybeFlushed { .. })
+        }
         Body::Accept { is_compressed, .. } => *is_compressed,
         Body::Attached { write, .. } => Write::is_compressed(write),
         Body::Batch { request, .. } => is_request_of_v11(request),

@@ -162,6 +162,11 @@ impl Acceptor {
         Some((self.batches.held.unentered(slot, *accepted.batch.as_deref()?)?, accepted.accepted_ms))
     }
 
+    #[inline]
+    pub(super) fn placeholders(&self) -> &batch::Placeholders {
+        &self.batches.loaded.placeholders
+    }
+
     /// The record of a key changes, so the copy that was loaded for a batch is outdated.
     #[inline(always)]
     pub(super) fn invalidate(&mut self, slot: Slot, key: &[u8]) {

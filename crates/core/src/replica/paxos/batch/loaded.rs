@@ -34,7 +34,7 @@ pub(in super::super) struct LoadedRecords {
     /// When old records and errors are dropped next, in monotonic milliseconds.
     expires_ms: u64,
     pending: BTreeMap<Slot, BTreeMap<Bytes, ValueNeed>>,
-    placeholders: Placeholders,
+    pub(in super::super) placeholders: Placeholders,
     /// For each slot. Empty until one is asked for.
     versions: Vec<SlotVersion>,
 }
