@@ -1,4 +1,6 @@
 //! The costs that grow faster than Redis documents. The test fails for an entry that is not needed.
+//!
+//! One more is not measured: the first listing of a namespace reads it whole, to build the name index (rule R90).
 
 use super::{
     data::Dimension::{self, Named, Value},

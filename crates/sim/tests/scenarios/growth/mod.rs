@@ -59,11 +59,11 @@ fn check(dimension: Dimension) {
         let in_script = (!spec.has_flag(Flag::NoScript)).then_some(Sending::InScript);
         for sending in [Sending::Alone, Sending::Pipelined].into_iter().chain(in_script) {
             let [small, mut large] = namespaces.each_mut().map(|namespace| namespace.measure(&text, sending));
-            // The same writes may take several times the bytes, depending on the state of the log.
-            let logged = Counted::Logged as usize;
-            for _ in 0..2 {
-                if large[logged] > allowed(case, dimension, Counted::Logged, small[logged]) {
-                    large[logged] = namespaces[1].measure(&text, sending)[logged];
+            // The same writes may take several times the bytes, depending on the state of the log, and the scrub may have read a page.
+            for counted in [Counted::Logged, Counted::Logged, Counted::Read] {
+                let at = counted as usize;
+                if large[at] > allowed(case, dimension, counted, small[at]) {
+                    large[at] = namespaces[1].measure(&text, sending)[at];
                 }
             }
             println!("{dimension:?}, {text}, {sending:?}: {small:?} to {large:?}");
