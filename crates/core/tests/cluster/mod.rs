@@ -317,6 +317,12 @@ impl Cluster {
         self.start_process(number, config);
     }
 
+    /// Restarts a server that knows how far its clock had come, and so what it may have forgotten.
+    pub fn restart_with_clock_floor(&mut self, number: u32) {
+        let clock_floor = Hlc::from_wall_ms(self.now(number).wall_ms + 1);
+        self.start_process(number, ShardConfig { starts: 2, clock_floor, ..config(number, Bug::None) });
+    }
+
     /// Restarts a server that has this record on its disk.
     pub fn restart_under(&mut self, number: u32, record: LayoutRecord) {
         let server = &mut self.servers[number as usize - 1];

@@ -1,7 +1,7 @@
 //! What a batch builds on, and who waits for it (rules R49 to R51 and R54).
 
 use super::scene::{A, ALL, B, BatchScene, C, Step};
-use clockwise_core::bug::Bug;
+use clockwise_core::{bug::Bug, request::Outcome};
 
 #[test]
 fn keys_that_are_only_read_belong_to_the_batch() {
@@ -88,4 +88,23 @@ fn a_proposer_in_doubt_does_not_run_its_requests_again() {
     };
     assert_eq!(values(Bug::None), (",".into(), "1,1".into()));
     assert_eq!(values(Bug::BatchOutcomeGuessed), ("1,1".into(), "11,11".into()));
+}
+
+/// The queue of the slot waits for the batch, and beside a large change its deadline is a minute away.
+#[test]
+fn a_proposer_does_not_wait_for_an_outcome_that_all_owners_have_forgotten() {
+    let mut scene = BatchScene::new(3, Bug::None);
+    let ticket = scene.begin(A, "1XY");
+    scene.talk(&ALL, &[Step::Accept]);
+    scene.late.clear();
+    assert_eq!(scene.run(&[B, C], "2XY"), ",");
+    scene.late.clear();
+    [B, C].into_iter().for_each(|server| scene.cluster.restart_with_clock_floor(server));
+    scene.reset_links(A);
+    let next = scene.begin(A, "3XY");
+    scene.pass(1_000, &ALL, &[]);
+    let replies = &scene.cluster.replies;
+    assert!(matches!(replies.get(&ticket), Some(Outcome::Unknown { .. })), "{replies:?}");
+    assert!(matches!(replies.get(&next), Some(Outcome::Changed(_))), "{replies:?}");
+    assert_eq!(scene.end(), "23,23");
 }
