@@ -64,7 +64,7 @@ pub(super) struct Source<'a, 'b> {
     pub(super) budget: Budget,
     /// Bytes that were read or answered. They stand for the time that the run has taken.
     pub(super) work: usize,
-    /// See [`View::note_time`].
+    /// See `View::note_time`.
     pub(super) spent_us: u64,
     /// The present request has exceeded the budget, and gets no further record.
     pub(super) is_exhausted: bool,
