@@ -65,6 +65,8 @@ pub struct HeardLevels {
     pub lowest: ClusterProtocol,
     /// The highest level of another member. `None`: no other member has been heard.
     pub highest: Option<ProtocolLevel>,
+    /// The lowest level among the members that have gossiped with this process. What others say of a member may be outdated.
+    pub lowest_met: Option<ProtocolLevel>,
 }
 
 impl HeardLevels {
@@ -81,6 +83,7 @@ impl HeardLevels {
                 at_most: lowest(ProtocolLevel::CURRENT),
             },
             highest: members().filter(|member| *member != gossip.me()).filter_map(level).max(),
+            lowest_met: members().filter(|member| gossip.has_met(*member)).filter_map(level).min(),
         }
     }
 
@@ -129,15 +132,19 @@ impl Upgrade {
 
     /// The level at which the cluster works. A member that has not been heard has the level that the folder proves (rule R79).
     pub fn effective(&self, heard: HeardLevels) -> ClusterProtocol {
+        // Before format 5 every member has had format 3, and no program that announces V5 or V8Ready creates an older folder.
+        let may_be_outdated = |level| {
+            matches!(level, ProtocolLevel::V5 | ProtocolLevel::V8Ready)
+                || heard.lowest_met.is_none_or(|met| met > level)
+        };
         let lift = |level| match level {
             // A server that joins announces V9 until it has raised its format a moment later, and must not lower the limits meanwhile.
             ProtocolLevel::V9 => self.reached.max(level),
-            // Outdated gossip: every member has had format 3, and no program that announces these levels creates an older folder.
-            ProtocolLevel::V5 | ProtocolLevel::V8Ready if self.format >= FormatVersion::V5 => {
-                self.reached.min(self.proven(heard)).max(level)
-            }
             // Its program knows V11, and it may go down before it announces so.
             ProtocolLevel::V11Ready => self.own_level().max(level),
+            _ if self.format >= FormatVersion::V5 && may_be_outdated(level) => {
+                self.reached.min(self.proven(heard)).max(level)
+            }
             _ => level,
         };
         let at_most = lift(heard.lowest.at_most);
@@ -163,7 +170,7 @@ impl Upgrade {
 
     /// Follows the levels of the members. Returns the format to which the folder is to be raised.
     pub fn follow(&mut self, heard: HeardLevels) -> Option<FormatVersion> {
-        let HeardLevels { lowest, highest } = heard;
+        let HeardLevels { lowest, highest, .. } = heard;
         // A member at V5 raises its format within a moment, so it does not end what has begun.
         let needed = if self.allows_hidden_keys { ProtocolLevel::V5 } else { ProtocolLevel::V8Ready };
         self.allows_hidden_keys = self.format >= FormatVersion::V2 && lowest.at_most >= needed;
@@ -196,7 +203,7 @@ mod tests {
     }
 
     fn heard(lowest: ClusterProtocol, highest: ProtocolLevel) -> HeardLevels {
-        HeardLevels { lowest, highest: Some(highest) }
+        HeardLevels { lowest, highest: Some(highest), lowest_met: Some(lowest.at_most) }
     }
 
     #[test]
@@ -221,6 +228,12 @@ mod tests {
         assert_eq!(started(FormatVersion::V6).effective(outdated).at_least, V11);
         assert_eq!(started(FormatVersion::V5).effective(outdated).at_least, V10);
         assert_eq!(started(FormatVersion::V3).effective(outdated).at_least, V8Ready);
+        let hearsay = |old| HeardLevels {
+            lowest_met: Some(V11Ready),
+            ..heard(ClusterProtocol::exactly(old), V11Ready)
+        };
+        assert_eq!(started(FormatVersion::V6).effective(hearsay(V10)).at_least, V11);
+        assert_eq!(started(FormatVersion::V5).effective(hearsay(V8)).at_least, V10);
     }
 
     #[test]

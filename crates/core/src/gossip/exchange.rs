@@ -98,6 +98,10 @@ impl Gossip {
     ) {
         match message {
             GossipMessage::Digest { marks } => {
+                if let Some((own, at)) = marks.first().filter(|it| it.member == from).zip(self.place(from, 0))
+                {
+                    self.members[at].met_generation = own.beat.generation;
+                }
                 if let Some(news) = self.compare(from, &marks, now_ms, out) {
                     out.sends.push((smallvec![from], news));
                 }

@@ -29,7 +29,8 @@ pub(crate) struct MembershipView {
 impl MembershipView {
     /// Only this server's level is known.
     pub(crate) fn before_gossip(own: ProtocolLevel) -> MembershipView {
-        let heard = HeardLevels { lowest: ClusterProtocol::default().limited_to(own), highest: None };
+        let heard =
+            HeardLevels { lowest: ClusterProtocol::default().limited_to(own), ..HeardLevels::default() };
         MembershipView { heard, ..MembershipView::default() }
     }
 
