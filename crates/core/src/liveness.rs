@@ -16,8 +16,8 @@ use crate::{
     hlc::{Hlc, Now},
     ids::MemberNumber,
     limits::{
-        CLOCK_SKEW_MS, EARLY_PING_MS, HLC_RESERVE_MS, LATENESS_MEMORY_MS, LONG_STEP_MS, PING_MS, SILENT_MS,
-        SLOW_MEMORY_MS, SLOW_MS, STALLED_MS, UNRESPONSIVE_MS,
+        CLOCK_SKEW_MS, EARLY_PING_MS, HLC_RESERVE_MS, LATENESS_MEMORY_MS, LONG_STEP_MS,
+        ORDERED_BROKEN_LINK_MS, PING_MS, SILENT_MS, SLOW_MEMORY_MS, SLOW_MS, STALLED_MS, UNRESPONSIVE_MS,
     },
     message::{Body, StragglerMessage},
     outbox::Event,
@@ -238,10 +238,16 @@ impl Liveness {
             .is_some_and(|peer| self.is_unanswered(number, peer.patience_ms(peer.answered_ms), now))
     }
 
-    /// A peer works on a large change, and may begin a long step soon. That is no excuse for a peer that is suspected already.
+    /// A peer works on a large change, and may begin a long step soon. That is no excuse for a peer that is suspected already, or
+    /// that answers other servers and not this one.
     pub(crate) fn expect_long_steps(&mut self, number: MemberNumber, now: Now) {
         let is_deaf = self.is_deaf(number, now);
-        if let Some(peer) = self.peers.get_mut(&number).filter(|peer| peer.live && !is_deaf) {
+        let is_cut_off = self.is_unresponsive(number)
+            && self
+                .connectivity
+                .ends_since(now.mono_ms.saturating_sub(ORDERED_BROKEN_LINK_MS))
+                .any(|end| end == number);
+        if let Some(peer) = self.peers.get_mut(&number).filter(|peer| peer.live && !is_deaf && !is_cut_off) {
             peer.busy_until_ms = now.mono_ms + LONG_STEP_MS;
         }
     }
@@ -500,6 +506,21 @@ mod tests {
         killed.expect_long_steps(A, at(1));
         killed.link(A, false, at(2), &mut Vec::new());
         assert!(!killed.is_live(A));
+    }
+
+    #[test]
+    fn a_large_change_does_not_hide_a_broken_link() {
+        let (me, witness, mut liveness) = (MemberNumber(2), MemberNumber(3), silent());
+        liveness.link(witness, true, at(0), &mut Vec::new());
+        for now_ms in (10..SILENT_MS).step_by(10) {
+            counts(&mut liveness, now_ms);
+            liveness.answered(witness, now_ms, 0, at(now_ms));
+            liveness.compare_reach(me, [A, me, witness].into_iter(), at(now_ms));
+            if now_ms > SILENT_MS - 100 {
+                liveness.expect_long_steps(A, at(now_ms));
+            }
+        }
+        assert!(liveness.connectivity.has_ends());
     }
 
     #[test]

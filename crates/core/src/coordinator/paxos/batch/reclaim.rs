@@ -89,7 +89,9 @@ impl FlushReclaimer {
         if !is_proposer(slot, cx) {
             self.found.clear();
         } else if !self.found.is_empty() {
-            let flushed = self.found.split_off(self.found.len().saturating_sub(REQUEST_KEYS)).into();
+            // With the marker they are no large change, which would reserve the slot.
+            let count = (cx.config.capacity.small_batch_keys - 1).clamp(1, REQUEST_KEYS);
+            let flushed = self.found.split_off(self.found.len().saturating_sub(count)).into();
             return self.queue(slot, RmwRequest::Reclaim { flushed, finished: None }, proposer, cx);
         } else if pass.after.is_some() {
             let can_judge = !matches!(KnownFlushes::of(slot, cx), KnownFlushes::Unknown);
