@@ -21,7 +21,10 @@ use crate::{
     random::stream,
     world::World,
 };
-use clockwise_core::shard::{Capacity, Rmw};
+use clockwise_core::{
+    limits::FULL_GRACE_MS,
+    shard::{Capacity, Rmw},
+};
 use fastrand::Rng;
 use ledger::Ledger;
 use progress::ProgressCheck;
@@ -120,6 +123,10 @@ impl Probes {
     fn check_progress(&mut self, onset: Onset, world: &mut World) {
         if self.onset != Some(onset) || world.broken.is_some() {
             return;
+        }
+        if onset == Onset::AtTheEnd && world.plan.weights[FaultKind::Full as usize] > 0 {
+            // A server must first notice its free space, and the peers must miss its notice. Until then it is a second fault.
+            world.run_for(2 * FULL_GRACE_MS * 1_000);
         }
         self.stats.outages += 1;
         match ProgressCheck::new(world, &mut self.calls, self.rng.fork()).run(onset == Onset::AtTheEnd) {
