@@ -137,6 +137,18 @@ fn a_rename_is_finished_once_wherever_it_fails_and_whenever_a_recovery_comes() {
 }
 
 #[test]
+fn a_recovery_does_not_wait_if_the_value_has_arrived() {
+    let mut store = with("SET a 100");
+    store.run_with("RENAME a b", |store, _| store.failure = store.live(b"b").is_some().then_some(NO_QUORUM));
+    let has_intent =
+        |store: &Store| store.keys.iter().any(|(key, it)| key::is_hidden(key) && it.expires_ms.is_none());
+    assert!(has_intent(&store));
+    recover(&mut store);
+    assert!(!has_intent(&store));
+    assert_eq!(say(&mut store, "MGET a b"), "nil 100");
+}
+
+#[test]
 fn a_recovery_keeps_what_was_written_after_the_crash() {
     let mut store = with("SET a 100; SET b 1");
     store.run_with("RENAME a b", |store, _| store.failure = store.live(b"a").is_none().then_some(NO_QUORUM));

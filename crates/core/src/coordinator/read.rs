@@ -108,6 +108,16 @@ impl Coordinator {
         }
     }
 
+    /// Load shedding: refuses a read that may wait for seconds, if requests for other keys are refused meanwhile.
+    pub(crate) fn shed_read(&mut self, op: OpId, cx: &mut Context<'_>) -> bool {
+        let is_shed =
+            !self.operations.admits_forwarded() && self.reading(op).is_some_and(|read| !read.answered);
+        if is_shed {
+            self.finish(op, Outcome::Rejected(Rejected::Overloaded), cx);
+        }
+        is_shed
+    }
+
     /// The state of a read operation. `None` for other kinds, or if the operation has ended.
     fn reading(&mut self, op: OpId) -> Option<&mut ReadOp> {
         match &mut self.operations.expand_mut(op)?.kind {

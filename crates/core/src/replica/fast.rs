@@ -74,7 +74,7 @@ impl Context<'_> {
             RecordUse::Local => {}
             RecordUse::LocalQuorumRead | RecordUse::Read => {
                 SlowReason::Proposal.unless(!self.awaits_decision(slot, key, false))?;
-                SlowReason::Proposal.unless(NotedIntents::leaving_since_ms(slot, key, self).is_none())?;
+                SlowReason::Proposal.unless(!NotedIntents::may_delay_read(slot, key, self))?;
             }
             RecordUse::Write(time) => {
                 SlowReason::Proposal.unless(!self.replica.acceptor.holds_proposal(slot, key))?;

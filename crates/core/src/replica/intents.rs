@@ -19,6 +19,16 @@ use alloc::{
 };
 use bytes::Bytes;
 
+/// The search for the intents that earlier processes have stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum StartScan {
+    #[default]
+    NotBegun,
+    Running,
+    /// All slots are scanned, or the table is full.
+    Ended,
+}
+
 /// The known intents of a shard. An entry may outlive its record, for example if the slot is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct NotedIntents {
@@ -26,6 +36,9 @@ pub(crate) struct NotedIntents {
     pub(crate) since_ms: BTreeMap<(Slot, u128), u64>,
     /// Slots that may have other intents.
     pub(crate) unscanned: BTreeSet<Slot>,
+    /// The slot whose scan is under way.
+    scanning: Option<Slot>,
+    start_scan: StartScan,
     /// The source of each noted intent, and when the intent was noted.
     sources: BTreeMap<(Slot, u128), (Bytes, u64)>,
 }
@@ -82,9 +95,56 @@ impl NotedIntents {
         }
     }
 
+    /// After a start, queues the slots that may have intents.
+    pub(crate) fn begin_start_scan(cx: &mut Context<'_>) {
+        if cx.replica.intents.start_scan == StartScan::NotBegun {
+            let slots = cx.summed_slots(0).map(|(_, slot)| slot);
+            let mut slots = slots.filter(|slot| has_lasting_internal_keys(*slot, cx)).collect();
+            cx.replica.intents.unscanned.append(&mut slots);
+            cx.replica.intents.start_scan = StartScan::Running;
+        }
+    }
+
+    /// The next slot to scan. Slots in which reads wait come first.
+    pub(crate) fn begin_scan(cx: &mut Context<'_>) -> Option<Slot> {
+        let intents = &mut cx.replica.intents;
+        let awaited = cx.replica.awaited.slots().find(|slot| intents.unscanned.contains(slot));
+        let next = awaited.or(intents.unscanned.first().copied());
+        intents.scanning =
+            next.filter(|slot| intents.since_ms.len() <= NOTED_INTENTS / 2 && intents.unscanned.remove(slot));
+        if intents.scanning.is_none() {
+            intents.start_scan = StartScan::Ended;
+        }
+        intents.scanning
+    }
+
+    /// Whether a read of this key may have to wait. The fast paths leave it to [`NotedIntents::delays_read`].
+    #[inline(always)]
+    pub(super) fn may_delay_read(slot: Slot, key: &[u8], cx: &Context<'_>) -> bool {
+        NotedIntents::leaving_since_ms(slot, key, cx).is_some()
+            || cx.replica.intents.start_scan != StartScan::Ended && NotedIntents::is_unscanned(slot, key, cx)
+    }
+
+    /// Whether an intent for this key may be stored, and not noted since the start.
+    #[cold]
+    fn is_unscanned(slot: Slot, key: &[u8], cx: &Context<'_>) -> bool {
+        let intents = &cx.replica.intents;
+        !key::is_namespaced(key)
+            && match intents.start_scan {
+                StartScan::NotBegun => has_lasting_internal_keys(slot, cx),
+                StartScan::Running => intents.scanning == Some(slot) || intents.unscanned.contains(&slot),
+                StartScan::Ended => false,
+            }
+    }
+
+    /// Whether the rename of this key has taken so long that its server has probably failed.
+    pub(crate) fn is_overdue(slot: Slot, key: &[u8], cx: &Context<'_>) -> bool {
+        NotedIntents::leaving_since_ms(slot, key, cx).is_some_and(|ms| ms + INTENT_WAIT_MS <= cx.now.mono_ms)
+    }
+
     /// Since when a value of this key is on its way to another slot, in monotonic milliseconds.
     #[inline(always)]
-    pub(super) fn leaving_since_ms(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<u64> {
+    fn leaving_since_ms(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<u64> {
         if cx.replica.intents.sources.is_empty() && !cx.replica.acceptor.holds_batches() {
             return None;
         }
@@ -118,7 +178,12 @@ impl NotedIntents {
         strict: bool,
         cx: &Context<'_>,
     ) -> bool {
-        let Some(since_ms) = NotedIntents::leaving_since_ms(slot, key, cx) else { return false };
+        let Some(since_ms) = NotedIntents::leaving_since_ms(slot, key, cx) else {
+            // A parked value leaves a tombstone.
+            return record.versions.is_empty()
+                && !record.is_empty()
+                && NotedIntents::is_unscanned(slot, key, cx);
+        };
         // A rename that is stuck must not hide a new value, nor stop the sloppy reads of a minority, which cannot finish it.
         let has_majority = 2 * cx.live_owners(slot) > cx.layout.owners(slot).len();
         cx.now.mono_ms < since_ms + INTENT_WAIT_MS || record.versions.is_empty() && (strict || has_majority)
@@ -127,4 +192,13 @@ impl NotedIntents {
 
 fn source_in(key: &[u8], intent: &Record) -> Option<Bytes> {
     intent.versions.iter().find_map(|it| RenameIntent::decode(key, it.entry()?.bytes)).map(|it| it.from)
+}
+
+/// Whether a slot may have pages or intents, which never expire. Receipts of `RENAME` expire, and may be in all slots.
+pub(crate) fn has_lasting_internal_keys(slot: Slot, cx: &Context<'_>) -> bool {
+    let hidden = cx.hidden(slot);
+    // Expiries are counted only while the sums are known. The policy is an internal key too.
+    hidden.internal() > 0
+        && (hidden.has_lasting_internal() || !cx.has_sums(slot))
+        && hidden.internal() > u64::from(slot == Slot::of(key::POLICY))
 }

@@ -59,7 +59,7 @@ pub(crate) use context::{Context, Load, ShardEnv};
 pub(crate) use fast::{RecordUse, Replacement};
 pub(crate) use flushes::{FlushMarkers, KnownFlushes};
 pub(crate) use growth::{Growth, use_of_change};
-pub(crate) use intents::NotedIntents;
+pub(crate) use intents::{NotedIntents, has_lasting_internal_keys};
 pub(crate) use names::{IndexState, KeySummary, NameIndexes};
 pub(crate) use observed::Fate;
 pub(crate) use paxos::{PROPOSALS_PER_PROMISE, Replaced, batch, decision};

@@ -111,6 +111,12 @@ impl Machines {
         if let Some(strict) = self.coordinator.needs_decisions(&task)
             && NotedIntents::delays_read(slot, &key, &current.record, strict, cx)
         {
+            if let Task::Read(op) = task
+                && NotedIntents::is_overdue(slot, &key, cx)
+                && self.coordinator.shed_read(op, cx)
+            {
+                return;
+            }
             if let Err(task) = cx.await_decision(slot, &key, task, strict) {
                 self.refuse(slot, *task, LoadError::Io, cx);
             }

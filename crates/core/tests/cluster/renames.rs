@@ -5,6 +5,7 @@ use clockwise_core::{
     change::{Changed, Effect, Entry},
     key::RenameKey::{Intent, Receipt, Value},
     pages::{PageId, ROOT_BIT},
+    rename::RenameIntent,
     slot::Slot,
 };
 
@@ -18,6 +19,11 @@ pub fn apply(change: &[u8], slot: Slot) -> Changed {
         let [intent, receipt, value] = [Intent, Receipt, Value].map(|kind| kind.key(slot.number(), id));
         changed.others.extend(match words[0] {
             "park" => vec![(value, set(None)), (intent, set(None))],
+            "park-k" => {
+                changed.effect = Effect::Delete;
+                let entry = RenameIntent { from: "k".into(), ..RenameIntent::default() }.entry();
+                vec![(value, set(None)), (intent, Effect::Set(entry))]
+            }
             "park-pages" => {
                 let bytes = [&[ROOT_BIT][..], &1u64.to_le_bytes()].concat().into();
                 let root = Effect::Set(Entry { bytes, expires_ms: None, typed: true });

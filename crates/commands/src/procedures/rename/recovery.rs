@@ -23,6 +23,10 @@ enum RecoveryPhase {
         digest: Option<u128>,
         grace_ms: u64,
     },
+    /// The destination has changed. With a receipt, the command itself has changed it.
+    Receipt {
+        grace_ms: u64,
+    },
     /// With the digest that the destination must have.
     Claim {
         digest: Option<u128>,
@@ -73,8 +77,10 @@ impl RenameRecovery {
                 ChangeResult::Conflict if digest != self.intent.replaced => {
                     Some(self.compare(self.intent.replaced, grace_ms))
                 }
-                // A refusal would fail a command that is only slow.
-                ChangeResult::Conflict => self.claim(digest, grace_ms + SLOWED_MS, wall_ms),
+                ChangeResult::Conflict => Some((
+                    RecoveryPhase::Receipt { grace_ms },
+                    Next::read(&self.intent.key(RenameKey::Receipt), ReadFor::Write),
+                )),
                 _ => self.claim(digest, grace_ms, wall_ms),
             });
         }
@@ -83,6 +89,13 @@ impl RenameRecovery {
             (RecoveryPhase::Intent, Some(value)) => {
                 self.intent = RenameIntent::decode(&self.key, value.bytes).ok_or_else(Failure::mismatch)?;
                 Some((RecoveryPhase::Value, Next::read(&self.intent.key(RenameKey::Value), ReadFor::Write)))
+            }
+            (RecoveryPhase::Receipt { grace_ms }, Some(_)) => {
+                self.claim(self.intent.replaced, grace_ms, wall_ms)
+            }
+            // A refusal would fail a command that is only slow.
+            (RecoveryPhase::Receipt { grace_ms }, None) => {
+                self.claim(self.intent.replaced, grace_ms + SLOWED_MS, wall_ms)
             }
             (_, value) => {
                 let bytes = value.as_ref().and_then(Root::of).map_or(0, |root| root.item_bytes());

@@ -14,7 +14,8 @@ use clockwise_core::{
     key::RenameKey,
     limits::{INTENTS_PER_TICK, NOTED_INTENTS},
     pages::PageId,
-    request::{Level, Outcome},
+    request::{Basis, Level, Op, Outcome},
+    shard::Capacity,
     slot::Slot,
     storage::{Mutation, Storage},
 };
@@ -82,6 +83,41 @@ fn a_start_finds_an_intent_behind_deleted_ones_despite_a_disk_error() {
         assert_eq!(reports(&mut cluster, ms, owners), [1, 0, 0]);
         assert_eq!(RenameKey::Intent.id(&cluster.renames[0].1), Some(200));
     }
+}
+
+/// Rule R83.
+#[test]
+fn reads_wait_for_a_rename_that_has_begun_before_a_start() {
+    let (mut cluster, [first, ..]) = start();
+    cluster.set(first, "k", "v", Basis::Plain, Level::MAJORITY);
+    run(&mut cluster, first, "park-k", 0..1);
+    cluster.pass_with_disks(100);
+    ALL.into_iter().for_each(|at| cluster.restart(at));
+    cluster.speak(ProtocolLevel::V8);
+    let reads = [Level::DEFAULT, Level::MAJORITY].map(|level| cluster.begin(first, "k", Op::Get, level));
+    cluster.settle();
+    cluster.pass(100);
+    cluster.pass_with_disks(500);
+    assert!(reads.iter().all(|read| !cluster.replies.contains_key(read)));
+    run(&mut cluster, first, "finish", 0..1);
+    cluster.pass_with_disks(100);
+    assert!(reads.iter().all(|read| matches!(cluster.replies[read], Outcome::Read(_))));
+}
+
+#[test]
+fn reads_that_wait_for_a_stuck_rename_leave_room_for_other_requests() {
+    let mut cluster = Cluster::new(3, 3, Bug::None);
+    cluster.shrink(Capacity { operations: 4, ..Capacity::default() }, Bug::None);
+    allow_batches(&mut cluster);
+    let owners = owners(&cluster, "k");
+    run(&mut cluster, owners[0], "park-k", 0..1);
+    for level in [Level::DEFAULT, Level::MAJORITY] {
+        cluster.begin(owners[0], "k", Op::Get, level);
+    }
+    cluster.pass_with_disks(1_100);
+    let other = cluster.begin(owners[1], "{k}other", change(">receipt 1 2"), Level::DEFAULT);
+    cluster.pass_with_disks(100);
+    assert!(matches!(cluster.replies.get(&other), Some(Outcome::Changed(_))));
 }
 
 #[test]

@@ -3,11 +3,10 @@
 //! The replica notes intents as it stores them. So slots are scanned only after a start, and after the table of intents was full. Rare
 //! ticks are enough: each page of a scan asks for the next one.
 
-use super::sweep::has_lasting_internal_keys;
 use crate::{
     coordinator::roles::candidates,
     key::RenameKey,
-    limits::{INTENT_WAIT_MS, INTENTS_PER_TICK, NOTED_INTENTS, SCRUB_BYTES},
+    limits::{INTENT_WAIT_MS, INTENTS_PER_TICK, SCRUB_BYTES},
     outbox::Action,
     replica::{
         Context, NotedIntents,
@@ -24,7 +23,6 @@ const PAGE_LIMIT: PageLimit = PageLimit { records: 128, bytes: SCRUB_BYTES };
 /// A shard's search for unfinished renames.
 #[derive(Debug, Default)]
 pub(crate) struct IntentFinder {
-    has_begun: bool,
     job: Option<JobId>,
     /// Slots whose scan has failed. They are scanned again from `retry_ms` on, in monotonic milliseconds.
     failed: BTreeSet<Slot>,
@@ -34,11 +32,7 @@ pub(crate) struct IntentFinder {
 impl IntentFinder {
     /// Time passed.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>) {
-        if !core::mem::replace(&mut self.has_begun, true) {
-            let slots = cx.summed_slots(0).map(|(_, slot)| slot);
-            let slots: Vec<Slot> = slots.filter(|slot| has_lasting_internal_keys(*slot, cx)).collect();
-            NotedIntents::of(cx).unscanned.extend(slots);
-        }
+        NotedIntents::begin_start_scan(cx);
         if self.job.is_none() {
             if cx.now.mono_ms >= self.retry_ms {
                 NotedIntents::of(cx).unscanned.extend(core::mem::take(&mut self.failed));
@@ -49,10 +43,7 @@ impl IntentFinder {
     }
 
     fn scan_next_slot(&mut self, cx: &mut Context<'_>) {
-        let intents = NotedIntents::of(cx);
-        if intents.since_ms.len() <= NOTED_INTENTS / 2
-            && let Some(slot) = intents.unscanned.pop_first()
-        {
+        if let Some(slot) = NotedIntents::begin_scan(cx) {
             let before_intents = RenameKey::Value.key(slot.number(), u128::MAX);
             self.job = Some(cx.page(slot, Some(before_intents), PAGE_LIMIT));
         }

@@ -11,7 +11,6 @@ use crate::{
         roles::candidates,
     },
     ids::MemberNumber,
-    key::POLICY,
     limits::{
         DEFAULT_TIMEOUT_MS, PAGE_SWEEP_BUSY_MS, PAGE_SWEEP_PAGES, PAGE_SWEEP_PAUSE_MS, PAGE_SWEEP_WAITS,
         SCRUB_BYTES,
@@ -21,6 +20,7 @@ use crate::{
     replica::{
         Context,
         batch::{NotLoaded, load},
+        has_lasting_internal_keys,
     },
     request::Level,
     slot::Slot,
@@ -215,15 +215,6 @@ impl PageSweep {
 /// On a full disk clients wait for the space, so the sweep makes no pauses for them.
 fn is_full(cx: &Context<'_>) -> bool {
     cx.admits() == Err(Refusal::DiskFull)
-}
-
-/// Whether a slot may have pages or intents, which never expire. Receipts of `RENAME` expire, and may be in all slots.
-pub(super) fn has_lasting_internal_keys(slot: Slot, cx: &Context<'_>) -> bool {
-    let hidden = cx.hidden(slot);
-    // Expiries are counted only while the sums are known. The policy is an internal key too.
-    hidden.internal() > 0
-        && (hidden.has_lasting_internal() || !cx.has_sums(slot))
-        && hidden.internal() > u64::from(slot == Slot::of(POLICY))
 }
 
 pub(super) fn usual_proposer(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> {
