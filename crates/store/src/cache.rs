@@ -188,6 +188,8 @@ impl Cache {
         self.blocks.sweep();
         if self.used_bytes() > self.budget_bytes {
             self.evict_for(0);
+        } else if self.records.is_sparse() && self.has_room() {
+            self.records.compact(self.budget_bytes);
         }
     }
 

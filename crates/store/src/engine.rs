@@ -486,7 +486,7 @@ impl Storage for Engine {
         let before = cell.active.bytes();
         for mutation in mutations {
             cell.apply(self.settings.hash_seed, slot, mutation, lsn);
-            if let Mutation::Forget { key, .. } = *mutation {
+            if let Mutation::Forget { key, .. } | Mutation::Put { key, live: ..0, .. } = *mutation {
                 let key = KeyRef { slot, key };
                 self.cache.forget_record(memtable::hash(self.settings.hash_seed, key), key);
             }

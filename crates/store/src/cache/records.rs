@@ -31,6 +31,8 @@ const MAX_USES: u8 = 3;
 const DEAD: u8 = u8::MAX;
 /// Young segments are evicted first while they are more than 1/`YOUNG_PART` of all segments.
 const YOUNG_PART: usize = 8;
+/// Segments are compacted while dead entries take more than 1/`DEAD_PART` of them.
+const DEAD_PART: usize = 4;
 
 pub(super) struct Records {
     places: LinearHashTable<u32>,
@@ -45,13 +47,17 @@ pub(super) struct Records {
     filling_old: Option<u32>,
     /// Bytes of all segments with their allocations.
     segment_bytes: usize,
+    /// The part of them that dead entries take.
+    dead_bytes: usize,
+    /// The queue in which the last compaction has looked.
+    compacted: SegmentKind,
 }
 
 struct Segment {
     bytes: SegmentBytes,
     entries: Vec<CachedRecord>,
-    /// How many entries are dead.
-    dead: usize,
+    /// Bytes of the dead entries with their keys and records.
+    dead_bytes: usize,
     /// The bytes that the segment is charged to the budget.
     cost: usize,
 }
@@ -92,7 +98,7 @@ enum SegmentKind {
 
 impl Segment {
     fn empty() -> Segment {
-        Segment { bytes: SegmentBytes::Full(Bytes::new()), entries: Vec::new(), dead: 0, cost: 0 }
+        Segment { bytes: SegmentBytes::Full(Bytes::new()), entries: Vec::new(), dead_bytes: 0, cost: 0 }
     }
 
     fn range(&self, at: usize) -> (usize, usize) {
@@ -151,6 +157,8 @@ impl Records {
             filling_young: None,
             filling_old: None,
             segment_bytes: 0,
+            dead_bytes: 0,
+            compacted: SegmentKind::Old,
         }
     }
 
@@ -261,8 +269,12 @@ impl Records {
         let (number, at) = split(place);
         let segment = self.segments.get_mut(number);
         segment.entries[at].uses = DEAD;
-        segment.dead += 1;
-        if segment.dead == segment.entries.len() && matches!(segment.bytes, SegmentBytes::Full(_)) {
+        let (start, end) = segment.range(at);
+        segment.dead_bytes += end - start + size_of::<CachedRecord>();
+        self.dead_bytes += end - start + size_of::<CachedRecord>();
+        if matches!(&segment.bytes, SegmentBytes::Full(all) if all.len() + size_of_val(&segment.entries[..]) == segment.dead_bytes)
+        {
+            self.dead_bytes -= segment.dead_bytes;
             // The segment's number stays in the queue until its turn comes.
             self.segment_bytes -= segment.cost;
             *segment = Segment::empty();
@@ -367,21 +379,52 @@ impl Records {
             SegmentKind::Old
         };
         let Some(number) = self.filling(kind).1.pop_front() else { return false };
+        let least = if hard { least_uses(self.segments.get(number as usize)) } else { 1 };
+        let aged = |uses: u8| (uses >= least).then(|| if kind == SegmentKind::Young { 0 } else { uses - 1 });
+        self.dissolve(number, SegmentKind::Old, aged, budget_bytes);
+        true
+    }
+
+    /// Whether dead entries take so much that [`Records::compact`] is worth its copies.
+    #[inline]
+    pub(super) fn is_sparse(&self) -> bool {
+        self.dead_bytes > self.segment_bytes / DEAD_PART + 4 * SEGMENT_BYTES
+    }
+
+    /// Looks at one segment, and frees its dead entries if they are many. Otherwise keys that come and go would fill any budget.
+    #[cold]
+    pub(super) fn compact(&mut self, budget_bytes: usize) {
+        let kind = if self.compacted == SegmentKind::Old { SegmentKind::Young } else { SegmentKind::Old };
+        self.compacted = kind;
+        let Some(number) = self.filling(kind).1.pop_front() else { return };
+        let segment = self.segments.get(number as usize);
+        if segment.dead_bytes < segment.cost / DEAD_PART {
+            return self.filling(kind).1.push_back(number);
+        }
+        self.dissolve(number, kind, Some, budget_bytes);
+    }
+
+    /// Frees a segment that has left its queue. `kept` maps the use count of each entry that moves on to a segment of the kind `to`.
+    fn dissolve(
+        &mut self,
+        number: u32,
+        to: SegmentKind,
+        kept: impl Fn(u8) -> Option<u8>,
+        budget_bytes: usize,
+    ) {
         // The index still points into this segment until each entry has moved or is removed.
         let segment = std::mem::replace(self.segments.get_mut(number as usize), Segment::empty());
         self.segment_bytes -= segment.cost;
-        let least = if hard { least_uses(&segment) } else { 1 };
+        self.dead_bytes -= segment.dead_bytes;
         let bytes = segment.bytes.bytes();
         for (at, entry) in segment.entries.iter().enumerate() {
             if entry.uses == DEAD {
                 continue;
             }
             let (place, (start, end)) = (join(number, at), segment.range(at));
-            if entry.uses >= least {
+            if let Some(uses) = kept(entry.uses) {
                 let (key, record) = bytes[start..end].split_at(usize::from(entry.key_bytes));
-                let uses = if kind == SegmentKind::Young { 0 } else { entry.uses.saturating_sub(1) };
-                let moved =
-                    self.append(SegmentKind::Old, CachedRecord { uses, ..*entry }, key, record, budget_bytes);
+                let moved = self.append(to, CachedRecord { uses, ..*entry }, key, record, budget_bytes);
                 let found = self.places.find_mut(entry.hash, |&other| other == place);
                 *found.expect("every entry has its place") = moved;
             } else {
@@ -392,7 +435,6 @@ impl Records {
         if self.places.len() == 0 && self.free.len() == self.segments.len() {
             *self = Records::new();
         }
-        true
     }
 
     /// Removes the place of an entry whose segment is no longer in the list.

@@ -113,3 +113,23 @@ fn blocks_keep_their_part_beside_records() {
         "full: not at the first time"
     );
 }
+
+#[test]
+fn keys_that_come_and_go_do_not_fill_the_budget() {
+    let mut cache = Cache::new(64 << 20);
+    let lasts = |number: u32| number.is_multiple_of(20);
+    for number in 0..100_000 {
+        put(&mut cache, number, &[number as u8; 200], 1);
+        if let Some(gone) = number.checked_sub(500).filter(|it| !lasts(*it)) {
+            cache.forget_record(
+                hash(gone),
+                KeyRef { slot: Slot::new(3).expect("a slot"), key: &gone.to_le_bytes() },
+            );
+        }
+        cache.tend();
+    }
+    assert!(cache.used_bytes() < 2 * 200 * cache.records(), "{} bytes", cache.used_bytes());
+    assert!(
+        (0..100_000).filter(|it| lasts(*it)).all(|it| get(&mut cache, it, 1, 1) == Some(vec![it as u8; 200]))
+    );
+}
