@@ -84,6 +84,12 @@ impl Metrics {
         engines.map(|it| it.table_bytes + it.active_bytes + it.frozen_bytes).sum()
     }
 
+    /// The memory of all memtables and caches.
+    pub(crate) fn engine_memory_bytes(&self) -> u64 {
+        let engines = self.shards.iter().map(|shard| shard.gauges().engine);
+        engines.map(|it| it.active_bytes + it.frozen_bytes + it.retained_bytes + it.cache_bytes).sum()
+    }
+
     /// Bytes of all hints.
     pub(crate) fn hint_bytes(&self) -> u64 {
         self.shards.iter().map(|shard| shard.gauges().shard.hints.bytes).sum()
