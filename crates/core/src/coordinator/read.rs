@@ -351,6 +351,14 @@ impl Coordinator {
             }
             return;
         }
+        // Rule R83: this owner has stopped waiting for a rename so that stand-ins can answer. An answer of owners alone promises more.
+        if read.own.as_ref().is_some_and(|own| own.versions.is_empty())
+            && required > 1
+            && !read.has_stand_in()
+            && NotedIntents::is_overdue(slot, &operation.key, cx)
+        {
+            return self.finish(op, Outcome::Rejected(Rejected::Overloaded), cx);
+        }
         let same = read.answers.iter().all(|answer| answer.record.is_none());
         if same && read.outstanding.is_empty() {
             let record = read.own.take().unwrap_or_default();

@@ -186,7 +186,8 @@ impl NotedIntents {
         };
         // A rename that is stuck must not hide a new value, nor stop the sloppy reads of a minority, which cannot finish it.
         let has_majority = 2 * cx.live_owners(slot) > cx.layout.owners(slot).len();
-        cx.now.mono_ms < since_ms + INTENT_WAIT_MS || record.versions.is_empty() && (strict || has_majority)
+        let needs_stand_ins = !strict && !has_majority && !cx.layout_record.stand_ins(slot).is_empty();
+        cx.now.mono_ms < since_ms + INTENT_WAIT_MS || record.versions.is_empty() && !needs_stand_ins
     }
 }
 

@@ -15,7 +15,7 @@ use clockwise_core::{
     limits::{INTENTS_PER_TICK, NOTED_INTENTS},
     pages::PageId,
     request::{Basis, Level, Op, Outcome},
-    shard::Capacity,
+    shard::{Capacity, LinkState},
     slot::Slot,
     storage::{Mutation, Storage},
 };
@@ -102,6 +102,31 @@ fn reads_wait_for_a_rename_that_has_begun_before_a_start() {
     run(&mut cluster, first, "finish", 0..1);
     cluster.pass_with_disks(100);
     assert!(reads.iter().all(|read| matches!(cluster.replies[read], Outcome::Read(_))));
+}
+
+#[test]
+fn an_owner_that_loses_its_majority_does_not_end_the_wait_with_an_earlier_answer() {
+    for servers in [3, 5] {
+        let mut cluster = Cluster::new(servers, 3, Bug::None);
+        allow_batches(&mut cluster);
+        let [first, second, behind] = owners(&cluster, "k").try_into().expect("three owners");
+        let links = |cluster: &mut Cluster, at, state| {
+            for peer in (1..=servers).filter(|peer| *peer != at) {
+                cluster.link(at, peer, state);
+                cluster.link(peer, at, state);
+            }
+        };
+        links(&mut cluster, behind, LinkState::Down);
+        run(&mut cluster, first, "park-k", 0..1);
+        cluster.pass_with_disks(1_100);
+        cluster.link(first, behind, LinkState::Up);
+        cluster.link(behind, first, LinkState::Up);
+        let read = cluster.begin(first, "k", Op::Get, Level::DEFAULT);
+        cluster.pass_with_disks(400);
+        [second, behind].into_iter().for_each(|at| cluster.stop(at));
+        cluster.pass_with_disks(6_000);
+        assert!(matches!(cluster.replies[&read], Outcome::Rejected(_)), "{servers} servers");
+    }
 }
 
 #[test]
