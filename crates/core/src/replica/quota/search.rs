@@ -21,14 +21,16 @@ use alloc::{collections::BTreeMap, vec, vec::Vec};
 use bytes::Bytes;
 
 const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: 1 << 20 };
+/// Most records that a scan meets are the tombstones of earlier victims, and each page sorts the newest records again.
+const SCAN_PAGE: PageLimit = PageLimit { records: 8 * SCRUB_RECORDS, bytes: 768 << 10 };
 /// A sample in the order of hashes ends with so many keys, ...
-const SAMPLE_KEYS: usize = 2_000;
+const SAMPLE_KEYS: usize = 500;
 /// ... and any sample with so many, ...
 pub(super) const SEARCH_KEYS: usize = 16_384;
 /// ... or once it has read so many bytes and has found something.
 const SEARCH_BYTES: usize = 32 << 20;
 /// A scan pauses when it has found so many keys.
-const SCAN_KEYS: usize = 8_192;
+const SCAN_KEYS: usize = 16_384;
 /// A scan gives way to a sample after so many pages in a row without a key.
 const EMPTY_PAGES: usize = 64;
 /// A sample is slow after this time in milliseconds, ...
@@ -111,10 +113,11 @@ impl VictimSearch {
             self.sample = Some(VictimSample { has_start, began_ms, ..VictimSample::default() });
         }
         let (slot, databases) = (Slot::from(quota.namespace), Databases::All(Some(quota.namespace)));
+        let limit = if self.cutoff.is_some() { SCAN_PAGE } else { PAGE };
         let hash = match position {
-            Some(SearchPosition::AfterKey(key)) => return cx.page(slot, Some(key.clone()), PAGE),
+            Some(SearchPosition::AfterKey(key)) => return cx.page(slot, Some(key.clone()), limit),
             _ if self.cutoff.is_some() || !samples_by_hash(quota, cx) => {
-                return cx.page(slot, Some(quota.namespace.key_prefix()), PAGE);
+                return cx.page(slot, Some(quota.namespace.key_prefix()), limit);
             }
             Some(SearchPosition::FromHash(hash)) => *hash,
             None => 0,
@@ -171,7 +174,7 @@ impl VictimSearch {
         let is_long = is_slow || sample.read_bytes >= SEARCH_BYTES;
         // A few keys may all be in use, such as the locks before a long run of tombstones.
         let is_fair = !(by_use && has_plenty)
-            || by_hash && found >= SAMPLE_KEYS / 16
+            || by_hash && found >= SAMPLE_KEYS / 4
             || sample.found_bytes >= SEARCH_BYTES as i64 && sample.read_bytes >= SEARCH_BYTES;
         if !(found >= if by_hash { SAMPLE_KEYS } else { SEARCH_KEYS } || found > 0 && is_long && is_fair) {
             self.sample = Some(sample);

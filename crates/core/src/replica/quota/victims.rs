@@ -26,7 +26,7 @@ const MOST_KEYS: usize = 4 * SEARCH_KEYS;
 /// A complete ranking is given up when it has grown to so many keys.
 const COMPLETE_KEYS: usize = 2 * SEARCH_KEYS;
 /// A large namespace is searched again when fewer keys and bytes than these are left.
-const REFILL: (usize, i64) = (1_024, 4 << 20);
+const REFILL: (usize, i64) = (2_048, 4 << 20);
 /// A search that has found nothing is followed by this pause, in milliseconds, ...
 const PAUSE_MS: u64 = 200;
 /// ... plus so many times its own duration.
