@@ -46,20 +46,25 @@ impl Client {
         self.0.write_all(encode(command).as_bytes()).context("the connection is closed")
     }
 
-    /// Sends a command whose reply must be an array of values without line breaks. After an error the connection is unusable.
+    /// Sends a command whose reply must be an array of values without line breaks. After an error the connection is unusable. Nested arrays are flattened.
     pub fn list(&mut self, command: &[&str]) -> Result<Vec<String>> {
         self.send(command)?;
         let mut lines = BufReader::new(&self.0).lines();
         let mut line = || lines.next().context("the connection is closed")?.context("no answer in time");
-        let header = line()?;
-        let count = header.strip_prefix('*').and_then(|count| count.parse::<usize>().ok());
-        let count = count.with_context(|| format!("{command:?} was answered by {header}"))?;
-        let value = |_| {
-            let (length, value) = (line()?, line()?);
-            ensure!(length == format!("${}", value.len()), "an unexpected element: {length}");
-            Ok(value)
-        };
-        (0..count).map(value).collect()
+        let (mut values, mut left) = (Vec::new(), 1);
+        while left > 0 {
+            let header = line()?;
+            left -= 1;
+            if let Some(count) = header.strip_prefix('*').and_then(|count| count.parse::<usize>().ok()) {
+                left += count;
+                continue;
+            }
+            ensure!(header.starts_with('$') && header != "$-1", "{command:?} was answered by {header}");
+            let value = line()?;
+            ensure!(header == format!("${}", value.len()), "an unexpected element: {header}");
+            values.push(value);
+        }
+        Ok(values)
     }
 
     /// Sends a command and returns its reply.

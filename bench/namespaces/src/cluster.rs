@@ -27,17 +27,27 @@ pub struct NamespaceCluster {
     program: PathBuf,
     first_port: u16,
     namespaces: Vec<&'static str>,
+    flags: &'static [&'static str],
     servers: [Servers; SERVERS],
     folder: TempDir,
 }
 
 impl NamespaceCluster {
     pub fn start(program: &Path, namespaces: &[&'static str]) -> Result<NamespaceCluster> {
+        NamespaceCluster::with_flags(program, namespaces, &[])
+    }
+
+    pub fn with_flags(
+        program: &Path,
+        namespaces: &[&'static str],
+        flags: &'static [&'static str],
+    ) -> Result<NamespaceCluster> {
         let folder = TempDir::with_prefix("namespace-bench-")?;
         let mut cluster = NamespaceCluster {
             program: program.to_owned(),
             first_port: free_ports(17_200, (SERVERS * SERVER_PORTS) as u16, &[])?,
             namespaces: namespaces.to_vec(),
+            flags,
             servers: std::array::from_fn(|_| Servers::new(folder.path())),
             folder,
         };
@@ -77,7 +87,7 @@ impl NamespaceCluster {
 
     pub fn spawn(&mut self, server: usize) -> Result<()> {
         let mut command = server_command(&self.program, "TERM");
-        command.args(["start", "--data"]).arg(self.data(server));
+        command.args(["start", "--data"]).arg(self.data(server)).args(self.flags);
         for (offset, name) in LISTENERS.iter().enumerate() {
             command.arg(format!("--listen-{name}={}", self.address(server, offset)));
         }

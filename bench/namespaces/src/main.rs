@@ -2,6 +2,7 @@
 
 mod cache;
 mod cluster;
+mod neighbour;
 mod plot;
 mod soak;
 mod workloads;
@@ -28,6 +29,8 @@ enum Scenario {
     Hits(cache::CacheOptions),
     /// Pipelined writes to a full cache against those to one with room, for Redis too
     Writes(cache::CacheOptions),
+    /// The latency of a namespace while another one on its shard is listed, trimmed and flushed
+    Neighbour(neighbour::NeighbourOptions),
     /// Sessions, a job queue, a capped stream and a full cache, with a backup and a server that is down
     Soak(soak::SoakOptions),
 }
@@ -41,6 +44,7 @@ fn run(options: &Options) -> Result<()> {
     let missed = match &options.scenario {
         Scenario::Hits(options) => cache::hits(&program, options)?,
         Scenario::Writes(options) => cache::writes(&program, options)?,
+        Scenario::Neighbour(options) => neighbour::run(&program, options)?,
         Scenario::Soak(options) => soak::run(&program, options)?,
     };
     ensure!(missed.is_empty(), "{}", missed.join("; "));

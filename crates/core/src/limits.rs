@@ -277,7 +277,7 @@ pub const SWEEPS: usize = 64;
 pub const SWEEP_TICK_RECORDS: usize = 2_000;
 /// What a page of a sweep is charged, in records.
 pub const SWEEP_PAGE_RECORDS: usize = 30;
-/// GC candidates that are collected per tick; half as many while the shard is busy.
+/// Most GC candidates that are collected per tick; half as many while the shard is busy.
 pub const GC_TICK_KEYS: usize = 500;
 /// A server's memory for GC candidates, in bytes.
 pub const GC_CANDIDATE_BYTES: usize = 16 * 1024 * 1024;

@@ -243,6 +243,9 @@ const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: SCRUB_BYTES }
 /// Fewest records of a page by hash. Smaller pages would save little, and cost more round trips.
 const LEAST_RECORDS: u64 = 32;
 
+/// Most records of such a page in a large namespace. Other namespaces of the shard wait while a page is compared.
+const NAMESPACE_RECORDS: u64 = 256;
+
 /// A list in the order of names ends after so many pages, however few keys match.
 const NAME_PAGES: usize = 32;
 
@@ -316,10 +319,12 @@ impl Listing {
         let span = HashSpan::starting_at(if from.slot == stored { from.hash } else { 0 });
         let keys = (wanted as u64).saturating_sub(self.expected).max(LEAST_RECORDS);
         // Tombstones count towards the limit.
+        let needed = keys.saturating_mul(cx.record_count(stored)) / cx.live(stored).max(1);
         let records = match databases.namespace() {
             // A few keys should fit into one list, however often they were overwritten.
             Some(_) if cx.hidden(stored).keys_in(0, databases) <= keys => u64::MAX,
-            _ => keys.saturating_mul(cx.record_count(stored)) / cx.live(stored).max(1),
+            Some(_) => needed.min(NAMESPACE_RECORDS),
+            None => needed,
         };
         let limit = PageLimit { records: records.clamp(LEAST_RECORDS, PAGE.records as u64) as usize, ..PAGE };
         cx.page_by_hash(stored, alloc::vec![span], KeyScope::Clients(databases), limit)

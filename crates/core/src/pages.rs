@@ -21,6 +21,13 @@ pub const ROOT_BIT: u8 = 0x80;
 
 /// The change with which the sweep asks the program to delete some pages of a [free list](PageId::free_list). Its key is that of the root.
 pub const RECLAIM: &[u8] = &[0xf5];
+/// The same with a [short step](SHORT_STEP_PART).
+pub const RECLAIM_FEW: &[u8] = &[0xf5, 1];
+/// Beside a few clients, a step of the sweep has this part of its usual size. Their commands wait for each step at each owner.
+pub const SHORT_STEP_PART: usize = 4;
+
+/// Gives the bytes that a snapshot shows for a root, if they are not the stored ones.
+pub type SnapshotRoot = fn(&Entry) -> Option<Bytes>;
 
 /// The name of a page within its slot. Stored keys sort in the same way.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use clockwise_core::{
     change::{Changed, Conditions, Effect, Entry, Target},
     limits::PAGE_SWEEP_PAGES,
-    pages::name_hash,
+    pages::{RECLAIM_FEW, SHORT_STEP_PART, name_hash},
 };
 use clockwise_wire::error::WireError;
 
@@ -26,12 +26,12 @@ const STEP_LOOKUPS: usize = 128;
 const LAPS: usize = 2;
 
 /// Applies [`RECLAIM`](clockwise_core::pages::RECLAIM). After a fault it has no effect.
-pub(crate) fn reclaim(target: Target<'_>, conditions: Conditions) -> Changed {
+pub(crate) fn reclaim(change: &[u8], target: Target<'_>, conditions: Conditions) -> Changed {
     let mut changed = Changed::new(Effect::None, Default::default());
     let slot = SlotDraft::new(target.key, target.others, conditions);
     if let Some(old) = target.old
         && let Some(root) = Root::of(old)
-        && let Ok(new) = step(root, &slot)
+        && let Ok(new) = step(root, &slot, if change == RECLAIM_FEW { SHORT_STEP_PART } else { 1 })
     {
         changed.effect =
             new.map_or(Effect::None, |new| Effect::Set(Entry { expires_ms: old.expires_ms, ..new }));
@@ -40,13 +40,13 @@ pub(crate) fn reclaim(target: Target<'_>, conditions: Conditions) -> Changed {
     changed
 }
 
-/// Returns the root if it has changed.
-fn step(mut root: Root, slot: &SlotDraft<'_>) -> Result<Option<Entry>, WireError> {
+/// Does one `part` of the usual work. Returns the root if it has changed.
+fn step(mut root: Root, slot: &SlotDraft<'_>, part: usize) -> Result<Option<Entry>, WireError> {
     let Some(detached) = root.detached else { return Ok(None) };
     let pager = Pager::new(slot, &root, Order::all(root.kind())[0]);
     let (mut list, mut new) = (FreeList::read(&pager)?, None);
     if !list.subtrees.is_empty() {
-        delete_pages(&mut list, &pager)?;
+        delete_pages(&mut list, &pager, part)?;
     } else if detached.stale_names == 0 {
         root.detached = None;
         root.item_bytes = detached.total_bytes.saturating_sub(list.deleted_bytes);
@@ -57,7 +57,7 @@ fn step(mut root: Root, slot: &SlotDraft<'_>) -> Result<Option<Entry>, WireError
         return Err(pager.damaged());
     } else {
         let mut tree = Tree::open(root, slot)?;
-        let stale = next_stale_names(&mut list, &tree)?;
+        let stale = next_stale_names(&mut list, &tree, part)?;
         if !stale.is_empty() {
             tree.put_into(1, stale.iter().map(|item| (Probe::of(Order::Name, &item), None)).collect())?;
             new = Some(tree.write()?);
@@ -66,10 +66,10 @@ fn step(mut root: Root, slot: &SlotDraft<'_>) -> Result<Option<Entry>, WireError
     list.write(&pager).map(|()| new)
 }
 
-fn delete_pages(list: &mut FreeList, pager: &Pager<'_>) -> Result<(), WireError> {
+fn delete_pages(list: &mut FreeList, pager: &Pager<'_>, part: usize) -> Result<(), WireError> {
     let (mut pages, mut bytes, mut loaded) = (0, 0, Ok(()));
-    while pages < list.step_pages.max(1)
-        && bytes < STEP_BYTES
+    while pages < (list.step_pages / part).max(1)
+        && bytes < STEP_BYTES / part
         && let Some(number) = list.subtrees.pop()
     {
         pages += 1;
@@ -87,14 +87,14 @@ fn delete_pages(list: &mut FreeList, pager: &Pager<'_>) -> Result<(), WireError>
     list.deleted_pages += pages;
     list.deleted_bytes += bytes;
     // The size of a page is unknown until it is loaded, and may be that of the longest item.
-    list.step_pages = (pages * STEP_BYTES / bytes.max(1)).min(4 * pages).min(PAGE_SWEEP_PAGES);
+    list.step_pages = (pages * STEP_BYTES / bytes.max(1)).min(4 * pages * part).min(PAGE_SWEEP_PAGES);
     loaded
 }
 
 /// Goes through the second tree in its own order, so that each of its pages is written once.
-fn next_stale_names(list: &mut FreeList, tree: &Tree<'_>) -> Result<Collection, WireError> {
+fn next_stale_names(list: &mut FreeList, tree: &Tree<'_>, part: usize) -> Result<Collection, WireError> {
     let (start, len) = (tree.rank_of_hash(list.next_hash)?, tree.root().len + tree.root().stale_names());
-    let count = tree.items_in(STEP_BYTES).min(STEP_NAMES);
+    let count = tree.items_in(STEP_BYTES).min(STEP_NAMES).div_ceil(part);
     let (mut stale, mut lookups, mut end) = (Vec::<Item<'_>>::new(), 0, start);
     for (first, leaf) in tree.leaves_up_to(1, start..len.min(start + count), STEP_BYTES)? {
         let covered: Vec<_> = leaf.iter().filter(|item| list.covers(item)).collect();
@@ -103,7 +103,7 @@ fn next_stale_names(list: &mut FreeList, tree: &Tree<'_>) -> Result<Collection, 
         }
         end = first + leaf.len();
         list.next_hash = leaf.iter().last().map_or(u64::MAX, |last| name_hash(last.key).saturating_add(1));
-        if lookups >= STEP_LOOKUPS {
+        if lookups >= STEP_LOOKUPS / part {
             break;
         }
     }

@@ -95,8 +95,8 @@ fn apply_envelope(bytes: &Bytes, target: Target<'_>, conditions: Conditions, run
         };
         return attempt.once(target, conditions.wall_ms, preview, || apply(&change, target, conditions, run));
     }
-    if bytes == clockwise_core::pages::RECLAIM {
-        return crate::collection::reclaim(target, conditions);
+    if bytes.starts_with(clockwise_core::pages::RECLAIM) {
+        return crate::collection::reclaim(bytes, target, conditions);
     }
     if let [READ_ONLY, ..] = bytes[..] {
         let change = bytes.slice(1..);

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use clockwise_core::{
     change::{Conditions, Effect, Entry, Target, Unavailable, View},
     gossip::ProtocolLevel,
-    pages::{PageId, RECLAIM},
+    pages::{PageId, RECLAIM, RECLAIM_FEW},
     slot::Slot,
 };
 use clockwise_wire::resp::{Args, Reply};
@@ -162,7 +162,8 @@ impl Shelf {
             return false;
         }
         let target = Target { key: &KEY, old: BTreeMap::get(&self.keys, &KEY), others: &self.keys };
-        let changed = crate::apply(&RECLAIM.into(), target, Conditions::at(self.wall_ms), crate::no_scripts);
+        let change = if self.writes.is_multiple_of(3) { RECLAIM_FEW } else { RECLAIM };
+        let changed = crate::apply(&change.into(), target, Conditions::at(self.wall_ms), crate::no_scripts);
         assert!((1..1_024).contains(&changed.others.len()), "a step is a small batch");
         self.store(changed.others.into_iter().chain([(KEY.clone(), changed.effect)]));
         true

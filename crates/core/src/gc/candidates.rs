@@ -11,6 +11,10 @@ use bytes::Bytes;
 /// The memory that a candidate needs in addition to its key.
 const KEY_OVERHEAD_BYTES: usize = 32;
 
+/// Beside clients, a tick collects one key for so many bytes of the list. That empties it in about ten seconds.
+const PACED_BYTES: usize = 64 * 1024;
+const LEAST_PACED_KEYS: usize = 32;
+
 /// The GC candidates of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Candidates {
@@ -35,6 +39,12 @@ impl Candidates {
         self.bytes += bytes;
         self.keys.entry((slot, end)).or_default().push(key);
         None
+    }
+
+    /// How many keys a tick must collect to keep up. Many become due at once, and to collect them at once would hold up clients.
+    pub(super) fn paced_keys(&self, most_bytes: usize) -> usize {
+        let is_nearly_full = self.bytes > most_bytes / 8 * 7;
+        if is_nearly_full { usize::MAX } else { (self.bytes / PACED_BYTES).max(LEAST_PACED_KEYS) }
     }
 
     /// Whether the slot has a candidate.

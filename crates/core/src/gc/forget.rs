@@ -91,7 +91,9 @@ impl GarbageCollector {
         if self.collecting.is_empty() && self.sweeps.is_empty() || !cx.admits_cleanup() {
             return;
         }
-        self.forget_candidates(if busy { GC_TICK_KEYS / 2 } else { GC_TICK_KEYS }, cx);
+        let paced =
+            if cx.load.serving { self.candidates.paced_keys(candidate_bytes(cx)) } else { usize::MAX };
+        self.forget_candidates(paced.min(if busy { GC_TICK_KEYS / 2 } else { GC_TICK_KEYS }), cx);
         let waiting = self.sweeps.iter().filter(|(_, sweep)| sweep.job.is_none());
         for slot in waiting.map(|(&slot, _)| slot).collect::<Vec<_>>() {
             if self.budget <= 0 {

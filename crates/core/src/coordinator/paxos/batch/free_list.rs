@@ -1,11 +1,11 @@
 //! Deletes the pages that a large removal has detached from a live tree (rule R93). Only the program knows the form of a tree, so it does each
 //! step as a change.
 
-use super::keys::Keys;
+use super::{keys::Keys, pace::takes_short_steps};
 use crate::{
     change::{Changed, Effect, Target, Unavailable, View},
     key::StoredKey,
-    pages::{PageId, RECLAIM, generation_of},
+    pages::{PageId, RECLAIM, RECLAIM_FEW, generation_of},
     replica::{
         Context,
         batch::{NotLoaded, load},
@@ -63,7 +63,8 @@ pub(super) fn step(keys: &RefCell<Keys<'_, '_>>, generation: u64) -> Result<(), 
         return Ok(());
     }
     let target = Target { key: &key, old: root.as_ref(), others: keys };
-    let Changed { effect, others, .. } = function(&Bytes::from_static(RECLAIM), target, conditions);
+    let change = if takes_short_steps(keys.borrow().source.cx) { RECLAIM_FEW } else { RECLAIM };
+    let Changed { effect, others, .. } = function(&Bytes::from_static(change), target, conditions);
     let keys = &mut *keys.borrow_mut();
     let is_reorganized = matches!(effect, Effect::Set(_))
         && keys.state(&key).is_ok_and(|it| !it.is_changed || it.is_reorganized);

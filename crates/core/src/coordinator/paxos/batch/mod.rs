@@ -31,6 +31,7 @@ mod flush;
 mod free_list;
 mod keys;
 mod large;
+mod pace;
 mod queue;
 mod reads;
 mod reclaim;

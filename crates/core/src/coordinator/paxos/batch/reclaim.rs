@@ -2,7 +2,7 @@
 //!
 //! The marker stays, so no flushed value returns however incomplete this work is.
 
-use super::{BatchProposer, sweep::usual_proposer};
+use super::{BatchProposer, pace::is_full, sweep::usual_proposer};
 use crate::{
     coordinator::{
         operation::{Operation, OperationKind, Origin},
@@ -25,8 +25,10 @@ use alloc::{
 };
 use bytes::Bytes;
 
-/// Most keys in one request. A tick begins one request, so other slots of the shard hardly wait.
+/// Most keys in one request. A tick begins one request.
 const REQUEST_KEYS: usize = 128;
+/// The same while clients are served, whose commands wait for each batch at each owner.
+const THROTTLED_KEYS: usize = 32;
 const PAGE: PageLimit = PageLimit { records: 8 * REQUEST_KEYS, bytes: 2 << 20 };
 /// How often the known markers are checked, in milliseconds, ...
 const CHECK_MS: u64 = 1_000;
@@ -45,6 +47,15 @@ struct ReclaimPass {
     must_repeat: bool,
     /// `None` after the last page.
     after: Option<Bytes>,
+}
+
+impl ReclaimPass {
+    fn request_keys(&self, cx: &mut Context<'_>) -> usize {
+        // Flushes that come faster than their space returns would fill the disk.
+        let is_behind =
+            KnownFlushes::of(self.slot, cx).marker().and_then(|it| it.last_cutoff()) > Some(self.cutoff);
+        if cx.load.serving && !is_behind && !is_full(cx) { THROTTLED_KEYS } else { REQUEST_KEYS }
+    }
 }
 
 /// The progress of a shard.
@@ -90,7 +101,7 @@ impl FlushReclaimer {
             self.found.clear();
         } else if !self.found.is_empty() {
             // With the marker they are no large change, which would reserve the slot.
-            let count = (cx.config.capacity.small_batch_keys - 1).clamp(1, REQUEST_KEYS);
+            let count = (cx.config.capacity.small_batch_keys - 1).clamp(1, pass.request_keys(cx));
             let flushed = self.found.split_off(self.found.len().saturating_sub(count)).into();
             return self.queue(slot, RmwRequest::Reclaim { flushed, finished: None }, proposer, cx);
         } else if pass.after.is_some() {

@@ -3,7 +3,11 @@
 //! The proposer of a slot goes through the pages of the slot, one generation after another. Its own records only nominate a generation.
 //! The batch that deletes the pages reads header and root again, from a majority.
 
-use super::{BatchProposer, free_list::ReclaimProgress};
+use super::{
+    BatchProposer,
+    free_list::ReclaimProgress,
+    pace::{is_full, takes_short_steps},
+};
 use crate::{
     coordinator::{
         operation::{Operation, OperationKind, Origin},
@@ -16,7 +20,7 @@ use crate::{
         SCRUB_BYTES,
     },
     message::OpId,
-    pages::{PageId, names},
+    pages::{PageId, SHORT_STEP_PART, names},
     replica::{
         Context,
         batch::{NotLoaded, load},
@@ -24,7 +28,7 @@ use crate::{
     },
     request::Level,
     slot::Slot,
-    storage::{JobId, Page, PageEnd, PageLimit, Refusal},
+    storage::{JobId, Page, PageEnd, PageLimit},
     version::{Record, Version},
 };
 use alloc::{collections::VecDeque, vec::Vec};
@@ -93,8 +97,9 @@ impl PageSweep {
         }
         if self.found.is_empty() {
             let after = self.after.clone().unwrap_or_else(|| PageId::header(0).key(slot));
-            let records = if self.skips { 2 } else { PAGE_SWEEP_PAGES };
-            self.job = Some(cx.page(slot, Some(after), PageLimit { records, bytes: 2 * SCRUB_BYTES }));
+            let part = if takes_short_steps(cx) { SHORT_STEP_PART } else { 1 };
+            let records = if self.skips { 2 } else { PAGE_SWEEP_PAGES / part };
+            self.job = Some(cx.page(slot, Some(after), PageLimit { records, bytes: 2 * SCRUB_BYTES / part }));
         }
         self.judge(slot, &mut proposer, cx);
     }
@@ -210,11 +215,6 @@ impl PageSweep {
             self.from_ms = cx.now.mono_ms + if cx.load.busy && !is_full(cx) { PAGE_SWEEP_BUSY_MS } else { 0 };
         }
     }
-}
-
-/// On a full disk clients wait for the space, so the sweep makes no pauses for them.
-fn is_full(cx: &Context<'_>) -> bool {
-    cx.admits() == Err(Refusal::DiskFull)
 }
 
 pub(super) fn usual_proposer(slot: Slot, cx: &Context<'_>) -> Option<MemberNumber> {

@@ -1,0 +1,13 @@
+//! How much the batches that free space give way to clients.
+
+use crate::{replica::Context, storage::Refusal};
+
+/// A busy shard pauses between long steps instead: each step waits behind many requests there.
+pub(super) fn takes_short_steps(cx: &Context<'_>) -> bool {
+    cx.load.serving && !cx.load.busy && !is_full(cx)
+}
+
+/// On a full disk clients wait for the space, so the sweep makes no pauses for them.
+pub(super) fn is_full(cx: &Context<'_>) -> bool {
+    cx.admits() == Err(Refusal::DiskFull)
+}
