@@ -75,6 +75,7 @@ fn config(at: usize) -> ShardConfig {
         gc: false,
         rmw: Rmw::Linearizable,
         apply: |change, old, conditions| apply(change, old, conditions, no_scripts),
+        snapshot_root: |_| None,
         bug: Bug::None,
     }
 }

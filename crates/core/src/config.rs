@@ -60,6 +60,8 @@ pub struct ShardConfig {
     pub rmw: Rmw,
     /// Computes a read-modify-write. All servers must get the same results.
     pub apply: Apply,
+    /// Converts the roots that the tools of release 0.4 could not read.
+    pub snapshot_root: crate::pages::SnapshotRoot,
     /// The injected bug, for tests.
     pub bug: Bug,
 }

@@ -307,6 +307,7 @@ impl SimServer {
                     gc: self.gc,
                     rmw: self.rmw,
                     apply: self.apply,
+                    snapshot_root: clockwise_commands::collection::Root::for_snapshot,
                     bug: self.bug,
                 };
                 let sketches = sketches(&self.quotas, &config);

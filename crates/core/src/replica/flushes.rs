@@ -35,6 +35,11 @@ impl FlushMarkers {
         cx.replica.flushes.entry(slot).0.clone()
     }
 
+    /// Whether the slot's marker was used or written since the start.
+    pub(crate) fn is_tracked(slot: Slot, cx: &Context<'_>) -> bool {
+        cx.replica.flushes.0.contains_key(&slot)
+    }
+
     /// The record of the marker changes.
     #[cold]
     pub(super) fn invalidate(&mut self, slot: Slot) {

@@ -2,16 +2,17 @@
 
 use super::query::{Position, SnapshotQuestion, VERSION};
 use crate::{
+    change::Entry,
     flush::FlushMarker,
     key::{self, Database, Namespace, POLICY, RenameKey, StoredKey},
     limits::SNAPSHOT_PAGE_BYTES,
     message::Batch,
-    pages::generation_of,
+    pages::{SnapshotRoot, generation_of},
     replica::batch::Unsettled,
     slot::Slot,
     storage::{LoadError, PinnedCell, PinnedRecords},
     varint::{put_bytes, put_u64},
-    version::{Record, Value, Write},
+    version::{Payload, Record, Value, Write},
 };
 use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
@@ -29,6 +30,7 @@ pub(super) struct PinnedState {
     pub(super) proposals: Vec<Unsettled>,
     /// The proposals that are decided, but that a majority may lack although a later one is held (rule R73).
     pub(super) predecessors: Vec<Arc<Batch>>,
+    pub(super) shown_root: SnapshotRoot,
 }
 
 impl core::fmt::Debug for PinnedState {
@@ -42,6 +44,7 @@ struct RowWriter {
     out: Vec<u8>,
     rows: usize,
     read_bytes: usize,
+    shown_root: SnapshotRoot,
 }
 
 impl RowWriter {
@@ -63,15 +66,43 @@ impl RowWriter {
     fn push_writes<'a>(&mut self, keys: impl Iterator<Item = (usize, (&'a Bytes, Option<&'a Arc<Write>>))>) {
         for (number, (key, write)) in keys {
             let mut encoded = Vec::new();
-            write.into_iter().for_each(|write| write.encode(&mut encoded));
+            if let Some(mut write) = write.map(|it| Write::clone(it)) {
+                if let Payload::Value { bytes, typed: true, .. } = &mut write.payload {
+                    self.convert_root(bytes);
+                }
+                write.encode(&mut encoded);
+            }
             if !self.push(key, number, &encoded) {
                 return;
             }
         }
     }
 
+    /// Returns whether a typed value has changed.
+    fn convert_root(&self, bytes: &mut Bytes) -> bool {
+        let shown = (self.shown_root)(&Entry { bytes: bytes.clone(), expires_ms: None, typed: true });
+        shown.map(|shown| *bytes = shown).is_some()
+    }
+
+    /// A record with its roots converted.
+    fn shown(&self, stored: Bytes) -> Bytes {
+        let Ok(mut record) = Record::decode(stored.clone()) else { return stored };
+        let (mut is_converted, mut encoded) = (false, Vec::new());
+        for version in record.versions.iter_mut().filter(|it| it.typed) {
+            if let Value::Bytes(bytes) = &mut version.value {
+                is_converted |= self.convert_root(bytes);
+            }
+        }
+        if !is_converted {
+            return stored;
+        }
+        record.encode(&mut encoded);
+        encoded.into()
+    }
+
     /// Adds a record. Of a long one, only the first byte of each value stays. A root stays whole, because it tells the size.
     fn push_head(&mut self, key: &[u8], stored: Bytes) -> Result<bool, LoadError> {
+        let stored = self.shown(stored);
         self.read_bytes += stored.len();
         if stored.len() <= LISTED_BYTES {
             return Ok(self.push(key, 0, &stored));
@@ -94,7 +125,8 @@ impl RowWriter {
 
 impl PinnedState {
     pub(super) fn answer(&self, cell: Slot, question: &SnapshotQuestion) -> Result<Bytes, LoadError> {
-        let mut rows = RowWriter { out: vec![VERSION, 0], rows: 0, read_bytes: 0 };
+        let mut rows =
+            RowWriter { out: vec![VERSION, 0], rows: 0, read_bytes: 0, shown_root: self.shown_root };
         match question {
             SnapshotQuestion::Proposals(_, skipped) => self.list_proposals(*skipped as usize, &mut rows),
             SnapshotQuestion::Predecessors(_, skipped) => {
@@ -119,7 +151,11 @@ impl PinnedState {
                     // The policy has the hashes of passwords, which need another right than keys.
                     let stored =
                         self.records.get(Slot::of(key), key)?.filter(|_| key != POLICY).unwrap_or_default();
-                    if !if is_whole { rows.push(&[], 0, &stored) } else { rows.push_head(&[], stored)? } {
+                    if !if is_whole {
+                        rows.push(&[], 0, &rows.shown(stored))
+                    } else {
+                        rows.push_head(&[], stored)?
+                    } {
                         break;
                     }
                 }

@@ -11,6 +11,7 @@
 //! | `service` | takes a snapshot for a client, and passes the client's questions to the owners |
 //! | `reader` | in the client: joins the pins of a majority |
 
+mod flushes;
 mod lookup;
 mod pins;
 mod query;

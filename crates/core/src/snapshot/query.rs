@@ -7,7 +7,7 @@ use crate::{
     slot::Slot,
     varint::{Malformed, Reader, put_bytes, put_u64},
 };
-use alloc::{vec, vec::Vec};
+use alloc::{collections::BTreeSet, vec, vec::Vec};
 use bytes::Bytes;
 
 /// The first byte of a query and of an answer. A refusal has no bytes.
@@ -183,16 +183,18 @@ pub struct SnapshotSources {
 }
 
 impl SnapshotSources {
-    pub(super) fn encode(&self) -> Bytes {
+    /// `barred`: the positions of the slots for which a reader of release 0.4 must find no majority.
+    pub(super) fn encode(&self, barred: &BTreeSet<usize>) -> Bytes {
         let mut out = vec![VERSION, self.lacks_member.into()];
         put_u64(&mut out, self.wall_ms);
         for (at, (majority, owners)) in self.slots.iter().enumerate() {
             // A reader of release 0.4 asks for no predecessors. It finds their writes only if it joins the records of all owners.
             let needed = if self.chained.contains(&at) { owners.len().max(*majority) } else { *majority };
+            let needed = if barred.contains(&at) { owners.len() + 1 } else { needed };
             out.extend([needed as u8, owners.len() as u8]);
             owners.iter().for_each(|owner| put_u64(&mut out, owner.0.into()));
         }
-        for &at in &self.chained {
+        for at in (0..self.slots.len()).filter(|at| self.chained.contains(at) || barred.contains(at)) {
             put_u64(&mut out, at as u64);
             out.push(self.slots[at].0 as u8);
         }

@@ -2,6 +2,7 @@
 //! on through any other server.
 
 use super::{
+    flushes,
     pins::{Asker, Pins},
     query::{CHAINED, LIST_LENGTH, SnapshotQuery, SnapshotQuestion, SnapshotSources},
 };
@@ -194,11 +195,9 @@ impl SnapshotService {
                     SnapshotQuery { question: SnapshotQuestion::End, ..round.query },
                     cx,
                 );
-                reply(round.ticket, round.sources(cx).encode(), cx);
+                reply(round.ticket, round.reply(cx), cx);
             }
-            SnapshotQuestion::Resume | SnapshotQuestion::Release => {
-                reply(round.ticket, round.sources(cx).encode(), cx)
-            }
+            SnapshotQuestion::Resume | SnapshotQuestion::Release => reply(round.ticket, round.reply(cx), cx),
             _ => reply(round.ticket, round.answers.into_values().next().unwrap_or_default(), cx),
         }
     }
@@ -212,6 +211,12 @@ impl SnapshotRound {
             true => _ = self.answers.remove(&from),
             false => _ = self.answers.entry(from).or_insert(answer),
         }
+    }
+
+    fn reply(&self, cx: &Context<'_>) -> Bytes {
+        // A reader that gets such a slot asks a question of level V11.
+        let reports = self.answers.values().filter(|_| cx.all_speak(ProtocolLevel::V11));
+        self.sources(cx).encode(&flushes::disputed(reports))
     }
 
     fn sources(&self, cx: &Context<'_>) -> SnapshotSources {

@@ -16,10 +16,12 @@ use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,
     change::{Changed, Conditions, Effect, Entry, Target},
+    flush::DatabaseSet,
     gossip::{ClusterProtocol, ProtocolLevel},
     hints::HintBudget,
     hlc::{Hlc, Now},
     ids::{Epoch, MemberNumber, NodeId},
+    key::{Databases, flush_marker},
     layout::{Addresses, Layout, LayoutSpec, Member},
     layout_log::LayoutRecord,
     message::{Body, Message},
@@ -114,6 +116,12 @@ fn apply(change: &Bytes, target: Target<'_>, _: Conditions) -> Changed {
     if let Some(change) = change.strip_prefix(b">") {
         return renames::apply(change, Slot::of(target.key));
     }
+    if *change == "~flush" {
+        let request = Effect::Set(DatabaseSet::from(Databases::All(None)).to_request());
+        let mut changed = Changed::new(Effect::None, Bytes::new());
+        changed.others.push((flush_marker(Slot::of(target.key).number()), request));
+        return changed;
+    }
     let old = target.old.map(|old| old.bytes.clone());
     let number = |bytes: &[u8]| {
         std::str::from_utf8(bytes).ok().and_then(|text| text.parse::<i64>().ok()).expect("a number")
@@ -147,6 +155,7 @@ fn config(number: u32, bug: Bug) -> ShardConfig {
         gc: false,
         rmw: Rmw::Linearizable,
         apply,
+        snapshot_root: |_| None,
         bug,
     }
 }

@@ -6,7 +6,7 @@ use clockwise_core::{
     bug::Bug,
     gossip::{ClusterProtocol, ProtocolLevel},
     ids::MemberNumber,
-    key::{self, Database, POLICY},
+    key::{self, Database, Namespace, POLICY},
     limits::SNAPSHOT_IDLE_MS,
     message::Body,
     request::{Basis, Detail, Level, Op, Outcome, Request, Ticket},
@@ -352,4 +352,36 @@ fn a_member_that_may_be_older_gets_no_question() {
         Tool::new(&mut cluster).begin(SnapshotQuestion::Take(50));
         assert_eq!(cluster.queue.is_empty(), !is_asked);
     }
+}
+
+#[test]
+fn a_reader_that_knows_no_flushes_gets_no_majority_while_an_owner_lacks_one() {
+    let mut cluster = with_keys(&[]);
+    cluster.speak(ProtocolLevel::V11);
+    let key = key::stored(Database::ZERO.within(Namespace::new(1, slot().number())), "a".into());
+    let run = |cluster: &mut Cluster, change: &'static str| {
+        let op = Op::Rmw { change: change.into() };
+        let (ticket, request) =
+            (new_ticket(), Request { key: key.clone(), op, level: Level::MAJORITY, timeout_ms: 5_000 });
+        cluster.with(1, |shard, now, store, out| {
+            shard.on_request((ticket, Detail::Full), slot(), request, now, store, out)
+        });
+        Tool::new(cluster).answer(ticket);
+        cluster.pass_with_disks(100);
+    };
+    // Release 0.4 ignores what follows the last slot: here one position of two bytes, and a majority.
+    let read = |cluster: &mut Cluster, id, ignored_bytes: usize| {
+        let mut tool = Tool { id, ..Tool::new(cluster) };
+        let answer = tool.ask(SnapshotQuestion::Take(50));
+        tool.read(SnapshotSources::decode(answer.slice(..answer.len() - ignored_bytes)).expect("an answer"))
+    };
+    run(&mut cluster, "+1");
+    cluster.stop(3);
+    run(&mut cluster, "~flush");
+    cluster.start_again(3, Bug::None);
+    (1..=3).for_each(|at| cluster.restart(at));
+    cluster.speak(ProtocolLevel::V11);
+    cluster.pass_with_disks(100);
+    assert_eq!(read(&mut cluster, 1, 3), None);
+    assert_eq!(read(&mut cluster, 2, 0), Some(Vec::new()));
 }

@@ -58,6 +58,7 @@ impl Driver {
                     gc: true,
                     rmw: self.shared.settings.rmw,
                     apply,
+                    snapshot_root: clockwise_commands::collection::Root::for_snapshot,
                     bug: bug(),
                 };
                 let mut core = Shard::new(config, record);

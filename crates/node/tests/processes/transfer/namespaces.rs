@@ -160,6 +160,33 @@ fn a_local_copy_has_the_namespaces_and_passes_the_check() {
 }
 
 #[test]
+#[ignore = "long: needs the binary of release 0.4"]
+fn the_tool_from_release_0_4_exports_right_after_large_removals() {
+    let Some(binary) = crate::released::release_binary(
+        "0.4",
+        "the_tool_from_release_0_4_exports_right_after_large_removals",
+    ) else {
+        return;
+    };
+    let cluster = TestCluster::ready(3, &FLAGS);
+    let mut app = add_namespace(cluster.plain(0), "app");
+    for part in 0..100 {
+        let items = String::from_iter((100 * part..100 * part + 100).map(|at| format!(" {at} {at:01000}")));
+        app.say(&format!("ZADD ranks{items}"));
+        app.say(&format!("RPUSH list{items}"));
+    }
+    for removal in ["LTRIM list 0 999", "ZREMRANGEBYRANK ranks 500 -1", "FLUSHALL"] {
+        app.say(removal);
+        let words = ["export", "--namespace", "app", "--server", &cluster.cluster(0).to_string()];
+        let old = std::process::Command::new(&binary).args(words).output().unwrap();
+        // The tool tries a root that it cannot read again, until the sweep has rewritten it.
+        let log = String::from_utf8_lossy(&old.stderr);
+        assert!(old.status.success() && !log.contains("damaged"), "{removal}: {log}");
+        assert!(old.stdout == export(&cluster, "app").as_bytes(), "{removal}");
+    }
+}
+
+#[test]
 #[ignore = "long: needs the binary of release 0.3"]
 fn the_tool_from_release_0_3_refuses_namespaces_and_streams() {
     let Some(binary) =
