@@ -229,7 +229,7 @@ impl KeyScan {
             _ if page.next.is_none_or(|next| next.hash == 0) => 0,
             // Clients of one Redis expect a few keys in one reply, so a namespace goes through several such pages.
             ScanGoal::Some(count, _) | ScanGoal::List(count) if self.only_slot().is_some() => {
-                count.min(LIST_KEYS as u64).div_ceil(4) as usize
+                count.min(LIST_KEYS as u64).div_ceil(16) as usize
             }
             _ if page.keys.is_empty() => self.next_count(),
             _ => 0,

@@ -378,6 +378,7 @@ impl Coordinator {
         if joined.versions.is_empty()
             && read.own.as_ref().is_some_and(|own| *own != joined)
             && read.again < READS_AGAIN
+            && NotedIntents::leaving_since_ms(slot, &operation.key, cx).is_some()
             && NotedIntents::delays_read(slot, &operation.key, &joined, strict, cx)
         {
             return self.restart_read(op, cx);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 /// The memory that a candidate needs in addition to its key.
 const KEY_OVERHEAD_BYTES: usize = 32;
 
-/// Beside clients, a tick collects one key for so many bytes of the list. That empties it in about ten seconds.
+/// Beside clients, a tick collects one key for so many bytes of the list. That halves the list in about eight seconds.
 const PACED_BYTES: usize = 64 * 1024;
 const LEAST_PACED_KEYS: usize = 32;
 

@@ -144,7 +144,7 @@ impl NotedIntents {
 
     /// Since when a value of this key is on its way to another slot, in monotonic milliseconds.
     #[inline(always)]
-    fn leaving_since_ms(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<u64> {
+    pub(crate) fn leaving_since_ms(slot: Slot, key: &[u8], cx: &Context<'_>) -> Option<u64> {
         if cx.replica.intents.sources.is_empty() && !cx.replica.acceptor.holds_batches() {
             return None;
         }

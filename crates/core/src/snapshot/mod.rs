@@ -8,6 +8,7 @@
 //! | `query` | the questions and answers, and their bytes |
 //! | `lookup` | answers from a pin, on a thread that may wait for the disk |
 //! | `pins` | the pins of a shard, and the pause of its acknowledgements |
+//! | `flushes` | the slots whose owners disagree on the last flush |
 //! | `service` | takes a snapshot for a client, and passes the client's questions to the owners |
 //! | `reader` | in the client: joins the pins of a majority |
 

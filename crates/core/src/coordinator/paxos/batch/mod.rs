@@ -20,6 +20,7 @@
 //! | `settle` | proposals without a known decision |
 //! | `sweep`, `free_list` | the search for pages without a root, and the deletion of detached pages |
 //! | `reclaim` | the search for flushed keys |
+//! | `pace` | how much the sweep and the reclaim give way to clients |
 //! | `renames` | the search for unfinished renames across slots |
 
 mod attach;

@@ -2,6 +2,9 @@
 
 use crate::{replica::Context, storage::Refusal};
 
+/// A pass of the sweep that takes longer than this returns to its full pace, in milliseconds.
+pub(super) const SHORT_STEPS_MS: u64 = 30_000;
+
 /// A busy shard pauses between long steps instead: each step waits behind many requests there.
 pub(super) fn takes_short_steps(cx: &Context<'_>) -> bool {
     cx.load.serving && !cx.load.busy && !is_full(cx)

@@ -6,7 +6,7 @@
 use super::{
     BatchProposer,
     free_list::ReclaimProgress,
-    pace::{is_full, takes_short_steps},
+    pace::{SHORT_STEPS_MS, is_full, takes_short_steps},
 };
 use crate::{
     coordinator::{
@@ -63,6 +63,8 @@ pub(crate) struct PageSweep {
     /// Generations with a root in this pass. Each makes the next pause longer.
     live: u64,
     passes: u64,
+    /// When the pass has begun, in monotonic milliseconds.
+    began_ms: u64,
     /// Scans that may still begin before the next tick.
     scans_left: u8,
 }
@@ -97,15 +99,21 @@ impl PageSweep {
         }
         if self.found.is_empty() {
             let after = self.after.clone().unwrap_or_else(|| PageId::header(0).key(slot));
-            let part = if takes_short_steps(cx) { SHORT_STEP_PART } else { 1 };
+            let part = if takes_short_steps(cx) && !self.is_behind(cx) { SHORT_STEP_PART } else { 1 };
             let records = if self.skips { 2 } else { PAGE_SWEEP_PAGES / part };
             self.job = Some(cx.page(slot, Some(after), PageLimit { records, bytes: 2 * SCRUB_BYTES / part }));
         }
         self.judge(slot, &mut proposer, cx);
     }
 
+    /// Whether garbage may come faster than short steps delete it.
+    fn is_behind(&self, cx: &Context<'_>) -> bool {
+        self.began_ms + SHORT_STEPS_MS < cx.now.mono_ms
+    }
+
     fn begin_pass(&mut self, proposer: &BatchProposer<'_>, cx: &Context<'_>) {
         self.passes += 1;
+        self.began_ms = cx.now.mono_ms;
         let is_proposer = |slot: Slot| {
             usual_proposer(slot, cx) == Some(cx.config.me)
                 || proposer.paxos.batches.refused_by_proposer.contains(&slot)
@@ -182,7 +190,11 @@ impl PageSweep {
             };
             match has_root.then(|| found.reclaim.goes_on(slot, generation, cx)) {
                 Some(Err(NotLoaded::Pending)) => return,
-                Some(Ok(true)) => return self.nominate(slot, (generation, Vec::new()), proposer, cx),
+                Some(Ok(true)) => {
+                    let steps = if takes_short_steps(cx) && self.is_behind(cx) { SHORT_STEP_PART } else { 1 };
+                    return (0..steps)
+                        .for_each(|_| self.nominate(slot, (generation, Vec::new()), proposer, cx));
+                }
                 _ => {}
             }
             let Found { pages, .. } = self.found.pop_front().expect("it was just found");
