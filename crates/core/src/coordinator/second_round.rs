@@ -105,7 +105,9 @@ impl Coordinator {
             }
             FirstRound::Open => {
                 // This server and the owners that reported the write as beaten accept no proposal over it. Other owners may have.
-                let owners = write.beaten.iter().copied().chain(cx.owns(slot).then_some(me));
+                // A stand-in does not vote, and its hint may be the result of such a proposal.
+                let beaten = write.beaten.iter().copied().filter(|it| cx.counted_owners(slot).contains(it));
+                let owners = beaten.chain(cx.owns(slot).then_some(me));
                 let is_fenced =
                     cx.tally(slot, majority(level), owners) >= cx.needed(slot, majority(level).need);
                 let has_decided = |token: &Token| token.seen.last_decided().is_some();
