@@ -255,9 +255,14 @@ pub(super) fn forward_target(
     // Owners in this data centre come first.
     let owners = || all().filter(near).chain(all().filter(|owner| !near(owner)));
     let stand_in = || healthy_stand_ins(slot, cx).find(|member| !level.is_owners_only() && usable(member));
+    // While all peers have been late, none counts as slow, not even one that this server's messages do not reach.
+    let is_deaf = |owner| cx.liveness.connectivity.has_ends() && cx.liveness.is_deaf(owner, cx.now);
     // A member that leaves may be gone before it answers.
     let stays = |owner: &MemberNumber| {
-        cx.is_live_with_good_clock(*owner) && !cx.layout_record.leaves(*owner) && !cx.is_full(*owner)
+        cx.is_live_with_good_clock(*owner)
+            && !cx.layout_record.leaves(*owner)
+            && !cx.is_full(*owner)
+            && !is_deaf(*owner)
     };
     let is_prompt = |owner: &MemberNumber| stays(owner) && !cx.is_slow(*owner);
     // A straggler in this data centre may still be faster than an owner in another one.
