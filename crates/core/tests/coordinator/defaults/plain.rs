@@ -23,6 +23,20 @@ fn a_write_that_a_change_was_computed_from_has_no_second_round() {
     assert_eq!([Bug::None, Bug::SecondRoundUnchecked].map(scene), ["6", "5"]);
 }
 
+#[test]
+fn a_stand_in_with_the_result_of_a_change_causes_no_second_round() {
+    let (mut cluster, [first, second, third], _) = start(4, Bug::None);
+    link(&mut cluster, &[first], &[third], LinkState::Down);
+    cluster.cut = vec![(second, third)];
+    cluster.lost = Some(|_, body| matches!(body, Body::Deliver { .. }));
+    let ticket = begin(&mut cluster, third, set("5"));
+    let hints = settle_without(&mut cluster, |body| matches!(body, Body::Hint { .. }));
+    assert_eq!(run(&mut cluster, first, change("+1")), "6");
+    cluster.queue.extend(hints);
+    assert_eq!(end(&mut cluster, ticket), "new");
+    assert_eq!(run(&mut cluster, first, change("+1")), "7");
+}
+
 /// The first two owners have a value that was written with a clock that is ahead. The third has heard nothing of it.
 fn with_a_later_value() -> (Cluster, [u32; 3]) {
     let (mut cluster, [first, second, third], _) = start(3, Bug::None);
