@@ -292,7 +292,7 @@ pub enum Bug {
     BatchNeedsAllOwners,
     /// A size limit overlooks the earlier changes of the same batch.
     BatchSizeIgnored,
-    /// An owner that settles a batch takes the very next ballot after a preemption.
+    /// Retries do not wait for an owner that settles a batch, and that owner takes the very next ballot after a preemption.
     SettleOutbid,
     /// A snapshot is read from one owner.
     SnapshotOfOneOwner,

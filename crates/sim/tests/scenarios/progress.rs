@@ -83,3 +83,38 @@ fn a_blocked_request_does_not_keep_an_owner_from_settling_after_a_restart() {
     let [right, wrong] = [Bug::None, Bug::SettleOutbid].map(longest_wait_after_restart_us);
     assert!(right < 1_500_000 && wrong > 1_500_000, "{right} us, and {wrong} us with the bug");
 }
+
+/// Rule R53. The proposer dies at some moment of a batch. A round trip between the others is longer than a back-off.
+#[test]
+fn blocked_requests_do_not_keep_a_distant_owner_from_settling() {
+    const BATCH: &str = "MULTI; INCR {k}a; INCR {k}b; EXEC";
+    let wait_us = |bug, case: usize| {
+        let mut plan = RunPlan::quiet(3, bug);
+        (plan.style.delay_low_us, plan.style.delay_high_us) = (20_000, 30_000);
+        let (mut world, mut calls) = (World::new(plan, false), Calls::new(Rng::with_seed(1)));
+        let at = |server| ProbeTarget {
+            server,
+            namespace: None,
+            level: Level::DEFAULT,
+            slots: (Slot::FIRST, Slot::LAST),
+        };
+        let (dying, unreached) = (case % 3, (case + 1 + case / 3 % 2) % 3);
+        world.run_for(2_000_000);
+        succeed(&mut world, &mut calls, at(dying), BATCH);
+        world.run_for(1_000_000);
+        world.network.slow(dying, unreached, 1_000);
+        calls.send(&mut world, at(dying), BATCH);
+        world.run_for([35_000, 95_000][case / 6]);
+        world.stop_server(dying, Stop::Kill);
+        let began_us = world.queue.now_us();
+        for command in ["INCR {k}a", "INCR {k}b"] {
+            calls.send(&mut world, at(unreached), command);
+        }
+        succeed(&mut world, &mut calls, at(unreached), BATCH);
+        world.queue.now_us() - began_us
+    };
+    let [right, wrong] =
+        [Bug::None, Bug::SettleOutbid].map(|bug| Vec::from_iter((0..12).map(|case| wait_us(bug, case))));
+    let is_in_time = |waits: &[u64]| waits.iter().all(|us| *us < 1_000_000);
+    assert!(is_in_time(&right) && !is_in_time(&wrong), "{right:?} us, and {wrong:?} us with the bug");
+}

@@ -15,7 +15,7 @@ use crate::{
     limits::{PAXOS_BACKOFF_MS, PAXOS_PATIENCE_MS, RMW_TRIES, UNCLEAR_TRIES},
     message::{Body, OpId, Watermarks},
     random::Random,
-    replica::Context,
+    replica::{Context, batch::Settlers},
     request::{Level, Outcome, Rejected, Request},
     storage::SpaceUse,
     task::{Step, Task},
@@ -212,7 +212,13 @@ impl Proposer<'_> {
             let Some(retry_ms) = rmw.retry_ms else { continue };
             // The withdrawal must be durable first: the next round may answer without a proposal, or end in a plain write.
             let is_unsafe = matches!(rmw.phase, Phase::Backoff) && !cx.may_answer(rmw.withdrawn);
-            if retry_ms > cx.now.mono_ms || is_unsafe {
+            // A recovery is part of the settling.
+            let yields = || {
+                matches!(rmw.phase, Phase::Backoff)
+                    && operation.origin != Origin::NoClient
+                    && Settlers::at_work(operation.slot, cx).next().is_some()
+            };
+            if retry_ms > cx.now.mono_ms || is_unsafe || yields() {
                 self.paxos.timers.push(op);
                 continue;
             }

@@ -28,7 +28,7 @@ use crate::{
     message::{BatchId, BatchRequest, KeysQuestion, OpId},
     replica::{
         Context,
-        batch::{confirms_own, is_loading},
+        batch::{Settlers, confirms_own, is_loading},
     },
     request::{Acks, Level, Outcome, Rejected, WriteAnswer},
     sizes::Sizes,
@@ -317,6 +317,9 @@ impl BatchProposer<'_> {
         }
         // Backpressure: this server would refuse its own vote again, and each run takes CPU from the flush.
         if queue.failures > 0 && cx.admits() == Err(Refusal::Backlog) {
+            return;
+        }
+        if queue.failures > 0 && Settlers::at_work(slot, cx).next().is_some() {
             return;
         }
         // A batch is answered at one level.

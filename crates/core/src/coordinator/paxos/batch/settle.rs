@@ -22,7 +22,7 @@ use crate::{
     },
     replica::{
         Context,
-        batch::{NotLoaded, Unsettled, join_all},
+        batch::{NotLoaded, Settlers, Unsettled, join_all},
     },
     request::{Acks, Level},
     slot::Slot,
@@ -116,6 +116,9 @@ impl BatchProposer<'_> {
             .values()
             .filter(|(round, _)| round.job.slot == job.slot && !self.has_clients(&round.job));
         if self.has_clients(&job) && rounds.any(|(_, phase)| phase.settles_above(subject.name().dot)) {
+            return self.back_off(job, subject, cx);
+        }
+        if job.preempted > 0 && Settlers::at_work(job.slot, cx).any(|it| it != cx.config.me) {
             return self.back_off(job, subject, cx);
         }
         // A preempted job without clients has one try left, and a request that the proposal blocks keeps raising the ballots meanwhile.

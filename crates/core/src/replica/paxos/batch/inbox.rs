@@ -6,6 +6,7 @@ use super::{
     entering::{self, Commit},
     loaded::{NotLoaded, is_loading},
     reports::{Answered, Asked, REFUSED},
+    settlers::Settlers,
     votes,
 };
 use crate::{
@@ -167,6 +168,7 @@ pub(crate) fn receive(
         BatchRequest::Ask(question) => question.keys.len() > small_keys,
         other => other.batch().is_some_and(|batch| batch.is_large(small_keys)),
     };
+    Settlers::note(from, slot, &request, cx);
     if is_large {
         Reservations::renew(slot, None, cx);
     }

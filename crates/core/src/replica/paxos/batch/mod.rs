@@ -9,6 +9,7 @@
 //! | `attached` | the answer to a prepare that carries its batch |
 //! | `held`, `stored` | the accepted batches, in memory and in storage |
 //! | `reservations` | the slots with a large change |
+//! | `settlers` | the servers that are settling a proposal |
 //! | `commits` | which batches are known to be decided |
 //! | `loaded` | the records of a batch that come from the disk |
 
@@ -21,6 +22,7 @@ mod loaded;
 mod placeholders;
 mod reports;
 mod reservations;
+mod settlers;
 mod stored;
 mod votes;
 
@@ -31,6 +33,7 @@ pub(crate) use loaded::{NotLoaded, SlotVersion, is_loading, load, load_for, load
 pub(crate) use placeholders::{Placeholders, ValueNeed};
 pub(crate) use reports::confirms_own;
 pub(crate) use reservations::Reservations;
+pub(crate) use settlers::Settlers;
 pub(crate) use votes::{accept, replaced_records};
 
 use crate::{replica::Context, slot::Slot};
@@ -50,6 +53,7 @@ pub(super) struct BatchAcceptor {
     judged: attached::JudgedBatches,
     commits: commits::Commits,
     inbox: inbox::Inbox,
+    settlers: Settlers,
 }
 
 impl BatchAcceptor {
@@ -69,6 +73,7 @@ pub(crate) fn tick(cx: &mut Context<'_>) -> Vec<(Slot, Unsettled)> {
     Reservations::expire(cx);
     let batches = &mut cx.replica.acceptor.batches;
     batches.loaded.expire(cx.now.mono_ms, &batches.reservations);
+    batches.settlers.expire(cx.now.mono_ms);
     inbox::tick(cx);
     held::overdue(cx)
 }
