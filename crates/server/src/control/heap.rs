@@ -1,7 +1,7 @@
-//! Decides when unused memory is returned to the system: several times after a burst of work, and during work only when the engines
-//! have shrunk for good, because threads that allocate meanwhile have to wait.
+//! Decides when unused memory is returned to the system: several times after a burst of work, and during work only while the engines
+//! are well below their peak, because threads that allocate meanwhile have to wait.
 
-use crate::shared::metrics::Metrics;
+use crate::{process, shared::metrics::Metrics};
 use std::time::{Duration, Instant};
 
 /// How often the amount of work is checked.
@@ -17,25 +17,44 @@ const PEAK_WINDOW: Duration = Duration::from_secs(60);
 /// The engines have shrunk if that peak has fallen by a quarter, and by at least so many bytes.
 const SHRUNK_BYTES: u64 = 8 << 20;
 
+/// During work, memory is returned when the rest of the process has grown by this part of the whole.
+const REGROWN_PART: u64 = 20;
+/// The next return during work waits for so many times the duration of the last one, but at most for [`PEAK_WINDOW`].
+const PAUSE_FACTOR: u32 = 500;
+
+/// The memory of the process, and the part of it in memtables and caches, in bytes.
+#[derive(Clone, Copy)]
+struct Usage {
+    resident: u64,
+    engines: u64,
+}
+
+impl Usage {
+    fn of(metrics: &Metrics) -> Usage {
+        Usage { resident: process::memory().resident, engines: metrics.engine_memory_bytes() }
+    }
+
+    fn overhead(self) -> u64 {
+        self.resident.saturating_sub(self.engines)
+    }
+}
+
 /// Follows the memory of memtables and caches. It grows while a server is down, because nothing is collected.
 struct EnginePeaks {
-    /// The peak since memory was last returned for this reason, and the peak of the present window.
+    /// The peaks since the start, of the last window and of the present one.
     highest: u64,
-    recent: u64,
+    last: u64,
+    present: u64,
     window_ends: Instant,
 }
 
 impl EnginePeaks {
     fn has_shrunk(&mut self, bytes: u64, now: Instant) -> bool {
-        self.recent = self.recent.max(bytes);
-        if now < self.window_ends {
-            return false;
+        if now >= self.window_ends {
+            (self.last, self.window_ends) = (std::mem::take(&mut self.present), now + PEAK_WINDOW);
         }
-        let recent = std::mem::take(&mut self.recent);
-        let has_shrunk = recent + SHRUNK_BYTES.max(self.highest / 4) <= self.highest;
-        self.highest = if has_shrunk { recent } else { self.highest.max(recent) };
-        self.window_ends = now + PEAK_WINDOW;
-        has_shrunk
+        (self.present, self.highest) = (self.present.max(bytes), self.highest.max(bytes));
+        self.last.max(self.present) + SHRUNK_BYTES.max(self.highest / 4) <= self.highest
     }
 }
 
@@ -48,6 +67,9 @@ pub(super) struct HeapTrimmer {
     /// How many times memory was returned since the last work.
     times: usize,
     engines: EnginePeaks,
+    /// [`Usage::overhead`] after the last return. The heap keeps its extent, so new blocks bring its free pages back one by one.
+    overhead: u64,
+    pause_ends: Instant,
 }
 
 impl HeapTrimmer {
@@ -57,7 +79,9 @@ impl HeapTrimmer {
             checked_at: now,
             worked_at: now,
             times: AFTER.len(),
-            engines: EnginePeaks { highest: 0, recent: 0, window_ends: now },
+            engines: EnginePeaks { highest: 0, last: 0, present: 0, window_ends: now },
+            overhead: 0,
+            pause_ends: now,
         }
     }
 
@@ -67,12 +91,18 @@ impl HeapTrimmer {
         let bytes = shards.map(|shard| {
             shard.client_bytes_in.get() + shard.client_bytes_out.get() + shard.peer_bytes_in.get()
         });
-        if self.is_due(bytes.sum(), || metrics.engine_memory_bytes(), Instant::now()) {
+        let now = Instant::now();
+        if self.is_due(bytes.sum(), || Usage::of(metrics), now) {
             clockwise_heap::give_back();
+            self.note_return(Usage::of(metrics), now, now.elapsed());
         }
     }
 
-    fn is_due(&mut self, bytes: u64, engine_bytes: impl FnOnce() -> u64, now: Instant) -> bool {
+    fn note_return(&mut self, usage: Usage, began: Instant, took: Duration) {
+        (self.overhead, self.pause_ends) = (usage.overhead(), began + (took * PAUSE_FACTOR).min(PEAK_WINDOW));
+    }
+
+    fn is_due(&mut self, bytes: u64, usage: impl FnOnce() -> Usage, now: Instant) -> bool {
         if now < self.checked_at + CHECK_EVERY {
             return false;
         }
@@ -82,7 +112,9 @@ impl HeapTrimmer {
         (self.bytes, self.checked_at) = (bytes, now);
         let due = AFTER.get(self.times).is_some_and(|after| now >= self.worked_at + *after);
         self.times += usize::from(due);
-        self.engines.has_shrunk(engine_bytes(), now) || due
+        let usage = usage();
+        let has_regrown = usage.overhead() > self.overhead + usage.resident / REGROWN_PART;
+        self.engines.has_shrunk(usage.engines, now) && has_regrown && now >= self.pause_ends || due
     }
 }
 
@@ -97,21 +129,36 @@ mod tests {
         let (mut bytes, mut given) = (0, Vec::new());
         for second in 1..200 {
             bytes += if (20..30).contains(&second) || second == 110 { 2 * WORK_BYTES } else { 1_000 };
-            if heap.is_due(bytes, || 0, began + Duration::from_secs(second)) {
+            if heap.is_due(bytes, || Usage { resident: 0, engines: 0 }, began + Duration::from_secs(second)) {
                 given.push(second);
             }
         }
         assert_eq!(given, [34, 59, 79, 115, 140, 160]);
     }
 
-    #[test]
-    fn under_constant_work_memory_is_returned_once_after_the_engines_have_shrunk() {
+    /// The seconds at which a busy server returns memory. Its engines have a peak, and its free pages come back at 1 MiB a second.
+    fn returns_during_work(took: Duration) -> Vec<u64> {
         let began = Instant::now();
-        let mut heap = HeapTrimmer::new(began);
-        let given = (1..900).filter(|second| {
-            let mib = if (200..300).contains(second) { 100 } else { second % 40 };
-            heap.is_due(2 * WORK_BYTES * second, || mib << 20, began + Duration::from_secs(*second))
-        });
-        assert_eq!(Vec::from_iter(given), [361]);
+        let (mut heap, mut given) = (HeapTrimmer::new(began), Vec::new());
+        for second in 1..400 {
+            let engines = if (200..290).contains(&second) { 100 << 20 } else { 20 << 20 };
+            let usage = |free_mib: u64| Usage { resident: engines + ((160 + free_mib) << 20), engines };
+            let now = began + Duration::from_secs(second);
+            if heap.is_due(2 * WORK_BYTES * second, || usage(second - given.last().unwrap_or(&0)), now) {
+                heap.note_return(usage(0), now, took);
+                given.push(second);
+            }
+        }
+        given
+    }
+
+    #[test]
+    fn after_the_engines_have_shrunk_a_busy_server_returns_the_pages_that_come_back() {
+        assert_eq!(returns_during_work(Duration::from_millis(1)), [361, 371, 381, 391]);
+    }
+
+    #[test]
+    fn slow_returns_are_rare() {
+        assert_eq!(returns_during_work(Duration::from_millis(50)), [361, 386]);
     }
 }
