@@ -12,7 +12,14 @@
 //! | [`logging`] | structured logs |
 //! | [`folder`] | the data folder: its lock, the identity and the layout, durable before they are used |
 //! | `transport` | buffers and sockets |
-//! | `shared` | what all threads share: mailboxes, queues, metrics, the published layout |
+//! | `clock` | the monotonic clock and the server's time |
+//! | `telemetry`, `access`, `budgets` | metrics and history; secrets, logins and audit; shares of memory, connections and files |
+//! | `threads` | the queues between threads, and their messages |
+//! | `cluster_state` | addresses, members, layouts, the routing map and the policy |
+//! | `client_state` | scripts, channels and blocked clients |
+//! | `shared` | one of each of these for all threads, and the run-time settings that reach several |
+//! | `runs` | commands of several requests outside a Redis connection |
+//! | `purge` | deletes the keys of removed namespaces |
 //! | `status` | health checks and status reports, read from `shared` |
 //! | `report` | reports about the whole cluster, for which this server asks the other members |
 //! | `key_reports` | the threads that find hot keys, large keys and keys with siblings in the whole cluster |
@@ -29,8 +36,13 @@
 //! | [`service_manager`] | reports start, health and stop to systemd |
 #![forbid(unsafe_code)]
 
+mod access;
 pub mod arenas;
 pub mod autoscale;
+mod budgets;
+mod client_state;
+mod clock;
+mod cluster_state;
 mod collection_view;
 mod control;
 mod disk;
@@ -44,8 +56,10 @@ pub mod logging;
 mod peer;
 mod policy_thread;
 mod process;
+mod purge;
 mod redis;
 mod report;
+mod runs;
 mod sched_policy;
 mod sentinel;
 pub mod server;
@@ -57,6 +71,8 @@ mod sockets;
 mod status;
 pub mod stderr;
 mod sync;
+mod telemetry;
+mod threads;
 mod transport;
 mod version_view;
 

@@ -66,29 +66,41 @@ pub fn start(log: &LogSettings) -> Result<(), SettingsError> {
     Ok(())
 }
 
-/// Modules that log, each with the path under which release 0.2 logged the same events. Existing filters use the old paths.
-const RELEASED_PATHS: &[(&str, &str)] = &[
-    ("clockwise::control", "clockwise::server::control"),
-    ("clockwise::control::backup", "clockwise::server::backup"),
-    ("clockwise::control::layout_log", "clockwise::server::chain"),
-    ("clockwise::disk::log", "clockwise::log::thread"),
-    ("clockwise::driver", "clockwise::shard::state"),
-    ("clockwise::shard::gossip", "clockwise::shard::membership"),
-    ("clockwise::shared::addresses", "clockwise::server::addresses"),
-    ("clockwise::shared::book", "clockwise::server::shared"),
-    ("clockwise::shared::files", "clockwise::server::files"),
-    ("clockwise::shared::identity", "clockwise::server::identity"),
-    ("clockwise::shared::lifecycle", "clockwise::server::lifecycle"),
-    ("clockwise::shared::topology", "clockwise::shard::state"),
-    ("clockwise::transport", "clockwise::shard::output"),
-    ("clockwise_script::lua::log", "clockwise_script::lua::native"),
+/// Modules that log, each with the paths under which earlier releases logged the same events. Existing filters use the old paths.
+const RELEASED_PATHS: &[(&str, &[&str])] = &[
+    ("clockwise::control", &["clockwise::server::control"]),
+    ("clockwise::control::backup", &["clockwise::server::backup"]),
+    ("clockwise::control::layout_log", &["clockwise::server::chain"]),
+    ("clockwise::disk::log", &["clockwise::log::thread"]),
+    ("clockwise::driver", &["clockwise::shard::state"]),
+    ("clockwise::shard::gossip", &["clockwise::shard::membership"]),
+    ("clockwise::access::audit::file", &["clockwise::shared::audit::file"]),
+    ("clockwise::access::client_tls", &["clockwise::shared::client_tls"]),
+    ("clockwise::access::logins::password_file", &["clockwise::shared::logins::password_file"]),
+    ("clockwise::access::secrets", &["clockwise::shared::secrets"]),
+    ("clockwise::budgets::files", &["clockwise::shared::files", "clockwise::server::files"]),
+    (
+        "clockwise::cluster_state::addresses",
+        &["clockwise::shared::addresses", "clockwise::server::addresses"],
+    ),
+    ("clockwise::cluster_state::book", &["clockwise::shared::book", "clockwise::server::shared"]),
+    ("clockwise::cluster_state::identity", &["clockwise::shared::identity", "clockwise::server::identity"]),
+    ("clockwise::cluster_state::topology", &["clockwise::shared::topology", "clockwise::shard::state"]),
+    ("clockwise::purge", &["clockwise::shared::purge"]),
+    ("clockwise::runs", &["clockwise::shared::runs"]),
+    ("clockwise::telemetry::flushes", &["clockwise::shared::flushes"]),
+    ("clockwise::telemetry::weakenings", &["clockwise::shared::weakenings"]),
+    ("clockwise::threads::lifecycle", &["clockwise::shared::lifecycle", "clockwise::server::lifecycle"]),
+    ("clockwise::transport", &["clockwise::shard::output"]),
+    ("clockwise_script::lua::log", &["clockwise_script::lua::native"]),
 ];
 
-/// Gives each of [`RELEASED_PATHS`] the level of the longest directive that matches one of its two paths.
+/// Gives each of [`RELEASED_PATHS`] the level of the longest directive that matches one of its paths.
 fn with_released_paths(filter: &Targets) -> Targets {
-    let level = |path: &str, released: &str| {
-        let matching =
-            filter.iter().filter(|(prefix, _)| path.starts_with(prefix) || released.starts_with(prefix));
+    let level = |path: &str, released: &[&str]| {
+        let matching = filter.iter().filter(|(prefix, _)| {
+            path.starts_with(prefix) || released.iter().any(|it| it.starts_with(prefix))
+        });
         let longest = matching.max_by_key(|(prefix, _)| prefix.len());
         longest.map(|(_, level)| level).or(filter.default_level()).unwrap_or(LevelFilter::OFF)
     };
@@ -150,17 +162,26 @@ mod tests {
         ] {
             let filter: Targets = text.parse().unwrap();
             let expanded = with_released_paths(&filter);
-            let unmoved = [("clockwise::peer::dial", "clockwise::peer::dial")];
+            let unmoved = [("clockwise::peer::dial", &["clockwise::peer::dial"][..])];
             for (path, released) in RELEASED_PATHS.iter().chain(&unmoved) {
                 for level in [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG] {
                     assert_eq!(
                         expanded.would_enable(path, &level),
-                        filter.would_enable(released, &level),
+                        filter.would_enable(released[released.len() - 1], &level),
                         "{text}: {path}"
                     );
                 }
             }
         }
+    }
+
+    #[test]
+    fn filters_of_release_0_4_select_the_same_events() {
+        let filter = with_released_paths(
+            &"warn,clockwise::shared=debug,clockwise::shared::weakenings=off".parse().unwrap(),
+        );
+        assert!(filter.would_enable("clockwise::cluster_state::book", &Level::DEBUG));
+        assert!(!filter.would_enable("clockwise::telemetry::weakenings", &Level::WARN));
     }
 
     #[test]

@@ -3,9 +3,10 @@
 //! The thread never waits for the disk or the network. The control thread stores the copy, and shard 0 sends the messages
 //! and the requests for the policy's key.
 
-use crate::shared::{
-    Control, ShardMessage, Shared,
-    policy::{EditReply, LEASE_MS, PolicyEvent},
+use crate::{
+    cluster_state::policy::{EditReply, LEASE_MS, PolicyEvent},
+    shared::Shared,
+    threads::{Control, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_core::{

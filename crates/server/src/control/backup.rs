@@ -13,7 +13,8 @@ use crate::{
         last_backup,
     },
     limits::BACKUP_MS,
-    shared::{Control, ReplyTo, ShardMessage, Shared},
+    shared::Shared,
+    threads::{Control, ReplyTo, ShardMessage},
 };
 use clockwise_admin::view::BACKUP_UNDER_WAY;
 use clockwise_store::{Disk, Options, checkpoint};
@@ -73,13 +74,16 @@ impl Backups {
                 io::ErrorKind::ResourceBusy => BACKUP_UNDER_WAY.to_owned(),
                 _ => format!("the folder `{BACKUP}` in the data folder cannot be removed: {error}"),
             };
-            return to.send(shared, Err(why));
+            return to.send(&shared.mailboxes, Err(why));
         }
         if release {
-            return to.send(shared, Ok("{}".to_owned()));
+            return to.send(&shared.mailboxes, Ok("{}".to_owned()));
         }
         if folder.record.is_none() {
-            return to.send(shared, Err("this server belongs to no cluster: it has no data".to_owned()));
+            return to.send(
+                &shared.mailboxes,
+                Err("this server belongs to no cluster: it has no data".to_owned()),
+            );
         }
         let (for_thread, disk) = (Arc::clone(shared), Arc::clone(&folder.disk));
         let started = thread::Builder::new().name("backup".to_owned()).spawn(move || {
@@ -88,7 +92,7 @@ impl Backups {
         });
         match started {
             Ok(_) => *self = Backups::Making,
-            Err(error) => to.send(shared, Err(format!("the backup cannot be made: {error}"))),
+            Err(error) => to.send(&shared.mailboxes, Err(format!("the backup cannot be made: {error}"))),
         }
     }
 
@@ -113,14 +117,17 @@ impl Backups {
             let _ = self.remove(shared, folder);
         }
         let text = result.map(|made| made.to_string());
-        to.send(shared, text.map_err(|error| format!("the backup could not be made: {error}")));
+        to.send(&shared.mailboxes, text.map_err(|error| format!("the backup could not be made: {error}")));
     }
 }
 
 /// `CW.BACKUP DONE`: notes the time, for the metric and the status.
 pub(super) fn on_done(shared: &Shared, to: ReplyTo) {
     let noted = last_backup::note(&shared.settings.data_dir).map(|()| "{}".to_owned());
-    to.send(shared, noted.map_err(|error| format!("the time of the backup cannot be noted: {error}")));
+    to.send(
+        &shared.mailboxes,
+        noted.map_err(|error| format!("the time of the backup cannot be noted: {error}")),
+    );
 }
 
 /// Has every shard preserve its data as of now. Returns the number of bytes.

@@ -1,7 +1,7 @@
 //! Decides when unused memory is returned to the system: several times after a burst of work, and during work only while the engines
 //! are well below their peak, because threads that allocate meanwhile have to wait.
 
-use crate::{process, shared::metrics::Metrics};
+use crate::{process, telemetry::metrics::Metrics};
 use std::time::{Duration, Instant};
 
 /// How often the amount of work is checked.

@@ -2,9 +2,8 @@
 //! work under a new record, and passes messages between `LayoutLog` and the peers.
 
 use crate::{
-    folder::Folder,
-    limits::LINK_LEAVES_MS,
-    shared::{ShardMessage, Shared, policy::PolicyEvent},
+    cluster_state::policy::PolicyEvent, folder::Folder, limits::LINK_LEAVES_MS, shared::Shared,
+    threads::ShardMessage,
 };
 use bytes::Bytes;
 use clockwise_core::{

@@ -8,8 +8,10 @@ mod layout_log;
 mod proposal;
 
 use crate::{
+    cluster_state::policy::PolicyEvent,
     folder::{Folder, FormatVersion},
-    shared::{Control, InstallError, InstallRequester, ShardMessage, Shared, policy::PolicyEvent},
+    shared::Shared,
+    threads::{Control, InstallError, InstallRequester, ShardMessage},
 };
 use backup::Backups;
 use bytes::Bytes;

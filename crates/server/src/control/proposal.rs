@@ -1,6 +1,9 @@
 //! Checks a proposed layout change on the control thread, and answers the proposer.
 
-use crate::shared::{InstallError, Proposal, Shared};
+use crate::{
+    shared::Shared,
+    threads::{InstallError, Proposal},
+};
 use clockwise_commands::LayoutCommand;
 use clockwise_core::{
     gossip::ProtocolLevel,
@@ -30,7 +33,7 @@ impl Proposal {
             }
             Proposal::Client(command, to) => {
                 let result = decode(command, shared).map_or_else(|why| Ok(Err(why)), propose);
-                to.send(shared, to_answer(&result).map(|()| "OK".to_owned()));
+                to.send(&shared.mailboxes, to_answer(&result).map(|()| "OK".to_owned()));
                 result
             }
         };

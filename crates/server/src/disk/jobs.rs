@@ -1,7 +1,7 @@
 //! Threads for the jobs of the storage engines. Each lane has its own threads, so that no job waits for a job of
 //! another lane.
 
-use crate::shared::{ShardMessage, Shared};
+use crate::{shared::Shared, threads::ShardMessage};
 use clockwise_store::{Disk, DiskFile, Lane as JobLane};
 use std::{
     io,

@@ -13,7 +13,8 @@ use super::{
 use crate::{
     limits::LOG_RETRY_MS,
     sched_policy::ThreadPolicy,
-    shared::{LogMessage, LogQueue, ShardMessage, Shared},
+    shared::Shared,
+    threads::{LogMessage, LogQueue, ShardMessage},
 };
 use clockwise_core::{ids::Lsn, shard::Durability};
 use clockwise_store::{Log, LogError};

@@ -2,7 +2,7 @@
 //! waits for the disk, and no write or sync of the log should wait for that.
 
 use super::jobs::rest;
-use crate::shared::{LogQueue, Shared};
+use crate::{shared::Shared, threads::LogQueue};
 use clockwise_store::{Log, LogError};
 use std::{
     io,

@@ -1,7 +1,7 @@
 //! A thread that syncs the commit log under periodic durability. In that mode writes are acknowledged before their
 //! sync, so the log thread must stay free to write them. At most one sync is under way.
 
-use crate::shared::{LogMessage, Shared};
+use crate::{shared::Shared, threads::LogMessage};
 use clockwise_store::Syncing;
 use std::{
     io,

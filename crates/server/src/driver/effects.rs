@@ -1,7 +1,7 @@
 //! What leaves the driver with each flush: messages for peers and for other shards, and state that the control thread must persist.
 
 use super::Driver;
-use crate::shared::{Control, ShardMessage, pubsub};
+use crate::threads::{Control, ShardMessage};
 use clockwise_core::{
     ids::MemberNumber,
     message::{Body, Message},
@@ -106,7 +106,7 @@ impl Driver {
                     continue;
                 }
                 Action::FinishRename(intent) => {
-                    tokio::task::spawn_local(crate::shared::runs::finish_rename(
+                    tokio::task::spawn_local(crate::runs::finish_rename(
                         self.shared.clone(),
                         self.id,
                         intent,
@@ -118,7 +118,7 @@ impl Driver {
                     continue;
                 }
                 Action::PubSub(from, cell, bytes) => {
-                    if !pubsub::on_peer_message(&self.shared, self.id, from, cell, bytes) {
+                    if !super::client_messages::receive(&self.shared, self.id, from, cell, bytes) {
                         self.metrics.pubsub.dropped.one();
                     }
                     continue;

@@ -4,7 +4,8 @@ use super::Driver;
 use crate::{
     folder::kept::BACKUP,
     limits::{SETTLE_BYTES, SETTLE_MS},
-    shared::{LogMessage, ShardMessage, metrics::Gauges},
+    telemetry::metrics::Gauges,
+    threads::{LogMessage, ShardMessage},
 };
 use clockwise_core::{ids::Lsn, shard::Durability, upgrade::FormatVersion};
 use clockwise_store::{Flushed, Job, JobDone, checkpoint::Part};

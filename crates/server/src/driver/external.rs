@@ -4,7 +4,7 @@
 //! it waits there counts against a deadline that the client has set.
 
 use super::{Driver, Requester, WriteIntent, admission::Waiter};
-use crate::shared::ExternalRequest;
+use crate::threads::ExternalRequest;
 use clockwise_commands::Metric;
 use clockwise_core::request::{Detail, Op, Outcome, Rejected};
 use tokio::sync::oneshot;

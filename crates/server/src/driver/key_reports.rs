@@ -3,7 +3,7 @@
 //! The shard does not look into a page. Records are decoded and names are matched on the report's thread.
 
 use super::Driver;
-use crate::shared::copy_reads::{CopyRead, CopyState};
+use crate::threads::copy_reads::{CopyRead, CopyState};
 use clockwise_core::{
     key::StoredKey,
     limits::{SCRUB_BYTES, SCRUB_RECORDS},

@@ -6,6 +6,7 @@
 
 mod admission;
 mod arena;
+mod client_messages;
 mod effects;
 mod engine;
 mod eviction;
@@ -27,8 +28,11 @@ pub(crate) use requests::{RequestPart, Requester};
 pub(crate) use store::ReplySize;
 
 use crate::{
+    clock::Reading,
     limits::LATE_TICK_MS,
-    shared::{Crossing, ShardMessage, Shared, clock::Reading, hot_keys::Sampler, metrics::ShardMetrics},
+    shared::Shared,
+    telemetry::{hot_keys::Sampler, metrics::ShardMetrics},
+    threads::{Crossing, ShardMessage},
 };
 use admission::AdmissionControl;
 use clockwise_core::{

@@ -1,8 +1,7 @@
 //! A shard's part in namespaces: it passes their limits to `core`, publishes their use, and starts the purge of removed ones.
 
 use super::Driver;
-use crate::shared::purge::purge;
-use crate::shared::space_events::EvictionCause;
+use crate::{purge::purge, telemetry::space_events::EvictionCause};
 use clockwise_commands::{Change, ChangeResult};
 use clockwise_core::{
     eviction::{Eviction, Quota, UseScope, UseTracking},

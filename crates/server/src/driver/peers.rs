@@ -3,7 +3,10 @@
 //! A message that arrives on a link of one shard may be for another. It then crosses to that shard as a [`Crossing`].
 
 use super::Driver;
-use crate::shared::{Crossed, Crossing, ShardMessage, pubsub};
+use crate::{
+    client_state::pubsub,
+    threads::{Crossed, Crossing, ShardMessage},
+};
 use bytes::Bytes;
 use clockwise_core::{
     gossip::{Gossip, GossipOut, ProtocolLevel},

@@ -2,8 +2,9 @@
 
 use super::{Driver, ReplySize, external::ExternalReply};
 use crate::{
+    cluster_state::policy::PolicyEvent,
     limits::LARGE_BYTES,
-    shared::{ConnectionId, CountTargets, Seq, ShardMessage, policy::PolicyEvent},
+    threads::{ConnectionId, CountTargets, Seq, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_core::{

@@ -1,7 +1,7 @@
 //! The storage that `core` uses: the engine of a shard. When the commit log is behind, it also slows writers down, and
 //! finally refuses their writes.
 
-use crate::{limits::SLOW_READ_BYTES, shared::LogQueue};
+use crate::{limits::SLOW_READ_BYTES, threads::LogQueue};
 use bytes::Bytes;
 use clockwise_core::{
     counts::{DatabaseCounts, HiddenCounts},
@@ -304,7 +304,7 @@ impl Storage for Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{limits::LOG_SLOW_BYTES, shared::LogMessage};
+    use crate::{limits::LOG_SLOW_BYTES, threads::LogMessage};
     use clockwise_store::{Options, SimDisk};
 
     #[test]

@@ -21,7 +21,8 @@ mod turn;
 use crate::{
     folder::kept::BACKUP,
     settings::{DiskReserve, Eviction},
-    shared::{ShardMessage, Shared},
+    shared::Shared,
+    threads::ShardMessage,
 };
 use clockwise_core::{
     eviction::{Blocked, Rank},

@@ -1,7 +1,7 @@
 //! Reads this server's copy of a cell on the eviction thread. A request for each slot would cost the shard more than the deletes do.
 
 use super::shards::{Interrupted, ShardAccess};
-use crate::shared::{copy_reads::CopyState, eviction::EvictionRequest};
+use crate::threads::{copy_reads::CopyState, eviction::EvictionRequest};
 use bytes::Bytes;
 use clockwise_core::slot::Slot;
 use clockwise_store::{Scan, ScanRange, Scanned};

@@ -6,8 +6,9 @@ use super::{
 };
 use crate::{
     settings::Eviction,
-    shared::{
-        ShardMessage, Shared,
+    shared::Shared,
+    threads::{
+        ShardMessage,
         copy_reads::{CopyRead, CopyState},
         eviction::{EvictionRequest, ShardUsage},
     },

@@ -4,7 +4,7 @@ use super::{
     reader::{CellReader, readable},
     shards::{Interrupted, ShardAccess},
 };
-use crate::{settings::Eviction, shared::eviction::EvictionRequest, version_view::value_bytes};
+use crate::{settings::Eviction, threads::eviction::EvictionRequest, version_view::value_bytes};
 use bytes::Bytes;
 use clockwise_core::{
     bug::Bug,

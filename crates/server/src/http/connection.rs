@@ -9,9 +9,10 @@ use super::{
     tls::{Negotiated, Security, negotiate},
 };
 use crate::{
+    access::ClientTls,
     limits::{HTTP_HEAD_BYTES, HTTP_HEAD_MS, HTTP_IDLE_MS},
-    shared::{ClientTls, ResourceGuard},
     sync::Mutex,
+    threads::ResourceGuard,
 };
 use axum::{Router, extract::Request};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};

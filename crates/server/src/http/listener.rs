@@ -2,9 +2,10 @@
 
 use super::{Served, connection, readers::Responses, routes};
 use crate::{
+    access::ClientTls,
+    budgets::{Files, Refused},
     limits::{ACCEPT_PAUSE_MS, HTTP_CONNECTIONS, HTTP_DRAIN_MS},
     settings::Settings,
-    shared::{ClientTls, Files, Refused},
     sockets,
 };
 use std::{io, net::TcpListener, sync::Arc, thread, time::Duration};

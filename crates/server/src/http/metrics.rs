@@ -2,13 +2,10 @@
 
 use super::{Family, Sample, SampleValue};
 use crate::{
+    clock,
     folder::last_backup,
-    process,
-    shared::{
-        clock,
-        metrics::{Metric, NUMBERS},
-    },
-    stderr,
+    process, stderr,
+    telemetry::metrics::{Metric, NUMBERS},
 };
 use clockwise_admin::view::{
     AuditCounts, ChangeView, ClockView, GossipView, HintsView, HistogramSnapshot, MetricGroup,
@@ -439,7 +436,7 @@ mod tests {
 
     #[test]
     fn each_is_still_counted_and_has_a_name_of_its_own() {
-        let metrics = crate::shared::metrics::Metrics::new(1);
+        let metrics = crate::telemetry::metrics::Metrics::new(1);
         let shared = Arc::clone(&metrics.shards[0]);
         let all = MetricsSnapshot { shards: vec![shared.numbers(0)], ..Default::default() };
         let families = shards(&all);

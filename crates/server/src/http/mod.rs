@@ -30,7 +30,10 @@ pub(crate) mod tests;
 
 pub use crate::key_reports::KeyReports;
 pub use crate::report::Reports;
-pub use crate::shared::{ClientTls, ResourceGuard, logins::LoginRefusal};
+pub use crate::{
+    access::{ClientTls, logins::LoginRefusal},
+    threads::ResourceGuard,
+};
 pub use error::ErrorBody;
 pub use exposition::{Family, Sample, SampleValue};
 pub use listener::HttpListener;

@@ -5,8 +5,8 @@
 
 use super::{ErrorBody, readers::ClientProgress, stall::StallLimit};
 use crate::{
+    access::{ClientTls, PlainClient, unless_displaced},
     limits::HTTP_HEAD_MS,
-    shared::{ClientTls, PlainClient, unless_displaced},
     transport::TLS_FIRST_BYTE,
 };
 use axum::{

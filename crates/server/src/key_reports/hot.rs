@@ -6,9 +6,9 @@ use super::{
     question::{KeyFilter, Question},
     ranking::{Rank, Ranking},
 };
-use crate::shared::{
-    Shared,
-    hot_keys::{SAMPLE_ONE_IN, SampleCounts, WINDOW_MS},
+use crate::{
+    shared::Shared,
+    telemetry::hot_keys::{SAMPLE_ONE_IN, SampleCounts, WINDOW_MS},
 };
 use clockwise_admin::view::{HotKeyView, HotKeysView, KeyName};
 use clockwise_commands::KeyQuery;

@@ -2,8 +2,10 @@
 
 use super::{channel::Channel, handshake, refusal::Refusal};
 use crate::{
+    budgets::Refused,
     limits::{ACCEPT_PAUSE_MS, HANDSHAKE_MS, HANDSHAKES},
-    shared::{Control, Handover, Refused, ShardMessage, Shared},
+    shared::Shared,
+    threads::{Control, Handover, ShardMessage},
 };
 use std::{cell::Cell, net::SocketAddr, rc::Rc, sync::Arc, time::Duration};
 use tokio::{
@@ -44,7 +46,7 @@ async fn authenticate(shared: &Arc<Shared>, stream: TcpStream, from: SocketAddr)
     let proven = match timeout(Duration::from_millis(HANDSHAKE_MS), attempt).await {
         Ok(Ok(accepted)) => accepted,
         // Until `init` is done, members that already have the layout dial this server in vain.
-        Ok(Err(Refusal::Awaited(member, by))) => return shared.awaited_as(member, by),
+        Ok(Err(Refusal::Awaited(member, by))) => return shared.own_address.awaited_as(member, by),
         Ok(Err(Refusal::Invited(record))) => {
             // If the control thread's queue is full, the members send the record again.
             shared.control.send(Control::Invited(record));

@@ -2,8 +2,9 @@
 
 use super::{channel::Channel, handshake, refusal::Refusal};
 use crate::{
+    cluster_state::resolve,
     limits::{HANDSHAKE_MS, JOIN_AGAIN_MS},
-    shared::{Shared, resolve},
+    shared::Shared,
 };
 use clockwise_wire::peer::Hello;
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};

@@ -7,9 +7,10 @@ use super::{
     rotation::Trust,
 };
 use crate::{
+    access::secrets::Authentication,
     driver::Driver,
     limits::{PEER_READ_BYTES, PEER_SPARE_BYTES, PREFETCH_KEYS, SLOW_PEER_MS},
-    shared::{Crossed, Handover, secrets::Authentication, wait_for_gates},
+    threads::{Crossed, Handover, wait_for_gates},
     transport::{Output, Transport},
 };
 use bytes::BytesMut;

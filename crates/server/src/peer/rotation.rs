@@ -9,12 +9,10 @@ use super::{
     signing::{fits, prove},
 };
 use crate::{
+    access::secrets::{Authentication, Secret, SecretSet},
+    cluster_state::encryption::LinkReport,
     driver::Driver,
     limits::SECRET_GRACE_MS,
-    shared::{
-        encryption::LinkReport,
-        secrets::{Authentication, Secret, SecretSet},
-    },
 };
 use clockwise_core::ids::MemberNumber;
 use clockwise_wire::peer::{SecretProofs, Side};

@@ -3,9 +3,9 @@
 //! The dialer signs first, with each of its secrets. The acceptor answers with the first of its own secrets that fits.
 
 use super::{channel::Channel, refusal::Refusal};
-use crate::shared::{
-    Shared,
-    secrets::{Secret, SecretSet},
+use crate::{
+    access::secrets::{Secret, SecretSet},
+    shared::Shared,
 };
 use clockwise_wire::peer::{Handshake, Hello, MAC_BYTES, SecretProofs, Side, Transcript};
 use hmac::{Hmac, KeyInit, Mac};

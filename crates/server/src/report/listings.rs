@@ -4,8 +4,9 @@
 use super::members;
 use crate::{
     limits::{LISTED_CLIENTS, SLOW_ARGUMENT_BYTES, SURVEY_STEP_MS},
-    shared::{ShardMessage, Shared},
+    shared::Shared,
     status,
+    threads::ShardMessage,
 };
 use bytes::BytesMut;
 use clockwise_admin::{

@@ -1,6 +1,6 @@
 //! What a server with a Sentinel port tells the others. `docs/internals/formats/peer.md` has the bytes.
 
-use crate::{settings::Settings, shared::pubsub::ANNOUNCEMENT};
+use crate::{client_state::pubsub::ANNOUNCEMENT, settings::Settings};
 use bytes::Bytes;
 use clockwise_core::{
     ids::MemberNumber,

@@ -1,11 +1,8 @@
 //! Publishes the answers of the Sentinel port, and tells its subscribers what has changed.
 
 use crate::{
+    cluster_state::sentinel::{Endpoint, MasterDirectory, event_namespace},
     driver::Driver,
-    shared::{
-        pubsub,
-        sentinel::{Endpoint, MasterDirectory, event_namespace},
-    },
 };
 use clockwise_commands::Publication;
 use std::{collections::BTreeMap, sync::Arc};
@@ -54,7 +51,7 @@ impl DirectoryPublisher {
         // First the answers, because a subscriber asks as soon as it gets an event.
         shared.sentinel.directory.set(Arc::new(directory));
         if !events.is_empty() {
-            pubsub::post_events(shared, event_namespace(), events);
+            shared.fan_out().post_events(event_namespace(), events);
         }
     }
 }

@@ -8,12 +8,11 @@ use super::{
     reach::{Contact, Majority, Outages, slot_of},
 };
 use crate::{
+    cluster_state::sentinel::{Endpoint, Master, MasterDirectory},
     driver::Driver,
-    shared::{
-        ShardMessage, Shared,
-        sentinel::{Endpoint, Master, MasterDirectory},
-    },
+    shared::Shared,
     status::health,
+    threads::ShardMessage,
 };
 use clockwise_core::{ids::MemberNumber, key::Namespace, layout_log::LayoutRecord};
 use clockwise_policy::Namespaces;

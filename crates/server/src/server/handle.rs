@@ -4,11 +4,11 @@ use super::http_memory::HttpMemory;
 use crate::{
     limits::PROVIDER_SEEDS,
     report::Reports,
-    shared::{
-        Control, Exit, ExternalRequest, InstallError, InstallRequester, Proposal, ResourceGuard,
-        ShardMessage, Shared, scaling,
-    },
+    shared::Shared,
     status::{health, snapshot, status},
+    threads::{
+        Control, Exit, ExternalRequest, InstallError, InstallRequester, Proposal, ResourceGuard, ShardMessage,
+    },
 };
 use bytes::Bytes;
 use clockwise_admin::view::{MetricsSnapshot, ScaleView, StatusView};
@@ -123,7 +123,7 @@ impl ServerHandle {
 
     /// The member that a cluster misses at the address of this empty server, and the cluster port of a server that says so.
     pub fn awaited_member(&self) -> Option<(MemberNumber, String)> {
-        self.shared.awaited_member()
+        self.shared.own_address.awaited_member()
     }
 
     /// Whether the server is stopping or has stopped.
@@ -138,7 +138,7 @@ impl ServerHandle {
 
     /// The cluster as automatic scaling sees it, and this server's number. `None` while this server is not a member.
     pub(crate) fn scale_view(&self) -> Option<(MemberNumber, View)> {
-        scaling::view(&self.shared)
+        super::scaling_view::view(&self.shared)
     }
 
     /// The current policy of automatic scaling. `None`: scaling is off.

@@ -11,12 +11,14 @@
 mod handle;
 mod http_memory;
 mod reload;
+mod scaling_view;
 mod served;
 mod start;
 
 pub use crate::{
+    budgets::check_files,
     shard::Listeners,
-    shared::{Exit, InstallError, check_files},
+    threads::{Exit, InstallError},
 };
 pub use handle::ServerHandle;
 pub use start::{Server, StartError};

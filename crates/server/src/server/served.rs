@@ -2,15 +2,16 @@
 
 use super::ServerHandle;
 use crate::{
+    access::{
+        ClientTls,
+        audit::{Actor, AuditContext, AuditEvent},
+    },
     http::{self, BoxFuture, Check, Family, KeyService, LoginRefusal, Served},
     limits::UNCOUNTED_BYTES,
     settings::Settings,
-    shared::{
-        ClientTls, ResourceGuard, Shared,
-        audit::{Actor, AuditContext, AuditEvent},
-        logins, scaling,
-    },
+    shared::Shared,
     status::{change, health, status},
+    threads::ResourceGuard,
 };
 use clockwise_core::{
     gossip::ProtocolLevel,
@@ -49,7 +50,12 @@ impl Served for OnceLock<ServerHandle> {
 
     fn families(&self) -> Vec<Family> {
         let Some(ServerHandle { shared, .. }) = self.get() else { return Vec::new() };
-        http::families(&status(shared), &change(shared), &scaling::scaling(shared), &shared.settings.data_dir)
+        http::families(
+            &status(shared),
+            &change(shared),
+            &shared.scaling.status(&shared.clock),
+            &shared.settings.data_dir,
+        )
     }
 
     fn count_slow_client(&self) {
@@ -101,7 +107,13 @@ impl KeyService for ServerHandle {
         password: &'a [u8],
         address: SocketAddr,
     ) -> BoxFuture<'a, Result<Arc<User>, LoginRefusal>> {
-        Box::pin(logins::log_in(&self.shared, name, password, address))
+        Box::pin(self.shared.authenticator().log_in(
+            &self.shared.clock,
+            || self.shared.policy.current(),
+            name,
+            password,
+            address,
+        ))
     }
 
     fn log_in_without_password(

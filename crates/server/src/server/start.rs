@@ -2,6 +2,7 @@
 
 use super::{ServerHandle, reload::start_reload_thread};
 use crate::{
+    cluster_state::{StartState, policy::PolicyEvent},
     control::start_control_thread,
     disk::{start_job_threads, start_log_thread, sync_and_rest},
     eviction::start_eviction_thread,
@@ -12,7 +13,8 @@ use crate::{
         run_time::{Effective, Texts},
     },
     shard::{Listeners, start_shard},
-    shared::{ControlQueue, Exit, ShardMessage, Shared, StartState, policy::PolicyEvent},
+    shared::Shared,
+    threads::{ControlQueue, Exit, ShardMessage},
 };
 use clockwise_core::{slot::Slot, version::Record, witness::Process};
 use clockwise_policy::PolicyRecord;
@@ -88,7 +90,7 @@ impl Server {
         // The size of log segments follows from the disk's reserve, and is fixed when the data is opened.
         let stored = folder.policy().document().map(|document| document.policy().settings.clone());
         let values = Effective::new(&settings.own, &Texts::new(), &stored.unwrap_or_default(), None).values;
-        crate::shared::raise_limit(values.max_connections);
+        crate::budgets::raise_limit(values.max_connections);
         let mut options = settings.store_options(&values);
         options.allows_key_ranges = folder.format >= FormatVersion::V5;
         let opened = open(options, &folder)?;
@@ -108,7 +110,9 @@ impl Server {
         let shared = Arc::new(Shared::new(settings, node, start, process, witness, addresses, control));
         shared.upgrade.start(folder.format);
         if folder.record.is_some() {
-            shared.set_membership(crate::shared::MembershipView::before_gossip(shared.upgrade.own_level()));
+            shared.set_membership(crate::cluster_state::MembershipView::before_gossip(
+                shared.upgrade.own_level(),
+            ));
         }
         if let Some(path) = &shared.settings.audit_log {
             shared.audit.file.open(path).map_err(StartError::Machine)?;
@@ -208,7 +212,7 @@ fn start_threads(
     opened: Opened,
     folder: Folder,
     listeners: Listeners,
-    steps: std::sync::mpsc::Receiver<crate::shared::Control>,
+    steps: std::sync::mpsc::Receiver<crate::threads::Control>,
 ) -> io::Result<Threads> {
     let disk = Arc::clone(&folder.disk);
     let control = start_control_thread(shared, folder, steps)?;

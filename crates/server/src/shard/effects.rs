@@ -10,7 +10,7 @@ use crate::{
     driver::RequestPart,
     limits::FLUSH_ROUNDS,
     peer::Unsent,
-    shared::ConnectionId,
+    threads::ConnectionId,
     transport::{Output, WriteResult},
 };
 use clockwise_core::ids::MemberNumber;

@@ -2,8 +2,11 @@
 //! publishes the state of the members.
 
 use crate::{
+    cluster_state::{MapUpdater, MembershipView},
     driver::Driver,
-    shared::{MapUpdater, MembershipView, OwnLoad, ShardMessage, Shared, health::Peer},
+    shared::Shared,
+    telemetry::{OwnLoad, condition::Condition, health::Peer},
+    threads::ShardMessage,
 };
 use clockwise_core::{
     gossip::{Gossip, GossipConfig, GossipOut, Membership, Verdict},
@@ -118,7 +121,7 @@ impl GossipHost {
         }
         let Some(gossip) = &mut self.gossip else { return };
         gossip.set_protocol(driver.shared.upgrade.own_level());
-        gossip.set_condition(board.gossiped(&driver.shared, now_ms));
+        gossip.set_condition(driver.shared.condition(now_ms).map_or(Condition::UNKNOWN, Condition::encode));
         let others = gossip.reports().map(|(member, _)| member).filter(|member| *member != me);
         let peers = others.map(|member| {
             let contents = gossip.contents(member);

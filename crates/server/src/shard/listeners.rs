@@ -1,10 +1,7 @@
 //! The listening sockets of the data path. Shard 0 accepts on them.
 
 use super::ShardThread;
-use crate::{
-    peer, redis,
-    shared::{Port, look_up_own_name},
-};
+use crate::{peer, redis, threads::Port};
 use std::{net::TcpListener, sync::Arc};
 use tokio::task::spawn_local;
 
@@ -29,7 +26,8 @@ impl Listeners {
                 None
             }
         };
-        spawn_local(look_up_own_name(Arc::clone(&shared)));
+        let server = Arc::clone(&shared);
+        spawn_local(async move { server.own_address.look_up().await });
         spawn_local(peer::wait_to_be_added(Arc::clone(&shared)));
         if let Some(listener) = asynchronous(self.peer) {
             spawn_local(peer::accept(Arc::clone(&shared), listener));

@@ -22,7 +22,8 @@ use crate::{
     redis::{Clients, ClientsRef, pubsub_loop, watch_loop},
     sched_policy::ThreadPolicy,
     sentinel::MasterMonitor,
-    shared::{ConnectionId, Shared},
+    shared::Shared,
+    threads::ConnectionId,
     transport::Ring,
 };
 use clockwise_core::ids::MemberNumber;

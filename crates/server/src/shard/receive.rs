@@ -1,12 +1,7 @@
 //! Dispatches the messages of other threads to the parts of a shard, in order.
 
 use super::ShardThread;
-use crate::{
-    driver::Requester,
-    limits::DRAIN_MS,
-    peer, redis,
-    shared::{ShardMessage, run_time},
-};
+use crate::{driver::Requester, limits::DRAIN_MS, peer, redis, shared::run_time, threads::ShardMessage};
 use clockwise_core::{
     ids::MemberNumber,
     layout_log::LayoutRecord,

@@ -1,100 +1,35 @@
-//! What all threads of a server share. The data of requests is not part of it: that belongs to the shards.
+//! Puts together what all threads of a server share. The data of requests is not part of it: that belongs to the shards.
 
-mod addresses;
-mod admin;
-pub(crate) mod audit;
-pub(crate) mod blocked;
-mod book;
-mod cache_parts;
-mod client_count;
-mod client_memory;
-mod client_tls;
-pub(crate) mod clock;
-pub(crate) mod condition;
-mod control;
-mod copy_limit;
-pub(crate) mod copy_reads;
 mod credentials;
-mod crossing;
-mod crowding;
-pub(crate) mod encryption;
-pub(crate) mod eviction;
-mod files;
-mod flushes;
-mod forwarded;
-pub(crate) mod health;
-mod history;
-pub(crate) mod hot_keys;
-mod identity;
-mod input_turn;
-mod job_queue;
-mod joining;
-mod layouts;
-mod lifecycle;
-pub(crate) mod link_claims;
-mod log_queue;
-pub(crate) mod logins;
-mod mailbox;
-pub(crate) mod map_fetches;
-pub(crate) mod map_history;
-mod membership;
-pub(crate) mod memory_accounts;
-mod message;
-pub(crate) mod metrics;
-pub(crate) mod namespace_clients;
-mod own_load;
-pub(crate) mod policy;
-pub(crate) mod pubsub;
-pub(crate) mod purge;
-mod resolve;
+mod features;
+mod members;
 pub(crate) mod run_time;
-pub(crate) mod runs;
-pub(crate) mod scaling;
-mod scripts;
-pub(crate) mod secrets;
-pub(crate) mod sentinel;
-mod slow_log;
-pub(crate) mod space_events;
-mod topology;
-mod upgrade;
-pub(crate) mod usage;
-mod weakenings;
-mod workers;
 
-pub(crate) use addresses::look_up_own_name;
-
-pub(crate) use book::{CLUSTERS_DIFFER, DialTarget, Refusals, SECRETS_DIFFER};
-pub(crate) use client_memory::{ClientMemory, SetAside};
-pub use client_tls::ClientTls;
-pub(crate) use client_tls::{PlainClient, unless_displaced};
-pub use control::InstallError;
-pub(crate) use control::{Control, ControlQueue, InstallRequester, Proposal, ReplyTo};
 pub(crate) use credentials::{connect_to_member, member_credentials};
-pub(crate) use crossing::{Crossed, Crossing, wait_for_gates};
-pub use files::check_files;
-pub(crate) use files::{Files, Refused, raise_limit};
-pub(crate) use identity::{Judged, StartState};
-pub use lifecycle::Exit;
-pub(crate) use log_queue::LogQueue;
-pub(crate) use membership::MembershipView;
-pub use message::ResourceGuard;
-pub(crate) use message::{
-    ClientListQuery, ConnectionId, CountTargets, ExternalRequest, Handover, Lines, LogMessage, Port, Purpose,
-    RunEnd, Seq, ShardMessage, WorkedRun,
-};
-pub(crate) use own_load::OwnLoad;
-pub(crate) use resolve::resolve;
 pub use run_time::RequestDefaults;
-pub(crate) use topology::{MapUpdater, Topology};
-pub(crate) use weakenings::ClientDescription;
 
-use self::{
-    addresses::OwnAddress, admin::Admin, book::PeerBook, cache_parts::CacheParts, client_count::ClientCount,
-    clock::Clock, copy_limit::CopyLimit, crossing::Gate, crowding::Crowding, health::HealthBoard,
-    identity::Identity, job_queue::JobQueue, joining::Joining, layouts::Layouts, lifecycle::Lifecycle,
-    mailbox::Mailboxes, metrics::Metrics, scaling::Scaling, upgrade::UpgradeBoard,
+use crate::{
+    access::{ClientTls, audit, logins, secrets},
+    budgets::{
+        ClientMemory, Files, cache_parts::CacheParts, client_count::ClientCount, copy_limit::CopyLimit,
+        crowding::Crowding, forwarded,
+    },
+    client_state::{admin::Admin, pubsub},
+    clock::{self, Clock},
+    cluster_state::{
+        Layouts, MembershipView, Refusals, StartState, Topology, addresses::OwnAddress, book::PeerBook,
+        encryption, identity::Identity, joining::Joining, link_claims, policy, scaling::Scaling, sentinel,
+        upgrade::UpgradeBoard,
+    },
+    folder::KnownAddresses,
+    settings::Settings,
+    sync::Published,
+    telemetry::{health::HealthBoard, history, hot_keys, metrics::Metrics, weakenings},
+    threads::{
+        Control, ControlQueue, LogQueue, Mailboxes, copy_reads, crossing::Gate, eviction,
+        job_queue::JobQueue, lifecycle::Lifecycle, workers,
+    },
 };
-use crate::{folder::KnownAddresses, settings::Settings, sync::Published};
 use clockwise_commands::Failure;
 use clockwise_core::{
     ids::{MemberNumber, NodeId},
@@ -148,7 +83,7 @@ pub(crate) struct Shared {
     pub(crate) refusals: Refusals,
     pub(crate) files: Files,
     pub(crate) copy_limit: CopyLimit,
-    own_address: OwnAddress,
+    pub(crate) own_address: OwnAddress,
     pub(crate) joining: Joining,
     pub(crate) scaling: Scaling,
     pub(crate) upgrade: UpgradeBoard,
@@ -221,7 +156,7 @@ impl Shared {
             book: PeerBook::new(&settings.advertise, &settings.seeds, addresses),
             encryption: encryption::LinkEncryption::new(&settings),
             secrets: Arc::clone(&secrets),
-            own_address: OwnAddress::new(&settings.advertise),
+            own_address: OwnAddress::new(&settings.advertise, settings.data_dir.clone()),
             link_claims: Default::default(),
             joining: Joining::default(),
             scaling: Scaling::default(),
@@ -255,6 +190,18 @@ impl Shared {
             membership: Published::default(),
             settings,
         }
+    }
+
+    pub(crate) fn fan_out(&self) -> pubsub::FanOut<'_> {
+        pubsub::FanOut {
+            pubsub: &self.pubsub,
+            mailboxes: &self.mailboxes,
+            client_memory: &self.client_memory,
+        }
+    }
+
+    pub(crate) fn authenticator(&self) -> logins::Authenticator<'_> {
+        logins::Authenticator { logins: &self.logins, audit: &self.audit }
     }
 
     /// The newest durable layout.
@@ -295,7 +242,7 @@ impl Shared {
     }
 
     pub(crate) fn set_membership(&self, mut view: MembershipView) {
-        self.follow_upgrade(&mut view);
+        self.upgrade.follow(&mut view, &self.control);
         self.membership.set(Arc::new(view));
     }
 

@@ -2,8 +2,9 @@
 //!
 //! [`refresh`] computes the values and applies those that concern the whole process. Each shard applies the rest.
 
-use super::{Shared, client_count::ClientLimit};
+use super::Shared;
 use crate::{
+    budgets::client_count::ClientLimit,
     logging,
     settings::{
         OwnValues, RUN_TIME_ROWS, RunTimeValues,

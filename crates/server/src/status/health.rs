@@ -2,8 +2,10 @@
 
 use super::owners::{Obstacle, Owners, QuorumFor};
 use crate::{
+    cluster_state::{CLUSTERS_DIFFER, SECRETS_DIFFER},
     limits::{DRAIN_MS, LAYOUT_LAG_MS, MEET_MS, SETTLE_MS, SHARD_HUNG_MS, SHARD_STALL_MS},
-    shared::{CLUSTERS_DIFFER, SECRETS_DIFFER, Shared, condition::Condition},
+    shared::Shared,
+    telemetry::condition::Condition,
 };
 use clockwise_admin::view::HealthView;
 use clockwise_core::{
@@ -56,7 +58,7 @@ pub(crate) fn takes_clients(shared: &Shared) -> bool {
 /// other server could take the requests: one damaged slot must not take the whole cluster out of service.
 pub(crate) fn complete(shared: &Shared) -> Result<(), String> {
     ready(shared)?;
-    let own = shared.health.condition(shared, shared.clock.read().now.mono_ms);
+    let own = shared.condition(shared.clock.read().now.mono_ms);
     let slots = own.ok_or("this server has not counted its incomplete slots yet")?.incomplete.count;
     let peers = shared.health.peers();
     let conditions = peers.iter().filter(|peer| peer.answers).map(|peer| Condition::decode(peer.condition?));
@@ -178,7 +180,7 @@ pub(crate) fn view(shared: &Shared) -> HealthView {
         slots_without_write_quorum: writes.as_ref().map_or(0, |shortfall| shortfall.slots),
         no_quorum: reads.map(|shortfall| shortfall.why),
         no_write_quorum: writes.map(|shortfall| shortfall.why),
-        incomplete_slots: board.condition(shared, now_ms).map_or(0, |own| own.incomplete.count.into()),
+        incomplete_slots: shared.condition(now_ms).map_or(0, |own| own.incomplete.count.into()),
         tick_ages_ms: board.tick_ages_ms(now_ms).collect(),
         layout_lag_ms: board.lag().map_or(0, |lag| now_ms.saturating_sub(lag.since_ms)),
         change_stage_ms: changes.then(|| board.record_age_ms(now_ms)),
@@ -247,7 +249,7 @@ fn cut_off_by(refusal: &str, shared: &Shared) -> Option<String> {
 }
 
 fn no_layout(shared: &Shared) -> String {
-    shared.rejoin_advice().or_else(|| shared.joining_advice()).unwrap_or_else(|| {
+    shared.own_address.rejoin_advice().or_else(|| shared.joining_advice()).unwrap_or_else(|| {
         "no layout is installed: run `clockwise init`, or `clockwise rejoin` if this is a member whose data folder is lost"
             .to_owned()
     })

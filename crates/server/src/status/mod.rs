@@ -49,10 +49,11 @@ pub(crate) fn identify(shared: &Shared) -> Identified {
         record: shared.record().map(|record| hex(&record.encode())),
         joins: shared.joins(),
         missed_member: shared
+            .own_address
             .awaited_member()
             .filter(|_| layout.is_none())
             .map(|(member, _)| member.to_string()),
-        unresolved: shared.unresolved(),
+        unresolved: shared.own_address.unresolved(),
     }
 }
 

@@ -1,9 +1,10 @@
 //! Which owners can serve, and how many slots have too few of them. Stand-ins never count.
 
 use crate::{
+    cluster_state::Topology,
     limits::LAYOUT_LAG_MS,
-    shared::{
-        Shared, Topology,
+    shared::Shared,
+    telemetry::{
         condition::{Condition, Incomplete},
         health::Peer,
     },
@@ -91,7 +92,7 @@ impl Owners {
         let peers = shared.health.peers();
         let obstacle = |member: MemberNumber| {
             if Some(member) == me {
-                let own = || of_condition(shared.health.condition(shared, now_ms), quorum_for);
+                let own = || of_condition(shared.condition(now_ms), quorum_for);
                 return if quorum_for == QuorumFor::Stop { Some(Obstacle::Stopped) } else { own() };
             }
             // A member that has come back counts as away until it has answered for a while, as in the routing map.

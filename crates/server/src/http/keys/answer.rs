@@ -9,7 +9,7 @@ use crate::{
     collection_view,
     http::{ErrorBody, accept, connection::ConnectionState, readers::ResponseGuard},
     limits::{HTTP_ASIDE_BYTES, UNCOUNTED_BYTES},
-    shared::ResourceGuard,
+    threads::ResourceGuard,
     version_view::{Viewer, bytes_of, collection_of, long_string_bytes, summary_of},
 };
 use axum::{

@@ -2,7 +2,7 @@
 
 use super::{Failure, KeyService};
 use crate::{
-    shared::runs::run_to_end,
+    runs::run_to_end,
     version_view::{put_whole, shown_root},
 };
 use clockwise_commands::{Answer, Environment, Runner};

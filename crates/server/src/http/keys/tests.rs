@@ -3,7 +3,7 @@
 use crate::{
     http::{BoxFuture, Check, ErrorBody, Family, HttpListener, KeyService, LoginRefusal, Served, tests::ask},
     settings::Settings,
-    shared::ResourceGuard,
+    threads::ResourceGuard,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;

@@ -9,7 +9,7 @@ use crate::{
         connection::{Connection, Pending, PendingWork},
         requests::{Counted, blocking},
     },
-    shared::{ClientListQuery, ConnectionId, Lines, Purpose, Seq, ShardMessage},
+    threads::{ClientListQuery, ConnectionId, Lines, Purpose, Seq, ShardMessage},
 };
 use clockwise_commands::{ClientFilter, ClientKill};
 use clockwise_core::key::Namespace;

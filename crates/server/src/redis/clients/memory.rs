@@ -16,10 +16,11 @@
 
 use super::table::Clients;
 use crate::{
+    budgets::{ClientMemory, memory_accounts::MemoryUse},
     driver::Driver,
     limits::{CLIENT_MEMORY_EXCESS, CONNECTION_REPLY_BYTES, READER_PATIENCE_MS, SENDING_PART, STALLED_MS},
     redis::connection::Connection,
-    shared::{ClientMemory, ConnectionId, memory_accounts::MemoryUse},
+    threads::ConnectionId,
 };
 use clockwise_core::key::Namespace;
 use std::sync::atomic::Ordering::Relaxed;

@@ -5,10 +5,7 @@ use crate::{
     driver::Driver,
     limits::PUBSUB_ANSWER_MS,
     redis::{pubsub::TimeSlice, requests::Counted},
-    shared::{
-        ConnectionId,
-        pubsub::{MessageBatch, note_delivered},
-    },
+    threads::{ConnectionId, MessageBatch},
 };
 use bytes::Bytes;
 use clockwise_core::{ids::MemberNumber, slot::Slot};
@@ -121,7 +118,7 @@ impl Clients {
                 return;
             }
             self.queues.pubsub.inbox.pop();
-            note_delivered(&driver.shared, batch);
+            driver.shared.fan_out().note_delivered(batch);
         }
     }
 }

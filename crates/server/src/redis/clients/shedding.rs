@@ -2,10 +2,11 @@
 
 use super::table::Clients;
 use crate::{
+    clock::wall_ms,
     driver::Driver,
     limits::UNAUTHENTICATED_KEEP_MS,
     redis::connection::{ClosedKeyspaces, Connection, TOO_MANY},
-    shared::{Port, clock::wall_ms},
+    threads::Port,
 };
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -35,7 +36,7 @@ impl Clients {
         if std::mem::replace(&mut self.refusals_seen, refused) == refused {
             return;
         }
-        let now_ms = crate::shared::clock::wall_ms();
+        let now_ms = crate::clock::wall_ms();
         let is_stale = |client: &Connection| {
             !client.session.login.is_authenticated() && client.connected_ms + UNAUTHENTICATED_KEEP_MS < now_ms
         };

@@ -8,7 +8,8 @@ use crate::{
         connection::{Connection, Queues, ReadBatcher},
         requests::{Handler, blocking},
     },
-    shared::{ConnectionId, Port, RequestDefaults, Seq},
+    shared::RequestDefaults,
+    threads::{ConnectionId, Port, Seq},
     transport::{Output, WriteResult},
 };
 use clockwise_commands::{Failure, Metric};

@@ -4,7 +4,7 @@ use super::table::Clients;
 use crate::{
     driver::Driver,
     redis::{connection::Queues, requests::blocking},
-    shared::ConnectionId,
+    threads::ConnectionId,
 };
 
 impl Clients {

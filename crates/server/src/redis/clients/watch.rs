@@ -6,10 +6,11 @@
 
 use super::table::{Clients, ClientsRef};
 use crate::{
+    clock::wall_ms,
     driver::Driver,
     limits::{WATCH_AGAIN_MS, WATCH_READS, WATCH_TRIES},
     redis::session::environment,
-    shared::{ConnectionId, ExternalRequest, ShardMessage, clock::wall_ms},
+    threads::{ConnectionId, ExternalRequest, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_commands::{Observation, Watch};

@@ -6,12 +6,10 @@
 
 use super::state::Connection;
 use crate::{
+    access::audit::{AuditContext, AuditEvent},
     driver::{Admission, Driver},
     redis::session::Tenancy,
-    shared::{
-        Shared,
-        audit::{AuditContext, AuditEvent},
-    },
+    shared::Shared,
 };
 use clockwise_commands::{CommandSpec, Flag, resolve};
 use clockwise_policy::Denial;

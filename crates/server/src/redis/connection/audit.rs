@@ -5,11 +5,10 @@ use super::{
     state::Connection,
 };
 use crate::{
+    access::audit::{Actor, Audit, AuditContext, AuditEvent, text},
     driver::Driver,
-    shared::{
-        ClientDescription, Control,
-        audit::{Actor, Audit, AuditContext, AuditEvent, text},
-    },
+    telemetry::ClientDescription,
+    threads::Control,
 };
 use clockwise_admin::view::FlushView;
 use clockwise_commands::{ChangeResult, CommandSpec, Flag, FlushScope, resolve};

@@ -1,8 +1,8 @@
 //! The audited commands of a connection that wait for their replies.
 
-use crate::shared::{
-    Seq,
-    audit::{Actor, Audit, AuditEvent, AuditOutcome, text},
+use crate::{
+    access::audit::{Actor, Audit, AuditEvent, AuditOutcome, text},
+    threads::Seq,
 };
 
 /// The audited commands of a connection that have no reply yet.

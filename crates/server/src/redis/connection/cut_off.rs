@@ -1,10 +1,7 @@
 //! Which connections a server closes while it is cut off. Those of operators stay: they are needed most at that time.
 
 use super::state::Connection;
-use crate::{
-    redis::session::Session,
-    shared::{Port, Shared},
-};
+use crate::{redis::session::Session, shared::Shared, threads::Port};
 use clockwise_commands::{Flag, Group, find};
 use clockwise_core::{key::Namespace, request::Need};
 use std::{collections::BTreeSet, sync::Arc};

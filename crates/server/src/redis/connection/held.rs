@@ -1,6 +1,6 @@
 //! The commands of a connection that wait for earlier commands on their slot.
 
-use crate::shared::Seq;
+use crate::threads::Seq;
 use clockwise_commands::Lanes;
 use clockwise_core::{bug::Bug, shard::Rmw, slot::Slot};
 use clockwise_wire::resp::Args;

@@ -4,7 +4,7 @@ use crate::{
     driver::Driver,
     limits::{COLD_REPLY_BYTES, GATHER_PATIENCE_MS, REPLY_UNDERESTIMATE, SLOWED_MS},
     redis::pubsub::ShardPubSub,
-    shared::{ConnectionId, Seq},
+    threads::{ConnectionId, Seq},
 };
 use clockwise_commands::Metric;
 

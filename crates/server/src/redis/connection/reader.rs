@@ -1,6 +1,6 @@
 //! The reading side of a connection, and the list of the sockets that are ready.
 
-use crate::{shared::ConnectionId, transport::Input};
+use crate::{threads::ConnectionId, transport::Input};
 use clockwise_core::key::Database;
 use std::{
     collections::VecDeque,

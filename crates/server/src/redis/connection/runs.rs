@@ -1,6 +1,9 @@
 //! The commands of a connection that the runner is executing, each under the place of its reply.
 
-use crate::shared::{CountTargets, Seq, SetAside};
+use crate::{
+    budgets::SetAside,
+    threads::{CountTargets, Seq},
+};
 use clockwise_commands::{Arrival, Runner};
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -20,6 +20,12 @@ use super::{
     wait::Written,
 };
 use crate::{
+    access::logins::LoginTurn,
+    budgets::{
+        ClientMemory,
+        memory_accounts::{MemoryAccount, MemoryUse},
+    },
+    cluster_state::{map_fetches::Program, sentinel::event_namespace},
     driver::{Admission, Driver, ReplySize},
     limits::{
         COLD_REPLY_BYTES, CONNECTION_OPERATIONS, CONNECTION_READS, CONNECTION_REPLY_BYTES,
@@ -33,13 +39,9 @@ use crate::{
         routing::{ClientMap, RoutedClient},
         session::{DueTransaction, Session, Tenancy},
     },
-    shared::{
-        ClientDescription, ClientMemory, Port, Seq, Shared,
-        logins::LoginTurn,
-        map_fetches::Program,
-        memory_accounts::{MemoryAccount, MemoryUse},
-        sentinel::event_namespace,
-    },
+    shared::Shared,
+    telemetry::ClientDescription,
+    threads::{Port, Seq},
     transport::{Output, Transport},
 };
 use clockwise_commands::{Call, Weakening};
@@ -132,7 +134,7 @@ impl Connection {
             accepted_on: port,
             port,
             remote,
-            connected_ms: crate::shared::clock::wall_ms(),
+            connected_ms: crate::clock::wall_ms(),
             session,
             login_turn: None,
             reader: None,

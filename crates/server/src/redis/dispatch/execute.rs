@@ -14,7 +14,7 @@ use crate::{
         requests::{Handler, blocking, held},
         session::{lacking_level, lacking_sizes, protocol_level, random_cursor},
     },
-    shared::Port,
+    threads::Port,
 };
 use clockwise_commands::{
     Call, ClusterCommand, Command, ConnectionCommand, Cursor, Expiry, Flag, KeyspaceCommand, Metric,

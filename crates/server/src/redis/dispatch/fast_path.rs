@@ -11,7 +11,8 @@ use crate::{
         requests::{Handler, held, large, set_expire},
         session::{Silence, lacking_level, protocol_level},
     },
-    shared::{Seq, metrics::SlowReason},
+    telemetry::metrics::SlowReason,
+    threads::Seq,
 };
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{Call, Change, Command, LaneAccess, LaneUse, Metric};

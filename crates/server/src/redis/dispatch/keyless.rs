@@ -8,7 +8,7 @@ use crate::{
         render::ReplyKind,
         requests::{Counted, Handler},
     },
-    shared::{ClientListQuery, InstallError, Purpose, ReplyTo, Seq, ShardMessage},
+    threads::{ClientListQuery, InstallError, Purpose, ReplyTo, Seq, ShardMessage},
 };
 use clockwise_commands::{PubSubCommand, Publication, Topic};
 use clockwise_core::request::Rejected;

@@ -12,7 +12,7 @@ use crate::{
         requests::Handler,
         session::environment,
     },
-    shared::Port,
+    threads::Port,
 };
 use bytes::{Buf, Bytes, BytesMut};
 use clockwise_commands::{

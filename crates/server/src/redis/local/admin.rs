@@ -3,7 +3,8 @@
 use super::reply::LocalReply;
 use crate::{
     redis::session::Login,
-    shared::{Control, InstallError, InstallRequester, Proposal, ReplyTo, ShardMessage, Shared},
+    shared::Shared,
+    threads::{Control, InstallError, InstallRequester, Proposal, ReplyTo, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_commands::{AdminCommand, LayoutCommand, ScaleCommand};
@@ -75,10 +76,10 @@ fn change_layout(command: LayoutCommand, shared: &Shared) -> LocalReply {
 /// `CW.SCALE`: shows, pauses and resumes automatic scaling.
 fn scale(command: ScaleCommand, shared: &Shared) -> LocalReply {
     if command == ScaleCommand::Status {
-        let scaling = crate::shared::scaling::scaling(shared);
+        let scaling = shared.scaling.status(&shared.clock);
         return LocalReply::json(&scaling);
     }
-    crate::shared::scaling::pause_scaling(shared, command == ScaleCommand::Pause);
+    shared.scaling.pause_durably(command == ScaleCommand::Pause, &shared.control);
     LocalReply::ok()
 }
 

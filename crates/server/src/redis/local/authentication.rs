@@ -2,15 +2,14 @@
 
 use super::reply::LocalReply;
 use crate::{
+    access::logins::{self, LoginRefusal, THROTTLED},
     driver::Driver,
     redis::{
         connection::{Connection, TOO_MANY},
         session::{Entrance, Login},
     },
-    shared::{
-        Port, Shared,
-        logins::{self, LoginRefusal, THROTTLED},
-    },
+    shared::Shared,
+    threads::Port,
 };
 use clockwise_commands::{Command, ConnectionCommand, Hello, NamespaceCommand, ServerCommand};
 use clockwise_policy::{DEFAULT_USER, PasswordHash};
@@ -98,9 +97,10 @@ pub(super) fn log_in(
             !shared.admit_to_namespace(connections, client.output.transport().file_number())
         })
     };
-    let user = match logins::finish(shared, &policy, turn, (name, password), address, now_ms, || {
-        client.actor(name, now_ms)
-    }) {
+    let user = match shared
+        .authenticator()
+        .finish(&policy, turn, (name, password), address, now_ms, || client.actor(name, now_ms))
+    {
         Err(LoginRefusal::Throttled) => {
             // Whatever the password, or the next command would show whether it was right.
             if !policy.namespaces.is_unused() {

@@ -7,7 +7,7 @@ use crate::{
         connection::Connection,
         session::{Session, Silence},
     },
-    shared::Purpose,
+    threads::Purpose,
 };
 use clockwise_commands::{ClientCommand, Hello, HelloReply, ReplyMode, SessionChange};
 use clockwise_core::request::{Level, Rejected};

@@ -2,13 +2,13 @@
 
 use super::reply::LocalReply;
 use crate::{
+    access::audit::AuditContext,
     driver::Driver,
     key_reports::{KeyReports, ReportRefusal},
     redis::{
         connection::{Connection, access},
         session::Login,
     },
-    shared::audit::AuditContext,
 };
 use bytes::Bytes;
 use clockwise_commands::{Failure, KeyQuery, find};
@@ -44,7 +44,7 @@ fn begin(
     let user = Arc::clone(user);
     LocalReply::awaited(|shared, to| {
         let (reports, shared) = (KeyReports::new(shared), Arc::clone(shared));
-        let why = match start(reports, user, Box::new(move |result| to.send(&shared, result))) {
+        let why = match start(reports, user, Box::new(move |result| to.send(&shared.mailboxes, result))) {
             Ok(()) => return Ok(()),
             Err(ReportRefusal::NotReady) => Rejected::NotReady,
             Err(ReportRefusal::Busy) => Rejected::Overloaded,

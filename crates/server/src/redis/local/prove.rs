@@ -2,12 +2,12 @@
 
 use super::{authentication::CONFINED, reply::LocalReply};
 use crate::{
+    access::{audit::AuditEvent, logins::THROTTLED},
     driver::Driver,
     redis::{
         connection::Connection,
         session::{CLUSTER_SECRET, Session},
     },
-    shared::{audit::AuditEvent, logins::THROTTLED},
 };
 use clockwise_admin::{
     hex::hex,

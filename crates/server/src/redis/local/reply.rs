@@ -2,7 +2,8 @@
 
 use crate::{
     redis::{render::Report, session::Login},
-    shared::{Purpose, ReplyTo, ShardMessage, Shared},
+    shared::Shared,
+    threads::{Purpose, ReplyTo, ShardMessage},
 };
 use clockwise_commands::Failure;
 use clockwise_core::{request::Rejected, slot::Slot};

@@ -8,10 +8,8 @@
 //! evict them. The message between servers has no field for the kind: a loaded script is sent twice, any other script once.
 
 use crate::{
-    driver::Driver,
-    limits::SCRIPTS_BYTES,
-    redis::connection::Connection,
-    shared::{ShardMessage, Shared},
+    driver::Driver, limits::SCRIPTS_BYTES, redis::connection::Connection, shared::Shared,
+    threads::ShardMessage,
 };
 use bytes::Bytes;
 use clockwise_commands::{

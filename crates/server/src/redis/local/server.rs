@@ -9,8 +9,9 @@ use crate::{
         render::{Report, cluster},
         session::Tenancy,
     },
-    shared::{Port, Shared},
+    shared::Shared,
     status::snapshot,
+    threads::Port,
 };
 use clockwise_commands::{ClusterCommand, ServerCommand, write_help};
 use clockwise_wire::resp::ReplyWriter;

@@ -5,9 +5,7 @@
 
 use super::{shard::ShardPubSub, subscriber::Subscriber, subscriptions::Subscription, time_slice::TimeSlice};
 use crate::{
-    driver::Driver,
-    redis::session::Session,
-    shared::{ConnectionId, metrics::ShardMetrics},
+    driver::Driver, redis::session::Session, telemetry::metrics::ShardMetrics, threads::ConnectionId,
     transport::Output,
 };
 use clockwise_commands::{Topic, resolve};

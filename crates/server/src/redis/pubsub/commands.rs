@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     limits::SUBSCRIPTIONS_SHARE,
-    shared::{Port, Seq},
+    threads::{Port, Seq},
 };
 use bytes::Bytes;
 use clockwise_commands::{PubSubCommand, Topic};

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     limits::{COPIED_MESSAGE_BYTES, SUBSCRIBER_OUTPUT_BYTES, SUBSCRIBER_STEPS},
-    shared::pubsub::MessageBatch,
+    threads::MessageBatch,
     transport::Output,
 };
 use clockwise_commands::{Publication, limits::SHORT_MESSAGE_BYTES};

@@ -4,7 +4,7 @@ use super::{
     subscriptions::{Interest, SubscriptionIndex},
     time_slice::TimeSlice,
 };
-use crate::shared::{ConnectionId, pubsub::MessageBatch};
+use crate::threads::{ConnectionId, MessageBatch};
 use std::{collections::VecDeque, sync::Arc};
 
 /// The batches that a shard has yet to deliver. Their senders limit the memory.

@@ -4,12 +4,10 @@
 //! keeps their order. `PUBLISH` is answered when every shard of this server has delivered the message.
 
 use crate::{
+    client_state::pubsub::{BatchNumber, with_namespace},
     driver::Driver,
     limits::{PUBLISHED_BATCH_BYTES, PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES, PUBLISHERS_WAIT_BYTES},
-    shared::{
-        ConnectionId, Seq,
-        pubsub::{BatchNumber, Publishers, post_own, with_namespace},
-    },
+    threads::{ConnectionId, Publishers, Seq},
 };
 use bytes::Bytes;
 use clockwise_commands::Publication;
@@ -32,7 +30,7 @@ struct OpenBatch {
 impl Default for PublishQueue {
     fn default() -> PublishQueue {
         // Any number will do that differs from that of the previous process.
-        let stream = getrandom::u64().unwrap_or_else(|_| crate::shared::clock::wall_ms());
+        let stream = getrandom::u64().unwrap_or_else(|_| crate::clock::wall_ms());
         PublishQueue { batches: Vec::new(), bytes: 0, latest: BatchNumber { stream, number: 0 } }
     }
 }
@@ -98,7 +96,7 @@ impl PublishQueue {
         for OpenBatch { encoded, places, .. } in std::mem::take(&mut self.batches) {
             let encoded = Bytes::from(encoded);
             driver.send_pubsub(&peers, driver.own_cell(), encoded.clone());
-            post_own(&driver.shared, encoded, Publishers { shard: driver.id, places });
+            driver.shared.fan_out().post_own(encoded, Publishers { shard: driver.id, places });
         }
     }
 }

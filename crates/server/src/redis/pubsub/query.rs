@@ -5,13 +5,11 @@
 
 use super::time_slice::TimeSlice;
 use crate::{
+    client_state::pubsub::{ANSWER, PubSub, QUESTION, split_namespace, with_namespace},
     driver::Driver,
     limits::{GATHER_BYTES, PUBSUB_ANSWER_MS, PUBSUB_QUESTIONS},
     redis::session::Session,
-    shared::{
-        ConnectionId, Port,
-        pubsub::{ANSWER, PubSub, QUESTION, split_namespace, with_namespace},
-    },
+    threads::{ConnectionId, Port},
 };
 use bytes::Bytes;
 use clockwise_commands::{PubSubQuery, Topic, limits::CHANNEL_PATTERN_BYTES};

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     driver::Driver,
-    shared::{ConnectionId, pubsub::MessageBatch},
+    threads::{ConnectionId, MessageBatch},
 };
 use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot};
 use std::{collections::VecDeque, rc::Rc, sync::Arc};

@@ -1,7 +1,7 @@
 //! What a connection keeps while it has subscriptions, or a command about them.
 
 use super::{query::RunningQuery, subscriptions::Subscriptions};
-use crate::shared::Seq;
+use crate::threads::Seq;
 use bytes::Bytes;
 use clockwise_commands::Topic;
 use clockwise_policy::User;

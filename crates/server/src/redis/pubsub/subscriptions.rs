@@ -3,7 +3,7 @@
 //! A pattern is indexed by its *prefix*: the bytes before its first special character. So a message meets only the patterns
 //! whose prefix begins its channel, however many others there are.
 
-use crate::{driver::Driver, shared::ConnectionId};
+use crate::{driver::Driver, threads::ConnectionId};
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
 use clockwise_core::key::Namespace;

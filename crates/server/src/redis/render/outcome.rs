@@ -2,9 +2,11 @@
 
 use super::{dump, kind::ReplyKind, values::live_entry};
 use crate::{
+    clock::Reading,
     collection_view,
     redis::session::next_seed,
-    shared::{Shared, clock::Reading, metrics::ShardMetrics},
+    shared::Shared,
+    telemetry::metrics::ShardMetrics,
     version_view::{VersionView, Viewer, bytes_of, collection_of, has_collection, summary_of, type_of},
 };
 use bytes::Bytes;

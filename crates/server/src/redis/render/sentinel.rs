@@ -1,8 +1,8 @@
 //! The replies to `SENTINEL`, and those to `INFO` and `ROLE` on the Sentinel port.
 
-use crate::shared::{
-    Shared,
-    sentinel::{Endpoint, Master, MasterDirectory},
+use crate::{
+    cluster_state::sentinel::{Endpoint, Master, MasterDirectory},
+    shared::Shared,
 };
 use bytes::Bytes;
 use clockwise_commands::{REDIS_VERSION, SentinelQuery, SentinelTopic};

@@ -5,12 +5,13 @@
 
 use super::handler::{Counted, Handler};
 use crate::{
+    client_state::blocked::PopAddress,
     driver::{Driver, Requester},
     redis::{
         connection::{Connection, PendingPop, PendingRun, PendingWork, PopState, access},
         session::environment,
     },
-    shared::{Seq, blocked::PopAddress},
+    threads::Seq,
 };
 use clockwise_commands::{
     Answer, CommandResult, Ending, Failure, Notice, Pop, PopFinding, PopTimeout, Runner, WaitList,

@@ -8,7 +8,7 @@ use crate::{
         pubsub::{PubSubClient, SocketEffects},
         session::{check_level, lacking_level},
     },
-    shared::{ConnectionId, Seq},
+    threads::{ConnectionId, Seq},
 };
 use clockwise_commands::{Failure, Metric};
 use clockwise_core::{

@@ -12,7 +12,7 @@ use crate::{
         render::ReplyKind,
         session::environment,
     },
-    shared::Seq,
+    threads::Seq,
 };
 use clockwise_commands::{Call, Command, Flag, LaneUse, Runner};
 use clockwise_core::{limits::STRING_BYTES, request::Request, slot::Slot};

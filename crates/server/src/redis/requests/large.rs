@@ -13,7 +13,7 @@ use crate::{
         render::{ReplyKind, WholeDump, WholeVersions, draft_for_read, dump, is_root, live_entry},
         session::environment,
     },
-    shared::Seq,
+    threads::Seq,
     version_view::{long_string_bytes, shown_root},
 };
 use clockwise_commands::{

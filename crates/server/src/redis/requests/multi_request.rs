@@ -9,7 +9,7 @@ use crate::{
         routing::{KeylessCommand, slots_of},
         session::environment,
     },
-    shared::{CountTargets, Port, Seq},
+    threads::{CountTargets, Port, Seq},
 };
 use bytes::Bytes;
 use clockwise_commands::{Command, Cursor, FlushScope, KeySelection, Runner, Scan, ScanGoal, Steps};

@@ -13,7 +13,7 @@ use crate::{
         connection::{PendingRun, PendingWork, PopState, Ready, Rendered, outcome_bytes},
         render::{Verdict, fail},
     },
-    shared::{RunEnd, Seq, WorkedRun},
+    threads::{RunEnd, Seq, WorkedRun},
 };
 use clockwise_commands::{Answer, Arrival, ChangeResult, CommandResult, Ending, Failure, Notice, Runner};
 use clockwise_core::request::{FastOutcome, Outcome};

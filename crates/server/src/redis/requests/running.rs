@@ -9,7 +9,7 @@ use crate::{
         PACED_REPLY_BYTES, WHOLE_REPLY_BYTES,
     },
     redis::connection::PendingRun,
-    shared::{RunEnd, Seq, ShardMessage, WorkedRun},
+    threads::{RunEnd, Seq, ShardMessage, WorkedRun},
 };
 use clockwise_commands::{Answer, ChangeResult, Dispatch, Ending, Failure, RunState, RunThread, Runner};
 use clockwise_core::request::{Detail, Op, Rejected, Request};

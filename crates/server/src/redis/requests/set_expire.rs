@@ -9,7 +9,7 @@ use crate::{
         connection::{Connection, Pending, Ready},
         session::lacking_level,
     },
-    shared::Seq,
+    threads::Seq,
 };
 use bytes::{Bytes, BytesMut};
 use clockwise_commands::{Call, Change, Command};

@@ -8,7 +8,7 @@ use crate::{
         render::ReplyKind,
         session::{environment, protocol_level},
     },
-    shared::Seq,
+    threads::Seq,
 };
 use bytes::Bytes;
 use clockwise_commands::{Change, Environment, LaneAccess, LaneUse, RequestOptions};

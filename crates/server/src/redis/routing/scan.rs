@@ -5,7 +5,7 @@
 //! server would have listed.
 
 use super::{client_map::RoutedClient, part::KeylessCommand};
-use crate::{driver::Driver, shared::map_history::Ranges};
+use crate::{cluster_state::map_history::Ranges, driver::Driver};
 use clockwise_commands::{Cursor, ScanGoal};
 use clockwise_core::slot::Slot;
 

@@ -3,10 +3,12 @@
 
 use super::task::welcome;
 use crate::{
+    budgets::Refused,
     limits::ACCEPT_PAUSE_MS,
     redis::{clients::ClientsRef, connection::TOO_MANY},
-    shared::{Port, Refused, ShardMessage, Shared},
+    shared::Shared,
     sockets,
+    threads::{Port, ShardMessage},
     transport::Transport,
 };
 use std::{sync::Arc, time::Duration};

@@ -8,7 +8,7 @@ use super::reads::{Arrived, read_batched};
 use crate::{
     limits::{CLIENT_READ_BYTES, CLIENT_READ_MOST_BYTES},
     redis::{clients::ClientsRef, connection::ReadRequest},
-    shared::ConnectionId,
+    threads::ConnectionId,
     transport::Transport,
 };
 use bytes::BytesMut;

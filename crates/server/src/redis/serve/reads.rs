@@ -13,7 +13,7 @@ use crate::{
         dispatch::prefetch_keys,
         requests::Handler,
     },
-    shared::ConnectionId,
+    threads::ConnectionId,
     transport::{Input, Ring},
 };
 use bytes::{Buf, BytesMut};

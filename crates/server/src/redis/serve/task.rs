@@ -6,6 +6,7 @@
 
 use super::input::ClientInput;
 use crate::{
+    access::{ClientTls, PlainClient},
     limits::{
         DRAIN_MS, INPUT_POLL_MS, LINGER_MS, READ_AHEAD_AFTER_MS, SLOW_WRITES_MS, UNAUTHENTICATED_COMMANDS,
         UNAUTHENTICATED_PAUSE_MS, UNAUTHENTICATED_RATE,
@@ -17,7 +18,7 @@ use crate::{
         requests::{Handler, blocking},
         session::{Session, Tenancy},
     },
-    shared::{ClientTls, ConnectionId, PlainClient, Port},
+    threads::{ConnectionId, Port},
     transport::{Detached, TLS_FIRST_BYTE},
 };
 use clockwise_wire::resp::RequestParser;

@@ -5,11 +5,13 @@
 
 use super::accept::next_connection;
 use crate::{
+    access::ClientTls,
     limits::{
         TLS_ANSWER_MS, TLS_HANDSHAKE_MS, TLS_LINGER_MS, TLS_LONG_HANDSHAKES, TLS_REFUSALS, UNCOUNTED_BYTES,
     },
     redis::connection::TOO_MANY,
-    shared::{ClientTls, Port, ShardMessage, Shared},
+    shared::Shared,
+    threads::{Port, ShardMessage},
     transport::{TLS_FIRST_BYTE, Transport},
 };
 use std::{

@@ -5,10 +5,9 @@
 
 use super::tenancy::{Entrance, Tenancy};
 use crate::{
-    shared::{
-        Port, Shared,
-        policy::{EditAuthor, PolicyCopy},
-    },
+    cluster_state::policy::{EditAuthor, PolicyCopy},
+    shared::Shared,
+    threads::Port,
     transport::Transport,
 };
 use bytes::Bytes;

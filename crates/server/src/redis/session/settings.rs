@@ -1,7 +1,10 @@
 //! The settings of a connection.
 
 use super::{login::Login, random::WriteNumbers, transaction::Transaction};
-use crate::shared::{Port, RequestDefaults, Shared};
+use crate::{
+    shared::{RequestDefaults, Shared},
+    threads::Port,
+};
 use bytes::Bytes;
 use clockwise_commands::{SessionChange, Watched};
 use clockwise_core::{

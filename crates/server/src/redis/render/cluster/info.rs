@@ -2,7 +2,7 @@
 //! reports itself if it is not.
 
 use super::members::shown;
-use crate::shared::Topology;
+use crate::cluster_state::Topology;
 use clockwise_core::{ids::MemberNumber, limits::SLOTS};
 use std::{collections::BTreeSet, fmt::Write};
 

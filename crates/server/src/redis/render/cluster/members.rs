@@ -1,6 +1,6 @@
 //! The members of the cluster as clients see them.
 
-use crate::shared::{Shared, Topology};
+use crate::{cluster_state::Topology, shared::Shared};
 use clockwise_core::{
     ids::MemberNumber,
     layout::{Addresses, Member},

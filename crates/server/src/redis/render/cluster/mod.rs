@@ -16,7 +16,7 @@ mod nodes;
 mod shards;
 mod slots;
 
-use crate::shared::{Shared, Topology};
+use crate::{cluster_state::Topology, shared::Shared};
 use clockwise_commands::{ClusterCommand, Failure};
 use clockwise_core::{ids::MemberNumber, request::Rejected};
 use clockwise_wire::resp::ReplyWriter;

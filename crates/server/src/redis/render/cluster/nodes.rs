@@ -2,7 +2,7 @@
 //! `fail`, without slots.
 
 use super::members::{NodeEntry, entry, entry_of, shown};
-use crate::shared::{Shared, Topology};
+use crate::{cluster_state::Topology, shared::Shared};
 use clockwise_core::{ids::MemberNumber, layout::MapRow};
 use std::fmt::Write;
 

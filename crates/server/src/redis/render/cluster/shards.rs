@@ -4,7 +4,7 @@ use super::{
     members::{NodeEntry, entry},
     nodes::ranges,
 };
-use crate::shared::{Shared, Topology};
+use crate::{cluster_state::Topology, shared::Shared};
 use clockwise_core::ids::MemberNumber;
 use clockwise_wire::resp::ReplyWriter;
 use std::collections::BTreeSet;

@@ -6,8 +6,10 @@ use super::{
     nodes,
 };
 use crate::{
+    cluster_state::{StartState, Topology},
     settings::Settings,
-    shared::{Control, Shared, StartState, Topology},
+    shared::Shared,
+    threads::Control,
 };
 use clockwise_core::{
     hlc::Hlc,

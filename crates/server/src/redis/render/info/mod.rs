@@ -11,8 +11,8 @@ use crate::{
     driver::Driver,
     process,
     redis::session::Login,
-    shared::Port,
     status::{health, snapshot},
+    threads::Port,
 };
 use bytes::Bytes;
 use clockwise_admin::{hex::hex, view::MetricsSnapshot};

@@ -1,0 +1,300 @@
+//! What the shards share for publish and subscribe: the names that have subscribers, and the messages on their way to
+//! the shards. `docs/internals/pubsub.md` has the rule, R47.
+//!
+//! A shard collects the messages of its clients in batches. The same bytes go to the other servers, and decoded to every
+//! shard that has subscribers. Batches that wait for shards have two limits, one for each origin, so that a flood from
+//! another server does not stop the publishers of this one.
+
+use crate::{
+    budgets::ClientMemory,
+    limits::{COPIED_MESSAGE_BYTES, PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES},
+    sync::Mutex,
+    threads::{Mailboxes, MessageBatch, Publishers, ShardMessage},
+};
+use bytes::Bytes;
+use clockwise_commands::{Publication, Topic};
+use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot, varint::Reader};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    ops::Bound::{Excluded, Unbounded},
+    sync::{
+        Arc,
+        atomic::{AtomicU16, AtomicUsize, Ordering::SeqCst},
+    },
+};
+
+const _: () = assert!(crate::limits::SHARDS <= u16::BITS as usize);
+
+/// The first byte of a message between servers: a batch of published messages, ...
+pub(crate) const BATCH: u8 = 0;
+/// ... a question of `PUBSUB`, ...
+pub(crate) const QUESTION: u8 = 1;
+/// ... or its answer.
+pub(crate) const ANSWER: u8 = 2;
+/// The id and the slot of a namespace follow, and then a batch, a question or a script of that namespace.
+const NAMESPACE: u8 = 3;
+/// The source of a script follows.
+pub(crate) const SCRIPT: u8 = 4;
+/// What a Sentinel tells the others.
+pub(crate) const ANNOUNCEMENT: u8 = 5;
+
+/// A message between servers for the keyspace to which it belongs.
+pub(crate) fn with_namespace(namespace: Option<Namespace>, message: &[u8]) -> Vec<u8> {
+    let Some(namespace) = namespace else { return message.to_vec() };
+    [&[NAMESPACE][..], &namespace.id().to_le_bytes(), &namespace.slot_number().to_le_bytes(), message]
+        .concat()
+}
+
+/// The reverse of [`with_namespace`]. `None`: the namespace is malformed.
+pub(crate) fn split_namespace(bytes: &[u8]) -> Option<(Option<Namespace>, &[u8])> {
+    let Some(rest) = bytes.strip_prefix(&[NAMESPACE]) else { return Some((None, bytes)) };
+    let (&[id @ .., low, high], message) = rest.split_first_chunk::<6>()?;
+    Some((Some(Namespace::new(u32::from_le_bytes(id), u16::from_le_bytes([low, high]))?), message))
+}
+
+/// Where a batch stands among those of its shard. It begins the encoding.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct BatchNumber {
+    /// Chosen at random when the shard starts.
+    pub(crate) stream: u64,
+    pub(crate) number: u64,
+}
+
+impl BatchNumber {
+    pub(crate) fn encode(self) -> Vec<u8> {
+        [&[BATCH][..], &self.stream.to_le_bytes(), &self.number.to_le_bytes()].concat()
+    }
+}
+
+/// `None`: the bytes are malformed.
+fn decode(bytes: Bytes) -> Option<(BatchNumber, Vec<Publication>)> {
+    let mut input = Reader::new(bytes);
+    input.u8().ok().filter(|kind| *kind == BATCH)?;
+    let mut word = || input.array().ok().map(u64::from_le_bytes);
+    let number = BatchNumber { stream: word()?, number: word()? };
+    let mut messages = Vec::new();
+    while input.remaining() > 0 && messages.len() < PUBLISHED_BATCH_MESSAGES {
+        messages.push(Publication::decode(&mut input)?);
+    }
+    input.end().ok().map(|()| (number, messages))
+}
+
+/// For each [`Topic`], the number of subscribers by name.
+type SubscribedNames = [BTreeMap<Bytes, usize>; 3];
+
+/// The state of publish and subscribe that all shards share.
+#[derive(Debug, Default)]
+pub(crate) struct PubSub {
+    names: Mutex<BTreeMap<Option<Namespace>, SubscribedNames>>,
+    /// A bit for each shard that has subscribers.
+    listening: AtomicU16,
+    /// The memory of the batches that wait for shards, in bytes: those of other servers, and those of this one.
+    waiting_bytes: [AtomicUsize; 2],
+    /// The latest batch from each shard of each other server.
+    latest: Mutex<BTreeMap<(MemberNumber, u16), BatchNumber>>,
+}
+
+impl PubSub {
+    pub(crate) fn add_subscriber(&self, namespace: Option<Namespace>, topic: Topic, name: &Bytes) {
+        *self.names.lock().entry(namespace).or_default()[topic as usize].entry(name.clone()).or_default() +=
+            1;
+    }
+
+    pub(crate) fn remove_subscriber(&self, namespace: Option<Namespace>, topic: Topic, name: Bytes) {
+        let mut all = self.names.lock();
+        let names = all.entry(namespace).or_default();
+        let Entry::Occupied(mut entry) = names[topic as usize].entry(name) else {
+            unreachable!("every subscription is counted")
+        };
+        *entry.get_mut() -= 1;
+        if *entry.get() == 0 {
+            entry.remove();
+        }
+        if names.iter().all(BTreeMap::is_empty) {
+            all.remove(&namespace);
+        }
+    }
+
+    pub(crate) fn subscribers(&self, namespace: Option<Namespace>, topic: Topic, name: &[u8]) -> usize {
+        self.names
+            .lock()
+            .get(&namespace)
+            .and_then(|names| names[topic as usize].get(name))
+            .copied()
+            .unwrap_or(0)
+    }
+
+    /// How many names of this kind have subscribers.
+    pub(crate) fn count_names(&self, namespace: Option<Namespace>, topic: Topic) -> usize {
+        self.names.lock().get(&namespace).map_or(0, |names| names[topic as usize].len())
+    }
+
+    /// The first name with subscribers after `name`, or the first of all.
+    pub(crate) fn name_after(
+        &self,
+        namespace: Option<Namespace>,
+        topic: Topic,
+        name: Option<&Bytes>,
+    ) -> Option<Bytes> {
+        let names = self.names.lock();
+        let mut later = names.get(&namespace)?[topic as usize]
+            .range::<Bytes, _>((name.map_or(Unbounded, Excluded), Unbounded));
+        later.next().map(|(name, _)| name.clone())
+    }
+
+    /// Notes whether a shard has subscribers, and so needs the messages.
+    pub(crate) fn set_listening(&self, shard: u16, listens: bool) {
+        match listens {
+            true => self.listening.fetch_or(1 << shard, SeqCst),
+            false => self.listening.fetch_and(!(1 << shard), SeqCst),
+        };
+    }
+
+    /// The memory of this server's own batches that wait for shards, in bytes.
+    pub(crate) fn own_bytes(&self) -> usize {
+        self.waiting_bytes[1].load(SeqCst)
+    }
+
+    /// Whether a batch follows the latest one of its sender. While links change, a batch can be overtaken.
+    fn is_in_order(&self, sender: (MemberNumber, u16), batch: BatchNumber) -> bool {
+        let mut latest = self.latest.lock();
+        let is_late =
+            latest.get(&sender).is_some_and(|it| it.stream == batch.stream && it.number >= batch.number);
+        if !is_late {
+            latest.insert(sender, batch);
+        }
+        !is_late
+    }
+}
+
+/// Passes batches to the shards with subscribers.
+pub(crate) struct FanOut<'a> {
+    pub(crate) pubsub: &'a PubSub,
+    pub(crate) mailboxes: &'a Mailboxes,
+    pub(crate) client_memory: &'a ClientMemory,
+}
+
+impl FanOut<'_> {
+    /// Passes a batch of this server to the shards with subscribers. Its publishers get it back in any case.
+    pub(crate) fn post_own(&self, bytes: Bytes, publishers: Publishers) {
+        let length = bytes.len();
+        let (namespace, batch) = split_namespace(&bytes).expect("this shard has encoded the batch");
+        let (_, messages) = decode(bytes.slice_ref(batch)).expect("this shard has encoded the batch");
+        self.post(namespace, messages, length, Some(publishers));
+    }
+
+    /// Passes messages of the server itself to its own subscribers.
+    pub(crate) fn post_events(&self, namespace: Option<Namespace>, messages: Vec<Publication>) {
+        let bytes = messages.iter().map(Publication::encoded_bytes).sum();
+        self.post(namespace, messages, bytes, None);
+    }
+
+    /// Passes a batch of another server to the shards with subscribers. `cell` stands for the shard that has sent it. False: the
+    /// batch is dropped.
+    pub(crate) fn post_foreign(
+        &self,
+        namespace: Option<Namespace>,
+        from: MemberNumber,
+        cell: Slot,
+        bytes: &[u8],
+    ) -> bool {
+        let pubsub = self.pubsub;
+        if pubsub.listening.load(SeqCst) == 0 {
+            return true;
+        }
+        if pubsub.waiting_bytes[0].load(SeqCst) >= PUBLISHED_BYTES {
+            return false;
+        }
+        // A copy, because a small batch would keep the whole buffer of its link in memory.
+        let decoded = decode(Bytes::copy_from_slice(bytes));
+        let Some((_, messages)) =
+            decoded.filter(|(number, _)| pubsub.is_in_order((from, cell.cell()), *number))
+        else {
+            return false;
+        };
+        self.post(namespace, messages, bytes.len(), None);
+        true
+    }
+
+    fn post(
+        &self,
+        namespace: Option<Namespace>,
+        mut messages: Vec<Publication>,
+        bytes: usize,
+        publishers: Option<Publishers>,
+    ) {
+        for long in messages.iter_mut().filter(|it| it.message.len() > COPIED_MESSAGE_BYTES) {
+            long.message = self.client_memory.accounts.open(namespace).attach(long.message.clone());
+        }
+        let listening = self.pubsub.listening.load(SeqCst);
+        let messages: Vec<_> = messages.into_iter().map(|message| (message, AtomicUsize::new(0))).collect();
+        let memory_bytes =
+            bytes + size_of_val(&messages[..]) + size_of::<MessageBatch>() + size_of::<ShardMessage>();
+        self.pubsub.waiting_bytes[usize::from(publishers.is_some())].fetch_add(memory_bytes, SeqCst);
+        // The caller counts as one more shard, so that a batch for no shard ends too.
+        let shards_left = AtomicUsize::new(listening.count_ones() as usize + 1);
+        let batch = Arc::new(MessageBatch { namespace, messages, publishers, shards_left, memory_bytes });
+        for (_, mailbox) in self.mailboxes.iter().enumerate().filter(|(shard, _)| listening & 1 << shard != 0)
+        {
+            mailbox.post(ShardMessage::Published(Arc::clone(&batch)));
+        }
+        self.note_delivered(batch);
+    }
+
+    /// A shard has delivered a batch. After the last shard, the batch returns to its publishers.
+    pub(crate) fn note_delivered(&self, batch: Arc<MessageBatch>) {
+        if batch.shards_left.fetch_sub(1, SeqCst) > 1 {
+            return;
+        }
+        self.pubsub.waiting_bytes[usize::from(batch.publishers.is_some())]
+            .fetch_sub(batch.memory_bytes, SeqCst);
+        if let Some(shard) = batch.publishers.as_ref().filter(|it| !it.places.is_empty()).map(|it| it.shard) {
+            self.mailboxes[usize::from(shard)].post(ShardMessage::Delivered(batch));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOLDEN: &[u8] = b"\x00\x07\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x00\x02ch\x03one\x01\x01s\x00";
+
+    #[test]
+    fn messages_of_a_namespace_keep_their_bytes() {
+        let (namespace, bytes) = (Namespace::new(0x0102_0304, 0x0506), b"\x03\x04\x03\x02\x01\x06\x05\x04x");
+        assert_eq!(with_namespace(namespace, &[SCRIPT, b'x']), bytes);
+        assert_eq!(split_namespace(bytes), Some((namespace, &bytes[7..])));
+        assert!((1..7).all(|length| split_namespace(&bytes[..length]).is_none()));
+        assert_eq!(split_namespace(b"\x03\0\0\0\0\0\0\0"), None);
+    }
+
+    #[test]
+    fn a_batch_has_golden_bytes_and_malformed_ones_are_refused() {
+        let number = BatchNumber { stream: 7, number: 2 };
+        let messages = vec![
+            Publication { is_sharded: false, channel: "ch".into(), message: "one".into() },
+            Publication { is_sharded: true, channel: "s".into(), message: "".into() },
+        ];
+        let mut bytes = number.encode();
+        messages.iter().for_each(|message| message.encode(&mut bytes));
+        assert_eq!(bytes, GOLDEN);
+        assert_eq!(decode(bytes.into()), Some((number, messages)));
+        let whole = (0..GOLDEN.len()).filter(|end| decode(Bytes::from_static(&GOLDEN[..*end])).is_some());
+        assert_eq!(whole.collect::<Vec<_>>(), [17, 25], "only between two messages");
+        assert_eq!(decode([&GOLDEN[..17], b"\x02\0\0"].concat().into()), None);
+        let too_many = [&GOLDEN[..17], &[0; 3 * (PUBLISHED_BATCH_MESSAGES + 1)]].concat();
+        assert_eq!(decode(too_many.into()), None);
+    }
+
+    #[test]
+    fn late_and_repeated_batches_are_dropped_and_a_restart_begins_anew() {
+        let pubsub = PubSub::default();
+        let takes = |shard, stream, number| {
+            pubsub.is_in_order((MemberNumber(2), shard), BatchNumber { stream, number })
+        };
+        assert!(takes(0, 9, 1) && takes(0, 9, 3));
+        assert!(!takes(0, 9, 2) && !takes(0, 9, 3));
+        assert!(takes(1, 8, 1) && takes(0, 9, 4) && takes(0, 5, 1));
+    }
+}

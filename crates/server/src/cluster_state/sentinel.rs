@@ -1,0 +1,112 @@
+//! What shard 0 publishes for the Sentinel port and about lost majorities, and the announcements that wait for it.
+
+use crate::sync::{Mutex, Published};
+use bytes::Bytes;
+use clockwise_core::{
+    ids::{MemberNumber, NodeId},
+    key::Namespace,
+    slot::Slot,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
+    },
+};
+
+/// The events of the Sentinel port are the messages of a namespace that no client can enter: ids follow the seconds since 1970.
+pub(crate) fn event_namespace() -> Option<Namespace> {
+    Namespace::new(u32::MAX, 0)
+}
+
+/// A port of a server, as clients reach it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Endpoint {
+    pub(crate) node: NodeId,
+    /// An IPv6 address has no brackets.
+    pub(crate) host: Arc<str>,
+    pub(crate) port: u16,
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Endpoint { host, port, .. } = self;
+        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+    }
+}
+
+/// The server to which the clients of a keyspace should connect.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Master {
+    pub(crate) endpoint: Endpoint,
+    /// Rises with each switch.
+    pub(crate) term: u64,
+}
+
+/// The answers of the Sentinel port.
+#[derive(Debug, Default)]
+pub(crate) struct MasterDirectory {
+    /// By name or alias. `None`: this server names no master at present.
+    pub(crate) masters: BTreeMap<Arc<str>, Option<Master>>,
+    /// The Sentinel ports of all servers, and whether this server reaches each.
+    pub(crate) sentinels: Vec<(Endpoint, bool)>,
+}
+
+/// The state that shard 0 shares with the other threads.
+#[derive(Debug, Default)]
+pub(crate) struct SentinelBoard {
+    pub(crate) directory: Published<Arc<MasterDirectory>>,
+    /// The keyspaces from which this server has been cut off for a while. `None` is the sharded keyspace. Namespaces are only
+    /// watched with a Sentinel port or `--close-when-cut-off`.
+    pub(crate) cut_off: Published<Arc<BTreeSet<Option<Namespace>>>>,
+    /// The masters of namespaces, ordered by slot.
+    proposers: Published<Arc<[(Slot, MemberNumber)]>>,
+    proposer_changes: AtomicU64,
+    is_used: AtomicBool,
+    /// The latest announcement of each member that shard 0 has yet to read.
+    inbox: Mutex<BTreeMap<MemberNumber, Bytes>>,
+}
+
+impl SentinelBoard {
+    /// A client relies on the answers of this Sentinel.
+    pub(crate) fn note_use(&self) {
+        self.is_used.store(true, SeqCst);
+    }
+
+    pub(crate) fn is_used(&self) -> bool {
+        self.is_used.load(SeqCst)
+    }
+
+    /// Whether this server has been cut off for a while, and names no master at all.
+    pub(crate) fn is_cut_off_from_all(&self) -> bool {
+        !self.cut_off.get().is_empty() && self.directory.get().masters.values().all(Option::is_none)
+    }
+
+    /// Keeps an announcement. Returns whether shard 0 must be woken.
+    pub(crate) fn receive(&self, from: MemberNumber, bytes: &[u8]) -> bool {
+        self.inbox.lock().insert(from, Bytes::copy_from_slice(bytes)).is_none()
+    }
+
+    pub(crate) fn take_received(&self) -> BTreeMap<MemberNumber, Bytes> {
+        std::mem::take(&mut self.inbox.lock())
+    }
+
+    pub(crate) fn proposers(&self) -> Arc<[(Slot, MemberNumber)]> {
+        self.proposers.get()
+    }
+
+    pub(crate) fn set_proposers(&self, mut proposers: Vec<(Slot, MemberNumber)>) {
+        proposers.sort_unstable();
+        if *self.proposers() != proposers {
+            self.proposers.set(proposers.into());
+            self.proposer_changes.fetch_add(1, SeqCst);
+        }
+    }
+
+    /// A cheap way to detect new proposers.
+    pub(crate) fn proposer_changes(&self) -> u64 {
+        self.proposer_changes.load(SeqCst)
+    }
+}

@@ -1,0 +1,152 @@
+//! What other threads ask of the control thread, and the channel to it.
+
+use super::{
+    install_error::InstallError,
+    mailbox::Mailboxes,
+    message::ShardMessage,
+    reply_place::{ConnectionId, Seq},
+};
+use crate::folder::KnownAddresses;
+use bytes::Bytes;
+use clockwise_commands::LayoutCommand;
+use clockwise_core::{
+    hlc::Hlc, ids::MemberNumber, layout_log::LayoutChange, message::LayoutMessage, outbox::Forgets,
+};
+use std::{
+    io,
+    sync::{
+        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+        mpsc::{Receiver, SyncSender},
+    },
+};
+
+/// The capacity of the queue of steps. Shards ask for few of them; the rest comes from clients.
+const WAITING: usize = 256;
+
+/// Where the result of installing a layout goes.
+#[derive(Debug)]
+pub(crate) enum InstallRequester {
+    /// A thread that waits.
+    Thread(SyncSender<Result<(), InstallError>>),
+    /// A client, by its connection and the place of the reply. `format` is the newest folder format that all members read.
+    Client { shard: u16, connection: ConnectionId, seq: Seq, format: u8 },
+}
+
+/// A durable step.
+#[derive(Debug)]
+pub(crate) enum Control {
+    /// Install this encoded layout as the server's first.
+    Layout { layout: Bytes, asker: InstallRequester },
+    /// Propose a change of the layout.
+    ChangeLayout(Proposal),
+    /// A peer's message for the layout log.
+    LayoutLog(MemberNumber, LayoutMessage),
+    /// This peer works under a newer layout.
+    PeerHasNewer(MemberNumber),
+    /// A shard has changed to a new layout.
+    Entered,
+    /// A cluster has made this server a member: the record of its layout.
+    Invited(Bytes),
+    /// A member reports that this server has left the cluster.
+    Left(MemberNumber),
+    /// Take an incarnation, for this reason.
+    Incarnation(u32, Forgets),
+    /// Take this incarnation because too few others confirm this process, and let the shards create writes.
+    LoneIncarnation(u32),
+    /// Store the processes that this server has met.
+    Witness(Vec<u8>),
+    /// Store the addresses of the others.
+    Addresses(KnownAddresses),
+    /// Store the rate limit for copying slots.
+    CopyLimit,
+    /// Store whether automatic scaling is paused.
+    ScalePause,
+    /// Store the latest flushes.
+    Flushes,
+    /// Store the copy of the policy.
+    Policy,
+    /// Raise the format of the folder, so that older programs refuse it.
+    RaiseFormat(crate::folder::FormatVersion),
+    /// Store that links in plain text are refused for good.
+    Encrypted,
+    /// Mark the folder as outdated, so that no server starts on it again, and stop.
+    Outlived,
+    /// Preserve the data as of now for a client to copy, or remove it again if `release` is set.
+    Backup { release: bool, to: ReplyTo },
+    /// All shards have preserved their data for a backup, or have failed to. The result is the number of bytes.
+    BackupMade { result: io::Result<u64>, to: ReplyTo },
+    /// Note that a backup of the cluster is complete.
+    BackupDone { to: ReplyTo },
+    /// Reserve the clock.
+    ReserveClock(Hlc),
+    /// End the thread, which returns the folder.
+    End,
+}
+
+/// The channel to the control thread. A step that every shard asks for at about the same time, or again with every
+/// tick, is passed on only once.
+#[derive(Debug)]
+pub(crate) struct ControlQueue {
+    steps: SyncSender<Control>,
+    incarnation: AtomicU32,
+    reserve: AtomicU64,
+}
+
+impl ControlQueue {
+    pub(crate) fn new(sender: SyncSender<Control>) -> ControlQueue {
+        ControlQueue { steps: sender, incarnation: AtomicU32::new(0), reserve: AtomicU64::new(0) }
+    }
+
+    /// Both ends of a new channel.
+    pub(crate) fn open() -> (SyncSender<Control>, Receiver<Control>) {
+        std::sync::mpsc::sync_channel(WAITING)
+    }
+
+    /// Asks for a step without waiting. False: the queue is full, or the thread has ended.
+    pub(crate) fn send(&self, control: Control) -> bool {
+        let known = match &control {
+            Control::Incarnation(incarnation, _) => {
+                self.incarnation.fetch_max(*incarnation, Relaxed) >= *incarnation
+            }
+            Control::ReserveClock(up_to) => self.reserve.fetch_max(up_to.0, Relaxed) >= up_to.0,
+            _ => false,
+        };
+        known || self.steps.try_send(control).is_ok()
+    }
+
+    /// Asks for a step, and blocks while the queue is full. Not for shards.
+    pub(crate) fn send_blocking(&self, control: Control) {
+        // The thread may have ended. Then nobody waits for the step any more.
+        let _ = self.steps.send(control);
+    }
+
+    /// Ends the thread after all waiting steps.
+    pub(crate) fn end(&self) {
+        self.send_blocking(Control::End);
+    }
+}
+
+/// A layout change to propose, and who gets the answer: the proposal has begun, or why it cannot.
+#[derive(Debug)]
+pub(crate) enum Proposal {
+    /// Proposed by a thread, which waits for the answer.
+    Thread(LayoutChange, SyncSender<Result<(), String>>),
+    /// Proposed by a client. The layout is decoded on the control thread, because that computes the owners of all slots.
+    Client(LayoutCommand, ReplyTo),
+}
+
+/// The place of a reply to a client, for commands that another thread works on.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReplyTo {
+    pub(crate) shard: u16,
+    pub(crate) connection: ConnectionId,
+    pub(crate) seq: Seq,
+}
+
+impl ReplyTo {
+    /// Sends the answer, or why nothing was done.
+    pub(crate) fn send(self, mailboxes: &Mailboxes, result: Result<String, String>) {
+        let ReplyTo { shard, connection, seq } = self;
+        mailboxes[usize::from(shard)].post(ShardMessage::Answer { connection, seq, result });
+    }
+}

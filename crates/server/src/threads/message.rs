@@ -1,0 +1,243 @@
+//! The messages that other threads send to a shard, and the values in them.
+
+use super::{
+    crossing::Crossing,
+    install_error::InstallError,
+    published::MessageBatch,
+    reply_place::{ConnectionId, Seq},
+};
+use crate::transport::Detached;
+use bytes::{Bytes, BytesMut};
+use clockwise_commands::{ClientFilter, ClientKill, Ending, FlushScope, Runner, Weakening};
+use clockwise_core::{
+    gossip::Verdict,
+    hlc::Hlc,
+    ids::{Epoch, MemberNumber},
+    key::Namespace,
+    layout_log::LayoutRecord,
+    message::LayoutMessage,
+    request::{Detail, FastOutcome, ListRequest, Outcome, Request, Ticket},
+    slot::Slot,
+    timekeeper::Judgement,
+};
+use clockwise_store::{Flushed, JobDone};
+use std::{any::Any, sync::Arc};
+use tokio::sync::oneshot;
+
+/// A message in a shard's mailbox. `from` and `ticket` name the shard that gets the reply and its ticket for the request.
+/// `connection` and `seq` name the place of a reply to a client.
+pub(crate) enum ShardMessage {
+    /// A client of another shard asks for a key of this shard.
+    Request { from: u16, ticket: Ticket, request: Request, detail: Detail },
+    /// The answer to a request of this shard, in the short form of the fast path.
+    FastReply { ticket: Ticket, outcome: FastOutcome },
+    /// A client of another shard counts the keys of a cell. `expiring`: only those that expire, in this server's own copies.
+    Count { from: u16, ticket: Ticket, cell: u16, targets: Arc<CountTargets>, expiring: bool },
+    /// A client of another shard lists keys of a cell of this shard.
+    List { from: u16, ticket: Ticket, request: ListRequest },
+    /// A client of another shard asks about a snapshot of a cell of this shard.
+    Snapshot { from: u16, ticket: Ticket, query: Box<clockwise_core::snapshot::SnapshotQuery> },
+    /// The answer to a request of this shard.
+    Reply { ticket: Ticket, outcome: Outcome },
+    /// A thread that is not a shard asks for a key of this shard.
+    External(Box<ExternalRequest>),
+    /// A report about keys reads slots of this shard.
+    CopyRead(Box<super::copy_reads::CopyRead>),
+    /// The eviction thread asks about a cell of this shard, or deletes a key.
+    Eviction(Box<super::eviction::EvictionRequest>),
+    /// Messages from peers that arrived on links of another shard.
+    Crossing(Crossing),
+    /// Another shard lost a link to this peer that carried messages for this shard.
+    LinkLost(MemberNumber),
+    /// An operator declares a slot, or all slots, complete.
+    ForceComplete(Option<Arc<[Slot]>>),
+    /// The log is durable up to this position.
+    Durable(clockwise_core::ids::Lsn),
+    /// The log is written to the operating system up to this position.
+    Written(clockwise_core::ids::Lsn),
+    /// The commit log has begun a new segment to get rid of deleted data. The shard must flush its memtables, so that
+    /// the old segments can be removed.
+    Flush,
+    /// A job of this shard's engine is done.
+    JobDone(Box<JobDone>),
+    /// A client connected.
+    Client(Detached, Port),
+    /// A peer has connected and proved its identity.
+    Link(Box<Handover>),
+    /// The peer book has a new number of shards for a peer.
+    PeerShards,
+    /// The result of installing a client's layout.
+    Installed { connection: ConnectionId, seq: Seq, result: Result<(), InstallError> },
+    /// Preserve all changes that the shard has applied so far, for a backup. The shard answers with its part of the
+    /// backup.
+    Checkpoint(std::sync::mpsc::Sender<std::io::Result<clockwise_store::checkpoint::Part>>),
+    /// The answer to a command of a client that another thread has worked on, or why nothing was done.
+    Answer { connection: ConnectionId, seq: Seq, result: Result<String, String> },
+    /// A worker thread has computed a step of a client's command.
+    Worked { connection: ConnectionId, seq: Seq, worked: WorkedRun },
+    /// The wait list has a notice for a blocking pop.
+    PopNotice { connection: ConnectionId, seq: Seq, notice: clockwise_commands::Notice },
+    /// This server has a newer policy, or its copy of the policy is current again.
+    PolicyChanged,
+    /// A client's edit of the policy has ended.
+    PolicyEdited { connection: ConnectionId, seq: Seq, result: clockwise_policy::EditResult },
+    /// Messages of the policy thread, to be sent to other servers.
+    PolicyMessages(Vec<(MemberNumber, Bytes)>),
+    /// The policy thread reads or writes the policy's key.
+    PolicyRequest(Box<Request>),
+    /// The rate limit for copying slots has changed.
+    CopyLimit,
+    /// A client asks for a list of all connections.
+    ListClients(Box<ClientListQuery>),
+    /// The HTTP thread asks for the lines of `CLIENT LIST`.
+    DescribeClients(oneshot::Sender<Lines>),
+    /// The answer of one shard to a [`ClientListQuery`].
+    ClientLines { connection: ConnectionId, seq: Seq, lines: Lines },
+    /// The record of a layout is durable.
+    Record(Arc<LayoutRecord>),
+    /// This server becomes a member with this durable record.
+    Joined(Arc<LayoutRecord>),
+    /// All shards work under this record, and the data folder stores that fact.
+    Entered(Arc<LayoutRecord>),
+    /// A member reports that it has done its part for a change of the layout, under the record of this epoch.
+    Reported(MemberNumber, Epoch),
+    /// All shards have done their part for a change of the layout, under the record of this epoch.
+    Ready(Epoch),
+    /// Messages of the layout log, to be sent to other servers.
+    LayoutLog(Vec<(MemberNumber, LayoutMessage)>),
+    /// A client has sent a new script, which the other servers should know.
+    Script(Option<Namespace>, Bytes),
+    /// Published messages for the subscribers of this shard.
+    Published(Arc<MessageBatch>),
+    /// All shards have delivered these messages of this shard's clients.
+    Delivered(Arc<MessageBatch>),
+    /// A question or an answer of `PUBSUB` from another server, with the slot of its message.
+    PubSubQuery(MemberNumber, Slot, Bytes),
+    /// The announcement of another Sentinel waits for shard 0.
+    Announcement,
+    /// The server is cut off from some keyspaces. `is_new`: from one of them since just now.
+    CutOff { is_new: bool },
+    /// An incarnation is durable.
+    Incarnation(u32),
+    /// The shard may create writes.
+    Confirmed,
+    /// The clock is reserved up to this time.
+    ClockReserved(Hlc),
+    /// Gossip has reached a verdict about a member.
+    Verdict(MemberNumber, Verdict),
+    /// The owners of this slot work on a large change.
+    LongSteps(Slot),
+    /// Gossip has learned the versions of the members.
+    VersionsKnown,
+    /// There is a new judgement of the servers' clocks.
+    Clocks(Judgement),
+    /// Stop: accept nothing new, finish the requests in flight, then end.
+    Stop,
+}
+
+/// What a worker thread has made of a runner.
+#[derive(Debug)]
+pub(crate) enum WorkedRun {
+    Running(Box<Runner>),
+    Ended(Box<RunEnd>),
+}
+
+/// What is left of a runner.
+#[derive(Debug)]
+pub(crate) struct RunEnd {
+    pub(crate) ending: Ending,
+    /// A large reply, which takes the place of `ending`. It is rendered where the runner has ended.
+    pub(crate) rendered: Option<Vec<u8>>,
+    pub(crate) weakenings: Vec<Weakening>,
+    pub(crate) flushes: Vec<FlushScope>,
+}
+
+/// Messages to the log thread.
+#[derive(Debug)]
+pub(crate) enum LogMessage {
+    /// Bytes of a shard's engine.
+    Batch(clockwise_store::LogBatch),
+    /// A shard has written to the log itself. The log must be synced, and may need a new segment.
+    Touched,
+    /// A shard's engine has written tables, so that older parts of the log are no longer needed.
+    Flushed(Flushed),
+}
+
+/// Which port a client came through.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Port {
+    /// For cluster clients: commands without a key answer for the slots for which the routing map names this server.
+    Cluster,
+    /// For single-server clients: commands without a key answer for the whole cluster.
+    Plain,
+    /// For one namespace, with its index in `namespace_sockets` of the settings.
+    Namespace(u16),
+    /// For clients that ask where to connect. It serves no keys.
+    Sentinel,
+}
+
+impl Port {
+    /// The mode that `HELLO` and `INFO` report.
+    pub(crate) fn mode(self) -> &'static str {
+        match self {
+            Port::Cluster => "cluster",
+            Port::Plain | Port::Namespace(_) => "standalone",
+            Port::Sentinel => "sentinel",
+        }
+    }
+}
+
+/// For a count of live keys: the members to ask, each with ranges of slots.
+pub(crate) type CountTargets = Vec<(MemberNumber, Vec<(Slot, Slot)>)>;
+
+/// An authenticated connection on its way to its shard.
+#[derive(Debug)]
+pub(crate) struct Handover {
+    pub(crate) peer: MemberNumber,
+    /// Which shard of the peer is at the other end.
+    pub(crate) shard: u16,
+    pub(crate) session: u64,
+    pub(crate) socket: Detached,
+    pub(crate) authentication: crate::access::secrets::Authentication,
+    /// Bytes after the handshake that were already read.
+    pub(crate) input: BytesMut,
+}
+
+/// Keeps a connection or memory counted against its limit until it is dropped.
+pub type ResourceGuard = Box<dyn Any + Send + Sync>;
+
+/// A request, and where its outcome goes.
+#[derive(Debug)]
+pub(crate) struct ExternalRequest {
+    pub(crate) request: Request,
+    /// The deadline that the client has set, if any.
+    pub(crate) deadline_ms: Option<u64>,
+    pub(crate) reply: oneshot::Sender<Outcome>,
+    /// The value counts as client memory until the request starts.
+    pub(crate) held: Option<ResourceGuard>,
+}
+
+/// Lines of `CLIENT LIST`, each with its client id. For `CLIENT KILL` and `UNBLOCK`: an empty line for each affected connection.
+pub(crate) type Lines = Vec<(u64, String)>;
+
+/// What a [`ClientListQuery`] is for.
+#[derive(Clone, Debug)]
+pub(crate) enum Purpose {
+    /// `CLIENT LIST`.
+    List(ClientFilter),
+    /// `CLIENT KILL`, by the connection with this number.
+    Kill(ClientKill, u64),
+    /// `CLIENT UNBLOCK` of the connection `id`, which gets an error if `error` is set.
+    Unblock { id: u64, error: bool },
+}
+
+/// A command that needs the connections of all shards.
+#[derive(Clone, Debug)]
+pub(crate) struct ClientListQuery {
+    pub(crate) shard: u16,
+    pub(crate) connection: ConnectionId,
+    pub(crate) seq: Seq,
+    pub(crate) purpose: Purpose,
+    /// Only the connections in this namespace count. `None`: all.
+    pub(crate) namespace: Option<Namespace>,
+}
