@@ -21,7 +21,7 @@
 //! | `string_value` | reads and edits parts of a string, which may be in pages |
 //! | `items` | what the commands on collections share: lookups, scans, random picks |
 //! | `change` | read-modify-writes and their results, as they travel between servers |
-//! | `steps` | commands that need several requests, and `WATCH` |
+//! | `compound` | the steps of compound commands such as `SORT`, for the runner and the proposer alike; `WATCH` |
 //! | `runner` | the [`Runner`] of all commands with several requests: levels, retries, guards and outcomes |
 //! | `command` | [`CommandSpec`] and its builders, [`Call`], and the forms of parsed commands |
 //! | `strings`, `bits`, `hashes`, `lists`, `sets`, `streams`, `keys`, `server`, `cw` | the families: rows, parsers and functions |
@@ -29,10 +29,9 @@
 //! | `geo`, `hyperloglog` | the same for positions in sorted sets, and for sketches in strings |
 //! | `blocking` | pops that try several keys or wait, and the [`WaitList`] of a server |
 //! | `table` | all commands by name, parsing, and the commands about other commands |
-//! | `execute` | applies changes at the proposer, in transactions and in scripts |
-//! | `large` | procedures for collections in pages: whole reads, loads, and writes in pieces |
-//! | `procedures` | all other procedures: many keys, scans, `RENAME`, groups of commands on one slot |
-//! | `exec`, `lanes` | the planner of `EXEC`, and the order of a connection's commands on each slot |
+//! | `apply` | applies changes at the proposer, in transactions and in scripts |
+//! | `procedures` | what the runner drives: collections in pages, many keys, scans, `RENAME`, groups of commands on one slot |
+//! | `transaction`, `lanes` | the planner of `EXEC`, and the order of a connection's commands on each slot |
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -43,6 +42,7 @@ extern crate std;
 #[cfg(not(test))]
 extern crate std as _;
 
+mod apply;
 mod args;
 mod bits;
 mod blocking;
@@ -50,10 +50,9 @@ mod change;
 pub mod collection;
 mod combinations;
 mod command;
+mod compound;
 mod cw;
 mod draft;
-mod exec;
-mod execute;
 mod expiry;
 mod fault;
 mod geo;
@@ -62,7 +61,6 @@ mod hyperloglog;
 mod items;
 mod keys;
 mod lanes;
-mod large;
 pub mod limits;
 mod listing;
 mod lists;
@@ -81,15 +79,16 @@ mod sets;
 mod sketch;
 mod slot_draft;
 mod sorted_sets;
-mod steps;
 mod stored;
 pub mod stream_form;
 mod streams;
 mod string_value;
 mod strings;
 mod table;
+mod transaction;
 mod weakening;
 
+pub use apply::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, apply, no_scripts};
 pub use args::Keys;
 pub use blocking::{KeyProbe, Notice, PopFinding, WaitList, WaiterId};
 pub use change::{
@@ -115,19 +114,27 @@ pub use command::{
     },
     spec::{CommandSpec, KeyRead},
 };
+pub use compound::{
+    BitOperation, SetNew, Step, StepOutcome, Steps,
+    derivation::Derivation,
+    pop::Pop,
+    rename::Rename,
+    restore::Restore,
+    sort::{Sort, options::sort_has_key_patterns},
+    timeout::PopTimeout,
+    watched::{Observation, Watch, Watched},
+};
 pub use cw::{
     large::{LOAD_LOST, fetch_command, load_commands, load_encoder},
     read_need, read_timeout_ms,
 };
 pub use draft::Draft;
-pub use exec::{ExecStep, Execution};
-pub use execute::{RunScript, ScriptEnd, ScriptRefusal, ScriptState, apply, no_scripts};
 pub use expiry::Expiry;
 pub use fault::{Exceeded, Fault};
 pub use lanes::{LaneAccess, LaneId, LaneRound, LaneUse, Lanes};
-pub use large::{ReadProgress, WholeRead};
 pub use listing::{FlushScope, ListingQuery, Listings};
 pub use metric::{Access, Metric};
+pub use procedures::large::{ReadProgress, WholeRead};
 pub use procedures::{KeyFilter, KeySelection, Permits, ScanGoal, WholeReply};
 pub use runner::{
     Answer, Arrival, CommandResult, Dispatch, Ending, Environment, Failure, Forecast, RunState, RunThread,
@@ -139,15 +146,6 @@ pub use server::{
     sentinel::{SENTINEL, SentinelQuery, SentinelTopic},
 };
 pub use slot_draft::SlotDraft;
-pub use steps::{
-    BitOperation, SetNew, Step, StepOutcome, Steps,
-    derivation::Derivation,
-    pop::Pop,
-    rename::Rename,
-    restore::Restore,
-    sort::{Sort, options::sort_has_key_patterns},
-    timeout::PopTimeout,
-    watched::{Observation, Watch, Watched},
-};
 pub use table::{COMMANDS, all_specs, describe::write_help, find, resolve, unsupported};
+pub use transaction::{ExecStep, Execution};
 pub use weakening::Weakening;

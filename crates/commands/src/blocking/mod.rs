@@ -16,10 +16,10 @@ use crate::{
     args::{LimitedArgs, answer, is, syntax},
     collection::Score,
     command::row::*,
+    compound::pop::{Side, Take},
     limits::POP_KEYS,
     lists::{self, End},
     sorted_sets,
-    steps::pop::{Side, Take},
 };
 use alloc::{boxed::Box, format, vec, vec::Vec};
 use clockwise_wire::{

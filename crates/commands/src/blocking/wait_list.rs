@@ -7,7 +7,7 @@
 //! A reader of streams joins all its queues at once. The consumers of a group share a queue, and each `XREAD` has its own, so all are woken.
 
 use super::{finding::PopFinding, probe::KeyProbe};
-use crate::{ChangeResult, Pop, limits::POP_KEYS, steps::pop::Spans};
+use crate::{ChangeResult, Pop, compound::pop::Spans, limits::POP_KEYS};
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,

@@ -1,7 +1,7 @@
 //! Changes: read-modify-writes of keys of one slot, and their results.
 //!
 //! The proposer gets a change in encoded form, and so does every server that may have to repeat the change. The result must
-//! therefore depend only on the change, the old values and the time. The module `execute` applies changes.
+//! therefore depend only on the change, the old values and the time. The module `apply` applies changes.
 
 mod codec;
 mod last_replies;

@@ -1,5 +1,5 @@
 //! Commands that read several sets or sorted sets, or store their result under another key: `SINTER`, `ZUNIONSTORE`,
-//! `ZRANGESTORE` and their relatives. This module has their rows and parsers; `steps::derivation` has their steps.
+//! `ZRANGESTORE` and their relatives. This module has their rows and parsers; `compound::derivation` has their steps.
 
 #[cfg(test)]
 mod tests;
@@ -9,11 +9,11 @@ use crate::{
     args::{LimitedArgs, Params, answer, integer_at, is, syntax},
     collection::{Score, ValueType},
     command::row::*,
-    sorted_sets::ranges::stored_range,
-    steps::{
+    compound::{
         algebra::{Aggregate, Formula, Operation, Output},
         derivation::{Derivation, Recipe, Selection},
     },
+    sorted_sets::ranges::stored_range,
 };
 use alloc::{boxed::Box, format, vec::Vec};
 use clockwise_wire::{decimal, error::WireError, resp::Args};

@@ -18,8 +18,8 @@ use crate::{
     AdminCommand, Change, CommandSpec, ConnectionCommand, Expiry, Fault, Flag, KeyRead, Keys,
     KeyspaceCommand, Metric, Script, ServerCommand, Steps,
     args::{LimitedArgs, answer},
+    compound::pop::Take,
     limits::ChangeLimits,
-    steps::pop::Take,
 };
 use alloc::{boxed::Box, format, sync::Arc, vec::Vec};
 use bytes::Bytes;

@@ -2,8 +2,8 @@
 
 use super::division::{Division, HandOver};
 use crate::{
-    Category, Command, Draft, Flag, Group, KeyFlag, Metric, Tip, items::moves::MoveKind,
-    steps::stream_read::stream_keys,
+    Category, Command, Draft, Flag, Group, KeyFlag, Metric, Tip, compound::stream_read::stream_keys,
+    items::moves::MoveKind,
 };
 use alloc::{format, vec::Vec};
 use bytes::Bytes;

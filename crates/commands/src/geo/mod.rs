@@ -13,8 +13,8 @@ use crate::{
     args::{LimitedArgs, is, syntax},
     collection::ValueType,
     command::{ReadFn, row::*},
+    compound::derivation::{Recipe, SelectFn, Selection},
     sorted_sets::add::zadd,
-    steps::derivation::{Recipe, SelectFn, Selection},
 };
 use alloc::{boxed::Box, string::ToString, vec::Vec};
 use bytes::Bytes;

@@ -7,9 +7,9 @@ use crate::{
     Command, Derivation, Draft, Flag, Steps,
     args::{LimitedArgs, answer, is},
     command::{constant, row::*},
+    compound::derivation::Recipe,
     reply::{error, integer, ok, simple},
     sketch::Sketch,
-    steps::derivation::Recipe,
 };
 use alloc::{boxed::Box, format, vec::Vec};
 use bytes::Bytes;

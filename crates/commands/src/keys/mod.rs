@@ -14,8 +14,8 @@ use crate::{
     args::{LimitedArgs, Params, is, syntax},
     collection::ValueType,
     command::row::*,
+    compound::SAME_KEY,
     reply::{bulk, error, integer, simple},
-    steps::SAME_KEY,
 };
 use clockwise_wire::{
     decimal,

@@ -1,11 +1,11 @@
-//! `SORT` and `SORT_RO`. With patterns or `STORE` they go in [steps](crate::steps::sort); otherwise they are reads of one key.
+//! `SORT` and `SORT_RO`. With patterns or `STORE` they go in [steps](crate::compound::sort); otherwise they are reads of one key.
 
 use crate::{
     Command, Draft, Flag, Sort, Step, StepOutcome, Steps,
     args::{LimitedArgs, syntax},
     collection::ValueType,
     command::row::*,
-    steps::sort::options::destination_index,
+    compound::sort::options::destination_index,
 };
 use alloc::boxed::Box;
 use clockwise_core::pages::generation_of;

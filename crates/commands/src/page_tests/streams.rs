@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    steps::stream_read::StreamRead,
+    compound::stream_read::StreamRead,
     stream_form::StreamState,
     streams::{
         reads::{ReplyBudget, read_source},

@@ -6,15 +6,15 @@ use super::{
 };
 use crate::{
     Call, Change, ChangeResult, Command, Exceeded, Flag, Metric, Weakening,
+    apply::named_keys,
     change::{
         ChangeRefusal,
         piece::{OVERTAKEN, envelope_bytes},
     },
-    execute::named_keys,
-    large::PieceSize,
     limits::{
         ChangeLimits, ENCODING_BYTES, PIECE_ITEMS, PIECE_RESTARTS, ROUND_RESULT_BYTES, SHARD_VALUE_BYTES,
     },
+    procedures::large::PieceSize,
     resolve,
     runner::{
         Answer, CommandResult, Ending, Event, Failure, Guards, Impact, Next, Procedure, Query, RunContext,

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     Change, ChangeResult, Cursor, Exceeded,
-    execute::database_of,
+    apply::database_of,
     limits::{ENCODING_BYTES, LISTING_RUNS},
     listing::{FlushScope, ListedNames, ListingQuery, Listings},
     runner::{Answer, Event, Failure, Impact, Next, Procedure, RunContext},

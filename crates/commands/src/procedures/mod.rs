@@ -4,6 +4,7 @@ mod batch_delete;
 mod count;
 mod fan_out;
 mod group;
+pub(crate) mod large;
 mod listed_change;
 mod look_ahead;
 mod namespace_count;
@@ -28,7 +29,6 @@ pub(crate) use single::procedure_of;
 
 use crate::{
     Call, Change, ChangeResult, Command, Cursor, KeyRead, Keys, Pop,
-    large::ReadWhole,
     runner::{Environment, ReadFor, Runner},
 };
 use alloc::boxed::Box;
@@ -39,6 +39,7 @@ use clockwise_core::{
     key::{Databases, Namespace},
 };
 use fan_out::{EachKey, FanOut};
+use large::ReadWhole;
 use slot_keys::SlotKeys;
 
 impl Runner {

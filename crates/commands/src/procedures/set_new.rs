@@ -6,9 +6,9 @@
 use super::fan_out::{EachKey, FanOut};
 use crate::{
     Change, ChangeResult,
+    compound::set_entry,
     reply::integer,
     runner::{Answer, Ending, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
-    steps::set_entry,
 };
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     Call, Change, ChangeResult, Command, Draft, KeyRead, ListingQuery, PagedChange, Steps, Weakening,
-    execute::database_of,
-    large::{LongSearch, Pieces, StoreWhole},
+    apply::database_of,
+    procedures::large::{LongSearch, Pieces, StoreWhole},
     reply::ok,
     runner::{Answer, Environment, Event, Failure, Impact, Next, Procedure, Query, ReadFor, RunContext},
     strings,

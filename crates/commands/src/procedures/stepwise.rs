@@ -4,10 +4,10 @@ use crate::{
     Change, ChangeResult, PagedChange, Step, StepOutcome, Steps, Weakening,
     change::ChangeRefusal,
     collection::{Collection, ValueType},
-    large::{Pieces, ReadWhole, StoreWhole},
+    compound::Extent,
     limits::SHARD_VALUE_BYTES,
+    procedures::large::{Pieces, ReadWhole, StoreWhole},
     runner::{Answer, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
-    steps::Extent,
 };
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;

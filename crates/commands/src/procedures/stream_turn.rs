@@ -4,9 +4,9 @@
 
 use crate::{
     Change, ChangeResult, Pop,
+    compound::stream_read::StreamRead,
     limits::STREAM_REPLY_BYTES,
     runner::{Answer, Ending, Environment, Event, Failure, Impact, Next, Procedure, Query, RunContext},
-    steps::stream_read::StreamRead,
     stream_form::StreamId,
 };
 use alloc::{

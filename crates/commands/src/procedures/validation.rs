@@ -2,8 +2,8 @@
 
 use crate::{
     Change, ChangeResult,
-    large::PieceSize,
     limits::PIECE_BYTES,
+    procedures::large::PieceSize,
     reply::ok,
     runner::{Event, Failure, Impact, Next, Procedure, RunContext},
 };

@@ -1,7 +1,7 @@
 //! Ids, ranges and numbers in the arguments of commands on streams.
 
 use crate::{
-    steps::stream_read::{INVALID_ID, id_at},
+    compound::stream_read::{INVALID_ID, id_at},
     stream_form::StreamId,
 };
 use alloc::vec::Vec;

@@ -10,9 +10,9 @@ use crate::{
     Draft,
     args::{answer, is, syntax},
     command::row::*,
+    compound::stream_read::{id_at, name_at},
     limits::STREAM_REPLY_BYTES,
     reply::memory_bytes,
-    steps::stream_read::{id_at, name_at},
     stream_form::{StreamEntry, StreamId},
 };
 use alloc::{collections::BTreeMap, format, vec, vec::Vec};

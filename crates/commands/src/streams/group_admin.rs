@@ -10,8 +10,8 @@ use crate::{
     Draft, Flag,
     args::{integer_at, is},
     command::row::*,
+    compound::stream_read::{id_at, name_at},
     reply::{empty_array, error, integer, ok},
-    steps::stream_read::{id_at, name_at},
     stream_form::{GroupPosition, items::ItemKey},
 };
 use alloc::vec::Vec;

@@ -10,8 +10,8 @@ use crate::{
     Draft,
     args::{integer_at, is},
     command::row::*,
+    compound::rename::NO_SUCH_KEY,
     reply::{error, integer},
-    steps::rename::NO_SUCH_KEY,
     stream_form::StreamId,
 };
 use alloc::{vec, vec::Vec};

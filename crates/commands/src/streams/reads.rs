@@ -12,8 +12,8 @@ use crate::{
     args::{integer_at, is, syntax},
     collection::{Collection, Root, ValueType},
     command::row::*,
+    compound::stream_read::{StreamRead, StreamSource},
     reply::integer,
-    steps::stream_read::{StreamRead, StreamSource},
     stream_form::{StreamEntry, StreamId, items::ItemKey},
 };
 use alloc::{vec, vec::Vec};

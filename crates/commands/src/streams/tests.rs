@@ -3,9 +3,9 @@
 use crate::{
     Call, Change, Command, Notice, PagedChange, Pop, PopFinding, Runner, SetReply, Steps, WaitList,
     collection::{Collection, Item, ValueType},
-    large::Pieces,
     load_commands,
     memory_store::{Store, args, words},
+    procedures::large::Pieces,
     stream_form::*,
 };
 use alloc::{format, string::String, vec, vec::Vec};

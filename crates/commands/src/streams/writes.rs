@@ -9,8 +9,8 @@ use crate::{
     Draft,
     args::{integer_at, is, syntax},
     command::{row::*, wrong_arity},
+    compound::{rename::NO_SUCH_KEY, stream_read::id_at},
     reply::{empty_array, error, integer, ok},
-    steps::{rename::NO_SUCH_KEY, stream_read::id_at},
     stream_form::{StreamEntry, StreamId, items::ItemKey},
 };
 use clockwise_wire::{

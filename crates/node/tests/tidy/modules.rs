@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// The children of one folder, each a file or a folder, with the siblings that they import and a place where they do.
 type Graph = BTreeMap<String, BTreeMap<String, String>>;
 
-/// Finds siblings that import each other. A finding names their folder, and the imports of their shortest circle.
+/// Finds siblings that import each other. A finding names them, as `folder/{a,b}`, and the imports of their shortest circle.
 pub fn circles(repository: &Repository) -> Vec<Finding> {
     let mut findings = Vec::new();
     for name in repository.crates() {
         for (folder, graph) in graphs(repository, name) {
             let path = [vec![format!("crates/{name}/src")], folder].concat().join("/");
-            findings.extend(describe_circles(&graph).into_iter().map(|what| Finding {
-                path: path.clone(),
+            findings.extend(describe_circles(&graph).into_iter().map(|(group, what)| Finding {
+                path: format!("{path}/{{{group}}}"),
                 line: 0,
                 what,
             }));
@@ -25,8 +25,8 @@ pub fn circles(repository: &Repository) -> Vec<Finding> {
     findings
 }
 
-/// A text for each group of modules that all reach each other.
-fn describe_circles(graph: &Graph) -> Vec<String> {
+/// The names and a text for each group of modules that all reach each other.
+fn describe_circles(graph: &Graph) -> Vec<(String, String)> {
     let routes: BTreeMap<_, _> =
         graph.keys().map(|module| (module.as_str(), routes(graph, module))).collect();
     let group_of = |module: &str| -> Vec<&str> {
@@ -37,7 +37,7 @@ fn describe_circles(graph: &Graph) -> Vec<String> {
     let groups: BTreeSet<_> = routes.keys().copied().map(group_of).collect();
     let describe = |group: Vec<&str>| {
         let shortest = group.iter().map(|module| &routes[module][module]).min_by_key(|route| route.len())?;
-        Some(format!("{} import each other in a circle: {}", group.join(", "), shortest.join("; ")))
+        Some((group.join(","), format!("these import each other in a circle: {}", shortest.join("; "))))
     };
     groups.into_iter().filter_map(describe).collect()
 }
@@ -108,10 +108,10 @@ mod tests {
         let line = ("crates/core/src/c/deep.rs", "use super::Other;\n");
         assert!(found(circles, &[a, b, line]).is_empty());
         let back = ("crates/core/src/c/deep.rs", "use crate::a;\n");
-        let text = "a, b, c import each other in a circle: a/mod.rs:2 uses crate::b::X; b.rs:2 uses crate::c::Z; \
+        let text = "these import each other in a circle: a/mod.rs:2 uses crate::b::X; b.rs:2 uses crate::c::Z; \
                     c/deep.rs:1 uses crate::a";
         let files = [a, b, back].map(|(path, text)| (path.to_owned(), text.to_owned())).into();
-        let finding = Finding { path: "crates/core/src".to_owned(), line: 0, what: text.to_owned() };
+        let finding = Finding { path: "crates/core/src/{a,b,c}".to_owned(), line: 0, what: text.to_owned() };
         assert_eq!(circles(&Repository { files }), [finding]);
     }
 
@@ -145,7 +145,7 @@ mod tests {
             "fn f() { crate::x::y::a::make::<u8>() }",
             "use crate::x::{self as top};\nfn f(_: top::y::Thing) {}",
         ] {
-            assert_eq!(with(text), [("crates/core/src/x/y".to_owned(), 0)], "{text}");
+            assert_eq!(with(text), [("crates/core/src/x/y/{a,b}".to_owned(), 0)], "{text}");
         }
         for text in [
             "use super::{Own, time};",

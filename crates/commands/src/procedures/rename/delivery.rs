@@ -4,11 +4,11 @@
 
 use crate::{
     Change, ChangeResult, Expiry, SetReply,
-    large::{ReadWhole, StoreWhole},
+    compound::set_entry,
     limits::{RECEIPT_MS, SPENT_RECEIPT_MS},
+    procedures::large::{ReadWhole, StoreWhole},
     reply::integer,
     runner::{Answer, Ending, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
-    steps::set_entry,
 };
 use alloc::{format, vec, vec::Vec};
 use bytes::Bytes;

@@ -12,11 +12,11 @@ use super::stepwise::Stepwise;
 use crate::{
     Change, ChangeResult, Rename, Steps,
     change::ChangeRefusal,
-    large::WholeRead,
+    compound::rename::NO_SUCH_KEY,
     limits::RESERVATION_MS,
+    procedures::large::WholeRead,
     reply::{error, integer, ok},
     runner::{Answer, Ending, Event, Failure, Impact, Next, Procedure, ReadFor, RunContext},
-    steps::rename::NO_SUCH_KEY,
 };
 use alloc::{boxed::Box, vec};
 use bytes::Bytes;

@@ -8,11 +8,11 @@ use super::{
 use crate::{
     Change, ChangeResult, Draft, Exceeded, Fault, Rename, Step, StepOutcome, Steps,
     collection::{Collection, ValueType, needs_pages, segments},
+    compound::{Extent, SAME_KEY, rename::NO_SUCH_KEY, restore::check_long_string},
     items::moves::Move,
     limits::{COPIED_BYTES_PER_WORK, PORTION_WORK, SCRIPT_STEP_WORK, UNPAGED_BYTES},
     reply::{error, integer, ok},
     slot_draft::ChangeScope,
-    steps::{Extent, SAME_KEY, rename::NO_SUCH_KEY, restore::check_long_string},
     string_value::StringReader,
 };
 use alloc::{boxed::Box, vec::Vec};

@@ -2,9 +2,9 @@
 
 use super::{Abort, executor::Executor, key_uses::database_of};
 use crate::{
+    compound::stream_read::StreamRead,
     limits::STREAM_REPLY_BYTES,
     reply::integer,
-    steps::stream_read::StreamRead,
     streams::reads::{self, ReplyBudget},
 };
 use alloc::vec::Vec;

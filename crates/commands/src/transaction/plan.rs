@@ -6,8 +6,8 @@ use super::{
 };
 use crate::{
     Call, Change, Command, ConnectionCommand, Fault, Watched, Weakening,
+    apply::named_keys,
     args::answer,
-    execute::named_keys,
     procedures::{Cohesion, CommandGroup, fitting, passed_limit, procedure_of},
     runner::{Environment, Failure, Guard, Guards},
 };

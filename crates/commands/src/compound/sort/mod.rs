@@ -8,10 +8,10 @@ use crate::{
     Change, Step, StepOutcome,
     args::answer,
     collection::{Collection, Item, Score, ValueType, segments, wrong_type},
+    compound::set_entry,
     items::replies::ReplyBudget,
     limits::{ITEMS_REPLY_BYTES, SORT_READS},
     reply::integer,
-    steps::set_entry,
 };
 use alloc::{format, vec::Vec};
 use bytes::Bytes;

@@ -6,8 +6,8 @@
 
 use crate::{
     Change, ChangeResult, Step, StepOutcome,
+    compound::{SAME_KEY, set_entry},
     reply::ok,
-    steps::{SAME_KEY, set_entry},
 };
 use alloc::{vec, vec::Vec};
 use bytes::Bytes;

@@ -6,9 +6,9 @@
 use crate::{
     Change, PagedChange,
     collection::{Collection, build, needs_pages, too_large},
+    compound::restore::check_long_string,
     limits::{LOAD_BYTES, LOAD_PAGES, UNPAGED_BYTES},
     runner::{Event, Failure, Impact, Next, Procedure, RunContext},
-    steps::restore::check_long_string,
 };
 use alloc::vec::{IntoIter, Vec};
 use bytes::Bytes;
