@@ -10,7 +10,7 @@ use crate::{
 use alloc::{boxed::Box, collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Conditions, Effect, Entry, KeyHistory, Unavailable, View},
+    change::{Channel, Conditions, Effect, Entry, KeyHistory, Unavailable, View},
     flush::DatabaseSet,
     key,
     slot::Slot,
@@ -124,6 +124,10 @@ impl fmt::Debug for SlotDraft<'_> {
 
 /// The keys as the earlier commands of a transaction have left them. The draft notes why a key is unavailable.
 impl View for SlotDraft<'_> {
+    fn subscribers(&self, channel: &Channel) -> Result<u32, Unavailable> {
+        self.view.subscribers(channel)
+    }
+
     fn begin_long_run(&self) -> Result<(), Unavailable> {
         self.view.begin_long_run()
     }

@@ -10,10 +10,11 @@ pub use crate::version::Entry;
 use crate::{
     gossip::ProtocolLevel,
     hlc::Hlc,
+    key::Namespace,
     tree::is_collectable,
     version::{Record, Revision},
 };
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
 /// A change of a namespace that begins with this byte declares that it writes nothing, so it need not wait for writes (rule R80). A wrong
@@ -42,6 +43,8 @@ pub struct Changed {
     pub reply: Bytes,
     /// How many bytes at the start of `reply` belong to this answer alone. A retry token keeps only the rest.
     pub unstored_bytes: usize,
+    /// What the proposer publishes after the decision. Only a change that has called [`View::subscribers`] has any.
+    pub messages: Option<Box<(Namespace, Bytes)>>,
 }
 
 /// What a change may depend on besides the values.
@@ -66,7 +69,7 @@ impl Changed {
     /// A result for one key, whose whole answer is repeated for a retry token.
     #[inline]
     pub fn new(effect: Effect, reply: Bytes) -> Changed {
-        Changed { effect, others: Vec::new(), reply, unstored_bytes: 0 }
+        Changed { effect, others: Vec::new(), reply, unstored_bytes: 0, messages: None }
     }
 }
 
@@ -136,6 +139,11 @@ pub trait View {
         Ok(())
     }
 
+    /// How many subscriptions a message would meet. The change becomes a batch, whose proposer sends its messages (rule R101).
+    fn subscribers(&self, _channel: &Channel) -> Result<u32, Unavailable> {
+        Ok(0)
+    }
+
     /// The change has computed for so many microseconds. The proposer then leaves time for other slots (rule R63).
     fn note_time(&self, _us: u64) {}
 
@@ -144,6 +152,23 @@ pub trait View {
     fn overwrite(&self, key: &Bytes, _value: Option<Entry>) {
         let _needs_batch = self.get(key);
     }
+}
+
+/// A channel of publish and subscribe in a namespace.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Channel {
+    /// Each has its own channels.
+    pub namespace: Namespace,
+    /// Of `SPUBLISH`.
+    pub is_sharded: bool,
+    /// As the client has written it.
+    pub name: Bytes,
+}
+
+/// What the program knows of the subscriptions at all servers.
+pub trait Subscriptions: core::fmt::Debug {
+    /// See [`View::subscribers`].
+    fn count(&self, channel: &Channel) -> u32;
 }
 
 /// A view in which every key is unavailable.

@@ -42,6 +42,9 @@ pub enum Action {
     FinishRename(Bytes),
     /// Pass this message of a peer, with its slot, to publish and subscribe.
     PubSub(MemberNumber, Slot, Bytes),
+    /// Publish the [messages](crate::change::Changed::messages) of a decided change. Empty: such a change may have taken effect, and its
+    /// messages are lost.
+    Publish(crate::key::Namespace, Bytes),
     /// This peer works under a newer layout: notify the server's [`LayoutLog`](crate::layout_log::LayoutLog).
     PeerHasNewer(MemberNumber),
     /// This shard has done its part of the layout change in this epoch. When all shards have, notify the other members.

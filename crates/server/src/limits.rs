@@ -147,6 +147,10 @@ pub const PUBLISHERS_WAIT_BYTES: usize = 8 * 1024 * 1024;
 pub const PUBLISHED_BYTES: usize = 32 * 1024 * 1024;
 /// Frames of publish and subscribe that may wait for one link to a peer, in bytes. Further ones are dropped.
 pub const LINK_PUBSUB_BYTES: usize = 32 * 1024 * 1024;
+/// What the buses of a shard keep for unreachable servers, in bytes.
+pub const BUS_BACKLOG_BYTES: usize = 32 * 1024 * 1024;
+/// For this long after its start, a server's buses wait for peers without a link, in milliseconds.
+pub const BUS_START_MS: u64 = 1_500;
 /// How long `PUBSUB` waits for other servers, in milliseconds, ...
 pub const PUBSUB_ANSWER_MS: u64 = 2_000;
 /// ... and how many of their questions may wait in a shard.

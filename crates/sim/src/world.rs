@@ -115,6 +115,8 @@ pub struct World {
     pub inbox: Vec<(u64, ClientAnswer)>,
     /// The keys for which servers were woken, for scenarios with blocking pops.
     pub wakes: Vec<(usize, bytes::Bytes)>,
+    /// What proposers have published, in order. No bytes stand for a gap.
+    pub published: Vec<bytes::Bytes>,
     /// The intents that servers were told to finish.
     pub unfinished_renames: Vec<(usize, bytes::Bytes)>,
     /// The verdicts of gossip.
@@ -161,6 +163,7 @@ impl World {
             syncs_on_demand: false,
             inbox: Vec::new(),
             wakes: Vec::new(),
+            published: Vec::new(),
             unfinished_renames: Vec::new(),
             verdicts: Vec::new(),
             probed: Vec::new(),

@@ -4,10 +4,11 @@ use super::{
     Abort, RunScript, ScriptEnd, ScriptState, is_too_new,
     key_uses::{database_of, named_keys, only_reads},
     listed::ListedDatabase,
-    stream_reads,
+    messages, stream_reads,
 };
 use crate::{
-    Change, ChangeResult, Command, Draft, Exceeded, Fault, Script, SetReply, SlotDraft, Steps,
+    Change, ChangeResult, Command, Draft, Exceeded, Fault, PubSubCommand, Publication, Script, SetReply,
+    SlotDraft, Steps,
     bits::{self, fields},
     blocking,
     collection::WRONG_TYPE,
@@ -21,7 +22,7 @@ use crate::{
     strings::{self, numbers, ranges},
     table::resolve,
 };
-use alloc::vec::Vec;
+use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     change::{Effect, Entry},
@@ -46,6 +47,8 @@ pub(super) struct Executor<'a> {
     pub(super) has_pieces: bool,
     /// The last command was a move whose destination has the wrong type.
     pub(super) has_wrong_destination: bool,
+    /// The last command was a `PUBLISH` of this message.
+    published: Option<Box<Publication>>,
 }
 
 impl<'a> Executor<'a> {
@@ -58,6 +61,7 @@ impl<'a> Executor<'a> {
             pauses: 0,
             has_pieces: false,
             has_wrong_destination: false,
+            published: None,
         }
     }
 
@@ -136,6 +140,9 @@ impl<'a> Executor<'a> {
         match change {
             Change::Command(args) => {
                 self.args(key, &args).map(|reply| match take(&mut self.has_wrong_destination) {
+                    _ if self.published.is_some() => ChangeResult::Published(
+                        (Vec::from_iter(self.published.take().map(|it| *it)), reply.into()).into(),
+                    ),
                     // The plain error would tell the clients that wait for the source that it is no list.
                     true => ChangeResult::resp3(&reply),
                     false => reply.into(),
@@ -203,6 +210,10 @@ impl<'a> Executor<'a> {
                 }
                 Command::Modify { change: Change::Command(_), .. } if *spec == strings::SET => {
                     self.on(key, |draft| unshared(strings::set_if_equal(args, draft), draft))
+                }
+                Command::PubSub(PubSubCommand::Publish(message)) if key::is_namespaced(key) => {
+                    let message = self.published.insert(message);
+                    messages::receivers(message, key, self.slot.conditions(), self.slot).map_err(Abort::Fault)
                 }
                 // It would come back here without end.
                 Command::Modify { change: Change::Command(inner), .. } if inner.iter().eq(args.iter()) => {

@@ -4,6 +4,7 @@ mod executor;
 mod exempt;
 mod key_uses;
 mod listed;
+mod messages;
 mod one_slot;
 mod paged;
 mod piece;
@@ -54,14 +55,16 @@ fn apply_decoded(
     run: RunScript,
 ) -> Changed {
     let is_script = matches!(decoded, Change::Eval(_));
-    let (result, effect, others) = match decoded.run(target, conditions, run) {
+    let (mut result, effect, others) = match decoded.run(target, conditions, run) {
         Ok(applied) => applied,
         Err(Abort::NeedsListing(query)) => {
             (ask_for_listing(change, &query, conditions), Effect::None, Vec::new())
         }
         Err(abort) => (abort.result((!is_script).then_some(change), conditions), Effect::None, Vec::new()),
     };
-    Changed { effect, others, reply: result.encode(), unstored_bytes: result.unstored_bytes() }
+    let messages =
+        if result.publishes() { messages::detach(&mut result, target.key, conditions) } else { None };
+    Changed { effect, others, messages, reply: result.encode(), unstored_bytes: result.unstored_bytes() }
 }
 
 #[cold]

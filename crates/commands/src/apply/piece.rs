@@ -8,7 +8,7 @@ use crate::{
 use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
-    change::{Changed, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
+    change::{Changed, Channel, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
     key::StoredKey,
     pages::name_hash,
 };
@@ -37,6 +37,10 @@ impl View for RecordingView<'_> {
 
     fn history(&self, key: &Bytes) -> Result<KeyHistory, Unavailable> {
         self.view.history(key)
+    }
+
+    fn subscribers(&self, channel: &Channel) -> Result<u32, Unavailable> {
+        self.view.subscribers(channel)
     }
 
     fn begin_long_run(&self) -> Result<(), Unavailable> {

@@ -77,6 +77,7 @@ pub struct ScriptState {
     database: Database,
     declares_keys: bool,
     is_in_transaction: bool,
+    counts_receivers: bool,
     /// How many commands on keys the script has called.
     calls: usize,
 }
@@ -93,8 +94,15 @@ impl ScriptState {
             database,
             declares_keys: script.keys > 0,
             is_in_transaction: false,
+            counts_receivers: database.namespace().is_some() && conditions.allows_batches,
             calls: 0,
         }
+    }
+
+    /// Lets a script without a slot publish in a namespace. `PUBLISH` returns 0.
+    #[must_use]
+    pub fn without_counts(self) -> ScriptState {
+        ScriptState { counts_receivers: false, ..self }
     }
 
     /// `own`: the present value of the request's key.
@@ -123,6 +131,19 @@ impl ScriptState {
     pub fn allows_message(&self, bytes: usize) -> bool {
         bytes <= crate::limits::SHORT_MESSAGE_BYTES
             || self.conditions.level >= clockwise_core::gossip::ProtocolLevel::V11
+    }
+
+    /// The reply to `PUBLISH`. In a namespace only the proposer knows it.
+    pub fn receivers(&self, message: &crate::Publication, view: &dyn View) -> Result<Reply, ScriptEnd> {
+        match &self.anchor {
+            Some(key) => {
+                super::messages::receivers(message, key, self.conditions, view).map_err(ScriptEnd::Fault)
+            }
+            None if self.counts_receivers => {
+                Err(ScriptEnd::NeedsKey(key::stored(self.database, Bytes::new())))
+            }
+            None => Ok(Reply::Integer(0)),
+        }
     }
 
     /// Whether the script may share its time with its neighbours in a pipeline. If the time runs out, none of them is applied.

@@ -523,7 +523,16 @@ impl ChangeResult {
         }
     }
 
+    #[inline]
+    pub(crate) fn parts_mut(&mut self) -> &mut [ChangeResult] {
+        match self {
+            ChangeResult::Transaction(results) => results,
+            result => core::slice::from_mut(result),
+        }
+    }
+
     /// Whether a script has published messages.
+    #[inline]
     pub fn publishes(&self) -> bool {
         self.parts().iter().any(|result| matches!(result, ChangeResult::Published(_)))
     }
@@ -544,11 +553,7 @@ impl ChangeResult {
     /// Moves the messages of a script, or of the scripts of a transaction, to the end of `messages`.
     #[inline]
     pub fn take_publications(&mut self, messages: &mut Vec<Publication>) {
-        let results = match self {
-            ChangeResult::Transaction(results) => &mut results[..],
-            result => core::slice::from_mut(result),
-        };
-        for result in results {
+        for result in self.parts_mut() {
             if let ChangeResult::Published(published) = result {
                 messages.append(&mut published.0);
             }

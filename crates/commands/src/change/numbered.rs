@@ -140,7 +140,11 @@ impl Attempt {
         if let Some(referring) = self.previewed.as_ref().and_then(|it| Preview::refer(it, &changed.reply)) {
             changed.reply = referring;
         }
-        if self.is_repeat || changed.effect != Effect::None || !changed.others.is_empty() {
+        if self.is_repeat
+            || changed.effect != Effect::None
+            || !changed.others.is_empty()
+            || changed.messages.is_some()
+        {
             if (PREVIEW_BYTES..=STORED_REPLY_BYTES).contains(&changed.reply.len())
                 && self.is_shared
                 && !self.is_repeat

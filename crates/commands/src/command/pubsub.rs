@@ -1,6 +1,6 @@
 //! The parsed forms of the commands of publish and subscribe. Their parsers are in `server::pubsub`.
 
-use crate::{Command, Publication};
+use crate::{Call, Change, Command, Publication};
 use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_wire::resp::Reply;
@@ -57,5 +57,15 @@ impl Command {
             true => Command::Reply(result.into_reply()),
             false => Command::PubSub(PubSubCommand::ScriptResult((messages, result.into_reply()).into())),
         }
+    }
+}
+
+impl Call {
+    /// Whether the command is a change that may have messages.
+    pub fn may_publish(&self) -> bool {
+        matches!(
+            self.command,
+            Command::Modify { change: Change::Eval(_) | Change::Once { .. } | Change::Transaction(_), .. }
+        )
     }
 }

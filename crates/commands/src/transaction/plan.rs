@@ -5,7 +5,7 @@ use super::{
     waves::{Wave, WaveKind, WaveUnit, Waves},
 };
 use crate::{
-    Call, Change, Command, ConnectionCommand, Fault, Watched, Weakening,
+    Call, Change, Command, ConnectionCommand, Fault, PubSubCommand, Watched, Weakening,
     apply::named_keys,
     args::answer,
     procedures::{Cohesion, CommandGroup, fitting, passed_limit, procedure_of},
@@ -56,6 +56,7 @@ pub(super) fn plan(
 ) -> Result<ExecPlan, WireError> {
     if env.is_namespaced() {
         join_listings(calls, arguments, !watched.is_empty(), env.database);
+        join_messages(calls, arguments, env);
     }
     let keys: Vec<Vec<Bytes>> = calls.iter_mut().map(|call| call.command.stored_keys()).collect();
     let guards = guards_of(calls, &keys, &watched, env);
@@ -114,6 +115,31 @@ fn join_listings(calls: &mut [Call], arguments: &[Args], is_watched: bool, mut d
                 call.command = Command::Modify { key, change: Change::Command(args.clone()) };
             }
             _ => {}
+        }
+    }
+}
+
+/// In a namespace, the messages of a transaction that writes become a part of its change, and so keep the order of the writes. They follow
+/// the change if they might take it beyond a limit, or if another command must come between.
+fn join_messages(calls: &mut [Call], arguments: &[Args], env: &Environment) {
+    let publishes = |call: &Call| matches!(call.command, Command::PubSub(PubSubCommand::Publish(_)));
+    let may_join = |call: &Call| match &call.command {
+        Command::PubSub(_) | Command::Eval(_) => publishes(call),
+        command => command.is_keyless() || command.runs_in_changes(),
+    };
+    let bytes = || arguments.iter().flat_map(Args::iter).map(<[u8]>::len).sum::<usize>();
+    if env.level >= ProtocolLevel::V11
+        && calls.iter().any(publishes)
+        && calls.iter().all(may_join)
+        && calls.len() <= env.limits().commands / 2
+        && bytes() <= env.limits().sizes.change_bytes / 2
+        && let Some(key) = calls
+            .iter_mut()
+            .filter(|it| it.may_write())
+            .find_map(|it| it.command.stored_keys().into_iter().next())
+    {
+        for (call, args) in calls.iter_mut().zip(arguments).filter(|(call, _)| publishes(call)) {
+            call.command = Command::Modify { key: key.clone(), change: Change::Command(args.clone()) };
         }
     }
 }

@@ -57,7 +57,7 @@ pub(crate) use operation::{Again, Origin, OwnerAnswer};
 pub use paxos::AttachedStats;
 pub(crate) use paxos::{FlushReclaimer, IntentFinder, PageSweep};
 pub(crate) use queries::count_live;
-pub(crate) use roles::is_ordered;
+pub(crate) use roles::{is_ordered, proposer};
 
 use crate::{
     bug::Bug,

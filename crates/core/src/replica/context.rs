@@ -190,6 +190,10 @@ impl Context<'_> {
         crate::change::Conditions { wall_ms: self.now.wall_ms, level, allows_batches }
     }
 
+    pub(crate) fn subscribers(&self, channel: &crate::change::Channel) -> u32 {
+        self.replica.subscriptions.as_ref().map_or(0, |it| it.count(channel))
+    }
+
     /// Sends a message. `deadline_ms` is how much time the request behind it has left; 0 if there is no request.
     pub(crate) fn send(&mut self, to: MemberNumber, slot: Option<Slot>, deadline_ms: u32, body: Body) {
         self.send_all(smallvec![to], slot, deadline_ms, body);

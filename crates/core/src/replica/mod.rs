@@ -94,6 +94,7 @@ pub(crate) struct Replica {
     intents: NotedIntents,
     flushes: FlushMarkers,
     names: NameIndexes,
+    pub(crate) subscriptions: Option<alloc::rc::Rc<dyn crate::change::Subscriptions>>,
     /// Since when the disk is known to be full, in monotonic milliseconds.
     full_since_ms: Option<u64>,
     /// Memory for encoding the next record.

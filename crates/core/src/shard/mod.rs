@@ -22,6 +22,7 @@ mod layouts;
 mod message_kinds;
 mod messages;
 
+mod pubsub;
 mod requests;
 mod route;
 mod snapshots;
@@ -497,18 +498,6 @@ impl Shard {
             let up = others.filter(|member| cx.liveness.is_live(*member)).collect();
             cx.send_all(up, None, 0, Body::Script(text));
         });
-    }
-
-    /// Sends a message of publish and subscribe, once. All members must have [`ProtocolLevel::V8`].
-    pub fn send_pubsub(
-        &mut self,
-        (to, slot): (&[MemberNumber], Slot),
-        bytes: Bytes,
-        now: Now,
-        store: &mut dyn Storage,
-        out: &mut Outbox,
-    ) {
-        self.input(now, store, out, |_, cx| cx.send_all(to.into(), Some(slot), 0, Body::PubSub(bytes)));
     }
 
     /// The peers whose links are up.

@@ -258,6 +258,7 @@ impl Cluster {
                 | Action::LongSteps(_)
                 | Action::LayoutLog(..)
                 | Action::Wake(_)
+                | Action::Publish(..)
                 | Action::Script(_)
                 | Action::Policy(..) => {}
                 Action::FinishRename(intent) => self.renames.push((number, intent)),

@@ -9,7 +9,7 @@ use crate::{
 const NETWORK: &[&str] = &["tokio", "mio", "socket2", "hyper", "axum"];
 
 /// Each crate, the crates of the workspace that it may use, and the outside ones. Dev-dependencies do not count.
-const ALLOWED: [(&str, &[&str], Outside); 15] = [
+const ALLOWED: [(&str, &[&str], Outside); 16] = [
     ("kernel", &[], Outside::Only(&["bytes", "io-uring", "libc"])),
     ("heap", &[], Outside::Only(&[])),
     ("tls", &[], Outside::Except(NETWORK)),
@@ -23,6 +23,7 @@ const ALLOWED: [(&str, &[&str], Outside); 15] = [
     ("store", &["core", "kernel"], Outside::Except(NETWORK)),
     ("script", &["core", "wire", "commands", "policy"], Outside::Except(NETWORK)),
     ("policy", &["core", "wire", "commands"], Outside::Except(NETWORK)),
+    ("pubsub", &["core", "wire", "commands"], Outside::Only(&["bytes", "xxhash-rust"])),
     ("sim", &["core", "wire", "commands", "script", "store"], Outside::Except(NETWORK)),
     ("settings", &["core", "wire", "store", "tls", "admin"], Outside::Except(NETWORK)),
     ("admin", &["core", "wire", "tls"], Outside::Except(&["tokio", "clap"])),
@@ -35,7 +36,7 @@ const ALLOWED: [(&str, &[&str], Outside); 15] = [
         "server",
         &[
             "core", "wire", "commands", "store", "script", "policy", "tls", "admin", "settings", "heap",
-            "kernel",
+            "kernel", "pubsub",
         ],
         Outside::Except(&[]),
     ),

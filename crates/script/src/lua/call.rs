@@ -164,8 +164,8 @@ impl Running {
         Err(Refusal::Error(error.into()))
     }
 
-    /// Keeps a message until the script has ended. Who will receive it is not known here, so the reply is 0.
-    fn publish(&mut self, message: Publication) -> std::result::Result<Reply, Refusal> {
+    /// Keeps a message until the script has ended.
+    fn publish(&mut self, message: Publication, view: &dyn View) -> std::result::Result<Reply, Refusal> {
         let ChangeLimits { commands: most, published_bytes, .. } = *self.keys.limits();
         let (messages, bytes) = &mut self.published;
         if self.reads_only {
@@ -181,9 +181,10 @@ impl Running {
                 format!("ERR a script may publish at most {most} messages and {published_bytes} bytes");
             return Err(Refusal::Error(text.into()));
         }
+        let receivers = self.keys.receivers(&message, view).map_err(Refusal::End)?;
         *bytes += message.encoded_bytes();
         messages.push(message);
-        Ok(Reply::Integer(0))
+        Ok(receivers)
     }
 
     fn command(&mut self, arguments: &Args, view: &dyn View) -> std::result::Result<Reply, Refusal> {
@@ -213,7 +214,7 @@ impl Running {
             return refuse(b"ERR this command is refused until the upgrade of all servers is finished");
         }
         if let Command::PubSub(PubSubCommand::Publish(message)) = call.command {
-            return self.publish(*message);
+            return self.publish(*message, view);
         }
         self.keys.call(call.command, view).or_else(|refusal| match refusal {
             ScriptRefusal::NotAllowed => refuse(NOT_ALLOWED),

@@ -4,12 +4,19 @@
 //! the value pass through cells instead.
 
 use bytes::Bytes;
-use clockwise_core::change::{Entry, Unavailable, View};
+use clockwise_core::change::{Channel, Entry, Unavailable, View};
 use mlua::{Function, Lua, Result};
 use std::cell::{Cell, RefCell};
 
-/// What a view answers: a value, or whether some keys exist.
-pub(super) type Found = std::result::Result<(Option<Entry>, Vec<bool>), Unavailable>;
+/// What a view answers. A lookup fills at most one field.
+#[derive(Default)]
+pub(super) struct Answer {
+    value: Option<Entry>,
+    exist: Vec<bool>,
+    subscribers: u32,
+}
+
+pub(super) type Found = std::result::Result<Answer, Unavailable>;
 
 /// One call of a view.
 pub(super) enum Lookup {
@@ -18,6 +25,7 @@ pub(super) enum Lookup {
     Exist(Vec<Bytes>),
     Preload(Vec<Bytes>),
     LongRun,
+    Subscribers(Channel),
 }
 
 impl Lookup {
@@ -25,11 +33,14 @@ impl Lookup {
         let value = match self {
             Lookup::Get(key) => view.get(key)?,
             Lookup::Peek(key) => view.peek(key)?,
-            Lookup::Exist(keys) => return Ok((None, view.exist(keys)?)),
+            Lookup::Exist(keys) => return Ok(Answer { exist: view.exist(keys)?, ..Answer::default() }),
+            Lookup::Subscribers(channel) => {
+                return Ok(Answer { subscribers: view.subscribers(channel)?, ..Answer::default() });
+            }
             Lookup::Preload(keys) => view.preload(&Vec::from_iter(keys)).map(|()| None)?,
             Lookup::LongRun => view.begin_long_run().map(|()| None)?,
         };
-        Ok((value, Vec::new()))
+        Ok(Answer { value, ..Answer::default() })
     }
 }
 
@@ -38,11 +49,11 @@ pub(super) struct ProxyView<F>(pub(super) F);
 
 impl<F: Fn(Lookup) -> Found> View for ProxyView<F> {
     fn get(&self, key: &Bytes) -> std::result::Result<Option<Entry>, Unavailable> {
-        Ok(self.0(Lookup::Get(key.clone()))?.0)
+        Ok(self.0(Lookup::Get(key.clone()))?.value)
     }
 
     fn peek(&self, key: &Bytes) -> std::result::Result<Option<Entry>, Unavailable> {
-        Ok(self.0(Lookup::Peek(key.clone()))?.0)
+        Ok(self.0(Lookup::Peek(key.clone()))?.value)
     }
 
     fn exists(&self, key: &Bytes) -> std::result::Result<bool, Unavailable> {
@@ -50,11 +61,15 @@ impl<F: Fn(Lookup) -> Found> View for ProxyView<F> {
     }
 
     fn exist(&self, keys: &[Bytes]) -> std::result::Result<Vec<bool>, Unavailable> {
-        Ok(self.0(Lookup::Exist(keys.to_vec()))?.1)
+        Ok(self.0(Lookup::Exist(keys.to_vec()))?.exist)
     }
 
     fn preload(&self, keys: &[&Bytes]) -> std::result::Result<(), Unavailable> {
         self.0(Lookup::Preload(keys.iter().copied().cloned().collect())).map(drop)
+    }
+
+    fn subscribers(&self, channel: &Channel) -> std::result::Result<u32, Unavailable> {
+        Ok(self.0(Lookup::Subscribers(channel.clone()))?.subscribers)
     }
 
     fn begin_long_run(&self) -> std::result::Result<(), Unavailable> {

@@ -25,6 +25,9 @@ use std::{
 
 const _: () = assert!(crate::limits::SHARDS <= u16::BITS as usize);
 
+/// The memory of a batch that waits for a sequencer, besides its messages.
+const HELD_BATCH_BYTES: usize = 256;
+
 /// The first byte of a message between servers: a batch of published messages, ...
 pub(crate) const BATCH: u8 = 0;
 /// ... a question of `PUBSUB`, ...
@@ -37,6 +40,8 @@ const NAMESPACE: u8 = 3;
 pub(crate) const SCRIPT: u8 = 4;
 /// What a Sentinel tells the others.
 pub(crate) const ANNOUNCEMENT: u8 = 5;
+/// A frame for the bus of a namespace.
+pub(crate) const BUS: u8 = 6;
 
 /// A message between servers for the keyspace to which it belongs.
 pub(crate) fn with_namespace(namespace: Option<Namespace>, message: &[u8]) -> Vec<u8> {
@@ -155,6 +160,20 @@ impl PubSub {
         self.waiting_bytes[1].load(SeqCst)
     }
 
+    /// Counts a batch among this server's own until a sequencer has it.
+    pub(crate) fn hold(&self, payload_bytes: usize) {
+        self.waiting_bytes[1].fetch_add(payload_bytes + HELD_BATCH_BYTES, SeqCst);
+    }
+
+    pub(crate) fn release(&self, payload_bytes: usize) {
+        self.waiting_bytes[1].fetch_sub(payload_bytes + HELD_BATCH_BYTES, SeqCst);
+    }
+
+    /// Whether the shards are so far behind that buses must take no further batch.
+    pub(crate) fn is_backlogged(&self) -> bool {
+        self.waiting_bytes[0].load(SeqCst) >= PUBLISHED_BYTES / 2
+    }
+
     /// Whether a batch follows the latest one of its sender. While links change, a batch can be overtaken.
     fn is_in_order(&self, sender: (MemberNumber, u16), batch: BatchNumber) -> bool {
         let mut latest = self.latest.lock();
@@ -183,7 +202,12 @@ impl FanOut<'_> {
         self.post(namespace, messages, length, Some(publishers));
     }
 
-    /// Passes messages of the server itself to its own subscribers.
+    /// Answers publishers once the shards have delivered all earlier batches.
+    pub(crate) fn answer(&self, publishers: Publishers) {
+        self.post(None, Vec::new(), 0, Some(publishers));
+    }
+
+    /// Passes messages of a bus, or of the server itself, to its own subscribers.
     pub(crate) fn post_events(&self, namespace: Option<Namespace>, messages: Vec<Publication>) {
         let bytes = messages.iter().map(Publication::encoded_bytes).sum();
         self.post(namespace, messages, bytes, None);

@@ -1,27 +1,73 @@
-//! Passes on what other servers send about clients: published messages, questions, scripts and announcements.
+//! Routes what servers and shards send each other for their clients: published messages, questions, scripts and announcements.
 
+use super::{
+    Driver,
+    buses::{BusHost, BusInput},
+};
 use crate::{
-    client_state::pubsub::{ANNOUNCEMENT, BATCH, SCRIPT, split_namespace},
-    shared::Shared,
-    threads::ShardMessage,
+    client_state::pubsub::{ANNOUNCEMENT, BATCH, BUS, SCRIPT, split_namespace},
+    threads::{BusRequest, ShardMessage},
 };
 use bytes::Bytes;
-use clockwise_core::{ids::MemberNumber, slot::Slot};
+use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot};
 
-/// Takes a message that `shard` has got from another server. False: the message is dropped.
-pub(super) fn receive(shared: &Shared, shard: u16, from: MemberNumber, cell: Slot, bytes: Bytes) -> bool {
-    match split_namespace(&bytes) {
-        Some((namespace, batch @ [BATCH, ..])) => {
-            return shared.fan_out().post_foreign(namespace, from, cell, batch);
+impl Driver {
+    /// Takes a message of another server. False: the message is dropped.
+    pub(super) fn on_client_message(&mut self, from: MemberNumber, cell: Slot, bytes: Bytes) -> bool {
+        let shared = &self.shared;
+        match split_namespace(&bytes) {
+            Some((namespace, batch @ [BATCH, ..])) => {
+                return shared.fan_out().post_foreign(namespace, from, cell, batch);
+            }
+            Some((Some(namespace), [BUS, frame @ ..])) => {
+                self.buses.push(namespace, BusInput::Frame(from, bytes.slice_ref(frame)))
+            }
+            Some((namespace, [SCRIPT, text @ ..])) => shared.admin.scripts.on_shared(namespace, text),
+            Some((None, [ANNOUNCEMENT, ..])) => {
+                if shared.settings.sentinel_socket.is_some() && shared.sentinel.receive(from, &bytes) {
+                    shared.mailboxes[0].post(ShardMessage::Announcement);
+                }
+            }
+            Some(_) => {
+                shared.mailboxes[usize::from(self.id)].post(ShardMessage::PubSubQuery(from, cell, bytes))
+            }
+            None => return false,
         }
-        Some((namespace, [SCRIPT, text @ ..])) => shared.admin.scripts.on_shared(namespace, text),
-        Some((None, [ANNOUNCEMENT, ..])) => {
-            if shared.settings.sentinel_socket.is_some() && shared.sentinel.receive(from, &bytes) {
-                shared.mailboxes[0].post(ShardMessage::Announcement);
+        true
+    }
+
+    /// Whether the messages of namespaces go through their buses.
+    pub(crate) fn has_buses(&self) -> bool {
+        self.buses.is_enabled(&self.shared)
+    }
+
+    /// Passes a request to the bus of a namespace. The requests of one shard keep their order.
+    pub(crate) fn ask_bus(&mut self, namespace: Namespace, request: BusRequest) {
+        match self.owner_of(namespace.into()) {
+            shard if shard == self.id => self.buses.push(namespace, BusInput::Request(request)),
+            shard => {
+                self.outgoing[usize::from(shard)].answers.push(ShardMessage::Bus(namespace, request.into()))
             }
         }
-        Some(_) => shared.mailboxes[usize::from(shard)].post(ShardMessage::PubSubQuery(from, cell, bytes)),
-        None => return false,
+        self.flush_later();
     }
-    true
+
+    /// Lets the buses handle their inputs. Without a layout, the inputs wait.
+    #[inline]
+    pub(crate) fn poll_buses(&mut self) {
+        if self.buses.is_due()
+            && let Some(core) = &mut self.core
+        {
+            self.buses.poll(&mut BusHost {
+                me: core.me(),
+                now: self.reading.now,
+                is_stopping: self.stopping,
+                shared: &self.shared,
+                metrics: &self.metrics,
+                core,
+                store: &mut self.store,
+                outbox: &mut self.outbox,
+            });
+        }
+    }
 }

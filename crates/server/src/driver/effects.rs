@@ -118,9 +118,13 @@ impl Driver {
                     continue;
                 }
                 Action::PubSub(from, cell, bytes) => {
-                    if !super::client_messages::receive(&self.shared, self.id, from, cell, bytes) {
+                    if !self.on_client_message(from, cell, bytes) {
                         self.metrics.pubsub.dropped.one();
                     }
+                    continue;
+                }
+                Action::Publish(namespace, messages) => {
+                    self.buses.push(namespace, super::buses::BusInput::Decided(messages));
                     continue;
                 }
                 Action::Ready(epoch) => {

@@ -63,6 +63,8 @@ impl Driver {
                 };
                 let mut core = Shard::new(config, record);
                 core.set_protocol(self.shared.protocol());
+                core.set_subscriptions(self.buses.table.clone());
+                self.buses.started_ms = now.mono_ms;
                 core.on_clocks(self.shared.clock.judgement());
                 if start.fresh {
                     core.begin_as_new_actor();

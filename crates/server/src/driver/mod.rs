@@ -6,6 +6,7 @@
 
 mod admission;
 mod arena;
+mod buses;
 mod client_messages;
 mod effects;
 mod engine;
@@ -95,6 +96,7 @@ pub(crate) struct Driver {
     sampler: Sampler,
     namespaces: namespaces::ShardNamespaces,
     report_pages: key_reports::ReportPages,
+    buses: buses::Buses,
 }
 
 impl Driver {
@@ -122,6 +124,7 @@ impl Driver {
             sampler: shared.hot_keys.sampler(id, getrandom::u64().unwrap_or(1)),
             namespaces: Default::default(),
             report_pages: Default::default(),
+            buses: Default::default(),
             shared,
         }
     }
@@ -173,7 +176,11 @@ impl Driver {
     /// Whether nothing is in flight, so that the next tick may come later.
     pub(crate) fn rests(&self) -> bool {
         let core_rests = self.core.as_ref().is_some_and(|core| core.rests(self.reading.now));
-        core_rests && self.requests.len() == 0 && !self.admission.has_waiters() && !self.stopping
+        core_rests
+            && self.buses.rests()
+            && self.requests.len() == 0
+            && !self.admission.has_waiters()
+            && !self.stopping
     }
 
     pub(crate) fn end_batch_delays(&mut self) {
@@ -192,6 +199,8 @@ impl Driver {
         if core.wants_confirmation() {
             self.shared.identity.confirm_alone(self.reading.now, true);
         }
+        self.buses.on_tick(&self.shared, self.stopping, self.reading.now.mono_ms);
+        self.poll_buses();
     }
 
     /// Accepts nothing new from now on. Requests in flight may end.
@@ -211,6 +220,7 @@ impl Driver {
         self.requests.len() == 0
             && !self.admission.has_waiters()
             && !self.flush_is_due
+            && self.buses.is_drained()
             && self.core.as_ref().is_none_or(Shard::is_drained)
     }
 }

@@ -167,6 +167,9 @@ impl Driver {
     pub(crate) fn on_link(&mut self, peer: MemberNumber, state: LinkState) {
         if let Some(core) = &mut self.core {
             core.on_link(peer, state, self.reading.now, &mut self.store, &mut self.outbox);
+            if state == LinkState::Up {
+                self.buses.on_link_up(peer);
+            }
             if self.id == 0 && state == LinkState::Up {
                 self.shared.policy.on_peer(peer, None);
             }

@@ -91,6 +91,7 @@ impl EventLoop<'_> {
             self.tick_if_near();
         }
         self.clients.send_published(&mut self.driver);
+        self.driver.poll_buses();
         self.driver.begin_flush();
         let mut wrote = false;
         for _ in 0..FLUSH_ROUNDS {
@@ -136,6 +137,7 @@ impl EventLoop<'_> {
             clients.with(driver, connection, |client| client.on_fast_outcome(seq, part, outcome))
         });
         driver.drain_actions();
+        driver.poll_buses();
         for (peer, message, why) in failed {
             driver.on_unsent(peer, &message, why == Unsent::Full);
         }

@@ -111,6 +111,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::Checkpoint(to) => driver().on_checkpoint(to),
         ShardMessage::LayoutLog(sends) => driver().send_layout_messages(sends),
         ShardMessage::Script(namespace, text) => driver().share_script(namespace, text),
+        ShardMessage::Bus(namespace, request) => driver().ask_bus(namespace, *request),
         ShardMessage::CopyLimit => driver().limit_copies(),
         ShardMessage::Record(record) => on_record(shard, record, false),
         ShardMessage::Joined(record) => on_record(shard, record, true),
@@ -129,6 +130,8 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::PolicyChanged => on_policy_changed(shard),
         ShardMessage::Published(..)
         | ShardMessage::Delivered(..)
+        | ShardMessage::SubscriptionsKnown(_)
+        | ShardMessage::MessageGap(_)
         | ShardMessage::PubSubQuery(..)
         | ShardMessage::Installed { .. }
         | ShardMessage::Answer { .. }
@@ -156,6 +159,10 @@ fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
     match message {
         ShardMessage::Published(batch) => clients().on_published(batch),
         ShardMessage::Delivered(batch) => clients().on_delivered(&mut driver(), &batch),
+        ShardMessage::SubscriptionsKnown(connection) => {
+            clients().on_subscriptions_known(&mut driver(), connection)
+        }
+        ShardMessage::MessageGap(namespace) => clients().on_message_gap(&mut driver(), namespace),
         ShardMessage::PubSubQuery(from, cell, bytes) => {
             clients().on_peer_query(&mut driver(), from, cell, bytes)
         }

@@ -148,6 +148,7 @@ pub(crate) struct PubSubMetrics {
     pub(crate) delivered: Counter,
     pub(crate) dropped: Counter,
     pub(crate) closed: Counter,
+    pub(crate) gaps: Counter,
 }
 
 /// Counters of one shard. Its thread is the only writer, but the eviction thread writes those of eviction.

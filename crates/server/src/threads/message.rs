@@ -3,7 +3,7 @@
 use super::{
     crossing::Crossing,
     install_error::InstallError,
-    published::MessageBatch,
+    published::{BusRequest, MessageBatch},
     reply_place::{ConnectionId, Seq},
 };
 use crate::transport::Detached;
@@ -111,6 +111,12 @@ pub(crate) enum ShardMessage {
     Published(Arc<MessageBatch>),
     /// All shards have delivered these messages of this shard's clients.
     Delivered(Arc<MessageBatch>),
+    /// For the bus of a namespace.
+    Bus(Namespace, Box<BusRequest>),
+    /// The answer to [`BusRequest::Sync`].
+    SubscriptionsKnown(ConnectionId),
+    /// The subscribers of this namespace may have missed messages.
+    MessageGap(Namespace),
     /// A question or an answer of `PUBSUB` from another server, with the slot of its message.
     PubSubQuery(MemberNumber, Slot, Bytes),
     /// The announcement of another Sentinel waits for shard 0.

@@ -1,7 +1,8 @@
 //! Published messages between the shards of a server.
 
 use super::reply_place::{ConnectionId, Seq};
-use clockwise_commands::Publication;
+use bytes::Bytes;
+use clockwise_commands::{Publication, Topic};
 use clockwise_core::key::Namespace;
 use std::sync::atomic::AtomicUsize;
 
@@ -11,6 +12,8 @@ pub(crate) struct Publishers {
     pub(crate) shard: u16,
     /// The index of the message, and the place of the reply.
     pub(crate) places: Vec<(usize, ConnectionId, Seq)>,
+    /// The receivers of each message, if a sequencer has counted them.
+    pub(crate) counts: Vec<u32>,
 }
 
 /// Messages on their way to the subscribers of this server.
@@ -24,4 +27,18 @@ pub(crate) struct MessageBatch {
     pub(crate) publishers: Option<Publishers>,
     pub(crate) shards_left: AtomicUsize,
     pub(crate) memory_bytes: usize,
+}
+
+/// What clients ask of the bus of their namespace, which is at the shard of its slot.
+#[derive(Debug)]
+pub(crate) enum BusRequest {
+    Publish(Bytes, Publishers),
+    /// So many subscriptions have been added.
+    Interest(Topic, Bytes, i32),
+    /// A connection waits until other servers know its changes.
+    Sync {
+        shard: u16,
+        connection: ConnectionId,
+        subscribes: bool,
+    },
 }

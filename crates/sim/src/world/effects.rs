@@ -173,6 +173,7 @@ impl World {
                 let units = self.servers[server].process.iter_mut().flat_map(|process| &mut process.units);
                 units.for_each(|unit| unit.shard.on_long_steps(slot, now));
             }
+            Action::Publish(_, messages) => self.published.push(messages),
             Action::Wake(key) => self.wakes.push((server, key)),
             Action::Ready(epoch) => self.shard_ready(server, epoch),
             Action::TakeIncarnation(incarnation, _) => {

@@ -2,7 +2,7 @@
 
 use crate::{
     bug::Bug,
-    change::{Changed, Effect, Entry, KeyHistory, Target, Unavailable, View},
+    change::{Changed, Channel, Effect, Entry, KeyHistory, Target, Unavailable, View},
     gossip::ProtocolLevel,
     hlc::Hlc,
     limits::RETRY_MS,
@@ -15,7 +15,7 @@ use crate::{
         Write,
     },
 };
-use alloc::{sync::Arc, vec, vec::Vec};
+use alloc::{boxed::Box, sync::Arc, vec, vec::Vec};
 use bytes::Bytes;
 use core::cell::Cell;
 
@@ -106,6 +106,8 @@ impl RmwRequest {
 pub(crate) enum RmwResult {
     /// The reply that `config.apply` has computed.
     Reply(Bytes),
+    /// The same for a change with messages.
+    Publishing(Box<PublishingResult>),
     /// The checked write took effect: through the decided write (`None`), or through this earlier proposal.
     Written(Option<Arc<Write>>),
     /// The key is deleted or overwritten. True if it had a value.
@@ -120,6 +122,14 @@ pub(crate) enum RmwResult {
     NotApplied,
 }
 
+/// See [`Changed`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct PublishingResult {
+    pub(crate) reply: Bytes,
+    pub(crate) namespace: crate::key::Namespace,
+    pub(crate) messages: Bytes,
+}
+
 /// The requests of a group with their results, in order.
 pub(crate) type Results = Vec<(OpId, RmwResult)>;
 
@@ -128,6 +138,9 @@ impl RmwResult {
     #[inline]
     pub(crate) fn into_outcome(self, answer: WriteAnswer) -> Option<Outcome> {
         Some(match self {
+            RmwResult::Publishing(it) => {
+                Outcome::Changed(RmwAnswer { reply: it.reply, receipt: answer.receipt })
+            }
             RmwResult::Reply(reply) => Outcome::Changed(RmwAnswer { reply, receipt: answer.receipt }),
             RmwResult::Written(None) | RmwResult::Done => Outcome::Written(answer),
             RmwResult::Written(Some(write)) => {
@@ -201,6 +214,11 @@ struct NoOtherKeys<'a> {
 impl View for NoOtherKeys<'_> {
     fn history(&self, key: &Bytes) -> Result<KeyHistory, Unavailable> {
         if key == self.key { Ok((self.history)()) } else { self.get(key).and(Err(Unavailable)) }
+    }
+
+    fn subscribers(&self, _: &Channel) -> Result<u32, Unavailable> {
+        self.needs_batch.set(true);
+        Err(Unavailable)
     }
 
     fn begin_long_run(&self) -> Result<(), Unavailable> {

@@ -8,7 +8,7 @@ use crate::{
     threads::{ConnectionId, MessageBatch},
 };
 use bytes::Bytes;
-use clockwise_core::{ids::MemberNumber, slot::Slot};
+use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot};
 use std::{
     rc::Rc,
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -59,12 +59,33 @@ impl Clients {
 
     /// Answers the `PUBLISH` commands of a batch that all shards have delivered.
     pub(crate) fn on_delivered(&mut self, driver: &mut Driver, batch: &MessageBatch) {
-        for &(index, connection, seq) in batch.publishers.iter().flat_map(|publishers| &publishers.places) {
-            let receivers = batch.messages[index].1.load(Relaxed);
+        let Some(publishers) = &batch.publishers else { return };
+        for &(index, connection, seq) in &publishers.places {
+            let counted = publishers.counts.get(index).map_or(0, |count| *count as usize);
+            let receivers = batch.messages.get(index).map_or(counted, |(_, reached)| reached.load(Relaxed));
             self.with(driver, connection, |handler| {
                 handler.client.publishing -= 1;
                 handler.finish_with(seq, Counted::DoneWithTime, |writer| writer.integer(receivers as i64));
             });
+        }
+    }
+
+    /// Finishes a command that has changed subscriptions in a namespace.
+    pub(crate) fn on_subscriptions_known(&mut self, driver: &mut Driver, connection: ConnectionId) {
+        self.with(driver, connection, |handler| {
+            if let Some((seq, reply)) = handler.pubsub(|it| it.on_synced()) {
+                handler.finish(seq, Counted::Done, reply);
+                handler.pubsub(|it| it.settle());
+            }
+        });
+    }
+
+    pub(crate) fn on_message_gap(&mut self, driver: &mut Driver, namespace: Namespace) {
+        let subscribers = self
+            .iter()
+            .filter(|(_, it)| it.is_subscribed() && it.session.database.namespace() == Some(namespace));
+        for connection in Vec::from_iter(subscribers.map(|(connection, _)| connection)) {
+            self.with(driver, connection, |handler| handler.pubsub(|it| it.on_gap()));
         }
     }
 

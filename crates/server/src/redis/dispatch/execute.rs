@@ -234,6 +234,10 @@ impl Handler<'_> {
             return self.waits_to_publish();
         }
         let (client, replies) = (&*self.client, &self.client.replies);
+        // The proposer sends the messages of scripts and transactions, which must not overtake those of earlier commands.
+        if client.publishing > 0 && client.session.database.namespace().is_some() && call.may_publish() {
+            return true;
+        }
         let conflicts = match call.order() {
             PipelineOrder::Free if !client.held.is_empty() && affects_held(call) => return true,
             // A read that is repeated takes the levels of its connection again.

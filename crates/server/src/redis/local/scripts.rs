@@ -89,7 +89,10 @@ impl<'a> ScriptRunner<'a> {
             // A retry token belongs to one key, and a second run might begin with another key.
             let result = match self.run_here(&script, once.is_none()) {
                 Ok(result) => result,
-                Err(key) => return Command::Modify { key, change: Change::Eval(script) },
+                Err(key) => match self.publish_without_majority(&script) {
+                    Some(result) => result,
+                    None => return Command::Modify { key, change: Change::Eval(script) },
+                },
             };
             self.client.audit_scripts(self.driver, &result);
             let refusal = || match once {
@@ -129,6 +132,15 @@ impl<'a> ScriptRunner<'a> {
             Err(ScriptEnd::NeedsListing(_)) => unreachable!("a script asks for its slot first"),
             Err(ScriptEnd::NeedsKey(key)) => Err(key),
         }
+    }
+
+    /// Messages need no majority. So a server that is cut off runs a script itself that only publishes.
+    fn publish_without_majority(&self, script: &Script) -> Option<ChangeResult> {
+        if self.namespace().is_none() || !self.shared.sentinel.cut_off.get().contains(&self.namespace()) {
+            return None;
+        }
+        let state = ScriptState::without_slot(script, Conditions::at(self.wall_ms)).without_counts();
+        clockwise_script::run(script, &state, &NoKeys).ok().map(|(result, _)| result)
     }
 
     /// Sends a script to the other servers this many times.

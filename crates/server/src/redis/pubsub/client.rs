@@ -67,7 +67,7 @@ impl PubSubClient<'_> {
 
     /// Whether a message must wait, because the output may end inside the reply to `EXEC`.
     pub(super) fn defers_messages(&self) -> bool {
-        let waits = |it: &Subscriber| it.follows_transaction || !it.deferred.is_empty();
+        let waits = |it: &Subscriber| it.follows_transaction || it.is_subscribing || !it.deferred.is_empty();
         self.is_executing || self.subscriber.as_deref().is_some_and(waits)
     }
 
@@ -138,6 +138,16 @@ impl PubSubClient<'_> {
         (self.broken, self.effects.disconnect) = (true, true);
     }
 
+    /// Messages of the connection's namespace may be lost. Software for Redis learns that only from the end of its connection.
+    pub(crate) fn on_gap(&mut self) {
+        if self.subscriber.as_ref().is_some_and(|it| it.is_confirmed) {
+            self.driver.metrics.pubsub.gaps.one();
+            if self.driver.shared.settings.closes_when_cut_off() {
+                self.close("it may have missed messages");
+            }
+        }
+    }
+
     /// The last command of a transaction has started.
     pub(crate) fn on_transaction_end(&mut self) {
         if let Some(subscriber) = &mut self.subscriber {
@@ -152,7 +162,10 @@ impl PubSubClient<'_> {
         // `AUTH` may have brought another user.
         self.follow_rights();
         let Some(subscriber) = &mut self.subscriber else { return };
-        if self.is_executing || subscriber.follows_transaction && self.owes_replies {
+        if self.is_executing
+            || subscriber.is_subscribing
+            || subscriber.follows_transaction && self.owes_replies
+        {
             return;
         }
         subscriber.follows_transaction = false;

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     limits::SUBSCRIPTIONS_SHARE,
-    threads::{Port, Seq},
+    threads::{BusRequest, Port, Seq},
 };
 use bytes::Bytes;
 use clockwise_commands::{PubSubCommand, Topic};
@@ -48,6 +48,8 @@ impl PubSubClient<'_> {
         }
         let user = self.session.login.user();
         let subscriber = self.subscriber.get_or_insert_with(|| Box::new(Subscriber::new(Arc::clone(user))));
+        subscriber.is_subscribing =
+            matches!(task, CommandTask::Subscribe(..)) && self.session.database.namespace().is_some();
         subscriber.command = Some(RunningCommand { seq, task, argument_bytes, reply: Vec::new() });
         self.shard.has_work.notify_one();
     }
@@ -63,6 +65,29 @@ impl PubSubClient<'_> {
                 self.shard.busy.push_back(self.connection);
                 return None;
             }
+        }
+        let (namespace, subscriber) =
+            (self.namespace(), self.subscriber.as_mut().expect("no step removes it"));
+        if let Some(namespace) = namespace
+            && command.query().is_none()
+        {
+            let (shard, connection, subscribes) =
+                (self.driver.id, self.connection, subscriber.is_subscribing);
+            self.driver.ask_bus(namespace, BusRequest::Sync { shard, connection, subscribes });
+            subscriber.command = Some(command);
+            return None;
+        }
+        Some((command.seq, command.reply))
+    }
+
+    /// Other servers know the command's changes. Sends the confirmations, and returns the reply with its place.
+    pub(crate) fn on_synced(&mut self) -> Option<(Seq, Vec<u8>)> {
+        let subscriber = self.subscriber.as_mut()?;
+        let (command, confirmations) =
+            (subscriber.command.take()?, std::mem::take(&mut subscriber.unconfirmed));
+        (subscriber.is_subscribing, subscriber.is_confirmed) = (false, subscriber.is_subscribed());
+        if self.owes_replies {
+            self.output.buffer().extend_from_slice(&confirmations);
         }
         Some((command.seq, command.reply))
     }
@@ -137,7 +162,11 @@ impl PubSubClient<'_> {
         };
         // A connection that has ended with an error gets nothing after the error.
         if self.owes_replies {
-            let writer = &mut ReplyWriter::new(self.output.buffer(), self.session.protocol);
+            let buffer = match (self.namespace(), &mut self.subscriber) {
+                (Some(_), Some(subscriber)) => &mut subscriber.unconfirmed,
+                _ => self.output.buffer(),
+            };
+            let writer = &mut ReplyWriter::new(buffer, self.session.protocol);
             writer.push(3);
             writer.bulk(word.as_bytes());
             writer.optional(name);

@@ -7,7 +7,7 @@ use crate::{
     client_state::pubsub::{BatchNumber, with_namespace},
     driver::Driver,
     limits::{PUBLISHED_BATCH_BYTES, PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES, PUBLISHERS_WAIT_BYTES},
-    threads::{ConnectionId, Publishers, Seq},
+    threads::{BusRequest, ConnectionId, Publishers, Seq},
 };
 use bytes::Bytes;
 use clockwise_commands::Publication;
@@ -22,6 +22,8 @@ pub(crate) struct PublishQueue {
 
 struct OpenBatch {
     namespace: Option<Namespace>,
+    /// It goes through the bus of its namespace, and has no head.
+    is_ordered: bool,
     encoded: Vec<u8>,
     messages: usize,
     places: Vec<(usize, ConnectionId, Seq)>,
@@ -55,8 +57,10 @@ impl PublishQueue {
         };
         if !self.batches.last().is_some_and(has_room) {
             self.latest.number += 1;
-            let encoded = with_namespace(namespace, &self.latest.encode());
-            self.batches.push(OpenBatch { namespace, encoded, messages: 0, places: Vec::new() });
+            let is_ordered = namespace.is_some() && driver.has_buses();
+            let encoded =
+                if is_ordered { Vec::new() } else { with_namespace(namespace, &self.latest.encode()) };
+            self.batches.push(OpenBatch { namespace, is_ordered, encoded, messages: 0, places: Vec::new() });
         }
         let batch = self.batches.last_mut().expect("one was just added");
         message.encode(&mut batch.encoded);
@@ -91,12 +95,17 @@ impl PublishQueue {
     #[inline(never)]
     fn send_batches(&mut self, driver: &mut Driver) {
         self.bytes = 0;
-        // Also those that are silent for a moment: a link keeps a limited amount for them.
-        let peers = driver.linked_peers();
-        for OpenBatch { encoded, places, .. } in std::mem::take(&mut self.batches) {
-            let encoded = Bytes::from(encoded);
-            driver.send_pubsub(&peers, driver.own_cell(), encoded.clone());
-            driver.shared.fan_out().post_own(encoded, Publishers { shard: driver.id, places });
+        for OpenBatch { namespace, is_ordered, encoded, places, .. } in std::mem::take(&mut self.batches) {
+            let (encoded, publishers) =
+                (Bytes::from(encoded), Publishers { shard: driver.id, places, counts: Vec::new() });
+            if is_ordered && let Some(namespace) = namespace {
+                driver.shared.pubsub.hold(encoded.len());
+                driver.ask_bus(namespace, BusRequest::Publish(encoded, publishers));
+            } else {
+                // Also to the peers that are silent for a moment: a link keeps a limited amount for them.
+                driver.send_pubsub(&driver.linked_peers(), driver.own_cell(), encoded.clone());
+                driver.shared.fan_out().post_own(encoded, publishers);
+            }
         }
     }
 }

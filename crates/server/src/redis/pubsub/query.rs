@@ -1,5 +1,5 @@
 //! `PUBSUB`. Each server answers a question from its own subscriptions, and the client's server merges the answers. On the
-//! plain port all live servers are asked. On the cluster port none is, because cluster clients ask each server themselves.
+//! plain port and in a namespace all live servers are asked. On the cluster port none is, because cluster clients ask each server themselves.
 //!
 //! Questions and answers stay in their encoded form (`docs/internals/formats/peer.md`), and are read one name at a time.
 
@@ -170,7 +170,8 @@ impl Questions {
         self.latest = (self.latest + 1).max(driver.reading.now.wall_ms << 16);
         let (number, question) = (self.latest, encode_question(self.latest, query));
         let message = Bytes::from(with_namespace(namespace, &question));
-        let awaited = if port == Port::Plain { driver.live_peers() } else { Vec::new() };
+        let awaited =
+            if port == Port::Plain || namespace.is_some() { driver.live_peers() } else { Vec::new() };
         if !awaited.is_empty() {
             driver.send_pubsub(&awaited, driver.own_cell(), message.clone());
             self.asked.insert(number, (connection, driver.reading.now.mono_ms + PUBSUB_ANSWER_MS));

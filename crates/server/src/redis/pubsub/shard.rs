@@ -61,7 +61,7 @@ impl ShardPubSub {
     }
 
     /// Takes the subscriptions of connections that have ended out of the index.
-    pub(crate) fn remove_ended(&mut self, driver: &Driver, mut slice: TimeSlice) {
+    pub(crate) fn remove_ended(&mut self, driver: &mut Driver, mut slice: TimeSlice) {
         while !slice.is_over()
             && let Some((namespace, connection, subscriptions)) = self.ended.last_mut()
         {

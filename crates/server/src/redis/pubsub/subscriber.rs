@@ -13,10 +13,16 @@ use std::{sync::Arc, vec::IntoIter};
 pub(crate) struct Subscriber {
     pub(super) subscriptions: Subscriptions,
     pub(super) command: Option<RunningCommand>,
-    /// Rendered messages that wait for the end of the reply to `EXEC`.
+    /// Rendered messages that wait for the end of the reply to `EXEC`, or for a confirmation.
     pub(super) deferred: Vec<u8>,
     /// All commands of a transaction have started, and their replies may be incomplete.
     pub(super) follows_transaction: bool,
+    /// Confirmations that wait until other servers know the change (rule R99).
+    pub(super) unconfirmed: Vec<u8>,
+    /// They are those of `SUBSCRIBE`, so no message may pass them.
+    pub(super) is_subscribing: bool,
+    /// The client relies on a subscription in a namespace.
+    pub(super) is_confirmed: bool,
     /// The user whose rights allow the subscriptions.
     pub(super) user: Arc<User>,
     /// The number of the latest message that met the patterns, and the steps that it has taken.
@@ -30,6 +36,9 @@ impl Subscriber {
             command: None,
             deferred: Vec::new(),
             follows_transaction: false,
+            unconfirmed: Vec::new(),
+            is_subscribing: false,
+            is_confirmed: false,
             user,
             matching: (0, 0),
         }
@@ -38,6 +47,7 @@ impl Subscriber {
     pub(crate) fn memory_bytes(&self) -> usize {
         self.subscriptions.memory_bytes()
             + self.deferred.capacity()
+            + self.unconfirmed.capacity()
             + self.command.as_ref().map_or(0, RunningCommand::memory_bytes)
     }
 

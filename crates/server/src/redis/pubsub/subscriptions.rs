@@ -3,15 +3,17 @@
 //! A pattern is indexed by its *prefix*: the bytes before its first special character. So a message meets only the patterns
 //! whose prefix begins its channel, however many others there are.
 
-use crate::{driver::Driver, threads::ConnectionId};
+use crate::{
+    driver::Driver,
+    threads::{BusRequest, ConnectionId},
+};
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
 use clockwise_core::key::Namespace;
+use clockwise_pubsub::{PREFIX_BYTES, prefix_length};
 use clockwise_wire::glob::Pattern;
 use std::collections::{BTreeMap, btree_map::Entry};
 
-/// The longest prefix. A message needs a look-up for each length in use.
-const PREFIX_BYTES: usize = 128;
 /// The memory of a subscription in its connection, in the index and in the server's list of names, besides its name.
 const SUBSCRIPTION_BYTES: usize = 400;
 const TOPICS: [Topic; 3] = [Topic::Channel, Topic::Pattern, Topic::ShardChannel];
@@ -27,8 +29,7 @@ pub(super) struct Subscription {
 
 impl Subscription {
     pub(super) fn new(topic: Topic, name: Bytes) -> Subscription {
-        let literal = || name.iter().take(PREFIX_BYTES).take_while(|byte| !b"*?[\\".contains(byte)).count();
-        let indexed = if topic == Topic::Pattern { name.slice(..literal()) } else { name.clone() };
+        let indexed = if topic == Topic::Pattern { name.slice(..prefix_length(&name)) } else { name.clone() };
         Subscription { topic, indexed, name }
     }
 }
@@ -131,7 +132,7 @@ impl Default for SubscriptionIndex {
 impl SubscriptionIndex {
     pub(super) fn add(
         &mut self,
-        driver: &Driver,
+        driver: &mut Driver,
         namespace: Option<Namespace>,
         connection: ConnectionId,
         subscription: Subscription,
@@ -143,11 +144,14 @@ impl SubscriptionIndex {
         *self.by_topic[topic as usize].entry((namespace, indexed, connection.into())).or_default() += 1;
         driver.shared.pubsub.add_subscriber(namespace, topic, &name);
         self.set_count(driver, self.count + 1);
+        if let Some(namespace) = namespace {
+            driver.ask_bus(namespace, BusRequest::Interest(topic, name, 1));
+        }
     }
 
     pub(super) fn remove(
         &mut self,
-        driver: &Driver,
+        driver: &mut Driver,
         namespace: Option<Namespace>,
         connection: ConnectionId,
         subscription: Subscription,
@@ -164,6 +168,9 @@ impl SubscriptionIndex {
         *entry.get_mut() -= 1;
         if *entry.get() == 0 {
             entry.remove();
+        }
+        if let Some(namespace) = namespace {
+            driver.ask_bus(namespace, BusRequest::Interest(topic, name.clone(), -1));
         }
         driver.shared.pubsub.remove_subscriber(namespace, topic, name);
         self.set_count(driver, self.count - 1);

@@ -143,7 +143,9 @@ numbers! {
         "pubsub_dropped_batches" counters.pubsub.dropped.get()
             => counter("pubsub_dropped_batches", "Batches of published messages, and questions of PUBSUB, that a full queue or a broken link has refused");
         "pubsub_closed_clients" counters.pubsub.closed.get()
-            => counter("pubsub_closed_clients", "Subscribers disconnected because they did not read, had too slow patterns, or lost a right");
+            => counter("pubsub_closed_clients", "Subscribers disconnected because they did not read, had too slow patterns, lost a right, or may have missed messages");
+        "pubsub_gaps" counters.pubsub.gaps.get()
+            => counter("pubsub_gaps", "Times that a subscriber in a namespace may have missed messages");
         "paused_ms" counters.paused_ms.get()
             => counter("paused_ms", "Milliseconds that writing connections were made to wait, all added up"),
                counter("paused", "Time that writing connections were made to wait, all added up").seconds();

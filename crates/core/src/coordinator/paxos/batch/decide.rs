@@ -10,7 +10,7 @@ use crate::{
     bug::Bug,
     coordinator::{
         operation::Origin,
-        rmw::Results,
+        rmw::{Results, RmwResult},
         roles::{has_space, voters},
         stand_in::hint,
     },
@@ -31,6 +31,16 @@ use crate::{
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 impl Clients {
+    /// This server gives up learning whether the requests have taken effect.
+    #[cold]
+    pub(super) fn report_lost_messages(&self, cx: &mut Context<'_>) {
+        for (_, result) in &self.results {
+            if let RmwResult::Publishing(it) = result {
+                cx.out.actions.push(Action::Publish(it.namespace, Default::default()));
+            }
+        }
+    }
+
     /// Notes the owners under the present layout record.
     pub(super) fn note_owners(&mut self, slot: Slot, cx: &Context<'_>) {
         let owners = Members::from_slice(cx.layout.owner_set(slot));

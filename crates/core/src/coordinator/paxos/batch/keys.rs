@@ -6,8 +6,11 @@ use super::{
 };
 use crate::{
     bug::Bug,
-    change::{Changed, Effect, Entry, KeyHistory, Target, Unavailable, View},
-    coordinator::rmw::{RmwResult, request::look_up_token},
+    change::{Changed, Channel, Effect, Entry, KeyHistory, Target, Unavailable, View},
+    coordinator::rmw::{
+        RmwResult,
+        request::{PublishingResult, look_up_token},
+    },
     flush::{DatabaseSet, FlushMarker},
     ids::{Dot, Lsn},
     key::{self, StoredKey},
@@ -413,6 +416,10 @@ impl View for RefCell<Keys<'_, '_>> {
         self.borrow_mut().source.spent_us += us;
     }
 
+    fn subscribers(&self, channel: &Channel) -> Result<u32, Unavailable> {
+        Ok(self.borrow().source.cx.subscribers(channel))
+    }
+
     fn overwrite(&self, key: &Bytes, value: Option<Entry>) {
         if let Ok(state) = self.borrow_mut().enter(key, true, false) {
             // The effect of the change replaces a placeholder, unless the change is refused.
@@ -455,7 +462,7 @@ pub(super) fn apply(
         RetryStatus::Before(ended) => return Ok(ended.into()),
         RetryStatus::Forgotten => return Ok(RmwResult::Unclear),
     }
-    let Changed { effect, mut others, reply, unstored_bytes } =
+    let Changed { effect, mut others, reply, unstored_bytes, messages } =
         function(change, Target { key, old: old.as_ref(), others: keys }, conditions);
     let keys = &mut *keys.borrow_mut();
     let flush = others.iter().position(|(key, _)| key::is_flush_marker(key));
@@ -480,5 +487,7 @@ pub(super) fn apply(
         state.is_pinned = true;
     }
     keys.source.work += reply.len();
-    Ok(RmwResult::Reply(reply))
+    let Some((namespace, messages)) = messages.map(|it| *it) else { return Ok(RmwResult::Reply(reply)) };
+    keys.source.work += messages.len();
+    Ok(RmwResult::Publishing(PublishingResult { reply, namespace, messages }.into()))
 }

@@ -26,6 +26,7 @@ use crate::{
         SMALL_RUN_LOADS,
     },
     message::{BatchId, BatchRequest, KeysQuestion, OpId},
+    outbox::Action,
     replica::{
         Context,
         batch::{Settlers, confirms_own, is_loading},
@@ -516,12 +517,18 @@ impl BatchProposer<'_> {
 
     /// A job has no further round.
     pub(super) fn end_job(&mut self, mut job: Job, cx: &mut Context<'_>) {
+        if let Some(clients) = &job.clients {
+            clients.report_lost_messages(cx);
+        }
         self.free_queue(&mut job, cx);
     }
 
     /// Answers requests that have taken effect.
     pub(super) fn answer(&mut self, results: Results, acks: &Acks, cx: &mut Context<'_>) {
         for (op, result) in results {
+            if let RmwResult::Publishing(it) = &result {
+                cx.out.actions.push(Action::Publish(it.namespace, it.messages.clone()));
+            }
             let Some(operation) = self.operations.get(op) else { continue };
             let receipt = operation.receipt(acks.clone());
             // No request of a batch is a checked write, so only the receipt is used.

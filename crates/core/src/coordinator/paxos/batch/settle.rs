@@ -304,6 +304,7 @@ impl BatchProposer<'_> {
                 }
                 // No later answer can say more, and the queue of the slot waits for these requests.
                 _ if fetch.is_obsolete && cx.counted_owners(job.slot).iter().all(has_reported) => {
+                    clients.report_lost_messages(cx);
                     for (op, _) in clients.results {
                         if let Some(outcome) = self.operations.get(op).map(|it| it.unknown(0)) {
                             self.end_request(op, outcome, cx);

@@ -1,0 +1,56 @@
+//! What the program's publish and subscribe needs of a shard.
+
+use super::Shard;
+use crate::{
+    change::Subscriptions,
+    coordinator::proposer,
+    hlc::Now,
+    ids::MemberNumber,
+    key::{self, Database, Namespace},
+    message::Body,
+    outbox::Outbox,
+    request::{Level, Op, Request},
+    slot::Slot,
+    storage::Storage,
+    task::Members,
+};
+use alloc::rc::Rc;
+use bytes::Bytes;
+
+impl Shard {
+    /// Sends a message of publish and subscribe, once. All members must have [`ProtocolLevel::V8`].
+    pub fn send_pubsub(
+        &mut self,
+        (to, slot): (&[MemberNumber], Slot),
+        bytes: Bytes,
+        now: Now,
+        store: &mut dyn Storage,
+        out: &mut Outbox,
+    ) {
+        self.input(now, store, out, |_, cx| cx.send_all(to.into(), Some(slot), 0, Body::PubSub(bytes)));
+    }
+
+    /// This server.
+    pub fn me(&self) -> MemberNumber {
+        self.env.config.me
+    }
+
+    /// Lets changes count the receivers of their messages.
+    pub fn set_subscriptions(&mut self, subscriptions: Rc<dyn Subscriptions>) {
+        self.env.replica.subscriptions = Some(subscriptions);
+    }
+
+    /// The owner to which this server would send a write of a namespace.
+    pub fn proposer_of(
+        &mut self,
+        namespace: Namespace,
+        now: Now,
+        store: &mut dyn Storage,
+        out: &mut Outbox,
+    ) -> Option<MemberNumber> {
+        let key = key::stored(Database::ZERO.within(Some(namespace)), Bytes::new());
+        let request =
+            Request { key, op: Op::Rmw { change: Bytes::new() }, level: Level::MAJORITY, timeout_ms: 0 };
+        self.input(now, store, out, |_, cx| proposer(&request, namespace.into(), &Members::new(), cx))
+    }
+}

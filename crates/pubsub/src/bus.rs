@@ -1,0 +1,280 @@
+//! One server's part in the messages of one namespace.
+
+use crate::{
+    batch::Term,
+    election::Election,
+    frame::{Codec, Header, Item},
+    interest::Name,
+    limits::{BACKLOG_BYTES, BACKLOG_MS, INTEREST_BYTES, MATCH_STEPS, STALL_MS},
+    peers::Peers,
+    publisher::Publisher,
+    sequencer::{Sequenced, Sequencer},
+    session::SessionId,
+    subscriber::Subscriber,
+    view::{Bug, Effect, View},
+};
+use alloc::vec::Vec;
+use bytes::Bytes;
+use clockwise_commands::Topic;
+use clockwise_core::{ids::MemberNumber, varint::Reader};
+
+/// Inputs only change the state. [`Bus::poll`] must follow them, and must be called a few times a second even while the bus is idle.
+#[derive(Debug)]
+pub struct Bus<T> {
+    peers: Peers,
+    publisher: Publisher<T>,
+    subscriber: Subscriber<T>,
+    election: Election,
+    sequencer: Sequencer,
+    /// The time of the last view.
+    viewed_ms: u64,
+    /// The peers have been told that this server is stopping, and it has not been a candidate since.
+    has_left: bool,
+    out: Vec<Effect<T>>,
+}
+
+impl<T> Bus<T> {
+    /// `random` must differ from that of every other bus of the namespace, earlier ones too.
+    pub fn new(me: MemberNumber, random: u64, bug: Option<Bug>) -> Bus<T> {
+        Bus {
+            peers: Peers::new(me, random | 1),
+            publisher: Publisher::new(random | 1),
+            subscriber: Subscriber::new(bug),
+            election: Election::new(bug),
+            sequencer: Sequencer::default(),
+            viewed_ms: 0,
+            has_left: false,
+            out: Vec::new(),
+        }
+    }
+
+    /// Publishes encoded messages, or without any signals a gap to all subscribers. The caller bounds what has no [`Effect::Published`] yet.
+    pub fn publish(&mut self, payload: Bytes, waiter: T) {
+        self.publisher.push(payload, waiter);
+    }
+
+    /// Changes the number of this server's subscriptions for a name.
+    pub fn change_interest(&mut self, topic: Topic, name: &Bytes, by: i32) {
+        self.subscriber.change(&Name::of(topic, name), by, &mut self.peers);
+    }
+
+    /// Asks for an [`Effect::Synced`] for the changes so far. `subscribes`: the waiter has added subscriptions.
+    pub fn sync(&mut self, waiter: T, subscribes: bool) {
+        self.subscriber.sync(waiter, subscribes);
+    }
+
+    /// The subscriptions that a message would meet. Only owners and the sequencer know those of other servers.
+    pub fn subscribers(&self, is_sharded: bool, channel: &[u8]) -> u32 {
+        let others = self.peers.all.values().filter(|it| it.is_reachable()).map(|it| &it.interest);
+        others
+            .chain([&self.subscriber.interest])
+            .filter_map(|it| it.matches(is_sharded, channel, &mut 0))
+            .fold(0, u32::saturating_add)
+    }
+
+    /// Whether this server has subscriptions.
+    pub fn has_subscribers(&self) -> bool {
+        self.subscriber.interest.bytes() > 0
+    }
+
+    /// Whether nothing waits, except for unreachable peers.
+    pub fn is_idle(&self) -> bool {
+        self.publisher.is_idle()
+            && self.subscriber.is_idle()
+            && self.sequencer.is_idle()
+            && !self.election.is_candidate()
+            && self.peers.all.values().all(|it| it.session.is_idle() || !it.is_reachable())
+    }
+
+    /// Whether a stopping server can end without a gap.
+    pub fn is_drained(&self) -> bool {
+        self.has_left && self.is_idle()
+    }
+
+    /// What is kept for each unreachable peer, in bytes.
+    pub fn backlogs(&self) -> impl Iterator<Item = (usize, MemberNumber)> {
+        self.peers
+            .all
+            .iter()
+            .filter(|(_, it)| !it.is_reachable())
+            .map(|(member, it)| (it.session.backlog_bytes(), *member))
+    }
+
+    /// Drops what is kept for a peer. Its subscribers get a gap.
+    pub fn drop_backlog(&mut self, peer: MemberNumber) {
+        if let Some(id) = self.peers.all.get(&peer).map(|it| it.session.id) {
+            self.reset(peer, id.next());
+        }
+    }
+
+    /// A link has come up. The peer may be a new process, which lacks this server's subscriptions.
+    pub fn on_link_up(&mut self, peer: MemberNumber) {
+        self.peers.all.entry(peer).and_modify(|it| it.session.greet());
+    }
+
+    /// Takes a frame of a peer. A malformed one counts as lost.
+    pub fn receive(&mut self, from: MemberNumber, frame: Bytes, view: &View) {
+        self.follow(view);
+        let mut input = Reader::new(frame);
+        let (Some(header), Some(peer)) = (Header::take(&mut input), self.peers.all.get(&from)) else {
+            return;
+        };
+        if let Some(id) = peer.session.id.replaced_by(&header) {
+            self.reset(from, id);
+        }
+        let session = &mut self.peers.all.entry(from).or_default().session;
+        for item in
+            session.receive(self.peers.process, &header, input, !view.is_backlogged, self.peers.now_ms)
+        {
+            self.on_item(from, item, view.now_ms);
+        }
+    }
+
+    fn on_item(&mut self, from: MemberNumber, item: Item, now_ms: u64) {
+        let peer = self.peers.all.entry(from).or_default();
+        match item {
+            Item::Interest(name, count) => peer.interest.set(&name, count, INTEREST_BYTES),
+            Item::Sync(number) => {
+                let idle_ms = self.sequencer.active_ms.map_or(u64::MAX, |at_ms| now_ms - at_ms);
+                peer.session.push(Item::Synced { number, idle_ms });
+            }
+            Item::Synced { number, idle_ms } => self
+                .out
+                .extend(self.subscriber.on_synced(from, number, idle_ms, now_ms).then_some(Effect::Gap)),
+            // `Leave` is on its way, and makes the publisher choose another server.
+            Item::Forward(..) if peer.is_told_of_leave => {}
+            Item::Forward(id, payload) => self.sequencer.push(from, id, payload),
+            Item::Sequenced { number, counts } => self.on_sequenced(number, counts),
+            Item::Deliver(process, batch) if [0, self.peers.process].contains(&process) => {
+                self.subscriber.deliver(batch, &mut self.out)
+            }
+            Item::Deliver(..) => {}
+            Item::Request(term) => {
+                self.subscriber.add_watcher(from, &mut self.peers);
+                self.election.on_request(term);
+            }
+            Item::Relay(to, process, batch) => {
+                _ = self.peers.all.entry(to).and_modify(|it| it.deliver(process, batch))
+            }
+            Item::Grant(grant) => {
+                grant.sequenced.iter().for_each(|id| _ = self.sequencer.sequenced.raise(*id));
+                self.election.on_grant(from, *grant);
+            }
+            Item::Begin(term) => self.on_begin(term, false),
+            Item::Leave => {
+                peer.is_leaving = true;
+                self.election.on_leave(from, &self.peers);
+                self.out.extend(self.subscriber.has_skipped(from).then_some(Effect::Gap));
+            }
+        }
+    }
+
+    fn on_sequenced(&mut self, number: u64, counts: Vec<u32>) {
+        self.out.extend(self.publisher.on_sequenced(number).map(|waiter| Effect::Published(waiter, counts)));
+    }
+
+    fn on_begin(&mut self, term: Term, has_gap: bool) {
+        if self.election.on_begin(term).iter().any(|ended| self.subscriber.has_skipped(ended.member))
+            || has_gap
+        {
+            self.out.push(Effect::Gap);
+        }
+    }
+
+    fn reset(&mut self, peer: MemberNumber, id: SessionId) {
+        self.peers.reset(peer, id);
+        self.publisher.on_reset(peer);
+        self.subscriber.on_reset(peer);
+        self.election.on_reset(peer);
+        self.sequencer.on_reset(peer);
+        self.has_left = false;
+    }
+
+    fn follow(&mut self, view: &View) {
+        self.peers.now_ms += view.now_ms.saturating_sub(self.viewed_ms).min(STALL_MS);
+        self.viewed_ms = view.now_ms;
+        let known = self.peers.all.len();
+        self.peers.follow(view);
+        if self.peers.all.len() > known {
+            self.election.resign();
+        }
+        if self.peers.all.len() > view.peers.len() {
+            let is_member = |member: &MemberNumber| view.peers.iter().any(|(it, _)| it == member);
+            for removed in Vec::from_iter(self.peers.all.keys().copied().filter(|it| !is_member(it))) {
+                self.drop_backlog(removed);
+                self.peers.all.remove(&removed);
+            }
+        }
+    }
+
+    /// Does what is due, and returns the effects since the last call.
+    pub fn poll(&mut self, view: &View) -> Vec<Effect<T>> {
+        self.follow(view);
+        // A new session begins with all subscriptions.
+        let most_bytes = BACKLOG_BYTES + 4 * self.subscriber.interest.bytes();
+        let overdue = self.peers.all.iter().filter(|(_, it)| {
+            it.session.backlog_bytes() > most_bytes || it.session.waited_ms(self.peers.now_ms) > BACKLOG_MS
+        });
+        Vec::from_iter(overdue.map(|(member, _)| *member))
+            .into_iter()
+            .for_each(|peer| self.drop_backlog(peer));
+        let target = self.peers.sequencer(view);
+        self.sequence(target, view);
+        self.election.grant(&self.sequencer.sequenced.0, &mut self.peers);
+        let has_subscribers =
+            self.has_subscribers() || self.peers.all.values().any(|it| it.interest.bytes() > 0);
+        let is_chosen = target == self.peers.me && !view.is_stopping && has_subscribers;
+        if (!self.sequencer.is_idle() || is_chosen && self.election.may_take_over_idly(&self.peers))
+            && self.election.stand(&mut self.peers)
+        {
+            self.has_left = false;
+            self.sequence(target, view);
+        }
+        if view.is_stopping && self.sequencer.is_idle() && !core::mem::replace(&mut self.has_left, true) {
+            self.election.resign();
+            self.peers.broadcast(&Item::Leave);
+            self.peers.all.values_mut().for_each(|it| it.is_told_of_leave = true);
+        }
+        self.out.extend(self.election.becomes_cut_off(&self.peers).then_some(Effect::Gap));
+        self.subscriber.poll(view, &mut self.peers, &mut self.out);
+        for (member, peer) in &mut self.peers.all {
+            while let Some(frame) =
+                peer.session.next_frame(self.peers.process, peer.is_live, self.peers.now_ms)
+            {
+                self.out.push(Effect::Send(*member, frame));
+            }
+        }
+        core::mem::take(&mut self.out)
+    }
+
+    /// Forwards this server's batches, and as the sequencer puts the waiting ones in order.
+    fn sequence(&mut self, target: MemberNumber, view: &View) {
+        if let Some((term, has_gap)) = self.election.conclude(view, &mut self.peers) {
+            self.on_begin(term, has_gap);
+        }
+        let mut steps = 0;
+        loop {
+            while let Some((id, payload)) = self.publisher.next_for(target) {
+                match target == self.peers.me {
+                    true => self.sequencer.push(target, id, payload),
+                    false => self.peers.send(target, Item::Forward(id, payload)),
+                }
+            }
+            if view.is_backlogged || steps > MATCH_STEPS || !self.sequencer.is_ready(&self.peers) {
+                return;
+            }
+            let Some(term) = self.election.use_term(&mut self.peers) else { return };
+            let Some(Sequenced { publisher, number, counts, own }) =
+                self.sequencer.next(term, &self.subscriber.interest, &mut self.peers, &mut steps)
+            else {
+                return;
+            };
+            self.sequencer.active_ms = Some(view.now_ms);
+            own.into_iter().for_each(|batch| self.subscriber.deliver(batch, &mut self.out));
+            match publisher == self.peers.me {
+                true => self.on_sequenced(number, counts),
+                false => self.peers.send(publisher, Item::Sequenced { number, counts }),
+            }
+        }
+    }
+}

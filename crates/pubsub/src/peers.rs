@@ -1,0 +1,137 @@
+//! The other members, each with its session. What is known about a peer ends with that session.
+
+use crate::{
+    batch::{Batch, BatchId, HighWaterMarks, ProcessId, Term},
+    frame::Item,
+    interest::Interest,
+    limits::{RELAY_BYTES, SILENT_MS},
+    session::{Session, SessionId},
+    view::View,
+};
+use alloc::{collections::BTreeMap, vec::Vec};
+use bytes::Bytes;
+use clockwise_core::ids::MemberNumber;
+
+#[derive(Debug, Default)]
+pub(crate) struct Peer {
+    pub(crate) session: Session,
+    pub(crate) interest: Interest,
+    /// It answers pings.
+    pub(crate) is_live: bool,
+    /// Since when it does not, or acknowledges nothing.
+    pub(crate) unreached_since_ms: Option<u64>,
+    /// It has sent `Leave`, or this server has.
+    pub(crate) is_leaving: bool,
+    pub(crate) is_told_of_leave: bool,
+    /// This server has put batches in order during the session.
+    pub(crate) has_sequenced: bool,
+    queued: HighWaterMarks,
+}
+
+impl Peer {
+    pub(crate) fn is_reachable(&self) -> bool {
+        self.unreached_since_ms.is_none()
+    }
+
+    /// Queues a batch for the peer's subscribers, unless it has come before from another sequencer.
+    pub(crate) fn deliver(&mut self, process: ProcessId, batch: Batch) {
+        if self.queued.raise(batch.id) {
+            self.session.push(Item::Deliver(process, batch));
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Peers {
+    pub(crate) me: MemberNumber,
+    pub(crate) process: ProcessId,
+    pub(crate) all: BTreeMap<MemberNumber, Peer>,
+    /// The clock of all timeouts. It leaves out the stalls of this server.
+    pub(crate) now_ms: u64,
+    gaps: u64,
+}
+
+impl Peers {
+    pub(crate) fn new(me: MemberNumber, process: ProcessId) -> Peers {
+        Peers { me, process, all: BTreeMap::new(), now_ms: 0, gaps: 0 }
+    }
+
+    /// Follows the server's view of who is live.
+    pub(crate) fn follow(&mut self, view: &View) {
+        for (member, is_live) in &view.peers {
+            let peer = self.all.entry(*member).or_default();
+            if *is_live && !peer.is_live {
+                peer.session.restart_timeout();
+                peer.session.greet();
+            }
+            peer.is_live = *is_live;
+            let is_reachable = *is_live && peer.session.waited_ms(self.now_ms) < SILENT_MS;
+            peer.unreached_since_ms = (!is_reachable).then(|| peer.unreached_since_ms.unwrap_or(self.now_ms));
+        }
+    }
+
+    pub(crate) fn send(&mut self, to: MemberNumber, item: Item) {
+        self.all.entry(to).and_modify(|peer| peer.session.push(item));
+    }
+
+    pub(crate) fn broadcast(&mut self, item: &Item) {
+        self.all.values_mut().for_each(|peer| peer.session.push(item.clone()));
+    }
+
+    /// For how long the server of a term has been unreachable, if it is.
+    pub(crate) fn unreached_ms(&self, term: &Term) -> Option<u64> {
+        Some(self.now_ms - self.all.get(&term.member)?.unreached_since_ms?)
+    }
+
+    /// Where this server sends its batches: to the proposer, or else to the first owner that it reaches, or else to itself.
+    pub(crate) fn sequencer(&self, view: &View) -> MemberNumber {
+        let serves = |member: &&MemberNumber| match self.all.get(member) {
+            Some(peer) => peer.is_reachable() && !peer.is_leaving,
+            None => **member == self.me && !view.is_stopping,
+        };
+        view.proposer.iter().chain(&view.owners).find(serves).copied().unwrap_or(self.me)
+    }
+
+    fn gap(&mut self) -> Batch {
+        self.gaps += 1;
+        Batch {
+            id: BatchId { origin: self.process - 1, number: self.gaps },
+            term: Term::ZERO,
+            payload: Bytes::new(),
+        }
+    }
+
+    pub(crate) fn send_gap(&mut self, to: MemberNumber) {
+        let gap = self.gap();
+        self.all.entry(to).and_modify(|peer| peer.deliver(0, gap));
+    }
+
+    /// Replaces a session. The new one begins with a gap if the peer may lack batches of the old one.
+    pub(crate) fn reset(&mut self, member: MemberNumber, id: SessionId) {
+        let Some(peer) = self.all.get_mut(&member) else { return };
+        let has_gap = peer.has_sequenced || peer.session.unacked().any(|it| matches!(it, Item::Deliver(..)));
+        let Peer { is_live, unreached_since_ms, .. } = *peer;
+        *peer = Peer { session: Session::new(id), is_live, unreached_since_ms, ..Peer::default() };
+        peer.session.greet();
+        if has_gap {
+            self.send_gap(member);
+        }
+    }
+
+    /// Hands the next sequencer the batches that other peers have not acknowledged.
+    pub(crate) fn relay_to(&mut self, next: MemberNumber) {
+        let (gap, mut relayed) = (self.gap(), Vec::new());
+        for (member, peer) in self.all.iter().filter(|(member, _)| **member != next) {
+            let mut batches = peer.session.unacked().filter_map(|item| match item {
+                Item::Deliver(process, batch) => Some(Item::Relay(*member, *process, batch.clone())),
+                _ => None,
+            });
+            if peer.is_reachable() || peer.session.backlog_bytes() <= RELAY_BYTES {
+                relayed.extend(batches);
+            } else if batches.next().is_some() {
+                relayed.push(Item::Relay(*member, 0, gap.clone()));
+            }
+        }
+        relayed.into_iter().for_each(|item| self.send(next, item));
+    }
+}

@@ -1,0 +1,205 @@
+//! Runs the buses of a namespace under faults (rules R98 to R100). `CLOCKWISE_PUBSUB_SEEDS=FIRST..END` chooses other seeds.
+
+mod history;
+mod world;
+
+use clockwise_pubsub::{Bug, limits};
+use history::{End, require};
+use world::{OWNERS, SERVERS, STEP_MS, World, member};
+
+/// All profiles have lost frames, and servers that disagree on the proposer.
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Profile {
+    Handovers,
+    OrderlyStops,
+    Crashes,
+    /// Broken links, pauses, slow subscribers and dropped backlogs.
+    Partitions,
+}
+
+fn inject_fault(world: &mut World, profile: Profile) {
+    let (at, other, is_on) = (world.rng.usize(..SERVERS), world.rng.usize(..SERVERS), world.rng.u8(..3) == 0);
+    match (profile, world.rng.u8(..8)) {
+        _ if world.servers[at].bus.is_none() => world.start(at),
+        (_, 0) => world.servers[at].proposer = other % OWNERS,
+        (_, 1) => world.servers.iter_mut().for_each(|it| it.proposer = other % OWNERS),
+        (Profile::OrderlyStops, 2 | 3) if (0..SERVERS).all(|it| world.serves(it)) => {
+            world.servers[at].is_stopping = true
+        }
+        (Profile::Crashes, 2 | 3) if (0..SERVERS).all(|it| world.serves(it)) => world.crash(at),
+        (Profile::Partitions, 2) => world.servers[at].is_deaf[other] ^= true,
+        (Profile::Partitions, 3) => {
+            (world.servers[at].is_deaf[other], world.servers[other].is_deaf[at]) = (true, true)
+        }
+        (Profile::Partitions, 4) => (0..SERVERS).for_each(|it| cut(world, at, it, is_on)),
+        (Profile::Partitions, 5) => world.servers[at].is_paused = is_on,
+        (Profile::Partitions, 6) => world.servers[at].is_backlogged = is_on,
+        (Profile::Partitions, 7) if is_on => world.bus(at).drop_backlog(member(other)),
+        _ => {}
+    }
+}
+
+fn cut(world: &mut World, a: usize, b: usize, is_cut: bool) {
+    (world.servers[a].is_deaf[b], world.servers[b].is_deaf[a]) = (is_cut, is_cut);
+}
+
+fn use_clients(world: &mut World) {
+    let (at, channel, id) = (world.rng.usize(..SERVERS), world.rng.u8(..12), world.rng.usize(..40));
+    match world.rng.u8(..40) {
+        _ if !world.serves(at) => {}
+        0 | 1 => world.subscribe(at, Some(channel).filter(|it| *it < 10).map(|it| it % 4)),
+        2 if id < world.history.subscriptions.len() => world.end(id, End::Unsubscribed),
+        3..20 => world.publish(at, channel % 4, 0),
+        _ => {}
+    }
+    world.run_ms(STEP_MS);
+}
+
+fn run(seed: u64, profile: Profile, bug: Option<Bug>) -> Result<(), String> {
+    let world = &mut World::new(seed, bug);
+    world.loss_percent = world.rng.u8(..3) * 4;
+    let steps_per_fault = world.rng.u8(5..60);
+    for _ in 0..world.rng.u16(100..600) {
+        if world.rng.u8(..steps_per_fault) == 0 {
+            inject_fault(world, profile);
+        }
+        use_clients(world);
+    }
+    for server in &mut world.servers {
+        (server.is_deaf, server.is_paused, server.is_backlogged, server.proposer) =
+            ([false; SERVERS], false, false, 1);
+    }
+    world.loss_percent = 0;
+    for _ in 0..2 {
+        (0..SERVERS).for_each(|at| {
+            if world.servers[at].bus.is_none() {
+                world.start(at)
+            }
+        });
+        world.run_ms(4_000);
+    }
+    require(world.is_done() && (0..SERVERS).all(|it| world.serves(it)), || "progress".into())?;
+    world.history.check_open_subscriptions()?;
+    let (healed, gaps) = (world.step, world.history.gaps());
+    require(gaps == 0 || matches!(profile, Profile::Crashes | Profile::Partitions), || {
+        "gap: no server has failed".into()
+    })?;
+    (0..50).for_each(|_| use_clients(world));
+    world.run_ms(1_000);
+    require(world.is_done(), || "progress after the faults".into())?;
+    world.history.check_publishers()?;
+    world.history.check_open_subscriptions()?;
+    world.history.check_counts(if profile == Profile::Handovers { 0 } else { healed }, 75)
+}
+
+fn check(profile: Profile) {
+    let seeds = std::env::var("CLOCKWISE_PUBSUB_SEEDS").unwrap_or("0..60".into());
+    let (first, end) = seeds.split_once("..").expect("FIRST..END");
+    let seeds = first.parse::<u64>().unwrap()..end.parse().unwrap();
+    let failures = Vec::from_iter(
+        seeds.filter_map(|seed| Some(format!("seed {seed}: {}", run(seed, profile, None).err()?))),
+    );
+    assert!(failures.is_empty(), "{} failures: {:#?}", failures.len(), &failures[..failures.len().min(8)]);
+}
+
+#[test]
+fn handovers_keep_one_order_and_true_counts() {
+    check(Profile::Handovers);
+}
+
+#[test]
+fn orderly_stops_have_no_gap() {
+    check(Profile::OrderlyStops);
+}
+
+#[test]
+fn crashes_leave_no_silent_gap() {
+    check(Profile::Crashes);
+}
+
+#[test]
+fn partitions_leave_no_silent_gap() {
+    check(Profile::Partitions);
+}
+
+#[test]
+fn injected_bugs_are_found() {
+    for (bug, profile, violation) in [
+        (Bug::NoRelay, Profile::Handovers, "loss"),
+        (Bug::SilentTakeover, Profile::Crashes, "loss"),
+        (Bug::ConfirmedEarly, Profile::Handovers, "gap"),
+        (Bug::DuplicatesDelivered, Profile::Crashes, "repeat"),
+    ] {
+        assert!(
+            (0..300).any(|seed| run(seed, profile, Some(bug)).is_err_and(|it| it.starts_with(violation))),
+            "{bug:?}"
+        );
+    }
+}
+
+/// Server 0 is the sequencer, and server 4 has a subscriber.
+fn with_subscriber() -> World {
+    let mut world = World::new(1, None);
+    world.subscribe(4, Some(1));
+    world.run_ms(1_000);
+    world
+}
+
+fn publish_for(world: &mut World, seconds: u64, padding: usize) {
+    for _ in 0..2 * seconds {
+        world.publish(0, 1, padding);
+        world.run_ms(500);
+    }
+}
+
+fn received_and_gaps(world: &World) -> (usize, usize) {
+    (world.history.subscriptions[0].received.len(), world.history.gaps())
+}
+
+#[test]
+fn messages_wait_for_a_broken_link_or_go_with_the_next_sequencer() {
+    for is_healed in [true, false] {
+        let world = &mut with_subscriber();
+        cut(world, 0, 4, true);
+        publish_for(world, 12, 0);
+        cut(world, 0, 4, !is_healed);
+        world.servers.iter_mut().for_each(|it| it.proposer = usize::from(!is_healed));
+        publish_for(world, 2, 0);
+        assert_eq!(received_and_gaps(world), (28, 0));
+    }
+}
+
+#[test]
+fn a_full_backlog_and_a_long_silence_are_gaps() {
+    for (seconds, padding) in [(20, 1 << 20), (35, 0)] {
+        let world = &mut with_subscriber();
+        cut(world, 0, 4, true);
+        publish_for(world, seconds, padding);
+        assert!(world.bus(0).backlogs().all(|(bytes, _)| bytes <= limits::BACKLOG_BYTES));
+        cut(world, 0, 4, padding == 0);
+        world.run_ms(1_000);
+        assert_eq!(received_and_gaps(world), (0, 1));
+    }
+}
+
+#[test]
+fn only_the_crash_of_the_sequencer_is_a_gap_also_without_further_messages() {
+    for (crashed, gaps) in [(0, 1), (1, 0), (3, 0)] {
+        let world = &mut with_subscriber();
+        publish_for(world, 1, 0);
+        world.crash(crashed);
+        world.run_ms(3_000);
+        assert_eq!(received_and_gaps(world), (2, gaps));
+    }
+}
+
+#[test]
+fn servers_without_a_subscriber_get_nothing_and_an_idle_bus_is_silent() {
+    let world = &mut with_subscriber();
+    let bytes = |world: &World| world.servers.each_ref().map(|it| it.received_bytes);
+    let before = bytes(world);
+    publish_for(world, 2, 100);
+    let after = bytes(world);
+    world.run_ms(5_000);
+    assert_eq!((&after[1..4], bytes(world), received_and_gaps(world)), (&before[1..4], after, (4, 0)));
+}
