@@ -151,6 +151,8 @@ pub const LINK_PUBSUB_BYTES: usize = 32 * 1024 * 1024;
 pub const BUS_BACKLOG_BYTES: usize = 32 * 1024 * 1024;
 /// For this long after its start, a server's buses wait for peers without a link, in milliseconds.
 pub const BUS_START_MS: u64 = 1_500;
+/// How long a command on the scripts or clients of a namespace waits for other servers, in milliseconds.
+pub const SERVER_CALL_MS: u64 = 1_000;
 /// How long `PUBSUB` waits for other servers, in milliseconds, ...
 pub const PUBSUB_ANSWER_MS: u64 = 2_000;
 /// ... and how many of their questions may wait in a shard.

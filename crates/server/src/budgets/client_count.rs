@@ -87,9 +87,9 @@ impl ClientCount {
         self.open.lock().spare -= 1;
     }
 
-    /// The id for a new connection, from 1 up.
-    pub(crate) fn next_id(&self) -> u64 {
-        self.last_id.fetch_add(1, Relaxed) + 1
+    /// The id for a new connection, in ascending order. Its last digits are those of the member, because a namespace lists the clients of all servers.
+    pub(crate) fn next_id(&self, member: u32) -> u64 {
+        (self.last_id.fetch_add(1, Relaxed) + 1) * 1_000 + u64::from(member % 1_000)
     }
 }
 

@@ -4,3 +4,4 @@ pub(crate) mod admin;
 pub(crate) mod blocked;
 pub(crate) mod pubsub;
 mod scripts;
+pub(crate) mod server_call;

@@ -42,6 +42,10 @@ pub(crate) const SCRIPT: u8 = 4;
 pub(crate) const ANNOUNCEMENT: u8 = 5;
 /// A frame for the bus of a namespace.
 pub(crate) const BUS: u8 = 6;
+/// A number follows, and a call about the scripts or clients of a namespace, ...
+pub(crate) const CALL: u8 = 7;
+/// ... or the reply to that call.
+pub(crate) const REPLY: u8 = 8;
 
 /// A message between servers for the keyspace to which it belongs.
 pub(crate) fn with_namespace(namespace: Option<Namespace>, message: &[u8]) -> Vec<u8> {

@@ -1,15 +1,22 @@
 //! The Lua scripts that a server knows, by digest.
 
+use super::server_call::{pairs, put_pair};
 use crate::{
+    clock::wall_ms,
     limits::{LOADED_SCRIPTS, SCRIPTS, SCRIPTS_BYTES},
     sync::Mutex,
 };
 use bytes::Bytes;
-use clockwise_core::key::Namespace;
+use clockwise_core::{
+    key::Namespace,
+    varint::{Reader, put_u64},
+};
 use clockwise_policy::Namespaces;
+use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    time::{Duration, Instant},
 };
 
 /// The memory for the scripts of all namespaces. Beyond it, the namespace that takes most loses scripts.
@@ -17,6 +24,9 @@ const NAMESPACES_BYTES: usize = 4 * SCRIPTS_BYTES;
 
 /// The memory of a script besides its source.
 const ENTRY_BYTES: usize = 256;
+
+/// For so long after a flush in a namespace, scripts that other servers send unasked may be older than the flush.
+const LATE_SHARE: Duration = Duration::from_secs(1);
 
 /// The scripts that a server knows, apart for the sharded keyspace and each namespace.
 #[derive(Debug, Default)]
@@ -30,13 +40,17 @@ pub(crate) struct Scripts {
 struct Known {
     loaded: Cache<LOADED_SCRIPTS>,
     pub(crate) evaluated: Cache<SCRIPTS>,
+    /// Hybrid logical times, in milliseconds: of the last flush, and of the last script or flush.
+    flushed_ms: u64,
+    latest_ms: u64,
+    flushed_at: Option<Instant>,
 }
 
 /// Scripts by digest. If there are too many, the least recently used ones are evicted.
 #[derive(Debug, Default)]
 struct Cache<const MOST: usize> {
-    /// The source, and the number of its last use.
-    by_digest: HashMap<String, (Bytes, u64)>,
+    /// The source, the number of its last use, and the time of its arrival.
+    by_digest: HashMap<String, (Bytes, u64, u64)>,
     pub(crate) by_use: BTreeMap<u64, String>,
     uses: u64,
     bytes: usize,
@@ -45,7 +59,7 @@ struct Cache<const MOST: usize> {
 impl<const MOST: usize> Cache<MOST> {
     /// Looks a script up, and marks it as the most recently used.
     pub(crate) fn find(&mut self, digest: &str) -> Option<Bytes> {
-        let (text, used) = self.by_digest.get_mut(digest)?;
+        let (text, used, _) = self.by_digest.get_mut(digest)?;
         if *used != self.uses {
             self.uses += 1;
             let digest = self.by_use.remove(&std::mem::replace(used, self.uses));
@@ -55,18 +69,18 @@ impl<const MOST: usize> Cache<MOST> {
     }
 
     fn remove(&mut self, digest: &str) {
-        if let Some((text, used)) = self.by_digest.remove(digest) {
+        if let Some((text, used, _)) = self.by_digest.remove(digest) {
             self.by_use.remove(&used);
             self.bytes -= text.len();
         }
     }
 
     /// Adds a script that is not there.
-    fn insert(&mut self, digest: &str, text: &[u8]) {
+    fn insert(&mut self, digest: &str, text: &[u8], at_ms: u64) {
         self.uses += 1;
         self.bytes += text.len();
         // Copied, because a command's argument would keep its whole input buffer alive.
-        self.by_digest.insert(digest.to_owned(), (Bytes::copy_from_slice(text), self.uses));
+        self.by_digest.insert(digest.to_owned(), (Bytes::copy_from_slice(text), self.uses, at_ms));
         self.by_use.insert(self.uses, digest.to_owned());
         while self.by_digest.len() > MOST || self.bytes > SCRIPTS_BYTES {
             self.remove_oldest();
@@ -94,7 +108,8 @@ impl Known {
     fn keep(&mut self, digest: &str, text: &[u8]) -> bool {
         let is_new = self.find(digest).is_none();
         if is_new {
-            self.evaluated.insert(digest, text);
+            let at_ms = self.tick();
+            self.evaluated.insert(digest, text, at_ms);
         }
         is_new
     }
@@ -102,9 +117,14 @@ impl Known {
     /// Keeps a script of `SCRIPT LOAD`.
     pub(crate) fn load(&mut self, digest: &str, text: &[u8]) {
         self.evaluated.remove(digest);
-        if self.loaded.find(digest).is_none() {
-            self.loaded.insert(digest, text);
-        }
+        self.loaded.remove(digest);
+        let at_ms = self.tick();
+        self.loaded.insert(digest, text, at_ms);
+    }
+
+    fn tick(&mut self) -> u64 {
+        self.latest_ms = self.latest_ms.max(self.flushed_ms + 1).max(wall_ms());
+        self.latest_ms
     }
 }
 
@@ -154,9 +174,41 @@ impl Scripts {
         self.change(namespace, |known| known.load(digest, text));
     }
 
-    /// `SCRIPT FLUSH`.
-    pub(crate) fn flush(&self, namespace: Option<Namespace>) {
-        self.known.lock().remove(&namespace);
+    /// The time for a flush that begins now.
+    pub(crate) fn flush_time(&self, namespace: Namespace) -> u64 {
+        self.change(Some(namespace), Known::tick)
+    }
+
+    /// `SCRIPT FLUSH`. In a namespace, all servers use the same time.
+    pub(crate) fn flush(&self, namespace: Option<Namespace>, at_ms: u64) {
+        self.change(namespace, |known| {
+            let flushed_ms = at_ms.max(known.flushed_ms);
+            *known = Known { flushed_ms, flushed_at: namespace.map(|_| Instant::now()), ..Known::default() };
+        });
+    }
+
+    /// Appends the time of the last flush, and the scripts with their times.
+    pub(crate) fn answer_fetch(&self, namespace: Namespace, digests: &[Bytes], reply: &mut Vec<u8>) {
+        let all = self.known.lock();
+        let Some(known) = all.get(&Some(namespace)) else { return };
+        put_u64(reply, known.flushed_ms);
+        for digest in digests.iter().map(|it| String::from_utf8_lossy(it).to_ascii_lowercase()) {
+            if let Some((text, _, at_ms)) =
+                known.loaded.by_digest.get(&digest).or_else(|| known.evaluated.by_digest.get(&digest))
+                && reply.len() + text.len() <= PUBSUB_MESSAGE_BYTES
+            {
+                put_pair(reply, *at_ms, text);
+            }
+        }
+    }
+
+    /// Keeps the scripts that other servers have sent. A server that has missed a flush brings none back.
+    pub(crate) fn on_fetched(&self, namespace: Namespace, mut replies: Vec<Reader>) {
+        let flushed_ms = replies.iter_mut().filter_map(|it| it.u64().ok()).max().unwrap_or(0);
+        for (at_ms, text) in replies.into_iter().flat_map(pairs).filter(|(at_ms, _)| *at_ms > flushed_ms) {
+            let digest = clockwise_script::digest(&text);
+            self.change(Some(namespace), |known| at_ms > known.flushed_ms && known.keep(&digest, &text));
+        }
     }
 
     /// Notes that a script no longer waits to be sent to the other servers.
@@ -168,7 +220,7 @@ impl Scripts {
     pub(crate) fn on_shared(&self, namespace: Option<Namespace>, text: &[u8]) {
         let digest = clockwise_script::digest(text);
         self.change(namespace, |known| {
-            if !known.keep(&digest, text) {
+            if known.flushed_at.is_none_or(|at| at.elapsed() > LATE_SHARE) && !known.keep(&digest, text) {
                 known.load(&digest, text);
             }
         });
@@ -178,6 +230,26 @@ impl Scripts {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_that_has_missed_a_flush_brings_no_script_back() {
+        let (namespace, digest) = (Namespace::new(1, 1).unwrap(), clockwise_script::digest(b"return 1"));
+        let (absent, flushed) = (Scripts::default(), Scripts::default());
+        let is_fetched = || {
+            let (restarted, mut replies) = (Scripts::default(), [Vec::new(), Vec::new()]);
+            for (server, reply) in [&absent, &flushed].into_iter().zip(&mut replies) {
+                server.answer_fetch(namespace, &[digest.clone().into()], reply);
+            }
+            restarted.on_fetched(namespace, replies.map(|it| Reader::new(it.into())).into());
+            restarted.find(Some(namespace), digest.as_bytes()).is_some()
+        };
+        absent.load(Some(namespace), &digest, b"return 1");
+        assert!(is_fetched());
+        flushed.flush(Some(namespace), flushed.flush_time(namespace));
+        assert!(!is_fetched());
+        flushed.load(Some(namespace), &digest, b"return 1");
+        assert!(is_fetched());
+    }
 
     #[test]
     fn namespaces_with_many_scripts_push_out_only_their_own() {

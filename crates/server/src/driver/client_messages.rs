@@ -5,11 +5,11 @@ use super::{
     buses::{BusHost, BusInput},
 };
 use crate::{
-    client_state::pubsub::{ANNOUNCEMENT, BATCH, BUS, SCRIPT, split_namespace},
+    client_state::pubsub::{ANNOUNCEMENT, BATCH, BUS, CALL, REPLY, SCRIPT, split_namespace},
     threads::{BusRequest, ShardMessage},
 };
 use bytes::Bytes;
-use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot};
+use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot, varint::Reader};
 
 impl Driver {
     /// Takes a message of another server. False: the message is dropped.
@@ -22,6 +22,10 @@ impl Driver {
             Some((Some(namespace), [BUS, frame @ ..])) => {
                 self.buses.push(namespace, BusInput::Frame(from, bytes.slice_ref(frame)))
             }
+            Some((Some(namespace), [CALL, call @ ..])) => {
+                self.on_call(from, cell, namespace, Reader::new(bytes.slice_ref(call)))
+            }
+            Some((None, [REPLY, reply @ ..])) => self.calls.on_reply(Reader::new(bytes.slice_ref(reply))),
             Some((namespace, [SCRIPT, text @ ..])) => shared.admin.scripts.on_shared(namespace, text),
             Some((None, [ANNOUNCEMENT, ..])) => {
                 if shared.settings.sentinel_socket.is_some() && shared.sentinel.receive(from, &bytes) {

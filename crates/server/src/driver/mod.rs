@@ -19,6 +19,7 @@ mod namespaces;
 mod pace;
 mod peers;
 mod requests;
+mod server_calls;
 mod settings;
 mod store;
 
@@ -97,6 +98,7 @@ pub(crate) struct Driver {
     namespaces: namespaces::ShardNamespaces,
     report_pages: key_reports::ReportPages,
     buses: buses::Buses,
+    calls: server_calls::OpenCalls,
 }
 
 impl Driver {
@@ -125,6 +127,7 @@ impl Driver {
             namespaces: Default::default(),
             report_pages: Default::default(),
             buses: Default::default(),
+            calls: Default::default(),
             shared,
         }
     }

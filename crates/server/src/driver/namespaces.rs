@@ -1,7 +1,7 @@
 //! A shard's part in namespaces: it passes their limits to `core`, publishes their use, and starts the purge of removed ones.
 
 use super::Driver;
-use crate::{purge::purge, telemetry::space_events::EvictionCause};
+use crate::{client_state::server_call::ServerCall, purge::purge, telemetry::space_events::EvictionCause};
 use clockwise_commands::{Change, ChangeResult};
 use clockwise_core::{
     eviction::{Eviction, Quota, UseScope, UseTracking},
@@ -104,6 +104,7 @@ impl Driver {
         for (namespace, keys) in self.core.iter_mut().flat_map(|core| core.take_evicted()) {
             board.update(namespace, |usage| usage.evicted_keys += keys);
             if keys > 0 {
+                self.shared.admin.namespace_clients.count_evicted(namespace, keys);
                 self.shared
                     .history
                     .space
@@ -113,12 +114,22 @@ impl Driver {
         }
         if self.id == 0 {
             let passed_ms = (now_ms - replace(&mut self.namespaces.rates_ms, now_ms)).max(1);
+            let mut reports = Vec::new();
             for (namespace, commands) in self.shared.admin.namespace_clients.commands() {
                 board.update(namespace, |usage| {
                     usage.commands_per_s =
                         (commands.saturating_sub(usage.commands) * 1_000 + passed_ms / 2) / passed_ms;
                     usage.commands = commands;
                 });
+                let report = self
+                    .shared
+                    .admin
+                    .namespace_clients
+                    .take_report(namespace, board.of(namespace).commands_per_s);
+                reports.extend(report.map(|it| (namespace, ServerCall::Statistics(it))));
+            }
+            for (namespace, report) in reports {
+                self.send_call(namespace, 0, &report);
             }
         }
         if !self.namespaces.removed.is_empty()

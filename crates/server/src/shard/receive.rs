@@ -112,6 +112,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::LayoutLog(sends) => driver().send_layout_messages(sends),
         ShardMessage::Script(namespace, text) => driver().share_script(namespace, text),
         ShardMessage::Bus(namespace, request) => driver().ask_bus(namespace, *request),
+        ShardMessage::CallReply(to, cell, reply) => driver().send_pubsub(&[to], cell, reply),
         ShardMessage::CopyLimit => driver().limit_copies(),
         ShardMessage::Record(record) => on_record(shard, record, false),
         ShardMessage::Joined(record) => on_record(shard, record, true),
@@ -130,6 +131,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::PolicyChanged => on_policy_changed(shard),
         ShardMessage::Published(..)
         | ShardMessage::Delivered(..)
+        | ShardMessage::CallEnded(_)
         | ShardMessage::SubscriptionsKnown(_)
         | ShardMessage::MessageGap(_)
         | ShardMessage::PubSubQuery(..)
@@ -163,6 +165,9 @@ fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
             clients().on_subscriptions_known(&mut driver(), connection)
         }
         ShardMessage::MessageGap(namespace) => clients().on_message_gap(&mut driver(), namespace),
+        ShardMessage::CallEnded(connection) => {
+            clients().with(&mut driver(), connection, |it| it.on_call_ended())
+        }
         ShardMessage::PubSubQuery(from, cell, bytes) => {
             clients().on_peer_query(&mut driver(), from, cell, bytes)
         }

@@ -11,6 +11,7 @@ mod traffic;
 
 pub(crate) use gauges::{Gauges, ServerLoad};
 pub(crate) use table::{Metric, NUMBERS};
+pub(super) use traffic::error_code;
 
 use crate::sync::Mutex;
 use clockwise_admin::view::Numbers;

@@ -1,7 +1,11 @@
-//! Counts the connections and commands of each namespace at this server, for its `INFO`.
+//! Counts the connections and commands of each namespace, for its `INFO`.
+//!
+//! Once a second, a server tells the others what it has counted since. So `INFO` covers all servers, and waits for none.
 
+use super::metrics::error_code;
 use crate::sync::Mutex;
-use clockwise_core::key::Namespace;
+use clockwise_commands::{Access, Metric};
+use clockwise_core::{ids::MemberNumber, key::Namespace};
 use clockwise_policy::Namespaces;
 use std::{
     collections::BTreeMap,
@@ -11,35 +15,199 @@ use std::{
     },
 };
 
-/// The counters of the namespaces that have had a client.
-#[derive(Debug, Default)]
-pub(crate) struct NamespaceClients(Mutex<BTreeMap<Namespace, Arc<ClientTotals>>>);
+/// The gauges of another server count for this long after its report, in milliseconds.
+const REPORT_MS: u64 = 3_000;
+/// Scripts choose error codes freely. Further ones count only in the total.
+const ERROR_CODES: usize = 64;
+/// The counters of each command, as `commandstats` names them.
+const COMMAND_FIELDS: [&str; 3] = ["calls", "usec", "failed_calls"];
+/// The names of the [`Total`]s in `INFO`.
+pub(crate) const TOTALS: [&str; 8] = [
+    "total_connections_received",
+    "total_commands_processed",
+    "total_net_input_bytes",
+    "total_net_output_bytes",
+    "evicted_keys",
+    "keyspace_hits",
+    "keyspace_misses",
+    "total_error_replies",
+];
+
+#[derive(Clone, Copy)]
+pub(crate) enum Total {
+    Connections,
+    Commands,
+    InputBytes,
+    OutputBytes,
+    EvictedKeys,
+    Hits,
+    Misses,
+    Errors,
+}
+
+#[derive(Clone, Copy, PartialEq, Default, Debug)]
+pub(crate) struct ClientGauges {
+    pub(crate) connected: u64,
+    pub(crate) blocked: u64,
+    pub(crate) commands_per_s: u64,
+}
+
+#[derive(Clone, PartialEq, Default, Debug)]
+pub(crate) struct ClientReport {
+    pub(crate) gauges: ClientGauges,
+    /// By the names in [`TOTALS`], `errorstat_CODE`, and `COMMAND:FIELD`. None is 0.
+    pub(crate) counters: BTreeMap<String, u64>,
+}
+
+impl ClientReport {
+    pub(crate) fn get(&self, name: &str) -> u64 {
+        self.counters.get(name).copied().unwrap_or(0)
+    }
+
+    /// The error codes with their counts.
+    pub(crate) fn errors(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.counters.iter().filter_map(|(name, count)| Some((name.strip_prefix("errorstat_")?, *count)))
+    }
+
+    /// The calls, microseconds and errors of a command.
+    pub(crate) fn of_command(&self, metric: Metric) -> [u64; 3] {
+        COMMAND_FIELDS.map(|field| self.get(&format!("{}:{field}", metric.label())))
+    }
+
+    fn add(&mut self, name: &str, count: u64) {
+        if let Some(sum) = self.counters.get_mut(name) {
+            *sum = sum.saturating_add(count);
+        } else if !name.starts_with("errorstat_") || self.errors().count() < ERROR_CODES {
+            self.counters.insert(name.into(), count);
+        }
+    }
+}
 
 #[derive(Debug, Default)]
-struct ClientTotals {
-    connections: AtomicU64,
-    commands: AtomicU64,
+struct Sums {
+    /// Of all servers, since this one's start or `CONFIG RESETSTAT`.
+    all: ClientReport,
+    /// What this server has counted since its last report, and the gauges of that report.
+    unreported: ClientReport,
+    own_commands: u64,
+    /// With the monotonic time of their arrival.
+    peers: BTreeMap<MemberNumber, (u64, ClientGauges)>,
 }
+
+impl Sums {
+    fn add_own(&mut self, name: &str, count: u64) {
+        self.all.add(name, count);
+        self.unreported.add(name, count);
+    }
+}
+
+/// Commands add to the atomics, and readers move these to the sums.
+#[derive(Debug)]
+struct Counters {
+    totals: [AtomicU64; TOTALS.len()],
+    commands: [[AtomicU64; COMMAND_FIELDS.len()]; Metric::ALL.len()],
+    blocked: AtomicU64,
+    sums: Mutex<Sums>,
+}
+
+impl Default for Counters {
+    fn default() -> Counters {
+        let (totals, blocked, sums) = Default::default();
+        Counters { totals, commands: std::array::from_fn(|_| Default::default()), blocked, sums }
+    }
+}
+
+impl Counters {
+    fn with_sums<T>(&self, read: impl FnOnce(&mut Sums) -> T) -> T {
+        let (sums, totals) = (&mut self.sums.lock(), self.totals.each_ref().map(|it| it.swap(0, Relaxed)));
+        sums.own_commands += totals[Total::Commands as usize];
+        TOTALS
+            .iter()
+            .zip(totals)
+            .filter(|(_, count)| *count > 0)
+            .for_each(|(name, count)| sums.add_own(name, count));
+        for (metric, counters) in Metric::ALL.iter().zip(&self.commands) {
+            for (field, counter) in COMMAND_FIELDS.iter().zip(counters).filter(|(_, it)| it.load(Relaxed) > 0)
+            {
+                sums.add_own(&format!("{}:{field}", metric.label()), counter.swap(0, Relaxed));
+            }
+        }
+        read(sums)
+    }
+
+    /// The table has one reference, and each connection another.
+    fn gauges(self: &Arc<Counters>, commands_per_s: u64) -> ClientGauges {
+        ClientGauges {
+            connected: Arc::strong_count(self) as u64 - 1,
+            blocked: self.blocked.load(Relaxed),
+            commands_per_s,
+        }
+    }
+}
+
+/// The counters of the namespaces that have had a client.
+#[derive(Debug, Default)]
+pub(crate) struct NamespaceClients(Mutex<BTreeMap<Namespace, Arc<Counters>>>);
 
 /// Counts as a connection of its namespace until it is dropped.
 #[derive(Clone, Debug)]
-pub(crate) struct NamespaceClient(Arc<ClientTotals>);
+pub(crate) struct NamespaceClient(Arc<Counters>);
 
 impl NamespaceClients {
     pub(crate) fn enter(&self, namespace: Namespace) -> NamespaceClient {
-        let totals = Arc::clone(self.0.lock().entry(namespace).or_default());
-        totals.connections.fetch_add(1, Relaxed);
-        NamespaceClient(totals)
+        let client = NamespaceClient(Arc::clone(self.0.lock().entry(namespace).or_default()));
+        client.add(Total::Connections, 1);
+        client
     }
 
-    /// The open connections of a namespace.
+    /// The open connections of a namespace at this server.
     pub(crate) fn connected(&self, namespace: Namespace) -> usize {
-        self.0.lock().get(&namespace).map_or(0, |totals| Arc::strong_count(totals) - 1)
+        self.0.lock().get(&namespace).map_or(0, |it| it.gauges(0).connected as usize)
     }
 
-    /// The commands of each namespace.
+    /// The commands of each namespace at this server.
     pub(crate) fn commands(&self) -> Vec<(Namespace, u64)> {
-        self.0.lock().iter().map(|(namespace, totals)| (*namespace, totals.commands.load(Relaxed))).collect()
+        self.0
+            .lock()
+            .iter()
+            .map(|(namespace, it)| (*namespace, it.with_sums(|sums| sums.own_commands)))
+            .collect()
+    }
+
+    pub(crate) fn count_evicted(&self, namespace: Namespace, keys: u64) {
+        self.0.lock().entry(namespace).or_default().totals[Total::EvictedKeys as usize]
+            .fetch_add(keys, Relaxed);
+    }
+
+    /// What the other servers are to be told, if anything.
+    pub(crate) fn take_report(&self, namespace: Namespace, commands_per_s: u64) -> Option<ClientReport> {
+        let all = self.0.lock();
+        let counters = all.get(&namespace)?;
+        let next = ClientReport { gauges: counters.gauges(commands_per_s), counters: BTreeMap::new() };
+        let last = counters.with_sums(|sums| std::mem::replace(&mut sums.unreported, next.clone()));
+        (last != next || next.gauges.connected > 0).then_some(ClientReport { gauges: next.gauges, ..last })
+    }
+
+    pub(crate) fn on_report(
+        &self,
+        namespace: Namespace,
+        from: MemberNumber,
+        report: ClientReport,
+        now_ms: u64,
+    ) {
+        self.0.lock().entry(namespace).or_default().with_sums(|sums| {
+            report.counters.iter().for_each(|(name, count)| sums.all.add(name, *count));
+            sums.peers.retain(|_, (at_ms, _)| now_ms < *at_ms + REPORT_MS);
+            sums.peers.insert(from, (now_ms, report.gauges));
+        });
+    }
+
+    /// `CONFIG RESETSTAT`.
+    pub(crate) fn reset(&self, namespace: Namespace) {
+        self.0.lock().entry(namespace).or_default().with_sums(|sums| {
+            sums.all.counters.clear();
+            sums.unreported.counters.clear();
+        });
     }
 
     pub(crate) fn keep_only(&self, namespaces: &Namespaces) {
@@ -48,23 +216,80 @@ impl NamespaceClients {
 }
 
 impl NamespaceClient {
-    pub(crate) fn count_command(&self) {
-        self.0.commands.fetch_add(1, Relaxed);
+    #[inline]
+    pub(crate) fn add(&self, total: Total, count: usize) {
+        self.0.totals[total as usize].fetch_add(count as u64, Relaxed);
     }
 
-    /// The open connections of the namespace.
+    pub(crate) fn set_blocked(&self, is_blocked: bool) {
+        match is_blocked {
+            true => self.0.blocked.fetch_add(1, Relaxed),
+            false => self.0.blocked.fetch_sub(1, Relaxed),
+        };
+    }
+
+    pub(crate) fn count_call(&self, metric: Metric, took_us: u64) {
+        let [calls, usec, _] = &self.0.commands[metric.index()];
+        calls.fetch_add(1, Relaxed);
+        usec.fetch_add(took_us, Relaxed);
+    }
+
+    /// Counts a reply as it was written, and its command if that has taken time.
+    #[inline(never)]
+    pub(crate) fn count_reply(&self, reply: &[u8], command: Option<(Metric, u64)>) {
+        let error = reply.strip_prefix(b"-");
+        if let Some(error) = error {
+            self.add(Total::Errors, 1);
+            self.0.sums.lock().add_own(&format!("errorstat_{}", error_code(error)), 1);
+        }
+        let Some((metric, took_us)) = command else { return };
+        self.count_call(metric, took_us);
+        if error.is_some() {
+            let [.., failed] = &self.0.commands[metric.index()];
+            failed.fetch_add(1, Relaxed);
+        } else if metric.access() == Some(Access::Read) {
+            look_ups(metric, reply, |is_hit| self.add(if is_hit { Total::Hits } else { Total::Misses }, 1));
+        }
+    }
+
+    /// The numbers of all servers. Those of the others are about a second old.
+    pub(crate) fn statistics(&self, now_ms: u64) -> ClientReport {
+        self.0.with_sums(|sums| {
+            let mut gauges = self.0.gauges(sums.unreported.gauges.commands_per_s);
+            for (_, peer) in sums.peers.values().filter(|(at_ms, _)| now_ms < at_ms + REPORT_MS) {
+                gauges.connected += peer.connected;
+                gauges.blocked += peer.blocked;
+                gauges.commands_per_s += peer.commands_per_s;
+            }
+            ClientReport { gauges, counters: sums.all.counters.clone() }
+        })
+    }
+
+    /// The open connections of the namespace at this server.
     pub(crate) fn connected(&self) -> usize {
-        Arc::strong_count(&self.0) - 1
+        self.0.gauges(0).connected as usize
     }
+}
 
-    /// The connections and the commands since the start or [`Self::reset_totals`].
-    pub(crate) fn totals(&self) -> (u64, u64) {
-        (self.0.connections.load(Relaxed), self.0.commands.load(Relaxed))
+/// Tells hits from misses by the reply to a read, because the keys may have been looked up at another server.
+fn look_ups(metric: Metric, mut reply: &[u8], mut count: impl FnMut(bool)) {
+    if metric != Metric::Mget {
+        return count(!matches!(
+            reply,
+            [b'_', ..]
+                | [b'$' | b'*', b'-', ..]
+                | [b'*' | b'%' | b'~' | b':', b'0', ..]
+                | b":-2\r\n"
+                | b"+none\r\n"
+        ));
     }
-
-    /// `CONFIG RESETSTAT`.
-    pub(crate) fn reset_totals(&self) {
-        self.0.connections.store(0, Relaxed);
-        self.0.commands.store(0, Relaxed);
+    while let Some(end @ 1..) = reply.iter().position(|byte| *byte == b'\r') {
+        let length = reply[..end]
+            .strip_prefix(b"$")
+            .and_then(|digits| str::from_utf8(digits).ok()?.parse::<usize>().ok());
+        if reply[0] != b'*' {
+            count(length.is_some());
+        }
+        reply = reply.get(end + 2 + length.map_or(0, |length| length + 2)..).unwrap_or_default();
     }
 }

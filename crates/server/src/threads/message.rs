@@ -111,6 +111,10 @@ pub(crate) enum ShardMessage {
     Published(Arc<MessageBatch>),
     /// All shards have delivered these messages of this shard's clients.
     Delivered(Arc<MessageBatch>),
+    /// To be sent to a server that has called, with the slot of its call.
+    CallReply(MemberNumber, Slot, Bytes),
+    /// The other servers have answered the call for which a connection's command waits.
+    CallEnded(ConnectionId),
     /// For the bus of a namespace.
     Bus(Namespace, Box<BusRequest>),
     /// The answer to [`BusRequest::Sync`].
@@ -227,7 +231,7 @@ pub(crate) struct ExternalRequest {
 pub(crate) type Lines = Vec<(u64, String)>;
 
 /// What a [`ClientListQuery`] is for.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Purpose {
     /// `CLIENT LIST`.
     List(ClientFilter),
@@ -240,10 +244,20 @@ pub(crate) enum Purpose {
 /// A command that needs the connections of all shards.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientListQuery {
-    pub(crate) shard: u16,
-    pub(crate) connection: ConnectionId,
-    pub(crate) seq: Seq,
+    pub(crate) to: ListReceiver,
     pub(crate) purpose: Purpose,
     /// Only the connections in this namespace count. `None`: all.
     pub(crate) namespace: Option<Namespace>,
+}
+
+/// Who gets the lines of each shard.
+#[derive(Clone, Debug)]
+pub(crate) enum ListReceiver {
+    Client {
+        shard: u16,
+        connection: ConnectionId,
+        seq: Seq,
+    },
+    /// It answers another server.
+    Task(tokio::sync::mpsc::Sender<Lines>),
 }

@@ -22,8 +22,8 @@ pub(crate) use log_queue::LogQueue;
 pub(crate) use mailbox::Mailboxes;
 pub use message::ResourceGuard;
 pub(crate) use message::{
-    ClientListQuery, CountTargets, ExternalRequest, Handover, Lines, LogMessage, Port, Purpose, RunEnd,
-    ShardMessage, WorkedRun,
+    ClientListQuery, CountTargets, ExternalRequest, Handover, Lines, ListReceiver, LogMessage, Port, Purpose,
+    RunEnd, ShardMessage, WorkedRun,
 };
 pub(crate) use published::{BusRequest, MessageBatch, Publishers};
 pub(crate) use reply_place::{ConnectionId, Seq};

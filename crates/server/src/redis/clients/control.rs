@@ -1,4 +1,4 @@
-//! `CLIENT LIST`, `CLIENT KILL` and `CLIENT UNBLOCK`, which reach all connections of the server.
+//! `CLIENT LIST`, `CLIENT KILL` and `CLIENT UNBLOCK`, which reach all connections of the server, or of a namespace.
 //!
 //! Every shard answers for its own connections, and the shard that was asked joins the lines.
 
@@ -9,7 +9,7 @@ use crate::{
         connection::{Connection, Pending, PendingWork},
         requests::{Counted, blocking},
     },
-    threads::{ClientListQuery, ConnectionId, Lines, Purpose, Seq, ShardMessage},
+    threads::{ClientListQuery, ConnectionId, Lines, ListReceiver, Purpose, Seq, ShardMessage},
 };
 use clockwise_commands::{ClientFilter, ClientKill};
 use clockwise_core::key::Namespace;
@@ -46,8 +46,12 @@ impl Clients {
             }
             Purpose::Unblock { id, error } => named(self.unblock(driver, *id, *error)),
         };
-        let answer = ShardMessage::ClientLines { connection: query.connection, seq: query.seq, lines };
-        driver.shared.mailboxes[usize::from(query.shard)].post(answer);
+        match query.to {
+            ListReceiver::Client { shard, connection, seq } => driver.shared.mailboxes[usize::from(shard)]
+                .post(ShardMessage::ClientLines { connection, seq, lines }),
+            // The task may have given up.
+            ListReceiver::Task(ref task) => _ = task.try_send(lines),
+        }
     }
 
     /// The lines of `CLIENT LIST` for this shard's connections.

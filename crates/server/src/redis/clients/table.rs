@@ -9,6 +9,7 @@ use crate::{
         requests::{Handler, blocking},
     },
     shared::RequestDefaults,
+    telemetry::namespace_clients::Total,
     threads::{ConnectionId, Port, Seq},
     transport::{Output, WriteResult},
 };
@@ -136,6 +137,9 @@ impl Clients {
         let (result, bytes) = handler.client.output.write();
         handler.client.output.blocked = result == WriteResult::Blocked;
         handler.driver.metrics.client_bytes_out.add(bytes as u64);
+        if let Some(counters) = handler.client.session.login.counters() {
+            counters.add(Total::OutputBytes, bytes);
+        }
         if bytes > 0 {
             handler.client.took_ms = handler.driver.reading.now.mono_ms;
         }

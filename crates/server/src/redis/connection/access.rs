@@ -8,8 +8,8 @@ use super::state::Connection;
 use crate::{
     access::audit::{AuditContext, AuditEvent},
     driver::{Admission, Driver},
-    redis::session::Tenancy,
     shared::Shared,
+    telemetry::namespace_clients::Total,
 };
 use clockwise_commands::{CommandSpec, Flag, resolve};
 use clockwise_policy::Denial;
@@ -41,8 +41,8 @@ pub(crate) enum Clearance {
 pub(crate) fn check(client: &mut Connection, driver: &Driver, args: &Args) -> Clearance {
     let now_ms = driver.reading.now.mono_ms;
     let login = &mut client.session.login;
-    if let Some(counted) = login.tenancy().and_then(Tenancy::client) {
-        counted.count_command();
+    if let Some(counted) = login.counters() {
+        counted.add(Total::Commands, 1);
     }
     if login.allows_plain(args) {
         return Clearance::Allowed;

@@ -23,7 +23,7 @@ pub(super) use access::Clearance;
 pub(super) use cut_off::ClosedKeyspaces;
 pub(super) use held::Held;
 pub(super) use output::render_replies;
-pub(super) use pending::{ClientList, Pending, PendingWork, Ready, Rendered, outcome_bytes};
+pub(super) use pending::{CallState, ClientList, Pending, PendingWork, Ready, Rendered, outcome_bytes};
 pub(super) use pop::{PendingPop, PopState};
 pub(super) use queues::{Queues, raise_estimate};
 pub(super) use reader::{ReadBatcher, ReadRequest, Reader};

@@ -69,6 +69,12 @@ pub(crate) fn render_replies(
             Ready::One(..) => None,
         };
         driver.metrics.traffic.replied(&out[begin..]);
+        if let Some(counters) = client.session.login.counters() {
+            counters.count_reply(
+                &out[begin..],
+                counted.map(|(it, _)| (it.metric, cx.reading.mono_us.saturating_sub(it.started_us))),
+            );
+        }
         if let Some((pending, verdict)) = counted {
             if begin == 0 {
                 client.cork.note_first(pending);

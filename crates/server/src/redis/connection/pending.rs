@@ -147,3 +147,12 @@ pub(crate) struct Rendered {
     /// How many requests have contributed to it.
     pub(crate) requests: usize,
 }
+
+/// The call to other servers that the next command needs before it starts.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum CallState {
+    #[default]
+    None,
+    Open,
+    Ended,
+}

@@ -116,6 +116,7 @@ pub(crate) struct Connection {
     pub(crate) subscriber: Option<Box<Subscriber>>,
     /// How many places in `replies` are those of unanswered `PUBLISH` commands.
     pub(crate) publishing: usize,
+    pub(crate) call: super::pending::CallState,
     /// The largest recent reply, in bytes: the estimate for replies of unknown size.
     largest_reply: usize,
 }
@@ -165,6 +166,7 @@ impl Connection {
             audited: AuditedCommands::default(),
             subscriber: None,
             publishing: 0,
+            call: Default::default(),
             largest_reply: 0,
         }
     }

@@ -5,6 +5,7 @@
 //! While all commands are on one slot, their lane keeps that order.
 //! Nothing starts beyond the connection's budgets. A command that waits here holds up all later ones.
 
+use super::all_servers;
 use crate::{
     driver::{Admission, WriteIntent},
     redis::{
@@ -120,6 +121,12 @@ fn needs_map(command: &Command) -> bool {
 impl Handler<'_> {
     /// Answers or starts one command, or returns it if it must wait or be queued.
     pub(super) fn execute(&mut self, mut call: Call, args: &Args) -> Step {
+        if matches!(call.command, Command::Eval(_) | Command::Server(_))
+            && let Some(namespace) = self.client.session.database.namespace()
+            && all_servers::waits(self, namespace, &call.command)
+        {
+            return Step::Wait(call);
+        }
         let session = &self.client.session;
         // Scripts are prepared only after authentication. Inside `MULTI` they are queued unchanged.
         if session.login.is_authenticated()
@@ -242,6 +249,13 @@ impl Handler<'_> {
             PipelineOrder::Free if !client.held.is_empty() && affects_held(call) => return true,
             // A read that is repeated takes the levels of its connection again.
             PipelineOrder::Free if replies.open() > 0 && changes_levels(call) => return true,
+            PipelineOrder::Free
+                if replies.open() > 0
+                    && all_servers::asks_for_clients(&call.command)
+                    && client.session.database.namespace().is_some() =>
+            {
+                return true;
+            }
             PipelineOrder::Free => return waits_for_barrier(&call.command, client),
             PipelineOrder::Barrier => !replies.is_empty(),
             PipelineOrder::Key(_) => client.held.lanes.blocked_use(call).is_some() && !self.may_hold(call),

@@ -3,12 +3,12 @@
 use crate::{
     driver::Driver,
     redis::{
-        connection::{ClientList, Connection, PendingWork},
+        connection::{CallState, Connection, PendingWork},
         local::LocalReply,
         render::ReplyKind,
         requests::{Counted, Handler},
     },
-    threads::{ClientListQuery, InstallError, Purpose, ReplyTo, Seq, ShardMessage},
+    threads::{InstallError, ReplyTo, Seq},
 };
 use clockwise_commands::{PubSubCommand, Publication, Topic};
 use clockwise_core::request::Rejected;
@@ -34,20 +34,10 @@ impl Handler<'_> {
                     self.finish_with(seq, Counted::No, |writer| writer.error(&text));
                 }
             }
-            LocalReply::FromShards(purpose) => self.query_all_shards(purpose),
+            LocalReply::FromShards(purpose) => super::all_servers::query_clients(self, purpose),
             LocalReply::WithKeyCount(report) => self.count_keys(Some(report)),
             LocalReply::KeysInSlot(slot) => self.count_slot(slot),
         }
-    }
-
-    /// `CLIENT LIST` and others: asks all shards.
-    fn query_all_shards(&mut self, purpose: Purpose) {
-        let list = ClientList::new(purpose.clone(), self.driver.shared.shards);
-        let seq = self.begin(PendingWork::ClientList(Box::new(list)));
-        let namespace = self.client.session.database.namespace();
-        let call =
-            ClientListQuery { shard: self.driver.id, connection: self.connection, seq, purpose, namespace };
-        self.driver.shared.mailboxes.broadcast(|| ShardMessage::ListClients(Box::new(call.clone())));
     }
 
     /// The answer to a command that the control thread has worked on.
@@ -65,6 +55,11 @@ impl Handler<'_> {
             Ok(Some(count)) => writer.integer(count as i64),
             Err(error) => writer.error(&error.to_string()),
         });
+    }
+
+    pub(crate) fn on_call_ended(&mut self) {
+        self.client.call = CallState::Ended;
+        self.client.wake();
     }
 
     /// The answer to `CW.INSTALL`.

@@ -1,5 +1,6 @@
 //! Parses the input of a connection, decides when each command may start, and passes it to the code that runs it.
 
+mod all_servers;
 mod execute;
 mod fast_path;
 mod keyless;

@@ -2,7 +2,7 @@
 //! that declares no key runs at the client's server. If it uses a key, that run is discarded, and the key's proposer runs it.
 //!
 //! Servers send each other new scripts, so that a client can name a script by its digest at any server. A server that
-//! does not know the script answers `NOSCRIPT`, and the client sends the source.
+//! does not know the script answers `NOSCRIPT`, and the client sends the source. In a namespace, it asks the others first.
 //!
 //! Scripts of `SCRIPT LOAD` are cached apart from those of `EVAL`, so that a client that puts its values into the source cannot
 //! evict them. The message between servers has no field for the kind: a loaded script is sent twice, any other script once.
@@ -194,7 +194,7 @@ impl<'a> ScriptRunner<'a> {
                     .collect(),
             ),
             ScriptCommand::Flush => {
-                scripts.flush(self.namespace());
+                scripts.flush(self.namespace(), 0);
                 Reply::Simple("OK".into())
             }
         }

@@ -7,7 +7,6 @@ use crate::{
     redis::{
         connection::Connection,
         render::{Report, cluster},
-        session::Tenancy,
     },
     shared::Shared,
     status::snapshot,
@@ -54,8 +53,8 @@ pub(crate) fn run(command: ServerCommand, client: &mut Connection, driver: &Driv
             namespaces::run(*command, client, &driver.shared).unwrap_or_else(LocalReply::error)
         }
         ServerCommand::ResetStatistics => {
-            match client.session.login.tenancy().and_then(Tenancy::client) {
-                Some(counted) => counted.reset_totals(),
+            match namespace {
+                Some(namespace) => driver.shared.admin.namespace_clients.reset(namespace),
                 None => driver.shared.admin.count_from(snapshot(&driver.shared)),
             }
             LocalReply::ok()

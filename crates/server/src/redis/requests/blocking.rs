@@ -74,6 +74,9 @@ pub(super) fn on_notice(handler: &mut Handler<'_>, seq: Seq, notice: Notice) {
         Notice::Blocked => {
             pending.pop.is_blocked = true;
             handler.driver.metrics.blocked_pops.one();
+            if let Some(counters) = handler.client.session.login.counters() {
+                counters.set_blocked(true);
+            }
         }
         Notice::TimedOut => answer(handler, seq, &Reply::NullArray),
         Notice::WrongType => answer(handler, seq, &Reply::Error(WRONG_TYPE.into())),
@@ -219,6 +222,11 @@ fn forget(handler: &mut Handler<'_>, seq: Seq) {
     update(handler.driver, |list| list.remove(pending.waiter));
     let blocked = &handler.driver.metrics.blocked_pops;
     blocked.set(blocked.get() - u64::from(pending.pop.is_blocked));
+    if pending.pop.is_blocked
+        && let Some(counters) = handler.client.session.login.counters()
+    {
+        counters.set_blocked(false);
+    }
     handler.queues.pops -= 1;
 }
 

@@ -8,6 +8,7 @@ use crate::{
         pubsub::{PubSubClient, SocketEffects},
         session::{check_level, lacking_level},
     },
+    telemetry::namespace_clients::Total,
     threads::{ConnectionId, Seq},
 };
 use clockwise_commands::{Failure, Metric};
@@ -49,6 +50,9 @@ impl Handler<'_> {
             write(&mut ReplyWriter::new(self.client.output.buffer(), protocol));
             let reply = &self.client.output.buffer()[begin..];
             self.driver.metrics.traffic.replied(reply);
+            if let Some(counters) = self.client.session.login.counters() {
+                counters.count_reply(reply, None);
+            }
             self.client.audited.replied(audit, seq, reply);
             if self.client.is_silent() {
                 self.client.output.buffer().truncate(begin);
@@ -98,6 +102,13 @@ impl Handler<'_> {
         // A `WAIT` can end before its reads.
         self.client.runs.open.remove(&seq);
         self.client.audited.replied(&self.driver.shared.audit, seq, &bytes);
+        if counted != Counted::No
+            && let Some(counters) = self.client.session.login.counters()
+            && let Some(pending) = self.client.replies.get(seq)
+        {
+            counters
+                .count_call(pending.metric, self.driver.reading.mono_us.saturating_sub(pending.started_us));
+        }
         let next = self.client.finish(seq, bytes.len(), |pending| {
             if counted != Counted::No {
                 self.driver.metrics.commands[pending.metric].done.one();
@@ -179,6 +190,14 @@ impl Handler<'_> {
     pub(crate) fn named_deadline_ms(&self, command: Option<u64>) -> Option<u64> {
         let is_other = |chosen: &u64| *chosen != self.driver.shared.run_time.requests().timeout_ms;
         command.or_else(|| self.client.session.chosen.timeout_ms.filter(is_other))
+    }
+
+    #[inline]
+    pub(crate) fn count_input(&self, bytes: usize) {
+        self.driver.metrics.client_bytes_in.add(bytes as u64);
+        if let Some(counters) = self.client.session.login.counters() {
+            counters.add(Total::InputBytes, bytes);
+        }
     }
 
     /// Updates the counted memory of the connection.

@@ -115,7 +115,7 @@ impl Reader {
             handler.client.account(&handler.driver.shared.client_memory);
             return false;
         };
-        handler.driver.metrics.client_bytes_in.add(bytes as u64);
+        handler.count_input(bytes);
         // Long input is left to the task, which adapts the size of reads and yields to other connections.
         if !self.request.at_command_start || self.prefetched == 0 || self.request.space > CLIENT_READ_BYTES {
             return false;

@@ -59,7 +59,9 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
         shared.tls.as_ref().filter(|_| !transport.is_encrypted()).map(ClientTls::count_plain_client);
     let input = ClientInput::new(transport.clone());
     let session = Session::new(shared, remote, port);
-    let mut client = Connection::new(shared.clients.next_id(), port, remote, transport, session, shared);
+    let member = shared.record().and_then(|it| Some(it.by_node(shared.node)?.number.0)).unwrap_or(0);
+    let mut client =
+        Connection::new(shared.clients.next_id(member), port, remote, transport, session, shared);
     client.is_spare = is_spare;
     client.session.login.log_in_by_certificate(shared, client.output.transport());
     client.follow_namespace(shared);
@@ -200,7 +202,7 @@ impl ConnectionTask {
                 }
                 match input.read_ahead().await {
                     Err(error) => return error,
-                    Ok(bytes) => self.shard.driver.borrow().metrics.client_bytes_in.add(bytes as u64),
+                    Ok(bytes) => self.with(|handler| handler.count_input(bytes)),
                 }
                 self.note_input(input.waiting());
                 // A fast client could send many megabytes before the next tick closes the connections that use the most memory.

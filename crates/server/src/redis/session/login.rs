@@ -163,6 +163,12 @@ impl Login {
         self.tenancy.as_deref()
     }
 
+    /// The counters of the connection's namespace.
+    #[inline]
+    pub(crate) fn counters(&self) -> Option<&crate::telemetry::namespace_clients::NamespaceClient> {
+        self.tenancy()?.client()
+    }
+
     /// The name of the connection's namespace.
     pub(crate) fn namespace(&self) -> Option<&str> {
         self.tenancy().map(|tenancy| &*tenancy.name)

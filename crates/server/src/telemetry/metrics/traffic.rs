@@ -41,14 +41,18 @@ impl ShardTraffic {
 
     #[cold]
     fn failed(&self, error: &[u8]) {
-        let end = error.iter().take(CODE_BYTES).take_while(|byte| **byte > b' ').count();
-        // A script chooses its codes, and they must not break the syntax of `INFO`.
-        let code = String::from_utf8_lossy(&error[..end]).replace([':', '#'], "_");
+        let code = error_code(error);
         let mut errors = self.errors.lock();
         if errors.len() < ERROR_CODES || errors.contains_key(&code) {
             *errors.entry(code).or_default() += 1;
         }
     }
+}
+
+/// The first word of an error. A script chooses its codes, and they must not break the syntax of `INFO`.
+pub(crate) fn error_code(error: &[u8]) -> String {
+    let end = error.iter().take(CODE_BYTES).take_while(|byte| **byte > b' ').count();
+    String::from_utf8_lossy(&error[..end]).replace([':', '#'], "_")
 }
 
 /// Numbers of the whole server.

@@ -71,6 +71,9 @@ fn push_section(
         "persistence" => persistence(driver, metrics, login),
         "replication" => replication(driver),
         "cluster" => vec![("cluster_enabled", u8::from(port == Port::Cluster).to_string())],
+        "commandstats" | "errorstats" if login.tenancy().is_some() => {
+            return text.push_str(&namespace::statistics(section, driver, login));
+        }
         _ if login.tenancy().is_some() => namespace::section(section, driver, login).unwrap_or_default(),
         "clients" => clients(driver, metrics),
         "memory" => memory(driver),
@@ -272,10 +275,10 @@ impl Report {
     /// The whole text for a namespace, whose size only its owners know.
     pub(crate) fn finish_namespace(mut self, tally: &KeyTally) -> String {
         let (bytes, short) = (tally.bytes, human(tally.bytes));
-        // No peak is kept, but clients expect its fields.
+        // A namespace has no peak and no resident size, but clients expect the fields.
         let used = format!(
             "# Memory\r\nused_memory:{bytes}\r\nused_memory_human:{short}\r\nused_memory_peak:{bytes}\r\n\
-             used_memory_peak_human:{short}\r\nused_memory_peak_perc:100.00%\r\n"
+             used_memory_peak_human:{short}\r\nused_memory_peak_perc:100.00%\r\nused_memory_rss:{bytes}\r\nused_memory_rss_human:{short}\r\n"
         );
         self.text = self.text.replacen("# Memory\r\n", &used, 1);
         if !self.text.ends_with("# Keyspace\r\n") {

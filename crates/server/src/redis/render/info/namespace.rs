@@ -1,20 +1,20 @@
 //! The sections of `INFO` in a namespace. They have no number to which other keyspaces contribute.
 
 use super::{human, statistics::Lines};
-use crate::{driver::Driver, redis::session::Login};
-use clockwise_admin::hex::hex;
-use clockwise_commands::Topic;
+use crate::{driver::Driver, redis::session::Login, telemetry::namespace_clients::TOTALS};
+use clockwise_admin::{hex::hex, view::Traffic};
+use clockwise_commands::{Metric, Topic};
 
 /// `None`: the section is empty.
 pub(super) fn section(section: &str, driver: &Driver, login: &Login) -> Option<Lines> {
     let (shared, tenancy, policy) = (&driver.shared, login.tenancy()?, driver.shared.policy.current());
     let (entry, client) = (policy.namespaces.find(tenancy.namespace()?)?, tenancy.client()?);
     let names = |topic| shared.pubsub.count_names(Some(entry.namespace), topic).to_string();
-    let ((connections, commands), max_bytes) = (client.totals(), entry.max_bytes.unwrap_or(0));
-    let usage = shared.admin.namespace_usage.of(entry.namespace);
+    let (all, max_bytes) = (client.statistics(driver.reading.now.mono_ms), entry.max_bytes.unwrap_or(0));
     Some(match section {
         "clients" => vec![
-            ("connected_clients", client.connected().to_string()),
+            ("connected_clients", all.gauges.connected.to_string()),
+            ("blocked_clients", all.gauges.blocked.to_string()),
             ("maxclients", shared.run_time.max_connections().to_string()),
             ("tracking_clients", "0".to_owned()),
         ],
@@ -23,16 +23,17 @@ pub(super) fn section(section: &str, driver: &Driver, login: &Login) -> Option<L
             ("maxmemory_human", human(max_bytes)),
             ("maxmemory_policy", entry.eviction.redis_text().to_owned()),
         ],
-        "stats" => vec![
-            ("total_connections_received", connections.to_string()),
-            ("total_commands_processed", commands.to_string()),
-            ("instantaneous_ops_per_sec", usage.commands_per_s.to_string()),
-            ("evicted_keys", usage.evicted_keys.to_string()),
-            ("pubsub_channels", names(Topic::Channel)),
-            ("pubsub_patterns", names(Topic::Pattern)),
-            ("pubsubshard_channels", names(Topic::ShardChannel)),
-            ("latest_fork_usec", "0".to_owned()),
-        ],
+        "stats" => TOTALS
+            .into_iter()
+            .map(|name| (name, all.get(name).to_string()))
+            .chain([
+                ("instantaneous_ops_per_sec", all.gauges.commands_per_s.to_string()),
+                ("pubsub_channels", names(Topic::Channel)),
+                ("pubsub_patterns", names(Topic::Pattern)),
+                ("pubsubshard_channels", names(Topic::ShardChannel)),
+                ("latest_fork_usec", "0".to_owned()),
+            ])
+            .collect(),
         // Not measured for a namespace, but clients expect the fields.
         "cpu" => vec![("used_cpu_sys", "0.000000".to_owned()), ("used_cpu_user", "0.000000".to_owned())],
         "clockwise" => vec![
@@ -42,4 +43,29 @@ pub(super) fn section(section: &str, driver: &Driver, login: &Login) -> Option<L
         ],
         _ => return None,
     })
+}
+
+/// The lines of `commandstats` or `errorstats`.
+pub(super) fn statistics(section: &str, driver: &Driver, login: &Login) -> String {
+    let all = login.counters().map(|it| it.statistics(driver.reading.now.mono_ms)).unwrap_or_default();
+    if section == "errorstats" {
+        let mut traffic = Traffic {
+            errors: all.errors().map(|(code, count)| (code.into(), count)).collect(),
+            ..Traffic::default()
+        };
+        login.keys().filter_errors(&mut traffic);
+        return traffic
+            .errors
+            .iter()
+            .map(|(code, count)| format!("errorstat_{code}:count={count}\r\n"))
+            .collect();
+    }
+    let line = |metric: &Metric| {
+        let [calls @ (1..), usec, failed] = all.of_command(*metric) else { return None };
+        let (name, mean) = (metric.label(), usec as f64 / calls as f64);
+        Some(format!(
+            "cmdstat_{name}:calls={calls},usec={usec},usec_per_call={mean:.2},rejected_calls=0,failed_calls={failed}\r\n"
+        ))
+    };
+    Metric::ALL.iter().filter_map(line).collect()
 }

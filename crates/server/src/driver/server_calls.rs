@@ -1,0 +1,129 @@
+//! Asks all live servers about the scripts and clients of a namespace, and answers their calls.
+
+use super::Driver;
+use crate::{
+    client_state::{
+        pubsub::{CALL, REPLY, with_namespace},
+        server_call::{ServerCall, put_pair},
+    },
+    limits::SERVER_CALL_MS,
+    shared::Shared,
+    threads::{ClientListQuery, ListReceiver, Purpose, ShardMessage},
+};
+use bytes::Bytes;
+use clockwise_core::{
+    ids::MemberNumber,
+    key::Namespace,
+    slot::Slot,
+    varint::{Reader, put_u64},
+};
+use clockwise_wire::limits::PUBSUB_MESSAGE_BYTES;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::{sync::mpsc, task::spawn_local, time::timeout};
+
+/// The calls of a shard that lack replies, by number. A connection has at most one.
+#[derive(Default)]
+pub(super) struct OpenCalls {
+    open: BTreeMap<u64, mpsc::Sender<Reader>>,
+    latest: u64,
+}
+
+impl OpenCalls {
+    pub(super) fn on_reply(&self, mut reply: Reader) {
+        if let Some(caller) = reply.u64().ok().and_then(|number| self.open.get(&number)) {
+            // The caller may have given up.
+            let _ = caller.try_send(reply);
+        }
+    }
+}
+
+/// Takes so many values, or those that arrive in time.
+async fn gather<T>(mut receiver: mpsc::Receiver<T>, count: usize) -> Vec<T> {
+    let mut all = Vec::new();
+    let receive = async {
+        while all.len() < count
+            && let Some(value) = receiver.recv().await
+        {
+            all.push(value);
+        }
+    };
+    let _ = timeout(Duration::from_millis(SERVER_CALL_MS), receive).await;
+    all
+}
+
+impl Driver {
+    /// Sends a call at once. The future has the replies that arrive in time.
+    pub(crate) fn call_servers(
+        &mut self,
+        namespace: Namespace,
+        call: &ServerCall,
+    ) -> impl Future<Output = Vec<Reader>> + use<> {
+        // The clock keeps a reply to the previous process from being taken for one to this.
+        self.calls.latest = (self.calls.latest + 1).max(self.reading.now.wall_ms << 16);
+        while let Some(ended) = self.calls.open.first_entry().filter(|it| it.get().is_closed()) {
+            ended.remove();
+        }
+        let count = self.send_call(namespace, self.calls.latest, call);
+        let (sender, receiver) = mpsc::channel(count.max(1));
+        self.calls.open.insert(self.calls.latest, sender);
+        gather(receiver, count)
+    }
+
+    /// Returns the number of receivers. A call with the number 0 gets no reply.
+    pub(super) fn send_call(&mut self, namespace: Namespace, number: u64, call: &ServerCall) -> usize {
+        let (peers, mut message) = (
+            if self.has_buses() { self.live_peers() } else { Vec::new() },
+            with_namespace(Some(namespace), &[CALL]),
+        );
+        put_u64(&mut message, number);
+        call.encode(&mut message);
+        if message.len() > PUBSUB_MESSAGE_BYTES {
+            return 0;
+        }
+        self.send_pubsub(&peers, self.own_cell(), message.into());
+        peers.len()
+    }
+
+    pub(super) fn on_call(
+        &mut self,
+        from: MemberNumber,
+        cell: Slot,
+        namespace: Namespace,
+        mut input: Reader,
+    ) {
+        let (Ok(number), Some(call)) = (input.u64(), ServerCall::decode(input)) else { return };
+        let (admin, now, mut reply) = (&self.shared.admin, self.reading.now, vec![REPLY]);
+        put_u64(&mut reply, number);
+        match call {
+            ServerCall::FetchScripts(digests) => admin.scripts.answer_fetch(namespace, &digests, &mut reply),
+            ServerCall::FlushScripts(at_ms) => admin.scripts.flush(Some(namespace), at_ms),
+            ServerCall::Statistics(report) => {
+                admin.namespace_clients.on_report(namespace, from, report, now.mono_ms)
+            }
+            ServerCall::ResetStatistics => admin.namespace_clients.reset(namespace),
+            ServerCall::Clients(purpose) => {
+                let (shared, shard) = (Arc::clone(&self.shared), usize::from(self.id));
+                spawn_local(async move {
+                    let reply = ask_shards(&shared, namespace, purpose, reply).await;
+                    shared.mailboxes[shard].post(ShardMessage::CallReply(from, cell, reply));
+                });
+                return;
+            }
+        }
+        if number > 0 {
+            self.send_pubsub(&[from], cell, reply.into());
+        }
+    }
+}
+
+async fn ask_shards(shared: &Shared, namespace: Namespace, purpose: Purpose, mut reply: Vec<u8>) -> Bytes {
+    let (sender, receiver) = mpsc::channel(shared.shards.into());
+    let query = ClientListQuery { to: ListReceiver::Task(sender), purpose, namespace: Some(namespace) };
+    shared.mailboxes.broadcast(|| ShardMessage::ListClients(query.clone().into()));
+    for (id, line) in gather(receiver, shared.shards.into()).await.into_iter().flatten() {
+        if reply.len() + line.len() < PUBSUB_MESSAGE_BYTES {
+            put_pair(&mut reply, id, line.as_bytes());
+        }
+    }
+    reply.into()
+}
