@@ -103,7 +103,7 @@ impl<T> Bus<T> {
     /// Drops what is kept for a peer. Its subscribers get a gap.
     pub fn drop_backlog(&mut self, peer: MemberNumber) {
         if let Some(id) = self.peers.all.get(&peer).map(|it| it.session.id) {
-            self.reset(peer, id.next());
+            self.reset(peer, id.next(), false);
         }
     }
 
@@ -120,7 +120,7 @@ impl<T> Bus<T> {
             return;
         };
         if let Some(id) = peer.session.id.replaced_by(&header) {
-            self.reset(from, id);
+            self.reset(from, id, true);
         }
         let session = &mut self.peers.all.entry(from).or_default().session;
         for item in
@@ -163,8 +163,10 @@ impl<T> Bus<T> {
             Item::Begin(term) => self.on_begin(term, false),
             Item::Leave => {
                 peer.is_leaving = true;
+                if self.subscriber.has_skipped(from) && self.election.rivals().any(|it| it == from) {
+                    self.out.push(Effect::Gap);
+                }
                 self.election.on_leave(from, &self.peers);
-                self.out.extend(self.subscriber.has_skipped(from).then_some(Effect::Gap));
             }
         }
     }
@@ -181,8 +183,8 @@ impl<T> Bus<T> {
         }
     }
 
-    fn reset(&mut self, peer: MemberNumber, id: SessionId) {
-        self.peers.reset(peer, id);
+    fn reset(&mut self, peer: MemberNumber, id: SessionId, may_keep: bool) {
+        self.peers.reset(peer, id, may_keep);
         self.publisher.on_reset(peer);
         self.subscriber.on_reset(peer);
         self.election.on_reset(peer);
@@ -223,7 +225,9 @@ impl<T> Bus<T> {
         self.election.grant(&self.sequencer.sequenced.0, &mut self.peers);
         let has_subscribers =
             self.has_subscribers() || self.peers.all.values().any(|it| it.interest.bytes() > 0);
-        let is_chosen = target == self.peers.me && !view.is_stopping && has_subscribers;
+        let is_chosen = target == self.peers.me
+            && !view.is_stopping
+            && (has_subscribers || self.election.rivals().next().is_some());
         if (!self.sequencer.is_idle() || is_chosen && self.election.may_take_over_idly(&self.peers))
             && self.election.stand(&mut self.peers)
         {

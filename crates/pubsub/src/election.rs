@@ -85,6 +85,11 @@ impl Election {
         Some(*term)
     }
 
+    /// The members that may be the sequencer, besides this one.
+    pub(crate) fn rivals(&self) -> impl Iterator<Item = MemberNumber> {
+        self.open.iter().map(|it| it.member)
+    }
+
     /// Whether a proposer without messages should take over. Only a takeover reveals that a sequencer has died.
     pub(crate) fn may_take_over_idly(&self, peers: &Peers) -> bool {
         self.yielded_ms.is_none_or(|at_ms| at_ms + IDLE_TAKEOVER_MS <= peers.now_ms)

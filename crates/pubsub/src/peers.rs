@@ -107,12 +107,18 @@ impl Peers {
     }
 
     /// Replaces a session. The new one begins with a gap if the peer may lack batches of the old one.
-    pub(crate) fn reset(&mut self, member: MemberNumber, id: SessionId) {
+    pub(crate) fn reset(&mut self, member: MemberNumber, id: SessionId, may_keep: bool) {
         let Some(peer) = self.all.get_mut(&member) else { return };
-        let has_gap = peer.has_sequenced || peer.session.unacked().any(|it| matches!(it, Item::Deliver(..)));
+        let is_batch = |item: &&Item| matches!(item, Item::Deliver(..));
+        // The first contact with a peer that knew this server's previous process is a reset too, but must lose nothing.
+        let is_first_contact = may_keep && peer.session.is_unused();
+        let kept =
+            Vec::from_iter(peer.session.unacked().filter(|it| is_first_contact && is_batch(it)).cloned());
+        let has_gap = peer.has_sequenced || kept.is_empty() && peer.session.unacked().any(|it| is_batch(&it));
         let Peer { is_live, unreached_since_ms, .. } = *peer;
         *peer = Peer { session: Session::new(id), is_live, unreached_since_ms, ..Peer::default() };
         peer.session.greet();
+        kept.into_iter().for_each(|item| peer.session.push(item));
         if has_gap {
             self.send_gap(member);
         }

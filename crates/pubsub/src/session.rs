@@ -80,6 +80,11 @@ impl Session {
         self.own_bytes
     }
 
+    /// Whether the peer has acknowledged nothing yet.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.acked == 0
+    }
+
     pub(crate) fn is_idle(&self) -> bool {
         self.unacked.is_empty() && self.ack_ms.is_none()
     }

@@ -123,22 +123,25 @@ fn join_listings(calls: &mut [Call], arguments: &[Args], is_watched: bool, mut d
 /// the change if they might take it beyond a limit, or if another command must come between.
 fn join_messages(calls: &mut [Call], arguments: &[Args], env: &Environment) {
     let publishes = |call: &Call| matches!(call.command, Command::PubSub(PubSubCommand::Publish(_)));
+    if env.level < ProtocolLevel::V11 || !calls.iter().any(publishes) {
+        return;
+    }
     let may_join = |call: &Call| match &call.command {
-        Command::PubSub(_) | Command::Eval(_) => publishes(call),
+        Command::PubSub(_) => publishes(call),
         command => command.is_keyless() || command.runs_in_changes(),
     };
-    let bytes = || arguments.iter().flat_map(Args::iter).map(<[u8]>::len).sum::<usize>();
-    if env.level >= ProtocolLevel::V11
-        && calls.iter().any(publishes)
-        && calls.iter().all(may_join)
-        && calls.len() <= env.limits().commands / 2
-        && bytes() <= env.limits().sizes.change_bytes / 2
-        && let Some(key) = calls
-            .iter_mut()
-            .filter(|it| it.may_write())
-            .find_map(|it| it.command.stored_keys().into_iter().next())
+    let bytes: usize = arguments.iter().flat_map(Args::iter).map(<[u8]>::len).sum();
+    let fits = calls.len() <= env.limits().commands / 2 && bytes <= env.limits().sizes.change_bytes / 2;
+    // The messages of a script must not overtake earlier ones.
+    let last_script =
+        calls.iter().rposition(|it| matches!(it.command, Command::Modify { change: Change::Eval(_), .. }));
+    let joined = if fits && calls.iter().all(may_join) { calls.len() } else { last_script.unwrap_or(0) };
+    if let Some(key) = calls
+        .iter_mut()
+        .filter(|it| it.may_write())
+        .find_map(|it| it.command.stored_keys().into_iter().next())
     {
-        for (call, args) in calls.iter_mut().zip(arguments).filter(|(call, _)| publishes(call)) {
+        for (call, args) in calls[..joined].iter_mut().zip(arguments).filter(|(call, _)| publishes(call)) {
             call.command = Command::Modify { key: key.clone(), change: Change::Command(args.clone()) };
         }
     }

@@ -35,6 +35,11 @@ impl Shard {
         self.env.config.me
     }
 
+    /// Whether a peer is live, or is stopping and still has messages to hand over.
+    pub fn is_listening(&self, peer: MemberNumber) -> bool {
+        self.is_live(peer) || self.env.liveness.is_up(peer) && self.env.liveness.is_stopping(peer)
+    }
+
     /// Lets changes count the receivers of their messages.
     pub fn set_subscriptions(&mut self, subscriptions: Rc<dyn Subscriptions>) {
         self.env.replica.subscriptions = Some(subscriptions);

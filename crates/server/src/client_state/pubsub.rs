@@ -2,14 +2,14 @@
 //! the shards. `docs/internals/pubsub.md` has the rule, R47.
 //!
 //! A shard collects the messages of its clients in batches. The same bytes go to the other servers, and decoded to every
-//! shard that has subscribers. Batches that wait for shards have two limits, one for each origin, so that a flood from
+//! shard that has subscribers. Batches that wait for shards have a limit for each source, so that a flood from
 //! another server does not stop the publishers of this one.
 
 use crate::{
     budgets::ClientMemory,
     limits::{COPIED_MESSAGE_BYTES, PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES},
     sync::Mutex,
-    threads::{Mailboxes, MessageBatch, Publishers, ShardMessage},
+    threads::{BatchSource, Mailboxes, MessageBatch, Publishers, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
@@ -97,8 +97,8 @@ pub(crate) struct PubSub {
     names: Mutex<BTreeMap<Option<Namespace>, SubscribedNames>>,
     /// A bit for each shard that has subscribers.
     listening: AtomicU16,
-    /// The memory of the batches that wait for shards, in bytes: those of other servers, and those of this one.
-    waiting_bytes: [AtomicUsize; 2],
+    /// The memory of the batches that wait for shards, in bytes, for each [`BatchSource`].
+    waiting_bytes: [AtomicUsize; 3],
     /// The latest batch from each shard of each other server.
     latest: Mutex<BTreeMap<(MemberNumber, u16), BatchNumber>>,
 }
@@ -161,21 +161,23 @@ impl PubSub {
 
     /// The memory of this server's own batches that wait for shards, in bytes.
     pub(crate) fn own_bytes(&self) -> usize {
-        self.waiting_bytes[1].load(SeqCst)
+        self.waiting_bytes[BatchSource::OwnClient as usize].load(SeqCst)
     }
 
     /// Counts a batch among this server's own until a sequencer has it.
     pub(crate) fn hold(&self, payload_bytes: usize) {
-        self.waiting_bytes[1].fetch_add(payload_bytes + HELD_BATCH_BYTES, SeqCst);
+        self.waiting_bytes[BatchSource::OwnClient as usize]
+            .fetch_add(payload_bytes + HELD_BATCH_BYTES, SeqCst);
     }
 
     pub(crate) fn release(&self, payload_bytes: usize) {
-        self.waiting_bytes[1].fetch_sub(payload_bytes + HELD_BATCH_BYTES, SeqCst);
+        self.waiting_bytes[BatchSource::OwnClient as usize]
+            .fetch_sub(payload_bytes + HELD_BATCH_BYTES, SeqCst);
     }
 
     /// Whether the shards are so far behind that buses must take no further batch.
     pub(crate) fn is_backlogged(&self) -> bool {
-        self.waiting_bytes[0].load(SeqCst) >= PUBLISHED_BYTES / 2
+        self.waiting_bytes[BatchSource::Bus as usize].load(SeqCst) >= PUBLISHED_BYTES / 2
     }
 
     /// Whether a batch follows the latest one of its sender. While links change, a batch can be overtaken.
@@ -203,18 +205,22 @@ impl FanOut<'_> {
         let length = bytes.len();
         let (namespace, batch) = split_namespace(&bytes).expect("this shard has encoded the batch");
         let (_, messages) = decode(bytes.slice_ref(batch)).expect("this shard has encoded the batch");
-        self.post(namespace, messages, length, Some(publishers));
+        self.post(namespace, messages, length, BatchSource::OwnClient, Some(publishers));
     }
 
     /// Answers publishers once the shards have delivered all earlier batches.
     pub(crate) fn answer(&self, publishers: Publishers) {
-        self.post(None, Vec::new(), 0, Some(publishers));
+        self.post(None, Vec::new(), 0, BatchSource::OwnClient, Some(publishers));
     }
 
-    /// Passes messages of a bus, or of the server itself, to its own subscribers.
+    pub(crate) fn post_ordered(&self, namespace: Namespace, messages: Vec<Publication>, bytes: usize) {
+        self.post(Some(namespace), messages, bytes, BatchSource::Bus, None);
+    }
+
+    /// Passes messages of the server itself to its own subscribers.
     pub(crate) fn post_events(&self, namespace: Option<Namespace>, messages: Vec<Publication>) {
         let bytes = messages.iter().map(Publication::encoded_bytes).sum();
-        self.post(namespace, messages, bytes, None);
+        self.post(namespace, messages, bytes, BatchSource::OtherServer, None);
     }
 
     /// Passes a batch of another server to the shards with subscribers. `cell` stands for the shard that has sent it. False: the
@@ -230,7 +236,7 @@ impl FanOut<'_> {
         if pubsub.listening.load(SeqCst) == 0 {
             return true;
         }
-        if pubsub.waiting_bytes[0].load(SeqCst) >= PUBLISHED_BYTES {
+        if pubsub.waiting_bytes[BatchSource::OtherServer as usize].load(SeqCst) >= PUBLISHED_BYTES {
             return false;
         }
         // A copy, because a small batch would keep the whole buffer of its link in memory.
@@ -240,7 +246,7 @@ impl FanOut<'_> {
         else {
             return false;
         };
-        self.post(namespace, messages, bytes.len(), None);
+        self.post(namespace, messages, bytes.len(), BatchSource::OtherServer, None);
         true
     }
 
@@ -249,6 +255,7 @@ impl FanOut<'_> {
         namespace: Option<Namespace>,
         mut messages: Vec<Publication>,
         bytes: usize,
+        source: BatchSource,
         publishers: Option<Publishers>,
     ) {
         for long in messages.iter_mut().filter(|it| it.message.len() > COPIED_MESSAGE_BYTES) {
@@ -258,10 +265,11 @@ impl FanOut<'_> {
         let messages: Vec<_> = messages.into_iter().map(|message| (message, AtomicUsize::new(0))).collect();
         let memory_bytes =
             bytes + size_of_val(&messages[..]) + size_of::<MessageBatch>() + size_of::<ShardMessage>();
-        self.pubsub.waiting_bytes[usize::from(publishers.is_some())].fetch_add(memory_bytes, SeqCst);
+        self.pubsub.waiting_bytes[source as usize].fetch_add(memory_bytes, SeqCst);
         // The caller counts as one more shard, so that a batch for no shard ends too.
         let shards_left = AtomicUsize::new(listening.count_ones() as usize + 1);
-        let batch = Arc::new(MessageBatch { namespace, messages, publishers, shards_left, memory_bytes });
+        let batch =
+            Arc::new(MessageBatch { namespace, messages, publishers, shards_left, memory_bytes, source });
         for (_, mailbox) in self.mailboxes.iter().enumerate().filter(|(shard, _)| listening & 1 << shard != 0)
         {
             mailbox.post(ShardMessage::Published(Arc::clone(&batch)));
@@ -274,8 +282,7 @@ impl FanOut<'_> {
         if batch.shards_left.fetch_sub(1, SeqCst) > 1 {
             return;
         }
-        self.pubsub.waiting_bytes[usize::from(batch.publishers.is_some())]
-            .fetch_sub(batch.memory_bytes, SeqCst);
+        self.pubsub.waiting_bytes[batch.source as usize].fetch_sub(batch.memory_bytes, SeqCst);
         if let Some(shard) = batch.publishers.as_ref().filter(|it| !it.places.is_empty()).map(|it| it.shard) {
             self.mailboxes[usize::from(shard)].post(ShardMessage::Delivered(batch));
         }

@@ -255,7 +255,7 @@ impl BusHost<'_> {
             peers: members
                 .into_iter()
                 .filter(|it| *it != self.me)
-                .map(|it| (it, is_starting || core.is_live(it)))
+                .map(|it| (it, is_starting || core.is_listening(it)))
                 .collect(),
             owners,
             proposer,
@@ -279,7 +279,7 @@ impl BusHost<'_> {
                 );
             }
             Effect::Deliver(payload) => {
-                self.shared.fan_out().post_events(Some(namespace), messages(&payload).collect())
+                self.shared.fan_out().post_ordered(namespace, messages(&payload).collect(), payload.len())
             }
             Effect::Gap if has_subscribers => {
                 self.shared.mailboxes.broadcast(|| ShardMessage::MessageGap(namespace))

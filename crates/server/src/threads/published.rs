@@ -16,6 +16,14 @@ pub(crate) struct Publishers {
     pub(crate) counts: Vec<u32>,
 }
 
+/// Each has its own limit on the batches that wait for shards.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BatchSource {
+    OtherServer,
+    OwnClient,
+    Bus,
+}
+
 /// Messages on their way to the subscribers of this server.
 #[derive(Debug)]
 pub(crate) struct MessageBatch {
@@ -27,6 +35,7 @@ pub(crate) struct MessageBatch {
     pub(crate) publishers: Option<Publishers>,
     pub(crate) shards_left: AtomicUsize,
     pub(crate) memory_bytes: usize,
+    pub(crate) source: BatchSource,
 }
 
 /// What clients ask of the bus of their namespace, which is at the shard of its slot.

@@ -19,6 +19,7 @@ mod growth;
 mod hints;
 mod levels;
 mod membership;
+mod messages;
 mod names;
 mod namespaces;
 mod power;

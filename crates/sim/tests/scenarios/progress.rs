@@ -10,7 +10,7 @@ use clockwise_sim::{
 use fastrand::Rng;
 
 /// Sends a command until it succeeds, for at most a minute.
-fn succeed(world: &mut World, calls: &mut Calls, target: ProbeTarget, command: &str) -> Vec<String> {
+pub fn succeed(world: &mut World, calls: &mut Calls, target: ProbeTarget, command: &str) -> Vec<String> {
     let (until_us, mut error) = (world.queue.now_us() + 60_000_000, String::new());
     loop {
         let call = calls.send(world, target, command);

@@ -2,9 +2,11 @@
 
 mod isolation;
 mod logins;
+mod messages;
 mod operating;
+mod whole;
 
-use crate::harness::{Client, PATIENT, TestCluster};
+use crate::harness::{Client, PATIENT, TestCluster, add_namespace, namespace_client};
 use std::net::SocketAddr;
 
 /// Sends each command, and compares the beginning of its reply. The form is `command => beginning; …`.
@@ -23,4 +25,13 @@ fn one_server() -> (TestCluster, SocketAddr) {
     cluster.start(0, &["--namespace-port", &format!("app={}", port.port())]);
     cluster.init();
     (cluster, port)
+}
+
+/// More servers than copies, with the namespace `app` and a client at each.
+fn four_servers(flags: &[&str]) -> (TestCluster, [Client; 4]) {
+    let cluster = TestCluster::ready_sharded(4, 2, &[&PATIENT, flags].concat());
+    add_namespace(cluster.plain(0), "app");
+    cluster.wait_until_all_meet();
+    let clients = [0, 1, 2, 3].map(|server| namespace_client(cluster.plain(server), "app"));
+    (cluster, clients)
 }

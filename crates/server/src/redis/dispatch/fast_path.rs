@@ -140,7 +140,7 @@ impl Handler<'_> {
                 return Some(call);
             }
             Command::Modify { change: Change::Once { .. }, .. } => return Some(call),
-            _ if call.is_barrier() => return Some(call),
+            _ if call.is_barrier() || self.client.publishing > 0 && call.may_publish() => return Some(call),
             Command::Modify { key, change }
                 if lacking_level(protocol_level(change), &self.driver.shared).is_none() =>
             {

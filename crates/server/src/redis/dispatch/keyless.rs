@@ -120,7 +120,13 @@ impl Handler<'_> {
 
     /// `PUBLISH` and `SPUBLISH`.
     fn publish(&mut self, message: &Publication) {
-        if self.driver.core().is_none() {
+        // The buses of the others ignore a server that has been removed.
+        let is_ordered = self.client.session.database.namespace().is_some();
+        if self
+            .driver
+            .core()
+            .is_none_or(|core| is_ordered && core.record().by_node(self.driver.shared.node).is_none())
+        {
             return self.refuse(Rejected::NotReady);
         }
         let seq = self.begin(PendingWork::One(ReplyKind::Done));

@@ -136,7 +136,9 @@ impl<'a> ScriptRunner<'a> {
 
     /// Messages need no majority. So a server that is cut off runs a script itself that only publishes.
     fn publish_without_majority(&self, script: &Script) -> Option<ChangeResult> {
-        if self.namespace().is_none() || !self.shared.sentinel.cut_off.get().contains(&self.namespace()) {
+        let core = self.driver.core()?;
+        let owners = core.layout().owners(self.namespace()?.into());
+        if 2 * owners.iter().filter(|it| core.is_live(**it)).count() > owners.len() {
             return None;
         }
         let state = ScriptState::without_slot(script, Conditions::at(self.wall_ms)).without_counts();

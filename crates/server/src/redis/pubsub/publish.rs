@@ -73,7 +73,9 @@ impl PublishQueue {
     /// Queues the messages of a script. The script has run and cannot wait, so they are dropped if the queues are full.
     #[inline]
     pub(crate) fn push_all(&mut self, driver: &Driver, database: Database, messages: &[Publication]) {
-        if !messages.is_empty() && self.waiting_bytes(driver) >= PUBLISHED_BYTES {
+        // With a bus, only a script that has waited for room gets here.
+        let may_drop = || database.namespace().is_none() || !driver.has_buses();
+        if !messages.is_empty() && self.waiting_bytes(driver) >= PUBLISHED_BYTES && may_drop() {
             return driver.metrics.pubsub.dropped.one();
         }
         messages.iter().for_each(|message| self.push(driver, database, message, None));

@@ -31,6 +31,16 @@ use crate::{
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 impl Clients {
+    /// The next batch begins while the requests wait for more than a majority. Their messages must precede its messages.
+    fn publish(&mut self, cx: &mut Context<'_>) {
+        for (_, result) in &mut self.results {
+            if let RmwResult::Publishing(it) = result {
+                cx.out.actions.push(Action::Publish(it.namespace, it.messages.clone()));
+                *result = RmwResult::Reply(it.reply.clone());
+            }
+        }
+    }
+
     /// This server gives up learning whether the requests have taken effect.
     #[cold]
     pub(super) fn report_lost_messages(&self, cx: &mut Context<'_>) {
@@ -343,6 +353,7 @@ impl BatchProposer<'_> {
         }
         if !*is_released && votes.meet(slot, Level::MAJORITY, cx) {
             *is_released = true;
+            job.clients.iter_mut().for_each(|clients| clients.publish(cx));
             let is_up = |owner: &MemberNumber| *owner == cx.config.me || cx.liveness.is_up(*owner);
             let owners: Members = cx.counted_owners(slot).iter().copied().filter(is_up).collect();
             send(&owners, (slot, number), BatchRequest::Release { origin, dot }, cx);
