@@ -108,6 +108,11 @@ impl<'a> Draft<'a> {
         self.entry.is_some()
     }
 
+    /// Replaces the note that the value has changed, to see whether one command changes it.
+    pub(crate) fn swap_changed(&mut self, changed: bool) -> bool {
+        core::mem::replace(&mut self.changed, changed)
+    }
+
     /// The string. `None`: the key does not exist, or holds a collection or a long string.
     pub(crate) fn value(&self) -> Option<&Bytes> {
         self.string().ok()?

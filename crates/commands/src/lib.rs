@@ -106,7 +106,7 @@ pub use command::{
     },
     key_query::{KeyCursor, KeyQuery, KeyReport},
     keyspace::{Cursor, KeyspaceCommand, Scan},
-    pubsub::{PubSubCommand, PubSubQuery, Topic},
+    pubsub::{PubSubCommand, PubSubQuery, Topic, TrackingCommand, TrackingMode, TrackingOptions},
     server::{
         AdminCommand, ClusterCommand, CommandQuery, ConfigCommand, LayoutCommand, ListFilter,
         NamespaceCommand, NamespaceLimits, ScaleCommand, ScriptCommand, ServerCommand, SlowLogCommand,

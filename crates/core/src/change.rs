@@ -8,13 +8,14 @@
 pub use crate::version::Entry;
 
 use crate::{
+    events::{EventFlags, Messages},
     gossip::ProtocolLevel,
     hlc::Hlc,
     key::Namespace,
     tree::is_collectable,
     version::{Record, Revision},
 };
-use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
+use alloc::{collections::BTreeMap, vec::Vec};
 use bytes::Bytes;
 
 /// A change of a namespace that begins with this byte declares that it writes nothing, so it need not wait for writes (rule R80). A wrong
@@ -43,8 +44,10 @@ pub struct Changed {
     pub reply: Bytes,
     /// How many bytes at the start of `reply` belong to this answer alone. A retry token keeps only the rest.
     pub unstored_bytes: usize,
-    /// What the proposer publishes after the decision. Only a change that has called [`View::subscribers`] has any.
-    pub messages: Option<Box<(Namespace, Bytes)>>,
+    /// What the proposer publishes after the decision. A change needs [`View::subscribers`] or [`Conditions::events`] to have any.
+    pub messages: Messages,
+    /// Names the client's connection in invalidations. 0: not known.
+    pub writer: u64,
 }
 
 /// What a change may depend on besides the values.
@@ -56,12 +59,19 @@ pub struct Conditions {
     pub level: ProtocolLevel,
     /// Whether the change may use other keys. Not with `rmw = available`, nor below protocol level V8.
     pub allows_batches: bool,
+    /// The keyspace notifications that the change is to make.
+    pub events: EventFlags,
 }
 
 impl Conditions {
     /// This time, in a cluster in which all members run this build.
     pub fn at(wall_ms: u64) -> Conditions {
-        Conditions { wall_ms, level: ProtocolLevel::CURRENT, allows_batches: true }
+        Conditions {
+            wall_ms,
+            level: ProtocolLevel::CURRENT,
+            allows_batches: true,
+            events: EventFlags::default(),
+        }
     }
 }
 
@@ -69,7 +79,14 @@ impl Changed {
     /// A result for one key, whose whole answer is repeated for a retry token.
     #[inline]
     pub fn new(effect: Effect, reply: Bytes) -> Changed {
-        Changed { effect, others: Vec::new(), reply, unstored_bytes: 0, messages: None }
+        Changed {
+            effect,
+            others: Vec::new(),
+            reply,
+            unstored_bytes: 0,
+            messages: Messages::default(),
+            writer: 0,
+        }
     }
 }
 

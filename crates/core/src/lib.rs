@@ -25,6 +25,7 @@
 //! | `catch_up` | new owners fetch what they lack before the old owners give a slot up |
 //! | `drain` | the orderly stop of a server |
 //! | [`gc`] | GC rounds, and the removal of deleted and expired records |
+//! | [`events`] | keyspace notifications and invalidations, as messages |
 //! | [`eviction`] | which keys go when disk space is short, and how they are deleted |
 //! | [`snapshot`] | the slots of a cell at one moment, for backups |
 //! | `task` | what state machines ask of each other, and what waits for the disk |
@@ -81,6 +82,7 @@ pub mod copies;
 pub mod counts;
 pub mod delta;
 mod drain;
+pub mod events;
 pub mod eviction;
 mod expiry;
 mod fetch;

@@ -72,6 +72,12 @@ impl<T> Bus<T> {
             .fold(0, u32::saturating_add)
     }
 
+    /// Whether any server, reachable or not, has a subscription: for this shard channel, or with `None` for anything.
+    pub fn is_wanted(&self, channel: Option<&[u8]>) -> bool {
+        let mut all = self.peers.all.values().map(|it| &it.interest).chain([&self.subscriber.interest]);
+        all.any(|it| channel.map_or(it.bytes() > 0, |channel| it.matches(true, channel, &mut 0).is_some()))
+    }
+
     /// Whether this server has subscriptions.
     pub fn has_subscribers(&self) -> bool {
         self.subscriber.interest.bytes() > 0
@@ -223,8 +229,7 @@ impl<T> Bus<T> {
         let target = self.peers.sequencer(view);
         self.sequence(target, view);
         self.election.grant(&self.sequencer.sequenced.0, &mut self.peers);
-        let has_subscribers =
-            self.has_subscribers() || self.peers.all.values().any(|it| it.interest.bytes() > 0);
+        let has_subscribers = self.is_wanted(None);
         let is_chosen = target == self.peers.me
             && !view.is_stopping
             && (has_subscribers || self.election.rivals().next().is_some());
@@ -240,6 +245,11 @@ impl<T> Bus<T> {
             self.peers.all.values_mut().for_each(|it| it.is_told_of_leave = true);
         }
         self.out.extend(self.election.becomes_cut_off(&self.peers).then_some(Effect::Gap));
+        let lacks_sequencer =
+            self.election.rivals().any(|it| self.peers.all.get(&it).is_some_and(|peer| !peer.is_reachable()));
+        self.out.extend(
+            self.subscriber.becomes_stale(view, &self.peers, lacks_sequencer).then_some(Effect::Stale),
+        );
         self.subscriber.poll(view, &mut self.peers, &mut self.out);
         for (member, peer) in &mut self.peers.all {
             while let Some(frame) =

@@ -4,6 +4,7 @@ use crate::{
     batch::{Batch, HighWaterMarks, Term},
     frame::Item,
     interest::{Interest, Name},
+    limits::STALE_MS,
     peers::Peers,
     view::{Bug, Effect, View},
 };
@@ -23,6 +24,10 @@ struct Replica {
     answered: u64,
     /// Subscriptions were confirmed without it: since when, and up to which `Sync`.
     skipped: Option<(u64, u64)>,
+    /// It is an owner that is reachable and knows the subscriptions. Another owner may decide writes without their invalidations.
+    is_reliable: bool,
+    /// The `Sync` that follows all subscriptions.
+    snapshot: u64,
 }
 
 #[derive(Debug)]
@@ -32,6 +37,7 @@ pub(crate) struct Subscriber<T> {
     /// Each with the number of its `Sync`, and whether it confirms a new subscription.
     waiters: VecDeque<(u64, bool, T)>,
     syncs: u64,
+    stale_ms: u64,
     delivered: HighWaterMarks,
     /// The highest term of a delivered batch.
     term: Term,
@@ -41,7 +47,7 @@ pub(crate) struct Subscriber<T> {
 impl<T> Subscriber<T> {
     pub(crate) fn new(bug: Option<Bug>) -> Subscriber<T> {
         let (interest, replicas, waiters, delivered) = Default::default();
-        Subscriber { interest, replicas, waiters, syncs: 0, delivered, term: Term::ZERO, bug }
+        Subscriber { interest, replicas, waiters, syncs: 0, stale_ms: 0, delivered, term: Term::ZERO, bug }
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -67,7 +73,26 @@ impl<T> Subscriber<T> {
             && !core::mem::replace(&mut self.replicas.entry(member).or_default().is_watching, true)
         {
             self.interest.iter().for_each(|(name, count)| peers.send(member, Item::Interest(name, count)));
+            self.syncs += 1;
+            peers.send(member, Item::Sync(self.syncs));
+            self.replicas.entry(member).and_modify(|it| (it.snapshot, it.asked) = (self.syncs, self.syncs));
         }
+    }
+
+    /// Whether caches must be dropped: an owner has become reliable or has ceased to be, or the sequencer is still unreachable.
+    pub(crate) fn becomes_stale(&mut self, view: &View, peers: &Peers, lacks_sequencer: bool) -> bool {
+        let mut is_stale = lacks_sequencer && self.stale_ms + STALE_MS <= peers.now_ms;
+        for (member, it) in self.replicas.iter_mut().filter(|(member, _)| view.owners.contains(member)) {
+            let is_reliable = it.is_watching
+                && it.answered >= it.snapshot
+                && peers.all.get(member).is_some_and(|peer| peer.is_reachable());
+            is_stale |= core::mem::replace(&mut it.is_reliable, is_reliable && it.skipped.is_none())
+                != it.is_reliable;
+        }
+        if is_stale {
+            self.stale_ms = peers.now_ms;
+        }
+        is_stale
     }
 
     pub(crate) fn poll(&mut self, view: &View, peers: &mut Peers, out: &mut Vec<Effect<T>>) {
@@ -84,7 +109,7 @@ impl<T> Subscriber<T> {
                     peer.session.push(Item::Sync(self.syncs));
                 }
                 if peer.is_reachable() && self.bug != Some(Bug::ConfirmedEarly) {
-                    known = known.min(replica.answered);
+                    known = known.min(if replica.answered < replica.snapshot { 0 } else { replica.answered });
                 }
             }
         }

@@ -30,6 +30,8 @@ pub enum Effect<T> {
     Deliver(Bytes),
     /// The confirmed subscribers may have missed messages, or may see another order than others.
     Gap,
+    /// Invalidations may be late or missing, so clients must drop their caches. A gap means that too.
+    Stale,
     /// A batch has its place in the order. With the number of subscriptions for each message.
     Published(T, Vec<u32>),
     /// The owners and the sequencer know the subscriptions.

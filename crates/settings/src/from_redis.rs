@@ -43,7 +43,7 @@ const ADVICE: &[(&str, &str)] = &[
         "latency-monitor-threshold latency-tracking",
         "it is fixed: latencies are in the slow log and in /metrics",
     ),
-    ("notify-keyspace-events", "there are no keyspace notifications"),
+    ("notify-keyspace-events", "set it in a namespace, with CONFIG SET"),
     ("loadmodule", "there are no modules"),
 ];
 

@@ -4,11 +4,12 @@ use super::{
     Abort, RunScript, ScriptEnd, ScriptState, is_too_new,
     key_uses::{database_of, named_keys, only_reads},
     listed::ListedDatabase,
-    messages, stream_reads,
+    messages,
+    notifications::Notifier,
+    stream_reads,
 };
 use crate::{
-    Change, ChangeResult, Command, Draft, Exceeded, Fault, PubSubCommand, Publication, Script, SetReply,
-    SlotDraft, Steps,
+    Change, ChangeResult, Command, Draft, Exceeded, Fault, PubSubCommand, Script, SetReply, SlotDraft, Steps,
     bits::{self, fields},
     blocking,
     collection::WRONG_TYPE,
@@ -26,6 +27,7 @@ use alloc::{boxed::Box, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     change::{Effect, Entry},
+    events::Messages,
     key,
 };
 use clockwise_wire::{
@@ -47,8 +49,10 @@ pub(super) struct Executor<'a> {
     pub(super) has_pieces: bool,
     /// The last command was a move whose destination has the wrong type.
     pub(super) has_wrong_destination: bool,
-    /// The last command was a `PUBLISH` of this message.
-    published: Option<Box<Publication>>,
+    /// What the proposer is to publish.
+    pub(super) messages: Messages,
+    /// Of the outermost command that is running, if it makes notifications.
+    notifier: Option<Box<Notifier>>,
 }
 
 impl<'a> Executor<'a> {
@@ -61,7 +65,8 @@ impl<'a> Executor<'a> {
             pauses: 0,
             has_pieces: false,
             has_wrong_destination: false,
-            published: None,
+            messages: Messages::default(),
+            notifier: None,
         }
     }
 
@@ -84,10 +89,20 @@ impl<'a> Executor<'a> {
         act: impl FnOnce(&mut Draft) -> T,
     ) -> Result<T, Abort> {
         let mut other = if key == self.slot.anchor() { None } else { Some(self.open(key, needs_value)?) };
+        let was_changed = self.notifier.as_mut().is_some_and(|it| match &mut other {
+            Some(draft) => it.before(key, draft),
+            None => it.before(key, &mut self.own),
+        });
         let result = match &mut other {
             Some(draft) => act(draft),
             None => act(&mut self.own),
         };
+        if let Some(notifier) = &mut self.notifier {
+            match &mut other {
+                Some(draft) => notifier.after(was_changed, draft),
+                None => notifier.after(was_changed, &mut self.own),
+            }
+        }
         if let Some(draft) = other {
             self.own.charge(draft.work());
             // A failure is the fault below.
@@ -135,14 +150,61 @@ impl<'a> Executor<'a> {
         }
     }
 
+    /// Whether the next command needs a [`Notifier`].
+    #[inline]
+    pub(super) fn notifies(&self) -> bool {
+        self.slot.conditions().events.is_on() && self.notifier.is_none()
+    }
+
+    /// Runs a command on `key`, and adds its notifications.
+    #[cold]
+    pub(super) fn notifying(
+        &mut self,
+        notifier: Notifier,
+        key: &Bytes,
+        run: impl FnOnce(&mut Self) -> Result<Reply, Abort>,
+    ) -> Result<Reply, Abort> {
+        let may_trim = notifier.may_trim();
+        let length = |it: &mut Self| {
+            may_trim.then(|| it.args(key, &Args::from_slices(&[b"xlen", key::name(key)]))).transpose()
+        };
+        let before = length(self)?;
+        self.notifier = Some(notifier.into());
+        let reply = run(self)?;
+        let mut notifier = self.notifier.take().expect("inner commands have none of their own");
+        if matches!((before, length(self)?), (Some(Reply::Integer(before)), Some(Reply::Integer(after))) if after <= before)
+        {
+            notifier.second = Some("xtrim");
+        }
+        notifier.notify(&reply, self.slot.conditions().events, &mut self.messages);
+        Ok(reply)
+    }
+
+    #[cold]
+    fn notifying_change(
+        &mut self,
+        notifier: Notifier,
+        key: &Bytes,
+        change: Change,
+    ) -> Result<ChangeResult, Abort> {
+        let mut result = Reply::Null.into();
+        self.notifying(notifier, key, |it| {
+            result = it.change(key, change)?;
+            Ok(if result.is_error() { error("") } else { ok() })
+        })?;
+        Ok(result)
+    }
+
     /// Applies a change to a stored key.
     pub(super) fn change(&mut self, key: &Bytes, change: Change) -> Result<ChangeResult, Abort> {
+        if self.notifies()
+            && let Some(notifier) = Notifier::of_change(&change)
+        {
+            return self.notifying_change(notifier, key, change);
+        }
         match change {
             Change::Command(args) => {
                 self.args(key, &args).map(|reply| match take(&mut self.has_wrong_destination) {
-                    _ if self.published.is_some() => ChangeResult::Published(
-                        (Vec::from_iter(self.published.take().map(|it| *it)), reply.into()).into(),
-                    ),
                     // The plain error would tell the clients that wait for the source that it is no list.
                     true => ChangeResult::resp3(&reply),
                     false => reply.into(),
@@ -180,6 +242,11 @@ impl<'a> Executor<'a> {
 
     /// Runs a command that was sent as its arguments. `key` is its first key, and names the database of the others.
     pub(super) fn args(&mut self, key: &Bytes, args: &Args) -> Result<Reply, Abort> {
+        if self.notifies()
+            && let Some(notifier) = Notifier::of_command(args)
+        {
+            return self.notifying(notifier, key, |it| it.args(key, args));
+        }
         let spec = resolve(args).map_err(|_| Abort::UnknownCommand)?;
         if is_too_new(spec.level, self.slot.conditions()) {
             return Err(Abort::NewCommand);
@@ -212,8 +279,9 @@ impl<'a> Executor<'a> {
                     self.on(key, |draft| unshared(strings::set_if_equal(args, draft), draft))
                 }
                 Command::PubSub(PubSubCommand::Publish(message)) if key::is_namespaced(key) => {
-                    let message = self.published.insert(message);
-                    messages::receivers(message, key, self.slot.conditions(), self.slot).map_err(Abort::Fault)
+                    messages::publish(&message, key, self.slot.conditions(), self.slot, &mut self.messages)
+                        .map_err(Abort::Fault)?
+                        .ok_or(Abort::NewCommand)
                 }
                 // It would come back here without end.
                 Command::Modify { change: Change::Command(inner), .. } if inner.iter().eq(args.iter()) => {
@@ -383,7 +451,8 @@ impl<'a> Executor<'a> {
         let state = ScriptState::in_slot(script, self.slot, self.own.entry().cloned());
         match run(script, &state, self.slot.view()) {
             _ if self.slot.fault().is_some() => Err(self.fault()),
-            Ok((result, state)) => {
+            Ok((result, mut state)) => {
+                self.messages.append(take(&mut state.messages));
                 match state.finish(self.slot).map_err(|_| self.fault())? {
                     Effect::None => {}
                     Effect::Set(entry) => self.own.replace(entry),

@@ -5,6 +5,7 @@ mod exempt;
 mod key_uses;
 mod listed;
 mod messages;
+mod notifications;
 mod one_slot;
 mod paged;
 mod piece;
@@ -33,6 +34,7 @@ use alloc::{boxed::Box, format, vec::Vec};
 use bytes::Bytes;
 use clockwise_core::{
     change::{Changed, Conditions, Effect, Entry, READ_ONLY, Target},
+    events::Messages,
     gossip::ProtocolLevel,
     pages::generation_of,
     sizes::Sizes,
@@ -55,16 +57,21 @@ fn apply_decoded(
     run: RunScript,
 ) -> Changed {
     let is_script = matches!(decoded, Change::Eval(_));
-    let (mut result, effect, others) = match decoded.run(target, conditions, run) {
-        Ok(applied) => applied,
-        Err(Abort::NeedsListing(query)) => {
-            (ask_for_listing(change, &query, conditions), Effect::None, Vec::new())
-        }
-        Err(abort) => (abort.result((!is_script).then_some(change), conditions), Effect::None, Vec::new()),
-    };
-    let messages =
-        if result.publishes() { messages::detach(&mut result, target.key, conditions) } else { None };
-    Changed { effect, others, messages, reply: result.encode(), unstored_bytes: result.unstored_bytes() }
+    let (result, effect, others, messages) = decoded.run(target, conditions, run).unwrap_or_else(|abort| {
+        let result = match abort {
+            Abort::NeedsListing(query) => ask_for_listing(change, &query, conditions),
+            abort => abort.result((!is_script).then_some(change), conditions),
+        };
+        (result, Effect::None, Vec::new(), Messages::default())
+    });
+    Changed {
+        effect,
+        others,
+        messages,
+        writer: 0,
+        reply: result.encode(),
+        unstored_bytes: result.unstored_bytes(),
+    }
 }
 
 #[cold]
@@ -195,8 +202,8 @@ fn is_too_new(needed: Option<ProtocolLevel>, conditions: Conditions) -> bool {
     needed.is_some_and(|level| level > conditions.level.max(ProtocolLevel::V8))
 }
 
-/// The result of a change, and what it does to the request's key and to other keys.
-type Applied = (ChangeResult, Effect, Vec<(Bytes, Effect)>);
+/// The result of a change, what it does to the request's key and to other keys, and its messages.
+type Applied = (ChangeResult, Effect, Vec<(Bytes, Effect)>, Messages);
 
 #[cold]
 fn stores(own: &Effect, others: &[(Bytes, Effect)], is_sought: fn(&Entry) -> bool) -> bool {
@@ -236,7 +243,8 @@ impl Change {
             Abort::Fault(Fault::NoBatches) if is_upgrade_ending => Abort::UpgradeEnding,
             abort => abort,
         })?;
-        let effect = executor.own.effect();
+        let Executor { own, messages, .. } = executor;
+        let effect = own.effect();
         // The client's server cannot know what a script writes or publishes.
         if conditions.level < ProtocolLevel::V8
             && (matches!(effect, Effect::Set(Entry { typed: true, .. })) || result.publishes())
@@ -255,7 +263,7 @@ impl Change {
         {
             return Err(Abort::NewCommand);
         }
-        Ok((result, effect, others))
+        Ok((result, effect, others, messages))
     }
 
     #[inline]
@@ -291,7 +299,7 @@ impl Change {
     pub(crate) fn apply(self, old: Option<&Entry>, wall_ms: u64, run: RunScript) -> (ChangeResult, Effect) {
         let conditions = Conditions { allows_batches: false, ..Conditions::at(wall_ms) };
         match self.run(Target::alone(old), conditions, run) {
-            Ok((result, effect, _)) => (result, effect),
+            Ok((result, effect, ..)) => (result, effect),
             Err(abort) => (abort.result(None, conditions), Effect::None),
         }
     }

@@ -1,6 +1,9 @@
 //! What the commands of a script read and change. The crate `script` has the interpreter.
 
-use super::{Abort, executor::Executor, is_too_new, key_uses::database_of, listed::ListedDatabase};
+use super::{
+    Abort, executor::Executor, is_too_new, key_uses::database_of, listed::ListedDatabase,
+    notifications::Notifier,
+};
 use crate::{
     Call, Change, ChangeResult, Command, ConnectionCommand, Exceeded, Fault, ListingQuery, Script,
     ServerCommand, SlotDraft, Steps,
@@ -16,10 +19,14 @@ use alloc::{
 use bytes::Bytes;
 use clockwise_core::{
     change::{Conditions, Effect, Entry, View},
+    events::Messages,
     gossip::ProtocolLevel,
     key::{self, Database},
 };
-use clockwise_wire::{error::WireError, resp::Reply};
+use clockwise_wire::{
+    error::WireError,
+    resp::{Args, Reply},
+};
 use core::mem::take;
 
 /// Runs a script on a copy of the state, and returns its result with that copy.
@@ -78,6 +85,7 @@ pub struct ScriptState {
     declares_keys: bool,
     is_in_transaction: bool,
     counts_receivers: bool,
+    pub(super) messages: Messages,
     /// How many commands on keys the script has called.
     calls: usize,
 }
@@ -96,6 +104,7 @@ impl ScriptState {
             is_in_transaction: false,
             counts_receivers: database.namespace().is_some() && conditions.allows_batches,
             calls: 0,
+            messages: Messages::default(),
         }
     }
 
@@ -133,16 +142,19 @@ impl ScriptState {
             || self.conditions.level >= clockwise_core::gossip::ProtocolLevel::V11
     }
 
-    /// The reply to `PUBLISH`. In a namespace only the proposer knows it.
-    pub fn receivers(&self, message: &crate::Publication, view: &dyn View) -> Result<Reply, ScriptEnd> {
+    /// Takes a message for the proposer to send, and returns the reply to `PUBLISH`. `None`: the message belongs in the script's result.
+    pub fn publish(
+        &mut self,
+        message: &crate::Publication,
+        view: &dyn View,
+    ) -> Result<Option<Reply>, ScriptEnd> {
         match &self.anchor {
-            Some(key) => {
-                super::messages::receivers(message, key, self.conditions, view).map_err(ScriptEnd::Fault)
-            }
+            Some(key) => super::messages::publish(message, key, self.conditions, view, &mut self.messages)
+                .map_err(ScriptEnd::Fault),
             None if self.counts_receivers => {
                 Err(ScriptEnd::NeedsKey(key::stored(self.database, Bytes::new())))
             }
-            None => Ok(Reply::Integer(0)),
+            None => Ok(None),
         }
     }
 
@@ -172,7 +184,12 @@ impl ScriptState {
     }
 
     /// Executes a `redis.call`. The keys of `command` are those of the client.
-    pub fn call(&mut self, mut command: Command, view: &dyn View) -> Result<Reply, ScriptRefusal> {
+    pub fn call(
+        &mut self,
+        mut command: Command,
+        args: &Args,
+        view: &dyn View,
+    ) -> Result<Reply, ScriptRefusal> {
         let wall_ms = self.conditions.wall_ms;
         match command {
             Command::Reply(reply) => return Ok(reply),
@@ -231,11 +248,11 @@ impl ScriptState {
         if leaves_slot {
             return Err(ScriptRefusal::OtherSlot);
         }
-        self.run(command, &slot)
+        self.run(command, args, &slot)
     }
 
     /// Runs a command whose keys are in the slot.
-    fn run(&mut self, command: Command, slot: &SlotDraft<'_>) -> Result<Reply, ScriptRefusal> {
+    fn run(&mut self, command: Command, args: &Args, slot: &SlotDraft<'_>) -> Result<Reply, ScriptRefusal> {
         if self.calls == LONG_RUN_COMMANDS {
             slot.ask_for_time().map_err(|fault| ScriptRefusal::End(ScriptEnd::Fault(fault)))?;
         }
@@ -247,8 +264,16 @@ impl ScriptState {
             Command::Keyspace(command) => {
                 ListedDatabase { executor: &mut executor, database: self.database }.run(command)
             }
-            command => executor.command(command),
+            mut command => match executor.notifies().then(|| Notifier::of_command(args)).flatten() {
+                Some(notifier) => {
+                    executor.notifying(notifier, &command.stored_keys().pop().unwrap_or_default(), |it| {
+                        it.command(command)
+                    })
+                }
+                None => executor.command(command),
+            },
         };
+        self.messages.append(take(&mut executor.messages));
         let is_too_large = executor.own.is_too_large();
         (self.own, self.others) = (executor.own.park(), slot.swap_used_keys(None));
         match reply {
@@ -296,7 +321,7 @@ impl Command {
             Conditions { allows_batches: false, level: ProtocolLevel::V9, ..Conditions::at(draft.wall_ms()) };
         let mut state =
             ScriptState { anchor, own: take(draft).park(), ..ScriptState::without_slot(&script, conditions) };
-        let reply = state.call(self, &clockwise_core::change::NoKeys);
+        let reply = state.call(self, &Args::from_slices(&[]), &clockwise_core::change::NoKeys);
         *draft = state.own.resume(conditions.wall_ms);
         reply
     }

@@ -125,7 +125,9 @@ impl Executor<'_> {
     /// Moves an element or a member to another key, with the checks of Redis in their order.
     pub(super) fn move_item(&mut self, source: &Bytes, item: Move) -> Result<Reply, Abort> {
         let destination = &key::stored(database_of(source), item.destination);
+        let (start, mut middle) = (self.messages.bytes(), 0);
         let mut call = |key: &Bytes, name: &str, rest: Option<&Bytes>| {
+            middle = self.messages.bytes();
             let words = [name.as_bytes(), key::name(key), rest.map_or(&[], |rest| rest)];
             self.args(key, &Args::from_slices(&words[..2 + usize::from(rest.is_some())]))
         };
@@ -148,7 +150,13 @@ impl Executor<'_> {
         match call(destination, item.add, Some(moved))? {
             // The item must not get lost. A destination of the right type fails only at a limit.
             Reply::Error(_) => Err(Abort::Fault(Fault::TooLarge)),
-            _ => Ok(taken),
+            _ => {
+                // Redis notifies of the push before the pop.
+                if item.member.is_none() {
+                    self.messages.rotate(start, middle);
+                }
+                Ok(taken)
+            }
         }
     }
 }

@@ -32,7 +32,8 @@ pub(crate) static BITFIELD: CommandSpec = write("bitfield", Group::Bitmap, &[Den
         let writes = has_word(args, 2, "set") || has_word(args, 2, "incrby");
         if writes { &[Rw, Access, Update] } else { &[Ro, Access] }
     })
-    .parse(|args| parse_bitfield(args, false));
+    .parse(|args| parse_bitfield(args, false))
+    .event(Event::OnChange("setbit"));
 
 pub(crate) static BITFIELD_RO: CommandSpec =
     readonly("bitfield_ro", Group::Bitmap, &[Fast], Metric::Bitfield)

@@ -42,7 +42,8 @@ fn bit_offset(args: &Args) -> Result<u32, WireError> {
 pub(crate) static SETBIT: CommandSpec = write("setbit", Group::Bitmap, &[DenyOom], Metric::Setbit)
     .args(4, "key offset value")
     .docs("2.2.0", "Sets a bit of a value, and answers the old one")
-    .parse(parse_setbit);
+    .parse(parse_setbit)
+    .event(Event::OnChange("setbit"));
 
 fn parse_setbit(args: &Args) -> Result<Command, WireError> {
     let offset = bit_offset(args)?;
@@ -214,7 +215,8 @@ pub(crate) static BITOP: CommandSpec = write("bitop", Group::Bitmap, &[DenyOom],
     .key_range(2, -1, 1)
     .key_flags(&[Ow, Update])
     .flags_by_key(|_, index| if index == 2 { &[Ow, Update] } else { &[Ro, Access] })
-    .parse(parse_bitop);
+    .parse(parse_bitop)
+    .event(Event::Store("set"));
 
 fn parse_bitop(args: &Args) -> Result<Command, WireError> {
     let word = args.get(1).unwrap_or_default();

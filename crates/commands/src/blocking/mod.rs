@@ -52,28 +52,32 @@ pub(crate) static BLPOP: CommandSpec = list_row("blpop", &[Blocking])
     .args(-3, "key [key ...] timeout")
     .docs("2.0.0", "Removes the first element of the first list that has one, or waits for one")
     .key_range(1, -2, 1)
-    .parse(|args| parse_one(args, Side::Left));
+    .parse(|args| parse_one(args, Side::Left))
+    .event(Event::OnChange("lpop"));
 
 pub(crate) static BRPOP: CommandSpec = list_row("brpop", &[Blocking])
     .split(Division::Never)
     .args(-3, "key [key ...] timeout")
     .docs("2.0.0", "Removes the last element of the first list that has one, or waits for one")
     .key_range(1, -2, 1)
-    .parse(|args| parse_one(args, Side::Right));
+    .parse(|args| parse_one(args, Side::Right))
+    .event(Event::OnChange("rpop"));
 
 pub(crate) static BZPOPMIN: CommandSpec = sorted_row("bzpopmin", &[Blocking, Fast])
     .split(Division::Never)
     .args(-3, "key [key ...] timeout")
     .docs("5.0.0", "Removes the lowest member of the first sorted set that has one, or waits for one")
     .key_range(1, -2, 1)
-    .parse(|args| parse_one(args, Side::Lowest));
+    .parse(|args| parse_one(args, Side::Lowest))
+    .event(Event::OnChange("zpopmin"));
 
 pub(crate) static BZPOPMAX: CommandSpec = sorted_row("bzpopmax", &[Blocking, Fast])
     .split(Division::Never)
     .args(-3, "key [key ...] timeout")
     .docs("5.0.0", "Removes the highest member of the first sorted set that has one, or waits for one")
     .key_range(1, -2, 1)
-    .parse(|args| parse_one(args, Side::Highest));
+    .parse(|args| parse_one(args, Side::Highest))
+    .event(Event::OnChange("zpopmax"));
 
 pub(crate) static LMPOP: CommandSpec = list_row("lmpop", &[MovableKeys])
     .split(Division::Pop { arguments: 6 })
@@ -81,7 +85,8 @@ pub(crate) static LMPOP: CommandSpec = list_row("lmpop", &[MovableKeys])
     .docs("7.0.0", "Removes elements from the first list that has some")
     .key_range(0, 0, 0)
     .counted_keys(1)
-    .parse(|args| parse_many(args, 1, LIST_SIDES));
+    .parse(|args| parse_many(args, 1, LIST_SIDES))
+    .event(Event::Pop);
 
 pub(crate) static BLMPOP: CommandSpec = list_row("blmpop", &[Blocking, MovableKeys])
     .split(Division::Pop { arguments: 7 })
@@ -89,7 +94,8 @@ pub(crate) static BLMPOP: CommandSpec = list_row("blmpop", &[Blocking, MovableKe
     .docs("7.0.0", "Removes elements from the first list that has some, or waits for some")
     .key_range(0, 0, 0)
     .counted_keys(2)
-    .parse(|args| parse_many(args, 2, LIST_SIDES));
+    .parse(|args| parse_many(args, 2, LIST_SIDES))
+    .event(Event::Pop);
 
 pub(crate) static ZMPOP: CommandSpec = sorted_row("zmpop", &[MovableKeys])
     .split(Division::Pop { arguments: 6 })
@@ -97,7 +103,8 @@ pub(crate) static ZMPOP: CommandSpec = sorted_row("zmpop", &[MovableKeys])
     .docs("7.0.0", "Removes members from the first sorted set that has some")
     .key_range(0, 0, 0)
     .counted_keys(1)
-    .parse(|args| parse_many(args, 1, SORTED_SIDES));
+    .parse(|args| parse_many(args, 1, SORTED_SIDES))
+    .event(Event::Pop);
 
 pub(crate) static BZMPOP: CommandSpec = sorted_row("bzmpop", &[Blocking, MovableKeys])
     .split(Division::Pop { arguments: 7 })
@@ -105,7 +112,8 @@ pub(crate) static BZMPOP: CommandSpec = sorted_row("bzmpop", &[Blocking, Movable
     .docs("7.0.0", "Removes members from the first sorted set that has some, or waits for some")
     .key_range(0, 0, 0)
     .counted_keys(2)
-    .parse(|args| parse_many(args, 2, SORTED_SIDES));
+    .parse(|args| parse_many(args, 2, SORTED_SIDES))
+    .event(Event::Pop);
 
 pub(crate) static BLMOVE: CommandSpec = move_row("blmove")
     .split(Division::Never)
@@ -113,7 +121,8 @@ pub(crate) static BLMOVE: CommandSpec = move_row("blmove")
     .moves(MoveKind::NamedEnds)
     .args(6, "source destination LEFT|RIGHT LEFT|RIGHT timeout")
     .docs("6.2.0", "Like LMOVE, but waits for an element; both keys must be in one slot")
-    .parse(|args| parse_move(args, side_at(args, 3, LIST_SIDES)?, side_at(args, 4, LIST_SIDES)?));
+    .parse(|args| parse_move(args, side_at(args, 3, LIST_SIDES)?, side_at(args, 4, LIST_SIDES)?))
+    .event(Event::Move);
 
 pub(crate) static BRPOPLPUSH: CommandSpec = move_row("brpoplpush")
     .split(Division::Never)
@@ -121,7 +130,8 @@ pub(crate) static BRPOPLPUSH: CommandSpec = move_row("brpoplpush")
     .moves(MoveKind::TailToHead)
     .args(4, "source destination timeout")
     .docs("2.2.0", "Like RPOPLPUSH, but waits for an element; both keys must be in one slot")
-    .parse(|args| parse_move(args, Side::Right, Side::Left));
+    .parse(|args| parse_move(args, Side::Right, Side::Left))
+    .event(Event::Move);
 
 /// The words for the sides of a type.
 type Sides = [(&'static str, Side); 2];

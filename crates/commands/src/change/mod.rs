@@ -524,7 +524,7 @@ impl ChangeResult {
     }
 
     #[inline]
-    pub(crate) fn parts_mut(&mut self) -> &mut [ChangeResult] {
+    fn parts_mut(&mut self) -> &mut [ChangeResult] {
         match self {
             ChangeResult::Transaction(results) => results,
             result => core::slice::from_mut(result),

@@ -52,6 +52,13 @@ pub struct WriteNumber {
     pub request: u32,
 }
 
+impl WriteNumber {
+    /// Names the connection in invalidations. Neither 0 nor the highest number.
+    pub fn writer(self) -> u64 {
+        self.connection as u64 & u64::MAX >> 2 | 1 << 62
+    }
+}
+
 /// The head of the envelope.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Attempt {
@@ -137,13 +144,14 @@ impl Attempt {
             _ => {}
         }
         let mut changed = apply();
+        changed.writer = self.number.writer();
         if let Some(referring) = self.previewed.as_ref().and_then(|it| Preview::refer(it, &changed.reply)) {
             changed.reply = referring;
         }
         if self.is_repeat
             || changed.effect != Effect::None
             || !changed.others.is_empty()
-            || changed.messages.is_some()
+            || changed.messages.bytes() > 0
         {
             if (PREVIEW_BYTES..=STORED_REPLY_BYTES).contains(&changed.reply.len())
                 && self.is_shared

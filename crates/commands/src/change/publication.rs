@@ -3,8 +3,9 @@
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_core::{
+    events::{CHANNEL_PREFIX_BYTES, INVALIDATIONS, encode_message},
     limits::{KEY_BYTES, VALUE_BYTES},
-    varint::{Reader, put_bytes},
+    varint::Reader,
 };
 
 /// A message with its channel.
@@ -24,18 +25,24 @@ impl Publication {
         self.channel.len() + self.message.len() + 8
     }
 
+    /// Whether it has the invalidations of client tracking, if it is a message of a namespace.
+    pub fn is_invalidation(&self) -> bool {
+        self.is_sharded && self.channel == INVALIDATIONS
+    }
+
     /// Appends the encoding.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        out.push(u8::from(self.is_sharded));
-        put_bytes(out, &self.channel);
-        put_bytes(out, &self.message);
+        encode_message(self.is_sharded, &self.channel, &self.message, out);
     }
 
     /// Reads one message. `None`: the bytes are malformed, or over a limit.
     pub fn decode(input: &mut Reader) -> Option<Publication> {
         Some(Publication {
             is_sharded: input.u8().ok().filter(|kind| *kind <= 1)? == 1,
-            channel: input.bytes().ok().filter(|channel| channel.len() <= KEY_BYTES)?,
+            channel: input
+                .bytes()
+                .ok()
+                .filter(|channel| channel.len() <= KEY_BYTES + CHANNEL_PREFIX_BYTES)?,
             message: input.bytes().ok().filter(|message| message.len() <= VALUE_BYTES)?,
         })
     }

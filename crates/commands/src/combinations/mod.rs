@@ -62,7 +62,8 @@ pub(crate) static SUNIONSTORE: CommandSpec = stores("sunionstore", Group::Set, &
     .args(-3, "destination key [key ...]")
     .docs("1.0.0", "Stores the members that are in any of the sets, and answers their number")
     .key_range(1, -1, 1)
-    .parse(|args| of_sets(Operation::Union, Output::Collection, args));
+    .parse(|args| of_sets(Operation::Union, Output::Collection, args))
+    .event(Event::Store("sunionstore"));
 
 pub(crate) static SINTERSTORE: CommandSpec = stores("sinterstore", Group::Set, &[])
     .split(Division::Steps)
@@ -70,14 +71,16 @@ pub(crate) static SINTERSTORE: CommandSpec = stores("sinterstore", Group::Set, &
     .docs("1.0.0", "Stores the members that are in all of the sets, and answers their number")
     .key_range(1, -1, 1)
     .destination(&[Rw, Update])
-    .parse(|args| of_sets(Operation::Intersection, Output::Collection, args));
+    .parse(|args| of_sets(Operation::Intersection, Output::Collection, args))
+    .event(Event::Store("sinterstore"));
 
 pub(crate) static SDIFFSTORE: CommandSpec = stores("sdiffstore", Group::Set, &[])
     .split(Division::Steps)
     .args(-3, "destination key [key ...]")
     .docs("1.0.0", "Stores the members of the first set that are in no other, and answers their number")
     .key_range(1, -1, 1)
-    .parse(|args| of_sets(Operation::Difference, Output::Collection, args));
+    .parse(|args| of_sets(Operation::Difference, Output::Collection, args))
+    .event(Event::Store("sdiffstore"));
 
 pub(crate) static SINTERCARD: CommandSpec = reads_counted("sintercard", Group::Set)
     .args(-3, "numkeys key [key ...] [LIMIT limit]")
@@ -109,14 +112,16 @@ pub(crate) static ZUNIONSTORE: CommandSpec = stores("zunionstore", Group::Sorted
     .args(-4, "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]")
     .docs("2.0.0", "Stores the members that are in any of the sorted sets, and answers their number")
     .counted_keys(2)
-    .parse(|args| of_sorted_sets(Operation::Union, Output::Collection, args));
+    .parse(|args| of_sorted_sets(Operation::Union, Output::Collection, args))
+    .event(Event::Store("zunionstore"));
 
 pub(crate) static ZINTERSTORE: CommandSpec = stores("zinterstore", Group::SortedSet, &[MovableKeys])
     .split(Division::Steps)
     .args(-4, "destination numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE SUM|MIN|MAX]")
     .docs("2.0.0", "Stores the members that are in all of the sorted sets, and answers their number")
     .counted_keys(2)
-    .parse(|args| of_sorted_sets(Operation::Intersection, Output::Collection, args));
+    .parse(|args| of_sorted_sets(Operation::Intersection, Output::Collection, args))
+    .event(Event::Store("zinterstore"));
 
 pub(crate) static ZDIFFSTORE: CommandSpec = stores("zdiffstore", Group::SortedSet, &[MovableKeys])
     .split(Division::Steps)
@@ -126,7 +131,8 @@ pub(crate) static ZDIFFSTORE: CommandSpec = stores("zdiffstore", Group::SortedSe
         "Stores the members of the first sorted set that are in no other, and answers their number",
     )
     .counted_keys(2)
-    .parse(|args| of_sorted_sets(Operation::Difference, Output::Collection, args));
+    .parse(|args| of_sorted_sets(Operation::Difference, Output::Collection, args))
+    .event(Event::Store("zdiffstore"));
 
 pub(crate) static ZRANGESTORE: CommandSpec = stores("zrangestore", Group::SortedSet, &[])
     .split(Division::Steps)
@@ -138,7 +144,8 @@ pub(crate) static ZRANGESTORE: CommandSpec = stores("zrangestore", Group::Sorted
         stored_range(args, &Draft::default())?;
         let selection = Selection { function: stored_range, args: args.clone() };
         derive(args, 2..3, true, Recipe::Select(selection))
-    });
+    })
+    .event(Event::Store("zrangestore"));
 
 /// The command with the sources at these indices. The destination is the first argument.
 fn derive(args: &Args, sources: Range<usize>, stores: bool, recipe: Recipe) -> Result<Command, WireError> {

@@ -5,6 +5,7 @@ pub(crate) mod attributes;
 pub(crate) mod connection;
 mod database;
 pub(crate) mod division;
+pub(crate) mod event;
 pub(crate) mod key_query;
 pub(crate) mod keyspace;
 pub(crate) mod pubsub;

@@ -29,6 +29,56 @@ pub enum PubSubCommand {
     Unsubscribe(Topic, Vec<Bytes>),
     /// `PUBSUB …`.
     Query(PubSubQuery),
+    /// Client tracking, whose invalidations arrive like messages.
+    Tracking(TrackingCommand),
+}
+
+/// The subcommands of `CLIENT` for client tracking.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TrackingCommand {
+    /// `TRACKING ON`.
+    On(Box<TrackingOptions>),
+    /// `TRACKING OFF`.
+    Off,
+    /// `CACHING YES` or `NO`. `None`: another word.
+    Caching(Option<bool>),
+    /// `GETREDIR`.
+    Redirection,
+    /// `TRACKINGINFO`.
+    Info,
+}
+
+/// Which keys a connection tracks.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub enum TrackingMode {
+    /// Those that it reads.
+    #[default]
+    Reads,
+    /// Those that it reads after `CACHING YES`.
+    OptIn,
+    /// Those that it reads, except after `CACHING NO`.
+    OptOut,
+    /// All with one of its prefixes.
+    Broadcast,
+}
+
+/// The options of `CLIENT TRACKING ON`.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct TrackingOptions {
+    /// Which keys.
+    pub mode: TrackingMode,
+    /// For [`TrackingMode::Broadcast`].
+    pub prefixes: Vec<Bytes>,
+    /// The id of the connection that gets the invalidations.
+    pub redirect: Option<u64>,
+    /// The connection's own writes invalidate nothing for it.
+    pub no_loop: bool,
+}
+
+impl From<TrackingCommand> for Command {
+    fn from(command: TrackingCommand) -> Command {
+        Command::PubSub(PubSubCommand::Tracking(command))
+    }
 }
 
 /// What `PUBSUB` asks for.

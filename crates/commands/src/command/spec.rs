@@ -73,6 +73,8 @@ pub struct CommandSpec {
     pub(crate) division: Option<Division>,
     /// Its wave in a transaction across slots.
     pub(crate) hand_over: HandOver,
+    /// Its keyspace notification.
+    pub(crate) event: super::event::Event,
     /// The command moves an item from its first key to its second.
     pub(crate) moves: Option<MoveKind>,
     /// The command uses its key in two databases.

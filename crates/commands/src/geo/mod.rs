@@ -61,7 +61,8 @@ pub(crate) static GEOADD: CommandSpec = write("geoadd", Group::Geo, &[DenyOom], 
     .docs("3.2.0", "Adds members or changes their positions; answers how many are new")
     .complexity(LOOKUP)
     .key_flags(&[Rw, Update])
-    .modify(add);
+    .modify(add)
+    .event(Event::OnChange("zadd"));
 
 fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let options = || args.iter().skip(2).take_while(|word| ADD_OPTIONS.iter().any(|option| is(word, option)));
@@ -124,7 +125,8 @@ pub(crate) static GEORADIUS: CommandSpec = may_store("georadius")
     .parse(|args| match destination_index(args, 0) {
         Some(to) => store(args, 1, to, |args, source| stored(SearchForm::AroundPosition, args, source)),
         None => Command::read(args, 1, AROUND_POSITION),
-    });
+    })
+    .event(Event::Store("georadiusstore"));
 
 pub(crate) static GEORADIUS_RO: CommandSpec = reads("georadius_ro", SEARCH)
     .args(-6, search_syntax!("key longitude latitude radius M|KM|FT|MI", ""))
@@ -137,7 +139,8 @@ pub(crate) static GEORADIUSBYMEMBER: CommandSpec = may_store("georadiusbymember"
     .parse(|args| match destination_index(args, 0) {
         Some(to) => store(args, 1, to, |args, source| stored(SearchForm::AroundMember, args, source)),
         None => Command::read(args, 1, AROUND_MEMBER),
-    });
+    })
+    .event(Event::Store("georadiusstore"));
 
 pub(crate) static GEORADIUSBYMEMBER_RO: CommandSpec = reads("georadiusbymember_ro", SEARCH)
     .args(-5, search_syntax!("key member radius M|KM|FT|MI", ""))
@@ -164,7 +167,7 @@ pub(crate) static GEOSEARCHSTORE: CommandSpec = stores("geosearchstore", &[DenyO
     .docs("6.2.0", "Stores the members within a circle or a box, and answers their number")
     .key_range(1, 2, 1)
     .destination(&[Ow, Update])
-    .parse(|args| store(args, 2, 1, |args, source| stored(SearchForm::Options, args, source)));
+    .parse(|args| store(args, 2, 1, |args, source| stored(SearchForm::Options, args, source))).event(Event::Store("geosearchstore"));
 
 /// The key of the last `STORE` or `STOREDIST` in the command that begins with argument `at`. Rights and the write both follow this.
 fn destination_index(args: &Args, at: usize) -> Option<usize> {

@@ -29,14 +29,16 @@ pub(crate) static HSET: CommandSpec = row("hset", &[DenyOom, Fast])
     .args(-4, "key field value [field value ...]")
     .docs("2.0.0", "Sets fields of a hash, and answers how many are new")
     .key_flags(&[Rw, Update])
-    .modify(|args, draft| set_fields("hset", args, draft).map(integer));
+    .modify(|args, draft| set_fields("hset", args, draft).map(integer))
+    .event(Event::OnSuccess("hset"));
 
 pub(crate) static HMSET: CommandSpec = row("hmset", &[DenyOom, Fast])
     .split(Division::items(2))
     .args(-4, "key field value [field value ...]")
     .docs("2.0.0", "Sets fields of a hash")
     .key_flags(&[Rw, Update])
-    .modify(|args, draft| set_fields("hmset", args, draft).map(|_| ok()));
+    .modify(|args, draft| set_fields("hmset", args, draft).map(|_| ok()))
+    .event(Event::OnSuccess("hset"));
 
 /// Returns the number of new fields.
 fn set_fields(name: &str, args: &Args, draft: &mut Draft) -> Result<usize, WireError> {
@@ -96,14 +98,16 @@ pub(crate) static HSETNX: CommandSpec = row("hsetnx", &[DenyOom, Fast])
             draft.save(hash)?;
         }
         Ok(integer(is_new))
-    });
+    })
+    .event(Event::OnChange("hset"));
 
 pub(crate) static HDEL: CommandSpec = row("hdel", &[Fast])
     .split(Division::counted(1))
     .args(-3, "key field [field ...]")
     .docs("2.0.0", "Deletes fields of a hash, and answers how many existed")
     .key_flags(&[Rw, Delete])
-    .modify(|args, draft| remove_all(args, draft, ValueType::Hash));
+    .modify(|args, draft| remove_all(args, draft, ValueType::Hash))
+    .event(Event::OnChange("hdel"));
 
 pub(crate) static HGETDEL: CommandSpec = row("hgetdel", &[Fast])
     .needs(ProtocolLevel::V10)
@@ -111,7 +115,8 @@ pub(crate) static HGETDEL: CommandSpec = row("hgetdel", &[Fast])
     .args(-5, "key FIELDS numfields field [field ...]")
     .docs("8.0.0", "Answers the values of fields, and deletes the fields")
     .key_flags(&[Rw, Access, Delete])
-    .modify(get_del);
+    .modify(get_del)
+    .event(Event::OnChange("hdel"));
 
 fn get_del(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     if !is(args.get(2).unwrap_or_default(), "fields") {
@@ -144,7 +149,8 @@ pub(crate) static HINCRBY: CommandSpec = row("hincrby", &[DenyOom, Fast])
     .split(Division::Never)
     .args(4, "key field increment")
     .docs("2.0.0", "Adds to the number in a field, and answers the new number")
-    .modify(incr_by);
+    .modify(incr_by)
+    .event(Event::OnSuccess("hincrby"));
 
 fn incr_by(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let by = integer_at(args, 3)?;
@@ -168,7 +174,8 @@ pub(crate) static HINCRBYFLOAT: CommandSpec = row("hincrbyfloat", &[DenyOom, Fas
     .split(Division::Never)
     .args(4, "key field increment")
     .docs("2.6.0", "Adds to the number in a field, which may have a fraction, and answers the new number")
-    .modify(incr_by_float);
+    .modify(incr_by_float)
+    .event(Event::OnSuccess("hincrbyfloat"));
 
 fn incr_by_float(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let Item { key: field, value: by } = pair_at(args, 2);

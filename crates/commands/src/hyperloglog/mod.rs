@@ -35,7 +35,8 @@ pub(crate) static PFADD: CommandSpec = writes("pfadd", &[DenyOom, Fast])
     .docs("2.8.9", "Adds elements to a HyperLogLog; answers 1 if it has changed")
     .complexity("O(N) for N elements")
     .key_flags(&[Rw, Insert])
-    .modify(add);
+    .modify(add)
+    .event(Event::OnChange("pfadd"));
 
 fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     // All arguments are valid.
@@ -75,7 +76,8 @@ pub(crate) static PFMERGE: CommandSpec = writes("pfmerge", &[DenyOom])
     .key_range(1, -1, 1)
     .key_flags(&[Ro, Access])
     .destination(&[Rw, Access, Insert])
-    .parse(|args| unite(args, Some(args.key(1)?)));
+    .parse(|args| unite(args, Some(args.key(1)?)))
+    .event(Event::OnSuccess("pfadd"));
 
 fn unite(args: &Args, destination: Option<Bytes>) -> Result<Command, WireError> {
     let derivation = Derivation::new(args.clone(), args.keys()?, destination, Recipe::Sketches);

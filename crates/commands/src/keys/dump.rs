@@ -43,7 +43,8 @@ pub(crate) static RESTORE: CommandSpec = write("restore", Group::Generic, &[Deny
     .complexity("O(N) for N bytes")
     .key_flags(&[Ow, Update])
     .categories(&[Category::Keyspace, Category::Dangerous])
-    .parse(parse_restore);
+    .parse(parse_restore)
+    .event(Event::Store("restore"));
 
 pub(crate) static RESTORE_ASKING: CommandSpec =
     write("restore-asking", Group::Server, &[DenyOom, Asking], Metric::Set)
@@ -52,7 +53,8 @@ pub(crate) static RESTORE_ASKING: CommandSpec =
         .complexity("O(N) for N bytes")
         .key_flags(&[Ow, Update])
         .categories(&[Category::Keyspace, Category::Dangerous])
-        .parse(parse_restore);
+        .parse(parse_restore)
+        .event(Event::Store("restore"));
 
 /// Whether `REPLACE` and `ABSTTL` are given.
 fn restore_options(args: &Args) -> Result<(bool, bool), WireError> {

@@ -31,7 +31,8 @@ pub(crate) static DEL: CommandSpec = write("del", Group::Generic, &[], Metric::D
     .key_range(1, -1, 1)
     .key_flags(&[Rm, Delete])
     .tips(&[MultiShard, AggSum])
-    .parse(parse_del);
+    .parse(parse_del)
+    .event(Event::Delete);
 
 pub(crate) static UNLINK: CommandSpec = write("unlink", Group::Generic, &[Fast], Metric::Del)
     .hands_over(HandOver::AsLastWrite)
@@ -41,7 +42,8 @@ pub(crate) static UNLINK: CommandSpec = write("unlink", Group::Generic, &[Fast],
     .key_range(1, -1, 1)
     .key_flags(&[Rm, Delete])
     .tips(&[MultiShard, AggSum])
-    .parse(parse_del);
+    .parse(parse_del)
+    .event(Event::Delete);
 
 fn parse_del(args: &Args) -> Result<Command, WireError> {
     Ok(Command::Delete { keys: args.keys()? })
@@ -89,7 +91,8 @@ pub(crate) static COPY: CommandSpec = write("copy", Group::Generic, &[DenyOom], 
     .key_range(1, 2, 1)
     .key_flags(&[Ro, Access])
     .flags_by_key(|_, index| if index == 1 { &[Ro, Access] } else { &[Ow, Update] })
-    .parse(parse_copy);
+    .parse(parse_copy)
+    .event(Event::Store("copy_to"));
 
 pub(crate) static RENAME: CommandSpec = write("rename", Group::Generic, &[], Metric::Rename)
     .args(3, "key newkey")
@@ -97,7 +100,8 @@ pub(crate) static RENAME: CommandSpec = write("rename", Group::Generic, &[], Met
     .key_range(1, 2, 1)
     .key_flags(&[Rw, Access, Update, Delete])
     .flags_by_key(|_, index| if index == 1 { &[Rw, Access, Delete] } else { &[Ow, Update] })
-    .parse(|args| parse_rename(args, false));
+    .parse(|args| parse_rename(args, false))
+    .event(Event::Rename("rename_from", "rename_to"));
 
 pub(crate) static RENAMENX: CommandSpec = write("renamenx", Group::Generic, &[Fast], Metric::Rename)
     .args(3, "key newkey")
@@ -105,14 +109,16 @@ pub(crate) static RENAMENX: CommandSpec = write("renamenx", Group::Generic, &[Fa
     .key_range(1, 2, 1)
     .key_flags(&[Rw, Access, Update, Delete])
     .flags_by_key(|_, index| if index == 1 { &[Rw, Access, Delete] } else { &[Ow, Insert] })
-    .parse(|args| parse_rename(args, true));
+    .parse(|args| parse_rename(args, true))
+    .event(Event::Rename("rename_from", "rename_to"));
 
 pub(crate) static MOVE: CommandSpec = write("move", Group::Generic, &[Fast], Metric::Rename)
     .two_databases()
     .args(3, "key db")
     .docs("1.0.0", "Moves a value with its expiry to another database that lacks the key, in several steps")
     .key_flags(&[Rw, Access, Update])
-    .parse(parse_move);
+    .parse(parse_move)
+    .event(Event::Rename("move_from", "move_to"));
 
 fn parse_move(args: &Args) -> Result<Command, WireError> {
     let rename = Rename::to_database(args.key(1)?, Params::from(args, 2).database()?);

@@ -29,7 +29,8 @@ pub(crate) static SORT: CommandSpec = row("sort", &[Write, DenyOom, MovableKeys]
     .docs("1.0.0", "Sorts the elements of a list, set or sorted set, and answers or stores them")
     .trailing_key(destination_index)
     .flags_by_key(|_, index| if index == 1 { &[Ro, Access] } else { &[Ow, Update] })
-    .parse(|args| parse_sort(args, true));
+    .parse(|args| parse_sort(args, true))
+    .event(Event::Store("sortstore"));
 
 pub(crate) static SORT_RO: CommandSpec = row("sort_ro", &[ReadOnly, MovableKeys], Metric::ListRead)
     .args(-2, "key [BY pattern] [LIMIT offset count] [GET pattern] [ASC|DESC] [ALPHA]")

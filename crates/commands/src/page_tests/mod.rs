@@ -109,6 +109,7 @@ impl Shelf {
                 &KEY,
                 self,
                 Conditions {
+                    events: Default::default(),
                     level: self.level.unwrap_or(ProtocolLevel::CURRENT),
                     ..Conditions::at(self.wall_ms)
                 },

@@ -1,20 +1,19 @@
 //! `CLIENT …`: information about connections, and the settings of the current connection.
 //!
-//! Subcommands that request push messages are refused (`TRACKING`) or unknown (`MAINT_NOTIFICATIONS`). Clients then
-//! continue without them.
+//! `MAINT_NOTIFICATIONS` is unknown. Clients then continue without it.
 
 use crate::{
-    ClientCommand, ClientFilter, ClientKill, Command, ReplyMode,
+    ClientCommand, ClientFilter, ClientKill, Command, ReplyMode, TrackingCommand, TrackingMode,
+    TrackingOptions,
     args::{Params, answer, integer_at, is, syntax},
-    command::{constant, row::*, wrong_arity},
-    reply::{bulk, ok},
+    command::{row::*, wrong_arity},
 };
-use alloc::{format, vec, vec::Vec};
+use alloc::{format, vec::Vec};
 use clockwise_wire::{
     decimal,
     error::{WireError, echo},
     limits::CLIENT_NAME_BYTES,
-    resp::{Args, Reply},
+    resp::Args,
 };
 
 pub(crate) static CLIENT: CommandSpec = container("client", Group::Connection)
@@ -22,18 +21,14 @@ pub(crate) static CLIENT: CommandSpec = container("client", Group::Connection)
     .subcommands(&[
         subcommand("client|caching", Group::Connection, &[NoScript, Loading, Stale])
             .args(3, "YES|NO")
-            .docs("6.0.0", "Refused: keys are not tracked")
-            .parse(|_| {
-                Err(WireError::answer(
-                    "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled",
-                ))
-            }),
+            .docs("6.0.0", "Says whether the keys of the next command are tracked")
+            .parse(parse_caching),
         subcommand("client|getname", Group::Connection, &[NoScript, Loading, Stale])
             .docs("2.6.9", "Answers the connection's name")
             .parse(|_| Ok(ClientCommand::GetName.into())),
         subcommand("client|getredir", Group::Connection, &[NoScript, Loading, Stale])
-            .docs("6.0.0", "Answers -1: keys are not tracked")
-            .parse(|_| constant(Reply::Integer(-1))),
+            .docs("6.0.0", "Answers which connection gets the invalidations")
+            .parse(|_| Ok(TrackingCommand::Redirection.into())),
         subcommand("client|id", Group::Connection, &[NoScript, Loading, Stale])
             .docs("5.0.0", "Answers the connection's number")
             .parse(|_| Ok(ClientCommand::Id.into())),
@@ -88,19 +83,13 @@ pub(crate) static CLIENT: CommandSpec = container("client", Group::Connection)
             .tips(&[AllNodes, AllSucceeded])
             .parse(parse_setname),
         subcommand("client|tracking", Group::Connection, &[NoScript, Loading, Stale])
-            .args(-3, "ON|OFF")
-            .docs("6.0.0", "Can only be switched off: keys are not tracked")
+            .args(-3, "ON|OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]")
+            .barrier()
+            .docs("6.0.0", "In a namespace, tells the client when keys in its cache change")
             .parse(parse_tracking),
         subcommand("client|trackinginfo", Group::Connection, &[NoScript, Loading, Stale])
-            .docs("6.2.0", "Answers that keys are not tracked")
-            .parse(|_| {
-                let fields = vec![
-                    (bulk("flags"), Reply::Set(vec![bulk("off")])),
-                    (bulk("redirect"), Reply::Integer(-1)),
-                    (bulk("prefixes"), Reply::Array(Vec::new())),
-                ];
-                constant(Reply::Map(fields))
-            }),
+            .docs("6.2.0", "Answers how the connection tracks keys")
+            .parse(|_| Ok(TrackingCommand::Info.into())),
         subcommand("client|unblock", Group::Connection, ADMIN)
             .args(-3, "id [TIMEOUT|ERROR]")
             .docs("5.0.0", "Ends the WAIT of another connection")
@@ -256,12 +245,46 @@ fn parse_unblock(args: &Args) -> Result<Command, WireError> {
     Ok(ClientCommand::Unblock { id: id as u64, error }.into())
 }
 
+fn parse_caching(args: &Args) -> Result<Command, WireError> {
+    let word = args.get(2).unwrap_or_default();
+    Ok(TrackingCommand::Caching((is(word, "yes") || is(word, "no")).then_some(is(word, "yes"))).into())
+}
+
 fn parse_tracking(args: &Args) -> Result<Command, WireError> {
+    let (mut options, mut modes, mut at) = (TrackingOptions::default(), [false; 3], 3);
     match args.get(2) {
-        Some(word) if is(word, "off") => constant(ok()),
-        Some(word) if is(word, "on") => Err(WireError::answer(
-            "ERR CLIENT TRACKING is not supported: clients are not told when a key changes",
-        )),
-        _ => Err(syntax()),
+        Some(word) if is(word, "off") => return Ok(TrackingCommand::Off.into()),
+        Some(word) if is(word, "on") => {}
+        _ => return Err(syntax()),
     }
+    while let Some(word) = args.get(at) {
+        at += 1;
+        match (["bcast", "optin", "optout"].iter().position(|it| is(word, it)), args.get(at)) {
+            (Some(mode), _) => modes[mode] = true,
+            _ if is(word, "noloop") => options.no_loop = true,
+            (_, Some(prefix)) if is(word, "prefix") => {
+                options.prefixes.push(bytes::Bytes::copy_from_slice(prefix));
+                at += 1;
+            }
+            (_, Some(_)) if is(word, "redirect") => {
+                if options.redirect.replace(integer_at(args, at)? as u64).is_some() {
+                    return Err(WireError::answer("ERR A client can only redirect to a single other client"));
+                }
+                at += 1;
+            }
+            _ => return Err(syntax()),
+        }
+    }
+    options.mode = match modes {
+        [false, ..] if !options.prefixes.is_empty() => {
+            return Err(WireError::answer("ERR PREFIX option requires BCAST mode to be enabled"));
+        }
+        [true, false, false] => TrackingMode::Broadcast,
+        [true, ..] => return Err(WireError::answer("ERR OPTIN and OPTOUT are not compatible with BCAST")),
+        [_, true, true] => return Err(WireError::answer("ERR You can't use both OPTIN and OPTOUT")),
+        [_, true, _] => TrackingMode::OptIn,
+        [.., true] => TrackingMode::OptOut,
+        _ => TrackingMode::Reads,
+    };
+    Ok(TrackingCommand::On(options.into()).into())
 }

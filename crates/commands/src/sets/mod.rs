@@ -34,7 +34,8 @@ pub(crate) static SADD: CommandSpec = write_row("sadd", &[DenyOom, Fast])
     .args(-3, "key member [member ...]")
     .docs("1.0.0", "Adds members to a set, and answers how many are new")
     .key_flags(&[Rw, Insert])
-    .modify(add);
+    .modify(add)
+    .event(Event::OnChange("sadd"));
 
 fn add(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let mut set = draft.entries(ValueType::Set)?;
@@ -85,7 +86,8 @@ pub(crate) static SREM: CommandSpec = write_row("srem", &[Fast])
     .args(-3, "key member [member ...]")
     .docs("1.0.0", "Removes members from a set, and answers how many existed")
     .key_flags(&[Rw, Delete])
-    .modify(|args, draft| remove_all(args, draft, ValueType::Set));
+    .modify(|args, draft| remove_all(args, draft, ValueType::Set))
+    .event(Event::OnChange("srem"));
 
 pub(crate) static SPOP: CommandSpec = write_row("spop", &[Fast])
     .split(Division::Pop { arguments: 3 })
@@ -97,7 +99,8 @@ pub(crate) static SPOP: CommandSpec = write_row("spop", &[Fast])
         2 => Ok(pop(draft, 1)?.pop().unwrap_or(Reply::Null)),
         3 => pop(draft, count_at(args, 2)?).map(Reply::Set),
         _ => Err(syntax()),
-    });
+    })
+    .event(Event::OnChange("spop"));
 
 fn pop(draft: &mut Draft, count: usize) -> Result<Vec<Reply>, WireError> {
     let mut entries = draft.entries(ValueType::Set)?;

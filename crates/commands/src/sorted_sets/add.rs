@@ -24,7 +24,8 @@ pub(crate) static ZADD: CommandSpec = writes("zadd", &[DenyOom, Fast])
     .flags_by_key(
         |args, _| if Options::read(args).increments { &[Rw, Access, Update] } else { &[Rw, Update] },
     )
-    .modify(zadd);
+    .modify(zadd)
+    .event(Event::OnChange("zadd"));
 
 pub(crate) fn zadd(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     add(Options::read(args), args, draft)
@@ -34,7 +35,8 @@ pub(crate) static ZINCRBY: CommandSpec = writes("zincrby", &[DenyOom, Fast])
     .split(Division::Never)
     .args(4, "key increment member")
     .docs("1.2.0", "Adds a number to the score of a member, and answers the sum")
-    .modify(|args, draft| add(Options { increments: true, ..Options::read(args) }, args, draft));
+    .modify(|args, draft| add(Options { increments: true, ..Options::read(args) }, args, draft))
+    .event(Event::OnChange("zincr"));
 
 #[derive(Clone, Copy, Default)]
 struct Options {

@@ -98,7 +98,8 @@ pub(crate) static ZREM: CommandSpec = writes("zrem", &[Fast])
     .args(-3, "key member [member ...]")
     .docs("1.2.0", "Removes members, and answers how many existed")
     .key_flags(&[Rw, Delete])
-    .modify(|args, draft| remove_all(args, draft, ValueType::SortedSet));
+    .modify(|args, draft| remove_all(args, draft, ValueType::SortedSet))
+    .event(Event::OnChange("zrem"));
 
 pub(crate) static ZRANDMEMBER: CommandSpec = reads("zrandmember", &[])
     .split(Division::Picks)
@@ -122,14 +123,16 @@ pub(crate) static ZPOPMIN: CommandSpec = writes("zpopmin", &[Fast])
     .args(-2, "key [count]")
     .docs("5.0.0", "Removes and answers the members with the lowest scores")
     .key_flags(&[Rw, Access, Delete])
-    .modify(|args, draft| pop_command(args, draft, false));
+    .modify(|args, draft| pop_command(args, draft, false))
+    .event(Event::OnChange("zpopmin"));
 
 pub(crate) static ZPOPMAX: CommandSpec = writes("zpopmax", &[Fast])
     .split(Division::Pop { arguments: 3 })
     .args(-2, "key [count]")
     .docs("5.0.0", "Removes and answers the members with the highest scores")
     .key_flags(&[Rw, Access, Delete])
-    .modify(|args, draft| pop_command(args, draft, true));
+    .modify(|args, draft| pop_command(args, draft, true))
+    .event(Event::OnChange("zpopmax"));
 
 fn pop_command(args: &Args, draft: &mut Draft, highest: bool) -> Result<Reply, WireError> {
     match args.len() {

@@ -135,14 +135,16 @@ pub(crate) static ZREMRANGEBYRANK: CommandSpec = writes("zremrangebyrank", &[])
     .args(4, "key start stop")
     .docs("2.0.0", "Removes the members between two ranks, and answers their number")
     .key_flags(&[Rw, Delete])
-    .modify(|args, draft| remove(By::Rank, args, draft));
+    .modify(|args, draft| remove(By::Rank, args, draft))
+    .event(Event::OnChange("zremrangebyrank"));
 
 pub(crate) static ZREMRANGEBYSCORE: CommandSpec = writes("zremrangebyscore", &[])
     .split(Division::Span)
     .args(4, "key min max")
     .docs("1.2.0", "Removes the members between two scores, and answers their number")
     .key_flags(&[Rw, Delete])
-    .modify(|args, draft| remove(By::Score, args, draft));
+    .modify(|args, draft| remove(By::Score, args, draft))
+    .event(Event::OnChange("zremrangebyscore"));
 
 pub(crate) static ZREMRANGEBYLEX: CommandSpec = writes("zremrangebylex", &[])
     .split(Division::Span)
@@ -152,7 +154,8 @@ pub(crate) static ZREMRANGEBYLEX: CommandSpec = writes("zremrangebylex", &[])
         "Removes the members between two members, if all have the same score; answers their number",
     )
     .key_flags(&[Rw, Delete])
-    .modify(|args, draft| remove(By::Lex, args, draft));
+    .modify(|args, draft| remove(By::Lex, args, draft))
+    .event(Event::OnChange("zremrangebylex"));
 
 fn remove(by: By, args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     let span = Span::parse(by, args, 2, 3)?;

@@ -33,7 +33,7 @@ pub(crate) static XADD: CommandSpec = write("xadd", Group::Stream, &[DenyOom, Fa
     .complexity("O(log N + M) for N entries, of which M are trimmed")
     .key_flags(&[Rw, Update])
     .tips(&[Nondeterministic])
-    .modify(add);
+    .modify(add).event(Event::OnChange("xadd"));
 
 pub(crate) static XTRIM: CommandSpec = write("xtrim", Group::Stream, &[], Metric::StreamWrite)
     .split(Division::Span)
@@ -42,7 +42,8 @@ pub(crate) static XTRIM: CommandSpec = write("xtrim", Group::Stream, &[], Metric
     .complexity("O(log N + M) for N entries, of which M are removed")
     .key_flags(&[Rw, Delete])
     .tips(&[Nondeterministic])
-    .modify(trim);
+    .modify(trim)
+    .event(Event::OnChange("xtrim"));
 
 pub(crate) static XDEL: CommandSpec = write("xdel", Group::Stream, &[Fast], Metric::StreamWrite)
     .split(Division::counted(1))
@@ -50,7 +51,8 @@ pub(crate) static XDEL: CommandSpec = write("xdel", Group::Stream, &[Fast], Metr
     .docs("5.0.0", "Removes entries from a stream, and answers how many existed")
     .complexity("O(M log N) for M ids and N entries")
     .key_flags(&[Rw, Delete])
-    .modify(delete);
+    .modify(delete)
+    .event(Event::OnChange("xdel"));
 
 pub(crate) static XSETID: CommandSpec = write("xsetid", Group::Stream, &[DenyOom, Fast], Metric::StreamWrite)
     .split(Division::Never)
@@ -58,7 +60,8 @@ pub(crate) static XSETID: CommandSpec = write("xsetid", Group::Stream, &[DenyOom
     .docs("5.0.0", "Sets the id that new entries of a stream must exceed")
     .complexity("O(log N) for N entries")
     .key_flags(&[Rw, Update])
-    .modify(set_id);
+    .modify(set_id)
+    .event(Event::OnSuccess("xsetid"));
 
 #[derive(Clone, Copy, Debug)]
 enum Threshold {

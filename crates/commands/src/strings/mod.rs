@@ -70,7 +70,8 @@ pub(crate) static SET: CommandSpec = write("set", Group::String, &[DenyOom], Met
         }
     })
     .option_level(|command| compares(command).then_some(ProtocolLevel::V10))
-    .parse(parse_set);
+    .parse(parse_set)
+    .event(Event::Set);
 
 fn parse_set(args: &Args) -> Result<Command, WireError> {
     let SetOptions { expiry, keeps_expiry, only_if, returns_old, expected } = set_options(args)?;
@@ -164,13 +165,15 @@ pub(crate) static SETEX: CommandSpec = write("setex", Group::String, &[DenyOom],
     .args(4, "key seconds value")
     .docs("2.0.0", "Sets a key to a value that expires after so many seconds")
     .key_flags(&[Ow, Update])
-    .parse(|args| parse_setex(args, Clause::Ex, "setex"));
+    .parse(|args| parse_setex(args, Clause::Ex, "setex"))
+    .event(Event::Set);
 
 pub(crate) static PSETEX: CommandSpec = write("psetex", Group::String, &[DenyOom], Metric::Set)
     .args(4, "key milliseconds value")
     .docs("2.6.0", "Sets a key to a value that expires after so many milliseconds")
     .key_flags(&[Ow, Update])
-    .parse(|args| parse_setex(args, Clause::Px, "psetex"));
+    .parse(|args| parse_setex(args, Clause::Px, "psetex"))
+    .event(Event::Set);
 
 fn parse_setex(args: &Args, clause: Clause, command: &str) -> Result<Command, WireError> {
     let expiry = Some(clause.read(args.get(2).ok_or_else(syntax)?, command)?);
@@ -180,25 +183,29 @@ fn parse_setex(args: &Args, clause: Clause, command: &str) -> Result<Command, Wi
 pub(crate) static GETSET: CommandSpec = write("getset", Group::String, &[DenyOom, Fast], Metric::Set)
     .args(3, "key value")
     .docs("1.0.0", "Sets a key to a value, and answers the old one")
-    .parse(|args| conditional_set(args, None, SetReply::Old));
+    .parse(|args| conditional_set(args, None, SetReply::Old))
+    .event(Event::Set);
 
 pub(crate) static SETNX: CommandSpec = write("setnx", Group::String, &[DenyOom, Fast], Metric::Set)
     .args(3, "key value")
     .docs("1.0.0", "Sets a key to a value if the key does not exist; answers 1 if it did")
     .key_flags(&[Ow, Insert])
-    .parse(|args| conditional_set(args, Some(false), SetReply::Number));
+    .parse(|args| conditional_set(args, Some(false), SetReply::Number))
+    .event(Event::Set);
 
 pub(crate) static GETDEL: CommandSpec = write("getdel", Group::String, &[Fast], Metric::Getdel)
     .hands_over(HandOver::AsLastWrite)
     .args(2, "key")
     .docs("6.2.0", "Answers a value, and deletes the key")
     .key_flags(&[Rw, Access, Delete])
-    .parse(|args| Ok(Command::Modify { key: args.key(1)?, change: Change::GetDel }));
+    .parse(|args| Ok(Command::Modify { key: args.key(1)?, change: Change::GetDel }))
+    .event(Event::Delete);
 
 pub(crate) static GETEX: CommandSpec = write("getex", Group::String, &[Fast], Metric::Getex)
     .args(-2, "key [EX seconds|PX milliseconds|EXAT unix-seconds|PXAT unix-milliseconds|PERSIST]")
     .docs("6.2.0", "Answers a value, and changes when it expires")
-    .parse(parse_getex);
+    .parse(parse_getex)
+    .event(Event::Expiry);
 
 fn conditional_set(args: &Args, only_if: Option<bool>, reply: SetReply) -> Result<Command, WireError> {
     let value: Bytes = args.value(2)?;
@@ -254,7 +261,8 @@ pub(crate) static DELIFEQ: CommandSpec = write("delifeq", Group::String, &[Fast]
     .key_flags(&[Rm, Delete])
     // The reply confirms a guess of the value.
     .flags_by_key(|_, _| &[Rw, Access, Delete])
-    .modify(del_if_eq);
+    .modify(del_if_eq)
+    .event(Event::Delete);
 
 fn del_if_eq(args: &Args, draft: &mut Draft) -> Result<Reply, WireError> {
     Ok(integer(equals(draft, &args.value(2)?)? && draft.delete()))
@@ -283,7 +291,8 @@ pub(crate) static MSET: CommandSpec = write("mset", Group::String, &[DenyOom], M
     .key_range(1, -1, 2)
     .key_flags(&[Ow, Update])
     .tips(&[MultiShard, AllSucceeded])
-    .parse(|args| Ok(Command::MultiSet { pairs: pairs(args, "mset")? }));
+    .parse(|args| Ok(Command::MultiSet { pairs: pairs(args, "mset")? }))
+    .event(Event::Set);
 
 /// The keys with their values, in order.
 fn pairs(args: &Args, name: &str) -> Result<Vec<(Bytes, Bytes)>, WireError> {
@@ -299,4 +308,5 @@ pub(crate) static MSETNX: CommandSpec = write("msetnx", Group::String, &[DenyOom
     .complexity("O(N) for N keys")
     .key_range(1, -1, 2)
     .key_flags(&[Ow, Insert])
-    .parse(|args| Ok(Command::Steps(Steps::SetNew(SetNew::new(pairs(args, "msetnx")?)))));
+    .parse(|args| Ok(Command::Steps(Steps::SetNew(SetNew::new(pairs(args, "msetnx")?)))))
+    .event(Event::Set);

@@ -70,9 +70,8 @@ pub(crate) static APPEND: CommandSpec = write("append", Group::String, &[DenyOom
     .args(3, "key value")
     .docs("2.0.0", "Appends to a value, and answers its new length")
     .key_flags(&[Rw, Insert])
-    .parse(|args| {
-        Ok(Command::Modify { key: args.key(1)?, change: Change::Append { bytes: args.value(2)? } })
-    });
+    .parse(|args| Ok(Command::Modify { key: args.key(1)?, change: Change::Append { bytes: args.value(2)? } }))
+    .event(Event::OnSuccess("append"));
 
 pub(crate) fn append(part: &[u8], draft: &mut Draft) -> Reply {
     overwrite(StringReader::of(draft).map_or(0, StringReader::length), part, draft)
@@ -93,7 +92,8 @@ pub(crate) static SETRANGE: CommandSpec = write("setrange", Group::String, &[Den
     .args(4, "key offset value")
     .docs("2.2.0", "Overwrites a part of a value, and answers the new length")
     .key_flags(&[Rw, Update])
-    .parse(parse_setrange);
+    .parse(parse_setrange)
+    .event(Event::OnSuccess("setrange"));
 
 fn parse_setrange(args: &Args) -> Result<Command, WireError> {
     let offset = integer_at(args, 2)?;

@@ -6,14 +6,14 @@ use crate::{CommandSpec, Flag};
 
 /// Commands about the connection itself, and those whose reply is the same on every server.
 const HARMLESS: &str = "acl|cat acl|genpass acl|load acl|save acl|whoami client|caching client|getname client|getredir \
-    client|id client|info client|no-evict client|no-touch client|reply client|setinfo client|setname client|tracking \
+    client|id client|info client|no-evict client|no-touch client|reply client|setinfo client|setname \
     client|trackinginfo command|count command|docs command|getkeys command|getkeysandflags command|info command|list \
     config|rewrite cw.session cw.token debug discard echo exec function|flush function|list lastsave latency|doctor \
     latency|graph latency|histogram latency|history latency|latest latency|reset lolwut memory|doctor memory|malloc-stats \
     memory|purge module|list multi pfselftest ping quit readonly readwrite role script|debug script|kill time unwatch wait waitaof";
 
 /// Commands that the server limits to the namespace of the connection.
-const SCOPED: &str = "acl|dryrun acl|getuser acl|list acl|users auth client|kill client|list client|unblock \
+const SCOPED: &str = "acl|dryrun acl|getuser acl|list acl|users auth client|kill client|list client|tracking client|unblock \
     cluster|countkeysinslot cluster|info cluster|keyslot cluster|myid cluster|nodes cluster|shards cluster|slots config|get \
     config|resetstat config|set cw.del cw.dump cw.explain cw.fetch cw.get cw.keys|hot cw.keys|largest cw.keys|search cw.keys|siblings \
     cw.list cw.load cw.once cw.read cw.set dbsize flushall flushdb hello info keys memory|stats psubscribe publish \

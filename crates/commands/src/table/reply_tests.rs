@@ -242,10 +242,6 @@ fn constant_answers_fit_both_protocols() {
         ReplyWriter::new(&mut out, protocol).reply(&reply);
         String::from_utf8(out).unwrap()
     };
-    let info = "client trackinginfo";
-    let two = "*6\r\n$5\r\nflags\r\n*1\r\n$3\r\noff\r\n$8\r\nredirect\r\n:-1\r\n$8\r\nprefixes\r\n*0\r\n";
-    assert_eq!(answer(info, Protocol::Resp2), two);
-    assert_eq!(answer(info, Protocol::Resp3), two.replace("*6", "%3").replace("*1", "~1"));
     assert_eq!(answer("role", Protocol::Resp2), "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n");
     assert_eq!(answer("acl save", Protocol::Resp3), "+OK\r\n");
     assert_eq!(answer("acl cat", Protocol::Resp2).split("\r\n").next(), Some("*21"));

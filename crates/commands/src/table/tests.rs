@@ -286,10 +286,7 @@ fn errors_are_those_of_redis() {
         ("XADD k 0 f v", "ERR The ID specified in XADD must be greater than 0-0"),
         ("client", "ERR wrong number of arguments for 'client' command"),
         ("client foo", "ERR unknown subcommand 'foo'. Try CLIENT HELP."),
-        (
-            "client TRACKING on",
-            "ERR CLIENT TRACKING is not supported: clients are not told when a key changes",
-        ),
+        ("client TRACKING on prefix a", "ERR PREFIX option requires BCAST mode to be enabled"),
         ("client MAINT_NOTIFICATIONS ON", "ERR unknown subcommand 'MAINT_NOTIFICATIONS'. Try CLIENT HELP."),
         ("client setname", "ERR wrong number of arguments for 'client|setname' command"),
         ("client setname a\tb", names),

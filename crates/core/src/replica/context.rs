@@ -187,7 +187,12 @@ impl Context<'_> {
     pub(crate) fn conditions(&self) -> crate::change::Conditions {
         let level = self.protocol.at_most;
         let allows_batches = level >= ProtocolLevel::V8 && self.config.rmw == Rmw::Linearizable;
-        crate::change::Conditions { wall_ms: self.now.wall_ms, level, allows_batches }
+        crate::change::Conditions {
+            wall_ms: self.now.wall_ms,
+            level,
+            allows_batches,
+            events: Default::default(),
+        }
     }
 
     pub(crate) fn subscribers(&self, channel: &crate::change::Channel) -> u32 {

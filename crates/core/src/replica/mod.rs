@@ -19,6 +19,7 @@
 //! | `size`, `quota` | the bytes of namespaces; their limits and their eviction |
 //! | `flushes`, `names` | the flush markers of namespaces; the names of their keys, in memory |
 //! | `uses` | which keys were used, for LRU and LFU |
+//! | `observers`, `expiries` | the namespaces with notifications or tracking, and when their keys expire |
 //! | `large` | which slots have range sums, and reading them by hash |
 //! | `waiting` | tasks that wait for the disk or for a Paxos decision, and answers that wait for the commit log |
 //! | `intents` | which intents of `RENAME` are in the records |
@@ -31,6 +32,7 @@
 mod context;
 mod quorum;
 
+mod expiries;
 mod fast;
 mod flushes;
 mod growth;
@@ -39,6 +41,7 @@ mod join;
 mod large;
 mod names;
 mod observed;
+mod observers;
 mod pinning;
 mod places;
 pub(crate) mod quota;
@@ -62,6 +65,7 @@ pub(crate) use growth::{Growth, use_of_change};
 pub(crate) use intents::{NotedIntents, has_lasting_internal_keys};
 pub(crate) use names::{IndexState, KeySummary, NameIndexes};
 pub(crate) use observed::Fate;
+pub(crate) use observers::{ObservedSlots, UNCHANGED};
 pub(crate) use paxos::{PROPOSALS_PER_PROMISE, Replaced, batch, decision};
 pub(crate) use reader::{Cursor, Progress};
 pub(crate) use recent::hash as key_hash;
@@ -94,6 +98,7 @@ pub(crate) struct Replica {
     intents: NotedIntents,
     flushes: FlushMarkers,
     names: NameIndexes,
+    observed_slots: ObservedSlots,
     pub(crate) subscriptions: Option<alloc::rc::Rc<dyn crate::change::Subscriptions>>,
     /// Since when the disk is known to be full, in monotonic milliseconds.
     full_since_ms: Option<u64>,
@@ -119,6 +124,7 @@ impl Replica {
         self.acceptor.records_lost(slot);
         self.flushes.forget(slot);
         self.names.forget(slot);
+        self.observed_slots.records_lost(slot);
     }
 
     /// How many tasks wait for the disk.

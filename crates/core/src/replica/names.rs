@@ -2,7 +2,7 @@
 //!
 //! The first listing has it built by one scan. From then on each change of a record updates it.
 
-use super::Context;
+use super::{Context, ObservedSlots};
 use crate::{
     flush::latest_origin,
     hlc::Hlc,
@@ -148,14 +148,17 @@ impl NameIndexes {
         cx.replica.names.indexes[&slot].keys.range((from, Bytes::new())..)
     }
 
-    /// A key gets a new record, which is empty if the old one is removed.
+    /// A key gets a new record, which is empty if the old one is removed. The expiry index follows too.
     #[inline]
     pub(super) fn record_changed<'r>(
         slot: Slot,
         key: &[u8],
-        new: impl FnOnce() -> Cow<'r, Record>,
+        new: impl Fn() -> Cow<'r, Record>,
         cx: &mut Context<'_>,
     ) {
+        if ObservedSlots::indexes(slot, key, cx) {
+            ObservedSlots::record_changed(slot, key, &new(), cx);
+        }
         if cx.replica.names.indexes.get(&slot).is_some_and(|it| Some(it.namespace) == key::namespace_of(key))
         {
             NameIndexes::update(slot, Bytes::copy_from_slice(key), &new(), cx);

@@ -38,7 +38,7 @@ use crate::{
     anti_entropy::AntiEntropy,
     bug::Bug,
     catch_up::CatchUp,
-    coordinator::{Coordinator, FlushReclaimer, IntentFinder, PageSweep},
+    coordinator::{ActiveExpiry, Coordinator, FlushReclaimer, IntentFinder, PageSweep},
     drain::Drain,
     gc::GarbageCollector,
     gossip::{ClusterProtocol, Gossip, GossipOut, ProtocolLevel, Verdict},
@@ -90,6 +90,7 @@ struct Machines {
     gc: GarbageCollector,
     sweep: PageSweep,
     reclaimer: FlushReclaimer,
+    active_expiry: ActiveExpiry,
     renames: IntentFinder,
     lister: Lister,
     expiries: crate::expiry::ExpiryGate,
@@ -117,6 +118,7 @@ impl Shard {
             gc: GarbageCollector::default(),
             sweep: PageSweep::default(),
             reclaimer: FlushReclaimer::default(),
+            active_expiry: ActiveExpiry::default(),
             renames: IntentFinder::default(),
             lister: Lister::default(),
             expiries: Default::default(),
@@ -231,6 +233,7 @@ impl Shard {
             if !machines.drain.has_begun() {
                 machines.sweep.tick(machines.coordinator.batches(), cx);
                 machines.reclaimer.tick(machines.coordinator.batches(), cx);
+                machines.active_expiry.tick(machines.coordinator.batches(), cx);
                 machines.renames.tick(cx);
             }
             machines.catch_up.tick(&mut machines.gc, cx);
@@ -554,6 +557,7 @@ impl Shard {
             || self.machines.catch_up.left() > 0
             || rebuilds.has_work()
             || self.machines.reclaimer.has_work()
+            || self.machines.active_expiry.has_work()
             || self.machines.snapshots.has_work()
             || hints.are_moving(&self.env.liveness);
         let begins = self.env.incarnations.is_changing() || self.env.clocks.standing != Standing::Right;

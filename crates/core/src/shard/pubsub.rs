@@ -40,6 +40,17 @@ impl Shard {
         self.is_live(peer) || self.env.liveness.is_up(peer) && self.env.liveness.is_stopping(peer)
     }
 
+    /// Says what the clients of a namespace want to know.
+    pub fn set_observers(
+        &mut self,
+        observers: crate::events::Observers,
+        now: Now,
+        store: &mut dyn Storage,
+        out: &mut Outbox,
+    ) {
+        self.input(now, store, out, |_, cx| crate::replica::ObservedSlots::set(observers, cx));
+    }
+
     /// Lets changes count the receivers of their messages.
     pub fn set_subscriptions(&mut self, subscriptions: Rc<dyn Subscriptions>) {
         self.env.replica.subscriptions = Some(subscriptions);

@@ -287,6 +287,7 @@ impl Machines {
             || self.gc.swept_page(&page, cx)
             || self.sweep.paged(&page, self.coordinator.batches(), cx)
             || self.reclaimer.paged(&page, cx)
+            || crate::replica::ObservedSlots::paged(&page, cx)
             || self.snapshots.paged(&page, cx)
             || self.renames.paged(&page, cx)
             || cx.searched_page(&page)

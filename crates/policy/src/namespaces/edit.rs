@@ -6,7 +6,7 @@ use super::{
 };
 use crate::acl::{Rules, Users};
 use clockwise_commands::NamespaceLimits;
-use clockwise_core::{eviction::Eviction, key::Namespace};
+use clockwise_core::{events::EventFlags, eviction::Eviction, key::Namespace};
 use clockwise_wire::namespace::unknown;
 
 /// The most namespaces, including removed ones whose keys are not deleted yet.
@@ -22,6 +22,8 @@ pub enum NamespaceEdit {
     Add(String, Option<Rules>, NamespaceLimits, SlotChooser),
     /// Changes one.
     Set(String, Option<Rules>, NamespaceLimits),
+    /// Sets its `notify-keyspace-events`.
+    SetEvents(String, EventFlags),
     /// Deletes its users, and lists it as removed.
     Remove(String),
     /// Forgets removed namespaces whose keys are deleted, which frees their slots.
@@ -48,12 +50,18 @@ impl NamespaceEdit {
                     namespace,
                     max_bytes: None,
                     eviction: Eviction::None,
+                    events: EventFlags::default(),
                     later: Default::default(),
                 };
                 (entry, password, limits)
             }
             NamespaceEdit::Set(name, password, limits) => {
                 (NamespaceEntry::clone(namespaces.get(name).ok_or_else(|| unknown(name))?), password, limits)
+            }
+            NamespaceEdit::SetEvents(name, events) => {
+                let entry = NamespaceEntry::clone(namespaces.get(name).ok_or_else(|| unknown(name))?);
+                namespaces.insert(NamespaceEntry { events: *events, ..entry });
+                return Ok(());
             }
             NamespaceEdit::Remove(name) => {
                 namespaces.remove(name, time_ms).ok_or_else(|| unknown(name))?;
@@ -80,6 +88,9 @@ impl NamespaceEdit {
         let (verb, name, password, limits) = match self {
             NamespaceEdit::Add(name, password, limits, _) => ("add", name, password, limits),
             NamespaceEdit::Set(name, password, limits) => ("set", name, password, limits),
+            NamespaceEdit::SetEvents(name, events) => {
+                return format!("set namespace {name} notify-keyspace-events '{}'", events.text());
+            }
             NamespaceEdit::Remove(name) => return format!("remove namespace {name}"),
             NamespaceEdit::Purged(_) => {
                 return "forget removed namespaces, whose keys are deleted".to_owned();

@@ -1,6 +1,6 @@
 //! All namespaces of a cluster, and their stored form.
 
-use clockwise_core::{eviction::Eviction, key::Namespace};
+use clockwise_core::{events::EventFlags, eviction::Eviction, key::Namespace};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::{collections::BTreeMap, sync::Arc};
@@ -16,6 +16,8 @@ pub struct NamespaceEntry {
     pub max_bytes: Option<u64>,
     /// Which keys go at that limit.
     pub eviction: Eviction,
+    /// `notify-keyspace-events`.
+    pub events: EventFlags,
     /// Fields of later releases.
     pub(super) later: Map<String, Value>,
 }
@@ -101,6 +103,8 @@ struct StoredEntry {
     #[serde(skip_serializing_if = "Option::is_none")]
     max_bytes: Option<u64>,
     eviction: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    events: String,
     #[serde(flatten)]
     later: Map<String, Value>,
 }
@@ -108,9 +112,10 @@ struct StoredEntry {
 impl From<Namespaces> for StoredList {
     fn from(namespaces: Namespaces) -> StoredList {
         let live = namespaces.iter().map(|entry| {
-            let NamespaceEntry { name, namespace, max_bytes, eviction, later } = NamespaceEntry::clone(entry);
+            let NamespaceEntry { name, namespace, max_bytes, eviction, events, later } =
+                NamespaceEntry::clone(entry);
             let (id, slot, eviction) = (namespace.id(), namespace.slot_number(), eviction.text().to_owned());
-            (name.to_string(), StoredEntry { id, slot, max_bytes, eviction, later })
+            (name.to_string(), StoredEntry { id, slot, max_bytes, eviction, events: events.text(), later })
         });
         let removed =
             namespaces.removed.iter().map(|it| (it.namespace.id(), it.namespace.slot_number(), it.time_ms));
@@ -124,9 +129,18 @@ impl TryFrom<StoredList> for Namespaces {
     fn try_from(stored: StoredList) -> Result<Namespaces, String> {
         let place = |id, slot| Namespace::new(id, slot).ok_or("a namespace has an invalid id or slot");
         let mut namespaces = Namespaces { last_id: stored.last_id, ..Namespaces::default() };
-        for (name, StoredEntry { id, slot, max_bytes, eviction, later }) in stored.live {
+        for (name, StoredEntry { id, slot, max_bytes, eviction, events, later }) in stored.live {
+            let events =
+                EventFlags::parse(events.as_bytes()).ok_or("a namespace has unknown keyspace events")?;
             let (namespace, eviction) = (place(id, slot)?, Eviction::parse(&eviction)?);
-            namespaces.insert(NamespaceEntry { name: name.into(), namespace, max_bytes, eviction, later });
+            namespaces.insert(NamespaceEntry {
+                name: name.into(),
+                namespace,
+                max_bytes,
+                eviction,
+                events,
+                later,
+            });
         }
         for (id, slot, time_ms) in stored.removed {
             namespaces.removed.push(RemovedNamespace { namespace: place(id, slot)?, time_ms });

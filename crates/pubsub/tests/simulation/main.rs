@@ -203,3 +203,20 @@ fn servers_without_a_subscriber_get_nothing_and_an_idle_bus_is_silent() {
     world.run_ms(5_000);
     assert_eq!((&after[1..4], bytes(world), received_and_gaps(world)), (&before[1..4], after, (4, 0)));
 }
+
+#[test]
+fn caches_are_dropped_while_the_sequencer_is_unreachable_and_when_an_owner_fails_or_returns() {
+    let world = &mut with_subscriber();
+    let is_dropped = |world: &mut World| {
+        let before = world.step;
+        world.run_ms(1_500);
+        world.servers[4].stale_step >= before
+    };
+    assert!(!is_dropped(world));
+    world.crash(1);
+    assert_eq!([is_dropped(world), is_dropped(world)], [true, false]);
+    world.start(1);
+    assert_eq!([is_dropped(world), is_dropped(world)], [true, false]);
+    cut(world, 0, 4, true);
+    assert_eq!([is_dropped(world), is_dropped(world), is_dropped(world)], [true; 3]);
+}

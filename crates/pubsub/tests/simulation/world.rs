@@ -26,6 +26,8 @@ pub struct Server {
     silence: [u64; SERVERS],
     /// The step of arrival, the sender, and the frame.
     inbox: Vec<(u64, usize, Bytes)>,
+    /// When its clients have last dropped their caches.
+    pub stale_step: u64,
     pub received_bytes: usize,
 }
 
@@ -197,6 +199,7 @@ impl World {
                     open.filter(|it| it.wants(&history.messages[id])).for_each(|it| it.received.push(id));
                 }
             }
+            Effect::Stale => self.servers[at].stale_step = self.step,
             Effect::Gap => {
                 for id in 0..self.history.subscriptions.len() {
                     if self.history.subscriptions[id].server == at {

@@ -34,8 +34,10 @@ pub(crate) struct Running {
     pub(crate) user: Option<Rc<User>>,
     /// The first command that was refused for lack of a right.
     pub(crate) denial: Option<ScriptDenial>,
-    /// The messages that the script has published, and their bytes.
-    pub(crate) published: (Vec<Publication>, usize),
+    /// The messages for the script's result.
+    pub(crate) messages: Vec<Publication>,
+    /// How many messages the script has published, and their bytes.
+    pub(crate) published: (usize, usize),
     pub(crate) resp3: bool,
     /// The source has only one line.
     pub(crate) is_one_line: bool,
@@ -167,7 +169,7 @@ impl Running {
     /// Keeps a message until the script has ended.
     fn publish(&mut self, message: Publication, view: &dyn View) -> std::result::Result<Reply, Refusal> {
         let ChangeLimits { commands: most, published_bytes, .. } = *self.keys.limits();
-        let (messages, bytes) = &mut self.published;
+        let (count, bytes) = &mut self.published;
         if self.reads_only {
             return refuse(READS_ONLY);
         }
@@ -176,15 +178,16 @@ impl Running {
                 b"ERR a message may have at most 1 MiB until the upgrade of all servers is finished",
             );
         }
-        if messages.len() == most || *bytes + message.encoded_bytes() > published_bytes {
+        if *count == most || *bytes + message.encoded_bytes() > published_bytes {
             let text =
                 format!("ERR a script may publish at most {most} messages and {published_bytes} bytes");
             return Err(Refusal::Error(text.into()));
         }
-        let receivers = self.keys.receivers(&message, view).map_err(Refusal::End)?;
+        let receivers = self.keys.publish(&message, view).map_err(Refusal::End)?;
         *bytes += message.encoded_bytes();
-        messages.push(message);
-        Ok(receivers)
+        *count += 1;
+        self.messages.extend(receivers.is_none().then_some(message));
+        Ok(receivers.unwrap_or(Reply::Integer(0)))
     }
 
     fn command(&mut self, arguments: &Args, view: &dyn View) -> std::result::Result<Reply, Refusal> {
@@ -216,7 +219,7 @@ impl Running {
         if let Command::PubSub(PubSubCommand::Publish(message)) = call.command {
             return self.publish(*message, view);
         }
-        self.keys.call(call.command, view).or_else(|refusal| match refusal {
+        self.keys.call(call.command, arguments, view).or_else(|refusal| match refusal {
             ScriptRefusal::NotAllowed => refuse(NOT_ALLOWED),
             ScriptRefusal::OtherKey => {
                 refuse(b"ERR a script may only use the key that it is called with in KEYS")

@@ -340,7 +340,8 @@ impl Interpreter {
         self.state.running.replace(Some(Running {
             user,
             denial: None,
-            published: (Vec::new(), 0),
+            messages: Vec::new(),
+            published: (0, 0),
             keys,
             end: None,
             reads_only: Header::reads_only(header, script.reads_only)?,
@@ -372,8 +373,8 @@ impl Interpreter {
         if let Some(denial) = running.denial {
             result = ChangeResult::Denied((denial, result).into());
         }
-        if let (messages, 1..) = running.published {
-            result = ChangeResult::Published((messages, result).into());
+        if !running.messages.is_empty() {
+            result = ChangeResult::Published((running.messages, result).into());
             let most = running.keys.limits().sizes.change_bytes;
             if result.value_bytes() > most {
                 return Err(format!(

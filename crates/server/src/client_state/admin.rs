@@ -26,6 +26,8 @@ pub(crate) struct Admin {
     pub(crate) blocked: super::blocked::BlockedClients,
     pub(crate) scripts: Scripts,
     pub(crate) namespace_clients: NamespaceClients,
+    /// The shard and the place of each connection, by its id.
+    pub(crate) connections: Mutex<std::collections::BTreeMap<u64, (u16, crate::threads::ConnectionId)>>,
     pub(crate) maps: Maps,
     pub(crate) fetches: Fetches,
     pub(crate) look_ahead: clockwise_commands::Permits,

@@ -72,7 +72,7 @@ impl ServerCall {
             }
             ServerCall::Clients(Purpose::Unblock { id, error }) => put(&[4, *id, (*error).into()]),
             ServerCall::Statistics(ClientReport { gauges, counters }) => {
-                put(&[5, gauges.connected, gauges.blocked, gauges.commands_per_s]);
+                put(&[5, gauges.connected, gauges.blocked, gauges.tracking, gauges.commands_per_s]);
                 counters.iter().for_each(|(name, count)| put_pair(out, *count, name.as_bytes()));
             }
             ServerCall::ResetStatistics => put(&[6]),
@@ -106,6 +106,7 @@ impl ServerCall {
                 let gauges = ClientGauges {
                     connected: input.u64().ok()?,
                     blocked: input.u64().ok()?,
+                    tracking: input.u64().ok()?,
                     commands_per_s: input.u64().ok()?,
                 };
                 let counters = pairs(input)
@@ -135,7 +136,7 @@ mod tests {
             spare_me: true,
             counted: true,
         };
-        let gauges = ClientGauges { connected: 3, blocked: 2, commands_per_s: 1 };
+        let gauges = ClientGauges { connected: 3, blocked: 2, tracking: 0, commands_per_s: 1 };
         for (call, golden) in [
             (ServerCall::FetchScripts(vec!["a".into()]), &[0, 1, b'a'][..]),
             (ServerCall::FlushScripts(9), &[1, 9]),
@@ -144,7 +145,7 @@ mod tests {
             (ServerCall::Clients(Purpose::Unblock { id: 7, error: true }), &[4, 7, 1]),
             (
                 ServerCall::Statistics(ClientReport { gauges, counters: [("a".into(), 9)].into() }),
-                &[5, 3, 2, 1, 9, 1, b'a'],
+                &[5, 3, 2, 0, 1, 9, 1, b'a'],
             ),
             (ServerCall::ResetStatistics, &[6]),
         ] {

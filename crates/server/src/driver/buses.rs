@@ -14,6 +14,7 @@ use bytes::Bytes;
 use clockwise_commands::Publication;
 use clockwise_core::{
     change::{Channel, Subscriptions},
+    events::{EventFlags, INVALIDATIONS, Observers},
     gossip::ProtocolLevel,
     hlc::Now,
     ids::MemberNumber,
@@ -51,6 +52,8 @@ struct RunningBus {
     view: View,
     /// A gap waits for the sequencer, and stands for further losses too.
     has_gap: bool,
+    /// What `core` has been told.
+    observers: Option<Observers>,
 }
 
 /// `core` reads the buses while it runs changes.
@@ -88,6 +91,8 @@ pub(super) struct Buses {
     /// When `core` has started, and when all buses were last polled, in monotonic milliseconds.
     pub(super) started_ms: u64,
     swept_ms: u64,
+    /// The namespaces with keyspace notifications.
+    events: BTreeMap<Namespace, EventFlags>,
     is_enabled: Cell<bool>,
 }
 
@@ -119,6 +124,11 @@ impl Buses {
         !self.is_enabled.get() || self.table.0.borrow().values().all(|it| it.bus.is_drained())
     }
 
+    pub(super) fn set_events(&mut self, events: BTreeMap<Namespace, EventFlags>) {
+        self.events = events;
+        self.table.0.borrow().keys().for_each(|namespace| _ = self.due.entry(*namespace).or_default());
+    }
+
     pub(super) fn on_link_up(&mut self, peer: MemberNumber) {
         for (namespace, running) in &mut *self.table.0.borrow_mut() {
             running.bus.on_link_up(peer);
@@ -132,7 +142,10 @@ impl Buses {
             self.swept_ms = now_ms;
             let namespaces = &shared.policy.current().namespaces;
             table.retain(|namespace, it| {
-                namespaces.find(*namespace).is_some() || it.bus.has_subscribers() || !it.bus.is_idle()
+                namespaces.find(*namespace).is_some()
+                    || it.observers.is_some_and(|it| it.tracks || it.events.is_on())
+                    || it.bus.has_subscribers()
+                    || !it.bus.is_idle()
             });
             limit_backlogs(table);
             self.busy = table.keys().copied().collect();
@@ -162,7 +175,18 @@ impl Buses {
                 true => self.busy.remove(&namespace),
                 false => self.busy.insert(namespace),
             };
+            let events = if running.bus.is_wanted(None) {
+                self.events.get(&namespace).copied().unwrap_or_default()
+            } else {
+                EventFlags::default()
+            };
+            let observers =
+                Observers { namespace, events, tracks: running.bus.is_wanted(Some(INVALIDATIONS)) };
+            let is_new = is_enabled && running.observers.replace(observers) != Some(observers);
             drop(table);
+            if is_new {
+                host.core.set_observers(observers, host.now, host.store, host.outbox);
+            }
             effects.into_iter().for_each(|effect| host.carry_out(namespace, effect, has_subscribers));
         }
     }
@@ -188,7 +212,12 @@ fn limit_backlogs(table: &mut BTreeMap<Namespace, RunningBus>) {
 impl RunningBus {
     fn new(host: &BusHost<'_>) -> RunningBus {
         let random = getrandom::u64().unwrap_or(host.now.wall_ms << 16 | u64::from(host.me.0) << 1);
-        RunningBus { bus: Bus::new(host.me, random, None), view: View::default(), has_gap: false }
+        RunningBus {
+            bus: Bus::new(host.me, random, None),
+            view: View::default(),
+            has_gap: false,
+            observers: None,
+        }
     }
 
     fn take(&mut self, input: BusInput, is_enabled: bool, host: &BusHost<'_>) {
@@ -284,7 +313,10 @@ impl BusHost<'_> {
             Effect::Gap if has_subscribers => {
                 self.shared.mailboxes.broadcast(|| ShardMessage::MessageGap(namespace))
             }
-            Effect::Gap => {}
+            Effect::Stale if has_subscribers => {
+                self.shared.mailboxes.broadcast(|| ShardMessage::DropCaches(namespace))
+            }
+            Effect::Gap | Effect::Stale => {}
             Effect::Published(waiter, counts) => self.answer(waiter, counts),
             Effect::Synced(waiter) => self.answer(waiter, Vec::new()),
         }

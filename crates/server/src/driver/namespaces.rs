@@ -86,6 +86,11 @@ impl Driver {
             core.track_uses(&sketches);
             core.set_quotas(closed.chain(live.iter().filter_map(|it| quota_of(it))).collect());
         }
+        self.buses.set_events(
+            live.iter().filter(|it| it.events.is_on()).map(|it| (it.namespace, it.events)).collect(),
+        );
+        self.poll_buses();
+        self.flush_if_needed();
         self.shared.admin.namespace_usage.keep_only(namespaces);
         let own = &mut self.namespaces;
         (own.live, own.removed, own.applies) = (live.iter().map(|it| it.namespace).collect(), removed, None);

@@ -134,6 +134,8 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
         | ShardMessage::CallEnded(_)
         | ShardMessage::SubscriptionsKnown(_)
         | ShardMessage::MessageGap(_)
+        | ShardMessage::DropCaches(_)
+        | ShardMessage::Invalidated(..)
         | ShardMessage::PubSubQuery(..)
         | ShardMessage::Installed { .. }
         | ShardMessage::Answer { .. }
@@ -159,7 +161,7 @@ fn handle(shard: &ShardThread, message: ShardMessage) {
 fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
     let (driver, clients) = (|| shard.driver.borrow_mut(), || shard.clients.borrow_mut());
     match message {
-        ShardMessage::Published(batch) => clients().on_published(batch),
+        ShardMessage::Published(batch) => clients().on_published(&mut driver(), batch),
         ShardMessage::Delivered(batch) => clients().on_delivered(&mut driver(), &batch),
         ShardMessage::SubscriptionsKnown(connection) => {
             clients().on_subscriptions_known(&mut driver(), connection)
@@ -167,6 +169,14 @@ fn handle_for_clients(shard: &ShardThread, message: ShardMessage) {
         ShardMessage::MessageGap(namespace) => clients().on_message_gap(&mut driver(), namespace),
         ShardMessage::CallEnded(connection) => {
             clients().with(&mut driver(), connection, |it| it.on_call_ended())
+        }
+        ShardMessage::DropCaches(namespace) => {
+            clients().invalidate(&mut driver(), namespace, &Default::default())
+        }
+        ShardMessage::Invalidated(namespace, connection, keys) => {
+            clients().with(&mut driver(), connection, |client| {
+                client.pubsub(|it| it.on_redirected(namespace, keys))
+            })
         }
         ShardMessage::PubSubQuery(from, cell, bytes) => {
             clients().on_peer_query(&mut driver(), from, cell, bytes)

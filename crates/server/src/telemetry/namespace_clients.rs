@@ -49,6 +49,7 @@ pub(crate) enum Total {
 pub(crate) struct ClientGauges {
     pub(crate) connected: u64,
     pub(crate) blocked: u64,
+    pub(crate) tracking: u64,
     pub(crate) commands_per_s: u64,
 }
 
@@ -107,13 +108,14 @@ struct Counters {
     totals: [AtomicU64; TOTALS.len()],
     commands: [[AtomicU64; COMMAND_FIELDS.len()]; Metric::ALL.len()],
     blocked: AtomicU64,
+    tracking: AtomicU64,
     sums: Mutex<Sums>,
 }
 
 impl Default for Counters {
     fn default() -> Counters {
-        let (totals, blocked, sums) = Default::default();
-        Counters { totals, commands: std::array::from_fn(|_| Default::default()), blocked, sums }
+        let (totals, blocked, tracking, sums) = Default::default();
+        Counters { totals, commands: std::array::from_fn(|_| Default::default()), blocked, tracking, sums }
     }
 }
 
@@ -140,6 +142,7 @@ impl Counters {
         ClientGauges {
             connected: Arc::strong_count(self) as u64 - 1,
             blocked: self.blocked.load(Relaxed),
+            tracking: self.tracking.load(Relaxed),
             commands_per_s,
         }
     }
@@ -172,6 +175,12 @@ impl NamespaceClients {
             .iter()
             .map(|(namespace, it)| (*namespace, it.with_sums(|sums| sums.own_commands)))
             .collect()
+    }
+
+    pub(crate) fn count_trackers(&self, namespace: Namespace, by: i32) {
+        if let Some(it) = self.0.lock().get(&namespace) {
+            it.tracking.store(it.tracking.load(Relaxed).saturating_add_signed(by.into()), Relaxed);
+        }
     }
 
     pub(crate) fn count_evicted(&self, namespace: Namespace, keys: u64) {
@@ -259,6 +268,7 @@ impl NamespaceClient {
             for (_, peer) in sums.peers.values().filter(|(at_ms, _)| now_ms < at_ms + REPORT_MS) {
                 gauges.connected += peer.connected;
                 gauges.blocked += peer.blocked;
+                gauges.tracking += peer.tracking;
                 gauges.commands_per_s += peer.commands_per_s;
             }
             ClientReport { gauges, counters: sums.all.counters.clone() }

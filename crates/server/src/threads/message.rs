@@ -121,6 +121,10 @@ pub(crate) enum ShardMessage {
     SubscriptionsKnown(ConnectionId),
     /// The subscribers of this namespace may have missed messages.
     MessageGap(Namespace),
+    /// The tracking clients of this namespace must drop their caches.
+    DropCaches(Namespace),
+    /// Invalidations that a connection of this namespace has redirected. Without keys: for all.
+    Invalidated(Namespace, ConnectionId, Vec<Bytes>),
     /// A question or an answer of `PUBSUB` from another server, with the slot of its message.
     PubSubQuery(MemberNumber, Slot, Bytes),
     /// The announcement of another Sentinel waits for shard 0.

@@ -24,7 +24,7 @@ use crate::{
     hlc::Hlc,
     ids::{Actor, Dot, MemberNumber},
     message::{Body, OpId, Vote, Watermarks},
-    replica::{Context, decision, use_of_change},
+    replica::{Context, ObservedSlots, decision, use_of_change},
     request::{Reply, WriteAnswer},
     slot::Slot,
     storage::SpaceUse,
@@ -395,6 +395,7 @@ impl Proposer<'_> {
         };
         let Accept { proposal: Proposal { write, .. }, base, results, accepted: voters, .. } = *accept;
         self.paxos.wake_notes.written(&write, cx);
+        ObservedSlots::invalidate_one(&write, cx);
         let (dot, time, existed) = (write.dot, write.time, base.record.plain(cx.now.wall_ms).is_some());
         let receipt = operation.receipt(voters.iter().map(|&member| accepted(member, cx)).collect());
         let answer = WriteAnswer { reply: Reply::To(write), time, existed, receipt };
@@ -424,6 +425,7 @@ impl Proposer<'_> {
             unreachable!("the caller has checked the phase")
         };
         self.paxos.wake_notes.written(&accept.proposal.write, cx);
+        ObservedSlots::invalidate_one(&accept.proposal.write, cx);
         let existed = accept.base.record.plain(cx.now.wall_ms).is_some();
         let payload = accept.proposal.write.payload.clone();
         let first_acks = accept.accepted.iter().map(|&member| accepted(member, cx)).collect();

@@ -19,7 +19,7 @@ use crate::{
     ids::{Actor, MemberNumber},
     message::{Body, OpId, Watermarks},
     prefetch::prefetch,
-    replica::{Context, RecordUse, Replaced, decision},
+    replica::{Context, ObservedSlots, RecordUse, Replaced, decision},
     request::{Reply, WriteAnswer, narrow},
     slot::Slot,
     task::{Members, Proposal},
@@ -182,6 +182,7 @@ impl Proposer<'_> {
         (is_unchanged && decision::commit_early(slot, &fast.write, operation.level, Some(fast.replaced), cx))
             .then_some(())?;
         self.paxos.wake_notes.written(&fast.write, cx);
+        ObservedSlots::invalidate_one(&fast.write, cx);
         let (result, existed) = (core::mem::replace(&mut fast.result, RmwResult::Done), fast.existed);
         let (dot, time, reply) = (fast.write.dot, fast.write.time, Reply::To(Arc::clone(&fast.write)));
         let receipt = operation.receipt([first, from].map(|owner| accepted(owner, cx)).into_iter().collect());

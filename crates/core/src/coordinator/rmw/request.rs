@@ -106,7 +106,7 @@ impl RmwRequest {
 pub(crate) enum RmwResult {
     /// The reply that `config.apply` has computed.
     Reply(Bytes),
-    /// The same for a change with messages.
+    /// Another result, with the messages of its request.
     Publishing(Box<PublishingResult>),
     /// The checked write took effect: through the decided write (`None`), or through this earlier proposal.
     Written(Option<Arc<Write>>),
@@ -122,12 +122,19 @@ pub(crate) enum RmwResult {
     NotApplied,
 }
 
-/// See [`Changed`].
+/// See [`Action::Publish`](crate::outbox::Action::Publish).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct PublishingResult {
-    pub(crate) reply: Bytes,
+    pub(crate) result: RmwResult,
     pub(crate) namespace: crate::key::Namespace,
     pub(crate) messages: Bytes,
+}
+
+impl PublishingResult {
+    #[inline(never)]
+    fn into_outcome(self, answer: WriteAnswer) -> Option<Outcome> {
+        self.result.into_outcome(answer)
+    }
 }
 
 /// The requests of a group with their results, in order.
@@ -138,9 +145,7 @@ impl RmwResult {
     #[inline]
     pub(crate) fn into_outcome(self, answer: WriteAnswer) -> Option<Outcome> {
         Some(match self {
-            RmwResult::Publishing(it) => {
-                Outcome::Changed(RmwAnswer { reply: it.reply, receipt: answer.receipt })
-            }
+            RmwResult::Publishing(it) => return it.into_outcome(answer),
             RmwResult::Reply(reply) => Outcome::Changed(RmwAnswer { reply, receipt: answer.receipt }),
             RmwResult::Written(None) | RmwResult::Done => Outcome::Written(answer),
             RmwResult::Written(Some(write)) => {
@@ -243,7 +248,8 @@ pub(crate) fn apply_alone(
 ) -> Option<Changed> {
     // Only the queue of a slot bounds the memory of large changes, and gives them time.
     let is_large = |bytes: &Bytes| bytes.len() > Sizes::SMALL.change_bytes && cx.conditions().allows_batches;
-    if is_large(change) {
+    // Only batches make notifications.
+    if is_large(change) || crate::replica::ObservedSlots::include(key, cx) {
         return None;
     }
     let others = NoOtherKeys { key, history, needs_batch: Cell::new(false) };

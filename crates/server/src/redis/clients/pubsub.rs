@@ -53,8 +53,20 @@ impl Clients {
     }
 
     /// A batch has arrived in the shard's mailbox.
-    pub(crate) fn on_published(&mut self, batch: Arc<MessageBatch>) {
+    pub(crate) fn on_published(&mut self, driver: &mut Driver, batch: Arc<MessageBatch>) {
+        if let Some(namespace) = batch.namespace {
+            for (message, _) in batch.messages.iter().filter(|(it, _)| it.is_invalidation()) {
+                self.invalidate(driver, namespace, &message.message);
+            }
+        }
         self.queues.pubsub.on_published(batch);
+    }
+
+    /// Passes a message of invalidations to the connections that track its keys.
+    pub(crate) fn invalidate(&mut self, driver: &mut Driver, namespace: Namespace, message: &Bytes) {
+        for (connection, keys) in self.queues.pubsub.tracked.take(namespace, message) {
+            self.with(driver, connection.into(), |handler| handler.pubsub(|it| it.invalidate(keys)));
+        }
     }
 
     /// Answers the `PUBLISH` commands of a batch that all shards have delivered.
@@ -81,6 +93,7 @@ impl Clients {
     }
 
     pub(crate) fn on_message_gap(&mut self, driver: &mut Driver, namespace: Namespace) {
+        self.invalidate(driver, namespace, &Bytes::new());
         let subscribers = self
             .iter()
             .filter(|(_, it)| it.is_subscribed() && it.session.database.namespace() == Some(namespace));

@@ -1,6 +1,6 @@
 //! A connection as a line of `CLIENT INFO` and `CLIENT LIST`.
 //!
-//! Features that do not exist here (tracking redirections) are shown as Redis shows them for a connection that does not use
+//! Features that do not exist here are shown as Redis shows them for a connection that does not use
 //! them, because clients' parsers expect every field.
 
 use super::state::Connection;
@@ -23,6 +23,7 @@ impl Connection {
         let flags = [
             (self.is_subscribed(), "P"),
             (queued.is_some(), "x"),
+            (self.is_tracking(), "t"),
             (self.blocking_pop().is_some_and(|pending| pending.pop.is_blocked), "b"),
         ];
         let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
@@ -41,7 +42,7 @@ impl Connection {
         write!(
             line,
             " qbuf={} qbuf-free=0 argv-mem=0 multi-mem=0 rbs={} rbp={} obl=0 oll={} omem={waiting} \
-             tot-mem={} events={} cmd={} user={} redir=-1 resp={} lib-name={} lib-ver={}",
+             tot-mem={} events={} cmd={} user={} redir={} resp={} lib-name={} lib-ver={}",
             self.input,
             self.output.held(),
             self.output.held(),
@@ -50,6 +51,7 @@ impl Connection {
             if self.output.blocked { "rw" } else { "r" },
             self.last_command,
             text(session.login.name()),
+            self.subscriber.as_ref().map_or(-1, |it| it.redirection()),
             session.protocol.number(),
             text(&session.library),
             text(&session.library_version),

@@ -204,7 +204,8 @@ impl Connection {
         let is_free = self.session.transaction.is_none()
             && self.due.is_none()
             && self.session.watched.is_empty()
-            && !self.is_subscribed();
+            && !self.is_subscribed()
+            && !self.is_tracking();
         is_free
             .then_some(())
             .ok_or("ERR a connection cannot change its namespace during MULTI, WATCH or a subscription")
@@ -410,6 +411,11 @@ impl Connection {
 
     pub(crate) fn is_subscribed(&self) -> bool {
         self.subscriber.as_ref().is_some_and(|subscriber| subscriber.is_subscribed())
+    }
+
+    #[inline]
+    pub(crate) fn is_tracking(&self) -> bool {
+        self.subscriber.as_ref().is_some_and(|it| it.is_tracking())
     }
 
     /// What the server knows about the client's routing map.

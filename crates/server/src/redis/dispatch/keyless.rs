@@ -97,6 +97,11 @@ impl Handler<'_> {
                 self.reply(|writer| writer.error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
             }
             command => {
+                if let PubSubCommand::Tracking(tracking) = &command
+                    && let Some(reply) = self.pubsub(|it| it.run_tracking(tracking.clone()))
+                {
+                    return self.reply(|writer| writer.reply(&reply));
+                }
                 let (seq, port) = (self.begin_barrier(PendingWork::One(ReplyKind::Done)), self.client.port);
                 self.pubsub(|it| it.start(command, seq, port));
             }

@@ -266,7 +266,11 @@ fn check_rights(handler: &mut Handler<'_>, args: &Args) -> Result<(), Option<Wir
 fn execute(handler: &mut Handler<'_>, call: Call, args: &Args, is_followed: bool) -> Step {
     let is_audited =
         handler.driver.shared.audit.file.is_open() && handler.client.begin_audit(call.spec, args);
-    let step = handler.execute(call, args);
+    let step = if handler.client.is_tracking() {
+        execute_tracked(handler, call, args)
+    } else {
+        handler.execute(call, args)
+    };
     // A round that gathers commands stays open for the next one, until the flush.
     let client = &*handler.client;
     if !(is_followed && client.output.dirty && client.runs.due.is_empty()) {
@@ -274,6 +278,23 @@ fn execute(handler: &mut Handler<'_>, call: Call, args: &Args, is_followed: bool
     }
     if is_audited && !matches!(step, Step::Taken) {
         handler.client.audited.cancel();
+    }
+    step
+}
+
+/// Keys are tracked in the step in which their command starts, so no invalidation falls between.
+#[inline(never)]
+fn execute_tracked(handler: &mut Handler<'_>, call: Call, args: &Args) -> Step {
+    let queued = match (&call.command, &handler.client.session.transaction) {
+        _ if handler.client.due.is_some() => return handler.execute(call, args),
+        (Command::Connection(ConnectionCommand::Exec), Some(transaction)) => {
+            Some(transaction.arguments.clone())
+        }
+        _ => None,
+    };
+    let step = handler.execute(call, args);
+    if matches!(step, Step::Taken) {
+        handler.pubsub(|it| it.track(queued.as_deref().unwrap_or(std::slice::from_ref(args))));
     }
     step
 }

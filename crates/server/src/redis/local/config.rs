@@ -17,8 +17,8 @@ use crate::{
 use bytes::Bytes;
 use clockwise_admin::view::SettingSource;
 use clockwise_commands::ConfigCommand;
-use clockwise_core::{gossip::ProtocolLevel, limits::STRING_BYTES, shard::Durability};
-use clockwise_policy::{Edited, PolicyEdit};
+use clockwise_core::{events::EventFlags, gossip::ProtocolLevel, limits::STRING_BYTES, shard::Durability};
+use clockwise_policy::{Edited, NamespaceEdit, PolicyEdit};
 use clockwise_wire::{error::echo, glob};
 use std::{borrow::Cow, sync::Arc};
 
@@ -27,6 +27,9 @@ const NAME_BYTES: usize = 128;
 /// Settings that `CONFIG SET` changes for this server alone if the policy cannot be written: the slow log is needed most
 /// when the cluster is in trouble.
 const SLOW_LOG_PREFIX: &str = "slowlog-";
+
+/// The only setting that a namespace can change.
+const EVENTS: &str = "notify-keyspace-events";
 
 /// The settings of the server that a namespace sees.
 const SHOWN_IN_NAMESPACES: &str = "appendfsync appendonly databases latency-monitor-threshold latency-tracking maxclients \
@@ -50,7 +53,15 @@ pub(super) fn run(command: ConfigCommand, login: &Login, shared: &Arc<Shared>) -
         }
         ConfigCommand::Show => return LocalReply::json(&effective.view()),
         ConfigCommand::Set(pairs) if login.namespace().is_some() => {
-            return set_in_namespace(&shown(shared, &effective, login), &pairs);
+            return set_in_namespace(&shown(shared, &effective, login), &pairs, login, shared)
+                .unwrap_or_else(LocalReply::error);
+        }
+        ConfigCommand::Set(pairs)
+            if pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(EVENTS.as_bytes())) =>
+        {
+            return LocalReply::error(format!(
+                "ERR Unknown option or number of arguments for CONFIG SET - '{EVENTS}': only a namespace has keyspace notifications"
+            ));
         }
         ConfigCommand::Set(pairs)
             if pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(b"requirepass")) =>
@@ -165,6 +176,7 @@ fn shown(shared: &Shared, effective: &Effective, login: &Login) -> Vec<(String, 
     let own = shared.policy.current().namespaces.get(namespace).map(|entry| {
         [
             ("cluster-enabled", "no".to_owned()),
+            (EVENTS, entry.events.text()),
             ("maxmemory", entry.max_bytes.unwrap_or(0).to_string()),
             ("maxmemory-policy", entry.eviction.redis_text().to_owned()),
         ]
@@ -173,18 +185,35 @@ fn shown(shared: &Shared, effective: &Effective, login: &Login) -> Vec<(String, 
     all.filter(|(name, _)| SHOWN_IN_NAMESPACES.split(' ').any(|shown| shown == name)).chain(own).collect()
 }
 
-/// `CONFIG SET` in a namespace succeeds only if it changes nothing.
-fn set_in_namespace(shown: &[(String, String)], pairs: &[(Bytes, Bytes)]) -> LocalReply {
+/// `CONFIG SET` in a namespace may change nothing but [`EVENTS`]. The error is the reply.
+fn set_in_namespace(
+    shown: &[(String, String)],
+    pairs: &[(Bytes, Bytes)],
+    login: &Login,
+    shared: &Shared,
+) -> Result<LocalReply, String> {
     let is_same = |given: &Bytes, present: &str| given.eq_ignore_ascii_case(present.as_bytes());
-    let changed = pairs
-        .iter()
-        .find(|(name, value)| !shown.iter().any(|it| is_same(name, &it.0) && is_same(value, &it.1)));
-    changed.map_or_else(LocalReply::ok, |(name, _)| {
-        LocalReply::error(format!(
-            "ERR CONFIG SET failed (possibly related to argument '{}') - a namespace cannot change settings",
-            echo(name)
-        ))
-    })
+    let mut events = None;
+    for (name, value) in pairs {
+        let failure =
+            |why| format!("ERR CONFIG SET failed (possibly related to argument '{}') - {why}", echo(name));
+        if is_same(name, EVENTS) {
+            events = Some(
+                EventFlags::parse(value)
+                    .ok_or_else(|| failure("Invalid event class character. Use 'Ag$lshzxeKEtdn'."))?,
+            );
+        } else if !shown.iter().any(|it| is_same(name, &it.0) && is_same(value, &it.1)) {
+            return Err(failure("a namespace cannot change settings"));
+        }
+    }
+    // Applications set it at each start.
+    let changed = events.filter(|it| !shown.contains(&(EVENTS.to_owned(), it.text())));
+    let Some((events, name)) = changed.zip(login.namespace()) else { return Ok(LocalReply::ok()) };
+    shared.membership().require(ProtocolLevel::V11, "has no keyspace notifications")?;
+    Ok(LocalReply::edit_policy(
+        login,
+        PolicyEdit::Namespace(NamespaceEdit::SetEvents(name.to_owned(), events)),
+    ))
 }
 
 /// Settings whose name matches any of the patterns, each once.

@@ -5,7 +5,10 @@
 
 use super::{shard::ShardPubSub, subscriber::Subscriber, subscriptions::Subscription, time_slice::TimeSlice};
 use crate::{
-    driver::Driver, redis::session::Session, telemetry::metrics::ShardMetrics, threads::ConnectionId,
+    driver::Driver,
+    redis::session::Session,
+    telemetry::metrics::ShardMetrics,
+    threads::{ConnectionId, Seq},
     transport::Output,
 };
 use clockwise_commands::{Topic, resolve};
@@ -45,6 +48,8 @@ pub(crate) struct PubSubClient<'a> {
     /// A transaction has begun, and has commands that have not started.
     pub(crate) is_executing: bool,
     pub(crate) owes_replies: bool,
+    /// The places of the replies that it owes.
+    pub(crate) places: std::ops::Range<Seq>,
     pub(crate) effects: SocketEffects,
 }
 
@@ -97,8 +102,9 @@ impl PubSubClient<'_> {
         }
     }
 
-    /// Ends all subscriptions without a reply: after `RESET`, and when the connection ends.
+    /// Ends tracking and all subscriptions without a reply: after `RESET`, and when the connection ends.
     pub(crate) fn leave(&mut self) {
+        self.end_tracking();
         let Some(subscriber) = self.subscriber.as_mut().filter(|it| !it.subscriptions.is_empty()) else {
             return;
         };
@@ -123,7 +129,7 @@ impl PubSubClient<'_> {
         let keeps_rights = Arc::ptr_eq(user, &subscriber.user)
             || user.has_channels_of(&subscriber.user)
             || subscriptions.all(|topic, name| login.may_subscribe(topic, name));
-        if subscriptions.is_empty() || keeps_rights && login.is_admitted() {
+        if subscriptions.is_empty() && subscriber.tracker.is_none() || keeps_rights && login.is_admitted() {
             subscriber.user = Arc::clone(user);
         } else {
             self.close("its user has lost the right to a channel");
@@ -171,7 +177,7 @@ impl PubSubClient<'_> {
         subscriber.follows_transaction = false;
         let deferred = std::mem::take(&mut subscriber.deferred);
         let is_subscribed = !subscriber.subscriptions.is_empty();
-        if !is_subscribed && subscriber.command.is_none() {
+        if !is_subscribed && subscriber.command.is_none() && !subscriber.is_tracking() {
             *self.subscriber = None;
         }
         // In RESP2, a client without subscriptions would take a message for a reply.
@@ -180,6 +186,7 @@ impl PubSubClient<'_> {
             self.output.buffer().extend_from_slice(&deferred);
             self.effects.flush = true;
         }
+        self.send_invalidations();
     }
 
     /// Checks whether a subscriber may send a command. `Err(None)`: that is not known yet.

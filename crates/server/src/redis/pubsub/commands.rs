@@ -41,6 +41,7 @@ impl PubSubClient<'_> {
                 port,
                 &query,
             ))),
+            PubSubCommand::Tracking(_) => CommandTask::Track,
             PubSubCommand::Publish(_) | PubSubCommand::ScriptResult(_) => unreachable!("they need no task"),
         };
         if !matches!(&task, CommandTask::Query(query) if query.waits()) {
@@ -48,8 +49,8 @@ impl PubSubClient<'_> {
         }
         let user = self.session.login.user();
         let subscriber = self.subscriber.get_or_insert_with(|| Box::new(Subscriber::new(Arc::clone(user))));
-        subscriber.is_subscribing =
-            matches!(task, CommandTask::Subscribe(..)) && self.session.database.namespace().is_some();
+        subscriber.is_subscribing = matches!(task, CommandTask::Subscribe(..) | CommandTask::Track)
+            && self.session.database.namespace().is_some();
         subscriber.command = Some(RunningCommand { seq, task, argument_bytes, reply: Vec::new() });
         self.shard.has_work.notify_one();
     }
@@ -86,6 +87,7 @@ impl PubSubClient<'_> {
         let (command, confirmations) =
             (subscriber.command.take()?, std::mem::take(&mut subscriber.unconfirmed));
         (subscriber.is_subscribing, subscriber.is_confirmed) = (false, subscriber.is_subscribed());
+        subscriber.tracker.iter_mut().for_each(|it| it.is_confirmed = true);
         if self.owes_replies {
             self.output.buffer().extend_from_slice(&confirmations);
         }
@@ -115,6 +117,10 @@ impl PubSubClient<'_> {
                 let name = take(subscriber.and_then(|it| it.subscriptions.names(*topic).next().cloned()));
                 self.unsubscribe_name(*topic, name);
                 self.count_subscriptions(*topic) > 0
+            }
+            CommandTask::Track => {
+                ReplyWriter::new(&mut command.reply, self.session.protocol).ok();
+                false
             }
             CommandTask::Query(query) => {
                 query.step(self.session, &self.driver.shared.pubsub, slice, &mut command.reply)

@@ -15,6 +15,7 @@ use crate::{
     transport::Output,
 };
 use clockwise_commands::{Publication, limits::SHORT_MESSAGE_BYTES};
+use clockwise_core::events::notified_key;
 use clockwise_wire::resp::{Protocol, ReplyWriter};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -31,6 +32,14 @@ impl PubSubClient<'_> {
             return;
         }
         let (message, receivers) = &batch.messages[recipient.index];
+        // Only a user that may read a key learns its name.
+        let is_hidden = |key| !self.session.login.keys().may_read(key);
+        if batch.namespace.is_some()
+            && (message.is_invalidation()
+                || notified_key(&message.channel, &message.message).is_some_and(is_hidden))
+        {
+            return;
+        }
         receivers.fetch_add(self.offer(message, recipient, slice), Relaxed);
     }
 

@@ -10,6 +10,7 @@
 //! | `client` | which commands a subscriber may send, and when it gets its messages |
 //! | `commands` | `SUBSCRIBE` and `UNSUBSCRIBE`, and the steps of all long commands |
 //! | `delivery` | writes a message to a subscriber |
+//! | `tracked`, `tracker`, `tracking` | client tracking: the keys of the shard, the state of a connection, and its steps |
 //!
 //! One message may have many thousand receivers, and one command as many names. So one task does all this work, in
 //! [time slices](TimeSlice), and the shard serves its sockets between two of them.
@@ -24,6 +25,9 @@ mod shard;
 mod subscriber;
 mod subscriptions;
 mod time_slice;
+mod tracked;
+mod tracker;
+mod tracking;
 
 pub(super) use client::{PubSubClient, SocketEffects};
 pub(super) use shard::ShardPubSub;

@@ -6,6 +6,7 @@ use super::{
     query::Questions,
     subscriptions::{SubscriptionIndex, Subscriptions},
     time_slice::TimeSlice,
+    tracked::TrackedKeys,
 };
 use crate::{
     driver::Driver,
@@ -21,6 +22,7 @@ pub(crate) struct ShardPubSub {
     pub(crate) outgoing: PublishQueue,
     pub(super) index: SubscriptionIndex,
     pub(crate) inbox: Inbox,
+    pub(crate) tracked: TrackedKeys,
     pub(crate) questions: Questions,
     /// The connections with a command that is not finished, in the order of their next turns.
     pub(crate) busy: VecDeque<ConnectionId>,

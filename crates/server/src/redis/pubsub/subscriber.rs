@@ -1,6 +1,6 @@
 //! What a connection keeps while it has subscriptions, or a command about them.
 
-use super::{query::RunningQuery, subscriptions::Subscriptions};
+use super::{query::RunningQuery, subscriptions::Subscriptions, tracker::Tracker};
 use crate::threads::Seq;
 use bytes::Bytes;
 use clockwise_commands::Topic;
@@ -12,6 +12,7 @@ use std::{sync::Arc, vec::IntoIter};
 #[derive(Debug)]
 pub(crate) struct Subscriber {
     pub(super) subscriptions: Subscriptions,
+    pub(super) tracker: Option<Tracker>,
     pub(super) command: Option<RunningCommand>,
     /// Rendered messages that wait for the end of the reply to `EXEC`, or for a confirmation.
     pub(super) deferred: Vec<u8>,
@@ -34,6 +35,7 @@ impl Subscriber {
         Subscriber {
             subscriptions: Subscriptions::default(),
             command: None,
+            tracker: None,
             deferred: Vec::new(),
             follows_transaction: false,
             unconfirmed: Vec::new(),
@@ -47,12 +49,22 @@ impl Subscriber {
     pub(crate) fn memory_bytes(&self) -> usize {
         self.subscriptions.memory_bytes()
             + self.deferred.capacity()
+            + self.tracker.as_ref().map_or(0, Tracker::memory_bytes)
             + self.unconfirmed.capacity()
             + self.command.as_ref().map_or(0, RunningCommand::memory_bytes)
     }
 
     pub(crate) fn is_subscribed(&self) -> bool {
         !self.subscriptions.is_empty()
+    }
+
+    pub(crate) fn is_tracking(&self) -> bool {
+        self.tracker.is_some()
+    }
+
+    /// As `CLIENT GETREDIR` answers.
+    pub(crate) fn redirection(&self) -> i64 {
+        Tracker::redirection(self.tracker.as_ref())
     }
 
     pub(crate) fn count(&self, topic: Topic) -> usize {
@@ -81,6 +93,8 @@ pub(super) enum CommandTask {
     Subscribe(Topic, IntoIter<Bytes>),
     Unsubscribe(Topic, IntoIter<Bytes>),
     UnsubscribeAll(Topic),
+    /// `CLIENT TRACKING ON`, which only waits for the owners.
+    Track,
     Query(Box<RunningQuery>),
 }
 

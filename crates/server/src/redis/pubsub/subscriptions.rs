@@ -9,7 +9,7 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
-use clockwise_core::key::Namespace;
+use clockwise_core::{events::INVALIDATIONS, key::Namespace};
 use clockwise_pubsub::{PREFIX_BYTES, prefix_length};
 use clockwise_wire::glob::Pattern;
 use std::collections::{BTreeMap, btree_map::Entry};
@@ -121,11 +121,18 @@ pub(super) struct SubscriptionIndex {
     /// The number of patterns by the length of their prefix.
     prefix_lengths: [usize; PREFIX_BYTES + 1],
     count: u64,
+    /// The connections that track keys.
+    trackers: i32,
 }
 
 impl Default for SubscriptionIndex {
     fn default() -> SubscriptionIndex {
-        SubscriptionIndex { by_topic: Default::default(), prefix_lengths: [0; PREFIX_BYTES + 1], count: 0 }
+        SubscriptionIndex {
+            by_topic: Default::default(),
+            prefix_lengths: [0; PREFIX_BYTES + 1],
+            count: 0,
+            trackers: 0,
+        }
     }
 }
 
@@ -176,9 +183,17 @@ impl SubscriptionIndex {
         self.set_count(driver, self.count - 1);
     }
 
+    /// A tracking connection counts as a subscriber of the invalidations.
+    pub(super) fn count_tracker(&mut self, driver: &mut Driver, namespace: Namespace, by: i32) {
+        self.trackers += by;
+        self.set_count(driver, self.count);
+        driver.shared.admin.namespace_clients.count_trackers(namespace, by);
+        driver.ask_bus(namespace, BusRequest::Interest(Topic::ShardChannel, INVALIDATIONS.into(), by));
+    }
+
     fn set_count(&mut self, driver: &Driver, count: u64) {
         if self.count == 0 || count == 0 {
-            driver.shared.pubsub.set_listening(driver.id, count > 0);
+            driver.shared.pubsub.set_listening(driver.id, count > 0 || self.trackers > 0);
         }
         self.count = count;
         driver.metrics.pubsub.subscriptions.set(count);

@@ -268,6 +268,7 @@ impl Handler<'_> {
             ended: client.ended,
             is_executing: client.is_executing(),
             owes_replies: !client.replies.is_empty(),
+            places: client.replies.next_seq() - client.replies.len() as u64..client.replies.next_seq(),
             connection: self.connection,
             remote: &client.remote,
             session: &client.session,

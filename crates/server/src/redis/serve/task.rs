@@ -71,7 +71,8 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
         transport.write_and_finish(format!("-{TOO_MANY}\r\n").as_bytes());
         return if is_spare { shared.clients.release_spare() } else { shared.clients.release() };
     }
-    let connection = clients.connections.insert(client);
+    let (id, connection) = (client.id, clients.connections.insert(client));
+    shared.admin.connections.lock().insert(id, (driver.id, connection));
     driver.metrics.clients.set(clients.connections.len() as u64);
     spawn_local(ConnectionTask { shard: shard.clone(), connection }.serve(input, plain_client));
 }
@@ -119,6 +120,7 @@ impl ConnectionTask {
         let mut client =
             clients.connections.remove(self.connection).expect("only its own task removes a connection");
         client.output.shut_down();
+        driver.shared.admin.connections.lock().remove(&client.id);
         client.audited.abandon(&driver.shared.audit);
         client.release(&driver.shared.client_memory);
         if client.is_spare {

@@ -44,6 +44,11 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    /// Names the connection in the invalidations of its writes.
+    pub(crate) fn writer(&self) -> u64 {
+        self.writes.next().writer()
+    }
+
     /// Takes the server's defaults where the connection has not chosen.
     pub(crate) fn follow(&mut self, defaults: RequestDefaults) {
         (self.read, self.write) = self.chosen.levels(defaults.read, defaults.write);

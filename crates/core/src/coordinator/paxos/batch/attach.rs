@@ -72,7 +72,7 @@ impl BatchProposer<'_> {
         };
         send(&others, (job.slot, number), first_request, cx);
         self.queue(job.slot).chain.note_proposal(job.slot, &batch, &run, Some(&question), cx);
-        self.take_clients(&mut job, run.results, cx).is_unchecked = true;
+        self.take_clients(&mut job, run, cx).is_unchecked = true;
         let votes = Votes::expect(others.clone(), Some(request), job.failures, cx);
         self.wait_in(
             Round { number, job, votes },

@@ -10,7 +10,7 @@ use crate::{
     bug::Bug,
     coordinator::{
         operation::Origin,
-        rmw::{Results, RmwResult},
+        rmw::RmwResult,
         roles::{has_space, voters},
         stand_in::hint,
     },
@@ -19,7 +19,7 @@ use crate::{
     message::{Batch, BatchAnswer, BatchId, BatchRequest, KeysQuestion, Purpose},
     outbox::Action,
     replica::{
-        Context, Growth,
+        Context, Growth, ObservedSlots,
         batch::{Unsettled, accept, answer, space_use},
         decision::may_answer_early,
     },
@@ -30,13 +30,21 @@ use crate::{
 };
 use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
+impl Job {
+    /// From now on every read finds the writes of the batch (rule R103).
+    fn invalidate(&self, batch: &Batch, cx: &mut Context<'_>) {
+        let writers = self.clients.as_ref().map_or(&[][..], |it| &it.writers);
+        ObservedSlots::invalidate(&Vec::from_iter(batch.writes.iter().map(|it| &**it)), writers, cx);
+    }
+}
+
 impl Clients {
     /// The next batch begins while the requests wait for more than a majority. Their messages must precede its messages.
     fn publish(&mut self, cx: &mut Context<'_>) {
         for (_, result) in &mut self.results {
             if let RmwResult::Publishing(it) = result {
                 cx.out.actions.push(Action::Publish(it.namespace, it.messages.clone()));
-                *result = RmwResult::Reply(it.reply.clone());
+                *result = it.result.clone();
             }
         }
     }
@@ -141,7 +149,7 @@ impl BatchProposer<'_> {
                     BatchRequest::Offer { question: None, batch: compressed, reports_check: false };
             }
         }
-        self.take_clients(&mut job, run.results, cx);
+        self.take_clients(&mut job, run, cx);
         let owners = voters(slot, cx);
         let others: Members = owners.iter().copied().filter(|owner| *owner != me).collect();
         let number = cx.next_request_id();
@@ -155,11 +163,13 @@ impl BatchProposer<'_> {
     pub(super) fn take_clients<'j>(
         &mut self,
         job: &'j mut Job,
-        results: Results,
+        run: Run,
         cx: &mut Context<'_>,
     ) -> &'j mut Clients {
+        let (writers, results) = (run.writers(cx), run.results);
         self.set_proposed(job.slot, &results, true, cx);
-        let clients = job.clients.insert(Clients { results, owners: Vec::new(), is_unchecked: false });
+        let clients =
+            job.clients.insert(Clients { results, writers, owners: Vec::new(), is_unchecked: false });
         clients.note_owners(job.slot, cx);
         clients
     }
@@ -229,6 +239,9 @@ impl BatchProposer<'_> {
         for write in &batch.writes {
             self.paxos.wake_notes.written(write, cx);
             hint(slot, write, &down, |_| false, cx);
+        }
+        if ObservedSlots::of(slot, cx).is_some() && is_visible_at_once(slot, &batch, cx) {
+            job.invalidate(&batch, cx);
         }
         // Rule R36: each owner that has accepted makes the reads of these keys wait.
         if is_small
@@ -346,6 +359,13 @@ impl BatchProposer<'_> {
             }
             _ => {}
         }
+        if !*is_released
+            && ObservedSlots::of(slot, cx).is_some()
+            && votes.meet(slot, Level::MAJORITY, cx)
+            && (job.kind == JobKind::Predecessor || !is_visible_at_once(slot, batch, cx))
+        {
+            job.invalidate(batch, cx);
+        }
         if votes.meet(slot, job.level, cx)
             && let Some(clients) = job.clients.take()
         {
@@ -374,6 +394,11 @@ impl BatchProposer<'_> {
             self.wait_in(round, RoundPhase::Commit(commit));
         }
     }
+}
+
+/// Whether every read finds a batch as soon as it is decided, and not only after its commit.
+fn is_visible_at_once(slot: Slot, batch: &Batch, cx: &Context<'_>) -> bool {
+    !is_large(batch, cx) && may_answer_early(slot, Level::MAJORITY, cx)
 }
 
 fn is_large(batch: &Batch, cx: &Context<'_>) -> bool {

@@ -6,17 +6,18 @@ use super::{
 };
 use crate::{
     bug::Bug,
-    change::{Changed, Channel, Effect, Entry, KeyHistory, Target, Unavailable, View},
+    change::{Changed, Channel, Conditions, Effect, Entry, KeyHistory, Target, Unavailable, View},
     coordinator::rmw::{
         RmwResult,
         request::{PublishingResult, look_up_token},
     },
+    events::{EventClass, EventFlags, Messages},
     flush::{DatabaseSet, FlushMarker},
     ids::{Dot, Lsn},
     key::{self, StoredKey},
     pages::{PageId, generation_of, names},
     replica::{
-        Context, FlushMarkers,
+        Context, FlushMarkers, ObservedSlots,
         batch::{NotLoaded, Placeholders, prefetch},
         quota::{Demand, Fit, RunUsage},
     },
@@ -58,6 +59,8 @@ pub(super) struct KeyState {
     /// What the last overwrite has stored.
     pub(super) plain_value: Option<Entry>,
     pub(super) retries: Option<Arc<Retries>>,
+    /// See [`Changed::writer`]. 0 if several connections have written the key.
+    pub(super) writer: u64,
 }
 
 impl KeyState {
@@ -68,6 +71,11 @@ impl KeyState {
         let has_causal = record.versions.iter().any(|version| version.kind == Kind::Causal);
         let repeated = record.retries.as_ref().and_then(|(_, retries)| retries.repeated);
         is_plain || has_causal && repeated.is_none_or(|it| !it.knows(record))
+    }
+
+    /// Whether the key is written or expires. A flush has its own invalidation.
+    pub(super) fn changes_for_clients(&self) -> bool {
+        self.is_changed && !self.is_reorganized || self.is_overdue && !self.is_flushed
     }
 
     fn holds_placeholder(&self) -> bool {
@@ -102,10 +110,14 @@ pub(super) struct Keys<'a, 'b> {
     pub(super) expires_ms: u64,
     pub(super) usage: RunUsage,
     pub(super) flushes: Option<RunFlushes>,
+    events: EventFlags,
+    /// Of the present request.
+    pub(super) messages: Messages,
 }
 
 impl<'a, 'b> Keys<'a, 'b> {
     pub(super) fn new(slot: Slot, budget: Budget, cx: &'a mut Context<'b>) -> Keys<'a, 'b> {
+        let events = ObservedSlots::of(slot, cx).map(|it| it.events).unwrap_or_default();
         let source = Source {
             slot,
             cx,
@@ -124,6 +136,8 @@ impl<'a, 'b> Keys<'a, 'b> {
             expires_ms: u64::MAX,
             usage: RunUsage::default(),
             flushes: None,
+            events,
+            messages: Messages::default(),
         }
     }
 
@@ -184,6 +198,9 @@ impl<'a, 'b> Keys<'a, 'b> {
         *expires_ms = expiry_ms(&value).min(*expires_ms);
         let retries = record.retries.as_ref().map(|(_, retries)| Arc::clone(retries));
         let is_overdue = value.is_none() && !is_flushed && source.cx.is_overdue(source.slot, key, &record);
+        if is_overdue {
+            self.messages.notify(self.events, EventClass::Expired, "expired", key);
+        }
         undo.iter_mut().for_each(|undo| undo.push((key.clone(), None)));
         Ok(vacant.insert(KeyState {
             has_placeholder: !needs_value && Placeholders::of(source.cx).is_in(&record),
@@ -198,11 +215,30 @@ impl<'a, 'b> Keys<'a, 'b> {
             is_overdue: is_overdue || is_flushed,
             is_overwritten: false,
             plain_value: None,
+            writer: 0,
             retries,
         }))
     }
 
+    /// Ends a request of this key that has messages.
+    #[cold]
+    pub(super) fn with_messages(
+        &mut self,
+        result: Result<RmwResult, Unavailable>,
+        key: &Bytes,
+    ) -> Result<RmwResult, Unavailable> {
+        self.source.work += self.messages.bytes();
+        let messages = core::mem::take(&mut self.messages).into_payload();
+        let observed = ObservedSlots::of(self.source.slot, self.source.cx).map(|it| it.namespace);
+        let Some(namespace) = key::namespace_of(key).or(observed) else { return result };
+        Ok(RmwResult::Publishing(PublishingResult { result: result?, namespace, messages }.into()))
+    }
+
     pub(super) fn write(&mut self, key: &Bytes, effect: Effect) -> Result<(), Unavailable> {
+        self.write_as(0, key, effect)
+    }
+
+    fn write_as(&mut self, writer: u64, key: &Bytes, effect: Effect) -> Result<(), Unavailable> {
         let value = match effect {
             Effect::None => return Ok(()),
             Effect::Set(entry) => Some(entry),
@@ -210,6 +246,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         };
         self.expires_ms = expiry_ms(&value).min(self.expires_ms);
         let state = self.enter(key, true, false)?;
+        state.writer = if state.is_changed && state.writer != writer { 0 } else { writer };
         // A key that a change has created and deleted gets a tombstone, for clients that watch it.
         state.is_changed |=
             state.value.is_some() || value.is_some() || StoredKey::parse(key) != StoredKey::Internal;
@@ -244,9 +281,11 @@ impl<'a, 'b> Keys<'a, 'b> {
         let is_read = |key: &Bytes| used.contains_key(key);
         match usage.admit(source.slot, (change, &demand, undo.is_none()), (is_written, is_read), source.cx) {
             Fit::Without(victims) => {
-                let evict = |key| {
-                    self.state_to_change(key)
-                        .map(|it| (it.value, it.is_changed, it.is_reorganized) = (None, true, false))
+                let evict = |key: &Bytes| {
+                    self.messages.notify(self.events, EventClass::Evicted, "evicted", key);
+                    self.state_to_change(key).map(|it| {
+                        (it.value, it.is_changed, it.is_reorganized, it.writer) = (None, true, false, 0)
+                    })
                 };
                 return victims.iter().map(evict).fold(Ok(()), Result::and).map(|()| None);
             }
@@ -267,6 +306,14 @@ impl<'a, 'b> Keys<'a, 'b> {
         };
         if let Some(refusal) = self.make_room(&Bytes::new(), [(key, &effect)].into_iter())? {
             return Ok(RmwResult::Reply(refusal));
+        }
+        if self.events.is_on() {
+            self.messages.notify_set(
+                self.events,
+                key,
+                existed,
+                if let Effect::Set(it) = &effect { Some(it.expires_ms.is_some()) } else { None },
+            );
         }
         self.write(key, effect).map(|()| RmwResult::Deleted(existed))
     }
@@ -454,7 +501,11 @@ pub(super) fn apply(
 ) -> Result<RmwResult, Unavailable> {
     let (function, conditions, watermark) = {
         let Source { cx, slot, .. } = &keys.borrow().source;
-        (cx.config.apply, cx.conditions(), cx.watermarks(*slot).watermark)
+        (
+            cx.config.apply,
+            Conditions { events: keys.borrow().events, ..cx.conditions() },
+            cx.watermarks(*slot).watermark,
+        )
     };
     let KeyState { value: old, retries, .. } = keys.borrow_mut().state(key)?.clone();
     match token.map_or(RetryStatus::New, |token| look_up_token(retries.as_deref(), token, watermark)) {
@@ -462,7 +513,7 @@ pub(super) fn apply(
         RetryStatus::Before(ended) => return Ok(ended.into()),
         RetryStatus::Forgotten => return Ok(RmwResult::Unclear),
     }
-    let Changed { effect, mut others, reply, unstored_bytes, messages } =
+    let Changed { effect, mut others, reply, unstored_bytes, messages, writer } =
         function(change, Target { key, old: old.as_ref(), others: keys }, conditions);
     let keys = &mut *keys.borrow_mut();
     let flush = others.iter().position(|(key, _)| key::is_flush_marker(key));
@@ -478,7 +529,7 @@ pub(super) fn apply(
         return Ok(RmwResult::Reply(refusal));
     }
     let effects = others.into_iter().chain([(key.clone(), effect)]);
-    effects.map(|(key, effect)| keys.write(&key, effect)).fold(Ok(()), Result::and)?;
+    effects.map(|(key, effect)| keys.write_as(writer, &key, effect)).fold(Ok(()), Result::and)?;
     if let Some(token) = token {
         let state = keys.state_to_change(key)?;
         let retries = Arc::make_mut(state.retries.get_or_insert_default());
@@ -487,7 +538,6 @@ pub(super) fn apply(
         state.is_pinned = true;
     }
     keys.source.work += reply.len();
-    let Some((namespace, messages)) = messages.map(|it| *it) else { return Ok(RmwResult::Reply(reply)) };
-    keys.source.work += messages.len();
-    Ok(RmwResult::Publishing(PublishingResult { reply, namespace, messages }.into()))
+    keys.messages.append(messages);
+    Ok(RmwResult::Reply(reply))
 }

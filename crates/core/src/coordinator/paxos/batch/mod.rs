@@ -20,6 +20,7 @@
 //! | `settle` | proposals without a known decision |
 //! | `sweep`, `free_list` | the search for pages without a root, and the deletion of detached pages |
 //! | `reclaim` | the search for flushed keys |
+//! | `expire` | the tombstones of expired keys that clients observe |
 //! | `pace` | how much the sweep and the reclaim give way to clients |
 //! | `renames` | the search for unfinished renames across slots |
 
@@ -28,6 +29,7 @@ mod chain;
 mod check;
 mod decide;
 mod delay;
+mod expire;
 mod flush;
 mod free_list;
 mod keys;
@@ -43,6 +45,7 @@ mod settle;
 mod source;
 mod sweep;
 
+pub(crate) use expire::ActiveExpiry;
 pub(crate) use reclaim::FlushReclaimer;
 pub(crate) use renames::IntentFinder;
 pub(crate) use sweep::PageSweep;

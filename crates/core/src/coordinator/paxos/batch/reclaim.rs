@@ -74,8 +74,31 @@ pub(crate) struct FlushReclaimer {
     checks_from_ms: u64,
 }
 
-fn is_proposer(slot: Slot, cx: &Context<'_>) -> bool {
+pub(super) fn is_proposer(slot: Slot, cx: &Context<'_>) -> bool {
     cx.owns(slot) && !cx.withholds(slot) && usual_proposer(slot, cx) == Some(cx.config.me)
+}
+
+impl BatchProposer<'_> {
+    /// Queues a request that has no client.
+    pub(super) fn queue_own(&mut self, slot: Slot, request: RmwRequest, cx: &mut Context<'_>) -> OpId {
+        let kind = OperationKind::Rmw(RmwOp::new(
+            request,
+            Level::MAJORITY,
+            0,
+            Phase::InSlotQueue { is_proposed: false },
+        ));
+        let at = (slot, FlushMarkers::key(slot, cx));
+        let op = self.operations.insert(Operation::new(
+            Origin::NoClient,
+            at,
+            Level::MAJORITY,
+            DEFAULT_TIMEOUT_MS,
+            kind,
+            cx,
+        ));
+        self.paxos.batches.push(slot, op, cx);
+        op
+    }
 }
 
 impl FlushReclaimer {
@@ -151,24 +174,14 @@ impl FlushReclaimer {
         }
     }
 
-    fn queue(&mut self, slot: Slot, request: RmwRequest, proposer: BatchProposer<'_>, cx: &mut Context<'_>) {
-        let kind = OperationKind::Rmw(RmwOp::new(
-            request,
-            Level::MAJORITY,
-            0,
-            Phase::InSlotQueue { is_proposed: false },
-        ));
-        let at = (slot, FlushMarkers::key(slot, cx));
-        let op = proposer.operations.insert(Operation::new(
-            Origin::NoClient,
-            at,
-            Level::MAJORITY,
-            DEFAULT_TIMEOUT_MS,
-            kind,
-            cx,
-        ));
-        proposer.paxos.batches.push(slot, op, cx);
-        self.request = Some(op);
+    fn queue(
+        &mut self,
+        slot: Slot,
+        request: RmwRequest,
+        mut proposer: BatchProposer<'_>,
+        cx: &mut Context<'_>,
+    ) {
+        self.request = Some(proposer.queue_own(slot, request, cx));
     }
 
     /// Takes the result of a scan. Returns false if it was read for something else.

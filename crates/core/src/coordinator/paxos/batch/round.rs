@@ -109,6 +109,8 @@ pub(super) struct Fetch {
 #[derive(Debug)]
 pub(super) struct Clients {
     pub(super) results: Results,
+    /// See [`Run::writers`].
+    pub(super) writers: Vec<(Bytes, u64)>,
     /// The owners of the slot in each layout since the proposal. A majority of any of them may have committed the batch.
     pub(super) owners: Vec<Members>,
     /// The batch was attached or GC has advanced since its check, and no owner is known to hold it.

@@ -23,7 +23,7 @@ use crate::{
     limits::{BATCH_RUN_BYTES, BATCH_RUN_US, CHANGE_BYTES},
     message::{Batch, CompressedBatch, KeysQuestion, OpId, Purpose},
     replica::{
-        Context,
+        Context, ObservedSlots, UNCHANGED,
         batch::{NotLoaded, Placeholders, SlotVersion},
         quota::RunUsage,
         uses,
@@ -123,6 +123,7 @@ impl Run {
                 _ => run_request(request, key, &keys),
             };
             let keys = &mut *keys.borrow_mut();
+            let result = if keys.messages.bytes() > 0 { keys.with_messages(result, key) } else { result };
             bytes += keys.added_bytes();
             let Source { work, spent_us, is_exhausted, missing, .. } = keys.source;
             let most = if tried == 0 { budget.written_bytes } else { BATCH_RUN_BYTES };
@@ -204,6 +205,17 @@ impl Run {
         keys.state(key).ok()?.is_pinned = true;
         let keys = keys.used;
         Some(Run { keys, ..Run::new(slot, cx) })
+    }
+
+    /// If clients track keys: the connection that has written each key.
+    pub(super) fn writers(&self, cx: &Context<'_>) -> Vec<(Bytes, u64)> {
+        if !ObservedSlots::of(self.slot, cx).is_some_and(|it| it.tracks) {
+            return Vec::new();
+        }
+        self.keys
+            .iter()
+            .map(|(key, it)| (key.clone(), if it.changes_for_clients() { it.writer } else { UNCHANGED }))
+            .collect()
     }
 
     pub(super) fn key_count(&self) -> usize {

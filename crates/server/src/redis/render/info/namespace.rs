@@ -16,7 +16,7 @@ pub(super) fn section(section: &str, driver: &Driver, login: &Login) -> Option<L
             ("connected_clients", all.gauges.connected.to_string()),
             ("blocked_clients", all.gauges.blocked.to_string()),
             ("maxclients", shared.run_time.max_connections().to_string()),
-            ("tracking_clients", "0".to_owned()),
+            ("tracking_clients", all.gauges.tracking.to_string()),
         ],
         "memory" => vec![
             ("maxmemory", max_bytes.to_string()),

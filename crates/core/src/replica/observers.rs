@@ -1,0 +1,194 @@
+//! The namespaces whose clients get notifications or invalidations. Each owner indexes their expiries, so any can take over as the proposer.
+
+use super::{
+    Context,
+    expiries::{ExpiryIndex, expiry_of},
+};
+use crate::{
+    events::{EventClass, INVALIDATIONS, Messages, Observers},
+    flush::FlushMarker,
+    key,
+    limits::SCRUB_RECORDS,
+    outbox::Action,
+    slot::Slot,
+    storage::{JobId, Page, PageEnd, PageLimit},
+    version::{Record, Write},
+};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use bytes::Bytes;
+
+/// The memory of all expiry indexes of a shard.
+const SHARD_BYTES: usize = 16 << 20;
+const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: 2 << 20 };
+/// The least time between two scans of a namespace, in milliseconds.
+const SCAN_PAUSE_MS: u64 = 500;
+
+/// In place of a writer: the write changes nothing for clients.
+pub(crate) const UNCHANGED: u64 = u64::MAX;
+
+#[derive(Debug)]
+struct ObservedSlot {
+    observers: Observers,
+    expiries: ExpiryIndex,
+    /// The page that is being read, and the keys that have changed since it was requested.
+    scan: Option<(JobId, BTreeSet<Bytes>)>,
+    /// Monotonic milliseconds.
+    scans_from_ms: u64,
+}
+
+impl ObservedSlot {
+    fn new(observers: Observers) -> ObservedSlot {
+        ObservedSlot { observers, expiries: ExpiryIndex::default(), scan: None, scans_from_ms: 0 }
+    }
+}
+
+fn needs_expiries(observers: Observers) -> bool {
+    observers.tracks || observers.events.has(EventClass::Expired)
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ObservedSlots(BTreeMap<Slot, ObservedSlot>);
+
+impl ObservedSlots {
+    pub(crate) fn set(observers: Observers, cx: &mut Context<'_>) {
+        let (all, slot) = (&mut cx.replica.observed_slots.0, observers.namespace.into());
+        match all.get_mut(&slot).filter(|it| it.observers.namespace == observers.namespace) {
+            Some(known) if needs_expiries(observers) => known.observers = observers,
+            _ if observers.tracks || observers.events.is_on() => {
+                _ = all.insert(slot, ObservedSlot::new(observers))
+            }
+            Some(_) => _ = all.remove(&slot),
+            None => {}
+        }
+    }
+
+    #[inline]
+    pub(crate) fn of(slot: Slot, cx: &Context<'_>) -> Option<Observers> {
+        cx.replica.observed_slots.0.get(&slot).map(|it| it.observers)
+    }
+
+    /// Whether a stored key is in an observed namespace.
+    #[inline]
+    pub(crate) fn include(key: &[u8], cx: &Context<'_>) -> bool {
+        !cx.replica.observed_slots.0.is_empty()
+            && key::is_namespaced(key)
+            && ObservedSlots::of(Slot::of(key), cx).is_some()
+    }
+
+    pub(super) fn records_lost(&mut self, slot: Slot) {
+        self.0.entry(slot).and_modify(|it| *it = ObservedSlot::new(it.observers));
+    }
+
+    #[inline]
+    pub(super) fn indexes(slot: Slot, key: &[u8], cx: &Context<'_>) -> bool {
+        ObservedSlots::of(slot, cx)
+            .is_some_and(|it| needs_expiries(it) && key::namespace_of(key) == Some(it.namespace))
+    }
+
+    fn share_bytes(&self) -> usize {
+        SHARD_BYTES / self.0.len().max(1)
+    }
+
+    #[inline(never)]
+    pub(super) fn record_changed(slot: Slot, key: &[u8], record: &Record, cx: &mut Context<'_>) {
+        let most_bytes = cx.replica.observed_slots.share_bytes();
+        let Some(observed) = cx.replica.observed_slots.0.get_mut(&slot) else { return };
+        observed.scan.iter_mut().for_each(|(_, changed)| _ = changed.insert(Bytes::copy_from_slice(key)));
+        observed.expiries.set(key, expiry_of(record), most_bytes);
+    }
+
+    /// Time passed: begins the scans that are due. Returns the slots with an expiry index.
+    pub(crate) fn tick(cx: &mut Context<'_>) -> Vec<Slot> {
+        let (mut all, mut indexed) = (core::mem::take(&mut cx.replica.observed_slots), Vec::new());
+        let most_bytes = all.share_bytes();
+        for (&slot, it) in all.0.iter_mut().filter(|(_, it)| needs_expiries(it.observers)) {
+            if !cx.holds(slot) || cx.withholds(slot) || !cx.has_whole_state(slot) {
+                *it = ObservedSlot::new(it.observers);
+                continue;
+            }
+            if it.scan.is_none()
+                && it.scans_from_ms <= cx.now.mono_ms
+                && it.expiries.needs_scan(cx.now.wall_ms, most_bytes)
+            {
+                it.expiries.horizon_ms = u64::MAX;
+                it.scan =
+                    Some((cx.page(slot, Some(it.observers.namespace.key_prefix()), PAGE), BTreeSet::new()));
+            }
+            indexed.push(slot);
+        }
+        cx.replica.observed_slots = all;
+        indexed
+    }
+
+    /// Adds a page to its index. Returns false if the page was read for something else.
+    pub(crate) fn paged(page: &Page, cx: &mut Context<'_>) -> bool {
+        let most_bytes = cx.replica.observed_slots.share_bytes();
+        let Some(observed) = cx.replica.observed_slots.0.get_mut(&page.slot) else { return false };
+        let Some((_, changed)) = observed.scan.take_if(|(job, _)| *job == page.job) else { return false };
+        let namespace = Some(observed.observers.namespace);
+        let is_own = |(key, _): &&(Bytes, Bytes)| key::namespace_of(key) == namespace;
+        for (key, record) in page.records.iter().filter(is_own).filter(|(key, _)| !changed.contains(key)) {
+            if let expires_ms @ Some(_) = Record::decode(record.clone()).ok().as_ref().and_then(expiry_of) {
+                observed.expiries.set(key, expires_ms, most_bytes);
+            }
+        }
+        observed.scans_from_ms = cx.now.mono_ms + SCAN_PAUSE_MS;
+        match (page.result, page.records.last().filter(is_own)) {
+            (Ok(PageEnd::More), Some((last, _))) => {
+                let scan = Some((cx.page(page.slot, Some(last.clone()), PAGE), BTreeSet::new()));
+                cx.replica.observed_slots.0.entry(page.slot).and_modify(|it| it.scan = scan);
+            }
+            (Ok(_), _) => {}
+            (Err(_), _) => observed.expiries = ExpiryIndex::default(),
+        }
+        true
+    }
+
+    /// Up to `most` keys whose expiry is to be decided.
+    pub(crate) fn take_expired(slot: Slot, most: usize, cx: &mut Context<'_>) -> Vec<Bytes> {
+        cx.replica
+            .observed_slots
+            .0
+            .get_mut(&slot)
+            .map(|it| it.expiries.take_due(cx.now.wall_ms, most))
+            .unwrap_or_default()
+    }
+
+    /// [`Self::invalidate`] for a write outside a batch.
+    #[inline]
+    pub(crate) fn invalidate_one(write: &Write, cx: &mut Context<'_>) {
+        if ObservedSlots::include(&write.key, cx) {
+            ObservedSlots::invalidate(&[write], &[], cx);
+        }
+    }
+
+    /// Publishes the invalidations for decided writes of a slot. `writers`: the connections that have written keys, ordered by key.
+    pub(crate) fn invalidate(writes: &[&Write], writers: &[(Bytes, u64)], cx: &mut Context<'_>) {
+        let Some(Observers { namespace, tracks: true, .. }) = ObservedSlots::of(Slot::of(&writes[0].key), cx)
+        else {
+            return;
+        };
+        let mut messages = Messages::default();
+        let flushes = |write: &Write| {
+            let record = write.delta();
+            FlushMarker::of(&record).ok().flatten().and_then(|it| it.last_cutoff())
+                == crate::flush::latest_origin(&record)
+        };
+        if writes.iter().any(|it| key::is_flush_marker(&it.key) && flushes(it)) {
+            messages.publish(true, INVALIDATIONS, &[]);
+        }
+        let writer =
+            |key: &Bytes| writers.binary_search_by_key(&key, |(it, _)| it).map_or(0, |at| writers[at].1);
+        let keys = writes
+            .iter()
+            .filter(|it| key::namespace_of(&it.key) == Some(namespace))
+            .map(|it| (writer(&it.key), key::name(&it.key)));
+        messages.invalidate(keys.filter(|(writer, _)| *writer != UNCHANGED));
+        if messages.bytes() > 0 {
+            cx.out.actions.push(Action::Publish(namespace, messages.into_payload()));
+        }
+    }
+}

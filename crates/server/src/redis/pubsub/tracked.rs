@@ -1,0 +1,131 @@
+//! Which connections of a shard cache which keys (rule R103). As in Redis, a name stands for its key in all databases.
+
+use crate::limits::TRACKED_KEYS;
+use bytes::Bytes;
+use clockwise_core::{events::invalidated_keys, key::Namespace};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    hash::{BuildHasher, RandomState},
+};
+
+/// What the table needs to know of a connection.
+pub(super) struct TrackingClient {
+    /// With `NOLOOP`: the writer whose invalidations it does not get.
+    pub(super) own_writer: Option<u64>,
+    /// None begins with another.
+    pub(super) prefixes: BTreeSet<Bytes>,
+}
+
+#[derive(Default)]
+struct NamespaceKeys {
+    clients: BTreeMap<u64, TrackingClient>,
+    /// The clients with prefixes.
+    broadcast: BTreeSet<u64>,
+    /// The hash of a name, and a connection, which may have ended.
+    read: BTreeSet<(u64, u64)>,
+}
+
+#[derive(Default)]
+pub(crate) struct TrackedKeys {
+    namespaces: BTreeMap<Namespace, NamespaceKeys>,
+    hasher: RandomState,
+    /// At least the entries of all namespaces.
+    entries: usize,
+}
+
+impl TrackedKeys {
+    pub(super) fn set_client(
+        &mut self,
+        namespace: Namespace,
+        connection: u64,
+        client: Option<TrackingClient>,
+    ) {
+        let keys = self.namespaces.entry(namespace).or_default();
+        keys.clients.remove(&connection);
+        keys.broadcast.remove(&connection);
+        if let Some(client) = client {
+            keys.broadcast.extend((!client.prefixes.is_empty()).then_some(connection));
+            keys.clients.insert(connection, client);
+        } else if keys.clients.is_empty() {
+            self.namespaces.remove(&namespace);
+        }
+    }
+
+    /// Notes a read. If the table is full, returns the namespace whose clients must drop their caches.
+    pub(super) fn add(&mut self, namespace: Namespace, connection: u64, name: &[u8]) -> Option<Namespace> {
+        self.entries += usize::from(
+            self.namespaces.get_mut(&namespace)?.read.insert((self.hasher.hash_one(name), connection)),
+        );
+        if self.entries <= TRACKED_KEYS {
+            return None;
+        }
+        self.entries = self.namespaces.values().map(|it| it.read.len()).sum();
+        if self.entries <= TRACKED_KEYS / 8 * 7 {
+            return None;
+        }
+        let (largest, keys) = self.namespaces.iter_mut().max_by_key(|(_, it)| it.read.len())?;
+        self.entries -= std::mem::take(&mut keys.read).len();
+        Some(*largest)
+    }
+
+    /// Returns whether the connection has tracked the name.
+    pub(super) fn remove(&mut self, namespace: Namespace, connection: u64, name: &[u8]) -> bool {
+        self.namespaces
+            .get_mut(&namespace)
+            .is_some_and(|it| it.read.remove(&(self.hasher.hash_one(name), connection)))
+    }
+
+    /// The connections that a message of invalidations concerns, each with its keys. No keys stand for all.
+    pub(crate) fn take(&mut self, namespace: Namespace, message: &Bytes) -> BTreeMap<u64, Vec<Bytes>> {
+        let mut found = BTreeMap::<u64, Vec<Bytes>>::new();
+        let Some(NamespaceKeys { clients, broadcast, read }) = self.namespaces.get_mut(&namespace) else {
+            return found;
+        };
+        if message.is_empty() {
+            read.clear();
+            return clients.keys().map(|it| (*it, Vec::new())).collect();
+        }
+        for (writer, name) in invalidated_keys(message) {
+            let hash = self.hasher.hash_one(&name[..]);
+            let has_prefix = |it: &u64| {
+                clients[it]
+                    .prefixes
+                    .range::<Bytes, _>(..=&name)
+                    .next_back()
+                    .is_some_and(|it| name.starts_with(it))
+            };
+            let readers = read.range((hash, 0)..=(hash, u64::MAX)).map(|(_, connection)| *connection);
+            for connection in Vec::from_iter(readers.chain(broadcast.iter().copied().filter(has_prefix))) {
+                // After its own write the client keeps the value, so the entry stays too.
+                if clients.get(&connection).is_none_or(|it| it.own_writer != Some(writer)) {
+                    read.remove(&(hash, connection));
+                    if clients.contains_key(&connection) {
+                        found.entry(connection).or_default().push(name.clone());
+                    }
+                }
+            }
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_table_drops_the_caches_of_its_largest_namespace() {
+        let ([small, large], mut table) =
+            ([1, 2].map(|id| Namespace::new(id, 1).unwrap()), TrackedKeys::default());
+        for namespace in [small, large] {
+            table.set_client(
+                namespace,
+                7,
+                Some(TrackingClient { own_writer: None, prefixes: BTreeSet::new() }),
+            );
+        }
+        assert!((0..TRACKED_KEYS).all(|key| table.add(large, 7, &key.to_le_bytes()).is_none()));
+        assert_eq!(table.add(small, 7, b"k"), Some(large));
+        assert_eq!((table.entries, table.remove(small, 7, b"k")), (1, true));
+    }
+}
