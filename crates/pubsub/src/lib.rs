@@ -15,6 +15,7 @@
 //! | `election` | which server is the sequencer |
 //! | `sequencer` | the messages that this server puts in order |
 //! | `bus` | passes each input to these parts |
+//! | [`retransmit`] | the messages of the sharded keyspace, which has no bus |
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -28,6 +29,7 @@ mod interest;
 pub mod limits;
 mod peers;
 mod publisher;
+pub mod retransmit;
 mod sequencer;
 mod session;
 mod subscriber;
