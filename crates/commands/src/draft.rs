@@ -22,6 +22,8 @@ pub struct Draft<'a> {
     entry: Option<Entry>,
     existed: bool,
     changed: bool,
+    /// A command has added a group or a consumer to the stream.
+    pub(crate) has_new_reader: bool,
     /// Bytes that the commands have written or copied. Limits the time that one change takes.
     work: usize,
     /// Items of collections that the commands may have passed. Counts as work.

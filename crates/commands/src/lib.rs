@@ -93,7 +93,7 @@ pub use args::Keys;
 pub use blocking::{KeyProbe, Notice, PopFinding, WaitList, WaiterId};
 pub use change::{
     Change, ChangeResult, ExpireIf, FieldOp, FieldStep, Overflow, Oversized, PagedChange, Publication,
-    Script, ScriptDenial, SetReply, WatchedState,
+    Script, ScriptDenial, ScriptKeys, SetReply, WatchedState,
     numbered::{ConnectionIds, WriteNumber},
     piece::without_envelope,
 };
@@ -146,6 +146,6 @@ pub use server::{
     sentinel::{SENTINEL, SentinelQuery, SentinelTopic},
 };
 pub use slot_draft::SlotDraft;
-pub use table::{COMMANDS, all_specs, describe::write_help, find, resolve, unsupported};
+pub use table::{COMMANDS, all_specs, describe::write_help, find, position_of, resolve, unsupported};
 pub use transaction::{ExecStep, Execution};
 pub use weakening::Weakening;

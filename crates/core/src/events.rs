@@ -1,7 +1,7 @@
 //! Keyspace notifications and the invalidations of client tracking. Both are published messages of a namespace (rules R102 and R103).
 
 use crate::{
-    key::{Namespace, StoredKey},
+    key::{Database, Namespace, StoredKey},
     limits::CHANGE_BYTES,
     varint::{Reader, put_bytes, put_u64},
 };
@@ -156,12 +156,12 @@ impl Messages {
         self.0[start..].rotate_left(middle - start);
     }
 
-    /// Appends invalidations: the names of keys, each with the connection that has written it, or 0.
+    /// Appends invalidations: stored keys, each with the connection that has written it, or 0.
     pub(crate) fn invalidate<'k>(&mut self, keys: impl Iterator<Item = (u64, &'k [u8])>) {
         let (mut keys, mut list) = (keys.peekable(), Vec::new());
-        while let Some((writer, name)) = keys.next() {
+        while let Some((writer, key)) = keys.next() {
             put_u64(&mut list, writer);
-            put_bytes(&mut list, name);
+            put_bytes(&mut list, key);
             if list.len() >= INVALIDATION_BYTES || keys.peek().is_none() {
                 self.publish(true, INVALIDATIONS, &core::mem::take(&mut list));
             }
@@ -181,16 +181,16 @@ pub fn encode_message(is_sharded: bool, channel: &[u8], message: &[u8], out: &mu
     put_bytes(out, message);
 }
 
-/// The writers and names in a message on [`INVALIDATIONS`]. An empty message stands for all keys.
+/// The writers and stored keys in a message on [`INVALIDATIONS`]. An empty message stands for all keys.
 pub fn invalidated_keys(message: &Bytes) -> impl Iterator<Item = (u64, Bytes)> + use<> {
     let mut input = Reader::new(message.clone());
     core::iter::from_fn(move || Some((input.u64().ok()?, input.bytes().ok()?)))
 }
 
-/// The name of the key, if a message has the form of a notification.
-pub fn notified_key<'m>(channel: &'m [u8], message: &'m [u8]) -> Option<&'m [u8]> {
-    match channel.strip_prefix(b"__keyspace@") {
-        Some(rest) => rest.splitn(2, |byte| *byte == b':').nth(1),
-        None => channel.starts_with(b"__keyevent@").then_some(message),
-    }
+/// The database and the name of the key, if a message has the form of a notification.
+pub fn notified_key<'m>(channel: &'m [u8], message: &'m [u8]) -> Option<(Database, &'m [u8])> {
+    let of_key = channel.strip_prefix(b"__keyspace@");
+    let mut parts = of_key.or_else(|| channel.strip_prefix(b"__keyevent@"))?.splitn(2, |byte| *byte == b':');
+    let number = str::from_utf8(parts.next()?.strip_suffix(b"__")?).ok()?.parse::<u8>().ok()?;
+    Some((Database::new(number)?, if of_key.is_some() { parts.next()? } else { message }))
 }

@@ -153,8 +153,12 @@ pub const BUS_BACKLOG_BYTES: usize = 32 * 1024 * 1024;
 pub const BUS_START_MS: u64 = 1_500;
 /// How long a command on the scripts or clients of a namespace waits for other servers, in milliseconds.
 pub const SERVER_CALL_MS: u64 = 1_000;
-/// The pairs of a key and a connection that a shard tracks. Each takes about 25 bytes.
-pub const TRACKED_KEYS: usize = 500_000;
+/// The pairs of a key and a connection that a server tracks. Each takes about 25 bytes.
+pub const TRACKED_KEYS: usize = 1_000_000;
+/// The published messages of the sharded keyspace that a server keeps to send them again, in bytes.
+pub const RETRANSMIT_BYTES: usize = 8 << 20;
+/// How long `INFO` in a namespace waits for the owners' count of keys, in milliseconds.
+pub const INFO_COUNT_MS: u64 = 500;
 /// The memory of one connection's tracking prefixes, ...
 pub const TRACKING_PREFIX_BYTES: usize = 64 * 1024;
 /// ... and of its invalidations that wait for replies, in bytes.

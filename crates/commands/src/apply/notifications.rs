@@ -121,6 +121,7 @@ impl Notifier {
             expires: false,
             is_changed: false,
         });
+        draft.has_new_reader = false;
         draft.swap_changed(false)
     }
 
@@ -128,6 +129,7 @@ impl Notifier {
     pub(super) fn after(&mut self, was_changed: bool, draft: &mut Draft) {
         let (touch, is_changed) = (self.touches.pop(), draft.swap_changed(true));
         draft.swap_changed(is_changed || was_changed);
+        let is_changed = is_changed && (self.event != Event::NewConsumer || draft.has_new_reader);
         let (exists, expires) = (draft.exists(), draft.expires_ms().is_some());
         self.touches.extend(touch.filter(|it| key::is_namespaced(&it.key)).map(|it| Touch {
             exists,
@@ -176,6 +178,7 @@ impl Notifier {
                     }
                 }
                 _ if !exists => notify(EventClass::Generic, "del"),
+                Event::NewConsumer => notify(self.class, "xgroup-createconsumer"),
                 Event::Store(event) => notify(self.class, event),
                 Event::Expiry => notify(EventClass::Generic, if expires { "expire" } else { "persist" }),
                 Event::Delete | Event::Pop | Event::Move | Event::None => {}
@@ -198,6 +201,6 @@ mod tests {
         );
         names.sort_unstable();
         // The parts of `SMOVE` have events.
-        assert_eq!(names, ["pfdebug", "smove", "xack", "xautoclaim", "xclaim", "xreadgroup"]);
+        assert_eq!(names, ["pfdebug", "smove", "xack"]);
     }
 }

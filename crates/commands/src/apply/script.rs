@@ -202,6 +202,8 @@ impl ScriptState {
                 self.database = selected.within(namespace);
                 return Ok(ok());
             }
+            // A script cannot block, and nothing of it is replicated yet.
+            Command::Connection(ConnectionCommand::Wait { .. }) => return Ok(Reply::Integer(0)),
             Command::Server(ServerCommand::Time) => {
                 let parts = [wall_ms / 1_000, wall_ms % 1_000 * 1_000];
                 return Ok(Reply::Array(parts.map(|part| Reply::Bulk(part.to_string().into())).to_vec()));

@@ -17,7 +17,7 @@ mod watched_state;
 
 pub use paged::PagedChange;
 pub(crate) use paged::WANTED_PAGES;
-pub use publication::Publication;
+pub use publication::{Publication, ScriptKeys};
 pub(crate) use refusal::ChangeRefusal;
 pub use watched_state::WatchedState;
 
@@ -183,6 +183,8 @@ pub struct Script {
     pub args: Box<[Bytes]>,
     /// The script must not write: `EVAL_RO` and `EVALSHA_RO`.
     pub reads_only: bool,
+    /// The client tracks keys, so the result names those that the script has used.
+    pub reports_keys: bool,
     /// The rights of a limited user, as rule text without passwords. `None`: the script may run every command. A thin
     /// pointer, because this type determines the size of every parsed command.
     pub rights: Option<Arc<Bytes>>,

@@ -21,6 +21,8 @@ pub(crate) enum Event {
     Pop,
     /// A push and a pop.
     Move,
-    /// Redis has none, or only one that Clockwise lacks.
+    /// `xgroup-createconsumer`, if the consumer that sends the command is new.
+    NewConsumer,
+    /// Redis has none.
     None,
 }

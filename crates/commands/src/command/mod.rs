@@ -484,7 +484,16 @@ impl Eval {
             true => self.keys.iter().map(|key| key.slice_ref(key::name(key))).chain(self.args).collect(),
             false => self.args.into(),
         };
-        let script = Script { text, key, keys, has_names, args, reads_only: self.reads_only, rights };
+        let script = Script {
+            text,
+            key,
+            keys,
+            has_names,
+            args,
+            reads_only: self.reads_only,
+            reports_keys: false,
+            rights,
+        };
         let bytes = script.text.len() + script.args.iter().map(|arg| arg.len() + 8).sum::<usize>();
         if bytes > limits.script_bytes {
             let most = limits.script_bytes >> 20;

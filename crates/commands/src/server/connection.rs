@@ -79,6 +79,8 @@ pub(crate) static HELLO: CommandSpec = command("hello", Group::Connection, BEFOR
 /// The answer to `HELLO`.
 #[derive(Clone, Copy, Debug)]
 pub struct HelloReply {
+    /// The connection is in a namespace.
+    pub has_tracking: bool,
     /// The connection's number.
     pub id: u64,
     /// `cluster`, `standalone` or `sentinel`, by the port.
@@ -119,8 +121,11 @@ impl HelloReply {
     /// Writes the reply in the writer's protocol version, which the reply also states. The server reports the name `redis`,
     /// because clients expect it; the real name is in `INFO`.
     pub fn write(&self, writer: &mut ReplyWriter<'_>) {
+        // redis-py caches on the client only if this reply names 7.4. `INFO` does not, because libraries look there for commands of 7.4.
+        let version =
+            if self.has_tracking && writer.protocol().number() == 3 { "7.4.0" } else { REDIS_VERSION };
         writer.map(7);
-        for (name, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
+        for (name, value) in [("server", "redis"), ("version", version)] {
             writer.bulk(name.as_bytes());
             writer.bulk(value.as_bytes());
         }

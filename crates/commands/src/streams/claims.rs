@@ -37,7 +37,8 @@ pub(crate) static XCLAIM: CommandSpec = write("xclaim", Group::Stream, &[Fast], 
     .complexity("O(M log N) for M ids and N entries")
     .key_flags(&[Rw, Update])
     .tips(&[Nondeterministic])
-    .modify(claim);
+    .modify(claim)
+    .event(Event::NewConsumer);
 
 pub(crate) static XAUTOCLAIM: CommandSpec = write("xautoclaim", Group::Stream, &[Fast], Metric::StreamWrite)
     .split(Division::Never)
@@ -46,7 +47,8 @@ pub(crate) static XAUTOCLAIM: CommandSpec = write("xautoclaim", Group::Stream, &
     .complexity("O(M log N) for a COUNT of M and N entries")
     .key_flags(&[Rw, Delete])
     .tips(&[Nondeterministic])
-    .modify(auto_claim);
+    .modify(auto_claim)
+    .event(Event::NewConsumer);
 
 #[derive(Default, Debug)]
 struct ClaimOptions {

@@ -165,6 +165,7 @@ impl<'a> OpenStream<'a> {
     /// Stores the writes and the head, if anything has changed. A missing key is created.
     pub(super) fn save(mut self, mut writes: ItemWrites, draft: &mut Draft<'a>) -> Result<(), WireError> {
         if self.stored != Some((self.next_number, self.head)) {
+            draft.has_new_reader |= self.stored.is_some_and(|(number, _)| number != self.next_number);
             writes.put(ItemKey::Head, self.head.encode(self.next_number));
         }
         let puts = writes

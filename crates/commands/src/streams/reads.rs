@@ -57,7 +57,8 @@ pub(crate) static XREADGROUP: CommandSpec = write("xreadgroup", Group::Stream, &
     .complexity(COST)
     .keys_after_streams()
     .key_flags(&[Ro, Access])
-    .parse(parse_read);
+    .parse(parse_read)
+    .event(Event::NewConsumer);
 
 fn length(draft: &Draft) -> Result<Reply, WireError> {
     draft.len_of(ValueType::Stream)?;

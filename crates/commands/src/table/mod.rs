@@ -304,19 +304,40 @@ pub fn find(name: &[u8]) -> Option<&'static CommandSpec> {
     places.map_while(|spec| *spec).find(|spec| spec.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
+/// The position of a command in [`COMMANDS`]. A subcommand has that of its command.
+pub fn position_of(spec: &CommandSpec) -> Option<u16> {
+    let name = spec.name.as_bytes().split(|byte| *byte == b'|').next()?;
+    POSITIONS[place_of(name)..]
+        .iter()
+        .map_while(|it| *it)
+        .find(|at| COMMANDS[usize::from(*at)].name.as_bytes() == name)
+}
+
 /// The places at which a search of [`BY_HASH`] can begin.
 const PLACES: usize = 1_024;
 
 /// Each command is at the first free place from that of its name. Most commands are looked up several times on their way.
-static BY_HASH: [Option<&CommandSpec>; PLACES + 16] = {
+static POSITIONS: [Option<u16>; PLACES + 16] = {
     let (mut table, mut next) = ([None; PLACES + 16], 0);
     while next < COMMANDS.len() {
         let mut place = place_of(COMMANDS[next].name.as_bytes());
         while table[place].is_some() {
             place += 1;
         }
-        table[place] = Some(COMMANDS[next]);
+        table[place] = Some(next as u16);
         next += 1;
+    }
+    table
+};
+
+/// The rows at [`POSITIONS`], which saves a lookup.
+static BY_HASH: [Option<&CommandSpec>; PLACES + 16] = {
+    let (mut table, mut place) = ([None; PLACES + 16], 0);
+    while place < table.len() {
+        if let Some(at) = POSITIONS[place] {
+            table[place] = Some(COMMANDS[at as usize]);
+        }
+        place += 1;
     }
     table
 };
@@ -400,7 +421,10 @@ pub fn resolve(args: &Args) -> Result<&'static CommandSpec, WireError> {
     let spec = find(args.get(0).unwrap_or_default()).ok_or_else(|| unknown_command(args))?;
     spec.check_arity(args.len())?;
     match args.get(1).filter(|_| !spec.subcommands.is_empty()) {
-        Some(word) if !is(word, "help") || args.len() > 2 => {
+        Some(word) if is(word, "help") && args.len() > 2 => Err(WireError::Refuse(
+            format!("ERR wrong number of arguments for '{}|help' command", spec.name).into(),
+        )),
+        Some(word) if !is(word, "help") => {
             let sub = spec.subcommand(word).ok_or_else(|| unknown_subcommand(spec, word))?;
             sub.check_arity(args.len()).map(|()| sub)
         }

@@ -585,7 +585,7 @@ fn command_answers_match_the_table() {
 #[test]
 fn hello_answers_protocol_and_mode() {
     let mut out = Vec::new();
-    let reply = HelloReply { id: 7, mode: "cluster" };
+    let reply = HelloReply { has_tracking: false, id: 7, mode: "cluster" };
     reply.write(&mut ReplyWriter::new(&mut out, Protocol::Resp2));
     assert!(out.starts_with(b"*14\r\n$6\r\nserver\r\n$5\r\nredis\r\n"));
     out.clear();

@@ -185,7 +185,7 @@ impl ObservedSlots {
         let keys = writes
             .iter()
             .filter(|it| key::namespace_of(&it.key) == Some(namespace))
-            .map(|it| (writer(&it.key), key::name(&it.key)));
+            .map(|it| (writer(&it.key), &it.key[..]));
         messages.invalidate(keys.filter(|(writer, _)| *writer != UNCHANGED));
         if messages.bytes() > 0 {
             cx.out.actions.push(Action::Publish(namespace, messages.into_payload()));

@@ -104,3 +104,21 @@ fn a_flood_for_a_paused_server_is_dropped_and_leaves_its_link_to_replication() {
     publish(&mut publisher, 7..8);
     assert_eq!(listener.read_up_to(7), [7]);
 }
+
+#[test]
+#[ignore = "long: restarts a server several times"]
+fn messages_that_find_no_link_are_sent_again() {
+    let mut cluster = TestCluster::ready_sharded(3, 2, &[]);
+    let (mut listener, mut publisher) = (Listener::new(&cluster, 0), connect(&cluster, 0));
+    for first in (0..60).step_by(20) {
+        cluster.kill(2);
+        cluster.start(2, &[]);
+        cluster.wait_until_it_answers(2);
+        let (mut restarted, mut early) = (Listener::new(&cluster, 2), connect(&cluster, 2));
+        publish(&mut publisher, first..first + 10);
+        assert!(restarted.read_up_to(first + 9).ends_with(&Vec::from_iter(first..first + 10)));
+        listener.read_up_to(first + 9);
+        publish(&mut early, first + 10..first + 20);
+        assert!(listener.read_up_to(first + 19).iter().copied().eq(0..first + 20));
+    }
+}

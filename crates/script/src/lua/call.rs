@@ -10,8 +10,8 @@ use super::{
 use crate::limits::STRING_BYTES;
 use bytes::Bytes;
 use clockwise_commands::{
-    Call, Command, Fault, Flag, PubSubCommand, Publication, ScriptDenial, ScriptEnd, ScriptRefusal,
-    ScriptState, find, limits::ChangeLimits, resolve, unsupported,
+    Call, Command, Fault, Flag, PubSubCommand, Publication, ScriptDenial, ScriptEnd, ScriptKeys,
+    ScriptRefusal, ScriptState, find, limits::ChangeLimits, resolve, unsupported,
 };
 use clockwise_core::{change::View, limits::KEY_BYTES};
 use clockwise_policy::{Denial, User};
@@ -21,6 +21,8 @@ use std::rc::Rc;
 
 /// The significant digits of a number that is passed as an argument, as in Redis.
 const DIGITS: i32 = 17;
+/// With more, the stack of a C function has no room left for the call that looks a key up.
+const WORDS: usize = 7_998;
 const NOT_ALLOWED: &[u8] = b"ERR This Redis command is not allowed from script";
 const READS_ONLY: &[u8] = b"ERR Write commands are not allowed from read-only scripts.";
 
@@ -38,6 +40,7 @@ pub(crate) struct Running {
     pub(crate) messages: Vec<Publication>,
     /// How many messages the script has published, and their bytes.
     pub(crate) published: (usize, usize),
+    pub(crate) report: Option<ScriptKeys>,
     pub(crate) resp3: bool,
     /// The source has only one line.
     pub(crate) is_one_line: bool,
@@ -115,6 +118,12 @@ fn arguments(words: MultiValue) -> std::result::Result<Args, Refusal> {
     enum Word {
         Text(BorrowedBytes),
         Number(String),
+    }
+    if words.len() > WORDS {
+        return Err(Refusal::Error(
+            format!("ERR a command in a script may have at most {WORDS} arguments, including its name")
+                .into(),
+        ));
     }
     let words = words.into_iter().map(|word| match word {
         Value::String(text) => Ok(Word::Text(text.as_bytes())),
@@ -202,7 +211,8 @@ impl Running {
         if !spec.takes(arguments.len()) {
             return refuse(b"ERR Wrong number of args calling Redis command from script");
         }
-        if spec.has_flag(Flag::NoScript) {
+        // `WAIT` has the flags of Redis 7.0, but 7.2 lets scripts call it.
+        if spec.has_flag(Flag::NoScript) && spec.name != "wait" {
             return refuse(NOT_ALLOWED);
         }
         self.check_rights(spec.name, arguments)?;
@@ -218,6 +228,10 @@ impl Running {
         }
         if let Command::PubSub(PubSubCommand::Publish(message)) = call.command {
             return self.publish(*message, view);
+        }
+        if let Some(report) = &mut self.report {
+            let names = call.spec.key_indices(arguments, 0).filter_map(|at| arguments.get(at));
+            names.for_each(|name| report.add(!call.spec.has_flag(Flag::Write), name));
         }
         self.keys.call(call.command, arguments, view).or_else(|refusal| match refusal {
             ScriptRefusal::NotAllowed => refuse(NOT_ALLOWED),

@@ -342,6 +342,7 @@ impl Interpreter {
             denial: None,
             messages: Vec::new(),
             published: (0, 0),
+            report: script.reports_keys.then(Default::default),
             keys,
             end: None,
             reads_only: Header::reads_only(header, script.reads_only)?,
@@ -350,7 +351,7 @@ impl Interpreter {
         }));
         self.state.json.take();
         let result = self.state.view.lend(&self.lua, view, || self.start(script, place));
-        let running = self.state.running.take().expect("it was put there above");
+        let mut running = self.state.running.take().expect("it was put there above");
         // The interpreter is kept: a proposer cuts off many scripts, to run them again with more keys.
         if let Some(end) = running.end {
             return Ok(Err(end));
@@ -373,6 +374,7 @@ impl Interpreter {
         if let Some(denial) = running.denial {
             result = ChangeResult::Denied((denial, result).into());
         }
+        running.messages.extend(running.report.and_then(|it| it.into_message()));
         if !running.messages.is_empty() {
             result = ChangeResult::Published((running.messages, result).into());
             let most = running.keys.limits().sizes.change_bytes;

@@ -74,7 +74,7 @@ coroutine.resume = function(...) return settle(resume(...)) end
 local views = {}
 for name, library in pairs({
   string = string, table = table, math = math, coroutine = coroutine, bit = native.bit, cjson = native.cjson,
-  cmsgpack = native.cmsgpack, struct = native.struct, redis = redis,
+  cmsgpack = native.cmsgpack, struct = native.struct, redis = redis, server = redis,
 }) do
   views[name] = {__index = library, __newindex = refuse, __metatable = false}
 end

@@ -172,3 +172,14 @@ fn a_script_that_cleans_many_jobs_needs_no_worker() {
     assert_eq!(eval(text, &["{t}a"], &values()).0, Reply::Integer(20_000));
     assert!(super::LARGE.with_borrow(Option::is_none));
 }
+
+#[test]
+fn a_call_that_fills_the_stack_gets_an_error_that_names_the_limit() {
+    let push = |count| {
+        format!(
+            "local a = {{}} for i = 1, {count} do a[i] = 1 end return redis.call('rpush', '{{t}}l', unpack(a))"
+        )
+    };
+    assert_eq!(eval(&push(7_996), &["{t}a"], &values()).0, Reply::Integer(7_996));
+    assert!(format!("{:?}", eval(&push(7_997), &["{t}a"], &values()).0).contains("at most 7998 arguments"));
+}

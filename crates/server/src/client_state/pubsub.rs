@@ -13,7 +13,8 @@ use crate::{
 };
 use bytes::Bytes;
 use clockwise_commands::{Publication, Topic};
-use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot, varint::Reader};
+use clockwise_core::{key::Namespace, varint::Reader};
+use clockwise_pubsub::retransmit::BatchNumber;
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     ops::Bound::{Excluded, Unbounded},
@@ -21,6 +22,7 @@ use std::{
         Arc,
         atomic::{AtomicU16, AtomicUsize, Ordering::SeqCst},
     },
+    time::Instant,
 };
 
 const _: () = assert!(crate::limits::SHARDS <= u16::BITS as usize);
@@ -46,6 +48,8 @@ pub(crate) const BUS: u8 = 6;
 pub(crate) const CALL: u8 = 7;
 /// ... or the reply to that call.
 pub(crate) const REPLY: u8 = 8;
+/// A heartbeat, a NAK or a skip for batches.
+pub(crate) const CONTROL: u8 = 9;
 
 /// A message between servers for the keyspace to which it belongs.
 pub(crate) fn with_namespace(namespace: Option<Namespace>, message: &[u8]) -> Vec<u8> {
@@ -61,26 +65,24 @@ pub(crate) fn split_namespace(bytes: &[u8]) -> Option<(Option<Namespace>, &[u8])
     Some((Some(Namespace::new(u32::from_le_bytes(id), u16::from_le_bytes([low, high]))?), message))
 }
 
-/// Where a batch stands among those of its shard. It begins the encoding.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct BatchNumber {
-    /// Chosen at random when the shard starts.
-    pub(crate) stream: u64,
-    pub(crate) number: u64,
+/// What a batch has before its messages.
+pub(crate) fn batch_head(batch: BatchNumber) -> Vec<u8> {
+    [&[BATCH][..], &batch.stream.to_le_bytes(), &batch.number.to_le_bytes()].concat()
 }
 
-impl BatchNumber {
-    pub(crate) fn encode(self) -> Vec<u8> {
-        [&[BATCH][..], &self.stream.to_le_bytes(), &self.number.to_le_bytes()].concat()
-    }
+/// The reverse of [`batch_head`].
+pub(crate) fn batch_number(batch: &[u8]) -> Option<BatchNumber> {
+    let (stream, rest) = batch.strip_prefix(&[BATCH])?.split_first_chunk()?;
+    Some(BatchNumber {
+        stream: u64::from_le_bytes(*stream),
+        number: u64::from_le_bytes(*rest.first_chunk()?),
+    })
 }
 
 /// `None`: the bytes are malformed.
 fn decode(bytes: Bytes) -> Option<(BatchNumber, Vec<Publication>)> {
-    let mut input = Reader::new(bytes);
-    input.u8().ok().filter(|kind| *kind == BATCH)?;
-    let mut word = || input.array().ok().map(u64::from_le_bytes);
-    let number = BatchNumber { stream: word()?, number: word()? };
+    let number = batch_number(&bytes)?;
+    let mut input = Reader::new(bytes.slice(1 + 2 * size_of::<u64>()..));
     let mut messages = Vec::new();
     while input.remaining() > 0 && messages.len() < PUBLISHED_BATCH_MESSAGES {
         messages.push(Publication::decode(&mut input)?);
@@ -99,14 +101,17 @@ pub(crate) struct PubSub {
     listening: AtomicU16,
     /// The memory of the batches that wait for shards, in bytes, for each [`BatchSource`].
     waiting_bytes: [AtomicUsize; 3],
-    /// The latest batch from each shard of each other server.
-    latest: Mutex<BTreeMap<(MemberNumber, u16), BatchNumber>>,
+    /// Since when the sharded keyspace has subscribers.
+    listening_since: Mutex<Option<Instant>>,
 }
 
 impl PubSub {
     pub(crate) fn add_subscriber(&self, namespace: Option<Namespace>, topic: Topic, name: &Bytes) {
         *self.names.lock().entry(namespace).or_default()[topic as usize].entry(name.clone()).or_default() +=
             1;
+        if namespace.is_none() {
+            self.listening_since.lock().get_or_insert_with(Instant::now);
+        }
     }
 
     pub(crate) fn remove_subscriber(&self, namespace: Option<Namespace>, topic: Topic, name: Bytes) {
@@ -121,6 +126,7 @@ impl PubSub {
         }
         if names.iter().all(BTreeMap::is_empty) {
             all.remove(&namespace);
+            self.listening_since.lock().take_if(|_| namespace.is_none());
         }
     }
 
@@ -180,15 +186,14 @@ impl PubSub {
         self.waiting_bytes[BatchSource::Bus as usize].load(SeqCst) >= PUBLISHED_BYTES / 2
     }
 
-    /// Whether a batch follows the latest one of its sender. While links change, a batch can be overtaken.
-    fn is_in_order(&self, sender: (MemberNumber, u16), batch: BatchNumber) -> bool {
-        let mut latest = self.latest.lock();
-        let is_late =
-            latest.get(&sender).is_some_and(|it| it.stream == batch.stream && it.number >= batch.number);
-        if !is_late {
-            latest.insert(sender, batch);
-        }
-        !is_late
+    /// Whether there is room for a batch that another server has sent to all.
+    pub(crate) fn takes_foreign(&self) -> bool {
+        self.waiting_bytes[BatchSource::OtherServer as usize].load(SeqCst) < PUBLISHED_BYTES
+    }
+
+    /// For how long the sharded keyspace has had subscribers at this server.
+    pub(crate) fn listening_ms(&self) -> Option<u64> {
+        self.listening_since.lock().map(|it| it.elapsed().as_millis() as u64)
     }
 }
 
@@ -223,29 +228,13 @@ impl FanOut<'_> {
         self.post(namespace, messages, bytes, BatchSource::OtherServer, None);
     }
 
-    /// Passes a batch of another server to the shards with subscribers. `cell` stands for the shard that has sent it. False: the
-    /// batch is dropped.
-    pub(crate) fn post_foreign(
-        &self,
-        namespace: Option<Namespace>,
-        from: MemberNumber,
-        cell: Slot,
-        bytes: &[u8],
-    ) -> bool {
-        let pubsub = self.pubsub;
-        if pubsub.listening.load(SeqCst) == 0 {
+    /// Passes a batch of another server to the shards with subscribers. False: the batch is malformed.
+    pub(crate) fn post_foreign(&self, namespace: Option<Namespace>, bytes: &[u8]) -> bool {
+        if self.pubsub.listening.load(SeqCst) == 0 {
             return true;
         }
-        if pubsub.waiting_bytes[BatchSource::OtherServer as usize].load(SeqCst) >= PUBLISHED_BYTES {
-            return false;
-        }
         // A copy, because a small batch would keep the whole buffer of its link in memory.
-        let decoded = decode(Bytes::copy_from_slice(bytes));
-        let Some((_, messages)) =
-            decoded.filter(|(number, _)| pubsub.is_in_order((from, cell.cell()), *number))
-        else {
-            return false;
-        };
+        let Some((_, messages)) = decode(Bytes::copy_from_slice(bytes)) else { return false };
         self.post(namespace, messages, bytes.len(), BatchSource::OtherServer, None);
         true
     }
@@ -311,7 +300,7 @@ mod tests {
             Publication { is_sharded: false, channel: "ch".into(), message: "one".into() },
             Publication { is_sharded: true, channel: "s".into(), message: "".into() },
         ];
-        let mut bytes = number.encode();
+        let mut bytes = batch_head(number);
         messages.iter().for_each(|message| message.encode(&mut bytes));
         assert_eq!(bytes, GOLDEN);
         assert_eq!(decode(bytes.into()), Some((number, messages)));
@@ -320,16 +309,5 @@ mod tests {
         assert_eq!(decode([&GOLDEN[..17], b"\x02\0\0"].concat().into()), None);
         let too_many = [&GOLDEN[..17], &[0; 3 * (PUBLISHED_BATCH_MESSAGES + 1)]].concat();
         assert_eq!(decode(too_many.into()), None);
-    }
-
-    #[test]
-    fn late_and_repeated_batches_are_dropped_and_a_restart_begins_anew() {
-        let pubsub = PubSub::default();
-        let takes = |shard, stream, number| {
-            pubsub.is_in_order((MemberNumber(2), shard), BatchNumber { stream, number })
-        };
-        assert!(takes(0, 9, 1) && takes(0, 9, 3));
-        assert!(!takes(0, 9, 2) && !takes(0, 9, 3));
-        assert!(takes(1, 8, 1) && takes(0, 9, 4) && takes(0, 5, 1));
     }
 }

@@ -25,7 +25,7 @@ const NAMESPACES_BYTES: usize = 4 * SCRIPTS_BYTES;
 /// The memory of a script besides its source.
 const ENTRY_BYTES: usize = 256;
 
-/// For so long after a flush in a namespace, scripts that other servers send unasked may be older than the flush.
+/// For so long after a flush, scripts that other servers send unasked may be older than the flush.
 const LATE_SHARE: Duration = Duration::from_secs(1);
 
 /// The scripts that a server knows, apart for the sharded keyspace and each namespace.
@@ -175,22 +175,60 @@ impl Scripts {
     }
 
     /// The time for a flush that begins now.
-    pub(crate) fn flush_time(&self, namespace: Namespace) -> u64 {
-        self.change(Some(namespace), Known::tick)
+    pub(crate) fn flush_time(&self, namespace: Option<Namespace>) -> u64 {
+        self.change(namespace, Known::tick)
     }
 
-    /// `SCRIPT FLUSH`. In a namespace, all servers use the same time.
+    /// `SCRIPT FLUSH`. All servers use the same time. With 0, only this server flushes.
     pub(crate) fn flush(&self, namespace: Option<Namespace>, at_ms: u64) {
         self.change(namespace, |known| {
             let flushed_ms = at_ms.max(known.flushed_ms);
-            *known = Known { flushed_ms, flushed_at: namespace.map(|_| Instant::now()), ..Known::default() };
+            *known = Known {
+                flushed_ms,
+                flushed_at: (at_ms > 0).then(Instant::now).or(known.flushed_at),
+                ..Known::default()
+            };
         });
     }
 
+    /// The time of the last flush of each keyspace that has had one.
+    pub(crate) fn flushes(&self) -> Vec<(Option<Namespace>, u64)> {
+        self.known
+            .lock()
+            .iter()
+            .map(|(namespace, it)| (*namespace, it.flushed_ms))
+            .filter(|it| it.1 > 0)
+            .collect()
+    }
+
+    /// Another server names its last flush, which this one may have missed.
+    pub(crate) fn on_last_flush(&self, namespace: Option<Namespace>, at_ms: u64) {
+        self.change(namespace, |known| {
+            known.flushed_ms = known.flushed_ms.max(at_ms);
+            let older = known
+                .loaded
+                .by_digest
+                .iter()
+                .chain(&known.evaluated.by_digest)
+                .filter(|(_, it)| it.2 <= at_ms);
+            for digest in Vec::from_iter(older.map(|(digest, _)| digest.clone())) {
+                known.loaded.remove(&digest);
+                known.evaluated.remove(&digest);
+            }
+        });
+    }
+
+    pub(crate) fn count(&self, namespace: Namespace) -> usize {
+        self.known
+            .lock()
+            .get(&Some(namespace))
+            .map_or(0, |it| it.loaded.by_use.len() + it.evaluated.by_use.len())
+    }
+
     /// Appends the time of the last flush, and the scripts with their times.
-    pub(crate) fn answer_fetch(&self, namespace: Namespace, digests: &[Bytes], reply: &mut Vec<u8>) {
+    pub(crate) fn answer_fetch(&self, namespace: Option<Namespace>, digests: &[Bytes], reply: &mut Vec<u8>) {
         let all = self.known.lock();
-        let Some(known) = all.get(&Some(namespace)) else { return };
+        let Some(known) = all.get(&namespace) else { return };
         put_u64(reply, known.flushed_ms);
         for digest in digests.iter().map(|it| String::from_utf8_lossy(it).to_ascii_lowercase()) {
             if let Some((text, _, at_ms)) =
@@ -203,11 +241,11 @@ impl Scripts {
     }
 
     /// Keeps the scripts that other servers have sent. A server that has missed a flush brings none back.
-    pub(crate) fn on_fetched(&self, namespace: Namespace, mut replies: Vec<Reader>) {
+    pub(crate) fn on_fetched(&self, namespace: Option<Namespace>, mut replies: Vec<Reader>) {
         let flushed_ms = replies.iter_mut().filter_map(|it| it.u64().ok()).max().unwrap_or(0);
         for (at_ms, text) in replies.into_iter().flat_map(pairs).filter(|(at_ms, _)| *at_ms > flushed_ms) {
             let digest = clockwise_script::digest(&text);
-            self.change(Some(namespace), |known| at_ms > known.flushed_ms && known.keep(&digest, &text));
+            self.change(namespace, |known| at_ms > known.flushed_ms && known.keep(&digest, &text));
         }
     }
 
@@ -233,7 +271,7 @@ mod tests {
 
     #[test]
     fn a_server_that_has_missed_a_flush_brings_no_script_back() {
-        let (namespace, digest) = (Namespace::new(1, 1).unwrap(), clockwise_script::digest(b"return 1"));
+        let (namespace, digest) = (Namespace::new(1, 1), clockwise_script::digest(b"return 1"));
         let (absent, flushed) = (Scripts::default(), Scripts::default());
         let is_fetched = || {
             let (restarted, mut replies) = (Scripts::default(), [Vec::new(), Vec::new()]);
@@ -241,13 +279,15 @@ mod tests {
                 server.answer_fetch(namespace, &[digest.clone().into()], reply);
             }
             restarted.on_fetched(namespace, replies.map(|it| Reader::new(it.into())).into());
-            restarted.find(Some(namespace), digest.as_bytes()).is_some()
+            restarted.find(namespace, digest.as_bytes()).is_some()
         };
-        absent.load(Some(namespace), &digest, b"return 1");
+        absent.load(namespace, &digest, b"return 1");
         assert!(is_fetched());
-        flushed.flush(Some(namespace), flushed.flush_time(namespace));
+        flushed.flush(namespace, flushed.flush_time(namespace));
         assert!(!is_fetched());
-        flushed.load(Some(namespace), &digest, b"return 1");
+        flushed.flushes().into_iter().for_each(|(namespace, at_ms)| absent.on_last_flush(namespace, at_ms));
+        assert_eq!(absent.find(namespace, digest.as_bytes()), None);
+        flushed.load(namespace, &digest, b"return 1");
         assert!(is_fetched());
     }
 

@@ -1,4 +1,4 @@
-//! What a server asks the others about the scripts and clients of a namespace (`docs/internals/formats/peer.md`).
+//! What a server asks the others about scripts, and about the clients of a namespace (`docs/internals/formats/peer.md`).
 
 use crate::{
     telemetry::namespace_clients::{ClientGauges, ClientReport},
@@ -17,6 +17,8 @@ pub(crate) enum ServerCall {
     Clients(Purpose),
     Statistics(ClientReport),
     ResetStatistics,
+    /// The time of the last flush of scripts, for a server that was away.
+    LastFlush(u64),
 }
 
 /// Appends a number and bytes. Replies and statistics are lists of such pairs.
@@ -73,9 +75,11 @@ impl ServerCall {
             ServerCall::Clients(Purpose::Unblock { id, error }) => put(&[4, *id, (*error).into()]),
             ServerCall::Statistics(ClientReport { gauges, counters }) => {
                 put(&[5, gauges.connected, gauges.blocked, gauges.tracking, gauges.commands_per_s]);
+                put(&gauges.names);
                 counters.iter().for_each(|(name, count)| put_pair(out, *count, name.as_bytes()));
             }
             ServerCall::ResetStatistics => put(&[6]),
+            ServerCall::LastFlush(at_ms) => put(&[7, *at_ms]),
         }
     }
 
@@ -108,6 +112,7 @@ impl ServerCall {
                     blocked: input.u64().ok()?,
                     tracking: input.u64().ok()?,
                     commands_per_s: input.u64().ok()?,
+                    names: [input.u64().ok()?, input.u64().ok()?, input.u64().ok()?],
                 };
                 let counters = pairs(input)
                     .map(|(count, name)| (String::from_utf8_lossy(&name).into(), count))
@@ -115,6 +120,7 @@ impl ServerCall {
                 ServerCall::Statistics(ClientReport { gauges, counters })
             }
             6 => ServerCall::ResetStatistics,
+            7 => ServerCall::LastFlush(input.u64().ok()?),
             _ => return None,
         })
     }
@@ -136,7 +142,8 @@ mod tests {
             spare_me: true,
             counted: true,
         };
-        let gauges = ClientGauges { connected: 3, blocked: 2, tracking: 0, commands_per_s: 1 };
+        let gauges =
+            ClientGauges { connected: 3, blocked: 2, tracking: 0, commands_per_s: 1, names: [4, 5, 6] };
         for (call, golden) in [
             (ServerCall::FetchScripts(vec!["a".into()]), &[0, 1, b'a'][..]),
             (ServerCall::FlushScripts(9), &[1, 9]),
@@ -145,9 +152,10 @@ mod tests {
             (ServerCall::Clients(Purpose::Unblock { id: 7, error: true }), &[4, 7, 1]),
             (
                 ServerCall::Statistics(ClientReport { gauges, counters: [("a".into(), 9)].into() }),
-                &[5, 3, 2, 0, 1, 9, 1, b'a'],
+                &[5, 3, 2, 0, 1, 4, 5, 6, 9, 1, b'a'],
             ),
             (ServerCall::ResetStatistics, &[6]),
+            (ServerCall::LastFlush(9), &[7, 9]),
         ] {
             let mut bytes = Vec::new();
             call.encode(&mut bytes);

@@ -134,7 +134,9 @@ impl PolicyCopy {
         reply: impl FnOnce(EditResult) + Send + 'static,
     ) {
         let permit = Arc::clone(&self.open_edits);
-        if Arc::strong_count(&permit) > OPEN_EDITS + 1 {
+        // The users of namespaces must leave room for operators.
+        let is_tenant = matches!(edit, PolicyEdit::Namespace(clockwise_policy::NamespaceEdit::SetEvents(..)));
+        if Arc::strong_count(&permit) > 1 + if is_tenant { OPEN_EDITS / 2 } else { OPEN_EDITS } {
             self.count(|counts| counts.edits_rejected += 1);
             return reply(Err(EditError::TryAgain("too many edits are waiting".to_owned())));
         }

@@ -311,7 +311,7 @@ impl BusHost<'_> {
                 self.shared.fan_out().post_ordered(namespace, messages(&payload).collect(), payload.len())
             }
             Effect::Gap if has_subscribers => {
-                self.shared.mailboxes.broadcast(|| ShardMessage::MessageGap(namespace))
+                self.shared.mailboxes.broadcast(|| ShardMessage::MessageGap(Some(namespace)))
             }
             Effect::Stale if has_subscribers => {
                 self.shared.mailboxes.broadcast(|| ShardMessage::DropCaches(namespace))

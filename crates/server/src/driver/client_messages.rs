@@ -5,24 +5,35 @@ use super::{
     buses::{BusHost, BusInput},
 };
 use crate::{
-    client_state::pubsub::{ANNOUNCEMENT, BATCH, BUS, CALL, REPLY, SCRIPT, split_namespace},
-    threads::{BusRequest, ShardMessage},
+    client_state::pubsub::{ANNOUNCEMENT, BATCH, BUS, CALL, CONTROL, REPLY, SCRIPT, split_namespace},
+    threads::{BusRequest, Publishers, ShardMessage},
 };
 use bytes::Bytes;
 use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot, varint::Reader};
+use clockwise_pubsub::retransmit::Control;
 
 impl Driver {
     /// Takes a message of another server. False: the message is dropped.
     pub(super) fn on_client_message(&mut self, from: MemberNumber, cell: Slot, bytes: Bytes) -> bool {
-        let shared = &self.shared;
+        let (shared, now_ms) = (&self.shared, self.reading.now.mono_ms);
         match split_namespace(&bytes) {
             Some((namespace, batch @ [BATCH, ..])) => {
-                return shared.fan_out().post_foreign(namespace, from, cell, batch);
+                let resends = namespace.is_none() && self.has_buses();
+                return self.broadcast.accept((from, cell), batch, resends, shared, now_ms)
+                    && shared.fan_out().post_foreign(namespace, batch);
+            }
+            Some((None, [CONTROL, control @ ..])) => {
+                let Some(control) = Control::decode(Reader::new(bytes.slice_ref(control))) else {
+                    return false;
+                };
+                for answer in self.broadcast.on_control((from, cell), control, shared, now_ms) {
+                    self.send_pubsub(&[from], cell, answer);
+                }
             }
             Some((Some(namespace), [BUS, frame @ ..])) => {
                 self.buses.push(namespace, BusInput::Frame(from, bytes.slice_ref(frame)))
             }
-            Some((Some(namespace), [CALL, call @ ..])) => {
+            Some((namespace, [CALL, call @ ..])) => {
                 self.on_call(from, cell, namespace, Reader::new(bytes.slice_ref(call)))
             }
             Some((None, [REPLY, reply @ ..])) => self.calls.on_reply(Reader::new(bytes.slice_ref(reply))),
@@ -43,6 +54,23 @@ impl Driver {
     /// Whether the messages of namespaces go through their buses.
     pub(crate) fn has_buses(&self) -> bool {
         self.buses.is_enabled(&self.shared)
+    }
+
+    /// Sends encoded messages of this shard's clients to their subscribers.
+    pub(crate) fn publish(
+        &mut self,
+        namespace: Option<Namespace>,
+        messages: Vec<u8>,
+        publishers: Publishers,
+    ) {
+        if let Some(namespace) = namespace.filter(|_| self.has_buses()) {
+            self.shared.pubsub.hold(messages.len());
+            return self.ask_bus(namespace, BusRequest::Publish(messages.into(), publishers));
+        }
+        let batch = self.broadcast.push(namespace, &messages, self.reading.now.mono_ms);
+        // Also to the peers that are silent for a moment: a link keeps a limited amount for them.
+        self.send_pubsub(&self.linked_peers(), self.own_cell(), batch.clone());
+        self.shared.fan_out().post_own(batch, publishers);
     }
 
     /// Passes a request to the bus of a namespace. The requests of one shard keep their order.

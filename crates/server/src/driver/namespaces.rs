@@ -1,8 +1,12 @@
 //! A shard's part in namespaces: it passes their limits to `core`, publishes their use, and starts the purge of removed ones.
 
 use super::Driver;
-use crate::{client_state::server_call::ServerCall, purge::purge, telemetry::space_events::EvictionCause};
-use clockwise_commands::{Change, ChangeResult};
+use crate::{
+    client_state::server_call::ServerCall,
+    purge::purge,
+    telemetry::{namespace_clients::Total, space_events::EvictionCause},
+};
+use clockwise_commands::{Change, ChangeResult, Topic};
 use clockwise_core::{
     eviction::{Eviction, Quota, UseScope, UseTracking},
     key::{Databases, Namespace},
@@ -109,7 +113,7 @@ impl Driver {
         for (namespace, keys) in self.core.iter_mut().flat_map(|core| core.take_evicted()) {
             board.update(namespace, |usage| usage.evicted_keys += keys);
             if keys > 0 {
-                self.shared.admin.namespace_clients.count_evicted(namespace, keys);
+                self.shared.admin.namespace_clients.count_keys(namespace, Total::EvictedKeys, keys);
                 self.shared
                     .history
                     .space
@@ -126,16 +130,19 @@ impl Driver {
                         (commands.saturating_sub(usage.commands) * 1_000 + passed_ms / 2) / passed_ms;
                     usage.commands = commands;
                 });
-                let report = self
-                    .shared
-                    .admin
-                    .namespace_clients
-                    .take_report(namespace, board.of(namespace).commands_per_s);
+                let names = [Topic::Channel, Topic::Pattern, Topic::ShardChannel]
+                    .map(|topic| self.shared.pubsub.count_names(Some(namespace), topic) as u64);
+                let report = self.shared.admin.namespace_clients.take_report(
+                    namespace,
+                    board.of(namespace).commands_per_s,
+                    names,
+                );
                 reports.extend(report.map(|it| (namespace, ServerCall::Statistics(it))));
             }
             for (namespace, report) in reports {
-                self.send_call(namespace, 0, &report);
+                self.send_call(Some(namespace), 0, &report);
             }
+            self.repeat_script_flushes();
         }
         if !self.namespaces.removed.is_empty()
             && self.namespaces.purge.as_ref().is_none_or(JoinHandle::is_finished)

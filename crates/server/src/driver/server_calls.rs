@@ -1,4 +1,4 @@
-//! Asks all live servers about the scripts and clients of a namespace, and answers their calls.
+//! Asks all live servers about scripts and clients, and answers their calls.
 
 use super::Driver;
 use crate::{
@@ -26,6 +26,8 @@ use tokio::{sync::mpsc, task::spawn_local, time::timeout};
 pub(super) struct OpenCalls {
     open: BTreeMap<u64, mpsc::Sender<Reader>>,
     latest: u64,
+    /// The peers that were live at the last look.
+    live: Vec<MemberNumber>,
 }
 
 impl OpenCalls {
@@ -55,7 +57,7 @@ impl Driver {
     /// Sends a call at once. The future has the replies that arrive in time.
     pub(crate) fn call_servers(
         &mut self,
-        namespace: Namespace,
+        namespace: Option<Namespace>,
         call: &ServerCall,
     ) -> impl Future<Output = Vec<Reader>> + use<> {
         // The clock keeps a reply to the previous process from being taken for one to this.
@@ -70,10 +72,15 @@ impl Driver {
     }
 
     /// Returns the number of receivers. A call with the number 0 gets no reply.
-    pub(super) fn send_call(&mut self, namespace: Namespace, number: u64, call: &ServerCall) -> usize {
+    pub(super) fn send_call(
+        &mut self,
+        namespace: Option<Namespace>,
+        number: u64,
+        call: &ServerCall,
+    ) -> usize {
         let (peers, mut message) = (
             if self.has_buses() { self.live_peers() } else { Vec::new() },
-            with_namespace(Some(namespace), &[CALL]),
+            with_namespace(namespace, &[CALL]),
         );
         put_u64(&mut message, number);
         call.encode(&mut message);
@@ -84,11 +91,22 @@ impl Driver {
         peers.len()
     }
 
+    /// Tells servers that have returned of the flushes that they may have missed.
+    pub(super) fn repeat_script_flushes(&mut self) {
+        let live = self.live_peers();
+        let before = std::mem::replace(&mut self.calls.live, live);
+        if self.calls.live.iter().any(|it| !before.contains(it)) {
+            for (namespace, at_ms) in self.shared.admin.scripts.flushes() {
+                self.send_call(namespace, 0, &ServerCall::LastFlush(at_ms));
+            }
+        }
+    }
+
     pub(super) fn on_call(
         &mut self,
         from: MemberNumber,
         cell: Slot,
-        namespace: Namespace,
+        namespace: Option<Namespace>,
         mut input: Reader,
     ) {
         let (Ok(number), Some(call)) = (input.u64(), ServerCall::decode(input)) else { return };
@@ -96,11 +114,16 @@ impl Driver {
         put_u64(&mut reply, number);
         match call {
             ServerCall::FetchScripts(digests) => admin.scripts.answer_fetch(namespace, &digests, &mut reply),
-            ServerCall::FlushScripts(at_ms) => admin.scripts.flush(Some(namespace), at_ms),
+            ServerCall::FlushScripts(at_ms) => admin.scripts.flush(namespace, at_ms),
             ServerCall::Statistics(report) => {
-                admin.namespace_clients.on_report(namespace, from, report, now.mono_ms)
+                if let Some(namespace) = namespace {
+                    admin.namespace_clients.on_report(namespace, from, report, now.mono_ms);
+                }
             }
-            ServerCall::ResetStatistics => admin.namespace_clients.reset(namespace),
+            ServerCall::ResetStatistics => {
+                namespace.into_iter().for_each(|it| admin.namespace_clients.reset(it))
+            }
+            ServerCall::LastFlush(at_ms) => admin.scripts.on_last_flush(namespace, at_ms),
             ServerCall::Clients(purpose) => {
                 let (shared, shard) = (Arc::clone(&self.shared), usize::from(self.id));
                 spawn_local(async move {
@@ -116,9 +139,14 @@ impl Driver {
     }
 }
 
-async fn ask_shards(shared: &Shared, namespace: Namespace, purpose: Purpose, mut reply: Vec<u8>) -> Bytes {
+async fn ask_shards(
+    shared: &Shared,
+    namespace: Option<Namespace>,
+    purpose: Purpose,
+    mut reply: Vec<u8>,
+) -> Bytes {
     let (sender, receiver) = mpsc::channel(shared.shards.into());
-    let query = ClientListQuery { to: ListReceiver::Task(sender), purpose, namespace: Some(namespace) };
+    let query = ClientListQuery { to: ListReceiver::Task(sender), purpose, namespace };
     shared.mailboxes.broadcast(|| ShardMessage::ListClients(query.clone().into()));
     for (id, line) in gather(receiver, shared.shards.into()).await.into_iter().flatten() {
         if reply.len() + line.len() < PUBSUB_MESSAGE_BYTES {

@@ -4,8 +4,8 @@
 
 use super::metrics::error_code;
 use crate::sync::Mutex;
-use clockwise_commands::{Access, Metric};
-use clockwise_core::{ids::MemberNumber, key::Namespace};
+use clockwise_commands::{Access, COMMANDS, Metric};
+use clockwise_core::{counts::KeyTally, ids::MemberNumber, key::Namespace};
 use clockwise_policy::Namespaces;
 use std::{
     collections::BTreeMap,
@@ -22,11 +22,12 @@ const ERROR_CODES: usize = 64;
 /// The counters of each command, as `commandstats` names them.
 const COMMAND_FIELDS: [&str; 3] = ["calls", "usec", "failed_calls"];
 /// The names of the [`Total`]s in `INFO`.
-pub(crate) const TOTALS: [&str; 8] = [
+pub(crate) const TOTALS: [&str; 9] = [
     "total_connections_received",
     "total_commands_processed",
     "total_net_input_bytes",
     "total_net_output_bytes",
+    "expired_keys",
     "evicted_keys",
     "keyspace_hits",
     "keyspace_misses",
@@ -39,6 +40,7 @@ pub(crate) enum Total {
     Commands,
     InputBytes,
     OutputBytes,
+    ExpiredKeys,
     EvictedKeys,
     Hits,
     Misses,
@@ -51,6 +53,8 @@ pub(crate) struct ClientGauges {
     pub(crate) blocked: u64,
     pub(crate) tracking: u64,
     pub(crate) commands_per_s: u64,
+    /// The names with subscribers, for each [`Topic`](clockwise_commands::Topic).
+    pub(crate) names: [u64; 3],
 }
 
 #[derive(Clone, PartialEq, Default, Debug)]
@@ -71,8 +75,8 @@ impl ClientReport {
     }
 
     /// The calls, microseconds and errors of a command.
-    pub(crate) fn of_command(&self, metric: Metric) -> [u64; 3] {
-        COMMAND_FIELDS.map(|field| self.get(&format!("{}:{field}", metric.label())))
+    pub(crate) fn of_command(&self, name: &str) -> [u64; 3] {
+        COMMAND_FIELDS.map(|field| self.get(&format!("{name}:{field}")))
     }
 
     fn add(&mut self, name: &str, count: u64) {
@@ -91,6 +95,8 @@ struct Sums {
     /// What this server has counted since its last report, and the gauges of that report.
     unreported: ClientReport,
     own_commands: u64,
+    /// The last count of keys.
+    tally: KeyTally,
     /// With the monotonic time of their arrival.
     peers: BTreeMap<MemberNumber, (u64, ClientGauges)>,
 }
@@ -106,7 +112,7 @@ impl Sums {
 #[derive(Debug)]
 struct Counters {
     totals: [AtomicU64; TOTALS.len()],
-    commands: [[AtomicU64; COMMAND_FIELDS.len()]; Metric::ALL.len()],
+    commands: Box<[[AtomicU64; COMMAND_FIELDS.len()]]>,
     blocked: AtomicU64,
     tracking: AtomicU64,
     sums: Mutex<Sums>,
@@ -115,7 +121,13 @@ struct Counters {
 impl Default for Counters {
     fn default() -> Counters {
         let (totals, blocked, tracking, sums) = Default::default();
-        Counters { totals, commands: std::array::from_fn(|_| Default::default()), blocked, tracking, sums }
+        Counters {
+            totals,
+            commands: COMMANDS.iter().map(|_| Default::default()).collect(),
+            blocked,
+            tracking,
+            sums,
+        }
     }
 }
 
@@ -128,10 +140,10 @@ impl Counters {
             .zip(totals)
             .filter(|(_, count)| *count > 0)
             .for_each(|(name, count)| sums.add_own(name, count));
-        for (metric, counters) in Metric::ALL.iter().zip(&self.commands) {
+        for (spec, counters) in COMMANDS.iter().zip(&self.commands) {
             for (field, counter) in COMMAND_FIELDS.iter().zip(counters).filter(|(_, it)| it.load(Relaxed) > 0)
             {
-                sums.add_own(&format!("{}:{field}", metric.label()), counter.swap(0, Relaxed));
+                sums.add_own(&format!("{}:{field}", spec.name), counter.swap(0, Relaxed));
             }
         }
         read(sums)
@@ -144,6 +156,7 @@ impl Counters {
             blocked: self.blocked.load(Relaxed),
             tracking: self.tracking.load(Relaxed),
             commands_per_s,
+            names: [0; 3],
         }
     }
 }
@@ -183,16 +196,23 @@ impl NamespaceClients {
         }
     }
 
-    pub(crate) fn count_evicted(&self, namespace: Namespace, keys: u64) {
-        self.0.lock().entry(namespace).or_default().totals[Total::EvictedKeys as usize]
-            .fetch_add(keys, Relaxed);
+    pub(crate) fn count_keys(&self, namespace: Namespace, total: Total, keys: u64) {
+        self.0.lock().entry(namespace).or_default().totals[total as usize].fetch_add(keys, Relaxed);
     }
 
     /// What the other servers are to be told, if anything.
-    pub(crate) fn take_report(&self, namespace: Namespace, commands_per_s: u64) -> Option<ClientReport> {
+    pub(crate) fn take_report(
+        &self,
+        namespace: Namespace,
+        commands_per_s: u64,
+        names: [u64; 3],
+    ) -> Option<ClientReport> {
         let all = self.0.lock();
         let counters = all.get(&namespace)?;
-        let next = ClientReport { gauges: counters.gauges(commands_per_s), counters: BTreeMap::new() };
+        let next = ClientReport {
+            gauges: ClientGauges { names, ..counters.gauges(commands_per_s) },
+            counters: BTreeMap::new(),
+        };
         let last = counters.with_sums(|sums| std::mem::replace(&mut sums.unreported, next.clone()));
         (last != next || next.gauges.connected > 0).then_some(ClientReport { gauges: next.gauges, ..last })
     }
@@ -237,31 +257,39 @@ impl NamespaceClient {
         };
     }
 
-    pub(crate) fn count_call(&self, metric: Metric, took_us: u64) {
-        let [calls, usec, _] = &self.0.commands[metric.index()];
+    /// `command` is a position in [`COMMANDS`].
+    pub(crate) fn count_call(&self, command: Option<u16>, reply: &[u8], took_us: u64) {
+        let Some([calls, usec, failed]) = command.map(|at| &self.0.commands[usize::from(at)]) else { return };
         calls.fetch_add(1, Relaxed);
         usec.fetch_add(took_us, Relaxed);
+        if reply.starts_with(b"-") {
+            failed.fetch_add(1, Relaxed);
+        }
     }
 
-    /// Counts a reply as it was written, and its command if that has taken time.
+    /// Returns a new count of keys, or without one the last.
+    pub(crate) fn latest_tally(&self, counted: Option<KeyTally>) -> KeyTally {
+        let last = &mut self.0.sums.lock().tally;
+        counted.into_iter().for_each(|it| *last = it);
+        last.clone()
+    }
+
+    /// Counts a reply as it was written, and its command unless that is counted.
     #[inline(never)]
-    pub(crate) fn count_reply(&self, reply: &[u8], command: Option<(Metric, u64)>) {
+    pub(crate) fn count_reply(&self, reply: &[u8], command: Option<(Metric, Option<u16>, u64)>) {
         let error = reply.strip_prefix(b"-");
         if let Some(error) = error {
             self.add(Total::Errors, 1);
             self.0.sums.lock().add_own(&format!("errorstat_{}", error_code(error)), 1);
         }
-        let Some((metric, took_us)) = command else { return };
-        self.count_call(metric, took_us);
-        if error.is_some() {
-            let [.., failed] = &self.0.commands[metric.index()];
-            failed.fetch_add(1, Relaxed);
-        } else if metric.access() == Some(Access::Read) {
+        let Some((metric, command, took_us)) = command else { return };
+        self.count_call(command, reply, took_us);
+        if error.is_none() && metric.access() == Some(Access::Read) {
             look_ups(metric, reply, |is_hit| self.add(if is_hit { Total::Hits } else { Total::Misses }, 1));
         }
     }
 
-    /// The numbers of all servers. Those of the others are about a second old.
+    /// The numbers of all servers. Those of the others are about a second old. `names` has only the others.
     pub(crate) fn statistics(&self, now_ms: u64) -> ClientReport {
         self.0.with_sums(|sums| {
             let mut gauges = self.0.gauges(sums.unreported.gauges.commands_per_s);
@@ -269,6 +297,7 @@ impl NamespaceClient {
                 gauges.connected += peer.connected;
                 gauges.blocked += peer.blocked;
                 gauges.tracking += peer.tracking;
+                gauges.names = std::array::from_fn(|topic| gauges.names[topic] + peer.names[topic]);
                 gauges.commands_per_s += peer.commands_per_s;
             }
             ClientReport { gauges, counters: sums.all.counters.clone() }

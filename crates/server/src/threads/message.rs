@@ -120,7 +120,7 @@ pub(crate) enum ShardMessage {
     /// The answer to [`BusRequest::Sync`].
     SubscriptionsKnown(ConnectionId),
     /// The subscribers of this namespace may have missed messages.
-    MessageGap(Namespace),
+    MessageGap(Option<Namespace>),
     /// The tracking clients of this namespace must drop their caches.
     DropCaches(Namespace),
     /// Invalidations that a connection of this namespace has redirected. Without keys: for all.

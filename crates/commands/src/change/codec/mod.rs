@@ -134,7 +134,10 @@ impl ChangeResult {
     #[inline]
     pub(crate) fn unstored_bytes(&self) -> usize {
         match self {
-            ChangeResult::Published(published) => Encoder::new(Vec::new()).published(&published.0).0.len(),
+            // A repeat needs the report of used keys too.
+            ChangeResult::Published(published) if !published.0.iter().all(Publication::is_invalidation) => {
+                Encoder::new(Vec::new()).published(&published.0).0.len()
+            }
             ChangeResult::TooLarge(oversized) => {
                 let change = &oversized.change;
                 1 + Encoder::new(Vec::new()).varint(change.len() as u64).0.len() + change.len()
@@ -290,7 +293,7 @@ impl Encoder {
 
     fn script(
         &mut self,
-        Script { text, key, keys, has_names, args, reads_only, rights }: &Script,
+        Script { text, key, keys, has_names, args, reads_only, reports_keys, rights }: &Script,
     ) -> &mut Self {
         let is_same = |source: &Bytes| source.as_ptr_range() == text.as_ptr_range() || source == text;
         let earlier = self.1.iter().position(is_same).filter(|_| is_namespaced(key));
@@ -307,7 +310,8 @@ impl Encoder {
             Some(rights) => self.byte(LIMITED_SCRIPT_CODE).bytes(rights),
         };
         self.bytes(if earlier.is_some() { &[] } else { text }).bytes(key).varint(*keys);
-        self.list(args.iter(), |out, arg| out.bytes(arg)).byte(*reads_only)
+        self.list(args.iter(), |out, arg| out.bytes(arg))
+            .byte(u8::from(*reads_only) | u8::from(*reports_keys) << 1)
     }
 
     fn field_step(&mut self, step: &FieldStep) -> &mut Self {
@@ -508,8 +512,10 @@ impl Decoder {
             key: self.value()?,
             keys: self.0.u32().ok()?,
             args: self.list(ARGUMENTS, Self::long_bytes)?.into(),
-            reads_only: self.bool()?,
+            ..Script::default()
         };
+        let flags = self.byte().filter(|flags| *flags < 4)?;
+        (script.reads_only, script.reports_keys) = (flags & 1 != 0, flags & 2 != 0);
         match earlier {
             Some(at) => script.text = self.1.get(usize::from(at))?.clone(),
             None if self.1.len() < SOURCES => self.1.push(script.text.clone()),

@@ -176,6 +176,7 @@ fn the_bytes_of_scripts_and_of_named_keys_are_golden() {
         keys: 1,
         args: ["a".into()].into(),
         reads_only: true,
+        reports_keys: false,
         ..Script::default()
     };
     let limited = Script { rights: Some(Arc::new("r".into())), ..script.clone() };

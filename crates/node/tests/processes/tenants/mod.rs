@@ -3,7 +3,9 @@
 mod isolation;
 mod logins;
 mod messages;
+mod notifications;
 mod operating;
+mod tracking;
 mod whole;
 
 use crate::harness::{Client, PATIENT, TestCluster, add_namespace, namespace_client};

@@ -1,7 +1,7 @@
 //! Scripts, clients and statistics of a namespace are those of all its servers.
 
 use super::{expect, four_servers};
-use crate::harness::{add_namespace, namespace_client, wait_until};
+use crate::harness::{Client, add_namespace, namespace_client, wait_until};
 use clockwise_wire::resp::Reply;
 
 #[test]
@@ -12,6 +12,15 @@ fn scripts_clients_and_statistics_cover_all_servers_and_no_other_namespace() {
         let digest = a.text(&format!("SCRIPT LOAD return({number})"));
         expect(&mut b, &format!("EVALSHA {digest} 0 => {number}; SCRIPT FLUSH => OK"));
         expect(&mut c, &format!("EVALSHA {digest} 0 => NOSCRIPT"));
+    }
+
+    let mut sharded = [0, 1].map(|server| Client::connect(cluster.plain(server)));
+    for number in 0..20 {
+        let digest = sharded[0].text(&format!("SCRIPT LOAD return({number})"));
+        expect(
+            &mut sharded[1],
+            &format!("EVALSHA {digest} 0 => {number}; SCRIPT FLUSH => OK; EVALSHA {digest} 0 => NOSCRIPT"),
+        );
     }
 
     let id = b.text("CLIENT ID");
@@ -26,6 +35,8 @@ fn scripts_clients_and_statistics_cover_all_servers_and_no_other_namespace() {
         "keyspace_misses:1",
         "errorstat_WRONGTYPE:count=1",
         "cmdstat_get:calls=1",
+        "cmdstat_lpop:calls=1",
+        "failed_calls=1",
     ];
     wait_until("INFO has the numbers of the others", || {
         let info = a.text("INFO all");
@@ -51,4 +62,7 @@ fn scripts_clients_and_statistics_cover_all_servers_and_no_other_namespace() {
     expect(&mut restarted, &format!("MULTI => OK; EVALSHA {digest} 1 k => QUEUED"));
     assert_eq!(restarted.say("EXEC"), Reply::Array(vec![Reply::Integer(7)]));
     expect(&mut stranger, &format!("EVALSHA {digest} 0 => NOSCRIPT"));
+
+    (1..4).for_each(|server| cluster.kill(server));
+    assert!(a.text("INFO").contains("db0:keys=1,"), "without a majority, INFO has the last count");
 }

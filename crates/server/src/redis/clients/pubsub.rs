@@ -65,7 +65,7 @@ impl Clients {
     /// Passes a message of invalidations to the connections that track its keys.
     pub(crate) fn invalidate(&mut self, driver: &mut Driver, namespace: Namespace, message: &Bytes) {
         for (connection, keys) in self.queues.pubsub.tracked.take(namespace, message) {
-            self.with(driver, connection.into(), |handler| handler.pubsub(|it| it.invalidate(keys)));
+            self.with(driver, connection.into(), |handler| handler.pubsub(|it| it.invalidate(&keys)));
         }
     }
 
@@ -92,11 +92,10 @@ impl Clients {
         });
     }
 
-    pub(crate) fn on_message_gap(&mut self, driver: &mut Driver, namespace: Namespace) {
-        self.invalidate(driver, namespace, &Bytes::new());
-        let subscribers = self
-            .iter()
-            .filter(|(_, it)| it.is_subscribed() && it.session.database.namespace() == Some(namespace));
+    pub(crate) fn on_message_gap(&mut self, driver: &mut Driver, namespace: Option<Namespace>) {
+        namespace.into_iter().for_each(|namespace| self.invalidate(driver, namespace, &Bytes::new()));
+        let subscribers =
+            self.iter().filter(|(_, it)| it.is_subscribed() && it.session.database.namespace() == namespace);
         for connection in Vec::from_iter(subscribers.map(|(connection, _)| connection)) {
             self.with(driver, connection, |handler| handler.pubsub(|it| it.on_gap()));
         }

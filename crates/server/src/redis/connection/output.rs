@@ -54,7 +54,10 @@ pub(crate) fn render_replies(
             Ready::One(pending @ Pending { work: PendingWork::One(kind), .. }, outcome) => {
                 let mut published = Vec::new();
                 let verdict = write_outcome(kind, outcome, &cx, &mut published, writer);
-                queues.pubsub.outgoing.push_all(driver, client.session.database, &published);
+                if !published.is_empty() {
+                    client.subscriber.iter_mut().for_each(|it| it.on_script_result(&published));
+                    queues.pubsub.outgoing.push_all(driver, client.session.database, &published);
+                }
                 Some((pending, verdict))
             }
             Ready::Ran(pending, reply) => {
@@ -72,7 +75,8 @@ pub(crate) fn render_replies(
         if let Some(counters) = client.session.login.counters() {
             counters.count_reply(
                 &out[begin..],
-                counted.map(|(it, _)| (it.metric, cx.reading.mono_us.saturating_sub(it.started_us))),
+                counted
+                    .map(|(it, _)| (it.metric, it.command, cx.reading.mono_us.saturating_sub(it.started_us))),
             );
         }
         if let Some((pending, verdict)) = counted {

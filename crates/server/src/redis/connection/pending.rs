@@ -18,6 +18,8 @@ use clockwise_core::{
 #[derive(Debug)]
 pub(crate) struct Pending {
     pub(crate) metric: Metric,
+    /// In a namespace: its position in the table.
+    pub(crate) command: Option<u16>,
     pub(crate) started_us: u64,
     /// The key, for the slow log; empty if there is none or there are several.
     pub(crate) key: Bytes,
@@ -29,7 +31,7 @@ pub(crate) struct Pending {
 impl Pending {
     /// A command without a single key.
     pub(crate) fn new(metric: Metric, started_us: u64, work: PendingWork) -> Pending {
-        Pending { metric, started_us, key: Bytes::new(), lane: None, work }
+        Pending { metric, command: None, started_us, key: Bytes::new(), lane: None, work }
     }
 }
 

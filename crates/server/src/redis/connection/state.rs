@@ -45,6 +45,7 @@ use crate::{
     transport::{Output, Transport},
 };
 use clockwise_commands::{Call, Weakening};
+use clockwise_commands::{CommandSpec, position_of};
 use clockwise_core::slot::Slot;
 use std::{net::SocketAddr, task::Waker};
 
@@ -110,6 +111,8 @@ pub(crate) struct Connection {
     pub(crate) active_ms: u64,
     /// The name of the latest command.
     pub(crate) last_command: &'static str,
+    /// In a namespace: the position in the table of the command that is starting.
+    pub(crate) command: Option<u16>,
     pub(crate) cork: Cork,
     pub(crate) audited: AuditedCommands,
     /// Set while the connection has subscriptions, or a command about them.
@@ -163,6 +166,7 @@ impl Connection {
             active_ms: 0,
             cork: Cork::default(),
             last_command: "NULL",
+            command: None,
             audited: AuditedCommands::default(),
             subscriber: None,
             publishing: 0,
@@ -180,6 +184,15 @@ impl Connection {
         self.follow_namespace(shared);
     }
 
+    /// A command starts.
+    #[inline(always)]
+    pub(crate) fn note_command(&mut self, spec: &'static CommandSpec, now_ms: u64) {
+        (self.active_ms, self.last_command) = (now_ms, spec.name);
+        if self.session.database.namespace().is_some() {
+            self.command = position_of(spec);
+        }
+    }
+
     /// Moves the connection into the namespace of its login. Call this after every change of the login.
     pub(crate) fn follow_namespace(&mut self, shared: &Shared) {
         let tenancy = self.session.login.tenancy();
@@ -189,6 +202,7 @@ impl Connection {
         };
         self.session.database = self.session.database.within(namespace);
         if self.memory.namespace != namespace {
+            shared.admin.connections.lock().entry(self.id).and_modify(|it| it.0 = namespace);
             let charged = self.memory.charged();
             self.memory = shared.client_memory.accounts.open(namespace);
             self.memory.charge(charged);

@@ -1,4 +1,4 @@
-//! In a namespace, commands on scripts, clients and statistics cover all servers that answer in time.
+//! Commands on scripts, and in a namespace those on clients and statistics, cover all servers that answer in time.
 
 use crate::{
     client_state::server_call::{ServerCall, pairs},
@@ -21,7 +21,8 @@ const DIGEST_BYTES: usize = 40;
 
 /// Whether a command must wait for a call to the other servers. The first attempt sends the call.
 #[inline(never)]
-pub(super) fn waits(handler: &mut Handler<'_>, namespace: Namespace, command: &Command) -> bool {
+pub(super) fn waits(handler: &mut Handler<'_>, command: &Command) -> bool {
+    let namespace = handler.client.session.database.namespace();
     match std::mem::take(&mut handler.client.call) {
         CallState::Ended => return false,
         CallState::Open => {}
@@ -42,26 +43,25 @@ pub(super) fn waits(handler: &mut Handler<'_>, namespace: Namespace, command: &C
     true
 }
 
-fn call_for(handler: &Handler<'_>, namespace: Namespace, command: &Command) -> Option<ServerCall> {
+fn call_for(handler: &Handler<'_>, namespace: Option<Namespace>, command: &Command) -> Option<ServerCall> {
     let (scripts, session) = (&handler.driver.shared.admin.scripts, &handler.client.session);
     let fetch = |digests: &[Bytes]| {
         let lacks =
-            |digest: &&Bytes| digest.len() == DIGEST_BYTES && scripts.find(Some(namespace), digest).is_none();
+            |digest: &&Bytes| digest.len() == DIGEST_BYTES && scripts.find(namespace, digest).is_none();
         let lacking = Vec::from_iter(digests.iter().filter(lacks).cloned());
         (!lacking.is_empty()).then_some(ServerCall::FetchScripts(lacking))
     };
     match command {
-        _ if !session.login.is_admitted() => None,
+        _ if !session.login.is_admitted() || !handler.driver.has_buses() => None,
         // Also before it is queued, because `EXEC` prepares all its scripts at once.
         Command::Eval(Eval { source: Source::Digest(digest), .. }) => fetch(std::slice::from_ref(digest)),
-        _ if session.transaction.is_some() => None,
         Command::Server(ServerCommand::Script(ScriptCommand::Exists(digests))) => fetch(digests),
         Command::Server(ServerCommand::Script(ScriptCommand::Flush)) => {
             let at_ms = scripts.flush_time(namespace);
-            scripts.flush(Some(namespace), at_ms);
+            scripts.flush(namespace, at_ms);
             Some(ServerCall::FlushScripts(at_ms))
         }
-        Command::Server(ServerCommand::ResetStatistics) => Some(ServerCall::ResetStatistics),
+        Command::Server(ServerCommand::ResetStatistics) => namespace.map(|_| ServerCall::ResetStatistics),
         _ => None,
     }
 }
@@ -81,7 +81,7 @@ pub(super) fn query_clients(handler: &mut Handler<'_>, purpose: Purpose) {
         (handler.driver.id, handler.connection, handler.begin(PendingWork::ClientList(list.into())));
     let query = ClientListQuery { to: ListReceiver::Client { shard, connection, seq }, purpose, namespace };
     shared.mailboxes.broadcast(|| ShardMessage::ListClients(query.clone().into()));
-    if let Some(namespace) = namespace {
+    if namespace.is_some() {
         let replies = handler.driver.call_servers(namespace, &ServerCall::Clients(query.purpose));
         spawn_local(async move {
             let lines = replies

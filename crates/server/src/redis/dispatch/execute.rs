@@ -121,10 +121,7 @@ fn needs_map(command: &Command) -> bool {
 impl Handler<'_> {
     /// Answers or starts one command, or returns it if it must wait or be queued.
     pub(super) fn execute(&mut self, mut call: Call, args: &Args) -> Step {
-        if matches!(call.command, Command::Eval(_) | Command::Server(_))
-            && let Some(namespace) = self.client.session.database.namespace()
-            && all_servers::waits(self, namespace, &call.command)
-        {
+        if matches!(call.command, Command::Eval(_)) && all_servers::waits(self, &call.command) {
             return Step::Wait(call);
         }
         let session = &self.client.session;
@@ -173,6 +170,7 @@ impl Handler<'_> {
             || needs_map(&call.command) && self.waits_for_map()
             || self.is_paused(&call.command)
             || self.waits_for_login(&call.command)
+            || matches!(call.command, Command::Server(_)) && all_servers::waits(self, &call.command)
         {
             return Step::Wait(call);
         }
@@ -194,7 +192,7 @@ impl Handler<'_> {
             }
         }
         self.client.wrote |= self.metric.is_write();
-        (self.client.active_ms, self.client.last_command) = (self.driver.reading.now.mono_ms, call.spec.name);
+        self.client.note_command(call.spec, self.driver.reading.now.mono_ms);
         self.client.begin_silence();
         if let Some(text) = self.client.moved(&self.driver.shared, &call) {
             self.reply(|writer| writer.error(&text));

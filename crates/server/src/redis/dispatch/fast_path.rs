@@ -195,7 +195,7 @@ impl Handler<'_> {
             return Some(call);
         }
         self.metric = call.metric();
-        (self.client.active_ms, self.client.last_command) = (self.driver.reading.now.mono_ms, call.spec.name);
+        self.client.note_command(call.spec, self.driver.reading.now.mono_ms);
         self.client.wrote |= self.metric.is_write();
         held::start_or_hold(self, call, args, uses);
         None
@@ -337,6 +337,7 @@ impl Handler<'_> {
         let started_us = self.driver.reading.mono_us;
         let pending = Pending {
             metric: Metric::Expire,
+            command: None,
             started_us,
             key,
             lane: None,

@@ -58,7 +58,10 @@ impl Handler<'_> {
     }
 
     pub(crate) fn on_call_ended(&mut self) {
-        self.client.call = CallState::Ended;
+        // The command may have been refused meanwhile.
+        if matches!(self.client.call, CallState::Open) {
+            self.client.call = CallState::Ended;
+        }
         self.client.wake();
     }
 

@@ -292,9 +292,11 @@ fn execute_tracked(handler: &mut Handler<'_>, call: Call, args: &Args) -> Step {
         }
         _ => None,
     };
+    let may_block = call.spec.has_flag(Flag::Blocking)
+        && (call.spec.has_flag(Flag::Write) || args.iter().any(|it| it.eq_ignore_ascii_case(b"block")));
     let step = handler.execute(call, args);
     if matches!(step, Step::Taken) {
-        handler.pubsub(|it| it.track(queued.as_deref().unwrap_or(std::slice::from_ref(args))));
+        handler.pubsub(|it| it.track(queued.as_deref().unwrap_or(std::slice::from_ref(args)), may_block));
     }
     step
 }
@@ -303,7 +305,11 @@ fn execute_tracked(handler: &mut Handler<'_>, call: Call, args: &Args) -> Step {
 #[cold]
 fn refuse(handler: &mut Handler<'_>, error: &WireError, turn: &mut Turn) -> Option<NextStep> {
     turn.commands += 1;
+    handler.client.call = Default::default();
     handler.refuse_unparsable(error);
+    if handler.client.session.transaction.is_none() {
+        handler.client.subscriber.iter_mut().for_each(|it| it.end_caching());
+    }
     match () {
         () if error.closes() => Some(NextStep::Close),
         () if !may_reply(handler) => Some(NextStep::Wait(None)),

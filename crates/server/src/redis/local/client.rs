@@ -30,7 +30,11 @@ pub(crate) fn hello(hello: Hello, client: &mut Connection, driver: &Driver) -> L
     if let Some(name) = hello.name {
         session.name = name.to_vec();
     }
-    let reply = HelloReply { id: client.id, mode: client.port.mode() };
+    let reply = HelloReply {
+        has_tracking: client.session.login.tenancy().is_some(),
+        id: client.id,
+        mode: client.port.mode(),
+    };
     LocalReply::with(move |writer| reply.write(writer))
 }
 

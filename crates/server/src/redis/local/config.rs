@@ -176,6 +176,7 @@ fn shown(shared: &Shared, effective: &Effective, login: &Login) -> Vec<(String, 
     let own = shared.policy.current().namespaces.get(namespace).map(|entry| {
         [
             ("cluster-enabled", "no".to_owned()),
+            ("tracking-table-max-keys", crate::limits::TRACKED_KEYS.to_string()),
             (EVENTS, entry.events.text()),
             ("maxmemory", entry.max_bytes.unwrap_or(0).to_string()),
             ("maxmemory-policy", entry.eviction.redis_text().to_owned()),

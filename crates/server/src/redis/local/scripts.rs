@@ -2,7 +2,7 @@
 //! that declares no key runs at the client's server. If it uses a key, that run is discarded, and the key's proposer runs it.
 //!
 //! Servers send each other new scripts, so that a client can name a script by its digest at any server. A server that
-//! does not know the script answers `NOSCRIPT`, and the client sends the source. In a namespace, it asks the others first.
+//! does not know the script asks the others before it answers `NOSCRIPT`.
 //!
 //! Scripts of `SCRIPT LOAD` are cached apart from those of `EVAL`, so that a client that puts its values into the source cannot
 //! evict them. The message between servers has no field for the kind: a loaded script is sent twice, any other script once.
@@ -117,6 +117,7 @@ impl<'a> ScriptRunner<'a> {
         let limits = ChangeLimits::at(self.shared.membership().protocol().at_most);
         self.source(&eval.source)
             .and_then(|text| eval.with_text(text, rights, self.shared.allows_batches(), limits))
+            .map(|script| Script { reports_keys: self.client.is_tracking(), ..script })
     }
 
     /// Runs a script that declares no key. If `may_use_keys`, it ends at its first key, which is the error.

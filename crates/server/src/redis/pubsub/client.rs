@@ -48,6 +48,9 @@ pub(crate) struct PubSubClient<'a> {
     /// A transaction has begun, and has commands that have not started.
     pub(crate) is_executing: bool,
     pub(crate) owes_replies: bool,
+    /// It owes only the reply to a blocking pop, or only replies to `PUBLISH`.
+    pub(crate) is_blocked: bool,
+    pub(crate) is_publishing: bool,
     /// The places of the replies that it owes.
     pub(crate) places: std::ops::Range<Seq>,
     pub(crate) effects: SocketEffects,
@@ -144,7 +147,7 @@ impl PubSubClient<'_> {
         (self.broken, self.effects.disconnect) = (true, true);
     }
 
-    /// Messages of the connection's namespace may be lost. Software for Redis learns that only from the end of its connection.
+    /// Messages of the connection's keyspace may be lost. Software for Redis learns that only from the end of its connection.
     pub(crate) fn on_gap(&mut self) {
         if self.subscriber.as_ref().is_some_and(|it| it.is_confirmed) {
             self.driver.metrics.pubsub.gaps.one();
@@ -158,6 +161,7 @@ impl PubSubClient<'_> {
     pub(crate) fn on_transaction_end(&mut self) {
         if let Some(subscriber) = &mut self.subscriber {
             subscriber.follows_transaction = true;
+            subscriber.end_caching();
             self.settle();
         }
     }

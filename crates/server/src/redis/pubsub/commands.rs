@@ -78,6 +78,7 @@ impl PubSubClient<'_> {
             subscriber.command = Some(command);
             return None;
         }
+        subscriber.is_confirmed = subscriber.is_subscribed();
         Some((command.seq, command.reply))
     }
 

@@ -33,12 +33,22 @@ impl PubSubClient<'_> {
         }
         let (message, receivers) = &batch.messages[recipient.index];
         // Only a user that may read a key learns its name.
-        let is_hidden = |key| !self.session.login.keys().may_read(key);
+        let is_hidden = |(database, key)| {
+            let rights = self.session.login.keys();
+            !(rights.may_select(database) && rights.may_read(key))
+        };
         if batch.namespace.is_some()
             && (message.is_invalidation()
                 || notified_key(&message.channel, &message.message).is_some_and(is_hidden))
         {
             return;
+        }
+        // As in Redis 7.2, a client's own message follows the reply to its `PUBLISH`.
+        if self.is_publishing
+            && batch.namespace.is_some()
+            && let Some(subscriber) = &mut self.subscriber
+        {
+            subscriber.follows_transaction = true;
         }
         receivers.fetch_add(self.offer(message, recipient, slice), Relaxed);
     }

@@ -4,37 +4,25 @@
 //! keeps their order. `PUBLISH` is answered when every shard of this server has delivered the message.
 
 use crate::{
-    client_state::pubsub::{BatchNumber, with_namespace},
     driver::Driver,
     limits::{PUBLISHED_BATCH_BYTES, PUBLISHED_BATCH_MESSAGES, PUBLISHED_BYTES, PUBLISHERS_WAIT_BYTES},
-    threads::{BusRequest, ConnectionId, Publishers, Seq},
+    threads::{ConnectionId, Publishers, Seq},
 };
-use bytes::Bytes;
 use clockwise_commands::Publication;
 use clockwise_core::key::{Database, Namespace};
 
 /// The messages that a shard has yet to send.
+#[derive(Default)]
 pub(crate) struct PublishQueue {
     batches: Vec<OpenBatch>,
     bytes: usize,
-    latest: BatchNumber,
 }
 
 struct OpenBatch {
     namespace: Option<Namespace>,
-    /// It goes through the bus of its namespace, and has no head.
-    is_ordered: bool,
     encoded: Vec<u8>,
     messages: usize,
     places: Vec<(usize, ConnectionId, Seq)>,
-}
-
-impl Default for PublishQueue {
-    fn default() -> PublishQueue {
-        // Any number will do that differs from that of the previous process.
-        let stream = getrandom::u64().unwrap_or_else(|_| crate::clock::wall_ms());
-        PublishQueue { batches: Vec::new(), bytes: 0, latest: BatchNumber { stream, number: 0 } }
-    }
 }
 
 impl PublishQueue {
@@ -56,11 +44,7 @@ impl PublishQueue {
                 && batch.encoded.len() + message.encoded_bytes() <= PUBLISHED_BATCH_BYTES
         };
         if !self.batches.last().is_some_and(has_room) {
-            self.latest.number += 1;
-            let is_ordered = namespace.is_some() && driver.has_buses();
-            let encoded =
-                if is_ordered { Vec::new() } else { with_namespace(namespace, &self.latest.encode()) };
-            self.batches.push(OpenBatch { namespace, is_ordered, encoded, messages: 0, places: Vec::new() });
+            self.batches.push(OpenBatch { namespace, encoded: Vec::new(), messages: 0, places: Vec::new() });
         }
         let batch = self.batches.last_mut().expect("one was just added");
         message.encode(&mut batch.encoded);
@@ -78,7 +62,12 @@ impl PublishQueue {
         if !messages.is_empty() && self.waiting_bytes(driver) >= PUBLISHED_BYTES && may_drop() {
             return driver.metrics.pubsub.dropped.one();
         }
-        messages.iter().for_each(|message| self.push(driver, database, message, None));
+        let is_key_report =
+            |message: &Publication| database.namespace().is_some() && message.is_invalidation();
+        messages
+            .iter()
+            .filter(|it| !is_key_report(it))
+            .for_each(|message| self.push(driver, database, message, None));
     }
 
     /// Whether publishers must wait until the shards have delivered what is queued.
@@ -97,17 +86,8 @@ impl PublishQueue {
     #[inline(never)]
     fn send_batches(&mut self, driver: &mut Driver) {
         self.bytes = 0;
-        for OpenBatch { namespace, is_ordered, encoded, places, .. } in std::mem::take(&mut self.batches) {
-            let (encoded, publishers) =
-                (Bytes::from(encoded), Publishers { shard: driver.id, places, counts: Vec::new() });
-            if is_ordered && let Some(namespace) = namespace {
-                driver.shared.pubsub.hold(encoded.len());
-                driver.ask_bus(namespace, BusRequest::Publish(encoded, publishers));
-            } else {
-                // Also to the peers that are silent for a moment: a link keeps a limited amount for them.
-                driver.send_pubsub(&driver.linked_peers(), driver.own_cell(), encoded.clone());
-                driver.shared.fan_out().post_own(encoded, publishers);
-            }
+        for OpenBatch { namespace, encoded, places, .. } in std::mem::take(&mut self.batches) {
+            driver.publish(namespace, encoded, Publishers { shard: driver.id, places, counts: Vec::new() });
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::{query::RunningQuery, subscriptions::Subscriptions, tracker::Tracker};
 use crate::threads::Seq;
 use bytes::Bytes;
-use clockwise_commands::Topic;
+use clockwise_commands::{Publication, Topic};
 use clockwise_policy::User;
 use clockwise_wire::resp::Protocol;
 use std::{sync::Arc, vec::IntoIter};
@@ -22,7 +22,7 @@ pub(crate) struct Subscriber {
     pub(super) unconfirmed: Vec<u8>,
     /// They are those of `SUBSCRIBE`, so no message may pass them.
     pub(super) is_subscribing: bool,
-    /// The client relies on a subscription in a namespace.
+    /// The client relies on a subscription.
     pub(super) is_confirmed: bool,
     /// The user whose rights allow the subscriptions.
     pub(super) user: Arc<User>,
@@ -60,6 +60,19 @@ impl Subscriber {
 
     pub(crate) fn is_tracking(&self) -> bool {
         self.tracker.is_some()
+    }
+
+    /// Takes the messages in the result of a script, for its report of used keys.
+    #[cold]
+    pub(crate) fn on_script_result(&mut self, messages: &[Publication]) {
+        if let Some(tracker) = &mut self.tracker {
+            messages.iter().filter(|it| it.is_invalidation()).for_each(|it| tracker.on_report(&it.message));
+        }
+    }
+
+    /// `CLIENT CACHING` holds for one command or transaction, even if that is refused.
+    pub(crate) fn end_caching(&mut self) {
+        self.tracker.iter_mut().for_each(|it| it.is_reversed = false);
     }
 
     /// As `CLIENT GETREDIR` answers.

@@ -1,12 +1,17 @@
 //! Which connections of a shard cache which keys (rule R103). As in Redis, a name stands for its key in all databases.
 
-use crate::limits::TRACKED_KEYS;
 use bytes::Bytes;
-use clockwise_core::{events::invalidated_keys, key::Namespace};
+use clockwise_core::{
+    events::invalidated_keys,
+    key::{self, Namespace},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     hash::{BuildHasher, RandomState},
 };
+
+/// The buckets of [`NamespaceKeys::written`].
+const BUCKETS: u64 = 1_024;
 
 /// What the table needs to know of a connection.
 pub(super) struct TrackingClient {
@@ -23,6 +28,9 @@ struct NamespaceKeys {
     broadcast: BTreeSet<u64>,
     /// The hash of a name, and a connection, which may have ended.
     read: BTreeSet<(u64, u64)>,
+    /// The version of the last invalidation in each bucket of hashes, and of all keys.
+    written: BTreeMap<u64, u64>,
+    cleared: u64,
 }
 
 #[derive(Default)]
@@ -31,6 +39,8 @@ pub(crate) struct TrackedKeys {
     hasher: RandomState,
     /// At least the entries of all namespaces.
     entries: usize,
+    /// Counts the messages of invalidations.
+    pub(super) version: u64,
 }
 
 impl TrackedKeys {
@@ -51,16 +61,22 @@ impl TrackedKeys {
         }
     }
 
-    /// Notes a read. If the table is full, returns the namespace whose clients must drop their caches.
-    pub(super) fn add(&mut self, namespace: Namespace, connection: u64, name: &[u8]) -> Option<Namespace> {
+    /// Notes a read. Beyond `most` entries, returns the namespace whose clients must drop their caches.
+    pub(super) fn add(
+        &mut self,
+        namespace: Namespace,
+        connection: u64,
+        name: &[u8],
+        most: usize,
+    ) -> Option<Namespace> {
         self.entries += usize::from(
             self.namespaces.get_mut(&namespace)?.read.insert((self.hasher.hash_one(name), connection)),
         );
-        if self.entries <= TRACKED_KEYS {
+        if self.entries <= most {
             return None;
         }
         self.entries = self.namespaces.values().map(|it| it.read.len()).sum();
-        if self.entries <= TRACKED_KEYS / 8 * 7 {
+        if self.entries <= most / 8 * 7 {
             return None;
         }
         let (largest, keys) = self.namespaces.iter_mut().max_by_key(|(_, it)| it.read.len())?;
@@ -75,18 +91,32 @@ impl TrackedKeys {
             .is_some_and(|it| it.read.remove(&(self.hasher.hash_one(name), connection)))
     }
 
-    /// The connections that a message of invalidations concerns, each with its keys. No keys stand for all.
+    /// Whether a name may have been invalidated after this version.
+    pub(super) fn is_written_since(&self, namespace: Namespace, name: &[u8], version: u64) -> bool {
+        let bucket = self.hasher.hash_one(name) % BUCKETS;
+        self.namespaces
+            .get(&namespace)
+            .is_some_and(|it| it.cleared > version || it.written.get(&bucket) > Some(&version))
+    }
+
+    /// The connections that a message of invalidations concerns, each with its stored keys. No keys stand for all.
     pub(crate) fn take(&mut self, namespace: Namespace, message: &Bytes) -> BTreeMap<u64, Vec<Bytes>> {
         let mut found = BTreeMap::<u64, Vec<Bytes>>::new();
-        let Some(NamespaceKeys { clients, broadcast, read }) = self.namespaces.get_mut(&namespace) else {
+        let Some(NamespaceKeys { clients, broadcast, read, written, cleared }) =
+            self.namespaces.get_mut(&namespace)
+        else {
             return found;
         };
+        self.version += 1;
         if message.is_empty() {
+            *cleared = self.version;
             read.clear();
             return clients.keys().map(|it| (*it, Vec::new())).collect();
         }
-        for (writer, name) in invalidated_keys(message) {
+        for (writer, key) in invalidated_keys(message) {
+            let name = key.slice_ref(key::name(&key));
             let hash = self.hasher.hash_one(&name[..]);
+            written.insert(hash % BUCKETS, self.version);
             let has_prefix = |it: &u64| {
                 clients[it]
                     .prefixes
@@ -100,7 +130,7 @@ impl TrackedKeys {
                 if clients.get(&connection).is_none_or(|it| it.own_writer != Some(writer)) {
                     read.remove(&(hash, connection));
                     if clients.contains_key(&connection) {
-                        found.entry(connection).or_default().push(name.clone());
+                        found.entry(connection).or_default().push(key.clone());
                     }
                 }
             }
@@ -124,8 +154,8 @@ mod tests {
                 Some(TrackingClient { own_writer: None, prefixes: BTreeSet::new() }),
             );
         }
-        assert!((0..TRACKED_KEYS).all(|key| table.add(large, 7, &key.to_le_bytes()).is_none()));
-        assert_eq!(table.add(small, 7, b"k"), Some(large));
+        assert!((0..100).all(|key| table.add(large, 7, &[key], 100).is_none()));
+        assert_eq!(table.add(small, 7, b"k", 100), Some(large));
         assert_eq!((table.entries, table.remove(small, 7, b"k")), (1, true));
     }
 }

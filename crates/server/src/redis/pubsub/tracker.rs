@@ -5,10 +5,21 @@ use crate::{
     threads::Seq,
 };
 use bytes::Bytes;
-use clockwise_commands::{TrackingMode, TrackingOptions};
+use clockwise_commands::{ScriptKeys, TrackingMode, TrackingOptions};
 use clockwise_core::key::Namespace;
 use clockwise_wire::{error::echo, resp::Reply};
 use std::collections::VecDeque;
+
+/// A command whose keys are tracked from its reply on: a script, whose keys are unknown before, or a command that may block.
+#[derive(Debug)]
+pub(super) struct LateRead {
+    /// The place behind its reply.
+    pub(super) end: Seq,
+    /// Of the table, when the command has started.
+    pub(super) version: u64,
+    /// Whether each is only read, and its name.
+    pub(super) keys: Vec<(bool, Bytes)>,
+}
 
 #[derive(Debug)]
 pub(super) struct Tracker {
@@ -21,6 +32,7 @@ pub(super) struct Tracker {
     pub(super) is_redirect_broken: bool,
     /// The place behind the reply to the last read. An invalidation must not overtake the value that it concerns.
     pub(super) reads_end: Seq,
+    pub(super) late: VecDeque<LateRead>,
     /// Each with the `reads_end` at its arrival. No keys stand for all.
     waiting: VecDeque<(Seq, Vec<Bytes>)>,
     waiting_bytes: usize,
@@ -79,6 +91,7 @@ impl Tracker {
             is_confirmed: false,
             is_redirect_broken: false,
             reads_end: 0,
+            late: VecDeque::new(),
             waiting,
             waiting_bytes: 0,
         }
@@ -110,6 +123,15 @@ impl Tracker {
     pub(super) fn tracks_next(&self) -> bool {
         self.options.mode != TrackingMode::Broadcast
             && self.is_reversed == (self.options.mode == TrackingMode::OptIn)
+    }
+
+    /// Takes the [`ScriptKeys`] of a script. It counts for the oldest open command, whose version is not too high.
+    pub(super) fn on_report(&mut self, report: &Bytes) {
+        match self.late.front_mut() {
+            Some(_) if report.is_empty() => self.push(Vec::new()),
+            Some(oldest) => oldest.keys.extend(ScriptKeys::keys(report)),
+            None => {}
+        }
     }
 
     /// Too many invalidations become one for all keys.

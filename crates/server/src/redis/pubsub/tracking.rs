@@ -6,14 +6,17 @@ use super::{
     client::PubSubClient,
     subscriber::Subscriber,
     tracked::TrackingClient,
-    tracker::{Tracker, merged},
+    tracker::{LateRead, Tracker, merged},
 };
-use crate::{limits::SUBSCRIBER_OUTPUT_BYTES, threads::ShardMessage};
+use crate::{
+    limits::{SUBSCRIBER_OUTPUT_BYTES, TRACKED_KEYS},
+    threads::ShardMessage,
+};
 use bytes::Bytes;
 use clockwise_commands::{Flag, Group, TrackingCommand, TrackingMode, TrackingOptions, resolve};
-use clockwise_core::key::Namespace;
+use clockwise_core::key::{self, Namespace, StoredKey};
 use clockwise_wire::resp::{Args, Protocol, Reply, ReplyWriter};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 impl PubSubClient<'_> {
     fn tracker(&mut self) -> Option<&mut Tracker> {
@@ -52,7 +55,10 @@ impl PubSubClient<'_> {
         if self.is_executing {
             return Err("ERR CLIENT TRACKING cannot be switched on inside MULTI".into());
         }
-        if options.redirect.is_some_and(|id| !self.driver.shared.admin.connections.lock().contains_key(&id)) {
+        if options
+            .redirect
+            .is_some_and(|id| self.driver.shared.admin.find_connection(namespace, id).is_none())
+        {
             return Err("ERR The client ID you want redirect to does not exist at this server".into());
         }
         let options = merged(self.tracker().map(|it| &it.options), options)?;
@@ -73,47 +79,76 @@ impl PubSubClient<'_> {
     }
 
     /// Notes the keys of a command that has started, or of the commands of a transaction.
-    pub(crate) fn track(&mut self, commands: &[Args]) {
-        let Some(tracker) = self.subscriber.as_mut().and_then(|it| it.tracker.as_mut()) else { return };
-        let (namespace, connection, table) =
-            (tracker.namespace, self.connection.into(), &mut self.shard.tracked);
-        let (mut tracks, mut is_used) = (tracker.tracks_next(), false);
+    pub(crate) fn track(&mut self, commands: &[Args], may_block: bool) {
+        let (end, version, is_queuing) =
+            (self.places.end, self.shard.tracked.version, self.session.transaction.is_some());
+        let Some(tracker) = self.tracker() else { return };
+        let (mut tracks, mut is_used, mut used) = (tracker.tracks_next(), false, Vec::new());
         for (spec, args) in commands.iter().filter_map(|args| Some((resolve(args).ok()?, args))) {
             tracks |= spec.name == "client|caching" && tracker.options.mode == TrackingMode::OptIn;
             is_used |= !spec.name.starts_with("client|");
-            let names = spec.key_indices(args, 0).filter_map(|at| args.bytes(at));
-            if spec.has_flag(Flag::ReadOnly) || spec.group == Group::Scripting {
-                tracker.reads_end = self.places.end;
-                for full in
-                    names.take_while(|_| tracks).filter_map(|name| table.add(namespace, connection, &name))
-                {
-                    self.driver.shared.mailboxes[usize::from(self.driver.id)]
-                        .post(ShardMessage::DropCaches(full));
-                }
-            } else if spec.has_flag(Flag::Write) && !tracker.options.no_loop {
-                // The proposer's invalidation may come after the reply, and the client would read its old value meanwhile.
-                names
-                    .filter(|name| table.remove(namespace, connection, name))
-                    .for_each(|name| tracker.push(vec![name]));
+            let (is_script, is_read) = (spec.group == Group::Scripting, spec.has_flag(Flag::ReadOnly));
+            let counts = !is_script && (is_read && tracks || spec.has_flag(Flag::Write));
+            let keys = spec
+                .key_indices(args, 0)
+                .take_while(|_| counts)
+                .filter_map(|at| Some((is_read, args.bytes(at)?)));
+            if may_block || is_script && tracks {
+                tracker.late.push_back(LateRead { end, version, keys: keys.collect() });
+            } else {
+                used.extend(keys);
+            }
+            if !may_block && (is_read || is_script || counts) {
+                tracker.reads_end = end;
             }
         }
-        tracker.is_reversed &= !is_used || self.session.transaction.is_some();
+        tracker.is_reversed &= !is_used || is_queuing;
+        self.note_uses(used, version);
         self.send_invalidations();
     }
 
-    /// Keys have changed that the connection tracks. No keys stand for all.
-    pub(crate) fn invalidate(&mut self, mut keys: Vec<Bytes>) {
-        let rights = self.session.login.keys();
+    /// Tracks keys that were read at this version of the table or later, and invalidates written ones.
+    fn note_uses(&mut self, keys: Vec<(bool, Bytes)>, version: u64) {
+        let Some(tracker) = self.subscriber.as_mut().and_then(|it| it.tracker.as_mut()) else { return };
+        let (namespace, connection, table) =
+            (tracker.namespace, self.connection.into(), &mut self.shard.tracked);
+        let shared = &self.driver.shared;
+        for (is_read, name) in keys {
+            let is_stale = match is_read {
+                true => table.is_written_since(namespace, &name, version),
+                // The proposer's invalidation may come long after the reply, and the client would read its old value meanwhile.
+                false => !tracker.options.no_loop && table.remove(namespace, connection, &name),
+            };
+            if is_stale {
+                tracker.push(vec![name]);
+            } else if is_read
+                && let Some(full) =
+                    table.add(namespace, connection, &name, TRACKED_KEYS / usize::from(shared.shards))
+            {
+                shared.mailboxes[usize::from(self.driver.id)].post(ShardMessage::DropCaches(full));
+            }
+        }
+    }
+
+    /// Stored keys have changed that the connection tracks. No keys stand for all.
+    pub(crate) fn invalidate(&mut self, keys: &[Bytes]) {
+        let (rights, name) = (self.session.login.keys(), |key: &Bytes| key.slice_ref(key::name(key)));
         let Some(tracker) = self.tracker().filter(|it| it.is_confirmed) else { return };
         if keys.is_empty() {
-            tracker.push(keys);
+            tracker.push(Vec::new());
         } else if tracker.options.mode == TrackingMode::Broadcast {
-            keys.retain(|key| rights.may_read(key));
-            if !keys.is_empty() {
-                tracker.push(keys);
+            let is_visible = |key: &&Bytes| matches!(StoredKey::parse(key), StoredKey::Client(database, name) if rights.may_select(database) && rights.may_read(name));
+            // As in Redis, each prefix gets a message of its own.
+            let mut by_prefix = BTreeMap::<usize, Vec<Bytes>>::new();
+            for name in keys.iter().filter(is_visible).map(name) {
+                by_prefix
+                    .entry(tracker.options.prefixes.partition_point(|it| *it <= name))
+                    .or_default()
+                    .push(name);
             }
+            by_prefix.into_values().for_each(|names| tracker.push(names));
         } else {
-            keys.into_iter().for_each(|key| tracker.push(vec![key]));
+            keys.iter().for_each(|key| tracker.push(vec![name(key)]));
         }
         self.send_invalidations();
     }
@@ -129,7 +164,7 @@ impl PubSubClient<'_> {
         }
     }
 
-    pub(super) fn end_tracking(&mut self) {
+    pub(crate) fn end_tracking(&mut self) {
         if let Some(tracker) = self.subscriber.as_mut().and_then(|it| it.tracker.take()) {
             self.shard.tracked.set_client(tracker.namespace, self.connection.into(), None);
             self.shard.index.count_tracker(self.driver, tracker.namespace, -1);
@@ -140,6 +175,15 @@ impl PubSubClient<'_> {
     pub(super) fn send_invalidations(&mut self) {
         let (replied, has_pushes) = (self.places.start, self.session.protocol == Protocol::Resp3);
         while !self.defers_messages()
+            && let Some(late) = self
+                .tracker()
+                .map(|it| &mut it.late)
+                .filter(|it| it.front().is_some_and(|it| it.end <= replied))
+            && let Some(LateRead { keys, version, .. }) = late.pop_front()
+        {
+            self.note_uses(keys, version);
+        }
+        while !self.defers_messages()
             && let Some(tracker) = self.subscriber.as_mut().and_then(|it| it.tracker.as_mut())
             && let Some(keys) = tracker.pop(replied)
         {
@@ -147,7 +191,7 @@ impl PubSubClient<'_> {
             let target = tracker
                 .options
                 .redirect
-                .map(|id| shared.admin.connections.lock().get(&id).copied().ok_or(id));
+                .map(|id| shared.admin.find_connection(tracker.namespace, id).ok_or(id));
             tracker.is_redirect_broken = matches!(target, Some(Err(_)));
             match target {
                 Some(Ok((shard, to))) => shared.mailboxes[usize::from(shard)]
@@ -174,7 +218,7 @@ impl PubSubClient<'_> {
         let buffer = match self.subscriber.as_mut() {
             Some(subscriber) if defers => &mut subscriber.deferred,
             // Only a subscriber knows where the reply to `EXEC` ends.
-            None if defers || self.owes_replies => {
+            None if defers || self.owes_replies && !self.is_blocked => {
                 let user = Arc::clone(self.session.login.user());
                 &mut self
                     .subscriber

@@ -51,7 +51,7 @@ impl Handler<'_> {
             let reply = &self.client.output.buffer()[begin..];
             self.driver.metrics.traffic.replied(reply);
             if let Some(counters) = self.client.session.login.counters() {
-                counters.count_reply(reply, None);
+                counters.count_reply(reply, self.client.command.take().map(|it| (self.metric, Some(it), 0)));
             }
             self.client.audited.replied(audit, seq, reply);
             if self.client.is_silent() {
@@ -60,6 +60,9 @@ impl Handler<'_> {
         } else {
             let mut bytes = Vec::new();
             write(&mut ReplyWriter::new(&mut bytes, protocol));
+            if let Some(counters) = self.client.session.login.counters() {
+                counters.count_call(self.client.command.take(), &bytes, 0);
+            }
             self.client.audited.replied(audit, seq, &bytes);
             let length = bytes.len();
             self.client.replies.push(Ready::Bytes(bytes), length);
@@ -75,7 +78,10 @@ impl Handler<'_> {
 
     /// Reserves the place of the reply to a command without a single key.
     pub(crate) fn begin(&mut self, work: PendingWork) -> Seq {
-        self.client.replies.start(Pending::new(self.metric, self.driver.reading.mono_us, work))
+        self.client.replies.start(Pending {
+            command: self.client.command.take(),
+            ..Pending::new(self.metric, self.driver.reading.mono_us, work)
+        })
     }
 
     /// Like [`Self::begin`], for a command that holds back all later commands until it is finished.
@@ -106,8 +112,11 @@ impl Handler<'_> {
             && let Some(counters) = self.client.session.login.counters()
             && let Some(pending) = self.client.replies.get(seq)
         {
-            counters
-                .count_call(pending.metric, self.driver.reading.mono_us.saturating_sub(pending.started_us));
+            counters.count_call(
+                pending.command,
+                &bytes,
+                self.driver.reading.mono_us.saturating_sub(pending.started_us),
+            );
         }
         let next = self.client.finish(seq, bytes.len(), |pending| {
             if counted != Counted::No {
@@ -129,11 +138,21 @@ impl Handler<'_> {
             return self.account();
         }
         render_replies(next, self.client, self.driver, self.queues);
+        // The invalidation for a client's own write must arrive together with the reply.
+        if self.client.subscriber.is_some() {
+            self.settle_subscriber();
+        }
         // Many connections may get large replies before the next flush counts them.
         if self.client.output.buffer().len() > PACED_REPLY_BYTES {
             self.account();
         }
         self.mark_dirty();
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn settle_subscriber(&mut self) {
+        self.pubsub(|it| it.settle());
     }
 
     /// Where the outcome of one request of the command at `seq` goes.
@@ -268,6 +287,8 @@ impl Handler<'_> {
             ended: client.ended,
             is_executing: client.is_executing(),
             owes_replies: !client.replies.is_empty(),
+            is_blocked: client.replies.len() == 1 && client.blocking_pop().is_some(),
+            is_publishing: client.publishing > 0 && client.publishing == client.replies.len(),
             places: client.replies.next_seq() - client.replies.len() as u64..client.replies.next_seq(),
             connection: self.connection,
             remote: &client.remote,

@@ -23,7 +23,12 @@ use clockwise_wire::resp::Args;
 pub(crate) fn start_or_hold(handler: &mut Handler<'_>, call: Call, args: &Args, uses: LaneUse) {
     let client = &mut *handler.client;
     let key = call.command.key().expect("a simple command has a key").clone();
-    let pending = Pending { key, lane: Some(uses.lane), ..Pending::new(handler.metric, 0, PendingWork::Run) };
+    let pending = Pending {
+        key,
+        command: client.command.take(),
+        lane: Some(uses.lane),
+        ..Pending::new(handler.metric, 0, PendingWork::Run)
+    };
     let seq = client.replies.start(pending);
     if client.held.lanes.is_free(&uses) {
         client.held.lanes.start(uses);

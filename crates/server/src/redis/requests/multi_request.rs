@@ -2,6 +2,7 @@
 
 use super::handler::{Counted, Handler};
 use crate::{
+    limits::INFO_COUNT_MS,
     limits::{PREFETCH_KEYS, WATCHED_KEYS},
     redis::{
         connection::{Pending, PendingRun, PendingWait, PendingWork, WaitStep},
@@ -72,11 +73,12 @@ impl Handler<'_> {
     /// this server are counted, else all.
     pub(crate) fn count_keys(&mut self, report: Option<Report>) {
         if let Some(namespace) = self.client.session.database.namespace() {
-            let runner = Runner::of_namespace_count(
-                namespace,
-                report.is_some(),
-                environment(&self.client.session, self.driver),
-            );
+            let mut env = environment(&self.client.session, self.driver);
+            // Monitoring needs `INFO` most when the owners do not answer.
+            if report.is_some() {
+                (env.timeout_ms, env.deadline_ms) = (INFO_COUNT_MS, Some(INFO_COUNT_MS));
+            }
+            let runner = Runner::of_namespace_count(namespace, report.is_some(), env);
             let work = report.map_or(PendingWork::Run, |report| PendingWork::Info(Some(Box::new(report))));
             return self.begin_run(work, PendingRun::new(runner, false));
         }

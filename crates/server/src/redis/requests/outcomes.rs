@@ -188,11 +188,19 @@ impl Handler<'_> {
             (PendingWork::Waves, ending, _) => self.end_waves(seq, ending),
             (PendingWork::Info(report), ending, _) => {
                 let report = report.take().expect("a count ends once");
+                let tally = |counted| {
+                    self.client
+                        .session
+                        .login
+                        .counters()
+                        .map(|it| it.latest_tally(counted))
+                        .unwrap_or_default()
+                };
                 let text = match ending {
                     Ok(Answer::Counts(keys)) => report.finish(self.driver, Some(*keys)),
-                    Ok(Answer::Tally(tally)) => report.finish_namespace(&tally),
+                    Ok(Answer::Tally(counted)) => report.finish_namespace(&tally(Some(*counted))),
                     _ if self.client.session.database.namespace().is_some() => {
-                        report.finish_namespace(&Default::default())
+                        report.finish_namespace(&tally(None))
                     }
                     _ => report.finish(self.driver, None),
                 };
@@ -256,6 +264,7 @@ impl Handler<'_> {
                 let mut published = Vec::new();
                 self.client.audit_scripts(self.driver, &result);
                 result.take_publications(&mut published);
+                self.client.subscriber.iter_mut().for_each(|it| it.on_script_result(&published));
                 self.queues.pubsub.outgoing.push_all(self.driver, self.client.session.database, &published);
                 result.write(writer);
                 if result.is_error() { Verdict::Rejected } else { Verdict::Done }
@@ -304,6 +313,12 @@ impl Handler<'_> {
 
     /// The socket takes no more replies. The connection ends when the commands that have arrived are finished.
     pub(crate) fn on_hang_up(&mut self) {
+        if self.client.is_tracking() {
+            self.pubsub(|it| {
+                it.end_tracking();
+                it.settle();
+            });
+        }
         if self.client.subscriber.is_some() || self.client.blocking_pop().is_some() || self.client.broken {
             return self.disconnect();
         }

@@ -68,6 +68,7 @@ impl Handler<'_> {
         self.client.held.lanes.start(uses);
         self.client.replies.start(Pending {
             metric,
+            command: self.client.command.take(),
             started_us,
             key: key.clone(),
             lane: Some(uses.lane),
@@ -97,7 +98,10 @@ impl Handler<'_> {
         let wall_ms = self.driver.reading.now.wall_ms;
         let exists = matches!(&outcome, Outcome::Read(answer) if answer.record.plain(wall_ms).is_some());
         self.driver.metrics.traffic.looked_up(exists);
-        let pending = Pending::new(self.metric, self.driver.reading.mono_us, PendingWork::One(kind));
+        let pending = Pending {
+            command: self.client.command.take(),
+            ..Pending::new(self.metric, self.driver.reading.mono_us, PendingWork::One(kind))
+        };
         let bytes = outcome_bytes(&outcome);
         let ready = Ready::One(pending, Box::new(outcome));
         if self.client.replies.is_empty() && self.client.can_render(bytes) {

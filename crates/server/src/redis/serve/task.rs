@@ -71,8 +71,9 @@ pub(crate) fn welcome(shard: &ClientsRef, socket: Detached, port: Port) {
         transport.write_and_finish(format!("-{TOO_MANY}\r\n").as_bytes());
         return if is_spare { shared.clients.release_spare() } else { shared.clients.release() };
     }
-    let (id, connection) = (client.id, clients.connections.insert(client));
-    shared.admin.connections.lock().insert(id, (driver.id, connection));
+    let (id, namespace, connection) =
+        (client.id, client.session.database.namespace(), clients.connections.insert(client));
+    shared.admin.connections.lock().insert(id, (namespace, driver.id, connection));
     driver.metrics.clients.set(clients.connections.len() as u64);
     spawn_local(ConnectionTask { shard: shard.clone(), connection }.serve(input, plain_client));
 }

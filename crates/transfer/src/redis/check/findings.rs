@@ -153,13 +153,10 @@ impl SourceFindings {
             self.note("modules", format!("the source has loaded modules ({names}), and Clockwise has none"));
         }
         if survey.has_notifications {
-            self.problem(
-                "notifications",
-                "the source sends keyspace notifications, and Clockwise does not".into(),
-            );
+            self.problem("notifications", "the source sends keyspace notifications: use a namespace, and set notify-keyspace-events there".into());
         }
         if has_some("tracking_clients") {
-            self.problem("tracking", "clients of the source use CLIENT TRACKING, which Clockwise lacks; a running `import --follow` is one".into());
+            self.problem("tracking", "clients of the source use CLIENT TRACKING, which needs a namespace; a running `import --follow` is one".into());
         }
     }
 

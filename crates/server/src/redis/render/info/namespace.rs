@@ -3,14 +3,17 @@
 use super::{human, statistics::Lines};
 use crate::{driver::Driver, redis::session::Login, telemetry::namespace_clients::TOTALS};
 use clockwise_admin::{hex::hex, view::Traffic};
-use clockwise_commands::{Metric, Topic};
+use clockwise_commands::{COMMANDS, Topic};
 
 /// `None`: the section is empty.
 pub(super) fn section(section: &str, driver: &Driver, login: &Login) -> Option<Lines> {
     let (shared, tenancy, policy) = (&driver.shared, login.tenancy()?, driver.shared.policy.current());
     let (entry, client) = (policy.namespaces.find(tenancy.namespace()?)?, tenancy.client()?);
-    let names = |topic| shared.pubsub.count_names(Some(entry.namespace), topic).to_string();
     let (all, max_bytes) = (client.statistics(driver.reading.now.mono_ms), entry.max_bytes.unwrap_or(0));
+    let names = |topic| {
+        (shared.pubsub.count_names(Some(entry.namespace), topic) as u64 + all.gauges.names[topic as usize])
+            .to_string()
+    };
     Some(match section {
         "clients" => vec![
             ("connected_clients", all.gauges.connected.to_string()),
@@ -19,6 +22,7 @@ pub(super) fn section(section: &str, driver: &Driver, login: &Login) -> Option<L
             ("tracking_clients", all.gauges.tracking.to_string()),
         ],
         "memory" => vec![
+            ("number_of_cached_scripts", shared.admin.scripts.count(entry.namespace).to_string()),
             ("maxmemory", max_bytes.to_string()),
             ("maxmemory_human", human(max_bytes)),
             ("maxmemory_policy", entry.eviction.redis_text().to_owned()),
@@ -60,12 +64,12 @@ pub(super) fn statistics(section: &str, driver: &Driver, login: &Login) -> Strin
             .map(|(code, count)| format!("errorstat_{code}:count={count}\r\n"))
             .collect();
     }
-    let line = |metric: &Metric| {
-        let [calls @ (1..), usec, failed] = all.of_command(*metric) else { return None };
-        let (name, mean) = (metric.label(), usec as f64 / calls as f64);
+    let line = |name: &str| {
+        let [calls @ (1..), usec, failed] = all.of_command(name) else { return None };
+        let mean = usec as f64 / calls as f64;
         Some(format!(
             "cmdstat_{name}:calls={calls},usec={usec},usec_per_call={mean:.2},rejected_calls=0,failed_calls={failed}\r\n"
         ))
     };
-    Metric::ALL.iter().filter_map(line).collect()
+    COMMANDS.iter().filter_map(|spec| line(spec.name)).collect()
 }
