@@ -95,7 +95,7 @@ fn run(words: Option<Vec<OsString>>, allowed: &Allowance) {
 }
 
 /// The server that the routing map names for the namespace's slot.
-fn proposer(cluster: &TestCluster) -> usize {
+pub fn proposer(cluster: &TestCluster) -> usize {
     let list: serde_json::Value =
         serde_json::from_str(&text(&cluster.call(0, &["CW.NAMESPACE", "LIST"]))).unwrap();
     let (slot, map) = (list[0]["slot"].as_i64().unwrap(), cluster.call(0, &["CLUSTER", "SLOTS"]));

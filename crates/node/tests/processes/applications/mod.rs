@@ -3,6 +3,7 @@
 mod balancer;
 mod collections;
 mod compiled;
+mod events;
 mod job_queues;
 mod names;
 mod redis_rs;
