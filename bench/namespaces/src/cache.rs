@@ -39,14 +39,15 @@ pub struct CacheOptions {
 }
 
 /// One Redis without persistence.
-struct RedisCache {
+pub struct RedisCache {
+    pub port: u16,
     client: Client,
     servers: Servers,
     _folder: TempDir,
 }
 
 impl RedisCache {
-    fn start() -> Result<RedisCache> {
+    pub fn start() -> Result<RedisCache> {
         let (folder, port) = (TempDir::with_prefix("namespace-bench-")?, free_ports(17_800, 1, &[])?);
         let (mut servers, program) = (Servers::new(folder.path()), find_program("redis-server"));
         servers.start_redis(
@@ -56,7 +57,7 @@ impl RedisCache {
             &["--appendonly", "no"],
         )?;
         servers.wait_until_ready(port, |_| Ok(()))?;
-        Ok(RedisCache { client: Client::connect(port, TIMEOUT)?, servers, _folder: folder })
+        Ok(RedisCache { port, client: Client::connect(port, TIMEOUT)?, servers, _folder: folder })
     }
 
     /// Limited to the memory that these keys take.

@@ -2,6 +2,7 @@
 
 mod cache;
 mod cluster;
+mod messages;
 mod neighbour;
 mod plot;
 mod soak;
@@ -31,6 +32,10 @@ enum Scenario {
     Writes(cache::CacheOptions),
     /// The latency of a namespace while another one on its shard is listed, trimmed and flushed
     Neighbour(neighbour::NeighbourOptions),
+    /// PUBLISH to 1 and to 100 subscribers, beside Redis
+    Publish,
+    /// The cost and the delay of expiry events, alone and beside a million other keys
+    Expiries,
     /// Sessions, a job queue, a capped stream and a full cache, with a backup and a server that is down
     Soak(soak::SoakOptions),
 }
@@ -45,6 +50,8 @@ fn run(options: &Options) -> Result<()> {
         Scenario::Hits(options) => cache::hits(&program, options)?,
         Scenario::Writes(options) => cache::writes(&program, options)?,
         Scenario::Neighbour(options) => neighbour::run(&program, options)?,
+        Scenario::Publish => messages::publish(&program)?,
+        Scenario::Expiries => messages::expiries(&program)?,
         Scenario::Soak(options) => soak::run(&program, options)?,
     };
     ensure!(missed.is_empty(), "{}", missed.join("; "));
