@@ -59,7 +59,15 @@ impl Clients {
                 self.invalidate(driver, namespace, &message.message);
             }
         }
-        self.queues.pubsub.on_published(batch);
+        // A few subscribers get their message without a turn of another task.
+        let is_first = self.queues.pubsub.inbox.is_empty();
+        self.queues.pubsub.inbox.push(batch);
+        if is_first {
+            self.deliver(driver, TimeSlice(4 * TimeSlice::WRITE));
+        }
+        if !self.queues.pubsub.inbox.is_empty() {
+            self.queues.pubsub.has_work.notify_one();
+        }
     }
 
     /// Passes a message of invalidations to the connections that track its keys.

@@ -17,7 +17,7 @@ use crate::{
 use clockwise_commands::{Publication, limits::SHORT_MESSAGE_BYTES};
 use clockwise_core::events::notified_key;
 use clockwise_wire::resp::{Protocol, ReplyWriter};
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// The steps of trying a pattern, besides those of matching.
 const PATTERN_STEPS: usize = 16;
@@ -31,7 +31,8 @@ impl PubSubClient<'_> {
         if batch.namespace != self.namespace() {
             return;
         }
-        let (message, receivers) = &batch.messages[recipient.index];
+        let run = &batch.messages[recipient.run.clone()];
+        let message = &run[0].0;
         // Only a user that may read a key learns its name.
         let is_hidden = |(database, key)| {
             let rights = self.session.login.keys();
@@ -50,12 +51,21 @@ impl PubSubClient<'_> {
         {
             subscriber.follows_transaction = true;
         }
-        receivers.fetch_add(self.offer(message, recipient, slice), Relaxed);
+        let copies = self.offer(run, recipient, slice);
+        if batch.publishers.is_some() {
+            run.iter().for_each(|(_, receivers)| _ = receivers.fetch_add(copies, Relaxed));
+        }
     }
 
-    /// Returns the number of copies.
-    fn offer(&mut self, message: &Publication, recipient: &Recipient, slice: &mut TimeSlice) -> usize {
-        let Recipient { interest, number, .. } = *recipient;
+    /// Returns the number of copies of each message.
+    fn offer(
+        &mut self,
+        run: &[(Publication, AtomicUsize)],
+        recipient: &Recipient,
+        slice: &mut TimeSlice,
+    ) -> usize {
+        let (&Recipient { interest, number, .. }, message, protocol) =
+            (recipient, &run[0].0, self.session.protocol);
         let (defers, unsent_bytes) = (self.defers_messages(), self.output.waiting());
         let Some(subscriber) = self.subscriber.as_mut().filter(|_| !self.broken && !self.ended) else {
             return 0;
@@ -66,13 +76,18 @@ impl PubSubClient<'_> {
             return 0;
         }
         let mut send = |pattern| {
-            write(
-                self.output,
-                defers.then_some(&mut subscriber.deferred),
-                self.session.protocol,
-                pattern,
-                message,
-            )
+            let deferred = defers.then_some(&mut subscriber.deferred);
+            if run.len() == 1 {
+                return write(self.output, deferred, protocol, pattern, message);
+            }
+            let (rendered_number, rendered) =
+                &mut self.shard.inbox.rendered[usize::from(protocol == Protocol::Resp3)];
+            if std::mem::replace(rendered_number, number) != number {
+                rendered.clear();
+                run.iter().for_each(|(it, _)| _ = write(self.output, Some(rendered), protocol, None, it));
+            }
+            deferred.unwrap_or(self.output.buffer()).extend_from_slice(rendered);
+            rendered.len() / BYTES_A_STEP
         };
         let before = if subscriber.matching.0 == number { subscriber.matching.1 } else { 0 };
         let (mut steps, mut copies) = (before, 0);
@@ -106,7 +121,7 @@ impl PubSubClient<'_> {
         }
         if copies > 0 {
             slice.spend(if self.output.dirty { 0 } else { TimeSlice::WRITE });
-            self.driver.metrics.pubsub.delivered.add(copies as u64);
+            self.driver.metrics.pubsub.delivered.add((copies * run.len()) as u64);
             self.effects.flush = true;
         }
         copies

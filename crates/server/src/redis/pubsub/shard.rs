@@ -8,12 +8,9 @@ use super::{
     time_slice::TimeSlice,
     tracked::TrackedKeys,
 };
-use crate::{
-    driver::Driver,
-    threads::{ConnectionId, MessageBatch},
-};
+use crate::{driver::Driver, threads::ConnectionId};
 use clockwise_core::{ids::MemberNumber, key::Namespace, slot::Slot};
-use std::{collections::VecDeque, rc::Rc, sync::Arc};
+use std::{collections::VecDeque, rc::Rc};
 use tokio::sync::Notify;
 
 /// The state of publish and subscribe in a shard.
@@ -32,12 +29,6 @@ pub(crate) struct ShardPubSub {
 }
 
 impl ShardPubSub {
-    /// A batch has arrived in the shard's mailbox.
-    pub(crate) fn on_published(&mut self, batch: Arc<MessageBatch>) {
-        self.inbox.push(batch);
-        self.has_work.notify_one();
-    }
-
     /// A question or an answer of another server has arrived. Returns the connection that waits for an answer.
     pub(crate) fn on_peer_query(
         &mut self,
