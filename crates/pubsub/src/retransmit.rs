@@ -154,8 +154,10 @@ pub struct ReceiveWindow {
     passed: u64,
     latest: u64,
     heard_ms: u64,
-    /// `passed` and the time at the last NAK.
-    asked: Option<(u64, u64)>,
+    /// Since `passed` has risen: the NAKs, the earliest time of the next, and the size of the batches that came early.
+    naks: u32,
+    nak_ms: u64,
+    early_bytes: usize,
     has_gap: bool,
 }
 
@@ -182,9 +184,17 @@ impl ReceiveWindow {
     pub fn accept(&mut self, batch: BatchNumber, may_skip: bool, now_ms: u64) -> bool {
         let accepts = self.learn(batch, now_ms) && (may_skip || batch.number == self.passed + 1);
         if accepts {
-            self.passed = batch.number;
+            (self.passed, self.naks, self.nak_ms, self.early_bytes) = (batch.number, 0, 0, 0);
         }
         accepts
+    }
+
+    /// Whether a batch that was not accepted is to be delivered after a gap: so much has come early that the sender cannot have the missing one.
+    pub fn gives_up(&mut self, batch: BatchNumber, bytes: usize, kept_bytes: usize, now_ms: u64) -> bool {
+        self.early_bytes += if self.learn(batch, now_ms) { bytes } else { 0 };
+        let gives_up = self.early_bytes > kept_bytes && self.accept(batch, true, now_ms);
+        self.has_gap |= gives_up;
+        gives_up
     }
 
     /// Returns a NAK if batches are missing. `listening_ms`: for how long this server has had subscribers.
@@ -199,12 +209,11 @@ impl ReceiveWindow {
             self.accept(latest, true, now_ms);
             return None;
         };
-        if !self.learn(latest, now_ms)
-            || self.asked.is_some_and(|(passed, at_ms)| passed == self.passed && now_ms < at_ms + PROBE_MS)
-        {
+        if !self.learn(latest, now_ms) || now_ms < self.nak_ms {
             return None;
         }
-        self.asked = Some((self.passed, now_ms));
+        // The answer may be queued on a slow link.
+        (self.nak_ms, self.naks) = (now_ms + (PROBE_MS << self.naks), (self.naks + 1).min(4));
         // A delayed heartbeat only makes this time earlier. Both clocks are rounded.
         Some(Control::Nak(
             BatchNumber { number: self.passed + 1, ..latest },
@@ -244,7 +253,7 @@ mod tests {
             (Rng::with_seed(seed), SendBuffer::new(7, most_bytes), ReceiveWindow::default());
         let (mut link, mut received, outage) =
             (Vec::<(u64, Frame)>::new(), Vec::new(), rng.u64(..3_000)..rng.u64(..5_000));
-        for now_ms in (10..8_000).step_by(10) {
+        for now_ms in (10..10_000).step_by(10) {
             let mut sent = Vec::from_iter(sender.tick(now_ms).map(Frame::Control));
             sent.extend(
                 (now_ms <= 3_000)
@@ -327,6 +336,15 @@ mod tests {
                 && !receiver.accept(batch(8, 3), false, 0)
                 && receiver.take_gap(UNREACHED_MS)
         );
+    }
+
+    #[test]
+    fn a_flood_goes_on_after_a_gap() {
+        let mut receiver = ReceiveWindow::default();
+        let delivered = (2..6)
+            .map(|number| BatchNumber { stream: 7, number })
+            .map(|it| receiver.accept(it, false, 0) || receiver.gives_up(it, 40, 100, 0));
+        assert!(delivered.eq([false, false, true, true]) && receiver.take_gap(0));
     }
 
     #[test]

@@ -74,6 +74,11 @@ impl Execution {
         })
     }
 
+    /// Whether the commands run as one change, and not each in its turn. Only before the first step.
+    pub fn is_one_change(&self) -> bool {
+        self.weakenings.is_none()
+    }
+
     /// The next step. It stays [`ExecStep::Waves`] until the waves have ended.
     pub fn next_step(&mut self) -> ExecStep {
         if self.stages.front().is_some_and(|stage| stage.position == self.position) {

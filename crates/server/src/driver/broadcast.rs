@@ -59,7 +59,10 @@ impl Broadcast {
         let (window, may_skip) =
             (self.received.entry(sender).or_default(), !resends || shared.pubsub.listening_ms().is_none());
         let accepts = shared.pubsub.takes_foreign()
-            && batch_number(batch).is_some_and(|it| window.accept(it, may_skip, now_ms));
+            && batch_number(batch).is_some_and(|it| {
+                window.accept(it, may_skip, now_ms)
+                    || window.gives_up(it, batch.len(), RETRANSMIT_BYTES / usize::from(shared.shards), now_ms)
+            });
         report_gap(window, shared, now_ms);
         accepts
     }

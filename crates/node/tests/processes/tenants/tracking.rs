@@ -75,6 +75,7 @@ fn each_mode_gets_its_invalidations() {
             "b c z",
         ),
         ("ON OPTOUT", "MULTI; CLIENT CACHING NO; EXEC; GET b; CLIENT CACHING NO; GET; GET z", "b z"),
+        ("ON", "WATCH w; MULTI; PING; EVAL redis.call('get','z') 1 z; EXEC", "z"),
         ("ON BCAST PREFIX c PREFIX z", "GET a", "c z"),
         ("ON NOLOOP", "MGET own z; SET own 1; INCR own; DEL own", "z"),
         ("ON BCAST NOLOOP", "SET own 1; MSET own 2 other 3", "a b a c z"),
@@ -132,6 +133,8 @@ fn each_mode_gets_its_invalidations() {
     );
     writer.say("SET a 1");
     assert_eq!(text(&listener.reply()), "message __redis__:invalidate a");
+    listener.say("QUIT");
+    expect(&mut reader, &format!("CLIENT TRACKING ON REDIRECT {id} => ERR"));
 }
 
 #[test]

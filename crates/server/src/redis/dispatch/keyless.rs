@@ -25,7 +25,10 @@ impl Handler<'_> {
     fn give_reply(&mut self, answer: LocalReply) {
         match answer {
             LocalReply::Now(write) => self.reply(write),
-            LocalReply::Silent => self.driver.metrics.commands[self.metric].done.one(),
+            LocalReply::Silent => {
+                self.client.command = None;
+                self.driver.metrics.commands[self.metric].done.one();
+            }
             LocalReply::Later { is_barrier, start } => {
                 let work = PendingWork::One(ReplyKind::Done);
                 let seq = if is_barrier { self.begin_barrier(work) } else { self.begin(work) };
@@ -93,6 +96,7 @@ impl Handler<'_> {
         match command {
             PubSubCommand::Publish(message) => self.publish(&message),
             PubSubCommand::ScriptResult(result) => {
+                self.client.subscriber.iter_mut().for_each(|it| it.on_script_result(&result.0));
                 self.queues.pubsub.outgoing.push_all(self.driver, self.client.session.database, &result.0);
                 self.reply(|writer| writer.reply(&result.1));
             }

@@ -115,9 +115,11 @@ impl<'a> ScriptRunner<'a> {
     fn script(&self, eval: Eval) -> Result<Script, WireError> {
         let rights = self.client.session.login.script_rights().cloned();
         let limits = ChangeLimits::at(self.shared.membership().protocol().at_most);
+        // A retry token has no room for a report.
+        let reports_keys = self.client.is_tracking() && eval.once.is_none();
         self.source(&eval.source)
             .and_then(|text| eval.with_text(text, rights, self.shared.allows_batches(), limits))
-            .map(|script| Script { reports_keys: self.client.is_tracking(), ..script })
+            .map(|script| Script { reports_keys, ..script })
     }
 
     /// Runs a script that declares no key. If `may_use_keys`, it ends at its first key, which is the error.

@@ -121,8 +121,16 @@ pub(crate) fn plan(client: &mut Connection, driver: &Driver) -> Result<DueTransa
     check_level(client.session.read, &driver.shared)?;
     let Transaction { mut commands, arguments, bytes: queued_bytes, .. } = *transaction;
     ScriptRunner::new(driver, client).prepare(&mut commands, !watched.is_empty());
+    let counted = client.session.login.counters().map(|it| {
+        (it, Vec::from_iter(commands.iter().map(|call| clockwise_commands::position_of(call.spec))))
+    });
     match Execution::plan(commands, arguments, watched, &environment(&client.session, driver)) {
-        Ok(execution) => Ok(DueTransaction { execution, queued_bytes }),
+        Ok(execution) => {
+            if let Some((counters, commands)) = counted.filter(|_| execution.is_one_change()) {
+                commands.into_iter().for_each(|command| counters.count_call(command, &[], 0));
+            }
+            Ok(DueTransaction { execution, queued_bytes })
+        }
         Err(error) => Err(error.text().to_owned()),
     }
 }

@@ -48,8 +48,9 @@ pub(crate) struct PubSubClient<'a> {
     /// A transaction has begun, and has commands that have not started.
     pub(crate) is_executing: bool,
     pub(crate) owes_replies: bool,
-    /// It owes only the reply to a blocking pop, or only replies to `PUBLISH`.
+    /// It owes only the reply to a blocking pop.
     pub(crate) is_blocked: bool,
+    /// It owes a reply to `PUBLISH`, and none that may take long.
     pub(crate) is_publishing: bool,
     /// The places of the replies that it owes.
     pub(crate) places: std::ops::Range<Seq>,

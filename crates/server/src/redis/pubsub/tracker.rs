@@ -17,6 +17,8 @@ pub(super) struct LateRead {
     pub(super) end: Seq,
     /// Of the table, when the command has started.
     pub(super) version: u64,
+    /// The client may cache its reply.
+    pub(super) tracks: bool,
     /// Whether each is only read, and its name.
     pub(super) keys: Vec<(bool, Bytes)>,
 }
@@ -127,9 +129,12 @@ impl Tracker {
 
     /// Takes the [`ScriptKeys`] of a script. It counts for the oldest open command, whose version is not too high.
     pub(super) fn on_report(&mut self, report: &Bytes) {
+        let tracks = self.late.iter().any(|it| it.tracks);
         match self.late.front_mut() {
             Some(_) if report.is_empty() => self.push(Vec::new()),
-            Some(oldest) => oldest.keys.extend(ScriptKeys::keys(report)),
+            Some(oldest) => {
+                oldest.keys.extend(ScriptKeys::keys(report).filter(|(is_read, _)| tracks || !is_read))
+            }
             None => {}
         }
     }

@@ -16,7 +16,10 @@ use bytes::Bytes;
 use clockwise_commands::{Flag, Group, TrackingCommand, TrackingMode, TrackingOptions, resolve};
 use clockwise_core::key::{self, Namespace, StoredKey};
 use clockwise_wire::resp::{Args, Protocol, Reply, ReplyWriter};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 impl PubSubClient<'_> {
     fn tracker(&mut self) -> Option<&mut Tracker> {
@@ -88,13 +91,15 @@ impl PubSubClient<'_> {
             tracks |= spec.name == "client|caching" && tracker.options.mode == TrackingMode::OptIn;
             is_used |= !spec.name.starts_with("client|");
             let (is_script, is_read) = (spec.group == Group::Scripting, spec.has_flag(Flag::ReadOnly));
-            let counts = !is_script && (is_read && tracks || spec.has_flag(Flag::Write));
+            let counts = !is_script
+                && (is_read && (tracks || may_block && tracker.options.mode == TrackingMode::Broadcast)
+                    || spec.has_flag(Flag::Write));
             let keys = spec
                 .key_indices(args, 0)
                 .take_while(|_| counts)
                 .filter_map(|at| Some((is_read, args.bytes(at)?)));
-            if may_block || is_script && tracks {
-                tracker.late.push_back(LateRead { end, version, keys: keys.collect() });
+            if may_block || is_script {
+                tracker.late.push_back(LateRead { end, version, tracks, keys: keys.collect() });
             } else {
                 used.extend(keys);
             }
@@ -122,6 +127,7 @@ impl PubSubClient<'_> {
             if is_stale {
                 tracker.push(vec![name]);
             } else if is_read
+                && tracker.options.mode != TrackingMode::Broadcast
                 && let Some(full) =
                     table.add(namespace, connection, &name, TRACKED_KEYS / usize::from(shared.shards))
             {
@@ -139,14 +145,14 @@ impl PubSubClient<'_> {
         } else if tracker.options.mode == TrackingMode::Broadcast {
             let is_visible = |key: &&Bytes| matches!(StoredKey::parse(key), StoredKey::Client(database, name) if rights.may_select(database) && rights.may_read(name));
             // As in Redis, each prefix gets a message of its own.
-            let mut by_prefix = BTreeMap::<usize, Vec<Bytes>>::new();
+            let mut by_prefix = BTreeMap::<usize, BTreeSet<Bytes>>::new();
             for name in keys.iter().filter(is_visible).map(name) {
                 by_prefix
                     .entry(tracker.options.prefixes.partition_point(|it| *it <= name))
                     .or_default()
-                    .push(name);
+                    .insert(name);
             }
-            by_prefix.into_values().for_each(|names| tracker.push(names));
+            by_prefix.into_values().for_each(|names| tracker.push(Vec::from_iter(names)));
         } else {
             keys.iter().for_each(|key| tracker.push(vec![name(key)]));
         }

@@ -108,8 +108,7 @@ impl Handler<'_> {
         // A `WAIT` can end before its reads.
         self.client.runs.open.remove(&seq);
         self.client.audited.replied(&self.driver.shared.audit, seq, &bytes);
-        if counted != Counted::No
-            && let Some(counters) = self.client.session.login.counters()
+        if let Some(counters) = self.client.session.login.counters()
             && let Some(pending) = self.client.replies.get(seq)
         {
             counters.count_call(
@@ -288,7 +287,7 @@ impl Handler<'_> {
             is_executing: client.is_executing(),
             owes_replies: !client.replies.is_empty(),
             is_blocked: client.replies.len() == 1 && client.blocking_pop().is_some(),
-            is_publishing: client.publishing > 0 && client.publishing == client.replies.len(),
+            is_publishing: client.publishing > 0 && client.blocking_pop().is_none(),
             places: client.replies.next_seq() - client.replies.len() as u64..client.replies.next_seq(),
             connection: self.connection,
             remote: &client.remote,

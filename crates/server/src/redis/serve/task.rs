@@ -107,6 +107,7 @@ impl ConnectionTask {
     async fn serve(self, mut input: ClientInput, _plain_client: Option<PlainClient>) {
         self.with(|handler| handler.leave_if_cut_off());
         self.execute_all(&mut input).await;
+        self.with(|handler| handler.driver.shared.admin.connections.lock().remove(&handler.client.id));
         self.with(blocking::abandon);
         self.with(|handler| handler.pubsub(|it| it.leave()));
         input.forget();
@@ -121,7 +122,6 @@ impl ConnectionTask {
         let mut client =
             clients.connections.remove(self.connection).expect("only its own task removes a connection");
         client.output.shut_down();
-        driver.shared.admin.connections.lock().remove(&client.id);
         client.audited.abandon(&driver.shared.audit);
         client.release(&driver.shared.client_memory);
         if client.is_spare {
