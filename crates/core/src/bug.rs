@@ -330,6 +330,8 @@ pub enum Bug {
     ProposedFlushIgnored,
     /// R88: the cutoff of a flush moves to each later write of its marker.
     CutoffNotFixed,
+    /// R104: GC collects expired keys that still wait for their events.
+    GcOvertakesExpiry,
 }
 
 impl Bug {

@@ -5,7 +5,12 @@
 //! durable clock reservation was made, and a new process treats everything up to that time as promised.
 
 use super::Hints;
-use crate::{bug::Bug, hlc::Hlc, replica::Context, slot::Slot};
+use crate::{
+    bug::Bug,
+    hlc::Hlc,
+    replica::{Context, ObservedSlots},
+    slot::Slot,
+};
 
 impl Hints {
     /// Below this time, this server neither accepts nor mints writes for the slot as a stand-in.
@@ -23,7 +28,7 @@ impl Hints {
         let ignores = cx.config.bug.is(Bug::FloorIgnoresHints);
         // An accepted proposal may still take effect, like a hint.
         let oldest = self.ledger.lowest(slot).into_iter().chain(cx.oldest_proposal(slot)).min();
-        let held = oldest.filter(|_| !ignores);
+        let held = oldest.filter(|_| !ignores).into_iter().chain(ObservedSlots::gc_floor(slot, cx)).min();
         if !cx.stands_in(slot) {
             // No promise is needed: an owner mints and accepts nothing below its write fence. Hints from an earlier layout count.
             return Some(held.unwrap_or(Hlc(u64::MAX)));

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 /// What an entry takes beside its key.
 const ENTRY_BYTES: usize = 160;
-/// A key that has got no tombstone is due again after this time, in milliseconds.
+/// Keys that have got no tombstone are due again at this interval, in milliseconds.
 const RETRY_MS: u64 = 1_000;
 /// A scan begins at most this long before the first key that the index lacks expires, in milliseconds.
 const SCAN_LEAD_MS: u64 = 60_000;
@@ -22,7 +22,13 @@ pub(super) struct ExpiryIndex {
     by_key: BTreeMap<Bytes, u64>,
     bytes: usize,
     /// Keys that expire at this time or later may be missing. Wall-clock milliseconds.
-    pub(super) horizon_ms: u64,
+    horizon_ms: u64,
+    /// The horizon before the present scan. It holds until a scan has read every key.
+    unscanned_ms: u64,
+    /// The entries before this one have been taken in the present pass.
+    cursor: (u64, Bytes),
+    /// When that pass has begun, in wall-clock milliseconds.
+    pass_ms: u64,
 }
 
 pub(super) fn expiry_of(record: &Record) -> Option<u64> {
@@ -45,6 +51,9 @@ impl ExpiryIndex {
 
     fn insert(&mut self, key: Bytes, at_ms: u64) {
         self.bytes += ENTRY_BYTES + key.len();
+        if at_ms <= self.cursor.0 {
+            self.cursor = (at_ms, Bytes::new());
+        }
         self.by_time.insert((at_ms, key.clone()));
         self.by_key.insert(key, at_ms);
     }
@@ -56,20 +65,40 @@ impl ExpiryIndex {
         }
     }
 
-    /// Whether keys are missing that expire soon, and a scan would find room for many.
+    pub(super) fn begin_scan(&mut self) {
+        (self.unscanned_ms, self.horizon_ms) = (self.complete_until_ms(), u64::MAX);
+    }
+
+    /// The scan has read every key.
+    pub(super) fn complete_scan(&mut self) {
+        self.unscanned_ms = u64::MAX;
+    }
+
+    fn complete_until_ms(&self) -> u64 {
+        self.horizon_ms.min(self.unscanned_ms)
+    }
+
+    /// No stored key expires before this time.
+    pub(super) fn earliest_ms(&self) -> u64 {
+        self.by_time.first().map_or(u64::MAX, |(at_ms, _)| *at_ms).min(self.complete_until_ms())
+    }
+
+    /// Whether keys are missing that expire soon, and the last scan has failed or the next would find room for many.
     pub(super) fn needs_scan(&self, wall_ms: u64, most_bytes: usize) -> bool {
-        self.horizon_ms <= wall_ms + SCAN_LEAD_MS && self.bytes <= most_bytes / 2
+        let is_soon = |at_ms| at_ms <= wall_ms + SCAN_LEAD_MS;
+        is_soon(self.unscanned_ms) || is_soon(self.horizon_ms) && self.bytes <= most_bytes / 2
     }
 
     /// Returns up to `most` keys that have expired. They stay until their records change.
     pub(super) fn take_due(&mut self, wall_ms: u64, most: usize) -> Vec<Bytes> {
-        let due = self.by_time.iter().take_while(|(at_ms, _)| *at_ms <= wall_ms).take(most);
-        let due = Vec::from_iter(due.map(|(_, key)| key.clone()));
-        for key in &due {
-            self.remove(key);
-            self.insert(key.clone(), wall_ms + RETRY_MS);
+        let due = self.by_time.range(&self.cursor..).take_while(|(at_ms, _)| *at_ms <= wall_ms);
+        let due = Vec::from_iter(due.take(most));
+        if due.len() < most && wall_ms.abs_diff(self.pass_ms) >= RETRY_MS {
+            (self.cursor, self.pass_ms) = (Default::default(), wall_ms);
+        } else if let Some((at_ms, key)) = due.last() {
+            self.cursor = (*at_ms, [&key[..], &[0]].concat().into());
         }
-        due
+        due.into_iter().map(|(_, key)| key.clone()).collect()
     }
 }
 
@@ -84,8 +113,10 @@ mod tests {
             BTreeMap::from_iter((0..200_u8).map(|key| ([key], u64::from(key.wrapping_mul(37) / 2))));
         for now_ms in 0..128 {
             if index.needs_scan(now_ms, most_bytes) {
-                (index.horizon_ms, scans) = (u64::MAX, scans + 1);
+                scans += 1;
+                index.begin_scan();
                 keys.iter().for_each(|(key, at_ms)| index.set(key, Some(*at_ms), most_bytes));
+                index.complete_scan();
             }
             assert!(index.bytes <= most_bytes);
             for key in index.take_due(now_ms, 10) {

@@ -5,8 +5,10 @@ use super::{
     expiries::{ExpiryIndex, expiry_of},
 };
 use crate::{
+    bug::Bug,
     events::{EventClass, INVALIDATIONS, Messages, Observers},
     flush::FlushMarker,
+    hlc::Hlc,
     key,
     limits::SCRUB_RECORDS,
     outbox::Action,
@@ -25,6 +27,10 @@ const SHARD_BYTES: usize = 16 << 20;
 const PAGE: PageLimit = PageLimit { records: SCRUB_RECORDS, bytes: 2 << 20 };
 /// The least time between two scans of a namespace, in milliseconds.
 const SCAN_PAUSE_MS: u64 = 500;
+/// Each failed scan doubles that pause, at most so many times.
+const SCAN_DOUBLINGS: u8 = 7;
+/// GC waits at most this long for the decision of an expiry, in milliseconds. Then the disk matters more than the event.
+const GC_HOLD_MS: u64 = 600_000;
 
 /// In place of a writer: the write changes nothing for clients.
 pub(crate) const UNCHANGED: u64 = u64::MAX;
@@ -37,11 +43,39 @@ struct ObservedSlot {
     scan: Option<(JobId, BTreeSet<Bytes>)>,
     /// Monotonic milliseconds.
     scans_from_ms: u64,
+    /// The present scan has left out keys.
+    is_scan_incomplete: bool,
+    failed_scans: u8,
+    /// GC does not wait for the keys that have expired before this wall-clock time. Set by the first tick.
+    since_ms: Option<u64>,
 }
 
 impl ObservedSlot {
     fn new(observers: Observers) -> ObservedSlot {
-        ObservedSlot { observers, expiries: ExpiryIndex::default(), scan: None, scans_from_ms: 0 }
+        ObservedSlot {
+            observers,
+            expiries: ExpiryIndex::default(),
+            scan: None,
+            scans_from_ms: 0,
+            is_scan_incomplete: false,
+            failed_scans: 0,
+            since_ms: None,
+        }
+    }
+
+    /// The earliest expiry that clients may still have to be told of.
+    fn owed_from_ms(&self) -> Option<u64> {
+        Some(self.since_ms?.max(self.expiries.earliest_ms()))
+    }
+
+    fn end_scan(&mut self, mono_ms: u64) {
+        if core::mem::take(&mut self.is_scan_incomplete) {
+            self.failed_scans = (self.failed_scans + 1).min(SCAN_DOUBLINGS);
+        } else {
+            self.failed_scans = 0;
+            self.expiries.complete_scan();
+        }
+        self.scans_from_ms = mono_ms + (SCAN_PAUSE_MS << self.failed_scans);
     }
 }
 
@@ -88,6 +122,12 @@ impl ObservedSlots {
             .is_some_and(|it| needs_expiries(it) && key::namespace_of(key) == Some(it.namespace))
     }
 
+    /// The GC watermark must not pass this time, because nobody decides the expiry of a collectable record (rule R104).
+    pub(crate) fn gc_floor(slot: Slot, cx: &Context<'_>) -> Option<Hlc> {
+        let from_ms = cx.replica.observed_slots.0.get(&slot)?.owed_from_ms()?;
+        (!cx.config.bug.is(Bug::GcOvertakesExpiry)).then(|| Hlc::from_wall_ms(from_ms.saturating_sub(1)))
+    }
+
     fn share_bytes(&self) -> usize {
         SHARD_BYTES / self.0.len().max(1)
     }
@@ -109,11 +149,16 @@ impl ObservedSlots {
                 *it = ObservedSlot::new(it.observers);
                 continue;
             }
+            it.since_ms.get_or_insert(cx.now.wall_ms);
+            if it.owed_from_ms().is_some_and(|from_ms| cx.now.wall_ms.saturating_sub(from_ms) >= GC_HOLD_MS) {
+                it.since_ms = Some(cx.now.wall_ms);
+                cx.out.actions.push(Action::Publish(it.observers.namespace, Bytes::new()));
+            }
             if it.scan.is_none()
                 && it.scans_from_ms <= cx.now.mono_ms
                 && it.expiries.needs_scan(cx.now.wall_ms, most_bytes)
             {
-                it.expiries.horizon_ms = u64::MAX;
+                it.expiries.begin_scan();
                 it.scan =
                     Some((cx.page(slot, Some(it.observers.namespace.key_prefix()), PAGE), BTreeSet::new()));
             }
@@ -135,14 +180,13 @@ impl ObservedSlots {
                 observed.expiries.set(key, expires_ms, most_bytes);
             }
         }
-        observed.scans_from_ms = cx.now.mono_ms + SCAN_PAUSE_MS;
+        observed.is_scan_incomplete |= page.result.is_err();
         match (page.result, page.records.last().filter(is_own)) {
-            (Ok(PageEnd::More), Some((last, _))) => {
+            (Ok(PageEnd::More) | Err(_), Some((last, _))) => {
                 let scan = Some((cx.page(page.slot, Some(last.clone()), PAGE), BTreeSet::new()));
                 cx.replica.observed_slots.0.entry(page.slot).and_modify(|it| it.scan = scan);
             }
-            (Ok(_), _) => {}
-            (Err(_), _) => observed.expiries = ExpiryIndex::default(),
+            _ => observed.end_scan(cx.now.mono_ms),
         }
         true
     }
