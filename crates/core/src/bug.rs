@@ -332,6 +332,8 @@ pub enum Bug {
     CutoffNotFixed,
     /// R104: GC collects expired keys that still wait for their events.
     GcOvertakesExpiry,
+    /// R103: a commit assumes that its batch was decided under the present layout.
+    VisibilityJudgedTwice,
 }
 
 impl Bug {

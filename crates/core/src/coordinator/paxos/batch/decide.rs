@@ -240,7 +240,8 @@ impl BatchProposer<'_> {
             self.paxos.wake_notes.written(write, cx);
             hint(slot, write, &down, |_| false, cx);
         }
-        if ObservedSlots::of(slot, cx).is_some() && is_visible_at_once(slot, &batch, cx) {
+        let is_invalidated = ObservedSlots::of(slot, cx).is_some() && is_visible_at_once(slot, &batch, cx);
+        if is_invalidated {
             job.invalidate(&batch, cx);
         }
         // Rule R36: each owner that has accepted makes the reads of these keys wait.
@@ -259,7 +260,7 @@ impl BatchProposer<'_> {
         if !is_tail {
             return self.commit(
                 Job { failures: 0, ..job },
-                Commit { batch, is_released: false },
+                Commit { batch, is_released: false, is_invalidated },
                 &may_hold,
                 cx,
             );
@@ -281,7 +282,9 @@ impl BatchProposer<'_> {
     /// Commits a batch of a chain that no successor has released.
     pub(super) fn commit_decided(&mut self, job: Job, batch: Arc<Batch>, cx: &mut Context<'_>) {
         let others = cx.other_owners(job.slot);
-        self.commit(job, Commit { batch, is_released: false }, &others, cx);
+        // The proposer of a predecessor may have died with its invalidations.
+        let is_invalidated = job.kind != JobKind::Predecessor;
+        self.commit(job, Commit { batch, is_released: false, is_invalidated }, &others, cx);
     }
 
     /// Sends a decided batch to all owners. Those in `may_hold` get only its name.
@@ -334,7 +337,7 @@ impl BatchProposer<'_> {
         cx: &mut Context<'_>,
     ) {
         let Round { number, ref mut job, ref mut votes } = round;
-        let Commit { batch, is_released } = &mut commit;
+        let Commit { batch, is_released, is_invalidated } = &mut commit;
         let (slot, origin, dot) = (job.slot, batch.origin, batch.dot());
         match answer {
             BatchAnswer::Stored => votes.counted.push(from),
@@ -362,7 +365,8 @@ impl BatchProposer<'_> {
         if !*is_released
             && ObservedSlots::of(slot, cx).is_some()
             && votes.meet(slot, Level::MAJORITY, cx)
-            && (job.kind == JobKind::Predecessor || !is_visible_at_once(slot, batch, cx))
+            && !*is_invalidated
+            && !(cx.config.bug.is(Bug::VisibilityJudgedTwice) && is_visible_at_once(slot, batch, cx))
         {
             job.invalidate(batch, cx);
         }

@@ -95,7 +95,7 @@ impl Batches {
     /// The commits that are only kept for slow owners.
     fn kept(&self) -> impl Iterator<Item = &Batch> + Clone {
         self.rounds.values().filter_map(|(_, phase)| match phase {
-            RoundPhase::Commit(Commit { batch, is_released: true }) => Some(&**batch),
+            RoundPhase::Commit(Commit { batch, is_released: true, .. }) => Some(&**batch),
             _ => None,
         })
     }

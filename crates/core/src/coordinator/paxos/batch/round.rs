@@ -60,6 +60,8 @@ pub(super) struct Commit {
     pub(super) batch: Arc<Batch>,
     /// A majority has stored its writes.
     pub(super) is_released: bool,
+    /// Its invalidations were published at the decision (rule R103).
+    pub(super) is_invalidated: bool,
 }
 
 /// A question about a proposal that is being settled, and the reports so far.
