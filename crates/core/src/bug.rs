@@ -334,6 +334,8 @@ pub enum Bug {
     GcOvertakesExpiry,
     /// R103: a commit assumes that its batch was decided under the present layout.
     VisibilityJudgedTwice,
+    /// R104: a seal writes the tombstone of an expired key, without its event.
+    SealExpiresSilently,
 }
 
 impl Bug {

@@ -29,7 +29,7 @@ use crate::{
         uses,
     },
     slot::Slot,
-    version::{Payload, Record, Repeated, Write},
+    version::{Payload, Record, Repeated, Version, Write},
 };
 use alloc::{collections::BTreeMap, sync::Arc, vec::Vec};
 use bytes::Bytes;
@@ -203,6 +203,11 @@ impl Run {
     pub(super) fn seal(slot: Slot, key: &Bytes, cx: &mut Context<'_>) -> Option<Run> {
         let mut keys = Keys::new(slot, Budget::of(false, cx), cx);
         keys.state(key).ok()?.is_pinned = true;
+        if keys.messages.bytes() > 0 && !keys.source.cx.config.bug.is(Bug::SealExpiresSilently) {
+            // Only a request can publish `expired`. So the expired value stays, for active expiry.
+            let state = keys.state(key).ok()?;
+            state.value = state.record.plain(0).and_then(Version::entry);
+        }
         let keys = keys.used;
         Some(Run { keys, ..Run::new(slot, cx) })
     }
