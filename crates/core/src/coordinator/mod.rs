@@ -55,7 +55,7 @@ mod write;
 pub(crate) use fast::{ClientRequest, ShortAnswer};
 pub(crate) use operation::{Again, Origin, OwnerAnswer};
 pub use paxos::AttachedStats;
-pub(crate) use paxos::{ActiveExpiry, FlushReclaimer, IntentFinder, PageSweep};
+pub(crate) use paxos::{ActiveExpiry, FlushReclaimer, IntentFinder, PageSweep, is_proposer};
 pub(crate) use queries::count_live;
 pub(crate) use roles::{is_ordered, proposer};
 

@@ -7,7 +7,9 @@
 use super::{GarbageCollector, expiries::RangeExpiries};
 use crate::{
     bug::Bug,
+    coordinator::is_proposer,
     hlc::Hlc,
+    key::StoredKey,
     limits::{
         GC_CANDIDATE_BYTES, GC_TICK_KEYS, SCRUB_BYTES, SCRUB_RECORDS, SWEEP_PAGE_RECORDS, SWEEP_PAUSE_MS,
         SWEEP_READS_PER_KEY, SWEEP_RECORDS_PER_PAUSE_MS, SWEEP_TICK_RECORDS, SWEEPS,
@@ -200,6 +202,13 @@ impl GarbageCollector {
             cx.forget(slot, key, current);
             self.counters.collected += 1;
             self.counters.expired += u64::from(!current.record.versions.is_empty());
+            if !current.record.versions.is_empty()
+                && let StoredKey::Client(database, _) = StoredKey::parse(key)
+                && let Some(namespace) = database.namespace()
+                && is_proposer(slot, cx)
+            {
+                cx.count_expired(namespace, 1);
+            }
         }
     }
 }

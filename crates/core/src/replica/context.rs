@@ -178,6 +178,10 @@ impl Context<'_> {
             && !crate::tree::is_collectable(record, self.watermarks(slot).watermark)
     }
 
+    pub(crate) fn count_expired(&mut self, namespace: crate::key::Namespace, keys: u64) {
+        *self.replica.expired.entry(namespace).or_default() += keys;
+    }
+
     /// The size limits that all members accept.
     pub(crate) fn sizes(&self) -> crate::sizes::Sizes {
         crate::sizes::Sizes::at(self.protocol.at_most)

@@ -74,8 +74,8 @@ pub(crate) use slot_meta::Partial;
 pub use slow_reason::{SlowCounts, SlowPathStats, SlowReason};
 pub(crate) use waiting::{LookupResult, refusal};
 
-use crate::{copies::Copies, hlc::Hlc};
-use alloc::vec::Vec;
+use crate::{copies::Copies, hlc::Hlc, key::Namespace};
+use alloc::{collections::BTreeMap, vec::Vec};
 
 use observed::Observed;
 use paxos::Acceptor;
@@ -99,6 +99,8 @@ pub(crate) struct Replica {
     flushes: FlushMarkers,
     names: NameIndexes,
     observed_slots: ObservedSlots,
+    /// The expired keys that this shard has counted, and not reported yet.
+    pub(crate) expired: BTreeMap<Namespace, u64>,
     pub(crate) subscriptions: Option<alloc::rc::Rc<dyn crate::change::Subscriptions>>,
     /// Since when the disk is known to be full, in monotonic milliseconds.
     full_since_ms: Option<u64>,

@@ -151,6 +151,12 @@ impl Shard {
         self.env.replica.quotas.take_evicted()
     }
 
+    /// How many keys have expired since the last call. Only the proposer counts: when it decides the expiry, or else when GC removes
+    /// the value.
+    pub fn take_expired(&mut self) -> BTreeMap<Namespace, u64> {
+        core::mem::take(&mut self.env.replica.expired)
+    }
+
     /// Counts live keys in ranges of slots. `targets` says which member counts which ranges. Only slots of `cell` are
     /// counted. The outcome is [`Outcome::Counted`](crate::request::Outcome::Counted).
     pub fn on_count(

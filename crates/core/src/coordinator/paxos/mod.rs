@@ -36,7 +36,7 @@ mod retry;
 mod wake;
 
 pub use attach::AttachedStats;
-pub(crate) use batch::{ActiveExpiry, FlushReclaimer, IntentFinder, PageSweep};
+pub(crate) use batch::{ActiveExpiry, FlushReclaimer, IntentFinder, PageSweep, is_proposer};
 pub(crate) use commit::GroupReply;
 
 use super::{

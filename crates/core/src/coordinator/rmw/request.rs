@@ -7,6 +7,7 @@ use crate::{
     hlc::Hlc,
     limits::RETRY_MS,
     message::OpId,
+    outbox::Action,
     replica::Context,
     request::{Basis, Op, Outcome, Rejected, Reply, RmwAnswer, WriteAnswer},
     sizes::Sizes,
@@ -122,15 +123,26 @@ pub(crate) enum RmwResult {
     NotApplied,
 }
 
-/// See [`Action::Publish`](crate::outbox::Action::Publish).
+/// See [`Action::Publish`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct PublishingResult {
     pub(crate) result: RmwResult,
     pub(crate) namespace: crate::key::Namespace,
-    pub(crate) messages: Bytes,
+    pub(crate) messages: Option<Bytes>,
+    /// How many keys the request has found expired.
+    pub(crate) expired: usize,
 }
 
 impl PublishingResult {
+    /// The request has taken effect.
+    #[inline(never)]
+    pub(crate) fn publish(&self, cx: &mut Context<'_>) {
+        cx.out.actions.extend(self.messages.clone().map(|it| Action::Publish(self.namespace, it)));
+        if self.expired > 0 {
+            cx.count_expired(self.namespace, self.expired as u64);
+        }
+    }
+
     #[inline(never)]
     fn into_outcome(self, answer: WriteAnswer) -> Option<Outcome> {
         self.result.into_outcome(answer)

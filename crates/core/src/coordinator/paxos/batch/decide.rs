@@ -43,7 +43,7 @@ impl Clients {
     fn publish(&mut self, cx: &mut Context<'_>) {
         for (_, result) in &mut self.results {
             if let RmwResult::Publishing(it) = result {
-                cx.out.actions.push(Action::Publish(it.namespace, it.messages.clone()));
+                it.publish(cx);
                 *result = it.result.clone();
             }
         }
@@ -53,7 +53,9 @@ impl Clients {
     #[cold]
     pub(super) fn report_lost_messages(&self, cx: &mut Context<'_>) {
         for (_, result) in &self.results {
-            if let RmwResult::Publishing(it) = result {
+            if let RmwResult::Publishing(it) = result
+                && it.messages.is_some()
+            {
                 cx.out.actions.push(Action::Publish(it.namespace, Default::default()));
             }
         }

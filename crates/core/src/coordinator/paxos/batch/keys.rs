@@ -113,6 +113,8 @@ pub(super) struct Keys<'a, 'b> {
     events: EventFlags,
     /// Of the present request.
     pub(super) messages: Messages,
+    /// How many keys of clients it has found expired.
+    expired: usize,
 }
 
 impl<'a, 'b> Keys<'a, 'b> {
@@ -138,6 +140,7 @@ impl<'a, 'b> Keys<'a, 'b> {
             flushes: None,
             events,
             messages: Messages::default(),
+            expired: 0,
         }
     }
 
@@ -200,6 +203,7 @@ impl<'a, 'b> Keys<'a, 'b> {
         let is_overdue = value.is_none() && !is_flushed && source.cx.is_overdue(source.slot, key, &record);
         if is_overdue {
             self.messages.notify(self.events, EventClass::Expired, "expired", key);
+            self.expired += usize::from(matches!(StoredKey::parse(key), StoredKey::Client(..)));
         }
         undo.iter_mut().for_each(|undo| undo.push((key.clone(), None)));
         Ok(vacant.insert(KeyState {
@@ -220,7 +224,12 @@ impl<'a, 'b> Keys<'a, 'b> {
         }))
     }
 
-    /// Ends a request of this key that has messages.
+    /// Whether the present request has messages or expired keys.
+    pub(super) fn has_events(&self) -> bool {
+        self.messages.bytes() | self.expired != 0
+    }
+
+    /// Ends a request of this key that has events.
     #[cold]
     pub(super) fn with_messages(
         &mut self,
@@ -228,10 +237,13 @@ impl<'a, 'b> Keys<'a, 'b> {
         key: &Bytes,
     ) -> Result<RmwResult, Unavailable> {
         self.source.work += self.messages.bytes();
-        let messages = core::mem::take(&mut self.messages).into_payload();
+        let messages =
+            (self.messages.bytes() > 0).then(|| core::mem::take(&mut self.messages).into_payload());
+        let expired = core::mem::take(&mut self.expired);
         let observed = ObservedSlots::of(self.source.slot, self.source.cx).map(|it| it.namespace);
-        let Some(namespace) = key::namespace_of(key).or(observed) else { return result };
-        Ok(RmwResult::Publishing(PublishingResult { result: result?, namespace, messages }.into()))
+        let used = || self.used.keys().find_map(|it| key::namespace_of(it));
+        let Some(namespace) = key::namespace_of(key).or(observed).or_else(used) else { return result };
+        Ok(RmwResult::Publishing(PublishingResult { result: result?, namespace, messages, expired }.into()))
     }
 
     pub(super) fn write(&mut self, key: &Bytes, effect: Effect) -> Result<(), Unavailable> {

@@ -46,7 +46,7 @@ mod source;
 mod sweep;
 
 pub(crate) use expire::ActiveExpiry;
-pub(crate) use reclaim::FlushReclaimer;
+pub(crate) use reclaim::{FlushReclaimer, is_proposer};
 pub(crate) use renames::IntentFinder;
 pub(crate) use sweep::PageSweep;
 

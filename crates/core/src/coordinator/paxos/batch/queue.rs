@@ -26,7 +26,6 @@ use crate::{
         SMALL_RUN_LOADS,
     },
     message::{BatchId, BatchRequest, KeysQuestion, OpId},
-    outbox::Action,
     replica::{
         Context,
         batch::{Settlers, confirms_own, is_loading},
@@ -527,7 +526,7 @@ impl BatchProposer<'_> {
     pub(super) fn answer(&mut self, results: Results, acks: &Acks, cx: &mut Context<'_>) {
         for (op, result) in results {
             if let RmwResult::Publishing(it) = &result {
-                cx.out.actions.push(Action::Publish(it.namespace, it.messages.clone()));
+                it.publish(cx);
             }
             let Some(operation) = self.operations.get(op) else { continue };
             let receipt = operation.receipt(acks.clone());

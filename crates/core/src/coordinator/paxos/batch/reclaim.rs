@@ -74,7 +74,7 @@ pub(crate) struct FlushReclaimer {
     checks_from_ms: u64,
 }
 
-pub(super) fn is_proposer(slot: Slot, cx: &Context<'_>) -> bool {
+pub(crate) fn is_proposer(slot: Slot, cx: &Context<'_>) -> bool {
     cx.owns(slot) && !cx.withholds(slot) && usual_proposer(slot, cx) == Some(cx.config.me)
 }
 

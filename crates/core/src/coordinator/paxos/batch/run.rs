@@ -123,7 +123,7 @@ impl Run {
                 _ => run_request(request, key, &keys),
             };
             let keys = &mut *keys.borrow_mut();
-            let result = if keys.messages.bytes() > 0 { keys.with_messages(result, key) } else { result };
+            let result = if keys.has_events() { keys.with_messages(result, key) } else { result };
             bytes += keys.added_bytes();
             let Source { work, spent_us, is_exhausted, missing, .. } = keys.source;
             let most = if tried == 0 { budget.written_bytes } else { BATCH_RUN_BYTES };
