@@ -336,6 +336,12 @@ pub enum Bug {
     VisibilityJudgedTwice,
     /// R104: a seal writes the tombstone of an expired key, without its event.
     SealExpiresSilently,
+    /// R101: the messages of a change are published with its proposal.
+    PublishedBeforeDecision,
+    /// R101: a proposer that gives up learning an outcome publishes no gap.
+    LostMessagesUnreported,
+    /// R104: only scans add keys to the expiry index.
+    ExpiryIndexNotUpdated,
 }
 
 impl Bug {

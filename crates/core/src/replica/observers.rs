@@ -137,7 +137,8 @@ impl ObservedSlots {
         let most_bytes = cx.replica.observed_slots.share_bytes();
         let Some(observed) = cx.replica.observed_slots.0.get_mut(&slot) else { return };
         observed.scan.iter_mut().for_each(|(_, changed)| _ = changed.insert(Bytes::copy_from_slice(key)));
-        observed.expiries.set(key, expiry_of(record), most_bytes);
+        let expires_ms = expiry_of(record).filter(|_| !cx.config.bug.is(Bug::ExpiryIndexNotUpdated));
+        observed.expiries.set(key, expires_ms, most_bytes);
     }
 
     /// Time passed: begins the scans that are due. Returns the slots with an expiry index.

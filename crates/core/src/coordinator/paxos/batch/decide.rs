@@ -55,6 +55,7 @@ impl Clients {
         for (_, result) in &self.results {
             if let RmwResult::Publishing(it) = result
                 && it.messages.is_some()
+                && !cx.config.bug.is(Bug::LostMessagesUnreported)
             {
                 cx.out.actions.push(Action::Publish(it.namespace, Default::default()));
             }
@@ -173,6 +174,9 @@ impl BatchProposer<'_> {
         let clients =
             job.clients.insert(Clients { results, writers, owners: Vec::new(), is_unchecked: false });
         clients.note_owners(job.slot, cx);
+        if cx.config.bug.is(Bug::PublishedBeforeDecision) {
+            clients.publish(cx);
+        }
         clients
     }
 
