@@ -16,7 +16,12 @@ use crate::{
 use alloc::vec::Vec;
 use bytes::Bytes;
 use clockwise_commands::Topic;
-use clockwise_core::{ids::MemberNumber, varint::Reader};
+use clockwise_core::{
+    events::{EventFlags, INVALIDATIONS, Observers},
+    ids::MemberNumber,
+    key::Namespace,
+    varint::Reader,
+};
 
 /// Inputs only change the state. [`Bus::poll`] must follow them, and must be called a few times a second even while the bus is idle.
 #[derive(Debug)]
@@ -48,9 +53,14 @@ impl<T> Bus<T> {
         }
     }
 
-    /// Publishes encoded messages, or without any signals a gap to all subscribers. The caller bounds what has no [`Effect::Published`] yet.
+    /// Publishes encoded messages. The caller bounds what has no [`Effect::Published`] yet.
     pub fn publish(&mut self, payload: Bytes, waiter: T) {
         self.publisher.push(payload, waiter);
+    }
+
+    /// Tells all subscribers that messages were lost. Consecutive gaps are merged, so the caller need not bound them.
+    pub fn publish_gap(&mut self) {
+        self.publisher.push_gap();
     }
 
     /// Changes the number of this server's subscriptions for a name.
@@ -73,9 +83,20 @@ impl<T> Bus<T> {
     }
 
     /// Whether any server, reachable or not, has a subscription: for this shard channel, or with `None` for anything.
-    pub fn is_wanted(&self, channel: Option<&[u8]>) -> bool {
+    fn is_wanted(&self, channel: Option<&[u8]>) -> bool {
         let mut all = self.peers.all.values().map(|it| &it.interest).chain([&self.subscriber.interest]);
         all.any(|it| channel.map_or(it.bytes() > 0, |channel| it.matches(true, channel, &mut 0).is_some()))
+    }
+
+    /// What `core` must publish. `events`: the setting of the namespace.
+    pub fn observers(&self, namespace: Namespace, events: EventFlags) -> Observers {
+        let events = if self.is_wanted(None) { events } else { EventFlags::default() };
+        Observers { namespace, events, tracks: self.is_wanted(Some(INVALIDATIONS)) }
+    }
+
+    /// Whether a peer has this server's grant, so that its crash would be a gap.
+    pub fn has_granted(&self, peer: MemberNumber) -> bool {
+        self.election.rivals().any(|it| it == peer)
     }
 
     /// Whether this server has subscriptions.
@@ -169,7 +190,7 @@ impl<T> Bus<T> {
             Item::Begin(term) => self.on_begin(term, false),
             Item::Leave => {
                 peer.is_leaving = true;
-                if self.subscriber.has_skipped(from) && self.election.rivals().any(|it| it == from) {
+                if self.subscriber.has_skipped(from) && self.has_granted(from) {
                     self.out.push(Effect::Gap);
                 }
                 self.election.on_leave(from, &self.peers);

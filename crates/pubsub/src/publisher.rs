@@ -10,7 +10,9 @@ use clockwise_core::ids::MemberNumber;
 
 #[derive(Debug)]
 pub(crate) struct Publisher<T> {
-    pending: VecDeque<(Bytes, T)>,
+    pending: VecDeque<(Bytes, Option<T>)>,
+    /// The last of them is a gap that no sequencer has got yet.
+    has_unsent_gap: bool,
     /// Of the first pending batch.
     first: BatchId,
     /// The server that has got the first so many of them.
@@ -19,7 +21,12 @@ pub(crate) struct Publisher<T> {
 
 impl<T> Publisher<T> {
     pub(crate) fn new(origin: ProcessId) -> Publisher<T> {
-        Publisher { pending: VecDeque::new(), first: BatchId { origin, number: 1 }, forwarded: None }
+        Publisher {
+            pending: VecDeque::new(),
+            has_unsent_gap: false,
+            first: BatchId { origin, number: 1 },
+            forwarded: None,
+        }
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -27,7 +34,15 @@ impl<T> Publisher<T> {
     }
 
     pub(crate) fn push(&mut self, payload: Bytes, waiter: T) {
-        self.pending.push_back((payload, waiter));
+        self.pending.push_back((payload, Some(waiter)));
+        self.has_unsent_gap = false;
+    }
+
+    /// A gap that was forwarded cannot stand for a later loss: subscribers may have it already.
+    pub(crate) fn push_gap(&mut self) {
+        if !core::mem::replace(&mut self.has_unsent_gap, true) {
+            self.pending.push_back((Bytes::new(), None));
+        }
     }
 
     /// The next batch for a sequencer. A new sequencer gets all pending ones, which keeps their order.
@@ -40,10 +55,11 @@ impl<T> Publisher<T> {
         let (payload, _) = self.pending.get(*count)?;
         let id = BatchId { number: self.first.number + *count as u64, ..self.first };
         *count += 1;
+        self.has_unsent_gap &= *count < self.pending.len();
         Some((id, payload.clone()))
     }
 
-    /// Ends a batch. `None`: another sequencer has answered before.
+    /// Ends a batch. `None`: it is a gap, or another sequencer has answered before.
     pub(crate) fn on_sequenced(&mut self, number: u64) -> Option<T> {
         if number != self.first.number {
             return None;
@@ -51,7 +67,7 @@ impl<T> Publisher<T> {
         let (_, waiter) = self.pending.pop_front()?;
         self.first.number += 1;
         self.forwarded = self.forwarded.map(|(to, count)| (to, count.saturating_sub(1)));
-        Some(waiter)
+        waiter
     }
 
     pub(crate) fn on_reset(&mut self, peer: MemberNumber) {

@@ -1,8 +1,8 @@
 //! What a bus learns from its server, and what it asks of it.
 
-use alloc::vec::Vec;
+use alloc::{collections::BTreeSet, vec::Vec};
 use bytes::Bytes;
-use clockwise_core::ids::MemberNumber;
+use clockwise_core::{ids::MemberNumber, key::Namespace, shard::Shard};
 
 /// The cluster as this server sees it now. Servers may disagree.
 #[derive(Clone, Debug, Default)]
@@ -19,6 +19,25 @@ pub struct View {
     pub is_stopping: bool,
     /// This server's subscribers are behind, so that it takes no further message.
     pub is_backlogged: bool,
+}
+
+impl View {
+    /// The peers and owners that a shard knows, in both layouts of a change. While `is_starting`, all peers count as answering.
+    pub fn of_members(core: &Shard, namespace: Namespace, is_starting: bool) -> View {
+        let record = core.record();
+        let layouts = || [record.layout()].into_iter().chain(record.next().map(|it| &it.layout));
+        let members = BTreeSet::from_iter(layouts().flat_map(|it| &it.spec().members).map(|it| it.number));
+        let mut owners = Vec::new();
+        for owner in layouts().flat_map(|it| it.owners(namespace.into())) {
+            owners.extend((!owners.contains(owner)).then_some(*owner));
+        }
+        let peers = members.into_iter().filter(|it| *it != core.me());
+        View {
+            peers: peers.map(|it| (it, is_starting || core.is_listening(it))).collect(),
+            owners,
+            ..View::default()
+        }
+    }
 }
 
 /// What the server must do, in order. `T` stands for the commands that wait.

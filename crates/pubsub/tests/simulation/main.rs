@@ -220,3 +220,17 @@ fn caches_are_dropped_while_the_sequencer_is_unreachable_and_when_an_owner_fails
     cut(world, 0, 4, true);
     assert_eq!([is_dropped(world), is_dropped(world), is_dropped(world)], [true; 3]);
 }
+
+#[test]
+fn a_loss_after_a_forwarded_gap_is_another_gap() {
+    let world = &mut with_subscriber();
+    // The publisher does not hear that its first gap has been put in order.
+    world.servers[1].is_deaf[0] = true;
+    for gaps in 1..=2 {
+        (0..1_000).for_each(|_| world.bus(1).publish_gap());
+        world.run_ms(200);
+        assert_eq!(world.history.gaps(), gaps);
+        world.subscribe(4, Some(1));
+        world.run_ms(300);
+    }
+}

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use clockwise_commands::Publication;
 use clockwise_core::{
     change::{Channel, Subscriptions},
-    events::{EventFlags, INVALIDATIONS, Observers},
+    events::{EventFlags, Observers},
     gossip::ProtocolLevel,
     hlc::Now,
     ids::MemberNumber,
@@ -50,8 +50,6 @@ pub(super) enum BusInput {
 struct RunningBus {
     bus: Bus<Waiter>,
     view: View,
-    /// A gap waits for the sequencer, and stands for further losses too.
-    has_gap: bool,
     /// What `core` has been told.
     observers: Option<Observers>,
 }
@@ -168,20 +166,13 @@ impl Buses {
             }
             inputs.into_iter().for_each(|input| running.take(input, is_enabled, host));
             let effects = if is_enabled { running.bus.poll(&running.view) } else { Vec::new() };
-            running.has_gap &=
-                !effects.iter().any(|it| matches!(it, Effect::Published(Waiter::Publishers(0, _), _)));
             let has_subscribers = running.bus.has_subscribers();
             match running.bus.is_idle() {
                 true => self.busy.remove(&namespace),
                 false => self.busy.insert(namespace),
             };
-            let events = if running.bus.is_wanted(None) {
-                self.events.get(&namespace).copied().unwrap_or_default()
-            } else {
-                EventFlags::default()
-            };
             let observers =
-                Observers { namespace, events, tracks: running.bus.is_wanted(Some(INVALIDATIONS)) };
+                running.bus.observers(namespace, self.events.get(&namespace).copied().unwrap_or_default());
             let is_new = is_enabled && running.observers.replace(observers) != Some(observers);
             drop(table);
             if is_new {
@@ -212,12 +203,7 @@ fn limit_backlogs(table: &mut BTreeMap<Namespace, RunningBus>) {
 impl RunningBus {
     fn new(host: &BusHost<'_>) -> RunningBus {
         let random = getrandom::u64().unwrap_or(host.now.wall_ms << 16 | u64::from(host.me.0) << 1);
-        RunningBus {
-            bus: Bus::new(host.me, random, None),
-            view: View::default(),
-            has_gap: false,
-            observers: None,
-        }
+        RunningBus { bus: Bus::new(host.me, random, None), view: View::default(), observers: None }
     }
 
     fn take(&mut self, input: BusInput, is_enabled: bool, host: &BusHost<'_>) {
@@ -241,18 +227,15 @@ impl RunningBus {
     /// The change has taken effect and cannot wait. So without room, its messages become a gap.
     fn publish_decided(&mut self, mut payload: Bytes, host: &BusHost<'_>) {
         let pubsub = &host.shared.pubsub;
+        if payload.is_empty() || pubsub.own_bytes() >= PUBLISHED_BYTES {
+            host.metrics.pubsub.dropped.one();
+            return self.bus.publish_gap();
+        }
         let mut publish = |batch: Bytes| {
             pubsub.hold(batch.len());
             let waiter = Waiter::Publishers(batch.len(), None);
             self.bus.publish(batch, waiter);
         };
-        if payload.is_empty() || pubsub.own_bytes() >= PUBLISHED_BYTES {
-            host.metrics.pubsub.dropped.one();
-            if !std::mem::replace(&mut self.has_gap, true) {
-                publish(Bytes::new());
-            }
-            return;
-        }
         let (mut input, mut bytes, mut count) = (Reader::new(payload.clone()), 0, 0);
         while Publication::decode(&mut input).is_some() {
             if count == PUBLISHED_BATCH_MESSAGES
@@ -272,24 +255,12 @@ impl RunningBus {
 impl BusHost<'_> {
     fn view(&mut self, namespace: Namespace, is_starting: bool) -> View {
         let proposer = self.core.proposer_of(namespace, self.now, self.store, self.outbox);
-        let (core, record) = (&*self.core, self.core.record());
-        let layouts = || [record.layout()].into_iter().chain(record.next().map(|it| &it.layout));
-        let members = BTreeSet::from_iter(layouts().flat_map(|it| &it.spec().members).map(|it| it.number));
-        let mut owners = Vec::new();
-        for owner in layouts().flat_map(|it| it.owners(namespace.into())) {
-            owners.extend((!owners.contains(owner)).then_some(*owner));
-        }
         View {
             now_ms: self.now.mono_ms,
-            peers: members
-                .into_iter()
-                .filter(|it| *it != self.me)
-                .map(|it| (it, is_starting || core.is_listening(it)))
-                .collect(),
-            owners,
             proposer,
             is_stopping: self.is_stopping,
             is_backlogged: self.shared.pubsub.is_backlogged(),
+            ..View::of_members(self.core, namespace, is_starting)
         }
     }
 
