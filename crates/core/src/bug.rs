@@ -342,6 +342,8 @@ pub enum Bug {
     LostMessagesUnreported,
     /// R104: only scans add keys to the expiry index.
     ExpiryIndexNotUpdated,
+    /// R104: the proposer is not told of the expired keys that it lacks.
+    MissedKeysNotReported,
 }
 
 impl Bug {

@@ -192,13 +192,13 @@ impl ObservedSlots {
         true
     }
 
-    /// Up to `most` keys whose expiry is to be decided.
-    pub(crate) fn take_expired(slot: Slot, most: usize, cx: &mut Context<'_>) -> Vec<Bytes> {
+    /// Up to `most` keys whose expiry has been undecided for `age_ms`.
+    pub(crate) fn take_expired(slot: Slot, most: usize, age_ms: u64, cx: &mut Context<'_>) -> Vec<Bytes> {
         cx.replica
             .observed_slots
             .0
             .get_mut(&slot)
-            .map(|it| it.expiries.take_due(cx.now.wall_ms, most))
+            .map(|it| it.expiries.take_due(cx.now.wall_ms.saturating_sub(age_ms), most))
             .unwrap_or_default()
     }
 

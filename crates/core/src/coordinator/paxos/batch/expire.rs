@@ -1,16 +1,25 @@
 //! Active expiry: in an observed namespace, the proposer decides each expiry without waiting for a read (rule R104).
 
-use super::{BatchProposer, reclaim::is_proposer};
+use super::{BatchProposer, reclaim::is_proposer, sweep::usual_proposer};
 use crate::{
+    bug::Bug,
     coordinator::rmw::request::RmwRequest,
-    message::OpId,
+    ids::MemberNumber,
+    message::{OpId, StampedRecord},
     replica::{Context, ObservedSlots},
     slot::Slot,
+    task::Task,
+    version::Record,
 };
-use alloc::collections::BTreeMap;
+use alloc::{boxed::Box, collections::BTreeMap};
+use bytes::Bytes;
 
 /// The keys of one request. With ordinary values they fit into a small batch.
 const KEYS: usize = 256;
+/// Another owner reports a key to the proposer so long after its expiry, in milliseconds, ...
+const REPORT_AFTER_MS: u64 = 500;
+/// ... and so many keys in a tick. The proposer may merely have a backlog.
+const REPORTED_KEYS: usize = 8;
 
 /// The request of each slot that has one.
 #[derive(Debug, Default)]
@@ -22,18 +31,36 @@ impl ActiveExpiry {
         !self.0.is_empty()
     }
 
+    /// An owner has sent its record of a key. If that is a report, the owner may have missed the tombstone, and holds GC back.
+    pub(crate) fn answer_report(
+        from: MemberNumber,
+        (slot, key): (Slot, &Bytes),
+        records: &[StampedRecord],
+        cx: &mut Context<'_>,
+    ) {
+        if ObservedSlots::include(key, cx)
+            && is_proposer(slot, cx)
+            && let [StampedRecord { record, .. }] = records
+            && Record::decode(record.clone()).is_ok_and(|it| cx.is_overdue(slot, key, &it))
+        {
+            cx.look_up(slot, key.clone(), Task::GiveRecord(from, Box::new(record.clone())));
+        }
+    }
+
     /// Time passed.
     pub(crate) fn tick(&mut self, mut proposer: BatchProposer<'_>, cx: &mut Context<'_>) {
         self.0.retain(|_, op| proposer.operations.get(*op).is_some());
         for slot in ObservedSlots::tick(cx) {
-            if is_proposer(slot, cx)
-                && cx.clocks.may_collect()
+            if !is_proposer(slot, cx) {
+                report_overdue(slot, cx);
+            } else if cx.clocks.may_collect()
                 && !self.0.contains_key(&slot)
                 && proposer.operations.has_capacity()
             {
                 let keys = ObservedSlots::take_expired(
                     slot,
                     (cx.config.capacity.small_batch_keys - 1).clamp(1, KEYS),
+                    0,
                     cx,
                 );
                 if !keys.is_empty() {
@@ -48,6 +75,17 @@ impl ActiveExpiry {
                     );
                 }
             }
+        }
+    }
+}
+
+/// The proposer may have missed the writes of these keys, and anti-entropy can take long to bring them.
+fn report_overdue(slot: Slot, cx: &mut Context<'_>) {
+    if let Some(proposer) = usual_proposer(slot, cx).filter(|it| *it != cx.config.me)
+        && !cx.config.bug.is(Bug::MissedKeysNotReported)
+    {
+        for key in ObservedSlots::take_expired(slot, REPORTED_KEYS, REPORT_AFTER_MS, cx) {
+            cx.look_up(slot, key, Task::GiveRecord(proposer, Box::default()));
         }
     }
 }
