@@ -188,6 +188,7 @@ impl<T> Bus<T> {
                 self.election.on_grant(from, *grant);
             }
             Item::Begin(term) => self.on_begin(term, false),
+            Item::Suspects(owners) => peer.suspects = owners,
             Item::Leave => {
                 peer.is_leaving = true;
                 if self.subscriber.has_skipped(from) && self.has_granted(from) {
@@ -271,6 +272,7 @@ impl<T> Bus<T> {
         self.out.extend(
             self.subscriber.becomes_stale(view, &self.peers, lacks_sequencer).then_some(Effect::Stale),
         );
+        self.peers.report_suspects(view);
         self.subscriber.poll(view, &mut self.peers, &mut self.out);
         for (member, peer) in &mut self.peers.all {
             while let Some(frame) =

@@ -68,6 +68,8 @@ pub(crate) enum Item {
     Begin(Term),
     /// The sender is stopping, and has sent all its batches.
     Leave,
+    /// The owners that do not answer the sender, which is an owner too.
+    Suspects(Vec<MemberNumber>),
 }
 
 pub(crate) trait Codec: Sized {
@@ -137,6 +139,7 @@ impl Codec for Item {
             Item::Grant(grant) => put!(9, grant),
             Item::Begin(term) => put!(10, term),
             Item::Leave => put!(11),
+            Item::Suspects(owners) => put!(12, owners),
         }
     }
 
@@ -157,6 +160,7 @@ impl Codec for Item {
             9 => Item::Grant(Box::new(Codec::take(input)?)),
             10 => Item::Begin(Codec::take(input)?),
             11 => Item::Leave,
+            12 => Item::Suspects(Codec::take(input)?),
             _ => return None,
         })
     }
@@ -170,6 +174,7 @@ impl Item {
                 Item::Interest(Name::Pattern(bytes), _) | Item::Forward(_, bytes) => bytes.len(),
                 Item::Deliver(_, batch) | Item::Relay(.., batch) => batch.payload.len(),
                 Item::Sequenced { counts, .. } => 5 * counts.len(),
+                Item::Suspects(owners) => 5 * owners.len(),
                 Item::Grant(grant) => 32 * (2 + grant.open.len() + grant.sequenced.len()),
                 _ => 0,
             }
@@ -205,6 +210,7 @@ mod tests {
             (Item::Grant(grant.into()), &[9, 1, 2, 3, 0, 0, 0, 1, 1, 2, 3, 1, 4, 5]),
             (Item::Begin(term), &[10, 1, 2, 3]),
             (Item::Leave, &[11]),
+            (Item::Suspects(vec![MemberNumber(6)]), &[12, 1, 6]),
         ] {
             let mut bytes = Vec::new();
             item.put(&mut bytes);

@@ -34,5 +34,5 @@ pub const ORIGINS: usize = 1_024;
 pub const INTEREST_BYTES: usize = 32 << 20;
 /// The steps of matching one message against the patterns of one server. Beyond them, the same holds.
 pub const MATCH_STEPS: usize = 1_000_000;
-/// How often caches are dropped while the sequencer is unreachable.
+/// How often caches are dropped while the sequencer or a working owner is unreachable.
 pub const STALE_MS: u64 = 1_000;

@@ -25,6 +25,9 @@ pub(crate) struct Peer {
     pub(crate) is_told_of_leave: bool,
     /// This server has put batches in order during the session.
     pub(crate) has_sequenced: bool,
+    /// The last `Suspects` from it, and to it.
+    pub(crate) suspects: Vec<MemberNumber>,
+    told_suspects: Vec<MemberNumber>,
     queued: HighWaterMarks,
 }
 
@@ -90,6 +93,33 @@ impl Peers {
             None => **member == self.me && !view.is_stopping,
         };
         view.proposer.iter().chain(&view.owners).find(serves).copied().unwrap_or(self.me)
+    }
+
+    /// An owner tells the servers with subscribers which owners do not answer it.
+    pub(crate) fn report_suspects(&mut self, view: &View) {
+        if !view.owners.contains(&self.me) {
+            return;
+        }
+        let silent = view.peers.iter().filter(|(member, is_live)| !is_live && view.owners.contains(member));
+        let suspects = Vec::from_iter(silent.map(|(member, _)| *member));
+        for peer in self
+            .all
+            .values_mut()
+            .filter(|it| it.is_live && it.interest.bytes() > 0 && it.told_suspects != suspects)
+        {
+            peer.told_suspects.clone_from(&suspects);
+            peer.session.push(Item::Suspects(suspects.clone()));
+        }
+    }
+
+    /// Whether an unreachable owner may still decide writes. It cannot if a majority of the owners is reachable, and none of them hears it.
+    pub(crate) fn has_hidden_owner(&self, view: &View) -> bool {
+        let owners = view.owners.iter().filter_map(|member| self.all.get_key_value(member));
+        let mut unreached = owners.clone().filter(|(_, it)| !it.is_reachable());
+        let is_heard =
+            |member| owners.clone().any(|(_, it)| it.is_reachable() && !it.suspects.contains(member));
+        2 * unreached.clone().count() >= view.owners.len()
+            || unreached.any(|(member, it)| it.is_live || is_heard(member))
     }
 
     fn gap(&mut self) -> Batch {

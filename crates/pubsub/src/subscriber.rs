@@ -38,6 +38,8 @@ pub(crate) struct Subscriber<T> {
     waiters: VecDeque<(u64, bool, T)>,
     syncs: u64,
     stale_ms: u64,
+    /// At the last poll, writes could be decided without their invalidations reaching this server.
+    was_cut_off: bool,
     delivered: HighWaterMarks,
     /// The highest term of a delivered batch.
     term: Term,
@@ -47,7 +49,17 @@ pub(crate) struct Subscriber<T> {
 impl<T> Subscriber<T> {
     pub(crate) fn new(bug: Option<Bug>) -> Subscriber<T> {
         let (interest, replicas, waiters, delivered) = Default::default();
-        Subscriber { interest, replicas, waiters, syncs: 0, stale_ms: 0, delivered, term: Term::ZERO, bug }
+        Subscriber {
+            interest,
+            replicas,
+            waiters,
+            syncs: 0,
+            stale_ms: 0,
+            was_cut_off: false,
+            delivered,
+            term: Term::ZERO,
+            bug,
+        }
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -79,9 +91,11 @@ impl<T> Subscriber<T> {
         }
     }
 
-    /// Whether caches must be dropped: an owner has become reliable or has ceased to be, or the sequencer is still unreachable.
+    /// Whether caches must be dropped: an owner has become reliable or has ceased to be, or invalidations may not arrive.
     pub(crate) fn becomes_stale(&mut self, view: &View, peers: &Peers, lacks_sequencer: bool) -> bool {
-        let mut is_stale = lacks_sequencer && self.stale_ms + STALE_MS <= peers.now_ms;
+        let is_cut_off = lacks_sequencer || self.interest.bytes() > 0 && peers.has_hidden_owner(view);
+        let was_cut_off = core::mem::replace(&mut self.was_cut_off, is_cut_off);
+        let mut is_stale = if is_cut_off { self.stale_ms + STALE_MS <= peers.now_ms } else { was_cut_off };
         for (member, it) in self.replicas.iter_mut().filter(|(member, _)| view.owners.contains(member)) {
             let is_reliable = it.is_watching
                 && it.answered >= it.snapshot

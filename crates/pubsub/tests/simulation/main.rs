@@ -234,3 +234,16 @@ fn a_loss_after_a_forwarded_gap_is_another_gap() {
         world.run_ms(300);
     }
 }
+
+#[test]
+fn caches_are_dropped_while_an_owner_works_out_of_reach() {
+    let world = &mut with_subscriber();
+    cut(world, 1, 4, true);
+    world.run_ms(2_000);
+    world.servers[..4].iter_mut().for_each(|it| it.proposer = 1);
+    for _ in 0..4 {
+        let before = world.step;
+        world.run_ms(1_500);
+        assert!(world.servers[4].stale_step >= before);
+    }
+}
