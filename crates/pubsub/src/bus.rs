@@ -90,7 +90,9 @@ impl<T> Bus<T> {
 
     /// What `core` must publish. `events`: the setting of the namespace.
     pub fn observers(&self, namespace: Namespace, events: EventFlags) -> Observers {
-        let events = if self.is_wanted(None) { events } else { EventFlags::default() };
+        // A notification that was never made leaves no gap, so unknown subscriptions count too.
+        let knows_all = self.peers.all.values().all(|it| it.has_synced && it.is_reachable());
+        let events = if !knows_all || self.is_wanted(None) { events } else { EventFlags::default() };
         Observers { namespace, events, tracks: self.is_wanted(Some(INVALIDATIONS)) }
     }
 
@@ -162,6 +164,8 @@ impl<T> Bus<T> {
         match item {
             Item::Interest(name, count) => peer.interest.set(&name, count, INTEREST_BYTES),
             Item::Sync(number) => {
+                // A greeting has the number 0.
+                peer.has_synced |= number > 0;
                 let idle_ms = self.sequencer.active_ms.map_or(u64::MAX, |at_ms| now_ms - at_ms);
                 peer.session.push(Item::Synced { number, idle_ms });
             }

@@ -16,6 +16,8 @@ use clockwise_core::ids::MemberNumber;
 pub(crate) struct Peer {
     pub(crate) session: Session,
     pub(crate) interest: Interest,
+    /// All its subscriptions have arrived, if this server is an owner.
+    pub(crate) has_synced: bool,
     /// It answers pings.
     pub(crate) is_live: bool,
     /// Since when it does not, or acknowledges nothing.

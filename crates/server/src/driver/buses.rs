@@ -123,6 +123,8 @@ impl Buses {
     }
 
     pub(super) fn set_events(&mut self, events: BTreeMap<Namespace, EventFlags>) {
+        // Notifications must not wait for the first frame of a subscriber's server.
+        events.keys().for_each(|namespace| _ = self.due.entry(*namespace).or_default());
         self.events = events;
         self.table.0.borrow().keys().for_each(|namespace| _ = self.due.entry(*namespace).or_default());
     }
