@@ -433,8 +433,8 @@ impl SimServer {
                 Some(message) => shard.on_batch(from, &[message], now, store, out),
                 None => shard.on_message(from, message, now, store, out),
             },
-            ShardInput::Loaded(loaded) => {
-                store.note_loaded(&loaded);
+            ShardInput::Loaded(mut loaded) => {
+                store.note_loaded(&mut loaded);
                 shard.on_loaded(loaded, now, store, out)
             }
             ShardInput::Durable => shard.on_durable(now, store, out),

@@ -3,6 +3,7 @@
 
 mod api;
 mod applications;
+pub mod buses;
 mod effects;
 mod faults;
 mod final_checks;
@@ -115,8 +116,8 @@ pub struct World {
     pub inbox: Vec<(u64, ClientAnswer)>,
     /// The keys for which servers were woken, for scenarios with blocking pops.
     pub wakes: Vec<(usize, bytes::Bytes)>,
-    /// What proposers have published, in order. No bytes stand for a gap.
-    pub published: Vec<bytes::Bytes>,
+    /// Set by a scenario that runs the buses of a namespace.
+    pub buses: Option<buses::BusPort>,
     /// The intents that servers were told to finish.
     pub unfinished_renames: Vec<(usize, bytes::Bytes)>,
     /// The verdicts of gossip.
@@ -163,7 +164,7 @@ impl World {
             syncs_on_demand: false,
             inbox: Vec::new(),
             wakes: Vec::new(),
-            published: Vec::new(),
+            buses: None,
             unfinished_renames: Vec::new(),
             verdicts: Vec::new(),
             probed: Vec::new(),

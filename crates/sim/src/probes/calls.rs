@@ -141,9 +141,12 @@ impl Calls {
         self.number
     }
 
-    /// Lets the cluster run until a call has ended or a tick has passed. False if the run has broken off.
+    /// Lets the cluster run until a call has ended, a bus has an input or a tick has passed. False if the run has broken off.
     pub fn step(&mut self, world: &mut World) -> bool {
-        while world.probed.is_empty() && world.queue.now_us() < self.tick_at_us {
+        while world.probed.is_empty()
+            && world.queue.now_us() < self.tick_at_us
+            && world.buses.as_ref().is_none_or(|it| it.inputs.is_empty())
+        {
             if !world.step() {
                 return false;
             }

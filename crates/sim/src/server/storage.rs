@@ -12,8 +12,8 @@ use clockwise_core::{
     rebuild::vacant,
     slot::Slot,
     storage::{
-        HashSelection, JobId, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell, PinnedWork,
-        Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
+        HashSelection, JobId, LoadError, Loaded, LoadedRecord, Lookup, Mutation, PageLimit, PinnedCell,
+        PinnedWork, Pinning, Probe, Refusal, Similarity, SpaceUse, Storage,
     },
     tree::{RangeSums, Sum},
     upgrade::FormatVersion,
@@ -60,6 +60,8 @@ pub struct ShardStore {
     pub had_backlog: Cell<bool>,
     /// The bytes that lookups and scans have returned.
     pub loaded_bytes: u64,
+    /// So many of the next pages fail.
+    pub unreadable_pages: u32,
 }
 
 /// Work for the disk.
@@ -111,6 +113,7 @@ impl Disk {
             is_due: true,
             had_backlog: Cell::new(false),
             loaded_bytes: 0,
+            unreadable_pages: 0,
         };
         Ok(engines.into_iter().map(store).collect())
     }
@@ -220,7 +223,13 @@ impl ShardStore {
         ranges.iter().flat_map(|range| range.slots()).collect()
     }
 
-    pub(super) fn note_loaded(&mut self, loaded: &Loaded) {
+    pub(super) fn note_loaded(&mut self, loaded: &mut Loaded) {
+        if let Loaded::Page(page) = loaded
+            && self.unreadable_pages > 0
+        {
+            self.unreadable_pages -= 1;
+            (page.records, page.result) = (Vec::new(), Err(LoadError::Damaged));
+        }
         self.loaded_bytes += match loaded {
             Loaded::Record(read) => record_bytes(read),
             Loaded::Page(page) => page.records.iter().map(|(key, record)| key.len() + record.len()).sum(),

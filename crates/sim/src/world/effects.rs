@@ -77,6 +77,9 @@ impl World {
             self.reply(server, ticket, outcome);
         }
         for action in out.actions {
+            if self.buses.as_mut().is_some_and(|it| it.take(server, &action)) {
+                continue;
+            }
             let process_number = self.servers[server].process_number;
             let late = 500 + self.link_rng.u64(0..5_000) * self.servers[server].disk_slowness;
             self.queue.after(late, Event::Acted { server, process_number, action: Box::new(action) });
@@ -165,7 +168,11 @@ impl World {
         match action {
             Action::LayoutLog(from, message) => self.layout_message(server, from, message),
             Action::PeerHasNewer(from) => self.peer_has_newer(server, from),
-            Action::DelayBatch | Action::Script(_) | Action::Policy(..) | Action::PubSub(..) => {}
+            Action::DelayBatch
+            | Action::Script(_)
+            | Action::Policy(..)
+            | Action::PubSub(..)
+            | Action::Publish(..) => {}
             Action::FinishRename(intent) => self.unfinished_renames.push((server, intent)),
             Action::LongSteps(slot) => {
                 self.large_change_until_us = self.queue.now_us() + RESERVATION_MS * 1_000;
@@ -173,7 +180,6 @@ impl World {
                 let units = self.servers[server].process.iter_mut().flat_map(|process| &mut process.units);
                 units.for_each(|unit| unit.shard.on_long_steps(slot, now));
             }
-            Action::Publish(_, messages) => self.published.push(messages),
             Action::Wake(key) => self.wakes.push((server, key)),
             Action::Ready(epoch) => self.shard_ready(server, epoch),
             Action::TakeIncarnation(incarnation, _) => {

@@ -394,7 +394,9 @@ impl World {
     pub fn stop_if_drained(&mut self, server: usize) {
         let Some(process) = &self.servers[server].process else { return };
         let Some(by_us) = process.stops_by_us else { return };
-        let is_drained = process.open.is_empty() && process.units.iter().all(|unit| unit.shard.is_drained());
+        let is_drained = process.open.is_empty()
+            && process.units.iter().all(|unit| unit.shard.is_drained())
+            && self.buses.as_ref().is_none_or(|it| it.drained.contains(&server));
         if is_drained || by_us <= self.queue.now_us() {
             let lasts = self.fault_rng.u64(STEP_US..2 * STEP_US);
             self.halt_for(server, Stop::Clean, lasts);

@@ -4,7 +4,7 @@
 use crate::{
     event::{Event, FaultEnd},
     server::{MemberState, ProcessState, ShardInput},
-    world::World,
+    world::{World, buses::BusInput},
 };
 use clockwise_core::shard::LinkState;
 
@@ -19,6 +19,9 @@ impl World {
         }
         self.note(|| format!("s{} sees its link to {number} {state:?}", at + 1));
         self.drive_all(at, || ShardInput::Link(number, state));
+        if let (Some(buses), LinkState::Up) = (&mut self.buses, state) {
+            buses.inputs.push((at, BusInput::LinkUp(number)));
+        }
     }
 
     /// Ends a link's session. Both ends learn of it soon.
